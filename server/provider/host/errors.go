@@ -10,7 +10,7 @@ import (
 // Unknown converts err to a provider error, using a format with one %w. Nil and provider errors are returned unchanged, permanent errors
 // become Invalid, and all others Unknown.
 func Unknown(format string, err error) error {
-	if _, own := errors.AsType[*provider.Error](err); own || err == nil {
+	if _, isProviderError := errors.AsType[*provider.Error](err); isProviderError || err == nil {
 		return err
 	}
 	if errs.Is(err, errs.Unsupported) || errs.Is(err, errs.Invalid) || errs.Is(err, errs.Conflict) {

@@ -12,14 +12,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func TestNames(t *testing.T) {
+func TestDerivedNamesAreValidAndDistinct(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.StringMatching(`[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?`).Draw(t, "name")
 		if !ValidID(name) || len(Digest("veth", name)) != 12 {
-			t.Fatalf("%q is no id, or has the digest %q", name, Digest("veth", name))
+			t.Fatalf("%q has the digest %q; want a valid id with a digest of 12 characters", name, Digest("veth", name))
 		}
 		if base := IDBase(name); base < firstID || base+IDRange > 1<<32-2 || base%IDRange != 0 {
-			t.Fatalf("id base %#x", base)
+			t.Fatalf("IDBase = %#x, want a multiple of IDRange between firstID and the kernel's limit", base)
 		}
 		if mac := HardwareAddress(name); mac[0]&3 != 2 {
 			t.Fatalf("hardware address %v is not local and unicast", mac)
@@ -27,7 +27,7 @@ func TestNames(t *testing.T) {
 	})
 	for _, bad := range []string{"", "../x", "A", "a_b", "-a", "a-", "a b", strings.Repeat("a", 64)} {
 		if ValidID(bad) {
-			t.Errorf("%q is valid", bad)
+			t.Errorf("ValidID(%q) = true, want false", bad)
 		}
 	}
 	if Digest("a", "bc") == Digest("ab", "c") {
@@ -38,14 +38,15 @@ func TestNames(t *testing.T) {
 	}
 }
 
-func TestUnknown(t *testing.T) {
+func TestUnknownClassifiesErrors(t *testing.T) {
 	for err, want := range map[error]provider.ErrorKind{
 		fs.ErrNotExist: provider.Unknown, provider.Errorf(provider.NoCapacity, "full"): provider.NoCapacity,
 		errs.New(errs.Unsupported, "no such program").WithHint("apt-get install it"): provider.Invalid,
 	} {
 		got := Unknown("cannot launch: %w", err)
-		if provider.KindOf(got) != want || !errors.Is(got, err) && want != provider.NoCapacity {
-			t.Errorf("%v became %v, %v", err, provider.KindOf(got), got)
+		lostCause := !errors.Is(got, err) && want != provider.NoCapacity
+		if provider.KindOf(got) != want || lostCause {
+			t.Errorf("Unknown(%v) = %v of kind %v, want kind %v with the cause wrapped", err, got, provider.KindOf(got), want)
 		}
 		if want == provider.Invalid && !strings.Contains(got.Error(), "apt-get install it") {
 			t.Errorf("the hint is lost: %v", got)

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// idPattern keeps ids harmless as names of files, cgroups and nft tables.
+// idPattern matches the ids that are safe to use as names of files, cgroups and nft tables.
 var idPattern = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
 // ValidID reports whether id consists of at most 63 lower-case letters, digits and inner hyphens.
@@ -42,16 +42,16 @@ func HardwareAddress(machine string) net.HardwareAddr {
 // IDRange is how many user and group ids a machine has (systemd.exec(5) and user_namespaces(7) expect 65536).
 const IDRange = 65536
 
-// The ranges of ids that machines get begin at firstID, above what distributions and systemd-nspawn (at most 0x6fff0000)
-// hand out, and end below 2^32-2, above which the kernel has none.
+// Machines' id ranges begin at firstID, above the ids that distributions and systemd-nspawn (at most 0x6fff0000) allocate. They end
+// below 2^32-2, the kernel's highest id.
 const (
-	firstID = 0x70000000
-	ranges  = 0x7000
+	firstID      = 0x70000000
+	idRangeCount = 0x7000
 )
 
 // IDBase returns the first host user and group id of a machine. Two machines may get the same range. Their namespaces still isolate
 // them, but they share per-user limits such as the key quota.
 func IDBase(machine string) int {
 	sum := sha256.Sum256([]byte("ids:" + machine))
-	return firstID + int(binary.BigEndian.Uint32(sum[:])%ranges)*IDRange
+	return firstID + int(binary.BigEndian.Uint32(sum[:])%idRangeCount)*IDRange
 }

@@ -8,9 +8,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Seed returns the files of a NoCloud data source by name. The interface is eth0; with a hardware address it is the one
-// that has that address, and is renamed.
-func Seed(r *provisionrv1.LaunchRequest, userData []byte, address netip.Prefix, gateway netip.Addr, mac net.HardwareAddr) (map[string][]byte, error) {
+// Seed returns the files of a machine's cloud-init NoCloud data source, keyed by file name. The network configuration is for eth0. If
+// mac is set, the interface with that hardware address is renamed to eth0.
+func Seed(
+	r *provisionrv1.LaunchRequest, userData []byte, address netip.Prefix, gateway netip.Addr, mac net.HardwareAddr,
+) (map[string][]byte, error) {
 	var servers []netip.Addr
 	for _, s := range r.GetDnsServers() {
 		a, err := netip.ParseAddr(s)

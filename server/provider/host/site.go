@@ -27,7 +27,7 @@ type Site struct {
 	Logger *slog.Logger
 }
 
-// NewSite returns the site of a member's provider.
+// NewSite returns the site of the named provider, which stores its machines in dir.
 func NewSite(env provider.Env, name, dir string) Site {
 	return Site{
 		ClusterID: env.ClusterID, Name: name, DataDir: dir, Logger: env.Logger,
@@ -37,7 +37,8 @@ func NewSite(env provider.Env, name, dir string) Site {
 
 // Complete validates the site and fills in defaults.
 func (s *Site) Complete() error {
-	if !ValidID(s.ClusterID) || s.Name != "" && !ValidID(s.Name) {
+	validName := s.Name == "" || ValidID(s.Name)
+	if !ValidID(s.ClusterID) || !validName {
 		return errs.New(errs.Invalid, "cannot use this host: invalid cluster id %q or provider name %q", s.ClusterID, s.Name)
 	}
 	s.Logger = cmp.Or(s.Logger, slog.Default())
@@ -58,8 +59,8 @@ func (s *Site) Complete() error {
 // Scope returns the name that marks the provider's resources on the host.
 func (s *Site) Scope() string { return Scope(s.ClusterID, s.Name) }
 
-// Capabilities returns those of a provider on this host. The settle window is short, because a launch cannot continue after
-// Launch has returned or the server has died.
+// Capabilities returns the capabilities of a provider on this host. The settle window (how long an instance may still appear after a
+// launch's deadline) is short, because a launch cannot continue after Launch has returned or the server has died.
 func Capabilities() provider.Capabilities {
 	return provider.Capabilities{SettleWindow: 2 * time.Second, HostBound: true, UserDataLimit: 1 << 20, ManagedAddresses: true, Start: true}
 }

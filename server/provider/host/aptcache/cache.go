@@ -26,11 +26,11 @@ import (
 type Config struct {
 	// Dir holds the stored files; it is created. Several processes may share it.
 	Dir string
-	// MaxBytes bounds Dir. Required.
+	// MaxBytes limits the total size of the files in Dir. Required.
 	MaxBytes int64
 	// Upstream reports whether a host (with its port, if any) is allowed, and whether to use http or https. Required.
 	Upstream func(host string) (scheme string, ok bool)
-	// Client fetches. Default: one that honours HTTP_PROXY and HTTPS_PROXY of the environment.
+	// Client makes the upstream requests. Default: a client that honours HTTP_PROXY and HTTPS_PROXY of the environment.
 	Client *http.Client
 	// Logger is required.
 	Logger *slog.Logger
@@ -40,7 +40,7 @@ type Config struct {
 type Cache struct {
 	config Config
 
-	// mu guards the fetches that are under way, by stored name.
+	// mu guards fetches, which has the downloads in progress by their file name in Dir.
 	mu      sync.Mutex
 	fetches map[string]*fetch
 }
@@ -54,7 +54,7 @@ const (
 	idleTimeout   = 60 * time.Second
 )
 
-// New makes the directory and brings it within its bound.
+// New returns a Cache. It creates the directory and evicts files until it is within MaxBytes.
 func New(config Config) (*Cache, error) {
 	if config.MaxBytes <= 0 || config.Upstream == nil || config.Logger == nil {
 		return nil, errs.New(errs.Invalid, "cannot make package cache: incomplete configuration")
@@ -100,7 +100,7 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.serveStored(w, r, &target)
 		return
 	}
-	c.pass(w, r, &target)
+	c.passThrough(w, r, &target)
 }
 
 // immutable reports whether the content under the URL can never change: a version's package, or a by-hash index (Debian
@@ -121,10 +121,10 @@ func storedName(u *url.URL) string {
 	return hex.EncodeToString(sum[:16]) + "-" + base[max(0, len(base)-100):]
 }
 
-// serveStored answers from the store, or from the one fetch that fills it.
+// serveStored serves an immutable file from the cache. On a miss it starts a download, or joins the download in progress.
 func (c *Cache) serveStored(w http.ResponseWriter, r *http.Request, target *url.URL) {
 	name := storedName(target)
-	// Under the lock a file is stored, being fetched or neither: a fetch is forgotten once its file is in place.
+	// A download is removed from fetches only after its file is in place, so checking both under the mutex cannot miss a file.
 	c.mu.Lock()
 	f, ok := c.fetches[name]
 	if !ok {
@@ -149,9 +149,9 @@ func (c *Cache) serveStored(w http.ResponseWriter, r *http.Request, target *url.
 			}
 		}()
 	}
-	f.join()
+	f.addReader()
 	c.mu.Unlock()
-	defer f.leave()
+	defer f.removeReader()
 	f.copyTo(w, r)
 }
 
@@ -189,7 +189,11 @@ func (c *Cache) fetch(ctx context.Context, cancel context.CancelCauseFunc, f *fe
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(errors.New("upstream is silent")) })
 	defer watchdog.Stop()
 	body := http.MaxBytesReader(nil, response.Body, maxFile)
-	n, err := io.Copy(io.MultiWriter(temp, progress(func(n int) { watchdog.Reset(idleTimeout); f.advance(n) })), body)
+	onProgress := progressWriter(func(n int) {
+		watchdog.Reset(idleTimeout)
+		f.advance(n)
+	})
+	n, err := io.Copy(io.MultiWriter(temp, onProgress), body)
 	if err == nil && response.ContentLength >= 0 && n != response.ContentLength {
 		err = io.ErrUnexpectedEOF
 	}
@@ -199,10 +203,10 @@ func (c *Cache) fetch(ctx context.Context, cancel context.CancelCauseFunc, f *fe
 	return os.Rename(temp.Name(), filepath.Join(c.config.Dir, name))
 }
 
-// progress is called with the number of bytes written.
-type progress func(n int)
+// progressWriter is an io.Writer that only reports the size of each write.
+type progressWriter func(n int)
 
-func (p progress) Write(data []byte) (int, error) {
+func (p progressWriter) Write(data []byte) (int, error) {
 	p(len(data))
 	return len(data), nil
 }
@@ -214,28 +218,30 @@ func (e *statusError) Error() string { return fmt.Sprintf("upstream answered %d"
 
 // The headers that apt needs. All others are dropped.
 var (
-	passedOn   = []string{"If-Modified-Since", "If-None-Match", "Range", "If-Range", "Accept", "Cache-Control", "User-Agent"}
-	passedBack = []string{"Content-Type", "Content-Length", "Content-Range", "Last-Modified", "Etag", "Accept-Ranges", "Cache-Control", "Date", "Location"}
+	requestHeaders  = []string{"If-Modified-Since", "If-None-Match", "Range", "If-Range", "Accept", "Cache-Control", "User-Agent"}
+	responseHeaders = []string{
+		"Content-Type", "Content-Length", "Content-Range", "Last-Modified", "Etag", "Accept-Ranges", "Cache-Control", "Date", "Location",
+	}
 )
 
-// pass forwards a request for a file that may change.
-func (c *Cache) pass(w http.ResponseWriter, r *http.Request, target *url.URL) {
+// passThrough forwards a request for a file that may change.
+func (c *Cache) passThrough(w http.ResponseWriter, r *http.Request, target *url.URL) {
 	request, err := http.NewRequestWithContext(r.Context(), r.Method, target.String(), nil)
 	if err != nil {
 		http.Error(w, "invalid URL", http.StatusBadRequest)
 		return
 	}
-	copyHeaders(request.Header, r.Header, passedOn)
+	copyHeaders(request.Header, r.Header, requestHeaders)
 	// Return redirects to the client, so that its next request is checked too.
 	client := *c.config.Client
 	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	response, err := client.Do(request)
 	if err != nil {
-		http.Error(w, "upstream cannot be reached: "+reason(err), http.StatusBadGateway)
+		http.Error(w, "upstream cannot be reached: "+errorWithoutURL(err), http.StatusBadGateway)
 		return
 	}
 	defer func() { _ = response.Body.Close() }() // only read
-	copyHeaders(w.Header(), response.Header, passedBack)
+	copyHeaders(w.Header(), response.Header, responseHeaders)
 	w.WriteHeader(response.StatusCode)
 	if _, err := io.Copy(w, response.Body); err != nil {
 		c.config.Logger.Debug("transfer interrupted", "host", target.Host, "path", target.Path, "error", err)
@@ -250,8 +256,8 @@ func copyHeaders(to, from http.Header, names []string) {
 	}
 }
 
-// reason is the innermost part of an error of the HTTP client, without the URL that the client already has.
-func reason(err error) string {
+// errorWithoutURL returns the message of an HTTP client error without the URL, which the requester already knows.
+func errorWithoutURL(err error) string {
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err
 	}
@@ -278,7 +284,7 @@ func (c *Cache) evict() error {
 		}
 		files = append(files, info)
 	}
-	for _, name := range excess(files, c.config.MaxBytes) {
+	for _, name := range filesToEvict(files, c.config.MaxBytes) {
 		if err := os.Remove(filepath.Join(c.config.Dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

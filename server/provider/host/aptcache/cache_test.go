@@ -22,49 +22,50 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is an upstream, a cache before it, and a client that uses the cache as its proxy.
-type rig struct {
-	t        *testing.T
-	dir      string
-	upstream *httptest.Server
-	client   *http.Client
-	hits     atomic.Int32
+// fixture is a fake upstream server, a cache in front of it, and a client that uses the cache as its proxy.
+type fixture struct {
+	t            *testing.T
+	dir          string
+	upstream     *httptest.Server
+	client       *http.Client
+	upstreamHits atomic.Int32
 }
 
-func newRig(t *testing.T, bound int64, upstream http.HandlerFunc) *rig {
+func newFixture(t *testing.T, maxBytes int64, upstream http.HandlerFunc) *fixture {
 	t.Helper()
-	r := &rig{t: t, dir: t.TempDir()}
+	r := &fixture{t: t, dir: t.TempDir()}
 	r.upstream = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
-		r.hits.Add(1)
+		r.upstreamHits.Add(1)
 		upstream(w, q)
 	}))
 	host := strings.TrimPrefix(r.upstream.URL, "http://")
-	outward := &http.Transport{DisableCompression: true}
+	toUpstream := &http.Transport{DisableCompression: true}
 	cache, err := New(Config{
-		Dir: r.dir, MaxBytes: bound, Logger: slog.New(slog.DiscardHandler), Client: &http.Client{Transport: outward},
+		Dir: r.dir, MaxBytes: maxBytes, Logger: slog.New(slog.DiscardHandler), Client: &http.Client{Transport: toUpstream},
 		Upstream: func(h string) (string, bool) { return "http", h == host },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxy := httptest.NewServer(cache)
-	at, err := url.Parse(proxy.URL)
+	proxyURL, err := url.Parse(proxy.URL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	inward := &http.Transport{Proxy: http.ProxyURL(at)}
-	r.client = &http.Client{Transport: inward}
+	toProxy := &http.Transport{Proxy: http.ProxyURL(proxyURL)}
+	r.client = &http.Client{Transport: toProxy}
 	t.Cleanup(func() {
-		inward.CloseIdleConnections()
+		toProxy.CloseIdleConnections()
 		proxy.Close()
-		outward.CloseIdleConnections()
+		toUpstream.CloseIdleConnections()
 		r.upstream.Close()
 	})
 	return r
 }
 
-// get returns status and body; an interrupted answer is an error.
-func (r *rig) get(path string, headers ...string) (int, string, error) {
+// get requests path through the proxy and returns the status and body. headers are pairs of name and value. A truncated response is an
+// error.
+func (r *fixture) get(path string, headers ...string) (int, string, error) {
 	r.t.Helper()
 	q, err := http.NewRequestWithContext(r.t.Context(), http.MethodGet, r.upstream.URL+path, nil)
 	if err != nil {
@@ -73,15 +74,15 @@ func (r *rig) get(path string, headers ...string) (int, string, error) {
 	for i := 0; i+1 < len(headers); i += 2 {
 		q.Header.Set(headers[i], headers[i+1])
 	}
-	answer, err := r.client.Do(q)
+	response, err := r.client.Do(q)
 	if err != nil {
 		return 0, "", err
 	}
-	body, err := io.ReadAll(answer.Body)
-	return answer.StatusCode, string(body), errors.Join(err, answer.Body.Close())
+	body, err := io.ReadAll(response.Body)
+	return response.StatusCode, string(body), errors.Join(err, response.Body.Close())
 }
 
-func (r *rig) stored() []string {
+func (r *fixture) storedFiles() []string {
 	files, err := filepath.Glob(filepath.Join(r.dir, "*"))
 	if err != nil {
 		r.t.Fatal(err)
@@ -90,26 +91,26 @@ func (r *rig) stored() []string {
 }
 
 func TestPackagesAreFetchedOnce(t *testing.T) {
-	r := newRig(t, 1<<20, func(w http.ResponseWriter, q *http.Request) { fmt.Fprint(w, "content of ", q.URL.Path) })
+	r := newFixture(t, 1<<20, func(w http.ResponseWriter, q *http.Request) { fmt.Fprint(w, "content of ", q.URL.Path) })
 	for _, path := range []string{"/debian/pool/a_1.0%2bb_all.deb", "/debian/dists/x/by-hash/SHA256/abc"} {
 		for range 3 {
 			status, body, err := r.get(path)
 			if err != nil || status != 200 || !strings.HasPrefix(body, "content of /debian/") {
-				t.Fatalf("%s: %d %q %v", path, status, body, err)
+				t.Fatalf("%s: got %d %q, %v; want 200 with the upstream content", path, status, body, err)
 			}
 		}
 	}
-	if r.hits.Load() != 2 || len(r.stored()) != 2 {
-		t.Errorf("%d requests upstream, stored %v", r.hits.Load(), r.stored())
+	if r.upstreamHits.Load() != 2 || len(r.storedFiles()) != 2 {
+		t.Errorf("%d requests upstream, stored %v; want 2 requests and 2 files", r.upstreamHits.Load(), r.storedFiles())
 	}
 	if status, body, err := r.get("/debian/pool/a_1.0%2bb_all.deb", "Range", "bytes=8-9"); status != 206 || body != "of" || err != nil {
-		t.Errorf("a part of a stored file: %d %q %v", status, body, err)
+		t.Errorf("range request: got %d %q, %v; want 206 with bytes 8 and 9", status, body, err)
 	}
 }
 
 func TestConcurrentRequestsShareAFetch(t *testing.T) {
 	begun, proceed := make(chan struct{}), make(chan struct{})
-	r := newRig(t, 1<<20, func(w http.ResponseWriter, _ *http.Request) {
+	r := newFixture(t, 1<<20, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Length", "6")
 		fmt.Fprint(w, "abc")
 		w.(http.Flusher).Flush()
@@ -121,45 +122,46 @@ func TestConcurrentRequestsShareAFetch(t *testing.T) {
 	for range 5 {
 		clients.Go(func() {
 			if status, body, err := r.get("/x.deb"); status != 200 || body != "abcdef" || err != nil {
-				t.Errorf("got %d %q %v", status, body, err)
+				t.Errorf("got %d %q, %v; want 200 abcdef", status, body, err)
 			}
 		})
 	}
 	<-begun
 	close(proceed)
 	clients.Wait()
-	if r.hits.Load() != 1 {
-		t.Errorf("%d requests upstream", r.hits.Load())
+	if r.upstreamHits.Load() != 1 {
+		t.Errorf("%d requests upstream, want 1", r.upstreamHits.Load())
 	}
 }
 
-func TestIndexesAreAskedEachTime(t *testing.T) {
-	r := newRig(t, 1<<20, func(w http.ResponseWriter, q *http.Request) {
+func TestIndexesAreNotCached(t *testing.T) {
+	r := newFixture(t, 1<<20, func(w http.ResponseWriter, q *http.Request) {
 		w.Header().Set("Last-Modified", "Mon, 01 Jan 2024 00:00:00 GMT")
 		if q.Header.Get("If-Modified-Since") != "" {
 			w.WriteHeader(http.StatusNotModified)
 			return
 		}
 		if q.Header.Get("Cookie") != "" {
-			t.Error("a header was passed on that is nobody's business")
+			t.Error("the Cookie header was forwarded upstream")
 		}
 		fmt.Fprint(w, "index")
 	})
 	for range 2 {
 		if status, body, err := r.get("/debian/dists/x/InRelease", "Cookie", "a=b"); status != 200 || body != "index" || err != nil {
-			t.Errorf("got %d %q %v", status, body, err)
+			t.Errorf("got %d %q, %v; want 200 with the index", status, body, err)
 		}
 	}
-	if status, _, err := r.get("/debian/dists/x/InRelease", "If-Modified-Since", "Mon, 01 Jan 2024 00:00:00 GMT"); status != http.StatusNotModified || err != nil {
-		t.Errorf("got %d %v", status, err)
+	status, _, err := r.get("/debian/dists/x/InRelease", "If-Modified-Since", "Mon, 01 Jan 2024 00:00:00 GMT")
+	if status != http.StatusNotModified || err != nil {
+		t.Errorf("conditional request: got %d, %v; want 304", status, err)
 	}
-	if r.hits.Load() != 3 || len(r.stored()) != 0 {
-		t.Errorf("%d requests upstream, stored %v", r.hits.Load(), r.stored())
+	if r.upstreamHits.Load() != 3 || len(r.storedFiles()) != 0 {
+		t.Errorf("%d requests upstream, stored %v; want 3 requests and no files", r.upstreamHits.Load(), r.storedFiles())
 	}
 }
 
 func TestBrokenDownloadsAreNotStored(t *testing.T) {
-	r := newRig(t, 1<<20, func(w http.ResponseWriter, q *http.Request) {
+	r := newFixture(t, 1<<20, func(w http.ResponseWriter, q *http.Request) {
 		switch q.URL.Path {
 		case "/absent.deb":
 			http.NotFound(w, q)
@@ -169,25 +171,28 @@ func TestBrokenDownloadsAreNotStored(t *testing.T) {
 		}
 	})
 	if status, _, err := r.get("/absent.deb"); status != http.StatusNotFound || err != nil {
-		t.Errorf("absent: %d %v", status, err)
+		t.Errorf("missing file: got %d, %v; want 404", status, err)
 	}
 	if status, body, err := r.get("/torn.deb"); err == nil && status == 200 {
-		t.Errorf("torn: %d %q", status, body)
+		t.Errorf("truncated download: got %d %q, want a failure", status, body)
 	}
-	if len(r.stored()) != 0 {
-		t.Errorf("stored %v", r.stored())
+	if len(r.storedFiles()) != 0 {
+		t.Errorf("stored %v, want no files", r.storedFiles())
 	}
 	r.upstream.Close()
 	for _, path := range []string{"/x.deb", "/InRelease"} {
 		if status, body, err := r.get(path); status != http.StatusBadGateway || strings.Contains(body, "http://") || err != nil {
-			t.Errorf("%s without upstream: %d %q %v", path, status, body, err)
+			t.Errorf("%s without upstream: got %d %q, %v; want 502 without the URL", path, status, body, err)
 		}
 	}
 }
 
-func TestRefusals(t *testing.T) {
-	r := newRig(t, 1<<20, func(http.ResponseWriter, *http.Request) { t.Error("upstream was asked") })
-	cache, err := New(Config{Dir: r.dir, MaxBytes: 1, Logger: slog.New(slog.DiscardHandler), Upstream: func(h string) (string, bool) { return "http", h == "deb.example.org" }})
+func TestRejectsUnknownHostsAndUnsupportedRequests(t *testing.T) {
+	r := newFixture(t, 1<<20, func(http.ResponseWriter, *http.Request) { t.Error("a rejected request reached upstream") })
+	cache, err := New(Config{
+		Dir: r.dir, MaxBytes: 1, Logger: slog.New(slog.DiscardHandler),
+		Upstream: func(h string) (string, bool) { return "http", h == "deb.example.org" },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,21 +212,21 @@ func TestRefusals(t *testing.T) {
 		w := httptest.NewRecorder()
 		cache.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), test.method, test.target, nil))
 		if w.Code != test.want || w.Body.Len() == 0 {
-			t.Errorf("%s %s: %d %q", test.method, test.target, w.Code, w.Body)
+			t.Errorf("%s %s: got %d %q, want %d with a message", test.method, test.target, w.Code, w.Body, test.want)
 		}
 	}
 }
 
-func TestLeastRecentlyUsedGo(t *testing.T) {
+func TestEvictsLeastRecentlyUsed(t *testing.T) {
 	content := bytes.Repeat([]byte("x"), 1000)
-	r := newRig(t, 2500, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content) })
+	r := newFixture(t, 2500, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content) })
 	old := time.Now().Add(-time.Hour)
 	for _, path := range []string{"/a.deb", "/b.deb"} {
 		if _, _, err := r.get(path); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, f := range r.stored() {
+	for _, f := range r.storedFiles() {
 		if err := os.Chtimes(f, old, old); err != nil {
 			t.Fatal(err)
 		}
@@ -235,9 +240,9 @@ func TestLeastRecentlyUsedGo(t *testing.T) {
 	if err := cache.evict(); err != nil {
 		t.Fatal(err)
 	}
-	names := strings.Join(r.stored(), " ")
+	names := strings.Join(r.storedFiles(), " ")
 	if !strings.Contains(names, "-a.deb") || !strings.Contains(names, "-c.deb") || strings.Contains(names, "-b.deb") {
-		t.Errorf("stored %s", names)
+		t.Errorf("stored %s, want a.deb and c.deb but not b.deb", names)
 	}
 }
 
@@ -252,10 +257,10 @@ func FuzzStoredName(f *testing.F) {
 		}
 		name := storedName(u)
 		if name != filepath.Base(name) || strings.HasPrefix(name, ".") || len(name) > 200 {
-			t.Errorf("%q is stored as %q", text, name)
+			t.Errorf("%q is stored as %q, want a short, plain file name", text, name)
 		}
 		if immutable(u) && (u.RawQuery != "" || strings.Contains(u.Path, "/../")) {
-			t.Errorf("%q is stored for ever", text)
+			t.Errorf("%q is treated as immutable despite a query or a parent reference", text)
 		}
 	})
 }

@@ -4,8 +4,8 @@
 // least recently used are evicted. Every other file, such as InRelease, is passed through and not stored. Concurrent requests for one
 // stored file share one upstream request, which is streamed to all of them.
 //
-// Upstream is trusted to redirect a request for a stored file where it likes; a redirection of any other file goes back to
-// the client and is checked like every request.
+// The proxy follows any upstream redirect for a file that it stores. For other files it returns the redirect to the client, whose next
+// request is checked against the known hosts like any other.
 //
 // A stored file is complete: it is written under a temporary name, compared with the length that upstream announced, and renamed.
 // Integrity relies on the archive's signature, which apt checks; the cache does not verify content.

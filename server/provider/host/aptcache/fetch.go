@@ -11,16 +11,17 @@ import (
 	"sync"
 )
 
-// fetch is one file that is being fetched, and what its readers share.
+// fetch is a download in progress. It is written to a temporary file, from which any number of readers (the proxy's clients) stream the
+// bytes as they arrive.
 type fetch struct {
 	mu sync.Mutex
-	state
+	fetchState
 	readers int
 }
 
-// state is how far a fetch has come.
-type state struct {
-	// changed is closed and replaced at each step.
+// fetchState is the progress of a download.
+type fetchState struct {
+	// changed is closed and replaced on every update, to wake the readers.
 	changed chan struct{}
 	// file is the partial download, length the announced size or -1, and size the number of bytes received.
 	file         *os.File
@@ -29,10 +30,12 @@ type state struct {
 	err          error
 }
 
-func newFetch() *fetch { return &fetch{state: state{changed: make(chan struct{}), length: -1}} }
+func newFetch() *fetch {
+	return &fetch{fetchState: fetchState{changed: make(chan struct{}), length: -1}}
+}
 
-// step changes the state under the lock and wakes the readers.
-func (f *fetch) step(change func()) {
+// update changes the state under the lock and wakes the readers.
+func (f *fetch) update(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	change()
@@ -46,41 +49,41 @@ func (f *fetch) begin(path string, length int64) error {
 	if err != nil {
 		return err
 	}
-	f.step(func() { f.file, f.length = file, length })
+	f.update(func() { f.file, f.length = file, length })
 	return nil
 }
 
-func (f *fetch) advance(n int) { f.step(func() { f.size += int64(n) }) }
+func (f *fetch) advance(n int) { f.update(func() { f.size += int64(n) }) }
 
 func (f *fetch) finish(err error) {
-	f.step(func() { f.done, f.err = true, err; f.release() })
+	f.update(func() { f.done, f.err = true, err; f.closeIfUnused() })
 }
 
-func (f *fetch) join() {
+func (f *fetch) addReader() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.readers++
 }
 
-func (f *fetch) leave() {
+func (f *fetch) removeReader() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.readers--
-	f.release()
+	f.closeIfUnused()
 }
 
-// release closes the file after the last reader. The caller has the lock.
-func (f *fetch) release() {
+// closeIfUnused closes the file once the download is done and the last reader has left. The caller must hold f.mu.
+func (f *fetch) closeIfUnused() {
 	if f.done && f.readers == 0 && f.file != nil {
 		_ = f.file.Close() // only read
 		f.file = nil
 	}
 }
 
-func (f *fetch) snapshot() state {
+func (f *fetch) snapshot() fetchState {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.state
+	return f.fetchState
 }
 
 // copyTo answers a reader's request with the bytes as they arrive. A fetch that fails after the first byte breaks the connection,
@@ -106,7 +109,7 @@ func (f *fetch) copyTo(w http.ResponseWriter, r *http.Request) {
 			sent += n
 		}
 		if s.done {
-			f.end(w, s.err, started)
+			f.finishResponse(w, s.err, started)
 			return
 		}
 		select {
@@ -117,7 +120,8 @@ func (f *fetch) copyTo(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (f *fetch) end(w http.ResponseWriter, err error, started bool) {
+// finishResponse reports the download's error, if any, to the client. started says whether the response header has been sent.
+func (f *fetch) finishResponse(w http.ResponseWriter, err error, started bool) {
 	switch {
 	case err == nil:
 	case started:
@@ -127,18 +131,18 @@ func (f *fetch) end(w http.ResponseWriter, err error, started bool) {
 			http.Error(w, err.Error(), upstream.status)
 			return
 		}
-		http.Error(w, "upstream cannot be reached: "+reason(err), http.StatusBadGateway)
+		http.Error(w, "upstream cannot be reached: "+errorWithoutURL(err), http.StatusBadGateway)
 	}
 }
 
-// excess returns the names of the least recently used files beyond the bound.
-func excess(files []fs.FileInfo, bound int64) []string {
+// filesToEvict returns the names of the least recently used files that must go for the rest to fit in maxBytes.
+func filesToEvict(files []fs.FileInfo, maxBytes int64) []string {
 	files = slices.Clone(files)
 	slices.SortFunc(files, func(a, b fs.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
 	var names []string
 	var total int64
 	for _, f := range files {
-		if total += f.Size(); total > bound {
+		if total += f.Size(); total > maxBytes {
 			names = append(names, f.Name())
 		}
 	}

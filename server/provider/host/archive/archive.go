@@ -31,7 +31,7 @@ type Config struct {
 	// AllowHosts reports whether the apt proxy may fetch over http from a host (with its port, if any) outside the host's own sources.
 	// It is called for each request and must be fast and safe for concurrent use. Default: none.
 	AllowHosts func(host string) bool
-	// Progress gets the lines of a build of a root file system. Default: they go to Logger, at level debug.
+	// Progress is called with each line of output while a root file system is built. Default: the lines go to Logger, at level debug.
 	Progress func(line string)
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
@@ -44,10 +44,12 @@ func (c *Config) Complete(logger *slog.Logger) {
 	c.Logger = cmp.Or(c.Logger, logger)
 }
 
-// Archive is safe for concurrent use, also by several processes.
+// Archive fetches Debian packages from the host's apt mirrors, for the machines' package proxy and for building root file systems. It
+// is safe for concurrent use, also by several processes.
 type Archive struct {
 	config Config
-	// sources of the Debian archive, or the error from reading them. Machines can be listed and removed without them.
+	// sources are the Debian mirrors, and err is the error from reading them. The error is kept for later, because machines can be
+	// listed and removed without the sources.
 	sources []rootfs.Source
 	err     error
 }
@@ -80,7 +82,7 @@ func (a *Archive) Proxy() (http.Handler, error) {
 	})
 }
 
-// Builder builds the recipe's root file system below dir.
+// Builder returns a builder for the recipe's root file system below dir.
 func (a *Archive) Builder(dir string, recipe rootfs.Recipe) *rootfs.Builder {
 	sources, _ := rootfs.SourcesOf(a.sources, recipe.Release) // Build reports the error
 	return &rootfs.Builder{Dir: dir, Recipe: recipe, Sources: sources, Progress: a.Progress}
@@ -95,8 +97,8 @@ func (a *Archive) Progress(line string) {
 	a.config.Logger.Debug("building root file system", "line", line)
 }
 
-// Build returns the path of the recipe's root file system below dir and builds it when there is none: one to two minutes.
-// Concurrent calls, also of other processes, build once.
+// Build returns the path of the recipe's root file system below dir. If that does not exist, Build first builds it, which takes one to
+// two minutes. Concurrent calls share one build, even across processes.
 func (a *Archive) Build(ctx context.Context, dir string, recipe rootfs.Recipe) (string, error) {
 	if a.err != nil {
 		return "", a.err
@@ -127,12 +129,12 @@ func (a *Archive) Build(ctx context.Context, dir string, recipe rootfs.Recipe) (
 	return path, err
 }
 
-// Container is Build for the system containers of a release, in the host's cache.
+// Container returns the path of the cached root file system for a release's system containers, building it if needed.
 func (a *Archive) Container(ctx context.Context, release rootfs.Release) (string, error) {
 	return a.Build(ctx, filepath.Join(a.config.CacheDir, "rootfs"), rootfs.Container(release))
 }
 
-// IsContainer reports whether dir is the root file system that new containers of some release get.
+// IsContainer reports whether dir is the current container root file system of any release, as [Archive.Container] would return it.
 func (a *Archive) IsContainer(dir string) bool {
 	return slices.ContainsFunc(rootfs.Releases(), func(release rootfs.Release) bool {
 		return a.Builder(filepath.Join(a.config.CacheDir, "rootfs"), rootfs.Container(release)).Path() == dir

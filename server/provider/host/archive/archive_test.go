@@ -13,17 +13,20 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-func TestWithoutSourcesAndBuilder(t *testing.T) {
+func TestOnlyProxyWorksWithoutSourcesAndMmdebstrap(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	a := Open(Config{
-		CacheDir: t.TempDir(), AptDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), AllowHosts: func(host string) bool { return host == "127.0.0.1:2" },
+		CacheDir: t.TempDir(), AptDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler),
+		AllowHosts: func(host string) bool { return host == "127.0.0.1:2" },
 	})
-	// Machines with an image of their own have repositories of their own.
+	// The proxy must still serve the repositories of machines with a custom image. Status 502 shows that it tried the allowed host.
 	proxy, err := a.Proxy()
 	if err != nil {
 		t.Fatal(err)
 	}
-	for url, want := range map[string]int{"http://127.0.0.1:2/InRelease": http.StatusBadGateway, "http://127.0.0.1:3/InRelease": http.StatusForbidden} {
+	for url, want := range map[string]int{
+		"http://127.0.0.1:2/InRelease": http.StatusBadGateway, "http://127.0.0.1:3/InRelease": http.StatusForbidden,
+	} {
 		w := httptest.NewRecorder()
 		proxy.ServeHTTP(w, httptest.NewRequest(http.MethodGet, url, nil))
 		if w.Code != want {
@@ -31,24 +34,25 @@ func TestWithoutSourcesAndBuilder(t *testing.T) {
 		}
 	}
 	if _, err := a.Build(t.Context(), t.TempDir(), rootfs.Container(rootfs.Default())); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("a build: %v", err)
+		t.Errorf("Build returned %v, want an Unsupported error", err)
 	}
 }
 
-func TestProxyKnowsItsHosts(t *testing.T) {
+func TestProxyAllowsOnlyConfiguredHosts(t *testing.T) {
 	apt := t.TempDir()
 	if err := os.WriteFile(filepath.Join(apt, "sources.list"), []byte("deb http://127.0.0.1:1/debian bookworm main\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	a := Open(Config{
-		CacheDir: t.TempDir(), AptDir: apt, Logger: slog.New(slog.DiscardHandler), AllowHosts: func(host string) bool { return host == "127.0.0.1:2" },
+		CacheDir: t.TempDir(), AptDir: apt, Logger: slog.New(slog.DiscardHandler),
+		AllowHosts: func(host string) bool { return host == "127.0.0.1:2" },
 	})
 	proxy, err := a.Proxy()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for url, want := range map[string]int{
-		// Nothing listens there: the proxy has tried.
+		// Nothing listens on these ports, so status 502 shows that the proxy tried to connect.
 		"http://127.0.0.1:1/debian/InRelease": http.StatusBadGateway, "http://127.0.0.1:2/InRelease": http.StatusBadGateway,
 		"http://127.0.0.1:3/InRelease": http.StatusForbidden,
 	} {
@@ -58,12 +62,13 @@ func TestProxyKnowsItsHosts(t *testing.T) {
 			t.Errorf("%s: %d, want %d", url, w.Code, want)
 		}
 	}
+	// Build reuses an existing root file system.
 	ready := a.Builder(t.TempDir(), rootfs.Container(rootfs.Default()))
 	if err := os.Mkdir(ready.Path(), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if path, err := a.Build(t.Context(), ready.Dir, rootfs.Container(rootfs.Default())); err != nil || path != ready.Path() {
-		t.Errorf("what is built was built again: %s, %v", path, err)
+		t.Errorf("Build = %s, %v; want the existing %s", path, err, ready.Path())
 	}
 }
 

@@ -1,3 +1,3 @@
-// Package archive is the Debian archive as this host sees it: the sources in its apt configuration, a caching proxy for
-// machines, and the root file systems that are built through the same cache.
+// Package archive gives access to the Debian package archive through the mirrors in this host's apt configuration. It provides a
+// caching proxy for machines, and builds root file systems through the same cache.
 package archive

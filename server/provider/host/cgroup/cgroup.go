@@ -30,11 +30,11 @@ func Root() (string, error) {
 	return "", errs.New(errs.Unsupported, "cannot find a cgroup2 hierarchy").WithHint("mount -t cgroup2 cgroup2 /sys/fs/cgroup/unified")
 }
 
-// Group is a cgroup2 directory, which may not exist. A provider's groups are two levels below the root: its scope, and
-// below it one for each machine.
+// Group is a cgroup2 directory, which may not exist. A machine's group is ROOT/SCOPE/MACHINE, where SCOPE is the name that marks a
+// provider's resources on the host.
 type Group struct{ Dir string }
 
-// Of returns the group of a machine; an empty id is that of the scope itself.
+// Of returns the group of the machine with the given id. If id is empty, it returns the parent group of all the scope's machines.
 func Of(scope, id string) (Group, error) {
 	root, err := Root()
 	return Group{filepath.Join(root, scope, id)}, err
@@ -48,7 +48,8 @@ type Limits struct {
 // maxTasks bounds the processes and threads of a machine, against fork bombs.
 const maxTasks = 32768
 
-// Create makes the directory and sets the limits for which the hierarchy has controllers; hybrid hosts have none there.
+// Create creates the group and sets its limits. It skips a limit whose controller is unavailable, as all are on hybrid (cgroup v1 and
+// v2) hosts.
 func (g Group) Create(l Limits) error {
 	if err := os.MkdirAll(g.Dir, 0o755); err != nil {
 		return err
@@ -73,9 +74,9 @@ func (g Group) Create(l Limits) error {
 	return nil
 }
 
-// Below creates a child cgroup with the group's controllers. The group itself can then hold no processes (cgroups(7), "no internal
+// CreateChild creates a child cgroup with the group's controllers. The group itself can then hold no processes (cgroups(7), "no internal
 // processes").
-func (g Group) Below(name string) (string, error) {
+func (g Group) CreateChild(name string) (string, error) {
 	dir := filepath.Join(g.Dir, name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
@@ -98,11 +99,11 @@ func enableControllers(dir string) {
 	}
 }
 
-// Destroy kills every process below and removes the directories. It succeeds when there are none.
+// Destroy kills every process in the group and its descendants, and removes their directories. It succeeds if the group does not exist.
 func (g Group) Destroy(ctx context.Context) error {
 	for {
 		populated, err := g.populated()
-		if removed(err) {
+		if isGone(err) {
 			return nil
 		}
 		if err != nil {
@@ -113,7 +114,7 @@ func (g Group) Destroy(ctx context.Context) error {
 			if !errors.Is(err, unix.EBUSY) { // EBUSY: the last process is still exiting
 				return err
 			}
-		} else if err := g.kill(); err != nil && !removed(err) {
+		} else if err := g.kill(); err != nil && !isGone(err) {
 			return err
 		}
 		select {
@@ -124,8 +125,8 @@ func (g Group) Destroy(ctx context.Context) error {
 	}
 }
 
-// removed reports whether err means that the cgroup is gone. Files that were already open return ENODEV.
-func removed(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) }
+// isGone reports whether err means that the cgroup is gone. Files that were already open return ENODEV.
+func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV) }
 
 func (g Group) populated() (bool, error) {
 	events, err := os.ReadFile(filepath.Join(g.Dir, "cgroup.events"))
@@ -158,7 +159,7 @@ func (g Group) kill() error {
 // removeTree removes cgroup directories, deepest first; their files go with them.
 func removeTree(dir string) error {
 	entries, err := os.ReadDir(dir)
-	if removed(err) {
+	if isGone(err) {
 		return nil
 	}
 	if err != nil {
@@ -171,7 +172,7 @@ func removeTree(dir string) error {
 			}
 		}
 	}
-	if err := unix.Rmdir(dir); err != nil && !removed(err) {
+	if err := unix.Rmdir(dir); err != nil && !isGone(err) {
 		return &fs.PathError{Op: "rmdir", Path: dir, Err: err}
 	}
 	return nil

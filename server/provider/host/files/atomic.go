@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/linux"
 )
 
-// WriteJSON replaces a file by the value, indented, as [Write] does.
+// WriteJSON atomically replaces a file with the indented JSON encoding of value. See [Write].
 func WriteJSON(path string, value any) error {
 	data, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
@@ -63,7 +63,7 @@ func SyncAll(dir string) error {
 	return errors.Join(linux.Syncfs(int(f.Fd())), f.Close())
 }
 
-// ReadJSON reads what WriteJSON wrote. An absent file is fs.ErrNotExist.
+// ReadJSON decodes a JSON file. It returns fs.ErrNotExist if the file is missing.
 func ReadJSON(path string, into any) error {
 	data, err := os.ReadFile(path)
 	if err != nil {

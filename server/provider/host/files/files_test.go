@@ -10,7 +10,7 @@ import (
 
 func TestLockOfRemovedFile(t *testing.T) {
 	path := t.TempDir() + "/lock"
-	first, err := Acquire(t.Context(), path, func() { t.Error("waited for nobody") })
+	first, err := Acquire(t.Context(), path, func() { t.Error("Acquire waited for a free lock") })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,8 +27,8 @@ func TestLockOfRemovedFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := <-second
-	if l == nil || !current(l.file, path) {
-		t.Fatal("the lock is not the named file's")
+	if l == nil || !isStillAt(l.file, path) {
+		t.Fatal("the waiter did not lock the file that is at the path")
 	}
 	l.Release()
 }
@@ -41,7 +41,7 @@ func TestLockWaits(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	if _, err := Acquire(ctx, path, cancel); err == nil {
-		t.Error("two have the lock")
+		t.Error("Acquire succeeded while the lock was held")
 	}
 	held.Release()
 	held, err = Acquire(t.Context(), path, nil)
@@ -60,7 +60,7 @@ func TestTail(t *testing.T) {
 		}
 		got, err := Tail(dir, name, limit)
 		if want := content[max(0, len(content)-limit):]; err != nil || string(got) != want {
-			t.Errorf("%s: %d bytes, %v", name, len(got), err)
+			t.Errorf("%s: got %d bytes, %v; want the last %d", name, len(got), err, len(want))
 		}
 	}
 	if err := os.Symlink("/etc/passwd", dir+"/link"); err != nil {
@@ -68,7 +68,7 @@ func TestTail(t *testing.T) {
 	}
 	for _, name := range []string{"link", ".", "absent", "../x"} {
 		if got, err := Tail(dir, name, limit); err == nil {
-			t.Errorf("%s: read %q", name, got)
+			t.Errorf("%s: read %q, want an error", name, got)
 		}
 	}
 }
@@ -80,12 +80,12 @@ func TestJSON(t *testing.T) {
 	}
 	var got map[string]int
 	if err := ReadJSON(path, &got); err != nil || got["a"] != 1 {
-		t.Errorf("read %v, %v", got, err)
+		t.Errorf("read %v, %v; want map[a:1]", got, err)
 	}
 	if err := Write(path, []byte("{")); err != nil {
 		t.Fatal(err)
 	}
 	if err := ReadJSON(path, &got); err == nil {
-		t.Error("half a file was read")
+		t.Error("ReadJSON accepted a truncated file")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lock is an exclusive lock on a file that other goroutines and processes respect. It ends with its process.
+// Lock is an exclusive flock(2) lock, which works across goroutines and processes. It is released when its process exits.
 type Lock struct{ file *os.File }
 
 // Acquire creates and locks a file, waiting until ctx ends. If the lock is held it calls waiting once, unless that is nil. The
@@ -22,11 +22,11 @@ func Acquire(ctx context.Context, path string, waiting func()) (*Lock, error) {
 			return nil, err
 		}
 		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
-		if err == nil && current(f, path) {
+		if err == nil && isStillAt(f, path) {
 			return &Lock{f}, nil
 		}
-		if closed := f.Close(); closed != nil {
-			return nil, closed
+		if closeErr := f.Close(); closeErr != nil {
+			return nil, closeErr
 		}
 		if err == nil {
 			continue // the file was removed
@@ -46,13 +46,14 @@ func Acquire(ctx context.Context, path string, waiting func()) (*Lock, error) {
 	}
 }
 
-func current(f *os.File, path string) bool {
-	mine, err := f.Stat()
+// isStillAt reports whether path still names the open file f.
+func isStillAt(f *os.File, path string) bool {
+	opened, err := f.Stat()
 	if err != nil {
 		return false
 	}
 	named, err := os.Stat(path)
-	return err == nil && os.SameFile(mine, named)
+	return err == nil && os.SameFile(opened, named)
 }
 
 // Release unlocks the file and leaves it in place.

@@ -24,7 +24,8 @@ type Host struct {
 	linkName func(id string) string
 }
 
-// OpenHost creates the directories of a complete site. linkName returns the name of the host's end of a machine's link.
+// OpenHost creates the site's directories and returns its Host. Site.Complete must have been called. linkName returns the name of a
+// machine's network interface on the host.
 func OpenHost(site host.Site, log *slog.Logger, linkName func(id string) string) (h Host, err error) {
 	h = Host{Log: log, Scope: site.Scope(), Archive: archive.Open(site.Archive), linkName: linkName}
 	if h.Machines, err = Open(site.DataDir); err != nil {
@@ -53,15 +54,15 @@ func (h *Host) Serve(ctx context.Context, prepare func(context.Context) (string,
 	if err != nil {
 		return err
 	}
-	var beside sync.WaitGroup
-	defer beside.Wait()
-	beside.Go(func() {
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() {
 		if _, err := prepare(ctx); err != nil && ctx.Err() == nil {
 			h.Log.ErrorContext(ctx, "cannot build image", "error", err)
 		}
 	})
 	for _, loop := range loops {
-		beside.Go(loop)
+		background.Go(loop)
 	}
 	h.Networks.Serve(ctx, proxy)
 	return nil

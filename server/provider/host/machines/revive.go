@@ -15,10 +15,13 @@ import (
 // reviveInterval is how often Revive looks for abandoned machines.
 const reviveInterval = 5 * time.Second
 
-// Revive restarts abandoned machines with their disks until ctx ends, for example after a host reboot. It calls start under the
-// machine's lock and retries until that succeeds.
-func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id string) bool, start func(context.Context, *provisionrv1.LaunchRequest) error) {
-	logged := map[string]string{}
+// Revive restarts abandoned machines with their existing disks until ctx ends. A machine is abandoned if it should be running but
+// nothing will start it, for example after a host reboot. Revive calls start under the machine's lock, and retries until start
+// succeeds.
+func (s *Store) Revive(
+	ctx context.Context, log *slog.Logger, abandoned func(id string) bool, start func(context.Context, *provisionrv1.LaunchRequest) error,
+) {
+	lastLoggedErr := map[string]string{}
 	for {
 		ids, err := s.IDs()
 		if err != nil {
@@ -28,14 +31,14 @@ func (s *Store) Revive(ctx context.Context, log *slog.Logger, abandoned func(id 
 			if !abandoned(id) {
 				continue
 			}
-			err := s.start(ctx, id, abandoned, start)
-			switch _, missing := s.Request(id); {
+			err := s.callLockedIf(ctx, id, abandoned, start)
+			switch _, readErr := s.Request(id); {
 			case ctx.Err() != nil:
-			case errors.Is(missing, fs.ErrNotExist): // It only looked abandoned while it was being deleted.
+			case errors.Is(readErr, fs.ErrNotExist): // It only looked abandoned while it was being deleted.
 			case err == nil:
 				log.InfoContext(ctx, "machine started again", "machine", id)
-			case logged[id] != err.Error():
-				logged[id] = err.Error()
+			case lastLoggedErr[id] != err.Error():
+				lastLoggedErr[id] = err.Error()
 				log.WarnContext(ctx, "cannot start machine again yet", "machine", id, "error", err)
 			}
 		}
@@ -50,7 +53,7 @@ func (s *Store) Restart(ctx context.Context, id string, reset func(context.Conte
 	return host.Unknown("cannot restart machine "+id+": %w", s.withMachine(ctx, id, reset))
 }
 
-// Start is like Restart, for a function that boots the machine unless it runs.
+// Start is like Restart, but calls boot, which must start the machine unless it is already running.
 func (s *Store) Start(ctx context.Context, id string, boot func(context.Context, *provisionrv1.LaunchRequest) error) error {
 	return host.Unknown("cannot start machine "+id+": %w", s.withMachine(ctx, id, boot))
 }
@@ -62,25 +65,30 @@ func (s *Store) withMachine(ctx context.Context, id string, f func(context.Conte
 		return absent
 	}
 	// Taking the lock of an absent machine would leave its file behind.
-	if request, err := s.Request(id); errors.Is(err, fs.ErrNotExist) || err == nil && request == nil {
+	request, err := s.Request(id)
+	partlyRemoved := err == nil && request == nil
+	if errors.Is(err, fs.ErrNotExist) || partlyRemoved {
 		return absent
 	}
-	return s.start(ctx, id, func(string) bool { return true }, f)
+	return s.callLockedIf(ctx, id, func(string) bool { return true }, f)
 }
 
-// start calls start under a machine's lock, if it is still due then.
-func (s *Store) start(ctx context.Context, id string, due func(id string) bool, start func(context.Context, *provisionrv1.LaunchRequest) error) error {
+// callLockedIf locks a machine and calls f with its launch request, provided that needed is true once the lock is held. It fails for a
+// terminated machine.
+func (s *Store) callLockedIf(
+	ctx context.Context, id string, needed func(id string) bool, f func(context.Context, *provisionrv1.LaunchRequest) error,
+) error {
 	lock, err := s.Lock(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer lock.Release()
 	request, err := s.Request(id)
-	if err != nil || request == nil || !due(id) {
+	if err != nil || request == nil || !needed(id) {
 		return err
 	}
-	if err := s.CheckBuried(id); err != nil {
+	if err := s.CheckNotTerminated(id); err != nil {
 		return err
 	}
-	return start(ctx, request)
+	return f(ctx, request)
 }

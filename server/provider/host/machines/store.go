@@ -21,17 +21,17 @@ import (
 
 const requestFile = "request.json"
 
-// Store is the machines below a directory, shared by all processes that use it:
+// Store records a provider's machines in a directory, which several processes may share:
 //
 //	machines/ID/request.json the launch request
 //	locks/ID                 one lock per machine
-//	gone/ID                  the machine was terminated
+//	gone/ID                  a tombstone for a terminated machine
 type Store struct{ dir string }
 
-// Open makes the directories below dir.
+// Open returns the store in dir, creating its directories if needed.
 func Open(dir string) (*Store, error) {
 	s := &Store{dir}
-	for _, d := range []string{s.Dir(), s.locks(), s.gone()} {
+	for _, d := range []string{s.Dir(), s.locksDir(), s.tombstonesDir()} {
 		if err := os.MkdirAll(d, 0o700); err != nil {
 			return nil, err
 		}
@@ -39,22 +39,22 @@ func Open(dir string) (*Store, error) {
 	return s, nil
 }
 
-// Dir has the machines' directories.
+// Dir returns the parent of the machines' directories.
 func (s *Store) Dir() string { return filepath.Join(s.dir, "machines") }
 
-func (s *Store) locks() string { return filepath.Join(s.dir, "locks") }
-func (s *Store) gone() string  { return filepath.Join(s.dir, "gone") }
+func (s *Store) locksDir() string      { return filepath.Join(s.dir, "locks") }
+func (s *Store) tombstonesDir() string { return filepath.Join(s.dir, "gone") }
 
 // Path is the machine's directory, whether it exists or not.
 func (s *Store) Path(id string) string { return filepath.Join(s.Dir(), id) }
 
 // Lock takes the machine's lock, which every change needs.
 func (s *Store) Lock(ctx context.Context, id string) (*files.Lock, error) {
-	return files.Acquire(ctx, filepath.Join(s.locks(), id), nil)
+	return files.Acquire(ctx, filepath.Join(s.locksDir(), id), nil)
 }
 
-// Commit makes the machine's directory with the request, all at once: a directory with a temporary name is renamed. The
-// name has a dot, which no machine id has.
+// Commit atomically creates the machine's directory with the request in it, by renaming a temporary directory. The temporary name
+// contains a dot, so it cannot be mistaken for a machine id.
 func (s *Store) Commit(request *provisionrv1.LaunchRequest) error {
 	data, err := protojson.Marshal(request)
 	if err != nil {
@@ -97,42 +97,42 @@ func (s *Store) Request(id string) (*provisionrv1.LaunchRequest, error) {
 	return request, nil
 }
 
-// Remove removes the directory, and what an interrupted Commit left.
+// Remove removes the machine's directory, and the temporary directory of an interrupted Commit.
 func (s *Store) Remove(id string) error {
 	return errors.Join(os.RemoveAll(s.Path(id)+".tmp"), os.RemoveAll(s.Path(id)))
 }
 
-// buriedLimit bounds how many terminated machines are remembered; the older half is forgotten then.
-const buriedLimit = 4096
+// tombstoneLimit bounds the number of tombstones. When it is exceeded, the older half is deleted.
+const tombstoneLimit = 4096
 
-// Bury remembers that the machine was terminated: a launch that comes late must not recreate it, because its token may be used up. Call
-// it before anything of the machine is removed.
-func (s *Store) Bury(id string) error {
-	if err := os.WriteFile(filepath.Join(s.gone(), id), nil, 0o600); err != nil {
+// MarkTerminated writes a tombstone for the machine, so that a delayed launch cannot recreate it with a join token that may already be
+// used. Call it before removing any of the machine's resources.
+func (s *Store) MarkTerminated(id string) error {
+	if err := os.WriteFile(filepath.Join(s.tombstonesDir(), id), nil, 0o600); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(s.gone())
-	if err != nil || len(entries) <= buriedLimit {
+	entries, err := os.ReadDir(s.tombstonesDir())
+	if err != nil || len(entries) <= tombstoneLimit {
 		return err
 	}
-	age := map[string]time.Time{}
+	modTimes := map[string]time.Time{}
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil { // otherwise another process removed it
-			age[e.Name()] = info.ModTime()
+			modTimes[e.Name()] = info.ModTime()
 		}
 	}
-	oldest := slices.SortedFunc(maps.Keys(age), func(a, b string) int { return age[a].Compare(age[b]) })
+	oldest := slices.SortedFunc(maps.Keys(modTimes), func(a, b string) int { return modTimes[a].Compare(modTimes[b]) })
 	for _, name := range oldest[:len(oldest)/2] {
-		if err := os.Remove(filepath.Join(s.gone(), name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Remove(filepath.Join(s.tombstonesDir(), name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-// CheckBuried returns an Unknown error for a machine that was terminated.
-func (s *Store) CheckBuried(id string) error {
-	if _, err := os.Stat(filepath.Join(s.gone(), id)); errors.Is(err, fs.ErrNotExist) {
+// CheckNotTerminated returns an Unknown error for a machine that was terminated.
+func (s *Store) CheckNotTerminated(id string) error {
+	if _, err := os.Stat(filepath.Join(s.tombstonesDir(), id)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
@@ -152,10 +152,10 @@ func (s *Store) IDs() ([]string, error) {
 	return ids, err
 }
 
-// Left returns the ids of machines that have a directory in the store or in other.
-func (s *Store) Left(other string) ([]string, error) {
+// RemainingIDs returns the sorted ids of the machines that have a directory in the store or in otherDir.
+func (s *Store) RemainingIDs(otherDir string) ([]string, error) {
 	left := map[string]bool{}
-	for _, dir := range []string{s.Dir(), other} {
+	for _, dir := range []string{s.Dir(), otherDir} {
 		entries, err := os.ReadDir(dir)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err
@@ -169,8 +169,8 @@ func (s *Store) Left(other string) ([]string, error) {
 	return slices.Sorted(maps.Keys(left)), nil
 }
 
-// List yields the instances that read finds, as provider.Provider's List does. Read returns fs.ErrNotExist for a machine
-// that was removed meanwhile.
+// List implements provider.Provider's List by calling read for each machine. read must return fs.ErrNotExist for a machine that was
+// removed in the meantime.
 func (s *Store) List(ctx context.Context, read func(id string) (provider.Instance, error)) iter.Seq2[provider.Instance, error] {
 	return func(yield func(provider.Instance, error) bool) {
 		ids, err := s.IDs()
@@ -194,7 +194,7 @@ func (s *Store) List(ctx context.Context, read func(id string) (provider.Instanc
 	}
 }
 
-// Close removes the directories, which must have no machines any more.
+// Close deletes the store's directories. All machines must have been removed.
 func (s *Store) Close() error {
-	return errors.Join(os.RemoveAll(s.Dir()), os.RemoveAll(s.locks()), os.RemoveAll(s.gone()))
+	return errors.Join(os.RemoveAll(s.Dir()), os.RemoveAll(s.locksDir()), os.RemoveAll(s.tombstonesDir()))
 }

@@ -25,7 +25,7 @@ func (h *Host) Terminate(ctx context.Context, id, _ string) error {
 	if err != nil {
 		return host.Unknown("cannot terminate machine "+id+": %w", err)
 	}
-	if err := errors.Join(h.Machines.Bury(id), h.Destroy(ctx, id)); err != nil {
+	if err := errors.Join(h.Machines.MarkTerminated(id), h.Destroy(ctx, id)); err != nil {
 		lock.Release()
 		return provider.Errorf(provider.Unknown, "cannot terminate machine %s: %w", id, err)
 	}
@@ -53,12 +53,12 @@ func (h *Host) Destroy(ctx context.Context, id string) error {
 // Cleanup removes the provider's machines, links, rules, cgroups and DataDir, and restores the host's sysctls. No server may be
 // running. It continues after errors and returns all of them; a later call removes the rest.
 func (h *Host) Cleanup(ctx context.Context) error {
-	all, err := cgroup.Of(h.Scope, "")
+	parentGroup, err := cgroup.Of(h.Scope, "")
 	if err != nil {
 		return err
 	}
 	// A machine may have only a cgroup or only a directory left.
-	ids, err := h.Machines.Left(all.Dir)
+	ids, err := h.Machines.RemainingIDs(parentGroup.Dir)
 	if err != nil {
 		return provider.Errorf(provider.Unknown, "cannot clean up: %w", err)
 	}
@@ -66,7 +66,7 @@ func (h *Host) Cleanup(ctx context.Context) error {
 	for _, id := range ids {
 		failed = errors.Join(failed, h.Terminate(ctx, id, ""))
 	}
-	failed = errors.Join(failed, all.Destroy(ctx), h.Networks.Remove(ctx))
+	failed = errors.Join(failed, parentGroup.Destroy(ctx), h.Networks.Remove(ctx))
 	if failed != nil {
 		return fmt.Errorf("cannot clean up: %w", failed)
 	}

@@ -1,8 +1,10 @@
-// Package network makes the networks of a provider's machines on this host: a bridge for each, with the gateway's address,
-// masquerading, and on the gateway a package proxy and a time server.
+// Package network sets up the networks of machines that run on this host. Each network is a Linux bridge that has the gateway address.
+// A caching apt proxy and an NTP server listen on that address.
 //
-// A provider has one nft table, replaced in one transaction. Machines reach the world, and with their own addresses those of their
-// cluster's other networks on this host, if one of the two networks is routed. The world reaches machines only through this host's own
-// connections and answers. The few settings of the host's kernel that machines need are raised while any provider on the host holds them,
-// and restored by the last one to release them.
+// Each provider has one nftables table, which is replaced in one transaction. Outbound traffic is masqueraded. Traffic between two of a
+// cluster's networks on this host is forwarded without NAT if at least one of the two is routed (see [Network]). From elsewhere,
+// machines receive only connections made by the host itself and replies to their own connections.
+//
+// Machines need a few host-wide sysctls raised, such as IP forwarding. These stay raised while any provider on the host uses them, and
+// the last provider to release them restores the original values.
 package network

@@ -19,32 +19,37 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host"
 )
 
-// checkOverlap refuses a range that the host already has on another link: machines or the host's own network would be cut off.
+// checkOverlap returns Invalid if the network's range overlaps that of a host interface other than the network's own bridge. An overlap
+// would cut off either the machines or the host's own network.
 func checkOverlap(n Network, bridge string) error {
 	addresses, err := rtnl.Dump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_V4) })
 	if err != nil {
 		return fmt.Errorf("cannot list the host's addresses: %w", err)
 	}
-	own, _ := netlink.LinkByName(bridge) // nil when it is not there yet
+	ownBridge, _ := netlink.LinkByName(bridge) // nil when it is not there yet
 	for _, a := range addresses {
 		ip, ok := netip.AddrFromSlice(a.IP.To4())
 		bits, _ := a.Mask.Size()
-		if !ok || (own != nil && a.LinkIndex == own.Attrs().Index) {
+		onOwnBridge := ownBridge != nil && a.LinkIndex == ownBridge.Attrs().Index
+		if !ok || onOwnBridge {
 			continue
 		}
 		if other := netip.PrefixFrom(ip, bits); other.Overlaps(n.Prefix) {
-			return provider.Errorf(provider.Invalid, "range %s overlaps the host's address %s: choose another range for the network", n.Prefix, other)
+			return provider.Errorf(provider.Invalid, "range %s overlaps the host's address %s: choose another range for the network",
+				n.Prefix, other)
 		}
 	}
 	return nil
 }
 
+// ensureBridge creates the network's bridge if needed, gives it the gateway address and brings it up. The alias marks the bridge as the
+// provider's for removeLinks, and group is the interface group that the firewall rules match.
 func ensureBridge(n Network, name, alias string, group int) error {
 	link, err := netlink.LinkByName(name)
 	if errors.As(err, new(netlink.LinkNotFoundError)) {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name = name
-		// A fixed address: else the bridge changes it with its ports and machines lose their neighbour entry.
+		// Without a fixed MAC address, a bridge changes its address as ports come and go, which makes the machines' ARP entries stale.
 		attrs.HardwareAddr = host.HardwareAddress(name)
 		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil && !errors.Is(err, os.ErrExist) {
 			return fmt.Errorf("bridge %s: %w", name, err)

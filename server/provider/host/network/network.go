@@ -24,63 +24,70 @@ import (
 // proxyPort is where the apt proxy listens on every gateway.
 const proxyPort = 3142
 
-// Network is a validated network, and also its record on disk.
+// Network is the validated configuration of one bridge network on this host. It is also stored on disk as JSON.
 type Network struct {
 	Name    string       `json:"name"`
 	Prefix  netip.Prefix `json:"prefix"`
 	Gateway netip.Addr   `json:"gateway"`
-	// Routed is Network.host_routes. It is never taken back.
+	// Routed means that the host forwards traffic, without NAT, between this network and the cluster's other networks on the host. It
+	// comes from Network.host_routes, which is false only for networks created by release 0.2.0 or earlier. Once set, it stays set.
 	Routed bool `json:"routed,omitempty"`
-	// BlockUnrouted keeps the network apart from those that are not routed to it. Without it, a network that is not routed reaches the
-	// provider's others whose names sort after its own, and machines may rely on that. It is never taken back either.
+	// BlockUnrouted drops all traffic between this network and another if neither is routed. Without it, the order of the firewall
+	// rules lets an unrouted network reach the provider's networks whose names sort after its own: "a" reaches "b", but "b" does not
+	// reach "a". Machines in existing networks may rely on that, so it is set automatically only for new networks. Once set, it stays
+	// set.
 	BlockUnrouted bool `json:"blockUnrouted,omitempty"`
 }
 
-// Parse validates a network's specification. Only IPv4 ranges are masqueraded.
+// Parse validates a network's specification. It accepts only IPv4 ranges, because only IPv4 is masqueraded. The gateway defaults to the
+// first host address of the range.
 func Parse(n *provisionrv1.Network) (Network, error) {
 	name, spec := n.GetMetadata().GetName(), n.GetSpec()
-	refuse := func(format string, args ...any) (Network, error) {
+	invalid := func(format string, args ...any) (Network, error) {
 		return Network{}, provider.Errorf(provider.Invalid, "cannot use network "+name+": "+format, args...)
 	}
 	if !host.ValidID(name) {
-		return refuse("invalid name %q", name)
+		return invalid("invalid name %q", name)
 	}
 	prefix, err := netip.ParsePrefix(spec.GetCidr())
 	if err != nil {
-		return refuse("invalid range: %w", err)
+		return invalid("invalid range: %w", err)
 	}
 	if !prefix.Addr().Is4() || prefix.Bits() < 8 || prefix.Bits() > 29 {
-		return refuse("range %s: networks of a host are IPv4 and between /8 and /29", prefix)
+		return invalid("range %s: networks of a host are IPv4 and between /8 and /29", prefix)
 	}
 	prefix = prefix.Masked()
 	gateway := prefix.Addr().Next()
 	if spec.GetGateway() != "" {
-		if gateway, err = netip.ParseAddr(spec.GetGateway()); err != nil || !prefix.Contains(gateway) || gateway == prefix.Addr() {
-			return refuse("gateway %q is not a host's address in %s", spec.GetGateway(), prefix)
+		gateway, err = netip.ParseAddr(spec.GetGateway())
+		if err != nil || !prefix.Contains(gateway) || gateway == prefix.Addr() {
+			return invalid("gateway %q is not a host's address in %s", spec.GetGateway(), prefix)
 		}
 	}
 	return Network{Name: name, Prefix: prefix, Gateway: gateway, Routed: n.GetHostRoutes(), BlockUnrouted: spec.GetBlockUnrouted()}, nil
 }
 
-// replacing returns the network with what it keeps of its earlier record, which is zero if it is new. A starting server ensures its own
-// network from its flags, which say nothing of routes.
-func (n Network) replacing(known Network) Network {
-	n.Routed = n.Routed || known.Routed
-	n.BlockUnrouted = n.BlockUnrouted || known.BlockUnrouted || known == Network{}
+// withStoredFlags returns n with Routed and BlockUnrouted carried over from its stored record, which is zero for a new network. They
+// must be carried over because a starting server sets up its own network from its command line, which has no routing options.
+func (n Network) withStoredFlags(stored Network) Network {
+	isNew := stored == Network{}
+	n.Routed = n.Routed || stored.Routed
+	n.BlockUnrouted = n.BlockUnrouted || stored.BlockUnrouted || isNew
 	return n
 }
 
 // Config of a Manager.
 type Config struct {
-	// Cluster is the id of the cluster, Scope marks the provider's resources; see package host. Both are required.
+	// Cluster is the id of the cluster. Scope is the name that marks the provider's links and nftables table: see [host.Scope]. Both
+	// are required.
 	Cluster, Scope string
-	// Dir holds networks/NAME.json, written before the network's bridge is made, and their lock. Required.
+	// Dir contains a record networks/NAME.json for each network, written before its bridge is created, and a lock file. Required.
 	Dir string
 	// Logger is required.
 	Logger *slog.Logger
 }
 
-// Manager has the networks of one provider. It is safe for concurrent use, also by several processes.
+// Manager creates and removes the networks of one provider. It is safe for concurrent use, also by several processes.
 type Manager struct {
 	config Config
 
@@ -90,31 +97,31 @@ type Manager struct {
 	changed  chan struct{}
 }
 
-// Open makes the directory and reads the networks that are recorded in it. It changes nothing else on the host.
+// Open returns a Manager with the networks recorded in config.Dir. It creates the directory, but changes nothing else on the host.
 func Open(config Config) (*Manager, error) {
 	m := &Manager{config: config, changed: make(chan struct{})}
-	err := os.MkdirAll(m.records(), 0o700)
+	err := os.MkdirAll(m.recordsDir(), 0o700)
 	if err != nil {
 		return nil, err
 	}
-	m.networks, err = readNetworks(m.records())
+	m.networks, err = readNetworks(m.recordsDir())
 	return m, err
 }
 
-func (m *Manager) records() string { return filepath.Join(m.config.Dir, "networks") }
-func (m *Manager) lock() string    { return filepath.Join(m.config.Dir, "networks.lock") }
+func (m *Manager) recordsDir() string { return filepath.Join(m.config.Dir, "networks") }
+func (m *Manager) lockPath() string   { return filepath.Join(m.config.Dir, "networks.lock") }
 
-// holder returns a scope without its constant prefix.
-func holder(scope string) string { return strings.TrimPrefix(scope, host.Scope("", "")) }
+// sysctlUser returns the name under which a provider registers its use of the raised sysctls: its scope without "provisionr-".
+func sysctlUser(scope string) string { return strings.TrimPrefix(scope, host.Scope("", "")) }
 
-// Bridge is the name of a network's bridge. It fits into the 15 characters of an interface's name.
+// Bridge returns the name of a network's bridge, which fits the 15-character limit for interface names.
 func (m *Manager) Bridge(name string) string { return bridgeName(m.config.Cluster, name) }
 
 func bridgeName(cluster, network string) string {
 	return "pvr" + host.Digest("bridge", cluster, network)
 }
 
-// Find returns a network that was ensured.
+// Find returns the named network, and reports whether it has been set up.
 func (m *Manager) Find(name string) (Network, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -122,7 +129,8 @@ func (m *Manager) Find(name string) (Network, bool) {
 	return n, ok
 }
 
-// Place validates a machine's placement: its network, and its address with the network's prefix length.
+// Place validates the network and address in a launch request. It returns the network, and the machine's address with the network's
+// prefix length, such as 10.0.0.5/24.
 func (m *Manager) Place(request *provisionrv1.LaunchRequest) (Network, netip.Prefix, error) {
 	n, ok := m.Find(request.GetNetwork())
 	if !ok {
@@ -150,10 +158,13 @@ func (m *Manager) Ensure(ctx context.Context, object *provisionrv1.Network) (*pr
 		return nil, host.Unknown("cannot make network "+n.Name+": %w", err)
 	}
 	if len(resolvers) == 0 {
-		m.config.Logger.WarnContext(ctx, "host has no resolver that machines can reach: they will only resolve the cluster's names", "network", n.Name)
+		m.config.Logger.WarnContext(ctx, "host has no resolver that machines can reach: they will only resolve the cluster's names",
+			"network", n.Name)
 	}
 	spec := proto.CloneOf(object.GetSpec())
-	spec.Cidr, spec.Gateway, spec.Managed = n.Prefix.String(), n.Gateway.String(), true
+	spec.Cidr = n.Prefix.String()
+	spec.Gateway = n.Gateway.String()
+	spec.Managed = true
 	spec.NtpServers = []string{n.Gateway.String()}
 	spec.HttpProxy = fmt.Sprintf("http://%s", netip.AddrPortFrom(n.Gateway, proxyPort))
 	spec.DnsServers = nil
@@ -165,21 +176,25 @@ func (m *Manager) Ensure(ctx context.Context, object *provisionrv1.Network) (*pr
 
 // ensure sets up the network on the host, writing its record first.
 func (m *Manager) ensure(ctx context.Context, n Network) error {
-	lock, err := files.Acquire(ctx, m.lock(), nil)
+	lock, err := files.Acquire(ctx, m.lockPath(), nil)
 	if err != nil {
 		return err
 	}
 	defer lock.Release()
-	path := filepath.Join(m.records(), n.Name+".json")
+	path := filepath.Join(m.recordsDir(), n.Name+".json")
 	bridge := m.Bridge(n.Name)
-	var known Network
-	if err := files.ReadJSON(path, &known); err == nil && (known.Prefix != n.Prefix || known.Gateway != n.Gateway) {
-		return provider.Errorf(provider.Invalid, "the range and gateway of network %s cannot change from %s and %s", n.Name, known.Prefix, known.Gateway)
+	var stored Network
+	hasRecord := files.ReadJSON(path, &stored) == nil
+	addressesDiffer := stored.Prefix != n.Prefix || stored.Gateway != n.Gateway
+	if hasRecord && addressesDiffer {
+		return provider.Errorf(provider.Invalid, "the range and gateway of network %s cannot change from %s and %s",
+			n.Name, stored.Prefix, stored.Gateway)
 	}
 	if err := checkOverlap(n, bridge); err != nil {
 		return err
 	}
-	if n = n.replacing(known); known != n {
+	n = n.withStoredFlags(stored)
+	if n != stored {
 		if err := files.WriteJSON(path, n); err != nil {
 			return err
 		}
@@ -187,14 +202,14 @@ func (m *Manager) ensure(ctx context.Context, n Network) error {
 	if err := ensureBridge(n, bridge, m.config.Scope, linkGroup(m.config.Cluster, n.Routed)); err != nil {
 		return err
 	}
-	networks, err := readNetworks(m.records())
+	networks, err := readNetworks(m.recordsDir())
 	if err != nil {
 		return err
 	}
-	if err := nft(ctx, ruleset(m.config.Scope, m.config.Cluster, networks)); err != nil {
+	if err := runNft(ctx, ruleset(m.config.Scope, m.config.Cluster, networks)); err != nil {
 		return err
 	}
-	if err := holdSysctls(ctx, holder(m.config.Scope)); err != nil {
+	if err := acquireSysctls(ctx, sysctlUser(m.config.Scope)); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -207,18 +222,18 @@ func (m *Manager) ensure(ctx context.Context, n Network) error {
 	return nil
 }
 
-// Release removes all of a provider's links, taps included, its rules and its hold on the host's settings, as a reboot would. It goes
-// on after an error; what could not be removed is removed by the next call.
+// Release undoes a provider's changes to the host's networking, as a reboot would. It removes the provider's links, including taps, and
+// its firewall rules, and releases the raised sysctls. It continues after an error, and can be called again to remove the rest.
 func Release(ctx context.Context, scope string) error {
-	return errors.Join(removeLinks(scope), removeRules(ctx, scope), releaseSysctls(ctx, holder(scope)))
+	return errors.Join(removeLinks(scope), removeRules(ctx, scope), releaseSysctls(ctx, sysctlUser(scope)))
 }
 
-// Remove is [Release], and also removes the records from which Serve would set the networks up again.
+// Remove calls [Release], and also removes the records from which Serve would set the networks up again.
 func (m *Manager) Remove(ctx context.Context) error {
 	if err := Release(ctx, m.config.Scope); err != nil {
 		return err
 	}
-	return errors.Join(os.RemoveAll(m.records()), os.RemoveAll(m.lock()))
+	return errors.Join(os.RemoveAll(m.recordsDir()), os.RemoveAll(m.lockPath()))
 }
 
 func readNetworks(dir string) (map[string]Network, error) {

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// hostResolvers returns the name servers of the host that machines can reach: those of /etc/resolv.conf, or where that
-// names a local stub, those that systemd-resolved itself asks (systemd-resolved.service(8)).
+// hostResolvers returns the host's name servers that machines can reach. It reads /etc/resolv.conf. If that file names no usable
+// server, for example only a loopback stub, it reads the upstream servers of systemd-resolved (systemd-resolved.service(8)).
 func hostResolvers(root fs.FS) ([]netip.Addr, error) {
 	for _, path := range []string{"etc/resolv.conf", "run/systemd/resolve/resolv.conf"} {
 		data, err := fs.ReadFile(root, path)
@@ -20,16 +20,16 @@ func hostResolvers(root fs.FS) ([]netip.Addr, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the host's resolvers: %w", err)
 		}
-		if servers := nameservers(string(data)); len(servers) > 0 {
+		if servers := parseNameservers(string(data)); len(servers) > 0 {
 			return servers, nil
 		}
 	}
 	return nil, nil
 }
 
-// nameservers returns up to three servers from a resolv.conf(5), the limit of resolvers. It skips IPv6 and loopback addresses,
+// parseNameservers returns the servers in a resolv.conf(5), up to the three that a resolver uses. It skips IPv6 and loopback addresses,
 // which machines cannot reach.
-func nameservers(resolvConf string) []netip.Addr {
+func parseNameservers(resolvConf string) []netip.Addr {
 	var servers []netip.Addr
 	for line := range strings.Lines(resolvConf) {
 		fields := strings.Fields(line)
@@ -37,7 +37,11 @@ func nameservers(resolvConf string) []netip.Addr {
 			continue
 		}
 		a, err := netip.ParseAddr(fields[1])
-		if err == nil && a.Is4() && !a.IsLoopback() && !a.IsUnspecified() && !slices.Contains(servers, a) && len(servers) < 3 {
+		if err != nil {
+			continue
+		}
+		reachable := a.Is4() && !a.IsLoopback() && !a.IsUnspecified()
+		if reachable && !slices.Contains(servers, a) && len(servers) < 3 {
 			servers = append(servers, a)
 		}
 	}

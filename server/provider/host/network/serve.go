@@ -17,25 +17,25 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Serve serves the package proxy and NTP on the gateways of all current and future networks until ctx ends. Networks that are
-// recorded are recreated first, so that machines work again after the host lost them. A service that cannot listen is tried again
-// every ten seconds.
+// Serve runs the package proxy and an NTP server on the gateway address of every current and future network until ctx ends. It first
+// recreates the networks recorded on disk, because the host may have lost them, for example in a reboot. A service that cannot listen
+// is retried every ten seconds.
 func (m *Manager) Serve(ctx context.Context, proxy http.Handler) {
 	m.restore(ctx)
 	var services sync.WaitGroup
 	defer services.Wait()
-	running := map[string]netip.Addr{}
+	servedGateways := map[string]netip.Addr{}
 	for {
 		m.mu.Lock()
 		networks, changed := maps.Clone(m.networks), m.changed
 		m.mu.Unlock()
 		for name, n := range networks {
-			if running[name] == n.Gateway {
+			if servedGateways[name] == n.Gateway {
 				continue
 			}
-			running[name] = n.Gateway
+			servedGateways[name] = n.Gateway
 			services.Go(func() { m.supervise(ctx, "package proxy", n, func() error { return serveProxy(ctx, proxy, n) }) })
-			services.Go(func() { m.supervise(ctx, "time server", n, func() error { return serveTime(ctx, n) }) })
+			services.Go(func() { m.supervise(ctx, "time server", n, func() error { return serveNTP(ctx, n) }) })
 		}
 		select {
 		case <-ctx.Done():
@@ -85,7 +85,8 @@ func serveProxy(ctx context.Context, cache http.Handler, n Network) error {
 	return server.Serve(listener)
 }
 
-// onlyFrom refuses clients from outside the network: they might reach the gateway's address through another interface.
+// onlyFrom wraps next to reject clients outside prefix. Listening on the gateway address is not enough, because outsiders might reach
+// that address through another interface.
 func onlyFrom(prefix netip.Prefix, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		client, err := netip.ParseAddrPort(r.RemoteAddr)
@@ -97,12 +98,12 @@ func onlyFrom(prefix netip.Prefix, next http.Handler) http.Handler {
 	})
 }
 
-func serveTime(ctx context.Context, n Network) error {
+func serveNTP(ctx context.Context, n Network) error {
 	// SO_REUSEADDR allows sharing the port with a time daemon of the host that listens on all addresses.
 	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error {
-		var failed error
-		err := c.Control(func(fd uintptr) { failed = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
-		return errors.Join(err, failed)
+		var sockoptErr error
+		err := c.Control(func(fd uintptr) { sockoptErr = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEADDR, 1) })
+		return errors.Join(err, sockoptErr)
 	}}
 	conn, err := config.ListenPacket(ctx, "udp4", netip.AddrPortFrom(n.Gateway, ntp.Port).String())
 	if err != nil {

@@ -13,12 +13,13 @@ func TestRestoreReportsALockThatCannotBeTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(m.lock(), 0o700); err != nil {
+	// A directory in place of the lock file makes locking fail.
+	if err := os.Mkdir(m.lockPath(), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	m.networks["vms"] = Network{Name: "vms"}
 	m.restore(t.Context())
-	if !strings.Contains(log.String(), m.lock()) {
+	if !strings.Contains(log.String(), m.lockPath()) {
 		t.Errorf("the log does not name the lock: %q", log.String())
 	}
 }

@@ -57,38 +57,39 @@ func bootID() (string, error) {
 	return strings.TrimSpace(string(id)), err
 }
 
-// Alive reports whether the process is running in or below the cgroup directory payload. An error, such as too many open files,
+// Alive reports whether the process is running in or below cgroupDir. An error, such as too many open files,
 // means that the answer is unknown.
-func (p Process) Alive(payload string) (bool, error) {
-	now, err := Find(p.PID)
-	if err != nil || now != p {
-		return false, unlessEnded(err)
+func (p Process) Alive(cgroupDir string) (bool, error) {
+	current, err := Find(p.PID)
+	if err != nil || current != p {
+		return false, ignoreExited(err)
 	}
 	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.PID))
-	return inCgroup(string(groups), payload), unlessEnded(err)
+	return inCgroup(string(groups), cgroupDir), ignoreExited(err)
 }
 
-// Outlived reports whether the host has booted since the process ran.
-func (p Process) Outlived() bool {
+// FromEarlierBoot reports whether the host has rebooted since the process started.
+func (p Process) FromEarlierBoot() bool {
 	boot, err := bootID()
 	return err == nil && p.Boot != boot
 }
 
-// unlessEnded drops errors that mean that the process is gone. Reading /proc fails with ESRCH while a process exits.
-func unlessEnded(err error) error {
+// ignoreExited drops errors that mean that the process is gone. Reading /proc fails with ESRCH while a process exits.
+func ignoreExited(err error) error {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return nil
 	}
 	return err
 }
 
-// inCgroup reports whether /proc/PID/cgroup has a cgroup2 line (hierarchy 0) at or below the directory payload. Where our
-// own cgroup namespace hides the upper part of the path, payload ends with what is shown; so suffixes are compared.
-func inCgroup(groups, payload string) bool {
+// inCgroup reports whether groups, the content of /proc/PID/cgroup, has a cgroup2 line (hierarchy 0) at or below cgroupDir. It compares
+// suffixes, because the reader's cgroup namespace may hide the upper part of the path. For example, "0::/m-1/init.scope" is in
+// /sys/fs/cgroup/provisionr-c/m-1.
+func inCgroup(groups, cgroupDir string) bool {
 	return slices.ContainsFunc(strings.Split(groups, "\n"), func(line string) bool {
 		path, ok := strings.CutPrefix(line, "0::")
 		for ; ok && len(path) > 1; path = filepath.Dir(path) {
-			if strings.HasSuffix(payload, path) {
+			if strings.HasSuffix(cgroupDir, path) {
 				return true
 			}
 		}

@@ -13,11 +13,11 @@ import (
 func TestParseStat(t *testing.T) {
 	state, start, err := parseStat("42 (a b) c) S 1 42 42 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 1 0 98765 0 0\n")
 	if err != nil || state != "S" || start != 98765 {
-		t.Errorf("got %q %d %v", state, start, err)
+		t.Errorf("got %q %d, %v; want state S and start time 98765", state, start, err)
 	}
 	for _, bad := range []string{"", "1 (x) S", "1 (x) S 1 1 1 0 -1 1 1 0 0 0 0 0 0 0 20 0 1 0 x"} {
 		if _, _, err := parseStat(bad); err == nil {
-			t.Errorf("%q was parsed", bad)
+			t.Errorf("%q was parsed, want an error", bad)
 		}
 	}
 }
@@ -25,7 +25,7 @@ func TestParseStat(t *testing.T) {
 func TestFind(t *testing.T) {
 	self, err := Find(os.Getpid())
 	if err != nil || self.Start == 0 || self.Boot == "" {
-		t.Fatalf("found %+v, %v", self, err)
+		t.Fatalf("found %+v, %v; want a start time and a boot id", self, err)
 	}
 	cmd := exec.Command("/bin/cat")
 	stdin, err := cmd.StdinPipe()
@@ -42,7 +42,7 @@ func TestFind(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Find(cmd.Process.Pid); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("an ended process: %v", err)
+		t.Errorf("an ended process: got %v, want fs.ErrNotExist", err)
 	}
 }
 
@@ -51,17 +51,18 @@ func TestAlive(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The group in which the test runs; "/" is not recognised, as it is everybody's.
+	// The test does not run in this cgroup.
 	const elsewhere = "/sys/fs/cgroup/elsewhere/m-1"
 	if alive, err := self.Alive(elsewhere); alive || err != nil {
-		t.Errorf("in another cgroup: %v, %v", alive, err)
+		t.Errorf("in another cgroup: Alive = %v, %v; want false, nil", alive, err)
 	}
 	other := self
 	other.Start++
 	if alive, err := other.Alive(elsewhere); alive || err != nil {
-		t.Errorf("another process with its pid: %v, %v", alive, err)
+		t.Errorf("another process with its pid: Alive = %v, %v; want false, nil", alive, err)
 	}
 
+	// If /proc cannot be read, Alive must return an error instead of reporting the process as dead.
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
@@ -71,11 +72,11 @@ func TestAlive(t *testing.T) {
 		t.Fatal(err)
 	}
 	alive, err := self.Alive(elsewhere)
-	if again := unix.Setrlimit(unix.RLIMIT_NOFILE, &limit); again != nil {
-		t.Fatal(again)
+	if restoreErr := unix.Setrlimit(unix.RLIMIT_NOFILE, &limit); restoreErr != nil {
+		t.Fatal(restoreErr)
 	}
 	if !errors.Is(err, unix.EMFILE) {
-		t.Errorf("without free descriptors: %v, %v", alive, err)
+		t.Errorf("without free descriptors: Alive = %v, %v; want EMFILE", alive, err)
 	}
 }
 
@@ -91,7 +92,7 @@ func TestInCgroup(t *testing.T) {
 		"1:name=systemd:/provisionr-c/m-1/payload\n0::/user.slice\n": false,
 	} {
 		if got := inCgroup(groups, payload); got != want {
-			t.Errorf("%q: %v", groups, got)
+			t.Errorf("inCgroup(%q) = %v, want %v", groups, got, want)
 		}
 	}
 }

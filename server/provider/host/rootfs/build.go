@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
-// Builder makes root file systems.
+// Builder builds a Debian root file system with mmdebstrap, and caches it.
 type Builder struct {
 	// Dir is the cache directory; it is created.
 	Dir string
@@ -28,9 +28,9 @@ type Builder struct {
 	Recipe Recipe
 	// Sources of the Debian archive, at least one.
 	Sources []Source
-	// Proxy is the URL of a caching proxy for the build; empty asks the sources directly.
+	// Proxy is the URL of a caching proxy for the build. If it is empty, packages are fetched directly.
 	Proxy string
-	// Progress gets a line at a time from one goroutine; nil discards them.
+	// Progress is called with each line of the build's output, from one goroutine. It may be nil.
 	Progress func(line string)
 }
 
@@ -39,7 +39,7 @@ const buildPrefix = ".build-"
 // Path is where the finished root file system is, or will be.
 func (b *Builder) Path() string { return filepath.Join(b.Dir, Hash(b.Recipe, b.Sources)) }
 
-// Ready reports whether it is built.
+// Ready reports whether the root file system has been built.
 func (b *Builder) Ready() bool {
 	_, err := os.Stat(b.Path())
 	return err == nil
@@ -62,7 +62,7 @@ func (b *Builder) Ensure(ctx context.Context) (string, error) {
 	if b.Ready() { // built while waiting for the lock
 		return b.Path(), nil
 	}
-	if err := files.RemoveMatching(filepath.Join(b.Dir, buildPrefix+"*")); err != nil { // of interrupted builds
+	if err := files.RemoveMatching(filepath.Join(b.Dir, buildPrefix+"*")); err != nil { // left by interrupted builds
 		return "", err
 	}
 	temp := filepath.Join(b.Dir, buildPrefix+Hash(b.Recipe, b.Sources))
@@ -92,7 +92,7 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 		args = append(args, `--customize-hook=chroot "$1" systemctl --quiet enable `+strings.Join(b.Recipe.Enabled, " "))
 	}
 	args = append(args,
-		// The proxy serves the build alone; it must not stay in the configuration.
+		// The proxy exists only during the build, so remove it from the image's apt configuration.
 		`--customize-hook=rm -f "$1/etc/apt/apt.conf.d/99mmdebstrap"`,
 		b.Recipe.Release.Codename, dir, "-")
 	cmd := exec.CommandContext(ctx, program, args...)
@@ -113,7 +113,8 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	_ = in.Close() // a pipe's Close never fails
 	lines := <-tail
 	if err != nil {
-		return errs.New(errs.Unavailable, "cannot build root file system: mmdebstrap: %w: %s", errors.Join(err, ctx.Err()), strings.Join(lines, "; ")).
+		return errs.New(errs.Unavailable, "cannot build root file system: mmdebstrap: %w: %s",
+			errors.Join(err, ctx.Err()), strings.Join(lines, "; ")).
 			WithHint("are the apt sources of the host reachable, and do they have all packages that they list?")
 	}
 	if err := finish(dir, b.Recipe, b.Sources); err != nil {
@@ -122,7 +123,7 @@ func (b *Builder) build(ctx context.Context, dir string) error {
 	return files.SyncAll(dir)
 }
 
-// relayOutput reports the build's lines and returns the last few, for an error.
+// relayOutput passes each line of the build's output to Progress, and returns the last few lines for an error message.
 func (b *Builder) relayOutput(r io.Reader) []string {
 	const keep = 8
 	var last []string

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// packages that every machine has.
-var packages = []string{
+// basePackages are installed in every machine.
+var basePackages = []string{
 	"systemd", "systemd-sysv", "dbus", "udev", "init", "cloud-init", "openssh-server", "iproute2", "iputils-ping", "nftables",
 	"chrony", "systemd-resolved", "ca-certificates", "curl", "python3-minimal", "sudo", "procps", "less", "gpgv", "netbase",
 	"debian-archive-keyring", "bind9-dnsutils",
@@ -19,14 +19,15 @@ var dpkgOptions = []string{
 }
 
 const (
-	cloudFile    = "etc/cloud/cloud.cfg.d/98_provisionr.cfg"
-	networkdFile = "etc/systemd/network/10-cloud-init-eth0.network.d/provisionr.conf"
+	cloudInitFile = "etc/cloud/cloud.cfg.d/98_provisionr.cfg"
+	networkdFile  = "etc/systemd/network/10-cloud-init-eth0.network.d/provisionr.conf"
 )
 
-// written are files that add to or replace those of the packages.
-var written = map[string]string{
-	// Only what the cloud-init stub uses. The locale module fails without the package locales; the rest costs seconds.
-	cloudFile: `datasource_list: [NoCloud, None]
+// baseFiles are written into every root file system after the packages, whose files they may replace.
+var baseFiles = map[string]string{
+	// Enable only the cloud-init modules that Provisionr's user-data uses. The locale module fails without the locales package, and the
+	// other modules add seconds to the boot.
+	cloudInitFile: `datasource_list: [NoCloud, None]
 locale: false
 manage_etc_hosts: false
 users: []
@@ -53,17 +54,18 @@ cloud_final_modules: [scripts-user, final-message]
 	"etc/machine-id":                              "",
 }
 
-// masked units would interfere with the machine's owner or are useless in a machine.
-var masked = []string{
+// maskedUnits would interfere with the machine's owner or are useless in a machine.
+var maskedUnits = []string{
 	"apt-daily.timer", "apt-daily-upgrade.timer", "e2scrub_all.timer", "e2scrub_reap.service", "fstrim.timer",
 	"dpkg-db-backup.timer", "man-db.timer", "systemd-firstboot.service", "cloud-init-hotplugd.socket", "console-getty.service", "getty@tty1.service",
 }
 
-// enabled units that Debian leaves off.
-var enabled = []string{"systemd-networkd.service"}
+// enabledUnits are needed, but disabled by default in Debian.
+var enabledUnits = []string{"systemd-networkd.service"}
 
-// removed paths: keys that each machine must make for itself, and the manual index that no one reads.
-var removed = []string{
+// removedPaths are deleted after the build: the keys and IDs that each machine must generate for itself, and the flag that makes man-db
+// rebuild its unused index.
+var removedPaths = []string{
 	"etc/ssh/ssh_host_ecdsa_key", "etc/ssh/ssh_host_ecdsa_key.pub", "etc/ssh/ssh_host_ed25519_key", "etc/ssh/ssh_host_ed25519_key.pub",
 	"etc/ssh/ssh_host_rsa_key", "etc/ssh/ssh_host_rsa_key.pub", "var/lib/man-db/auto-update", "var/lib/dbus/machine-id",
 }
@@ -74,7 +76,7 @@ func withIfupdown(r *Recipe) {
 	r.Packages = append(r.Packages, "ifupdown", "resolvconf")
 	r.Enabled = nil
 	delete(r.Files, networkdFile)
-	r.Files[cloudFile] = strings.Replace(r.Files[cloudFile], "['networkd']", "['eni']", 1)
+	r.Files[cloudInitFile] = strings.Replace(r.Files[cloudInitFile], "['networkd']", "['eni']", 1)
 	// This file holds the build host's resolvers.
 	r.Removed = append(r.Removed, "etc/resolvconf/resolv.conf.d/original")
 }

@@ -14,7 +14,7 @@ import (
 	"slices"
 )
 
-// Recipe is what a root file system is made from.
+// Recipe describes how to build a Debian root file system.
 type Recipe struct {
 	Release Release
 	// Packages besides the essential ones.
@@ -23,7 +23,7 @@ type Recipe struct {
 	Files map[string]string
 	// Masked lists the systemd units to mask.
 	Masked []string
-	// Enabled units that Debian leaves off.
+	// Enabled lists the systemd units to enable.
 	Enabled []string
 	// Removed lists the paths to delete, such as keys that each machine must generate itself.
 	Removed []string
@@ -32,8 +32,8 @@ type Recipe struct {
 // Container returns the recipe for machines that share the host's kernel.
 func Container(release Release) Recipe {
 	r := Recipe{
-		Release: release, Packages: slices.Clone(packages), Files: maps.Clone(written),
-		Masked: slices.Clone(masked), Enabled: slices.Clone(enabled), Removed: slices.Clone(removed),
+		Release: release, Packages: slices.Clone(basePackages), Files: maps.Clone(baseFiles),
+		Masked: slices.Clone(maskedUnits), Enabled: slices.Clone(enabledUnits), Removed: slices.Clone(removedPaths),
 	}
 	if release.Number == "11" {
 		withIfupdown(&r)
@@ -64,7 +64,7 @@ func Kernel(dir string) (string, error) {
 	return slices.Max(kernels), nil
 }
 
-// Hash names the root file system made from the recipe and the sources: 16 hexadecimal digits.
+// Hash returns the cache key of the root file system made from the recipe and the sources, as 16 hexadecimal digits.
 func Hash(recipe Recipe, sources []Source) string {
 	h := sha256.New()
 	fmt.Fprintf(h, "1 %s %s %q %q %q %q %q %q\n", runtime.GOARCH, recipe.Release.Codename,
@@ -75,7 +75,8 @@ func Hash(recipe Recipe, sources []Source) string {
 	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
-// finish turns what mmdebstrap made into the machines' root file system.
+// finish customises the tree that mmdebstrap built in dir. It writes the recipe's files and the apt sources, masks units and removes
+// paths.
 func finish(dir string, recipe Recipe, sources []Source) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -96,7 +97,7 @@ func finish(dir string, recipe Recipe, sources []Source) error {
 	if err := write("etc/apt/sources.list.d/debian.sources", render(sources)); err != nil {
 		return err
 	}
-	// mmdebstrap's copy of the same.
+	// mmdebstrap wrote the same sources to this file.
 	if err := root.Remove("etc/apt/sources.list.d/0000main.sources"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -49,34 +49,37 @@ func ReadSources(apt fs.FS) ([]Source, error) {
 		}
 	}
 	return slices.DeleteFunc(sources, func(s Source) bool {
-		known := slices.ContainsFunc(releases, func(r Release) bool { return len(keep(s.Suites, suites(r))) > 0 })
-		return !known || !slices.Contains(s.Components, "main") || (s.URL.Scheme != "http" && s.URL.Scheme != "https")
+		supportedRelease := slices.ContainsFunc(releases, func(r Release) bool { return len(intersect(s.Suites, suites(r))) > 0 })
+		isHTTP := s.URL.Scheme == "http" || s.URL.Scheme == "https"
+		return !supportedRelease || !slices.Contains(s.Components, "main") || !isHTTP
 	}), nil
 }
 
-// SourcesOf returns the host's sources for a release. If there are none, it derives them from those of the host's newest release.
+// SourcesOf returns the host's sources for a release. If there are none, it takes the sources of the host's newest release and renames
+// their suites: for trixie on a bookworm host, "bookworm-updates" becomes "trixie-updates".
 func SourcesOf(sources []Source, release Release) ([]Source, error) {
-	own := func(r Release) ([]Source, bool) {
-		of := archiveOnly(sources, r)
-		return of, slices.ContainsFunc(of, func(s Source) bool { return slices.Contains(s.Suites, r.Codename) })
+	// lookup returns a release's sources, and whether they include its base suite as opposed to only updates.
+	lookup := func(r Release) ([]Source, bool) {
+		found := filterByRelease(sources, r)
+		return found, slices.ContainsFunc(found, func(s Source) bool { return slices.Contains(s.Suites, r.Codename) })
 	}
-	if of, ok := own(release); ok {
-		return of, nil
+	if found, ok := lookup(release); ok {
+		return found, nil
 	}
 	for _, other := range slices.Backward(releases) {
-		of, ok := own(other)
+		found, ok := lookup(other)
 		if !ok {
 			continue
 		}
-		for i := range of {
-			for n, suite := range of[i].Suites {
-				of[i].Suites[n] = release.Codename + strings.TrimPrefix(suite, other.Codename)
+		for i := range found {
+			for n, suite := range found[i].Suites {
+				found[i].Suites[n] = release.Codename + strings.TrimPrefix(suite, other.Codename)
 			}
-			if release.Number == "11" { // it has its firmware in non-free
-				of[i].Components = slices.DeleteFunc(of[i].Components, func(c string) bool { return c == "non-free-firmware" })
+			if release.Number == "11" { // Debian 11 has its firmware in non-free
+				found[i].Components = slices.DeleteFunc(found[i].Components, func(c string) bool { return c == "non-free-firmware" })
 			}
 		}
-		return of, nil
+		return found, nil
 	}
 	return nil, errs.New(errs.Unsupported, "the host's Debian sources have only updates, and no archive of %s", Offered()).
 		WithHint("add the suite %s to them", release.Codename)
@@ -95,31 +98,31 @@ func DefaultSources() ([]Source, error) {
 		WithHint("install the packages mmdebstrap and debian-archive-keyring, and start the server again")
 }
 
-// suites of a release.
+// suites returns the names of a release's suites.
 func suites(r Release) []string {
 	return []string{r.Codename, r.Codename + "-updates", r.Codename + "-security"}
 }
 
-// archiveOnly keeps suites of the release and the components of the archive, and merges what is listed twice.
-func archiveOnly(sources []Source, release Release) []Source {
-	var kept []Source
+// filterByRelease reduces the sources to the release's suites and Debian's official components, and drops duplicates.
+func filterByRelease(sources []Source, release Release) []Source {
+	var filtered []Source
 	for _, s := range sources {
-		s.Suites = keep(s.Suites, suites(release))
-		s.Components = keep(s.Components, []string{"main", "contrib", "non-free", "non-free-firmware"})
+		s.Suites = intersect(s.Suites, suites(release))
+		s.Components = intersect(s.Components, []string{"main", "contrib", "non-free", "non-free-firmware"})
 		if len(s.Suites) == 0 {
 			continue
 		}
 		same := func(o Source) bool {
 			return o.URL.String() == s.URL.String() && slices.Equal(o.Suites, s.Suites)
 		}
-		if !slices.ContainsFunc(kept, same) {
-			kept = append(kept, s)
+		if !slices.ContainsFunc(filtered, same) {
+			filtered = append(filtered, s)
 		}
 	}
-	return kept
+	return filtered
 }
 
-func keep(have, wanted []string) []string {
+func intersect(have, wanted []string) []string {
 	return slices.DeleteFunc(slices.Clone(have), func(s string) bool { return !slices.Contains(wanted, s) })
 }
 
@@ -127,7 +130,8 @@ func keep(have, wanted []string) []string {
 func parse(name, text string) []Source {
 	var sources []Source
 	for _, e := range aptsources.Parse(name, text) {
-		if e.SourceOnly || e.SignedBy != "" && !strings.Contains(e.SignedBy, archiveKeyring) {
+		foreignKey := e.SignedBy != "" && !strings.Contains(e.SignedBy, archiveKeyring)
+		if e.SourceOnly || foreignKey {
 			continue
 		}
 		for _, uri := range e.URIs {
@@ -139,14 +143,14 @@ func parse(name, text string) []Source {
 	return sources
 }
 
-// render writes sources for the inside, in the stanza format. The scheme is always http: machines ask the caching proxy,
-// which asks upstream with the host's own scheme, and what protects packages is the archive's signature.
+// render formats the sources as a deb822 file for use inside machines. The scheme is always http, because machines fetch through the
+// caching proxy, which uses the host's original scheme upstream. The archive's signature protects the packages.
 func render(sources []Source) string {
 	var b strings.Builder
 	for _, s := range sources {
 		u := *s.URL
 		u.Scheme = "http"
-		u.User = nil // Credentials are the host's, and the proxy passes none on.
+		u.User = nil // The host's credentials must not reach machines, and the proxy does not forward any.
 		fmt.Fprintf(&b, "Types: deb\nURIs: %s\nSuites: %s\nComponents: %s\nSigned-By: /usr/share/keyrings/debian-archive-keyring.gpg\n\n",
 			u.String(), strings.Join(s.Suites, " "), strings.Join(s.Components, " "))
 	}
