@@ -14,20 +14,21 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// TestLibvirtd shares one daemon, whose start takes seconds.
+// TestLibvirtd runs all tests that need a real libvirtd. They share one daemon, because starting it takes seconds.
 func TestLibvirtd(t *testing.T) {
 	h := newHost(t)
-	t.Run("Images", h.images)
-	t.Run("Strangers", h.strangers)
-	t.Run("Migrated", h.migrated)
-	t.Run("Attempts", h.attempts)
-	t.Run("Shutdown", h.shutdown)
-	t.Run("Remote", h.remote)
-	t.Run("Check", h.findings)
+	t.Run("Images", h.testImages)
+	t.Run("Strangers", h.testForeignDomains)
+	t.Run("Migrated", h.testMigrated)
+	t.Run("Attempts", h.testAttempts)
+	t.Run("Shutdown", h.testShutdown)
+	t.Run("Remote", h.testRemote)
+	t.Run("Check", h.testCheck)
 	t.Run("Conformance", h.conformance)
-	t.Run("Killed", h.killed)
+	t.Run("Killed", h.testKilled)
 }
 
+// conformance runs the suite that every provider must pass. Without lists the cases that do not apply, with the reasons.
 func (h *host) conformance(t *testing.T) {
 	const (
 		noLimits = "libvirt has neither quotas nor a rate limit"
@@ -36,7 +37,7 @@ func (h *host) conformance(t *testing.T) {
 	misspellImage := func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Name: "debain-12-blank.img"} }
 	const noImages = "it bakes no images"
 	providertest.Run(t, providertest.Config{
-		Name: "libvirt", New: h.start, Network: labNetwork(), Wish: smallWish(), Many: 10, Cloud: h.controls(t),
+		Name: "libvirt", New: h.startPlugin, Network: labNetwork(), Wish: smallWish(), Many: 10, Cloud: h.controls(t),
 		Typos: []providertest.Typo{
 			{Name: "an image", Nearest: blankImage, Change: misspellImage},
 			{Name: "a network", Nearest: "machines", Change: func(w *provisionrv1.Wish) { w.Network.Spec.Id = "machine" }},
@@ -53,68 +54,71 @@ func (h *host) conformance(t *testing.T) {
 	})
 }
 
+// controls returns the hooks with which the conformance suite injects faults and inspects the host.
 func (h *host) controls(t *testing.T) providertest.Controls {
 	removeBallast := func() {}
-	room := func(t *testing.T, more int) {
+	// leaveRoomFor defines a ballast domain that takes all of the host's free memory, except enough for the given number of machines.
+	leaveRoomFor := func(t *testing.T, machines int) {
 		removeBallast()
 		handles, _, err := h.api.ConnectListAllDomains(1, 0)
 		check(t, err)
 		used := len(handles) * guestMiB
-		removeBallast = h.define(t, "provisionr-ballast", hostMiB-used-more*guestMiB, "")
+		removeBallast = h.define(t, "provisionr-ballast", hostMiB-used-machines*guestMiB, "")
 	}
 	remote := h.serveSSH(t)
 	return providertest.Controls{
-		Capacity: room, Quota: room, Fill: h.fill, Sent: h.sent,
+		Capacity: leaveRoomFor, Quota: leaveRoomFor, Fill: h.defineMachines, Sent: h.launchedChoice,
 		LoseResponse: func(_ *testing.T, op providertest.Op) {
 			lost := map[providertest.Op]uint32{providertest.LaunchOp: domainCreate, providertest.TerminateOp: domainDestroy}[op]
-			h.set(func(procedure uint32) fate {
+			h.intercept(func(procedure uint32) action {
 				if procedure != lost {
 					return pass
 				}
 				lost = 0
-				return lose
+				return dropResponse
 			})
 		},
 		Fail: func(_ *testing.T, skip, calls int) {
-			h.set(func(uint32) fate {
+			h.intercept(func(uint32) action {
 				if skip--; skip >= 0 || calls == 0 {
 					return pass
 				}
 				calls--
-				return drop
+				return dropRequest
 			})
 		},
 		Watch: func(_ *testing.T, f func()) func() {
-			h.set(func(uint32) fate { f(); return pass })
-			return func() { h.set(nil) }
+			h.intercept(func(uint32) action { f(); return pass })
+			return func() { h.intercept(nil) }
 		},
 		PowerOff: func(t *testing.T, cluster, machine string) {
-			check(t, h.api.DomainDestroy(must(h.api.DomainLookupByUUID(names(cluster).domainUUID(machine)))))
+			check(t, h.api.DomainDestroy(must(h.api.DomainLookupByUUID(namer(cluster).domainUUID(machine)))))
 		},
 		Leftover: func(t *testing.T, cluster, machine string) {
-			h.addVolume(t, names(cluster).volumeName(machine, seedVolume), nil)
+			h.addVolume(t, namer(cluster).volumeName(machine, seedVolume), nil)
 		},
 		NoCredentials: func(t *testing.T, cluster string) provider.Provider {
-			return h.startAt(t, cluster, remote.uri("/no/such/key", remote.knownHosts))
+			return h.startPluginAt(t, cluster, remote.uri("/no/such/key", remote.knownHosts))
 		},
 		WrongCredentials: func(t *testing.T, cluster string) provider.Provider {
-			return h.startAt(t, cluster, remote.uri(remote.otherKey, remote.knownHosts))
+			return h.startPluginAt(t, cluster, remote.uri(remote.otherKey, remote.knownHosts))
 		},
 	}
 }
 
-// tagged is the metadata of a machine's domain.
-func tagged(machine string) string {
+// metadataXML returns the metadata element of a machine's domain.
+func metadataXML(machine string) string {
 	const text = `<metadata><provisionr xmlns='urn:provisionr' storagePool='default'><tag key='%s'>%s</tag></provisionr></metadata>`
 	return fmt.Sprintf(text, provider.TagMachine, machine)
 }
 
-func (h *host) fill(t *testing.T, cluster string, n int) (ids []string, empty func()) {
+// defineMachines defines the domains of n stopped machines. It returns their IDs and a function that removes them.
+func (h *host) defineMachines(t *testing.T, cluster string, n int) (ids []string, removeAll func()) {
 	var undo []func()
 	for range n {
 		id := newID()
 		ids = append(ids, id)
-		undo = append(undo, h.define(t, id, guestMiB, "<uuid>"+names(cluster).providerID(id)+"</uuid>"+tagged(id)))
+		undo = append(undo, h.define(t, id, guestMiB, "<uuid>"+namer(cluster).providerID(id)+"</uuid>"+metadataXML(id)))
 	}
 	return ids, func() {
 		for _, undefine := range undo {
@@ -123,8 +127,8 @@ func (h *host) fill(t *testing.T, cluster string, n int) (ids []string, empty fu
 	}
 }
 
-// sent reads the image and network that the only running domain has.
-func (h *host) sent(t *testing.T, _ string) *provisionrv1.Choice {
+// launchedChoice reads the image and network that the only running domain has.
+func (h *host) launchedChoice(t *testing.T, _ string) *provisionrv1.Choice {
 	handles, _, err := h.api.ConnectListAllDomains(1, 0)
 	check(t, err)
 	var d libvirtxml.Domain

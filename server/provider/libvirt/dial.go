@@ -26,21 +26,21 @@ const (
 	defaultTLSPort = "16514"
 )
 
-// endpoint is a connection URI that has been checked.
+// endpoint is a validated libvirt connection URI.
 type endpoint struct{ *url.URL }
 
 func parseURI(text string) (endpoint, error) {
-	parameters := map[string][]string{
+	allowedParams := map[string][]string{
 		"qemu": {"socket"}, "qemu+unix": {"socket"}, "qemu+ssh": {"socket", "keyfile", "known_hosts"}, "qemu+tls": {"pkipath"},
 	}
 	// No error quotes the URI, which may hold a password.
 	u, err := url.Parse(text)
-	if err != nil || parameters[u.Scheme] == nil || u.Path != "/system" {
+	if err != nil || allowedParams[u.Scheme] == nil || u.Path != "/system" {
 		return endpoint{}, invalid("set the setting uri to qemu:///system, qemu+ssh://USER@HOST/system or qemu+tls://HOST/system")
 	}
-	_, password := u.User.Password()
+	_, hasPassword := u.User.Password()
 	switch remote := u.Scheme == "qemu+ssh" || u.Scheme == "qemu+tls"; {
-	case password:
+	case hasPassword:
 		return endpoint{}, invalid("the setting uri is not secret: remove the password, and use an SSH key")
 	case remote != (u.Hostname() != ""):
 		return endpoint{}, invalid("the setting uri must name a host if, and only if, it begins with qemu+ssh or qemu+tls")
@@ -48,8 +48,8 @@ func parseURI(text string) (endpoint, error) {
 		return endpoint{}, invalid("the setting uri names no user: write qemu+ssh://USER@HOST/system")
 	}
 	for name := range u.Query() {
-		if !slices.Contains(parameters[u.Scheme], name) {
-			return endpoint{}, invalid("the setting uri has the parameter %q, but %s takes only %q", name, u.Scheme, parameters[u.Scheme])
+		if !slices.Contains(allowedParams[u.Scheme], name) {
+			return endpoint{}, invalid("the setting uri has the parameter %q, but %s takes only %q", name, u.Scheme, allowedParams[u.Scheme])
 		}
 	}
 	return endpoint{u}, nil
@@ -66,7 +66,7 @@ func (e endpoint) dial(ctx context.Context) (net.Conn, error) {
 	}
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", e.socket())
 	if errors.Is(err, fs.ErrPermission) {
-		return nil, failure(provider.Unauthorized, "%w: add the server's user to the group libvirt", err)
+		return nil, errorf(provider.Unauthorized, "%w: add the server's user to the group libvirt", err)
 	}
 	return conn, err
 }
@@ -77,18 +77,19 @@ func (e endpoint) dialTLS() (net.Conn, error) {
 		options = append(options, dialers.UsePKIPath(dir))
 	}
 	conn, err := dialers.NewTLS(e.Hostname(), options...).Dial() // It gives up after 20 s.
-	if unread, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, failure(provider.Unauthorized, "%w: put cacert.pem, clientcert.pem and clientkey.pem into the uri's pkipath", unread)
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, errorf(provider.Unauthorized, "%w: put cacert.pem, clientcert.pem and clientkey.pem into the uri's pkipath", pathErr)
 	}
 	return conn, err
 }
 
-// dialSSH forwards the host's socket. go-libvirt's own dialer never closes its SSH connection.
+// dialSSH connects to the remote libvirt socket through an SSH tunnel. It does not use go-libvirt's SSH dialer, which never closes its
+// SSH connection.
 func (e endpoint) dialSSH(ctx context.Context) (net.Conn, error) {
 	address := net.JoinHostPort(e.Hostname(), cmp.Or(e.Port(), "22"))
 	config, err := e.sshConfig(address)
 	if err != nil {
-		return nil, failure(provider.Unauthorized, "cannot sign in to %s: %w: check keyfile and known_hosts of the uri", address, err)
+		return nil, errorf(provider.Unauthorized, "cannot sign in to %s: %w: check keyfile and known_hosts of the uri", address, err)
 	}
 	tcp, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
@@ -96,22 +97,22 @@ func (e endpoint) dialSSH(ctx context.Context) (net.Conn, error) {
 	}
 	defer context.AfterFunc(ctx, func() { tcp.Close() })()
 	conn, channels, requests, err := ssh.NewClientConn(tcp, address, config)
-	// Package ssh has no type for a refused key. Only a broken connection is known to be something else.
-	if err != nil && !broken(err) && ctx.Err() == nil {
-		return nil, failure(provider.Unauthorized, "cannot sign in to %s: %w: check keyfile and known_hosts of the uri", address, err)
+	// Package ssh has no error type for a rejected key, so treat every error except a broken connection as an authentication failure.
+	if err != nil && !isConnectionError(err) && ctx.Err() == nil {
+		return nil, errorf(provider.Unauthorized, "cannot sign in to %s: %w: check keyfile and known_hosts of the uri", address, err)
 	} else if err != nil {
 		return nil, err
 	}
 	forwarded, err := ssh.NewClient(conn, channels, requests).Dial("unix", e.socket())
 	if err != nil {
 		tcp.Close()
-		return nil, failure(provider.Unknown, "cannot open %s on %s: %w: libvirtd must run, and %s be in the group libvirt",
+		return nil, errorf(provider.Unknown, "cannot open %s on %s: %w: libvirtd must run, and %s be in the group libvirt",
 			e.socket(), address, err, config.User)
 	}
 	return tunnel{forwarded, tcp}, nil
 }
 
-func broken(err error) bool {
+func isConnectionError(err error) bool {
 	_, network := errors.AsType[net.Error](err)
 	return network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
@@ -136,15 +137,16 @@ func (e endpoint) sshConfig(address string) (*ssh.ClientConfig, error) {
 	}, nil
 }
 
-// knownAlgorithms returns those of the host's known keys. Otherwise it may present another, which would count as a changed key
-// (golang.org/issue/29286). The callback names them when it refuses a key.
+// knownAlgorithms returns the algorithms of the host's keys in known_hosts. Unless the client is limited to these, the host may present
+// a key of another type, which would look like a changed key (golang.org/issue/29286). The known keys are found by passing a dummy key
+// to the callback, whose error lists them.
 func knownAlgorithms(check ssh.HostKeyCallback, address string) (algorithms []string) {
-	stranger, _ := ssh.NewPublicKey(make(ed25519.PublicKey, ed25519.PublicKeySize)) // The size is right.
-	refusal, ok := errors.AsType[*knownhosts.KeyError](check(address, &net.TCPAddr{}, stranger))
+	dummyKey, _ := ssh.NewPublicKey(make(ed25519.PublicKey, ed25519.PublicKeySize)) // The size is right.
+	keyErr, ok := errors.AsType[*knownhosts.KeyError](check(address, &net.TCPAddr{}, dummyKey))
 	if !ok {
 		return nil
 	}
-	for _, known := range refusal.Want {
+	for _, known := range keyErr.Want {
 		if known.Key.Type() == ssh.KeyAlgoRSA {
 			algorithms = append(algorithms, ssh.KeyAlgoRSASHA512, ssh.KeyAlgoRSASHA256)
 		} else {
@@ -154,7 +156,7 @@ func knownAlgorithms(check ssh.HostKeyCallback, address string) (algorithms []st
 	return algorithms
 }
 
-// tunnel is a forwarded socket that closes the connection which carries it.
+// tunnel is a socket forwarded over SSH. Closing it closes the underlying TCP connection.
 type tunnel struct {
 	net.Conn
 	carrier net.Conn

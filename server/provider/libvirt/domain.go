@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// namespace is that of our element in a domain's metadata.
+// namespace is the XML namespace of Provisionr's element in a domain's metadata.
 const namespace = "urn:provisionr"
 
 // The keys of Choice.extra.
@@ -26,10 +26,10 @@ const (
 	consoleKey = "consoleLog"
 )
 
-// metadata is that element.
+// metadata is Provisionr's element in a domain's metadata.
 type metadata struct {
 	XMLName xml.Name `xml:"urn:provisionr provisionr"`
-	// Storage keeps apart two Providers of one cluster on one host.
+	// Storage is the name of the storage pool. It distinguishes two providers of the same cluster on one host.
 	Storage string `xml:"storagePool,attr"`
 	Attempt uint32 `xml:"attempt,attr"`
 	Address string `xml:"address,attr"`
@@ -48,10 +48,11 @@ func (m metadata) tag(key string) string {
 	return ""
 }
 
-// domain is the little that is read of a domain, so that no oddity of somebody else's breaks a list.
+// domain contains the few fields that the plugin parses from a domain's XML. The rest is ignored, so that unusual XML in someone else's
+// domain cannot break a listing.
 type domain struct {
 	handle libvirt.Domain
-	// machine is its ID if it is a machine of this provider.
+	// machine is the machine ID, or "" if the domain does not belong to this provider.
 	machine string
 
 	MemoryKiB uint64   `xml:"memory"`
@@ -63,14 +64,14 @@ type domain struct {
 	} `xml:"devices>disk>source"`
 }
 
-// active is also true for a paused domain, such as one whose host has run out of disk space.
+// active reports whether the domain is running or paused. A domain pauses, for example, when its host runs out of disk space.
 func (d *domain) active() bool { return d.handle.ID >= 0 }
 
-// read returns nil if the domain has vanished.
-func (s *session) read(handle libvirt.Domain) (*domain, error) {
+// readDomain fetches and parses a domain's XML. It returns nil if the domain has been deleted.
+func (s *session) readDomain(handle libvirt.Domain) (*domain, error) {
 	text, err := s.api.DomainGetXMLDesc(handle, 0)
 	if err != nil {
-		return nil, ignoring(err, libvirt.ErrNoDomain)
+		return nil, ignoreCodes(err, libvirt.ErrNoDomain)
 	}
 	d := &domain{handle: handle}
 	if err := xml.Unmarshal([]byte(text), d); err != nil {
@@ -86,19 +87,19 @@ func (s *session) read(handle libvirt.Domain) (*domain, error) {
 func (s *session) domainOf(machine string) (*domain, error) {
 	handle, err := s.api.DomainLookupByUUID(s.domainUUID(machine))
 	if err != nil {
-		return nil, ignoring(err, libvirt.ErrNoDomain)
+		return nil, ignoreCodes(err, libvirt.ErrNoDomain)
 	}
-	return s.read(handle)
+	return s.readDomain(handle)
 }
 
-// domains returns all domains of the host, also those of others.
+// domains returns all domains of the host, including domains that Provisionr did not create.
 func (s *session) domains() (all []*domain, err error) {
 	handles, _, err := s.api.ConnectListAllDomains(1, 0)
 	if err != nil {
 		return nil, err
 	}
 	for _, handle := range handles {
-		if d, err := s.read(handle); err != nil {
+		if d, err := s.readDomain(handle); err != nil {
 			return nil, err
 		} else if d != nil {
 			all = append(all, d)
@@ -107,8 +108,8 @@ func (s *session) domains() (all []*domain, err error) {
 	return all, nil
 }
 
-// holder returns the domain that has a volume as a disk, or nil.
-func (s *session) holder(all []*domain, volume string) *domain {
+// domainUsing returns the domain that has a volume as a disk, or nil.
+func (s *session) domainUsing(all []*domain, volume string) *domain {
 	for _, d := range all {
 		for _, source := range d.Sources {
 			if source.File == path.Join(s.dir, volume) || source.Volume == volume {
@@ -119,9 +120,10 @@ func (s *session) holder(all []*domain, volume string) *domain {
 	return nil
 }
 
-// describe returns the XML of a machine's domain (libvirt.org/formatdomain.html).
-func (s *session) describe(r *provisionrv1.LaunchRequest) (string, error) {
-	own, tags := metadata{Storage: s.storage, Attempt: r.GetAttempt(), Address: r.GetAddress()}, provider.MachineTags(r)
+// domainXML returns the XML of a machine's domain (libvirt.org/formatdomain.html).
+func (s *session) domainXML(r *provisionrv1.LaunchRequest) (string, error) {
+	own := metadata{Storage: s.storage, Attempt: r.GetAttempt(), Address: r.GetAddress()}
+	tags := provider.MachineTags(r)
 	for _, key := range slices.Sorted(maps.Keys(tags)) {
 		own.Tags = append(own.Tags, tag{key, tags[key]})
 	}
@@ -135,13 +137,13 @@ func (s *session) describe(r *provisionrv1.LaunchRequest) (string, error) {
 		Metadata: &libvirtxml.DomainMetadata{XML: string(element)},
 		Memory:   &libvirtxml.DomainMemory{Value: uint(choice.GetMemoryMib()), Unit: "MiB"},
 		VCPU:     &libvirtxml.DomainVCPU{Value: uint(choice.GetCpus())},
-		CPU:      processor(choice.GetExtra()[domainTypeKey]),
+		CPU:      cpuModel(choice.GetExtra()[domainTypeKey]),
 		OS:       &libvirtxml.DomainOS{Type: &libvirtxml.DomainOSType{Type: "hvm", Arch: guestArchitecture, Machine: "q35"}},
 		Features: &libvirtxml.DomainFeatureList{ACPI: &libvirtxml.DomainFeature{}},
 		Devices: &libvirtxml.DomainDeviceList{
 			Disks: s.disks(r), Interfaces: []libvirtxml.DomainInterface{s.networkInterface(r)}, Serials: []libvirtxml.DomainSerial{s.serial(r)},
 			Controllers: []libvirtxml.DomainController{{Type: "usb", Model: "none"}},
-			// The GRUB of some cloud images starts again and again without a display.
+			// The GRUB of some cloud images reboots in a loop without a display.
 			Videos: []libvirtxml.DomainVideo{{Model: libvirtxml.DomainVideoModel{Type: "vga"}}},
 			RNGs: []libvirtxml.DomainRNG{{
 				Model: "virtio", Backend: &libvirtxml.DomainRNGBackend{Random: &libvirtxml.DomainRNGBackendRandom{Device: "/dev/urandom"}},
@@ -150,8 +152,9 @@ func (s *session) describe(r *provisionrv1.LaunchRequest) (string, error) {
 	}).Marshal()
 }
 
-// processor is the host's, or else the least that is x86-64-v2, which RHEL 9 and its kin need. Emulating more is several times slower.
-func processor(domainType string) *libvirtxml.DomainCPU {
+// cpuModel returns the guest's CPU. With KVM it is the host's CPU. Under emulation it is the minimum for x86-64-v2, which RHEL 9 and
+// its derivatives need, because emulating more features is several times slower.
+func cpuModel(domainType string) *libvirtxml.DomainCPU {
 	if domainType == "kvm" {
 		return &libvirtxml.DomainCPU{Mode: "host-passthrough"}
 	}
@@ -162,7 +165,8 @@ func processor(domainType string) *libvirtxml.DomainCPU {
 	return cpu
 }
 
-// disks names files and not volumes, which AppArmor's profile would not admit (dmacvicar/terraform-provider-libvirt#126).
+// disks returns the domain's root, data and cloud-init seed disks. It refers to them as files, because the AppArmor profile denies
+// access to disks of type volume (dmacvicar/terraform-provider-libvirt#126).
 func (s *session) disks(r *provisionrv1.LaunchRequest) (all []libvirtxml.DomainDisk) {
 	add := func(volume, format, serial string) *libvirtxml.DomainDisk {
 		all = append(all, libvirtxml.DomainDisk{
@@ -177,7 +181,7 @@ func (s *session) disks(r *provisionrv1.LaunchRequest) (all []libvirtxml.DomainD
 	for n, d := range s.dataDisks(r) {
 		add(d.volume, qcow2, "data"+strconv.Itoa(n+1)) // The agent orders disks by the numbers that end their serials.
 	}
-	// The agent takes no read-only disk for a data disk.
+	// The seed is read-only, so that the agent does not mistake it for a data disk.
 	add(s.volumeName(r.GetMachineId(), seedVolume), raw, "seed").ReadOnly = &libvirtxml.DomainDiskReadOnly{}
 	return all
 }
@@ -195,7 +199,7 @@ func (s *session) networkInterface(r *provisionrv1.LaunchRequest) libvirtxml.Dom
 	}
 }
 
-// serial logs into the storage pool, because only volumes can be read through libvirt.
+// serial returns the domain's serial console. Its log goes into the storage pool, because only volumes can be read through libvirt.
 func (s *session) serial(r *provisionrv1.LaunchRequest) libvirtxml.DomainSerial {
 	port := libvirtxml.DomainSerial{Source: &libvirtxml.DomainChardevSource{Pty: &libvirtxml.DomainChardevSourcePty{}}}
 	if r.GetChoice().GetExtra()[consoleKey] != "" {

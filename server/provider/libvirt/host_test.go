@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	// blankImage boots nothing: these tests need domains, not what runs in them.
+	// blankImage is not bootable. These tests need domains, but no operating system in them.
 	blankImage = "debian-12-blank.img"
 	hostMiB    = 8192
 	guestMiB   = 64
 )
 
-// host is a real libvirtd behind a proxy, and the plugin's program.
+// host is the test fixture: a real libvirtd behind a fault-injecting proxy, and the compiled plugin.
 type host struct {
 	libvirttest.Daemon
 	*proxy
@@ -69,22 +69,22 @@ func (h *host) addVolume(t *testing.T, name string, content []byte) {
 	check(t, h.api.StoragePoolRefresh(h.pool, 0))
 }
 
-// start starts the plugin, which calls libvirtd through the proxy.
-func (h *host) start(t *testing.T, cluster string) provider.Provider {
-	return h.startAt(t, cluster, "qemu:///system?socket="+h.path)
+// startPlugin starts the plugin, which calls libvirtd through the proxy.
+func (h *host) startPlugin(t *testing.T, cluster string) provider.Provider {
+	return h.startPluginAt(t, cluster, "qemu:///system?socket="+h.path)
 }
 
-func (h *host) startAt(t *testing.T, cluster, uri string) provider.Provider {
+func (h *host) startPluginAt(t *testing.T, cluster, uri string) provider.Provider {
 	return plugintest.New(h.program, map[string]string{"uri": uri, "memoryMib": fmt.Sprint(hostMiB)})(t, cluster)
 }
 
-// names returns a provider that is used only to name things.
-func names(cluster string) *hypervisor { return &hypervisor{Config: plugin.Config{ClusterID: cluster}} }
+// namer returns a provider that is used only to name things.
+func namer(cluster string) *hypervisor { return &hypervisor{Config: plugin.Config{ClusterID: cluster}} }
 
-// define defines a domain by hand, until the test ends.
-func (h *host) define(t *testing.T, name string, mib int, more string) (undefine func()) {
+// define defines a domain directly in libvirt, and removes it when the test ends.
+func (h *host) define(t *testing.T, name string, mib int, extraXML string) (undefine func()) {
 	const text = `<domain type='qemu'><name>%s</name><memory unit='MiB'>%d</memory><os><type>hvm</type></os>%s</domain>`
-	d := must(h.api.DomainDefineXML(fmt.Sprintf(text, name, mib, more)))
+	d := must(h.api.DomainDefineXML(fmt.Sprintf(text, name, mib, extraXML)))
 	undefine = sync.OnceFunc(func() { check(t, h.api.DomainUndefine(d)) })
 	t.Cleanup(undefine)
 	return undefine
@@ -110,7 +110,7 @@ func smallWish() *provisionrv1.Wish {
 	}
 }
 
-// requestFor returns the launch of a new machine for the slot web-1.
+// requestFor returns a launch request for a new machine for the slot web-1.
 func requestFor(t *testing.T, p provider.Provider, cluster string, w *provisionrv1.Wish) provider.LaunchRequest {
 	t.Helper()
 	offer, err := p.Resolve(t.Context(), w)
@@ -121,7 +121,7 @@ func requestFor(t *testing.T, p provider.Provider, cluster string, w *provisionr
 	}}
 }
 
-func listed(t *testing.T, p provider.Provider) (all []provider.Instance) {
+func listInstances(t *testing.T, p provider.Provider) (all []provider.Instance) {
 	t.Helper()
 	for i, err := range p.List(t.Context()) {
 		check(t, err)
@@ -132,30 +132,38 @@ func listed(t *testing.T, p provider.Provider) (all []provider.Instance) {
 
 // The procedures that change something (libvirt, src/remote/remote_protocol.x).
 const (
-	domainCreate, domainDefine, domainDestroy, domainAutostart, domainUndefine, domainReset = 9, 11, 12, 29, 231, 245
-	volumeCreate, volumeDelete, volumeUpload                                                = 93, 94, 208
+	domainCreate    = 9
+	domainDefine    = 11
+	domainDestroy   = 12
+	domainAutostart = 29
+	domainUndefine  = 231
+	domainReset     = 245
+	volumeCreate    = 93
+	volumeDelete    = 94
+	volumeUpload    = 208
 )
 
-// fate is what the proxy does with a call.
-type fate int
+// action is what the proxy does with a call.
+type action int
 
 const (
-	pass fate = iota
-	// drop closes the connection instead of forwarding the call, and lose does so when libvirtd answers.
-	drop
-	lose
-	// kill forwards the call and kills the plugin.
-	kill
-	// emigrate answers a question for a domain's state as if the domain had been migrated, which would take a second host.
-	emigrate
+	pass action = iota
+	// dropRequest closes the connection instead of forwarding the call.
+	dropRequest
+	// dropResponse forwards the call, and closes the connection when libvirtd responds.
+	dropResponse
+	// killPlugin forwards the call and kills the plugin.
+	killPlugin
+	// reportMigrated answers a request for a domain's state as if the domain had been migrated. A real migration needs a second host.
+	reportMigrated
 )
 
-// proxy forwards libvirt's protocol (libvirt.org/kbase/internals/rpc.html), and breaks single calls.
+// proxy forwards libvirt's protocol (libvirt.org/kbase/internals/rpc.html), and injects faults into individual calls.
 type proxy struct {
 	path string
 
 	mu     sync.Mutex
-	decide func(procedure uint32) fate
+	decide func(procedure uint32) action
 }
 
 func newProxy(t *testing.T, target string) *proxy {
@@ -174,14 +182,14 @@ func newProxy(t *testing.T, target string) *proxy {
 	return p
 }
 
-// set lets decide choose the fate of each call, one at a time. Nil passes all.
-func (p *proxy) set(decide func(procedure uint32) fate) {
+// intercept sets the callback that chooses the action for each call. The callback never runs concurrently. Nil forwards all calls.
+func (p *proxy) intercept(decide func(procedure uint32) action) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.decide = decide
 }
 
-func (p *proxy) fateOf(packet []byte) fate {
+func (p *proxy) actionFor(packet []byte) action {
 	const procedureAt, call = 12, 0
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -211,11 +219,11 @@ func (p *proxy) forward(client *net.UnixConn, target string) {
 		}
 	}()
 	for packet, err := readPacket(client); err == nil; packet, err = readPacket(client) {
-		what := p.fateOf(packet)
-		switch what {
-		case drop:
+		chosen := p.actionFor(packet)
+		switch chosen {
+		case dropRequest:
 			return
-		case emigrate:
+		case reportMigrated:
 			const headerLength, reply = 28, 1
 			answer := must(binary.Append(packet[:headerLength], binary.BigEndian,
 				[]int32{int32(libvirt.DomainShutoff), int32(libvirt.DomainShutoffMigrated)}))
@@ -223,11 +231,11 @@ func (p *proxy) forward(client *net.UnixConn, target string) {
 			binary.BigEndian.PutUint32(answer[typeAt:], reply)
 			_, _ = client.Write(answer) // The next read fails too.
 			continue
-		case lose:
+		case dropResponse:
 			close(losing)
 		}
 		_, _ = daemon.Write(packet)
-		if what == kill {
+		if chosen == killPlugin {
 			killPeer(client)
 		}
 	}

@@ -29,7 +29,7 @@ const (
 
 var uploadedImage = regexp.MustCompile("^" + imagePrefix + "[0-9a-f]{64}$")
 
-// findImage returns the name of the volume that a wish boots from. An image with a URL is uploaded only at launch.
+// findImage returns the name of the volume that the requested machines boot from. An image with a URL is uploaded only at launch.
 func (s *session) findImage(w *provisionrv1.Wish, domains []*domain) (string, error) {
 	image := w.GetImage()
 	var pattern *regexp.Regexp
@@ -42,9 +42,9 @@ func (s *session) findImage(w *provisionrv1.Wish, domains []*domain) (string, er
 	case wanted != "":
 		pattern = provider.Glob(wanted)
 	default:
-		// Most vendors name their files so: debian-12-genericcloud-amd64.qcow2, Rocky-9-GenericCloud.x86_64.qcow2.
-		begin := w.GetOs().GetDistribution() + "-" + w.GetOs().GetRelease()
-		wanted, pattern = begin+"*", regexp.MustCompile("(?i)^"+regexp.QuoteMeta(begin)+"[-._]")
+		// Most vendors name their files like this: debian-12-genericcloud-amd64.qcow2, Rocky-9-GenericCloud.x86_64.qcow2.
+		prefix := w.GetOs().GetDistribution() + "-" + w.GetOs().GetRelease()
+		wanted, pattern = prefix+"*", regexp.MustCompile("(?i)^"+regexp.QuoteMeta(prefix)+"[-._]")
 	}
 	if err := s.refresh(); err != nil {
 		return "", err
@@ -53,8 +53,10 @@ func (s *session) findImage(w *provisionrv1.Wish, domains []*domain) (string, er
 	if err != nil {
 		return "", err
 	}
-	// A machine's disk holds its data, and changes under an overlay.
-	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, ownPrefix) || s.holder(domains, name) != nil })
+	// Never use a disk as an image: it contains a machine's data, and would change while it backs other disks.
+	names = slices.DeleteFunc(names, func(name string) bool {
+		return strings.HasPrefix(name, ownPrefix) || s.domainUsing(domains, name) != nil
+	})
 	slices.Sort(names)
 	for _, name := range slices.Backward(names) {
 		if pattern.MatchString(name) {
@@ -74,7 +76,7 @@ func (s *session) image(ctx context.Context, r *provisionrv1.LaunchRequest) (vol
 		}
 	}
 	length, err := s.length(name)
-	if is(err, libvirt.ErrNoStorageVol) {
+	if hasCode(err, libvirt.ErrNoStorageVol) {
 		return volume{}, invalid("storage pool %s no longer has the image %s", s.storage, name)
 	} else if err != nil {
 		return volume{}, err
@@ -93,6 +95,7 @@ func (s *session) image(ctx context.Context, r *provisionrv1.LaunchRequest) (vol
 	return image, nil
 }
 
+// ensureUploaded downloads the image from its source and uploads it to the storage pool, unless a complete copy is there.
 func (s *session) ensureUploaded(ctx context.Context, name string, source *provisionrv1.Image) error {
 	unlock, err := s.locks.Lock(ctx, name)
 	if err != nil {
@@ -100,13 +103,14 @@ func (s *session) ensureUploaded(ctx context.Context, name string, source *provi
 	}
 	defer unlock()
 	names, err := s.volumes()
-	if err != nil || slices.Contains(names, name) && slices.Contains(names, name+completeSuffix) {
+	complete := slices.Contains(names, name) && slices.Contains(names, name+completeSuffix)
+	if err != nil || complete {
 		return err
 	}
 	if name != imagePrefix+source.GetSha256() {
 		return invalid("storage pool %s lacks the image %s: set image.url and image.sha256", s.storage, name)
 	}
-	// Somebody may have deleted the image and left its mark.
+	// Somebody may have deleted the image and left its completion marker.
 	if err := s.delete(ctx, name+completeSuffix); err != nil {
 		return err
 	}
@@ -118,7 +122,7 @@ func (s *session) ensureUploaded(ctx context.Context, name string, source *provi
 		return err
 	}
 	defer file.Close()
-	if err := os.Remove(file.Name()); err != nil { // It then ends with the process.
+	if err := os.Remove(file.Name()); err != nil { // Unlink it at once, so that a crash leaves no file behind.
 		return err
 	}
 	s.Logger.Info("fetching an image", "sha256", source.GetSha256())
@@ -132,7 +136,7 @@ func (s *session) ensureUploaded(ctx context.Context, name string, source *provi
 	return s.create(volume{name + completeSuffix, raw, 1}, nil)
 }
 
-// fetch copies an image to a file, and returns its content if that is the right one and safe to boot.
+// fetch copies an image to file and returns its content, after checking that the hash matches and that the image is safe to boot.
 func fetch(ctx context.Context, source *provisionrv1.Image, file *os.File) (*io.SectionReader, error) {
 	in, err := openSource(ctx, source.GetUrl())
 	if err != nil {
@@ -142,7 +146,7 @@ func fetch(ctx context.Context, source *provisionrv1.Image, file *os.File) (*io.
 	sum := sha256.New()
 	length, err := io.Copy(io.MultiWriter(file, sum), io.LimitReader(in, maxImage))
 	if err != nil {
-		return nil, failure(provider.Unknown, "cannot fetch the image: %w", err)
+		return nil, errorf(provider.Unknown, "cannot fetch the image: %w", err)
 	}
 	if got := hex.EncodeToString(sum.Sum(nil)); got != source.GetSha256() {
 		return nil, invalid("the content of image.url does not have the hash image.sha256: has a newer image replaced it?")
@@ -157,7 +161,7 @@ func fetch(ctx context.Context, source *provisionrv1.Image, file *os.File) (*io.
 	return io.NewSectionReader(file, 0, length), nil
 }
 
-// openSource never quotes the URL, which may hold a password.
+// openSource opens an image's absolute path or HTTP URL. Its errors never quote the URL, which may contain a password.
 func openSource(ctx context.Context, address string) (io.ReadCloser, error) {
 	if strings.HasPrefix(address, "/") {
 		if info, err := os.Stat(address); err != nil || !info.Mode().IsRegular() {
@@ -174,7 +178,7 @@ func openSource(ctx context.Context, address string) (io.ReadCloser, error) {
 		err = wrapped.Err
 	}
 	if err != nil {
-		return nil, failure(provider.Unknown, "cannot fetch the image: %w", err)
+		return nil, errorf(provider.Unknown, "cannot fetch the image: %w", err)
 	}
 	kind := provider.Unknown
 	switch response.StatusCode {
@@ -184,5 +188,5 @@ func openSource(ctx context.Context, address string) (io.ReadCloser, error) {
 		kind = provider.Invalid
 	}
 	response.Body.Close()
-	return nil, failure(kind, "cannot fetch image.url: the server answers %s", response.Status)
+	return nil, errorf(kind, "cannot fetch image.url: the server answers %s", response.Status)
 }

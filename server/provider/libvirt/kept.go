@@ -11,8 +11,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
+// KeptDisks implements provider.DiskKeeper. A kept disk is a volume that belongs to a slot and outlives the slot's machines. Package
+// driver has the logic, and calls the session's ListDisks, GetDisk, GrowDisk and DeleteDisk.
 func (p *hypervisor) KeptDisks(ctx context.Context, slot string) (all []*provisionrv1.KeptDisk, err error) {
-	err = p.connected(ctx, func(s *session) error {
+	err = p.withSession(ctx, func(s *session) error {
 		all, err = s.keeper().KeptDisks(ctx, slot)
 		return err
 	})
@@ -20,21 +22,21 @@ func (p *hypervisor) KeptDisks(ctx context.Context, slot string) (all []*provisi
 }
 
 func (p *hypervisor) GrowKeptDisk(ctx context.Context, id string, sizeGib uint32) error {
-	return p.connected(ctx, func(s *session) error { return s.keeper().GrowKeptDisk(ctx, id, sizeGib) })
+	return p.withSession(ctx, func(s *session) error { return s.keeper().GrowKeptDisk(ctx, id, sizeGib) })
 }
 
 func (p *hypervisor) DeleteKeptDisk(ctx context.Context, id string) error {
-	return p.connected(ctx, func(s *session) error { return s.keeper().DeleteKeptDisk(ctx, id) })
+	return p.withSession(ctx, func(s *session) error { return s.keeper().DeleteKeptDisk(ctx, id) })
 }
 
 func (s *session) keeper() provider.DiskKeeper { return driver.Disks(driver.Opened(s)) }
 
-// keptDisk has its holder as Raw.
+// keptDisk describes a volume to package driver. Raw is the domain that the volume is attached to, or nil.
 type keptDisk = driver.Disk[*domain]
 
 // diskOf describes a volume, which need not exist, without its size.
 func (s *session) diskOf(name string, domains []*domain) keptDisk {
-	d := keptDisk{ID: name, Raw: s.holder(domains, name)}
+	d := keptDisk{ID: name, Raw: s.domainUsing(domains, name)}
 	d.Slot, d.Number, d.Set = s.slotOf(name)
 	d.Kept = d.Slot != ""
 	if d.Raw != nil {
@@ -53,11 +55,13 @@ func (s *session) ListDisks(_ context.Context, slot string) (all []keptDisk, err
 		return nil, err
 	}
 	for _, name := range volumes {
-		if of, _, _ := s.slotOf(name); of == "" || slot != "" && of != slot {
+		diskSlot, _, _ := s.slotOf(name)
+		inOtherSlot := slot != "" && diskSlot != slot
+		if diskSlot == "" || inOtherSlot {
 			continue
 		}
 		_, size, _, err := s.api.StorageVolGetInfo(s.handle(name))
-		if is(err, libvirt.ErrNoStorageVol) {
+		if hasCode(err, libvirt.ErrNoStorageVol) {
 			continue
 		} else if err != nil {
 			return nil, err
@@ -69,7 +73,7 @@ func (s *session) ListDisks(_ context.Context, slot string) (all []keptDisk, err
 	return all, nil
 }
 
-// GetDisk leaves the size to GrowDisk, which asks the domain.
+// GetDisk returns the disk without its size. GrowDisk reads the current size from the domain instead.
 func (s *session) GetDisk(_ context.Context, id string) (keptDisk, error) {
 	domains, err := s.domains()
 	return s.diskOf(id, domains), err
@@ -80,7 +84,7 @@ func (s *session) GrowDisk(_ context.Context, d keptDisk, sizeGib uint32) error 
 		return invalid("no domain has disk %s", d.ID)
 	}
 	file, size := path.Join(s.dir, d.ID), uint64(sizeGib)*gib
-	// A resize would also shrink it.
+	// Check the size first, because DomainBlockResize would shrink a larger disk.
 	if _, present, _, err := s.api.DomainGetBlockInfo(d.Raw.handle, file, 0); err != nil || present >= size {
 		return err
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// defaultDiskGiB is the least size of a root disk whose size is not given.
+// defaultDiskGiB is the minimum size of a root disk whose size is not given.
 const defaultDiskGiB = 10
 
 func (p *hypervisor) Launch(ctx context.Context, launch provider.LaunchRequest) (provider.Instance, error) {
@@ -29,8 +29,8 @@ func (p *hypervisor) Launch(ctx context.Context, launch provider.LaunchRequest) 
 	if err != nil {
 		return provider.Instance{}, invalid("cannot launch machine %s: %w", machine, err)
 	}
-	err = p.connected(ctx, func(s *session) error {
-		d, err := s.ofAttempt(ctx, r)
+	err = p.withSession(ctx, func(s *session) error {
+		d, err := s.domainOfAttempt(ctx, r)
 		if err == nil && d == nil {
 			d, err = s.define(ctx, r, seed)
 		}
@@ -46,25 +46,26 @@ func (p *hypervisor) Launch(ctx context.Context, launch provider.LaunchRequest) 
 }
 
 func (p *hypervisor) instance(machine string, state provider.State, address string) provider.Instance {
-	parsed, _ := netip.ParseAddr(address) // Left-overs have none.
+	parsed, _ := netip.ParseAddr(address) // A machine of which only volumes remain has no address.
 	return provider.Instance{MachineID: machine, ProviderID: p.providerID(machine), State: state, Address: parsed}
 }
 
-// ofAttempt returns the domain of the request's attempt, or nil. It removes that of an earlier one, whose token is no longer valid.
-func (s *session) ofAttempt(ctx context.Context, r *provisionrv1.LaunchRequest) (*domain, error) {
+// domainOfAttempt returns the domain created for the request's launch attempt, or nil. It removes the domain of an earlier attempt,
+// whose join token has become invalid.
+func (s *session) domainOfAttempt(ctx context.Context, r *provisionrv1.LaunchRequest) (*domain, error) {
 	d, err := s.domainOf(r.GetMachineId())
 	switch {
 	case d == nil, d.Metadata.Attempt == r.GetAttempt():
 		return d, err
 	case d.Metadata.Attempt > r.GetAttempt():
-		return nil, failure(provider.Unknown, "a later attempt has launched machine %s", r.GetMachineId())
+		return nil, errorf(provider.Unknown, "a later attempt has launched machine %s", r.GetMachineId())
 	}
 	return nil, s.remove(ctx, r.GetMachineId())
 }
 
 // define creates the machine's own volumes, and then its domain.
 func (s *session) define(ctx context.Context, r *provisionrv1.LaunchRequest, seed *io.SectionReader) (*domain, error) {
-	text, err := s.describe(r)
+	text, err := s.domainXML(r)
 	if err != nil {
 		return nil, err
 	}
@@ -72,13 +73,13 @@ func (s *session) define(ctx context.Context, r *provisionrv1.LaunchRequest, see
 	if err != nil {
 		return nil, err
 	}
-	// The domain claims its memory and kept disks once it is defined.
+	// Serialise the check and the definition, because a domain reserves its memory and kept disks only once it is defined.
 	unlock, err := s.locks.Lock(ctx, "define")
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
-	if err := s.admit(r); err != nil {
+	if err := s.checkResources(r); err != nil {
 		return nil, err
 	}
 	if err := s.createOwnVolumes(ctx, r, image, seed); err != nil {
@@ -88,13 +89,14 @@ func (s *session) define(ctx context.Context, r *provisionrv1.LaunchRequest, see
 	return &domain{handle: handle}, err
 }
 
-// admit returns Held or NoCapacity if other domains have what the machine needs.
-func (s *session) admit(r *provisionrv1.LaunchRequest) error {
+// checkResources returns Held if another domain has one of the machine's disks, and NoCapacity if the host has too little free memory.
+func (s *session) checkResources(r *provisionrv1.LaunchRequest) error {
 	others, err := s.domains()
 	if err != nil {
 		return err
 	}
-	others = slices.DeleteFunc(others, func(d *domain) bool { return d.machine == r.GetMachineId() }) // Another server may be at it too.
+	// Ignore the machine's own domain, which another server may have defined concurrently.
+	others = slices.DeleteFunc(others, func(d *domain) bool { return d.machine == r.GetMachineId() })
 	for _, disk := range s.dataDisks(r) {
 		if err := s.diskOf(disk.volume, others).CheckFree(); err != nil {
 			return err
@@ -102,13 +104,14 @@ func (s *session) admit(r *provisionrv1.LaunchRequest) error {
 	}
 	used, limit, err := s.memory(others)
 	if needed := uint64(r.GetChoice().GetMemoryMib()); err == nil && used+needed > limit {
-		return failure(provider.NoCapacity, "the host's domains have %d of %d MiB, and %d more are needed: %s", used, limit, needed, moreMemory)
+		return errorf(provider.NoCapacity, "the host's domains have %d of %d MiB, and %d more are needed: %s", used, limit, needed, memoryHint)
 	}
 	return err
 }
 
+// createOwnVolumes creates the volumes that are deleted with the machine, which are all except its kept disks.
 func (s *session) createOwnVolumes(ctx context.Context, r *provisionrv1.LaunchRequest, image volume, seed *io.SectionReader) error {
-	name := func(last string) string { return s.volumeName(r.GetMachineId(), last) }
+	name := func(suffix string) string { return s.volumeName(r.GetMachineId(), suffix) }
 	size := max(image.size, uint64(cmp.Or(r.GetHardware().GetDiskGib(), defaultDiskGiB))*gib)
 	if err := s.ensureDisk(ctx, volume{name(rootVolume), qcow2, size}, &image); err != nil {
 		return err

@@ -17,7 +17,7 @@ import (
 )
 
 func TestWrongSettings(t *testing.T) {
-	for says, settings := range map[string]map[string]string{
+	for wantErr, settings := range map[string]map[string]string{
 		"set the setting uri":  {},
 		"nearest: storagePool": {"storagepool": "x"},
 		"is not a number":      {"memoryMib": "64G"},
@@ -28,8 +28,8 @@ func TestWrongSettings(t *testing.T) {
 		`"no_verify"`:          {"uri": "qemu+tls://host.invalid/system?no_verify=1"},
 	} {
 		_, err := open(plugin.Config{Settings: settings})
-		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "hunter2") {
-			t.Errorf("%v: got %v, want a refusal with %q", settings, err, says)
+		if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), wantErr) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("%v: got %v, want a refusal with %q", settings, err, wantErr)
 		}
 	}
 }
@@ -42,7 +42,9 @@ func TestUnsupportedWishes(t *testing.T) {
 		"hardware.rootDisk": {Hardware: &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}},
 		"an option of":      {Hardware: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1, Encrypted: true}}}},
 	} {
-		if got := unsupported(w); !strings.HasPrefix(got, want) || want == "" && got != "" {
+		got := unsupportedField(w)
+		wronglyRejected := want == "" && got != ""
+		if !strings.HasPrefix(got, want) || wronglyRejected {
 			t.Errorf("%v: got %q, want %q", w, got, want)
 		}
 	}
@@ -54,22 +56,22 @@ func TestNetworkStaysClearOfDHCP(t *testing.T) {
 		<range start='10.0.0.2' end='10.0.0.127'/><host mac='52:54:00:00:00:01' ip='10.0.0.200'/></dhcp></ip></network>`); err != nil {
 		t.Fatal(err)
 	}
-	for cidr, says := range map[string]string{
+	for cidr, wantErr := range map[string]string{
 		"10.0.0.128/26": "", "10.0.0.128/25": "gives 10.0.0.200", "10.0.0.0/24": "gives 10.0.0.2 to", "10.1.0.0/24": "must contain",
 	} {
 		n := network{spec: &provisionrv1.NetworkSpec{}}
-		switch err := n.complete(described, netip.MustParsePrefix(cidr)); {
-		case says != "":
-			if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), says) {
-				t.Errorf("%s: got %v, want a refusal with %q", cidr, err, says)
+		switch err := n.fillFromHost(described, netip.MustParsePrefix(cidr)); {
+		case wantErr != "":
+			if provider.KindOf(err) != provider.Invalid || !strings.Contains(err.Error(), wantErr) {
+				t.Errorf("%s: got %v, want a refusal with %q", cidr, err, wantErr)
 			}
-		case err != nil, n.spec.GetGateway() != "10.0.0.129", !slices.Equal(n.spec.GetDnsServers(), []string{"10.0.0.129"}), n.stranded() == "":
+		case err != nil, n.spec.GetGateway() != "10.0.0.129", !slices.Equal(n.spec.GetDnsServers(), []string{"10.0.0.129"}), n.whyNoPackages() == "":
 			t.Errorf("%s: got %+v, %v, want an isolated network with the host as gateway and resolver", cidr, n, err)
 		}
 	}
 }
 
-// No volume of another cluster, and no kept disk, is ever deleted with a machine.
+// A volume's name must identify at most one owner, so that deleting a machine never deletes a kept disk or another cluster's volume.
 func FuzzVolumeNames(f *testing.F) {
 	p, other := &hypervisor{Config: plugin.Config{ClusterID: "c"}}, &hypervisor{Config: plugin.Config{ClusterID: "cx"}}
 	f.Add(p.keptName("db-1", 2, 3))
@@ -85,8 +87,12 @@ func FuzzVolumeNames(f *testing.F) {
 				owners++
 			}
 		}
-		if owners > 1 || owners == 1 && !strings.HasPrefix(name, ownPrefix) {
-			t.Errorf("%q has %d owners", name, owners)
+		maxOwners := 0
+		if strings.HasPrefix(name, ownPrefix) {
+			maxOwners = 1
+		}
+		if owners > maxOwners {
+			t.Errorf("%q has %d owners, want at most %d", name, owners, maxOwners)
 		}
 	})
 }
@@ -103,13 +109,13 @@ func FuzzParseImage(f *testing.F) {
 	})
 }
 
-// recorded is a connection that has already received everything.
-type recorded struct {
+// replayConn is a connection that reads prepared packets.
+type replayConn struct {
 	net.Conn
 	packets io.Reader
 }
 
-func (r recorded) Read(p []byte) (int, error) { return r.packets.Read(p) }
+func (r replayConn) Read(p []byte) (int, error) { return r.packets.Read(p) }
 
 func packet(kind, serial uint32, payload string) string {
 	header := make([]byte, packetHeader)
@@ -120,9 +126,12 @@ func packet(kind, serial uint32, payload string) string {
 }
 
 func TestReplyOvertakesItsStream(t *testing.T) {
-	before, data, reply, end := packet(replyType, 1, ""), packet(streamType, 2, "data"), packet(replyType, 2, ""), packet(streamType, 2, "")
+	before := packet(replyType, 1, "")
+	data := packet(streamType, 2, "data")
+	reply := packet(replyType, 2, "")
+	end := packet(streamType, 2, "")
 	for _, sent := range []string{reply + data + end, data + reply + end, data + end + reply} {
-		got, err := io.ReadAll(&repliesFirst{Conn: recorded{packets: strings.NewReader(before + sent)}})
+		got, err := io.ReadAll(&repliesFirst{Conn: replayConn{packets: strings.NewReader(before + sent)}})
 		if want := before + reply + data + end; string(got) != want {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
@@ -133,8 +142,8 @@ func FuzzRepliesFirst(f *testing.F) {
 	f.Add(packet(streamType, 1, "data") + packet(replyType, 1, ""))
 	f.Add("SSH-2.0-OpenSSH_9.2p1 Debian-2\r\n")
 	f.Fuzz(func(t *testing.T, sent string) {
-		if got, _ := io.ReadAll(&repliesFirst{Conn: recorded{packets: strings.NewReader(sent)}}); len(got) > len(sent) {
-			t.Errorf("%d bytes became %d", len(sent), len(got))
+		if got, _ := io.ReadAll(&repliesFirst{Conn: replayConn{packets: strings.NewReader(sent)}}); len(got) > len(sent) {
+			t.Errorf("%d bytes became %d, want no more than were sent", len(sent), len(got))
 		}
 	})
 }

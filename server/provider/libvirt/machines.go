@@ -16,7 +16,7 @@ import (
 
 func (p *hypervisor) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 	return provider.ListAll(func() (all []provider.Instance, err error) {
-		err = p.connected(ctx, func(s *session) error {
+		err = p.withSession(ctx, func(s *session) error {
 			all, err = s.list()
 			return err
 		})
@@ -25,7 +25,7 @@ func (p *hypervisor) List(ctx context.Context) iter.Seq2[provider.Instance, erro
 }
 
 func (s *session) list() (all []provider.Instance, err error) {
-	// Volumes come first, so that a machine which is launched meanwhile does not look like a left-over.
+	// List volumes before domains, so that a machine launched in between does not appear as leftover volumes without a domain.
 	volumes, err := s.volumes()
 	if err != nil {
 		return nil, err
@@ -48,15 +48,15 @@ func (s *session) list() (all []provider.Instance, err error) {
 		}
 		all = append(all, s.instance(d.machine, state, d.Metadata.Address))
 	}
-	var left []provider.Instance
+	var leftovers []provider.Instance
 	for _, name := range volumes {
-		left = append(left, s.instance(s.machineOf(name), provider.Stopped, ""))
+		leftovers = append(leftovers, s.instance(s.machineOf(name), provider.Stopped, ""))
 	}
-	return driver.WithLeftovers(all, left), nil
+	return driver.WithLeftovers(all, leftovers), nil
 }
 
 func (p *hypervisor) Terminate(ctx context.Context, machine, _ string) error {
-	return provider.Uncertain(p.connected(ctx, func(s *session) error { return s.remove(ctx, machine) }))
+	return provider.Uncertain(p.withSession(ctx, func(s *session) error { return s.remove(ctx, machine) }))
 }
 
 // remove deletes a machine's domain and then its own volumes.
@@ -64,7 +64,7 @@ func (s *session) remove(ctx context.Context, machine string) error {
 	if err := s.removeDomain(ctx, machine); err != nil {
 		return err
 	}
-	// This finds the console's rotated logs. Those that it misses turn up later, as left-overs.
+	// Refresh so that the console's rotated logs appear as volumes. Any log that is missed shows up in a later List as a leftover.
 	if err := s.refresh(); err != nil {
 		return err
 	}
@@ -77,7 +77,8 @@ func (s *session) remove(ctx context.Context, machine string) error {
 	return err
 }
 
-// removeDomain undefines before it destroys, so that a late launch cannot start the domain again.
+// removeDomain shuts down and deletes a machine's domain. It undefines the domain before destroying it, so that a delayed launch cannot
+// start it again.
 func (s *session) removeDomain(ctx context.Context, machine string) error {
 	d, err := s.domainOf(machine)
 	if d == nil {
@@ -91,21 +92,22 @@ func (s *session) removeDomain(ctx context.Context, machine string) error {
 	}
 	handle := d.handle
 	const all = libvirt.DomainUndefineManagedSave | libvirt.DomainUndefineSnapshotsMetadata | libvirt.DomainUndefineCheckpointsMetadata
-	// Each fails if it was done before. Whether both were done shows in the end.
-	undefined, destroyed := s.api.DomainUndefineFlags(handle, all), s.api.DomainDestroy(handle)
+	// Either call fails if an earlier attempt has already made it, so success is judged by whether the domain is gone afterwards.
+	undefineErr := s.api.DomainUndefineFlags(handle, all)
+	destroyErr := s.api.DomainDestroy(handle)
 	if _, err = s.api.DomainLookupByUUID(handle.UUID); err == nil {
-		return errors.Join(fmt.Errorf("domain %s is still there", handle.Name), undefined, destroyed)
+		return errors.Join(fmt.Errorf("domain %s is still there", handle.Name), undefineErr, destroyErr)
 	}
-	return ignoring(err, libvirt.ErrNoDomain)
+	return ignoreCodes(err, libvirt.ErrNoDomain)
 }
 
-// shutDown lets a guest power off if it has ever written to a kept disk, as mounting does.
+// shutDown shuts a guest down cleanly if it may have written to a kept disk, which outlives it. Even mounting the disk is a write.
 func (s *session) shutDown(ctx context.Context, d *domain) error {
 	written := false
 	for _, source := range d.Sources {
 		if slot, _, _ := s.slotOf(path.Base(source.File)); slot != "" && d.active() && !written {
 			_, _, writes, _, _, err := s.api.DomainBlockStats(d.handle, source.File)
-			if _, answered := errors.AsType[libvirt.Error](err); err != nil && !answered {
+			if _, fromLibvirt := errors.AsType[libvirt.Error](err); err != nil && !fromLibvirt {
 				return err
 			}
 			written = err != nil || writes != 0
@@ -119,20 +121,20 @@ func (s *session) shutDown(ctx context.Context, d *domain) error {
 		Ask: func() error { return s.api.DomainShutdown(d.handle) },
 		Off: func() (bool, error) {
 			active, err := s.api.DomainIsActive(d.handle)
-			return active == 0, ignoring(err, libvirt.ErrNoDomain)
+			return active == 0, ignoreCodes(err, libvirt.ErrNoDomain)
 		},
 	}.ShutDown(ctx)
 }
 
-// Prune has nothing to do: a host holds one domain for each UUID.
+// Prune does nothing. A machine cannot have duplicates, because its domain's UUID is fixed and UUIDs are unique on a host.
 func (p *hypervisor) Prune(context.Context, string, string) error { return nil }
 
 // onDomain calls f with a machine's domain, or returns NotFound.
 func (p *hypervisor) onDomain(ctx context.Context, machine string, f func(*session, libvirt.Domain) error) error {
-	return p.connected(ctx, func(s *session) error {
+	return p.withSession(ctx, func(s *session) error {
 		handle, err := s.api.DomainLookupByUUID(s.domainUUID(machine))
-		if is(err, libvirt.ErrNoDomain) {
-			return failure(provider.NotFound, "machine %s has no domain", machine)
+		if hasCode(err, libvirt.ErrNoDomain) {
+			return errorf(provider.NotFound, "machine %s has no domain", machine)
 		} else if err != nil {
 			return err
 		}
@@ -148,7 +150,7 @@ func (p *hypervisor) Console(ctx context.Context, machine, _ string) (text strin
 	err = p.onDomain(ctx, machine, func(s *session, handle libvirt.Domain) error {
 		name := s.volumeName(machine, consoleVolume)
 		length, err := s.length(name)
-		if is(err, libvirt.ErrNoStorageVol) {
+		if hasCode(err, libvirt.ErrNoStorageVol) {
 			text = "this host keeps no log of the console; on it, run: virsh console " + handle.Name + "\n"
 			return nil
 		} else if err != nil || length == 0 {

@@ -16,7 +16,7 @@ import (
 func main() { plugin.Serve(open) }
 
 const (
-	// userDataLimit leaves room for the other files of a seed.
+	// userDataLimit leaves room for the other files on the cloud-init seed disk.
 	userDataLimit = 256 << 10
 	// maxDialling stays below the 10 unauthenticated connections that sshd accepts (sshd_config(5), MaxStartups).
 	maxDialling = 4
@@ -28,11 +28,11 @@ type hypervisor struct {
 	endpoint endpoint
 	// storage is the name of the storage pool.
 	storage string
-	// memoryMiB is what all domains of the host may have together, or 0 for the host's own memory.
+	// memoryMiB limits the total memory of all domains on the host. Zero means the host's physical memory.
 	memoryMiB uint64
 
 	limiter  *provider.Limiter
-	dialling chan struct{}
+	dialling chan struct{} // a semaphore of size maxDialling
 	locks    provider.Locks
 	// account is the UUID that the storage pool had at the last connection.
 	account atomic.Pointer[string]
@@ -44,6 +44,7 @@ var (
 	_ provider.Checker    = (*hypervisor)(nil)
 )
 
+// open validates the plugin's settings and returns the provider, without connecting to the host.
 func open(c plugin.Config) (provider.Provider, error) {
 	known := []string{"uri", "storagePool", "memoryMib"}
 	for _, key := range slices.Sorted(maps.Keys(c.Settings)) {
@@ -64,22 +65,22 @@ func open(c plugin.Config) (provider.Provider, error) {
 }
 
 func (p *hypervisor) Capabilities() provider.Capabilities {
-	// libvirtd finishes a call whose connection was closed.
+	// A domain may still appear after a launch has timed out, because libvirtd finishes a call even if its connection was closed.
 	return provider.Capabilities{SettleWindow: time.Minute, UserDataLimit: userDataLimit, ManagedAddresses: true, Start: true}
 }
 
 // Account is the UUID of the storage pool. Unlike the URI, it differs between hosts and stays when a host is renamed.
 func (p *hypervisor) Account(ctx context.Context) (string, error) {
 	if p.account.Load() == nil {
-		if err := p.connected(ctx, func(*session) error { return nil }); err != nil {
+		if err := p.withSession(ctx, func(*session) error { return nil }); err != nil {
 			return "", err
 		}
 	}
 	return *p.account.Load(), nil
 }
 
-func failure(kind provider.ErrorKind, format string, args ...any) error {
+func errorf(kind provider.ErrorKind, format string, args ...any) error {
 	return provider.Errorf(kind, "libvirt: "+format, args...)
 }
 
-func invalid(format string, args ...any) error { return failure(provider.Invalid, format, args...) }
+func invalid(format string, args ...any) error { return errorf(provider.Invalid, format, args...) }

@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Every name begins with ownPrefix. Its parts are joined by underscores, which no part contains.
+// The names of domains and volumes record their owner, as in provisionr_CLUSTER_MACHINE_root.qcow2. Every name begins with ownPrefix,
+// and its parts are joined by underscores, which no part contains.
 const (
 	ownPrefix   = "provisionr"
 	keptPrefix  = ownPrefix + "-kept_"
@@ -40,17 +41,17 @@ func (p *hypervisor) providerID(machine string) string {
 	return uuid.UUID(p.domainUUID(machine)).String()
 }
 
-// hardwareAddress is locally administered and unicast.
+// hardwareAddress derives a locally administered unicast MAC address from the machine ID.
 func (p *hypervisor) hardwareAddress(machine string) net.HardwareAddr {
 	id := p.domainUUID(machine)
 	return append(net.HardwareAddr{0x02}, id[11:]...)
 }
 
-func (p *hypervisor) volumeName(machine, last string) string {
-	return p.domainName(machine) + "_" + last
+func (p *hypervisor) volumeName(machine, suffix string) string {
+	return p.domainName(machine) + "_" + suffix
 }
 
-// machineOf returns the machine of this cluster that a volume is deleted with, or "".
+// machineOf returns the ID of this cluster's machine that owns a volume. It returns "" for any other volume, including a kept disk.
 func (p *hypervisor) machineOf(volume string) string {
 	rest, ours := strings.CutPrefix(volume, p.domainName(""))
 	if machine, _, ok := strings.Cut(rest, "_"); ours && ok {
@@ -59,6 +60,7 @@ func (p *hypervisor) machineOf(volume string) string {
 	return ""
 }
 
+// keptName returns the volume name of a kept disk, which belongs to a slot and outlives the slot's machines.
 func (p *hypervisor) keptName(slot string, number, set uint32) string {
 	return fmt.Sprintf("%s%s_%s_%s.qcow2", keptPrefix, p.ClusterID, slot, provider.DiskName(number, set))
 }

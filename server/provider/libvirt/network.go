@@ -17,7 +17,7 @@ import (
 // bridgePrefix begins the ID of a Network that is a bridge of the host, and not a network of libvirt.
 const bridgePrefix = "bridge:"
 
-// network is a Network as the host has it.
+// network is a Network object combined with the host's configuration of that network.
 type network struct {
 	id string
 	// spec has the gateway and DNS server filled in.
@@ -26,10 +26,10 @@ type network struct {
 	isolated bool
 }
 
-// EnsureNetwork changes nothing on the host.
+// EnsureNetwork validates the Network against the host's configuration and fills in its defaults. It changes nothing on the host.
 func (p *hypervisor) EnsureNetwork(ctx context.Context, object *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	var n network
-	err := p.connected(ctx, func(s *session) (err error) {
+	err := p.withSession(ctx, func(s *session) (err error) {
 		n, err = s.findNetwork(object.GetSpec())
 		return err
 	})
@@ -45,7 +45,7 @@ func (s *session) findNetwork(spec *provisionrv1.NetworkSpec) (network, error) {
 	if !strings.HasPrefix(n.id, bridgePrefix) {
 		described, err := s.readNetwork(n.id)
 		if err == nil {
-			err = n.complete(described, cidr)
+			err = n.fillFromHost(described, cidr)
 		}
 		if err != nil {
 			return network{}, err
@@ -71,8 +71,9 @@ func (s *session) readNetwork(name string) (described libvirtxml.Network, err er
 	return described, err
 }
 
-// complete takes the host as gateway and resolver. A network that only names a bridge has no addresses, and is left as it is.
-func (n *network) complete(described libvirtxml.Network, cidr netip.Prefix) error {
+// fillFromHost makes the host's address in the libvirt network the default gateway and DNS server. It returns Invalid if cidr lacks
+// that address or overlaps the DHCP addresses. A libvirt network that only names a bridge has no addresses, and leaves n unchanged.
+func (n *network) fillFromHost(described libvirtxml.Network, cidr netip.Prefix) error {
 	var addresses []string
 	for _, ip := range described.IPs {
 		host, err := netip.ParseAddr(ip.Address)
@@ -107,7 +108,8 @@ func servedByDHCP(dhcp *libvirtxml.NetworkDHCP, cidr netip.Prefix) string {
 	overlaps := func(first, last string) bool {
 		from, _ := netip.ParseAddr(first) // libvirt has checked them.
 		to, _ := netip.ParseAddr(last)
-		return cidr.Contains(from) || cidr.Contains(to) || from.Less(cidr.Addr()) && cidr.Addr().Less(to)
+		enclosesCIDR := from.Less(cidr.Addr()) && cidr.Addr().Less(to)
+		return cidr.Contains(from) || cidr.Contains(to) || enclosesCIDR
 	}
 	for _, r := range dhcp.Ranges {
 		if overlaps(r.Start, r.End) {
@@ -122,8 +124,8 @@ func servedByDHCP(dhcp *libvirtxml.NetworkDHCP, cidr netip.Prefix) string {
 	return ""
 }
 
-// stranded says why machines cannot install packages, or returns "".
-func (n network) stranded() string {
+// whyNoPackages says why machines cannot install packages, or returns "".
+func (n network) whyNoPackages() string {
 	switch {
 	case n.spec.GetHttpProxy() != "" || len(n.spec.GetPackageMirrors()) > 0:
 		return ""

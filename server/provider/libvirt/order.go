@@ -8,15 +8,20 @@ import (
 	"net"
 )
 
-// The header of a packet, which begins with its length (libvirt.org/kbase/internals/rpc.html).
+// The layout of the header of a libvirt RPC packet, which begins with the packet's length (libvirt.org/kbase/internals/rpc.html).
 const (
-	typeAt, serialAt, packetHeader = 16, 20, 28
-	replyType, streamType          = 1, 3
-	// maxPacket is VIR_NET_MESSAGE_MAX and the length itself. It also bounds what is held back.
+	typeAt       = 16 // offset of the packet type
+	serialAt     = 20 // offset of the call's serial number
+	packetHeader = 28 // length of the header
+
+	replyType  = 1
+	streamType = 3
+
+	// maxPacket is VIR_NET_MESSAGE_MAX plus the length field. It also bounds the stream data that repliesFirst buffers.
 	maxPacket = 32<<20 + 4
 )
 
-// readPacket returns the next packet, with its length.
+// readPacket returns the next packet, including its length field.
 func readPacket(r io.Reader) ([]byte, error) {
 	var packet bytes.Buffer
 	if _, err := io.CopyN(&packet, r, packetHeader); err != nil {
@@ -30,13 +35,15 @@ func readPacket(r io.Reader) ([]byte, error) {
 	return packet.Bytes(), err
 }
 
-// repliesFirst holds a stream's packets back until the reply to its call. A busy libvirtd may send them earlier. go-libvirt would take
-// the data for the reply and the reply for the end, and so return an empty download without an error. A session makes one call at a time.
+// repliesFirst is a connection that reorders incoming packets, so that the reply to a call comes before the call's stream data. A busy
+// libvirtd may send the data first. go-libvirt would then mistake the data for the reply and the reply for the end of the stream, and
+// return an empty download without an error. The reordering relies on a session making one call at a time.
 type repliesFirst struct {
 	net.Conn
 	// replied is the serial of the last reply.
-	replied     uint32
-	held, ready bytes.Buffer
+	replied uint32
+	// deferred has the stream packets that wait for their reply, and ready has the bytes for Read to return.
+	deferred, ready bytes.Buffer
 }
 
 func (c *repliesFirst) Read(p []byte) (int, error) {
@@ -49,14 +56,14 @@ func (c *repliesFirst) Read(p []byte) (int, error) {
 		case kind == replyType:
 			c.replied = serial
 			c.ready.Write(packet)
-			c.ready.Write(c.held.Bytes())
-			c.held.Reset()
+			c.ready.Write(c.deferred.Bytes())
+			c.deferred.Reset()
 		case kind != streamType || serial <= c.replied:
 			c.ready.Write(packet)
-		case c.held.Len() > maxPacket:
+		case c.deferred.Len() > maxPacket:
 			return 0, errors.New("libvirtd streams without a reply")
 		default:
-			c.held.Write(packet)
+			c.deferred.Write(packet)
 		}
 	}
 	return c.ready.Read(p)

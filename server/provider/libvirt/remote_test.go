@@ -26,16 +26,17 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// remote reaches libvirtd by each transport, and sees the same account.
-func (h *host) remote(t *testing.T) {
+// testRemote checks that the plugin reaches the same libvirtd over SSH and TLS, closes its SSH connection, and rejects an unknown host
+// key. It is a subtest of TestLibvirtd.
+func (h *host) testRemote(t *testing.T) {
 	server := h.serveSSH(t)
 	for _, uri := range []string{server.uri(server.key, server.knownHosts), h.serveTLS(t)} {
-		if got, err := provider.AccountOf(t.Context(), h.startAt(t, "remote", uri)); got != uuid.UUID(h.pool.UUID).String() {
+		if got, err := provider.AccountOf(t.Context(), h.startPluginAt(t, "remote", uri)); got != uuid.UUID(h.pool.UUID).String() {
 			t.Errorf("%s: got account %q, %v, want the storage pool's UUID", uri, got, err)
 		}
 	}
 	<-server.closed
-	_, err := provider.AccountOf(t.Context(), h.startAt(t, "remote", server.uri(server.key, os.DevNull)))
+	_, err := provider.AccountOf(t.Context(), h.startPluginAt(t, "remote", server.uri(server.key, os.DevNull)))
 	wantKind(t, err, provider.Unauthorized, "key is unknown")
 }
 
@@ -68,7 +69,8 @@ func (h *host) splice(client io.ReadWriteCloser) {
 	}
 }
 
-// sshServer admits key but not otherKey. knownHosts has only the less preferred of its two keys.
+// sshServer is a test SSH server that accepts key but not otherKey. It has two host keys, and knownHosts lists only the key that a
+// client would not negotiate by default.
 type sshServer struct {
 	address, key, otherKey, knownHosts string
 	// closed gets a value when a client that had signed in has hung up.
@@ -119,7 +121,8 @@ func (h *host) serveSSH(t *testing.T) sshServer {
 	return s
 }
 
-// serveTLS returns a URI. One certificate is the authority, the server's and the client's.
+// serveTLS starts a TLS proxy for libvirtd and returns its URI. One self-signed certificate serves as CA, server and client
+// certificate.
 func (h *host) serveTLS(t *testing.T) string {
 	dir, key := t.TempDir(), must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
@@ -132,7 +135,7 @@ func (h *host) serveTLS(t *testing.T) string {
 	}
 	config := &tls.Config{Certificates: []tls.Certificate{must(tls.X509KeyPair(certificate, private))}, ClientAuth: tls.RequireAnyClientCert}
 	address := accept(t, must(tls.Listen("tcp", "127.0.0.1:0", config)), func(conn net.Conn) {
-		if _, err := conn.Write([]byte{1}); err == nil { // libvirtd says so that it accepts the certificate.
+		if _, err := conn.Write([]byte{1}); err == nil { // libvirtd sends this byte to accept the certificate.
 			h.splice(conn)
 		}
 	})

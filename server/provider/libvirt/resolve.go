@@ -14,31 +14,32 @@ import (
 )
 
 const (
-	// The architecture of all machines, in Go's word and in libvirt's.
+	// The architecture of all machines, as Go and libvirt name it.
 	architecture, guestArchitecture = "amd64", "x86_64"
 	defaultMemoryMiB                = 1024
 
-	emulated   = "the host offers no KVM: machines are emulated, and take minutes to boot"
-	moreMemory = "stop other domains, or raise the setting memoryMib to overcommit"
+	emulationWarning = "the host offers no KVM: machines are emulated, and take minutes to boot"
+	memoryHint       = "stop other domains, or raise the setting memoryMib to overcommit"
 )
 
+// Resolve checks a wish, which is a pool's requirements for its machines, against the host, and offers a single choice.
 func (p *hypervisor) Resolve(ctx context.Context, w *provisionrv1.Wish) (offer *provisionrv1.Offer, err error) {
-	if field := unsupported(w); field != "" {
+	if field := unsupportedField(w); field != "" {
 		return nil, invalid("%s is not supported: remove it", field)
 	}
-	err = p.connected(ctx, func(s *session) error {
+	err = p.withSession(ctx, func(s *session) error {
 		offer, err = s.resolve(w)
 		return err
 	})
 	return offer, err
 }
 
-// unsupported returns a field of the wish that libvirt has no equivalent for, or "".
-func unsupported(w *provisionrv1.Wish) string {
+// unsupportedField returns a field of the wish that libvirt has no equivalent for, or "".
+func unsupportedField(w *provisionrv1.Wish) string {
 	h, image := w.GetHardware(), w.GetImage()
 	placement := proto.CloneOf(cmp.Or(w.GetPlacement(), &provisionrv1.Placement{}))
 	placement.Spread = nil // There is one zone.
-	options := func(d *provisionrv1.Disk) bool {
+	hasOtherOptions := func(d *provisionrv1.Disk) bool {
 		return !proto.Equal(d, &provisionrv1.Disk{SizeGib: d.GetSizeGib(), Keep: d.GetKeep()})
 	}
 	switch {
@@ -52,7 +53,7 @@ func unsupported(w *provisionrv1.Wish) string {
 		return "an architecture other than " + architecture
 	case proto.Size(h.GetRootDisk()) > 0:
 		return "hardware.rootDisk"
-	case slices.ContainsFunc(h.GetDisks(), options):
+	case slices.ContainsFunc(h.GetDisks(), hasOtherOptions):
 		return "an option of hardware.disks other than sizeGib and keep"
 	case image.GetParameter()+image.GetFamily()+image.GetOwner() != "":
 		return "an image's parameter, family or owner"
@@ -76,29 +77,29 @@ func (s *session) resolve(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if c.Image, err = s.findImage(w, domains); err != nil {
 		return nil, err
 	}
-	if c.Extra, err = s.abilities(); err != nil {
+	if c.Extra, err = s.choiceExtras(); err != nil {
 		return nil, err
 	}
 	used, limit, err := s.memory(domains)
 	if err != nil {
 		return nil, err
 	}
-	if needed := missingMemory(w, domains); needed > 0 && used+needed > limit {
-		return nil, failure(provider.QuotaExceeded, "the host's domains have %d of %d MiB, and %d more are needed: %s",
-			used, limit, needed, moreMemory)
+	if needed := additionalMemory(w, domains); needed > 0 && used+needed > limit {
+		return nil, errorf(provider.QuotaExceeded, "the host's domains have %d of %d MiB, and %d more are needed: %s",
+			used, limit, needed, memoryHint)
 	}
 	offer := &provisionrv1.Offer{Choices: []*provisionrv1.Choice{c}}
 	if c.Extra[domainTypeKey] != "kvm" {
-		offer.Warnings = append(offer.Warnings, emulated)
+		offer.Warnings = append(offer.Warnings, emulationWarning)
 	}
-	if why := n.stranded(); why != "" {
+	if why := n.whyNoPackages(); why != "" {
 		offer.Warnings = append(offer.Warnings, why)
 	}
 	return offer, nil
 }
 
-// abilities returns the values of Choice.extra (libvirt.org/formatcaps.html).
-func (s *session) abilities() (map[string]string, error) {
+// choiceExtras derives the values of Choice.extra from the host's capabilities (libvirt.org/formatcaps.html).
+func (s *session) choiceExtras() (map[string]string, error) {
 	var caps libvirtxml.Caps
 	text, err := s.api.ConnectGetCapabilities()
 	if err == nil {
@@ -122,8 +123,9 @@ func (s *session) abilities() (map[string]string, error) {
 	return extra, nil
 }
 
-// memory returns what the domains may use and what they may have together, in MiB. libvirt itself lets the host run out of memory, and
-// its kernel would then kill a guest. The machines of any cluster count from their definition on.
+// memory returns the memory assigned to the domains and the limit on that total, in MiB. The plugin enforces the limit because libvirt
+// would let the host run out of memory, and the kernel would then kill a guest. Provisionr's domains, of any cluster, are counted as
+// soon as they are defined; other domains only while they are active.
 func (s *session) memory(domains []*domain) (used, limit uint64, err error) {
 	for _, d := range domains {
 		if d.active() || strings.HasPrefix(d.handle.Name, ownPrefix) {
@@ -141,8 +143,8 @@ func memoryOf(w *provisionrv1.Wish) uint32 {
 	return cmp.Or(w.GetHardware().GetMemoryMib(), defaultMemoryMiB)
 }
 
-// missingMemory returns the MiB of the machines that the wish's pool still lacks.
-func missingMemory(w *provisionrv1.Wish, domains []*domain) uint64 {
+// additionalMemory returns the MiB needed for the pool's machines that do not exist yet.
+func additionalMemory(w *provisionrv1.Wish, domains []*domain) uint64 {
 	missing := int(w.GetCount())
 	for _, d := range domains {
 		if d.machine != "" && d.Metadata.tag(provider.TagPool) == w.GetPool() {

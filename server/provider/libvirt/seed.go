@@ -56,7 +56,7 @@ func makeSeed(launch provider.LaunchRequest, mac net.HardwareAddr) (*io.SectionR
 	return io.NewSectionReader(disk, 0, seedSize), err
 }
 
-// memoryFile is a file of a fixed size.
+// memoryFile is an in-memory file of a fixed size.
 type memoryFile struct {
 	*bytes.Reader
 	content []byte

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// session is the connection of one call.
+// session is a connection to libvirtd that lasts for one provider call.
 type session struct {
 	*hypervisor
 	api  *libvirt.Libvirt
@@ -25,8 +25,8 @@ type session struct {
 	dir string
 }
 
-// connected calls f with a new session, which is interrupted when ctx ends. It gives a kind to errors that have none.
-func (p *hypervisor) connected(ctx context.Context, f func(*session) error) error {
+// withSession calls f with a new session, which is interrupted when ctx ends. It converts errors to provider errors.
+func (p *hypervisor) withSession(ctx context.Context, f func(*session) error) error {
 	conn, err := p.dial(ctx)
 	if err != nil {
 		return p.classify(ctx, err)
@@ -57,34 +57,36 @@ func (p *hypervisor) dial(ctx context.Context) (net.Conn, error) {
 	}
 }
 
+// classify converts err to a provider error of kind Unauthorized or Unknown, unless it is nil or already a provider error.
 func (p *hypervisor) classify(ctx context.Context, err error) error {
-	if _, kinded := errors.AsType[*provider.Error](err); kinded || err == nil {
+	if _, classified := errors.AsType[*provider.Error](err); classified || err == nil {
 		return err
 	}
 	if ctx.Err() != nil {
 		err = ctx.Err()
 	}
-	line := strings.Join(strings.Fields(err.Error()), " ") // libvirt quotes QEMU's log.
-	if is(err, libvirt.ErrAuthFailed, libvirt.ErrAuthUnavailable, libvirt.ErrAccessDenied, libvirt.ErrOperationDenied) {
-		return failure(provider.Unauthorized, "%s: %s: use the read-write socket, as a member of the group libvirt", p.endpoint, line)
+	line := strings.Join(strings.Fields(err.Error()), " ") // The message may quote several lines of QEMU's log.
+	if hasCode(err, libvirt.ErrAuthFailed, libvirt.ErrAuthUnavailable, libvirt.ErrAccessDenied, libvirt.ErrOperationDenied) {
+		return errorf(provider.Unauthorized, "%s: %s: use the read-write socket, as a member of the group libvirt", p.endpoint, line)
 	}
-	return failure(provider.Unknown, "%s: %s", p.endpoint, line)
+	return errorf(provider.Unknown, "%s: %s", p.endpoint, line)
 }
 
-// is reports whether libvirt answered with one of the codes.
-func is(err error, codes ...libvirt.ErrorNumber) bool {
+// hasCode reports whether libvirt answered with one of the codes.
+func hasCode(err error, codes ...libvirt.ErrorNumber) bool {
 	e, ok := errors.AsType[libvirt.Error](err)
 	return ok && slices.Contains(codes, libvirt.ErrorNumber(e.Code))
 }
 
-// ignoring returns nil for an error with one of the codes.
-func ignoring(err error, codes ...libvirt.ErrorNumber) error {
-	if is(err, codes...) {
+// ignoreCodes returns nil for an error with one of the codes.
+func ignoreCodes(err error, codes ...libvirt.ErrorNumber) error {
+	if hasCode(err, codes...) {
 		return nil
 	}
 	return err
 }
 
+// findPool looks up the configured storage pool, and records its handle, directory and UUID.
 func (s *session) findPool() error {
 	pools, _, err := s.api.ConnectListAllStoragePools(1, libvirt.ConnectListStoragePoolsActive)
 	if err != nil {
@@ -93,7 +95,7 @@ func (s *session) findPool() error {
 	at := slices.IndexFunc(pools, func(p libvirt.StoragePool) bool { return p.Name == s.storage })
 	if at < 0 {
 		// It is not Invalid, because the host may still be starting its pools.
-		return failure(provider.Unknown, "%s has no active storage pool %q: start it with `virsh pool-start`, or set storagePool",
+		return errorf(provider.Unknown, "%s has no active storage pool %q: start it with `virsh pool-start`, or set storagePool",
 			s.endpoint, s.storage)
 	}
 	s.pool = pools[at]
@@ -113,15 +115,15 @@ func (s *session) findPool() error {
 	return nil
 }
 
-// busyFor bounds the wait for a volume that another connection is creating or opening.
-const busyFor = 30 * time.Second
+// busyTimeout bounds the wait for a volume that another connection is creating or opening.
+const busyTimeout = 30 * time.Second
 
-// whenIdle repeats a call on a volume for as long as libvirt refuses it as "still being allocated" or "still in use".
-func whenIdle(ctx context.Context, call func() error) error {
+// retryWhileBusy repeats a call on a volume for as long as libvirt refuses it as "still being allocated" or "still in use".
+func retryWhileBusy(ctx context.Context, call func() error) error {
 	began := time.Now()
 	return provider.Await(ctx, 20*time.Millisecond, time.Second, func() (bool, error) {
 		err := call()
-		if is(err, libvirt.ErrOperationInvalid) && time.Since(began) < busyFor {
+		if hasCode(err, libvirt.ErrOperationInvalid) && time.Since(began) < busyTimeout {
 			return false, nil
 		}
 		return true, err

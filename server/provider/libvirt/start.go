@@ -21,7 +21,7 @@ func (p *hypervisor) Start(ctx context.Context, machine, _ string) error {
 // boot starts a domain, and succeeds if it is already active.
 func (s *session) boot(handle libvirt.Domain) error {
 	err := s.api.DomainCreate(handle)
-	if is(err, libvirt.ErrOperationInvalid) {
+	if hasCode(err, libvirt.ErrOperationInvalid) {
 		if active, _ := s.api.DomainIsActive(handle); active == 1 {
 			return nil
 		}
@@ -31,11 +31,11 @@ func (s *session) boot(handle libvirt.Domain) error {
 
 // migrated reports whether a domain is shut off because it now runs on another host. libvirt forgets that when its daemon restarts.
 func (s *session) migrated(handle libvirt.Domain) (bool, error) {
-	if handle.ID >= 0 {
+	if handle.ID >= 0 { // Only active domains have an ID.
 		return false, nil
 	}
 	state, reason, err := s.api.DomainGetState(handle, 0)
-	return state == int32(libvirt.DomainShutoff) && reason == int32(libvirt.DomainShutoffMigrated), ignoring(err, libvirt.ErrNoDomain)
+	return state == int32(libvirt.DomainShutoff) && reason == int32(libvirt.DomainShutoffMigrated), ignoreCodes(err, libvirt.ErrNoDomain)
 }
 
 // checkNotMigrated returns Held for a migrated domain, which may still use its address and its volumes.
@@ -43,6 +43,6 @@ func (s *session) checkNotMigrated(handle libvirt.Domain) error {
 	if migrated, err := s.migrated(handle); !migrated {
 		return err
 	}
-	return failure(provider.Held, "domain %s was migrated to another host and may still run: migrate it back, "+
+	return errorf(provider.Held, "domain %s was migrated to another host and may still run: migrate it back, "+
 		"or delete it there and run `virsh undefine %[1]s` on this provider's host", handle.Name)
 }

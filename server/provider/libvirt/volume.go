@@ -35,7 +35,7 @@ func (s *session) create(v volume, base *volume) error {
 		Target: &libvirtxml.StorageVolumeTarget{Format: &libvirtxml.StorageVolumeTargetFormat{Type: v.format}},
 	}
 	if v.format == qcow2 {
-		described.Target.Compat = "1.1" // The default is the format of 2009.
+		described.Target.Compat = "1.1" // The default is the old qcow2 version, 0.10.
 	}
 	if base != nil {
 		described.BackingStore = &libvirtxml.StorageVolumeBackingStore{
@@ -46,10 +46,10 @@ func (s *session) create(v volume, base *volume) error {
 	if err == nil {
 		_, err = s.api.StorageVolCreateXML(s.pool, text, 0)
 	}
-	return ignoring(err, libvirt.ErrStorageVolExist)
+	return ignoreCodes(err, libvirt.ErrStorageVolExist)
 }
 
-// ensureDisk returns when a qcow2 volume exists with at least its size, also if another connection is still creating it.
+// ensureDisk creates a qcow2 volume, or grows it if it exists and is too small. It waits if another connection is still creating it.
 func (s *session) ensureDisk(ctx context.Context, v volume, base *volume) error {
 	if err := s.create(v, base); err != nil {
 		return err
@@ -66,14 +66,15 @@ func (s *session) ensureDisk(ctx context.Context, v volume, base *volume) error 
 	return nil
 }
 
-// handle needs no call: libvirtd finds a volume by its pool and name.
+// handle returns a volume's handle without an API call, which works because libvirtd identifies a volume by its pool and name.
 func (s *session) handle(name string) libvirt.StorageVol {
 	return libvirt.StorageVol{Pool: s.pool.Name, Name: name, Key: path.Join(s.dir, name)}
 }
 
-// refresh makes libvirtd notice files that it did not create. It is refused, and skipped, while any volume is being created.
+// refresh makes libvirtd notice files that it did not create. libvirtd rejects a refresh while any volume is being created, and that
+// error is ignored.
 func (s *session) refresh() error {
-	return ignoring(s.api.StoragePoolRefresh(s.pool, 0), libvirt.ErrInternalError)
+	return ignoreCodes(s.api.StoragePoolRefresh(s.pool, 0), libvirt.ErrInternalError)
 }
 
 // volumes returns the names of all volumes.
@@ -90,14 +91,14 @@ func (s *session) upload(ctx context.Context, name string, content *io.SectionRe
 	if err := s.create(volume{name, raw, uint64(content.Size())}, nil); err != nil {
 		return err
 	}
-	return whenIdle(ctx, func() error {
+	return retryWhileBusy(ctx, func() error {
 		return s.api.StorageVolUpload(s.handle(name), io.NewSectionReader(content, 0, content.Size()), 0, uint64(content.Size()), 0)
 	})
 }
 
 func (s *session) download(ctx context.Context, name string, offset, length uint64) ([]byte, error) {
 	var content bytes.Buffer
-	err := whenIdle(ctx, func() error { return s.api.StorageVolDownload(s.handle(name), &content, offset, length, 0) })
+	err := retryWhileBusy(ctx, func() error { return s.api.StorageVolDownload(s.handle(name), &content, offset, length, 0) })
 	return content.Bytes(), err
 }
 
@@ -108,19 +109,22 @@ func (s *session) length(name string) (uint64, error) {
 }
 
 func (s *session) delete(ctx context.Context, name string) error {
-	return ignoring(whenIdle(ctx, func() error { return s.api.StorageVolDelete(s.handle(name), 0) }), libvirt.ErrNoStorageVol)
+	return ignoreCodes(retryWhileBusy(ctx, func() error { return s.api.StorageVolDelete(s.handle(name), 0) }), libvirt.ErrNoStorageVol)
 }
 
 // The header of a qcow2 file (QEMU, docs/interop/qcow2.txt).
 const (
-	qcow2Magic                               = "QFI\xfb"
-	versionAt, backingAt, sizeAt, featuresAt = 4, 8, 24, 72
-	externalDataFile                         = 1 << 2
-	headerLength                             = 80
+	qcow2Magic       = "QFI\xfb"
+	versionAt        = 4      // offset of the format version
+	backingAt        = 8      // offset of the pointer to the backing file's name
+	sizeAt           = 24     // offset of the virtual size
+	featuresAt       = 72     // offset of the incompatible feature bits
+	externalDataFile = 1 << 2 // a feature bit
+	headerLength     = 80
 )
 
-// parseImage returns the format and size of an image from the beginning and length of its file. It refuses one that refers to
-// other files, through which a guest could read the host's.
+// parseImage returns the format and virtual size of an image, given the first bytes and the length of its file. It rejects an image
+// that refers to other files, because a guest could read the host's files through it.
 func parseImage(name string, head []byte, length uint64) (volume, error) {
 	switch {
 	case len(head) < headerLength:
@@ -128,10 +132,10 @@ func parseImage(name string, head []byte, length uint64) (volume, error) {
 	case !bytes.HasPrefix(head, []byte(qcow2Magic)):
 		return volume{name, raw, length}, nil
 	}
-	number := binary.BigEndian
-	external := number.Uint32(head[versionAt:]) >= 3 && number.Uint64(head[featuresAt:])&externalDataFile != 0
-	if external || number.Uint64(head[backingAt:]) != 0 {
+	order := binary.BigEndian
+	external := order.Uint32(head[versionAt:]) >= 3 && order.Uint64(head[featuresAt:])&externalDataFile != 0
+	if external || order.Uint64(head[backingAt:]) != 0 {
 		return volume{}, errors.New("it refers to another file: flatten it with `qemu-img convert -O qcow2`")
 	}
-	return volume{name, qcow2, number.Uint64(head[sizeAt:])}, nil
+	return volume{name, qcow2, order.Uint64(head[sizeAt:])}, nil
 }
