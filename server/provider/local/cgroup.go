@@ -7,8 +7,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 
-// group is a machine's cgroup. Its child payload holds the machine's processes and is delegated to its root user. Its child aux
-// holds the keeper and commands run by the host, because a cgroup that delegates controllers cannot contain processes.
+// group is a machine's cgroup, which has two children. "payload" contains the machine's processes and is delegated to its root user.
+// "aux" contains the keeper (the host process that supervises the machine) and commands run by the host. They need their own child
+// because a cgroup that delegates controllers cannot contain processes.
 type group struct{ cgroup.Group }
 
 func (g group) payload() string { return filepath.Join(g.Dir, container.Payload) }
@@ -24,6 +25,6 @@ func (g group) create(l cgroup.Limits) error {
 	if err := g.Create(l); err != nil {
 		return err
 	}
-	_, err := g.Below(filepath.Base(g.aux()))
+	_, err := g.CreateChild(filepath.Base(g.aux()))
 	return err
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 )
 
-// TestGroupIsDestroyedByTwo: a server that terminates a machine and a person who clears up may do so at the same time.
-func TestGroupIsDestroyedByTwo(t *testing.T) {
+// Two callers may destroy a cgroup at the same time, such as a server that terminates a machine and an operator who cleans up. Both
+// must succeed.
+func TestConcurrentDestroySucceeds(t *testing.T) {
 	scope := fmt.Sprintf("test%d", os.Getpid())
 	t.Cleanup(func() {
 		if all, err := cgroup.Of(scope, ""); err != nil || all.Destroy(context.Background()) != nil {
@@ -25,7 +26,7 @@ func TestGroupIsDestroyedByTwo(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := g.Below("payload"); err != nil {
+		if _, err := g.CreateChild("payload"); err != nil {
 			t.Fatal(err)
 		}
 		var both sync.WaitGroup

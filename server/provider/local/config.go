@@ -21,8 +21,8 @@ type Provider struct {
 	machines.Host
 	provider.Imager
 	config Config
-	// first is the directory of the member's first local provider, if this is another.
-	first string
+	// firstProviderDir is the data directory of the server's first local provider. It is empty for that provider itself.
+	firstProviderDir string
 }
 
 var _ provider.Provider = (*Provider)(nil)
@@ -52,8 +52,8 @@ func (p *Provider) Prepare(ctx context.Context) (string, error) {
 	return p.Archive.Container(ctx, rootfs.Default())
 }
 
-// Run serves the networks until ctx ends, and starts machines again that were running: this restores everything after the host has
-// booted.
+// Run serves the networks' package proxy and NTP until ctx ends. It also restarts machines that should be running, which restores
+// everything after a host reboot.
 func (p *Provider) Run(ctx context.Context) error {
 	return p.Serve(ctx, p.Prepare, func() { p.Machines.Revive(ctx, p.Log, p.abandoned, p.revive) })
 }

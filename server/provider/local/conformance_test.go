@@ -21,9 +21,9 @@ func TestConformance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := map[string]*Provider{}
+	byCluster := map[string]*Provider{}
 	t.Cleanup(func() {
-		for _, p := range known {
+		for _, p := range byCluster {
 			if err := p.Cleanup(context.WithoutCancel(t.Context())); err != nil {
 				t.Error(err)
 			}
@@ -41,7 +41,7 @@ func TestConformance(t *testing.T) {
 			if _, err := p.Prepare(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			known[cluster] = p
+			byCluster[cluster] = p
 			return p
 		},
 		Network: &provisionrv1.Network{
@@ -52,7 +52,7 @@ func TestConformance(t *testing.T) {
 			{Name: "a release", Change: func(w *provisionrv1.Wish) { w.Os.Release = "21" }, Nearest: rootfs.Default().Number},
 		},
 		Cloud: providertest.Controls{PowerOff: func(t *testing.T, cluster, machineID string) {
-			recorded, _, err := known[cluster].recorded(machineID)
+			recorded, _, err := byCluster[cluster].readState(machineID)
 			if err == nil {
 				err = syscall.Kill(recorded.PID, syscall.SIGKILL)
 			}
@@ -60,7 +60,7 @@ func TestConformance(t *testing.T) {
 				t.Fatal(err)
 			}
 		}},
-		Without: without(map[string][]providertest.Case{
+		Without: skipReasons(map[string][]providertest.Case{
 			"a container has no machine type, and capacity is the host's": {
 				providertest.ResolveType, providertest.ResolveSpot, providertest.PartialBatch,
 				providertest.QuotaTyped, providertest.ResolveQuota, providertest.SendsChoice,
@@ -70,8 +70,8 @@ func TestConformance(t *testing.T) {
 				providertest.Pagination, providertest.BrokenList, providertest.Throttling, providertest.NoCallUnlimited,
 				providertest.MissingCredentials, providertest.RefusedCredentials, providertest.ImageFaults,
 			},
-			"a machine is one directory: TestCrash and TestCleanup have the leftovers": {providertest.OrphanSweep, providertest.DuplicatesPruned},
-			"a container has no disks of its own":                                      providertest.KeptDisks(),
+			"a machine is one directory: TestCrash and TestCleanup cover leftovers": {providertest.OrphanSweep, providertest.DuplicatesPruned},
+			"a container has no disks of its own":                                   providertest.KeptDisks(),
 			"the agent filters on the machine": {
 				providertest.FirewallConverges, providertest.FirewallPlan, providertest.FirewallDelete, providertest.FirewallLost,
 			},
@@ -79,11 +79,11 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// without turns reasons with cases into cases with a reason.
-func without(reasons map[string][]providertest.Case) map[providertest.Case]string {
+// skipReasons inverts a map from reasons to skipped cases into a map from each case to its reason.
+func skipReasons(reasons map[string][]providertest.Case) map[providertest.Case]string {
 	cases := map[providertest.Case]string{}
-	for reason, of := range reasons {
-		for _, c := range of {
+	for reason, skipped := range reasons {
+		for _, c := range skipped {
 			cases[c] = reason
 		}
 	}

@@ -23,25 +23,25 @@ import (
 // outputLimit bounds what is kept of a command's output, in bytes.
 const outputLimit = 1 << 20
 
-// bounded keeps the first bytes that are written and drops the rest.
-type bounded struct {
+// limitedBuffer keeps the first bytes that are written and drops the rest.
+type limitedBuffer struct {
 	// buf is not embedded, because io.Copy would use its ReadFrom method and bypass the limit.
 	buf   bytes.Buffer
 	limit int
 }
 
-func (b *bounded) Write(data []byte) (int, error) {
+func (b *limitedBuffer) Write(data []byte) (int, error) {
 	if room := b.limit - b.buf.Len(); room > 0 {
 		b.buf.Write(data[:min(len(data), room)])
 	}
 	return len(data), nil
 }
 
-// consolePart bounds each of the three parts of Console's result, in bytes.
-const consolePart = provider.ConsoleLimit/3 - 100
+// consolePartLimit bounds each of the three parts of Console's result, in bytes.
+const consolePartLimit = provider.ConsoleLimit/3 - 100
 
-// Console implements provider.Provider. It returns the helpers' output, cloud-init's output and the end of the journal. It reads
-// them from the machine's overlay, running or not.
+// Console implements provider.Provider. It returns the output of the processes that set up the container, cloud-init's output and the
+// end of the journal. It reads them from the machine's directory, so the machine need not be running.
 func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, error) {
 	dir := p.machineDir(machineID)
 	if _, err := os.Stat(dir); !host.ValidID(machineID) || err != nil {
@@ -52,9 +52,9 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 		title string
 		read  func() ([]byte, error)
 	}{
-		{"console", func() ([]byte, error) { return files.Tail(dir, consoleFile, consolePart) }},
+		{"console", func() ([]byte, error) { return files.Tail(dir, consoleFile, consolePartLimit) }},
 		{"cloud-init", func() ([]byte, error) {
-			return files.Tail(container.Upper(dir), "var/log/cloud-init-output.log", consolePart)
+			return files.Tail(container.Upper(dir), "var/log/cloud-init-output.log", consolePartLimit)
 		}},
 		{"journal", func() ([]byte, error) { return p.journal(ctx, machineID) }},
 	} {
@@ -66,7 +66,7 @@ func (p *Provider) Console(ctx context.Context, machineID, _ string) (string, er
 			text = fmt.Appendf(nil, "cannot read: %v", err)
 		}
 		if len(text) > 0 {
-			text = text[max(0, len(text)-consolePart):]
+			text = text[max(0, len(text)-consolePartLimit):]
 			fmt.Fprintf(&b, "--- %s ---\n%s\n", part.title, bytes.TrimSpace(text))
 		}
 	}
@@ -86,19 +86,20 @@ func (p *Provider) journal(ctx context.Context, id string) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = logs.Close() }() // only read
-	recorded, _, err := p.recorded(id)
+	recorded, _, err := p.readState(id)
 	if err != nil || recorded.Lower == "" {
 		return nil, errors.Join(err, fs.ErrNotExist)
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	script := `mount --bind /proc/self/fd/3 "$1/mnt" && exec chroot --userspec="$2:$2" "$1" journalctl --directory=/mnt --lines=250 --output=short-monotonic --no-pager --quiet`
+	script := `mount --bind /proc/self/fd/3 "$1/mnt" && exec chroot --userspec="$2:$2" "$1" ` +
+		`journalctl --directory=/mnt --lines=250 --output=short-monotonic --no-pager --quiet`
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", script, "sh", recorded.Lower, strconv.Itoa(host.IDBase(id)))
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
 	cmd.ExtraFiles = []*os.File{logs}
 	linux.UnshareMounts(cmd)
 	cmd.WaitDelay = time.Second
-	out := &bounded{limit: outputLimit}
+	out := &limitedBuffer{limit: outputLimit}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Run(); err != nil {
 		return nil, fmt.Errorf("journalctl: %w", err)

@@ -18,7 +18,8 @@ import (
 // crashSite configures the server that TestCrash kills.
 type crashSite struct{ ClusterID, DataDir string }
 
-// TestMain lets the test binary be its own helper, as the server's binary is, and the server that TestCrash kills.
+// TestMain lets the test binary be re-executed in two roles: as a container's helper process, like the server's binary, and as the
+// server that TestCrash kills.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == InitCommand {
 		os.Exit(Init(os.Args[2:]))
@@ -29,8 +30,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// TestCrash kills a server while it launches and terminates machines, and checks that a new provider recovers without leftovers.
 func TestCrash(t *testing.T) {
-	s := newStage(t)
+	s := newFixture(t)
 	if _, err := s.p.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +40,7 @@ func TestCrash(t *testing.T) {
 		Config:      crashSite{s.config.ClusterID, s.config.DataDir},
 		Request:     func(n int) provider.LaunchRequest { return s.request(n) },
 		Open:        func() provider.Provider { return s.open() },
-		Terminating: func(id string) bool { return s.p.Machines.CheckBuried(id) != nil },
+		Terminating: func(id string) bool { return s.p.Machines.CheckNotTerminated(id) != nil },
 		Want:        []provider.State{"", provider.Running},
 		Paths: func(id string) []string {
 			group, err := s.p.machineCgroup(id)
@@ -50,9 +52,10 @@ func TestCrash(t *testing.T) {
 	})
 }
 
-// TestCleanup: the end of newStage finds a running machine, a stopped one, halves of three more, and removes them all.
+// TestCleanup creates a running machine, a stopped machine and partial remains of three more. The fixture's clean-up then calls
+// Provider.Cleanup and fails the test if anything is left.
 func TestCleanup(t *testing.T) {
-	s := newStage(t)
+	s := newFixture(t)
 	for n := 1; n <= 2; n++ {
 		if _, err := s.p.Launch(t.Context(), s.request(n)); err != nil {
 			t.Fatal(err)
@@ -77,6 +80,6 @@ func TestCleanup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if state := s.states()[machineID(4)]; state != provider.Stopped {
-		t.Errorf("a directory without a request is %q", state)
+		t.Errorf("a directory without a request is listed as %q, want stopped", state)
 	}
 }

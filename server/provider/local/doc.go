@@ -10,8 +10,8 @@
 //	                         machine should be running
 //	machines/ID/upper, work  the overlay over the shared root file system
 //	machines/ID/console.log  the helpers' output before init took over
-//	images/ID/upper          the layer that the baking machine ID left, with its ids; image.json names the root file system below it
-//	backups/POOL             the pool's default repository, which outlives it
+//	images/ID/upper          a baked image: the upper layer of machine ID, with its user ids; image.json names the lower layer
+//	backups/POOL             the pool's default backup repository, which outlives the pool
 //	gone/                    ids of terminated machines, so that a late launch cannot recreate them
 //	locks/                   one lock per machine, shared by all processes on this DataDir
 //

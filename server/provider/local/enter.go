@@ -16,11 +16,11 @@ import (
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 
-// Enter runs a command as root inside a running machine, for machine tests, and returns its output and errors
-// mixed, at most 1 MiB. It joins the machine's user namespace and has no more capabilities than its init. A command
-// that fails gives an *exec.ExitError.
+// Enter runs a command as root inside a running machine, for machine tests. It returns the combined stdout and stderr, at most 1 MiB.
+// The command joins the machine's user namespace and has no more capabilities than the machine's init. If the command fails, the error
+// is an *exec.ExitError.
 func (p *Provider) Enter(ctx context.Context, machineID string, command ...string) ([]byte, error) {
-	init, alive, err := p.recorded(machineID)
+	init, alive, err := p.readState(machineID)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
@@ -43,10 +43,10 @@ func (p *Provider) Enter(ctx context.Context, machineID string, command ...strin
 	cmd := exec.CommandContext(ctx, "nsenter", append(args, command...)...)
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "TERM=dumb", "LC_ALL=C.UTF-8"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, UseCgroupFD: true, CgroupFD: int(aux.Fd())}
-	// nsenter forks to enter the PID namespace: end the whole group.
+	// nsenter forks to enter the PID namespace, so kill the whole process group.
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
-	out := &bounded{limit: outputLimit}
+	out := &limitedBuffer{limit: outputLimit}
 	cmd.Stdout, cmd.Stderr = out, out
 	err = cmd.Run()
 	return out.buf.Bytes(), err

@@ -19,23 +19,24 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// These tests boot real machines. They need root, mmdebstrap, nft and a Debian archive, and fail without.
+// These tests boot real machines. They need root, mmdebstrap, nft and a Debian archive, and fail without them.
 
-// stage is a cluster of its own on this host, with one network.
-type stage struct {
+// fixture is a local provider for a new test cluster on this host, with one network. Its methods identify machines by a small number n.
+type fixture struct {
 	t       *testing.T
 	config  Config
 	p       *Provider
 	network *provisionrv1.NetworkSpec
 	prefix  netip.Prefix
-	// sysctls are the host's settings before; none where another cluster on this host needed them then.
+	// sysctls are the host's settings before the test. The map is empty if another cluster had already raised them.
 	sysctls map[string]string
 }
 
-// bootLimit is for a machine in an emulated one. A boot takes two seconds.
+// bootLimit is long enough for a host that is itself an emulated virtual machine. A boot normally takes two seconds.
 const bootLimit = 5 * time.Minute
 
-func newStage(t *testing.T) *stage {
+// newFixture sets up a provider. When the test ends, it calls Cleanup and checks that nothing is left on the host.
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	prefix := netip.MustParsePrefix(porttest.ReserveSubnet(t).CIDR())
 	id := "t-" + strings.ToLower(rand.Text()[:10])
@@ -43,7 +44,7 @@ func newStage(t *testing.T) *stage {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stage{t: t, prefix: prefix, sysctls: map[string]string{}, config: Config{
+	s := &fixture{t: t, prefix: prefix, sysctls: map[string]string{}, config: Config{
 		ClusterID: id, DataDir: dir + "/local", Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}}
 	for _, setting := range []string{"/proc/sys/net/ipv4/ip_forward", "/proc/sys/fs/inotify/max_user_instances"} {
@@ -53,7 +54,7 @@ func newStage(t *testing.T) *stage {
 		}
 		s.sysctls[setting] = string(value)
 	}
-	if held() {
+	if sysctlsInUse() {
 		clear(s.sysctls)
 	}
 	t.Cleanup(func() {
@@ -78,15 +79,15 @@ func newStage(t *testing.T) *stage {
 	return s
 }
 
-// in is the stage for a subtest, which fails itself.
-func (s *stage) in(t *testing.T) *stage {
+// forSubtest returns a copy of the fixture that reports failures to t.
+func (s *fixture) forSubtest(t *testing.T) *fixture {
 	sub := *s
 	sub.t = t
 	return &sub
 }
 
 // open makes another Provider on the same directory, as a restarted server does.
-func (s *stage) open() *Provider {
+func (s *fixture) open() *Provider {
 	s.t.Helper()
 	p, err := New(s.config)
 	if err != nil {
@@ -95,8 +96,8 @@ func (s *stage) open() *Provider {
 	return p
 }
 
-// run has the provider's services run until the test ends.
-func (s *stage) run() {
+// run runs the provider's services until the test ends.
+func (s *fixture) run() {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -107,15 +108,15 @@ func (s *stage) run() {
 	s.t.Cleanup(func() { cancel(); running.Wait() })
 }
 
-func (s *stage) networkObject() *provisionrv1.Network {
+func (s *fixture) networkObject() *provisionrv1.Network {
 	return &provisionrv1.Network{
 		Metadata: &provisionrv1.Metadata{Name: "local"},
 		Spec:     &provisionrv1.NetworkSpec{Cidr: s.prefix.String(), Provider: "local"},
 	}
 }
 
-// request of machine n, whose cloud-init runs the shell commands.
-func (s *stage) request(n int, commands ...string) provider.LaunchRequest {
+// request returns a launch request for machine n, with user-data that runs the shell commands.
+func (s *fixture) request(n int, commands ...string) provider.LaunchRequest {
 	var data strings.Builder
 	data.WriteString("#cloud-config\nruncmd:\n")
 	for _, c := range commands {
@@ -134,26 +135,26 @@ func (s *stage) request(n int, commands ...string) provider.LaunchRequest {
 
 func machineID(n int) string { return fmt.Sprintf("m-aaaaaaaaaaaaaa%c%c", 'a'+n/26, 'a'+n%26) }
 
-func (s *stage) address(n int) netip.Addr {
+func (s *fixture) address(n int) netip.Addr {
 	a := s.prefix.Addr().As4()
 	a[3] = byte(10 + n)
 	return netip.AddrFrom4(a)
 }
 
 // launch starts machine n and waits until systemd has finished the boot.
-func (s *stage) launch(n int, commands ...string) {
+func (s *fixture) launch(n int, commands ...string) {
 	s.t.Helper()
 	instance, err := s.p.Launch(s.t.Context(), s.request(n, commands...))
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	if instance.MachineID != machineID(n) || instance.State != provider.Running || instance.Address != s.address(n) {
-		s.t.Fatalf("launched %+v", instance)
+		s.t.Fatalf("launched %+v, want %s running at %s", instance, machineID(n), s.address(n))
 	}
-	s.boot(n)
+	s.waitForBoot(n)
 }
 
-func (s *stage) boot(n int) {
+func (s *fixture) waitForBoot(n int) {
 	s.t.Helper()
 	for deadline := time.Now().Add(bootLimit); ; {
 		out, _ := s.p.Enter(s.t.Context(), machineID(n), "systemctl", "is-system-running", "--wait")
@@ -164,14 +165,14 @@ func (s *stage) boot(n int) {
 		case state == "degraded" || time.Now().After(deadline):
 			failed, _ := s.p.Enter(s.t.Context(), machineID(n), "systemctl", "--failed", "--no-legend")
 			console, _ := s.p.Console(s.t.Context(), machineID(n), "")
-			s.t.Fatalf("machine %d is %s\n%s\n%s", n, state, failed, console)
+			s.t.Fatalf("machine %d is %s, want running\n%s\n%s", n, state, failed, console)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 }
 
-// sh runs a shell script inside, which must succeed.
-func (s *stage) sh(n int, script string) string {
+// sh runs a shell script in machine n and returns its output. The script must succeed.
+func (s *fixture) sh(n int, script string) string {
 	s.t.Helper()
 	out, err := s.p.Enter(s.t.Context(), machineID(n), "sh", "-ec", script)
 	if err != nil {
@@ -180,7 +181,7 @@ func (s *stage) sh(n int, script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func (s *stage) states() map[string]provider.State {
+func (s *fixture) states() map[string]provider.State {
 	s.t.Helper()
 	states := map[string]provider.State{}
 	for instance, err := range s.p.List(s.t.Context()) {

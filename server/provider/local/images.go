@@ -18,22 +18,24 @@ import (
 
 const (
 	imageFile = "image.json"
-	// imageLock is held while a machine comes to depend on an image, or an image is made or deleted. It is no machine's id.
+	// imageLock names the lock that is held while an image is created or deleted, or a machine that uses an image is created. It is
+	// stored with the machines' locks; the dot keeps it from clashing with a machine id.
 	imageLock = ".images"
 )
 
-// image is the record of an image. The image has the id of the machine that it was made from, and is that machine's upper layer.
-type image struct {
+// imageRecord is the content of a baked image's image.json. The image itself is the upper overlay layer of the machine that it was
+// captured from, and has that machine's id.
+type imageRecord struct {
 	Key     string
 	Created time.Time
-	// Lower is the root file system that the layer lies on.
+	// Lower is the path of the root file system below the layer.
 	Lower string
 }
 
 func (p *Provider) imagesDir() string         { return filepath.Join(p.config.DataDir, "images") }
 func (p *Provider) imageDir(id string) string { return filepath.Join(p.imagesDir(), id) }
 
-// layer returns the layer of an image, or none for "". Its files keep the ids that they had in the baking machine.
+// layer returns the overlay layer of an image, or the zero Layer for "". Its files keep the user and group ids of the source machine.
 func (p *Provider) layer(id string) container.Layer {
 	if id == "" {
 		return container.Layer{}
@@ -41,16 +43,17 @@ func (p *Provider) layer(id string) container.Layer {
 	return container.Layer{Dir: container.Upper(p.imageDir(id)), IDBase: host.IDBase(id)}
 }
 
-// image describes an image. It is not ready while it is made or deleted, or once its release has another root file system.
+// image describes an image. The image is not ready while it is being created or deleted, or once the root file system below it is
+// outdated.
 func (p *Provider) image(id string) driver.Image {
-	var record image
+	var record imageRecord
 	out := driver.Image{ID: id, Name: provider.ImageName(id), Tags: map[string]string{provider.TagBaker: id}}
 	if !host.ValidID(id) || files.ReadJSON(filepath.Join(p.imageDir(id), imageFile), &record) != nil {
 		return out
 	}
-	_, missing := os.Stat(p.layer(id).Dir)
+	_, statErr := os.Stat(p.layer(id).Dir)
 	out.Tags[provider.TagImage], out.Created = record.Key, record.Created
-	out.Ready = missing == nil && p.Archive.IsContainer(record.Lower)
+	out.Ready = statErr == nil && p.Archive.IsContainer(record.Lower)
 	return out
 }
 
@@ -65,7 +68,8 @@ func (p *Provider) checkImage(id string) error {
 // imageAPI implements driver.ImageAPI.
 type imageAPI struct{ *Provider }
 
-// Begin finishes the image, also after an interrupted call. The machine gives up its layer, and cannot be started again.
+// Begin creates the whole image at once, even after an interrupted call. It moves the machine's upper layer into the image, so the
+// machine cannot be started again.
 func (p imageAPI) Begin(ctx context.Context, c provider.Capture) (none driver.Image, _ error) {
 	id := c.MachineID
 	lock, err := p.Machines.Lock(ctx, imageLock)
@@ -83,8 +87,8 @@ func (p imageAPI) Begin(ctx context.Context, c provider.Capture) (none driver.Im
 	if errors.Is(err, fs.ErrNotExist) {
 		return none, driver.ErrNotOff
 	}
-	recorded, alive, unread := p.recorded(id)
-	switch err := errors.Join(err, unread); {
+	recorded, alive, stateErr := p.readState(id)
+	switch err := errors.Join(err, stateErr); {
 	case err != nil:
 		return none, host.Unknown("cannot capture machine "+id+": %w", err)
 	case request.GetChoice().GetImage() != "":
@@ -92,14 +96,14 @@ func (p imageAPI) Begin(ctx context.Context, c provider.Capture) (none driver.Im
 	case alive || recorded.On:
 		return none, driver.ErrNotOff
 	}
-	if err := p.takeLayer(id, image{Key: c.Key, Created: time.Now(), Lower: recorded.Lower}); err != nil {
+	if err := p.takeLayer(id, imageRecord{Key: c.Key, Created: time.Now(), Lower: recorded.Lower}); err != nil {
 		return none, host.Unknown("cannot capture machine "+id+": %w", err)
 	}
 	return p.image(id), p.checkImage(id)
 }
 
 // takeLayer moves a machine's layer into an image, after its unsynced writes have reached the disk.
-func (p *Provider) takeLayer(id string, record image) error {
+func (p *Provider) takeLayer(id string, record imageRecord) error {
 	if err := os.MkdirAll(p.imageDir(id), 0o700); err != nil {
 		return err
 	}
@@ -112,7 +116,8 @@ func (p *Provider) takeLayer(id string, record image) error {
 	return errors.Join(os.Rename(container.Upper(p.machineDir(id)), p.layer(id).Dir), files.Sync(p.imageDir(id)))
 }
 
-// List leaves a machine's image to Begin, which looks under the lock.
+// List returns all images if machineID is "". For a single machine it returns nothing, so that the driver calls Begin, which looks for
+// the image under the lock.
 func (p imageAPI) List(_ context.Context, machineID string) (images []driver.Image, err error) {
 	if machineID != "" {
 		return nil, nil
@@ -151,7 +156,7 @@ func (p imageAPI) Delete(ctx context.Context, i driver.Image) error {
 			return &provider.Error{Kind: provider.Held, Message: "machine " + machine + " runs from image " + id, After: time.Second}
 		}
 	}
-	// The record goes first, so that a partly deleted image is not ready.
+	// Remove the record first, so that a partly deleted image is not reported as ready.
 	for _, path := range []string{filepath.Join(p.imageDir(id), imageFile), p.imageDir(id)} {
 		if err := os.RemoveAll(path); err != nil {
 			return host.Unknown("cannot delete image "+id+": %w", err)
@@ -175,7 +180,7 @@ func (p *Provider) commit(ctx context.Context, request *provisionrv1.LaunchReque
 	return p.Machines.Commit(request)
 }
 
-// Cleanup removes all that the provider has on this host, including its images.
+// Cleanup removes everything that the provider has on this host, including its images and backups.
 func (p *Provider) Cleanup(ctx context.Context) error {
 	if err := p.Host.Cleanup(ctx); err != nil {
 		return err

@@ -16,31 +16,32 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/cgroup"
 )
 
-// testIsolation is root inside, trying: each script must fail. They run through Enter, which is what exec could use at
-// most, and as a service of the machine itself.
-func testIsolation(t *testing.T, s *stage) {
+// testIsolation checks that root in a machine cannot affect the host. Each script must fail, both when run through Enter and when run
+// as a systemd service of the machine.
+func testIsolation(t *testing.T, s *fixture) {
 	start := time.Now()
 	disk, path := hostDisk(t)
 	attempts := map[string]string{
-		"make a node of the host's disk":         "mknod /root/disk b " + disk + " && head -c 512 /root/disk >/dev/null",
-		"make a node on a tmpfs of its own":      "mount -t tmpfs tmpfs /mnt && mknod /mnt/disk b " + disk,
-		"make a node in /dev":                    "mknod /dev/disk b " + disk,
-		"make a node of the memory":              "mknod /root/mem c 1 1",
-		"mount devtmpfs":                         "mount -t devtmpfs devtmpfs /mnt",
-		"mount the host's disk":                  "mount " + path + " /mnt",
-		"set the clock":                          "date -s '2001-01-01'",
-		"set the clock by system call":           "python3 -c 'import time; time.clock_settime(time.CLOCK_REALTIME, 1e9)'",
-		"set the hardware clock":                 "hwclock -w",
-		"write a sysctl":                         "echo 1 > /proc/sys/kernel/panic",
-		"write a sysctl of the memory":           "echo 1 > /proc/sys/vm/swappiness",
-		"write a sysctl of files":                "sysctl -w fs.file-max=1000",
-		"write a sysctl of modules":              "echo /bin/true > /proc/sys/kernel/modprobe",
-		"write the core pattern":                 "echo '|/bin/true' > /proc/sys/kernel/core_pattern",
-		"write a sysctl of a proc remounted":     "mount -o remount,rw /proc; echo 1 > /proc/sys/kernel/panic",
-		"write a sysctl of a proc of its own":    "mount -t proc proc /mnt && echo 1 > /mnt/sys/kernel/panic",
-		"sysrq":                                  "echo h > /proc/sysrq-trigger",
-		"read the kernel's memory":               "head -c 1 /proc/kcore > /dev/null",
-		"write to sysfs":                         "mount -o remount,rw /sys; mount -t sysfs sysfs /mnt; for d in /sys /mnt; do echo 1 > $d/kernel/profiling && exit 0; done; exit 1",
+		"make a node of the host's disk":      "mknod /root/disk b " + disk + " && head -c 512 /root/disk >/dev/null",
+		"make a node on a tmpfs of its own":   "mount -t tmpfs tmpfs /mnt && mknod /mnt/disk b " + disk,
+		"make a node in /dev":                 "mknod /dev/disk b " + disk,
+		"make a node of the memory":           "mknod /root/mem c 1 1",
+		"mount devtmpfs":                      "mount -t devtmpfs devtmpfs /mnt",
+		"mount the host's disk":               "mount " + path + " /mnt",
+		"set the clock":                       "date -s '2001-01-01'",
+		"set the clock by system call":        "python3 -c 'import time; time.clock_settime(time.CLOCK_REALTIME, 1e9)'",
+		"set the hardware clock":              "hwclock -w",
+		"write a sysctl":                      "echo 1 > /proc/sys/kernel/panic",
+		"write a sysctl of the memory":        "echo 1 > /proc/sys/vm/swappiness",
+		"write a sysctl of files":             "sysctl -w fs.file-max=1000",
+		"write a sysctl of modules":           "echo /bin/true > /proc/sys/kernel/modprobe",
+		"write the core pattern":              "echo '|/bin/true' > /proc/sys/kernel/core_pattern",
+		"write a sysctl of a proc remounted":  "mount -o remount,rw /proc; echo 1 > /proc/sys/kernel/panic",
+		"write a sysctl of a proc of its own": "mount -t proc proc /mnt && echo 1 > /mnt/sys/kernel/panic",
+		"sysrq":                               "echo h > /proc/sysrq-trigger",
+		"read the kernel's memory":            "head -c 1 /proc/kcore > /dev/null",
+		"write to sysfs": "mount -o remount,rw /sys; mount -t sysfs sysfs /mnt; " +
+			"for d in /sys /mnt; do echo 1 > $d/kernel/profiling && exit 0; done; exit 1",
 		"release agent of a v1 cgroup":           "mount -t cgroup -o memory cgroup /mnt && echo /bin/true > /mnt/release_agent",
 		"raise its own limits":                   "echo max > /sys/fs/cgroup/pids.max",
 		"load a module":                          "modprobe dummy",
@@ -63,11 +64,12 @@ func testIsolation(t *testing.T, s *stage) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.sh(1, "echo "+value+" > "+path) // its own network's
+		s.sh(1, "echo "+value+" > "+path) // must affect only the machine's network namespace
 		if after, err := os.ReadFile(path); err != nil || !bytes.Equal(before, after) {
 			t.Errorf("root inside changed the host's %s to %s, %v", path, after, err)
 		}
 	}
+	// Compare the wall clock with the monotonic clock, which Round(0) strips.
 	if step := time.Now().Round(0).Sub(start.Round(0)) - time.Since(start); step.Abs() > time.Minute {
 		t.Errorf("the host's clock was stepped by %v", step)
 	}
@@ -76,7 +78,7 @@ func testIsolation(t *testing.T, s *stage) {
 	}
 }
 
-// hostDisk returns numbers and path of a block device of the host.
+// hostDisk returns the major and minor numbers and the path of a block device of the host.
 func hostDisk(t *testing.T) (numbers, path string) {
 	t.Helper()
 	disks, err := filepath.Glob("/sys/class/block/*/dev")
@@ -90,31 +92,31 @@ func hostDisk(t *testing.T) (numbers, path string) {
 	return strings.ReplaceAll(strings.TrimSpace(string(dev)), ":", " "), "/dev/" + filepath.Base(filepath.Dir(disks[len(disks)-1]))
 }
 
-// holders has a file for each provider of the host that needs its settings. It goes once they are as they were.
-const holders = "/run/provisionr/sysctl/holders"
+// sysctlUsersDir has a file for each provider that needs the raised sysctls. It is removed when their values are restored.
+const sysctlUsersDir = "/run/provisionr/sysctl/holders"
 
-// held reports whether a cluster on this host needs its settings.
-func held() bool {
-	_, err := os.Stat(holders)
+// sysctlsInUse reports whether any cluster on this host needs the raised sysctls.
+func sysctlsInUse() bool {
+	_, err := os.Stat(sysctlUsersDir)
 	return err == nil
 }
 
-// assertNothingLeft is called after Cleanup.
-func (s *stage) assertNothingLeft() {
+// assertNothingLeft checks that Cleanup has removed the provider's rules, links, cgroups, files and mounts, and restored the sysctls.
+func (s *fixture) assertNothingLeft() {
 	s.t.Helper()
 	table := s.p.Scope
 	if out, err := exec.Command("nft", "list", "tables").CombinedOutput(); err != nil || strings.Contains(string(out), table) {
-		s.t.Errorf("nft tables: %v\n%s", err, out)
+		s.t.Errorf("want no nft table of the provider: %v\n%s", err, out)
 	}
 	if out, err := exec.Command("ip", "-d", "link").CombinedOutput(); err != nil || strings.Contains(string(out), table) ||
 		strings.Contains(string(out), s.p.Networks.Bridge("local")) {
-		s.t.Errorf("links: %v\n%s", err, out)
+		s.t.Errorf("want no links of the provider: %v\n%s", err, out)
 	}
 	group, err := cgroup.Of(s.p.Scope, "")
 	if err != nil {
 		s.t.Error(err)
 	}
-	for _, path := range []string{group.Dir, s.config.DataDir, filepath.Join(holders, s.config.ClusterID)} {
+	for _, path := range []string{group.Dir, s.config.DataDir, filepath.Join(sysctlUsersDir, s.config.ClusterID)} {
 		if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
 			s.t.Errorf("%s is left: %v", path, err)
 		}
@@ -125,16 +127,18 @@ func (s *stage) assertNothingLeft() {
 	}
 	for path, want := range s.sysctls {
 		// Another cluster may have come to need the setting.
-		if got, err := os.ReadFile(path); (err != nil || string(got) != want) && !held() {
-			s.t.Errorf("%s is %q and was %q, %v", path, got, want, err)
+		got, err := os.ReadFile(path)
+		restored := err == nil && string(got) == want
+		if !restored && !sysctlsInUse() {
+			s.t.Errorf("%s = %q, %v; want the original %q", path, got, err, want)
 		}
 	}
 }
 
-// TestRefusals: requests that cannot succeed are Invalid and leave nothing.
+// Requests that can never succeed fail with Invalid and leave nothing behind.
 func TestRefusals(t *testing.T) {
-	s := newStage(t)
-	for name, spoil := range map[string]func(*provider.LaunchRequest){
+	s := newFixture(t)
+	for name, invalidate := range map[string]func(*provider.LaunchRequest){
 		"foreign cluster":   func(r *provider.LaunchRequest) { r.Request.ClusterId = "other" },
 		"bad id":            func(r *provider.LaunchRequest) { r.Request.MachineId = "../x" },
 		"no network":        func(r *provider.LaunchRequest) { r.Request.Network = "nowhere" },
@@ -144,9 +148,9 @@ func TestRefusals(t *testing.T) {
 		"bad fqdn":          func(r *provider.LaunchRequest) { r.Request.Fqdn = "a\nb" },
 	} {
 		request := s.request(1)
-		spoil(&request)
+		invalidate(&request)
 		if _, err := s.p.Launch(t.Context(), request); provider.KindOf(err) != provider.Invalid {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want Invalid", name, err)
 		}
 	}
 	if states := s.states(); len(states) != 0 {
@@ -156,12 +160,12 @@ func TestRefusals(t *testing.T) {
 	object.Spec.Cidr = "127.0.0.0/16"
 	object.Metadata.Name = "loop"
 	if _, err := s.p.EnsureNetwork(t.Context(), object); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("a range of the host's: %v", err)
+		t.Errorf("a range that overlaps the host's: got %v, want Invalid", err)
 	}
 	object = s.networkObject()
 	object.Spec.Cidr = "10.214.0.0/24"
 	if _, err := s.p.EnsureNetwork(t.Context(), object); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("another range for a network: %v", err)
+		t.Errorf("changing a network's range: got %v, want Invalid", err)
 	}
 	if err := s.p.Terminate(t.Context(), machineID(1), ""); err != nil {
 		t.Errorf("termination of an absent machine: %v", err)

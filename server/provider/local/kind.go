@@ -13,18 +13,20 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
-// Dir is where the local provider of a member keeps its machines.
+// Dir returns the directory in which a server's first local provider stores its machines.
 func Dir(dataDir string) string { return filepath.Join(dataDir, "local") }
 
 const backupsName = "backups"
 
-// BackupsDir is where the local providers of a member keep a repository for each pool.
+// BackupsDir returns the directory in which a server's local providers keep a backup repository for each pool.
 func BackupsDir(dataDir string) string { return filepath.Join(Dir(dataDir), backupsName) }
 
-// FurtherDir has a directory for each further local provider of a member, by name.
+// FurtherDir returns the parent directory of a server's local providers other than the first. Each has a subdirectory with its name.
 func FurtherDir(dataDir string) string { return filepath.Join(dataDir, "locals") }
 
-// Kind gives the providers of the kind local. A member opens its first before it serves: see [Open].
+// Kind returns the factory for local providers. A server opens its first local provider at start-up with [Open], and passes it as
+// Env.Local. The factory binds that provider to the first Provider object that it sees, and creates a new provider for each other
+// object.
 func Kind() provider.Kind {
 	return host.Kind("local", func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
 		if env.Local == nil {
@@ -36,18 +38,18 @@ func Kind() provider.Kind {
 			return nil, err
 		case first == name:
 			images, _ := env.Local.(provider.Imager)
-			return startedBefore{env.Local, images}, nil
+			return alreadyRunning{env.Local, images}, nil
 		}
 		further, err := New(host.NewSite(env, name, filepath.Join(FurtherDir(env.DataDir), name)))
 		if err != nil {
 			return nil, err
 		}
-		further.first = Dir(env.DataDir)
+		further.firstProviderDir = Dir(env.DataDir)
 		return further, nil
 	})
 }
 
-// claimFirst returns the name of the Provider that has the machines in [Dir]. That is the first one that asks, for good.
+// claimFirst returns the name of the Provider object that owns the machines in [Dir]. The first caller's name is recorded permanently.
 func claimFirst(dataDir, name string) (string, error) {
 	path := filepath.Join(Dir(dataDir), "provider")
 	first, err := os.ReadFile(path)
@@ -57,17 +59,17 @@ func claimFirst(dataDir, name string) (string, error) {
 	return string(first), err
 }
 
-// startedBefore hides the Run method of a provider that is already running.
-type startedBefore struct {
+// alreadyRunning hides the Run method of a provider that is already running, so that the server does not run it a second time.
+type alreadyRunning struct {
 	provider.Provider
 	provider.Imager
 }
 
-func (s startedBefore) Start(ctx context.Context, machineID, providerID string) error {
+func (s alreadyRunning) Start(ctx context.Context, machineID, providerID string) error {
 	return provider.Start(ctx, s.Provider, machineID, providerID)
 }
 
-// Open returns a member's provider, with its network and the default root file system in place.
+// Open returns a server's first local provider, after setting up its network and building the default root file system.
 func Open(ctx context.Context, env provider.Env, network *provisionrv1.Network) (*Provider, error) {
 	p, err := New(host.NewSite(env, "", Dir(env.DataDir)))
 	if err != nil {

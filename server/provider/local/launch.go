@@ -48,13 +48,13 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		return fail(err)
 	}
 	defer lock.Release()
-	if err := p.Machines.CheckBuried(id); err != nil {
+	if err := p.Machines.CheckNotTerminated(id); err != nil {
 		return fail(err)
 	}
 	instance, err := p.instance(id)
-	_, _, unstarted := p.recorded(id)
+	_, _, stateErr := p.readState(id)
 	switch {
-	case err == nil && unstarted == nil && instance.Address.IsValid():
+	case err == nil && stateErr == nil && instance.Address.IsValid(): // An earlier call has launched it.
 		return instance, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return fail(err)
@@ -70,7 +70,7 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 	return p.instance(id)
 }
 
-// start creates and boots a new machine.
+// start creates and boots a new machine. lower is the shared root file system, and seed has the files for cloud-init.
 func (p *Provider) start(ctx context.Context, request *provisionrv1.LaunchRequest, lower string, seed map[string][]byte) error {
 	if err := p.commit(ctx, request); err != nil {
 		return err
@@ -102,12 +102,14 @@ func (p *Provider) spec(request *provisionrv1.LaunchRequest, lower string) (cont
 	}, cmp.Or(err, errBackups)
 }
 
-// backupsDir is the same for all local providers of a member, so that backups follow a move.
+// backupsDir returns the parent of the pools' backup directories. All local providers of a server share it, so that a pool keeps its
+// backups when it moves between them.
 func (p *Provider) backupsDir() string {
-	return filepath.Join(cmp.Or(p.first, p.config.DataDir), backupsName)
+	return filepath.Join(cmp.Or(p.firstProviderDir, p.config.DataDir), backupsName)
 }
 
-// backupsOf returns the directory that the machines of a pool share with those of its drills. A baking machine has none.
+// backupsOf creates and returns the backup directory of a machine's pool. The temporary pool of a restore drill gets the directory of
+// the pool whose backups it tests. A machine that is launched to bake an image gets "".
 func (p *Provider) backupsOf(request *provisionrv1.LaunchRequest) (string, error) {
 	pool := request.GetPool()
 	if source := request.GetLabels()[spec.DrillLabel]; spec.DrillPool(source) == pool {
@@ -120,7 +122,7 @@ func (p *Provider) backupsOf(request *provisionrv1.LaunchRequest) (string, error
 	return dir, os.MkdirAll(dir, 0o700)
 }
 
-// boot starts a machine's keeper, and with it the machine.
+// boot starts a machine's keeper, the host process that boots and supervises the container.
 func (p *Provider) boot(ctx context.Context, spec container.Spec, hardware *provisionrv1.Hardware) error {
 	group, err := p.machineCgroup(spec.MachineID)
 	if err != nil {
@@ -147,21 +149,21 @@ func (p *Provider) boot(ctx context.Context, spec container.Spec, hardware *prov
 // validate checks a request, finds its release and renders its seed. Errors are of the kind Invalid.
 func (p *Provider) validate(launch provider.LaunchRequest) (release rootfs.Release, seed map[string][]byte, err error) {
 	request := launch.Request
-	refuse := func(err error) (rootfs.Release, map[string][]byte, error) {
+	invalid := func(err error) (rootfs.Release, map[string][]byte, error) {
 		return release, nil, provider.Errorf(provider.Invalid, "cannot launch machine %s: %w", request.GetMachineId(), err)
 	}
 	if err := p.config.CheckLaunch(launch); err != nil {
 		return release, nil, err
 	}
 	if release, err = releaseOf(request.GetOs()); err != nil {
-		return refuse(err)
+		return invalid(err)
 	}
 	n, address, err := p.Networks.Place(request)
 	if err != nil {
-		return refuse(err)
+		return invalid(err)
 	}
 	if seed, err = host.Seed(request, launch.UserData, address, n.Gateway, nil); err != nil {
-		return refuse(err)
+		return invalid(err)
 	}
 	return release, seed, nil
 }

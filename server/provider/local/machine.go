@@ -13,8 +13,8 @@ import (
 // InitCommand is the hidden first argument with which the server's binary is re-executed; see [Init].
 const InitCommand = container.Command
 
-// Init is the main function of the helpers: the server's binary must call it with the arguments that follow
-// [InitCommand], before it does anything else, and exit with its result.
+// Init is the main function of the helper processes that set up and supervise a container. The server's binary must call it with the
+// arguments that follow [InitCommand], before it does anything else, and exit with its result.
 func Init(args []string) (status int) { return container.Init(args) }
 
 const consoleFile = "console.log"
@@ -34,7 +34,7 @@ func (p *Provider) instance(id string) (provider.Instance, error) {
 	if instance.Address, err = netip.ParseAddr(request.GetAddress()); err != nil {
 		return instance, nil // partly removed; listed so that Terminate is repeated
 	}
-	recorded, alive, err := p.recorded(id)
+	recorded, alive, err := p.readState(id)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		// Not yet started, or its start was interrupted: Launch finishes it.
@@ -49,8 +49,9 @@ func (p *Provider) instance(id string) (provider.Instance, error) {
 	return instance, nil
 }
 
-// recorded returns a machine's record and whether its init is running. It returns fs.ErrNotExist if the machine was never started.
-func (p *Provider) recorded(id string) (s container.State, alive bool, err error) {
+// readState returns a machine's recorded container state and whether its init is running. It returns fs.ErrNotExist if the machine was
+// never started.
+func (p *Provider) readState(id string) (s container.State, alive bool, err error) {
 	if s, err = container.Record(p.machineDir(id)); err != nil {
 		return s, false, err
 	}

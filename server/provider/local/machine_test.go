@@ -23,11 +23,13 @@ import (
 	"github.com/provisionr/provisionr/server/provider/local/container"
 )
 
-// bootBudget is far above the two seconds that a boot takes: it is for a loaded machine.
+// bootBudget is far above the two seconds that a boot takes, to allow for a busy host.
 const bootBudget = 60 * time.Second
 
+// TestMachines boots real containers and exercises them. The subtests run in order, and share the machines 1 to 3 that the second
+// subtest boots.
 func TestMachines(t *testing.T) {
-	s := newStage(t)
+	s := newFixture(t)
 	start := time.Now()
 	if _, err := s.p.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
@@ -36,20 +38,21 @@ func TestMachines(t *testing.T) {
 	s.run()
 
 	t.Run("one boots", func(t *testing.T) {
-		s := s.in(t)
+		s := s.forSubtest(t)
 		start := time.Now()
 		s.launch(9, "date +%s.%N > /root/first")
-		t.Logf("system running after %v, first command of user-data after %v", time.Since(start).Round(time.Millisecond), s.first(9).Sub(start).Round(time.Millisecond))
+		t.Logf("system running after %v, first command of user-data after %v",
+			time.Since(start).Round(time.Millisecond), s.firstCommandTime(9).Sub(start).Round(time.Millisecond))
 		if err := s.p.Terminate(t.Context(), machineID(9), ""); err != nil {
 			t.Error(err)
 		}
 		if states := s.states(); len(states) != 0 {
-			t.Errorf("after termination: %v", states)
+			t.Errorf("after termination: got %v, want no machines", states)
 		}
 	})
 
 	t.Run("three boot at once", func(t *testing.T) {
-		s := s.in(t)
+		s := s.forSubtest(t)
 		start := time.Now()
 		var launches sync.WaitGroup
 		for n := 1; n <= 3; n++ {
@@ -61,17 +64,17 @@ func TestMachines(t *testing.T) {
 		}
 		launches.Wait()
 		for n := 1; n <= 3; n++ {
-			s.boot(n)
+			s.waitForBoot(n)
 		}
 		t.Logf("systems running after %v", time.Since(start).Round(time.Millisecond))
 		for n := 1; n <= 3; n++ {
-			took := s.first(n).Sub(start)
+			took := s.firstCommandTime(n).Sub(start)
 			t.Logf("machine %d: first command of user-data after %v", n, took.Round(time.Millisecond))
 			if took > bootBudget {
-				t.Errorf("machine %d booted in %v", n, took)
+				t.Errorf("machine %d booted in %v, want at most %v", n, took, bootBudget)
 			}
 			if state := s.states()[machineID(n)]; state != provider.Running {
-				t.Errorf("machine %d is %s", n, state)
+				t.Errorf("machine %d is %s, want running", n, state)
 			}
 		}
 	})
@@ -80,7 +83,7 @@ func TestMachines(t *testing.T) {
 	}
 
 	t.Run("inside", func(t *testing.T) {
-		s := s.in(t)
+		s := s.forSubtest(t)
 		for script, want := range map[string]string{
 			"hostname":                        "web-1",
 			"cat /proc/1/comm":                "systemd",
@@ -107,12 +110,12 @@ func TestMachines(t *testing.T) {
 			}
 		}
 		if len(console) > provider.ConsoleLimit {
-			t.Errorf("console has %d bytes", len(console))
+			t.Errorf("console has %d bytes, want at most %d", len(console), provider.ConsoleLimit)
 		}
 	})
 
 	t.Run("network", func(t *testing.T) {
-		s := s.in(t)
+		s := s.forSubtest(t)
 		s.sh(1, fmt.Sprintf("ping -c1 -W2 %s && ping -c1 -W2 %s && ping -c1 -W2 %s", s.address(2), s.address(3), s.network.GetGateway()))
 		conn, err := net.DialTimeout("tcp", net.JoinHostPort(s.address(1).String(), "22"), 5*time.Second)
 		if err != nil {
@@ -124,15 +127,16 @@ func TestMachines(t *testing.T) {
 		outside := s.outside()
 		s.sh(1, "ping -c1 -W2 "+outside.address) // comes back only when masqueraded
 		if out, err := outside.run("ping", "-c1", "-W1", s.address(1).String()); err == nil {
-			t.Errorf("the world reaches a machine without being asked:\n%s", out)
+			t.Errorf("an unsolicited ping from outside reached a machine:\n%s", out)
 		}
 	})
 
 	t.Run("services", func(t *testing.T) {
-		s := s.in(t)
+		s := s.forSubtest(t)
 		gateway := s.network.GetGateway()
-		if out := s.sh(1, "chronyd -Q -t 10 'server "+gateway+" iburst maxsamples 1' 2>&1"); !strings.Contains(out, "System clock wrong by 0.0") && !strings.Contains(out, "System clock wrong by -0.0") {
-			t.Errorf("chronyd says: %s", out)
+		clock := s.sh(1, "chronyd -Q -t 10 'server "+gateway+" iburst maxsamples 1' 2>&1")
+		if !strings.Contains(clock, "System clock wrong by 0.0") && !strings.Contains(clock, "System clock wrong by -0.0") {
+			t.Errorf("want an offset below 0.1 s, but chronyd says: %s", clock)
 		}
 		proxied := "-o Acquire::http::Proxy=" + s.network.GetHttpProxy()
 		s.sh(1, "apt-get -q "+proxied+" update")
@@ -144,21 +148,21 @@ func TestMachines(t *testing.T) {
 			t.Errorf("the package is not in the cache: %v %v", stored, err)
 		}
 		if out := s.sh(1, "curl -sS -o /dev/null -w '%{http_code}' -x "+s.network.GetHttpProxy()+" http://127.0.0.1:1/"); out != "403" {
-			t.Errorf("the proxy answers %s for a foreign host", out)
+			t.Errorf("the proxy answers %s for a foreign host, want 403", out)
 		}
 		if out := s.sh(1, "curl -sS -x "+s.network.GetHttpProxy()+" https://deb.debian.org/ 2>&1 || true"); !strings.Contains(out, "403") {
-			t.Errorf("the proxy answers a CONNECT: %s", out)
+			t.Errorf("the proxy answers a CONNECT with %q, want 403", out)
 		}
 	})
 
-	t.Run("isolation", func(t *testing.T) { testIsolation(t, s.in(t)) })
-	t.Run("idempotence", func(t *testing.T) { testIdempotence(t, s.in(t)) })
-	t.Run("reboot", func(t *testing.T) { testReboot(t, s.in(t)) })
-	t.Run("stop", func(t *testing.T) { testStop(t, s.in(t)) })
+	t.Run("isolation", func(t *testing.T) { testIsolation(t, s.forSubtest(t)) })
+	t.Run("idempotence", func(t *testing.T) { testIdempotence(t, s.forSubtest(t)) })
+	t.Run("reboot", func(t *testing.T) { testReboot(t, s.forSubtest(t)) })
+	t.Run("stop", func(t *testing.T) { testStop(t, s.forSubtest(t)) })
 }
 
-// first is when machine n ran the first command of its user-data.
-func (s *stage) first(n int) time.Time {
+// firstCommandTime returns when machine n ran the first command of its user-data.
+func (s *fixture) firstCommandTime(n int) time.Time {
 	s.t.Helper()
 	seconds, err := strconv.ParseFloat(s.sh(n, "cat /root/first"), 64)
 	if err != nil {
@@ -167,8 +171,8 @@ func (s *stage) first(n int) time.Time {
 	return time.UnixMicro(int64(seconds * 1e6))
 }
 
-// testIdempotence: another Provider on the directory knows the machines; repeated calls change nothing.
-func testIdempotence(t *testing.T, s *stage) {
+// testIdempotence checks that a second Provider on the same directory finds the machines, and that repeated calls change nothing.
+func testIdempotence(t *testing.T, s *fixture) {
 	before, err := container.Record(s.p.machineDir(machineID(1)))
 	if err != nil {
 		t.Fatal(err)
@@ -177,7 +181,7 @@ func testIdempotence(t *testing.T, s *stage) {
 	found := 0
 	for instance, err := range restarted.List(t.Context()) {
 		if err != nil || instance.State != provider.Running {
-			t.Errorf("adopted %+v, %v", instance, err)
+			t.Errorf("adopted %+v, %v; want a running machine", instance, err)
 		}
 		found++
 	}
@@ -188,7 +192,7 @@ func testIdempotence(t *testing.T, s *stage) {
 	for _, p := range []*Provider{s.p, restarted, restarted} {
 		launches.Go(func() {
 			if instance, err := p.Launch(t.Context(), s.request(1)); err != nil || instance.State != provider.Running {
-				t.Errorf("second launch: %+v, %v", instance, err)
+				t.Errorf("second launch: got %+v, %v; want the running machine", instance, err)
 			}
 		})
 	}
@@ -212,17 +216,18 @@ func testIdempotence(t *testing.T, s *stage) {
 		t.Error("a terminated machine is listed")
 	}
 	if _, err := s.p.Console(t.Context(), machineID(1), ""); provider.KindOf(err) != provider.NotFound {
-		t.Errorf("console of a terminated machine: %v", err)
+		t.Errorf("console of a terminated machine: got %v, want NotFound", err)
 	}
 	if _, err := os.Stat("/sys/class/net/" + s.p.linkName(machineID(1))); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the link of a terminated machine is left: %v", err)
 	}
 }
 
-// testReboot: a machine that reboots, and one that ended without being told to, is there again with its disk.
-func testReboot(t *testing.T, s *stage) {
+// testReboot checks that a machine comes back with its files after each kind of reboot, and after it is killed along with its
+// supervisor.
+func testReboot(t *testing.T, s *fixture) {
 	s.sh(3, "echo kept > /root/kept; hostnamectl set-hostname renamed")
-	for name, end := range map[string]func(container.State) error{
+	for name, reboot := range map[string]func(container.State) error{
 		"by itself": func(container.State) error {
 			_, _ = s.p.Enter(t.Context(), machineID(3), "systemctl", "reboot") // it may be killed on the way
 			return nil
@@ -241,28 +246,28 @@ func testReboot(t *testing.T, s *stage) {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		if err := end(before); err != nil {
+		if err := reboot(before); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		for after := before; after.Process == before.Process; time.Sleep(20 * time.Millisecond) {
 			if after, err = container.Record(s.p.machineDir(machineID(3))); err != nil || time.Since(start) > bootBudget {
-				t.Fatalf("%s: no other init after %s: %+v, %v", name, time.Since(start), after, err)
+				t.Fatalf("%s: no new init after %s: %+v, %v", name, time.Since(start), after, err)
 			}
 			if state := s.states()[machineID(3)]; state == provider.Stopped {
-				t.Fatalf("%s: the machine is %s", name, state)
+				t.Fatalf("%s: the machine is %s during the reboot, want starting or running", name, state)
 			}
 		}
-		s.boot(3)
+		s.waitForBoot(3)
 		t.Logf("%s: running again after %s", name, time.Since(start).Round(time.Millisecond))
 		if got := s.sh(3, "cat /root/kept; hostname"); got != "kept\nrenamed" {
-			t.Errorf("%s: it has %q", name, got)
+			t.Errorf("%s: file and host name = %q, want kept and renamed", name, got)
 		}
 		s.sh(3, "ping -c1 -W2 "+s.network.GetGateway())
 	}
 }
 
-// testStop: a machine whose init is killed, and one that is powered off, is stopped, and stays so until it is started.
-func testStop(t *testing.T, s *stage) {
+// testStop checks that a machine is Stopped after its init is killed or it powers off, and stays so until Start is called.
+func testStop(t *testing.T, s *fixture) {
 	for n := 2; n <= 3; n++ {
 		s.sh(n, "echo rows > /root/data")
 	}
@@ -276,10 +281,10 @@ func testStop(t *testing.T, s *stage) {
 	s.waitFor(2, provider.Stopped)
 	instance, err := s.p.Launch(t.Context(), s.request(2))
 	if err != nil || instance.State != provider.Stopped {
-		t.Errorf("launch of a stopped machine: %+v, %v", instance, err)
+		t.Errorf("launch of a stopped machine: got %+v, %v; want it to stay stopped", instance, err)
 	}
 	if console, err := s.p.Console(t.Context(), machineID(2), ""); err != nil || !strings.Contains(console, "Startup finished") {
-		t.Errorf("console of a stopped machine: %v\n%s", err, console)
+		t.Errorf("console of a stopped machine lacks the boot log: %v\n%s", err, console)
 	}
 	_, _ = s.p.Enter(t.Context(), machineID(3), "systemctl", "poweroff") // it may be killed on the way
 	s.waitFor(3, provider.Stopped)
@@ -287,13 +292,14 @@ func testStop(t *testing.T, s *stage) {
 		if err := s.p.Start(t.Context(), machineID(n), ""); err != nil {
 			t.Fatal(err)
 		}
-		s.boot(n)
+		s.waitForBoot(n)
+		// The file in /run would vanish if the second Start rebooted the machine.
 		s.sh(n, "touch /run/this-boot; ping -c1 -W2 -I "+s.request(n).Request.GetAddress()+" "+s.network.GetGateway())
 		if err := s.p.Start(t.Context(), machineID(n), ""); err != nil {
 			t.Errorf("start of a running machine: %v", err)
 		}
 		if got := s.sh(n, "cat /root/data /run/this-boot"); got != "rows" {
-			t.Errorf("the started machine has %q", got)
+			t.Errorf("the started machine has the data %q, want rows", got)
 		}
 		if err := s.p.Terminate(t.Context(), machineID(n), ""); err != nil {
 			t.Error(err)
@@ -301,7 +307,7 @@ func testStop(t *testing.T, s *stage) {
 	}
 }
 
-func (s *stage) waitFor(n int, want provider.State) {
+func (s *fixture) waitFor(n int, want provider.State) {
 	s.t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); s.states()[machineID(n)] != want; {
 		if time.Now().After(deadline) {
@@ -311,10 +317,10 @@ func (s *stage) waitFor(n int, want provider.State) {
 	}
 }
 
-// outside is a network namespace that knows the way to the machines, beyond the host.
+// outside is a network namespace that simulates a computer beyond the host, with a route to machine 1.
 type outside struct{ name, address string }
 
-func (s *stage) outside() outside {
+func (s *fixture) outside() outside {
 	s.t.Helper()
 	o := outside{name: "pvr-" + s.config.ClusterID, address: "198.51.100.2"}
 	host := "pvo" + host.Digest(s.config.ClusterID)
@@ -326,7 +332,7 @@ func (s *stage) outside() outside {
 		"ip link set " + host + " up",
 		"ip -n " + o.name + " address add 198.51.100.2/30 dev eth0",
 		"ip -n " + o.name + " link set eth0 up",
-		// For the direction inwards alone: an answer to an unmasqueraded address must not get back.
+		// This route is meant only for traffic that starts outside, so that a reply to an unmasqueraded address does not get back.
 		"ip -n " + o.name + " route add " + s.address(1).String() + "/32 via 198.51.100.1 table 7",
 		"ip -n " + o.name + " rule add to " + s.address(1).String() + " iif lo lookup 7",
 	} {

@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-// Resolve implements provider.Provider: containers have the host's architecture and no types or prices, and only baked images.
+// Resolve implements provider.Provider. It offers a single choice, because containers have the host's architecture and no machine types
+// or prices. The only images that can be requested are those that this provider has baked.
 func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if a := w.GetHardware().GetArchitecture(); a != "" && a != runtime.GOARCH {
 		return nil, provider.Errorf(provider.Invalid, "architecture %s: containers can only use the host's architecture, %s", a, runtime.GOARCH)
@@ -31,7 +32,7 @@ func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionr
 	}}}, nil
 }
 
-// releaseOf is the release that a pool's machines run.
+// releaseOf returns the Debian release for an operating system, or Invalid if it is not supported.
 func releaseOf(os *provisionrv1.OperatingSystem) (rootfs.Release, error) {
 	release, ok := rootfs.Find(os.GetDistribution(), os.GetRelease())
 	if !ok {

@@ -13,19 +13,21 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
-// abandoned reports whether a machine should be running although both its init and its keeper are gone.
+// abandoned reports whether a machine should be running, but both its init and its keeper (the host process that supervises it) are
+// gone, as after a host reboot.
 func (p *Provider) abandoned(id string) bool {
-	recorded, alive, err := p.recorded(id)
+	recorded, alive, err := p.readState(id)
 	if err != nil || alive || !recorded.On {
 		return false
 	}
-	now, err := process.Find(recorded.Keeper.PID)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && now != recorded.Keeper
+	current, err := process.Find(recorded.Keeper.PID)
+	pidReused := err == nil && current != recorded.Keeper
+	return errors.Is(err, fs.ErrNotExist) || pidReused
 }
 
-// revive boots a machine that has run before. Its network must be there.
+// revive boots a machine that has run before. It fails if the machine's bridge does not exist yet.
 func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchRequest) error {
-	recorded, _, err := p.recorded(request.GetMachineId())
+	recorded, _, err := p.readState(request.GetMachineId())
 	if err != nil {
 		return err
 	}
@@ -55,8 +57,11 @@ func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
 func (p *Provider) Start(ctx context.Context, machineID, _ string) error {
 	return p.Machines.Start(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 		instance, err := p.instance(machineID)
-		if err != nil || instance.State != provider.Stopped && !p.abandoned(machineID) {
+		if err != nil {
 			return err
+		}
+		if instance.State != provider.Stopped && !p.abandoned(machineID) {
+			return nil // already running or starting
 		}
 		return p.reset(ctx, request)
 	})

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// allowed is the capability bounding set inside: what systemd, sshd, nftables, apt and a debugger need in their own user
-// namespace. The names are for setpriv(1).
-var allowed = map[string]int{
+// allowedCapabilities is a machine's capability bounding set: the capabilities that systemd, sshd, nftables, apt and a debugger need in
+// their own user namespace. The keys are the names that setpriv(1) uses.
+var allowedCapabilities = map[string]int{
 	"chown": unix.CAP_CHOWN, "dac_override": unix.CAP_DAC_OVERRIDE, "dac_read_search": unix.CAP_DAC_READ_SEARCH,
 	"fowner": unix.CAP_FOWNER, "fsetid": unix.CAP_FSETID, "kill": unix.CAP_KILL, "setgid": unix.CAP_SETGID,
 	"setuid": unix.CAP_SETUID, "setpcap": unix.CAP_SETPCAP, "linux_immutable": unix.CAP_LINUX_IMMUTABLE,
@@ -28,13 +28,13 @@ var allowed = map[string]int{
 	"sys_boot": unix.CAP_SYS_BOOT,
 }
 
-// lastPossible is the highest possible capability: a set is two 32-bit words.
-const lastPossible = 63
+// maxCapability is the highest possible capability: a set is two 32-bit words.
+const maxCapability = 63
 
-// dropCapabilities reduces the bounding set of the calling thread to allowed.
+// dropCapabilities reduces the bounding set of the calling thread to allowedCapabilities.
 func dropCapabilities() error {
-	keep := slices.Collect(maps.Values(allowed))
-	for c := range lastPossible + 1 {
+	keep := slices.Collect(maps.Values(allowedCapabilities))
+	for c := range maxCapability + 1 {
 		if slices.Contains(keep, c) {
 			continue
 		}
@@ -49,7 +49,7 @@ func dropCapabilities() error {
 	return nil
 }
 
-// BoundingSet is the set for setpriv(1) --bounding-set.
+// BoundingSet returns the allowed capabilities as an argument for setpriv(1) --bounding-set.
 func BoundingSet() string {
-	return "-all,+" + strings.Join(slices.Sorted(maps.Keys(allowed)), ",+")
+	return "-all,+" + strings.Join(slices.Sorted(maps.Keys(allowedCapabilities)), ",+")
 }

@@ -15,7 +15,7 @@ import (
 func TestRecord(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := Record(dir); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("no record: %v", err)
+		t.Errorf("no record: got %v, want fs.ErrNotExist", err)
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -26,7 +26,7 @@ func TestRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := Record(dir); err != nil || got != want {
-		t.Errorf("got %+v, %v", got, err)
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestBoundingSet(t *testing.T) {
 		}
 	}
 	if !strings.HasPrefix(set, ",-all,+") || !strings.Contains(set, "+net_admin,") {
-		t.Errorf("set %q", set)
+		t.Errorf("bounding set = %q, want it to begin with -all and include net_admin", set)
 	}
 }
 
@@ -46,10 +46,10 @@ func TestOnlyTheFirstBootIsRecordedAsOff(t *testing.T) {
 	k := &keeper{spec: Spec{Lower: "/x", Seed: map[string][]byte{"user-data": nil}}, self: process.Process{PID: 6}}
 	init := process.Process{PID: 7}
 	if got := k.state(init); got != (State{Process: init}) {
-		t.Errorf("first boot: %+v", got)
+		t.Errorf("first boot: state = %+v, want only the init process", got)
 	}
 	k.spec.Seed = nil
 	if got := k.state(init); got != (State{Process: init, Keeper: k.self, Lower: "/x", On: true}) {
-		t.Errorf("later boot: %+v", got)
+		t.Errorf("later boot: state = %+v, want a complete record with On set", got)
 	}
 }

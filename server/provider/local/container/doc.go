@@ -1,21 +1,25 @@
-// Package container starts one system container: systemd as PID 1 in namespaces of its own.
+// Package container starts one system container: systemd as PID 1 in its own namespaces.
 //
-// The server re-executes its own binary twice, because Linux gives namespaces and capabilities to threads and Go programs
-// have many. [Start] runs the keeper in a private mount namespace of the host; it mounts the machine's root and runs the
-// inner helper in new user, mount, UTS, IPC, PID and network namespaces; the inner helper mounts what root in that user
-// namespace may mount, drops capabilities, makes a cgroup namespace and becomes /sbin/init. The keeper stays, as the parent
-// that sees a reboot(2) in init's exit status, and starts the inner helper again for a reboot.
+// The server re-executes its own binary twice, because Linux sets namespaces and capabilities per thread and a Go program has many
+// threads. [Start] runs the outer helper, called the keeper, as the host's root in a private mount namespace. The keeper mounts the
+// machine's root file system and runs the inner helper in new user, mount, UTS, IPC, PID and network namespaces. The inner helper
+// mounts the kernel's file systems, drops capabilities, creates a cgroup namespace and executes /sbin/init. The keeper remains as
+// init's parent. When init's exit status shows a reboot(2), it starts the inner helper again.
 //
 // Invariants:
-//   - Root inside is an unprivileged user of the host: every machine has its own user namespace and its own range of 65,536
-//     ids, and sees the shared root file system through an id-mapped mount. The kernel itself then refuses device nodes
-//     (file systems mounted inside have no devices), the host's clock, the sysctls that are not its own, kernel modules,
-//     sysrq and /proc/kcore. That is why /proc needs no masks, and why there is no device filter: nothing depends on a
-//     list of ours being complete, and it is the same on pure cgroup2 hosts and hybrid ones.
-//   - The capability bounding set is an allow list as well, so that ConditionCapability works: chrony, for example, must detect
-//     that it cannot set the clock.
-//   - Nothing of the machine is mounted in the host's mount namespace, and the keeper's namespace retains only the host's /proc,
-//     /sys and libraries. When the keeper and its machine are gone, so are their mounts.
-//   - The helpers do not depend on the server after their specification was written: a server killed at any instruction leaves
-//     either a running, recorded machine or a partial one that is recorded and that a later call removes.
+//
+//   - Root in a machine is an unprivileged user of the host. Every machine has its own user namespace and its own range of 65,536 ids,
+//     and sees the shared root file system through an id-mapped mount. The kernel itself then denies access to device nodes (file
+//     systems mounted inside have no devices), the host's clock and sysctls, kernel modules, sysrq and /proc/kcore. There is therefore
+//     no need to mask paths in /proc or to filter devices. Isolation does not depend on a deny list being complete, and works the same
+//     on pure cgroup2 hosts and hybrid hosts.
+//
+//   - The capability bounding set is also reduced to an allow list, so that systemd's ConditionCapability works: chrony, for example,
+//     must detect that it cannot set the clock.
+//
+//   - None of the machine's mounts is in the host's mount namespace, and the keeper's namespace retains only the host's /proc, /sys and
+//     libraries. When the keeper and its machine are gone, so are their mounts.
+//
+//   - The helpers do not depend on the server once it has sent them their specification. If the server is killed at any point, it
+//     leaves a recorded machine, which is either running or partial. A later call removes a partial machine.
 package container

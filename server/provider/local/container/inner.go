@@ -13,8 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inner runs as PID 1 and as root of the machine's user namespace. It returns only with an error, which it also reports to
-// the outer helper over descriptor 4; exec closes that pipe.
+// inner is the main function of the inner helper, which runs as PID 1 and as root in the machine's new namespaces, finishes setting
+// them up and executes init. It returns only on failure, and then also writes the error to its parent, the outer helper, over
+// descriptor 4. On success, exec closes that pipe.
 func inner(input *os.File) error {
 	result := os.NewFile(4, "result")
 	unix.CloseOnExec(int(result.Fd()))
@@ -37,7 +38,7 @@ func execInit(input *os.File) error {
 	if err := unix.Sethostname([]byte(spec.Hostname)); err != nil {
 		return fmt.Errorf("cannot set host name: %w", err)
 	}
-	// The tree was inherited and is locked (mount_namespaces(7)): only a mount of our own can become the root.
+	// Inherited mounts are locked (mount_namespaces(7)) and cannot become the root, so bind the tree onto itself.
 	if err := unix.Mount(stageRoot, stageRoot, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 		return fmt.Errorf("cannot bind root: %w", err)
 	}
@@ -48,11 +49,11 @@ func execInit(input *os.File) error {
 		return err
 	}
 	if spec.Seed != nil {
-		if err := writeFiles(spec); err != nil {
+		if err := writeFirstBootFiles(spec); err != nil {
 			return fmt.Errorf("cannot write seed: %w", err)
 		}
 	}
-	// pivot_root(2): with "." for both the old root ends up on top of the new one.
+	// pivot_root(2): with "." for both arguments, the old root ends up on top of the new one.
 	if err := unix.PivotRoot(".", "."); err != nil {
 		return fmt.Errorf("cannot change root: %w", err)
 	}
@@ -108,7 +109,8 @@ func mountKernel() error {
 // seedDir is where cloud-init's NoCloud data source looks first.
 const seedDir = "var/lib/cloud/seed/nocloud"
 
-func writeFiles(spec Spec) error {
+// writeFirstBootFiles writes the host name, the machine id and cloud-init's seed below the working directory.
+func writeFirstBootFiles(spec Spec) error {
 	root, err := os.OpenRoot(".")
 	if err != nil {
 		return err

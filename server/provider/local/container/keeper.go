@@ -18,7 +18,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
-// keeper boots the machine and handles its reboots. It needs neither the server nor the host's file systems.
+// keeper is the host process that supervises one container: it boots the machine and handles its reboots. Once prepared, it needs
+// neither the server nor the host's file systems.
 type keeper struct {
 	spec Spec
 	self process.Process
@@ -27,8 +28,8 @@ type keeper struct {
 	null       *os.File
 }
 
-// outer runs as the host's root in its own mount namespace, in the machine's cgroup. It reports on the result pipe whether init was
-// executed, and stays until the machine is off.
+// outer is the keeper's main function. It runs as the host's root in its own mount namespace, in the machine's cgroup. It reports on
+// the result pipe whether init was executed, and returns when the machine is off.
 func outer(input io.Reader, result *os.File) error {
 	unix.CloseOnExec(int(result.Fd()))
 	k := &keeper{}
@@ -52,8 +53,8 @@ func (k *keeper) prepare(input io.Reader) error {
 		return fmt.Errorf("cannot read specification: %w", err)
 	}
 	unix.Umask(0)
-	// Root inside cannot raise a hard limit: it gets the one that systemd gives on a host (systemd.exec(5), LimitNOFILE). A host
-	// without CAP_SYS_RESOURCE, itself a container, passes on its own limit.
+	// Root in the machine cannot raise a hard limit, so set systemd's usual limit here (systemd.exec(5), LimitNOFILE). If the host is
+	// itself a container without CAP_SYS_RESOURCE, the machine inherits the host's limit.
 	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 1024, Max: 524288}); err != nil && !errors.Is(err, unix.EPERM) {
 		return fmt.Errorf("cannot set limit of open files: %w", err)
 	}
@@ -82,9 +83,9 @@ func (k *keeper) prepare(input io.Reader) error {
 	return nil
 }
 
-// leaveHost makes the stage the root, so that the host's file systems are not held by the machine. /proc and /sys stay: root inside
-// may mount its own only if the host's are fully visible (user_namespaces(7)). So do the host's libraries, for a binary that is
-// linked to them.
+// leaveHost pivots the keeper's root to the staging directory, so that the machine does not keep the host's file systems busy. It
+// retains /proc and /sys, because root in the machine may mount its own only if the host's are fully visible (user_namespaces(7)). It
+// also retains the host's libraries, in case this binary is dynamically linked.
 func leaveHost() error {
 	for _, dir := range []string{"/proc", "/sys", "/lib", "/lib64"} {
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -100,7 +101,7 @@ func leaveHost() error {
 	if err := os.Chdir(stageDir); err != nil {
 		return err
 	}
-	// pivot_root(2): with "." for both the old root ends up on top of the new one.
+	// pivot_root(2): with "." for both arguments, the old root ends up on top of the new one.
 	if err := unix.PivotRoot(".", "."); err != nil {
 		return err
 	}
@@ -136,24 +137,25 @@ func (k *keeper) boot() (*innerProcess, error) {
 	if err := writeRecord(k.dir, k.state(init)); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot record init: %w", err), child.kill())
 	}
-	if err := child.release(k.spec); err != nil {
+	if err := child.sendSpec(k.spec); err != nil {
 		// A machine whose init cannot be executed stays off. If it has booted before, its record allows another try.
 		off := k.state(init)
 		off.On = false
 		return nil, errors.Join(err, writeRecord(k.dir, off))
 	}
-	// Now the machine has its seed, and can be started again.
+	// The cloud-init seed has been written, so later boots do not need it and the machine can be recorded as restartable.
 	k.spec.Seed = nil
 	if err := writeRecord(k.dir, k.state(init)); err != nil {
 		return nil, errors.Join(fmt.Errorf("cannot record init: %w", err), child.kill())
 	}
-	// A host that is itself a container may not allow it.
+	// Protect the keeper from the out-of-memory killer. A host that is itself a container may not allow that.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-900"), 0)
 	debug.FreeOSMemory()
 	return child, nil
 }
 
-// state returns the record of a machine that boots or runs. One that has its seed stays on throughout, so that it is revived after a crash.
+// state returns the record of a machine that is booting or running. During the first boot, before the seed is written, it records only
+// init. Afterwards the record says On, even during reboots, so that the server restarts the machine after a crash.
 func (k *keeper) state(init process.Process) State {
 	if k.spec.Seed != nil {
 		return State{Process: init}
@@ -202,7 +204,7 @@ func (k *keeper) delegate() (*os.File, error) {
 	// The machine cannot see the limits above its own root, so they are repeated there for programs and templates that size themselves.
 	for _, name := range []string{"cpu.max", "memory.max"} {
 		if limit, err := k.group.ReadFile(name); err == nil {
-			_ = k.group.WriteFile(Payload+"/"+name, limit, 0) // The limit holds without the copy.
+			_ = k.group.WriteFile(Payload+"/"+name, limit, 0) // The limit applies even without the copy.
 		}
 	}
 	return k.group.Open(Payload)

@@ -25,7 +25,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/network"
 )
 
-// Init is the helpers' main function: args are the arguments after [Command]. It returns the exit status.
+// Init is the main function of the two helper processes that start a container. The outer helper mounts the machine's file systems in a
+// private staging directory and supervises the machine. The inner helper runs in the new namespaces and executes init. args are the
+// arguments after [Command], and the result is the exit status.
 func Init(args []string) int {
 	runtime.LockOSThread()
 	var err error
@@ -44,16 +46,20 @@ func Init(args []string) int {
 	return 0
 }
 
-// mountRoot mounts the overlay on stageRoot. The directories are opened first, because the stage mount may hide them.
+// mountRoot mounts the machine's overlay on stageRoot. It opens the source directories first, because the tmpfs that it mounts on the
+// staging directory may hide them.
 func mountRoot(spec Spec) error {
+	// Lower is a placeholder for the image and the backup directory if the machine has none.
+	sources := []string{spec.Lower, Upper(spec.Dir), Work(spec.Dir), cmp.Or(spec.Image.Dir, spec.Lower), cmp.Or(spec.Backups, spec.Lower)}
 	var paths []string
-	for _, path := range []string{spec.Lower, Upper(spec.Dir), Work(spec.Dir), cmp.Or(spec.Image.Dir, spec.Lower), cmp.Or(spec.Backups, spec.Lower)} {
+	for _, path := range sources {
 		fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return fmt.Errorf("cannot open %s: %w", path, err)
 		}
 		paths = append(paths, fmt.Sprintf("/proc/self/fd/%d", fd))
 	}
+	lower, upper, work, image, backups := paths[0], paths[1], paths[2], paths[3], paths[4]
 	exe, err := openExecutable()
 	if err != nil {
 		return err
@@ -67,13 +73,13 @@ func mountRoot(spec Spec) error {
 			return err
 		}
 	}
-	if err := mountLayer(Layer{Dir: paths[0]}, stageLower, spec.IDBase, unix.MOUNT_ATTR_RDONLY); err != nil {
+	if err := mountLayer(Layer{Dir: lower}, stageLower, spec.IDBase, unix.MOUNT_ATTR_RDONLY); err != nil {
 		return fmt.Errorf("cannot map ids of the root file system (the file system of %s must support id-mapped mounts, "+
 			"as ext4, xfs and btrfs do): %w", spec.Lower, err)
 	}
 	layers := stageDir + stageLower
 	if spec.Image.Dir != "" {
-		if err := mountLayer(Layer{paths[3], spec.Image.IDBase}, stageImage, spec.IDBase, unix.MOUNT_ATTR_RDONLY); err != nil {
+		if err := mountLayer(Layer{image, spec.Image.IDBase}, stageImage, spec.IDBase, unix.MOUNT_ATTR_RDONLY); err != nil {
 			return fmt.Errorf("cannot map ids of the image (the file system of %s must support id-mapped mounts): %w", spec.Image.Dir, err)
 		}
 		layers = stageDir + stageImage + ":" + layers
@@ -83,21 +89,22 @@ func mountRoot(spec Spec) error {
 	if err := os.RemoveAll(filepath.Join(Work(spec.Dir), "work", "incompat")); err != nil {
 		return err
 	}
-	options := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s,volatile", layers, paths[1], paths[2])
+	options := fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s,volatile", layers, upper, work)
 	if err := unix.Mount("overlay", stageDir+stageRoot, "overlay", 0, options); err != nil {
 		return fmt.Errorf("cannot mount overlay (%s must be on a file system that can be an overlay's upper one, "+
 			"as ext4, xfs and btrfs can): %w", spec.Dir, err)
 	}
 	if spec.Backups != "" {
-		// Not every file system can map ids, and most machines never need this.
-		if err := mountBackups(paths[4], spec.IDBase); err != nil {
+		// A failure is not fatal, because not every file system supports id-mapped mounts and most machines make no backups.
+		if err := mountBackups(backups, spec.IDBase); err != nil {
 			fmt.Fprintf(os.Stderr, "cannot mount %s, so backups stay on the machine: %v\n", spec.Backups, err)
 		}
 	}
 	return placeExecutable(exe)
 }
 
-// mountBackups follows no link of the machine out of its root.
+// mountBackups mounts the host's directory dir as the machine's default backup repository. It fails if a symlink in the machine leads
+// out of the machine's root, or if the mount would hide existing files.
 func mountBackups(dir string, base int) error {
 	root, err := os.OpenRoot(stageDir + stageRoot)
 	if err != nil {
@@ -114,8 +121,8 @@ func mountBackups(dir string, base int) error {
 	return mountLayer(Layer{Dir: dir}, stageRoot+manifest.LocalRepository, base, unix.MOUNT_ATTR_NOSUID|unix.MOUNT_ATTR_NODEV)
 }
 
-// openExecutable opens this binary by its path where that still leads to it: /proc/self/exe is on a mount of the server's
-// namespace, from which nothing can be bound into ours.
+// openExecutable opens the running binary. It prefers the binary's path, if that still names the same file, because /proc/self/exe
+// refers to a mount in the server's namespace, which cannot be bind-mounted into this namespace.
 func openExecutable() (*os.File, error) {
 	running, err := os.Open("/proc/self/exe")
 	if err != nil {
@@ -137,8 +144,8 @@ func openExecutable() (*os.File, error) {
 	return running, named.Close()
 }
 
-// placeExecutable makes this binary executable by the machine's ids, regardless of its path and mode. It uses a bind mount, or else
-// a copy.
+// placeExecutable puts this binary into the staging directory, where the machine's user ids can execute it whatever its original path
+// and mode. It uses a bind mount if possible, and otherwise a copy.
 func placeExecutable(exe *os.File) error {
 	info, err := exe.Stat()
 	if err != nil {
@@ -148,7 +155,9 @@ func placeExecutable(exe *os.File) error {
 	if err != nil {
 		return err
 	}
-	if info.Mode()&0o001 != 0 && unix.Mount(fmt.Sprintf("/proc/self/fd/%d", exe.Fd()), stageDir+stageExe, "", unix.MS_BIND, "") == nil {
+	worldExecutable := info.Mode()&0o001 != 0
+	source := fmt.Sprintf("/proc/self/fd/%d", exe.Fd())
+	if worldExecutable && unix.Mount(source, stageDir+stageExe, "", unix.MS_BIND, "") == nil {
 		return target.Close()
 	}
 	_, err = io.Copy(target, exe)
@@ -174,7 +183,7 @@ func mountLayer(layer Layer, target string, base int, flags uint64) error {
 	return unix.MoveMount(tree, "", unix.AT_FDCWD, stageDir+target, unix.MOVE_MOUNT_F_EMPTY_PATH)
 }
 
-// userNamespace returns a user namespace with an id mapping, held by an idle process until done is called.
+// userNamespace returns a user namespace with an id mapping, kept alive by an idle process until done is called.
 func userNamespace(ids []syscall.SysProcIDMap) (f *os.File, done func(), err error) {
 	cmd := exec.Command("/bin/cat")
 	cmd.SysProcAttr = &syscall.SysProcAttr{
@@ -302,8 +311,8 @@ func startInner(spec Spec, payload, null *os.File) (*innerProcess, error) {
 	return &innerProcess{cmd: cmd, spec: specW, result: resultR}, errors.Join(specR.Close(), resultW.Close())
 }
 
-// release hands the specification over and waits until init was executed: then its end of the result pipe closes.
-func (p *innerProcess) release(spec Spec) error {
+// sendSpec sends the specification to the inner helper, and waits until the helper has executed init, which closes the result pipe.
+func (p *innerProcess) sendSpec(spec Spec) error {
 	err := json.NewEncoder(p.spec).Encode(spec)
 	if err := errors.Join(err, p.spec.Close()); err != nil {
 		return errors.Join(fmt.Errorf("cannot hand over specification: %w", err), p.kill())

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
-// recordFile is where the keeper records the machine's init, in the machine's directory.
+// recordFile is the file in the machine's directory in which the keeper, the host process that supervises the container, stores the
+// [State].
 const recordFile = "init.json"
 
 // State is the stored record of a started machine.

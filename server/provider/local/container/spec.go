@@ -18,11 +18,11 @@ type Spec struct {
 	// Lower is the shared root file system; Dir has the machine's upper and work directories, and its record.
 	Lower string
 	Dir   string
-	// Image, if it has a directory, lies between Lower and the machine's own layer.
+	// Image is an optional baked layer between Lower and the machine's own layer. Its Dir is empty if there is none.
 	Image Layer
-	// Backups, if set, is the directory of the host that the machine has as its default repository.
+	// Backups, if set, is a host directory that is mounted in the machine as its default backup repository.
 	Backups string
-	// IDBase is the host's user and group id of root inside.
+	// IDBase is the host user and group id that the machine's root maps to.
 	IDBase int
 	// Group is the machine's cgroup2 directory. Its child Payload has the machine's processes, and is the root of the machine's
 	// cgroup namespace.
@@ -51,8 +51,9 @@ type Link struct {
 // Payload is the name of the cgroup of a machine's processes, which is delegated to its root.
 const Payload = "payload"
 
-// Paths in the keeper's mount namespace. The stage is mounted over /run and then becomes the root. Unlike the server's directories,
-// these are searchable by the machine's ids.
+// Paths in the mount namespace of the keeper, the helper process that supervises the container. The keeper mounts a tmpfs over
+// stageDir, creates the other paths in it, and then makes it its root. Unlike the server's directories, these paths are accessible to
+// the machine's user ids.
 const (
 	stageDir   = "/run"
 	stageRoot  = "/root"
@@ -73,7 +74,7 @@ func MachineIDFile(machineID string) []byte {
 	return append([]byte(hex.EncodeToString(sum[:16])), '\n')
 }
 
-// Prepare makes the overlay's directories. The machine's root must own the upper one: it is the root directory inside.
+// Prepare makes the overlay's directories. The machine's root must own the upper directory, which becomes its /.
 func Prepare(spec Spec) error {
 	for _, dir := range []string{Upper(spec.Dir), Work(spec.Dir)} {
 		if err := os.Mkdir(dir, 0o755); err != nil {
