@@ -21,13 +21,13 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// TestMain makes this program a plugin, or a server that starts one and waits to be killed.
+// TestMain lets the test binary be re-executed as a fake plugin, or as a server that starts that plugin and waits to be killed.
 func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv(handshake.MagicCookieKey) != "":
 		serve(openFake, 50*time.Millisecond)
 	case len(os.Args) == 2 && os.Args[1] == "server":
-		p, err := Start(envOf(self(), io.Discard), objectOf(nil))
+		p, err := Start(envOf(testBinary(), io.Discard), objectOf(nil))
 		if err != nil {
 			panic(err)
 		}
@@ -38,12 +38,13 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func self() string {
+func testBinary() string {
 	path, _ := os.Executable() // Start reports an empty path.
 	return path
 }
 
-// fake has two machines, and its process id as its account. Settings make it misbehave.
+// fake is the provider that the test plugin serves. It lists two machines and reports its process id as its account. The settings
+// "open" and "list" make it misbehave, and it supports firewall groups if the file named by "groupsIf" exists.
 type fake struct {
 	provider.Provider
 	Config
@@ -91,6 +92,7 @@ func (f fake) List(context.Context) iter.Seq2[provider.Instance, error] {
 	}
 }
 
+// Console lets tests inspect the plugin's process: it logs two lines, and returns the configuration and an environment variable.
 func (f fake) Console(_ context.Context, variable, _ string) (string, error) {
 	f.Logger.Info("by the logger")
 	fmt.Fprintln(os.Stderr, "by standard error")
@@ -107,8 +109,8 @@ func objectOf(settings map[string]string) *provisionrv1.Provider {
 	}}
 }
 
-// running is a supervised fake, with the server's log.
-type running struct {
+// runningPlugin is a supervised fake, with the server's log.
+type runningPlugin struct {
 	Provider
 	stop func()
 
@@ -116,17 +118,17 @@ type running struct {
 	log bytes.Buffer
 }
 
-func (r *running) Write(p []byte) (int, error) {
+func (r *runningPlugin) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.log.Write(p)
 }
 
-var quick = timing{start: time.Minute, check: time.Hour, firstPause: time.Millisecond, longestPause: time.Hour}
+var fastRestarts = timing{startTimeout: time.Minute, checkInterval: time.Hour, firstPause: time.Millisecond, longestPause: time.Hour}
 
-func run(t *testing.T, path string, times timing, settings map[string]string) *running {
+func run(t *testing.T, path string, times timing, settings map[string]string) *runningPlugin {
 	t.Helper()
-	r := &running{}
+	r := &runningPlugin{}
 	var err error
 	if r.Provider, err = start(envOf(path, r), objectOf(settings), times); err != nil {
 		t.Fatal(err)
@@ -147,11 +149,11 @@ func await(t *testing.T, what string, done func() bool) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if provider.Await(ctx, time.Millisecond, 50*time.Millisecond, func() (bool, error) { return done(), nil }) != nil {
-		t.Fatalf("it never happened that %s", what)
+		t.Fatalf("timed out waiting until %s", what)
 	}
 }
 
-func (r *running) logs(t *testing.T, text string) {
+func (r *runningPlugin) waitForLog(t *testing.T, text string) {
 	t.Helper()
 	await(t, "the log has "+text, func() bool {
 		r.mu.Lock()
@@ -160,18 +162,18 @@ func (r *running) logs(t *testing.T, text string) {
 	})
 }
 
-// pid waits until another process than the given one answers.
-func (r *running) pid(t *testing.T, not int) (pid int) {
+// waitForNewPID waits until a plugin process other than oldPID answers, and returns its pid.
+func (r *runningPlugin) waitForNewPID(t *testing.T, oldPID int) (pid int) {
 	t.Helper()
 	await(t, "a new process answers", func() bool {
 		account, err := r.Account(t.Context())
 		pid, _ = strconv.Atoi(account)
-		return err == nil && pid != not
+		return err == nil && pid != oldPID
 	})
 	return pid
 }
 
-func ends(t *testing.T, pid int) {
+func waitForExit(t *testing.T, pid int) {
 	t.Helper()
 	await(t, "the process is gone", func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -185,7 +187,7 @@ func listError(ctx context.Context, p provider.Provider) (last error) {
 	return last
 }
 
-func script(t *testing.T, text string) string {
+func writeScript(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "plugin")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+text+"\n"), 0o700); err != nil {
@@ -194,12 +196,12 @@ func script(t *testing.T, text string) string {
 	return path
 }
 
-func TestServes(t *testing.T) {
+func TestPluginServesCallsAndForwardsLogs(t *testing.T) {
 	sockets := t.TempDir()
 	t.Setenv("TMPDIR", sockets)
 	t.Setenv("PROVISIONR_JOIN_TOKEN", "secret")
 	t.Setenv("CLOUD_USER", "ops")
-	p := run(t, self(), quick, nil)
+	p := run(t, testBinary(), fastRestarts, nil)
 	if got := p.Capabilities(); got != fakeCapabilities {
 		t.Errorf("got %+v, want %+v", got, fakeCapabilities)
 	}
@@ -216,39 +218,40 @@ func TestServes(t *testing.T) {
 	if _, err := p.Resolve(t.Context(), &provisionrv1.Wish{Bakes: true}); err == nil || !strings.Contains(err.Error(), "cannot bake") {
 		t.Errorf("got %v, want a refusal to bake", err)
 	}
+	// The plugin inherits the server's environment, except for the join token.
 	for variable, want := range map[string]string{"CLOUD_USER": "c1 lab ops", "PROVISIONR_JOIN_TOKEN": "c1 lab "} {
 		if got, err := p.Console(t.Context(), variable, ""); got != want {
 			t.Errorf("%s: got %q, %v, want %q", variable, got, err, want)
 		}
 	}
-	p.logs(t, "by the logger")
-	p.logs(t, "by standard error")
+	p.waitForLog(t, "by the logger")
+	p.waitForLog(t, "by standard error")
 	if left, err := os.ReadDir(sockets); len(left) > 0 || err != nil {
-		t.Errorf("others can connect to %v, %v", left, err)
+		t.Errorf("socket directories = %v, %v; want none, so that no other process can connect", left, err)
 	}
 }
 
 func TestCannotStart(t *testing.T) {
-	impatient := quick
-	impatient.start = 200 * time.Millisecond
+	shortStart := fastRestarts
+	shortStart.startTimeout = 200 * time.Millisecond
 	for name, test := range map[string]struct {
 		path, open string
 		times      timing
-		kind       provider.ErrorKind
-		says       string
+		wantKind   provider.ErrorKind
+		wantText   string
 	}{
-		"not configured":  {"", "", quick, provider.Invalid, "--plugin fake=PATH"},
-		"wrong settings":  {self(), "refuse", quick, provider.Invalid, "no such setting"},
-		"missing":         {"/no/such/plugin", "", quick, provider.Unknown, "no such file"},
-		"no plugin":       {script(t, "echo hello"), "", quick, provider.Unknown, "is a plugin of protocol version 1"},
-		"another version": {script(t, "echo '1|2|unix|/none|grpc|'; exec sleep 600"), "", quick, provider.Unknown, "Plugin version: 2"},
-		"silent":          {script(t, "sleep 600"), "", impatient, provider.Unknown, "did not answer within"},
-		"crashes in open": {self(), "crash", quick, provider.Unknown, "cannot start plugin fake"},
-		"hangs in open":   {self(), "hang", impatient, provider.Unknown, "did not answer within"},
+		"not configured":  {"", "", fastRestarts, provider.Invalid, "--plugin fake=PATH"},
+		"wrong settings":  {testBinary(), "refuse", fastRestarts, provider.Invalid, "no such setting"},
+		"missing":         {"/no/such/plugin", "", fastRestarts, provider.Unknown, "no such file"},
+		"no plugin":       {writeScript(t, "echo hello"), "", fastRestarts, provider.Unknown, "is a plugin of protocol version 1"},
+		"another version": {writeScript(t, "echo '1|2|unix|/none|grpc|'; exec sleep 600"), "", fastRestarts, provider.Unknown, "Plugin version: 2"},
+		"silent":          {writeScript(t, "sleep 600"), "", shortStart, provider.Unknown, "did not answer within"},
+		"crashes in open": {testBinary(), "crash", fastRestarts, provider.Unknown, "cannot start plugin fake"},
+		"hangs in open":   {testBinary(), "hang", shortStart, provider.Unknown, "did not answer within"},
 	} {
 		_, err := start(envOf(test.path, io.Discard), objectOf(map[string]string{"open": test.open}), test.times)
-		if provider.KindOf(err) != test.kind || !strings.Contains(err.Error(), test.says) || strings.Contains(err.Error(), "\n") {
-			t.Errorf("%s: got %v (%s), want one line of kind %s with %q", name, err, provider.KindOf(err), test.kind, test.says)
+		if provider.KindOf(err) != test.wantKind || !strings.Contains(err.Error(), test.wantText) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: got %v (%s), want one line of kind %s with %q", name, err, provider.KindOf(err), test.wantKind, test.wantText)
 		}
 	}
 }
@@ -256,8 +259,8 @@ func TestCannotStart(t *testing.T) {
 func TestBrokenListIsUnknownAndPluginRestarts(t *testing.T) {
 	for how, logged := range map[string]string{"panic": "panic: out of order", "exit": "exit status 0", "hang": "a call is stuck"} {
 		t.Run(how, func(t *testing.T) {
-			p := run(t, self(), quick, map[string]string{"list": how})
-			first := p.pid(t, 0)
+			p := run(t, testBinary(), fastRestarts, map[string]string{"list": how})
+			first := p.waitForNewPID(t, 0)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var last error
@@ -269,34 +272,34 @@ func TestBrokenListIsUnknownAndPluginRestarts(t *testing.T) {
 			if provider.KindOf(last) != provider.Unknown {
 				t.Errorf("the list ended with %v, want an unknown outcome", last)
 			}
-			p.pid(t, first)
-			p.logs(t, logged)
+			p.waitForNewPID(t, first)
+			p.waitForLog(t, logged)
 		})
 	}
 }
 
 func TestFrozenPluginIsKilled(t *testing.T) {
-	watchful := quick
-	watchful.check, watchful.answer = time.Millisecond, 2*time.Second
-	p := run(t, self(), watchful, nil)
-	first := p.pid(t, 0)
+	frequentChecks := fastRestarts
+	frequentChecks.checkInterval, frequentChecks.checkTimeout = time.Millisecond, 2*time.Second
+	p := run(t, testBinary(), frequentChecks, nil)
+	first := p.waitForNewPID(t, 0)
 	if err := syscall.Kill(first, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	p.logs(t, "failed a health check")
-	ends(t, first)
-	p.pid(t, first)
+	p.waitForLog(t, "failed a health check")
+	waitForExit(t, first)
+	p.waitForNewPID(t, first)
 }
 
 func TestRestartsBackOffWhileProgramIsMissing(t *testing.T) {
-	path := script(t, "exec "+self())
-	p := run(t, path, quick, nil)
-	first := p.pid(t, 0)
+	path := writeScript(t, "exec "+testBinary())
+	p := run(t, path, fastRestarts, nil)
+	first := p.waitForNewPID(t, 0)
 	if err := os.Rename(path, path+".away"); err != nil {
 		t.Fatal(err)
 	}
 	_ = syscall.Kill(first, syscall.SIGKILL)
-	p.logs(t, "pause=8ms")
+	p.waitForLog(t, "pause=8ms")
 	if err := p.Terminate(t.Context(), "m-1", ""); provider.KindOf(err) != provider.Unknown || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("got %v, want an unknown outcome with its cause", err)
 	}
@@ -306,29 +309,30 @@ func TestRestartsBackOffWhileProgramIsMissing(t *testing.T) {
 	if err := os.Rename(path+".away", path); err != nil {
 		t.Fatal(err)
 	}
-	p.pid(t, first)
+	p.waitForNewPID(t, first)
 }
 
-// A server that does not know of firewall groups would launch machines outside them.
+// A restarted plugin that has gained firewall groups is rejected, because the server, unaware of them, would launch machines outside
+// the groups.
 func TestOtherCapabilitiesAreRefused(t *testing.T) {
 	mark := filepath.Join(t.TempDir(), "groups")
 	settings := map[string]string{"groupsIf": mark}
-	p := run(t, self(), quick, settings)
+	p := run(t, testBinary(), fastRestarts, settings)
 	if err := os.WriteFile(mark, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_ = syscall.Kill(p.pid(t, 0), syscall.SIGKILL)
-	p.logs(t, "other capabilities")
+	_ = syscall.Kill(p.waitForNewPID(t, 0), syscall.SIGKILL)
+	p.waitForLog(t, "other capabilities")
 	p.stop()
-	if _, groups := run(t, self(), quick, settings).Provider.(provider.FirewallGroups); !groups {
+	if _, groups := run(t, testBinary(), fastRestarts, settings).Provider.(provider.FirewallGroups); !groups {
 		t.Error("a new provider has no firewall groups")
 	}
 }
 
 func TestEndsWithItsProvider(t *testing.T) {
-	path := script(t, `sleep 600 & echo $! >"$0.child"; exec `+self())
-	p := run(t, path, quick, nil)
-	pid := p.pid(t, 0)
+	path := writeScript(t, `sleep 600 & echo $! >"$0.child"; exec `+testBinary())
+	p := run(t, path, fastRestarts, nil)
+	pid := p.waitForNewPID(t, 0)
 	children, err := os.ReadFile(path + ".child")
 	if err != nil {
 		t.Fatal(err)
@@ -341,11 +345,11 @@ func TestEndsWithItsProvider(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ends(t, child)
+	waitForExit(t, child)
 }
 
 func TestEndsWithItsKilledServer(t *testing.T) {
-	server := exec.CommandContext(t.Context(), self(), "server")
+	server := exec.CommandContext(t.Context(), testBinary(), "server")
 	out, err := server.StdoutPipe()
 	if err == nil {
 		err = server.Start()
@@ -359,7 +363,7 @@ func TestEndsWithItsKilledServer(t *testing.T) {
 	}
 	_ = server.Process.Kill()
 	_ = server.Wait()
-	ends(t, pid)
+	waitForExit(t, pid)
 }
 
 // starter is a fake that has the optional call Start.
@@ -372,9 +376,9 @@ func (starter) Start(_ context.Context, machineID, providerID string) error {
 }
 
 func TestStartReachesThePlugin(t *testing.T) {
-	p := run(t, self(), quick, map[string]string{"open": "starter"})
+	p := run(t, testBinary(), fastRestarts, map[string]string{"open": "starter"})
 	if !p.Capabilities().Start {
-		t.Error("the capability was lost on the way")
+		t.Error("Capabilities().Start = false, want true")
 	}
 	if err := p.Start(t.Context(), "m-1", "i-1"); provider.KindOf(err) != provider.NoCapacity || err.Error() != "no room for m-1 as i-1" {
 		t.Errorf("got %v, want the plugin's answer", err)

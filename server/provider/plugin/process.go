@@ -23,28 +23,33 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// timing is a value so that tests can be quick.
+// timing contains the timeouts and intervals for supervising a plugin. Tests shorten them.
 type timing struct {
-	// start bounds the time until Open has answered.
-	start time.Duration
-	// check is the pause between two health checks, and answer bounds each.
-	check, answer time.Duration
-	// The pause before a restart doubles from firstPause up to longestPause. It begins anew after a process that ran for longer than that.
+	// startTimeout bounds the time until Open has answered.
+	startTimeout time.Duration
+	// checkInterval is the pause between health checks, and checkTimeout bounds each check.
+	checkInterval, checkTimeout time.Duration
+	// The pause before a restart doubles from firstPause up to longestPause. It is reset when a process has run for longer than
+	// longestPause.
 	firstPause, longestPause time.Duration
 }
 
-var usual = timing{
-	start: 15 * time.Second, check: 10 * time.Second, answer: 30 * time.Second, firstPause: 250 * time.Millisecond, longestPause: time.Minute,
+var defaultTiming = timing{
+	startTimeout:  15 * time.Second,
+	checkInterval: 10 * time.Second,
+	checkTimeout:  30 * time.Second,
+	firstPause:    250 * time.Millisecond,
+	longestPause:  time.Minute,
 }
 
 const (
-	// reapTimeout bounds the wait for a killed plugin. go-plugin waits for its pipes, which a daemon that it started may hold.
+	// reapTimeout bounds the wait for a killed plugin. go-plugin waits for its pipes, which a daemon started by the plugin may keep open.
 	reapTimeout = 5 * time.Second
 	// maxLine is where a line of a plugin's output is split, in bytes.
 	maxLine = 4096
 )
 
-// program is a plugin for one Provider object.
+// program describes how to start the plugin for one Provider object.
 type program struct {
 	name, path string
 	request    *memberv1.OpenRequest
@@ -63,23 +68,25 @@ type process struct {
 
 // start runs the program until stop is called or ctx ends, and opens its provider.
 func (g program) start(ctx context.Context) (*process, error) {
-	// Once the server is connected, nobody needs the socket's name. Without it nobody else can connect, and nothing is left behind.
+	// Remove the socket's directory once connected, so that no other process can connect and nothing is left behind.
 	sockets, err := os.MkdirTemp("", "provisionr-plugin-")
 	if err != nil {
-		return nil, g.failed(err)
+		return nil, g.startError(err)
 	}
 	defer os.RemoveAll(sockets)
 	ctx, kill := context.WithCancel(ctx)
-	deadline := time.AfterFunc(g.timing.start, kill)
+	deadline := time.AfterFunc(g.timing.startTimeout, kill)
 	p := &process{cmd: command(ctx, g.path, sockets)}
 	client := goplugin.NewClient(&goplugin.ClientConfig{
 		HandshakeConfig: handshake, Plugins: goplugin.PluginSet{bindingName: binding{}}, Cmd: p.cmd, SkipHostEnv: true,
-		AllowedProtocols: []goplugin.Protocol{goplugin.ProtocolGRPC}, StartTimeout: g.timing.start + reapTimeout, Logger: hclog.NewNullLogger(),
+		AllowedProtocols: []goplugin.Protocol{goplugin.ProtocolGRPC}, StartTimeout: g.timing.startTimeout + reapTimeout,
+		Logger: hclog.NewNullLogger(),
 		Stderr: &lineLogger{log: g.log}, SyncStderr: &lineLogger{log: g.log}, SyncStdout: &lineLogger{log: g.log},
 	})
 	started, reaped := make(chan error), make(chan struct{})
 	go func() {
-		// The kernel sends the signal when the starting thread ends, so no other goroutine may lock and end that thread.
+		// The kernel sends the parent-death signal when the thread that started the plugin exits. Lock this thread, so that no other
+		// goroutine can lock it and make it exit.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		_, err := client.Start()
@@ -102,17 +109,18 @@ func (g program) start(ctx context.Context) (*process, error) {
 		err = p.open(ctx, client, g.request)
 	}
 	if !deadline.Stop() {
-		err = fmt.Errorf("it did not answer within %s", g.timing.start)
+		err = fmt.Errorf("it did not answer within %s", g.timing.startTimeout)
 	}
 	if err != nil {
 		p.stop()
-		return nil, g.failed(err)
+		return nil, g.startError(err)
 	}
 	return p, nil
 }
 
-// failed explains why the program did not start. Its own refusal of the settings is left as it is.
-func (g program) failed(err error) error {
+// startError adds advice to an error from starting the program. An Invalid error, with which the plugin rejects its settings, is
+// returned unchanged.
+func (g program) startError(err error) error {
 	if provider.KindOf(err) == provider.Invalid {
 		return err
 	}
@@ -145,7 +153,7 @@ func (p *process) open(ctx context.Context, client *goplugin.Client, r *memberv1
 	return provider.FromRPC(err)
 }
 
-// watch returns why the process is of no more use.
+// watch blocks until the process exits, fails a health check or ctx ends, and returns an error that says which.
 func (p *process) watch(ctx context.Context, t timing) error {
 	for {
 		select {
@@ -153,10 +161,10 @@ func (p *process) watch(ctx context.Context, t timing) error {
 			return errors.New("it was stopped")
 		case <-p.exited:
 			return fmt.Errorf("it ended with %s", p.cmd.ProcessState)
-		case <-time.After(t.check):
+		case <-time.After(t.checkInterval):
 		}
-		asking, cancel := context.WithTimeout(ctx, t.answer)
-		_, err := grpc_health_v1.NewHealthClient(p.conn).Check(asking, &grpc_health_v1.HealthCheckRequest{Service: goplugin.GRPCServiceName})
+		checkCtx, cancel := context.WithTimeout(ctx, t.checkTimeout)
+		_, err := grpc_health_v1.NewHealthClient(p.conn).Check(checkCtx, &grpc_health_v1.HealthCheckRequest{Service: goplugin.GRPCServiceName})
 		cancel()
 		if err != nil {
 			return fmt.Errorf("it failed a health check: %w", provider.FromRPC(err))

@@ -17,7 +17,7 @@ var handshake = goplugin.HandshakeConfig{ProtocolVersion: Version, MagicCookieKe
 // bindingName is the only entry in go-plugin's set of plugins.
 const bindingName = "provider"
 
-// binding gives go-plugin the two ends of the connection.
+// binding implements go-plugin's GRPCPlugin. In the plugin it registers the gRPC services, and in the server it returns the connection.
 type binding struct {
 	goplugin.NetRPCUnsupportedPlugin
 	register func(*grpc.Server)
@@ -32,7 +32,7 @@ func (binding) GRPCClient(running context.Context, _ *goplugin.GRPCBroker, conn 
 	return connection{conn, running.Done()}, nil
 }
 
-// connection is the server's end.
+// connection is the server's connection to a plugin process.
 type connection struct {
 	conn *grpc.ClientConn
 	// exited is closed once the process has been waited for.

@@ -18,7 +18,7 @@ import (
 
 // Config is what a server tells a plugin about its Provider object.
 type Config struct {
-	// ClusterID marks the cluster's resources, and Name is the object's.
+	// ClusterID marks the cluster's resources, and Name is the name of the Provider object.
 	ClusterID, Name string
 	// Settings are spec.plugin.settings. Whoever can read the object sees them, so credentials belong in the server's environment,
 	// which the plugin inherits.
@@ -41,7 +41,7 @@ const stuckAfter = time.Minute
 // If a call has not returned a minute after its context ended, the process exits, and the server starts a new one.
 func Serve(open func(Config) (provider.Provider, error)) { serve(open, stuckAfter) }
 
-func serve(open func(Config) (provider.Provider, error), patience time.Duration) {
+func serve(open func(Config) (provider.Provider, error), stuckTimeout time.Duration) {
 	o := &opener{open: open, log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{ReplaceAttr: withoutTime}))}
 	goplugin.Serve(&goplugin.ServeConfig{
 		HandshakeConfig: handshake,
@@ -51,13 +51,13 @@ func serve(open func(Config) (provider.Provider, error), patience time.Duration)
 			memberv1.RegisterProviderServiceServer(s, remote.NewServer(&o.opened))
 		}}},
 		GRPCServer: func(options []grpc.ServerOption) *grpc.Server {
-			w := watchdog{patience, o.log}
+			w := watchdog{stuckTimeout, o.log}
 			return grpc.NewServer(append(options, grpc.UnaryInterceptor(w.unary), grpc.StreamInterceptor(w.stream))...)
 		},
 	})
 }
 
-// withoutTime leaves the time to the server's log.
+// withoutTime drops the timestamp from log records, because the server's log adds its own.
 func withoutTime(groups []string, a slog.Attr) slog.Attr {
 	if len(groups) == 0 && a.Key == slog.TimeKey {
 		return slog.Attr{}
@@ -65,7 +65,7 @@ func withoutTime(groups []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// opener is the PluginService.
+// opener implements PluginService, with which the server creates the provider and learns its capabilities.
 type opener struct {
 	memberv1.UnimplementedPluginServiceServer
 	open   func(Config) (provider.Provider, error)
@@ -97,8 +97,8 @@ func (o *opener) Open(_ context.Context, r *memberv1.OpenRequest) (*memberv1.Ope
 
 // watchdog ends a process whose provider is stuck. The server cannot see that, because gRPC still answers its health checks.
 type watchdog struct {
-	patience time.Duration
-	log      *slog.Logger
+	timeout time.Duration
+	log     *slog.Logger
 }
 
 func (w watchdog) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
@@ -111,12 +111,13 @@ func (w watchdog) stream(service any, stream grpc.ServerStream, info *grpc.Strea
 	return handle(service, stream)
 }
 
+// watch exits the process unless returned is called within the timeout after ctx ends.
 func (w watchdog) watch(ctx context.Context, method string) (returned func()) {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		select {
 		case <-done:
-		case <-time.After(w.patience):
+		case <-time.After(w.timeout):
 			w.log.Error("a call is stuck", "method", method)
 			os.Exit(1)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/remote"
 )
 
-// Kind returns the kind plugin. Its New is [Start].
+// Kind returns the factory for providers of type plugin, which it creates with [Start].
 func Kind() provider.Kind {
 	return provider.Kind{Name: "plugin", New: func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {
 		return Start(env, p)
@@ -35,10 +35,10 @@ type Provider interface {
 	Run(ctx context.Context) error
 }
 
-// Start starts the plugin that the object names, because only it knows its capabilities. The caller must call Run. Start uses ClusterID,
-// DataDir, Plugins and Logger of env.
+// Start starts the plugin that the object names. The process is started at once, because only the plugin knows its capabilities. The
+// caller must then call Run. Start uses ClusterID, DataDir, Plugins and Logger of env.
 func Start(env provider.Env, object *provisionrv1.Provider) (Provider, error) {
-	return start(env, object, usual)
+	return start(env, object, defaultTiming)
 }
 
 func start(env provider.Env, object *provisionrv1.Provider, t timing) (Provider, error) {
@@ -63,14 +63,15 @@ func start(env provider.Env, object *provisionrv1.Provider, t timing) (Provider,
 	if !o.GetImages() {
 		client = imageless{client, object.GetMetadata().GetName()}
 	}
-	return withOptions(struct {
+	return withOptionalInterfaces(struct {
 		remote.Client
 		*supervisor
 	}{client, s}, client, o), nil
 }
 
-// withOptions adds the optional methods that the plugin has.
-func withOptions(p Provider, client remote.Client, o *memberv1.OpenResponse) Provider {
+// withOptionalInterfaces wraps p so that it implements DiskKeeper and FirewallGroups exactly if the plugin does. Callers detect those
+// features by type assertion.
+func withOptionalInterfaces(p Provider, client remote.Client, o *memberv1.OpenResponse) Provider {
 	switch disks, groups := o.GetKeptDisks(), o.GetFirewallGroups(); {
 	case disks && groups:
 		return struct {
@@ -97,9 +98,9 @@ type supervisor struct {
 	program
 
 	mu sync.Mutex
-	// current is nil while no process runs, and down then says why. Only Run writes them.
-	current *process
-	down    error
+	// current is nil while no process runs, and downReason then says why. Only Run writes them.
+	current    *process
+	downReason error
 }
 
 func (s *supervisor) Run(ctx context.Context) error {
@@ -107,14 +108,15 @@ func (s *supervisor) Run(ctx context.Context) error {
 	for {
 		if p := s.current; p != nil {
 			since := time.Now()
-			s.set(nil, p.watch(ctx, s.timing))
+			reason := p.watch(ctx, s.timing) // blocks while the process is healthy
+			s.set(nil, reason)
 			p.stop()
 			if time.Since(since) > s.timing.longestPause {
 				pause = s.timing.firstPause
 			}
 		}
 		if ctx.Err() == nil {
-			s.log.Warn("the plugin does not run", "err", s.down, "pause", pause)
+			s.log.Warn("the plugin does not run", "err", s.downReason, "pause", pause)
 		}
 		if provider.Sleep(ctx, pause) != nil {
 			return nil
@@ -124,7 +126,8 @@ func (s *supervisor) Run(ctx context.Context) error {
 	}
 }
 
-// restart starts a process with the same capabilities as the first. The program may have been replaced since.
+// restart starts a new process. It fails if the process has other capabilities than the first had, which can happen if the program was
+// replaced.
 func (s *supervisor) restart(ctx context.Context, first *memberv1.OpenResponse) (*process, error) {
 	p, err := s.start(ctx)
 	if err != nil {
@@ -141,7 +144,7 @@ func (s *supervisor) restart(ctx context.Context, first *memberv1.OpenResponse) 
 func (s *supervisor) set(p *process, down error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.current, s.down = p, down
+	s.current, s.downReason = p, down
 }
 
 // conn returns the connection to the current process.
@@ -149,7 +152,7 @@ func (s *supervisor) conn(context.Context) (*grpc.ClientConn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current == nil {
-		return nil, provider.Errorf(provider.Unknown, "plugin %s does not run: %s", s.name, s.down)
+		return nil, provider.Errorf(provider.Unknown, "plugin %s does not run: %s", s.name, s.downReason)
 	}
 	return s.current.conn, nil
 }
