@@ -20,34 +20,36 @@ import (
 // probeDeadline bounds the test boot with KVM, which normally takes a second or two.
 const probeDeadline = 30 * time.Second
 
-// chooseAccelerator returns the accelerator and whether the choice is proven. Some hosts offer KVM but cannot boot with it, so KVM is unproven
-// until a built image provides a kernel to test. A proven choice is cached.
-func (p *Provider) chooseAccelerator(ctx context.Context) (accelerator string, proven bool, err error) {
+// chooseAccelerator returns the QEMU accelerator to use, kvm or tcg (emulation), and whether that choice is final. Some hosts offer KVM
+// but cannot boot with it, so KVM is provisional until a built image provides a kernel for a test boot. A final choice is cached.
+func (p *Provider) chooseAccelerator(ctx context.Context) (accelerator string, final bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.accelerator != "" {
 		return p.accelerator, true, nil
 	}
 	possible, why := kvmPossible(os.DirFS("/"))
-	wish := p.config.Spec.GetAccelerator()
+	configured := p.config.Spec.GetAccelerator()
 	switch {
-	case wish == tcg, wish == "" && !possible:
+	case configured == tcg, configured == "" && !possible:
 		p.accelerator = tcg
 	case !possible:
-		return "", false, errs.New(errs.Unsupported, "this host cannot use kvm: %s", why).WithHint("leave out the provider's accelerator, to emulate")
+		return "", false, errs.New(errs.Unsupported, "this host cannot use kvm: %s", why).
+			WithHint("leave out the provider's accelerator, to emulate")
 	default:
 		kernel, ok := p.anyKernel()
 		if !ok {
 			return kvm, false, nil
 		}
-		err := probe(ctx, kernel)
+		err := probeKVM(ctx, kernel)
 		switch {
 		case ctx.Err() != nil:
 			return "", false, ctx.Err()
 		case err == nil:
 			p.accelerator = kvm
-		case wish == kvm:
-			return "", false, errs.New(errs.Unsupported, "no kernel starts with kvm on this host: %w", err).WithHint("leave out the provider's accelerator, to emulate")
+		case configured == kvm:
+			return "", false, errs.New(errs.Unsupported, "no kernel starts with kvm on this host: %w", err).
+				WithHint("leave out the provider's accelerator, to emulate")
 		default:
 			p.Log.WarnContext(ctx, "machines are emulated: no kernel starts with kvm", "error", err)
 			p.accelerator = tcg
@@ -92,8 +94,9 @@ func hasFlag(cpuinfo, flag string) bool {
 	return false
 }
 
-// probe starts the kernel with KVM and without a root file system. It panics then, and the machine ends.
-func probe(ctx context.Context, kernel string) error {
+// probeKVM tests KVM by booting the kernel without a root file system. The test succeeds if the kernel gets far enough to panic about
+// that, which also makes QEMU exit.
+func probeKVM(ctx context.Context, kernel string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeDeadline)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "qemu-system-x86_64", "-nodefaults", "-no-user-config", "-display", "none", "-no-reboot",

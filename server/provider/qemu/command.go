@@ -30,11 +30,12 @@ type machine struct {
 	Image       image.Image
 	// Disks are the paths of the data disks.
 	Disks []string
-	// Kept are the numbers of the kept ones, from 1. Records of earlier releases have none.
+	// Kept lists the data disks that outlive the machine, by their position in Disks counting from 1. It is empty in records of earlier
+	// releases.
 	Kept []uint32
 	// Link is the name of the tap.
 	Link string
-	// ForImage machines run only once, because an image shares their disk.
+	// ForImage marks a machine that is launched to bake an image. It runs only once, because the image shares its disk.
 	ForImage bool
 }
 
@@ -53,7 +54,8 @@ func dataNode(number uint32) string { return fmt.Sprintf("data%d", number-1) }
 // the devices are set up, with the machine paused before its first instruction. help is the output of -help.
 func (m machine) arguments(help string) []string {
 	args := []string{
-		"-name", "guest=" + m.Name, "-uuid", uuid(m.ID), "-nodefaults", "-no-user-config", "-display", "none", "-S", "-daemonize", "-pidfile", pidFile,
+		"-name", "guest=" + m.Name, "-uuid", uuid(m.ID), "-nodefaults", "-no-user-config", "-display", "none",
+		"-S", "-daemonize", "-pidfile", pidFile,
 		// The sandbox must allow fork, which -daemonize needs.
 		"-sandbox", "on,obsolete=deny,resourcecontrol=deny",
 		"-machine", "q35,usb=off,vmport=off", "-accel", m.accel(), "-cpu", m.cpu(),
@@ -64,21 +66,21 @@ func (m machine) arguments(help string) []string {
 		"-netdev", "tap,id=net,script=no,downscript=no,ifname=" + m.Link,
 		"-device", "virtio-net-pci,netdev=net,romfile=,mac=" + host.HardwareAddress(m.ID).String(),
 	}
-	args = append(args, m.user(help)...)
+	args = append(args, m.userArgs(help)...)
 	if m.Image.Kernel != "" {
 		args = append(args, "-kernel", m.Image.Kernel, "-append", m.Image.Append)
 	}
-	args = append(args, m.disk("root", filepath.Join(m.Dir, rootDisk), 0)...)
+	args = append(args, m.diskArgs("root", filepath.Join(m.Dir, rootDisk), 0)...)
 	for n, path := range m.Disks {
 		number := uint32(n + 1)
-		args = append(args, m.disk(dataNode(number), path, number)...)
+		args = append(args, m.diskArgs(dataNode(number), path, number)...)
 	}
-	return append(args, m.disk("seed", filepath.Join(m.Dir, seedFile), 0)...)
+	return append(args, m.diskArgs("seed", filepath.Join(m.Dir, seedFile), 0)...)
 }
 
-// user returns the arguments that make QEMU drop to an unprivileged user after opening its files. QEMU 9.1 added -run-with for
+// userArgs returns the arguments that make QEMU drop to an unprivileged user after opening its files. QEMU 9.1 added -run-with for
 // that, and 10.0 removed -runas (QEMU, "Removed features").
-func (m machine) user(help string) []string {
+func (m machine) userArgs(help string) []string {
 	ids := fmt.Sprintf("%[1]d:%[1]d", host.IDBase(m.ID))
 	if strings.Contains(help, "user=uid:gid") {
 		return []string{"-run-with", "user=" + ids}
@@ -86,26 +88,27 @@ func (m machine) user(help string) []string {
 	return []string{"-runas", ids}
 }
 
-// translatedMiB bounds the translated code that an emulating QEMU keeps. Its default is up to 1 GiB beside the machine's own
-// memory; a boot of the distribution translates about half of that.
-const translatedMiB = 256
+// translationCacheMiB bounds QEMU's cache of translated code under emulation. The default is up to 1 GiB on top of the machine's own
+// memory, and booting the distribution fills about half of that.
+const translationCacheMiB = 256
 
 // overheadMiB estimates the memory that QEMU itself uses.
 func overheadMiB(accelerator string) int64 {
 	if accelerator == tcg {
-		return 96 + translatedMiB
+		return 96 + translationCacheMiB
 	}
 	return 96
 }
 
 func (m machine) accel() string {
 	if m.Accelerator == tcg {
-		return fmt.Sprintf("tcg,thread=multi,tb-size=%d", translatedMiB)
+		return fmt.Sprintf("tcg,thread=multi,tb-size=%d", translationCacheMiB)
 	}
 	return m.Accelerator
 }
 
-// cpu is the model. Emulating few features is faster; a user's image may need more of them, as x86-64-v2.
+// cpu returns the CPU model. Under emulation, Provisionr's own image gets a minimal model, which is faster. A user's image gets all
+// features, because it may require x86-64-v2, for example.
 func (m machine) cpu() string {
 	switch {
 	case m.Accelerator == kvm:
@@ -116,15 +119,16 @@ func (m machine) cpu() string {
 	return "max"
 }
 
-// onNVMe reports whether a disk is attached by NVMe, which our kernel has built in. Otherwise it is by virtio, which every image with an
-// initial RAM disk can boot from, and which alone of the two QEMU can resize.
+// onNVMe reports whether a disk is attached by NVMe rather than virtio. Provisionr's own image uses NVMe, whose driver is built into
+// its kernel. Other images use virtio, which every image with an initial RAM disk can boot from. Kept disks always use virtio, because
+// QEMU cannot resize an NVMe disk.
 func (m machine) onNVMe(number uint32) bool {
 	return m.Image.Kernel != "" && !slices.Contains(m.Kept, number)
 }
 
-// disk attaches a file. number is 0 unless it is a data disk. Guest syncs reach the host's disk, because machines are restarted after a
-// host crash.
-func (m machine) disk(name, path string, number uint32) []string {
+// diskArgs returns the arguments that attach a file as a disk. number is 0 unless it is a data disk. The guest's syncs are passed on to
+// the host's disk, because machines are restarted after a host crash.
+func (m machine) diskArgs(name, path string, number uint32) []string {
 	format, readOnly := "qcow2", filepath.Base(path) == seedFile
 	if readOnly {
 		format = "raw"
@@ -138,7 +142,7 @@ func (m machine) disk(name, path string, number uint32) []string {
 		device = "nvme,drive=" + name + ",serial=" + name
 	}
 	if name == "root" {
-		// The loader reads the first disk of the BIOS, which would otherwise be one on virtio. -kernel has index 0.
+		// The boot loader reads the BIOS's first disk, which would otherwise be a virtio disk. -kernel has index 0.
 		device += ",bootindex=1"
 	}
 	return []string{"-blockdev", string(node), "-device", device}

@@ -45,7 +45,7 @@ type Provider struct {
 
 var _ provider.Provider = (*Provider)(nil)
 
-// Dir returns the directory that has a subdirectory of machines for each of a member's providers.
+// Dir returns the directory that has a subdirectory of machines for each of a server's providers.
 func Dir(dataDir string) string { return filepath.Join(dataDir, "qemu") }
 
 // Kind creates the providers of the kind qemu.
@@ -84,7 +84,7 @@ func (c *Config) complete() error {
 	return c.Complete()
 }
 
-// Cleanup is [machines.Host.Cleanup]. Baked images are deleted; cached base images and kept disks remain.
+// Cleanup deletes the baked images and calls [machines.Host.Cleanup]. Cached base images and kept disks remain.
 func (p *Provider) Cleanup(ctx context.Context) error {
 	_ = os.Remove(filepath.Join(p.config.DataDir, keptDir)) // fails unless it is empty
 	return errors.Join(os.RemoveAll(filepath.Join(p.config.DataDir, imagesDir)), p.Host.Cleanup(ctx))
@@ -100,8 +100,8 @@ func (p *Provider) Prepare(ctx context.Context) (string, error) {
 // trimInterval is how often Run bounds the consoles' logs.
 const trimInterval = 10 * time.Second
 
-// Run serves the networks until ctx ends, and starts machines again that existed when the host went down. It bounds the machines'
-// console logs.
+// Run serves the networks' package proxy and NTP until ctx ends. It also restarts the machines that existed when the host went down,
+// and trims the console logs.
 func (p *Provider) Run(ctx context.Context) error {
 	revive := func() { p.Machines.Revive(ctx, p.Log, p.abandoned, p.revive) }
 	return p.Serve(ctx, p.Prepare, revive, func() {

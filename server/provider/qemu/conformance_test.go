@@ -21,9 +21,9 @@ func TestConformance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := map[string]*Provider{}
+	byCluster := map[string]*Provider{}
 	t.Cleanup(func() {
-		for _, p := range known {
+		for _, p := range byCluster {
 			if err := p.Cleanup(context.WithoutCancel(t.Context())); err != nil {
 				t.Error(err)
 			}
@@ -41,26 +41,26 @@ func TestConformance(t *testing.T) {
 			if _, err := p.Prepare(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			known[cluster] = p
+			byCluster[cluster] = p
 			return p
 		},
 		Network: &provisionrv1.Network{
 			Metadata: &provisionrv1.Metadata{Name: "vms", Generation: 1},
 			Spec:     &provisionrv1.NetworkSpec{Cidr: porttest.ReserveSubnet(t).CIDR(), Provider: "qemu", Managed: true},
 		},
-		// The suite needs processes, not what runs in them.
+		// Tiny machines suffice, because the suite needs QEMU processes but no working guests.
 		Wish: &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{Cpus: 1, MemoryMib: 128}},
 		Typos: []providertest.Typo{
 			{Name: "a release", Change: func(w *provisionrv1.Wish) { w.Os.Release = "21" }, Nearest: rootfs.Default().Number},
 			{Name: "an architecture", Change: func(w *provisionrv1.Wish) { w.Hardware.Architecture = "arm64" }, Nearest: architecture},
 		},
 		Cloud: providertest.Controls{PowerOff: func(t *testing.T, cluster, machineID string) {
-			// QEMU may exit before it answers. If it does not exit, no image is ever finished.
-			_, _ = queryQMP(t.Context(), known[cluster].Machines.Path(machineID), func(m *monitor) (any, error) {
+			// Ignore the error, because QEMU may exit before it responds. If it does not exit, the image tests fail.
+			_, _ = queryQMP(t.Context(), byCluster[cluster].Machines.Path(machineID), func(m *monitor) (any, error) {
 				return nil, m.execute("quit", nil)
 			})
 		}},
-		Without: without(map[string][]providertest.Case{
+		Without: skipReasons(map[string][]providertest.Case{
 			"a host has no zones": {providertest.DiskZone},
 			"a virtual machine has no machine type, and capacity is the host's memory": {
 				providertest.ResolveType, providertest.ResolveSpot, providertest.PartialBatch,
@@ -71,7 +71,7 @@ func TestConformance(t *testing.T) {
 				providertest.Pagination, providertest.BrokenList, providertest.Throttling, providertest.NoCallUnlimited,
 				providertest.MissingCredentials, providertest.RefusedCredentials, providertest.KeptDiskFaults, providertest.ImageFaults,
 			},
-			"a machine is one directory: TestCrash and TestCleanup have the leftovers": {providertest.OrphanSweep, providertest.DuplicatesPruned},
+			"a machine is one directory: TestCrash and TestCleanup cover leftovers": {providertest.OrphanSweep, providertest.DuplicatesPruned},
 			"the agent filters on the machine": {
 				providertest.FirewallConverges, providertest.FirewallPlan, providertest.FirewallDelete, providertest.FirewallLost,
 			},
@@ -79,11 +79,11 @@ func TestConformance(t *testing.T) {
 	})
 }
 
-// without turns reasons with cases into cases with a reason.
-func without(reasons map[string][]providertest.Case) map[providertest.Case]string {
+// skipReasons inverts a map from reasons to skipped cases into a map from each case to its reason.
+func skipReasons(reasons map[string][]providertest.Case) map[providertest.Case]string {
 	cases := map[providertest.Case]string{}
-	for reason, of := range reasons {
-		for _, c := range of {
+	for reason, skipped := range reasons {
+		for _, c := range skipped {
 			cases[c] = reason
 		}
 	}

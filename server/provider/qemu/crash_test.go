@@ -26,8 +26,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// TestCrash kills a server while it launches and terminates machines, and checks that a new provider recovers without leftovers.
 func TestCrash(t *testing.T) {
-	s := newStand(t)
+	s := newFixture(t)
 	if _, err := s.p.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +36,7 @@ func TestCrash(t *testing.T) {
 		Config:      crashSite{s.config.ClusterID, s.config.DataDir},
 		Request:     func(n int) provider.LaunchRequest { return s.request(n) },
 		Open:        func() provider.Provider { return s.open() },
-		Terminating: func(id string) bool { return s.p.Machines.CheckBuried(id) != nil },
+		Terminating: func(id string) bool { return s.p.Machines.CheckNotTerminated(id) != nil },
 		Want:        []provider.State{"", provider.Starting, "terminating"},
 		Paths: func(id string) []string {
 			group, err := s.p.group(id)
@@ -47,9 +48,10 @@ func TestCrash(t *testing.T) {
 	})
 }
 
-// TestCleanup: the end of newStand finds a running machine, a stopped one, halves of three more, and removes them all.
+// TestCleanup creates a running machine, a stopped machine and partial remains of three more. The fixture's clean-up then calls
+// Provider.Cleanup and fails the test if anything is left.
 func TestCleanup(t *testing.T) {
-	s := newStand(t)
+	s := newFixture(t)
 	for n := 1; n <= 2; n++ {
 		s.launch(s.p, s.request(n))
 	}
@@ -71,6 +73,6 @@ func TestCleanup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if state := s.states()[machineID(4)]; state != provider.Stopped {
-		t.Errorf("a directory without a request is %q", state)
+		t.Errorf("a directory without a request is listed as %q, want stopped", state)
 	}
 }

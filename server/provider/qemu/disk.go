@@ -22,9 +22,9 @@ func uuid(id string) string {
 }
 
 // makeDisks creates the root overlay and the data disks, and returns the paths of the data disks. Kept disks must exist already.
-func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRequest, o *order) ([]string, error) {
+func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRequest, o *launchOptions) ([]string, error) {
 	dir := p.Machines.Path(request.GetMachineId())
-	if err := create(ctx, filepath.Join(dir, rootDisk), max(o.disk, o.image.Size), "-b", o.image.Path, "-F", o.image.Format); err != nil {
+	if err := createDisk(ctx, filepath.Join(dir, rootDisk), max(o.disk, o.image.Size), "-b", o.image.Path, "-F", o.image.Format); err != nil {
 		return nil, err
 	}
 	var all []string
@@ -34,7 +34,7 @@ func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRe
 			continue
 		}
 		path := filepath.Join(dir, dataDisk(n))
-		if err := create(ctx, path, size); err != nil {
+		if err := createDisk(ctx, path, size); err != nil {
 			return nil, err
 		}
 		all = append(all, path)
@@ -42,9 +42,9 @@ func (p *Provider) makeDisks(ctx context.Context, request *provisionrv1.LaunchRe
 	return all, nil
 }
 
-// create creates an image under a random name and then renames it, because a qemu-img left by a killed server may still lock its
-// file.
-func create(ctx context.Context, file string, size int64, options ...string) error {
+// createDisk creates a qcow2 file. It uses a random temporary name and then renames the file, because a qemu-img process left by a
+// killed server may still have a lock on the file of an earlier attempt.
+func createDisk(ctx context.Context, file string, size int64, options ...string) error {
 	temp := file + "." + rand.Text()
 	args := append([]string{"create", "-q", "-f", "qcow2"}, options...)
 	if _, err := image.Run(ctx, "qemu-img", append(args, temp, fmt.Sprint(size))...); err != nil {
@@ -68,7 +68,7 @@ func makeSeed(ctx context.Context, dir string, seed map[string][]byte) error {
 	if _, err := image.Run(ctx, "xorriso", "-as", "mkisofs", "-quiet", "-o", file, "-V", "CIDATA", "-J", "-R", temp); err != nil {
 		return err
 	}
-	// NVMe reads whole blocks of 4096 bytes, and a disc may end within one.
+	// Pad the file to a multiple of 4096 bytes, because NVMe reads whole blocks.
 	info, err := os.Stat(file)
 	if err != nil {
 		return err

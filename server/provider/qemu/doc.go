@@ -1,8 +1,8 @@
 // Package qemu runs virtual machines on this host: QEMU processes with disks that are overlays on a base image, cloud-init
 // seeded by a NoCloud disc, on a private bridge with a caching apt proxy and a time server on its gateway.
 //
-// Every host resource carries the provider's scope (package host): the nft table, the cgroup2 directories, the bridges and taps by
-// their alias. The rest is below DataDir:
+// The provider's nft table, cgroup2 directories, bridges and taps are marked with its scope, a name that is unique on the host (see
+// package host). Everything else is below DataDir:
 //
 //	networks/NAME.json       a network that was ensured, written before its bridge is made
 //	machines/ID/request.json the launch request, committed before anything runs; the directory appears with it
@@ -18,8 +18,8 @@
 //
 // Invariants:
 //   - A machine is a directory in machines/: launched once per id, listed while the directory exists, even after a crash.
-//   - A machine's first instruction runs after vm.json is on disk. Before that it can be recreated; after that never: it runs, or it is
-//     Stopped until it is started with the same disks, or terminated. So the provider never reuses a token.
+//   - A guest starts executing only after vm.json is on disk. Until then the machine can be recreated. Afterwards it is never recreated:
+//     it runs, or is Stopped until it is started with the same disks or terminated. So the provider never reuses a join token.
 //   - Run restarts, with their disks, the machines that existed when the host went down. Synced data is preserved.
 //   - A machine is alive if the process recorded in vm.json runs in the machine's cgroup; a reused pid does not count. Terminate
 //     kills the cgroup, never a pid.

@@ -20,13 +20,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
-// guestLimit is far above the two or three minutes that a virtual machine and a container in it take to boot where both are
-// emulated: it is for a loaded host.
+// guestLimit allows for a busy host. Under emulation, a virtual machine and a container inside it normally boot in two or three
+// minutes.
 const guestLimit = 20 * time.Minute
 
-// nested is run by the machine as a service of its systemd, which starts before the boot is over. TREE is the name of the containers' root
-// file system.
-const nested = `
+// guestScript runs in the virtual machine as a systemd service that starts during the boot. It runs one test of the local provider,
+// prints facts about the machine, and posts its output. The test replaces FILES with a file server's URL, BEACON with the URL to post
+// to, and TREE with the name of the containers' root file system.
+const guestScript = `
 exec > >(tee /dev/console /run/out) 2>&1
 at() { echo "$(cut -d' ' -f1 /proc/uptime) s after the kernel's start: $*"; }
 at "$(stat -fc %T /sys/fs/cgroup), $(grep -c ' cgroup ' /proc/mounts) other hierarchies"
@@ -42,15 +43,15 @@ at done
 curl -sS --data-binary @/run/out BEACON
 `
 
-// TestBoot boots a machine with real user-data, as it is seen from inside, and in it one of the local provider: the machine
-// is a host with nothing but cgroup2, a kernel of the distribution, and an init that has cgroups of its own.
+// TestBoot boots a virtual machine with real user-data, and checks its name, address and devices from inside. It also boots a container
+// of the local provider in the machine, which tests that provider on a pure cgroup2 host with the distribution's kernel and systemd.
 func TestBoot(t *testing.T) {
-	s := newStand(t)
+	s := newFixture(t)
 	s.run()
-	beacon, got := s.beacons()
+	beacon, got := s.listenForBeacons()
 	script := filepath.Join(t.TempDir(), "nested")
-	files := s.serve(map[string]string{"/nested": script, "/local.test": localTest(t), "/rootfs": s.containerDisk()})
-	text := strings.NewReplacer("FILES", files, "BEACON", beacon, "TREE", filepath.Base(s.containerTree())).Replace(nested)
+	files := s.serve(map[string]string{"/nested": script, "/local.test": compileLocalTests(t), "/rootfs": s.containerDisk()})
+	text := strings.NewReplacer("FILES", files, "BEACON", beacon, "TREE", filepath.Base(s.containerTree())).Replace(guestScript)
 	if err := os.WriteFile(script, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -64,17 +65,17 @@ runcmd:
 	request.Request.Hardware = &provisionrv1.Hardware{Cpus: 2, MemoryMib: 768, DiskGib: 12, Disks: []*provisionrv1.Disk{{SizeGib: 1}}}
 	start := time.Now()
 	if i := s.launch(s.p, request); i.State != provider.Running || i.Address != s.address(1) {
-		t.Fatalf("launched %+v", i)
+		t.Fatalf("launched %+v, want it running at %s", i, s.address(1))
 	}
 	t.Logf("launched after %v", time.Since(start).Round(time.Millisecond))
-	said := s.await(got, 1, guestLimit)
-	t.Logf("done after %v, %s:\n%s", time.Since(start).Round(time.Second), s.p.accelerator, said)
+	output := s.awaitBeacon(got, 1, guestLimit)
+	t.Logf("done after %v, %s:\n%s", time.Since(start).Round(time.Second), s.p.accelerator, output)
 	for _, want := range []string{
 		"cgroup2fs, 0 other hierarchies", "--- PASS: TestMachines/one_boots", "status 0\nrunning\n",
 		"web-1\n", s.address(1).String() + "/24", " 12G\n", "nvme1n1 1073741824\n", "\n8\n", uuid(machineID(1)), "user-data was run",
 	} {
-		if !strings.Contains(said, want) {
-			t.Errorf("inside there is no %q", want)
+		if !strings.Contains(output, want) {
+			t.Errorf("the guest's output lacks %q", want)
 		}
 	}
 	conn, err := net.DialTimeout("tcp", net.JoinHostPort(s.address(1).String(), "22"), 30*time.Second)
@@ -86,12 +87,12 @@ runcmd:
 	}
 	console, err := s.p.Console(t.Context(), machineID(1), "")
 	if err != nil || !strings.Contains(console, "cloud-init") {
-		t.Errorf("console: %v\n%s", err, console)
+		t.Errorf("the console lacks cloud-init's output: %v\n%s", err, console)
 	}
 }
 
-// localTest compiles the local provider's tests.
-func localTest(t *testing.T) string {
+// compileLocalTests compiles the local provider's tests.
+func compileLocalTests(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "local.test")
 	cmd := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags", "machine", "-o", file, "../local")
@@ -103,7 +104,7 @@ func localTest(t *testing.T) string {
 }
 
 // containerTree is the root file system of the local provider's machines.
-func (s *stand) containerTree() string {
+func (s *fixture) containerTree() string {
 	s.t.Helper()
 	tree, err := s.p.Archive.Container(s.t.Context(), rootfs.Default())
 	if err != nil {
@@ -112,18 +113,19 @@ func (s *stand) containerTree() string {
 	return tree
 }
 
-// containerDisk is a file system with the tree.
-func (s *stand) containerDisk() string {
+// containerDisk returns the path of an ext4 image that contains containerTree.
+func (s *fixture) containerDisk() string {
 	s.t.Helper()
 	file := filepath.Join(s.t.TempDir(), "rootfs.ext4")
-	if _, err := image.Run(s.t.Context(), "mke2fs", "-q", "-t", "ext4", "-O", "^has_journal", "-m", "0", "-d", s.containerTree(), file, "448M"); err != nil {
+	_, err := image.Run(s.t.Context(), "mke2fs", "-q", "-t", "ext4", "-O", "^has_journal", "-m", "0", "-d", s.containerTree(), file, "448M")
+	if err != nil {
 		s.t.Fatal(err)
 	}
 	return file
 }
 
 // serve serves files on the gateway.
-func (s *stand) serve(files map[string]string) (url string) {
+func (s *fixture) serve(files map[string]string) (url string) {
 	s.t.Helper()
 	listener, err := net.Listen("tcp4", s.network.GetGateway()+":0")
 	if err != nil {

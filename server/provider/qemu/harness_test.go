@@ -27,10 +27,10 @@ import (
 )
 
 // These tests run real virtual machines, emulated where the host has no KVM. They need root, QEMU, mmdebstrap, nft and a
-// Debian archive, and fail without.
+// Debian archive, and fail without them.
 
-// stand is a cluster of its own on this host, with one network.
-type stand struct {
+// fixture is a QEMU provider for a new test cluster on this host, with one network. Its methods identify machines by a small number n.
+type fixture struct {
 	t       *testing.T
 	config  Config
 	p       *Provider
@@ -38,25 +38,26 @@ type stand struct {
 	prefix  netip.Prefix
 }
 
-// newStand returns one with the distribution's image.
-func newStand(t *testing.T) *stand {
+// newFixture returns a fixture whose default Debian image is built.
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	s := bareStand(t)
+	s := newFixtureWithoutImage(t)
 	if _, err := s.p.Prepare(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// bareStand is for machines that boot from images of their own.
-func bareStand(t *testing.T) *stand {
+// newFixtureWithoutImage returns a fixture for tests that bring their own image. When the test ends, it calls Cleanup and checks that
+// nothing is left on the host.
+func newFixtureWithoutImage(t *testing.T) *fixture {
 	t.Helper()
 	prefix := netip.MustParsePrefix(porttest.ReserveSubnet(t).CIDR())
 	dir, err := os.MkdirTemp("/var/tmp", "provisionr-test-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stand{t: t, prefix: prefix, config: Config{Site: host.Site{
+	s := &fixture{t: t, prefix: prefix, config: Config{Site: host.Site{
 		ClusterID: "t-" + strings.ToLower(rand.Text()[:10]), DataDir: dir + "/qemu",
 		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})),
 	}}}
@@ -80,7 +81,7 @@ func bareStand(t *testing.T) *stand {
 }
 
 // open makes another Provider on the same directory, as a restarted server does.
-func (s *stand) open() *Provider {
+func (s *fixture) open() *Provider {
 	s.t.Helper()
 	p, err := New(s.config)
 	if err != nil {
@@ -89,8 +90,8 @@ func (s *stand) open() *Provider {
 	return p
 }
 
-// run has the provider's services run until the test ends.
-func (s *stand) run() {
+// run runs the provider's services until the test ends.
+func (s *fixture) run() {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -101,8 +102,8 @@ func (s *stand) run() {
 	s.t.Cleanup(func() { cancel(); running.Wait() })
 }
 
-// request of machine n with little memory, whose cloud-init runs the shell commands.
-func (s *stand) request(n int, commands ...string) provider.LaunchRequest {
+// request returns a launch request for a small machine n, with user-data that runs the shell commands.
+func (s *fixture) request(n int, commands ...string) provider.LaunchRequest {
 	return provider.LaunchRequest{
 		UserData: userData(commands...),
 		Request: &provisionrv1.LaunchRequest{
@@ -129,13 +130,13 @@ func userData(commands ...string) []byte {
 
 func machineID(n int) string { return fmt.Sprintf("m-aaaaaaaaaaaaaa%c%c", 'a'+n/26, 'a'+n%26) }
 
-func (s *stand) address(n int) netip.Addr {
+func (s *fixture) address(n int) netip.Addr {
 	a := s.prefix.Addr().As4()
 	a[3] = byte(10 + n)
 	return netip.AddrFrom4(a)
 }
 
-func (s *stand) launch(p *Provider, request provider.LaunchRequest) provider.Instance {
+func (s *fixture) launch(p *Provider, request provider.LaunchRequest) provider.Instance {
 	s.t.Helper()
 	instance, err := p.Launch(s.t.Context(), request)
 	if err != nil {
@@ -144,7 +145,7 @@ func (s *stand) launch(p *Provider, request provider.LaunchRequest) provider.Ins
 	return instance
 }
 
-func (s *stand) states() map[string]provider.State {
+func (s *fixture) states() map[string]provider.State {
 	s.t.Helper()
 	states := map[string]provider.State{}
 	for instance, err := range s.p.List(s.t.Context()) {
@@ -156,7 +157,7 @@ func (s *stand) states() map[string]provider.State {
 	return states
 }
 
-func (s *stand) waitFor(n int, want provider.State, within time.Duration) {
+func (s *fixture) waitFor(n int, want provider.State, within time.Duration) {
 	s.t.Helper()
 	for deadline := time.Now().Add(within); s.states()[machineID(n)] != want; {
 		if time.Now().After(deadline) {
@@ -166,8 +167,8 @@ func (s *stand) waitFor(n int, want provider.State, within time.Duration) {
 	}
 }
 
-// beacons listens on the gateway and passes on what is posted to it.
-func (s *stand) beacons() (url string, got <-chan string) {
+// listenForBeacons starts an HTTP server on the gateway. A beacon is a message that a guest posts to url; got delivers the bodies.
+func (s *fixture) listenForBeacons() (url string, got <-chan string) {
 	s.t.Helper()
 	listener, err := net.Listen("tcp4", s.network.GetGateway()+":0")
 	if err != nil {
@@ -195,8 +196,8 @@ func (s *stand) beacons() (url string, got <-chan string) {
 	return "http://" + listener.Addr().String() + "/", received
 }
 
-// await returns the next beacon.
-func (s *stand) await(got <-chan string, n int, within time.Duration) string {
+// awaitBeacon returns the next beacon.
+func (s *fixture) awaitBeacon(got <-chan string, n int, within time.Duration) string {
 	s.t.Helper()
 	select {
 	case text := <-got:
@@ -210,14 +211,14 @@ func (s *stand) await(got <-chan string, n int, within time.Duration) string {
 	return ""
 }
 
-// assertNothingLeft is called after Cleanup.
-func (s *stand) assertNothingLeft() {
+// assertNothingLeft checks that Cleanup has removed the provider's rules, links, processes, cgroups and files.
+func (s *fixture) assertNothingLeft() {
 	s.t.Helper()
 	for _, command := range [][]string{{"nft", "list", "tables"}, {"ip", "-d", "link"}, {"ps", "-eo", "args"}} {
 		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
 		if err != nil || strings.Contains(string(out), s.p.Scope) || strings.Contains(string(out), s.config.DataDir) ||
 			strings.Contains(string(out), s.p.Networks.Bridge("vms")) {
-			s.t.Errorf("%v: %v\n%s", command, err, out)
+			s.t.Errorf("%v failed or shows remains of the provider: %v\n%s", command, err, out)
 		}
 	}
 	group, err := cgroup.Of(s.p.Scope, "")

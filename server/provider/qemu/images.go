@@ -22,24 +22,26 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
-// A baked image is a hard link to the root disk of its machine, and so an overlay on the same base. Each machine that boots from it
-// has a further link as its backing file. So nothing is copied, and no deletion can take a disk from under a machine.
+// A baked image is a configured machine's root disk, from which later machines boot. It is stored as a hard link to that disk, and so
+// is a qcow2 overlay on the same base image. Each machine that boots from it has another hard link as its backing file. Nothing is
+// copied, and deleting an image cannot break a machine.
 const (
 	imagesDir = "images"
-	// imageFile is written last and deleted first.
+	// imageFile marks an image as complete, so it is written last and deleted first.
 	imageFile = "image.json"
 	// backingFile is the link in a machine's directory.
 	backingFile = "baked.qcow2"
 )
 
-// baked is the content of imageFile.
-type baked struct {
+// bakedRecord is the content of imageFile.
+type bakedRecord struct {
 	Key     string
 	Created time.Time
-	// Os and Image are those of the machine's request.
+	// Os and Image are copied from the source machine's launch request.
 	Os    *provisionrv1.OperatingSystem
 	Image *provisionrv1.Image
-	// Base is what the machine booted from. A file that was made again at that path has other blocks, and another BaseModified.
+	// Base is the image that the source machine booted from. BaseModified is its modification time, which reveals a file that was
+	// rebuilt at the same path. The overlay would not match the blocks of such a file.
 	Base         image.Image
 	BaseModified time.Time
 	// Size of the disk in bytes, as a machine sees it.
@@ -56,8 +58,9 @@ func (p *Provider) imageDir(id string) string {
 }
 
 // readBaked returns an image's record, if it has one. The error is Invalid if machines cannot boot from it.
-func (p *Provider) readBaked(id string) (b baked, err error) {
-	if err = fs.ErrNotExist; p.imageDir(id) != "" {
+func (p *Provider) readBaked(id string) (b bakedRecord, err error) {
+	err = fs.ErrNotExist
+	if p.imageDir(id) != "" {
 		err = files.ReadJSON(filepath.Join(p.imageDir(id), imageFile), &b)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
@@ -70,19 +73,20 @@ func (p *Provider) readBaked(id string) (b baked, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return b, err
 	}
-	same := err == nil && base.ModTime().Equal(b.BaseModified)
+	baseUnchanged := err == nil && base.ModTime().Equal(b.BaseModified)
 	if b.Image.GetUrl() == "" {
 		release, _ := rootfs.Find(b.Os.GetDistribution(), b.Os.GetRelease()) // validated at the launch
 		current, _ := p.builder.Ready(release)
-		same = same && current.Path == b.Base.Path
+		baseUnchanged = baseUnchanged && current.Path == b.Base.Path
 	}
-	if !same {
+	if !baseUnchanged {
 		return b, provider.Errorf(provider.Invalid, "the base of image %s has been replaced or deleted", id)
 	}
 	return b, nil
 }
 
-// resolveBaked resolves a wish for a baked image as one for its base.
+// resolveBaked resolves requirements that name a baked image. It resolves them with the image's base, and then puts the baked image
+// into the choices.
 func (p *Provider) resolveBaked(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	id := w.GetImage().GetId()
 	b, err := p.readBaked(id)
@@ -138,7 +142,7 @@ func (p imageAPI) Get(_ context.Context, id string) (none driver.Image, _ error)
 	return out, nil
 }
 
-// Begin finishes the image, also after an interrupted call.
+// Begin creates the whole image at once, even after an interrupted call.
 func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none driver.Image, _ error) {
 	machine := request.MachineID
 	if !host.ValidID(machine) {
@@ -161,15 +165,15 @@ func (p imageAPI) Begin(ctx context.Context, request provider.Capture) (none dri
 
 // capture makes the image of a machine whose QEMU has exited. The caller holds the machine's lock.
 func (p *Provider) capture(ctx context.Context, request provider.Capture) error {
-	r, at, err := p.recorded(request.MachineID)
+	r, stage, err := p.readRecord(request.MachineID)
 	switch {
 	case err != nil:
 		return err
-	case at != ended:
+	case stage != ended:
 		return driver.ErrNotOff
 	case !r.Machine.ForImage:
 		return provider.Errorf(provider.Invalid, "machine %s was not launched for an image", request.MachineID)
-	case r.Process.Outlived():
+	case r.Process.FromEarlierBoot():
 		return provider.Errorf(provider.Invalid, "the host has rebooted, so the disk of machine %s may be incomplete", request.MachineID)
 	}
 	launch, err := p.Machines.Request(request.MachineID)
@@ -180,10 +184,11 @@ func (p *Provider) capture(ctx context.Context, request provider.Capture) error 
 	if err != nil {
 		return err
 	}
-	b := baked{
+	b := bakedRecord{
 		Key: request.Key, Created: time.Now(), Os: launch.GetOs(), Image: launch.GetImage(), Base: r.Machine.Image, BaseModified: base.ModTime(),
 	}
-	disk, dir := filepath.Join(p.Machines.Path(request.MachineID), rootDisk), p.imageDir(provider.ImageName(request.MachineID))
+	disk := filepath.Join(p.Machines.Path(request.MachineID), rootDisk)
+	dir := p.imageDir(provider.ImageName(request.MachineID))
 	if b.Size, err = image.Size(ctx, disk); err != nil {
 		return err
 	}
@@ -196,7 +201,8 @@ func (p *Provider) capture(ctx context.Context, request provider.Capture) error 
 	return files.WriteJSON(filepath.Join(dir, imageFile), b)
 }
 
-// List leaves a machine's image to Begin, which looks under the lock.
+// List returns all images if machineID is "". For a single machine it returns nothing, so that the driver calls Begin, which looks for
+// the image under the lock.
 func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Image, _ error) {
 	if machineID != "" {
 		return nil, nil
@@ -216,7 +222,7 @@ func (p imageAPI) List(ctx context.Context, machineID string) (all []driver.Imag
 	return all, nil
 }
 
-// Delete waits for the machines that have a link, because until then no space would be freed.
+// Delete deletes an image. It returns Held while machines have hard links to the image, because deleting it would free no space.
 func (p imageAPI) Delete(ctx context.Context, i driver.Image) error {
 	id, dir := i.ID, p.imageDir(i.ID)
 	lock, err := p.Machines.Lock(ctx, filepath.Base(dir))

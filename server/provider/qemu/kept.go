@@ -19,8 +19,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu/image"
 )
 
-// keptDir holds the kept disks, as disks/SLOT/NAME.qcow2 with a [provider.DiskName]. A disk's holder is not stored: it is the slot's
-// existing machine whose request lists the disk.
+// keptDir contains the kept disks, which belong to a slot and outlive its machines. Each is stored as disks/SLOT/NAME.qcow2, where NAME
+// is a [provider.DiskName]. Attachments are not recorded: a disk is attached to the slot's existing machine whose launch request lists
+// it.
 const keptDir = "disks"
 
 const keptSuffix = ".qcow2"
@@ -34,8 +35,8 @@ func (p *Provider) lockSlot(ctx context.Context, slot string) (*files.Lock, erro
 	return p.Machines.Lock(ctx, slot+".disks")
 }
 
-// holder is the machine that has a kept disk, or "".
-func (p *Provider) holder(slot string, number, set uint32) (string, error) {
+// attachedMachine returns the ID of the machine that a kept disk is attached to, or "".
+func (p *Provider) attachedMachine(slot string, number, set uint32) (string, error) {
 	ids, err := p.Machines.IDs()
 	if err != nil {
 		return "", err
@@ -55,7 +56,7 @@ func (p *Provider) holder(slot string, number, set uint32) (string, error) {
 	return "", nil
 }
 
-// keptDisk has its file as Raw.
+// keptDisk describes a disk to package driver. Raw is the path of its file.
 type keptDisk = driver.Disk[string]
 
 // diskAPI implements driver.DiskAPI. Changes need the slot's lock.
@@ -78,22 +79,22 @@ func (p diskAPI) ensure(ctx context.Context, r *provisionrv1.LaunchRequest) erro
 		return err
 	}
 	for _, d := range missing {
-		if err := makeKept(ctx, d.Raw, int64(r.GetHardware().GetDisks()[d.Number-1].GetSizeGib())<<30); err != nil {
+		if err := createKeptDisk(ctx, d.Raw, int64(r.GetHardware().GetDisks()[d.Number-1].GetSizeGib())<<30); err != nil {
 			return fmt.Errorf("disk %s: %w", d.ID, err)
 		}
 	}
 	return nil
 }
 
-// makeKept makes an empty disk, and removes what an interrupted launch left of one.
-func makeKept(ctx context.Context, path string, size int64) error {
+// createKeptDisk creates an empty disk, after removing the temporary files of an interrupted attempt.
+func createKeptDisk(ctx context.Context, path string, size int64) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	if err := files.RemoveMatching(path + ".*"); err != nil {
 		return err
 	}
-	if err := create(ctx, path, size); err != nil {
+	if err := createDisk(ctx, path, size); err != nil {
 		return err
 	}
 	return files.Sync(filepath.Dir(path))
@@ -114,7 +115,7 @@ func (p diskAPI) ListDisks(ctx context.Context, slot string) (all []keptDisk, er
 	return all, err
 }
 
-// GetDisk takes an ID such as db-1/1. With NotFound it still says where the disk would be.
+// GetDisk returns the disk with an ID such as db-1/1. Even with a NotFound error, the result has the disk's identity and path.
 func (p diskAPI) GetDisk(ctx context.Context, id string) (d keptDisk, err error) {
 	slot, name, _ := strings.Cut(id, "/")
 	number, set := provider.ParseDiskName(name)
@@ -129,7 +130,7 @@ func (p diskAPI) GetDisk(ctx context.Context, id string) (d keptDisk, err error)
 	if err != nil {
 		return d, host.Unknown("cannot read disk "+id+": %w", err)
 	}
-	d.Machine, err = p.holder(slot, number, set)
+	d.Machine, err = p.attachedMachine(slot, number, set)
 	d.Holder, d.GiB = d.Machine, uint32(size>>30)
 	return d, err
 }
@@ -140,14 +141,14 @@ func (p diskAPI) GrowDisk(ctx context.Context, d keptDisk, gib uint32) error {
 		_, err := image.Run(ctx, "qemu-img", "resize", "-q", "-f", "qcow2", d.Raw, fmt.Sprint(size))
 		return err
 	}
-	r, _, err := p.recorded(d.Machine)
+	r, _, err := p.readRecord(d.Machine)
 	if err != nil {
 		return err
 	}
 	if r.Machine.onNVMe(d.Number) {
 		return provider.Errorf(provider.Invalid, "an earlier release attached it by NVMe, which QEMU cannot resize: replace the machine")
 	}
-	return p.tell(ctx, d.Machine, "block_resize", map[string]any{"node-name": dataNode(d.Number), "size": size})
+	return p.sendCommand(ctx, d.Machine, "block_resize", map[string]any{"node-name": dataNode(d.Number), "size": size})
 }
 
 func (diskAPI) DeleteDisk(_ context.Context, d keptDisk) error {
@@ -156,8 +157,8 @@ func (diskAPI) DeleteDisk(_ context.Context, d keptDisk) error {
 	return err
 }
 
-// withSlot calls f under the lock of a disk's slot. verb says what f does.
-func (p *Provider) withSlot(ctx context.Context, verb, id string, f func() error) error {
+// withSlotLock calls f under the lock of a disk's slot. verb describes f in error messages.
+func (p *Provider) withSlotLock(ctx context.Context, verb, id string, f func() error) error {
 	if slot, _, ok := strings.Cut(id, "/"); ok && host.ValidID(slot) {
 		lock, err := p.lockSlot(ctx, slot)
 		if err != nil {
@@ -173,10 +174,10 @@ func (p *Provider) withSlot(ctx context.Context, verb, id string, f func() error
 
 // GrowKeptDisk implements provider.DiskKeeper.
 func (p *Provider) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	return p.withSlot(ctx, "grow", id, func() error { return p.DiskKeeper.GrowKeptDisk(ctx, id, gib) })
+	return p.withSlotLock(ctx, "grow", id, func() error { return p.DiskKeeper.GrowKeptDisk(ctx, id, gib) })
 }
 
 // DeleteKeptDisk implements provider.DiskKeeper.
 func (p *Provider) DeleteKeptDisk(ctx context.Context, id string) error {
-	return p.withSlot(ctx, "delete", id, func() error { return p.DiskKeeper.DeleteKeptDisk(ctx, id) })
+	return p.withSlotLock(ctx, "delete", id, func() error { return p.DiskKeeper.DeleteKeptDisk(ctx, id) })
 }

@@ -15,10 +15,11 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// TestKeptDisk boots one machine of a slot after the other. Each counts itself on the slot's disk, and says the count.
+// TestKeptDisk checks that a kept disk's data survives the replacement of its machine. It boots three machines of one slot in turn.
+// Each increments a counter on the disk and prints it to the console.
 func TestKeptDisk(t *testing.T) {
-	s := bareStand(t)
-	s.p.grace = shutdownPoll // These guests ignore the power button, and must go all the same.
+	s := newFixtureWithoutImage(t)
+	s.p.grace = shutdownPoll // These guests ignore the power button, and must be terminated anyway.
 	path := filepath.Join(t.TempDir(), "disk.img")
 	image := make([]byte, 1<<20)
 	copy(image, countingSector())
@@ -41,7 +42,7 @@ func TestKeptDisk(t *testing.T) {
 	for n, want := range []string{"count 1.", "count 2.", "count 3."} {
 		s.launch(s.p, request(n+1))
 		if _, err := s.open().Launch(t.Context(), request(9)); provider.KindOf(err) != provider.Held {
-			t.Errorf("a second holder: %v, want %s", err, provider.Held)
+			t.Errorf("launching a second machine with the same disk: got %v, want %s", err, provider.Held)
 		}
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 			console, err := s.p.Console(t.Context(), machineID(n+1), "")
@@ -62,7 +63,7 @@ func TestKeptDisk(t *testing.T) {
 }
 
 // countingSector is a PC's boot sector that reads the first sector of the second disk, adds one to its first byte, writes it back
-// and says the sum, as a digit, on the first serial port.
+// and prints the sum, as a digit, on the first serial port.
 func countingSector() []byte {
 	code := []byte{
 		0xfa,       // cli

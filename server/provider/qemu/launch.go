@@ -36,16 +36,16 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 
 // Launch implements provider.Provider. It builds or downloads the image when it is not there, which takes minutes.
 func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (provider.Instance, error) {
-	order, err := p.validate(launch)
+	options, err := p.validate(launch)
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	instance, err := p.ensureStarted(ctx, launch.Request, order)
+	instance, err := p.ensureStarted(ctx, launch.Request, options)
 	return instance, host.Unknown("cannot launch machine "+launch.Request.GetMachineId()+": %w", err)
 }
 
 // ensureStarted starts a machine, unless an earlier launch has.
-func (p *Provider) ensureStarted(ctx context.Context, request *provisionrv1.LaunchRequest, o *order) (none provider.Instance, err error) {
+func (p *Provider) ensureStarted(ctx context.Context, request *provisionrv1.LaunchRequest, o *launchOptions) (none provider.Instance, err error) {
 	if err := ctx.Err(); err != nil {
 		return none, err
 	}
@@ -63,7 +63,7 @@ func (p *Provider) ensureStarted(ctx context.Context, request *provisionrv1.Laun
 		return none, err
 	}
 	defer lock.Release()
-	if err := p.Machines.CheckBuried(id); err != nil {
+	if err := p.Machines.CheckNotTerminated(id); err != nil {
 		return none, err
 	}
 	if known, err := p.resume(ctx, id); err != nil {
@@ -79,48 +79,50 @@ func (p *Provider) ensureStarted(ctx context.Context, request *provisionrv1.Laun
 		return none, err
 	}
 	// Ignore cancellation, which would leave a half-started machine. Starting is quick.
-	making, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
+	startCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
 	if len(request.GetKeptDisks()) > 0 {
-		// Hold the lock until the machine's directory exists, which makes it the disks' holder.
-		slot, err := p.lockSlot(making, request.GetSlot())
+		// Hold the lock until the machine's directory exists, which marks the disks as attached.
+		slotLock, err := p.lockSlot(startCtx, request.GetSlot())
 		if err != nil {
 			return none, err
 		}
-		defer slot.Release()
-		if err := (diskAPI{p}).ensure(making, request); err != nil {
+		defer slotLock.Release()
+		if err := (diskAPI{p}).ensure(startCtx, request); err != nil {
 			return none, err
 		}
 	}
-	if err := p.start(making, request, o); err != nil {
-		if left := p.Destroy(context.WithoutCancel(ctx), id); left != nil {
-			err = provider.Uncertain(errors.Join(err, left))
+	if err := p.start(startCtx, request, o); err != nil {
+		if destroyErr := p.Destroy(context.WithoutCancel(ctx), id); destroyErr != nil {
+			err = provider.Uncertain(errors.Join(err, destroyErr))
 		}
 		return none, err
 	}
-	p.Log.InfoContext(ctx, "machine started", "machine", id, "slot", request.GetSlot(), "address", request.GetAddress(), "accelerator", o.accelerator)
+	p.Log.InfoContext(ctx, "machine started",
+		"machine", id, "slot", request.GetSlot(), "address", request.GetAddress(), "accelerator", o.accelerator)
 	return p.instance(ctx, id)
 }
 
 // resume finishes a launch that was interrupted after the machine was recorded. It reports whether there is a machine.
 func (p *Provider) resume(ctx context.Context, id string) (bool, error) {
 	request, err := p.Machines.Request(id)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && request == nil {
+	partlyRemoved := err == nil && request == nil
+	if errors.Is(err, fs.ErrNotExist) || partlyRemoved {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	at, err := p.stage(id)
-	if err != nil || at != paused {
-		return at != absent, err
+	stage, err := p.stage(id)
+	if err != nil || stage != paused {
+		return stage != absent, err
 	}
 	return true, p.unpause(ctx, id)
 }
 
 // unpause unpauses a recorded machine and marks it as started. It is idempotent.
 func (p *Provider) unpause(ctx context.Context, id string) error {
-	if err := p.tell(ctx, id, "cont", nil); err != nil {
+	if err := p.sendCommand(ctx, id, "cont", nil); err != nil {
 		return err
 	}
 	var r record
@@ -133,7 +135,7 @@ func (p *Provider) unpause(ctx context.Context, id string) error {
 }
 
 // start creates and boots a new machine.
-func (p *Provider) start(ctx context.Context, request *provisionrv1.LaunchRequest, o *order) error {
+func (p *Provider) start(ctx context.Context, request *provisionrv1.LaunchRequest, o *launchOptions) error {
 	id := request.GetMachineId()
 	if err := p.Machines.Commit(request); err != nil {
 		return err
@@ -173,7 +175,7 @@ func (p *Provider) boot(ctx context.Context, n network.Network, m machine) error
 	return p.unpause(ctx, m.ID)
 }
 
-// spawn runs QEMU in the cgroup until it is in the background, and records it.
+// spawn starts QEMU in the cgroup, waits until it has daemonized, and records its process in vm.json.
 func spawn(ctx context.Context, group cgroup.Group, m machine) error {
 	dir, err := os.Open(group.Dir)
 	if err != nil {
@@ -189,7 +191,7 @@ func spawn(ctx context.Context, group cgroup.Group, m machine) error {
 	cmd := exec.CommandContext(ctx, "setpriv", append([]string{"--no-new-privs", "--", "qemu-system-x86_64"}, m.arguments(string(help))...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = m.Dir, &out, &out
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // It must be the QEMU whose help was read.
-	// A session of its own: no signal of the server's terminal reaches the machine.
+	// Use a new session, so that signals from the server's terminal do not reach the machine.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	linux.StartInCgroup(cmd, int(dir.Fd()))
 	cmd.WaitDelay = time.Second
@@ -215,8 +217,8 @@ func spawn(ctx context.Context, group cgroup.Group, m machine) error {
 	return files.WriteJSON(filepath.Join(m.Dir, recordFile), record{Process: found, Machine: m})
 }
 
-// order is a launch request, validated.
-type order struct {
+// launchOptions contains the validated parameters of a launch request.
+type launchOptions struct {
 	network         network.Network
 	seed            map[string][]byte
 	image           image.Image

@@ -26,12 +26,12 @@ type record struct {
 	Machine machine
 }
 
-// stage is how far a launch has come.
-type stage int
+// launchStage is how far a launch has come.
+type launchStage int
 
 const (
 	// absent: the machine has never run and can be recreated.
-	absent stage = iota
+	absent launchStage = iota
 	// paused: QEMU exists and is recorded, but may not have been instructed to run.
 	paused
 	// started: the machine runs.
@@ -59,15 +59,16 @@ func (p *Provider) instance(ctx context.Context, id string) (provider.Instance, 
 	if instance.Address, err = netip.ParseAddr(request.GetAddress()); err != nil {
 		return instance, nil // partly removed; listed so that Terminate is repeated
 	}
-	at, err := p.stage(id)
+	stage, err := p.stage(id)
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	switch at {
+	switch stage {
 	case absent, paused, hostRebooted:
 		instance.State = provider.Starting // Launch or Run starts it
 	case started:
-		if instance.State = provider.Running; p.crashed(ctx, id) {
+		instance.State = provider.Running
+		if p.crashed(ctx, id) {
 			instance.State = provider.Stopped
 		}
 	}
@@ -75,13 +76,13 @@ func (p *Provider) instance(ctx context.Context, id string) (provider.Instance, 
 }
 
 // stage reads how far the launch of a machine has come.
-func (p *Provider) stage(id string) (stage, error) {
-	_, at, err := p.recorded(id)
-	return at, err
+func (p *Provider) stage(id string) (launchStage, error) {
+	_, stage, err := p.readRecord(id)
+	return stage, err
 }
 
-// recorded returns a machine's record and launch stage.
-func (p *Provider) recorded(id string) (r record, at stage, err error) {
+// readRecord returns a machine's record and launch stage.
+func (p *Provider) readRecord(id string) (r record, stage launchStage, err error) {
 	err = files.ReadJSON(filepath.Join(p.Machines.Path(id), recordFile), &r)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, absent, nil
@@ -89,7 +90,7 @@ func (p *Provider) recorded(id string) (r record, at stage, err error) {
 	if err != nil {
 		return r, absent, err
 	}
-	if r.Machine.ID == id && r.Process.Outlived() && !r.Machine.ForImage {
+	if r.Machine.ID == id && r.Process.FromEarlierBoot() && !r.Machine.ForImage {
 		return r, hostRebooted, nil
 	}
 	group, err := p.group(id)
@@ -105,7 +106,7 @@ func (p *Provider) recorded(id string) (r record, at stage, err error) {
 	case alive:
 		return r, paused, nil
 	default:
-		// Even if Started is false, the machine may have run and used its token.
+		// Even if Started is false, the machine may have run and used its one-time join token.
 		return r, ended, nil
 	}
 }

@@ -21,9 +21,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
-// TestLife: launches are repeated, servers restart, machines are killed and end by themselves.
-func TestLife(t *testing.T) {
-	s := newStand(t)
+// The provider reports the right state through repeated launches, server restarts, QEMU exits and a host reboot.
+func TestMachineStateAcrossRestartsAndCrashes(t *testing.T) {
+	s := newFixture(t)
 	first := s.launch(s.p, s.request(1))
 	before := s.record(1)
 	restarted := s.open()
@@ -31,12 +31,16 @@ func TestLife(t *testing.T) {
 		t.Errorf("a restarted provider has %+v instead of %+v", again, first)
 	}
 	if state := s.states()[machineID(1)]; state != provider.Running || s.record(1).Process != before.Process {
-		t.Errorf("after the restart it is %s, process %+v was %+v", state, s.record(1), before)
+		t.Errorf("after the restart it is %s with %+v, want running with %+v", state, s.record(1), before)
 	}
-	uids, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", before.Process.PID))
-	if want := fmt.Sprintf("Uid:\t%[1]d\t%[1]d\t%[1]d\t%[1]d", host.IDBase(machineID(1))); err != nil || !strings.Contains(string(uids), want) ||
-		!strings.Contains(string(uids), "NoNewPrivs:\t1") || !strings.Contains(string(uids), "Seccomp:\t2") {
-		t.Errorf("QEMU keeps privileges: %v\n%s", err, uids)
+
+	// QEMU runs as the machine's own user, without new privileges and under seccomp.
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", before.Process.PID))
+	uidLine := fmt.Sprintf("Uid:\t%[1]d\t%[1]d\t%[1]d\t%[1]d", host.IDBase(machineID(1)))
+	for _, want := range []string{uidLine, "NoNewPrivs:\t1", "Seccomp:\t2"} {
+		if err != nil || !strings.Contains(string(status), want) {
+			t.Errorf("QEMU's process status lacks %q: %v\n%s", want, err, status)
+		}
 	}
 
 	t.Run("another process has its pid", func(t *testing.T) {
@@ -47,7 +51,7 @@ func TestLife(t *testing.T) {
 			t.Fatal(err)
 		}
 		if state := s.states()[machineID(1)]; state != provider.Stopped {
-			t.Errorf("the machine is %s", state)
+			t.Errorf("the machine is %s, want stopped", state)
 		}
 		if err := files.WriteJSON(path, before); err != nil {
 			t.Fatal(err)
@@ -69,7 +73,9 @@ func TestLife(t *testing.T) {
 
 	t.Run("ended by itself", func(t *testing.T) {
 		s.launch(s.p, s.request(2))
-		_, err := queryQMP(t.Context(), s.p.Machines.Path(machineID(2)), func(m *monitor) (struct{}, error) { return struct{}{}, m.execute("quit", nil) })
+		_, err := queryQMP(t.Context(), s.p.Machines.Path(machineID(2)), func(m *monitor) (struct{}, error) {
+			return struct{}{}, m.execute("quit", nil)
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,10 +90,10 @@ func TestLife(t *testing.T) {
 			t.Fatal(err)
 		}
 		if state := s.states()[machineID(3)]; state != provider.Starting {
-			t.Errorf("the machine is %s", state)
+			t.Errorf("the machine is %s, want starting", state)
 		}
 		if i := s.launch(restarted, s.request(3)); i.State != provider.Running || s.record(3).Process != r.Process {
-			t.Errorf("the launch was not finished but %+v with %+v", i, s.record(3))
+			t.Errorf("the repeated launch gave %+v with %+v, want the same process running", i, s.record(3))
 		}
 	})
 
@@ -106,13 +112,14 @@ func TestLife(t *testing.T) {
 		s.run()
 		s.waitFor(4, provider.Running, 30*time.Second)
 		if after, err := os.Stat(disk); err != nil || !os.SameFile(before, after) {
-			t.Errorf("it has another disk: %v", err)
+			t.Errorf("the restarted machine does not have its original disk: %v", err)
 		}
 		if state := s.states()[machineID(1)]; state != provider.Stopped {
-			t.Errorf("one that had ended before is %s", state)
+			t.Errorf("the machine that was killed earlier is %s, want stopped", state)
 		}
 	})
 
+	// Terminate is idempotent and removes everything.
 	for n := 1; n <= 4; n++ {
 		for range 2 {
 			if err := restarted.Terminate(t.Context(), machineID(n), ""); err != nil {
@@ -124,11 +131,11 @@ func TestLife(t *testing.T) {
 		}
 	}
 	if states := s.states(); len(states) != 0 {
-		t.Errorf("after termination: %v", states)
+		t.Errorf("after termination: got %v, want no machines", states)
 	}
 }
 
-func (s *stand) record(n int) record {
+func (s *fixture) record(n int) record {
 	s.t.Helper()
 	var r record
 	if err := files.ReadJSON(filepath.Join(s.p.Machines.Path(machineID(n)), recordFile), &r); err != nil {
@@ -137,9 +144,9 @@ func (s *stand) record(n int) record {
 	return r
 }
 
-// TestOwnImage boots a user's image by path: the boot sector of this one writes to the serial port and stops.
+// TestOwnImage boots and restarts a user's image that is given by path. The image is a boot sector that writes to the serial port.
 func TestOwnImage(t *testing.T) {
-	s := bareStand(t)
+	s := newFixtureWithoutImage(t)
 	disk := make([]byte, 1<<20)
 	copy(disk, bootSector("own image"))
 	path := filepath.Join(t.TempDir(), "disk.img")
@@ -156,7 +163,7 @@ func TestOwnImage(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	booted := func(times int) {
+	waitForBoots := func(times int) {
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
 			console, err := s.p.Console(t.Context(), machineID(1), "")
 			if err != nil {
@@ -171,11 +178,11 @@ func TestOwnImage(t *testing.T) {
 		}
 	}
 	s.launch(s.p, request)
-	booted(1)
+	waitForBoots(1)
 	if err := s.p.Restart(t.Context(), machineID(1), ""); err != nil {
 		t.Fatal(err)
 	}
-	booted(2)
+	waitForBoots(2)
 }
 
 // bootSector is a PC's boot sector that writes a text to the first serial port and halts.

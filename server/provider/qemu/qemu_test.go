@@ -25,22 +25,23 @@ import (
 
 func TestConfig(t *testing.T) {
 	if err := (&Config{}).complete(); !errs.Is(err, errs.Invalid) {
-		t.Errorf("no site: %v", err)
+		t.Errorf("no site: got %v, want an Invalid error", err)
 	}
 	c := Config{Site: host.Site{ClusterID: "c-1", DataDir: "data"}}
 	if err := c.complete(); err != nil || c.Name != "qemu" || c.Spec == nil {
-		t.Errorf("completed %+v, %v", c, err)
+		t.Errorf("completed %+v, %v; want the name qemu and a default spec", c, err)
 	}
 }
 
 func TestArguments(t *testing.T) {
-	own := machine{
+	// An emulated machine that boots Provisionr's own image, which comes with a kernel.
+	vm := machine{
 		ID: "m-1", Name: "web-1", Dir: "/data, with a comma", Accelerator: tcg, CPUs: 2, MemoryMiB: 512,
 		Disks: []string{"/data, with a comma/disk-0.qcow2", "/kept/1.qcow2"}, Kept: []uint32{2}, Link: "pvtx",
 		Image: image.Image{Kernel: "/k", Append: "root=/dev/nvme0n1"},
 	}
-	args := own.arguments("")
-	after := func(flag string) (all []string) {
+	args := vm.arguments("")
+	valuesOf := func(flag string) (all []string) {
 		for i, a := range args {
 			if a == flag {
 				all = append(all, args[i+1])
@@ -52,21 +53,23 @@ func TestArguments(t *testing.T) {
 		"-accel": "tcg,thread=multi,tb-size=256", "-cpu": "qemu64", "-smp": "2", "-m": "512M", "-kernel": "/k",
 		"-runas": fmt.Sprintf("%[1]d:%[1]d", host.IDBase("m-1")), "-netdev": "tap,id=net,script=no,downscript=no,ifname=pvtx",
 	} {
-		if diff := cmp.Diff([]string{want}, after(flag)); diff != "" {
-			t.Errorf("%s: %s", flag, diff)
+		if diff := cmp.Diff([]string{want}, valuesOf(flag)); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", flag, diff)
 		}
 	}
-	args = own.arguments("user=uid:gid ditto, but use specified user-ID and group-ID instead")
-	if diff := cmp.Diff([]string{fmt.Sprintf("user=%[1]d:%[1]d", host.IDBase("m-1"))}, after("-run-with")); diff != "" || after("-runas") != nil {
-		t.Errorf("QEMU 10: %s %v", diff, after("-runas"))
+	// With the help text of a newer QEMU, -run-with replaces -runas.
+	args = vm.arguments("user=uid:gid ditto, but use specified user-ID and group-ID instead")
+	diff := cmp.Diff([]string{fmt.Sprintf("user=%[1]d:%[1]d", host.IDBase("m-1"))}, valuesOf("-run-with"))
+	if diff != "" || valuesOf("-runas") != nil {
+		t.Errorf("QEMU 10: -run-with (-want +got):\n%s\n-runas = %v, want none", diff, valuesOf("-runas"))
 	}
 	for _, flag := range []string{"-S", "-daemonize", "-nodefaults", "-no-user-config"} {
 		if !slices.Contains(args, flag) {
-			t.Errorf("no %s", flag)
+			t.Errorf("the arguments lack %s", flag)
 		}
 	}
 	var files []string
-	for _, node := range after("-blockdev") {
+	for _, node := range valuesOf("-blockdev") {
 		var n struct {
 			Driver   string
 			ReadOnly bool `json:"read-only"`
@@ -77,33 +80,46 @@ func TestArguments(t *testing.T) {
 		}
 		files = append(files, fmt.Sprint(n.Driver, " ", n.ReadOnly, " ", n.File.Filename))
 	}
-	dir := own.Dir + "/"
-	if diff := cmp.Diff([]string{"qcow2 false " + dir + "disk.qcow2", "qcow2 false " + dir + "disk-0.qcow2", "qcow2 false /kept/1.qcow2", "raw true " + dir + "seed.iso"}, files); diff != "" {
-		t.Error(diff)
+	dir := vm.Dir + "/"
+	wantFiles := []string{
+		"qcow2 false " + dir + "disk.qcow2",
+		"qcow2 false " + dir + "disk-0.qcow2",
+		"qcow2 false /kept/1.qcow2",
+		"raw true " + dir + "seed.iso",
+	}
+	if diff := cmp.Diff(wantFiles, files); diff != "" {
+		t.Errorf("format, read-only flag and path of the disks (-want +got):\n%s", diff)
 	}
 	for _, want := range []string{"nvme,drive=data0,serial=data0", "virtio-blk-pci,drive=data1,serial=data1"} {
-		if !slices.Contains(after("-device"), want) {
-			t.Errorf("no %s in %v", want, after("-device"))
+		if !slices.Contains(valuesOf("-device"), want) {
+			t.Errorf("no %s in %v", want, valuesOf("-device"))
 		}
 	}
-	own.Image = image.Image{}
-	args = own.arguments("")
-	if got := after("-cpu"); got[0] != "max" || len(after("-kernel")) != 0 || !slices.Contains(after("-device"), "virtio-blk-pci,drive=root,serial=root,bootindex=1") {
-		t.Errorf("a user's image has %v", args)
+	// A user's image, which boots by itself.
+	vm.Image = image.Image{}
+	args = vm.arguments("")
+	rootOnVirtio := slices.Contains(valuesOf("-device"), "virtio-blk-pci,drive=root,serial=root,bootindex=1")
+	if valuesOf("-cpu")[0] != "max" || len(valuesOf("-kernel")) != 0 || !rootOnVirtio {
+		t.Errorf("a user's image: got %v, want -cpu max, no -kernel and a virtio root disk", args)
 	}
-	own.Accelerator = kvm
-	if args = own.arguments(""); after("-accel")[0] != "kvm" || after("-cpu")[0] != "host" {
-		t.Errorf("kvm has %v", args)
+	vm.Accelerator = kvm
+	if args = vm.arguments(""); valuesOf("-accel")[0] != "kvm" || valuesOf("-cpu")[0] != "host" {
+		t.Errorf("with kvm: got %v, want -accel kvm and -cpu host", args)
 	}
 }
 
 func TestUUID(t *testing.T) {
-	if a := uuid("m-1"); len(a) != 36 || a[14] != '8' || !strings.ContainsRune("89ab", rune(a[19])) || a != uuid("m-1") || a == uuid("m-2") {
-		t.Errorf("uuid %q", a)
+	id := uuid("m-1")
+	if len(id) != 36 || id[14] != '8' || !strings.ContainsRune("89ab", rune(id[19])) {
+		t.Errorf("uuid = %q, want a version 8 UUID", id)
+	}
+	if id != uuid("m-1") || id == uuid("m-2") {
+		t.Errorf("uuid = %q, want it stable for one machine and different for another", id)
 	}
 }
 
-// fakeQEMU answers on a connection: lines are sent for each command, in order.
+// fakeQEMU returns a connection to a fake QMP server, which sends the greeting and then responds to each command with the lines in
+// answers.
 func fakeQEMU(t *testing.T, greeting string, answers map[string][]string) net.Conn {
 	t.Helper()
 	near, far := net.Pipe()
@@ -116,7 +132,7 @@ func fakeQEMU(t *testing.T, greeting string, answers map[string][]string) net.Co
 		for in := bufio.NewScanner(far); in.Scan(); {
 			var c struct{ Execute string }
 			if err := json.Unmarshal(in.Bytes(), &c); err != nil {
-				t.Errorf("sent %s", in.Bytes())
+				t.Errorf("the client sent %s, want JSON", in.Bytes())
 			}
 			for _, line := range answers[c.Execute] {
 				if _, err := fmt.Fprintln(far, line); err != nil {
@@ -141,10 +157,10 @@ func TestQMP(t *testing.T) {
 		t.Fatal(err)
 	}
 	if status, err := m.status(); err != nil || status != "running" {
-		t.Errorf("status %q, %v", status, err)
+		t.Errorf("status = %q, %v; want running", status, err)
 	}
 	if err := m.execute("cont", nil); err == nil || !strings.Contains(err.Error(), "no disk") {
-		t.Errorf("a refused command: %v", err)
+		t.Errorf("a refused command: got %v, want QEMU's error", err)
 	}
 	for name, greeting := range map[string]string{"another protocol": "{}", "no protocol": "SSH-2.0", "too much": strings.Repeat("x", lineLimit+1)} {
 		if _, err := greet(fakeQEMU(t, greeting, nil), time.Now().Add(qmpTimeout)); err == nil {
@@ -153,7 +169,7 @@ func TestQMP(t *testing.T) {
 	}
 }
 
-// A machine that is stopped by its host takes connections and says nothing: a list must not wait long for it.
+// A frozen QEMU accepts connections but never responds. That is not a crash, and must not delay List for long.
 func TestCrashedDoesNotWait(t *testing.T) {
 	p := &Provider{}
 	var err error
@@ -174,7 +190,7 @@ func TestCrashedDoesNotWait(t *testing.T) {
 		t.Error("silence is taken for a crash")
 	}
 	if took := time.Since(began); took < statusTimeout || took > qmpTimeout {
-		t.Errorf("it waited %v", took)
+		t.Errorf("crashed took %v, want between %v and %v", took, statusTimeout, qmpTimeout)
 	}
 }
 
@@ -184,7 +200,7 @@ func TestDialLongPath(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := dial(t.Context(), dir); err == nil {
-		t.Error("there is no socket")
+		t.Error("dial succeeded without a socket")
 	}
 	d, err := os.Open(dir)
 	if err != nil {
@@ -238,7 +254,7 @@ func TestTrim(t *testing.T) {
 			want = content[len(content)-provider.ConsoleLimit:]
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != want {
-			t.Errorf("of %d bytes %d were kept, %v", len(content), len(got), err)
+			t.Errorf("of %d bytes %d were kept, %v; want the last %d", len(content), len(got), err, len(want))
 		}
 	}
 }
@@ -246,7 +262,7 @@ func TestTrim(t *testing.T) {
 func TestAccelerator(t *testing.T) {
 	flags := "processor\t: 0\nflags\t\t: fpu vmx sse\nbugs\t\t: svm\n"
 	if !hasFlag(flags, "vmx") || hasFlag(flags, "svm") || hasFlag(flags, "ss") || hasFlag("", "vmx") {
-		t.Error("flags are misread")
+		t.Error("hasFlag must match only whole words on the flags line")
 	}
 	for why, root := range map[string]fstest.MapFS{
 		"":             {"proc/cpuinfo": {Data: []byte(flags)}, "dev/kvm": {}},
@@ -255,20 +271,20 @@ func TestAccelerator(t *testing.T) {
 		"proc/cpuinfo": {},
 	} {
 		if possible, got := kvmPossible(root); possible != (why == "") || !strings.Contains(got, why) {
-			t.Errorf("%q: %v, %q", why, possible, got)
+			t.Errorf("kvmPossible = %v, %q; want the reason %q", possible, got, why)
 		}
 	}
 	if mib, err := parseAvailable("MemTotal: 1 kB\nMemAvailable:    2097152 kB\n"); mib != 2048 || err != nil {
-		t.Errorf("available %d, %v", mib, err)
+		t.Errorf("parseAvailable = %d, %v; want 2048", mib, err)
 	}
 	for _, bad := range []string{"", "MemAvailable: x kB\n"} {
 		if _, err := parseAvailable(bad); err == nil {
-			t.Errorf("%q was read", bad)
+			t.Errorf("%q was parsed, want an error", bad)
 		}
 	}
 }
 
-func TestWanted(t *testing.T) {
+func TestCheckSupported(t *testing.T) {
 	sum := strings.Repeat("a", 64)
 	debian := &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
 	for name, test := range map[string]struct {
@@ -292,8 +308,12 @@ func TestWanted(t *testing.T) {
 		"kept":          {h: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1, Keep: true}}}, ok: true},
 		"kept root":     {h: &provisionrv1.Hardware{RootDisk: &provisionrv1.Disk{Keep: true}}},
 	} {
-		if err := checkSupported(test.h, test.i, test.os); (err == nil) != test.ok || err != nil && provider.KindOf(err) != provider.Invalid {
-			t.Errorf("%s: %v", name, err)
+		want := provider.Invalid
+		if test.ok {
+			want = ""
+		}
+		if err := checkSupported(test.h, test.i, test.os); provider.KindOf(err) != want {
+			t.Errorf("%s: got %v, want error kind %q", name, err, want)
 		}
 	}
 }
@@ -303,7 +323,7 @@ func TestRedact(t *testing.T) {
 		"https://user:secret@host:1/a/b.qcow2?token=secret": "https://host:1/a/b.qcow2", "/a/b.img": "/a/b.img", "http://host": "http://host/",
 	} {
 		if got := redact(url); got != want {
-			t.Errorf("%s became %s", url, got)
+			t.Errorf("redact(%s) = %s, want %s", url, got, want)
 		}
 	}
 }

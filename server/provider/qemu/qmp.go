@@ -15,7 +15,7 @@ import (
 const socketName = "qmp.sock"
 
 const (
-	// qmpTimeout bounds a conversation; QEMU answers within milliseconds unless its host is overloaded.
+	// qmpTimeout bounds a whole connection; QEMU answers within milliseconds unless its host is overloaded.
 	qmpTimeout = 5 * time.Second
 	// statusTimeout bounds a status query. It is short because List queries machines sequentially.
 	statusTimeout = time.Second
@@ -134,18 +134,18 @@ func (m *monitor) writes() (map[string]int64, error) {
 }
 
 // queryQMP runs one query on a new connection.
-func queryQMP[T any](ctx context.Context, dir string, question func(*monitor) (T, error)) (T, error) {
+func queryQMP[T any](ctx context.Context, dir string, query func(*monitor) (T, error)) (T, error) {
 	m, err := dial(ctx, dir)
 	if err != nil {
 		var none T
 		return none, err
 	}
-	answer, err := question(m)
+	answer, err := query(m)
 	return answer, errors.Join(err, m.conn.Close())
 }
 
-// tell sends a machine's QEMU one command that has no result.
-func (p *Provider) tell(ctx context.Context, id, command string, arguments map[string]any) error {
+// sendCommand sends a machine's QEMU one command that has no result.
+func (p *Provider) sendCommand(ctx context.Context, id, command string, arguments map[string]any) error {
 	_, err := queryQMP(ctx, p.Machines.Path(id), func(m *monitor) (any, error) { return nil, m.executeWith(command, arguments, nil) })
 	return err
 }

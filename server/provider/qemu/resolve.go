@@ -32,21 +32,22 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if provider.IsBaked(w.GetImage().GetId()) {
 		return p.resolveBaked(ctx, w)
 	}
-	refuse := func(err error) (*provisionrv1.Offer, error) {
+	fail := func(err error) (*provisionrv1.Offer, error) {
 		return nil, host.Unknown("cannot run virtual machines for pool "+w.GetPool()+": %w", err)
 	}
 	if err := image.Tools(); err != nil {
-		return refuse(err)
+		return fail(err)
 	}
 	if p.config.Spec.GetGolden() {
-		return refuse(provider.Errorf(provider.Invalid, "provider %s: golden: machines cannot be started from a snapshot yet: remove it", p.config.Name))
+		return fail(provider.Errorf(provider.Invalid,
+			"provider %s: golden: machines cannot be started from a snapshot yet: remove it", p.config.Name))
 	}
 	if err := checkSupported(w.GetHardware(), w.GetImage(), w.GetOs()); err != nil {
-		return refuse(err)
+		return fail(err)
 	}
-	accelerator, proven, err := p.chooseAccelerator(ctx)
+	accelerator, final, err := p.chooseAccelerator(ctx)
 	if err != nil {
-		return refuse(err)
+		return fail(err)
 	}
 	c := &provisionrv1.Choice{
 		Architecture: architecture, Cpus: cpus(w.GetHardware()), MemoryMib: memory(w.GetHardware()), PriceClass: "this host, kvm",
@@ -54,7 +55,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if accelerator == tcg {
 		c.PriceClass = "this host, emulated"
 	}
-	if proven {
+	if final {
 		c.Extra = map[string]string{provider.AcceleratorKey: accelerator}
 	}
 	if address := w.GetImage().GetUrl(); address != "" {
@@ -63,23 +64,25 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 		release, _ := rootfs.Find(w.GetOs().GetDistribution(), w.GetOs().GetRelease())
 		c.Image, c.ImageName = "debian-"+release.Number, "Debian "+release.Number+" from its packages"
 	}
-	running, err := p.running(w.GetPool())
+	running, err := p.countRunning(w.GetPool())
 	if err != nil {
-		return refuse(err)
+		return fail(err)
 	}
 	if more := int64(w.GetCount()) - running; more > 0 {
 		free, err := availableMiB()
 		if err != nil {
-			return refuse(err)
+			return fail(err)
 		}
 		if each := int64(c.GetMemoryMib()) + overheadMiB(accelerator); more*each > free {
-			return refuse(provider.Errorf(provider.QuotaExceeded, "%d more machines of %d MiB need %d MiB of memory, and this host has %d MiB available",
+			return fail(provider.Errorf(provider.QuotaExceeded,
+				"%d more machines of %d MiB need %d MiB of memory, and this host has %d MiB available",
 				more, c.GetMemoryMib(), more*each, free))
 		}
 	}
 	offer := &provisionrv1.Offer{Choices: []*provisionrv1.Choice{c}}
 	if accelerator == tcg {
-		offer.Warnings = append(offer.Warnings, "this host's processor has no virtualization that QEMU can use: machines are emulated, and take a minute to boot")
+		offer.Warnings = append(offer.Warnings,
+			"this host's processor has no virtualization that QEMU can use: machines are emulated, and take a minute to boot")
 	}
 	if warning := image.NoLoader(); warning != "" && w.GetImage().GetUrl() == "" {
 		offer.Warnings = append(offer.Warnings, warning)
@@ -101,40 +104,41 @@ func redact(address string) string {
 
 // checkSupported rejects hardware and images that this provider does not support.
 func checkSupported(h *provisionrv1.Hardware, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) error {
-	refuse := func(format string, args ...any) error { return provider.Errorf(provider.Invalid, format, args...) }
+	invalid := func(format string, args ...any) error { return provider.Errorf(provider.Invalid, format, args...) }
 	if runtime.GOARCH != architecture {
-		return refuse("this host is %s, and virtual machines run on %s hosts", runtime.GOARCH, architecture)
+		return invalid("this host is %s, and virtual machines run on %s hosts", runtime.GOARCH, architecture)
 	}
 	if a := h.GetArchitecture(); a != "" && a != architecture {
-		return refuse("architecture %s: virtual machines are %s", a, architecture)
+		return invalid("architecture %s: virtual machines are %s", a, architecture)
 	}
 	if types := h.GetTypes(); len(types) > 0 {
-		return refuse("hardware type %q: virtual machines have no types: set cpus, memoryMib and diskGib", types[0])
+		return invalid("hardware type %q: virtual machines have no types: set cpus, memoryMib and diskGib", types[0])
 	}
 	for _, d := range append([]*provisionrv1.Disk{h.GetRootDisk()}, h.GetDisks()...) {
 		if d.GetEncrypted() || d.GetKey() != "" {
-			return refuse("encrypted disks are not supported: disks are files, so encrypt the host's file system instead")
+			return invalid("encrypted disks are not supported: disks are files, so encrypt the host's file system instead")
 		}
 	}
 	if h.GetRootDisk().GetKeep() {
-		return refuse("the root disk cannot be kept: every machine boots from the image; put the data on one of hardware.disks")
+		return invalid("the root disk cannot be kept: every machine boots from the image; put the data on one of hardware.disks")
 	}
 	for n, d := range h.GetDisks() {
 		if d.GetSizeGib() == 0 {
-			return refuse("disk %d has no size", n+1)
+			return invalid("disk %d has no size", n+1)
 		}
 	}
 	if i.GetUrl() == "" {
 		if i.GetId() != "" || i.GetName() != "" || i.GetFamily() != "" || i.GetParameter() != "" {
-			return refuse("the image must be given by url and sha256")
+			return invalid("the image must be given by url and sha256")
 		}
 		if _, ok := rootfs.Find(os.GetDistribution(), os.GetRelease()); !ok {
-			return refuse("without an image of your own, by url and sha256, machines run %s, not %s %s", rootfs.Offered(), os.GetDistribution(), os.GetRelease())
+			return invalid("without an image of your own, by url and sha256, machines run %s, not %s %s",
+				rootfs.Offered(), os.GetDistribution(), os.GetRelease())
 		}
 		return nil
 	}
 	if len(i.GetSha256()) != 64 {
-		return refuse("the image at %s has no sha256", redact(i.GetUrl()))
+		return invalid("the image at %s has no sha256", redact(i.GetUrl()))
 	}
 	return nil
 }
@@ -143,8 +147,8 @@ func cpus(h *provisionrv1.Hardware) uint32 { return cmp.Or(h.GetCpus(), defaultC
 
 func memory(h *provisionrv1.Hardware) uint32 { return cmp.Or(h.GetMemoryMib(), defaultMemoryMiB) }
 
-// running counts the machines of a pool.
-func (p *Provider) running(pool string) (int64, error) {
+// countRunning counts the machines of a pool that have a QEMU process.
+func (p *Provider) countRunning(pool string) (int64, error) {
 	ids, err := p.Machines.IDs()
 	if err != nil {
 		return 0, err
@@ -155,7 +159,7 @@ func (p *Provider) running(pool string) (int64, error) {
 		if err != nil || request.GetPool() != pool {
 			continue // just removed, or in another pool
 		}
-		if at, err := p.stage(id); err == nil && (at == started || at == paused) {
+		if stage, err := p.stage(id); err == nil && (stage == started || stage == paused) {
 			n++
 		}
 	}
@@ -163,34 +167,34 @@ func (p *Provider) running(pool string) (int64, error) {
 }
 
 // validate checks a request. Errors are of the kind Invalid.
-func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
+func (p *Provider) validate(launch provider.LaunchRequest) (*launchOptions, error) {
 	request := launch.Request
 	id := request.GetMachineId()
-	refuse := func(format string, args ...any) (*order, error) {
+	invalid := func(format string, args ...any) (*launchOptions, error) {
 		return nil, provider.Errorf(provider.Invalid, "cannot launch machine "+id+": "+format, args...)
 	}
 	if err := p.config.CheckLaunch(launch); err != nil {
 		return nil, err
 	}
 	if err := checkSupported(request.GetHardware(), request.GetImage(), request.GetOs()); err != nil {
-		return refuse("%w", err)
+		return invalid("%w", err)
 	}
 	if len(request.GetKeptDisks()) > 0 && !host.ValidID(request.GetSlot()) {
-		return refuse("slot %q cannot have disks of its own", request.GetSlot())
+		return invalid("slot %q cannot have disks of its own", request.GetSlot())
 	}
 	if err := image.Tools(); err != nil {
 		return nil, host.Unknown("cannot launch machine "+id+": %w", err)
 	}
 	network, address, err := p.Networks.Place(request)
 	if err != nil {
-		return refuse("%w", err)
+		return invalid("%w", err)
 	}
 	seed, err := host.Seed(request, launch.UserData, address, network.Gateway, host.HardwareAddress(id))
 	if err != nil {
-		return refuse("%w", err)
+		return invalid("%w", err)
 	}
 	h := request.GetHardware()
-	o := &order{network: network, seed: seed, cpus: cpus(h), memoryMiB: memory(h), disk: int64(h.GetDiskGib()) << 30}
+	o := &launchOptions{network: network, seed: seed, cpus: cpus(h), memoryMiB: memory(h), disk: int64(h.GetDiskGib()) << 30}
 	if o.disk == 0 && request.GetImage().GetUrl() == "" {
 		o.disk = defaultDiskGiB << 30
 	}
@@ -201,13 +205,13 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*order, error) {
 	case "", kvm, tcg:
 		o.accelerator = a
 	default:
-		return refuse("unknown accelerator %q", a)
+		return invalid("unknown accelerator %q", a)
 	}
 	return o, nil
 }
 
 // checkMemory returns NoCapacity if the host has too little memory available.
-func (o *order) checkMemory() error {
+func (o *launchOptions) checkMemory() error {
 	free, err := availableMiB()
 	if err != nil {
 		return provider.Errorf(provider.Unknown, "cannot read the host's memory: %w", err)

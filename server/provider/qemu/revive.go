@@ -11,20 +11,20 @@ import (
 
 // abandoned reports whether a machine was stopped by a host reboot, or left paused by a server that exited.
 func (p *Provider) abandoned(id string) bool {
-	at, err := p.stage(id)
-	return err == nil && (at == paused || at == hostRebooted)
+	stage, err := p.stage(id)
+	return err == nil && (stage == paused || stage == hostRebooted)
 }
 
-// revive starts an abandoned or stopped machine. Its network must be there.
+// revive starts an abandoned or stopped machine. Its network must already be set up.
 func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 	// Ignore cancellation, which would leave a half-started machine.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
-	r, at, err := p.recorded(request.GetMachineId())
+	r, stage, err := p.readRecord(request.GetMachineId())
 	if err != nil {
 		return err
 	}
-	if at == paused {
+	if stage == paused {
 		return p.unpause(ctx, request.GetMachineId())
 	}
 	// Without an ID, the cgroup below would be that of all machines.
@@ -50,7 +50,7 @@ func (p *Provider) revive(ctx context.Context, request *provisionrv1.LaunchReque
 // Restart implements provider.Provider: it presses the machine's reset button.
 func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
 	return p.Machines.Restart(ctx, machineID, func(ctx context.Context, _ *provisionrv1.LaunchRequest) error {
-		return p.tell(ctx, machineID, "system_reset", nil)
+		return p.sendCommand(ctx, machineID, "system_reset", nil)
 	})
 }
 
@@ -58,8 +58,11 @@ func (p *Provider) Restart(ctx context.Context, machineID, _ string) error {
 func (p *Provider) Start(ctx context.Context, machineID, _ string) error {
 	return p.Machines.Start(ctx, machineID, func(ctx context.Context, request *provisionrv1.LaunchRequest) error {
 		instance, err := p.instance(ctx, machineID)
-		if err != nil || instance.State != provider.Stopped && !p.abandoned(machineID) {
+		if err != nil {
 			return err
+		}
+		if instance.State != provider.Stopped && !p.abandoned(machineID) {
+			return nil // already running or starting
 		}
 		if request.GetForImage() {
 			return provider.Errorf(provider.Invalid, "cannot start machine %s again: a baked image may share its disk", machineID)

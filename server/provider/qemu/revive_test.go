@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/process"
 )
 
-// The control loop may replace a silent machine that is listed as stopped, which would delete the disks that Run is about to boot.
+// After a host reboot, a machine that Run is about to restart must be listed as starting. If it were listed as stopped while its agent
+// is silent, the control loop might replace it and delete its disks.
 func TestMachineAwaitingRestartIsNotStopped(t *testing.T) {
 	store, err := machines.Open(t.TempDir())
 	if err != nil {

@@ -9,18 +9,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host"
 )
 
-// shutdownPoll is how often Terminate looks whether a guest has powered off.
+// shutdownPoll is how often Terminate checks whether a guest has powered off.
 const shutdownPoll = 250 * time.Millisecond
 
-// Terminate implements provider.Provider. A guest that uses a kept disk may first shut down.
+// Terminate implements provider.Provider. A guest that uses a kept disk, which outlives it, first gets time to shut down cleanly.
 func (p *Provider) Terminate(ctx context.Context, id, providerID string) error {
 	if host.ValidID(id) && p.usesKeptDisk(ctx, id) {
 		err := driver.Guest{
 			Machine: id, Poll: shutdownPoll, Grace: p.grace, Log: p.Log,
-			Ask: func() error { return p.tell(ctx, id, "system_powerdown", nil) },
+			Ask: func() error { return p.sendCommand(ctx, id, "system_powerdown", nil) },
 			Off: func() (bool, error) {
-				at, err := p.stage(id)
-				return at != started, err
+				stage, err := p.stage(id)
+				return stage != started, err
 			},
 		}.ShutDown(ctx)
 		if err != nil {
@@ -30,10 +30,11 @@ func (p *Provider) Terminate(ctx context.Context, id, providerID string) error {
 	return p.Host.Terminate(ctx, id, providerID)
 }
 
-// usesKeptDisk reports whether the guest has ever written to one, as mounting does. If QEMU does not answer, there is nobody to ask.
+// usesKeptDisk reports whether a running guest has written to a kept disk; even mounting the disk is a write. It returns false if QEMU
+// does not respond, because a shutdown could not be requested either.
 func (p *Provider) usesKeptDisk(ctx context.Context, id string) bool {
-	r, at, err := p.recorded(id)
-	if err != nil || at != started {
+	r, stage, err := p.readRecord(id)
+	if err != nil || stage != started {
 		return false
 	}
 	written, _ := queryQMP(ctx, p.Machines.Path(id), (*monitor).writes)

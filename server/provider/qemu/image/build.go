@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
 
-// Builder builds images of the distribution's packages, one for a release.
+// Builder builds and caches one disk image for each Debian release, from the distribution's packages.
 type Builder struct {
 	// Dir is the cache directory; it is created.
 	Dir     string
@@ -73,7 +73,7 @@ func (b *Builder) Ensure(ctx context.Context, release rootfs.Release) (Image, er
 		return i, nil
 	}
 	temp := filepath.Join(b.Dir, buildPrefix+b.Name(release))
-	err = files.RemoveMatching(filepath.Join(b.Dir, buildPrefix+"*")) // of interrupted builds
+	err = files.RemoveMatching(filepath.Join(b.Dir, buildPrefix+"*")) // left by interrupted builds
 	if err := errors.Join(err, os.Mkdir(temp, 0o755)); err != nil {
 		return Image{}, err
 	}
@@ -97,8 +97,9 @@ func (b *Builder) build(ctx context.Context, dir string, release rootfs.Release)
 	}
 	b.Archive.Progress("making the disk")
 	raw, disk := filepath.Join(dir, "disk.raw"), filepath.Join(dir, "disk.qcow2")
-	// Without a lazy inode table the first boot would write one in the background.
-	if _, err := Run(ctx, "mke2fs", "-q", "-t", "ext4", "-L", "root", "-E", "root_owner=0:0", "-d", tree, raw, fmt.Sprint(diskSize>>10)+"k"); err != nil {
+	// mke2fs -d creates the file system with the content of the tree.
+	size := fmt.Sprint(diskSize>>10) + "k"
+	if _, err := Run(ctx, "mke2fs", "-q", "-t", "ext4", "-L", "root", "-E", "root_owner=0:0", "-d", tree, raw, size); err != nil {
 		return err
 	}
 	if _, err := Run(ctx, "qemu-img", "convert", "-f", "raw", "-O", "qcow2", raw, disk); err != nil {

@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// discard must rename the source trees before deleting anything in them, because a partly deleted tree would look like a finished one.
+// The test observes the order with inotify.
 func TestTreesMoveBeforeTheyAreDeleted(t *testing.T) {
 	b := &Builder{Dir: t.TempDir()}
 	trees := b.Dir + "/trees"
@@ -29,6 +31,6 @@ func TestTreesMoveBeforeTheyAreDeleted(t *testing.T) {
 		t.Errorf("first event %#x, %v; want a move", mask, err)
 	}
 	if left, err := os.ReadDir(b.Dir); err != nil || len(left) > 0 {
-		t.Errorf("left %v, %v", left, err)
+		t.Errorf("the cache contains %v, %v; want it empty", left, err)
 	}
 }

@@ -21,13 +21,13 @@ import (
 
 // Source is a user's own image.
 type Source struct {
-	// URL by http or https, or an absolute path.
+	// URL is an http or https URL, or an absolute path.
 	URL string
 	// SHA256 of the content in lower-case hexadecimal.
 	SHA256 string
 }
 
-// Fetcher keeps users' images by their hash.
+// Fetcher downloads users' images and caches them by their hash.
 type Fetcher struct {
 	// Dir is the cache directory; it is created.
 	Dir string
@@ -116,12 +116,12 @@ func (f *Fetcher) fetch(ctx context.Context, s Source, part string) error {
 	if err != nil {
 		return err
 	}
-	in, begins, err := f.source(ctx, s, have)
+	in, startOffset, err := f.openSource(ctx, s, have)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = in.Close() }() // only read
-	if begins == 0 && have > 0 {      // the server does not resume
+	if startOffset == 0 && have > 0 { // the server does not resume
 		sum.Reset()
 		if err := out.Truncate(0); err != nil {
 			return err
@@ -159,8 +159,8 @@ func (f *Fetcher) copy(out io.Writer, in io.Reader, have int64) error {
 	return errs.New(errs.Invalid, "the image has more than %d bytes", limit)
 }
 
-// source opens the content at offset, or at 0 if the source cannot resume.
-func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.ReadCloser, begins int64, err error) {
+// openSource opens the content at offset, or at 0 if the source cannot resume.
+func (f *Fetcher) openSource(ctx context.Context, s Source, offset int64) (in io.ReadCloser, startOffset int64, err error) {
 	if strings.HasPrefix(s.URL, "/") {
 		file, err := os.Open(s.URL)
 		if err != nil {
@@ -188,7 +188,7 @@ func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.Rea
 		}
 		return nil, 0, errs.New(errs.Unavailable, "cannot download the image: %w", err)
 	}
-	body := &watched{ReadCloser: response.Body, watchdog: watchdog, cancel: cancel}
+	body := &watchedBody{ReadCloser: response.Body, watchdog: watchdog, cancel: cancel}
 	switch response.StatusCode {
 	case http.StatusOK:
 		return body, 0, nil
@@ -205,20 +205,20 @@ func (f *Fetcher) source(ctx context.Context, s Source, offset int64) (in io.Rea
 	return nil, 0, errors.Join(errs.New(errs.Unavailable, "cannot download the image: the server answers %s", response.Status), body.Close())
 }
 
-// watched cancels a download that stalls.
-type watched struct {
+// watchedBody is a response body that cancels the download if it stalls.
+type watchedBody struct {
 	io.ReadCloser
 	watchdog *time.Timer
 	cancel   context.CancelCauseFunc
 }
 
-func (w *watched) Read(p []byte) (int, error) {
+func (w *watchedBody) Read(p []byte) (int, error) {
 	n, err := w.ReadCloser.Read(p)
 	w.watchdog.Reset(idleTimeout)
 	return n, err
 }
 
-func (w *watched) Close() error {
+func (w *watchedBody) Close() error {
 	w.watchdog.Stop()
 	w.cancel(nil)
 	return w.ReadCloser.Close()

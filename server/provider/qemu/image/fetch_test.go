@@ -23,7 +23,7 @@ func source(url string, content []byte) Source {
 	return Source{URL: url, SHA256: hex.EncodeToString(sum[:])}
 }
 
-// fetch is Ensure without what qemu-img says of the image.
+// fetch downloads and verifies a source as Ensure does, but skips the inspection with qemu-img. It returns the content.
 func fetch(t *testing.T, f *Fetcher, s Source) (string, error) {
 	t.Helper()
 	if err := os.MkdirAll(f.Dir, 0o755); err != nil {
@@ -45,20 +45,20 @@ func TestFetchByPath(t *testing.T) {
 	}
 	f := &Fetcher{Dir: t.TempDir()}
 	if got, err := fetch(t, f, source(path, content)); got != "a disk" || err != nil {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("got %q, %v; want %q", got, err, content)
 	}
 	wrong := source(path, []byte("another"))
 	if _, err := fetch(t, f, wrong); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), wrong.SHA256) {
-		t.Errorf("a wrong hash: %v", err)
+		t.Errorf("a wrong hash: got %v, want an Invalid error with the expected hash", err)
 	}
 	if _, err := os.Stat(filepath.Join(f.Dir, wrong.SHA256+".part")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("what is wrong was kept: %v", err)
+		t.Errorf("the download with the wrong hash was not removed: %v", err)
 	}
 	if _, err := fetch(t, f, source("/nonexistent/disk", content)); !errs.Is(err, errs.Invalid) {
-		t.Errorf("an absent file: %v", err)
+		t.Errorf("an absent file: got %v, want Invalid", err)
 	}
 	if _, err := fetch(t, &Fetcher{Dir: t.TempDir(), MaxBytes: 3}, source(path, content)); !errs.Is(err, errs.Invalid) {
-		t.Errorf("too much: %v", err)
+		t.Errorf("a file over MaxBytes: got %v, want Invalid", err)
 	}
 }
 
@@ -72,23 +72,23 @@ func TestOversizedImageIsNotKept(t *testing.T) {
 		t.Errorf("got %v, want it refused", err)
 	}
 	if left, err := os.ReadDir(f.Dir); len(left) > 0 || err != nil {
-		t.Errorf("the cache holds %v, %v", left, err)
+		t.Errorf("the cache contains %v, %v; want it empty", left, err)
 	}
 }
 
-// TestFetchResumes: the server cuts the first answer off; the next call asks for the rest.
+// After a truncated response, the next fetch requests the rest. It succeeds whether or not the server supports ranges.
 func TestFetchResumes(t *testing.T) {
 	content := []byte(strings.Repeat("0123456789", 1000))
-	for _, ranges := range []bool{true, false} {
-		var asked []string
+	for _, supportsRanges := range []bool{true, false} {
+		var rangeHeaders []string
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			asked = append(asked, r.Header.Get("Range"))
-			if len(asked) == 1 {
+			rangeHeaders = append(rangeHeaders, r.Header.Get("Range"))
+			if len(rangeHeaders) == 1 {
 				w.Header().Set("Content-Length", fmt.Sprint(len(content)))
 				_, _ = w.Write(content[:4000]) // it is cut off here
 				return
 			}
-			if !ranges {
+			if !supportsRanges {
 				r.Header.Del("Range")
 			}
 			http.ServeContent(w, r, "", time.Time{}, strings.NewReader(string(content)))
@@ -96,17 +96,17 @@ func TestFetchResumes(t *testing.T) {
 		f := &Fetcher{Dir: t.TempDir()}
 		s := source(server.URL+"/x.qcow2?token=secret", content)
 		if _, err := fetch(t, f, s); !errs.Is(err, errs.Unavailable) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("a cut answer: %v", err)
+			t.Errorf("a truncated response: got %v, want Unavailable without the URL's token", err)
 		}
 		if got, err := fetch(t, f, s); got != string(content) || err != nil {
-			t.Errorf("got %d bytes, %v", len(got), err)
+			t.Errorf("got %d bytes, %v; want the whole image", len(got), err)
 		}
-		if len(asked) != 2 || asked[0] != "" || asked[1] != "bytes=4000-" {
-			t.Errorf("asked for %q", asked)
+		if len(rangeHeaders) != 2 || rangeHeaders[0] != "" || rangeHeaders[1] != "bytes=4000-" {
+			t.Errorf("Range headers = %q, want none and then bytes=4000-", rangeHeaders)
 		}
-		// All of it is there: the server has no such range.
+		// The download is complete, so the third request asks for a range beyond the end.
 		if got, err := fetch(t, f, s); got != string(content) || err != nil {
-			t.Errorf("got %d bytes the third time, %v", len(got), err)
+			t.Errorf("got %d bytes the third time, %v; want the whole image", len(got), err)
 		}
 		server.Close()
 	}
@@ -118,15 +118,15 @@ func TestFetchRefused(t *testing.T) {
 	f := &Fetcher{Dir: t.TempDir()}
 	s := source(server.URL+"/x", []byte("x"))
 	if _, err := fetch(t, f, s); !errs.Is(err, errs.Invalid) {
-		t.Errorf("not found: %v", err)
+		t.Errorf("status 404: got %v, want Invalid", err)
 	}
 	status = http.StatusServiceUnavailable
 	if _, err := fetch(t, f, s); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("not now: %v", err)
+		t.Errorf("status 503: got %v, want Unavailable", err)
 	}
 	server.Close()
 	if _, err := fetch(t, f, s); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("no server: %v", err)
+		t.Errorf("no server: got %v, want Unavailable", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -135,24 +135,24 @@ func TestFetchRefused(t *testing.T) {
 	}
 }
 
-func TestWatchedEnds(t *testing.T) {
+func TestClosingBodyCancelsRequest(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
-	w := &watched{ReadCloser: io.NopCloser(strings.NewReader("x")), watchdog: time.AfterFunc(time.Hour, func() {}), cancel: cancel}
+	w := &watchedBody{ReadCloser: io.NopCloser(strings.NewReader("x")), watchdog: time.AfterFunc(time.Hour, func() {}), cancel: cancel}
 	if _, err := w.Read(make([]byte, 1)); err != nil {
 		t.Error(err)
 	}
 	if err := w.Close(); err != nil || ctx.Err() == nil {
-		t.Errorf("closing leaves the request: %v", err)
+		t.Errorf("Close = %v, want nil and a cancelled request", err)
 	}
 }
 
 func TestToolsAreNamed(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	if err := Tools(); !errs.Is(err, errs.Unsupported) || !strings.Contains(errs.HintOf(err), "qemu-system-x86 qemu-utils xorriso") {
-		t.Errorf("without programs: %v, %s", err, errs.HintOf(err))
+		t.Errorf("without programs: got %v with the hint %q, want Unsupported with the packages to install", err, errs.HintOf(err))
 	}
 	if _, err := Run(t.Context(), "qemu-img", "info"); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("without qemu-img: %v", err)
+		t.Errorf("without qemu-img: got %v, want Unsupported", err)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestMalformedURLIsNotQuoted(t *testing.T) {
 	for _, address := range []string{"http://user:hush%zz@127.0.0.1/x", "http://user:hush/hush@127.0.0.1/x"} {
 		_, err := fetch(t, &Fetcher{Dir: t.TempDir()}, source(address, nil))
 		if !errs.Is(err, errs.Invalid) || strings.Contains(err.Error(), "hush") {
-			t.Errorf("%s: %v", address, err)
+			t.Errorf("%s: got %v, want Invalid without the password", address, err)
 		}
 	}
 }

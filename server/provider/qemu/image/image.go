@@ -29,7 +29,7 @@ type Image struct {
 // toolsHint names the Debian packages of everything that is run.
 const toolsHint = "apt-get install qemu-system-x86 qemu-utils xorriso e2fsprogs grub-pc-bin"
 
-// Tools reports the first program that virtual machines need and that this host lacks.
+// Tools returns an error for the first program that virtual machines need and that is not installed.
 func Tools() error {
 	for _, name := range []string{"qemu-system-x86_64", "qemu-img", "xorriso", "mke2fs"} {
 		if _, err := exec.LookPath(name); err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// TestInspect: an image must not refer to files of the host. It needs qemu-img.
+// TestInspect checks that self-contained images are accepted, and images that refer to other files are rejected. It needs qemu-img.
 func TestInspect(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
@@ -30,12 +30,12 @@ func TestInspect(t *testing.T) {
 	for name, want := range map[string]Image{"plain": {Format: "qcow2", Size: 8 << 20}, "raw": {Format: "raw", Size: 1 << 20}} {
 		want.Path = file(name)
 		if got, err := f.open(t.Context(), file(name)); got != want || err != nil {
-			t.Errorf("%s: %+v, %v", name, got, err)
+			t.Errorf("%s: got %+v, %v; want %+v", name, got, err, want)
 		}
 	}
 	for _, name := range []string{"backed", "external"} {
 		if _, err := f.open(t.Context(), file(name)); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want Invalid", name, err)
 		}
 	}
 }

@@ -10,10 +10,11 @@ import (
 	"github.com/provisionr/provisionr/server/provider/host/files"
 )
 
-// grubModules is where the package grub-pc-bin puts what a loader is made of.
+// grubModules is a GRUB module from the package grub-pc-bin. Its presence shows that a boot loader can be built.
 const grubModules = "/usr/lib/grub/i386-pc/biosdisk.mod"
 
-// loaderCommands print a failure on the console and start again: on a busy host, the firmware's reads of the disk can time out.
+// loaderCommands is the GRUB script that boots the kernel on the disk. If that fails, the error appears on the console and the machine
+// reboots, because the firmware's disk reads can time out on a busy host.
 const loaderCommands = `serial
 terminfo serial dumb
 terminal_output serial
@@ -23,7 +24,7 @@ sleep 5
 reboot
 `
 
-// NoLoader returns a warning if this host cannot give built images a loader, or "".
+// NoLoader returns a warning if this host lacks the GRUB files that [WithLoader] needs, and otherwise "".
 func NoLoader() string {
 	if _, err := os.Stat(grubModules); err != nil {
 		return "new machines always boot their image's kernel, even after a kernel update: install grub-pc-bin on the provider's host"
