@@ -8,16 +8,16 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Targets reads a group of a provider that runs here.
+// Targets serves [provider.Balancer.Targets], which reports on a load balancer's backends, for a provider in this process.
 func (s *Server) Targets(ctx context.Context, r *memberv1.TargetsRequest) (*provisionrv1.BalancerReport, error) {
 	report, err := provider.BalancerOf(s.provider(r.GetProvider())).Targets(ctx, r.GetGroup(), r.GetMachines())
-	return report, kinded(err)
+	return report, toRPCError(err)
 }
 
-// ChangeTarget changes a group of a provider that runs here.
+// ChangeTarget serves [provider.Balancer.ChangeTarget] for a provider in this process.
 func (s *Server) ChangeTarget(ctx context.Context, r *memberv1.ChangeTargetRequest) (*memberv1.ChangeTargetResponse, error) {
 	err := provider.BalancerOf(s.provider(r.GetProvider())).ChangeTarget(ctx, r.GetGroup(), r.GetMachine(), r.GetChange())
-	return &memberv1.ChangeTargetResponse{}, kinded(err)
+	return &memberv1.ChangeTargetResponse{}, toRPCError(err)
 }
 
 // Targets implements provider.Balancer.

@@ -14,7 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Client is a provider behind a ProviderService. It has every optional method, whether or not that provider does.
+// Client calls a provider in another process through the gRPC ProviderService. It has every optional method, whether or not the remote
+// provider supports it.
 type Client interface {
 	provider.Provider
 	provider.Starter
@@ -28,7 +29,7 @@ type Client interface {
 
 // NewClient returns a client for the named provider at the other end of conn.
 func NewClient(name string, conn grpc.ClientConnInterface, c provider.Capabilities) Client {
-	return grouped{&client{name: name, conn: conn, capabilities: c}}
+	return firewallClient{&client{name: name, conn: conn, capabilities: c}}
 }
 
 type client struct {
@@ -40,13 +41,13 @@ type client struct {
 func (c *client) Capabilities() provider.Capabilities { return c.capabilities }
 
 func (c *client) service() memberv1.ProviderServiceClient {
-	return memberv1.NewProviderServiceClient(kindedConn{c.conn})
+	return memberv1.NewProviderServiceClient(providerErrorConn{c.conn})
 }
 
-// kindedConn converts the failures of unary calls to provider errors.
-type kindedConn struct{ grpc.ClientConnInterface }
+// providerErrorConn converts the failures of unary calls to provider errors.
+type providerErrorConn struct{ grpc.ClientConnInterface }
 
-func (c kindedConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+func (c providerErrorConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
 	return provider.FromRPC(c.ClientConnInterface.Invoke(ctx, method, request, response, options...))
 }
 
@@ -64,7 +65,7 @@ func (c *client) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
 				break
 			}
 			var i provider.Instance
-			if i, err = decode(m); err == nil && !yield(i, nil) {
+			if i, err = decodeInstance(m); err == nil && !yield(i, nil) {
 				return
 			}
 		}
@@ -77,7 +78,7 @@ func (c *client) Launch(ctx context.Context, r provider.LaunchRequest) (provider
 	if err != nil {
 		return provider.Instance{}, err
 	}
-	return decode(m)
+	return decodeInstance(m)
 }
 
 func (c *client) Terminate(ctx context.Context, machineID, providerID string) error {
@@ -113,14 +114,15 @@ func (c *client) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*p
 	return c.service().EnsureNetwork(ctx, &memberv1.EnsureNetworkRequest{Provider: c.name, Network: n})
 }
 
-func decode(m *memberv1.Instance) (provider.Instance, error) {
+func decodeInstance(m *memberv1.Instance) (provider.Instance, error) {
 	i := provider.Instance{
 		MachineID: m.GetMachineId(), ProviderID: m.GetProviderId(), State: provider.State(m.GetState()), Notice: m.GetNotice(),
 	}
 	switch i.State {
 	case provider.Starting, provider.Running, provider.Stopped, provider.Gone:
 	default:
-		return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s is in a state unknown to this version: %q", i.MachineID, m.GetState())
+		return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s is in a state unknown to this version: %q",
+			i.MachineID, m.GetState())
 	}
 	for _, a := range []struct {
 		text string

@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Conns gives connections to other members.
+// Conns provides connections to the other servers (members) of the cluster.
 type Conns interface {
 	Conn(ctx context.Context, member string) (*grpc.ClientConn, error)
 }
@@ -28,7 +28,7 @@ type Config struct {
 	Conns Conns
 }
 
-// Directory finds providers wherever they run.
+// Directory looks up providers by name, whether they run on this server or are bound to another server's host.
 type Directory struct{ config Config }
 
 // NewDirectory returns a directory.
@@ -45,7 +45,7 @@ func (d *Directory) Provider(name string) (provider.Provider, error) {
 	if owner := d.config.Owner(name); owner != "" && owner != d.config.Self {
 		c := &client{name: name, conn: d.toOwner(name, owner), capabilities: d.config.Capabilities(name)}
 		if c.capabilities.Grouped {
-			return grouped{c}, nil
+			return firewallClient{c}, nil
 		}
 		return c, nil
 	}
@@ -62,7 +62,7 @@ func (d *Directory) toOwner(name, owner string) ConnFunc {
 	}
 }
 
-// ConnFunc finds the connection anew for each call.
+// ConnFunc is a grpc.ClientConnInterface that looks up the connection for each call.
 type ConnFunc func(context.Context) (*grpc.ClientConn, error)
 
 // Invoke implements grpc.ClientConnInterface.

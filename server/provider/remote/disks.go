@@ -8,10 +8,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// KeptDisks lists the kept disks of a provider that runs here.
+// KeptDisks lists the kept disks (those that outlive their machines) of a provider in this process.
 func (s *Server) KeptDisks(ctx context.Context, r *memberv1.KeptDisksRequest) (*memberv1.KeptDisksResponse, error) {
 	disks, err := provider.KeptDisks(ctx, s.provider(r.GetProvider()), r.GetSlot())
-	return &memberv1.KeptDisksResponse{Disks: disks}, kinded(err)
+	return &memberv1.KeptDisksResponse{Disks: disks}, toRPCError(err)
 }
 
 func (s *Server) keeper(name string) (provider.DiskKeeper, error) {
@@ -28,7 +28,7 @@ func (s *Server) GrowKeptDisk(ctx context.Context, r *memberv1.GrowKeptDiskReque
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.GrowKeptDiskResponse{}, kinded(keeper.GrowKeptDisk(ctx, r.GetId(), r.GetSizeGib()))
+	return &memberv1.GrowKeptDiskResponse{}, toRPCError(keeper.GrowKeptDisk(ctx, r.GetId(), r.GetSizeGib()))
 }
 
 // DeleteKeptDisk deletes a kept disk of a provider that runs here.
@@ -37,10 +37,10 @@ func (s *Server) DeleteKeptDisk(ctx context.Context, r *memberv1.DeleteKeptDiskR
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.DeleteKeptDiskResponse{}, kinded(keeper.DeleteKeptDisk(ctx, r.GetId()))
+	return &memberv1.DeleteKeptDiskResponse{}, toRPCError(keeper.DeleteKeptDisk(ctx, r.GetId()))
 }
 
-// KeptDisks implements provider.DiskKeeper. An owner whose provider keeps no disks answers none.
+// KeptDisks implements provider.DiskKeeper. The list is empty if the remote provider does not support kept disks.
 func (c *client) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
 	r, err := c.service().KeptDisks(ctx, &memberv1.KeptDisksRequest{Provider: c.name, Slot: slot})
 	return r.GetDisks(), err

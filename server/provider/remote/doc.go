@@ -1,6 +1,7 @@
-// Package remote lets the leader use a provider that only works on the host of another member: [Server] answers for the
-// providers that run here, [Directory] finds a provider here or, through its owner, elsewhere. Plugins use both ends too.
+// Package remote makes providers callable over gRPC. Some providers work only on the host of one server, their owner, while the
+// cluster's leader may be another server. [Server] serves the providers that run in this process. [Directory] returns either a local
+// provider or a client that calls the owner. Plugins use the same server and client.
 //
-// If the owner is unreachable, fails itself or stops partway through a list, the outcome is provider.Unknown. It is never treated as
-// the absence of a machine.
+// If the owner is unreachable, fails itself or stops partway through a list, the error is provider.Unknown. It is never treated as the
+// absence of a machine.
 package remote

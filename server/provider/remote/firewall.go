@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"math"
 	"net/netip"
 
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
@@ -21,7 +22,7 @@ func (s *Server) groups(name string) (provider.FirewallGroups, error) {
 	return groups, nil
 }
 
-// EnsureFirewall updates a group on this host.
+// EnsureFirewall forwards the call to the named provider in this process.
 func (s *Server) EnsureFirewall(ctx context.Context, r *memberv1.FirewallRequest) (*memberv1.EnsureFirewallResponse, error) {
 	groups, err := s.groups(r.GetProvider())
 	if err != nil {
@@ -31,10 +32,10 @@ func (s *Server) EnsureFirewall(ctx context.Context, r *memberv1.FirewallRequest
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.EnsureFirewallResponse{}, kinded(groups.EnsureFirewall(ctx, firewall))
+	return &memberv1.EnsureFirewallResponse{}, toRPCError(groups.EnsureFirewall(ctx, firewall))
 }
 
-// PlanFirewall says what EnsureFirewall would do on this host.
+// PlanFirewall returns the changes that EnsureFirewall would make.
 func (s *Server) PlanFirewall(ctx context.Context, r *memberv1.FirewallRequest) (*memberv1.PlanFirewallResponse, error) {
 	groups, err := s.groups(r.GetProvider())
 	if err != nil {
@@ -45,51 +46,51 @@ func (s *Server) PlanFirewall(ctx context.Context, r *memberv1.FirewallRequest) 
 		return nil, err
 	}
 	plan, err := groups.PlanFirewall(ctx, firewall)
-	return &memberv1.PlanFirewallResponse{Lines: plan.Lines(), Add: plan.Add, Remove: plan.Remove, Notes: plan.Notes}, kinded(err)
+	return &memberv1.PlanFirewallResponse{Lines: plan.Lines(), Add: plan.Add, Remove: plan.Remove, Notes: plan.Notes}, toRPCError(err)
 }
 
-// Firewalls lists the groups on this host.
+// Firewalls lists the pools that have a firewall group at the named provider.
 func (s *Server) Firewalls(ctx context.Context, r *memberv1.FirewallsRequest) (*memberv1.FirewallsResponse, error) {
 	groups, err := s.groups(r.GetProvider())
 	if err != nil {
 		return nil, err
 	}
 	pools, err := groups.Firewalls(ctx)
-	return &memberv1.FirewallsResponse{Pools: pools}, kinded(err)
+	return &memberv1.FirewallsResponse{Pools: pools}, toRPCError(err)
 }
 
-// DeleteFirewall deletes a group on this host.
+// DeleteFirewall deletes a pool's firewall group at the named provider.
 func (s *Server) DeleteFirewall(ctx context.Context, r *memberv1.DeleteFirewallRequest) (*memberv1.DeleteFirewallResponse, error) {
 	groups, err := s.groups(r.GetProvider())
 	if err != nil {
 		return nil, err
 	}
-	return &memberv1.DeleteFirewallResponse{}, kinded(groups.DeleteFirewall(ctx, r.GetPool()))
+	return &memberv1.DeleteFirewallResponse{}, toRPCError(groups.DeleteFirewall(ctx, r.GetPool()))
 }
 
-// grouped is a client of a provider with firewall groups.
-type grouped struct{ *client }
+// firewallClient is a client that also implements provider.FirewallGroups.
+type firewallClient struct{ *client }
 
-func (c grouped) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
+func (c firewallClient) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
 	_, err := c.service().EnsureFirewall(ctx, encodeFirewall(c.name, f))
 	return err
 }
 
-func (c grouped) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
+func (c firewallClient) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
 	r, err := c.service().PlanFirewall(ctx, encodeFirewall(c.name, f))
 	plan := provider.FirewallPlan{Add: r.GetAdd(), Remove: r.GetRemove(), Notes: r.GetNotes()}
 	if !plan.Differs() {
-		plan.Notes = r.GetLines() // An older owner sends nothing else.
+		plan.Notes = r.GetLines() // A server of an older release sends only Lines.
 	}
 	return plan, err
 }
 
-func (c grouped) Firewalls(ctx context.Context) ([]string, error) {
+func (c firewallClient) Firewalls(ctx context.Context) ([]string, error) {
 	r, err := c.service().Firewalls(ctx, &memberv1.FirewallsRequest{Provider: c.name})
 	return r.GetPools(), err
 }
 
-func (c grouped) DeleteFirewall(ctx context.Context, pool string) error {
+func (c firewallClient) DeleteFirewall(ctx context.Context, pool string) error {
 	_, err := c.service().DeleteFirewall(ctx, &memberv1.DeleteFirewallRequest{Provider: c.name, Pool: pool})
 	return err
 }
@@ -100,11 +101,11 @@ func encodeFirewall(name string, f provider.Firewall) *memberv1.FirewallRequest 
 		OtherNetworks: f.OtherNetworks,
 	}
 	for _, rule := range f.Rules {
-		one := &memberv1.FirewallRule{Protocol: rule.Protocol, First: uint32(rule.First), Last: uint32(rule.Last), Pool: rule.Pool}
+		encoded := &memberv1.FirewallRule{Protocol: rule.Protocol, First: uint32(rule.First), Last: uint32(rule.Last), Pool: rule.Pool}
 		if rule.From.IsValid() {
-			one.From = rule.From.String()
+			encoded.From = rule.From.String()
 		}
-		r.Rules = append(r.Rules, one)
+		r.Rules = append(r.Rules, encoded)
 	}
 	return r
 }
@@ -114,16 +115,19 @@ func decodeFirewall(r *memberv1.FirewallRequest) (provider.Firewall, error) {
 		ClusterID: r.GetClusterId(), ClusterName: r.GetClusterName(), Pool: r.GetPool(), Network: r.GetNetwork(), Labels: r.GetLabels(),
 		OtherNetworks: r.GetOtherNetworks(),
 	}
-	for _, one := range r.GetRules() {
-		const most = 1<<16 - 1
-		if one.GetFirst() > most || one.GetLast() > most || (one.GetFrom() == "") == (one.GetPool() == "") {
-			return f, provider.Errorf(provider.Invalid, "cannot use the rule %v", one)
+	for _, encoded := range r.GetRules() {
+		validPorts := encoded.GetFirst() <= math.MaxUint16 && encoded.GetLast() <= math.MaxUint16
+		exactlyOneSource := (encoded.GetFrom() == "") != (encoded.GetPool() == "")
+		if !validPorts || !exactlyOneSource {
+			return f, provider.Errorf(provider.Invalid, "cannot use the rule %v", encoded)
 		}
-		rule := provider.FirewallRule{Protocol: one.GetProtocol(), First: uint16(one.GetFirst()), Last: uint16(one.GetLast()), Pool: one.GetPool()}
-		if one.GetFrom() != "" {
-			from, err := netip.ParsePrefix(one.GetFrom())
+		rule := provider.FirewallRule{
+			Protocol: encoded.GetProtocol(), First: uint16(encoded.GetFirst()), Last: uint16(encoded.GetLast()), Pool: encoded.GetPool(),
+		}
+		if encoded.GetFrom() != "" {
+			from, err := netip.ParsePrefix(encoded.GetFrom())
 			if err != nil {
-				return f, provider.Errorf(provider.Invalid, "cannot use the rule %v: %w", one, err)
+				return f, provider.Errorf(provider.Invalid, "cannot use the rule %v: %w", encoded, err)
 			}
 			rule.From = from
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// NoImages returns the error for a provider that is no provider.Imager.
+// NoImages returns the error for a provider that does not implement provider.Imager.
 func NoImages(name string) error {
 	return provider.Errorf(provider.Invalid, "provider %s cannot bake images: set bake to false", name)
 }
@@ -22,13 +22,13 @@ func (s *Server) Capture(ctx context.Context, r *memberv1.CaptureRequest) (*prov
 	image, err := imager.Capture(ctx, provider.Capture{
 		MachineID: r.GetMachineId(), ProviderID: r.GetProviderId(), Key: r.GetKey(), Labels: r.GetLabels(),
 	})
-	return image, kinded(err)
+	return image, toRPCError(err)
 }
 
 // Images lists the images of a provider that runs here.
 func (s *Server) Images(ctx context.Context, r *memberv1.ImagesRequest) (*memberv1.ImagesResponse, error) {
 	images, err := provider.Images(ctx, s.provider(r.GetProvider()))
-	return &memberv1.ImagesResponse{Images: images}, kinded(err)
+	return &memberv1.ImagesResponse{Images: images}, toRPCError(err)
 }
 
 // DeleteImage deletes an image of a provider that runs here.
@@ -37,7 +37,7 @@ func (s *Server) DeleteImage(ctx context.Context, r *memberv1.DeleteImageRequest
 	if !ok {
 		return nil, NoImages(r.GetProvider())
 	}
-	return &memberv1.DeleteImageResponse{}, kinded(imager.DeleteImage(ctx, r.GetId()))
+	return &memberv1.DeleteImageResponse{}, toRPCError(imager.DeleteImage(ctx, r.GetId()))
 }
 
 // Capture implements provider.Imager.
@@ -51,7 +51,7 @@ func (c *client) Capture(ctx context.Context, r provider.Capture) (*provisionrv1
 	return image, err
 }
 
-// Images implements provider.Imager. An older plugin or owner has none.
+// Images implements provider.Imager. A plugin or server that predates the RPC has no images.
 func (c *client) Images(ctx context.Context) ([]*provisionrv1.BakedImage, error) {
 	r, err := c.service().Images(ctx, &memberv1.ImagesRequest{Provider: c.name})
 	if unimplemented(err) {

@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/remote"
 )
 
-// owner is member s2 with a provider named local, reached through memory.
+// owner simulates server s2, which runs the provider "local", behind an in-memory gRPC connection.
 type owner struct {
 	conn     *grpc.ClientConn
 	server   *grpc.Server
@@ -63,8 +63,9 @@ func (o *owner) Conn(_ context.Context, member string) (*grpc.ClientConn, error)
 	return o.conn, nil
 }
 
-// leader is member s1, for which "local" is owned by s2 and "lost" by a member that does not answer.
-func (o *owner) leader(t *testing.T, local *provider.Registry) *remote.Directory {
+// leaderDirectory returns the Directory of server s1. In it, "local" is owned by s2, "own" by s1 itself, and "lost" by an unreachable
+// server.
+func (o *owner) leaderDirectory(t *testing.T, local *provider.Registry) *remote.Directory {
 	t.Helper()
 	d, err := remote.NewDirectory(remote.Config{
 		Self: "s1", Local: local, Conns: o,
@@ -84,176 +85,176 @@ func TestRemoteConforms(t *testing.T) {
 	cloud := providertest.Cloud{Latency: 5 * time.Millisecond}
 	controls := providertest.SimControls(&cloud)
 	controls.Limited = func(provider.Provider) uint64 { return cloud.Provider("any").Limiter().Calls() }
-	directory := o.leader(t, &provider.Registry{})
+	directory := o.leaderDirectory(t, &provider.Registry{})
 	const credentials = "the cloud behind it has none"
 	providertest.Run(t, providertest.Config{
 		New: func(t *testing.T, cluster string) provider.Provider {
-			// One cluster at a time is what a member has: the provider is found anew at each call.
+			// The suite uses several clusters, but a server has only one, so swap the owner's provider before each call.
 			p, err := directory.Provider("local")
 			if err != nil {
 				t.Fatal(err)
 			}
 			groups, ok := p.(provider.FirewallGroups)
 			if !ok {
-				t.Fatal("the provider lost its firewall groups on the way")
+				t.Fatal("the client does not implement provider.FirewallGroups")
 			}
-			return &switched{Provider: p, groups: groups, set: func() { o.registry.Set("local", cloud.Provider(cluster)) }}
+			return &clusterClient{Provider: p, groups: groups, register: func() { o.registry.Set("local", cloud.Provider(cluster)) }}
 		},
 		Typos: providertest.SimTypos(), Cloud: controls,
 		Without: map[providertest.Case]string{providertest.MissingCredentials: credentials, providertest.RefusedCredentials: credentials},
 	})
 }
 
-// switched gives the owner the provider of the right cluster before each call.
-type switched struct {
+// clusterClient is a client that registers its own cluster's provider at the owner before each call.
+type clusterClient struct {
 	provider.Provider
-	groups provider.FirewallGroups
-	set    func()
+	groups   provider.FirewallGroups
+	register func()
 }
 
-func (s *switched) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
-	s.set()
+func (s *clusterClient) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
+	s.register()
 	return s.Provider.List(ctx)
 }
 
-func (s *switched) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
-	s.set()
+func (s *clusterClient) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
+	s.register()
 	return s.Provider.Launch(ctx, r)
 }
 
-func (s *switched) Terminate(ctx context.Context, machineID, providerID string) error {
-	s.set()
+func (s *clusterClient) Terminate(ctx context.Context, machineID, providerID string) error {
+	s.register()
 	return s.Provider.Terminate(ctx, machineID, providerID)
 }
 
-func (s *switched) Restart(ctx context.Context, machineID, providerID string) error {
-	s.set()
+func (s *clusterClient) Restart(ctx context.Context, machineID, providerID string) error {
+	s.register()
 	return s.Provider.Restart(ctx, machineID, providerID)
 }
 
-func (s *switched) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
-	s.set()
+func (s *clusterClient) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	s.register()
 	return s.Provider.Resolve(ctx, w)
 }
 
-func (s *switched) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	s.set()
+func (s *clusterClient) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
+	s.register()
 	return s.Provider.EnsureNetwork(ctx, n)
 }
 
-func (s *switched) Prune(ctx context.Context, machineID, keep string) error {
-	s.set()
+func (s *clusterClient) Prune(ctx context.Context, machineID, keep string) error {
+	s.register()
 	return s.Provider.Prune(ctx, machineID, keep)
 }
 
-func (s *switched) Console(ctx context.Context, machineID, providerID string) (string, error) {
-	s.set()
+func (s *clusterClient) Console(ctx context.Context, machineID, providerID string) (string, error) {
+	s.register()
 	return s.Provider.Console(ctx, machineID, providerID)
 }
 
-func (s *switched) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
-	s.set()
+func (s *clusterClient) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
+	s.register()
 	return provider.KeptDisks(ctx, s.Provider, slot)
 }
 
-func (s *switched) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	s.set()
+func (s *clusterClient) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
+	s.register()
 	return s.Provider.(provider.DiskKeeper).GrowKeptDisk(ctx, id, gib)
 }
 
-func (s *switched) DeleteKeptDisk(ctx context.Context, id string) error {
-	s.set()
+func (s *clusterClient) DeleteKeptDisk(ctx context.Context, id string) error {
+	s.register()
 	return s.Provider.(provider.DiskKeeper).DeleteKeptDisk(ctx, id)
 }
 
-func (s *switched) Capture(ctx context.Context, r provider.Capture) (*provisionrv1.BakedImage, error) {
-	s.set()
+func (s *clusterClient) Capture(ctx context.Context, r provider.Capture) (*provisionrv1.BakedImage, error) {
+	s.register()
 	return s.Provider.(provider.Imager).Capture(ctx, r)
 }
 
-func (s *switched) Images(ctx context.Context) ([]*provisionrv1.BakedImage, error) {
-	s.set()
+func (s *clusterClient) Images(ctx context.Context) ([]*provisionrv1.BakedImage, error) {
+	s.register()
 	return provider.Images(ctx, s.Provider)
 }
 
-func (s *switched) DeleteImage(ctx context.Context, id string) error {
-	s.set()
+func (s *clusterClient) DeleteImage(ctx context.Context, id string) error {
+	s.register()
 	return s.Provider.(provider.Imager).DeleteImage(ctx, id)
 }
 
-func (s *switched) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
-	s.set()
+func (s *clusterClient) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
+	s.register()
 	return s.groups.EnsureFirewall(ctx, f)
 }
 
-func (s *switched) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
-	s.set()
+func (s *clusterClient) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
+	s.register()
 	return s.groups.PlanFirewall(ctx, f)
 }
 
-func (s *switched) Firewalls(ctx context.Context) ([]string, error) {
-	s.set()
+func (s *clusterClient) Firewalls(ctx context.Context) ([]string, error) {
+	s.register()
 	return s.groups.Firewalls(ctx)
 }
 
-func (s *switched) DeleteFirewall(ctx context.Context, pool string) error {
-	s.set()
+func (s *clusterClient) DeleteFirewall(ctx context.Context, pool string) error {
+	s.register()
 	return s.groups.DeleteFirewall(ctx, pool)
 }
 
 func TestUnreachableOwnerIsUnknown(t *testing.T) {
 	o := newOwner(t)
-	directory := o.leader(t, &provider.Registry{})
-	check := func(name, what string, err error) {
+	directory := o.leaderDirectory(t, &provider.Registry{})
+	wantUnknown := func(name, what string, err error) {
 		t.Helper()
 		if err == nil || provider.KindOf(err) != provider.Unknown {
 			t.Errorf("%s at %s: %v, want unknown", what, name, err)
 		}
 	}
-	all := func(name string) {
+	callAllMethods := func(name string) {
 		p, err := directory.Provider(name)
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, err = p.Launch(t.Context(), provider.LaunchRequest{Request: &provisionrv1.LaunchRequest{MachineId: "m-1"}})
-		check(name, "Launch", err)
-		check(name, "Terminate", p.Terminate(t.Context(), "m-1", ""))
+		wantUnknown(name, "Launch", err)
+		wantUnknown(name, "Terminate", p.Terminate(t.Context(), "m-1", ""))
 		_, err = p.Console(t.Context(), "m-1", "")
-		check(name, "Console", err)
+		wantUnknown(name, "Console", err)
 		_, err = p.EnsureNetwork(t.Context(), &provisionrv1.Network{})
-		check(name, "EnsureNetwork", err)
+		wantUnknown(name, "EnsureNetwork", err)
 		_, err = p.Resolve(t.Context(), &provisionrv1.Wish{})
-		check(name, "Resolve", err)
-		check(name, "Prune", p.Prune(t.Context(), "m-1", "i-1"))
+		wantUnknown(name, "Resolve", err)
+		wantUnknown(name, "Prune", p.Prune(t.Context(), "m-1", "i-1"))
 		groups, ok := p.(provider.FirewallGroups)
 		if !ok {
 			t.Fatalf("%s has no firewall groups", name)
 		}
-		check(name, "EnsureFirewall", groups.EnsureFirewall(t.Context(), provider.Firewall{}))
+		wantUnknown(name, "EnsureFirewall", groups.EnsureFirewall(t.Context(), provider.Firewall{}))
 		_, err = groups.PlanFirewall(t.Context(), provider.Firewall{})
-		check(name, "PlanFirewall", err)
+		wantUnknown(name, "PlanFirewall", err)
 		_, err = groups.Firewalls(t.Context())
-		check(name, "Firewalls", err)
-		check(name, "DeleteFirewall", groups.DeleteFirewall(t.Context(), "web"))
+		wantUnknown(name, "Firewalls", err)
+		wantUnknown(name, "DeleteFirewall", groups.DeleteFirewall(t.Context(), "web"))
 		_, err = provider.KeptDisks(t.Context(), p, "")
-		check(name, "KeptDisks", err)
+		wantUnknown(name, "KeptDisks", err)
 		err = nil
 		for _, e := range p.List(t.Context()) {
 			err = e
 		}
-		check(name, "List", err)
+		wantUnknown(name, "List", err)
 	}
-	all("lost")
+	callAllMethods("lost")
 	// The owner answers, but its provider is not up yet.
-	all("local")
+	callAllMethods("local")
 	o.server.Stop()
-	all("local")
+	callAllMethods("local")
 }
 
-// broken yields one instance, then an error.
-type broken struct{ provider.Provider }
+// failingProvider lists one instance and then fails. Its launches are rate-limited.
+type failingProvider struct{ provider.Provider }
 
-func (broken) List(context.Context) iter.Seq2[provider.Instance, error] {
+func (failingProvider) List(context.Context) iter.Seq2[provider.Instance, error] {
 	return func(yield func(provider.Instance, error) bool) {
 		if yield(provider.Instance{MachineID: "m-1", State: provider.Running}, nil) {
 			yield(provider.Instance{}, errors.New("connection reset"))
@@ -261,7 +262,7 @@ func (broken) List(context.Context) iter.Seq2[provider.Instance, error] {
 	}
 }
 
-func (broken) Launch(context.Context, provider.LaunchRequest) (provider.Instance, error) {
+func (failingProvider) Launch(context.Context, provider.LaunchRequest) (provider.Instance, error) {
 	err := provider.Errorf(provider.RateLimited, "slow down")
 	err.After = 7 * time.Second
 	return provider.Instance{}, err
@@ -269,17 +270,18 @@ func (broken) Launch(context.Context, provider.LaunchRequest) (provider.Instance
 
 func TestErrorsKeepTheirKind(t *testing.T) {
 	o := newOwner(t)
-	o.registry.Set("local", broken{})
-	p, err := o.leader(t, &provider.Registry{}).Provider("local")
+	o.registry.Set("local", failingProvider{})
+	p, err := o.leaderDirectory(t, &provider.Registry{}).Provider("local")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.Launch(t.Context(), provider.LaunchRequest{}); provider.KindOf(err) != provider.RateLimited || provider.AfterOf(err) != 7*time.Second {
-		t.Errorf("Launch: %v (%s)", err, provider.KindOf(err))
+	_, err = p.Launch(t.Context(), provider.LaunchRequest{})
+	if provider.KindOf(err) != provider.RateLimited || provider.AfterOf(err) != 7*time.Second {
+		t.Errorf("Launch: got %v (%s), want RateLimited with a delay of 7 s", err, provider.KindOf(err))
 	}
-	// One without groups is no reason to believe that there are none to care for.
+	// If the remote provider does not support groups, the result must be an error. An empty list would claim that no groups exist.
 	if _, err := p.(provider.FirewallGroups).Firewalls(t.Context()); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("the groups of a provider without any: %v", err)
+		t.Errorf("the groups of a provider without any: got %v, want Invalid", err)
 	}
 	var last error
 	n := 0
@@ -288,7 +290,7 @@ func TestErrorsKeepTheirKind(t *testing.T) {
 		last = err
 	}
 	if n != 2 || provider.KindOf(last) != provider.Unknown {
-		t.Errorf("a list that broke off gave %d results, the last with %v", n, last)
+		t.Errorf("a list that broke off gave %d results, the last with %v; want one instance and an Unknown error", n, last)
 	}
 }
 
@@ -299,13 +301,13 @@ func TestDirectoryPrefersThisMember(t *testing.T) {
 	own := cloud.Provider("a")
 	local.Set("own", own)
 	local.Set("anywhere", own)
-	directory := o.leader(t, &local)
+	directory := o.leaderDirectory(t, &local)
 	for _, name := range []string{"own", "anywhere"} {
 		if p, err := directory.Provider(name); err != nil || p != own {
-			t.Errorf("%s: %v, %v", name, p, err)
+			t.Errorf("%s: got %v, %v; want the local provider", name, p, err)
 		}
 	}
 	if _, err := directory.Provider("nowhere"); provider.KindOf(err) != provider.Unknown {
-		t.Errorf("a provider that is nowhere: %v", err)
+		t.Errorf("an unregistered provider: got %v, want Unknown", err)
 	}
 }

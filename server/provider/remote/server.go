@@ -15,7 +15,8 @@ type Providers interface {
 	Provider(name string) (provider.Provider, error)
 }
 
-// Server is the ProviderService of a member. It does not authorize callers, so register it only on a server restricted to members.
+// Server implements the gRPC ProviderService by forwarding each call to the named provider in this process. It does not authorize
+// callers, so register it only on a gRPC server that is restricted to the cluster's members.
 type Server struct {
 	memberv1.UnimplementedProviderServiceServer
 	providers Providers
@@ -24,7 +25,7 @@ type Server struct {
 // NewServer returns the service for the providers that run on this member.
 func NewServer(local Providers) *Server { return &Server{providers: local} }
 
-// provider returns a provider that runs here, or one whose calls say that it does not.
+// provider returns the named provider or, if it does not run here, a placeholder whose calls all fail with the lookup error.
 func (s *Server) provider(name string) provider.Provider {
 	p, err := s.providers.Provider(name)
 	if err != nil {
@@ -37,69 +38,69 @@ func (s *Server) provider(name string) provider.Provider {
 func (s *Server) List(r *memberv1.ListRequest, stream grpc.ServerStreamingServer[memberv1.Instance]) error {
 	for instance, err := range s.provider(r.GetProvider()).List(stream.Context()) {
 		if err != nil {
-			return kinded(err)
+			return toRPCError(err)
 		}
-		if err := stream.Send(encode(instance)); err != nil {
+		if err := stream.Send(encodeInstance(instance)); err != nil {
 			return err
 		}
 	}
 	// A provider may stop at a cancelled context without returning an error.
-	return kinded(stream.Context().Err())
+	return toRPCError(stream.Context().Err())
 }
 
-// Launch launches on this host.
+// Launch launches a machine on this host.
 func (s *Server) Launch(ctx context.Context, r *memberv1.LaunchRequest) (*memberv1.Instance, error) {
 	instance, err := s.provider(r.GetProvider()).Launch(ctx, provider.LaunchRequest{Request: r.GetRequest(), UserData: r.GetUserData()})
-	return encode(instance), kinded(err)
+	return encodeInstance(instance), toRPCError(err)
 }
 
-// Terminate terminates on this host.
+// Terminate terminates a machine on this host.
 func (s *Server) Terminate(ctx context.Context, r *memberv1.TerminateRequest) (*memberv1.TerminateResponse, error) {
-	return &memberv1.TerminateResponse{}, kinded(s.provider(r.GetProvider()).Terminate(ctx, r.GetMachineId(), r.GetProviderId()))
+	return &memberv1.TerminateResponse{}, toRPCError(s.provider(r.GetProvider()).Terminate(ctx, r.GetMachineId(), r.GetProviderId()))
 }
 
 // Restart restarts a machine on this host.
 func (s *Server) Restart(ctx context.Context, r *memberv1.RestartRequest) (*memberv1.RestartResponse, error) {
-	return &memberv1.RestartResponse{}, kinded(s.provider(r.GetProvider()).Restart(ctx, r.GetMachineId(), r.GetProviderId()))
+	return &memberv1.RestartResponse{}, toRPCError(s.provider(r.GetProvider()).Restart(ctx, r.GetMachineId(), r.GetProviderId()))
 }
 
 // Start starts a stopped machine on this host.
 func (s *Server) Start(ctx context.Context, r *memberv1.StartRequest) (*memberv1.StartResponse, error) {
-	return &memberv1.StartResponse{}, kinded(provider.Start(ctx, s.provider(r.GetProvider()), r.GetMachineId(), r.GetProviderId()))
+	return &memberv1.StartResponse{}, toRPCError(provider.Start(ctx, s.provider(r.GetProvider()), r.GetMachineId(), r.GetProviderId()))
 }
 
-// Resolve resolves a wish on this host.
+// Resolve turns a pool's requirements into concrete choices on this host.
 func (s *Server) Resolve(ctx context.Context, r *memberv1.ResolveRequest) (*provisionrv1.Offer, error) {
 	offer, err := s.provider(r.GetProvider()).Resolve(ctx, r.GetWish())
-	return offer, kinded(err)
+	return offer, toRPCError(err)
 }
 
-// Prune deletes duplicates on this host.
+// Prune deletes a machine's duplicate instances on this host.
 func (s *Server) Prune(ctx context.Context, r *memberv1.PruneRequest) (*memberv1.PruneResponse, error) {
-	return &memberv1.PruneResponse{}, kinded(s.provider(r.GetProvider()).Prune(ctx, r.GetMachineId(), r.GetKeep()))
+	return &memberv1.PruneResponse{}, toRPCError(s.provider(r.GetProvider()).Prune(ctx, r.GetMachineId(), r.GetKeep()))
 }
 
 // Console reads the console on this host.
 func (s *Server) Console(ctx context.Context, r *memberv1.ConsoleRequest) (*memberv1.ConsoleResponse, error) {
 	text, err := s.provider(r.GetProvider()).Console(ctx, r.GetMachineId(), r.GetProviderId())
-	return &memberv1.ConsoleResponse{Console: text}, kinded(err)
+	return &memberv1.ConsoleResponse{Console: text}, toRPCError(err)
 }
 
 // EnsureNetwork makes a network usable on this host.
 func (s *Server) EnsureNetwork(ctx context.Context, r *memberv1.EnsureNetworkRequest) (*provisionrv1.NetworkSpec, error) {
 	spec, err := s.provider(r.GetProvider()).EnsureNetwork(ctx, r.GetNetwork())
-	return spec, kinded(err)
+	return spec, toRPCError(err)
 }
 
-// kinded gives every error a kind that crosses RPC.
-func kinded(err error) error {
+// toRPCError converts err to a provider.Error, whose kind and retry delay survive gRPC. Nil stays nil.
+func toRPCError(err error) error {
 	if err == nil {
 		return nil
 	}
 	return &provider.Error{Kind: provider.KindOf(err), Message: err.Error(), After: provider.AfterOf(err), Err: err}
 }
 
-func encode(i provider.Instance) *memberv1.Instance {
+func encodeInstance(i provider.Instance) *memberv1.Instance {
 	out := &memberv1.Instance{MachineId: i.MachineID, ProviderId: i.ProviderID, State: string(i.State), Notice: i.Notice}
 	if i.Public.IsValid() {
 		out.PublicAddress = i.Public.String()
