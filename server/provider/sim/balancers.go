@@ -9,12 +9,12 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// targetSettles is how long a target takes to pass its health check, and to drain.
-const targetSettles = 5 * time.Second
+// targetSettleTime is how long a target (a machine behind a simulated load balancer) takes to pass its health check, and to drain.
+const targetSettleTime = 5 * time.Second
 
 type targetKey struct{ group, machine string }
 
-// target is the last change of a machine in a group.
+// target records the last change that was requested for a machine in a load balancer's group, and its time.
 type target struct {
 	change provisionrv1.TargetChange
 	at     time.Time
@@ -29,7 +29,7 @@ func (c *Cloud) Target(group, machine string) provisionrv1.Membership_State {
 
 func (c *Cloud) targetState(key targetKey) provisionrv1.Membership_State {
 	t := c.targets[key]
-	switch settled := time.Since(t.at) >= targetSettles; {
+	switch settled := time.Since(t.at) >= targetSettleTime; {
 	case t.change == provisionrv1.TargetChange_TARGET_CHANGE_DRAIN && !settled:
 		return provisionrv1.Membership_STATE_DRAINING
 	case t.change != provisionrv1.TargetChange_TARGET_CHANGE_ADD:
@@ -41,7 +41,7 @@ func (c *Cloud) targetState(key targetKey) provisionrv1.Membership_State {
 	return provisionrv1.Membership_STATE_HEALTHY
 }
 
-// Targets implements provider.Balancer. Every group exists whose name begins with sim-.
+// Targets implements provider.Balancer. A group exists if its name begins with "sim-".
 func (p *Provider) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {

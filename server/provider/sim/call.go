@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// The ops: the actions of the API.
+// The operations (ops) of the simulated API. Rate limits, injected faults and call counts are keyed by them.
 const (
 	opList           = "list"
 	opFind           = "find"
@@ -36,10 +36,12 @@ const (
 	opChangeTarget   = "change-target"
 )
 
-// EC2Limits returns the request buckets that Amazon publishes for EC2 ("Request throttling for the Amazon EC2 API" in the
-// Amazon EC2 Developer Guide) for the actions that the ops stand for: RunInstances, TerminateInstances, the Describe
-// actions, and the mutating ones. RunInstances has a resource bucket too, of 1000 instances and 2 a second: with one
-// instance a request, as each has user-data and a token of its own, it never binds before the bucket of requests.
+// EC2Limits returns a token bucket for each op, with the limits that Amazon publishes for the matching EC2 actions: RunInstances,
+// TerminateInstances, the Describe actions and the other mutating actions ("Request throttling for the Amazon EC2 API" in the Amazon
+// EC2 Developer Guide).
+//
+// RunInstances also has a resource bucket of 1000 instances, refilled at 2 a second, which is not simulated. Each instance has its own
+// user-data and token and so needs its own request, and the request bucket therefore always runs out first.
 func EC2Limits() map[string]provider.Bucket {
 	describe, mutate := provider.Bucket{Size: 100, Rate: 20}, provider.Bucket{Size: 50, Rate: 5}
 	return map[string]provider.Bucket{
@@ -50,7 +52,7 @@ func EC2Limits() map[string]provider.Bucket {
 	}
 }
 
-// limitsFor returns EC2Limits in proportion to a launch rate. Zero stands for EC2's own.
+// limitsFor returns EC2Limits scaled so that launches have the given rate. Zero leaves the limits unscaled.
 func limitsFor(launchesPerSecond float64) map[string]provider.Bucket {
 	limits := EC2Limits()
 	if launchesPerSecond == 0 {
@@ -73,7 +75,7 @@ type bucket struct {
 // slack absorbs rounding differences between client and server.
 const slack = 1e-6
 
-// take takes a token, or says when there will be one.
+// take takes a token, or returns the time until a token is available.
 func (b *bucket) take(now time.Time) (after time.Duration, ok bool) {
 	if b.last.IsZero() {
 		b.tokens = float64(b.Size)
@@ -104,8 +106,8 @@ func (p *Provider) call(ctx context.Context, op, machineID string, act func() er
 		return err
 	}
 	err := c.serve(op, machineID, act)
-	if late := wait(ctx, c.Latency/2); late != nil {
-		return late
+	if waitErr := wait(ctx, c.Latency/2); waitErr != nil {
+		return waitErr
 	}
 	if provider.KindOf(err) == provider.RateLimited {
 		p.limiter.Throttled(provider.AfterOf(err))
@@ -113,7 +115,7 @@ func (p *Provider) call(ctx context.Context, op, machineID string, act func() er
 	return err
 }
 
-// query is [Provider.call] for an act that has a result, which is lost if the call fails.
+// query is like [Provider.call] for a function that returns a result. The result is discarded if the call fails.
 func query[T any](ctx context.Context, p *Provider, op, machineID string, act func() (T, error)) (T, error) {
 	var result, none T
 	err := p.call(ctx, op, machineID, func() (err error) {
@@ -133,6 +135,7 @@ func wait(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
+// serve is the cloud's side of a call. Under the cloud's lock, it applies rate limits and faults and runs act.
 func (c *Cloud) serve(op, machineID string, act func() error) error {
 	c.lock()
 	defer c.mu.Unlock()
@@ -145,8 +148,8 @@ func (c *Cloud) serve(op, machineID string, act func() error) error {
 			return err
 		}
 	}
-	before, after := c.fate(op, machineID)
-	if before {
+	failBefore, failAfter := c.randomFault(op, machineID)
+	if failBefore {
 		return provider.Errorf(provider.Unknown, "simulated: 503 Service Unavailable from %s", op)
 	}
 	if err := act(); err != nil {
@@ -157,7 +160,7 @@ func (c *Cloud) serve(op, machineID string, act func() error) error {
 			return err
 		}
 	}
-	if after {
+	if failAfter {
 		return provider.Errorf(provider.Unknown, "simulated: the connection was reset before %s answered", op)
 	}
 	return nil
@@ -170,9 +173,9 @@ func (c *Cloud) admit(op string) error {
 		err.After = max(after, time.Millisecond)
 		return err
 	}
-	if c.throttled > 0 {
-		c.throttled--
-		return refuse(c.after)
+	if c.callsToThrottle > 0 {
+		c.callsToThrottle--
+		return refuse(c.throttleDelay)
 	}
 	limit, ok := c.Limits[op]
 	if !ok {
@@ -187,14 +190,14 @@ func (c *Cloud) admit(op string) error {
 	return nil
 }
 
-// fate says whether the call fails before or after it acts.
-func (c *Cloud) fate(op, machineID string) (before, after bool) {
+// randomFault decides, according to FaultRate, whether a call fails before it takes effect, after it, or not at all.
+func (c *Cloud) randomFault(op, machineID string) (before, after bool) {
 	if c.FaultRate <= 0 {
 		return false, false
 	}
 	key := op + "/" + machineID
-	c.fates[key]++
-	switch u := c.random("fate", key, strconv.FormatUint(c.fates[key], 10)).Float64(); {
+	c.faultDraws[key]++
+	switch u := c.random("fate", key, strconv.FormatUint(c.faultDraws[key], 10)).Float64(); {
 	case u < c.FaultRate/2:
 		return true, false
 	case u < c.FaultRate:

@@ -14,18 +14,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// Cloud is an account with the machines of any number of clusters. Set its fields before use; all methods may be called
+// Cloud is a simulated cloud account with the machines of any number of clusters. Set its fields before use; all methods may be called
 // concurrently. The zero value is ready.
 type Cloud struct {
 	// Seed of all randomness.
 	Seed uint64
 	// Latency is how long each call takes, half of it before it acts. Zero: none.
 	Latency time.Duration
-	// LaunchLatency comes on top for launches, before they act.
+	// LaunchLatency is an additional delay before a launch takes effect.
 	LaunchLatency time.Duration
-	// TargetsLatency comes on top for reading a group of a load balancer, in nanoseconds.
+	// TargetsLatency is an additional delay for reading a load balancer's group, in nanoseconds.
 	TargetsLatency atomic.Int64
-	// Lag bounds how long lists lag behind what launches and terminations did. Zero: not at all.
+	// Lag is the longest time until a launch or termination shows in lists. Zero: at once.
 	Lag time.Duration
 	// Capabilities of its providers; UserDataLimit 0 is 16 KiB, and ListPage 0 lists everything in one call.
 	Capabilities provider.Capabilities
@@ -40,7 +40,8 @@ type Cloud struct {
 	FaultRate float64
 	// ReclaimPerHour is the share of spot machines that are reclaimed in an hour.
 	ReclaimPerHour float64
-	// UnlistedNotice is how long before that only the machine learns of it, as on Azure. Zero: two minutes, and lists show it too.
+	// UnlistedNotice, if set, is how long before a spot machine is reclaimed that the machine gets a notice, which lists do not show,
+	// as on Azure. Zero: the notice comes two minutes ahead, and lists show it too.
 	UnlistedNotice time.Duration
 	// Boot runs a machine until ctx ends, which is when the machine is halted or deleted. Its error goes to the console,
 	// and the machine is stopped. Nil: machines do nothing.
@@ -56,30 +57,30 @@ type Cloud struct {
 	instances map[string]*Instance
 	// byMachine has the provider ids of each machine's instances, in order.
 	byMachine map[machineKey][]string
-	// fading instances are deleted and still listed.
-	fading []*Instance
-	// ended holds terminated machines, which cannot be launched again. The oldest are dropped.
-	ended     map[machineKey]bool
-	endOrder  []machineKey
-	leftovers map[machineKey]*Instance
-	disks     map[string]keptDisk
-	groups    map[groupKey]*group
-	baked     map[string]*bakedImage
-	targets   map[targetKey]target
+	// stillListed has the deleted instances that lists still show because of Lag.
+	stillListed []*Instance
+	// terminated has the machines that cannot be launched again. terminationOrder is for dropping the oldest.
+	terminated       map[machineKey]bool
+	terminationOrder []machineKey
+	leftovers        map[machineKey]*Instance
+	disks            map[string]keptDisk
+	groups           map[groupKey]*group
+	baked            map[string]*bakedImage
+	targets          map[targetKey]target
 	// builds holds the builds of each image that SetBuilds has changed.
-	builds    map[string][]string
-	used      map[netip.Addr]bool
-	next      netip.Addr
-	serial    int
-	launches  map[string]int
-	room      map[place]int
-	quota     *int // nil: unlimited
-	fault     func(op, machineID string) error
-	throttled int
-	after     time.Duration
-	calls     map[string]uint64
-	fates     map[string]uint64
-	closed    bool
+	builds          map[string][]string
+	usedAddresses   map[netip.Addr]bool
+	nextAddress     netip.Addr
+	serial          int
+	launches        map[string]int
+	capacity        map[place]int
+	quota           *int // nil: unlimited
+	fault           func(op, machineID string) error
+	callsToThrottle int
+	throttleDelay   time.Duration
+	calls           map[string]uint64
+	faultDraws      map[string]uint64
+	closed          bool
 }
 
 // lock locks mu. Its first call makes the maps, so that the zero Cloud is ready.
@@ -91,18 +92,18 @@ func (c *Cloud) lock() {
 	c.buckets = map[string]*bucket{}
 	c.instances = map[string]*Instance{}
 	c.byMachine = map[machineKey][]string{}
-	c.ended = map[machineKey]bool{}
+	c.terminated = map[machineKey]bool{}
 	c.leftovers = map[machineKey]*Instance{}
 	c.disks = map[string]keptDisk{}
 	c.groups = map[groupKey]*group{}
 	c.baked = map[string]*bakedImage{}
 	c.targets = map[targetKey]target{}
 	c.builds = map[string][]string{}
-	c.used = map[netip.Addr]bool{}
+	c.usedAddresses = map[netip.Addr]bool{}
 	c.launches = map[string]int{}
-	c.room = map[place]int{}
+	c.capacity = map[place]int{}
 	c.calls = map[string]uint64{}
-	c.fates = map[string]uint64{}
+	c.faultDraws = map[string]uint64{}
 }
 
 type machineKey struct{ cluster, machine string }
@@ -112,11 +113,12 @@ type Machine struct {
 	Request  *provisionrv1.LaunchRequest
 	UserData []byte
 	Address  netip.Addr
-	// Restarted receives a value when the provider restarts the machine. Boot goes on, because it has the machine's disk.
+	// Restarted receives a value when the provider restarts the machine. The Boot call keeps running, because its in-memory state is
+	// the machine's simulated disk.
 	Restarted <-chan struct{}
 	// Off reports whether the machine is switched off: see [Cloud.PowerOff].
 	Off func() bool
-	// NoticeAt is when its metadata service announces that it is taken back at ReclaimAt. Zero: never.
+	// NoticeAt is when the machine's metadata service announces that it will be reclaimed at ReclaimAt. Zero: never.
 	NoticeAt, ReclaimAt time.Time
 }
 
@@ -127,11 +129,11 @@ type Instance struct {
 	Request  *provisionrv1.LaunchRequest
 	UserData []byte
 	Console  string
-	// Reclaimed is when a spot machine is taken back; the zero time says not yet.
+	// Reclaimed is when a spot machine will be reclaimed, or the zero time if that is not scheduled.
 	Reclaimed time.Time
 	// Restarts counts how often the provider has restarted it.
 	Restarts int
-	// Broken makes it refuse to start. It is set when its Boot call ends, which loses its disk.
+	// Broken makes Start fail. It is set when the instance's Boot call ends, because the simulated disk is then lost.
 	Broken bool
 
 	// Lists show the instance from visible until hidden.
@@ -142,10 +144,10 @@ type Instance struct {
 	restarted chan struct{}
 }
 
-// SetFault installs a hook that may fail a call. It is called with the op before the call takes effect, and with "lost-" plus the
-// op afterwards. The ops are list, find, launch, terminate, start, restart, prune, network, console, resolve, groups, firewall, delete-firewall,
-// capture, images, delete-image, disks, attach, grow-disk, delete-disk, targets and change-target; health fails a balancer's check.
-// Nil removes it. F must not call the cloud.
+// SetFault installs a hook that may fail a call. It is called with the op before the call takes effect, and with "lost-" plus the op
+// afterwards. The ops are list, find, launch, terminate, start, restart, prune, network, console, resolve, groups, firewall,
+// delete-firewall, capture, images, delete-image, disks, attach, grow-disk, delete-disk, targets and change-target. An error for the op
+// "health" fails a load balancer's health check. A nil f removes the hook. f must not call the cloud.
 func (c *Cloud) SetFault(f func(op, machineID string) error) {
 	c.lock()
 	defer c.mu.Unlock()
@@ -156,7 +158,7 @@ func (c *Cloud) SetFault(f func(op, machineID string) error) {
 func (c *Cloud) Throttle(calls int, after time.Duration) {
 	c.lock()
 	defer c.mu.Unlock()
-	c.throttled, c.after = calls, after
+	c.callsToThrottle, c.throttleDelay = calls, after
 }
 
 // SetCapacity bounds how many machines there may be in a zone and of a type; "" stands for all of them. A negative bound means
@@ -165,10 +167,10 @@ func (c *Cloud) SetCapacity(zone, machineType string, machines int) {
 	c.lock()
 	defer c.mu.Unlock()
 	if machines < 0 {
-		delete(c.room, place{zone, machineType})
+		delete(c.capacity, place{zone, machineType})
 		return
 	}
-	c.room[place{zone, machineType}] = machines
+	c.capacity[place{zone, machineType}] = machines
 }
 
 // SetQuota bounds how many machines the account may have. A negative bound means unlimited.
@@ -181,7 +183,7 @@ func (c *Cloud) SetQuota(machines int) {
 	}
 }
 
-// Calls is how many calls the API got, of one op or, with "", of all, refused ones included.
+// Calls returns the number of API calls for op, or for all ops if op is "". Rejected calls are included.
 func (c *Cloud) Calls(op string) uint64 {
 	c.lock()
 	defer c.mu.Unlock()
@@ -195,7 +197,7 @@ func (c *Cloud) Calls(op string) uint64 {
 	return sum
 }
 
-// Instances returns copies of all instances by provider id.
+// Instances returns copies of all instances, sorted by provider id.
 func (c *Cloud) Instances() []Instance {
 	c.lock()
 	defer c.mu.Unlock()

@@ -11,14 +11,17 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// keptDisk has its cluster as Raw. Its holder counts for as long as that exists.
+// keptDisk is a disk that belongs to a slot and outlives its machines. Raw is the ID of its cluster. The stored Holder is ignored once
+// that instance is deleted.
 type keptDisk = driver.Disk[string]
 
-// served implements driver.DiskAPI and driver.InstanceAPI within one call, which holds the cloud's lock.
-type served struct{ *Provider }
+// lockedAPI implements driver.DiskAPI and driver.InstanceAPI directly on the cloud's state. It must be used inside Provider.call, which
+// holds the cloud's lock.
+type lockedAPI struct{ *Provider }
 
-// claim returns the existing disks of a launch, if it can have them and its reserved address.
-func (p served) claim(r *provisionrv1.LaunchRequest) (map[uint32]keptDisk, error) {
+// checkAvailable returns the existing kept disks of a launch. It fails if the launch cannot use those disks or its reserved public
+// address.
+func (p lockedAPI) checkAvailable(r *provisionrv1.LaunchRequest) (map[uint32]keptDisk, error) {
 	if address := r.GetPublicAddress(); address != "" {
 		for _, i := range p.cloud.instances {
 			if i.Request.GetPublicAddress() == address && i.MachineID != r.GetMachineId() {
@@ -26,12 +29,12 @@ func (p served) claim(r *provisionrv1.LaunchRequest) (map[uint32]keptDisk, error
 			}
 		}
 	}
-	return driver.MatchDisks(r, "", p.kept(r.GetSlot()))
+	return driver.MatchDisks(r, "", p.slotDisks(r.GetSlot()))
 }
 
-// attach gives an instance one kept disk of its slot, which is made if there is none.
-func (p served) attach(r *provisionrv1.LaunchRequest, instance string, n uint32) error {
-	existing, err := p.claim(r)
+// attach attaches the slot's kept disk number n to an instance, creating the disk if needed.
+func (p lockedAPI) attach(r *provisionrv1.LaunchRequest, instance string, n uint32) error {
+	existing, err := p.checkAvailable(r)
 	if err != nil {
 		return err
 	}
@@ -55,7 +58,8 @@ func (p served) attach(r *provisionrv1.LaunchRequest, instance string, n uint32)
 	return nil
 }
 
-func (p served) kept(slot string) (all []keptDisk) {
+// slotDisks returns the cluster's kept disks of a slot, or of all slots for "".
+func (p lockedAPI) slotDisks(slot string) (all []keptDisk) {
 	for _, d := range p.cloud.disks {
 		if p.cloud.instances[d.Holder] == nil {
 			d.Holder, d.Machine = "", ""
@@ -68,26 +72,26 @@ func (p served) kept(slot string) (all []keptDisk) {
 	return all
 }
 
-func (p served) ListDisks(_ context.Context, slot string) ([]keptDisk, error) {
-	return p.kept(slot), nil
+func (p lockedAPI) ListDisks(_ context.Context, slot string) ([]keptDisk, error) {
+	return p.slotDisks(slot), nil
 }
 
-func (p served) GetDisk(ctx context.Context, id string) (keptDisk, error) {
+func (p lockedAPI) GetDisk(ctx context.Context, id string) (keptDisk, error) {
 	return driver.FindDisk(ctx, p, "", id)
 }
 
-func (p served) GrowDisk(_ context.Context, d keptDisk, gib uint32) error {
+func (p lockedAPI) GrowDisk(_ context.Context, d keptDisk, gib uint32) error {
 	d.GiB = gib
 	p.cloud.disks[d.ID] = d
 	return nil
 }
 
-func (p served) DeleteDisk(_ context.Context, d keptDisk) error {
+func (p lockedAPI) DeleteDisk(_ context.Context, d keptDisk) error {
 	delete(p.cloud.disks, d.ID)
 	return nil
 }
 
-func (p *Provider) keeper() provider.DiskKeeper { return driver.Disks(driver.Opened(served{p})) }
+func (p *Provider) keeper() provider.DiskKeeper { return driver.Disks(driver.Opened(lockedAPI{p})) }
 
 // KeptDisks implements provider.DiskKeeper.
 func (p *Provider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {

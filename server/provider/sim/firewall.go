@@ -26,7 +26,7 @@ func (c *Cloud) hasGroup(id string) bool {
 	return false
 }
 
-// ensureGroup returns the group, made if need be.
+// ensureGroup returns the group, creating it if needed.
 func (c *Cloud) ensureGroup(key groupKey) *group {
 	if g := c.groups[key]; g != nil {
 		return g
@@ -70,7 +70,7 @@ func (r rule) Text(map[string]string) string { return r.String() }
 
 type groupRule = driver.GroupRule[rule]
 
-// groupAPI implements driver.GroupAPI. A group's pool is its ID, and the handle of its rules.
+// groupAPI implements driver.GroupAPI. It uses the pool's name both as the group's ID and as the handle of the group's rules.
 type groupAPI struct{ *Provider }
 
 func (a groupAPI) Network(_ context.Context, f provider.Firewall) (string, error) {

@@ -15,20 +15,20 @@ import (
 // bakedImage is an image of a machine. Making it takes as long as a boot.
 type bakedImage struct {
 	tags map[string]string
-	// from launched the machine.
-	from           *provisionrv1.LaunchRequest
+	// source is the launch request of the machine that the image was made from.
+	source         *provisionrv1.LaunchRequest
 	created, ready time.Time
 }
 
 func (b *bakedImage) describe() driver.Image {
-	name, busy := provider.ImageName(b.from.GetMachineId()), time.Now().Before(b.ready)
+	name, busy := provider.ImageName(b.source.GetMachineId()), time.Now().Before(b.ready)
 	return driver.Image{
 		ID: name, Name: name, Tags: b.tags, Created: b.created, Ready: !busy, Busy: busy,
-		Bytes: int64(cmp.Or(b.from.GetHardware().GetDiskGib(), 8)) << 30,
+		Bytes: int64(cmp.Or(b.source.GetHardware().GetDiskGib(), 8)) << 30,
 	}
 }
 
-// Images returns the baked images of all clusters, by ID.
+// Images returns the baked images of all clusters, sorted by ID.
 func (c *Cloud) Images() (all []*provisionrv1.BakedImage) {
 	c.lock()
 	defer c.mu.Unlock()
@@ -45,8 +45,8 @@ func (c *Cloud) checkBaked(id, architecture string) error {
 	if b == nil || time.Now().Before(b.ready) {
 		return provider.Errorf(provider.Invalid, "there is no image %q that is ready", id)
 	}
-	if its := b.from.GetChoice().GetArchitecture(); its != architecture {
-		return provider.Errorf(provider.Invalid, "image %s is for %s, not %s", id, its, architecture)
+	if imageArch := b.source.GetChoice().GetArchitecture(); imageArch != architecture {
+		return provider.Errorf(provider.Invalid, "image %s is for %s, not %s", id, imageArch, architecture)
 	}
 	return nil
 }
@@ -57,12 +57,12 @@ type imageAPI struct{ *Provider }
 func (p imageAPI) Begin(ctx context.Context, r provider.Capture) (image driver.Image, err error) {
 	c, id := p.cloud, provider.ImageName(r.MachineID)
 	err = p.call(ctx, opCapture, r.MachineID, func() error {
-		there := c.instancesOf(machineKey{p.cluster, r.MachineID})
-		if len(there) == 0 || there[0].State != provider.Stopped {
+		instances := c.instancesOf(machineKey{p.cluster, r.MachineID})
+		if len(instances) == 0 || instances[0].State != provider.Stopped {
 			return driver.ErrNotOff
 		}
 		if now := time.Now(); c.baked[id] == nil {
-			c.baked[id] = &bakedImage{tags: r.Tags(p.cluster), from: there[0].Request, created: now, ready: now.Add(c.BootTime)}
+			c.baked[id] = &bakedImage{tags: r.Tags(p.cluster), source: instances[0].Request, created: now, ready: now.Add(c.BootTime)}
 		}
 		image = c.baked[id].describe()
 		return nil

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// maxEnded is how many terminated machines' tokens are remembered.
-	maxEnded = 1 << 17
-	// noticeBefore is how long before a spot machine is taken back its notice shows (EC2: two minutes).
-	noticeBefore = 2 * time.Minute
+	// maxTerminated is how many terminated machines are remembered.
+	maxTerminated = 1 << 17
+	// defaultNoticePeriod is how long before a spot machine is reclaimed its notice appears (EC2: two minutes).
+	defaultNoticePeriod = 2 * time.Minute
 )
 
 // instancesOf returns the instances of a machine, in the order in which they were made.
@@ -34,14 +34,14 @@ func (c *Cloud) instancesOf(key machineKey) []*Instance {
 // create returns the machine's instance, creating it if needed.
 func (c *Cloud) create(cluster string, r provider.LaunchRequest) (provider.Instance, error) {
 	key := machineKey{cluster, r.Request.GetMachineId()}
-	if there := c.instancesOf(key); len(there) > 0 {
-		return there[0].Instance, nil
+	if instances := c.instancesOf(key); len(instances) > 0 {
+		return instances[0].Instance, nil
 	}
 	choice := r.Request.GetChoice()
 	switch {
 	case c.closed:
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "the simulated cloud is closed")
-	case c.ended[key]:
+	case c.terminated[key]:
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "machine %s was terminated: its token cannot launch another", key.machine)
 	}
 	if err := c.check(choice); err != nil {
@@ -65,7 +65,8 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 		Cluster: key.cluster, Request: proto.CloneOf(r.Request), UserData: slices.Clone(r.UserData), Console: "booting " + key.machine + "\n",
 		Instance: provider.Instance{MachineID: key.machine, ProviderID: fmt.Sprintf("i-%08d", c.serial), State: provider.Running, Address: address},
 	}
-	if i.Public, _ = netip.ParseAddr(r.Request.GetPublicAddress()); !i.Public.IsValid() && r.Request.GetPlacement().GetPublicAddress() {
+	i.Public, _ = netip.ParseAddr(r.Request.GetPublicAddress())
+	if !i.Public.IsValid() && r.Request.GetPlacement().GetPublicAddress() {
 		i.Public = netip.AddrFrom4([4]byte{198, 18, byte(c.serial >> 8), byte(c.serial)}) // Reserved for tests by RFC 2544.
 	}
 	i.visible = now.Add(c.lag(i, "visible"))
@@ -73,10 +74,10 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 	c.byMachine[key] = append(c.byMachine[key], i.ProviderID)
 	c.launches[key.machine]++
 	if r.Request.GetChoice().GetSpot() && c.ReclaimPerHour > 0 {
-		lives := time.Duration(c.random("reclaim", key.machine).ExpFloat64() / c.ReclaimPerHour * float64(time.Hour))
-		lives = min(lives, 1000*time.Hour) + c.notice()
-		i.Reclaimed = now.Add(lives)
-		i.reclaim = time.AfterFunc(lives, func() {
+		lifetime := time.Duration(c.random("reclaim", key.machine).ExpFloat64() / c.ReclaimPerHour * float64(time.Hour))
+		lifetime = min(lifetime, 1000*time.Hour) + c.noticePeriod()
+		i.Reclaimed = now.Add(lifetime)
+		i.reclaim = time.AfterFunc(lifetime, func() {
 			c.lock()
 			defer c.mu.Unlock()
 			c.remove(i, true)
@@ -89,15 +90,15 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 		machine := Machine{Request: proto.CloneOf(i.Request), UserData: i.UserData, Address: address, Restarted: i.restarted}
 		machine.Off = func() bool { return c.isOff(i) }
 		if !i.Reclaimed.IsZero() {
-			machine.NoticeAt, machine.ReclaimAt = i.Reclaimed.Add(-c.notice()), i.Reclaimed
+			machine.NoticeAt, machine.ReclaimAt = i.Reclaimed.Add(-c.noticePeriod()), i.Reclaimed
 		}
 		c.machines.Go(func() { c.runMachine(ctx, i, machine) })
 	}
 	return i
 }
 
-// notice returns how long before its end a spot machine is told.
-func (c *Cloud) notice() time.Duration { return cmp.Or(c.UnlistedNotice, noticeBefore) }
+// noticePeriod returns how long before it is reclaimed a spot machine gets its notice.
+func (c *Cloud) noticePeriod() time.Duration { return cmp.Or(c.UnlistedNotice, defaultNoticePeriod) }
 
 // runMachine boots a machine, and marks it as stopped if Boot returns.
 func (c *Cloud) runMachine(ctx context.Context, i *Instance, m Machine) {
@@ -115,8 +116,8 @@ func (c *Cloud) runMachine(ctx context.Context, i *Instance, m Machine) {
 	i.State, i.Broken = provider.Stopped, true
 }
 
-// remove deletes an instance. If end is set, the machine cannot be launched again.
-func (c *Cloud) remove(i *Instance, end bool) {
+// remove deletes an instance. If terminate is set, the machine cannot be launched again.
+func (c *Cloud) remove(i *Instance, terminate bool) {
 	if c.instances[i.ProviderID] != i {
 		return
 	}
@@ -127,55 +128,57 @@ func (c *Cloud) remove(i *Instance, end bool) {
 	if len(c.byMachine[key]) == 0 {
 		delete(c.byMachine, key)
 	}
-	delete(c.used, i.Address)
+	delete(c.usedAddresses, i.Address)
 	if lag := c.lag(i, "hidden"); lag > 0 {
 		i.hidden = time.Now().Add(lag)
-		c.fading = append(c.fading, i)
+		c.stillListed = append(c.stillListed, i)
 	}
-	if end {
-		c.end(key)
+	if terminate {
+		c.markTerminated(key)
 	}
 }
 
-// end prevents further launches of a machine.
-func (c *Cloud) end(key machineKey) {
-	if c.ended[key] {
+// markTerminated prevents further launches of a machine.
+func (c *Cloud) markTerminated(key machineKey) {
+	if c.terminated[key] {
 		return
 	}
-	c.ended[key] = true
-	c.endOrder = append(c.endOrder, key)
-	if len(c.endOrder) > maxEnded {
-		delete(c.ended, c.endOrder[0])
-		c.endOrder = c.endOrder[1:]
+	c.terminated[key] = true
+	c.terminationOrder = append(c.terminationOrder, key)
+	if len(c.terminationOrder) > maxTerminated {
+		delete(c.terminated, c.terminationOrder[0])
+		c.terminationOrder = c.terminationOrder[1:]
 	}
 }
 
-func (c *Cloud) lag(i *Instance, what string) time.Duration {
+// lag returns the random delay until lists show an event of the instance, "visible" or "hidden".
+func (c *Cloud) lag(i *Instance, event string) time.Duration {
 	if c.Lag <= 0 {
 		return 0
 	}
-	return time.Duration(c.random("lag", what, i.MachineID, i.ProviderID).Float64() * float64(c.Lag))
+	return time.Duration(c.random("lag", event, i.MachineID, i.ProviderID).Float64() * float64(c.Lag))
 }
 
 // page returns the cluster's currently visible instances with ids greater than after.
 func (c *Cloud) page(cluster, after string, size int) (page []provider.Instance, more bool) {
 	now := time.Now()
-	c.fading = slices.DeleteFunc(c.fading, func(i *Instance) bool { return !now.Before(i.hidden) })
+	c.stillListed = slices.DeleteFunc(c.stillListed, func(i *Instance) bool { return !now.Before(i.hidden) })
 	var shown []provider.Instance
 	show := func(i *Instance) {
 		if i.Cluster != cluster || i.ProviderID <= after || now.Before(i.visible) {
 			return
 		}
-		one := i.Instance
-		if one.Notice == nil && c.UnlistedNotice == 0 && !i.Reclaimed.IsZero() && !now.Before(i.Reclaimed.Add(-noticeBefore)) {
-			one.Notice = &provisionrv1.Notice{Kind: "spot", At: timestamppb.New(i.Reclaimed), Message: "the capacity is reclaimed"}
+		listed := i.Instance
+		noticeDue := !i.Reclaimed.IsZero() && !now.Before(i.Reclaimed.Add(-defaultNoticePeriod))
+		if noticeDue && listed.Notice == nil && c.UnlistedNotice == 0 {
+			listed.Notice = &provisionrv1.Notice{Kind: "spot", At: timestamppb.New(i.Reclaimed), Message: "the capacity is reclaimed"}
 		}
-		shown = append(shown, one)
+		shown = append(shown, listed)
 	}
 	for _, i := range c.instances {
 		show(i)
 	}
-	for _, i := range c.fading {
+	for _, i := range c.stillListed {
 		show(i)
 	}
 	for _, i := range c.leftovers {
@@ -200,13 +203,13 @@ func (c *Cloud) address(r *provisionrv1.LaunchRequest) (netip.Addr, error) {
 	if err := checkNetwork(r.GetChoice().GetNetwork()); err != nil {
 		return netip.Addr{}, err
 	}
-	a := c.next
-	for range len(c.used) + 2 {
+	a := c.nextAddress
+	for range len(c.usedAddresses) + 2 {
 		if !defaultRange.Contains(a) {
 			a = defaultRange.Addr().Next().Next() // the first after the gateway
 		}
-		if !c.used[a] {
-			c.used[a], c.next = true, a.Next()
+		if !c.usedAddresses[a] {
+			c.usedAddresses[a], c.nextAddress = true, a.Next()
 			return a, nil
 		}
 		a = a.Next()
@@ -219,7 +222,7 @@ func (c *Cloud) Add(cluster string, requests ...*provisionrv1.LaunchRequest) {
 	c.lock()
 	defer c.mu.Unlock()
 	for _, r := range requests {
-		address, _ := c.address(r) // or else it is listed without one
+		address, _ := c.address(r) // on an error, the machine is listed without an address
 		c.add(machineKey{cluster, r.GetMachineId()}, provider.LaunchRequest{Request: r}, address)
 	}
 }
@@ -233,7 +236,7 @@ func (c *Cloud) Remove(cluster string, machineIDs ...string) {
 			c.remove(i, true)
 		}
 	}
-	c.fading = nil
+	c.stillListed = nil
 }
 
 // Duplicate makes a second instance of a machine, as a cloud without idempotency tokens might. It does nothing if there is none.
@@ -241,8 +244,8 @@ func (c *Cloud) Duplicate(cluster, machineID string) {
 	c.lock()
 	defer c.mu.Unlock()
 	key := machineKey{cluster, machineID}
-	if there := c.instancesOf(key); len(there) > 0 {
-		c.add(key, provider.LaunchRequest{Request: there[0].Request, UserData: there[0].UserData}, there[0].Address)
+	if instances := c.instancesOf(key); len(instances) > 0 {
+		c.add(key, provider.LaunchRequest{Request: instances[0].Request, UserData: instances[0].UserData}, instances[0].Address)
 	}
 }
 

@@ -18,15 +18,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// These measure how well the real control loop uses what the API allows, in virtual time: the machine that it runs on makes
-// no difference.
+// These tests measure how efficiently the real control loop uses a rate-limited API. They run in virtual time, so the results do not
+// depend on the computer.
 const (
-	launchGoal = 1.15 // times the least time that the buckets allow
+	launchGoal = 1.15 // a multiple of the minimum time that the rate limits allow
 	pollGoal   = 1.0  // calls a second
 )
 
-// worldOf returns a world whose one provider is a cloud with EC2's buckets, and the cloud.
-func worldOf(t *testing.T, c reconciletest.Config) (reconciletest.Config, *sim.Provider) {
+// withSimProvider adds a simulated cloud with EC2's rate limits to the configuration of the control loop's test harness. It also
+// returns the cloud's provider.
+func withSimProvider(t *testing.T, c reconciletest.Config) (reconciletest.Config, *sim.Provider) {
 	t.Helper()
 	p, err := sim.New(sim.Config{ClusterID: reconciletest.ClusterID})
 	if err != nil {
@@ -46,34 +47,34 @@ func worldOf(t *testing.T, c reconciletest.Config) (reconciletest.Config, *sim.P
 	return c, p
 }
 
-// launches returns how long it takes until the cloud has so many machines, and the least time that the buckets allow.
-func launches(t *testing.T, machines int) (took, least time.Duration) {
+// measureLaunch returns how long it takes to launch a pool of the given size, and the minimum time that the rate limits allow.
+func measureLaunch(t *testing.T, machines int) (took, minimum time.Duration) {
 	t.Helper()
-	c, p := worldOf(t, reconciletest.Config{})
+	c, p := withSimProvider(t, reconciletest.Config{})
 	reconciletest.Run(t, c, func(ctx context.Context, w *reconciletest.World) {
 		w.Start(ctx, nil)
 		w.Pool("web", uint32(machines))
 		took = w.Until("all machines are launched", func(*state.Snapshot) bool { return len(p.Cloud().Instances()) >= machines })
-		least = launchMinimum(machines, sim.EC2Limits()["launch"])
+		minimum = launchMinimum(machines, sim.EC2Limits()["launch"])
 		w.Until("all machines are ready", w.Ready("web", machines))
 		for op := range sim.EC2Limits() {
 			t.Logf("%d calls of %s", p.Cloud().Calls(op), op)
 		}
 		if calls := p.Cloud().Calls("launch"); calls != uint64(machines) {
-			t.Errorf("%d launches for %d machines", calls, machines)
+			t.Errorf("%d launches for %d machines, want one each", calls, machines)
 		}
 	})
-	return took, least
+	return took, minimum
 }
 
-// polls returns how many calls a second a pool of ready machines costs.
-func polls(t *testing.T, machines int) (perSecond float64) {
+// measurePolling returns how many API calls per second the control loop makes for a pool of ready machines.
+func measurePolling(t *testing.T, machines int) (perSecond float64) {
 	t.Helper()
-	c, p := worldOf(t, reconciletest.Config{NoAgents: true})
+	c, p := withSimProvider(t, reconciletest.Config{NoAgents: true})
 	reconciletest.Run(t, c, func(ctx context.Context, w *reconciletest.World) {
-		steady(t, w, p.Cloud(), "web", machines)
+		createReadyPool(t, w, p.Cloud(), "web", machines)
 		w.Start(ctx, nil)
-		time.Sleep(2 * time.Minute) // the first lists of a new leader
+		time.Sleep(2 * time.Minute) // skip the initial listings of a new leader
 		span := 10 * time.Minute
 		if !depth.Full() {
 			span = 2 * time.Minute
@@ -88,40 +89,40 @@ func polls(t *testing.T, machines int) (perSecond float64) {
 	return perSecond
 }
 
-// The sizes are those of CI; `make bench-launch` gives those that the goals are stated for.
+// The default sizes are for CI. `make bench-launch` passes the sizes that the goals are stated for.
 var (
-	launched = flag.Int("launched", 100, "machines that TestLaunchRate launches")
-	polled   = flag.Int("polled", 1100, "machines that TestPollRate polls")
+	launchCount = flag.Int("launched", 100, "machines that TestLaunchRate launches")
+	pollCount   = flag.Int("polled", 1100, "machines that TestPollRate polls")
 )
 
-func result(name string, value float64, unit string, goal float64) {
-	verdict := "ok"
+func printResult(name string, value float64, unit string, goal float64) {
+	outcome := "ok"
 	if value > goal {
-		verdict = "short"
+		outcome = "short"
 	}
-	fmt.Printf("RESULT %s %.3f %s goal %g %s\n", name, value, unit, goal, verdict)
+	fmt.Printf("RESULT %s %.3f %s goal %g %s\n", name, value, unit, goal, outcome)
 }
 
 func TestLaunchRate(t *testing.T) {
-	took, least := launches(t, *launched)
-	ratio := took.Seconds() / least.Seconds()
-	fmt.Printf("launching %d machines took %s of virtual time; EC2's bucket of RunInstances allows it in %s\n", *launched, took, least)
-	result(fmt.Sprintf("launch_%d_ratio", *launched), ratio, "x", launchGoal)
+	took, minimum := measureLaunch(t, *launchCount)
+	ratio := took.Seconds() / minimum.Seconds()
+	fmt.Printf("launching %d machines took %s of virtual time; EC2's bucket of RunInstances allows it in %s\n", *launchCount, took, minimum)
+	printResult(fmt.Sprintf("launch_%d_ratio", *launchCount), ratio, "x", launchGoal)
 	if ratio > launchGoal {
-		t.Errorf("launching took %.2f times the least", ratio)
+		t.Errorf("launching took %.2f times the minimum, want at most %g", ratio, launchGoal)
 	}
 }
 
 func TestPollRate(t *testing.T) {
-	got := polls(t, *polled)
-	result(fmt.Sprintf("poll_%d_requests_per_second", *polled), got, "1/s", pollGoal)
+	got := measurePolling(t, *pollCount)
+	printResult(fmt.Sprintf("poll_%d_requests_per_second", *pollCount), got, "1/s", pollGoal)
 	if got > pollGoal {
-		t.Errorf("%.2f calls a second", got)
+		t.Errorf("%.2f calls a second, want at most %g", got, pollGoal)
 	}
 }
 
-// steady makes a pool of ready machines in the state and in the cloud, as if it had been launched long ago.
-func steady(t *testing.T, w *reconciletest.World, cloud *sim.Cloud, pool string, machines int) {
+// createReadyPool makes a pool of ready machines in the state and in the cloud, as if it had been launched long ago.
+func createReadyPool(t *testing.T, w *reconciletest.World, cloud *sim.Cloud, pool string, machines int) {
 	t.Helper()
 	do := func(c *raftlogv1.Command) {
 		if err := w.Do(c); err != nil {
@@ -131,11 +132,12 @@ func steady(t *testing.T, w *reconciletest.World, cloud *sim.Cloud, pool string,
 	w.Pool(pool, uint32(machines))
 	id := func(n int) string { return fmt.Sprintf("m-steady%010d", n%machines) }
 	generation := w.Read().Pool(pool).GetMetadata().GetGeneration()
-	phase := func(id string, from, to provisionrv1.Phase, providerID string) {
+	setPhase := func(id string, from, to provisionrv1.Phase, providerID string) {
 		do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 			Id: id, From: []provisionrv1.Phase{from}, To: to, Reason: "it has long been so", ProviderId: providerID,
 		}}})
 	}
+	// Create and launch the machines.
 	requests := make([]*provisionrv1.LaunchRequest, machines)
 	for n := range machines {
 		do(&raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
@@ -143,25 +145,28 @@ func steady(t *testing.T, w *reconciletest.World, cloud *sim.Cloud, pool string,
 		}}})
 		m := w.Read().Machine(id(n))
 		requests[n] = &provisionrv1.LaunchRequest{
-			MachineId: id(n), ClusterId: reconciletest.ClusterID, Attempt: 1, Pool: pool, Slot: m.GetSpec().GetSlot(), Address: m.GetStatus().GetAddress(),
+			MachineId: id(n), ClusterId: reconciletest.ClusterID, Attempt: 1, Pool: pool,
+			Slot: m.GetSpec().GetSlot(), Address: m.GetStatus().GetAddress(),
 		}
 		do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
 			Launch: requests[n], Deadline: timestamppb.New(time.Now().Add(time.Hour)),
 		}}})
 	}
 	cloud.Add(reconciletest.ClusterID, requests...)
+	// Let their agents join.
 	for n, i := range cloud.Instances() {
 		if i.MachineID != id(n) {
 			t.Fatalf("instance %d is of machine %s", n, i.MachineID)
 		}
-		phase(id(n), provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, i.ProviderID)
+		setPhase(id(n), provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, i.ProviderID)
 		key := "key-" + id(n)
 		do(&raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: &raftlogv1.BindKey{Id: id(n), Attempt: 1, KeyFingerprint: key}}})
-		phase(id(n), provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING, "")
+		setPhase(id(n), provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING, "")
 		w.Connect(id(n), true)
 		do(&raftlogv1.Command{Kind: &raftlogv1.Command_SessionSeen{SessionSeen: &raftlogv1.SessionSeen{Id: id(n), KeyFingerprint: key}}})
-		phase(id(n), provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING, "")
+		setPhase(id(n), provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING, "")
 	}
+	// Each agent reports that it has converged, with a proof about itself and a proof about the next machine.
 	for n := range machines {
 		hash := reconciletest.DesiredHash(w.Read(), id(n))
 		report := &raftlogv1.ReportMachine{Id: id(n), Agent: &provisionrv1.AgentStatus{
@@ -173,6 +178,6 @@ func steady(t *testing.T, w *reconciletest.World, cloud *sim.Cloud, pool string,
 			})
 		}
 		do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
-		phase(id(n), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, "")
+		setPhase(id(n), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, "")
 	}
 }

@@ -18,10 +18,12 @@ import (
 type place struct{ zone, machineType string }
 
 func (p place) contains(choice *provisionrv1.Choice) bool {
-	return (p.zone == "" || p.zone == choice.GetZone()) && (p.machineType == "" || p.machineType == choice.GetType())
+	zoneMatches := p.zone == "" || p.zone == choice.GetZone()
+	typeMatches := p.machineType == "" || p.machineType == choice.GetType()
+	return zoneMatches && typeMatches
 }
 
-// catalogue returns all types, smallest first. Their cost is that of an hour on demand.
+// catalogue returns all types, smallest first. Cost is the hourly on-demand price.
 func catalogue() (all []provider.MachineType) {
 	for _, family := range []struct {
 		name, architecture string
@@ -56,17 +58,17 @@ var defaultRange = netip.MustParsePrefix("172.31.0.0/16")
 // checkNetwork rejects the id of any other network; "" is the default one.
 func checkNetwork(id string) error {
 	if id != "" && id != defaultNetwork {
-		return unknown("network", id, []string{defaultNetwork})
+		return unknownNameError("network", id, []string{defaultNetwork})
 	}
 	return nil
 }
 
-// unknown returns the Invalid error for a name that does not exist, with suggestions.
-func unknown(what, name string, candidates []string) error {
+// unknownNameError returns the Invalid error for a name that does not exist, with suggestions.
+func unknownNameError(what, name string, candidates []string) error {
 	return provider.Errorf(provider.Invalid, "there is no %s %q%s", what, name, provider.Suggest(name, candidates))
 }
 
-// Price is what an hour costs now. Spot prices move from hour to hour, around a third of the price on demand.
+// Price returns the hourly price at a given time. Spot prices move from hour to hour, around a third of the price on demand.
 func (c *Cloud) Price(zone, machineType string, spot bool, now time.Time) float64 {
 	for _, t := range catalogue() {
 		if t.Name != machineType {
@@ -88,7 +90,7 @@ func (c *Cloud) check(choice *provisionrv1.Choice) error {
 		return provider.Errorf(provider.Invalid, "there is no machine type %q", choice.GetType())
 	}
 	if choice.GetZone() != "" && !slices.Contains(zones(), choice.GetZone()) {
-		return unknown("zone", choice.GetZone(), zones())
+		return unknownNameError("zone", choice.GetZone(), zones())
 	}
 	if provider.IsBaked(choice.GetImage()) {
 		if err := c.checkBaked(choice.GetImage(), choice.GetArchitecture()); err != nil {
@@ -108,18 +110,19 @@ func (c *Cloud) checkCapacity(choice *provisionrv1.Choice) error {
 	if c.quota != nil && len(c.instances) >= *c.quota {
 		return provider.Errorf(provider.QuotaExceeded, "the account may have %d machines and has %d", *c.quota, len(c.instances))
 	}
-	for where, most := range c.room {
-		if where.contains(choice) && c.count(where) >= most {
+	for where, limit := range c.capacity {
+		if where.contains(choice) && c.count(where) >= limit {
 			return provider.Errorf(provider.NoCapacity, "there is no room for a machine of type %q in zone %q", choice.GetType(), choice.GetZone())
 		}
 	}
 	if choice.GetSpot() && choice.GetMaxPrice() != "" {
-		most, err := strconv.ParseFloat(choice.GetMaxPrice(), 64)
+		maxPrice, err := strconv.ParseFloat(choice.GetMaxPrice(), 64)
 		if err != nil {
 			return provider.Errorf(provider.Invalid, "cannot use price %q: %w", choice.GetMaxPrice(), err)
 		}
-		if price := c.Price(choice.GetZone(), choice.GetType(), true, time.Now()); price > most {
-			return provider.Errorf(provider.NoCapacity, "the spot price of %s in %s is %.4f, above %s", choice.GetType(), choice.GetZone(), price, choice.GetMaxPrice())
+		if price := c.Price(choice.GetZone(), choice.GetType(), true, time.Now()); price > maxPrice {
+			return provider.Errorf(provider.NoCapacity, "the spot price of %s in %s is %.4f, above %s",
+				choice.GetType(), choice.GetZone(), price, choice.GetMaxPrice())
 		}
 	}
 	return nil
@@ -137,7 +140,7 @@ func (c *Cloud) count(where place) (n int) {
 	return n
 }
 
-// offer resolves a wish.
+// offer returns the choices of type, image and zone that meet a wish, which is a pool's requirements for its machines.
 func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	architecture := provider.Architecture(w.GetHardware())
 	picked, err := provider.PickTypes(catalogue(), w.GetHardware())
@@ -148,7 +151,7 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	in, err := driver.Zones(w.GetPlacement().GetZones(), zones())
+	allowedZones, err := driver.Zones(w.GetPlacement().GetZones(), zones())
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +166,7 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 		base.Groups = []string{g.id}
 	}
 	var places []driver.Place
-	for _, zone := range in {
+	for _, zone := range allowedZones {
 		places = append(places, driver.Place{Zone: zone, Subnet: defaultNetwork + "-" + zone})
 	}
 	var types []driver.Type
@@ -173,8 +176,8 @@ func (c *Cloud) offer(w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	return &provisionrv1.Offer{Choices: driver.Choices(w, types, base)}, nil
 }
 
-// SetBuilds replaces the builds of an image, as its vendor might. They are IDs, oldest first. At first an image has one build, whose ID
-// is its name.
+// SetBuilds replaces the published builds of an image, as its vendor might. ids are the builds' IDs, oldest first. Initially an image
+// has one build, whose ID is the image's name.
 func (c *Cloud) SetBuilds(image string, ids ...string) {
 	c.lock()
 	defer c.mu.Unlock()
@@ -196,26 +199,29 @@ func (c *Cloud) imageFor(w *provisionrv1.Wish, architecture string) (string, err
 		if slices.Contains(builds, id) {
 			return id, nil
 		}
-		if ok, err := path.Match(wanted, name); err == nil && ok && id == "" && len(builds) > 0 {
+		if id != "" || len(builds) == 0 {
+			continue
+		}
+		if ok, err := path.Match(wanted, name); err == nil && ok {
 			return builds[len(builds)-1], nil
 		}
 	}
-	return "", unknown("image", wanted, all)
+	return "", unknownNameError("image", wanted, all)
 }
 
-// checkQuota refuses a wish for more machines than the quota leaves beside those of other pools.
+// checkQuota returns QuotaExceeded if the machines that the pool still lacks do not fit in the account's quota.
 func (c *Cloud) checkQuota(w *provisionrv1.Wish) error {
 	if c.quota == nil {
 		return nil
 	}
-	own := 0
+	existing := 0
 	for _, i := range c.instances {
 		if i.Cluster == w.GetClusterId() && i.Request.GetPool() == w.GetPool() {
-			own++
+			existing++
 		}
 	}
 	quota := driver.Quota{Name: "machines", Used: int64(len(c.instances)), Limit: int64(*c.quota), Each: 1}
-	if short := driver.Shortage([]driver.Quota{quota}, int64(w.GetCount())-int64(own)); short != "" {
+	if short := driver.Shortage([]driver.Quota{quota}, int64(w.GetCount())-int64(existing)); short != "" {
 		return provider.Errorf(provider.QuotaExceeded, "the account may have %d %s", *c.quota, short)
 	}
 	return nil

@@ -6,7 +6,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// PowerOff does what a machine's own poweroff command would. Its Boot call goes on, because that has the machine's disk.
+// PowerOff marks a machine as stopped, as if it had run the poweroff command. Its [Cloud.Boot] callback keeps running, because the
+// callback's in-memory state is the machine's simulated disk, which must survive until Start.
 func (c *Cloud) PowerOff(machineID string) {
 	c.lock()
 	defer c.mu.Unlock()
@@ -20,14 +21,14 @@ func (c *Cloud) PowerOff(machineID string) {
 // Start implements provider.Starter.
 func (p *Provider) Start(ctx context.Context, machineID, _ string) error {
 	return p.call(ctx, opStart, machineID, func() error {
-		there := p.cloud.instancesOf(machineKey{p.cluster, machineID})
+		instances := p.cloud.instancesOf(machineKey{p.cluster, machineID})
 		switch {
-		case len(there) == 0:
+		case len(instances) == 0:
 			return provider.Errorf(provider.NotFound, "cannot start machine %s: it does not exist", machineID)
-		case there[0].Broken:
+		case instances[0].Broken:
 			return provider.Errorf(provider.Invalid, "cannot start machine %s: it is broken", machineID)
 		}
-		there[0].State = provider.Running
+		instances[0].State = provider.Running
 		return nil
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// Provider reaches a Cloud on behalf of one cluster.
+// Provider implements provider.Provider for one cluster on a simulated [Cloud].
 type Provider struct {
 	provider.FirewallGroups
 	provider.Imager
@@ -70,32 +70,32 @@ func (p *Provider) Launch(ctx context.Context, r provider.LaunchRequest) (provid
 	}
 	if len(r.Request.GetKeptDisks()) > 0 || r.Request.GetPublicAddress() != "" {
 		err := p.call(ctx, opDisks, id, func() error {
-			_, err := served{p}.claim(r.Request)
+			_, err := lockedAPI{p}.checkAvailable(r.Request)
 			return err
 		})
 		if err != nil {
 			return provider.Instance{}, err
 		}
 	}
-	made, err := p.instance(ctx, r)
+	made, err := p.ensureInstance(ctx, r)
 	if err != nil {
 		return provider.Instance{}, err
 	}
 	for _, n := range r.Request.GetKeptDisks() {
-		if err := p.call(ctx, opAttach, id, func() error { return served{p}.attach(r.Request, made.ProviderID, n) }); err != nil {
+		if err := p.call(ctx, opAttach, id, func() error { return lockedAPI{p}.attach(r.Request, made.ProviderID, n) }); err != nil {
 			return provider.Instance{}, err
 		}
 	}
 	return made, nil
 }
 
-// instance finds or makes the machine's instance.
-func (p *Provider) instance(ctx context.Context, r provider.LaunchRequest) (made provider.Instance, err error) {
+// ensureInstance finds or makes the machine's instance.
+func (p *Provider) ensureInstance(ctx context.Context, r provider.LaunchRequest) (made provider.Instance, err error) {
 	id := r.Request.GetMachineId()
 	if r.Request.GetAttempt() > 1 {
 		err = p.call(ctx, opFind, id, func() error {
-			if there := p.cloud.instancesOf(machineKey{p.cluster, id}); len(there) > 0 {
-				made = there[0].Instance
+			if instances := p.cloud.instancesOf(machineKey{p.cluster, id}); len(instances) > 0 {
+				made = instances[0].Instance
 			}
 			return nil
 		})
@@ -107,7 +107,7 @@ func (p *Provider) instance(ctx context.Context, r provider.LaunchRequest) (made
 }
 
 func (p *Provider) instances() driver.Instances[*Instance] {
-	return driver.NewInstances(driver.Opened(served{p}))
+	return driver.NewInstances(driver.Opened(lockedAPI{p}))
 }
 
 // Terminate implements provider.Provider.
@@ -125,33 +125,33 @@ func (p *Provider) Prune(ctx context.Context, machineID, keep string) error {
 	return p.call(ctx, opPrune, machineID, func() error { return p.instances().Prune(ctx, machineID, keep) })
 }
 
-func (p served) FindInstances(_ context.Context, machineID, _ string) (all []driver.Instance[*Instance], err error) {
+func (p lockedAPI) FindInstances(_ context.Context, machineID, _ string) (all []driver.Instance[*Instance], err error) {
 	for _, i := range p.cloud.instancesOf(machineKey{p.cluster, machineID}) {
 		all = append(all, driver.Instance[*Instance]{ID: i.ProviderID, Raw: i})
 	}
 	return all, nil
 }
 
-func (p served) DeleteInstance(_ context.Context, i *Instance, duplicate bool) error {
+func (p lockedAPI) DeleteInstance(_ context.Context, i *Instance, duplicate bool) error {
 	p.cloud.remove(i, !duplicate)
 	return nil
 }
 
-func (p served) DeleteLeftovers(_ context.Context, machineID string) error {
+func (p lockedAPI) DeleteLeftovers(_ context.Context, machineID string) error {
 	delete(p.cloud.leftovers, machineKey{p.cluster, machineID})
 	return nil
 }
 
-func (served) RestartInstance(_ context.Context, i *Instance) error {
+func (lockedAPI) RestartInstance(_ context.Context, i *Instance) error {
 	i.Restarts++
 	select {
 	case i.restarted <- struct{}{}:
-	default: // It has yet to act on the last one.
+	default: // The previous restart is still pending.
 	}
 	return nil
 }
 
-func (served) ReadConsole(_ context.Context, i *Instance) (string, error) { return i.Console, nil }
+func (lockedAPI) ReadConsole(_ context.Context, i *Instance) (string, error) { return i.Console, nil }
 
 // Resolve implements provider.Provider.
 func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {

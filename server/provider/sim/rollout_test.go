@@ -18,60 +18,62 @@ import (
 )
 
 const (
-	// changeGoal is in times the least time that the budget allows.
+	// changeGoal is the longest acceptable rollout, as a multiple of the minimum time that maxUnavailable allows.
 	changeGoal = 1.1
-	// restart is how long each machine's service is away.
-	restart = 30 * time.Second
+	// restartTime is how long a change makes each machine's service unavailable.
+	restartTime = 30 * time.Second
 )
 
-var changed = flag.Int("changed", 20, "machines that TestRolloutRate changes")
+var poolSize = flag.Int("changed", 20, "machines that TestRolloutRate changes")
 
-// TestRolloutRate changes a pool of which a tenth may be away, where each machine must interrupt its service.
+// TestRolloutRate measures, in virtual time, a rollout that restarts the service on every machine while at most a tenth of the machines
+// may be unavailable.
 func TestRolloutRate(t *testing.T) {
-	budget := uint32(*changed / 10)
-	pool := func(files int) func(*provisionrv1.PoolSpec) {
+	budget := uint32(*poolSize / 10)
+	specWithFiles := func(files int) func(*provisionrv1.PoolSpec) {
 		return func(spec *provisionrv1.PoolSpec) {
 			spec.Safety.MaxUnavailable = &budget
-			// Beginning with one alone, which is the default, costs one restart more.
+			// The default first wave of a single machine would add the time of one restart.
 			spec.Rollout = &provisionrv1.RolloutPolicy{Waves: []string{"10%"}}
 			spec.Files = make([]*provisionrv1.File, files)
 		}
 	}
-	c, _ := worldOf(t, reconciletest.Config{Restart: restart})
+	c, _ := withSimProvider(t, reconciletest.Config{Restart: restartTime})
 	c.Tick = 500 * time.Millisecond
 	var took time.Duration
 	reconciletest.Run(t, c, func(ctx context.Context, w *reconciletest.World) {
 		w.Start(ctx, nil)
-		w.Pool("web", uint32(*changed), pool(1))
-		w.Until("all machines are ready", w.Ready("web", *changed))
+		w.Pool("web", uint32(*poolSize), specWithFiles(1))
+		w.Until("all machines are ready", w.Ready("web", *poolSize))
 		w.Until("the first generation is proven", proven)
 		w.Check = func(w *reconciletest.World) {
-			if away := poolview.Of(w.Read(), w.Read().Pool("web")).Budget.Out; away > int(budget) {
-				t.Fatalf("%d machines are away, with a budget of %d", away, budget)
+			if unavailable := poolview.Of(w.Read(), w.Read().Pool("web")).Budget.Out; unavailable > int(budget) {
+				t.Fatalf("%d machines are unavailable, want at most %d", unavailable, budget)
 			}
 		}
-		w.Pool("web", uint32(*changed), pool(2))
+		w.Pool("web", uint32(*poolSize), specWithFiles(2))
 		took = w.Until("the change is proven everywhere", proven)
 	})
-	least := restart * time.Duration((*changed+int(budget)-1)/int(budget))
-	fmt.Printf("changing %d machines, %d at a time, took %s of virtual time; the budget allows it in %s\n", *changed, budget, took, least)
-	ratio := took.Seconds() / least.Seconds()
-	result(fmt.Sprintf("rollout_%d_ratio", *changed), ratio, "x", changeGoal)
+	minimum := restartTime * time.Duration((*poolSize+int(budget)-1)/int(budget))
+	fmt.Printf("changing %d machines, %d at a time, took %s of virtual time; the budget allows it in %s\n", *poolSize, budget, took, minimum)
+	ratio := took.Seconds() / minimum.Seconds()
+	printResult(fmt.Sprintf("rollout_%d_ratio", *poolSize), ratio, "x", changeGoal)
 	if ratio > changeGoal {
-		t.Errorf("the change took %.2f times the least", ratio)
+		t.Errorf("the change took %.2f times the minimum, want at most %g", ratio, changeGoal)
 	}
 }
 
-// TestMemberLeaves has an ensemble of four shrink: the fourth, or the one that a person names, leaves its work, the others restart without
-// it, and then it goes.
+// TestMemberLeaves shrinks a quorum-based pool from four machines to three. The leaving machine, which is the highest slot or the one
+// that an operator names, is drained first. The others then restart one by one without it, and only then is it terminated.
 func TestMemberLeaves(t *testing.T) {
-	votes := func(spec *provisionrv1.PoolSpec) { spec.Rollout = &provisionrv1.RolloutPolicy{MembersAtOnce: 1} }
+	oneMemberAtOnce := func(spec *provisionrv1.PoolSpec) { spec.Rollout = &provisionrv1.RolloutPolicy{MembersAtOnce: 1} }
 	t.Run("the highest", func(t *testing.T) {
-		leaves(t, votes, func(w *reconciletest.World) { w.Pool("web", 3, votes) }, "web-4", "web-1", "web-2", "web-3")
+		checkLeaveOrder(t, oneMemberAtOnce, func(w *reconciletest.World) { w.Pool("web", 3, oneMemberAtOnce) }, "web-4", "web-1", "web-2", "web-3")
 	})
 	t.Run("named", func(t *testing.T) {
-		leaves(t, votes, func(w *reconciletest.World) {
-			err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMachine{RemoveMachine: &raftlogv1.RemoveMachine{Id: w.Read().Slot("web-2").GetHolder()}}})
+		checkLeaveOrder(t, oneMemberAtOnce, func(w *reconciletest.World) {
+			remove := &raftlogv1.RemoveMachine{Id: w.Read().Slot("web-2").GetHolder()}
+			err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMachine{RemoveMachine: remove}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -79,11 +81,13 @@ func TestMemberLeaves(t *testing.T) {
 	})
 }
 
-func leaves(t *testing.T, votes func(*provisionrv1.PoolSpec), shrink func(*reconciletest.World), leaver string, others ...string) {
-	c, _ := worldOf(t, reconciletest.Config{Restart: restart})
+// checkLeaveOrder creates a pool of four, calls shrink, and checks the order of the events. TurnEnded marks the end of a machine's
+// restart.
+func checkLeaveOrder(t *testing.T, configure func(*provisionrv1.PoolSpec), shrink func(*reconciletest.World), leaver string, others ...string) {
+	c, _ := withSimProvider(t, reconciletest.Config{Restart: restartTime})
 	reconciletest.Run(t, c, func(ctx context.Context, w *reconciletest.World) {
 		w.Start(ctx, nil)
-		w.Pool("web", 4, votes)
+		w.Pool("web", 4, configure)
 		w.Until("all machines are ready", w.Ready("web", 4))
 		w.Until("the pool is proven", proven)
 		var seen []string
@@ -101,12 +105,12 @@ func leaves(t *testing.T, votes func(*provisionrv1.PoolSpec), shrink func(*recon
 			want = slices.Insert(want, i+1, "TurnEnded "+other)
 		}
 		if diff := cmp.Diff(want, seen); diff != "" {
-			t.Error(diff)
+			t.Errorf("events (-want +got):\n%s", diff)
 		}
 	})
 }
 
-// proven says that the newest generation of the pool is true on all its machines.
+// proven reports whether the newest generation of the pool has been proven on all its machines.
 func proven(s *state.Snapshot) bool {
 	return s.Revision("web", s.Pool("web").GetMetadata().GetGeneration()).GetProven()
 }

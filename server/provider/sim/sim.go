@@ -14,7 +14,7 @@ const (
 	defaultLatency     = 100 * time.Millisecond
 	defaultBoot        = 20 * time.Second
 	defaultConsistency = 2 * time.Second
-	// listPage is that of EC2's DescribeInstances.
+	// listPage is the page size of EC2's DescribeInstances.
 	listPage = 1000
 )
 
@@ -32,7 +32,7 @@ type Config struct {
 	Boot func(ctx context.Context, m Machine) error
 }
 
-// Kind creates the providers of the kind sim. boot is their Config.Boot.
+// Kind returns the factory for providers of type sim. boot becomes their Config.Boot.
 func Kind(boot func(ctx context.Context, m Machine) error) provider.Kind {
 	return provider.Kind{
 		Name: "sim",
@@ -43,7 +43,7 @@ func Kind(boot func(ctx context.Context, m Machine) error) provider.Kind {
 	}
 }
 
-// New makes a cloud and returns the provider of a cluster on it. The machines are gone with the process. Run it with
+// New creates a simulated cloud and returns a cluster's provider for it. The machines exist only in this process. The caller must call
 // Provider.Run.
 func New(c Config) (*Provider, error) {
 	if c.ClusterID == "" {
@@ -73,7 +73,7 @@ func New(c Config) (*Provider, error) {
 	return cloud.Provider(c.ClusterID), nil
 }
 
-// Capabilities of a cloud that New makes.
+// Capabilities returns the capabilities of the provider that New would create for the spec.
 func Capabilities(s *provisionrv1.SimProvider) provider.Capabilities {
 	lag := defaultConsistency
 	if s.GetConsistency() != nil {

@@ -30,13 +30,13 @@ func newSim(t *testing.T, c sim.Config) *sim.Provider {
 	return p
 }
 
-func launchOf(n int, choice *provisionrv1.Choice) provider.LaunchRequest {
+func launchRequest(n int, choice *provisionrv1.Choice) provider.LaunchRequest {
 	return provider.LaunchRequest{Request: &provisionrv1.LaunchRequest{
 		MachineId: fmt.Sprintf("m-%03d", n), ClusterId: "c", Attempt: 1, Pool: "web", Choice: choice,
 	}}
 }
 
-func count(t *testing.T, p provider.Provider) (n int) {
+func countListed(t *testing.T, p provider.Provider) (n int) {
 	t.Helper()
 	for _, err := range p.List(t.Context()) {
 		if err != nil {
@@ -47,7 +47,8 @@ func count(t *testing.T, p provider.Provider) (n int) {
 	return n
 }
 
-// TestConforms runs the suite on a cloud as New makes it, with buckets a hundred times as large, and machines that live.
+// TestConforms runs the conformance suite on a cloud from New, with a hundred times EC2's rate limits and machines that run until
+// halted.
 func TestConforms(t *testing.T) { providertest.RunVirtual(t, suite) }
 
 func suite(t *testing.T) providertest.Config {
@@ -73,7 +74,8 @@ func suite(t *testing.T) providertest.Config {
 	}
 }
 
-// TestLimits: a provider that keeps the buckets is never refused, whoever calls at once; one that does not is.
+// Concurrent calls are never throttled if the provider's limiter matches the cloud's limits, and are throttled if the cloud is
+// stricter.
 func TestLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newSim(t, sim.Config{})
@@ -82,27 +84,27 @@ func TestLimits(t *testing.T) {
 		var wait sync.WaitGroup
 		for n := range machines {
 			wait.Go(func() {
-				if _, err := p.Launch(t.Context(), launchOf(n, nil)); err != nil {
+				if _, err := p.Launch(t.Context(), launchRequest(n, nil)); err != nil {
 					t.Error(err)
 				}
 			})
 		}
 		wait.Wait()
-		least := launchMinimum(machines, sim.EC2Limits()["launch"])
-		if took := time.Since(began); least != 10*time.Second || took < least || took > least+time.Second {
-			t.Errorf("%d launches took %s; the buckets allow %s", machines, took, least)
+		minimum := launchMinimum(machines, sim.EC2Limits()["launch"])
+		if took := time.Since(began); minimum != 10*time.Second || took < minimum || took > minimum+time.Second {
+			t.Errorf("%d launches took %s; the buckets allow %s", machines, took, minimum)
 		}
 
-		// Another process has a limiter of its own, with full buckets.
-		careless := &sim.Cloud{Limits: map[string]provider.Bucket{"launch": {Size: 1, Rate: 0.1}}}
-		hasty := careless.Provider("c")
-		careless.Limits = map[string]provider.Bucket{"launch": {Size: 1, Rate: 0.01}}
-		if _, err := hasty.Launch(t.Context(), launchOf(0, nil)); err != nil {
+		// Lower the cloud's limit after the provider has created its limiter, so that the provider calls too fast.
+		strictCloud := &sim.Cloud{Limits: map[string]provider.Bucket{"launch": {Size: 1, Rate: 0.1}}}
+		tooFast := strictCloud.Provider("c")
+		strictCloud.Limits = map[string]provider.Bucket{"launch": {Size: 1, Rate: 0.01}}
+		if _, err := tooFast.Launch(t.Context(), launchRequest(0, nil)); err != nil {
 			t.Fatal(err)
 		}
-		_, err := hasty.Launch(t.Context(), launchOf(1, nil))
+		_, err := tooFast.Launch(t.Context(), launchRequest(1, nil))
 		if provider.KindOf(err) != provider.RateLimited || provider.AfterOf(err) < 80*time.Second {
-			t.Errorf("a call too many: %v, wait %s", err, provider.AfterOf(err))
+			t.Errorf("a call over the limit: got %v with a delay of %s, want RateLimited with at least 80 s", err, provider.AfterOf(err))
 		}
 	})
 }
@@ -128,34 +130,34 @@ func TestListsLag(t *testing.T) {
 		cloud := &sim.Cloud{Lag: 10 * time.Second}
 		p := cloud.Provider("c")
 		for n := range 20 {
-			if _, err := p.Launch(t.Context(), launchOf(n, nil)); err != nil {
+			if _, err := p.Launch(t.Context(), launchRequest(n, nil)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		early := count(t, p)
+		early := countListed(t, p)
 		time.Sleep(10 * time.Second)
-		if late := count(t, p); early >= 20 || late != 20 {
-			t.Errorf("%d machines are listed at once, %d at last", early, late)
+		if late := countListed(t, p); early >= 20 || late != 20 {
+			t.Errorf("%d machines are listed at once, %d after the lag; want fewer than 20, then 20", early, late)
 		}
 		if err := p.Terminate(t.Context(), "m-000", ""); err != nil {
 			t.Fatal(err)
 		}
-		early = count(t, p)
+		early = countListed(t, p)
 		time.Sleep(10 * time.Second)
-		if late := count(t, p); early != 20 || late != 19 || len(cloud.Instances()) != 19 {
-			t.Errorf("after a termination %d machines are listed at once, %d at last", early, late)
+		if late := countListed(t, p); early != 20 || late != 19 || len(cloud.Instances()) != 19 {
+			t.Errorf("after a termination %d machines are listed at once, %d after the lag; want 20, then 19", early, late)
 		}
 	})
 }
 
-// TestFaultsRepeat: the same seed breaks the same calls, in whatever order they come.
+// The same seed makes the same calls fail, whatever their order.
 func TestFaultsRepeat(t *testing.T) {
 	outcomes := func(seed uint64, order []int) map[int]string {
 		cloud := &sim.Cloud{Seed: seed, FaultRate: 0.5}
 		p, out := cloud.Provider("c"), map[int]string{}
 		for _, n := range order {
-			_, err := p.Launch(t.Context(), launchOf(n, nil))
-			out[n] = fmt.Sprintf("%v, launched %d", err, cloud.Launched(launchOf(n, nil).Request.MachineId))
+			_, err := p.Launch(t.Context(), launchRequest(n, nil))
+			out[n] = fmt.Sprintf("%v, launched %d", err, cloud.Launched(launchRequest(n, nil).Request.MachineId))
 		}
 		return out
 	}
@@ -176,11 +178,11 @@ func TestFaultsRepeat(t *testing.T) {
 		kinds[o]++
 	}
 	if len(kinds) != 3 {
-		t.Errorf("calls do not fail before, after and not at all: %v", kinds)
+		t.Errorf("outcomes = %v, want three kinds: success, failure before the launch and failure after it", kinds)
 	}
 }
 
-func TestRoomByZoneAndType(t *testing.T) {
+func TestCapacityByZoneAndType(t *testing.T) {
 	cloud := &sim.Cloud{}
 	p := cloud.Provider("c")
 	offer, err := p.Resolve(t.Context(), &provisionrv1.Wish{
@@ -192,8 +194,9 @@ func TestRoomByZoneAndType(t *testing.T) {
 	cloud.SetCapacity("sim-a", "s1.large", 1)
 	cloud.SetCapacity("sim-b", "", 0)
 	refused := 0
+	// The choices are the zones sim-a, sim-b and sim-c. The second launch in sim-a and the launch in sim-b must fail.
 	for n, choice := range []*provisionrv1.Choice{offer.Choices[0], offer.Choices[0], offer.Choices[1], offer.Choices[2]} {
-		if _, err := p.Launch(t.Context(), launchOf(n, choice)); err != nil {
+		if _, err := p.Launch(t.Context(), launchRequest(n, choice)); err != nil {
 			refused++
 			if provider.KindOf(err) != provider.NoCapacity {
 				t.Error(err)
@@ -201,33 +204,35 @@ func TestRoomByZoneAndType(t *testing.T) {
 		}
 	}
 	if refused != 2 || len(cloud.Instances()) != 2 {
-		t.Errorf("%d launches were refused", refused)
+		t.Errorf("%d launches were refused, want 2 refused and 2 launched", refused)
 	}
 }
 
+// Spot machines launch only at a sufficient price, and are reclaimed after a notice.
 func TestSpot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var lives, halted atomic.Int32
+		var booted, halted atomic.Int32
 		cloud := &sim.Cloud{ReclaimPerHour: 1, Boot: func(ctx context.Context, _ sim.Machine) error {
-			lives.Add(1)
+			booted.Add(1)
 			<-ctx.Done()
 			halted.Add(1)
 			return nil
 		}}
 		p := cloud.Provider("c")
 		choice := &provisionrv1.Choice{Type: "s1.small", Zone: "sim-a", Spot: true, MaxPrice: "0.001"}
-		if _, err := p.Launch(t.Context(), launchOf(0, choice)); provider.KindOf(err) != provider.NoCapacity {
-			t.Errorf("a price below the market's: %v", err)
+		if _, err := p.Launch(t.Context(), launchRequest(0, choice)); provider.KindOf(err) != provider.NoCapacity {
+			t.Errorf("a price below the market's: got %v, want NoCapacity", err)
 		}
 		choice.MaxPrice = "0.024"
 		const machines = 10
 		for n := range machines {
-			if _, err := p.Launch(t.Context(), launchOf(n, choice)); err != nil {
+			if _, err := p.Launch(t.Context(), launchRequest(n, choice)); err != nil {
 				t.Fatal(err)
 			}
 		}
+		// Collect notices until all machines are reclaimed.
 		noticed := map[string]time.Time{}
-		for count(t, p) > 0 {
+		for countListed(t, p) > 0 {
 			for i, err := range p.List(t.Context()) {
 				if err != nil {
 					t.Fatal(err)
@@ -239,33 +244,34 @@ func TestSpot(t *testing.T) {
 			time.Sleep(30 * time.Second)
 		}
 		synctest.Wait()
-		if len(noticed) != machines || lives.Load() != machines || halted.Load() != machines {
-			t.Errorf("of %d machines %d had a notice, %d lived, %d halted", machines, len(noticed), lives.Load(), halted.Load())
+		if len(noticed) != machines || booted.Load() != machines || halted.Load() != machines {
+			t.Errorf("of %d machines %d had a notice, %d booted, %d halted; want all", machines, len(noticed), booted.Load(), halted.Load())
 		}
-		if _, err := p.Launch(t.Context(), launchOf(1, choice)); err == nil {
+		if _, err := p.Launch(t.Context(), launchRequest(1, choice)); err == nil {
 			t.Error("a machine that was taken back was launched again")
 		}
 		now := time.Now()
 		spot, later := cloud.Price("sim-a", "s1.small", true, now), cloud.Price("sim-a", "s1.small", true, now.Add(time.Hour))
 		if demand := cloud.Price("sim-a", "s1.small", false, now); spot <= 0 || spot >= demand/2 || spot == later {
-			t.Errorf("prices: spot %f, later %f, on demand %f", spot, later, demand)
+			t.Errorf("prices: spot %f, later %f, on demand %f; want a varying spot price below half of on demand", spot, later, demand)
 		}
 	})
 }
 
-// TestLife follows machines from boot to halt: one by itself, one by a termination, one with the cloud.
-func TestLife(t *testing.T) {
+// Three machines boot and then halt: m-000 by crashing, m-001 by termination, and m-002 when the cloud is closed.
+func TestMachinesBootAndHalt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		died := errors.New("kernel panic")
 		booted := map[string]time.Duration{}
 		began := time.Now()
 		var mu sync.Mutex
-		p := newSim(t, sim.Config{Spec: &provisionrv1.SimProvider{Boot: durationpb.New(5 * time.Second)}, Boot: func(ctx context.Context, m sim.Machine) error {
+		spec := &provisionrv1.SimProvider{Boot: durationpb.New(5 * time.Second)}
+		p := newSim(t, sim.Config{Spec: spec, Boot: func(ctx context.Context, m sim.Machine) error {
 			mu.Lock()
 			booted[m.Request.GetMachineId()] = time.Since(began).Round(time.Second)
 			mu.Unlock()
 			if !m.Address.IsValid() || string(m.UserData) != "seed" {
-				t.Errorf("a machine got address %s and user-data %q", m.Address, m.UserData)
+				t.Errorf("a machine got address %s and user-data %q, want a valid address and seed", m.Address, m.UserData)
 			}
 			if m.Request.GetMachineId() == "m-000" {
 				return died
@@ -281,7 +287,7 @@ func TestLife(t *testing.T) {
 			}
 		})
 		for n := range 3 {
-			request := launchOf(n, nil)
+			request := launchRequest(n, nil)
 			request.UserData = []byte("seed")
 			if _, err := p.Launch(t.Context(), request); err != nil {
 				t.Fatal(err)
@@ -295,46 +301,49 @@ func TestLife(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if err != nil || len(booted) != 3 || booted["m-000"] != 5*time.Second {
-			t.Errorf("booted %v, console %v", booted, err)
+			t.Errorf("booted %v, console error %v; want three machines, the first after 5 s", booted, err)
 		}
 		if want := "booting m-000\nthe machine halted: kernel panic\n"; text != want {
-			t.Errorf("console %q", text)
+			t.Errorf("console = %q, want %q", text, want)
 		}
+		wantStates := map[string]provider.State{"m-000": provider.Stopped, "m-002": provider.Running}
 		for i, err := range p.List(t.Context()) {
-			if err != nil || i.MachineID == "m-000" && i.State != provider.Stopped || i.MachineID == "m-002" && i.State != provider.Running {
-				t.Errorf("%v: %v", i, err)
+			if err != nil {
+				t.Errorf("List: %v", err)
+			} else if want, ok := wantStates[i.MachineID]; ok && i.State != want {
+				t.Errorf("machine %s is %s, want %s", i.MachineID, i.State, want)
 			}
 		}
 		cancel()
 		running.Wait()
-		if _, err := p.Launch(t.Context(), launchOf(9, nil)); err == nil {
+		if _, err := p.Launch(t.Context(), launchRequest(9, nil)); err == nil {
 			t.Error("a closed cloud launches")
 		}
 	})
 }
 
-// TestEverythingBreaks: whoever repeats what failed gets one machine each in the end, and none.
-func TestEverythingBreaks(t *testing.T) {
+// Even if most calls fail, retrying launches each machine exactly once, and retrying terminates them all.
+func TestRetriesAreIdempotentUnderFaults(t *testing.T) {
 	cloud := &sim.Cloud{Seed: 3, FaultRate: 0.6}
 	p := cloud.Provider("c")
-	again := func(f func() error) {
+	retry := func(f func() error) {
 		for f() != nil {
 		}
 	}
 	for n := range 50 {
-		again(func() error {
-			_, err := p.Launch(t.Context(), launchOf(n, nil))
+		retry(func() error {
+			_, err := p.Launch(t.Context(), launchRequest(n, nil))
 			return err
 		})
-		if cloud.Launched(launchOf(n, nil).Request.MachineId) != 1 {
+		if cloud.Launched(launchRequest(n, nil).Request.MachineId) != 1 {
 			t.Errorf("machine %d was launched twice", n)
 		}
 	}
 	for n := range 50 {
-		again(func() error { return p.Terminate(t.Context(), launchOf(n, nil).Request.MachineId, "") })
+		retry(func() error { return p.Terminate(t.Context(), launchRequest(n, nil).Request.MachineId, "") })
 	}
 	if left := cloud.Instances(); len(left) > 0 {
-		t.Errorf("%d machines are left", len(left))
+		t.Errorf("%d machines are left, want none", len(left))
 	}
 }
 
