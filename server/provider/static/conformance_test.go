@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
-// records are what the control loop commits before it calls a provider; all is as it is there, but for the log.
+// records is an in-memory substitute for the cluster's machine records, from which the static provider derives its instances.
 type records struct {
 	mu       sync.Mutex
 	machines map[string]*provisionrv1.Machine
@@ -28,19 +28,19 @@ func (r *records) all() iter.Seq[*provisionrv1.Machine] {
 	return slices.Values(slices.Collect(maps.Values(r.machines)))
 }
 
-func (r *records) one(id string) *provisionrv1.Machine {
+func (r *records) get(id string) *provisionrv1.Machine {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.machines[id]
 }
 
-// loop is a provider under a control loop: intent first, then the call.
-type loop struct {
+// recordingProvider wraps the static provider and plays the control loop's part: it updates a machine's record before each call.
+type recordingProvider struct {
 	*static.Provider
 	records *records
 }
 
-func (l loop) Launch(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
+func (l recordingProvider) Launch(ctx context.Context, request provider.LaunchRequest) (provider.Instance, error) {
 	id := request.Request.GetMachineId()
 	l.records.mu.Lock()
 	if id != "" && l.records.machines[id] == nil {
@@ -48,7 +48,7 @@ func (l loop) Launch(ctx context.Context, request provider.LaunchRequest) (provi
 			Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Provider: "metal"},
 			Status: &provisionrv1.MachineStatus{
 				Phase: provisionrv1.Phase_PHASE_LAUNCHING, Launch: request.Request, Address: request.Request.GetAddress(),
-				// Its agent joins at once: nobody has to go to a suite's machines.
+				// Pretend that the agent has joined, because nobody adopts the suite's machines.
 				SessionSeen: true,
 			},
 		}
@@ -56,7 +56,7 @@ func (l loop) Launch(ctx context.Context, request provider.LaunchRequest) (provi
 	l.records.mu.Unlock()
 	i, err := l.Provider.Launch(ctx, request)
 	if provider.KindOf(err) == provider.Invalid {
-		// What can never be is given up; the suite tries the same machine again.
+		// Drop the record of a rejected launch, because the suite retries with the same machine ID.
 		l.records.mu.Lock()
 		delete(l.records.machines, id)
 		l.records.mu.Unlock()
@@ -64,12 +64,12 @@ func (l loop) Launch(ctx context.Context, request provider.LaunchRequest) (provi
 	return i, err
 }
 
-func (l loop) Terminate(ctx context.Context, id, providerID string) error {
-	l.end(id)
+func (l recordingProvider) Terminate(ctx context.Context, id, providerID string) error {
+	l.markTerminating(id)
 	return l.Provider.Terminate(ctx, id, providerID)
 }
 
-func (l loop) end(id string) {
+func (l recordingProvider) markTerminating(id string) {
 	l.records.mu.Lock()
 	defer l.records.mu.Unlock()
 	if m := l.records.machines[id]; m != nil {
@@ -82,7 +82,7 @@ func (l loop) end(id string) {
 func TestConformance(t *testing.T) {
 	var mu sync.Mutex
 	clusters := map[string]*records{}
-	without := map[providertest.Case]string{}
+	skipReasons := map[providertest.Case]string{}
 	for reason, cases := range map[string][]providertest.Case{
 		"a person brings what machines there are: there are no types, images, prices or quota": {
 			providertest.ResolveType, providertest.ResolveSpot, providertest.ResolveTypos, providertest.PartialBatch,
@@ -103,7 +103,7 @@ func TestConformance(t *testing.T) {
 		},
 	} {
 		for _, c := range cases {
-			without[c] = reason
+			skipReasons[c] = reason
 		}
 	}
 	providertest.Run(t, providertest.Config{
@@ -115,12 +115,12 @@ func TestConformance(t *testing.T) {
 				clusters[cluster] = &records{machines: map[string]*provisionrv1.Machine{}}
 			}
 			r := clusters[cluster]
-			p, err := static.New(static.Config{Name: "metal", Machines: r.all, Machine: r.one})
+			p, err := static.New(static.Config{Name: "metal", Machines: r.all, Machine: r.get})
 			if err != nil {
 				t.Fatal(err)
 			}
-			return loop{p, r}
+			return recordingProvider{p, r}
 		},
-		Without: without,
+		Without: skipReasons,
 	})
 }

@@ -1,5 +1,5 @@
 // Package static is the provider for existing machines: bare metal, or machines created by hand or by another tool. It launches and
-// deletes nothing; a user runs one line on the machine (`provisionr machine adopt`), and its agent joins as any other.
+// deletes nothing; a user runs one line on the machine (`provisionr machine adopt`), and its agent joins like any other.
 //
 // The machine records are the source of truth, since there is no API to query:
 //

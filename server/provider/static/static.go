@@ -18,13 +18,14 @@ const userDataLimit = 64 << 10
 type Config struct {
 	// Name of the Provider object.
 	Name string
-	// Machines yields this member's current records of all machines.
+	// Machines yields this server's current records of all machines.
 	Machines func() iter.Seq[*provisionrv1.Machine]
-	// Machine returns one of them by its ID, or nil.
+	// Machine returns the record of the machine with the given ID, or nil.
 	Machine func(id string) *provisionrv1.Machine
 }
 
-// Provider has the machines that were adopted. It is safe for concurrent use.
+// Provider manages existing machines that users have adopted into a pool. It has no API to call, so it derives its instances from the
+// cluster's own machine records. It is safe for concurrent use.
 type Provider struct{ config Config }
 
 var _ provider.Provider = (*Provider)(nil)
@@ -76,7 +77,7 @@ func instance(m *provisionrv1.Machine) provider.Instance {
 	return i
 }
 
-// Resolve implements provider.Provider. Any machine is accepted, and is proven after it joins.
+// Resolve implements provider.Provider. It accepts any requirements, because a machine is verified only after it has joined.
 func (p *Provider) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	return &provisionrv1.Offer{
 		Choices: []*provisionrv1.Choice{{
@@ -102,13 +103,15 @@ func (p *Provider) Launch(_ context.Context, r provider.LaunchRequest) (provider
 // Terminate implements provider.Provider. It leaves the machine untouched; the servers reject its agent from now on.
 func (p *Provider) Terminate(context.Context, string, string) error { return nil }
 
-// Prune implements provider.Provider: two machines with one identity are quarantined where they connect.
+// Prune implements provider.Provider. It does nothing: if two machines share an identity, the servers quarantine them when they
+// connect.
 func (p *Provider) Prune(context.Context, string, string) error { return nil }
 
 // EnsureNetwork implements provider.Provider. It returns the specification unchanged.
 func (p *Provider) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	if _, err := netip.ParsePrefix(n.GetSpec().GetCidr()); err != nil {
-		return nil, provider.Errorf(provider.Invalid, "network %s needs its range: it cannot be discovered from adopted machines: %w", n.GetMetadata().GetName(), err)
+		return nil, provider.Errorf(provider.Invalid, "network %s needs its range: it cannot be discovered from adopted machines: %w",
+			n.GetMetadata().GetName(), err)
 	}
 	return proto.CloneOf(n.GetSpec()), nil
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
-func machine(id, of string, phase provisionrv1.Phase, change func(*provisionrv1.MachineStatus)) *provisionrv1.Machine {
+func machine(id, providerName string, phase provisionrv1.Phase, change func(*provisionrv1.MachineStatus)) *provisionrv1.Machine {
 	m := &provisionrv1.Machine{
-		Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Provider: of},
+		Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Provider: providerName},
 		Status: &provisionrv1.MachineStatus{Phase: phase, Launch: &provisionrv1.LaunchRequest{MachineId: id}},
 	}
 	if change != nil {
@@ -31,18 +31,20 @@ func newProvider(t *testing.T, machines ...*provisionrv1.Machine) *static.Provid
 		r.machines[m.GetMetadata().GetName()] = m
 	}
 	all := func() iter.Seq[*provisionrv1.Machine] { return slices.Values(machines) }
-	p, err := static.New(static.Config{Name: "metal", Machines: all, Machine: r.one})
+	p, err := static.New(static.Config{Name: "metal", Machines: all, Machine: r.get})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-// What exists is what the records say, and only this provider's.
+// List shows the machines whose records belong to this provider, have a launch request and are not terminating or gone.
 func TestListFollowsTheRecords(t *testing.T) {
 	p := newProvider(t,
 		machine("m-waits", "metal", provisionrv1.Phase_PHASE_BOOTING, nil),
-		machine("m-runs", "metal", provisionrv1.Phase_PHASE_READY, func(s *provisionrv1.MachineStatus) { s.Address, s.SessionSeen = "192.0.2.7", true }),
+		machine("m-runs", "metal", provisionrv1.Phase_PHASE_READY, func(s *provisionrv1.MachineStatus) {
+			s.Address, s.SessionSeen = "192.0.2.7", true
+		}),
 		machine("m-silent", "metal", provisionrv1.Phase_PHASE_UNREACHABLE, func(s *provisionrv1.MachineStatus) { s.SessionSeen = true }),
 		machine("m-pending", "metal", provisionrv1.Phase_PHASE_PENDING, func(s *provisionrv1.MachineStatus) { s.Launch = nil }),
 		machine("m-leaving", "metal", provisionrv1.Phase_PHASE_TERMINATING, nil),
@@ -62,11 +64,11 @@ func TestListFollowsTheRecords(t *testing.T) {
 		{MachineID: "m-silent", ProviderID: "m-silent", State: provider.Running},
 	}
 	if diff := cmp.Diff(want, got, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
-		t.Error(diff)
+		t.Errorf("instances (-want +got):\n%s", diff)
 	}
 }
 
-func TestLaunch(t *testing.T) {
+func TestLaunchNeedsALiveRecord(t *testing.T) {
 	p := newProvider(t,
 		machine("m-new", "metal", provisionrv1.Phase_PHASE_LAUNCHING, nil),
 		machine("m-leaving", "metal", provisionrv1.Phase_PHASE_TERMINATING, nil),
@@ -77,18 +79,18 @@ func TestLaunch(t *testing.T) {
 	for range 2 {
 		i, err := launch("m-new")
 		if err != nil || i.State != provider.Starting || i.Address.IsValid() || i.ProviderID != "m-new" {
-			t.Errorf("%+v, %v", i, err)
+			t.Errorf("Launch = %+v, %v; want m-new starting, without an address", i, err)
 		}
 	}
 	for id, kind := range map[string]provider.ErrorKind{"m-leaving": provider.Unknown, "m-never": provider.Unknown, "": provider.Invalid} {
 		if _, err := launch(id); provider.KindOf(err) != kind {
-			t.Errorf("launch of %q: %v", id, err)
+			t.Errorf("launch of %q: got %v, want %s", id, err, kind)
 		}
 	}
 }
 
-// Nothing here reaches a machine: terminate of anything is success, and there is no console.
-func TestTheRest(t *testing.T) {
+// The remaining methods work without any machine: Terminate and Prune always succeed, and the others only check or echo their input.
+func TestMethodsWithoutMachines(t *testing.T) {
 	p := newProvider(t)
 	if err := p.Terminate(t.Context(), "m-never", ""); err != nil {
 		t.Error(err)
@@ -97,24 +99,24 @@ func TestTheRest(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := p.Console(t.Context(), "m-1", ""); provider.KindOf(err) != provider.NotFound {
-		t.Error(err)
+		t.Errorf("Console of an unknown machine: got %v, want NotFound", err)
 	}
 	network := &provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "dc"}, Spec: &provisionrv1.NetworkSpec{Cidr: "192.0.2.0/24"}}
 	if spec, err := p.EnsureNetwork(t.Context(), network); err != nil || spec.GetCidr() != "192.0.2.0/24" {
-		t.Error(spec, err)
+		t.Errorf("EnsureNetwork = %v, %v; want the range unchanged", spec, err)
 	}
 	network.Spec.Cidr = ""
 	if _, err := p.EnsureNetwork(t.Context(), network); provider.KindOf(err) != provider.Invalid {
-		t.Error(err)
+		t.Errorf("EnsureNetwork without a range: got %v, want Invalid", err)
 	}
 	offer, err := p.Resolve(t.Context(), &provisionrv1.Wish{Hardware: &provisionrv1.Hardware{Cpus: 4}})
 	if err != nil || len(offer.Choices) != 1 || offer.Choices[0].Cpus != 4 || len(offer.Warnings) != 1 {
-		t.Error(offer, err)
+		t.Errorf("Resolve = %v, %v; want one choice with 4 CPUs and one warning", offer, err)
 	}
 	if c := p.Capabilities(); !c.Adopted || c.HostBound || c.ManagedAddresses {
-		t.Errorf("%+v", c)
+		t.Errorf("Capabilities = %+v, want Adopted but neither HostBound nor ManagedAddresses", c)
 	}
 	if _, err := static.New(static.Config{}); err == nil {
-		t.Error("made without a configuration")
+		t.Error("New accepted an empty configuration")
 	}
 }
