@@ -76,6 +76,7 @@ nav:
       - reference/permissions.md
       - reference/templates.md
       - reference/workflows.md
+      - reference/backups.md
       - reference/api.md
       - reference/events.md
       - reference/metrics.md
