@@ -13,12 +13,13 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// piece is the number of bytes in one message of Fetch.
-const piece = 32 << 10
+// fetchChunkSize is the maximum number of bytes of content in one response of Fetch.
+const fetchChunkSize = 32 << 10
 
-// Confirm implements agentv1.AgentServiceServer.
+// Confirm implements agentv1.AgentServiceServer. An agent calls it to learn whether its ports can be reached from outside. The fake
+// probes nothing: it reports every port as reachable, unless s.Reach is set.
 func (s *Server) Confirm(ctx context.Context, r *agentv1.ConfirmRequest) (*agentv1.ConfirmResponse, error) {
-	if _, err := caller(ctx); err != nil {
+	if _, err := clientCertificate(ctx); err != nil {
 		return nil, err
 	}
 	s.Lock()
@@ -26,22 +27,22 @@ func (s *Server) Confirm(ctx context.Context, r *agentv1.ConfirmRequest) (*agent
 	s.Confirms++
 	reply := &agentv1.ConfirmResponse{}
 	for _, port := range r.Ports {
-		one := &agentv1.Reach{Observer: "s1", Address: "127.0.0.1", Greeting: MachineID}
+		reach := &agentv1.Reach{Observer: "s1", Address: "127.0.0.1", Greeting: MachineID}
 		if port == 22 {
-			one.Greeting = "SSH-2.0-test"
+			reach.Greeting = "SSH-2.0-test"
 		}
 		if s.Reach != nil {
-			one = s.Reach(port)
+			reach = s.Reach(port)
 		}
-		one.Port = port
-		reply.Reached = append(reply.Reached, one)
+		reach.Port = port
+		reply.Reached = append(reply.Reached, reach)
 	}
 	return reply, nil
 }
 
-// Secrets implements agentv1.AgentServiceServer.
+// Secrets implements agentv1.AgentServiceServer. It returns the requested secrets from s.Values.
 func (s *Server) Secrets(ctx context.Context, r *agentv1.SecretsRequest) (*agentv1.SecretsResponse, error) {
-	if _, err := caller(ctx); err != nil {
+	if _, err := clientCertificate(ctx); err != nil {
 		return nil, err
 	}
 	s.Lock()
@@ -60,9 +61,10 @@ func (s *Server) Secrets(ctx context.Context, r *agentv1.SecretsRequest) (*agent
 	return reply, nil
 }
 
-// CertifyHost implements agentv1.AgentServiceServer. A certificate is its key with a word before it.
+// CertifyHost implements agentv1.AgentServiceServer. In place of a real SSH host certificate, it returns the text "certified KEY" for
+// each key.
 func (s *Server) CertifyHost(ctx context.Context, r *agentv1.CertifyHostRequest) (*agentv1.CertifyHostResponse, error) {
-	if _, err := caller(ctx); err != nil {
+	if _, err := clientCertificate(ctx); err != nil {
 		return nil, err
 	}
 	reply := &agentv1.CertifyHostResponse{RenewAt: timestamppb.New(s.now().Add(15 * 24 * time.Hour))}
@@ -72,9 +74,9 @@ func (s *Server) CertifyHost(ctx context.Context, r *agentv1.CertifyHostRequest)
 	return reply, nil
 }
 
-// Fetch implements agentv1.AgentServiceServer.
+// Fetch implements agentv1.AgentServiceServer. It streams a program from s.Programs. Only the first response includes the total size.
 func (s *Server) Fetch(r *agentv1.FetchRequest, stream grpc.ServerStreamingServer[agentv1.FetchResponse]) error {
-	if _, err := caller(stream.Context()); err != nil {
+	if _, err := clientCertificate(stream.Context()); err != nil {
 		return err
 	}
 	var sum [sha256.Size]byte
@@ -87,7 +89,7 @@ func (s *Server) Fetch(r *agentv1.FetchRequest, stream grpc.ServerStreamingServe
 	}
 	size := uint64(len(content))
 	for content = content[r.Offset:]; len(content) > 0; {
-		n := min(piece, len(content))
+		n := min(fetchChunkSize, len(content))
 		if err := stream.Send(&agentv1.FetchResponse{Data: content[:n], Size: size}); err != nil {
 			return err
 		}

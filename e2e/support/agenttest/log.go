@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// Log is a logger's handler that lets a test wait for a line. The zero value is ready.
+// Log collects log output, so that a test can wait for a line to be logged. The zero value is ready to use.
 type Log struct {
-	mu    sync.Mutex
-	lines []string
-	more  chan struct{}
+	mu      sync.Mutex
+	lines   []string
+	written chan struct{} // closed by the next Write, to wake the callers of Wait
 }
 
 // Logger returns a logger that writes to the log.
@@ -25,14 +25,14 @@ func (l *Log) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lines = append(l.lines, string(p))
-	if l.more != nil {
-		close(l.more)
-		l.more = nil
+	if l.written != nil {
+		close(l.written)
+		l.written = nil
 	}
 	return len(p), nil
 }
 
-// Wait waits for a line that holds every word, and returns it.
+// Wait waits for a line that contains all the given words, and returns it. It fails the test if ctx ends first.
 func (l *Log) Wait(ctx context.Context, t testing.TB, words ...string) string {
 	t.Helper()
 	for {
@@ -43,13 +43,13 @@ func (l *Log) Wait(ctx context.Context, t testing.TB, words ...string) string {
 				return line
 			}
 		}
-		if l.more == nil {
-			l.more = make(chan struct{})
+		if l.written == nil {
+			l.written = make(chan struct{})
 		}
-		more := l.more
+		written := l.written
 		l.mu.Unlock()
 		select {
-		case <-more:
+		case <-written:
 		case <-ctx.Done():
 			t.Fatalf("no line with %q in:\n%s", words, l)
 		}

@@ -39,34 +39,35 @@ const (
 // Grace is how long after its expiry a certificate may still be renewed.
 const Grace = 30 * 24 * time.Hour
 
-// Server is a server of one cluster. Change its fields under Lock.
+// Server is a fake Provisionr server for tests of the agent. It issues real certificates, and passes each session to the test, which
+// plays the server's side. Call Lock before changing its fields.
 type Server struct {
 	agentv1.UnimplementedAgentServiceServer
 	sync.Mutex
 
-	// Authority that certificates are issued with.
+	// Authority issues the certificates.
 	Authority *pki.Authority
-	// TTL of issued certificates. Now is the server's clock.
+	// TTL is the lifetime of agents' certificates. Now is the server's clock.
 	TTL time.Duration
 	Now func() time.Time
-	// Trust is what Join, Renew and Welcome carry.
+	// Trust contains the cluster's root certificates and endpoints. It is sent in the responses to Join and Renew, and in Welcome.
 	Trust *agentv1.Trust
 	// Refuse, if set, is the error of every Join.
 	Refuse error
-	// Joins and Renewals count the calls that were answered with a certificate; keys are their fingerprints.
+	// Joins and Renewals count the accepted calls of Join and Renew. Keys lists the fingerprints of the public keys in those calls.
 	Joins, Renewals int
 	Keys            []string
-	// Reach answers each port of Confirm. Nil reports every port as reachable from a server.
+	// Reach returns Confirm's result for one port. If it is nil, every port is reported as reachable from a server.
 	Reach func(port uint32) *agentv1.Reach
 	// Values holds secrets by name. Requests for others are denied.
 	Values map[string][]byte
 	// OnSecrets is called for each request for secrets, if it is set.
 	OnSecrets func()
-	// Programs that Fetch streams, by SHA-256.
+	// Programs contains the files that Fetch streams, keyed by SHA-256.
 	Programs map[[sha256.Size]byte][]byte
 	// Confirms counts the calls of Confirm.
 	Confirms int
-	// Sessions get each new stream after its Hello.
+	// Sessions receives each new session, after the agent has sent its Hello.
 	Sessions chan *Session
 
 	Addr   string
@@ -81,7 +82,7 @@ type Session struct {
 	end chan error
 }
 
-// Give sends a message. It may be called by one goroutine at a time.
+// Give sends a message to the agent. It must not be called concurrently.
 func (s *Session) Give(t testing.TB, m *agentv1.ServerMessage) {
 	t.Helper()
 	if err := s.Send(m); err != nil {
@@ -102,7 +103,7 @@ func (s *Session) Next(t testing.TB) *agentv1.AgentMessage {
 // End ends the session from the server's side.
 func (s *Session) End(err error) { s.end <- err }
 
-// New returns a server that listens on loopback until the test ends. Authority may be nil for a new one.
+// New returns a server that listens on loopback until the test ends. If authority is nil, New creates a certificate authority.
 func New(t testing.TB, authority *pki.Authority) *Server {
 	t.Helper()
 	if authority == nil {
@@ -124,7 +125,9 @@ func New(t testing.TB, authority *pki.Authority) *Server {
 
 func (s *Server) serverCert(t testing.TB, key *ecdsa.PrivateKey, now time.Time) *tls.Certificate {
 	t.Helper()
-	leaf, err := s.Authority.Issue(pki.Leaf{ID: pki.ID{Cluster: Cluster, Kind: pki.Server, Name: "s1"}, Key: &key.PublicKey, TTL: pki.ServerTTL}, now)
+	leaf, err := s.Authority.Issue(pki.Leaf{
+		ID: pki.ID{Cluster: Cluster, Kind: pki.Server, Name: "s1"}, Key: &key.PublicKey, TTL: pki.ServerTTL,
+	}, now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +138,7 @@ func (s *Server) serverCert(t testing.TB, key *ecdsa.PrivateKey, now time.Time) 
 	return cert
 }
 
-// SetClock moves the server's clock by an offset, and gives it a certificate of that time.
+// SetClock sets the server's clock to the real time plus offset, and gives the server a certificate that is valid at that time.
 func (s *Server) SetClock(t testing.TB, offset time.Duration) {
 	t.Helper()
 	key, err := pki.NewKey()
@@ -209,7 +212,7 @@ func (s *Server) Join(_ context.Context, r *agentv1.JoinRequest) (*agentv1.JoinR
 
 // Renew implements agentv1.AgentServiceServer.
 func (s *Server) Renew(ctx context.Context, r *agentv1.RenewRequest) (*agentv1.JoinResponse, error) {
-	if _, err := caller(ctx); err != nil {
+	if _, err := clientCertificate(ctx); err != nil {
 		return nil, err
 	}
 	s.Lock()
@@ -223,11 +226,11 @@ func (s *Server) issue(csr []byte) (*agentv1.JoinResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	print, err := pki.Fingerprint(key)
+	fingerprint, err := pki.Fingerprint(key)
 	if err != nil {
 		return nil, err
 	}
-	s.Keys = append(s.Keys, print)
+	s.Keys = append(s.Keys, fingerprint)
 	cert, err := s.Authority.Issue(pki.Leaf{ID: pki.ID{Cluster: Cluster, Kind: pki.Agent, Name: MachineID}, Key: key, TTL: s.TTL}, s.Now())
 	if err != nil {
 		return nil, err
@@ -237,7 +240,7 @@ func (s *Server) issue(csr []byte) (*agentv1.JoinResponse, error) {
 
 // Session implements agentv1.AgentServiceServer.
 func (s *Server) Session(stream grpc.BidiStreamingServer[agentv1.AgentMessage, agentv1.ServerMessage]) error {
-	cert, err := caller(stream.Context())
+	cert, err := clientCertificate(stream.Context())
 	if err != nil {
 		return err
 	}
@@ -264,7 +267,7 @@ func (s *Server) Session(stream grpc.BidiStreamingServer[agentv1.AgentMessage, a
 	}
 }
 
-func caller(ctx context.Context) (*x509.Certificate, error) {
+func clientCertificate(ctx context.Context) (*x509.Certificate, error) {
 	p, ok := peer.FromContext(ctx)
 	if info, is := p.AuthInfo.(credentials.TLSInfo); ok && is && len(info.State.PeerCertificates) > 0 {
 		return info.State.PeerCertificates[0], nil
@@ -272,7 +275,8 @@ func caller(ctx context.Context) (*x509.Certificate, error) {
 	return nil, errs.New(errs.Unauthenticated, "no client certificate")
 }
 
-// Bootstrap writes the bootstrap file of the machine below the host's root. It pins the authority of s.
+// Bootstrap writes /etc/provisionr/bootstrap.json under h.Root. The file tells an agent to join s with the given token, and pins the
+// certificate authority of s.
 func (s *Server) Bootstrap(t testing.TB, h host.Host, token string) {
 	t.Helper()
 	data, err := json.Marshal(identity.Bootstrap{
@@ -291,11 +295,15 @@ func (s *Server) Bootstrap(t testing.TB, h host.Host, token string) {
 	}
 }
 
-// Desired returns a desired state with its components, whose pool is as given and named p.
+// Desired builds the desired state of the machine p-1, and returns it with its two components: the machine and the given pool. It sets
+// the pool's name to "p".
 func Desired(t testing.TB, pool *agentv1.PoolComponent) (*agentv1.Desired, []*agentv1.Component) {
 	t.Helper()
 	pool.Name = "p"
-	machine := &agentv1.MachineComponent{MachineId: MachineID, Name: "p-1", Fqdn: "p-1.provisionr.internal", Index: 1, Pool: "p", Domain: "provisionr.internal", Address: "127.0.0.1"}
+	machine := &agentv1.MachineComponent{
+		MachineId: MachineID, Name: "p-1", Fqdn: "p-1.provisionr.internal", Index: 1,
+		Pool: "p", Domain: "provisionr.internal", Address: "127.0.0.1",
+	}
 	d := &agentv1.Desired{PoolGeneration: 1}
 	sum := sha256.New()
 	var components []*agentv1.Component
