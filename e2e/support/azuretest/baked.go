@@ -13,34 +13,35 @@ import (
 	computefake "github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9/fake"
 )
 
-// managed is a managed image that was made from a VM.
-type managed struct {
+// managedImage is an Azure managed image that was captured from a VM.
+type managedImage struct {
 	compute.Image
-	// boots is what its VMs depend on. It has lost the source's NVMe, and kept its plan.
-	boots image
-	plan  string
-	// disk names the root disk that it was made of.
+	// traits and plan determine which VMs can boot the image. It inherits the source image's purchase plan, but not its NVMe support.
+	traits image
+	plan   string
+	// disk is the name of the root disk that the image was captured from.
 	disk string
 }
 
-// PowerOff shuts a VM down from within, which leaves it allocated. It reports whether the VM exists.
+// PowerOff simulates a shutdown by the guest, which leaves the VM allocated. It reports whether the VM exists.
 func (s *Server) PowerOff(name string) bool {
 	return s.ChangeVM(name, func(vm *VM) { vm.Power = "stopped" })
 }
 
-// Managed counts the managed images that calls have made.
+// Managed returns the number of managed images.
 func (s *Server) Managed() int {
 	defer s.lock()()
-	return len(s.managed.rows)
+	return len(s.managedImages.rows)
 }
 
-// source returns what a reference boots from, and the name of its plan.
-func (s *Server) source(ref compute.ImageReference) (i image, plan string, ok bool) {
-	if m := s.managed.find(val(ref.ID)); m != nil {
-		return m.boots, m.plan, *m.Properties.ProvisioningState == "Succeeded"
+// findImage looks up a managed or marketplace image, and returns its traits and the name of its purchase plan. ok is false if the image
+// does not exist or is not ready.
+func (s *Server) findImage(ref compute.ImageReference) (i image, plan string, ok bool) {
+	if m := s.managedImages.find(deref(ref.ID)); m != nil {
+		return m.traits, m.plan, *m.Properties.ProvisioningState == "Succeeded"
 	}
-	i, ok = images[strings.ToLower(val(ref.Publisher)+":"+val(ref.Offer)+":"+val(ref.SKU))]
-	return i, val(ref.SKU), ok && (val(ref.Version) == OldVersion || val(ref.Version) == NewVersion)
+	i, ok = images[strings.ToLower(deref(ref.Publisher)+":"+deref(ref.Offer)+":"+deref(ref.SKU))]
+	return i, deref(ref.SKU), ok && (deref(ref.Version) == OldVersion || deref(ref.Version) == NewVersion)
 }
 
 func (c *call) deallocate(name string) error {
@@ -49,7 +50,7 @@ func (c *call) deallocate(name string) error {
 	}
 	vm := c.vms.find(name)
 	vm.Power = "deallocating"
-	c.then(func() { vm.Power = "deallocated" })
+	c.finishLater(func() { vm.Power = "deallocated" })
 	return nil
 }
 
@@ -59,36 +60,39 @@ func (c *call) generalize(name string) error {
 	case err != nil:
 		return err
 	case vm.Power != "stopped" && vm.Power != "deallocated":
-		return refuse(http.StatusConflict, "OperationNotAllowed", "VM %s must be stopped before it is generalized.", name)
+		return newAPIError(http.StatusConflict, "OperationNotAllowed", "VM %s must be stopped before it is generalized.", name)
 	}
 	c.vms.find(name).generalized = true
 	return nil
 }
 
-// putImage assumes Trusted Launch for a VM of generation 2 that names no security type, as Azure's default may have it.
+// putImage creates a managed image from a deallocated, generalized VM. A generation 2 VM without a security type is treated as using
+// Trusted Launch, because Azure may default to that.
 func (c *call) putImage(name string, i *compute.Image) error {
-	vm, err := c.vms.get(val(val(val(i.Properties).SourceVirtualMachine).ID))
-	linked := c.needs("LinkedAuthorizationFailed", "Microsoft.Compute/virtualMachines/write")
-	if err := cmp.Or(err, linked, checkResource(name, i.Location, i.Tags)); err != nil {
+	vm, err := c.vms.get(deref(deref(deref(i.Properties).SourceVirtualMachine).ID))
+	permissionErr := c.checkPermissions("LinkedAuthorizationFailed", "Microsoft.Compute/virtualMachines/write")
+	if err := cmp.Or(err, permissionErr, checkResource(name, i.Location, i.Tags)); err != nil {
 		return err
 	}
-	standard := val(val(vm.Properties.SecurityProfile).SecurityType) == compute.SecurityTypesStandard
+	standard := deref(deref(vm.Properties.SecurityProfile).SecurityType) == compute.SecurityTypesStandard
 	switch {
 	case !vm.generalized || vm.Power != "deallocated":
 		return errors.New("the VM is not deallocated and generalized")
-	case vm.boots.architecture != "x64", vm.boots.generation == "V2" && !standard:
+	case vm.imageTraits.architecture != "x64", vm.imageTraits.generation == "V2" && !standard:
 		return errors.New("a managed image can be neither for Arm64 nor of a VM with Trusted Launch")
-	case string(cmp.Or(val(i.Properties.HyperVGeneration), "V1")) != vm.boots.generation:
+	case string(cmp.Or(deref(i.Properties.HyperVGeneration), "V1")) != vm.imageTraits.generation:
 		return errors.New("the image's generation is not that of the VM")
 	}
-	m := &managed{Image: *i, boots: vm.boots, plan: val(val(vm.Plan).Name), disk: *vm.Properties.StorageProfile.OSDisk.Name}
-	m.boots.controllers, m.boots.gib = "", cmp.Or(val(vm.Properties.StorageProfile.OSDisk.DiskSizeGB), vm.boots.gib)
-	m.Name, m.ID, m.Properties.ProvisioningState = &name, idOf("Microsoft.Compute/images", name), new("Creating")
+	m := &managedImage{Image: *i, traits: vm.imageTraits, plan: deref(deref(vm.Plan).Name), disk: *vm.Properties.StorageProfile.OSDisk.Name}
+	m.traits.controllers = ""
+	m.traits.gib = cmp.Or(deref(vm.Properties.StorageProfile.OSDisk.DiskSizeGB), vm.imageTraits.gib)
+	m.Name, m.ID = &name, idOf("Microsoft.Compute/images", name)
+	m.Properties.ProvisioningState = new("Creating")
 	m.Properties.StorageProfile = &compute.ImageStorageProfile{OSDisk: &compute.ImageOSDisk{
-		OSType: new(compute.OperatingSystemTypesLinux), OSState: new(compute.OperatingSystemStateTypesGeneralized), DiskSizeGB: &m.boots.gib,
+		OSType: new(compute.OperatingSystemTypesLinux), OSState: new(compute.OperatingSystemStateTypesGeneralized), DiskSizeGB: &m.traits.gib,
 	}}
-	c.managed.put(name, m, time.Now())
-	c.then(func() { m.Properties.ProvisioningState = new("Succeeded") })
+	c.managedImages.put(name, m, time.Now())
+	c.finishLater(func() { m.Properties.ProvisioningState = new("Succeeded") })
 	*i = m.Image
 	return nil
 }
@@ -98,34 +102,34 @@ func (c *call) imageServer() transport {
 		Get: func(
 			_ context.Context, _, name string, _ *compute.ImagesClientGetOptions,
 		) (azfake.Responder[compute.ImagesClientGetResponse], failure) {
-			m, err := c.managed.get(name)
-			return answer(compute.ImagesClientGetResponse{Image: m.Image}, err)
+			m, err := c.managedImages.get(name)
+			return syncResponse(compute.ImagesClientGetResponse{Image: m.Image}, err)
 		},
 		NewListByResourceGroupPager: func(
 			_ string, _ *compute.ImagesClientListByResourceGroupOptions,
 		) azfake.PagerResponder[compute.ImagesClientListByResourceGroupResponse] {
 			var r compute.ImagesClientListByResourceGroupResponse
-			all, next := c.managed.page(c)
+			all, next := c.managedImages.page(c)
 			r.Value, r.NextLink = []*compute.Image{}, next
 			for _, m := range all {
 				r.Value = append(r.Value, &m.Image)
 			}
-			return page(r, nil)
+			return pageResponse(r, nil)
 		},
 		BeginCreateOrUpdate: func(
 			_ context.Context, _, name string, v compute.Image, _ *compute.ImagesClientBeginCreateOrUpdateOptions,
 		) (azfake.PollerResponder[compute.ImagesClientCreateOrUpdateResponse], failure) {
 			err := c.putImage(name, &v)
-			return accept(http.StatusCreated, compute.ImagesClientCreateOrUpdateResponse{Image: v}, err)
+			return asyncResponse(http.StatusCreated, compute.ImagesClientCreateOrUpdateResponse{Image: v}, err)
 		},
 		BeginDelete: func(
 			_ context.Context, _, name string, _ *compute.ImagesClientBeginDeleteOptions,
 		) (azfake.PollerResponder[compute.ImagesClientDeleteResponse], failure) {
-			if m := c.managed.find(name); m != nil {
+			if m := c.managedImages.find(name); m != nil {
 				m.Properties.ProvisioningState = new("Deleting")
 			}
-			c.then(func() { c.managed.remove(name) })
-			return accept(http.StatusAccepted, compute.ImagesClientDeleteResponse{}, nil)
+			c.finishLater(func() { c.managedImages.remove(name) })
+			return asyncResponse(http.StatusAccepted, compute.ImagesClientDeleteResponse{}, nil)
 		},
 	})
 }

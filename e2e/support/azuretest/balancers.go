@@ -17,15 +17,16 @@ import (
 // Balancer is a load balancer with the backend pool "pool", which the rules "http" and "https" use.
 type Balancer struct {
 	Pool armnetwork.BackendAddressPoolPropertiesFormat
-	// Unprobed takes the probes from the rules.
+	// Unprobed makes the rules have no health probe.
 	Unprobed bool
-	// Reasons has the probes' results, such as Up_Probe_Success, by RULE/ENTRY. Other entries have none yet.
+	// Reasons contains the results of health probes, such as Up_Probe_Success. A key is RULE/ENTRY, where ENTRY is the name of a
+	// backend address. An address without a key has no result yet.
 	Reasons map[string]string
 
 	version int
 }
 
-// ChangeBalancer calls change with a load balancer, which it creates if need be. That gives its pool a new ETag.
+// ChangeBalancer calls change with the named load balancer, creating it first if necessary. The backend pool gets a new ETag.
 func (s *Server) ChangeBalancer(name string, change func(*Balancer)) {
 	defer s.lock()()
 	b := s.balancers.find(name)
@@ -47,7 +48,7 @@ func (b *Balancer) etag() string { return fmt.Sprintf(`W/"%d"`, b.version) }
 func (c *call) serveBalancer() error {
 	b := c.balancers.find(c.name)
 	if b == nil {
-		return refuse(http.StatusNotFound, "ResourceNotFound", "The resource %s was not found.", c.name)
+		return newAPIError(http.StatusNotFound, "ResourceNotFound", "The resource %s was not found.", c.name)
 	}
 	switch c.r.Method + " " + c.rest {
 	case "PUT backendAddressPools/pool":
@@ -56,22 +57,23 @@ func (c *call) serveBalancer() error {
 		}
 		fallthrough
 	case "GET backendAddressPools/pool":
-		write(c.w, http.StatusOK, armnetwork.BackendAddressPool{Name: new("pool"), Etag: new(b.etag()), Properties: &b.Pool})
+		writeJSON(c.w, http.StatusOK, armnetwork.BackendAddressPool{Name: new("pool"), Etag: new(b.etag()), Properties: &b.Pool})
 	case "GET loadBalancingRules/http", "GET loadBalancingRules/https":
 		var rule armnetwork.LoadBalancingRulePropertiesFormat
 		if !b.Unprobed {
 			rule.Probe = &armnetwork.SubResource{ID: idOf("Microsoft.Network/loadBalancers", c.name+"/probes/probe")}
 		}
-		write(c.w, http.StatusOK, armnetwork.LoadBalancingRule{Properties: &rule})
+		writeJSON(c.w, http.StatusOK, armnetwork.LoadBalancingRule{Properties: &rule})
 	case "POST loadBalancingRules/http/health", "POST loadBalancingRules/https/health":
-		// The result is fetched from the subscription ("Manage Azure Load Balancer health status").
-		at := "/subscriptions/" + Subscription + "/providers/Microsoft.Network/locations/" + Region + "/operationResults/"
-		at += strconv.Itoa(len(c.others))
-		c.others[strings.ToLower(at)] = b.health(strings.Split(c.rest, "/")[1])
-		c.w.Header().Set("Location", c.link(at+"?"+c.r.URL.RawQuery))
+		// The client fetches the result from a second URL, at subscription scope (Azure documentation, "Manage Azure Load Balancer
+		// health status").
+		resultPath := "/subscriptions/" + Subscription + "/providers/Microsoft.Network/locations/" + Region + "/operationResults/"
+		resultPath += strconv.Itoa(len(c.readOnly))
+		c.readOnly[strings.ToLower(resultPath)] = b.health(strings.Split(c.rest, "/")[1])
+		c.w.Header().Set("Location", c.absoluteURL(resultPath+"?"+c.r.URL.RawQuery))
 		c.w.WriteHeader(http.StatusAccepted)
 	default:
-		return refuse(http.StatusNotFound, "NotFound", "%s was not found.", c.rest)
+		return newAPIError(http.StatusNotFound, "NotFound", "%s was not found.", c.rest)
 	}
 	return nil
 }
@@ -87,21 +89,21 @@ func (b *Balancer) health(rule string) (all armnetwork.LoadBalancerHealthPerRule
 	return all
 }
 
-// putPool replaces all that can be written of a pool.
+// putPool replaces all writable properties of the balancer's backend pool with those in the request.
 func (c *call) putPool(b *Balancer) error {
 	var pool armnetwork.BackendAddressPool
 	if err := json.NewDecoder(c.r.Body).Decode(&pool); err != nil {
 		return err
 	}
 	if wanted := c.r.Header.Get("If-Match"); wanted != "" && wanted != b.etag() {
-		return refuse(http.StatusPreconditionFailed, "PreconditionFailed", "Precondition failed.")
+		return newAPIError(http.StatusPreconditionFailed, "PreconditionFailed", "Precondition failed.")
 	}
 	if *b.Pool.ProvisioningState == updating {
-		return refuse(http.StatusConflict, "AnotherOperationInProgress", "Another operation on this resource is in progress.")
+		return newAPIError(http.StatusConflict, "AnotherOperationInProgress", "Another operation on this resource is in progress.")
 	}
-	wanted, seen := val(pool.Properties), map[string]bool{}
+	wanted, seen := deref(pool.Properties), map[string]bool{}
 	for _, entry := range wanted.LoadBalancerBackendAddresses {
-		name, address, network := val(entry.Name), val(val(entry.Properties).IPAddress), val(entry.Properties).VirtualNetwork
+		name, address, network := deref(entry.Name), deref(deref(entry.Properties).IPAddress), deref(entry.Properties).VirtualNetwork
 		if _, err := netip.ParseAddr(address); err != nil || name == "" || seen[name] || seen[address] {
 			return errors.New("each entry needs a name and an address of its own")
 		}
@@ -110,13 +112,13 @@ func (c *call) putPool(b *Balancer) error {
 			return errors.New("either the pool or each entry must name the virtual network")
 		}
 		id := cmp.Or(network, wanted.VirtualNetwork).ID
-		if err := refer(c, &c.networks, id, "Microsoft.Network/virtualNetworks/joinLoadBalancer/action"); err != nil {
+		if err := checkReference(c, &c.networks, id, "Microsoft.Network/virtualNetworks/joinLoadBalancer/action"); err != nil {
 			return err
 		}
 	}
 	wanted.LoadBalancingRules, wanted.ProvisioningState = b.Pool.LoadBalancingRules, new(updating)
 	b.Pool = wanted
 	b.version++
-	c.then(func() { b.Pool.ProvisioningState = new(succeeded) })
+	c.finishLater(func() { b.Pool.ProvisioningState = new(succeeded) })
 	return nil
 }

@@ -11,17 +11,18 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/compute/armcompute/v9"
 )
 
-// The versions of every image. The newer one sorts first as text.
+// OldVersion and NewVersion are the two versions of every marketplace image. A client that compares them as text gets the wrong order.
 const OldVersion, NewVersion = "1.9.0", "1.10.0"
 
-// size is a VM size. closed lists the zones in which the subscription may not have it.
-type size struct {
-	family                                         string
-	cpus, gib                                      int
-	architecture, generations, controllers, closed string
+// vmSize describes an Azure VM size. restrictedZones lists the zones in which the subscription cannot use it. Lists are
+// comma-separated.
+type vmSize struct {
+	family                                                  string
+	cpus, gib                                               int
+	architecture, generations, controllers, restrictedZones string
 }
 
-var sizes = map[string]size{
+var sizes = map[string]vmSize{
 	"Standard_A2_v2":    {"standardAv2Family", 2, 4, "x64", "V1", "", ""},
 	"Standard_B2ats_v2": {"standardBasv2Family", 2, 1, "x64", "V1,V2", "SCSI", ""},
 	"Standard_D2_v5":    {"standardDv5Family", 2, 8, "x64", "V1,V2", "SCSI", ""},
@@ -34,11 +35,11 @@ var sizes = map[string]size{
 	"Standard_E8s_v5":   {"standardESv5Family", 8, 64, "x64", "V1,V2", "SCSI", ""},
 }
 
-// takesPremium reports whether a size can use premium disks, which an s in its name says.
-func takesPremium(name string) bool { return strings.Contains(name, "s_v") }
+// supportsPremiumDisks reports whether a VM size can use premium disks. Azure marks such sizes with an s, as in Standard_D2s_v5.
+func supportsPremiumDisks(name string) bool { return strings.Contains(name, "s_v") }
 
-// skus returns the sizes and a type of disk if the filter names the region.
-func skus(filter string) (list armcompute.ResourceSKUsResult) {
+// listSKUs returns all VM sizes and one disk type. The list is empty unless the filter selects the fake's region.
+func listSKUs(filter string) (list armcompute.ResourceSKUsResult) {
 	list.Value = []*armcompute.ResourceSKU{}
 	if filter != "location eq '"+Region+"'" {
 		return list
@@ -53,16 +54,17 @@ func skus(filter string) (list armcompute.ResourceSKUsResult) {
 		}
 		for key, value := range map[string]any{
 			"vCPUs": s.cpus, "MemoryGB": s.gib, "CpuArchitectureType": s.architecture, "HyperVGenerations": s.generations,
-			"DiskControllerTypes": s.controllers, "MaxDataDiskCount": 2 * s.cpus, "PremiumIO": takesPremium(name), "LowPriorityCapable": true,
+			"DiskControllerTypes": s.controllers, "MaxDataDiskCount": 2 * s.cpus, "PremiumIO": supportsPremiumDisks(name),
+			"LowPriorityCapable": true,
 		} {
 			if value != "" {
 				sku.Capabilities = append(sku.Capabilities, &armcompute.ResourceSKUCapabilities{Name: &key, Value: new(fmt.Sprint(value))})
 			}
 		}
-		if s.closed != "" {
+		if s.restrictedZones != "" {
 			sku.Restrictions = []*armcompute.ResourceSKURestrictions{{
 				Type:            new(armcompute.ResourceSKURestrictionsTypeZone),
-				RestrictionInfo: &armcompute.ResourceSKURestrictionInfo{Zones: to.SliceOfPtrs(strings.Split(s.closed, ",")...)},
+				RestrictionInfo: &armcompute.ResourceSKURestrictionInfo{Zones: to.SliceOfPtrs(strings.Split(s.restrictedZones, ",")...)},
 			}}
 		}
 		list.Value = append(list.Value, sku)
@@ -70,11 +72,11 @@ func skus(filter string) (list armcompute.ResourceSKUsResult) {
 	return list
 }
 
-// image is a SKU of the marketplace.
+// image describes the traits of an image, such as a marketplace SKU.
 type image struct {
 	architecture, generation, controllers string
 	gib                                   int32
-	plan                                  bool
+	needsPlan                             bool
 }
 
 var (
@@ -89,8 +91,8 @@ var (
 	}
 )
 
-// read answers the calls that the provider makes without a client of the SDK.
-func (c *call) read() (any, error) {
+// serveRawGet returns the response to a GET request that the provider sends without one of the SDK's typed clients.
+func (c *call) serveRawGet() (any, error) {
 	parts := strings.Split(c.rest, "/")
 	switch {
 	case c.r.Method != http.MethodGet:
@@ -100,23 +102,24 @@ func (c *call) read() (any, error) {
 	case c.rest == "usages":
 		return c.usages(map[string]int{"PublicIPAddresses": len(c.addresses.rows)}), nil
 	case c.namespace == "Microsoft.MarketplaceOrdering":
-		return map[string]any{"properties": map[string]any{"accepted": c.accepted}}, nil
-	case c.others[strings.ToLower(c.r.URL.Path)] != nil:
-		return c.others[strings.ToLower(c.r.URL.Path)], nil
+		return map[string]any{"properties": map[string]any{"accepted": c.termsAccepted}}, nil
+	case c.readOnly[strings.ToLower(c.r.URL.Path)] != nil:
+		return c.readOnly[strings.ToLower(c.r.URL.Path)], nil
 	case parts[0] == "publishers" && len(parts) >= 9:
+		// The path is publishers/PUBLISHER/artifacttypes/vmimage/offers/OFFER/skus/SKU/versions[/VERSION].
 		i, ok := images[strings.ToLower(parts[1]+":"+parts[5]+":"+parts[7])]
 		if ok && len(parts) == 9 {
 			return []armcompute.VirtualMachineImageResource{{Name: new(NewVersion)}, {Name: new(OldVersion)}}, nil
 		}
 		if ok && (parts[9] == OldVersion || parts[9] == NewVersion) {
-			return i.model(parts[1], parts[5], parts[7]), nil
+			return i.responseBody(parts[1], parts[5], parts[7]), nil
 		}
 	}
-	return nil, refuse(http.StatusNotFound, "NotFound", "%s was not found.", base(c.r.URL.Path))
+	return nil, newAPIError(http.StatusNotFound, "NotFound", "%s was not found.", nameFromID(c.r.URL.Path))
 }
 
-// model is not the SDK's type, which lacks sizeInGb.
-func (i image) model(publisher, offer, sku string) any {
+// responseBody returns the image as the API describes it. It uses a map because the SDK's type lacks sizeInGb.
+func (i image) responseBody(publisher, offer, sku string) any {
 	properties := map[string]any{
 		"architecture": i.architecture, "hyperVGeneration": i.generation, "imageDeprecationStatus": map[string]any{"imageState": "Active"},
 		"osDiskImage": map[string]any{"operatingSystem": "Linux", "sizeInGb": i.gib},
@@ -124,16 +127,16 @@ func (i image) model(publisher, offer, sku string) any {
 	if i.controllers != "" {
 		properties["features"] = []armcompute.VirtualMachineImageFeature{{Name: new("DiskControllerTypes"), Value: &i.controllers}}
 	}
-	if i.plan {
+	if i.needsPlan {
 		properties["plan"] = armcompute.PurchasePlan{Publisher: &publisher, Product: &offer, Name: &sku}
 	}
 	return map[string]any{"properties": properties}
 }
 
-// takes returns what a VM takes of each quota.
-func takes(vm armcompute.VirtualMachine) map[string]int {
-	s := sizes[string(val(vm.Properties.HardwareProfile.VMSize))]
-	if val(vm.Properties.Priority) == armcompute.VirtualMachinePriorityTypesSpot {
+// quotaUsedBy returns how much of each quota a VM uses.
+func quotaUsedBy(vm armcompute.VirtualMachine) map[string]int {
+	s := sizes[string(deref(vm.Properties.HardwareProfile.VMSize))]
+	if deref(vm.Properties.Priority) == armcompute.VirtualMachinePriorityTypesSpot {
 		return map[string]int{"virtualMachines": 1, "lowPriorityCores": s.cpus}
 	}
 	return map[string]int{"virtualMachines": 1, "cores": s.cpus, s.family: s.cpus}
@@ -145,14 +148,14 @@ func (s *Server) vmUsage() map[string]int {
 		used[size.family] = 0
 	}
 	for _, vm := range s.vms.rows {
-		for quota, n := range takes(vm.VirtualMachine) {
+		for quota, n := range quotaUsedBy(vm.VirtualMachine) {
 			used[quota] += n
 		}
 	}
 	return used
 }
 
-func (s *Server) limit(quota string) int64 {
+func (s *Server) quotaLimit(quota string) int64 {
 	if limit, ok := s.quotas[quota]; ok {
 		return limit
 	}
@@ -162,7 +165,7 @@ func (s *Server) limit(quota string) int64 {
 func (s *Server) usages(used map[string]int) (list armcompute.ListUsagesResult) {
 	for _, quota := range slices.Sorted(maps.Keys(used)) {
 		list.Value = append(list.Value, &armcompute.Usage{
-			Name: &armcompute.UsageName{Value: &quota}, CurrentValue: new(int32(used[quota])), Limit: new(s.limit(quota)),
+			Name: &armcompute.UsageName{Value: &quota}, CurrentValue: new(int32(used[quota])), Limit: new(s.quotaLimit(quota)),
 		})
 	}
 	return list

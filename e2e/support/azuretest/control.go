@@ -13,52 +13,54 @@ import (
 	"github.com/provisionr/provisionr/internal/api/permissions"
 )
 
-// Documented returns the actions that `provider policy azure` prints for every pool, and with all features.
+// Documented returns the permissions (Azure's "actions") that `provider policy azure` prints. Every pool needs those in always, and all
+// adds those of the optional features.
 func Documented() (always, all []string) {
 	return permissions.Azure.With().Names(), permissions.Azure.Names()
 }
 
-// Violations returns the requests that no correct client sends.
+// Violations describes the requests received so far that a correct client would never send.
 func (s *Server) Violations() []string {
 	defer s.lock()()
 	return slices.Clone(s.violations)
 }
 
-// Allow replaces the caller's role.
+// Allow replaces the actions that the client's role permits.
 func (s *Server) Allow(actions ...string) {
 	defer s.lock()()
 	s.config.Actions = actions
 }
 
-// SetQuota leaves room for so much more of a quota, such as cores, virtualMachines or PublicIPAddresses.
+// SetQuota sets a quota, such as cores, virtualMachines or PublicIPAddresses, to the amount that VMs currently use plus more.
 func (s *Server) SetQuota(name string, more int) {
 	defer s.lock()()
 	s.quotas[name] = int64(s.vmUsage()[name] + more)
 }
 
-// SetCapacity leaves capacity for so many more VMs.
+// SetCapacity limits the region's capacity to the current number of VMs plus more.
 func (s *Server) SetCapacity(more int) {
 	defer s.lock()()
 	s.capacity = len(s.vms.rows) + more
 }
 
-// SellOut takes all capacity from a zone. It refuses VMs at once, or else accepts them and lets them fail.
+// SellOut removes all capacity from a zone. If atOnce is true, requests for VMs there are rejected. Otherwise they are accepted and
+// fail later.
 func (s *Server) SellOut(zone string, atOnce bool) {
 	defer s.lock()()
 	s.soldOut[zone] = atOnce
 }
 
-// AcceptTerms accepts those of all images.
+// AcceptTerms accepts the marketplace terms of all images.
 func (s *Server) AcceptTerms() {
 	defer s.lock()()
-	s.accepted = true
+	s.termsAccepted = true
 }
 
 // Add creates a resource that can only be read, such as a route table, and returns its ID. path follows "providers/" in that ID.
 func (s *Server) Add(path string, resource any) string {
 	defer s.lock()()
 	id := groupID + "/providers/" + path
-	s.others[strings.ToLower(id)] = resource
+	s.readOnly[strings.ToLower(id)] = resource
 	return id
 }
 
@@ -92,7 +94,7 @@ func (s *Server) Evict(name string) {
 // AddRule adds a rule to a network security group.
 func (s *Server) AddRule(group string, rule armnetwork.SecurityRulePropertiesFormat) {
 	defer s.lock()()
-	g := s.filters.find(group).Properties
+	g := s.securityGroups.find(group).Properties
 	g.SecurityRules = append(g.SecurityRules, &armnetwork.SecurityRule{Name: new("by-hand"), Properties: &rule})
 }
 
@@ -103,7 +105,8 @@ func (s *Server) AddDisk(name string, d armcompute.Disk) {
 	s.disks.put(name, &d, time.Time{})
 }
 
-// AddBare creates an interface without an address, or a running VM with nothing attached. remove deletes it again.
+// AddBare creates a minimal resource: a running VM with nothing attached if vm is true, and otherwise a network interface without an
+// address. It returns a function that deletes the resource.
 func (s *Server) AddBare(name string, tags map[string]*string, vm bool) (remove func()) {
 	defer s.lock()()
 	if vm {
@@ -125,7 +128,8 @@ func (s *Server) AddBare(name string, tags map[string]*string, vm bool) (remove 
 	}
 }
 
-// VMs returns all VMs by name, with their custom data. What they point to must not be changed.
+// VMs returns all VMs by name, including their custom data. The copies are shallow, so the caller must not modify them through
+// pointers.
 func (s *Server) VMs() map[string]VM {
 	defer s.lock()()
 	all := map[string]VM{}
@@ -135,35 +139,36 @@ func (s *Server) VMs() map[string]VM {
 	return all
 }
 
-// Made counts the VMs that were ever allocated, by name.
+// Made returns how many VMs have ever been allocated under each name.
 func (s *Server) Made() map[string]int {
 	defer s.lock()()
-	return maps.Clone(s.made)
+	return maps.Clone(s.allocations)
 }
 
 // Interface returns a copy of an interface, or the zero value.
 func (s *Server) Interface(name string) (nic armnetwork.Interface) {
 	defer s.lock()()
-	if data, err := json.Marshal(val(s.interfaces.find(name))); err == nil {
+	if data, err := json.Marshal(deref(s.interfaces.find(name))); err == nil {
 		_ = json.Unmarshal(data, &nic) // it was just encoded
 	}
 	return nic
 }
 
-// Groups returns the rules of each network security group by its name, and nil for an application security group without one.
+// Groups returns the rules of each network security group, by name. It includes the application security groups: their value is nil,
+// unless a network security group has the same name.
 func (s *Server) Groups() map[string][]*armnetwork.SecurityRule {
 	defer s.lock()()
 	all := map[string][]*armnetwork.SecurityRule{}
-	for name := range s.sources.rows {
+	for name := range s.appSecurityGroups.rows {
 		all[name] = nil
 	}
-	for name, g := range s.filters.rows {
+	for name, g := range s.securityGroups.rows {
 		all[name] = slices.Clone(g.Properties.SecurityRules)
 	}
 	return all
 }
 
-// Unused names the interfaces, public addresses and disks that nothing uses, in order.
+// Unused returns a sorted list of the network interfaces, public addresses and disks that are not attached to anything.
 func (s *Server) Unused() (all []string) {
 	defer s.lock()()
 	for name, nic := range s.interfaces.rows {

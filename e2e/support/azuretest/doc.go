@@ -1,11 +1,17 @@
 // Package azuretest is a strict fake of the part of Azure that the provider uses: one resource group in one region, with one virtual
 // network. It is an http.Handler in front of the SDK's own fake servers, which decode the requests into the SDK's types and encode the
-// answers.
+// responses.
 //
-// It has Azure's awkward habits. Writes are operations that finish later, and lists omit what is new. A VM for which there is no capacity
-// is accepted and then fails. A refused or failed VM leaves its interface reserved for three minutes, and its deletion leaves its disks.
-// IDs come back in another case. Each VM has buckets of calls. New subnets have no outbound access. Permissions are enforced, including
-// those on the resources that a request refers to.
+// It reproduces the behaviours of Azure that are hard for a client to handle:
 //
-// Nothing runs in the background: time is read from the clock at each call, so the fake also works inside a synctest bubble.
+//   - Writes are asynchronous operations, and new resources are missing from lists for a while.
+//   - A VM for which there is no capacity is accepted and then fails.
+//   - A rejected or failed VM leaves its network interface reserved for three minutes, and deleting it leaves its disks behind.
+//   - Resource IDs are returned in a different letter case.
+//   - Calls are rate-limited for each VM.
+//   - New subnets have no outbound access.
+//   - Permissions are enforced, including those on the resources that a request refers to.
+//
+// Operations do not run in the background. Each call reads the clock and finishes those that are due, so the fake also works inside a
+// synctest bubble.
 package azuretest

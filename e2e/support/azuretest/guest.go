@@ -8,21 +8,22 @@ import (
 	"time"
 )
 
-// A Guest is what a hypervisor needs to know to run a VM.
+// A Guest describes a VM of the fake to a hypervisor, for tests that boot a real virtual machine in its place.
 type Guest struct {
 	Name, UUID string
 	Running    bool
 	Restarts   int
 	Address    netip.Prefix
-	// MAC has the bytes of its hardware address.
+	// MAC is the VM's hardware address.
 	MAC []byte
 	// Image is a key of [Server.Captured], or empty for an image of the marketplace.
 	Image string
 	Root  GuestDisk
 	Data  []GuestDisk
-	// Environment is the file ovf-env.xml on its CD. It is empty once the VM is provisioned, because Azure then removes the CD.
+	// Environment is the content of ovf-env.xml on the VM's provisioning CD. It is empty once the VM is provisioned, because Azure then
+	// removes the CD.
 	Environment string
-	// Health is its last report to the wire server: Ready or NotReady.
+	// Health is the state that the guest last reported to Azure's wire server: Ready or NotReady.
 	Health string
 }
 
@@ -46,29 +47,31 @@ func (s *Server) Guests() map[string]Guest {
 
 func (s *Server) guest(vm *VM) Guest {
 	disk := func(name *string, lun *int32) GuestDisk {
-		return GuestDisk{Name: *name, GiB: int(*s.disks.find(*name).Properties.DiskSizeGB), LUN: int(val(lun))}
+		return GuestDisk{Name: *name, GiB: int(*s.disks.find(*name).Properties.DiskSizeGB), LUN: int(deref(lun))}
 	}
-	storage, nic := vm.Properties.StorageProfile, s.interfaces.find(*vm.Properties.NetworkProfile.NetworkInterfaces[0].ID)
+	storage := vm.Properties.StorageProfile
+	nic := s.interfaces.find(*vm.Properties.NetworkProfile.NetworkInterfaces[0].ID)
 	subnet := netip.MustParsePrefix(*s.networks.find(networkOf(nic)).Properties.Subnets[1].Properties.AddressPrefixes[0])
 	id := sha256.Sum256([]byte(*storage.OSDisk.Name))
 	g := Guest{
 		Name: *vm.Name, UUID: fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:16]),
 		Running: vm.Power == "starting" || vm.Power == "running", Restarts: vm.Restarts + vm.starts, Health: vm.health,
-		Address: netip.PrefixFrom(netip.MustParseAddr(*ipOf(nic).PrivateIPAddress), subnet.Bits()),
+		Address: netip.PrefixFrom(netip.MustParseAddr(*ipConfigOf(nic).PrivateIPAddress), subnet.Bits()),
 		MAC:     []byte{0x00, 0x0d, 0x3a, id[0], id[1], id[2]},
-		Image:   strings.ToLower(base(val(storage.ImageReference.ID))), Root: disk(storage.OSDisk.Name, nil),
+		Image:   strings.ToLower(nameFromID(deref(storage.ImageReference.ID))), Root: disk(storage.OSDisk.Name, nil),
 	}
 	for _, d := range storage.DataDisks {
 		g.Data = append(g.Data, disk(d.Name, d.Lun))
 	}
 	if os := vm.Properties.OSProfile; vm.State == "Creating" {
-		g.Environment = fmt.Sprintf(environment, *os.ComputerName, *os.AdminUsername, val(os.CustomData))
+		g.Environment = fmt.Sprintf(ovfEnvFormat, *os.ComputerName, *os.AdminUsername, deref(os.CustomData))
 	}
 	return g
 }
 
-// environment has the elements that cloud-init (sources/helpers/azure.py) and waagent (common/protocol/ovfenv.py) read.
-const environment = `<?xml version="1.0" encoding="utf-8"?>
+// ovfEnvFormat is the format string for ovf-env.xml. It has the elements that cloud-init (sources/helpers/azure.py) and waagent
+// (common/protocol/ovfenv.py) read.
+const ovfEnvFormat = `<?xml version="1.0" encoding="utf-8"?>
 <Environment xmlns="http://schemas.dmtf.org/ovf/environment/1">
   <ProvisioningSection xmlns="http://schemas.microsoft.com/windowsazure">
     <Version>1.0</Version>
@@ -86,17 +89,18 @@ const environment = `<?xml version="1.0" encoding="utf-8"?>
 </Environment>
 `
 
-// Captured maps each managed image to the name of the disk that it was made of.
+// Captured maps each managed image to the name of the disk that it was captured from.
 func (s *Server) Captured() map[string]string {
 	defer s.lock()()
 	all := map[string]string{}
-	for name, m := range s.managed.rows {
+	for name, m := range s.managedImages.rows {
 		all[name] = m.disk
 	}
 	return all
 }
 
-// Preempt schedules the eviction of a spot VM with the shortest notice of "Scheduled Events for Linux VMs", and then evicts it.
+// Preempt announces the eviction of a spot VM, and deletes the VM 30 seconds later. That is the shortest notice according to Azure's
+// "Scheduled Events for Linux VMs".
 func (s *Server) Preempt(name string) error {
 	const notice = 30 * time.Second
 	defer s.lock()()

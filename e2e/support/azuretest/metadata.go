@@ -9,9 +9,10 @@ import (
 	"strings"
 )
 
-// ServeGuest answers a request that a VM has sent to the instance metadata service or to the wire server.
+// ServeGuest handles a request from the named VM to the instance metadata service or to the wire server, Azure's endpoint for guest
+// agents.
 func (s *Server) ServeGuest(name string, w http.ResponseWriter, r *http.Request) {
-	// A slow guest must not hold the lock.
+	// Read the body before locking, so that a slow guest does not block other requests.
 	body, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
 	defer s.lock()()
 	switch vm := s.vms.find(name); {
@@ -26,12 +27,12 @@ func (s *Server) ServeGuest(name string, w http.ResponseWriter, r *http.Request)
 
 type object = map[string]any
 
-// serveMetadata follows "Azure Instance Metadata Service" and "Scheduled Events for Linux VMs". It has the fields that cloud-init reads
-// (sources/DataSourceAzure.py).
+// serveMetadata implements the metadata service as documented in "Azure Instance Metadata Service" and "Scheduled Events for Linux
+// VMs". Responses have the fields that cloud-init reads (sources/DataSourceAzure.py).
 func (s *Server) serveMetadata(vm *VM, w http.ResponseWriter, r *http.Request) {
-	intended := strings.EqualFold(r.Header.Get("Metadata"), "true") // waagent sends True.
-	if !intended || r.Header.Get("X-Forwarded-For") != "" || r.URL.Query().Get("api-version") == "" {
-		write(w, http.StatusBadRequest, object{"error": "A request needs the header Metadata and an api-version, and must not be forwarded."})
+	hasMetadataHeader := strings.EqualFold(r.Header.Get("Metadata"), "true") // waagent sends True.
+	if !hasMetadataHeader || r.Header.Get("X-Forwarded-For") != "" || r.URL.Query().Get("api-version") == "" {
+		writeJSON(w, http.StatusBadRequest, object{"error": "A request needs the header Metadata and an api-version, and must not be forwarded."})
 		return
 	}
 	g, os := s.guest(vm), vm.Properties.OSProfile
@@ -46,9 +47,9 @@ func (s *Server) serveMetadata(vm *VM, w http.ResponseWriter, r *http.Request) {
 	}}
 	switch path := strings.TrimSuffix(r.URL.Path, "/"); {
 	case path == "/metadata/instance":
-		write(w, http.StatusOK, object{"compute": compute, "network": object{"interface": []object{nic}}})
+		writeJSON(w, http.StatusOK, object{"compute": compute, "network": object{"interface": []object{nic}}})
 	case path == "/metadata/instance/compute":
-		write(w, http.StatusOK, compute)
+		writeJSON(w, http.StatusOK, compute)
 	case path == "/metadata/instance/compute/name" && r.URL.Query().Get("format") == "text":
 		fmt.Fprint(w, g.Name)
 	case path == "/metadata/scheduledevents":
@@ -59,7 +60,7 @@ func (s *Server) serveMetadata(vm *VM, w http.ResponseWriter, r *http.Request) {
 				"ResourceType": "VirtualMachine", "Resources": []string{g.Name}, "NotBefore": vm.evictedAt.UTC().Format(http.TimeFormat),
 			})
 		}
-		write(w, http.StatusOK, object{"DocumentIncarnation": len(events), "Events": events})
+		writeJSON(w, http.StatusOK, object{"DocumentIncarnation": len(events), "Events": events})
 	default:
 		http.NotFound(w, r)
 	}
@@ -77,6 +78,7 @@ const (
 	roleConfig = `<Config><Deployment name="%[1]s"/><Incarnation instance="%[2]s"/><Role name="%[2]s"/></Config>`
 )
 
+// serveWire implements the wire server. A VM that is being created becomes provisioned when its guest reports Ready.
 func (s *Server) serveWire(vm *VM, w http.ResponseWriter, r *http.Request, body []byte) {
 	g := s.guest(vm)
 	w.Header().Set("Content-Type", "text/xml; charset=utf-8")
@@ -93,7 +95,10 @@ func (s *Server) serveWire(vm *VM, w http.ResponseWriter, r *http.Request, body 
 		}
 		if err := xml.Unmarshal(body, &report); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
-		} else if vm.health = report.State; vm.health == "Ready" && vm.State == "Creating" {
+			return
+		}
+		vm.health = report.State
+		if vm.health == "Ready" && vm.State == "Creating" {
 			vm.State = "Succeeded"
 		}
 	case "roleProperties":

@@ -12,15 +12,16 @@ import (
 	networkfake "github.com/Azure/azure-sdk-for-go/sdk/resourcemanager/network/armnetwork/v8/fake"
 )
 
-// sdkServer returns the SDK's server for the call and the name of its client, or nil. Each call gets a new one, because they
-// remember pages and operations by path alone, which would mix up concurrent clients.
+// sdkServer returns the Azure SDK's fake server for the requested kind of resource, and the name of the matching SDK client. The server
+// is nil if there is none. Each request gets a new server, because the SDK's servers track pages and operations by path alone, which
+// would mix up concurrent clients.
 func (c *call) sdkServer() (client string, server transport) {
 	switch {
 	case c.kind == "virtualMachines":
 		return "VirtualMachines", c.vmServer()
 	case c.kind == "disks":
 		return "Disks", c.diskServer()
-	case c.kind == "images" && c.others[strings.ToLower(c.r.URL.Path)] == nil:
+	case c.kind == "images" && c.readOnly[strings.ToLower(c.r.URL.Path)] == nil:
 		return "Images", c.imageServer()
 	case c.kind == "skus":
 		return "ResourceSKUs", c.skuServer()
@@ -31,9 +32,9 @@ func (c *call) sdkServer() (client string, server transport) {
 	case c.kind == "publicIPAddresses":
 		return "PublicIPAddresses", c.addressServer()
 	case c.kind == "networkSecurityGroups":
-		return "SecurityGroups", c.filterServer()
+		return "SecurityGroups", c.securityGroupServer()
 	case c.kind == "applicationSecurityGroups":
-		return "ApplicationSecurityGroups", c.sourceServer()
+		return "ApplicationSecurityGroups", c.appSecurityGroupServer()
 	case c.kind == "virtualNetworks":
 		return "VirtualNetworks", c.networkServer()
 	}
@@ -42,21 +43,25 @@ func (c *call) sdkServer() (client string, server transport) {
 
 type failure = azfake.ErrorResponder
 
-func answer[T any](v T, err error) (r azfake.Responder[T], f failure) {
-	if r.SetResponse(http.StatusOK, v, nil); err != nil {
+// syncResponse wraps a result or an error as the SDK's fake servers expect it. asyncResponse does the same for a long-running
+// operation, and pageResponse for one page of a list.
+func syncResponse[T any](v T, err error) (r azfake.Responder[T], f failure) {
+	r.SetResponse(http.StatusOK, v, nil)
+	if err != nil {
 		f.SetError(err)
 	}
 	return r, f
 }
 
-func accept[T any](status int, v T, err error) (r azfake.PollerResponder[T], f failure) {
-	if r.SetTerminalResponse(status, v, nil); err != nil {
+func asyncResponse[T any](status int, v T, err error) (r azfake.PollerResponder[T], f failure) {
+	r.SetTerminalResponse(status, v, nil)
+	if err != nil {
 		f.SetError(err)
 	}
 	return r, f
 }
 
-func page[T any](v T, err error) (r azfake.PagerResponder[T]) {
+func pageResponse[T any](v T, err error) (r azfake.PagerResponder[T]) {
 	if err != nil {
 		r.AddError(err)
 	} else {
@@ -71,65 +76,65 @@ func (c *call) vmServer() transport {
 			_ context.Context, _, name string, o *compute.VirtualMachinesClientGetOptions,
 		) (azfake.Responder[compute.VirtualMachinesClientGetResponse], failure) {
 			v, err := c.vms.get(name)
-			return answer(compute.VirtualMachinesClientGetResponse{VirtualMachine: v.model(val(o).Expand != nil)}, err)
+			return syncResponse(compute.VirtualMachinesClientGetResponse{VirtualMachine: v.responseBody(deref(o).Expand != nil)}, err)
 		},
 		NewListPager: func(
 			_ string, o *compute.VirtualMachinesClientListOptions,
 		) azfake.PagerResponder[compute.VirtualMachinesClientListResponse] {
-			list, err := c.listVMs(val(o).Expand != nil, false)
-			return page(compute.VirtualMachinesClientListResponse{VirtualMachineListResult: list}, err)
+			list, err := c.listVMs(deref(o).Expand != nil, false)
+			return pageResponse(compute.VirtualMachinesClientListResponse{VirtualMachineListResult: list}, err)
 		},
 		NewListAllPager: func(
 			o *compute.VirtualMachinesClientListAllOptions,
 		) azfake.PagerResponder[compute.VirtualMachinesClientListAllResponse] {
-			list, err := c.listVMs(val(o).Expand != nil, val(val(o).StatusOnly) == "true")
-			return page(compute.VirtualMachinesClientListAllResponse{VirtualMachineListResult: list}, err)
+			list, err := c.listVMs(deref(o).Expand != nil, deref(deref(o).StatusOnly) == "true")
+			return pageResponse(compute.VirtualMachinesClientListAllResponse{VirtualMachineListResult: list}, err)
 		},
 		BeginCreateOrUpdate: func(
 			_ context.Context, _, name string, v compute.VirtualMachine, o *compute.VirtualMachinesClientBeginCreateOrUpdateOptions,
 		) (azfake.PollerResponder[compute.VirtualMachinesClientCreateOrUpdateResponse], failure) {
-			v, err := c.createVM(name, v, val(val(o).IfNoneMatch))
-			return accept(http.StatusCreated, compute.VirtualMachinesClientCreateOrUpdateResponse{VirtualMachine: v}, err)
+			v, err := c.createVM(name, v, deref(deref(o).IfNoneMatch))
+			return asyncResponse(http.StatusCreated, compute.VirtualMachinesClientCreateOrUpdateResponse{VirtualMachine: v}, err)
 		},
 		BeginDelete: func(
 			_ context.Context, _, name string, _ *compute.VirtualMachinesClientBeginDeleteOptions,
 		) (azfake.PollerResponder[compute.VirtualMachinesClientDeleteResponse], failure) {
 			c.deleteVM(name)
-			return accept(http.StatusAccepted, compute.VirtualMachinesClientDeleteResponse{}, nil)
+			return asyncResponse(http.StatusAccepted, compute.VirtualMachinesClientDeleteResponse{}, nil)
 		},
 		BeginDeallocate: func(
 			_ context.Context, _, name string, _ *compute.VirtualMachinesClientBeginDeallocateOptions,
 		) (azfake.PollerResponder[compute.VirtualMachinesClientDeallocateResponse], failure) {
-			return accept(http.StatusAccepted, compute.VirtualMachinesClientDeallocateResponse{}, c.deallocate(name))
+			return asyncResponse(http.StatusAccepted, compute.VirtualMachinesClientDeallocateResponse{}, c.deallocate(name))
 		},
 		Generalize: func(
 			_ context.Context, _, name string, _ *compute.VirtualMachinesClientGeneralizeOptions,
 		) (azfake.Responder[compute.VirtualMachinesClientGeneralizeResponse], failure) {
-			return answer(compute.VirtualMachinesClientGeneralizeResponse{}, c.generalize(name))
+			return syncResponse(compute.VirtualMachinesClientGeneralizeResponse{}, c.generalize(name))
 		},
 		BeginRestart: func(
 			_ context.Context, _, name string, _ *compute.VirtualMachinesClientBeginRestartOptions,
 		) (azfake.PollerResponder[compute.VirtualMachinesClientRestartResponse], failure) {
-			return accept(http.StatusAccepted, compute.VirtualMachinesClientRestartResponse{}, c.restartVM(name))
+			return asyncResponse(http.StatusAccepted, compute.VirtualMachinesClientRestartResponse{}, c.restartVM(name))
 		},
 		BeginStart: func(
 			_ context.Context, _, name string, _ *compute.VirtualMachinesClientBeginStartOptions,
 		) (azfake.PollerResponder[compute.VirtualMachinesClientStartResponse], failure) {
-			return accept(http.StatusAccepted, compute.VirtualMachinesClientStartResponse{}, c.startVM(name))
+			return asyncResponse(http.StatusAccepted, compute.VirtualMachinesClientStartResponse{}, c.startVM(name))
 		},
 		BeginAttachDetachDataDisks: func(
 			_ context.Context, _, name string, v compute.AttachDetachDataDisksRequest,
 			_ *compute.VirtualMachinesClientBeginAttachDetachDataDisksOptions,
 		) (azfake.PollerResponder[compute.VirtualMachinesClientAttachDetachDataDisksResponse], failure) {
-			return accept(http.StatusAccepted, compute.VirtualMachinesClientAttachDetachDataDisksResponse{}, c.attach(name, v))
+			return asyncResponse(http.StatusAccepted, compute.VirtualMachinesClientAttachDetachDataDisksResponse{}, c.attachDisks(name, v))
 		},
 		RetrieveBootDiagnosticsData: func(
 			_ context.Context, _, name string, _ *compute.VirtualMachinesClientRetrieveBootDiagnosticsDataOptions,
 		) (azfake.Responder[compute.VirtualMachinesClientRetrieveBootDiagnosticsDataResponse], failure) {
 			var r compute.VirtualMachinesClientRetrieveBootDiagnosticsDataResponse
-			r.SerialConsoleLogBlobURI = new(c.link("/blobs/" + name + "?sig=" + Signature))
+			r.SerialConsoleLogBlobURI = new(c.absoluteURL("/blobs/" + name + "?sig=" + Signature))
 			_, err := c.vms.get(name)
-			return answer(r, err)
+			return syncResponse(r, err)
 		},
 	})
 }
@@ -140,30 +145,30 @@ func (c *call) diskServer() transport {
 			_ context.Context, _, name string, _ *compute.DisksClientGetOptions,
 		) (azfake.Responder[compute.DisksClientGetResponse], failure) {
 			v, err := c.disks.get(name)
-			return answer(compute.DisksClientGetResponse{Disk: v}, err)
+			return syncResponse(compute.DisksClientGetResponse{Disk: v}, err)
 		},
 		NewListByResourceGroupPager: func(
 			_ string, _ *compute.DisksClientListByResourceGroupOptions,
 		) azfake.PagerResponder[compute.DisksClientListByResourceGroupResponse] {
 			var r compute.DisksClientListByResourceGroupResponse
 			r.Value, r.NextLink = c.disks.page(c)
-			return page(r, nil)
+			return pageResponse(r, nil)
 		},
 		BeginCreateOrUpdate: func(
 			_ context.Context, _, name string, v compute.Disk, _ *compute.DisksClientBeginCreateOrUpdateOptions,
 		) (azfake.PollerResponder[compute.DisksClientCreateOrUpdateResponse], failure) {
 			err := c.putDisk(name, &v)
-			return accept(http.StatusOK, compute.DisksClientCreateOrUpdateResponse{Disk: v}, err)
+			return asyncResponse(http.StatusOK, compute.DisksClientCreateOrUpdateResponse{Disk: v}, err)
 		},
 		BeginDelete: func(
 			_ context.Context, _, name string, _ *compute.DisksClientBeginDeleteOptions,
 		) (azfake.PollerResponder[compute.DisksClientDeleteResponse], failure) {
-			return accept(http.StatusAccepted, compute.DisksClientDeleteResponse{}, c.deleteDisk(name))
+			return asyncResponse(http.StatusAccepted, compute.DisksClientDeleteResponse{}, c.deleteDisk(name))
 		},
 		BeginUpdate: func(
 			_ context.Context, _, name string, v compute.DiskUpdate, _ *compute.DisksClientBeginUpdateOptions,
 		) (azfake.PollerResponder[compute.DisksClientUpdateResponse], failure) {
-			return accept(http.StatusAccepted, compute.DisksClientUpdateResponse{}, c.updateDisk(name, v))
+			return asyncResponse(http.StatusAccepted, compute.DisksClientUpdateResponse{}, c.updateDisk(name, v))
 		},
 	})
 }
@@ -171,7 +176,7 @@ func (c *call) diskServer() transport {
 func (c *call) skuServer() transport {
 	return computefake.NewResourceSKUsServerTransport(&computefake.ResourceSKUsServer{
 		NewListPager: func(o *compute.ResourceSKUsClientListOptions) azfake.PagerResponder[compute.ResourceSKUsClientListResponse] {
-			return page(compute.ResourceSKUsClientListResponse{ResourceSKUsResult: skus(val(val(o).Filter))}, nil)
+			return pageResponse(compute.ResourceSKUsClientListResponse{ResourceSKUsResult: listSKUs(deref(deref(o).Filter))}, nil)
 		},
 	})
 }
@@ -179,7 +184,7 @@ func (c *call) skuServer() transport {
 func (c *call) usageServer() transport {
 	return computefake.NewUsageServerTransport(&computefake.UsageServer{
 		NewListPager: func(_ string, _ *compute.UsageClientListOptions) azfake.PagerResponder[compute.UsageClientListResponse] {
-			return page(compute.UsageClientListResponse{ListUsagesResult: c.usages(c.vmUsage())}, nil)
+			return pageResponse(compute.UsageClientListResponse{ListUsagesResult: c.usages(c.vmUsage())}, nil)
 		},
 	})
 }
@@ -190,23 +195,23 @@ func (c *call) interfaceServer() transport {
 			_ context.Context, _, name string, _ *network.InterfacesClientGetOptions,
 		) (azfake.Responder[network.InterfacesClientGetResponse], failure) {
 			v, err := c.interfaces.get(name)
-			return answer(network.InterfacesClientGetResponse{Interface: v}, err)
+			return syncResponse(network.InterfacesClientGetResponse{Interface: v}, err)
 		},
 		NewListPager: func(_ string, _ *network.InterfacesClientListOptions) azfake.PagerResponder[network.InterfacesClientListResponse] {
 			var r network.InterfacesClientListResponse
 			r.Value, r.NextLink = c.interfaces.page(c)
-			return page(r, nil)
+			return pageResponse(r, nil)
 		},
 		BeginCreateOrUpdate: func(
 			_ context.Context, _, name string, v network.Interface, _ *network.InterfacesClientBeginCreateOrUpdateOptions,
 		) (azfake.PollerResponder[network.InterfacesClientCreateOrUpdateResponse], failure) {
 			err := c.putInterface(name, &v)
-			return accept(http.StatusOK, network.InterfacesClientCreateOrUpdateResponse{Interface: v}, err)
+			return asyncResponse(http.StatusOK, network.InterfacesClientCreateOrUpdateResponse{Interface: v}, err)
 		},
 		BeginDelete: func(
 			_ context.Context, _, name string, _ *network.InterfacesClientBeginDeleteOptions,
 		) (azfake.PollerResponder[network.InterfacesClientDeleteResponse], failure) {
-			return accept(http.StatusAccepted, network.InterfacesClientDeleteResponse{}, c.deleteInterface(name))
+			return asyncResponse(http.StatusAccepted, network.InterfacesClientDeleteResponse{}, c.deleteInterface(name))
 		},
 	})
 }
@@ -217,84 +222,84 @@ func (c *call) addressServer() transport {
 			_ context.Context, _, name string, _ *network.PublicIPAddressesClientGetOptions,
 		) (azfake.Responder[network.PublicIPAddressesClientGetResponse], failure) {
 			v, err := c.addresses.get(name)
-			return answer(network.PublicIPAddressesClientGetResponse{PublicIPAddress: v}, err)
+			return syncResponse(network.PublicIPAddressesClientGetResponse{PublicIPAddress: v}, err)
 		},
 		NewListPager: func(
 			_ string, _ *network.PublicIPAddressesClientListOptions,
 		) azfake.PagerResponder[network.PublicIPAddressesClientListResponse] {
 			var r network.PublicIPAddressesClientListResponse
 			r.Value, r.NextLink = c.addresses.page(c)
-			return page(r, nil)
+			return pageResponse(r, nil)
 		},
 		BeginCreateOrUpdate: func(
 			_ context.Context, _, name string, v network.PublicIPAddress, _ *network.PublicIPAddressesClientBeginCreateOrUpdateOptions,
 		) (azfake.PollerResponder[network.PublicIPAddressesClientCreateOrUpdateResponse], failure) {
 			err := c.putAddress(name, &v)
-			return accept(http.StatusOK, network.PublicIPAddressesClientCreateOrUpdateResponse{PublicIPAddress: v}, err)
+			return asyncResponse(http.StatusOK, network.PublicIPAddressesClientCreateOrUpdateResponse{PublicIPAddress: v}, err)
 		},
 		BeginDelete: func(
 			_ context.Context, _, name string, _ *network.PublicIPAddressesClientBeginDeleteOptions,
 		) (azfake.PollerResponder[network.PublicIPAddressesClientDeleteResponse], failure) {
-			return accept(http.StatusAccepted, network.PublicIPAddressesClientDeleteResponse{}, c.deleteAddress(name))
+			return asyncResponse(http.StatusAccepted, network.PublicIPAddressesClientDeleteResponse{}, c.deleteAddress(name))
 		},
 	})
 }
 
-func (c *call) filterServer() transport {
+func (c *call) securityGroupServer() transport {
 	return networkfake.NewSecurityGroupsServerTransport(&networkfake.SecurityGroupsServer{
 		Get: func(
 			_ context.Context, _, name string, _ *network.SecurityGroupsClientGetOptions,
 		) (azfake.Responder[network.SecurityGroupsClientGetResponse], failure) {
-			v, err := c.filters.get(name)
-			return answer(network.SecurityGroupsClientGetResponse{SecurityGroup: v}, err)
+			v, err := c.securityGroups.get(name)
+			return syncResponse(network.SecurityGroupsClientGetResponse{SecurityGroup: v}, err)
 		},
 		NewListPager: func(
 			_ string, _ *network.SecurityGroupsClientListOptions,
 		) azfake.PagerResponder[network.SecurityGroupsClientListResponse] {
 			var r network.SecurityGroupsClientListResponse
-			r.Value, r.NextLink = c.filters.page(c)
-			return page(r, nil)
+			r.Value, r.NextLink = c.securityGroups.page(c)
+			return pageResponse(r, nil)
 		},
 		BeginCreateOrUpdate: func(
 			_ context.Context, _, name string, v network.SecurityGroup, _ *network.SecurityGroupsClientBeginCreateOrUpdateOptions,
 		) (azfake.PollerResponder[network.SecurityGroupsClientCreateOrUpdateResponse], failure) {
-			err := c.putFilter(name, &v)
-			return accept(http.StatusOK, network.SecurityGroupsClientCreateOrUpdateResponse{SecurityGroup: v}, err)
+			err := c.putSecurityGroup(name, &v)
+			return asyncResponse(http.StatusOK, network.SecurityGroupsClientCreateOrUpdateResponse{SecurityGroup: v}, err)
 		},
 		BeginDelete: func(
 			_ context.Context, _, name string, _ *network.SecurityGroupsClientBeginDeleteOptions,
 		) (azfake.PollerResponder[network.SecurityGroupsClientDeleteResponse], failure) {
-			return accept(http.StatusAccepted, network.SecurityGroupsClientDeleteResponse{}, c.deleteFilter(name))
+			return asyncResponse(http.StatusAccepted, network.SecurityGroupsClientDeleteResponse{}, c.deleteSecurityGroup(name))
 		},
 	})
 }
 
-func (c *call) sourceServer() transport {
+func (c *call) appSecurityGroupServer() transport {
 	return networkfake.NewApplicationSecurityGroupsServerTransport(&networkfake.ApplicationSecurityGroupsServer{
 		Get: func(
 			_ context.Context, _, name string, _ *network.ApplicationSecurityGroupsClientGetOptions,
 		) (azfake.Responder[network.ApplicationSecurityGroupsClientGetResponse], failure) {
-			v, err := c.sources.get(name)
-			return answer(network.ApplicationSecurityGroupsClientGetResponse{ApplicationSecurityGroup: v}, err)
+			v, err := c.appSecurityGroups.get(name)
+			return syncResponse(network.ApplicationSecurityGroupsClientGetResponse{ApplicationSecurityGroup: v}, err)
 		},
 		NewListPager: func(
 			_ string, _ *network.ApplicationSecurityGroupsClientListOptions,
 		) azfake.PagerResponder[network.ApplicationSecurityGroupsClientListResponse] {
 			var r network.ApplicationSecurityGroupsClientListResponse
-			r.Value, r.NextLink = c.sources.page(c)
-			return page(r, nil)
+			r.Value, r.NextLink = c.appSecurityGroups.page(c)
+			return pageResponse(r, nil)
 		},
 		BeginCreateOrUpdate: func(
 			_ context.Context, _, name string, v network.ApplicationSecurityGroup,
 			_ *network.ApplicationSecurityGroupsClientBeginCreateOrUpdateOptions,
 		) (azfake.PollerResponder[network.ApplicationSecurityGroupsClientCreateOrUpdateResponse], failure) {
-			err := c.putSource(name, &v)
-			return accept(http.StatusOK, network.ApplicationSecurityGroupsClientCreateOrUpdateResponse{ApplicationSecurityGroup: v}, err)
+			err := c.putAppSecurityGroup(name, &v)
+			return asyncResponse(http.StatusOK, network.ApplicationSecurityGroupsClientCreateOrUpdateResponse{ApplicationSecurityGroup: v}, err)
 		},
 		BeginDelete: func(
 			_ context.Context, _, name string, _ *network.ApplicationSecurityGroupsClientBeginDeleteOptions,
 		) (azfake.PollerResponder[network.ApplicationSecurityGroupsClientDeleteResponse], failure) {
-			return accept(http.StatusAccepted, network.ApplicationSecurityGroupsClientDeleteResponse{}, c.deleteSource(name))
+			return asyncResponse(http.StatusAccepted, network.ApplicationSecurityGroupsClientDeleteResponse{}, c.deleteAppSecurityGroup(name))
 		},
 	})
 }
@@ -305,14 +310,14 @@ func (c *call) networkServer() transport {
 			_ context.Context, _, name string, _ *network.VirtualNetworksClientGetOptions,
 		) (azfake.Responder[network.VirtualNetworksClientGetResponse], failure) {
 			v, err := c.networks.get(name)
-			return answer(network.VirtualNetworksClientGetResponse{VirtualNetwork: v}, err)
+			return syncResponse(network.VirtualNetworksClientGetResponse{VirtualNetwork: v}, err)
 		},
 		NewListPager: func(
 			_ string, _ *network.VirtualNetworksClientListOptions,
 		) azfake.PagerResponder[network.VirtualNetworksClientListResponse] {
 			var r network.VirtualNetworksClientListResponse
 			r.Value, r.NextLink = c.networks.page(c)
-			return page(r, nil)
+			return pageResponse(r, nil)
 		},
 	})
 }
