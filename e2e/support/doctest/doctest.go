@@ -10,15 +10,17 @@ import (
 )
 
 var (
-	fenced = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```$")
-	// code matches an indented line or text in backquotes.
-	code    = regexp.MustCompile("(?m)^ {4,}(\\S.*)$|`([^`]+)`")
-	comment = regexp.MustCompile(` +# .*`)
+	fencedBlock = regexp.MustCompile("(?ms)^ *```(\\w*)\n(.*?)^ *```$")
+	// codeSnippet matches an indented line or text in backquotes.
+	codeSnippet     = regexp.MustCompile("(?m)^ {4,}(\\S.*)$|`([^`]+)`")
+	trailingComment = regexp.MustCompile(` +# .*`)
 )
 
-// Line returns the shell line that ref names, without its comment. An exact match is preferred; otherwise only one command may begin
-// with ref's words. oldnew holds pairs of a placeholder and its value. The test fails if a placeholder is missing, so that an edited
-// example cannot escape the replacement of its addresses and paths.
+// Line returns a command line from the manual, without its trailing comment. ref consists of a page and the command's first words, as
+// in "how-to/servers/keys.md: cluster info". An exact match is preferred; otherwise only one command may begin with those words.
+//
+// oldnew contains pairs of a placeholder and its value. The test fails if a placeholder is missing, so that an edited example cannot
+// run with its own addresses and paths by accident.
 func Line(t testing.TB, ref string, oldnew ...string) string {
 	t.Helper()
 	page, words, _ := strings.Cut(ref, ": ")
@@ -39,7 +41,7 @@ func Line(t testing.TB, ref string, oldnew ...string) string {
 	return Fill(t, found[0], oldnew...)
 }
 
-// Fill replaces placeholders in a command or a manifest. oldnew holds pairs of a placeholder and its value. The test fails if a
+// Fill replaces placeholders in a command or a manifest. oldnew contains pairs of a placeholder and its value. The test fails if a
 // placeholder is missing.
 func Fill(t testing.TB, text string, oldnew ...string) string {
 	t.Helper()
@@ -66,7 +68,7 @@ func Manifest(t testing.TB, page string) string {
 // Blocks returns the text of a page's fenced blocks in one language.
 func Blocks(t testing.TB, page, language string) (blocks []string) {
 	t.Helper()
-	for _, block := range fenced.FindAllStringSubmatch(Page(t, page), -1) {
+	for _, block := range fencedBlock.FindAllStringSubmatch(Page(t, page), -1) {
 		if block[1] == language {
 			blocks = append(blocks, block[2])
 		}
@@ -74,7 +76,7 @@ func Blocks(t testing.TB, page, language string) (blocks []string) {
 	return blocks
 }
 
-// Args returns the arguments of a Line that uses no shell syntax.
+// Args is like Line, but returns the command's arguments without the program name. The command must not use shell syntax.
 func Args(t testing.TB, ref string, oldnew ...string) []string {
 	t.Helper()
 	return strings.Fields(Line(t, ref, oldnew...))[1:]
@@ -85,9 +87,9 @@ var inlineCommand = regexp.MustCompile(`^(provisionr|make|age-keygen|aws) `)
 
 // snippets returns a page's indented lines and the commands in its prose. It skips fenced blocks, which e2e runs as a whole.
 func snippets(text string) (lines []string) {
-	for _, m := range code.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) {
+	for _, m := range codeSnippet.FindAllStringSubmatch(fencedBlock.ReplaceAllString(text, ""), -1) {
 		if m[1] != "" {
-			lines = append(lines, comment.ReplaceAllString(m[1], ""))
+			lines = append(lines, trailingComment.ReplaceAllString(m[1], ""))
 		} else if inline := strings.Join(strings.Fields(m[2]), " "); inlineCommand.MatchString(inline) {
 			lines = append(lines, inline)
 		}

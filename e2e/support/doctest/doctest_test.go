@@ -49,25 +49,30 @@ func TestEveryCommandHasATest(t *testing.T) {
 		"reference/providers/local.md", "reference/providers/qemu.md", "reference/providers/sim.md",
 	}
 	source := testSource(t, "e2e/harness/*.go") + testSource(t, "e2e/*/*_test.go") + testSource(t, "cmd/provisionr/internal/host/*_test.go")
-	var run []string
+	var testedCommands []string
 	for _, m := range reference.FindAllStringSubmatch(source, -1) {
-		run = append(run, Line(t, m[1]))
+		testedCommands = append(testedCommands, Line(t, m[1]))
 	}
 	for _, page := range pages {
-		for _, block := range fenced.FindAllStringSubmatch(Page(t, page), -1) {
+		for _, block := range fencedBlock.FindAllStringSubmatch(Page(t, page), -1) {
 			if block[1] != "sh" {
 				continue
 			}
 			if !strings.Contains(source, `"`+page+`"`) {
 				t.Errorf("%s has an sh block, but no test passes the page to FollowPage", page)
 			}
-			run = append(run, strings.Split(comment.ReplaceAllString(block[2], ""), "\n")...)
+			testedCommands = append(testedCommands, strings.Split(trailingComment.ReplaceAllString(block[2], ""), "\n")...)
 		}
 	}
 	for _, page := range pages {
 		for _, line := range snippets(Page(t, page)) {
-			covers := func(r string) bool { return r == line || verbOnly.MatchString(line) && strings.HasPrefix(r, line+" ") }
-			if !slices.ContainsFunc(run, covers) && !notACommand.MatchString(line) && notRun[line] == "" {
+			covers := func(tested string) bool {
+				if tested == line {
+					return true
+				}
+				return verbOnly.MatchString(line) && strings.HasPrefix(tested, line+" ")
+			}
+			if !slices.ContainsFunc(testedCommands, covers) && !notACommand.MatchString(line) && notRun[line] == "" {
 				t.Errorf("%s: no test runs %q; see docs/contributing/manual.md", page, line)
 			}
 		}

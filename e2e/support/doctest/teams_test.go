@@ -15,7 +15,8 @@ var (
 	needsNoRights = regexp.MustCompile(`^provisionr (dev|cluster up)\b`)
 )
 
-// TestTeamsTryEveryCommand keeps the steps of TestTeamsFollowTheGuides in line with the guides.
+// TestTeamsTryEveryCommand checks that every command in the guides on pools appears in teams.txtar. TestTeamsFollowTheGuides runs that
+// file's steps as users with limited permissions, to show which commands they can use.
 func TestTeamsTryEveryCommand(t *testing.T) {
 	steps := map[string]string{}
 	for _, file := range txtar.Parse([]byte(readFile(t, "../../clients/testdata/teams.txtar"))).Files {
@@ -28,12 +29,14 @@ func TestTeamsTryEveryCommand(t *testing.T) {
 	for _, path := range paths {
 		name := filepath.Base(path)
 		page := "how-to/pools/" + name
-		blocks := comment.ReplaceAllString(strings.Join(Blocks(t, page, "sh"), ""), "")
+		blocks := trailingComment.ReplaceAllString(strings.Join(Blocks(t, page, "sh"), ""), "")
 		for _, line := range append(snippets(Page(t, page)), strings.Split(blocks, "\n")...) {
 			if !strings.HasPrefix(line, "provisionr ") || needsNoRights.MatchString(line) {
 				continue
 			}
-			if !regexp.MustCompile(placeholder.ReplaceAllString(regexp.QuoteMeta(line), `\S+`)).MatchString(steps[name]) {
+			// A placeholder such as NAME matches any word.
+			pattern := placeholder.ReplaceAllString(regexp.QuoteMeta(line), `\S+`)
+			if !regexp.MustCompile(pattern).MatchString(steps[name]) {
 				t.Errorf("%s: no team tries %q; add it to e2e/clients/testdata/teams.txtar", page, line)
 			}
 		}
