@@ -5,10 +5,10 @@ import (
 	"slices"
 )
 
-// Elastic are the account's Elastic IP addresses.
+// Elastic returns the Elastic IP addresses of the fake's account.
 func Elastic() []string { return []string{"198.51.100.10", "198.51.100.11"} }
 
-// association is that of an Elastic IP address with an instance; it ends with the instance.
+// association binds an Elastic IP address to an instance, until that instance is terminated.
 type association struct {
 	id       string
 	instance *instance
@@ -33,7 +33,7 @@ type describeAddressesOut struct {
 	Addresses []xmlElastic `xml:"addressesSet>item"`
 }
 
-func (a xmlElastic) attr(name string) ([]string, bool) {
+func (a xmlElastic) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "allocation-id":
 		return []string{a.Allocation}, true
@@ -45,30 +45,29 @@ func (a xmlElastic) attr(name string) ([]string, bool) {
 	return nil, false
 }
 
-func allocation(address string) string {
+func allocationID(address string) string {
 	return "eipalloc-0123456789abcde" + string("0123456789abcdef"[slices.Index(Elastic(), address)]) + "0"
 }
 
-// holding returns the current association of an address.
-func (c *call) holding(address string) (association, bool) {
+func (c *call) currentAssociation(address string) (association, bool) {
 	a, ok := c.server.associations[address]
 	return a, ok && alive(c.server.state(a.instance, c.now))
 }
 
 func describeAddresses(c *call, in *describeAddressesIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, xmlElastic{}.attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, xmlElastic{}.filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	if len(in.PublicIps)+len(in.AllocationIds) > 0 {
 		return nil, c.violation("UnsupportedOperation", "not implemented here: PublicIps, AllocationIds")
 	}
 	var out describeAddressesOut
 	for _, address := range Elastic() {
-		a := xmlElastic{Address: address, Allocation: allocation(address), Domain: "vpc"}
-		if held, ok := c.holding(address); ok {
-			a.Instance, a.Association = held.instance.id, held.id
+		a := xmlElastic{Address: address, Allocation: allocationID(address), Domain: "vpc"}
+		if current, ok := c.currentAssociation(address); ok {
+			a.Instance, a.Association = current.instance.id, current.id
 		}
-		if c.match(in.Filters, nil, a.attr) {
+		if c.matchesFilters(in.Filters, nil, a.filterValues) {
 			out.Addresses = append(out.Addresses, a)
 		}
 	}
@@ -86,22 +85,22 @@ type associateOut struct {
 }
 
 func associateAddress(c *call, in *associateIn) (any, *apiError) {
-	at := slices.IndexFunc(Elastic(), func(address string) bool { return allocation(address) == in.AllocationId })
-	if at < 0 {
-		return nil, refuse("InvalidAllocationID.NotFound", "The allocation ID '%s' does not exist", in.AllocationId)
+	index := slices.IndexFunc(Elastic(), func(address string) bool { return allocationID(address) == in.AllocationId })
+	if index < 0 {
+		return nil, newAPIError("InvalidAllocationID.NotFound", "The allocation ID '%s' does not exist", in.AllocationId)
 	}
-	i, refused := c.instance(in.InstanceId)
-	if refused != nil {
-		return nil, refused
+	i, apiErr := c.instance(in.InstanceId)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	if state := c.server.state(i, c.now); state != "running" {
-		return nil, refuse("InvalidInstanceID", "The %s instance '%s' is not in a valid state for this operation.", state, i.id)
+		return nil, newAPIError("InvalidInstanceID", "The %s instance '%s' is not in a valid state for this operation.", state, i.id)
 	}
-	if held, ok := c.holding(Elastic()[at]); ok && held.instance != i && !in.AllowReassociation {
-		return nil, refuse("Resource.AlreadyAssociated", "resource %s is already associated with associate-id %s", in.AllocationId, held.id)
+	if current, ok := c.currentAssociation(Elastic()[index]); ok && current.instance != i && !in.AllowReassociation {
+		return nil, newAPIError("Resource.AlreadyAssociated", "resource %s is already associated with associate-id %s", in.AllocationId, current.id)
 	}
 	made := association{c.server.newID("eipassoc"), i}
-	c.server.associations[Elastic()[at]] = made
-	i.nic.public = netip.MustParseAddr(Elastic()[at])
+	c.server.associations[Elastic()[index]] = made
+	i.nic.public = netip.MustParseAddr(Elastic()[index])
 	return associateOut{made.id}, nil
 }

@@ -5,23 +5,23 @@ import (
 	"testing"
 )
 
-// TestAnswersAreChecked proves that an answer that is not of the model is a violation.
+// The fake validates its own responses against AWS's API model, and records a response that does not conform as a violation.
 func TestAnswersAreChecked(t *testing.T) {
 	s, err := New(Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := &call{server: s, service: "ec2", action: "DescribeRegions", id: s.uuid()}
-	c.success(describeRegionsOut{Regions: []xmlRegion{{"x", "eu-central-1", "opted-in"}}})
+	c.successResponse(describeRegionsOut{Regions: []xmlRegion{{"x", "eu-central-1", "opted-in"}}})
 	if v := s.Violations(); len(v) != 0 {
-		t.Errorf("violations %q", v)
+		t.Errorf("violations after a valid response = %q, want none", v)
 	}
 	type wrong struct {
 		Region string `xml:"region"`
 	}
-	c.success(wrong{"x"})
+	c.successResponse(wrong{"x"})
 	if v := s.Violations(); len(v) != 1 || !strings.Contains(v[0], "not of the model's DescribeRegionsResult") {
-		t.Errorf("violations %q", v)
+		t.Errorf("violations = %q, want one about the unknown element", v)
 	}
 }
 
@@ -31,14 +31,16 @@ func TestGlob(t *testing.T) {
 		want          bool
 	}{
 		{"web", "web", true}, {"web", "Web", false}, {"w?b", "web", true}, {"w?b", "wb", false}, {"*", "", true}, {"*-1", "web-1", true},
-		{"*-1", "web-12", false}, {`\*`, "*", true}, {`\*`, "x", false}, {"", "", true}, {"", "x", false}, {"a*b*c", "aXbYc", true}, {`a\?`, "a?", true},
+		{"*-1", "web-12", false}, {`\*`, "*", true}, {`\*`, "x", false}, {"", "", true}, {"", "x", false}, {"a*b*c", "aXbYc", true},
+		{`a\?`, "a?", true},
 	} {
 		if got := glob(tt.pattern, tt.text); got != tt.want {
-			t.Errorf("%q of %q: %v", tt.pattern, tt.text, got)
+			t.Errorf("glob(%q, %q) = %v, want %v", tt.pattern, tt.text, got, tt.want)
 		}
 	}
 }
 
+// Every action and instance type of the fake exists in AWS's API model.
 func TestImplementedActionsAreOfTheModel(t *testing.T) {
 	s, err := New(Config{})
 	if err != nil {
@@ -50,8 +52,10 @@ func TestImplementedActionsAreOfTheModel(t *testing.T) {
 		}
 	}
 	for _, typ := range s.types {
-		if problems := s.models.EC2.XML("DescribeInstanceTypes", []byte(`<DescribeInstanceTypesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><requestId>`+s.uuid()+`</requestId><instanceTypeSet><item><instanceType>`+typ.name+`</instanceType></item></instanceTypeSet></DescribeInstanceTypesResponse>`)); len(problems) > 0 {
-			t.Error(problems)
+		response := `<DescribeInstanceTypesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><requestId>` + s.uuid() + `</requestId>` +
+			`<instanceTypeSet><item><instanceType>` + typ.name + `</instanceType></item></instanceTypeSet></DescribeInstanceTypesResponse>`
+		if problems := s.models.EC2.XML("DescribeInstanceTypes", []byte(response)); len(problems) > 0 {
+			t.Errorf("the model rejects the instance type %s: %v", typ.name, problems)
 		}
 	}
 }

@@ -23,41 +23,42 @@ type createVolumeIn struct {
 
 // createVolume creates an unattached volume. Client tokens are scoped to the zone.
 func createVolume(c *call, in *createVolumeIn) (any, *apiError) {
-	key, params := in.AvailabilityZone+" "+in.ClientToken, c.tokenParams()
-	if earlier := c.server.madeBy[key]; in.ClientToken != "" && earlier != nil {
+	key, params := in.AvailabilityZone+" "+in.ClientToken, c.hashParams()
+	if earlier := c.server.volumeTokens[key]; in.ClientToken != "" && earlier != nil {
 		if earlier.params != params {
-			return nil, refuse("IdempotentParameterMismatch", "Parameters on this idempotent request are inconsistent with parameters used in previous request(s)")
+			return nil, newAPIError("IdempotentParameterMismatch",
+				"Parameters on this idempotent request are inconsistent with parameters used in previous request(s)")
 		}
 		return earlier.volume.xml(c.now), nil
 	}
 	if !slices.Contains(c.server.zones(), in.AvailabilityZone) {
-		return nil, refuse("InvalidZone.NotFound", "The zone '%s' does not exist.", in.AvailabilityZone)
+		return nil, newAPIError("InvalidZone.NotFound", "The zone '%s' does not exist.", in.AvailabilityZone)
 	}
 	if in.Size == nil && in.SnapshotId == "" {
-		return nil, refuse("MissingParameter", "The request must contain the parameter size/snapshot")
+		return nil, newAPIError("MissingParameter", "The request must contain the parameter size/snapshot")
 	}
 	d := diskPlan{kind: "gp2"}
-	refused := d.set(c, deviceIn{Ebs: &ebsIn{
+	apiErr := d.applyMapping(c, deviceIn{Ebs: &ebsIn{
 		KmsKeyId:  in.KmsKeyId,
 		Encrypted: in.Encrypted, Iops: in.Iops, VolumeSize: in.Size, Throughput: in.Throughput, SnapshotId: in.SnapshotId, VolumeType: in.VolumeType,
 	}}, false)
-	if refused != nil {
-		return nil, refused
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	tags, refused := tagsFor(in.TagSpecifications, "volume")
-	if refused != nil {
-		return nil, refused
+	tags, apiErr := tagsFor(in.TagSpecifications, "volume")
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	v := &volume{
 		id: c.server.newID("vol"), plan: d, zone: in.AvailabilityZone, created: c.now, ready: c.now.Add(c.server.config.VolumeTime),
 		tags: newTags(c.now, tags["volume"]),
 	}
-	if !c.server.mayUse(d) {
+	if !c.server.mayUseKMSKey(d) {
 		v.deleted = c.now
 	}
 	c.server.volumes = append(c.server.volumes, v)
 	if in.ClientToken != "" {
-		c.server.madeBy[key] = &volumeToken{params, v}
+		c.server.volumeTokens[key] = &volumeToken{params, v}
 	}
 	x := v.xml(c.now)
 	x.Status = "creating"
@@ -69,38 +70,41 @@ type attachVolumeIn struct {
 	Device, InstanceId, VolumeId string
 }
 
-// deviceNames are those of "Device names for volumes on Amazon EC2 instances" (Amazon EC2 User Guide).
+// deviceNames matches the names that are allowed by "Device names for volumes on Amazon EC2 instances" (Amazon EC2 User Guide).
 var deviceNames = regexp.MustCompile(`^/dev/(sd[a-z][0-9]{0,2}|xvd[a-d]?[a-z])$`)
 
 func attachVolume(c *call, in *attachVolumeIn) (any, *apiError) {
-	v, refused := c.volume(in.VolumeId)
-	if refused != nil {
-		return nil, refused
+	v, apiErr := c.volume(in.VolumeId)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	i, refused := c.instance(in.InstanceId)
-	if refused != nil {
-		return nil, refused
+	i, apiErr := c.instance(in.InstanceId)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	switch state := v.status(c.now); {
 	case c.server.state(i, c.now) != "running":
-		return nil, refuse("IncorrectState", "Instance '%s' is not 'running'.", i.id)
+		return nil, newAPIError("IncorrectState", "Instance '%s' is not 'running'.", i.id)
 	case state == "in-use":
-		return nil, refuse("VolumeInUse", "%s is already attached to an instance", v.id)
+		return nil, newAPIError("VolumeInUse", "%s is already attached to an instance", v.id)
 	case state != "available":
-		return nil, refuse("IncorrectState", "%s is not 'available'.", v.id)
+		return nil, newAPIError("IncorrectState", "%s is not 'available'.", v.id)
 	case v.zone != i.subnet.zone:
-		return nil, refuse("InvalidVolume.ZoneMismatch", "The volume '%s' is not in the same availability zone as instance '%s'", v.id, i.id)
+		return nil, newAPIError("InvalidVolume.ZoneMismatch", "The volume '%s' is not in the same availability zone as instance '%s'", v.id, i.id)
 	case !deviceNames.MatchString(in.Device):
-		return nil, refuse("InvalidParameterValue", "Value (%s) for parameter device is invalid. %s is not a valid EBS device name.", in.Device, in.Device)
+		return nil, newAPIError("InvalidParameterValue", "Value (%s) for parameter device is invalid. %s is not a valid EBS device name.",
+			in.Device, in.Device)
 	}
 	for _, other := range i.disks {
-		if l := other.linkAt(c.now); l != nil && l.instance == i && l.device == in.Device {
-			return nil, refuse("InvalidParameterValue", "Invalid value '%s' for unixDevice. Attachment point %s is already in use", in.Device, in.Device)
+		if l := other.attachmentAt(c.now); l != nil && l.instance == i && l.device == in.Device {
+			return nil, newAPIError("InvalidParameterValue", "Invalid value '%s' for unixDevice. Attachment point %s is already in use",
+				in.Device, in.Device)
 		}
 	}
-	l := &link{instance: i, device: in.Device, since: c.now, ready: c.now.Add(c.server.config.VolumeTime)}
-	v.links, i.disks = append(v.links, l), append(i.disks, v)
-	x := v.xmlLink(l, c.now)
+	l := &attachment{instance: i, device: in.Device, since: c.now, ready: c.now.Add(c.server.config.VolumeTime)}
+	v.attachments = append(v.attachments, l)
+	i.disks = append(i.disks, v)
+	x := v.attachmentXML(l, c.now)
 	x.Status = "attaching"
 	return x, nil
 }
@@ -120,22 +124,22 @@ type xmlModification struct {
 	Started  string `xml:"volumeModification>startTime"`
 }
 
-// maxGrowths is how often a volume may change within 24 hours ("Request Amazon EBS volume modifications", Amazon EBS User Guide).
-const maxGrowths = 4
+// maxResizesPerDay is how often a volume may change within 24 hours ("Request Amazon EBS volume modifications", Amazon EBS User Guide).
+const maxResizesPerDay = 4
 
 // modifyVolume changes the size, the only modification this server supports.
 func modifyVolume(c *call, in *modifyVolumeIn) (any, *apiError) {
-	v, refused := c.volume(in.VolumeId)
-	if refused != nil {
-		return nil, refused
+	v, apiErr := c.volume(in.VolumeId)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	lately := 0
-	for _, g := range v.grown {
-		if c.now.Before(g.at) {
-			return nil, refuse("IncorrectModificationState", "Volume %s is being modified", v.id)
+	recentResizes := 0
+	for _, g := range v.resizes {
+		if c.now.Before(g.completed) {
+			return nil, newAPIError("IncorrectModificationState", "Volume %s is being modified", v.id)
 		}
-		if c.now.Sub(g.asked) < 24*time.Hour {
-			lately++
+		if c.now.Sub(g.requested) < 24*time.Hour {
+			recentResizes++
 		}
 	}
 	size := v.sizeAt(c.now)
@@ -143,14 +147,14 @@ func modifyVolume(c *call, in *modifyVolumeIn) (any, *apiError) {
 	case in.Size == nil:
 		return nil, c.violation("MissingParameter", "not implemented here: a change of anything but the size")
 	case v.status(c.now) == "creating":
-		return nil, refuse("IncorrectState", "%s is not 'available' or 'in-use'.", v.id)
+		return nil, newAPIError("IncorrectState", "%s is not 'available' or 'in-use'.", v.id)
 	case *in.Size < size:
-		return nil, refuse("InvalidParameterValue", "New size cannot be smaller than existing size")
+		return nil, newAPIError("InvalidParameterValue", "New size cannot be smaller than existing size")
 	case *in.Size > sizeBounds[v.plan.kind][1]:
-		return nil, refuse("InvalidParameterValue", "Volume of %dGiB is too large for volume type %s.", *in.Size, v.plan.kind)
-	case lately >= maxGrowths:
-		return nil, refuse("VolumeModificationRateExceeded", "You've reached the maximum modification rate per volume limit.")
+		return nil, newAPIError("InvalidParameterValue", "Volume of %dGiB is too large for volume type %s.", *in.Size, v.plan.kind)
+	case recentResizes >= maxResizesPerDay:
+		return nil, newAPIError("VolumeModificationRateExceeded", "You've reached the maximum modification rate per volume limit.")
 	}
-	v.grown = append(v.grown, growth{asked: c.now, at: c.now.Add(c.server.config.VolumeTime), size: *in.Size})
-	return xmlModification{Volume: v.id, State: "modifying", Target: *in.Size, Original: size, Started: stamp(c.now)}, nil
+	v.resizes = append(v.resizes, resize{requested: c.now, completed: c.now.Add(c.server.config.VolumeTime), size: *in.Size})
+	return xmlModification{Volume: v.id, State: "modifying", Target: *in.Size, Original: size, Started: formatTime(c.now)}, nil
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// snapshot is that of an image's root volume.
+// snapshot is the EBS snapshot that CreateImage takes of an instance's root volume.
 type snapshot struct {
 	id, description string
 	image           *image
@@ -16,12 +16,13 @@ type snapshot struct {
 	deleted         time.Time
 }
 
-// over reports whether something that ends at a time, or never for the zero time, has ended.
-func over(end, t time.Time) bool { return !end.IsZero() && !t.Before(end) }
+// hasEnded reports whether end has been reached at time t. A zero end means never.
+func hasEnded(end, t time.Time) bool { return !end.IsZero() && !t.Before(end) }
 
-// existsAt is always true for the catalog's images.
+// existsAt reports whether the image is registered at time t. For the built-in images, which have no ready time, the creation date is
+// ignored.
 func (i *image) existsAt(t time.Time) bool {
-	return !over(i.deregistered, t) && (i.ready.IsZero() || !t.Before(i.Created))
+	return !hasEnded(i.deregistered, t) && (i.ready.IsZero() || !t.Before(i.Created))
 }
 
 func (i *image) stateAt(t time.Time) string {
@@ -32,25 +33,26 @@ func (i *image) stateAt(t time.Time) string {
 }
 
 func (n *snapshot) existsAt(t time.Time) bool {
-	return !t.Before(n.image.Created) && !over(n.deleted, t)
+	return !t.Before(n.image.Created) && !hasEnded(n.deleted, t)
 }
 
-// PowerOff shuts an instance down from within. It stops, unless it was launched to terminate instead.
+// PowerOff simulates a shutdown by the guest. The instance stops, unless it is a spot instance or was launched to terminate on
+// shutdown.
 func (s *Server) PowerOff(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, err := s.find(id)
+	i, err := s.liveInstance(id)
 	switch {
 	case err != nil:
-	case i.endsWithShutdown || i.spot != nil:
-		s.end(i, time.Now(), "Client.InstanceInitiatedShutdown", "Instance initiated shutdown")
+	case i.terminatesOnShutdown || i.spot != nil:
+		s.terminate(i, time.Now(), "Client.InstanceInitiatedShutdown", "Instance initiated shutdown")
 	default:
-		i.off = time.Now()
+		i.poweredOff = time.Now()
 	}
 	return err
 }
 
-// FailImages makes new images fail, or succeed again.
+// FailImages sets whether the images that CreateImage makes end up in the state "failed".
 func (s *Server) FailImages(fail bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,7 +74,7 @@ func (s *Server) Stored() (ids []string) {
 	return ids
 }
 
-// ImageSources maps the ID of each image that CreateImage has made to the ID of the volume that it was made of.
+// ImageSources maps the ID of each image that CreateImage has made to the ID of the volume that it was made from.
 func (s *Server) ImageSources() map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,38 +97,40 @@ type createImageOut struct {
 
 var imageName = regexp.MustCompile(`^[-\w()\[\] ./'@]{3,128}$`)
 
-// createImage takes as long as a boot.
+// createImage captures an instance's root volume as an image, which is pending for Config.BootTime.
 func createImage(c *call, in *createImageIn) (any, *apiError) {
 	s := c.server
-	i, refused := c.instance(in.InstanceId)
-	if refused != nil {
-		return nil, refused
+	i, apiErr := c.instance(in.InstanceId)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	tags, refused := tagsFor(in.TagSpecifications, "image", "snapshot")
+	tags, apiErr := tagsFor(in.TagSpecifications, "image", "snapshot")
 	switch state := s.state(i, c.now); {
-	case refused != nil:
-		return nil, refused
+	case apiErr != nil:
+		return nil, apiErr
 	case !imageName.MatchString(in.Name):
 		return nil, c.violation("InvalidAMIName.Malformed", "AMI names must be between 3 and 128 characters long")
 	case state != "running" && state != "stopped":
-		return nil, refuse("InvalidParameterValue", "Instance is not in state 'running' or 'stopped'")
+		return nil, newAPIError("InvalidParameterValue", "Instance is not in state 'running' or 'stopped'")
 	}
 	for _, other := range s.images {
 		if other.Name == in.Name && other.Owner == s.config.Account && other.existsAt(c.now) {
-			return nil, refuse("InvalidAMIName.Duplicate", "AMI name %s is already in use by AMI %s", in.Name, other.ID)
+			return nil, newAPIError("InvalidAMIName.Duplicate", "AMI name %s is already in use by AMI %s", in.Name, other.ID)
 		}
 	}
 	s.putImage(Image{Name: in.Name, Architecture: i.image.Architecture, Created: c.now, RootSize: i.disks[0].sizeAt(c.now)})
-	made := s.images[len(s.images)-1]
-	made.root, made.ready, made.tags = i.image.root, c.now.Add(s.config.BootTime), tags["image"]
+	newImage := s.images[len(s.images)-1]
+	newImage.root = i.image.root
+	newImage.ready = c.now.Add(s.config.BootTime)
+	newImage.tags = tags["image"]
 	if s.failImages {
-		made.State = "failed"
+		newImage.State = "failed"
 	}
 	s.snapshots = append(s.snapshots, &snapshot{
-		id: made.snapshot, description: fmt.Sprintf("Created by CreateImage(%s) for %s", i.id, made.ID), image: made,
+		id: newImage.snapshot, description: fmt.Sprintf("Created by CreateImage(%s) for %s", i.id, newImage.ID), image: newImage,
 		volume: i.disks[0], tags: newTags(c.now, tags["snapshot"]),
 	})
-	return createImageOut{made.ID}, nil
+	return createImageOut{newImage.ID}, nil
 }
 
 type deregisterImageIn struct {
@@ -135,17 +139,17 @@ type deregisterImageIn struct {
 }
 
 func deregisterImage(c *call, in *deregisterImageIn) (any, *apiError) {
-	i, refused := c.image(in.ImageId)
+	i, apiErr := c.image(in.ImageId)
 	switch {
-	case refused != nil:
-		return nil, refused
+	case apiErr != nil:
+		return nil, apiErr
 	case i.Owner != c.server.config.Account:
 		return nil, c.violation("AuthFailure", "Not authorized for image:"+i.ID)
 	case !i.existsAt(c.now):
-		return nil, refuse("InvalidAMIID.Unavailable", "The image ID '%s' is no longer available", i.ID)
+		return nil, newAPIError("InvalidAMIID.Unavailable", "The image ID '%s' is no longer available", i.ID)
 	}
 	i.deregistered = c.now
-	return done{true}, nil
+	return successOut{true}, nil
 }
 
 type describeSnapshotsIn struct {
@@ -171,24 +175,27 @@ type describeSnapshotsOut struct {
 	Next      string        `xml:"nextToken,omitempty"`
 }
 
-func (n *snapshot) attr(name string) ([]string, bool) { return []string{n.id}, name == "snapshot-id" }
+func (n *snapshot) filterValues(name string) ([]string, bool) {
+	return []string{n.id}, name == "snapshot-id"
+}
 
 func describeSnapshots(c *call, in *describeSnapshotsIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, new(snapshot).attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, new(snapshot).filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	found := slices.DeleteFunc(slices.Clone(c.server.snapshots), func(n *snapshot) bool {
-		return !n.existsAt(c.seen) || !c.owned(n.image, in.OwnerIds) || !c.match(in.Filters, n.tags.at(c.seen), n.attr)
+		return !n.existsAt(c.staleNow) || !c.matchesOwners(n.image, in.OwnerIds) ||
+			!c.matchesFilters(in.Filters, n.tags.at(c.staleNow), n.filterValues)
 	})
-	found, next, refused := cutPage(c, page{in.MaxResults, in.NextToken}, [2]int{5, 1000}, found, func(n *snapshot) string { return n.id })
-	if refused != nil {
-		return nil, refused
+	found, next, apiErr := paginate(c, page{in.MaxResults, in.NextToken}, [2]int{5, 1000}, found, func(n *snapshot) string { return n.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeSnapshotsOut{Next: next}
 	for _, n := range found {
-		status := map[string]string{"pending": "pending", "available": "completed", "failed": "error"}[n.image.stateAt(c.seen)]
+		status := map[string]string{"pending": "pending", "available": "completed", "failed": "error"}[n.image.stateAt(c.staleNow)]
 		out.Snapshots = append(out.Snapshots, xmlSnapshot{
-			n.id, status, stamp(n.image.Created), n.image.Owner, n.image.RootSize, n.description, tagSet(n.tags.at(c.seen)),
+			n.id, status, formatTime(n.image.Created), n.image.Owner, n.image.RootSize, n.description, tagSet(n.tags.at(c.staleNow)),
 		})
 	}
 	return out, nil
@@ -199,16 +206,17 @@ type deleteSnapshotIn struct {
 	SnapshotId string
 }
 
-// deleteSnapshot may not know yet that the image has been deregistered.
+// deleteSnapshot deletes a snapshot unless its image is registered. That check is eventually consistent, so the call can still fail
+// shortly after the image was deregistered.
 func deleteSnapshot(c *call, in *deleteSnapshotIn) (any, *apiError) {
 	at := slices.IndexFunc(c.server.snapshots, func(n *snapshot) bool { return n.id == in.SnapshotId && n.existsAt(c.now) })
 	if at < 0 {
-		return nil, refuse("InvalidSnapshot.NotFound", "The snapshot '%s' does not exist.", in.SnapshotId)
+		return nil, newAPIError("InvalidSnapshot.NotFound", "The snapshot '%s' does not exist.", in.SnapshotId)
 	}
 	n := c.server.snapshots[at]
-	if !over(n.image.deregistered, c.seen) {
-		return nil, refuse("InvalidSnapshot.InUse", "The snapshot %s is currently in use by %s", n.id, n.image.ID)
+	if !hasEnded(n.image.deregistered, c.staleNow) {
+		return nil, newAPIError("InvalidSnapshot.InUse", "The snapshot %s is currently in use by %s", n.id, n.image.ID)
 	}
 	n.deleted = c.now
-	return done{true}, nil
+	return successOut{true}, nil
 }

@@ -8,26 +8,26 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
-// BenchmarkList lists 1,000 instances in one page, as a provider polls.
+// BenchmarkList lists 1,000 instances in one page, as a provider does when it polls.
 func BenchmarkList(b *testing.B) {
 	c := start(b, ec2test.Config{})
-	in := c.wish(b, "m-1")
+	in := c.validRunInput(b, "m-1")
 	in.MinCount, in.MaxCount = aws.Int32(1000), aws.Int32(1000)
-	c.run(b, in)
+	c.runInstance(b, in)
 	for b.Loop() {
-		c.all(b, 1000)
+		c.listInstanceIDs(b, 1000)
 	}
 }
 
 // BenchmarkRun launches one instance.
 func BenchmarkRun(b *testing.B) {
 	c := start(b, ec2test.Config{})
-	in := c.wish(b, "")
+	in := c.validRunInput(b, "")
 	in.ClientToken = nil
 	c.SetQuota(1 << 30)
 	for b.Loop() {
 		in.ClientToken = nil
-		id := *c.run(b, in).InstanceId
+		id := *c.runInstance(b, in).InstanceId
 		if err := c.Fail(id); err != nil {
 			b.Fatal(err)
 		}

@@ -12,7 +12,7 @@ const (
 	ownerUbuntu = "099720109477"
 )
 
-// makeCatalog makes the instance types, images and parameters that every server has. Like EC2, it has no prices.
+// makeCatalog adds the built-in instance types, images and SSM parameters. Like the EC2 API, the catalog has no prices.
 func (s *Server) makeCatalog() {
 	intel, arm := []string{"x86_64"}, []string{"arm64"}
 	add := func(name string, vcpus, mib int, arch []string, set func(*instanceType)) {
@@ -71,7 +71,7 @@ func (s *Server) makeCatalog() {
 	s.parameters["/aws/service/ami-amazon-linux-latest/al2023-ami-kernel-default-x86_64"] = amazon
 }
 
-// instanceType is a size of instances, and the zones that have it.
+// instanceType describes an EC2 instance type and the zones that offer it.
 type instanceType struct {
 	name                                  string
 	vcpus, mib                            int
@@ -137,7 +137,7 @@ type describeTypesOut struct {
 	Next  string    `xml:"nextToken,omitempty"`
 }
 
-func (t *instanceType) attr(name string) ([]string, bool) {
+func (t *instanceType) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "auto-recovery-supported":
 		return []string{boolText(!t.metal)}, true
@@ -183,26 +183,27 @@ func (t *instanceType) usage() []string {
 
 func describeTypes(c *call, in *describeTypesIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.exclusive(in.InstanceTypes, p, "instanceTypes"); refused != nil {
-		return nil, refused
+	if apiErr := c.rejectIDsWithPaging(in.InstanceTypes, p, "instanceTypes"); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := c.checkFilters(in.Filters, new(instanceType).attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, new(instanceType).filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	for _, name := range in.InstanceTypes {
 		if c.server.typeNamed(name) == nil {
-			return nil, refuse("InvalidInstanceType", "The following supplied instance types do not exist: [%s]", name)
+			return nil, newAPIError("InvalidInstanceType", "The following supplied instance types do not exist: [%s]", name)
 		}
 	}
 	var found []*instanceType
 	for _, t := range c.server.types {
-		if (len(in.InstanceTypes) == 0 || slices.Contains(in.InstanceTypes, t.name)) && c.match(in.Filters, nil, t.attr) {
+		requested := len(in.InstanceTypes) == 0 || slices.Contains(in.InstanceTypes, t.name)
+		if requested && c.matchesFilters(in.Filters, nil, t.filterValues) {
 			found = append(found, t)
 		}
 	}
-	found, next, refused := cutPage(c, p, [2]int{5, 100}, found, func(t *instanceType) string { return t.name })
-	if refused != nil {
-		return nil, refused
+	found, next, apiErr := paginate(c, p, [2]int{5, 100}, found, func(t *instanceType) string { return t.name })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeTypesOut{Next: next}
 	for _, t := range found {
@@ -241,7 +242,7 @@ type describeOfferingsOut struct {
 	Next      string        `xml:"nextToken,omitempty"`
 }
 
-func (o xmlOffering) attr(name string) ([]string, bool) {
+func (o xmlOffering) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "instance-type":
 		return []string{o.Type}, true
@@ -252,8 +253,8 @@ func (o xmlOffering) attr(name string) ([]string, bool) {
 }
 
 func describeOfferings(c *call, in *describeOfferingsIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, xmlOffering{}.attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, xmlOffering{}.filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	kind := in.LocationType
 	if kind == "" {
@@ -273,14 +274,15 @@ func describeOfferings(c *call, in *describeOfferingsIn) (any, *apiError) {
 			}
 		}
 		for _, l := range locations {
-			if o := (xmlOffering{t.name, kind, l}); c.match(in.Filters, nil, o.attr) {
+			if o := (xmlOffering{t.name, kind, l}); c.matchesFilters(in.Filters, nil, o.filterValues) {
 				found = append(found, o)
 			}
 		}
 	}
-	found, next, refused := cutPage(c, page{in.MaxResults, in.NextToken}, [2]int{5, 1000}, found, func(o xmlOffering) string { return o.Type + " " + o.Location })
-	if refused != nil {
-		return nil, refused
+	key := func(o xmlOffering) string { return o.Type + " " + o.Location }
+	found, next, apiErr := paginate(c, page{in.MaxResults, in.NextToken}, [2]int{5, 1000}, found, key)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	return describeOfferingsOut{found, next}, nil
 }

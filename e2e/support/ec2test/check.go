@@ -15,23 +15,24 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/ec2test/model"
 )
 
-// handler runs an action whose parameters have passed the model.
+// handler runs an action whose parameters have been validated against the model, which is AWS's machine-readable description of its
+// API.
 type handler func(*call) (any, *apiError)
 
-// typed adapts a function that takes the parameters as a struct whose fields are named after the model's members. A parameter
-// without a field is not implemented, and is recorded as a violation.
-func typed[T any](f func(*call, *T) (any, *apiError)) handler {
+// newHandler returns a handler that decodes the request's parameters into a T and calls f. T's fields are named after the model's
+// members. A parameter without a field is not implemented, and is recorded as a violation, which fails the test.
+func newHandler[T any](f func(*call, *T) (any, *apiError)) handler {
 	return func(c *call) (any, *apiError) {
 		data, err := json.Marshal(c.params)
 		if err != nil {
-			return nil, refuse("InternalError", "%v", err)
+			return nil, newAPIError("InternalError", "%v", err)
 		}
 		in := new(T)
 		decoder := json.NewDecoder(bytes.NewReader(data))
 		decoder.DisallowUnknownFields()
 		if err := decoder.Decode(in); err != nil {
-			c.server.violate(c, "UnsupportedOperation", "not implemented here: "+err.Error())
-			return nil, refuse("UnsupportedOperation", "This server does not implement: %v", err)
+			c.server.recordViolation(c, "UnsupportedOperation", "not implemented here: "+err.Error())
+			return nil, newAPIError("UnsupportedOperation", "This server does not implement: %v", err)
 		}
 		return f(c, in)
 	}
@@ -65,7 +66,7 @@ func (c *call) check(body []byte) (handler, *apiError) {
 	}
 	params, problems := service.Query(c.action, form)
 	c.params = params
-	return h, c.complain(problems)
+	return h, c.recordProblems(problems)
 }
 
 func (c *call) checkJSON(body []byte) (handler, *apiError) {
@@ -78,36 +79,36 @@ func (c *call) checkJSON(body []byte) (handler, *apiError) {
 	}
 	params, problems := c.json.JSONRequest(c.action, body)
 	c.params = params
-	if refused := c.complain(problems); refused != nil {
-		return nil, refuse("ValidationException", "%s", refused.message)
+	if apiErr := c.recordProblems(problems); apiErr != nil {
+		return nil, newAPIError("ValidationException", "%s", apiErr.message)
 	}
 	return h, nil
 }
 
-// complain records the problems of a request and returns the first one as a refusal.
-func (c *call) complain(problems []model.Problem) *apiError {
+// recordProblems records a request's validation problems as violations, and returns the first as an error.
+func (c *call) recordProblems(problems []model.Problem) *apiError {
 	var first *apiError
 	for _, p := range problems {
 		// New instance types appear often, so the action validates them and the model does not.
 		if p.Shape == "InstanceType" {
 			continue
 		}
-		c.server.violate(c, p.Code, p.String())
+		c.server.recordViolation(c, p.Code, p.String())
 		if first == nil {
-			first = refuse(p.Code, "%s", p)
+			first = newAPIError(p.Code, "%s", p)
 		}
 	}
 	return first
 }
 
-// violation records a violation and returns it as a refusal.
+// violation records that the request is invalid or not implemented, and returns the error to respond with.
 func (c *call) violation(code, text string) *apiError {
-	c.server.violate(c, code, text)
-	return refuse(code, "%s", text)
+	c.server.recordViolation(c, code, text)
+	return newAPIError(code, "%s", text)
 }
 
-// success encodes a result and validates it against the model.
-func (c *call) success(result any) answer {
+// successResponse encodes a result and validates it against the model.
+func (c *call) successResponse(result any) httpResponse {
 	s := c.server
 	var body []byte
 	var err error
@@ -125,31 +126,31 @@ func (c *call) success(result any) answer {
 		}
 	default:
 		if body, err = encodeEC2(c, result); err == nil {
-			problems = c.checkEC2(body)
+			problems = c.validateEC2Response(body)
 		}
 	}
 	if err != nil {
-		s.violate(c, "InternalError", "cannot encode the answer: "+err.Error())
-		return c.refusal(refuse("InternalError", "An internal error has occurred"))
+		s.recordViolation(c, "InternalError", "cannot encode the answer: "+err.Error())
+		return c.errorResponse(newAPIError("InternalError", "An internal error has occurred"))
 	}
 	for _, p := range problems {
-		s.violate(c, "InternalError", "the answer: "+p.String())
+		s.recordViolation(c, "InternalError", "the answer: "+p.String())
 	}
-	return answer{body: body, contentType: contentType, status: http.StatusOK, requestID: c.id}
+	return httpResponse{body: body, contentType: contentType, status: http.StatusOK, requestID: c.id}
 }
 
-// validAnswers holds the hashes of answers that conform to the model, without their request ids. Most answers repeat, and
-// checking one costs more than producing it.
-var validAnswers sync.Map
+// validResponses caches the hashes of responses that conform to the model, computed without their request IDs. Most responses repeat,
+// and validating one takes longer than producing it.
+var validResponses sync.Map
 
-func (c *call) checkEC2(body []byte) []model.Problem {
+func (c *call) validateEC2Response(body []byte) []model.Problem {
 	key := sha256.Sum256(bytes.Replace(body, []byte(c.id), nil, 1))
-	if _, ok := validAnswers.Load(key); ok {
+	if _, ok := validResponses.Load(key); ok {
 		return nil
 	}
 	problems := c.server.models.EC2.XML(c.action, body)
 	if len(problems) == 0 {
-		validAnswers.Store(key, true)
+		validResponses.Store(key, true)
 	}
 	return problems
 }
@@ -168,31 +169,30 @@ func encodeEC2(c *call, result any) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// refusal encodes an error as the service's reference has it.
-func (c *call) refusal(e *apiError) answer {
-	return c.failed(e.code, e.message, statusOf(e.code))
+// errorResponse encodes an error in the format of the called service.
+func (c *call) errorResponse(e *apiError) httpResponse {
+	return c.encodeError(e.code, e.message, statusOf(e.code))
 }
 
-// failure is an injected answer.
-func (c *call) failure(f Failure) answer {
+// injectedResponse returns the response for a failure that a test has injected.
+func (c *call) injectedResponse(f Failure) httpResponse {
 	switch {
 	case f.Drop:
-		return answer{drop: true}
+		return httpResponse{drop: true}
 	case f.Code == "":
 		page := "<html><body><h1>" + strconv.Itoa(f.Status) + "</h1></body></html>"
-		return answer{body: []byte(page), contentType: "text/html", status: f.Status, requestID: c.id}
+		return httpResponse{body: []byte(page), contentType: "text/html", status: f.Status, requestID: c.id}
 	}
 	status := f.Status
 	if status == 0 {
 		status = statusOf(f.Code)
 	}
-	return c.failed(f.Code, "injected", status)
+	return c.encodeError(f.Code, "injected", status)
 }
 
-func (c *call) failed(code, message string, status int) answer {
-	c.server.errors[code]++
-	code, status = c.dialect(code, status)
-	a := answer{status: status, requestID: c.id, contentType: "text/xml;charset=UTF-8"}
+func (c *call) encodeError(code, message string, status int) httpResponse {
+	code, status = c.translateErrorCode(code, status)
+	a := httpResponse{status: status, requestID: c.id, contentType: "text/xml;charset=UTF-8"}
 	switch c.service {
 	case "ssm", "servicequotas":
 		a.contentType = "application/x-amz-json-1.1"
@@ -202,17 +202,19 @@ func (c *call) failed(code, message string, status int) answer {
 		if status >= http.StatusInternalServerError {
 			kind = "Receiver"
 		}
-		a.body = fmt.Appendf(nil, "<ErrorResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><Error><Type>%s</Type><Code>%s</Code><Message>%s</Message></Error><RequestId>%s</RequestId></ErrorResponse>",
+		a.body = fmt.Appendf(nil, "<ErrorResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\">"+
+			"<Error><Type>%s</Type><Code>%s</Code><Message>%s</Message></Error><RequestId>%s</RequestId></ErrorResponse>",
 			kind, escape(code), escape(message), c.id)
 	default:
-		a.body = fmt.Appendf(nil, "%s<Response><Errors><Error><Code>%s</Code><Message>%s</Message></Error></Errors><RequestID>%s</RequestID></Response>",
+		a.body = fmt.Appendf(nil,
+			"%s<Response><Errors><Error><Code>%s</Code><Message>%s</Message></Error></Errors><RequestID>%s</RequestID></Response>",
 			xml.Header, escape(code), escape(message), c.id)
 	}
 	return a
 }
 
-// dialect translates EC2's error codes to those of SSM and STS.
-func (c *call) dialect(code string, status int) (string, int) {
+// translateErrorCode translates EC2's error codes to those of SSM and STS.
+func (c *call) translateErrorCode(code string, status int) (string, int) {
 	switch {
 	case c.json != nil && code == "RequestLimitExceeded":
 		return "ThrottlingException", http.StatusBadRequest
@@ -236,5 +238,5 @@ func escape(text string) string {
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// stamp formats a time for a response.
-func stamp(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
+// formatTime formats a time for a response.
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

@@ -5,9 +5,10 @@ import (
 	"time"
 )
 
-// Config of a [Server]. The zero value is a server without lag, limits or faults, whose instances start and end at once.
+// Config configures a [Server], the fake of EC2. With the zero value, reads are never stale, there are no limits or faults, and
+// instances start and terminate immediately.
 type Config struct {
-	// Seed of all randomness: identifiers, staleness and zones.
+	// Seed seeds all random choices: identifiers, staleness and zones.
 	Seed uint64
 	// Region. Default: eu-central-1.
 	Region string
@@ -15,30 +16,31 @@ type Config struct {
 	Account string
 	// AccessKeyID and SecretAccessKey that requests must be signed with. Default: a fixed test key.
 	AccessKeyID, SecretAccessKey string
-	// Lag bounds how old the state may be that a call sees. Zero: every call sees all earlier ones.
+	// Lag simulates eventual consistency: it is the maximum age of the state that a call reads. If it is zero, every call sees the
+	// effects of all earlier calls.
 	Lag time.Duration
 	// BootTime is how long instances are pending. Zero: the first Describe sees them running.
 	BootTime time.Duration
 	// ShutdownTime is how long instances are shutting-down. Zero: not at all.
 	ShutdownTime time.Duration
-	// VolumeTime is how long volumes are creating, attaching and growing, each. Zero: not at all.
+	// VolumeTime is how long it takes to create, attach or resize a volume. Zero: no time.
 	VolumeTime time.Duration
 	// TerminatedFor is how long terminated instances stay listed. Default: 1 h.
 	TerminatedFor time.Duration
 	// TokenLife is how long client tokens are remembered. Default: 24 h.
 	TokenLife time.Duration
-	// VCPUs is the quota of running on-demand vCPUs. Default: no limit that a test meets (100,000).
+	// VCPUs is the quota of running on-demand vCPUs. Default: 100,000, which no test reaches.
 	VCPUs int
-	// SpotVCPUs is the quota of spot vCPUs. Default: as VCPUs.
+	// SpotVCPUs is the quota of spot vCPUs. Default: the same as VCPUs.
 	SpotVCPUs int
-	// ShortPages makes pages hold fewer items than asked for, or none, with a token for more.
+	// ShortPages makes a page of results contain fewer items than requested, possibly none, with a token for the next page.
 	ShortPages bool
 	// ReplayTerminated makes a client token whose instance is terminated return that instance, as EC2 did until 2025, instead of the
 	// error IdempotentInstanceTerminated.
 	ReplayTerminated bool
-	// NeverSpot makes the account one that has had no spot instance, and so lacks the role for them.
+	// NeverSpot simulates an account that has never had a spot instance, and therefore lacks the service-linked role for them.
 	NeverSpot bool
-	// Throttling limits calls by the published token buckets of the account.
+	// Throttling rate-limits calls with the token buckets that AWS documents.
 	Throttling bool
 }
 

@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/memnet"
 )
 
-// Start makes a server that fails the test at its end if there was any violation.
+// Start returns a new fake of EC2. When the test ends, it fails if the fake has recorded a violation: a request or response that does
+// not conform to the API, or a request for something that the fake does not implement.
 func Start(tb testing.TB, config Config) *Server {
 	tb.Helper()
 	s, err := New(config)
@@ -24,7 +25,8 @@ func Start(tb testing.TB, config Config) *Server {
 	return s
 }
 
-// Setenv gives the SDK's default chain the server's credentials and keeps it from looking anywhere else.
+// Setenv sets environment variables so that the AWS SDK's default credential chain finds the server's credentials and looks nowhere
+// else.
 func (s *Server) Setenv(tb testing.TB) {
 	tb.Helper()
 	for key, value := range map[string]string{
@@ -36,7 +38,8 @@ func (s *Server) Setenv(tb testing.TB) {
 	}
 }
 
-// Client speaks HTTP to the server in memory, whatever host and port a URL names. It is closed with the test.
+// Client returns an HTTP client that sends every request to the server in memory, whatever the URL's host and port. It works until the
+// test ends.
 func (s *Server) Client(tb testing.TB) *http.Client {
 	network := memnet.Serve(s)
 	tb.Cleanup(func() {
@@ -50,8 +53,8 @@ func (s *Server) Client(tb testing.TB) *http.Client {
 // Config returns the server's configuration with its defaults.
 func (s *Server) Config() Config { return s.config }
 
-// Inject sets the hook that decides what goes wrong with each call; nil for nothing. It is called one call at a time and
-// must not call the server.
+// Inject sets a hook that chooses the fault to inject into each call. A nil hook injects none. The hook is never called concurrently,
+// and must not call the server.
 func (s *Server) Inject(hook func(Call) Fault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,13 +75,13 @@ func (s *Server) Deny(action string, denied bool) {
 	s.denied[action] = denied
 }
 
-// SetCapacity leaves room for n more instances of a type in a zone; either may be "" for all together. A negative n
-// is no limit. Spot and on-demand instances share it; see SetSpotCapacity.
+// SetCapacity allows only n more instances of a type to be launched in a zone. If the type or zone is "", all types or zones share the
+// limit. A negative n removes it. The limit covers both spot and on-demand instances.
 func (s *Server) SetCapacity(instanceType, zone string, n int) {
 	s.setCapacity(capacityKey{instanceType, zone, false}, n)
 }
 
-// SetSpotCapacity leaves room for n more spot instances.
+// SetSpotCapacity is like SetCapacity, but limits only spot instances.
 func (s *Server) SetSpotCapacity(instanceType, zone string, n int) {
 	s.setCapacity(capacityKey{instanceType, zone, true}, n)
 }
@@ -90,7 +93,7 @@ func (s *Server) SetQuota(vcpus int) {
 	s.config.VCPUs = vcpus
 }
 
-// Expect says that violations with these codes are part of the test and do not count.
+// Expect makes the server ignore violations with the given error codes, for tests that send invalid requests on purpose.
 func (s *Server) Expect(codes ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,28 +102,21 @@ func (s *Server) Expect(codes ...string) {
 	}
 }
 
-// Violations returns what was wrong with requests and answers, in order, at most 1,000, without those that are expected.
+// Violations describes the first 1,000 invalid requests and responses, in order. It omits those whose codes were passed to Expect.
 func (s *Server) Violations() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.violations)
 }
 
-// Calls counts the calls by action.
+// Calls returns the number of calls of each action.
 func (s *Server) Calls() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.calls)
 }
 
-// Errors counts the answers by error code.
-func (s *Server) Errors() map[string]int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return maps.Clone(s.errors)
-}
-
-// SetParameter sets a parameter of the parameter store.
+// SetParameter sets a parameter in the SSM Parameter Store.
 func (s *Server) SetParameter(name, value string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,16 +1,15 @@
-// Package ec2test is Amazon EC2 in memory, with the parts of SSM, STS and Service Quotas that the provider uses, for tests.
+// Package ec2test is an in-memory fake of Amazon EC2, with the parts of SSM, STS and Service Quotas that the provider uses.
 //
-// It is strict where the vendor is: every request must be signed (Signature Version 4, checked), name the API version, and hold
-// only parameters of the vendor's published model with values of the right type; every answer is checked against the same model
-// before it leaves. What does not fit is answered with the documented error code and recorded as a violation, and [Start] fails the
-// test on any. An action or parameter that the model has but this server does not is a violation as well: nothing is ignored
-// silently.
+// It is as strict as AWS. Every request must have a valid Signature Version 4, name the API version, and contain only parameters of
+// AWS's published API model, with values of the right type. Every response is validated against the same model. An invalid request
+// gets the documented error code and is recorded as a violation, and [Start] fails the test if there are any violations. Using an
+// action or parameter that the fake does not implement is also a violation, so nothing is silently ignored.
 //
-// It also shows the worst behavior that the vendor's documents allow. Reads are eventually consistent: each call sees the world as it
-// was at a random moment within [Config.Lag], so that what was listed once may be missing from the next list. Client tokens replay the
-// instances that they made, terminated ones included, and refuse changed parameters. Calls may be limited by the published token
-// buckets. [Server.Inject] makes calls fail before or after they act. [Server.Enforce] applies an IAM policy,
-// such as the [Documented] one.
+// It also shows the worst behavior that AWS's documentation allows. Reads are eventually consistent: each call sees the state as it
+// was at a random moment within [Config.Lag], so a resource that was listed once may be missing from the next list. Reusing a client
+// token returns the original instances, even if they are terminated, and fails if the parameters have changed. Calls can be
+// rate-limited with the published token buckets. [Server.Inject] makes calls fail before or after they take effect. [Server.Enforce]
+// applies an IAM policy, such as the [Documented] one.
 //
 // The server has no goroutine and no timer of its own. Time is time.Now, and an instance's state is computed on each read, so it
 // works in testing/synctest bubbles: use [Server.Client], which speaks HTTP over net.Pipe. Over loopback a Server is an

@@ -5,15 +5,15 @@ import (
 	"net/http"
 )
 
-// apiError is a documented refusal.
+// apiError is an error response of an AWS API.
 type apiError struct {
 	code, message string
 }
 
 func (e *apiError) Error() string { return e.code + ": " + e.message }
 
-// refuse makes an error with a code of "Error codes for the Amazon EC2 API" or of the SSM and STS references.
-func refuse(code, format string, args ...any) *apiError {
+// newAPIError returns an apiError. The code comes from "Error codes for the Amazon EC2 API", or from the SSM or STS API reference.
+func newAPIError(code, format string, args ...any) *apiError {
 	return &apiError{code: code, message: fmt.Sprintf(format, args...)}
 }
 

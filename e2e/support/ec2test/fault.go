@@ -6,61 +6,61 @@ import (
 	"time"
 )
 
-// Call is one request, as a hook sees it before it acts.
+// Call describes a request to the hook that was set with [Server.Inject]. The hook runs before the request takes effect.
 type Call struct {
-	// Action as RunInstances, GetParameter or AssumeRole.
+	// Action is the API action, such as RunInstances, GetParameter or AssumeRole.
 	Action string
-	// Params are the parameters as sent; of a JSON request nil.
+	// Params contains the form parameters as sent. It is nil for a JSON request.
 	Params url.Values
 	// N counts the calls of this action, from 1.
 	N int
 }
 
-// Fault is what goes wrong with a call. The zero value lets it through.
+// Fault describes the faults to inject into one call. The zero value injects none.
 type Fault struct {
-	// Before is answered instead of acting.
+	// Before makes the call fail without taking effect.
 	Before Failure
-	// After is answered although the call has acted.
+	// After makes the call fail after it has taken effect.
 	After Failure
-	// Truncate cuts a successful answer's body off after half of it and closes the connection.
+	// Truncate closes the connection halfway through the body of a successful response.
 	Truncate bool
-	// Delay before the call acts, and Linger between its act and its answer.
+	// Delay is a pause before the call takes effect. Linger is a pause between the effect and the response.
 	Delay, Linger time.Duration
 	// Stale makes the call see a state that is this much older.
 	Stale time.Duration
-	// Empty makes a Describe call see nothing at all, as a replica would that has lost its data.
+	// Empty makes a Describe call find no resources, as if it had reached a replica that lost its data.
 	Empty bool
 }
 
-// Failure is an answer that hides what the call did. The zero value is none.
+// Failure is an injected error that replaces a call's real response. The zero value means no failure.
 type Failure struct {
-	// Drop closes the connection without an answer. Code and Status do not matter then.
+	// Drop closes the connection without a response. Code and Status are then ignored.
 	Drop bool
-	// Code of the error. Empty with a Status: a page of HTML, as load balancers send.
+	// Code is the API's error code. If only Status is set, the response is an HTML error page, like that of a load balancer.
 	Code string
-	// Status of HTTP. Default: what is documented for the code.
+	// Status is the HTTP status. It defaults to the documented status for Code.
 	Status int
 }
 
 func (f Failure) isZero() bool { return f == Failure{} }
 
-// Dropped closes the connection without an answer.
+// Dropped returns a Failure that closes the connection without a response.
 func Dropped() Failure { return Failure{Drop: true} }
 
-// Throttled is the answer to too many calls.
+// Throttled returns the Failure for an exceeded rate limit.
 func Throttled() Failure {
 	return Failure{Code: "RequestLimitExceeded", Status: http.StatusServiceUnavailable}
 }
 
-// Unavailable is the answer of an overloaded service.
+// Unavailable returns the Failure of an overloaded service.
 func Unavailable() Failure {
 	return Failure{Code: "Unavailable", Status: http.StatusServiceUnavailable}
 }
 
-// Internal is the answer of a broken service.
+// Internal returns the Failure for an internal server error.
 func Internal() Failure {
 	return Failure{Code: "InternalError", Status: http.StatusInternalServerError}
 }
 
-// BadGateway is a load balancer's page instead of an answer.
+// BadGateway returns a Failure that responds with a load balancer's HTML error page.
 func BadGateway() Failure { return Failure{Status: http.StatusBadGateway} }

@@ -11,17 +11,17 @@ import (
 // maxFilterValues is how many values all filters of a request may have (Amazon EC2 User Guide, "Filtering your resources").
 const maxFilterValues = 200
 
-// filter of a Describe action.
+// filter is one entry of a Describe action's Filters parameter.
 type filter struct {
 	Name   string
 	Values []string
 }
 
-// attribute returns the values that a resource has for a filter, and whether there is such a filter.
-type attribute func(name string) (values []string, known bool)
+// A filterValuesFunc returns a resource's values for the named filter, and whether the resource's type supports that filter.
+type filterValuesFunc func(name string) (values []string, known bool)
 
-// match says whether a resource passes all filters.
-func (c *call) match(filters []filter, tags map[string]string, attr attribute) bool {
+// matchesFilters reports whether a resource, given by its tags and attr, passes all filters.
+func (c *call) matchesFilters(filters []filter, tags map[string]string, attr filterValuesFunc) bool {
 	for _, f := range filters {
 		var values []string
 		if key, ok := strings.CutPrefix(f.Name, "tag:"); ok {
@@ -45,7 +45,7 @@ func (c *call) match(filters []filter, tags map[string]string, attr attribute) b
 }
 
 // checkFilters rejects filters that an action does not support. attr belongs to a zero resource and only serves to check names.
-func (c *call) checkFilters(filters []filter, attr attribute) *apiError {
+func (c *call) checkFilters(filters []filter, attr filterValuesFunc) *apiError {
 	n := 0
 	for _, f := range filters {
 		n += len(f.Values)
@@ -60,12 +60,13 @@ func (c *call) checkFilters(filters []filter, attr attribute) *apiError {
 		}
 	}
 	if n > maxFilterValues {
-		return refuse("FilterLimitExceeded", "The maximum number of filter values specified on a single call is %d", maxFilterValues)
+		return newAPIError("FilterLimitExceeded", "The maximum number of filter values specified on a single call is %d", maxFilterValues)
 	}
 	return nil
 }
 
-// glob matches * (any characters), ? (one character) and \ before either.
+// glob reports whether text matches pattern, in which * matches any characters, ? matches one, and a backslash escapes the next
+// character.
 func glob(pattern, text string) bool {
 	for pattern != "" {
 		switch {
@@ -99,9 +100,9 @@ func byIDs[T comparable](ids []string, get func(string) (T, *apiError), all []T,
 	}
 	var found []T
 	for _, id := range ids {
-		x, refused := get(id)
-		if refused != nil {
-			return nil, refused
+		x, apiErr := get(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		if !slices.Contains(found, x) {
 			found = append(found, x)
@@ -110,24 +111,24 @@ func byIDs[T comparable](ids []string, get func(string) (T, *apiError), all []T,
 	return found, nil
 }
 
-// page holds the paging parameters of a Describe action.
+// page contains the paging parameters of a Describe action.
 type page struct {
 	Size  *int
 	Token *string
 }
 
-// cursor is what a NextToken holds: it is opaque to clients, signed, and good for the same action and filters only.
+// cursor is the content of a NextToken. The token is opaque to clients, signed, and valid only for the same action and filters.
 type cursor struct {
 	Action, Filters, After string
 }
 
-func (c *call) seal(cur cursor) string {
+func (c *call) encodeCursor(cur cursor) string {
 	data, _ := json.Marshal(cur)
 	mac := sign([]byte(c.server.config.SecretAccessKey), string(data))
 	return base64.StdEncoding.EncodeToString(append(mac, data...))
 }
 
-func (c *call) unseal(token string) (cursor, bool) {
+func (c *call) decodeCursor(token string) (cursor, bool) {
 	var cur cursor
 	raw, err := base64.StdEncoding.DecodeString(token)
 	if err != nil || len(raw) < 32 {
@@ -140,7 +141,7 @@ func (c *call) unseal(token string) (cursor, bool) {
 	return cur, cur.Action == c.action && cur.Filters == c.filterKey()
 }
 
-// filterKey identifies what a listing asks for apart from its pages.
+// filterKey returns a hash of the request's parameters, except those for paging.
 func (c *call) filterKey() string {
 	rest := make(map[string]any, len(c.params))
 	for key, value := range c.params {
@@ -152,20 +153,21 @@ func (c *call) filterKey() string {
 	return digest(data)
 }
 
-// cutPage returns one page of items, ordered by id, and the token of the next. With Config.ShortPages a page may be short or empty,
+// paginate returns one page of items, ordered by id, and the token of the next. With Config.ShortPages a page may be short or empty,
 // so only the token marks the end.
-func cutPage[T any](c *call, p page, bounds [2]int, items []T, id func(T) string) ([]T, string, *apiError) {
+func paginate[T any](c *call, p page, sizeRange [2]int, items []T, id func(T) string) ([]T, string, *apiError) {
 	after := ""
 	if p.Token != nil {
-		cur, ok := c.unseal(*p.Token)
+		cur, ok := c.decodeCursor(*p.Token)
 		if !ok {
-			return nil, "", refuse("InvalidNextToken", "The token '%s' is invalid", *p.Token)
+			return nil, "", newAPIError("InvalidNextToken", "The token '%s' is invalid", *p.Token)
 		}
 		after = cur.After
 	}
-	if p.Size != nil && (*p.Size < bounds[0] || *p.Size > bounds[1]) {
+	if p.Size != nil && (*p.Size < sizeRange[0] || *p.Size > sizeRange[1]) {
 		return nil, "", c.violation("InvalidParameterValue",
-			"Value ( "+strconv.Itoa(*p.Size)+" ) for parameter maxResults is invalid. Expecting a value between "+strconv.Itoa(bounds[0])+" and "+strconv.Itoa(bounds[1])+".")
+			"Value ( "+strconv.Itoa(*p.Size)+" ) for parameter maxResults is invalid. Expecting a value between "+
+				strconv.Itoa(sizeRange[0])+" and "+strconv.Itoa(sizeRange[1])+".")
 	}
 	sorted := slices.SortedFunc(slices.Values(items), func(a, b T) int { return strings.Compare(id(a), id(b)) })
 	start, _ := slices.BinarySearchFunc(sorted, after, func(item T, after string) int {
@@ -189,11 +191,11 @@ func cutPage[T any](c *call, p page, bounds [2]int, items []T, id func(T) string
 	if n > 0 {
 		last = id(rest[n-1])
 	}
-	return rest[:n], c.seal(cursor{c.action, c.filterKey(), last}), nil
+	return rest[:n], c.encodeCursor(cursor{c.action, c.filterKey(), last}), nil
 }
 
-// exclusive rejects a request with both ids and a page size.
-func (c *call) exclusive(ids []string, p page, what string) *apiError {
+// rejectIDsWithPaging rejects a request with both ids and a page size.
+func (c *call) rejectIDsWithPaging(ids []string, p page, what string) *apiError {
 	if len(ids) > 0 && p.Size != nil {
 		return c.violation("InvalidParameterCombination", "The parameter "+what+" cannot be used with the parameter maxResults")
 	}

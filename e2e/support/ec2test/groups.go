@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Quotas of "Amazon VPC quotas", security groups.
+// These limits on security groups are from "Amazon VPC quotas".
 const (
 	maxGroupsPerVPC       = 2500
 	maxRulesPerGroup      = 60
@@ -34,26 +34,26 @@ func (s *Server) makeDefaultGroup(v *vpc) {
 		&rule{id: s.newID("sgr"), group: g, egress: true, protocol: "-1", from: -1, to: -1, cidr: "0.0.0.0/0"})
 }
 
-// group finds a security group as the call sees it: one that was just made may not be there yet.
+// group returns the security group with the given ID. Because reads are eventually consistent, a new group may not be found yet.
 func (c *call) group(id string) (*group, *apiError) {
 	if !strings.HasPrefix(id, "sg-") {
-		return nil, refuse("InvalidGroupId.Malformed", "Invalid id: \"%s\" (expecting \"sg-...\")", id)
+		return nil, newAPIError("InvalidGroupId.Malformed", "Invalid id: \"%s\" (expecting \"sg-...\")", id)
 	}
 	for _, g := range c.server.groups {
-		if g.id == id && g.existsAt(c.seen) && g.existsAt(c.now) {
+		if g.id == id && g.existsAt(c.staleNow) && g.existsAt(c.now) {
 			return g, nil
 		}
 	}
-	return nil, refuse("InvalidGroup.NotFound", "The security group '%s' does not exist", id)
+	return nil, newAPIError("InvalidGroup.NotFound", "The security group '%s' does not exist", id)
 }
 
 func (c *call) groupNamed(name string, v *vpc) (*group, *apiError) {
 	for _, g := range c.server.groups {
-		if g.name == name && g.vpc == v && g.existsAt(c.seen) && g.existsAt(c.now) {
+		if g.name == name && g.vpc == v && g.existsAt(c.staleNow) && g.existsAt(c.now) {
 			return g, nil
 		}
 	}
-	return nil, refuse("InvalidGroup.NotFound", "The security group '%s' does not exist", name)
+	return nil, newAPIError("InvalidGroup.NotFound", "The security group '%s' does not exist", name)
 }
 
 // The characters that the references of CreateSecurityGroup and IpRange allow in names and descriptions.
@@ -79,26 +79,29 @@ func createGroup(c *call, in *createGroupIn) (any, *apiError) {
 	s := c.server
 	v := s.defaultVPC()
 	if in.VpcId != nil {
-		var refused *apiError
-		if v, refused = c.vpc(*in.VpcId); refused != nil {
-			return nil, refused
+		var apiErr *apiError
+		if v, apiErr = c.vpc(*in.VpcId); apiErr != nil {
+			return nil, apiErr
 		}
 	} else if v == nil {
-		return nil, refuse("VPCIdNotSpecified", "No default VPC for this user")
+		return nil, newAPIError("VPCIdNotSpecified", "No default VPC for this user")
 	}
 	switch {
 	case strings.HasPrefix(in.GroupName, "sg-"):
-		return nil, refuse("InvalidParameterValue", "Value (%s) for parameter GroupName is invalid. Group names may not be in the format sg-*.", in.GroupName)
+		return nil, newAPIError("InvalidParameterValue",
+			"Value (%s) for parameter GroupName is invalid. Group names may not be in the format sg-*.", in.GroupName)
 	case !groupText.MatchString(in.GroupName):
-		return nil, refuse("InvalidParameterValue", "Value (%s) for parameter GroupName is invalid. Character sets beyond ASCII are not supported.", in.GroupName)
+		return nil, newAPIError("InvalidParameterValue",
+			"Value (%s) for parameter GroupName is invalid. Character sets beyond ASCII are not supported.", in.GroupName)
 	case !groupText.MatchString(in.Description):
-		return nil, refuse("InvalidParameterValue", "Value (%s) for parameter GroupDescription is invalid. Character sets beyond ASCII are not supported.", in.Description)
+		return nil, newAPIError("InvalidParameterValue",
+			"Value (%s) for parameter GroupDescription is invalid. Character sets beyond ASCII are not supported.", in.Description)
 	case strings.EqualFold(in.GroupName, "default"):
-		return nil, refuse("InvalidGroup.Reserved", "Cannot use reserved security group name: %s", in.GroupName)
+		return nil, newAPIError("InvalidGroup.Reserved", "Cannot use reserved security group name: %s", in.GroupName)
 	}
-	tags, refused := tagsFor(in.TagSpecifications, "security-group")
-	if refused != nil {
-		return nil, refused
+	tags, apiErr := tagsFor(in.TagSpecifications, "security-group")
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	n := 0
 	for _, g := range s.groups {
@@ -107,12 +110,12 @@ func createGroup(c *call, in *createGroupIn) (any, *apiError) {
 		}
 		// Names are unique in a VPC whatever their case.
 		if strings.EqualFold(g.name, in.GroupName) {
-			return nil, refuse("InvalidGroup.Duplicate", "The security group '%s' already exists for VPC '%s'", in.GroupName, v.id)
+			return nil, newAPIError("InvalidGroup.Duplicate", "The security group '%s' already exists for VPC '%s'", in.GroupName, v.id)
 		}
 		n++
 	}
 	if n >= maxGroupsPerVPC {
-		return nil, refuse("SecurityGroupLimitExceeded", "The maximum number of security groups has been reached.")
+		return nil, newAPIError("SecurityGroupLimitExceeded", "The maximum number of security groups has been reached.")
 	}
 	g := &group{
 		id: s.newID("sg"), name: in.GroupName, description: in.Description, vpc: v, created: c.now,
@@ -131,15 +134,15 @@ type deleteGroupIn struct {
 	GroupName *string
 }
 
-// named finds the group that a request gives by id or, in the default VPC, by name.
-func (c *call) named(id, name *string) (*group, *apiError) {
+// groupByIDOrName finds the group that a request gives by id or, in the default VPC, by name.
+func (c *call) groupByIDOrName(id, name *string) (*group, *apiError) {
 	switch {
 	case id != nil && name != nil:
-		return nil, refuse("InvalidParameterCombination", "The parameter groupName cannot be used with the parameter groupId")
+		return nil, newAPIError("InvalidParameterCombination", "The parameter groupName cannot be used with the parameter groupId")
 	case id != nil:
 		return c.group(*id)
 	case name != nil && c.server.defaultVPC() == nil:
-		return nil, refuse("DefaultVpcDoesNotExist", "No default VPC for this user")
+		return nil, newAPIError("DefaultVpcDoesNotExist", "No default VPC for this user")
 	case name != nil:
 		return c.groupNamed(*name, c.server.defaultVPC())
 	}
@@ -147,21 +150,21 @@ func (c *call) named(id, name *string) (*group, *apiError) {
 }
 
 func deleteGroup(c *call, in *deleteGroupIn) (any, *apiError) {
-	g, refused := c.named(in.GroupId, in.GroupName)
-	if refused != nil {
-		return nil, refused
+	g, apiErr := c.groupByIDOrName(in.GroupId, in.GroupName)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	if g.name == "default" {
-		return nil, refuse("CannotDelete", "the specified group: \"%s\" name: \"default\" cannot be deleted by a user", g.id)
+		return nil, newAPIError("CannotDelete", "the specified group: \"%s\" name: \"default\" cannot be deleted by a user", g.id)
 	}
 	for _, r := range c.server.rules {
 		if r.source == g && r.group != g && r.existsAt(c.now) && r.group.existsAt(c.now) {
-			return nil, refuse("DependencyViolation", "resource %s has a dependent object", g.id)
+			return nil, newAPIError("DependencyViolation", "resource %s has a dependent object", g.id)
 		}
 	}
 	for _, n := range c.server.interfaces {
 		if n.existsAt(c.now) && slices.Contains(n.groups, g) {
-			return nil, refuse("DependencyViolation", "resource %s has a dependent object", g.id)
+			return nil, newAPIError("DependencyViolation", "resource %s has a dependent object", g.id)
 		}
 	}
 	g.deleted = c.now
@@ -170,7 +173,7 @@ func deleteGroup(c *call, in *deleteGroupIn) (any, *apiError) {
 			r.deleted = c.now
 		}
 	}
-	return done{true}, nil
+	return successOut{true}, nil
 }
 
 type describeGroupsIn struct {
@@ -198,7 +201,7 @@ type describeGroupsOut struct {
 	Next   string     `xml:"nextToken,omitempty"`
 }
 
-func (c *call) groupAttr(g *group) attribute {
+func (c *call) groupFilterValues(g *group) filterValuesFunc {
 	return func(name string) ([]string, bool) {
 		egress, ok := false, false
 		rest := name
@@ -255,42 +258,44 @@ func (c *call) groupAttr(g *group) attribute {
 
 func describeGroups(c *call, in *describeGroupsIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.checkFilters(in.Filters, c.groupAttr(&group{vpc: new(vpc)})); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, c.groupFilterValues(&group{vpc: new(vpc)})); apiErr != nil {
+		return nil, apiErr
 	}
 	var found []*group
 	for _, id := range in.GroupIds {
-		g, refused := c.group(id)
-		if refused != nil {
-			return nil, refused
+		g, apiErr := c.group(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		found = append(found, g)
 	}
 	for _, name := range in.GroupNames {
-		g, refused := c.named(nil, &name)
-		if refused != nil {
-			return nil, refused
+		g, apiErr := c.groupByIDOrName(nil, &name)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		found = append(found, g)
 	}
 	if len(in.GroupIds)+len(in.GroupNames) == 0 {
 		for _, g := range c.server.groups {
-			if g.existsAt(c.seen) {
+			if g.existsAt(c.staleNow) {
 				found = append(found, g)
 			}
 		}
 	}
-	found = slices.DeleteFunc(found, func(g *group) bool { return !c.match(in.Filters, g.tags.at(c.seen), c.groupAttr(g)) })
-	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(g *group) string { return g.id })
-	if refused != nil {
-		return nil, refused
+	found = slices.DeleteFunc(found, func(g *group) bool {
+		return !c.matchesFilters(in.Filters, g.tags.at(c.staleNow), c.groupFilterValues(g))
+	})
+	found, next, apiErr := paginate(c, p, [2]int{5, 1000}, found, func(g *group) string { return g.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeGroupsOut{Next: next}
 	for _, g := range found {
 		rules := c.rulesOf(g)
 		out.Groups = append(out.Groups, xmlGroup{
 			Owner: c.server.config.Account, ID: g.id, Name: g.name, Description: g.description, VPC: g.vpc.id,
-			Ingress: c.permissions(rules, false), Egress: c.permissions(rules, true), Tags: tagSet(g.tags.at(c.seen)),
+			Ingress: c.permissions(rules, false), Egress: c.permissions(rules, true), Tags: tagSet(g.tags.at(c.staleNow)),
 		})
 	}
 	return out, nil

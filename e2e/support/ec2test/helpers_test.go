@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
-// cloud is a server with the vendor's clients.
+// cloud is a fake server together with AWS SDK clients that are connected to it.
 type cloud struct {
 	*ec2test.Server
 	ec2  *ec2.Client
@@ -45,8 +45,8 @@ func connect(tb testing.TB, s *ec2test.Server) *cloud {
 	return c
 }
 
-// code is the error code of an API error; "" for none, "?" for an error that is not of the API.
-func code(err error) string {
+// errorCode returns the code of an API error, "" for nil, and "?" for any other error.
+func errorCode(err error) string {
 	var api smithy.APIError
 	switch {
 	case err == nil:
@@ -59,13 +59,13 @@ func code(err error) string {
 
 func wantCode(tb testing.TB, err error, want string) {
 	tb.Helper()
-	if got := code(err); got != want {
-		tb.Fatalf("the error code is %q (%v), not %q", got, err, want)
+	if got := errorCode(err); got != want {
+		tb.Fatalf("the error code is %q (%v), want %q", got, err, want)
 	}
 }
 
-// debian is the id of the newest Debian image.
-func (c *cloud) debian(tb testing.TB) string {
+// debianImageID returns the ID of the newest Debian image.
+func (c *cloud) debianImageID(tb testing.TB) string {
 	tb.Helper()
 	out, err := c.ssm.GetParameter(tb.Context(), &ssm.GetParameterInput{Name: aws.String("/aws/service/debian/release/12/latest/amd64")})
 	if err != nil {
@@ -74,14 +74,16 @@ func (c *cloud) debian(tb testing.TB) string {
 	return *out.Parameter.Value
 }
 
-// wish is a request that is right in every way.
-func (c *cloud) wish(tb testing.TB, token string) *ec2.RunInstancesInput {
+// validRunInput returns a valid request for one instance, with token as its client token and Name tag.
+func (c *cloud) validRunInput(tb testing.TB, token string) *ec2.RunInstancesInput {
 	tb.Helper()
 	return &ec2.RunInstancesInput{
-		ImageId: aws.String(c.debian(tb)), InstanceType: "t3.micro", MinCount: aws.Int32(1), MaxCount: aws.Int32(1),
+		ImageId: aws.String(c.debianImageID(tb)), InstanceType: "t3.micro", MinCount: aws.Int32(1), MaxCount: aws.Int32(1),
 		ClientToken: aws.String(token), UserData: aws.String(base64.StdEncoding.EncodeToString([]byte("#cloud-config\n"))),
-		SubnetId:        aws.String(c.subnet(tb, "default", 0)),
-		MetadataOptions: &types.InstanceMetadataOptionsRequest{HttpTokens: "required", HttpEndpoint: "enabled", HttpPutResponseHopLimit: aws.Int32(1)},
+		SubnetId: aws.String(c.subnet(tb, "default", 0)),
+		MetadataOptions: &types.InstanceMetadataOptionsRequest{
+			HttpTokens: "required", HttpEndpoint: "enabled", HttpPutResponseHopLimit: aws.Int32(1),
+		},
 		TagSpecifications: []types.TagSpecification{
 			{ResourceType: "instance", Tags: tags("provisionr-cluster", "c1", "Name", token)},
 			{ResourceType: "volume", Tags: tags("provisionr-cluster", "c1")},
@@ -106,7 +108,7 @@ func filters(pairs ...string) []types.Filter {
 	return out
 }
 
-// subnet is the n-th subnet by zone of the default VPC or of the one with a name.
+// subnet returns the ID of the nth subnet, in order of zone, of the named VPC. The name "default" selects the default VPC.
 func (c *cloud) subnet(tb testing.TB, vpc string, n int) string {
 	tb.Helper()
 	out, err := c.ec2.DescribeSubnets(tb.Context(), &ec2.DescribeSubnetsInput{Filters: filters("vpc-id", c.vpc(tb, vpc))})
@@ -130,12 +132,12 @@ func (c *cloud) vpc(tb testing.TB, name string) string {
 	}
 	out, err := c.ec2.DescribeVpcs(tb.Context(), &ec2.DescribeVpcsInput{Filters: f})
 	if err != nil || len(out.Vpcs) != 1 {
-		tb.Fatalf("VPC %s: %v, %v", name, out, err)
+		tb.Fatalf("VPC %s: got %v, %v; want one VPC", name, out, err)
 	}
 	return *out.Vpcs[0].VpcId
 }
 
-func (c *cloud) run(tb testing.TB, in *ec2.RunInstancesInput) types.Instance {
+func (c *cloud) runInstance(tb testing.TB, in *ec2.RunInstancesInput) types.Instance {
 	tb.Helper()
 	out, err := c.ec2.RunInstances(tb.Context(), in)
 	if err != nil {
@@ -144,7 +146,7 @@ func (c *cloud) run(tb testing.TB, in *ec2.RunInstancesInput) types.Instance {
 	return out.Instances[0]
 }
 
-func (c *cloud) group(tb testing.TB, name, vpc string) string {
+func (c *cloud) createGroup(tb testing.TB, name, vpc string) string {
 	tb.Helper()
 	out, err := c.ec2.CreateSecurityGroup(tb.Context(), &ec2.CreateSecurityGroupInput{
 		GroupName: aws.String(name), Description: aws.String("test"), VpcId: aws.String(vpc),
@@ -156,8 +158,8 @@ func (c *cloud) group(tb testing.TB, name, vpc string) string {
 	return *out.GroupId
 }
 
-// all lists the ids of the instances page by page.
-func (c *cloud) all(tb testing.TB, size int32, f ...types.Filter) ([]string, int) {
+// listInstanceIDs pages through DescribeInstances with the given page size, and returns the IDs and the number of pages.
+func (c *cloud) listInstanceIDs(tb testing.TB, size int32, f ...types.Filter) ([]string, int) {
 	tb.Helper()
 	pages := 0
 	var ids []string

@@ -10,7 +10,7 @@ import (
 type image struct {
 	Image
 	location, root, snapshot string
-	// Only an image that CreateImage made is pending until ready, and has tags.
+	// ready is when the image stops being pending. Only images made by CreateImage have a ready time and tags.
 	ready, deregistered time.Time
 	tags                map[string]string
 }
@@ -43,14 +43,14 @@ func (s *Server) putImage(i Image) string {
 
 func (c *call) image(id string) (*image, *apiError) {
 	if !strings.HasPrefix(id, "ami-") {
-		return nil, refuse("InvalidAMIID.Malformed", "Invalid id: \"%s\" (expecting \"ami-...\")", id)
+		return nil, newAPIError("InvalidAMIID.Malformed", "Invalid id: \"%s\" (expecting \"ami-...\")", id)
 	}
 	for _, i := range c.server.images {
-		if i.ID == id && i.existsAt(c.seen) {
+		if i.ID == id && i.existsAt(c.staleNow) {
 			return i, nil
 		}
 	}
-	return nil, refuse("InvalidAMIID.NotFound", "The image id '[%s]' does not exist", id)
+	return nil, newAPIError("InvalidAMIID.NotFound", "The image id '[%s]' does not exist", id)
 }
 
 type describeImagesIn struct {
@@ -106,12 +106,12 @@ type describeImagesOut struct {
 	Next   string     `xml:"nextToken,omitempty"`
 }
 
-func (i *image) attr(name string) ([]string, bool) {
+func (i *image) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "architecture":
 		return []string{i.Architecture}, true
 	case "creation-date":
-		return []string{stamp(i.Created)}, true
+		return []string{formatTime(i.Created)}, true
 	case "ena-support":
 		return []string{"true"}, true
 	case "hypervisor":
@@ -147,51 +147,54 @@ func (i *image) attr(name string) ([]string, bool) {
 	return nil, false
 }
 
-func (c *call) owned(i *image, owners []string) bool {
+func (c *call) matchesOwners(i *image, owners []string) bool {
 	return len(owners) == 0 || slices.ContainsFunc(owners, func(o string) bool {
-		return o == i.Owner || o == "self" && i.Owner == c.server.config.Account || o == i.Alias && o != ""
+		isSelf := o == "self" && i.Owner == c.server.config.Account
+		isAlias := o != "" && o == i.Alias
+		return o == i.Owner || isSelf || isAlias
 	})
 }
 
 func describeImages(c *call, in *describeImagesIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.exclusive(in.ImageIds, p, "imageIds"); refused != nil {
-		return nil, refused
+	if apiErr := c.rejectIDsWithPaging(in.ImageIds, p, "imageIds"); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := c.checkFilters(in.Filters, new(image).attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, new(image).filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	if len(in.ExecutableUsers) > 0 || in.IncludeDisabled {
 		return nil, c.violation("UnsupportedOperation", "not implemented here: ExecutableUsers, IncludeDisabled")
 	}
-	found, refused := byIDs(in.ImageIds, c.image, c.server.images, func(i *image) bool { return i.existsAt(c.seen) })
-	if refused != nil {
-		return nil, refused
+	found, apiErr := byIDs(in.ImageIds, c.image, c.server.images, func(i *image) bool { return i.existsAt(c.staleNow) })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	found = slices.DeleteFunc(found, func(i *image) bool {
-		// Deprecated images are listed for their owner, by id and on demand.
+		// A deprecated image is listed only for its owner, when it is requested by ID, or with IncludeDeprecated.
 		hidden := i.Deprecated && !in.IncludeDeprecated && len(in.ImageIds) == 0 && i.Owner != c.server.config.Account
 		seen := *i
-		seen.State = i.stateAt(c.seen)
-		return hidden || !c.owned(i, in.Owners) || !c.match(in.Filters, i.tags, seen.attr)
+		seen.State = i.stateAt(c.staleNow)
+		return hidden || !c.matchesOwners(i, in.Owners) || !c.matchesFilters(in.Filters, i.tags, seen.filterValues)
 	})
-	found, next, refused := cutPage(c, p, [2]int{1, 1000}, found, func(i *image) string { return i.ID })
-	if refused != nil {
-		return nil, refused
+	found, next, apiErr := paginate(c, p, [2]int{1, 1000}, found, func(i *image) string { return i.ID })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeImagesOut{Next: next}
 	for _, i := range found {
 		x := xmlImage{
-			ID: i.ID, Location: i.location, State: i.stateAt(c.seen), Owner: i.Owner, Created: stamp(i.Created), Public: i.ready.IsZero(),
+			ID: i.ID, Location: i.location, State: i.stateAt(c.staleNow), Owner: i.Owner, Created: formatTime(i.Created), Public: i.ready.IsZero(),
 			Architecture: i.Architecture, Type: "machine", Alias: i.Alias, Name: i.Name, RootType: "ebs", Root: i.root, Tags: tagSet(i.tags),
 			Devices:        []xmlImageBD{{Device: i.root, Snapshot: i.snapshot, Size: i.RootSize, Delete: true, Type: "gp2"}},
-			Virtualization: "hvm", Hypervisor: "xen", ENA: true, SRIOV: "simple", Platform: "Linux/UNIX", Usage: "RunInstances", Boot: "uefi-preferred",
+			Virtualization: "hvm", Hypervisor: "xen", ENA: true, SRIOV: "simple", Platform: "Linux/UNIX", Usage: "RunInstances",
+			Boot: "uefi-preferred",
 		}
 		if i.Windows {
 			x.Platform, x.Windows = "Windows", "Windows"
 		}
 		if i.Deprecated {
-			x.Deprecation = stamp(i.Created.AddDate(2, 0, 0))
+			x.Deprecation = formatTime(i.Created.AddDate(2, 0, 0))
 		}
 		out.Images = append(out.Images, x)
 	}

@@ -119,18 +119,18 @@ type xmlReservation struct {
 func (c *call) reservation(id string, instances []*instance) xmlReservation {
 	r := xmlReservation{ID: id, Owner: c.server.config.Account}
 	// The response of RunInstances is never stale.
-	at := *c
-	at.seen = c.now
+	fresh := *c
+	fresh.staleNow = c.now
 	for _, i := range instances {
-		r.Instances = append(r.Instances, at.xmlInstance(i))
+		r.Instances = append(r.Instances, fresh.xmlInstance(i))
 	}
 	return r
 }
 
-// xmlInstance describes an instance as seen. Pending ones have no public address yet; terminated ones have no network and
-// no volumes any more.
+// xmlInstance describes an instance as it was at c.staleNow, the possibly earlier time that simulates eventual consistency. A pending
+// instance has no public address yet, and a terminated instance has no network or volumes.
 func (c *call) xmlInstance(i *instance) xmlInstance {
-	state := c.server.state(i, c.seen)
+	state := c.server.state(i, c.staleNow)
 	if state == "" {
 		state = "terminated"
 	}
@@ -140,9 +140,9 @@ func (c *call) xmlInstance(i *instance) xmlInstance {
 	threads := min(2, i.typ.vcpus)
 	x := xmlInstance{
 		ID: i.id, Image: i.image.ID, State: xmlState{stateCodes[state], state}, Key: i.keyName, Index: i.index, Type: i.typ.name,
-		Launched: stamp(i.launched), Placement: xmlPlacement{Zone: i.subnet.zone, Tenancy: "default"}, Monitoring: "disabled",
+		Launched: formatTime(i.launched), Placement: xmlPlacement{Zone: i.subnet.zone, Tenancy: "default"}, Monitoring: "disabled",
 		Architecture: i.image.Architecture, RootType: "ebs", Root: i.image.root, Virtualization: "hvm", Token: i.token,
-		Tags: tagSet(i.tags.at(c.seen)), Hypervisor: "xen", EBSOptimized: i.ebsOptimized, ENA: true, Cores: i.typ.vcpus / threads,
+		Tags: tagSet(i.tags.at(c.staleNow)), Hypervisor: "xen", EBSOptimized: i.ebsOptimized, ENA: true, Cores: i.typ.vcpus / threads,
 		Threads: threads, Capacity: "open", Platform: "Linux/UNIX", Usage: "RunInstances", Recovery: "default",
 		Metadata: xmlMetadataOptions{"applied", i.metadata.tokens, i.metadata.hops, i.metadata.endpoint, i.metadata.ipv6, i.metadata.tags},
 	}
@@ -163,7 +163,7 @@ func (c *call) xmlInstance(i *instance) xmlInstance {
 	case "pending":
 		x.StateReason = &xmlReason{"pending", "pending"}
 	case "shutting-down", "terminated":
-		x.Reason, x.StateReason = i.change, &xmlReason{i.reasonCode, i.reason}
+		x.Reason, x.StateReason = i.transitionReason, &xmlReason{i.reasonCode, i.reason}
 	}
 	if state != "terminated" {
 		c.addNetwork(&x, i, state)
@@ -173,7 +173,9 @@ func (c *call) xmlInstance(i *instance) xmlInstance {
 
 func (c *call) addNetwork(x *xmlInstance, i *instance, state string) {
 	n := i.nic
-	x.Subnet, x.VPC, x.Address, x.PrivateDNS, x.Check = n.subnet.id, n.subnet.vpc.id, n.address.String(), c.dnsName(n.address), true
+	x.Subnet, x.VPC = n.subnet.id, n.subnet.vpc.id
+	x.Address, x.PrivateDNS = n.address.String(), c.dnsName(n.address)
+	x.Check = true
 	x.Groups = groupRefs(i.groups)
 	if n.address6.IsValid() {
 		x.Address6 = n.address6.String()
@@ -195,8 +197,8 @@ func (c *call) addNetwork(x *xmlInstance, i *instance, state string) {
 		return
 	}
 	for _, v := range i.disks {
-		if l := v.linkAt(c.seen); l != nil && l.instance == i {
-			x.Devices = append(x.Devices, xmlDevice{l.device, v.id, l.status(c.seen), stamp(l.since), l.deleteWith})
+		if l := v.attachmentAt(c.staleNow); l != nil && l.instance == i {
+			x.Devices = append(x.Devices, xmlDevice{l.device, v.id, l.status(c.staleNow), formatTime(l.since), l.deleteOnTermination})
 		}
 	}
 }
@@ -214,9 +216,9 @@ type describeInstancesOut struct {
 	Next         string           `xml:"nextToken,omitempty"`
 }
 
-func (c *call) instanceAttr(i *instance) attribute {
+func (c *call) instanceFilterValues(i *instance) filterValuesFunc {
 	return func(name string) ([]string, bool) {
-		state := c.server.state(i, c.seen)
+		state := c.server.state(i, c.staleNow)
 		networked := state != "terminated"
 		one := func(value string) ([]string, bool) {
 			if value == "" {
@@ -273,7 +275,7 @@ func (c *call) instanceAttr(i *instance) attribute {
 		case "key-name":
 			return one(i.keyName)
 		case "launch-time":
-			return one(stamp(i.launched))
+			return one(formatTime(i.launched))
 		case "owner-id":
 			return one(c.server.config.Account)
 		case "private-ip-address", "network-interface.addresses.private-ip-address":
@@ -303,39 +305,41 @@ func (c *call) instanceAttr(i *instance) attribute {
 	}
 }
 
-func noInstance() *instance {
+func emptyInstance() *instance {
 	return &instance{image: new(image), subnet: &subnet{vpc: new(vpc)}, typ: new(instanceType)}
 }
 
-// listed returns the instances that a request names, or all that are listed.
-func (c *call) listed(ids []string) ([]*instance, *apiError) {
-	return byIDs(ids, c.instance, c.server.instances, func(i *instance) bool { return c.server.state(i, c.seen) != "" })
+// requestedInstances returns the instances with the given IDs, or all visible instances if there are no IDs.
+func (c *call) requestedInstances(ids []string) ([]*instance, *apiError) {
+	return byIDs(ids, c.instance, c.server.instances, func(i *instance) bool { return c.server.state(i, c.staleNow) != "" })
 }
 
 func describeInstances(c *call, in *describeInstancesIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.exclusive(in.InstanceIds, p, "instancesSet"); refused != nil {
-		return nil, refused
+	if apiErr := c.rejectIDsWithPaging(in.InstanceIds, p, "instancesSet"); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := c.checkFilters(in.Filters, c.instanceAttr(noInstance())); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, c.instanceFilterValues(emptyInstance())); apiErr != nil {
+		return nil, apiErr
 	}
-	found, refused := c.listed(in.InstanceIds)
-	if refused != nil {
-		return nil, refused
+	found, apiErr := c.requestedInstances(in.InstanceIds)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	found = slices.DeleteFunc(found, func(i *instance) bool { return !c.match(in.Filters, i.tags.at(c.seen), c.instanceAttr(i)) })
-	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(i *instance) string { return i.id })
-	if refused != nil {
-		return nil, refused
+	found = slices.DeleteFunc(found, func(i *instance) bool {
+		return !c.matchesFilters(in.Filters, i.tags.at(c.staleNow), c.instanceFilterValues(i))
+	})
+	found, next, apiErr := paginate(c, p, [2]int{5, 1000}, found, func(i *instance) string { return i.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeInstancesOut{Next: next}
-	at := make(map[string]int)
+	reservationIndex := make(map[string]int)
 	for _, i := range found {
-		n, ok := at[i.reservation]
+		n, ok := reservationIndex[i.reservation]
 		if !ok {
 			n = len(out.Reservations)
-			at[i.reservation] = n
+			reservationIndex[i.reservation] = n
 			out.Reservations = append(out.Reservations, xmlReservation{ID: i.reservation, Owner: c.server.config.Account})
 		}
 		out.Reservations[n].Instances = append(out.Reservations[n].Instances, c.xmlInstance(i))

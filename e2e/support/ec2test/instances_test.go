@@ -14,13 +14,14 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
+// An instance goes from pending to running, shutting-down and terminated, and disappears from lists an hour later.
 func TestLifeOfAnInstance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := start(t, ec2test.Config{BootTime: 10 * time.Second, ShutdownTime: 30 * time.Second})
 		ctx := t.Context()
-		made := c.run(t, c.wish(t, "m-1"))
+		made := c.runInstance(t, c.validRunInput(t, "m-1"))
 		if made.State.Name != "pending" || *made.ClientToken != "m-1" || made.PublicIpAddress != nil {
-			t.Errorf("launched as %+v", made)
+			t.Errorf("new instance = %+v, want pending, with its token and no public address", made)
 		}
 		id := *made.InstanceId
 		time.Sleep(10 * time.Second)
@@ -30,88 +31,90 @@ func TestLifeOfAnInstance(t *testing.T) {
 		}
 		i := out.Reservations[0].Instances[0]
 		if i.State.Name != "running" || i.PublicIpAddress == nil || len(i.BlockDeviceMappings) != 1 || i.MetadataOptions.HttpTokens != "required" {
-			t.Errorf("runs as %+v", i)
+			t.Errorf("instance = %+v, want running, with a public address, one volume and IMDSv2", i)
 		}
 		gone, err := c.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: []string{id}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if change := gone.TerminatingInstances[0]; change.CurrentState.Name != "shutting-down" || change.PreviousState.Name != "running" {
-			t.Errorf("terminates as %+v", change)
+			t.Errorf("state change = %+v, want running to shutting-down", change)
 		}
 		if truth := c.Instances()[0]; truth.State != "shutting-down" || !truth.Address.IsValid() {
-			t.Errorf("is %+v", truth)
+			t.Errorf("instance = %+v, want shutting-down, with its address", truth)
 		}
 		time.Sleep(30 * time.Second)
 		if truth := c.Instances()[0]; truth.State != "terminated" || truth.Reason != "Client.UserInitiatedShutdown" {
-			t.Errorf("is %+v", truth)
+			t.Errorf("instance = %+v, want terminated by the user", truth)
 		}
 		if v, n := c.Volumes(), c.Interfaces(); len(v) != 0 || len(n) != 0 {
-			t.Errorf("left volumes %v, interfaces %v", v, n)
+			t.Errorf("left volumes %v, interfaces %v; want none", v, n)
 		}
 		again, err := c.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: []string{id}})
 		if err != nil || again.TerminatingInstances[0].CurrentState.Name != "terminated" {
-			t.Errorf("terminated again: %v", err)
+			t.Errorf("second termination: error = %v, want success and the state terminated", err)
 		}
-		if ids, _ := c.all(t, 1000); len(ids) != 1 {
-			t.Errorf("a terminated instance is listed for an hour: %v", ids)
+		if ids, _ := c.listInstanceIDs(t, 1000); len(ids) != 1 {
+			t.Errorf("listed %v, want the terminated instance", ids)
 		}
 		time.Sleep(time.Hour)
-		if ids, _ := c.all(t, 1000); len(ids) != 0 {
-			t.Errorf("it is still listed: %v", ids)
+		if ids, _ := c.listInstanceIDs(t, 1000); len(ids) != 0 {
+			t.Errorf("listed %v an hour after termination, want none", ids)
 		}
 		_, err = c.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: []string{id}})
 		wantCode(t, err, "InvalidInstanceID.NotFound")
 	})
 }
 
+// A client token makes RunInstances idempotent within one zone, until a day after its instance has terminated.
 func TestClientToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := start(t, ec2test.Config{Lag: time.Minute})
 		ctx := t.Context()
-		first := c.run(t, c.wish(t, "m-1"))
-		if second := c.run(t, c.wish(t, "m-1")); *second.InstanceId != *first.InstanceId {
-			t.Errorf("%s was launched beside %s", *second.InstanceId, *first.InstanceId)
+		first := c.runInstance(t, c.validRunInput(t, "m-1"))
+		if second := c.runInstance(t, c.validRunInput(t, "m-1")); *second.InstanceId != *first.InstanceId {
+			t.Errorf("the same token returned %s, want %s", *second.InstanceId, *first.InstanceId)
 		}
-		changed := c.wish(t, "m-1")
+		changed := c.validRunInput(t, "m-1")
 		changed.InstanceType = "t3.small"
 		_, err := c.ec2.RunInstances(ctx, changed)
 		wantCode(t, err, "IdempotentParameterMismatch")
-		elsewhere := c.wish(t, "m-1")
+		elsewhere := c.validRunInput(t, "m-1")
 		elsewhere.SubnetId = aws.String(c.subnet(t, "default", 1))
-		if other := c.run(t, elsewhere); *other.InstanceId == *first.InstanceId {
-			t.Error("the token of one zone counts in another")
+		if other := c.runInstance(t, elsewhere); *other.InstanceId == *first.InstanceId {
+			t.Error("the same token in another zone returned the first instance, want a new one")
 		}
 		time.Sleep(time.Minute)
 		if _, err := c.ec2.TerminateInstances(ctx, &ec2.TerminateInstancesInput{InstanceIds: []string{*first.InstanceId}}); err != nil {
 			t.Fatal(err)
 		}
-		_, err = c.ec2.RunInstances(ctx, c.wish(t, "m-1"))
+		_, err = c.ec2.RunInstances(ctx, c.validRunInput(t, "m-1"))
 		wantCode(t, err, "IdempotentInstanceTerminated")
-		long := c.wish(t, strings.Repeat("x", 65))
+		long := c.validRunInput(t, strings.Repeat("x", 65))
 		_, err = c.ec2.RunInstances(ctx, long)
 		wantCode(t, err, "InvalidClientToken")
 		if n := len(c.Instances()); n != 2 {
-			t.Errorf("there were %d instances, not 2", n)
+			t.Errorf("there were %d instances, want 2", n)
 		}
 		time.Sleep(25 * time.Hour)
-		if again := c.run(t, c.wish(t, "m-1")); *again.InstanceId == *first.InstanceId {
-			t.Error("the token is known for ever")
+		if again := c.runInstance(t, c.validRunInput(t, "m-1")); *again.InstanceId == *first.InstanceId {
+			t.Error("an expired token returned the old instance, want a new one")
 		}
 	})
 }
 
 func TestReplayOfATerminatedInstance(t *testing.T) {
 	c := start(t, ec2test.Config{ReplayTerminated: true})
-	first := c.run(t, c.wish(t, "m-1"))
+	first := c.runInstance(t, c.validRunInput(t, "m-1"))
 	if _, err := c.ec2.TerminateInstances(t.Context(), &ec2.TerminateInstancesInput{InstanceIds: []string{*first.InstanceId}}); err != nil {
 		t.Fatal(err)
 	}
-	if again := c.run(t, c.wish(t, "m-1")); *again.InstanceId != *first.InstanceId || again.State.Name != "terminated" {
-		t.Errorf("replayed %s %s", *again.InstanceId, again.State.Name)
+	if again := c.runInstance(t, c.validRunInput(t, "m-1")); *again.InstanceId != *first.InstanceId || again.State.Name != "terminated" {
+		t.Errorf("got %s in state %s, want the original instance, terminated", *again.InstanceId, again.State.Name)
 	}
 }
 
+// Each case changes one aspect of a valid request or of the account, and checks RunInstances' error code.
 func TestRunInstancesRefusals(t *testing.T) {
 	other := func(c *cloud, t *testing.T) string { return c.subnet(t, "other", 0) }
 	ebs := func(e types.EbsBlockDevice) []types.BlockDeviceMapping {
@@ -123,10 +126,12 @@ func TestRunInstancesRefusals(t *testing.T) {
 	nic := types.InstanceNetworkInterfaceSpecification{DeviceIndex: aws.Int32(0)}
 	for name, tt := range map[string]struct {
 		change    func(*testing.T, *cloud, *ec2.RunInstancesInput)
-		want      string
-		violation string
+		want      string // the error code, or "" for success
+		violation string // the code that the fake may also record as a misuse of the API
 	}{
-		"image malformed": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.ImageId = aws.String("debian") }, "InvalidAMIID.Malformed", ""},
+		"image malformed": {
+			func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.ImageId = aws.String("debian") }, "InvalidAMIID.Malformed", "",
+		},
 		"image absent": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.ImageId = aws.String("ami-00000000000000000")
 		}, "InvalidAMIID.NotFound", ""},
@@ -139,8 +144,12 @@ func TestRunInstancesRefusals(t *testing.T) {
 		"user-data limit": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.UserData = aws.String(base64.StdEncoding.EncodeToString(make([]byte, 16384)))
 		}, "", ""},
-		"user-data raw": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.UserData = aws.String("#cloud-config") }, "InvalidUserData.Malformed", ""},
-		"counts":        {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.MinCount = aws.Int32(2) }, "InvalidParameterValue", "InvalidParameterValue"},
+		"user-data raw": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
+			in.UserData = aws.String("#cloud-config")
+		}, "InvalidUserData.Malformed", ""},
+		"counts": {
+			func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.MinCount = aws.Int32(2) }, "InvalidParameterValue", "InvalidParameterValue",
+		},
 		"subnet absent": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.SubnetId = aws.String("subnet-00000000000000000")
 		}, "InvalidSubnetID.NotFound", ""},
@@ -153,13 +162,15 @@ func TestRunInstancesRefusals(t *testing.T) {
 		"group absent": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.SecurityGroupIds = []string{"sg-00000000000000000"}
 		}, "InvalidGroup.NotFound", ""},
-		"group malformed": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.SecurityGroupIds = []string{"web"} }, "InvalidGroupId.Malformed", ""},
+		"group malformed": {
+			func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.SecurityGroupIds = []string{"web"} }, "InvalidGroupId.Malformed", "",
+		},
 		"group elsewhere": {func(t *testing.T, c *cloud, in *ec2.RunInstancesInput) {
-			in.SecurityGroupIds = []string{c.group(t, "x", c.vpc(t, "other"))}
+			in.SecurityGroupIds = []string{c.createGroup(t, "x", c.vpc(t, "other"))}
 		}, "InvalidParameter", ""},
 		"groups and nic": {func(t *testing.T, c *cloud, in *ec2.RunInstancesInput) {
 			in.SubnetId = nil
-			in.SecurityGroupIds = []string{c.group(t, "x", c.vpc(t, "default"))}
+			in.SecurityGroupIds = []string{c.createGroup(t, "x", c.vpc(t, "default"))}
 			in.NetworkInterfaces = []types.InstanceNetworkInterfaceSpecification{nic}
 		}, "InvalidParameterCombination", ""},
 		"subnet and nic": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
@@ -169,8 +180,12 @@ func TestRunInstancesRefusals(t *testing.T) {
 			in.NetworkInterfaces = []types.InstanceNetworkInterfaceSpecification{{SubnetId: in.SubnetId}}
 			in.SubnetId = nil
 		}, "MissingParameter", ""},
-		"address outside": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.PrivateIpAddress = aws.String("10.1.2.3") }, "InvalidParameterValue", ""},
-		"IPv6 of none":    {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.Ipv6AddressCount = aws.Int32(1) }, "InvalidParameterValue", ""},
+		"address outside": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
+			in.PrivateIpAddress = aws.String("10.1.2.3")
+		}, "InvalidParameterValue", ""},
+		"IPv6 in an IPv4 subnet": {
+			func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.Ipv6AddressCount = aws.Int32(1) }, "InvalidParameterValue", "",
+		},
 		"IPv6": {func(t *testing.T, c *cloud, in *ec2.RunInstancesInput) {
 			in.SubnetId = aws.String(c.subnet(t, "other", 1))
 			in.Ipv6AddressCount = aws.Int32(1)
@@ -192,7 +207,7 @@ func TestRunInstancesRefusals(t *testing.T) {
 		"tag of a group": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.TagSpecifications[0].ResourceType = "security-group"
 		}, "InvalidParameterValue", ""},
-		"tag of no spot": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
+		"spot tag on an on-demand instance": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.TagSpecifications[0].ResourceType = "spot-instances-request"
 		}, "InvalidParameterValue", ""},
 		"specification twice": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
@@ -201,7 +216,9 @@ func TestRunInstancesRefusals(t *testing.T) {
 		"hop limit": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.MetadataOptions.HttpPutResponseHopLimit = aws.Int32(65)
 		}, "InvalidParameterValue", "InvalidParameterValue"},
-		"IMDS token": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.MetadataOptions.HttpTokens = "always" }, "InvalidParameterValue", "InvalidParameterValue"},
+		"IMDS token": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
+			in.MetadataOptions.HttpTokens = "always"
+		}, "InvalidParameterValue", "InvalidParameterValue"},
 		"volume type": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.BlockDeviceMappings = ebs(types.EbsBlockDevice{VolumeSize: aws.Int32(8), VolumeType: "ssd"})
 		}, "InvalidParameterValue", "InvalidParameterValue"},
@@ -221,32 +238,43 @@ func TestRunInstancesRefusals(t *testing.T) {
 			in.BlockDeviceMappings = root(types.EbsBlockDevice{VolumeSize: aws.Int32(4)})
 		}, "InvalidBlockDeviceMapping", ""},
 		"root large": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
-			in.BlockDeviceMappings = root(types.EbsBlockDevice{VolumeSize: aws.Int32(40), VolumeType: "gp3", Encrypted: aws.Bool(true), Iops: aws.Int32(4000)})
+			in.BlockDeviceMappings = root(types.EbsBlockDevice{
+				VolumeSize: aws.Int32(40), VolumeType: "gp3", Encrypted: aws.Bool(true), Iops: aws.Int32(4000),
+			})
 		}, "", ""},
 		"spot": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
 			in.InstanceMarketOptions = &types.InstanceMarketOptionsRequest{MarketType: "spot"}
 		}, "", ""},
 		"spot stop": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
-			in.InstanceMarketOptions = &types.InstanceMarketOptionsRequest{MarketType: "spot", SpotOptions: &types.SpotMarketOptions{InstanceInterruptionBehavior: "stop"}}
+			in.InstanceMarketOptions = &types.InstanceMarketOptionsRequest{
+				MarketType: "spot", SpotOptions: &types.SpotMarketOptions{InstanceInterruptionBehavior: "stop"},
+			}
 		}, "InvalidParameterCombination", ""},
 		"spot price": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) {
-			in.InstanceMarketOptions = &types.InstanceMarketOptionsRequest{MarketType: "spot", SpotOptions: &types.SpotMarketOptions{MaxPrice: aws.String("0.001")}}
+			in.InstanceMarketOptions = &types.InstanceMarketOptionsRequest{
+				MarketType: "spot", SpotOptions: &types.SpotMarketOptions{MaxPrice: aws.String("0.001")},
+			}
 		}, "SpotMaxPriceTooLow", ""},
-		"capacity": {func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.SetCapacity("t3.micro", "", 0) }, "InsufficientInstanceCapacity", ""},
-		"quota":    {func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.SetQuota(1) }, "VcpuLimitExceeded", ""},
+		"capacity": {
+			func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.SetCapacity("t3.micro", "", 0) }, "InsufficientInstanceCapacity", "",
+		},
+		"quota": {func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.SetQuota(1) }, "VcpuLimitExceeded", ""},
 		"unsupported zone": {func(t *testing.T, c *cloud, in *ec2.RunInstancesInput) {
 			in.InstanceType = "m5.metal"
 			in.SubnetId = aws.String(c.subnet(t, "default", 2))
 		}, "Unsupported", ""},
-		"dry run":         {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.DryRun = aws.Bool(true) }, "DryRunOperation", ""},
-		"denied":          {func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.Deny("RunInstances", true) }, "UnauthorizedOperation", ""},
-		"throttled":       {func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.Throttle("RunInstances", 1) }, "RequestLimitExceeded", ""},
-		"not implemented": {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.KernelId = aws.String("aki-1") }, "UnsupportedOperation", "UnsupportedOperation"},
-		"other VPC":       {func(t *testing.T, c *cloud, in *ec2.RunInstancesInput) { in.SubnetId = aws.String(other(c, t)) }, "", ""},
+		"dry run":   {func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.DryRun = aws.Bool(true) }, "DryRunOperation", ""},
+		"denied":    {func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.Deny("RunInstances", true) }, "UnauthorizedOperation", ""},
+		"throttled": {func(_ *testing.T, c *cloud, _ *ec2.RunInstancesInput) { c.Throttle("RunInstances", 1) }, "RequestLimitExceeded", ""},
+		"not implemented": {
+			func(_ *testing.T, _ *cloud, in *ec2.RunInstancesInput) { in.KernelId = aws.String("aki-1") }, "UnsupportedOperation",
+			"UnsupportedOperation",
+		},
+		"other VPC": {func(t *testing.T, c *cloud, in *ec2.RunInstancesInput) { in.SubnetId = aws.String(other(c, t)) }, "", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := start(t, ec2test.Config{})
-			in := c.wish(t, "m-1")
+			in := c.validRunInput(t, "m-1")
 			tt.change(t, c, in)
 			if tt.violation != "" {
 				c.Expect(tt.violation)
@@ -254,7 +282,7 @@ func TestRunInstancesRefusals(t *testing.T) {
 			_, err := c.ec2.RunInstances(t.Context(), in)
 			wantCode(t, err, tt.want)
 			if n := len(c.Instances()); (tt.want == "") != (n == 1) {
-				t.Errorf("%d instances were launched", n)
+				t.Errorf("%d instances were launched, want 1 on success and none on failure", n)
 			}
 		})
 	}

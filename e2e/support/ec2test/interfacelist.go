@@ -70,9 +70,9 @@ type describeInterfacesOut struct {
 	Next       string         `xml:"nextToken,omitempty"`
 }
 
-func (c *call) interfaceAttr(n *networkInterface) attribute {
+func (c *call) interfaceFilterValues(n *networkInterface) filterValuesFunc {
 	return func(name string) ([]string, bool) {
-		attached := n.instance != nil && n.attachedAt(c.seen)
+		attached := n.instance != nil && n.attachedAt(c.staleNow)
 		switch name {
 		case "addresses.private-ip-address", "private-ip-address":
 			return []string{n.address.String()}, true
@@ -87,7 +87,7 @@ func (c *call) interfaceAttr(n *networkInterface) attribute {
 			}
 			return nil, true
 		case "attachment.delete-on-termination":
-			return []string{boolText(n.deleteWith)}, true
+			return []string{boolText(n.deleteOnTermination)}, true
 		case "availability-zone":
 			return []string{n.subnet.zone}, true
 		case "description":
@@ -111,7 +111,7 @@ func (c *call) interfaceAttr(n *networkInterface) attribute {
 		case "owner-id":
 			return []string{c.server.config.Account}, true
 		case "status":
-			return []string{n.status(c.seen)}, true
+			return []string{n.status(c.staleNow)}, true
 		case "subnet-id":
 			return []string{n.subnet.id}, true
 		case "vpc-id":
@@ -123,29 +123,33 @@ func (c *call) interfaceAttr(n *networkInterface) attribute {
 
 func describeInterfaces(c *call, in *describeInterfacesIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.exclusive(in.NetworkInterfaceIds, p, "networkInterfaceIds"); refused != nil {
-		return nil, refused
+	if apiErr := c.rejectIDsWithPaging(in.NetworkInterfaceIds, p, "networkInterfaceIds"); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := c.checkFilters(in.Filters, c.interfaceAttr(&networkInterface{subnet: &subnet{vpc: new(vpc)}})); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, c.interfaceFilterValues(&networkInterface{subnet: &subnet{vpc: new(vpc)}})); apiErr != nil {
+		return nil, apiErr
 	}
-	found, refused := byIDs(in.NetworkInterfaceIds, c.networkInterface, c.server.interfaces, func(n *networkInterface) bool { return n.existsAt(c.seen) })
-	if refused != nil {
-		return nil, refused
+	visible := func(n *networkInterface) bool { return n.existsAt(c.staleNow) }
+	found, apiErr := byIDs(in.NetworkInterfaceIds, c.networkInterface, c.server.interfaces, visible)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	found = slices.DeleteFunc(found, func(n *networkInterface) bool { return !c.match(in.Filters, n.tags.at(c.seen), c.interfaceAttr(n)) })
-	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(n *networkInterface) string { return n.id })
-	if refused != nil {
-		return nil, refused
+	found = slices.DeleteFunc(found, func(n *networkInterface) bool {
+		return !c.matchesFilters(in.Filters, n.tags.at(c.staleNow), c.interfaceFilterValues(n))
+	})
+	found, next, apiErr := paginate(c, p, [2]int{5, 1000}, found, func(n *networkInterface) string { return n.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeInterfacesOut{Next: next}
 	for _, n := range found {
 		x := xmlInterface{
 			ID: n.id, Subnet: n.subnet.id, VPC: n.subnet.vpc.id, Zone: n.subnet.zone, Description: n.description,
-			Owner: c.server.config.Account, Status: n.status(c.seen), MAC: n.mac, Address: n.address.String(), DNS: c.dnsName(n.address),
-			Check: true, Groups: groupRefs(n.groups), Tags: tagSet(n.tags.at(c.seen)), Addresses: c.addresses(n), Addresses6: addresses6(n), Type: "interface",
+			Owner: c.server.config.Account, Status: n.status(c.staleNow), MAC: n.mac, Address: n.address.String(), DNS: c.dnsName(n.address),
+			Check: true, Groups: groupRefs(n.groups), Tags: tagSet(n.tags.at(c.staleNow)), Addresses: c.addresses(n),
+			Addresses6: addresses6(n), Type: "interface",
 		}
-		if n.attachedAt(c.seen) {
+		if n.attachedAt(c.staleNow) {
 			x.Attachment = c.attachment(n)
 			x.Attachment.Instance, x.Attachment.Owner = n.instance.id, c.server.config.Account
 			x.Association = c.association(n)
@@ -161,20 +165,20 @@ type modifyInterfaceIn struct {
 	Groups             []string
 }
 
-// modifyInterface puts an interface into other groups.
+// modifyInterface replaces a network interface's security groups.
 func modifyInterface(c *call, in *modifyInterfaceIn) (any, *apiError) {
-	n, refused := c.networkInterface(in.NetworkInterfaceId)
-	if refused != nil {
-		return nil, refused
+	n, apiErr := c.networkInterface(in.NetworkInterfaceId)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	if len(in.Groups) > maxGroupsPerInterface {
-		return nil, refuse("SecurityGroupsPerInterfaceLimitExceeded", "The maximum number of security groups per interface has been reached.")
+		return nil, newAPIError("SecurityGroupsPerInterfaceLimitExceeded", "The maximum number of security groups per interface has been reached.")
 	}
 	var groups []*group
 	for _, id := range in.Groups {
-		g, refused := c.named(&id, nil)
-		if refused != nil {
-			return nil, refused
+		g, apiErr := c.groupByIDOrName(&id, nil)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		groups = append(groups, g)
 	}
@@ -182,10 +186,10 @@ func modifyInterface(c *call, in *modifyInterfaceIn) (any, *apiError) {
 	if n.instance != nil {
 		n.instance.groups = groups
 	}
-	return done{true}, nil
+	return successOut{true}, nil
 }
 
-// dnsName is the private name of an address (Amazon VPC User Guide, "DNS attributes for your VPC").
+// dnsName returns the private DNS name of an address (Amazon VPC User Guide, "DNS attributes for your VPC").
 func (c *call) dnsName(a netip.Addr) string {
 	region := c.server.config.Region + ".compute.internal"
 	if c.server.config.Region == "us-east-1" {
@@ -202,7 +206,7 @@ func (c *call) publicName(a netip.Addr) string {
 }
 
 func (c *call) attachment(n *networkInterface) *xmlAttachment {
-	return &xmlAttachment{ID: n.attachment, Status: "attached", Time: stamp(n.created), Delete: n.deleteWith}
+	return &xmlAttachment{ID: n.attachment, Status: "attached", Time: formatTime(n.created), Delete: n.deleteOnTermination}
 }
 
 func (c *call) association(n *networkInterface) *xmlAssociation {

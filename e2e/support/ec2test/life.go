@@ -10,30 +10,30 @@ import (
 
 // instance is a virtual machine. Its state is computed from its timestamps.
 type instance struct {
-	id, reservation, token     string
-	index, reboots, starts     int
-	typ                        *instanceType
-	image                      *image
-	subnet                     *subnet
-	groups                     []*group
-	nic                        *networkInterface
-	disks                      []*volume
-	launched, running          time.Time
-	stopping, terminated       time.Time
-	reasonCode, reason, change string
-	userData                   []byte
-	keyName, profile           string
-	metadata                   metadataOptions
-	monitoring, protected      bool
-	ebsOptimized               bool
-	spot                       *spotRequest
-	tags                       tagLog
-	events                     []*event
-	console                    string
-	consoleAt                  time.Time
-	// off is when the guest powered off, which stops it unless endsWithShutdown is set.
-	off              time.Time
-	endsWithShutdown bool
+	id, reservation, token               string
+	index, reboots, starts               int
+	typ                                  *instanceType
+	image                                *image
+	subnet                               *subnet
+	groups                               []*group
+	nic                                  *networkInterface
+	disks                                []*volume
+	launched, running                    time.Time
+	stopping, terminated                 time.Time
+	reasonCode, reason, transitionReason string
+	userData                             []byte
+	keyName, profile                     string
+	metadata                             metadataOptions
+	monitoring, protected                bool
+	ebsOptimized                         bool
+	spot                                 *spotRequest
+	tags                                 tagLog
+	events                               []*event
+	console                              string
+	consoleAt                            time.Time
+	// poweredOff is when the guest powered off, which stops it unless terminatesOnShutdown is set.
+	poweredOff           time.Time
+	terminatesOnShutdown bool
 }
 
 // event is scheduled maintenance.
@@ -43,10 +43,11 @@ type event struct {
 	announced time.Time
 }
 
-// Codes of states (InstanceState).
+// stateCodes maps each instance state to its numeric code (InstanceState in the API reference).
 var stateCodes = map[string]int{"pending": 0, "running": 16, "shutting-down": 32, "terminated": 48, "stopping": 64, "stopped": 80}
 
-// state at a time; "" where the instance is not listed yet or any more.
+// state returns an instance's state at time t. It returns "" before the launch, and once a terminated instance has disappeared from
+// lists.
 func (s *Server) state(i *instance, t time.Time) string {
 	switch {
 	case t.Before(i.launched):
@@ -55,9 +56,9 @@ func (s *Server) state(i *instance, t time.Time) string {
 		switch {
 		case t.Before(i.running):
 			return "pending"
-		case !over(i.off, t):
+		case !hasEnded(i.poweredOff, t):
 			return "running"
-		case t.Before(i.off.Add(s.config.ShutdownTime)):
+		case t.Before(i.poweredOff.Add(s.config.ShutdownTime)):
 			return "stopping"
 		}
 		return "stopped"
@@ -71,55 +72,56 @@ func (s *Server) state(i *instance, t time.Time) string {
 
 func alive(state string) bool { return state == "pending" || state == "running" }
 
-// end schedules an instance's shutdown, unless an earlier one is scheduled.
-func (s *Server) end(i *instance, at time.Time, code, reason string) {
+// terminate schedules an instance's shutdown, unless an earlier one is scheduled.
+func (s *Server) terminate(i *instance, at time.Time, code, reason string) {
 	if !i.stopping.IsZero() && !at.Before(i.stopping) {
 		return
 	}
 	i.stopping, i.terminated = at, at.Add(s.config.ShutdownTime)
 	i.reasonCode, i.reason = code, code+": "+reason
-	i.change = "Server.SpotInstanceTermination"
+	i.transitionReason = "Server.SpotInstanceTermination"
 	if strings.HasPrefix(code, "Client.") {
-		i.change = fmt.Sprintf("User initiated (%s GMT)", at.UTC().Format(time.DateTime))
+		i.transitionReason = fmt.Sprintf("User initiated (%s GMT)", at.UTC().Format(time.DateTime))
 	}
-	if i.nic.deleteWith {
+	if i.nic.deleteOnTermination {
 		i.nic.deleted = i.terminated
 	} else {
 		i.nic.detached = i.terminated
 	}
 }
 
-// instance finds an instance as the call sees it.
+// instance returns the instance with the given ID. Because reads are eventually consistent, a new instance may not be found yet.
 func (c *call) instance(id string) (*instance, *apiError) {
 	if !wellFormed(id, "i-") {
-		return nil, refuse("InvalidInstanceID.Malformed", "Invalid id: \"%s\"", id)
+		return nil, newAPIError("InvalidInstanceID.Malformed", "Invalid id: \"%s\"", id)
 	}
 	i := c.server.byID[id]
-	if i == nil || c.server.state(i, c.seen) == "" || c.server.state(i, c.now) == "" {
-		return nil, refuse("InvalidInstanceID.NotFound", "The instance ID '%s' does not exist", id)
+	if i == nil || c.server.state(i, c.staleNow) == "" || c.server.state(i, c.now) == "" {
+		return nil, newAPIError("InvalidInstanceID.NotFound", "The instance ID '%s' does not exist", id)
 	}
 	return i, nil
 }
 
-// wellFormed says whether an id has 8 or 17 hexadecimal digits after its prefix.
+// wellFormed reports whether an id has 8 or 17 hexadecimal digits after its prefix.
 func wellFormed(id, prefix string) bool {
 	rest, ok := strings.CutPrefix(id, prefix)
 	return ok && (len(rest) == 8 || len(rest) == 17) && strings.Trim(rest, "0123456789abcdef") == ""
 }
 
-// find returns a live instance, without lag.
-func (s *Server) find(id string) (*instance, error) {
+// liveInstance returns the pending or running instance with the given ID. It reads the current state, never a stale one.
+func (s *Server) liveInstance(id string) (*instance, error) {
 	if i := s.byID[id]; i != nil && alive(s.state(i, time.Now())) {
 		return i, nil
 	}
 	return nil, fmt.Errorf("no live instance %q", id)
 }
 
-// InterruptSpot schedules the interruption of a spot instance. Its request is marked two minutes earlier, or now.
+// InterruptSpot schedules the interruption of a spot instance. Its spot request is marked for termination two minutes before that time,
+// or immediately if less time remains.
 func (s *Server) InterruptSpot(id string, at time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, err := s.find(id)
+	i, err := s.liveInstance(id)
 	if err != nil {
 		return err
 	}
@@ -130,16 +132,16 @@ func (s *Server) InterruptSpot(id string, at time.Time) error {
 	if now := time.Now(); i.spot.marked.Before(now) {
 		i.spot.marked = now
 	}
-	s.end(i, at, "Server.SpotInstanceTermination", "Spot instance termination")
+	s.terminate(i, at, "Server.SpotInstanceTermination", "Spot instance termination")
 	return nil
 }
 
-// ScheduleMaintenance announces an event of an instance, as instance-retirement, instance-stop, system-reboot,
-// instance-reboot or system-maintenance, for a time. A retired instance terminates then.
+// ScheduleMaintenance announces a maintenance event for an instance at the given time. code is instance-retirement, instance-stop,
+// system-reboot, instance-reboot or system-maintenance. With instance-retirement, the instance terminates at that time.
 func (s *Server) ScheduleMaintenance(id, code string, at time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, err := s.find(id)
+	i, err := s.liveInstance(id)
 	if err != nil {
 		return err
 	}
@@ -148,7 +150,7 @@ func (s *Server) ScheduleMaintenance(id, code string, at time.Time) error {
 	}
 	i.events = append(i.events, &event{id: s.newID("instance-event"), code: code, notBefore: at, announced: time.Now()})
 	if code == "instance-retirement" {
-		s.end(i, at, "Server.ScheduledStop", "Stopped due to scheduled retirement")
+		s.terminate(i, at, "Server.ScheduledStop", "Stopped due to scheduled retirement")
 	}
 	return nil
 }
@@ -157,11 +159,11 @@ func (s *Server) ScheduleMaintenance(id, code string, at time.Time) error {
 func (s *Server) Fail(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, err := s.find(id)
+	i, err := s.liveInstance(id)
 	if err != nil {
 		return err
 	}
-	s.end(i, time.Now(), "Server.InternalError", "Internal error on launch")
+	s.terminate(i, time.Now(), "Server.InternalError", "Internal error on launch")
 	return nil
 }
 
@@ -169,7 +171,7 @@ func (s *Server) Fail(id string) error {
 func (s *Server) SetConsole(id, text string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i, err := s.find(id)
+	i, err := s.liveInstance(id)
 	if err != nil {
 		return err
 	}
@@ -177,7 +179,7 @@ func (s *Server) SetConsole(id, text string) error {
 	return nil
 }
 
-// capacityKey is what a limit of capacity is for; an empty type or zone stands for all.
+// capacityKey selects the instances that a capacity limit applies to. An empty type or zone matches all.
 type capacityKey struct {
 	instanceType, zone string
 	spot               bool
@@ -209,7 +211,7 @@ func (s *Server) Instances() []Instance {
 		}
 		if i.spot != nil {
 			x.SpotRequest = i.spot.id
-			if over(i.spot.marked, now) {
+			if hasEnded(i.spot.marked, now) {
 				x.Interruption = i.stopping
 			}
 		}
@@ -231,7 +233,7 @@ func (s *Server) Instances() []Instance {
 	return out
 }
 
-// Groups returns the security groups that exist, by id.
+// Groups returns the security groups that exist, sorted by ID.
 func (s *Server) Groups() []Group {
 	s.mu.Lock()
 	defer s.mu.Unlock()

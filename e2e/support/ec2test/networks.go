@@ -10,26 +10,26 @@ import (
 
 // vpc is a virtual private cloud. VPCs and subnets are created with the server.
 type vpc struct {
-	id       string
-	cidr     netip.Prefix
-	cidr6    netip.Prefix
-	standard bool
-	tags     tagLog
-	route    string // of the main table, as in Subnet
+	id        string
+	cidr      netip.Prefix
+	cidr6     netip.Prefix
+	isDefault bool
+	tags      tagLog
+	route     string // the default route of the main route table; see Subnet.Route
 }
 
-// subnet of a VPC. EC2 keeps the first four addresses and the last one of each (Amazon VPC User Guide, "Subnet CIDR blocks").
+// subnet is a subnet of a VPC. EC2 reserves its first four addresses and its last (Amazon VPC User Guide, "Subnet CIDR blocks").
 type subnet struct {
-	id, zone string
-	vpc      *vpc
-	cidr     netip.Prefix
-	cidr6    netip.Prefix
-	standard bool
-	public   bool
-	outpost  bool
-	route    string // as in Subnet
-	tags     tagLog
-	next     uint32
+	id, zone  string
+	vpc       *vpc
+	cidr      netip.Prefix
+	cidr6     netip.Prefix
+	isDefault bool
+	public    bool
+	outpost   bool
+	route     string // see Subnet.Route
+	tags      tagLog
+	next      uint32
 }
 
 const reservedAddresses = 5
@@ -38,7 +38,8 @@ func (s *Server) zones() []string {
 	return []string{s.config.Region + "a", s.config.Region + "b", s.config.Region + "c"}
 }
 
-// makeNetworks makes the default VPC and one named other with subnets behind a NAT gateway, the second of which has IPv6.
+// makeNetworks creates the default VPC and a VPC named "other". The subnets of "other" are behind a NAT gateway, and its second subnet
+// has IPv6.
 func (s *Server) makeNetworks() {
 	s.makeVPC("", "172.31.0.0/16", []string{"172.31.0.0/20", "172.31.16.0/20", "172.31.32.0/20"})
 	s.makeVPC("other", "10.50.0.0/16", []string{"10.50.0.0/24", "10.50.1.0/24", "10.50.2.0/28"})
@@ -48,13 +49,15 @@ func (s *Server) makeNetworks() {
 }
 
 func (s *Server) makeVPC(name, cidr string, subnets []string) {
-	v := &vpc{id: s.newID("vpc"), cidr: netip.MustParsePrefix(cidr), standard: name == ""}
+	v := &vpc{id: s.newID("vpc"), cidr: netip.MustParsePrefix(cidr), isDefault: name == ""}
 	s.vpcs = append(s.vpcs, v)
 	if name != "" {
 		v.tags.set(time.Time{}, "Name", name)
 	}
 	for i, cidr := range subnets {
-		n := &subnet{id: s.newID("subnet"), zone: s.zones()[i], vpc: v, cidr: netip.MustParsePrefix(cidr), standard: v.standard, public: v.standard}
+		n := &subnet{
+			id: s.newID("subnet"), zone: s.zones()[i], vpc: v, cidr: netip.MustParsePrefix(cidr), isDefault: v.isDefault, public: v.isDefault,
+		}
 		if name != "" {
 			n.tags.set(time.Time{}, "Name", name+"-"+n.zone[len(n.zone)-1:])
 		}
@@ -63,18 +66,18 @@ func (s *Server) makeVPC(name, cidr string, subnets []string) {
 	s.makeDefaultGroup(v)
 }
 
-// DeleteDefaultVPC makes the account one without a default VPC; its other VPC (name "other", 10.50.0.0/16) stays.
+// DeleteDefaultVPC deletes the default VPC with its subnets and security groups. The VPC named "other" (10.50.0.0/16) remains.
 func (s *Server) DeleteDefaultVPC() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.vpcs = slices.DeleteFunc(s.vpcs, func(v *vpc) bool { return v.standard })
-	s.subnets = slices.DeleteFunc(s.subnets, func(n *subnet) bool { return n.vpc.standard })
-	s.groups = slices.DeleteFunc(s.groups, func(g *group) bool { return g.vpc.standard })
+	s.vpcs = slices.DeleteFunc(s.vpcs, func(v *vpc) bool { return v.isDefault })
+	s.subnets = slices.DeleteFunc(s.subnets, func(n *subnet) bool { return n.vpc.isDefault })
+	s.groups = slices.DeleteFunc(s.groups, func(g *group) bool { return g.vpc.isDefault })
 }
 
 func (s *Server) defaultVPC() *vpc {
 	for _, v := range s.vpcs {
-		if v.standard {
+		if v.isDefault {
 			return v
 		}
 	}
@@ -87,7 +90,7 @@ func (c *call) vpc(id string) (*vpc, *apiError) {
 			return v, nil
 		}
 	}
-	return nil, refuse("InvalidVpcID.NotFound", "The vpc ID '%s' does not exist", id)
+	return nil, newAPIError("InvalidVpcID.NotFound", "The vpc ID '%s' does not exist", id)
 }
 
 func (c *call) subnet(id string) (*subnet, *apiError) {
@@ -96,11 +99,10 @@ func (c *call) subnet(id string) (*subnet, *apiError) {
 			return n, nil
 		}
 	}
-	return nil, refuse("InvalidSubnetID.NotFound", "The subnet ID '%s' does not exist", id)
+	return nil, newAPIError("InvalidSubnetID.NotFound", "The subnet ID '%s' does not exist", id)
 }
 
-// free is how many addresses a subnet has left.
-func (c *call) free(n *subnet) int {
+func (c *call) countFreeAddresses(n *subnet) int {
 	used := 0
 	for _, i := range c.server.interfaces {
 		if i.subnet == n && i.existsAt(c.now) {
@@ -110,7 +112,7 @@ func (c *call) free(n *subnet) int {
 	return 1<<(32-n.cidr.Bits()) - reservedAddresses - used
 }
 
-// takeAddress returns the next free address of a subnet. Addresses come in order, so that they are reused late.
+// takeAddress returns the next free address of a subnet. It cycles through the range, so a released address is not reused soon.
 func (c *call) takeAddress(n *subnet) netip.Addr {
 	used := make(map[netip.Addr]bool)
 	for _, i := range c.server.interfaces {
@@ -121,13 +123,13 @@ func (c *call) takeAddress(n *subnet) netip.Addr {
 	size := uint32(1) << (32 - n.cidr.Bits())
 	for {
 		n.next = n.next%(size-reservedAddresses) + 1
-		if a := nth(n.cidr, n.next+3); !used[a] {
+		if a := nthAddress(n.cidr, n.next+3); !used[a] {
 			return a
 		}
 	}
 }
 
-func nth(p netip.Prefix, n uint32) netip.Addr {
+func nthAddress(p netip.Prefix, n uint32) netip.Addr {
 	b := p.Addr().As4()
 	binary.BigEndian.PutUint32(b[:], binary.BigEndian.Uint32(b[:])+n)
 	return netip.AddrFrom4(b)
@@ -171,12 +173,12 @@ type describeVpcsOut struct {
 	Next string   `xml:"nextToken,omitempty"`
 }
 
-func (v *vpc) attr(name string) ([]string, bool) {
+func (v *vpc) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "cidr", "cidr-block-association.cidr-block":
 		return []string{v.cidr.String()}, true
 	case "is-default":
-		return []string{boolText(v.standard)}, true
+		return []string{boolText(v.isDefault)}, true
 	case "state":
 		return []string{"available"}, true
 	case "vpc-id":
@@ -187,26 +189,26 @@ func (v *vpc) attr(name string) ([]string, bool) {
 
 func describeVpcs(c *call, in *describeVpcsIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.exclusive(in.VpcIds, p, "vpcIds"); refused != nil {
-		return nil, refused
+	if apiErr := c.rejectIDsWithPaging(in.VpcIds, p, "vpcIds"); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := c.checkFilters(in.Filters, new(vpc).attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, new(vpc).filterValues); apiErr != nil {
+		return nil, apiErr
 	}
-	found, refused := byIDs(in.VpcIds, c.vpc, c.server.vpcs, func(*vpc) bool { return true })
-	if refused != nil {
-		return nil, refused
+	found, apiErr := byIDs(in.VpcIds, c.vpc, c.server.vpcs, func(*vpc) bool { return true })
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	found = slices.DeleteFunc(found, func(v *vpc) bool { return !c.match(in.Filters, v.tags.at(c.seen), v.attr) })
-	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(v *vpc) string { return v.id })
-	if refused != nil {
-		return nil, refused
+	found = slices.DeleteFunc(found, func(v *vpc) bool { return !c.matchesFilters(in.Filters, v.tags.at(c.staleNow), v.filterValues) })
+	found, next, apiErr := paginate(c, p, [2]int{5, 1000}, found, func(v *vpc) string { return v.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeVpcsOut{Next: next}
 	for _, v := range found {
 		x := xmlVpc{
 			ID: v.id, Owner: c.server.config.Account, State: "available", CIDR: v.cidr.String(), DHCP: "dopt-0123456789abcdef0",
-			Tenancy: "default", IsDefault: v.standard, Tags: tagSet(v.tags.at(c.seen)),
+			Tenancy: "default", IsDefault: v.isDefault, Tags: tagSet(v.tags.at(c.staleNow)),
 			CIDRs: []xmlVpcCIDR{{"vpc-cidr-assoc-" + v.id[4:], v.cidr.String(), "associated"}},
 		}
 		if v.cidr6.IsValid() {
@@ -249,7 +251,7 @@ type describeSubnetsOut struct {
 	Next    string      `xml:"nextToken,omitempty"`
 }
 
-func (n *subnet) attr(name string) ([]string, bool) {
+func (n *subnet) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "availability-zone", "availabilityZone":
 		return []string{n.zone}, true
@@ -258,7 +260,7 @@ func (n *subnet) attr(name string) ([]string, bool) {
 	case "cidr-block", "cidr", "cidrBlock":
 		return []string{n.cidr.String()}, true
 	case "default-for-az", "defaultForAz":
-		return []string{boolText(n.standard)}, true
+		return []string{boolText(n.isDefault)}, true
 	case "map-public-ip-on-launch":
 		return []string{boolText(n.public)}, true
 	case "state":
@@ -273,27 +275,27 @@ func (n *subnet) attr(name string) ([]string, bool) {
 
 func describeSubnets(c *call, in *describeSubnetsIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.exclusive(in.SubnetIds, p, "subnetIds"); refused != nil {
-		return nil, refused
+	if apiErr := c.rejectIDsWithPaging(in.SubnetIds, p, "subnetIds"); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := c.checkFilters(in.Filters, (&subnet{vpc: new(vpc)}).attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, (&subnet{vpc: new(vpc)}).filterValues); apiErr != nil {
+		return nil, apiErr
 	}
-	found, refused := byIDs(in.SubnetIds, c.subnet, c.server.subnets, func(*subnet) bool { return true })
-	if refused != nil {
-		return nil, refused
+	found, apiErr := byIDs(in.SubnetIds, c.subnet, c.server.subnets, func(*subnet) bool { return true })
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	found = slices.DeleteFunc(found, func(n *subnet) bool { return !c.match(in.Filters, n.tags.at(c.seen), n.attr) })
-	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(n *subnet) string { return n.id })
-	if refused != nil {
-		return nil, refused
+	found = slices.DeleteFunc(found, func(n *subnet) bool { return !c.matchesFilters(in.Filters, n.tags.at(c.staleNow), n.filterValues) })
+	found, next, apiErr := paginate(c, p, [2]int{5, 1000}, found, func(n *subnet) string { return n.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeSubnetsOut{Next: next}
 	for _, n := range found {
 		x := xmlSubnet{
 			ID: n.id, ARN: "arn:aws:ec2:" + c.server.config.Region + ":" + c.server.config.Account + ":subnet/" + n.id,
-			State: "available", Owner: c.server.config.Account, VPC: n.vpc.id, CIDR: n.cidr.String(), Free: c.free(n),
-			Zone: n.zone, ZoneID: zoneID(n.zone), Default: n.standard, Public: n.public, Tags: tagSet(n.tags.at(c.seen)),
+			State: "available", Owner: c.server.config.Account, VPC: n.vpc.id, CIDR: n.cidr.String(), Free: c.countFreeAddresses(n),
+			Zone: n.zone, ZoneID: zoneID(n.zone), Default: n.isDefault, Public: n.public, Tags: tagSet(n.tags.at(c.staleNow)),
 		}
 		if n.outpost {
 			x.Outpost = "arn:aws:outposts:" + c.server.config.Region + ":" + c.server.config.Account + ":outpost/op-0123456789abcdef0"
@@ -306,7 +308,7 @@ func describeSubnets(c *call, in *describeSubnetsIn) (any, *apiError) {
 	return out, nil
 }
 
-// zoneID is the id of a zone, which is the same for all accounts, as euc1-az1.
+// zoneID returns a zone's account-independent ID, such as euc1-az1 for eu-central-1a.
 func zoneID(zone string) string {
 	if zone == "" {
 		return ""

@@ -2,7 +2,7 @@ package ec2test
 
 import "slices"
 
-// placementGroups are those of every server, by name: their strategies.
+// placementGroups maps the names of the fake's built-in placement groups to their strategies.
 func placementGroups() map[string]string {
 	return map[string]string{"tight": "cluster", "apart": "spread"}
 }
@@ -24,7 +24,7 @@ type placementGroupsOut struct {
 	Groups []xmlPlacementGroup `xml:"placementGroupSet>item"`
 }
 
-func (g xmlPlacementGroup) attr(name string) ([]string, bool) {
+func (g xmlPlacementGroup) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "group-name":
 		return []string{g.Name}, true
@@ -37,21 +37,22 @@ func (g xmlPlacementGroup) attr(name string) ([]string, bool) {
 }
 
 func describePlacementGroups(c *call, in *placementGroupsIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, xmlPlacementGroup{}.attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, xmlPlacementGroup{}.filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	if len(in.GroupIds) > 0 {
 		return nil, c.violation("UnsupportedOperation", "not implemented here: GroupIds")
 	}
 	for _, name := range in.GroupNames {
 		if placementGroups()[name] == "" {
-			return nil, refuse("InvalidPlacementGroup.Unknown", "The Placement Group '%s' is unknown.", name)
+			return nil, newAPIError("InvalidPlacementGroup.Unknown", "The Placement Group '%s' is unknown.", name)
 		}
 	}
 	var out placementGroupsOut
 	for name, strategy := range placementGroups() {
 		g := xmlPlacementGroup{name, strategy, "available", "pg-0123456789abcdef0"}
-		if (len(in.GroupNames) == 0 || slices.Contains(in.GroupNames, name)) && c.match(in.Filters, nil, g.attr) {
+		requested := len(in.GroupNames) == 0 || slices.Contains(in.GroupNames, name)
+		if requested && c.matchesFilters(in.Filters, nil, g.filterValues) {
 			out.Groups = append(out.Groups, g)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/api/permissions"
 )
 
-// Documented returns the actions that `provider policy aws` prints with these features.
+// Documented returns the IAM actions that `provider policy aws` prints for the given optional features.
 func Documented(tb testing.TB, features ...string) []string {
 	tb.Helper()
 	table := permissions.AWS.With(features...)
@@ -18,12 +18,16 @@ func Documented(tb testing.TB, features ...string) []string {
 	return table.Names()
 }
 
-// Enforce allows only these actions, such as ec2:RunInstances or kms:ReEncrypt*, on all resources. A refusal is also a violation,
-// so that a caller cannot hide it, unless UnauthorizedOperation is expected. Until then, everything is allowed.
+// Enforce applies an IAM policy that allows only the given actions, such as ec2:RunInstances or kms:ReEncrypt*, on all resources.
+// Without a policy, everything is allowed.
+//
+// A denied request is also recorded as a violation, so that the test fails even if the client ignores the error. Pass
+// UnauthorizedOperation to [Server.Expect] to prevent that.
 func (s *Server) Enforce(policy []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.policy = append([]string{"sts:GetCallerIdentity"}, policy...) // which no policy can deny (STS API Reference)
+	// No policy can deny GetCallerIdentity (STS API Reference).
+	s.policy = append([]string{"sts:GetCallerIdentity"}, policy...)
 }
 
 func (s *Server) allows(actions ...string) bool {
@@ -36,8 +40,8 @@ func (s *Server) allows(actions ...string) bool {
 	return true
 }
 
-// authorize checks the call's action and those that depend on its parameters ("Grant permission to tag Amazon EC2 resources during
-// creation" and "Grant permissions to attach an IAM role to an instance", EC2 User Guide).
+// authorize checks that the policy allows the call's action, and the additional actions that its parameters require ("Grant permission
+// to tag Amazon EC2 resources during creation" and "Grant permissions to attach an IAM role to an instance", EC2 User Guide).
 func (c *call) authorize() *apiError {
 	needs := []string{c.service + ":" + c.action}
 	if c.params["TagSpecifications"] != nil {
@@ -55,9 +59,9 @@ func (c *call) authorize() *apiError {
 	return nil
 }
 
-// mayUse reports whether the caller may encrypt a disk with its key ("Requirements for Amazon EBS encryption", EBS User Guide). EC2
-// finds out only after it has answered.
-func (s *Server) mayUse(d diskPlan) bool {
+// mayUseKMSKey reports whether the caller may encrypt a disk with its key ("Requirements for Amazon EBS encryption", EBS User Guide). EC2
+// checks this asynchronously, after it has responded to the request.
+func (s *Server) mayUseKMSKey(d diskPlan) bool {
 	return d.key == "" ||
 		s.allows("kms:CreateGrant", "kms:Decrypt", "kms:DescribeKey", "kms:GenerateDataKeyWithoutPlaintext", "kms:ReEncryptFrom", "kms:ReEncryptTo")
 }
@@ -66,34 +70,35 @@ func (s *Server) mayUse(d diskPlan) bool {
 // User Guide).
 func (s *Server) ensureSpotRole() *apiError {
 	if s.config.NeverSpot && !s.allows("iam:CreateServiceLinkedRole") {
-		return refuse("AuthFailure.ServiceLinkedRoleCreationNotPermitted", "The role for Spot Instances may not be created.")
+		return newAPIError("AuthFailure.ServiceLinkedRoleCreationNotPermitted", "The role for Spot Instances may not be created.")
 	}
 	s.config.NeverSpot = false
 	return nil
 }
 
-// dryRun answers a request with DryRun. EC2 does not document whether it looks for the resources or at the policy first.
-// Here the resources come first, which tells the caller least.
+// dryRun returns the result of a request with DryRun set. AWS does not document whether EC2 checks the resources or the policy first.
+// The fake checks the resources first, because that order reveals the least about the client's permissions.
 func (c *call) dryRun() *apiError {
-	if refused := c.lookUp(); refused != nil {
-		return refused
+	if apiErr := c.checkResourcesExist(); apiErr != nil {
+		return apiErr
 	}
-	if refused := c.authorize(); refused != nil {
-		return refused
+	if apiErr := c.authorize(); apiErr != nil {
+		return apiErr
 	}
-	return refuse("DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
+	return newAPIError("DryRunOperation", "Request would have succeeded, but DryRun flag is set.")
 }
 
-// lookUp finds the resources that a request names.
-func (c *call) lookUp() (refused *apiError) {
+// checkResourcesExist returns an error if the request names a resource that does not exist. For RunInstances, it validates the whole
+// request.
+func (c *call) checkResourcesExist() (apiErr *apiError) {
 	if c.action == "RunInstances" {
-		_, refused = typed(func(c *call, in *runIn) (any, *apiError) { return c.plan(in) })(c)
-		return refused
+		_, apiErr = newHandler(func(c *call, in *runIn) (any, *apiError) { return c.plan(in) })(c)
+		return apiErr
 	}
 	for _, key := range []string{"InstanceId", "InstanceId.1", "VolumeId", "GroupId", "NetworkInterfaceId", "ResourceId.1", "VpcId"} {
-		if id := c.form.Get(key); id != "" && refused == nil {
-			_, refused = c.tagsOf(id)
+		if id := c.form.Get(key); id != "" && apiErr == nil {
+			_, apiErr = c.tagsOf(id)
 		}
 	}
-	return refused
+	return apiErr
 }

@@ -24,8 +24,9 @@ func credentialsOf(creds aws.Credentials) aws.CredentialsProvider {
 	return aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) { return creds, nil })
 }
 
-// raw sends a form as it is, signed by the vendor's signer, after change has had its way with the request.
-func (c *cloud) raw(t *testing.T, form string, at time.Time, change func(*http.Request)) (int, string) {
+// postForm sends a form verbatim, and returns the response's status and body. The AWS SDK signs the request as of the given time. If
+// change is not nil, it modifies the request after signing.
+func (c *cloud) postForm(t *testing.T, form string, at time.Time, change func(*http.Request)) (int, string) {
 	t.Helper()
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://ec2test/", strings.NewReader(form))
 	if err != nil {
@@ -40,32 +41,37 @@ func (c *cloud) raw(t *testing.T, form string, at time.Time, change func(*http.R
 	if change != nil {
 		change(request)
 	}
-	answer, err := c.http.Do(request)
+	response, err := c.http.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer.StatusCode, string(body)
+	return response.StatusCode, string(body)
 }
 
+// A malformed or badly signed request gets EC2's error code, and is recorded as one violation.
 func TestStrictness(t *testing.T) {
 	const good = "Action=DescribeRegions&Version=2016-11-15"
 	for name, tt := range map[string]struct {
-		form   string
-		at     time.Duration
-		change func(*http.Request)
-		status int
-		code   string
+		form      string
+		clockSkew time.Duration
+		change    func(*http.Request)
+		status    int
+		code      string
 	}{
-		"good":            {form: good, status: 200},
-		"skew":            {form: good, at: -16 * time.Minute, status: 400, code: "RequestExpired"},
-		"future":          {form: good, at: 16 * time.Minute, status: 400, code: "RequestExpired"},
-		"unsigned":        {form: good, change: func(r *http.Request) { r.Header.Del("Authorization") }, status: 403, code: "MissingAuthenticationToken"},
-		"not a signature": {form: good, change: func(r *http.Request) { r.Header.Set("Authorization", "Basic eDp5") }, status: 400, code: "IncompleteSignature"},
+		"good":   {form: good, status: 200},
+		"skew":   {form: good, clockSkew: -16 * time.Minute, status: 400, code: "RequestExpired"},
+		"future": {form: good, clockSkew: 16 * time.Minute, status: 400, code: "RequestExpired"},
+		"unsigned": {
+			form: good, change: func(r *http.Request) { r.Header.Del("Authorization") }, status: 403, code: "MissingAuthenticationToken",
+		},
+		"not a signature": {form: good, change: func(r *http.Request) {
+			r.Header.Set("Authorization", "Basic eDp5")
+		}, status: 400, code: "IncompleteSignature"},
 		"other body": {form: good, change: func(r *http.Request) {
 			r.Body = io.NopCloser(strings.NewReader(good + "&AllRegions=true"))
 			r.ContentLength += 16
@@ -89,7 +95,9 @@ func TestStrictness(t *testing.T) {
 		"missing parameter":   {form: "Action=GetConsoleOutput&Version=2016-11-15", status: 400, code: "MissingParameter"},
 		"filter of no values": {form: good + "&Filter.1.Name=region-name", status: 400, code: "InvalidParameterValue"},
 		"get":                 {form: good, change: func(r *http.Request) { r.Method = http.MethodGet }, status: 400, code: "InvalidAction"},
-		"content type":        {form: good, change: func(r *http.Request) { r.Header.Set("Content-Type", "text/plain") }, status: 400, code: "InvalidQueryParameter"},
+		"content type": {form: good, change: func(r *http.Request) {
+			r.Header.Set("Content-Type", "text/plain")
+		}, status: 400, code: "InvalidQueryParameter"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, err := ec2test.New(ec2test.Config{})
@@ -97,30 +105,32 @@ func TestStrictness(t *testing.T) {
 				t.Fatal(err)
 			}
 			c := connect(t, s)
-			status, body := c.raw(t, tt.form, time.Now().Add(tt.at), tt.change)
-			if status != tt.status || tt.code != "" && !strings.Contains(body, "<Code>"+tt.code+"</Code>") {
-				t.Errorf("answered %d %s", status, body)
+			status, body := c.postForm(t, tt.form, time.Now().Add(tt.clockSkew), tt.change)
+			hasCode := tt.code == "" || strings.Contains(body, "<Code>"+tt.code+"</Code>")
+			if status != tt.status || !hasCode {
+				t.Errorf("response = %d %s, want status %d and code %q", status, body, tt.status, tt.code)
 			}
 			violations := s.Violations()
 			if (tt.code != "") != (len(violations) == 1) {
-				t.Errorf("violations %q", violations)
+				t.Errorf("violations = %q, want one for an invalid request and none otherwise", violations)
 			}
 			if tt.code != "" && !strings.Contains(violations[0], tt.code) {
-				t.Errorf("violations %q", violations)
+				t.Errorf("violations = %q, want code %s", violations, tt.code)
 			}
 		})
 	}
 }
 
+// An injected fault makes a call fail for the client. Only a Before fault prevents the call from taking effect.
 func TestFaults(t *testing.T) {
-	acts := map[string]ec2test.Fault{
+	faultsAfterEffect := map[string]ec2test.Fault{
 		"dropped": {After: ec2test.Dropped()}, "unavailable": {After: ec2test.Unavailable()}, "throttled": {After: ec2test.Throttled()},
 		"bad gateway": {After: ec2test.BadGateway()}, "truncated": {Truncate: true}, "internal": {After: ec2test.Internal()},
 	}
-	for name, fault := range acts {
+	for name, fault := range faultsAfterEffect {
 		t.Run(name, func(t *testing.T) {
 			c := start(t, ec2test.Config{})
-			in := c.wish(t, "m-1")
+			in := c.validRunInput(t, "m-1")
 			c.Inject(func(call ec2test.Call) ec2test.Fault {
 				if call.Action == "RunInstances" && call.N == 1 && call.Params.Get("ClientToken") == "m-1" {
 					return fault
@@ -128,42 +138,42 @@ func TestFaults(t *testing.T) {
 				return ec2test.Fault{}
 			})
 			if _, err := c.ec2.RunInstances(t.Context(), in); err == nil {
-				t.Error("the call succeeded")
+				t.Error("the call succeeded, want an error")
 			}
 			if n := len(c.Instances()); n != 1 {
-				t.Fatalf("%d instances", n)
+				t.Fatalf("%d instances, want 1", n)
 			}
-			if again := c.run(t, in); *again.InstanceId != c.Instances()[0].ID {
-				t.Error("the retry launched another one")
+			if again := c.runInstance(t, in); *again.InstanceId != c.Instances()[0].ID {
+				t.Error("the retry launched a second instance, want the first one")
 			}
 			if n := c.Calls()["RunInstances"]; n != 2 {
-				t.Errorf("%d calls", n)
+				t.Errorf("%d calls, want 2", n)
 			}
 		})
 	}
 	t.Run("before", func(t *testing.T) {
 		c := start(t, ec2test.Config{})
-		in := c.wish(t, "m-1")
+		in := c.validRunInput(t, "m-1")
 		for _, f := range []ec2test.Failure{ec2test.Dropped(), ec2test.Throttled(), ec2test.BadGateway()} {
 			c.Inject(func(ec2test.Call) ec2test.Fault { return ec2test.Fault{Before: f} })
 			if _, err := c.ec2.RunInstances(t.Context(), in); err == nil || len(c.Instances()) > 0 {
-				t.Errorf("%+v: %v, %v", f, err, c.Instances())
+				t.Errorf("%+v: got %v, %v; want an error and no instances", f, err, c.Instances())
 			}
 		}
 	})
 	t.Run("late", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := start(t, ec2test.Config{})
-			in := c.wish(t, "m-1")
+			in := c.validRunInput(t, "m-1")
 			c.Inject(func(ec2test.Call) ec2test.Fault { return ec2test.Fault{Delay: time.Minute} })
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			if _, err := c.ec2.RunInstances(ctx, in); err == nil || len(c.Instances()) > 0 {
-				t.Errorf("answered %v with %v", err, c.Instances())
+				t.Errorf("got %v, %v; want a timeout and no instances yet", err, c.Instances())
 			}
 			time.Sleep(2 * time.Minute)
 			if n := len(c.Instances()); n != 1 {
-				t.Errorf("%d instances: the call must act although nobody waits", n)
+				t.Errorf("%d instances, want 1: the call must take effect although the client gave up", n)
 			}
 		})
 	})
@@ -173,13 +183,13 @@ func TestTokenBuckets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := start(t, ec2test.Config{Throttling: true})
 		ctx := t.Context()
-		in := c.wish(t, "")
+		in := c.validRunInput(t, "")
 		in.ClientToken = nil
 		begin := time.Now()
 		launched := 0
 		for launched < 25 {
 			in.ClientToken = nil
-			switch _, err := c.ec2.RunInstances(ctx, in); code(err) {
+			switch _, err := c.ec2.RunInstances(ctx, in); errorCode(err) {
 			case "":
 				launched++
 			case "RequestLimitExceeded":
@@ -189,19 +199,20 @@ func TestTokenBuckets(t *testing.T) {
 			}
 		}
 		if took := time.Since(begin); took < 9900*time.Millisecond || took > 10200*time.Millisecond {
-			t.Errorf("25 launches took %v, not the 10 s of 5 at once and 2 per second", took)
+			t.Errorf("25 launches took %v, want 10s: a burst of 5, then 2 per second", took)
 		}
 	})
 }
 
+// RunInstances launches as many instances as fit, and fails if capacity, quota or addresses do not suffice for MinCount.
 func TestPartialCapacity(t *testing.T) {
 	c := start(t, ec2test.Config{})
 	c.SetCapacity("t3.micro", "eu-central-1a", 3)
-	in := c.wish(t, "m-1")
+	in := c.validRunInput(t, "m-1")
 	in.MinCount, in.MaxCount = aws.Int32(2), aws.Int32(5)
 	out, err := c.ec2.RunInstances(t.Context(), in)
 	if err != nil || len(out.Instances) != 3 {
-		t.Errorf("launched %v, %v", out, err)
+		t.Errorf("launched %v, %v; want 3 instances", out, err)
 	}
 	in.ClientToken = aws.String("m-2")
 	_, err = c.ec2.RunInstances(t.Context(), in)
@@ -209,13 +220,13 @@ func TestPartialCapacity(t *testing.T) {
 	in.SubnetId = aws.String(c.subnet(t, "default", 1))
 	c.SetQuota(8)
 	out, err = c.ec2.RunInstances(t.Context(), in)
-	if code(err) != "VcpuLimitExceeded" {
-		t.Errorf("launched %v, %v with 2 of 8 vCPUs left", out, err)
+	if errorCode(err) != "VcpuLimitExceeded" {
+		t.Errorf("launched %v, %v with 2 of 8 vCPUs left, want VcpuLimitExceeded", out, err)
 	}
 	in.MinCount = aws.Int32(1)
 	out, err = c.ec2.RunInstances(t.Context(), in)
 	if err != nil || len(out.Instances) != 1 {
-		t.Errorf("launched %v, %v", out, err)
+		t.Errorf("launched %v, %v; want 1 instance", out, err)
 	}
 	in.ClientToken, in.SubnetId = aws.String("m-3"), aws.String(c.subnet(t, "other", 2))
 	in.MinCount, in.MaxCount = aws.Int32(12), aws.Int32(12)
@@ -227,7 +238,7 @@ func TestPartialCapacity(t *testing.T) {
 func TestSeed(t *testing.T) {
 	ids := func(seed uint64) []string {
 		c := start(t, ec2test.Config{Seed: seed})
-		c.run(t, c.wish(t, "m-1"))
+		c.runInstance(t, c.validRunInput(t, "m-1"))
 		var all []string
 		for _, i := range c.Instances() {
 			all = append(all, i.ID)
@@ -235,21 +246,24 @@ func TestSeed(t *testing.T) {
 		return all
 	}
 	if a, b := ids(1), ids(1); !slices.Equal(a, b) {
-		t.Errorf("one seed makes %v and %v", a, b)
+		t.Errorf("the same seed gave the IDs %v and %v, want them equal", a, b)
 	}
 	if a, b := ids(1), ids(2); slices.Equal(a, b) {
-		t.Errorf("two seeds make %v", a)
+		t.Errorf("two seeds both gave the IDs %v, want them to differ", a)
 	}
 }
 
+// A request body of more than 1 MiB is rejected.
 func TestClientOfRequestsTooLarge(t *testing.T) {
 	s, err := ec2test.New(ec2test.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := connect(t, s)
-	status, body := c.raw(t, url.Values{"Action": {"DescribeRegions"}, "X": {string(bytes.Repeat([]byte("x"), 1<<20))}}.Encode(), time.Now(), nil)
+	status, body := c.postForm(t, url.Values{
+		"Action": {"DescribeRegions"}, "X": {string(bytes.Repeat([]byte("x"), 1<<20))},
+	}.Encode(), time.Now(), nil)
 	if status != http.StatusBadRequest || !strings.Contains(body, "too large") {
-		t.Errorf("answered %d %.200s", status, body)
+		t.Errorf("response = %d %.200s, want 400 because the request is too large", status, body)
 	}
 }

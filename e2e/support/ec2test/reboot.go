@@ -5,16 +5,16 @@ type rebootIn struct {
 	InstanceIds []string
 }
 
-// rebootInstances counts a reboot of each instance, whose state does not change. EC2 ignores terminated ones.
+// rebootInstances increments each instance's reboot counter, and leaves its state unchanged. Like EC2, it ignores terminated instances.
 func rebootInstances(c *call, in *rebootIn) (any, *apiError) {
-	found, refused := c.listed(in.InstanceIds)
-	if refused != nil {
-		return nil, refused
+	found, apiErr := c.requestedInstances(in.InstanceIds)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	for _, i := range found {
 		if alive(c.server.state(i, c.now)) {
 			i.reboots++
 		}
 	}
-	return done{true}, nil
+	return successOut{true}, nil
 }

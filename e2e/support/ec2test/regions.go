@@ -25,7 +25,7 @@ type describeZonesOut struct {
 	Zones []xmlZone `xml:"availabilityZoneInfo>item"`
 }
 
-func (z xmlZone) attr(name string) ([]string, bool) {
+func (z xmlZone) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "group-name":
 		return []string{z.Group}, true
@@ -46,8 +46,8 @@ func (z xmlZone) attr(name string) ([]string, bool) {
 }
 
 func describeZones(c *call, in *describeZonesIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, xmlZone{}.attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, xmlZone{}.filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	region := c.server.config.Region
 	var out describeZonesOut
@@ -55,21 +55,23 @@ func describeZones(c *call, in *describeZonesIn) (any, *apiError) {
 	for _, name := range c.server.zones() {
 		z := xmlZone{"available", "opt-in-not-required", region, name, zoneID(name), region, region, "availability-zone"}
 		names, ids = append(names, z.Name), append(ids, z.ID)
-		if len(in.ZoneNames) > 0 && !slices.Contains(in.ZoneNames, z.Name) || len(in.ZoneIds) > 0 && !slices.Contains(in.ZoneIds, z.ID) {
+		nameMatches := len(in.ZoneNames) == 0 || slices.Contains(in.ZoneNames, z.Name)
+		idMatches := len(in.ZoneIds) == 0 || slices.Contains(in.ZoneIds, z.ID)
+		if !nameMatches || !idMatches {
 			continue
 		}
-		if c.match(in.Filters, nil, z.attr) {
+		if c.matchesFilters(in.Filters, nil, z.filterValues) {
 			out.Zones = append(out.Zones, z)
 		}
 	}
 	for _, name := range in.ZoneNames {
 		if !slices.Contains(names, name) {
-			return nil, refuse("InvalidParameterValue", "Invalid availability zone: [%s]", name)
+			return nil, newAPIError("InvalidParameterValue", "Invalid availability zone: [%s]", name)
 		}
 	}
 	for _, id := range in.ZoneIds {
 		if !slices.Contains(ids, id) {
-			return nil, refuse("InvalidParameterValue", "Invalid availability zone-id: [%s]", id)
+			return nil, newAPIError("InvalidParameterValue", "Invalid availability zone-id: [%s]", id)
 		}
 	}
 	return out, nil
@@ -92,7 +94,7 @@ type describeRegionsOut struct {
 	Regions []xmlRegion `xml:"regionInfo>item"`
 }
 
-func (r xmlRegion) attr(name string) ([]string, bool) {
+func (r xmlRegion) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "endpoint":
 		return []string{r.Endpoint}, true
@@ -105,8 +107,8 @@ func (r xmlRegion) attr(name string) ([]string, bool) {
 }
 
 func describeRegions(c *call, in *describeRegionsIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, xmlRegion{}.attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, xmlRegion{}.filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	all := []string{c.server.config.Region}
 	for _, name := range []string{"eu-central-1", "eu-west-1", "us-east-1", "us-west-2", "ap-northeast-1"} {
@@ -116,13 +118,14 @@ func describeRegions(c *call, in *describeRegionsIn) (any, *apiError) {
 	}
 	for _, name := range in.RegionNames {
 		if !slices.Contains(all, name) {
-			return nil, refuse("InvalidParameterValue", "Invalid region name: %s", name)
+			return nil, newAPIError("InvalidParameterValue", "Invalid region name: %s", name)
 		}
 	}
 	var out describeRegionsOut
 	for _, name := range all {
 		r := xmlRegion{"ec2." + name + ".amazonaws.com", name, "opt-in-not-required"}
-		if (len(in.RegionNames) == 0 || slices.Contains(in.RegionNames, name)) && c.match(in.Filters, nil, r.attr) {
+		requested := len(in.RegionNames) == 0 || slices.Contains(in.RegionNames, name)
+		if requested && c.matchesFilters(in.Filters, nil, r.filterValues) {
 			out.Regions = append(out.Regions, r)
 		}
 	}

@@ -9,12 +9,13 @@ import (
 
 // Subnet describes a subnet for [Server.AddVPC].
 type Subnet struct {
-	// Name is its tag of that key.
+	// Name is the value of the subnet's Name tag.
 	Name string
-	// Zone follows the region's name, as in "a" or "-ham-1a".
+	// Zone is the suffix that is appended to the region's name, such as "a" or "-ham-1a".
 	Zone string
-	// Route is the target of 0.0.0.0/0 in a table of its own, such as igw-1, nat-1, tgw-1 or pcx-1. "none" is a table without that route,
-	// and "blackhole" one whose NAT gateway was deleted. Default: the subnet uses the main table.
+	// Route gives the subnet its own route table, with this target for 0.0.0.0/0, such as igw-1, nat-1, tgw-1 or pcx-1. With "none" the
+	// table has no default route, and with "blackhole" the route points to a deleted NAT gateway. If Route is empty, the subnet uses
+	// the VPC's main table.
 	Route string
 	// MapPublic makes it assign public addresses by default.
 	MapPublic bool
@@ -22,7 +23,8 @@ type Subnet struct {
 	Outpost bool
 }
 
-// AddVPC adds a VPC, 10.60.0.0/16, whose main table has the given Route. Each subnet has half as many addresses as the one before.
+// AddVPC adds a VPC with the range 10.60.0.0/16, and returns the IDs of its subnets by name. route is the default route of its main
+// table, in the format of Subnet.Route. Each subnet has half as many addresses as the previous one.
 func (s *Server) AddVPC(name, route string, subnets ...Subnet) (ids map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,11 +34,12 @@ func (s *Server) AddVPC(name, route string, subnets ...Subnet) (ids map[string]s
 	ids = map[string]string{}
 	for i, x := range subnets {
 		n := &subnet{
-			id: s.newID("subnet"), zone: s.config.Region + x.Zone, vpc: v, cidr: netip.PrefixFrom(nth(v.cidr, uint32(i)<<12), 20+i),
+			id: s.newID("subnet"), zone: s.config.Region + x.Zone, vpc: v, cidr: netip.PrefixFrom(nthAddress(v.cidr, uint32(i)<<12), 20+i),
 			public: x.MapPublic, route: x.Route, outpost: x.Outpost,
 		}
 		n.tags.set(time.Time{}, "Name", x.Name)
-		s.subnets, ids[x.Name] = append(s.subnets, n), n.id
+		s.subnets = append(s.subnets, n)
+		ids[x.Name] = n.id
 		if !slices.Contains(s.zones(), n.zone) {
 			for _, t := range s.types {
 				t.zones = append(slices.Clip(t.zones), n.zone)
@@ -76,11 +79,13 @@ type describeTablesOut struct {
 	Next   string     `xml:"nextToken,omitempty"`
 }
 
-func (t xmlTable) attr(name string) ([]string, bool) { return []string{t.VPC}, name == "vpc-id" }
+func (t xmlTable) filterValues(name string) ([]string, bool) {
+	return []string{t.VPC}, name == "vpc-id"
+}
 
-// table returns a subnet's own table, or for "" the main one, which does not name the subnets that use it (DescribeRouteTables, EC2
-// API Reference).
-func (v *vpc) table(subnet, target string) xmlTable {
+// routeTable returns a subnet's own route table, or the VPC's main table if subnet is "". The main table does not list the subnets that
+// use it (DescribeRouteTables, EC2 API Reference).
+func (v *vpc) routeTable(subnet, target string) xmlTable {
 	t := xmlTable{
 		ID: "rtb-" + v.id[4:], VPC: v.id, Main: subnet == "", Subnet: subnet, State: "associated",
 		Routes: []xmlRoute{{Destination: v.cidr.String(), Gateway: "local", State: "active"}},
@@ -108,19 +113,19 @@ func (v *vpc) table(subnet, target string) xmlTable {
 }
 
 func describeTables(c *call, in *describeTablesIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, xmlTable{}.attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, xmlTable{}.filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	var found []xmlTable
 	for _, v := range c.server.vpcs {
-		found = append(found, v.table("", v.route))
+		found = append(found, v.routeTable("", v.route))
 	}
 	for _, n := range c.server.subnets {
 		if n.route != "" {
-			found = append(found, n.vpc.table(n.id, n.route))
+			found = append(found, n.vpc.routeTable(n.id, n.route))
 		}
 	}
-	found = slices.DeleteFunc(found, func(t xmlTable) bool { return !c.match(in.Filters, nil, t.attr) })
-	found, next, refused := cutPage(c, page{in.MaxResults, in.NextToken}, [2]int{5, 100}, found, func(t xmlTable) string { return t.ID })
-	return describeTablesOut{found, next}, refused
+	found = slices.DeleteFunc(found, func(t xmlTable) bool { return !c.matchesFilters(in.Filters, nil, t.filterValues) })
+	found, next, apiErr := paginate(c, page{in.MaxResults, in.NextToken}, [2]int{5, 100}, found, func(t xmlTable) string { return t.ID })
+	return describeTablesOut{found, next}, apiErr
 }

@@ -33,7 +33,7 @@ type xmlRange6 struct {
 	Description string `xml:"description,omitempty"`
 }
 
-// permissions groups rules by protocol and ports, as descriptions of groups have them.
+// permissions groups the ingress or egress rules by protocol and port range, which is how DescribeSecurityGroups returns them.
 func (c *call) permissions(rules []*rule, egress bool) []xmlPermission {
 	var out []xmlPermission
 	index := make(map[string]int)
@@ -47,7 +47,7 @@ func (c *call) permissions(rules []*rule, egress bool) []xmlPermission {
 			at = len(out)
 			index[key] = at
 			p := xmlPermission{Protocol: r.protocol}
-			// Protocols that go by number are listed without ports.
+			// Numeric protocols are listed without ports.
 			if _, err := strconv.Atoi(r.protocol); err != nil {
 				p.From, p.To = &r.from, &r.to
 			}
@@ -115,7 +115,7 @@ type describeRulesOut struct {
 	Next  string    `xml:"nextToken,omitempty"`
 }
 
-func (r *rule) attr(name string) ([]string, bool) {
+func (r *rule) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "group-id":
 		return []string{r.group.id}, true
@@ -126,21 +126,21 @@ func (r *rule) attr(name string) ([]string, bool) {
 }
 
 func describeRules(c *call, in *describeRulesIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, (&rule{group: new(group)}).attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, (&rule{group: new(group)}).filterValues); apiErr != nil {
+		return nil, apiErr
 	}
-	found, refused := byIDs(in.SecurityGroupRuleIds, c.rule, c.server.rules, func(r *rule) bool { return r.existsAt(c.seen) })
-	if refused != nil {
-		return nil, refused
+	found, apiErr := byIDs(in.SecurityGroupRuleIds, c.rule, c.server.rules, func(r *rule) bool { return r.existsAt(c.staleNow) })
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	found = slices.DeleteFunc(found, func(r *rule) bool { return !c.match(in.Filters, r.tags.at(c.seen), r.attr) })
-	found, next, refused := cutPage(c, page{in.MaxResults, in.NextToken}, [2]int{5, 1000}, found, func(r *rule) string { return r.id })
-	if refused != nil {
-		return nil, refused
+	found = slices.DeleteFunc(found, func(r *rule) bool { return !c.matchesFilters(in.Filters, r.tags.at(c.staleNow), r.filterValues) })
+	found, next, apiErr := paginate(c, page{in.MaxResults, in.NextToken}, [2]int{5, 1000}, found, func(r *rule) string { return r.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeRulesOut{Next: next}
 	for _, r := range found {
-		out.Rules = append(out.Rules, c.xmlRule(r, c.seen))
+		out.Rules = append(out.Rules, c.xmlRule(r, c.staleNow))
 	}
 	return out, nil
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// rule of a security group. Ports are -1 where the protocol has none, and for ICMP the type and the code.
+// rule is a rule of a security group. from and to are its port range, the type and code for ICMP, or -1 for a protocol without ports.
 type rule struct {
 	id               string
 	group            *group
@@ -26,9 +26,11 @@ func (r *rule) existsAt(t time.Time) bool {
 	return !t.Before(r.created) && (r.deleted.IsZero() || t.Before(r.deleted))
 }
 
-// same says whether two rules allow the same; descriptions do not count.
-func (r *rule) same(o *rule) bool {
-	return r.group == o.group && r.egress == o.egress && r.protocol == o.protocol && r.from == o.from && r.to == o.to && r.cidr == o.cidr && r.source == o.source
+// equivalent reports whether two rules allow the same traffic for the same group. It ignores descriptions.
+func (r *rule) equivalent(o *rule) bool {
+	samePorts := r.protocol == o.protocol && r.from == o.from && r.to == o.to
+	samePeer := r.cidr == o.cidr && r.source == o.source
+	return r.group == o.group && r.egress == o.egress && samePorts && samePeer
 }
 
 func (r *rule) String() string {
@@ -48,7 +50,7 @@ func (r *rule) String() string {
 func (c *call) rulesOf(g *group) []*rule {
 	var rules []*rule
 	for _, r := range c.server.rules {
-		if r.group == g && r.existsAt(c.seen) {
+		if r.group == g && r.existsAt(c.staleNow) {
 			rules = append(rules, r)
 		}
 	}
@@ -57,11 +59,11 @@ func (c *call) rulesOf(g *group) []*rule {
 
 func (c *call) rule(id string) (*rule, *apiError) {
 	for _, r := range c.server.rules {
-		if r.id == id && r.existsAt(c.seen) && r.existsAt(c.now) {
+		if r.id == id && r.existsAt(c.staleNow) && r.existsAt(c.now) {
 			return r, nil
 		}
 	}
-	return nil, refuse("InvalidSecurityGroupRuleId.NotFound", "The security group rule ID '%s' does not exist", id)
+	return nil, newAPIError("InvalidSecurityGroupRuleId.NotFound", "The security group rule ID '%s' does not exist", id)
 }
 
 // permission is an IpPermission of a request.
@@ -81,10 +83,10 @@ type rulesIn struct {
 	SecurityGroupRuleIds []string
 }
 
-// Protocols that have names (IpPermission).
+// protocolNames maps protocol numbers to the names that EC2 uses for them (IpPermission in the API reference).
 var protocolNames = map[string]string{"1": "icmp", "6": "tcp", "17": "udp", "58": "icmpv6"}
 
-// expand makes the rules that a permission stands for.
+// expand converts a permission into rules, one for each address range or security group that it lists.
 func (c *call) expand(g *group, egress bool, p permission) ([]*rule, *apiError) {
 	if p.IpProtocol == nil {
 		return nil, c.violation("MissingParameter", "The request must contain the parameter ipProtocol")
@@ -93,8 +95,8 @@ func (c *call) expand(g *group, egress bool, p permission) ([]*rule, *apiError) 
 	if name, ok := protocolNames[base.protocol]; ok {
 		base.protocol = name
 	}
-	if refused := base.ports(p); refused != nil {
-		return nil, refused
+	if apiErr := base.setPorts(p); apiErr != nil {
+		return nil, apiErr
 	}
 	var rules []*rule
 	add := func(r rule, description *string) *apiError {
@@ -102,50 +104,52 @@ func (c *call) expand(g *group, egress bool, p permission) ([]*rule, *apiError) 
 			r.description = *description
 		}
 		if !ruleText.MatchString(r.description) {
-			return refuse("InvalidParameterValue", "Invalid rule description. Valid descriptions are strings less than 256 characters from the following set: a-zA-Z0-9. _-:/()#,@[]+=&;{}!$*")
+			return newAPIError("InvalidParameterValue",
+				"Invalid rule description. Valid descriptions are strings less than 256 characters "+
+					"from the following set: a-zA-Z0-9. _-:/()#,@[]+=&;{}!$*")
 		}
 		rules = append(rules, &r)
 		return nil
 	}
 	for _, x := range p.IpRanges {
 		r := base
-		if r.cidr = cidr(x.CidrIp, false); r.cidr == "" {
-			return nil, refuse("InvalidParameterValue", "CIDR block %s is malformed", text(x.CidrIp))
+		if r.cidr = canonicalCIDR(x.CidrIp, false); r.cidr == "" {
+			return nil, newAPIError("InvalidParameterValue", "CIDR block %s is malformed", stringOrEmpty(x.CidrIp))
 		}
-		if refused := add(r, x.Description); refused != nil {
-			return nil, refused
+		if apiErr := add(r, x.Description); apiErr != nil {
+			return nil, apiErr
 		}
 	}
 	for _, x := range p.Ipv6Ranges {
 		r := base
-		if r.cidr = cidr(x.CidrIpv6, true); r.cidr == "" {
-			return nil, refuse("InvalidParameterValue", "CIDR block %s is malformed", text(x.CidrIpv6))
+		if r.cidr = canonicalCIDR(x.CidrIpv6, true); r.cidr == "" {
+			return nil, newAPIError("InvalidParameterValue", "CIDR block %s is malformed", stringOrEmpty(x.CidrIpv6))
 		}
-		if refused := add(r, x.Description); refused != nil {
-			return nil, refused
+		if apiErr := add(r, x.Description); apiErr != nil {
+			return nil, apiErr
 		}
 	}
 	for _, x := range p.UserIdGroupPairs {
 		r := base
-		var refused *apiError
+		var apiErr *apiError
 		switch {
 		case x.UserId != nil && *x.UserId != c.server.config.Account:
-			return nil, refuse("InvalidGroup.NotFound", "You have specified two resources that belong to different networks.")
+			return nil, newAPIError("InvalidGroup.NotFound", "You have specified two resources that belong to different networks.")
 		case x.GroupId != nil:
-			r.source, refused = c.group(*x.GroupId)
+			r.source, apiErr = c.group(*x.GroupId)
 		case x.GroupName != nil:
-			r.source, refused = c.groupNamed(*x.GroupName, g.vpc)
+			r.source, apiErr = c.groupNamed(*x.GroupName, g.vpc)
 		default:
 			return nil, c.violation("MissingParameter", "The request must contain the parameter groupId or groupName")
 		}
-		if refused != nil {
-			return nil, refused
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		if r.source.vpc != g.vpc {
-			return nil, refuse("InvalidGroup.NotFound", "You have specified two resources that belong to different networks.")
+			return nil, newAPIError("InvalidGroup.NotFound", "You have specified two resources that belong to different networks.")
 		}
-		if refused := add(r, x.Description); refused != nil {
-			return nil, refused
+		if apiErr := add(r, x.Description); apiErr != nil {
+			return nil, apiErr
 		}
 	}
 	if len(rules) == 0 {
@@ -154,8 +158,8 @@ func (c *call) expand(g *group, egress bool, p permission) ([]*rule, *apiError) 
 	return rules, nil
 }
 
-// ports checks and sets the ports of a rule as IpPermission documents them.
-func (r *rule) ports(p permission) *apiError {
+// setPorts checks and sets the ports of a rule as IpPermission documents them.
+func (r *rule) setPorts(p permission) *apiError {
 	from, to := -1, -1
 	if p.FromPort != nil {
 		from = *p.FromPort
@@ -166,43 +170,46 @@ func (r *rule) ports(p permission) *apiError {
 	switch r.protocol {
 	case "tcp", "udp":
 		if p.FromPort == nil || p.ToPort == nil {
-			return refuse("InvalidParameterValue", "Invalid value 'Must specify both from and to ports with TCP/UDP.' for portRange.")
+			return newAPIError("InvalidParameterValue", "Invalid value 'Must specify both from and to ports with TCP/UDP.' for portRange.")
 		}
 		if from < 0 || to > 65535 || from > to {
-			return refuse("InvalidParameterValue", "Invalid value '%d-%d' for portRange.", from, to)
+			return newAPIError("InvalidParameterValue", "Invalid value '%d-%d' for portRange.", from, to)
 		}
 		r.from, r.to = from, to
 	case "icmp", "icmpv6":
 		if p.FromPort == nil || p.ToPort == nil {
-			return refuse("InvalidParameterValue", "ICMP needs a type and a code")
+			return newAPIError("InvalidParameterValue", "ICMP needs a type and a code")
 		}
-		if from < -1 || from > 255 || to < -1 || to > 255 || from == -1 && to != -1 {
-			return refuse("InvalidParameterValue", "Invalid ICMP type or code %d/%d", from, to)
+		validType := -1 <= from && from <= 255
+		validCode := -1 <= to && to <= 255
+		codeWithoutType := from == -1 && to != -1
+		if !validType || !validCode || codeWithoutType {
+			return newAPIError("InvalidParameterValue", "Invalid ICMP type or code %d/%d", from, to)
 		}
 		r.from, r.to = from, to
 	case "-1":
 		// With all protocols, all ports are allowed whatever is given.
 	default:
 		if n, err := strconv.Atoi(r.protocol); err != nil || n < 0 || n > 255 {
-			return refuse("InvalidParameterValue", "Invalid value '%s' for IP protocol. Unknown protocol.", r.protocol)
+			return newAPIError("InvalidParameterValue", "Invalid value '%s' for IP protocol. Unknown protocol.", r.protocol)
 		}
 	}
 	return nil
 }
 
-// cidr returns a block in canonical form, or "" if it is malformed or has host bits set.
-func cidr(p *string, six bool) string {
+// canonicalCIDR returns a block in canonical form, or "" if it is malformed or has host bits set.
+func canonicalCIDR(p *string, ipv6 bool) string {
 	if p == nil {
 		return ""
 	}
 	prefix, err := netip.ParsePrefix(*p)
-	if err != nil || prefix.Addr().Is6() != six || prefix.Masked() != prefix {
+	if err != nil || prefix.Addr().Is6() != ipv6 || prefix.Masked() != prefix {
 		return ""
 	}
 	return prefix.String()
 }
 
-func text(p *string) string {
+func stringOrEmpty(p *string) string {
 	if p == nil {
 		return ""
 	}
@@ -216,20 +223,20 @@ type authorizeOut struct {
 
 func authorize(egress bool) func(*call, *rulesIn) (any, *apiError) {
 	return func(c *call, in *rulesIn) (any, *apiError) {
-		g, refused := c.named(in.GroupId, in.GroupName)
-		if refused != nil {
-			return nil, refused
+		g, apiErr := c.groupByIDOrName(in.GroupId, in.GroupName)
+		if apiErr != nil {
+			return nil, apiErr
 		}
-		tags, refused := tagsFor(in.TagSpecifications, "security-group-rule")
-		if refused != nil {
-			return nil, refused
+		tags, apiErr := tagsFor(in.TagSpecifications, "security-group-rule")
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		if len(in.IpPermissions) == 0 {
 			return nil, c.violation("MissingParameter", "The request must contain the parameter ipPermissions")
 		}
-		rules, refused := c.expandAll(g, egress, in.IpPermissions)
-		if refused != nil {
-			return nil, refused
+		rules, apiErr := c.expandAll(g, egress, in.IpPermissions)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		n := 0
 		for _, old := range c.server.rules {
@@ -238,13 +245,13 @@ func authorize(egress bool) func(*call, *rulesIn) (any, *apiError) {
 			}
 			n++
 			for _, r := range rules {
-				if r.same(old) {
-					return nil, refuse("InvalidPermission.Duplicate", "the specified rule \"%s\" already exists", r)
+				if r.equivalent(old) {
+					return nil, newAPIError("InvalidPermission.Duplicate", "the specified rule \"%s\" already exists", r)
 				}
 			}
 		}
 		if n+len(rules) > maxRulesPerGroup {
-			return nil, refuse("RulesPerSecurityGroupLimitExceeded", "The maximum number of rules per security group has been reached.")
+			return nil, newAPIError("RulesPerSecurityGroupLimitExceeded", "The maximum number of rules per security group has been reached.")
 		}
 		out := authorizeOut{Return: true}
 		for _, r := range rules {
@@ -260,13 +267,13 @@ func authorize(egress bool) func(*call, *rulesIn) (any, *apiError) {
 func (c *call) expandAll(g *group, egress bool, permissions []permission) ([]*rule, *apiError) {
 	var rules []*rule
 	for _, p := range permissions {
-		more, refused := c.expand(g, egress, p)
-		if refused != nil {
-			return nil, refused
+		more, apiErr := c.expand(g, egress, p)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		for _, r := range more {
-			if slices.ContainsFunc(rules, r.same) {
-				return nil, refuse("InvalidParameterValue", "The same permission must not appear multiple times")
+			if slices.ContainsFunc(rules, r.equivalent) {
+				return nil, newAPIError("InvalidParameterValue", "The same permission must not appear multiple times")
 			}
 			rules = append(rules, r)
 		}
@@ -276,38 +283,38 @@ func (c *call) expandAll(g *group, egress bool, permissions []permission) ([]*ru
 
 func revoke(egress bool) func(*call, *rulesIn) (any, *apiError) {
 	return func(c *call, in *rulesIn) (any, *apiError) {
-		g, refused := c.named(in.GroupId, in.GroupName)
-		if refused != nil {
-			return nil, refused
+		g, apiErr := c.groupByIDOrName(in.GroupId, in.GroupName)
+		if apiErr != nil {
+			return nil, apiErr
 		}
-		if len(in.IpPermissions) > 0 == (len(in.SecurityGroupRuleIds) > 0) {
+		if (len(in.IpPermissions) > 0) == (len(in.SecurityGroupRuleIds) > 0) {
 			return nil, c.violation("InvalidParameterCombination", "Either ipPermissions or securityGroupRuleIds are needed")
 		}
-		var gone []*rule
+		var revoked []*rule
 		for _, id := range in.SecurityGroupRuleIds {
-			r, refused := c.rule(id)
-			if refused != nil {
-				return nil, refused
+			r, apiErr := c.rule(id)
+			if apiErr != nil {
+				return nil, apiErr
 			}
 			if r.group != g || r.egress != egress {
-				return nil, refuse("InvalidSecurityGroupRuleId.NotFound", "The security group rule ID '%s' does not exist", id)
+				return nil, newAPIError("InvalidSecurityGroupRuleId.NotFound", "The security group rule ID '%s' does not exist", id)
 			}
-			gone = append(gone, r)
+			revoked = append(revoked, r)
 		}
-		wanted, refused := c.expandAll(g, egress, in.IpPermissions)
-		if refused != nil {
-			return nil, refused
+		wanted, apiErr := c.expandAll(g, egress, in.IpPermissions)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		for _, r := range wanted {
-			at := slices.IndexFunc(c.server.rules, func(old *rule) bool { return old.existsAt(c.now) && old.same(r) })
+			at := slices.IndexFunc(c.server.rules, func(old *rule) bool { return old.existsAt(c.now) && old.equivalent(r) })
 			if at < 0 {
-				return nil, refuse("InvalidPermission.NotFound", "The specified rule does not exist in this security group.")
+				return nil, newAPIError("InvalidPermission.NotFound", "The specified rule does not exist in this security group.")
 			}
-			gone = append(gone, c.server.rules[at])
+			revoked = append(revoked, c.server.rules[at])
 		}
-		for _, r := range gone {
+		for _, r := range revoked {
 			r.deleted = c.now
 		}
-		return done{true}, nil
+		return successOut{true}, nil
 	}
 }

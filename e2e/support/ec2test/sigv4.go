@@ -18,70 +18,71 @@ const (
 	algorithm = "AWS4-HMAC-SHA256"
 )
 
-// credentials are a key pair; token and expires are those of temporary ones.
+// credentials describes an access key and its owner. token and expires are set only for temporary credentials.
 type credentials struct {
 	id, secret, token, arn, userID string
 	expires                        time.Time
 }
 
-// authenticate checks the signature of a request as IAM User Guide "Create a signed AWS API request" builds it.
+// authenticate verifies a request's signature, following "Create a signed AWS API request" in the IAM User Guide.
 func (s *Server) authenticate(r *http.Request, body []byte, service string, now time.Time) (*credentials, *apiError) {
-	unknown, wrong := "AuthFailure", "AuthFailure"
+	unknownKeyCode, badSignatureCode := "AuthFailure", "AuthFailure"
 	if service != "ec2" {
-		unknown, wrong = "InvalidClientTokenId", "SignatureDoesNotMatch"
+		unknownKeyCode, badSignatureCode = "InvalidClientTokenId", "SignatureDoesNotMatch"
 	}
 	if service == "ssm" || service == "servicequotas" {
-		unknown, wrong = "UnrecognizedClientException", "InvalidSignatureException"
+		unknownKeyCode, badSignatureCode = "UnrecognizedClientException", "InvalidSignatureException"
 	}
 	header := r.Header.Get("Authorization")
 	if header == "" {
-		return nil, refuse("MissingAuthenticationToken", "Request is missing Authentication Token")
+		return nil, newAPIError("MissingAuthenticationToken", "Request is missing Authentication Token")
 	}
-	fields, ok := authorization(header)
+	fields, ok := parseAuthorization(header)
 	if !ok {
-		return nil, refuse("IncompleteSignature", "Authorization header requires 'Credential', 'SignedHeaders' and 'Signature' parameters")
+		return nil, newAPIError("IncompleteSignature", "Authorization header requires 'Credential', 'SignedHeaders' and 'Signature' parameters")
 	}
 	scope := strings.Split(fields["Credential"], "/")
 	if len(scope) != 5 || scope[4] != "aws4_request" {
-		return nil, refuse("IncompleteSignature", "Credential must have exactly 5 slash-delimited elements")
+		return nil, newAPIError("IncompleteSignature", "Credential must have exactly 5 slash-delimited elements")
 	}
 	creds := s.keys[scope[0]]
 	if creds == nil {
-		return nil, refuse(unknown, "AWS was not able to validate the provided access credentials")
+		return nil, newAPIError(unknownKeyCode, "AWS was not able to validate the provided access credentials")
 	}
 	if scope[2] != s.config.Region || scope[3] != service {
-		return nil, refuse(wrong, "Credential should be scoped to region %s and service %s", s.config.Region, service)
+		return nil, newAPIError(badSignatureCode, "Credential should be scoped to region %s and service %s", s.config.Region, service)
 	}
 	date, err := time.Parse(amzDate, r.Header.Get("X-Amz-Date"))
 	if err != nil || scope[1] != date.Format("20060102") {
-		return nil, refuse("IncompleteSignature", "Date must be in ISO-8601 basic format and match the credential's")
+		return nil, newAPIError("IncompleteSignature", "Date must be in ISO-8601 basic format and match the credential's")
 	}
 	if now.Sub(date).Abs() > maxSkew {
-		return nil, refuse("RequestExpired", "Request has expired.")
+		return nil, newAPIError("RequestExpired", "Request has expired.")
 	}
 	if r.Header.Get("X-Amz-Security-Token") != creds.token {
-		return nil, refuse(unknown, "The security token included in the request is invalid")
+		return nil, newAPIError(unknownKeyCode, "The security token included in the request is invalid")
 	}
 	if !creds.expires.IsZero() && now.After(creds.expires) {
 		if service == "ec2" {
-			return nil, refuse("RequestExpired", "Request has expired.")
+			return nil, newAPIError("RequestExpired", "Request has expired.")
 		}
-		return nil, refuse("ExpiredToken", "The security token included in the request is expired")
+		return nil, newAPIError("ExpiredToken", "The security token included in the request is expired")
 	}
 	signed := strings.Split(fields["SignedHeaders"], ";")
-	if !slices.IsSorted(signed) || !slices.Contains(signed, "host") || !slices.Contains(signed, "x-amz-date") ||
-		creds.token != "" && !slices.Contains(signed, "x-amz-security-token") {
-		return nil, refuse(wrong, "'Host', 'X-Amz-Date' and 'X-Amz-Security-Token' must be signed headers, in order")
+	hasRequired := slices.Contains(signed, "host") && slices.Contains(signed, "x-amz-date")
+	tokenUnsigned := creds.token != "" && !slices.Contains(signed, "x-amz-security-token")
+	if !slices.IsSorted(signed) || !hasRequired || tokenUnsigned {
+		return nil, newAPIError(badSignatureCode, "'Host', 'X-Amz-Date' and 'X-Amz-Security-Token' must be signed headers, in order")
 	}
 	want := signature(r, body, signed, creds.secret, scope)
 	if subtle.ConstantTimeCompare([]byte(want), []byte(fields["Signature"])) != 1 {
-		return nil, refuse(wrong, "The request signature we calculated does not match the signature you provided")
+		return nil, newAPIError(badSignatureCode, "The request signature we calculated does not match the signature you provided")
 	}
 	return creds, nil
 }
 
-// authorization splits the header into its fields.
-func authorization(header string) (map[string]string, bool) {
+// parseAuthorization splits the header into its fields.
+func parseAuthorization(header string) (map[string]string, bool) {
 	rest, ok := strings.CutPrefix(header, algorithm+" ")
 	if !ok {
 		return nil, false

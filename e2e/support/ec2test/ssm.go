@@ -3,7 +3,7 @@ package ec2test
 import "strings"
 
 func ssmActions() map[string]handler {
-	return map[string]handler{"GetParameter": typed(getParameter), "GetParameters": typed(getParameters)}
+	return map[string]handler{"GetParameter": newHandler(getParameter), "GetParameters": newHandler(getParameters)}
 }
 
 type parameter struct {
@@ -33,7 +33,7 @@ type getParameterIn struct {
 func getParameter(c *call, in *getParameterIn) (any, *apiError) {
 	p, ok := c.parameter(in.Name)
 	if !ok {
-		return nil, refuse("ParameterNotFound", "")
+		return nil, newAPIError("ParameterNotFound", "")
 	}
 	return map[string]any{"Parameter": p}, nil
 }

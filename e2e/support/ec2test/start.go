@@ -11,22 +11,24 @@ type startOut struct {
 	Changes []xmlChange `xml:"instancesSet>item"`
 }
 
-// startInstances boots stopped instances, and leaves pending and running ones alone. It refuses all if one is in another state.
+// startInstances boots stopped instances, and leaves pending and running instances alone. If any instance is in another state, the
+// whole request fails.
 func startInstances(c *call, in *startIn) (any, *apiError) {
-	found, refused := c.listed(in.InstanceIds)
-	if refused != nil {
-		return nil, refused
+	found, apiErr := c.requestedInstances(in.InstanceIds)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	for _, i := range found {
 		if state := c.server.state(i, c.now); state != "stopped" && !alive(state) {
-			return nil, refuse("IncorrectInstanceState", "The instance '%s' is not in a state from which it can be started.", i.id)
+			return nil, newAPIError("IncorrectInstanceState", "The instance '%s' is not in a state from which it can be started.", i.id)
 		}
 	}
 	var out startOut
 	for _, i := range found {
 		before := c.server.state(i, c.now)
 		if before == "stopped" {
-			i.off, i.running = time.Time{}, c.now.Add(c.server.config.BootTime)
+			i.poweredOff = time.Time{}
+			i.running = c.now.Add(c.server.config.BootTime)
 			i.starts++
 		}
 		after := c.server.state(i, c.now)

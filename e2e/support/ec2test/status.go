@@ -46,9 +46,9 @@ type describeStatusOut struct {
 	Next     string      `xml:"nextToken,omitempty"`
 }
 
-func (c *call) statusAttr(i *instance) attribute {
+func (c *call) statusFilterValues(i *instance) filterValuesFunc {
 	return func(name string) ([]string, bool) {
-		state := c.server.state(i, c.seen)
+		state := c.server.state(i, c.staleNow)
 		each := func(get func(*event) string) ([]string, bool) {
 			var values []string
 			for _, e := range c.eventsOf(i) {
@@ -64,7 +64,7 @@ func (c *call) statusAttr(i *instance) attribute {
 		case "event.instance-event-id":
 			return each(func(e *event) string { return e.id })
 		case "event.not-before":
-			return each(func(e *event) string { return stamp(e.notBefore) })
+			return each(func(e *event) string { return formatTime(e.notBefore) })
 		case "instance-state-code":
 			return []string{itoa(stateCodes[state])}, true
 		case "instance-state-name":
@@ -79,7 +79,7 @@ func (c *call) statusAttr(i *instance) attribute {
 func (c *call) eventsOf(i *instance) []*event {
 	var events []*event
 	for _, e := range i.events {
-		if !c.seen.Before(e.announced) {
+		if !c.staleNow.Before(e.announced) {
 			events = append(events, e)
 		}
 	}
@@ -91,7 +91,7 @@ func (c *call) summary(i *instance, state string) xmlSummary {
 	switch {
 	case state != "running":
 		return xmlSummary{Status: "not-applicable"}
-	case c.seen.Before(i.running.Add(c.server.config.BootTime)):
+	case c.staleNow.Before(i.running.Add(c.server.config.BootTime)):
 		return xmlSummary{"initializing", []xmlDetail{{"reachability", "initializing"}}}
 	}
 	return xmlSummary{"ok", []xmlDetail{{"reachability", "passed"}}}
@@ -99,32 +99,32 @@ func (c *call) summary(i *instance, state string) xmlSummary {
 
 func describeStatus(c *call, in *describeStatusIn) (any, *apiError) {
 	p := page{in.MaxResults, in.NextToken}
-	if refused := c.exclusive(in.InstanceIds, p, "instancesSet"); refused != nil {
-		return nil, refused
+	if apiErr := c.rejectIDsWithPaging(in.InstanceIds, p, "instancesSet"); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := c.checkFilters(in.Filters, c.statusAttr(noInstance())); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, c.statusFilterValues(emptyInstance())); apiErr != nil {
+		return nil, apiErr
 	}
-	found, refused := c.listed(in.InstanceIds)
-	if refused != nil {
-		return nil, refused
+	found, apiErr := c.requestedInstances(in.InstanceIds)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	found = slices.DeleteFunc(found, func(i *instance) bool {
-		running := c.server.state(i, c.seen) == "running"
-		return !running && !in.IncludeAllInstances || !c.match(in.Filters, i.tags.at(c.seen), c.statusAttr(i))
+		included := in.IncludeAllInstances || c.server.state(i, c.staleNow) == "running"
+		return !included || !c.matchesFilters(in.Filters, i.tags.at(c.staleNow), c.statusFilterValues(i))
 	})
-	found, next, refused := cutPage(c, p, [2]int{5, 1000}, found, func(i *instance) string { return i.id })
-	if refused != nil {
-		return nil, refused
+	found, next, apiErr := paginate(c, p, [2]int{5, 1000}, found, func(i *instance) string { return i.id })
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	out := describeStatusOut{Next: next}
 	for _, i := range found {
-		state := c.server.state(i, c.seen)
+		state := c.server.state(i, c.staleNow)
 		x := xmlStatus{
 			ID: i.id, Zone: i.subnet.zone, State: xmlState{stateCodes[state], state}, System: c.summary(i, state), Instance: c.summary(i, state),
 		}
 		for _, e := range c.eventsOf(i) {
-			x.Events = append(x.Events, xmlEvent{e.id, e.code, "The instance is running on degraded hardware", stamp(e.notBefore)})
+			x.Events = append(x.Events, xmlEvent{e.id, e.code, "The instance is running on degraded hardware", formatTime(e.notBefore)})
 		}
 		out.Statuses = append(out.Statuses, x)
 	}
@@ -143,19 +143,19 @@ type consoleOut struct {
 	Output string `xml:"output,omitempty"`
 }
 
-// consoleOutput is at most 64 KiB, in base64. Before an instance has written anything there is no output.
+// consoleOutput returns the last 64 KiB of an instance's console in base64. It omits the field if the instance has written nothing.
 func consoleOutput(c *call, in *consoleIn) (any, *apiError) {
-	i, refused := c.instance(in.InstanceId)
-	if refused != nil {
-		return nil, refused
+	i, apiErr := c.instance(in.InstanceId)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	if in.Latest && i.typ.hypervisor != "nitro" {
-		return nil, refuse("UnsupportedOperation", "The instance type %s does not support the latest console output", i.typ.name)
+		return nil, newAPIError("UnsupportedOperation", "The instance type %s does not support the latest console output", i.typ.name)
 	}
-	out := consoleOut{ID: i.id, Time: stamp(c.now)}
+	out := consoleOut{ID: i.id, Time: formatTime(c.now)}
 	if i.console != "" {
 		text := i.console[max(0, len(i.console)-64<<10):]
-		out.Output, out.Time = base64.StdEncoding.EncodeToString([]byte(text)), stamp(i.consoleAt)
+		out.Output, out.Time = base64.StdEncoding.EncodeToString([]byte(text)), formatTime(i.consoleAt)
 	}
 	return out, nil
 }
@@ -179,14 +179,14 @@ type accountOut struct {
 }
 
 func describeAccount(c *call, in *accountIn) (any, *apiError) {
-	standard := "none"
+	defaultVPC := "none"
 	if v := c.server.defaultVPC(); v != nil {
-		standard = v.id
+		defaultVPC = v.id
 	}
 	var out accountOut
 	for _, a := range [...][2]string{
 		{"supported-platforms", "VPC"}, {"vpc-max-security-groups-per-interface", itoa(maxGroupsPerInterface)}, {"max-elastic-ips", "5"},
-		{"max-instances", "20"}, {"vpc-max-elastic-ips", "5"}, {"default-vpc", standard},
+		{"max-instances", "20"}, {"vpc-max-elastic-ips", "5"}, {"default-vpc", defaultVPC},
 	} {
 		if len(in.AttributeNames) == 0 || slices.Contains(in.AttributeNames, a[0]) {
 			out.Attributes = append(out.Attributes, xmlAttribute{a[0], []xmlValue{{a[1]}}})
@@ -215,7 +215,7 @@ type keyPairsOut struct {
 	Keys []xmlKeyPair `xml:"keySet>item"`
 }
 
-func (k xmlKeyPair) attr(name string) ([]string, bool) {
+func (k xmlKeyPair) filterValues(name string) ([]string, bool) {
 	switch name {
 	case "fingerprint":
 		return []string{k.Fingerprint}, true
@@ -228,21 +228,26 @@ func (k xmlKeyPair) attr(name string) ([]string, bool) {
 }
 
 func describeKeyPairs(c *call, in *keyPairsIn) (any, *apiError) {
-	if refused := c.checkFilters(in.Filters, xmlKeyPair{}.attr); refused != nil {
-		return nil, refused
+	if apiErr := c.checkFilters(in.Filters, xmlKeyPair{}.filterValues); apiErr != nil {
+		return nil, apiErr
 	}
 	for _, name := range in.KeyNames {
 		if c.server.keyPairs[name] == "" {
-			return nil, refuse("InvalidKeyPair.NotFound", "The key pair '%s' does not exist", name)
+			return nil, newAPIError("InvalidKeyPair.NotFound", "The key pair '%s' does not exist", name)
 		}
 	}
 	var out keyPairsOut
 	for name, id := range c.server.keyPairs {
-		k := xmlKeyPair{ID: id, Name: name, Fingerprint: "ZGlnZXN0IG9mIGFuIGVkMjU1MTkga2V5IG5vdCByZWFs", Type: "ed25519", Created: stamp(time.Unix(1700000000, 0))}
+		k := xmlKeyPair{
+			ID: id, Name: name, Fingerprint: "ZGlnZXN0IG9mIGFuIGVkMjU1MTkga2V5IG5vdCByZWFs", Type: "ed25519",
+			Created: formatTime(time.Unix(1700000000, 0)),
+		}
 		if in.IncludePublicKey {
 			k.Public = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGVjMnRlc3QgaXMgbm90IGEgcmVhbCBrZXkgYXQgYWxs " + name
 		}
-		if (len(in.KeyNames) == 0 || slices.Contains(in.KeyNames, name)) && (len(in.KeyPairIds) == 0 || slices.Contains(in.KeyPairIds, id)) && c.match(in.Filters, nil, k.attr) {
+		nameMatches := len(in.KeyNames) == 0 || slices.Contains(in.KeyNames, name)
+		idMatches := len(in.KeyPairIds) == 0 || slices.Contains(in.KeyPairIds, id)
+		if nameMatches && idMatches && c.matchesFilters(in.Filters, nil, k.filterValues) {
 			out.Keys = append(out.Keys, k)
 		}
 	}

@@ -9,17 +9,18 @@ import (
 )
 
 func stsActions() map[string]handler {
-	return map[string]handler{"GetCallerIdentity": typed(callerIdentity), "AssumeRole": typed(assumeRole)}
+	return map[string]handler{"GetCallerIdentity": newHandler(callerIdentity), "AssumeRole": newHandler(assumeRole)}
 }
 
-// encodeSTS wraps a result as the query protocol has it.
+// encodeSTS wraps a result in the XML envelope of AWS's query protocol.
 func encodeSTS(c *call, result any) ([]byte, error) {
 	inner, err := xml.Marshal(result)
 	if err != nil {
 		return nil, err
 	}
 	start, end := bytes.IndexByte(inner, '>'), bytes.LastIndex(inner, []byte("</"))
-	return fmt.Appendf(nil, "<%[1]sResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><%[1]sResult>%[2]s</%[1]sResult><ResponseMetadata><RequestId>%[3]s</RequestId></ResponseMetadata></%[1]sResponse>",
+	return fmt.Appendf(nil, "<%[1]sResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><%[1]sResult>%[2]s</%[1]sResult>"+
+		"<ResponseMetadata><RequestId>%[3]s</RequestId></ResponseMetadata></%[1]sResponse>",
 		c.action, inner[start+1:end], c.id), nil
 }
 
@@ -47,19 +48,19 @@ type assumeOut struct {
 	ARN     string `xml:"AssumedRoleUser>Arn"`
 }
 
-// assumeRole gives temporary credentials for the roles that the server has.
+// assumeRole issues temporary credentials for a role, if the account has that role.
 func assumeRole(c *call, in *assumeIn) (any, *apiError) {
 	s := c.server
 	if !s.roles[in.RoleArn] {
-		return nil, refuse("AccessDenied", "User: %s is not authorized to perform: sts:AssumeRole on resource: %s", c.caller.arn, in.RoleArn)
+		return nil, newAPIError("AccessDenied", "User: %s is not authorized to perform: sts:AssumeRole on resource: %s", c.caller.arn, in.RoleArn)
 	}
-	life := time.Hour
+	lifetime := time.Hour
 	if in.DurationSeconds != nil {
-		life = time.Duration(*in.DurationSeconds) * time.Second
+		lifetime = time.Duration(*in.DurationSeconds) * time.Second
 	}
 	_, name, _ := strings.Cut(in.RoleArn, ":role/")
 	k := &credentials{
-		id: "ASIA" + strings.ToUpper(s.hex(16)), secret: s.hex(40), token: s.hex(64), expires: c.now.Add(life),
+		id: "ASIA" + strings.ToUpper(s.randomHex(16)), secret: s.randomHex(40), token: s.randomHex(64), expires: c.now.Add(lifetime),
 		arn:    "arn:aws:sts::" + s.config.Account + ":assumed-role/" + name + "/" + in.RoleSessionName,
 		userID: "AROAEC2TEST0123456789:" + in.RoleSessionName,
 	}

@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// The bounds of "Tag your Amazon EC2 resources", Tag restrictions.
+// These limits are from the section "Tag restrictions" of "Tag your Amazon EC2 resources".
 const (
 	maxTags     = 50
 	maxTagKey   = 128
 	maxTagValue = 256
 )
 
-// tagLog is the history of a resource's tags, for stale reads.
+// tagLog is the history of a resource's tags. It lets a call read the tags as they were a moment ago, to simulate eventual consistency.
 type tagLog struct{ changes []tagChange }
 
 type tagChange struct {
@@ -60,7 +60,7 @@ func checkTags(tags []tag) (map[string]string, *apiError) {
 	out := make(map[string]string, len(tags))
 	for _, t := range tags {
 		if t.Key == nil || *t.Key == "" {
-			return nil, refuse("MissingParameter", "The request must contain the parameter Tag.Key")
+			return nil, newAPIError("MissingParameter", "The request must contain the parameter Tag.Key")
 		}
 		key, value := *t.Key, ""
 		if t.Value != nil {
@@ -68,41 +68,42 @@ func checkTags(tags []tag) (map[string]string, *apiError) {
 		}
 		switch _, twice := out[key]; {
 		case twice:
-			return nil, refuse("InvalidParameterValue", "Duplicate tag key '%s' specified.", key)
+			return nil, newAPIError("InvalidParameterValue", "Duplicate tag key '%s' specified.", key)
 		case strings.HasPrefix(strings.ToLower(key), "aws:"):
-			return nil, refuse("InvalidParameterValue", "Tag keys starting with 'aws:' are reserved for internal use")
+			return nil, newAPIError("InvalidParameterValue", "Tag keys starting with 'aws:' are reserved for internal use")
 		case len([]rune(key)) > maxTagKey:
-			return nil, refuse("InvalidParameterValue", "Tag key exceeds the maximum length of %d characters", maxTagKey)
+			return nil, newAPIError("InvalidParameterValue", "Tag key exceeds the maximum length of %d characters", maxTagKey)
 		case len([]rune(value)) > maxTagValue:
-			return nil, refuse("InvalidParameterValue", "Tag value exceeds the maximum length of %d characters", maxTagValue)
+			return nil, newAPIError("InvalidParameterValue", "Tag value exceeds the maximum length of %d characters", maxTagValue)
 		}
 		out[key] = value
 	}
 	if len(out) > maxTags {
-		return nil, refuse("TagLimitExceeded", "More than %d tags specified", maxTags)
+		return nil, newAPIError("TagLimitExceeded", "More than %d tags specified", maxTags)
 	}
 	return out, nil
 }
 
-// tagsFor returns the tags of a request by resource type, all of which must be among those that the action makes.
+// tagsFor validates a request's tag specifications and returns the tags by resource type. allowed lists the types that the action
+// creates.
 func tagsFor(specs []tagSpec, allowed ...string) (map[string]map[string]string, *apiError) {
 	out := make(map[string]map[string]string)
 	for _, spec := range specs {
 		if spec.ResourceType == "" {
-			return nil, refuse("InvalidParameterValue", "Tag specification resource type must have a value")
+			return nil, newAPIError("InvalidParameterValue", "Tag specification resource type must have a value")
 		}
 		if !slices.Contains(allowed, spec.ResourceType) {
-			return nil, refuse("InvalidParameterValue", "'%s' is not a valid taggable resource type for this operation.", spec.ResourceType)
+			return nil, newAPIError("InvalidParameterValue", "'%s' is not a valid taggable resource type for this operation.", spec.ResourceType)
 		}
 		if _, twice := out[spec.ResourceType]; twice {
-			return nil, refuse("InvalidParameterValue", "Duplicate resource type '%s' in tag specifications", spec.ResourceType)
+			return nil, newAPIError("InvalidParameterValue", "Duplicate resource type '%s' in tag specifications", spec.ResourceType)
 		}
 		if len(spec.Tags) == 0 {
-			return nil, refuse("InvalidParameterValue", "Tag specification must have at least one tag")
+			return nil, newAPIError("InvalidParameterValue", "Tag specification must have at least one tag")
 		}
-		tags, refused := checkTags(spec.Tags)
-		if refused != nil {
-			return nil, refused
+		tags, apiErr := checkTags(spec.Tags)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		out[spec.ResourceType] = tags
 	}
@@ -117,13 +118,13 @@ func newTags(at time.Time, tags map[string]string) tagLog {
 	return l
 }
 
-// xmlTag is a tag in an answer.
+// xmlTag is a tag in a response.
 type xmlTag struct {
 	Key   string `xml:"key"`
 	Value string `xml:"value"`
 }
 
-// xmlTags is a tagSet: absent where there is no tag.
+// xmlTags is the tagSet element of a response. It is omitted if there are no tags.
 type xmlTags struct {
 	Items []xmlTag `xml:"item"`
 }
@@ -145,25 +146,25 @@ type tagsIn struct {
 	Tags      []tag
 }
 
-// done is the answer of actions that have no output.
-type done struct {
+// successOut is the response of actions that have no output.
+type successOut struct {
 	Return bool `xml:"return"`
 }
 
 func createTags(c *call, in *tagsIn) (any, *apiError) {
-	logs, refused := c.taggable(in.Resources)
-	if refused != nil {
-		return nil, refused
+	logs, apiErr := c.tagsOfAll(in.Resources)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	tags, refused := checkTags(in.Tags)
-	if refused != nil {
-		return nil, refused
+	tags, apiErr := checkTags(in.Tags)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	for _, l := range logs {
 		after := l.at(c.now)
 		maps.Copy(after, tags)
 		if len(after) > maxTags {
-			return nil, refuse("TagLimitExceeded", "You have reached the limit of %d tags", maxTags)
+			return nil, newAPIError("TagLimitExceeded", "You have reached the limit of %d tags", maxTags)
 		}
 	}
 	for _, l := range logs {
@@ -171,44 +172,44 @@ func createTags(c *call, in *tagsIn) (any, *apiError) {
 			l.set(c.now, key, tags[key])
 		}
 	}
-	return done{true}, nil
+	return successOut{true}, nil
 }
 
 func deleteTags(c *call, in *tagsIn) (any, *apiError) {
-	logs, refused := c.taggable(in.Resources)
-	if refused != nil {
-		return nil, refused
+	logs, apiErr := c.tagsOfAll(in.Resources)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	for _, l := range logs {
-		now := l.at(c.now)
+		current := l.at(c.now)
 		if in.Tags == nil {
-			for _, key := range slices.Sorted(maps.Keys(now)) {
+			for _, key := range slices.Sorted(maps.Keys(current)) {
 				l.remove(c.now, key)
 			}
 		}
 		for _, t := range in.Tags {
 			if t.Key == nil {
-				return nil, refuse("MissingParameter", "The request must contain the parameter Tag.Key")
+				return nil, newAPIError("MissingParameter", "The request must contain the parameter Tag.Key")
 			}
-			// With a value, the tag goes only if it has that value.
-			if value, ok := now[*t.Key]; ok && (t.Value == nil || *t.Value == value) {
+			// If the request gives a value, the tag is deleted only if it has that value.
+			if value, ok := current[*t.Key]; ok && (t.Value == nil || *t.Value == value) {
 				l.remove(c.now, *t.Key)
 			}
 		}
 	}
-	return done{true}, nil
+	return successOut{true}, nil
 }
 
-// taggable finds the tags of all resources, or refuses if one is not there.
-func (c *call) taggable(ids []string) ([]*tagLog, *apiError) {
+// tagsOfAll returns the tag log of each resource, or an error if any of them does not exist.
+func (c *call) tagsOfAll(ids []string) ([]*tagLog, *apiError) {
 	if len(ids) > 1000 {
-		return nil, refuse("InvalidParameterValue", "Up to 1000 resources may be tagged at once")
+		return nil, newAPIError("InvalidParameterValue", "Up to 1000 resources may be tagged at once")
 	}
 	var logs []*tagLog
 	for _, id := range ids {
-		l, refused := c.tagsOf(id)
-		if refused != nil {
-			return nil, refused
+		l, apiErr := c.tagsOf(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		logs = append(logs, l)
 	}
@@ -219,53 +220,53 @@ func (c *call) tagsOf(id string) (*tagLog, *apiError) {
 	prefix, _, _ := strings.Cut(id, "-")
 	switch prefix {
 	case "i":
-		i, refused := c.instance(id)
-		if refused != nil {
-			return nil, refused
+		i, apiErr := c.instance(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &i.tags, nil
 	case "vol":
-		v, refused := c.volume(id)
-		if refused != nil {
-			return nil, refused
+		v, apiErr := c.volume(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &v.tags, nil
 	case "eni":
-		n, refused := c.networkInterface(id)
-		if refused != nil {
-			return nil, refused
+		n, apiErr := c.networkInterface(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &n.tags, nil
 	case "sg":
-		g, refused := c.group(id)
-		if refused != nil {
-			return nil, refused
+		g, apiErr := c.group(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &g.tags, nil
 	case "sgr":
-		r, refused := c.rule(id)
-		if refused != nil {
-			return nil, refused
+		r, apiErr := c.rule(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &r.tags, nil
 	case "sir":
-		r, refused := c.spotRequest(id)
-		if refused != nil {
-			return nil, refused
+		r, apiErr := c.spotRequest(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &r.tags, nil
 	case "vpc":
-		v, refused := c.vpc(id)
-		if refused != nil {
-			return nil, refused
+		v, apiErr := c.vpc(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &v.tags, nil
 	case "subnet":
-		n, refused := c.subnet(id)
-		if refused != nil {
-			return nil, refused
+		n, apiErr := c.subnet(id)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		return &n.tags, nil
 	}
-	return nil, refuse("InvalidID", "The ID '%s' is not valid", id)
+	return nil, newAPIError("InvalidID", "The ID '%s' is not valid", id)
 }

@@ -5,12 +5,13 @@ import (
 	"time"
 )
 
-// bucket of tokens.
+// bucket gives the capacity of a token bucket, and its refill rate in tokens per second.
 type bucket struct {
 	size, rate float64
 }
 
-// Token buckets of "Request throttling for the Amazon EC2 API" (Amazon EC2 Developer Guide), of this server's actions.
+// requestBucket returns the bucket that limits the calls of an action. The figures are from "Request throttling for the Amazon EC2 API"
+// (Amazon EC2 Developer Guide).
 func requestBucket(action string, filtered bool) bucket {
 	switch action {
 	case "RunInstances", "StartInstances":
@@ -31,7 +32,7 @@ func requestBucket(action string, filtered bool) bucket {
 	return bucket{50, 5}
 }
 
-// resourceBucket limits instances instead of calls.
+// resourceBucket returns the bucket that limits how many instances an action affects, if the action has such a limit.
 func resourceBucket(action string) (bucket, bool) {
 	switch action {
 	case "RunInstances":
@@ -42,32 +43,32 @@ func resourceBucket(action string) (bucket, bool) {
 	return bucket{}, false
 }
 
-// level of a bucket at a time.
-type level struct {
+// bucketLevel is the number of tokens that a bucket contained at a given time.
+type bucketLevel struct {
 	tokens float64
 	at     time.Time
 }
 
-// take takes n tokens from the bucket of a name, if it has as many.
-func (s *Server) take(name string, b bucket, n float64, now time.Time) bool {
-	l, ok := s.levels[name]
+// takeTokens removes n tokens from the named bucket if it has enough, and reports whether it did.
+func (s *Server) takeTokens(name string, b bucket, n float64, now time.Time) bool {
+	l, ok := s.bucketLevels[name]
 	if !ok {
-		l = level{tokens: b.size, at: now}
+		l = bucketLevel{tokens: b.size, at: now}
 	}
 	l.tokens = min(b.size, l.tokens+now.Sub(l.at).Seconds()*b.rate)
 	l.at = now
 	// Allow for rounding errors in the sum of many small refills.
-	const hair = 1e-6
-	enough := l.tokens+hair >= n
+	const epsilon = 1e-6
+	enough := l.tokens+epsilon >= n
 	if enough {
 		l.tokens -= n
 	}
-	s.levels[name] = l
+	s.bucketLevels[name] = l
 	return enough
 }
 
-// limit refuses what the token buckets do not allow.
-func (c *call) limit() *apiError {
+// checkRequestRate returns RequestLimitExceeded if throttling is enabled and the action's bucket is empty.
+func (c *call) checkRequestRate() *apiError {
 	if c.service != "ec2" || !c.server.config.Throttling {
 		return nil
 	}
@@ -78,20 +79,20 @@ func (c *call) limit() *apiError {
 	if !filtered {
 		name += " unfiltered"
 	}
-	if !c.server.take(name, requestBucket(c.action, filtered), 1, c.now) {
-		return refuse("RequestLimitExceeded", "Request limit exceeded.")
+	if !c.server.takeTokens(name, requestBucket(c.action, filtered), 1, c.now) {
+		return newAPIError("RequestLimitExceeded", "Request limit exceeded.")
 	}
 	return nil
 }
 
-// limitResources refuses when the instances of a call are more than the resource bucket allows.
-func (c *call) limitResources(n int) *apiError {
+// checkResourceRate is like checkRequestRate, but takes one token from the resource bucket for each of n instances.
+func (c *call) checkResourceRate(n int) *apiError {
 	b, ok := resourceBucket(c.action)
 	if !ok || !c.server.config.Throttling {
 		return nil
 	}
-	if !c.server.take(c.action+" resources", b, float64(n), c.now) {
-		return refuse("RequestLimitExceeded", "Request limit exceeded.")
+	if !c.server.takeTokens(c.action+" resources", b, float64(n), c.now) {
+		return newAPIError("RequestLimitExceeded", "Request limit exceeded.")
 	}
 	return nil
 }

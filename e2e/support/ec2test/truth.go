@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// Instance is the current state of an instance, without lag.
+// Instance is the current state of an instance, for tests to inspect. Unlike the API's responses, it is never stale.
 type Instance struct {
 	ID, Type, Zone, Subnet, VPC, Image string
 	// State is pending, running, stopping, stopped, shutting-down or terminated. Terminated instances never expire here.
 	State string
-	// Reason as Client.UserInitiatedShutdown; empty while it lives.
+	// Reason is why it was terminated, such as Client.UserInitiatedShutdown. It is empty until then.
 	Reason string
 	// Token is the client token of the call that made it.
 	Token string
-	// Address is the primary private one; the zero Addr after termination.
+	// Address is the primary private address. All three addresses are zero after termination.
 	Address, Public, IPv6 netip.Addr
 	// Groups are ids of security groups.
 	Groups   []string
@@ -34,18 +34,18 @@ type Instance struct {
 	Reboots, Starts int
 	// RootVolume is the ID of the volume that it boots from.
 	RootVolume string
-	// Interruption is when EC2 takes a spot instance back. It is zero until that is announced.
+	// Interruption is when EC2 reclaims a spot instance. It is zero until that is announced.
 	Interruption time.Time
 }
 
-// Alive says whether the instance is neither shutting down nor terminated.
+// Alive reports whether the instance is pending or running.
 func (i Instance) Alive() bool { return i.State == "pending" || i.State == "running" }
 
 // Group is the current state of a security group.
 type Group struct {
 	ID, Name, Description, VPC string
 	Tags                       map[string]string
-	// Rules as "in tcp 22-22 10.0.0.0/8" and "out -1 sg-0123", sorted.
+	// Rules is sorted. Examples are "in tcp 22-22 10.0.0.0/8" and "out -1 sg-0123".
 	Rules []string
 }
 
@@ -54,7 +54,7 @@ type Volume struct {
 	ID, Type, State, Instance, Device, Zone string
 	Size, IOPS                              int
 	Encrypted, DeleteOnTermination          bool
-	// Key as the request named it.
+	// Key is the KMS key, as the request named it.
 	Key  string
 	Tags map[string]string
 }
@@ -68,7 +68,7 @@ type Interface struct {
 	Tags                        map[string]string
 }
 
-// Image to add with [Server.AddImage].
+// Image describes an AMI for [Server.AddImage].
 type Image struct {
 	// ID, such as ami-0123456789abcdef0. Default: generated.
 	ID string
@@ -84,7 +84,7 @@ type Image struct {
 	RootSize int
 	// State is available, pending or failed. Default: available.
 	State string
-	// Deprecated images are hidden from those who do not own or name them.
+	// Deprecated hides the image from lists, unless the client owns it, requests it by ID or asks for deprecated images.
 	Deprecated bool
 	// Windows sets the image's platform to Windows.
 	Windows bool

@@ -9,26 +9,26 @@ import (
 	"strconv"
 )
 
-// JSONRequest checks the body of a request of the json protocol and returns what it holds.
+// JSONRequest decodes the body of a request in AWS's JSON protocol, and validates it against the API model.
 func (s *Service) JSONRequest(action string, body []byte) (map[string]any, []Problem) {
 	op := s.Operations[action]
 	if op == nil || op.Input == nil {
 		return nil, []Problem{{Path: action, Text: "is not an action with an input"}}
 	}
-	return s.json(op.Input.Shape, body)
+	return s.checkJSON(op.Input.Shape, body)
 }
 
-// JSONAnswer checks the body of a successful answer.
+// JSONAnswer validates the body of a successful JSON response.
 func (s *Service) JSONAnswer(action string, body []byte) []Problem {
 	op := s.Operations[action]
 	if op == nil || op.Output == nil {
 		return []Problem{{Path: action, Text: "is not an action with an output"}}
 	}
-	_, problems := s.json(op.Output.Shape, body)
+	_, problems := s.checkJSON(op.Output.Shape, body)
 	return problems
 }
 
-func (s *Service) json(shape string, body []byte) (map[string]any, []Problem) {
+func (s *Service) checkJSON(shape string, body []byte) (map[string]any, []Problem) {
 	c := &checker{service: s}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.UseNumber()
@@ -37,58 +37,58 @@ func (s *Service) json(shape string, body []byte) (map[string]any, []Problem) {
 		c.report("SerializationException", "", "", "not a JSON object: "+err.Error())
 		return nil, c.problems
 	}
-	c.jsonValue(shape, tree, "")
+	c.checkJSONValue(shape, tree, "")
 	return tree, c.problems
 }
 
-func (c *checker) jsonValue(name string, value any, path string) {
-	shape := c.service.Shapes[name]
-	wrong := func() { c.report(InvalidParameterValue, name, path, fmt.Sprintf("is not a %s", shape.Type)) }
+func (c *checker) checkJSONValue(shapeName string, value any, path string) {
+	shape := c.service.Shapes[shapeName]
+	reportWrongType := func() { c.report(InvalidParameterValue, shapeName, path, fmt.Sprintf("is not a %s", shape.Type)) }
 	switch shape.Type {
 	case "structure":
 		object, ok := value.(map[string]any)
 		if !ok {
-			wrong()
+			reportWrongType()
 			return
 		}
 		for _, member := range slices.Sorted(maps.Keys(object)) {
 			ref := shape.Members[member]
 			if ref == nil {
-				c.report(UnknownParameter, name, join(path, member), "the member is not of the model's "+name)
+				c.report(UnknownParameter, shapeName, join(path, member), "the member is not of the model's "+shapeName)
 				continue
 			}
-			c.jsonValue(ref.Shape, object[member], join(path, member))
+			c.checkJSONValue(ref.Shape, object[member], join(path, member))
 		}
 		for _, member := range shape.Required {
 			if _, ok := object[member]; !ok {
-				c.report(MissingParameter, name, join(path, member), "the required member is missing")
+				c.report(MissingParameter, shapeName, join(path, member), "the required member is missing")
 			}
 		}
 	case "list":
 		list, ok := value.([]any)
 		if !ok {
-			wrong()
+			reportWrongType()
 			return
 		}
-		c.length(name, len(list), path)
+		c.checkLength(shapeName, len(list), path)
 		for i, v := range list {
-			c.jsonValue(shape.Member.Shape, v, join(path, strconv.Itoa(i)))
+			c.checkJSONValue(shape.Member.Shape, v, join(path, strconv.Itoa(i)))
 		}
 	case "string":
 		if text, ok := value.(string); ok {
-			c.text(name, text, path)
+			c.checkString(shapeName, text, path)
 		} else {
-			wrong()
+			reportWrongType()
 		}
 	case "boolean":
 		if _, ok := value.(bool); !ok {
-			wrong()
+			reportWrongType()
 		}
 	default:
 		if number, ok := value.(json.Number); !ok {
-			wrong()
+			reportWrongType()
 		} else if shape.Type != "timestamp" {
-			c.scalar(name, number.String(), path)
+			c.parseScalar(shapeName, number.String(), path)
 		}
 	}
 }

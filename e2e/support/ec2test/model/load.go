@@ -21,7 +21,7 @@ const (
 	moduleVersion = "v1.55.8"
 )
 
-// Models of the services that the test server offers.
+// Models contains AWS's machine-readable API models of the services that the fake implements.
 type Models struct {
 	EC2, SSM, STS, Quotas *Service
 }
@@ -39,13 +39,13 @@ type Service struct {
 	Shapes     map[string]*Shape     `json:"shapes"`
 }
 
-// Operation of a service. Input and Output are nil where it has none.
+// Operation describes an API action. Input or Output is nil if the action has none.
 type Operation struct {
 	Input  *Ref `json:"input"`
 	Output *Ref `json:"output"`
 }
 
-// Ref is a use of a shape.
+// Ref refers to a shape by name, and says how the value is named on the wire.
 type Ref struct {
 	Shape         string `json:"shape"`
 	LocationName  string `json:"locationName"`
@@ -54,7 +54,7 @@ type Ref struct {
 	Flattened     bool   `json:"flattened"`
 }
 
-// Shape is a type.
+// Shape is AWS's term for a data type in an API model.
 type Shape struct {
 	Type      string          `json:"type"`
 	Members   map[string]*Ref `json:"members"`
@@ -69,7 +69,7 @@ type Shape struct {
 	Flattened bool            `json:"flattened"`
 }
 
-// files of the module, each with its SHA-256: the models that the tests are known to pass.
+// files lists the model files in the module. Their SHA-256 sums pin the versions with which the tests are known to pass.
 var files = [...]struct{ path, sum string }{
 	{"models/apis/ec2/2016-11-15/api-2.json", "fcb1f65d5e7e1bb95208d759badbe87a8892c96576e9d55d59150b81ae877c9c"},
 	{"models/apis/ssm/2014-11-06/api-2.json", "603c456cefb1bcdeb1c1d6de85ec5e46ee5d65f8e9f7e51ebdb1870a5067dcce"},
@@ -77,11 +77,11 @@ var files = [...]struct{ path, sum string }{
 	{"models/apis/service-quotas/2019-06-24/api-2.json", "937bbb1a7f5e88fa0912b3f716e98d56fac3f55c9e4d97cf78dc6a7da3841eae"},
 }
 
-// loaded keeps the models, which are constant, for all servers of a test binary: reading them takes some 50 ms.
-var loaded = sync.OnceValues(load)
+// loadOnce caches the models for all servers in a test binary, because reading them takes about 50 ms.
+var loadOnce = sync.OnceValues(load)
 
 // Load returns the models from the Go module cache. They are shared and must not be changed.
-func Load() (*Models, error) { return loaded() }
+func Load() (*Models, error) { return loadOnce() }
 
 func load() (*Models, error) {
 	dir, err := moduleDir()

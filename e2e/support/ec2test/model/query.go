@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// The codes of problems, as the vendor's "Error codes for the Amazon EC2 API" has them.
+// Values of Problem.Code, from "Error codes for the Amazon EC2 API".
 const (
 	UnknownParameter      = "UnknownParameter"
 	MissingParameter      = "MissingParameter"
@@ -19,13 +19,13 @@ const (
 	MalformedQueryString  = "MalformedQueryString"
 )
 
-// Problem is one thing that is wrong with a request or an answer.
+// Problem is one way in which a request or response violates AWS's API model.
 type Problem struct {
-	// Code of the vendor's errors.
+	// Code is the AWS error code.
 	Code string
-	// Shape of the value, where there is one.
+	// Shape is the name of the value's type in the model, if known.
 	Shape string
-	// Path as Placement.AvailabilityZone or NetworkInterface.1.SubnetId.
+	// Path locates the value, such as Placement.AvailabilityZone or NetworkInterface.1.SubnetId.
 	Path string
 	// Text says what is wrong.
 	Text string
@@ -33,12 +33,13 @@ type Problem struct {
 
 func (p Problem) String() string { return p.Path + ": " + p.Text }
 
-// node is a level of a form: a.b.1=x.
+// node is a node in the tree of a form's dotted keys. For example, a.b.1=x stores the value x under the children a, b and 1.
 type node struct {
 	value    *string
 	children map[string]*node
 }
 
+// put stores a value at path. It returns false if the path already has a value.
 func (n *node) put(path []string, value string) bool {
 	if len(path) == 0 {
 		if n.value != nil {
@@ -58,8 +59,8 @@ func (n *node) put(path []string, value string) bool {
 	return child.put(path[1:], value)
 }
 
-// Query parses the parameters of an action, without Action and Version, into a tree of maps by the names of the model's members,
-// slices, strings, booleans, int64 and float64, and returns all problems.
+// Query parses and validates an action's form parameters, which must not include Action and Version. The result is a tree of maps,
+// slices, strings, booleans, int64 and float64, whose keys are the model's member names.
 func (s *Service) Query(action string, form url.Values) (map[string]any, []Problem) {
 	c := &checker{service: s}
 	root := new(node)
@@ -155,7 +156,7 @@ func (c *checker) queryValue(ref *Ref, n *node, path string) any {
 		c.report(UnknownParameter, ref.Shape, path, "a "+shape.Type+" has no parts")
 		return nil
 	}
-	return c.scalar(ref.Shape, *n.value, path)
+	return c.parseScalar(ref.Shape, *n.value, path)
 }
 
 func (c *checker) queryList(ref *Ref, shape *Shape, n *node, path string) any {
@@ -185,7 +186,7 @@ func (c *checker) queryList(ref *Ref, shape *Shape, n *node, path string) any {
 		}
 		out = append(out, c.queryValue(shape.Member, child, join(path, strconv.Itoa(i))))
 	}
-	c.length(ref.Shape, len(out), path)
+	c.checkLength(ref.Shape, len(out), path)
 	return out
 }
 

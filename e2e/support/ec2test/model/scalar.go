@@ -10,8 +10,9 @@ import (
 	"unicode/utf8"
 )
 
-// scalar parses and validates a value. It returns nil if the text does not match the shape's type.
-func (c *checker) scalar(name, text, path string) any {
+// parseScalar parses text as a value of the named shape, a type in AWS's API model, and records any problems. It returns nil if the
+// text does not match the shape's type.
+func (c *checker) parseScalar(name, text, path string) any {
 	shape := c.service.Shapes[name]
 	bad := func(what string) any {
 		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%q is not %s", shorten(text), what))
@@ -19,7 +20,7 @@ func (c *checker) scalar(name, text, path string) any {
 	}
 	switch shape.Type {
 	case "string", "character":
-		c.text(name, text, path)
+		c.checkString(name, text, path)
 		return text
 	case "boolean":
 		if text != "true" && text != "false" {
@@ -31,21 +32,21 @@ func (c *checker) scalar(name, text, path string) any {
 		if err != nil {
 			return bad("an integer")
 		}
-		c.bounds(name, float64(v), path)
+		c.checkRange(name, float64(v), path)
 		return v
 	case "long":
 		v, err := strconv.ParseInt(text, 10, 64)
 		if err != nil {
 			return bad("a long")
 		}
-		c.bounds(name, float64(v), path)
+		c.checkRange(name, float64(v), path)
 		return v
 	case "float", "double":
 		v, err := strconv.ParseFloat(text, 64)
 		if err != nil {
 			return bad("a number")
 		}
-		c.bounds(name, v, path)
+		c.checkRange(name, v, path)
 		return v
 	case "timestamp":
 		if _, err := time.Parse(time.RFC3339, text); err != nil {
@@ -61,8 +62,8 @@ func (c *checker) scalar(name, text, path string) any {
 	return bad("of a known type but " + shape.Type)
 }
 
-// text checks a string's enumeration, length and pattern.
-func (c *checker) text(name, text, path string) {
+// checkString checks a string's enumeration, length and pattern.
+func (c *checker) checkString(name, text, path string) {
 	shape := c.service.Shapes[name]
 	if len(shape.Enum) > 0 && !slices.Contains(shape.Enum, text) {
 		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%q is not a value of %s", shorten(text), name))
@@ -70,19 +71,20 @@ func (c *checker) text(name, text, path string) {
 	if !utf8.ValidString(text) {
 		c.report(InvalidParameterValue, name, path, "is not UTF-8")
 	}
-	c.length(name, utf8.RuneCountInString(text), path)
+	c.checkLength(name, utf8.RuneCountInString(text), path)
 	if shape.Pattern == "" {
 		return
 	}
-	if re := c.pattern(shape.Pattern); re != nil && !re.MatchString(text) {
+	if re := c.compilePattern(shape.Pattern); re != nil && !re.MatchString(text) {
 		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%q does not match %s", shorten(text), shape.Pattern))
 	}
 }
 
-// pattern compiles a pattern. Some of the vendor's have look-ahead, which RE2 does not: they are not checked.
-func (c *checker) pattern(text string) *regexp.Regexp {
-	re, met := c.patterns[text]
-	if met {
+// compilePattern compiles and caches a pattern from the model. It returns nil for a pattern that RE2 does not support, such as one with
+// look-ahead, so that pattern is not checked.
+func (c *checker) compilePattern(text string) *regexp.Regexp {
+	re, cached := c.patterns[text]
+	if cached {
 		return re
 	}
 	re, err := regexp.Compile("^(?:" + text + ")$")
@@ -96,21 +98,25 @@ func (c *checker) pattern(text string) *regexp.Regexp {
 	return re
 }
 
-func (c *checker) length(name string, n int, path string) {
+func (c *checker) checkLength(name string, n int, path string) {
 	shape := c.service.Shapes[name]
-	if shape.Min != nil && n < int(*shape.Min) || shape.Max != nil && n > int(*shape.Max) {
+	tooShort := shape.Min != nil && n < int(*shape.Min)
+	tooLong := shape.Max != nil && n > int(*shape.Max)
+	if tooShort || tooLong {
 		c.report(InvalidParameterValue, name, path, fmt.Sprintf("the length %d is out of bounds", n))
 	}
 }
 
-func (c *checker) bounds(name string, v float64, path string) {
+func (c *checker) checkRange(name string, v float64, path string) {
 	shape := c.service.Shapes[name]
-	if shape.Min != nil && v < *shape.Min || shape.Max != nil && v > *shape.Max {
+	tooSmall := shape.Min != nil && v < *shape.Min
+	tooLarge := shape.Max != nil && v > *shape.Max
+	if tooSmall || tooLarge {
 		c.report(InvalidParameterValue, name, path, fmt.Sprintf("%v is out of bounds", v))
 	}
 }
 
-// shorten keeps complaints readable and secrets, as user-data, out of them.
+// shorten truncates a value for an error message, to keep the message readable and to avoid printing secrets such as user-data in full.
 func shorten(text string) string {
 	if len(text) > 64 {
 		return text[:64] + "…"

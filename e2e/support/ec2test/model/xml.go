@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// element of an answer.
+// element is a parsed XML element of a response.
 type element struct {
 	name     xml.Name
 	text     string
 	children []*element
 }
 
-// XML validates the body of a successful response.
+// XML validates the body of a successful response against AWS's API model.
 func (s *Service) XML(action string, body []byte) []Problem {
 	c := &checker{service: s}
 	root, err := parse(body)
@@ -28,7 +28,7 @@ func (s *Service) XML(action string, body []byte) []Problem {
 	if want := action + "Response"; root.name.Local != want {
 		c.report("", "", root.name.Local, "is not "+want)
 	}
-	// The service's answers end the namespace of the model with a slash.
+	// Real responses add a trailing slash to the model's namespace.
 	if got, want := strings.TrimSuffix(root.name.Space, "/"), strings.TrimSuffix(s.Metadata.XMLNamespace, "/"); got != want {
 		c.report("", "", root.name.Local, fmt.Sprintf("the namespace is %q, not %q", got, want))
 	}
@@ -38,10 +38,10 @@ func (s *Service) XML(action string, body []byte) []Problem {
 		return c.problems
 	}
 	if s.Metadata.Protocol == "query" {
-		c.wrapped(op, root)
+		c.checkQueryResponse(op, root)
 		return c.problems
 	}
-	rest := c.requestID(root, "requestId")
+	rest := c.checkRequestID(root, "requestId")
 	if op.Output == nil {
 		// The reference documents the element "return" for actions that the model gives no output.
 		for _, e := range rest {
@@ -55,14 +55,14 @@ func (s *Service) XML(action string, body []byte) []Problem {
 	return c.problems
 }
 
-// wrapped checks an answer of the query protocol: ActionResult and ResponseMetadata.
-func (c *checker) wrapped(op *Operation, root *element) {
+// checkQueryResponse validates a response in the query protocol, which consists of <ACTIONResult> and <ResponseMetadata>.
+func (c *checker) checkQueryResponse(op *Operation, root *element) {
 	for _, e := range root.children {
 		switch {
 		case op.Output != nil && e.name.Local == op.Output.ResultWrapper:
 			c.xmlStruct(op.Output.Shape, e, "")
 		case e.name.Local == "ResponseMetadata":
-			if rest := c.requestID(e, "RequestId"); len(rest) > 0 {
+			if rest := c.checkRequestID(e, "RequestId"); len(rest) > 0 {
 				c.report("", "", e.name.Local, "holds more than the request's id")
 			}
 		default:
@@ -71,8 +71,8 @@ func (c *checker) wrapped(op *Operation, root *element) {
 	}
 }
 
-// requestID checks the id of the request and returns the other elements.
-func (c *checker) requestID(root *element, name string) []*element {
+// checkRequestID checks the id of the request and returns the other elements.
+func (c *checker) checkRequestID(root *element, name string) []*element {
 	var rest []*element
 	found := 0
 	for _, e := range root.children {
@@ -152,11 +152,11 @@ func (c *checker) xmlValue(name string, e *element, path string) {
 	if len(e.children) > 0 {
 		c.report("", name, path, "a "+shape.Type+" has elements")
 	}
-	// The service leaves strings that it does not know empty, as <dnsName/>.
+	// AWS sends an empty element, such as <dnsName/>, for a string without a value.
 	if shape.Type == "string" && e.text == "" && len(shape.Enum) == 0 {
 		return
 	}
-	c.scalar(name, e.text, path)
+	c.parseScalar(name, e.text, path)
 }
 
 func (c *checker) xmlList(name string, shape *Shape, e *element, path string) {
@@ -174,7 +174,7 @@ func (c *checker) xmlList(name string, shape *Shape, e *element, path string) {
 		}
 		c.xmlValue(shape.Member.Shape, child, at)
 	}
-	c.length(name, len(e.children), path)
+	c.checkLength(name, len(e.children), path)
 }
 
 func parse(body []byte) (*element, error) {
