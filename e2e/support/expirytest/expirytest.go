@@ -19,7 +19,7 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp/packet"
 )
 
-// Never is the expiry of an OpenPGP key that has none.
+// Never, passed as until, makes an OpenPGP key that does not expire.
 const Never = 0
 
 func day(n int) time.Time { return time.Now().UTC().AddDate(0, 0, n) }
@@ -31,7 +31,7 @@ func check(t testing.TB, err error) {
 	}
 }
 
-// Certificate returns a certificate in PEM. It is that of an authority if its name ends in CA.
+// Certificate returns a PEM certificate that is valid between the given days. If name ends in CA, it is a CA certificate.
 func Certificate(t testing.TB, name, issuer string, from, until int) string {
 	public, private, err := ed25519.GenerateKey(nil)
 	check(t, err)
@@ -50,7 +50,7 @@ type Key struct {
 	entity *openpgp.Entity
 }
 
-func valid(from, until int) *packet.Config {
+func validityConfig(from, until int) *packet.Config {
 	c := &packet.Config{Algorithm: packet.PubKeyAlgoEdDSA, Time: func() time.Time { return day(from) }}
 	if until != Never {
 		c.KeyLifetimeSecs = uint32(until-from) * 24 * 60 * 60
@@ -60,14 +60,14 @@ func valid(from, until int) *packet.Config {
 
 // NewKey returns a primary key that can sign, with a subkey for encryption.
 func NewKey(t testing.TB, from, until int) Key {
-	entity, err := openpgp.NewEntity("Vendor", "", "", valid(from, until))
+	entity, err := openpgp.NewEntity("Vendor", "", "", validityConfig(from, until))
 	check(t, err)
 	return Key{t, entity}
 }
 
-// WithSubkey adds a subkey that signs from now on.
+// WithSubkey adds a signing subkey, which Sign then uses instead of the primary key.
 func (k Key) WithSubkey(from, until int) Key {
-	check(k.t, k.entity.AddSigningSubkey(valid(from, until)))
+	check(k.t, k.entity.AddSigningSubkey(validityConfig(from, until)))
 	return k
 }
 
@@ -111,7 +111,7 @@ func (k Key) Armoured() string {
 	return k.armour(openpgp.PublicKeyType, strings.NewReader(k.Binary()))
 }
 
-// Sign returns a text with its signature, like an InRelease file.
+// Sign returns the text with a cleartext signature, like apt's InRelease file.
 func (k Key) Sign(text string) string {
 	var out bytes.Buffer
 	w, err := clearsign.Encode(&out, k.signer(), nil)
