@@ -10,7 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Network is the range shared by the tested pool and the pool near. VPN is the range of their VPN.
+// Network is the address range shared by the tested pool and the pool named "near". VPN is the range of their VPN.
 const (
 	Network = "10.88.0.0/24"
 	VPN     = "10.90.0.0/24"
@@ -24,7 +24,8 @@ var peers = []firewall.Peer{
 	{Name: "none", Beside: true, Network: netip.MustParsePrefix(Network)},
 }
 
-// World has the tested pool with two machines, the pools near (one machine) and none (empty) in its network, and far in another.
+// World returns the pools and machines that the cases' rules can refer to. The tested pool has two machines. The pools "near" (one
+// machine) and "none" (empty) share its network, and "far" (one machine) is in another network.
 func World(pool string) firewall.World {
 	all := append(slices.Clone(peers), firewall.Peer{Name: pool, Beside: true, Network: netip.MustParsePrefix(Network)})
 	return firewall.World{
@@ -51,7 +52,7 @@ func World(pool string) firewall.World {
 	}
 }
 
-// Own holds the parameters of the built-in rules.
+// Own contains the parameters of the built-in rules.
 var Own = firewall.Own{VPN: 51821, Servers: []netip.Prefix{netip.MustParsePrefix("10.88.0.1/32"), netip.MustParsePrefix("192.0.2.1/32")}}
 
 // From maps the sender names used in cases to their addresses.
@@ -63,7 +64,8 @@ var From = map[string]netip.Addr{
 
 var everybody = []string{"far", "near", "near6", "network", "self", "self6", "server", "world", "world6"}
 
-// Case is a firewall and the senders that reach TCP port 80 through both the cloud and the host firewall.
+// Case is a firewall and the expected result. In lists the senders, as keys of From, that reach TCP port 80 through both the cloud's
+// and the host's firewall.
 type Case struct {
 	Name     string
 	Firewall *provisionrv1.Firewall
@@ -80,48 +82,52 @@ func drop(ports string, from ...string) *provisionrv1.FirewallRule {
 	return &provisionrv1.FirewallRule{Name: "no", Ports: []string{ports}, From: from, Drop: true}
 }
 
-// whole is a rule for a protocol without ports.
-func whole(protocol string, drop bool, from ...string) *provisionrv1.FirewallRule {
+// protocolRule returns a rule that allows or drops a whole protocol, without ports.
+func protocolRule(protocol string, drop bool, from ...string) *provisionrv1.FirewallRule {
 	return &provisionrv1.FirewallRule{Name: protocol, Protocol: protocol, From: from, Drop: drop}
 }
 
 // Cases covers every form of source, both allowed and dropped.
 func Cases(pool string) []Case {
-	of := func(name string, in []string, rules ...*provisionrv1.FirewallRule) Case {
+	newCase := func(name string, in []string, rules ...*provisionrv1.FirewallRule) Case {
 		return Case{Name: name, Firewall: &provisionrv1.Firewall{Rules: rules}, In: in}
 	}
-	cut := of("pool of any dropped", []string{"far", "self", "self6", "server", "world", "world6"}, allow("any"), drop("80", "pool:near"))
-	cut.Kept = []string{"network"}
+	poolDropped := newCase("pool of any dropped", []string{
+		"far", "self", "self6", "server", "world", "world6",
+	}, allow("any"), drop("80", "pool:near"))
+	poolDropped.Kept = []string{"network"}
 	return []Case{
-		of("nothing", nil),
-		of("any", everybody, allow("any")),
-		of("network", []string{"near", "network", "self", "server"}, allow("network")),
-		of("self", []string{"self", "self6"}, allow("self")),
-		of("pool", []string{"near", "near6"}, allow("pool:near")),
-		of("pool of its own name", []string{"self", "self6"}, allow("pool:"+pool)),
-		of("pool far away", []string{"far"}, allow("pool:far")),
-		of("pool without machines", nil, allow("pool:none")),
-		of("role", []string{"far", "near", "near6"}, allow("role:data")),
-		of("machine", []string{"near", "near6"}, allow("machine:near-1")),
-		of("vpn", nil, allow("vpn")),
-		of("address", []string{"network"}, allow("10.88.0.77")),
-		of("range", []string{"world"}, allow("198.51.100.0/24")),
-		of("range of ipv6", []string{"near6", "self6"}, allow("2001:db8::/32")),
-		of("udp", nil, &provisionrv1.FirewallRule{Name: "dns", Protocol: "udp", Ports: []string{"80"}, From: []string{"any"}}),
-		of("other port dropped", everybody, allow("any"), drop("81", "any")),
-		of("any dropped", nil, allow("any", "self"), drop("80", "any")),
-		of("any dropped first", nil, drop("1-100", "any"), allow("any", "self")),
-		of("network dropped", []string{"far", "near6", "self6", "world", "world6"}, allow("any"), drop("80", "network")),
-		of("self dropped", []string{"near", "near6"}, allow("self", "pool:near"), drop("80", "self")),
-		of("role dropped", []string{"self", "self6"}, allow("self", "role:data"), drop("80", "role:data")),
-		of("machine dropped", []string{"self"}, allow("self"), drop("80", "machine:"+pool+"-1")),
-		of("range dropped", []string{"far", "near", "near6", "network", "self", "self6", "server", "world6"}, allow("any"), drop("80", "198.51.100.0/24")),
-		of("vpn dropped", everybody, allow("any"), drop("80", "vpn")),
-		of("any protocol", []string{"self", "self6"}, whole("any", false, "self")),
-		of("port of any protocol dropped", []string{"self"}, whole("any", false, "self"), drop("80", "machine:"+pool+"-1")),
-		of("other protocol", nil, whole("vrrp", false, "any")),
-		of("other protocol dropped", everybody, allow("any"), whole("vrrp", true, "any")),
-		cut,
+		newCase("nothing", nil),
+		newCase("any", everybody, allow("any")),
+		newCase("network", []string{"near", "network", "self", "server"}, allow("network")),
+		newCase("self", []string{"self", "self6"}, allow("self")),
+		newCase("pool", []string{"near", "near6"}, allow("pool:near")),
+		newCase("pool of its own name", []string{"self", "self6"}, allow("pool:"+pool)),
+		newCase("pool far away", []string{"far"}, allow("pool:far")),
+		newCase("pool without machines", nil, allow("pool:none")),
+		newCase("role", []string{"far", "near", "near6"}, allow("role:data")),
+		newCase("machine", []string{"near", "near6"}, allow("machine:near-1")),
+		newCase("vpn", nil, allow("vpn")),
+		newCase("address", []string{"network"}, allow("10.88.0.77")),
+		newCase("range", []string{"world"}, allow("198.51.100.0/24")),
+		newCase("range of ipv6", []string{"near6", "self6"}, allow("2001:db8::/32")),
+		newCase("udp", nil, &provisionrv1.FirewallRule{Name: "dns", Protocol: "udp", Ports: []string{"80"}, From: []string{"any"}}),
+		newCase("other port dropped", everybody, allow("any"), drop("81", "any")),
+		newCase("any dropped", nil, allow("any", "self"), drop("80", "any")),
+		newCase("any dropped first", nil, drop("1-100", "any"), allow("any", "self")),
+		newCase("network dropped", []string{"far", "near6", "self6", "world", "world6"}, allow("any"), drop("80", "network")),
+		newCase("self dropped", []string{"near", "near6"}, allow("self", "pool:near"), drop("80", "self")),
+		newCase("role dropped", []string{"self", "self6"}, allow("self", "role:data"), drop("80", "role:data")),
+		newCase("machine dropped", []string{"self"}, allow("self"), drop("80", "machine:"+pool+"-1")),
+		newCase("range dropped", []string{
+			"far", "near", "near6", "network", "self", "self6", "server", "world6",
+		}, allow("any"), drop("80", "198.51.100.0/24")),
+		newCase("vpn dropped", everybody, allow("any"), drop("80", "vpn")),
+		newCase("any protocol", []string{"self", "self6"}, protocolRule("any", false, "self")),
+		newCase("port of any protocol dropped", []string{"self"}, protocolRule("any", false, "self"), drop("80", "machine:"+pool+"-1")),
+		newCase("other protocol", nil, protocolRule("vrrp", false, "any")),
+		newCase("other protocol dropped", everybody, allow("any"), protocolRule("vrrp", true, "any")),
+		poolDropped,
 		{Name: "disabled", Firewall: &provisionrv1.Firewall{Disabled: true}, In: everybody},
 	}
 }
