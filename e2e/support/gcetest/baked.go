@@ -8,9 +8,9 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// PowerOff shuts an instance down from within, after which Google does not restart it. It reports whether there is one.
+// PowerOff simulates a shutdown by the guest, after which Google does not restart an instance. It reports whether the instance exists.
 func (s *Server) PowerOff(name string) bool {
-	return s.Change(name, func(i *compute.Instance) { i.Status, i.LastStopTimestamp = "TERMINATED", time.Now().Format(stamp) })
+	return s.Change(name, func(i *compute.Instance) { i.Status, i.LastStopTimestamp = "TERMINATED", time.Now().Format(timeFormat) })
 }
 
 // MadeImages returns the existing images that were made from a disk.
@@ -25,19 +25,20 @@ func (s *Server) MadeImages() (all []compute.Image) {
 	return all
 }
 
-// insertImage makes an image of a disk. Beyond the quota IMAGES, its operation fails and leaves none.
+// insertImage creates an image from a disk. If the IMAGES quota is exhausted, the operation fails and no image is created.
 func (s *Server) insertImage(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
 	image := new(compute.Image)
-	if failed := c.decode(image); failed != nil {
-		return nil, failed
+	if apiErr := c.decode(image); apiErr != nil {
+		return nil, apiErr
 	}
-	if failed := checkLabels("resource.labels", image.Labels); failed != nil {
-		return nil, failed
+	if apiErr := checkLabels("resource.labels", image.Labels); apiErr != nil {
+		return nil, apiErr
 	}
-	link, source := s.link("global/images/"+image.Name), s.diskNamed[strings.TrimPrefix(s.link(image.SourceDisk), s.link("zones/"))]
+	link := s.link("global/images/" + image.Name)
+	source := s.disksByKey[strings.TrimPrefix(s.link(image.SourceDisk), s.link("zones/"))]
 	if _, exists := find(s.images, link, imageLink); exists {
 		return nil, errorf(409, "alreadyExists", "The resource '%s' already exists", link[len(linkBase):])
 	}
@@ -49,12 +50,15 @@ func (s *Server) insertImage(c *call) (any, *apiError) {
 			return nil, errorf(400, "resourceInUseByAnotherResource", "The disk resource '%s' is already being used by '%s'", source.Name, user)
 		}
 	}
-	image.Kind, image.Id, image.SelfLink, image.Status = "compute#image", s.next(), link, "PENDING"
-	image.CreationTimestamp, image.DiskSizeGb, image.SourceType = c.now.Format(stamp), source.SizeGb, "RAW"
+	image.Kind, image.Id, image.SelfLink = "compute#image", s.nextID(), link
+	image.Status = "PENDING"
+	image.CreationTimestamp = c.now.Format(timeFormat)
+	image.DiskSizeGb = source.SizeGb
+	image.SourceType = "RAW"
 	if base, ok := find(s.images, source.SourceImage, imageLink); ok {
 		image.Architecture, image.GuestOsFeatures = base.Architecture, base.GuestOsFeatures
 	}
-	o := s.start(c.now, "insert", "global", link, image.Id, c.query.Get("requestId"))
+	o := s.startOperation(c.now, "insert", "global", link, image.Id, c.query.Get("requestId"))
 	o.begin = func(time.Time) *opError {
 		if limit, ok := s.quota[Global+"/IMAGES"]; ok && limit < 1 {
 			return &opError{"QUOTA_EXCEEDED", 403, "Quota 'IMAGES' exceeded.  Limit: 0.0 globally."}
@@ -66,7 +70,7 @@ func (s *Server) insertImage(c *call) (any, *apiError) {
 		image.Status, image.ArchiveSizeBytes = "READY", 900<<20
 		return nil
 	}
-	s.remember(c, o)
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }
 
@@ -80,7 +84,7 @@ func (s *Server) deleteImage(c *call) (any, *apiError) {
 		return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", link[len(linkBase):])
 	}
 	image.Status = "DELETING"
-	o := s.start(c.now, "delete", "global", link, image.Id, "")
+	o := s.startOperation(c.now, "delete", "global", link, image.Id, "")
 	o.finish = func(time.Time) *opError {
 		s.images = slices.DeleteFunc(s.images, func(i *compute.Image) bool { return i == image })
 		return nil

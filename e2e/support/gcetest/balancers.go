@@ -11,7 +11,7 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// drainingTimeout is that of every backend service.
+// drainingTimeout is the connection draining timeout of every backend service.
 const drainingTimeout = 3 * time.Second
 
 // Backend is a zonal group behind a backend service.
@@ -37,7 +37,8 @@ type balancers struct {
 	backends []*Backend
 }
 
-// balancerPermissions has those of the methods that have no permission of their own name, or need more.
+// balancerPermissions lists the IAM permissions of the load-balancing methods that do not simply need the permission named after the
+// method.
 var balancerPermissions = map[string][]string{
 	"compute.backendServices.getHealth":                    {"compute.backendServices.get"},
 	"compute.regionBackendServices.getHealth":              {"compute.regionBackendServices.get"},
@@ -48,9 +49,9 @@ var balancerPermissions = map[string][]string{
 	"compute.networkEndpointGroups.attachNetworkEndpoints": {"compute.networkEndpointGroups.attachNetworkEndpoints", "compute.instances.use"},
 }
 
-// AddBackendService creates the global service NAME or the regional one REGION/NAME.
-func (s *Server) AddBackendService(given string, backends ...Backend) {
-	region, name := path.Split(given)
+// AddBackendService creates a backend service. id is NAME for a global service, or REGION/NAME for a regional one.
+func (s *Server) AddBackendService(id string, backends ...Backend) {
+	region, name := path.Split(id)
 	service := &compute.BackendService{Name: name, SelfLink: s.link("global/backendServices/" + name)}
 	if region != "" {
 		service.Region = s.link(path.Join("regions", region))
@@ -62,7 +63,9 @@ func (s *Server) AddBackendService(given string, backends ...Backend) {
 			if b.Endpoints == "" {
 				collection = "instanceGroups"
 			}
-			b.link, b.service, b.members = s.link(path.Join("zones", b.Zone, collection, name)), service.SelfLink, map[string]*member{}
+			b.link = s.link(path.Join("zones", b.Zone, collection, name))
+			b.service = service.SelfLink
+			b.members = map[string]*member{}
 			service.Backends = append(service.Backends, &compute.Backend{Group: b.link})
 			s.backends = append(s.backends, &b)
 		}
@@ -75,11 +78,11 @@ func (s *Server) SetHealth(instance, state string) {
 	s.locked(func() { s.byName[instance].health = state })
 }
 
-// Serving counts the members of all backends that have a port, which may be 0, and are not draining.
+// Serving returns how many members of all backends use the given port and are not draining. Port 0 selects members without a port.
 func (s *Server) Serving(port int64) (n int) {
 	s.locked(func() {
 		for _, b := range s.backends {
-			for _, m := range b.current() {
+			for _, m := range b.currentMembers() {
 				if m.port == port && !m.draining {
 					n++
 				}
@@ -89,15 +92,15 @@ func (s *Server) Serving(port int64) (n int) {
 	return n
 }
 
-// current returns the members. A deleted instance leaves its groups.
-func (b *Backend) current() map[string]*member {
+// currentMembers removes deleted instances from the group, and returns the remaining members.
+func (b *Backend) currentMembers() map[string]*member {
 	maps.DeleteFunc(b.members, func(_ string, m *member) bool { return !m.deleted.IsZero() })
 	return b.members
 }
 
 func backendLink(b *Backend) string { return b.link }
 
-// balancerHandler returns the handler of a method of load balancing, or nil.
+// balancerHandler returns the handler of a load-balancing API method, or nil if id names another method.
 func (s *Server) balancerHandler(id string) func(*call) (any, *apiError) {
 	switch strings.TrimPrefix(id, "compute.") {
 	case "backendServices.get", "regionBackendServices.get":
@@ -107,21 +110,21 @@ func (s *Server) balancerHandler(id string) func(*call) (any, *apiError) {
 	case "backendServices.getHealth", "regionBackendServices.getHealth":
 		return s.groupHealth
 	case "networkEndpointGroups.get":
-		return s.ofBackend(func(_ *call, b *Backend) (any, *apiError) {
+		return s.withBackend(func(_ *call, b *Backend) (any, *apiError) {
 			return &compute.NetworkEndpointGroup{SelfLink: b.link, NetworkEndpointType: b.Endpoints, DefaultPort: b.DefaultPort}, nil
 		})
 	case "networkEndpointGroups.listNetworkEndpoints", "instanceGroups.listInstances":
-		return s.ofBackend(s.listMembers)
+		return s.withBackend(s.listMembers)
 	case "networkEndpointGroups.attachNetworkEndpoints", "instanceGroups.addInstances":
-		return s.ofBackend(s.addMember)
+		return s.withBackend(s.addMember)
 	case "networkEndpointGroups.detachNetworkEndpoints", "instanceGroups.removeInstances":
-		return s.ofBackend(s.removeMember)
+		return s.withBackend(s.removeMember)
 	}
 	return nil
 }
 
-// resource returns the link of what a call is about, without a custom verb.
-func (s *Server) resource(c *call) string {
+// resourceLink returns the self link of the call's resource, without a trailing custom verb such as /getHealth.
+func (s *Server) resourceLink(c *call) string {
 	url := strings.TrimPrefix(c.url, s.model.basePath)
 	if c.method.HTTPMethod == "POST" {
 		url = path.Dir(url)
@@ -129,26 +132,26 @@ func (s *Server) resource(c *call) string {
 	return s.link(url)
 }
 
-func (s *Server) ofBackend(handle func(*call, *Backend) (any, *apiError)) func(*call) (any, *apiError) {
+func (s *Server) withBackend(handle func(*call, *Backend) (any, *apiError)) func(*call) (any, *apiError) {
 	return func(c *call) (any, *apiError) {
-		if b, ok := find(s.backends, s.resource(c), backendLink); ok {
+		if b, ok := find(s.backends, s.resourceLink(c), backendLink); ok {
 			return handle(c, b)
 		}
-		return nil, notFound(s.resource(c))
+		return nil, notFound(s.resourceLink(c))
 	}
 }
 
 func (s *Server) groupHealth(c *call) (any, *apiError) {
 	var request compute.ResourceGroupReference
-	if failed := c.decode(&request); failed != nil {
-		return nil, failed
+	if apiErr := c.decode(&request); apiErr != nil {
+		return nil, apiErr
 	}
 	b, ok := find(s.backends, s.link(request.Group), backendLink)
-	if !ok || b.service != s.resource(c) {
+	if !ok || b.service != s.resourceLink(c) {
 		return nil, invalid("resource.group", "'%s' is no backend of the service", request.Group)
 	}
 	answer := new(compute.BackendServiceGroupHealth)
-	for _, m := range b.current() {
+	for _, m := range b.currentMembers() {
 		if m.health != "" {
 			answer.HealthStatus = append(answer.HealthStatus, &compute.HealthStatus{Instance: m.SelfLink, HealthState: m.health})
 		}
@@ -156,13 +159,13 @@ func (s *Server) groupHealth(c *call) (any, *apiError) {
 	return answer, nil
 }
 
-// listMembers has one member on each page.
+// listMembers lists a group's members, one per page.
 func (s *Server) listMembers(c *call, b *Backend) (any, *apiError) {
 	var request compute.NetworkEndpointGroupsListEndpointsRequest
-	if failed := c.decode(&request); failed != nil {
-		return nil, failed
+	if apiErr := c.decode(&request); apiErr != nil {
+		return nil, apiErr
 	}
-	for _, name := range slices.Sorted(maps.Keys(b.current())) {
+	for _, name := range slices.Sorted(maps.Keys(b.currentMembers())) {
 		if name <= c.query.Get("pageToken") {
 			continue
 		}
@@ -175,7 +178,8 @@ func (s *Server) listMembers(c *call, b *Backend) (any, *apiError) {
 	return map[string]any{}, nil
 }
 
-// endpoint also has the result of another service, which is always good.
+// endpoint describes a member of a network endpoint group. Its health also has an entry for an unrelated service, which is always
+// HEALTHY.
 func (b *Backend) endpoint(m *member, withHealth bool) *compute.NetworkEndpointWithHealthStatus {
 	item := &compute.NetworkEndpointWithHealthStatus{
 		NetworkEndpoint: &compute.NetworkEndpoint{Instance: m.Name, IpAddress: m.NetworkInterfaces[0].NetworkIP, Port: m.port},
@@ -193,14 +197,14 @@ func (b *Backend) endpoint(m *member, withHealth bool) *compute.NetworkEndpointW
 	return item
 }
 
-// namedMember returns the one instance or endpoint of a request.
+// namedMember returns the single instance or endpoint that the request's body names.
 func (s *Server) namedMember(c *call, b *Backend) (*member, *apiError) {
 	var request struct {
 		Instances        []compute.InstanceReference
 		NetworkEndpoints []compute.NetworkEndpoint
 	}
-	if failed := c.decode(&request); failed != nil {
-		return nil, failed
+	if apiErr := c.decode(&request); apiErr != nil {
+		return nil, apiErr
 	}
 	m, prefix := new(member), s.link("zones/"+b.Zone+"/instances/")
 	var name string
@@ -220,14 +224,14 @@ func (s *Server) namedMember(c *call, b *Backend) (*member, *apiError) {
 }
 
 func (s *Server) addMember(c *call, b *Backend) (any, *apiError) {
-	m, failed := s.namedMember(c, b)
-	if failed != nil {
-		return nil, failed
+	m, apiErr := s.namedMember(c, b)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	if b.current()[m.Name] != nil {
+	if b.currentMembers()[m.Name] != nil {
 		return nil, errorf(400, "memberAlreadyExists", "The resource '%s' is already a member", m.Name)
 	}
-	o := s.start(c.now, path.Base(c.url), c.scope(), b.link, 0, "")
+	o := s.startOperation(c.now, path.Base(c.url), c.scope(), b.link, 0, "")
 	o.finish = func(time.Time) *opError {
 		b.members[m.Name] = m
 		return nil
@@ -235,13 +239,14 @@ func (s *Server) addMember(c *call, b *Backend) (any, *apiError) {
 	return o.Operation, nil
 }
 
-// removeMember leaves it listed until it has drained (instanceGroups.removeInstances).
+// removeMember starts to remove a member, which stays listed until its connections have drained (API reference of
+// instanceGroups.removeInstances).
 func (s *Server) removeMember(c *call, b *Backend) (any, *apiError) {
-	named, failed := s.namedMember(c, b)
-	if failed != nil {
-		return nil, failed
+	named, apiErr := s.namedMember(c, b)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	m := b.current()[named.Name]
+	m := b.currentMembers()[named.Name]
 	switch {
 	case m == nil || m.port != named.port:
 		return nil, errorf(400, "memberNotFound", "The resource '%s' is not a member", named.Name)
@@ -249,7 +254,7 @@ func (s *Server) removeMember(c *call, b *Backend) (any, *apiError) {
 		return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", b.link)
 	}
 	m.draining = true
-	o := s.start(c.now, path.Base(c.url), c.scope(), b.link, 0, "")
+	o := s.startOperation(c.now, path.Base(c.url), c.scope(), b.link, 0, "")
 	o.doneAt = o.doneAt.Add(drainingTimeout)
 	o.finish = func(time.Time) *opError {
 		delete(b.members, m.Name)

@@ -9,7 +9,7 @@ import (
 
 const linkBase = "https://www.googleapis.com/compute/v1/"
 
-// catalog holds the project's fixed resources.
+// catalog contains the fake project's built-in resources.
 type catalog struct {
 	project      string
 	regions      []*compute.Region
@@ -28,17 +28,18 @@ type catalog struct {
 const (
 	// Region has three zones: -a, -b and -c.
 	Region = "europe-west3"
-	// OtherRegion has two.
+	// OtherRegion has two zones.
 	OtherRegion = "us-central1"
 	// Policy is a resource policy for placement in Region.
 	Policy = "spread"
 	// DualNetwork has a subnetwork of the same name in Region with IPv6.
 	DualNetwork = "dual"
-	// OpenNetwork is like DualNetwork, but its IPv6 addresses are external, and its purpose has the older spelling.
+	// OpenNetwork is like DualNetwork, but its IPv6 addresses are external, and its subnetwork's purpose has the older spelling,
+	// PRIVATE_RFC_1918.
 	OpenNetwork = "open"
-	// Address is reserved in Region, and so is the next one.
+	// Address is a reserved external address in Region. The address after it is reserved too.
 	Address = "198.51.100.10"
-	// SixNetwork has a subnetwork of the same name in Region that has IPv6 alone.
+	// SixNetwork has a subnetwork of the same name in Region that is IPv6-only.
 	SixNetwork = "six"
 	// HostProject shares SharedNetwork with the server's project; it has a subnetwork in Region.
 	HostProject   = "host-project"
@@ -57,7 +58,10 @@ func newCatalog(project string) catalog {
 		return linkBase + "projects/" + project + "/" + fmt.Sprintf(format, args...)
 	}
 	c.networks = []*compute.Network{
-		{Kind: "compute#network", Id: next(), Name: "default", AutoCreateSubnetworks: true, SelfLink: link("global/networks/default"), CreationTimestamp: catalogTime},
+		{
+			Kind: "compute#network", Id: next(), Name: "default", AutoCreateSubnetworks: true, SelfLink: link("global/networks/default"),
+			CreationTimestamp: catalogTime,
+		},
 		{Kind: "compute#network", Id: next(), Name: DualNetwork, SelfLink: link("global/networks/dual"), CreationTimestamp: catalogTime},
 		{Kind: "compute#network", Id: next(), Name: SixNetwork, SelfLink: link("global/networks/six"), CreationTimestamp: catalogTime},
 		{Kind: "compute#network", Id: next(), Name: "shared", SelfLink: linkBase + SharedNetwork, CreationTimestamp: catalogTime},
@@ -72,33 +76,44 @@ func newCatalog(project string) catalog {
 	for n, r := range []struct {
 		name, cidr, zones string
 	}{{Region, "10.156.0.0/20", "abc"}, {OtherRegion, "10.128.0.0/20", "ab"}} {
-		region := &compute.Region{Kind: "compute#region", Id: next(), Name: r.name, Status: "UP", SelfLink: link("regions/%s", r.name), CreationTimestamp: catalogTime}
+		region := &compute.Region{
+			Kind: "compute#region", Id: next(), Name: r.name, Status: "UP", SelfLink: link("regions/%s", r.name), CreationTimestamp: catalogTime,
+		}
 		for _, letter := range r.zones {
 			zone := fmt.Sprintf("%s-%c", r.name, letter)
 			region.Zones = append(region.Zones, link("zones/%s", zone))
-			c.zones = append(c.zones, &compute.Zone{Kind: "compute#zone", Id: next(), Name: zone, Region: region.SelfLink, Status: "UP", SelfLink: link("zones/%s", zone), CreationTimestamp: catalogTime})
+			c.zones = append(c.zones, &compute.Zone{
+				Kind: "compute#zone", Id: next(), Name: zone, Region: region.SelfLink, Status: "UP", SelfLink: link("zones/%s", zone),
+				CreationTimestamp: catalogTime,
+			})
 			c.addTypes(zone, link("zones/%s", zone), next)
 		}
 		c.regions = append(c.regions, region)
 		subnet := &compute.Subnetwork{
 			Kind: "compute#subnetwork", Id: next(), Name: "default", Network: c.networks[0].SelfLink, Region: region.SelfLink, IpCidrRange: r.cidr,
-			GatewayAddress: strings.Replace(r.cidr, "0/20", "1", 1), StackType: "IPV4_ONLY", Purpose: "PRIVATE", SelfLink: link("regions/%s/subnetworks/default", r.name), CreationTimestamp: catalogTime,
+			GatewayAddress: strings.Replace(r.cidr, "0/20", "1", 1), StackType: "IPV4_ONLY", Purpose: "PRIVATE",
+			SelfLink: link("regions/%s/subnetworks/default", r.name), CreationTimestamp: catalogTime,
 		}
 		c.networks[0].Subnetworks = append(c.networks[0].Subnetworks, subnet.SelfLink)
 		c.subnetworks = append(c.subnetworks, subnet)
 		if n == 0 {
 			dual := &compute.Subnetwork{
-				Kind: "compute#subnetwork", Id: next(), Name: DualNetwork, Network: c.networks[1].SelfLink, Region: region.SelfLink, IpCidrRange: "10.10.0.0/20",
-				GatewayAddress: "10.10.0.1", StackType: "IPV4_IPV6", Ipv6AccessType: "INTERNAL", InternalIpv6Prefix: "fd20:0:1::/64", Purpose: "PRIVATE",
+				Kind: "compute#subnetwork", Id: next(), Name: DualNetwork, Network: c.networks[1].SelfLink, Region: region.SelfLink,
+				IpCidrRange:    "10.10.0.0/20",
+				GatewayAddress: "10.10.0.1", StackType: "IPV4_IPV6", Ipv6AccessType: "INTERNAL", InternalIpv6Prefix: "fd20:0:1::/64",
+				Purpose:  "PRIVATE",
 				SelfLink: link("regions/%s/subnetworks/dual", r.name), CreationTimestamp: catalogTime,
 			}
 			c.networks[1].Subnetworks = []string{dual.SelfLink}
 			six := &compute.Subnetwork{
-				Kind: "compute#subnetwork", Id: next(), Name: SixNetwork, Network: c.networks[2].SelfLink, Region: region.SelfLink, StackType: "IPV6_ONLY",
-				Ipv6AccessType: "INTERNAL", InternalIpv6Prefix: "fd20:0:6::/64", Purpose: "PRIVATE", SelfLink: link("regions/%s/subnetworks/six", r.name), CreationTimestamp: catalogTime,
+				Kind: "compute#subnetwork", Id: next(), Name: SixNetwork, Network: c.networks[2].SelfLink, Region: region.SelfLink,
+				StackType:      "IPV6_ONLY",
+				Ipv6AccessType: "INTERNAL", InternalIpv6Prefix: "fd20:0:6::/64", Purpose: "PRIVATE",
+				SelfLink: link("regions/%s/subnetworks/six", r.name), CreationTimestamp: catalogTime,
 			}
 			shared := &compute.Subnetwork{
-				Kind: "compute#subnetwork", Id: next(), Name: "shared", Network: c.networks[3].SelfLink, Region: linkBase + "projects/" + HostProject + "/regions/" + r.name,
+				Kind: "compute#subnetwork", Id: next(), Name: "shared", Network: c.networks[3].SelfLink,
+				Region:      linkBase + "projects/" + HostProject + "/regions/" + r.name,
 				IpCidrRange: "10.30.0.0/20", GatewayAddress: "10.30.0.1", StackType: "IPV4_ONLY", Purpose: "PRIVATE", CreationTimestamp: catalogTime,
 				SelfLink: linkBase + "projects/" + HostProject + "/regions/" + r.name + "/subnetworks/shared",
 			}
@@ -134,7 +149,7 @@ func (c *catalog) addTypes(zone, link string, next func() uint64) {
 		{"g2-standard-4", 4, 16384, "X86_64", false}, {"t2a-standard-1", 1, 4096, "ARM64", false}, {"t2a-standard-2", 2, 8192, "ARM64", false},
 	} {
 		if strings.HasPrefix(t.name, "c3-") && !strings.HasSuffix(zone, "-a") {
-			continue // as some types are in some zones only
+			continue // as at Google, not every zone offers every type
 		}
 		var accelerators []*compute.MachineTypeAccelerators
 		if strings.HasPrefix(t.name, "g2-") {
@@ -147,7 +162,9 @@ func (c *catalog) addTypes(zone, link string, next func() uint64) {
 		})
 	}
 	for _, name := range []string{"pd-standard", "pd-balanced", "pd-ssd", "hyperdisk-balanced"} {
-		c.diskTypes = append(c.diskTypes, &compute.DiskType{Kind: "compute#diskType", Id: next(), Name: name, Zone: link, SelfLink: link + "/diskTypes/" + name})
+		c.diskTypes = append(c.diskTypes, &compute.DiskType{
+			Kind: "compute#diskType", Id: next(), Name: name, Zone: link, SelfLink: link + "/diskTypes/" + name,
+		})
 	}
 }
 
@@ -166,7 +183,8 @@ func (c *catalog) addImages(next func() uint64) {
 		{c.project, "golden-2", "golden", "X86_64", "2026-03-01T00:00:00.000-08:00", ""},
 	} {
 		image := &compute.Image{
-			Kind: "compute#image", Id: next(), Name: i.name, Family: i.family, Architecture: i.architecture, CreationTimestamp: i.created, Status: "READY",
+			Kind: "compute#image", Id: next(), Name: i.name, Family: i.family, Architecture: i.architecture, CreationTimestamp: i.created,
+			Status:     "READY",
 			DiskSizeGb: 10, SourceType: "RAW", SelfLink: linkBase + "projects/" + i.project + "/global/images/" + i.name,
 		}
 		if i.deprecated != "" {
@@ -178,12 +196,17 @@ func (c *catalog) addImages(next func() uint64) {
 	for _, of := range []struct{ project, families string }{
 		{"rhel-cloud", "rhel-8 rhel-8-arm64 rhel-9 rhel-9-arm64 rhel-10 rhel-10-arm64"},
 		{"almalinux-cloud", "almalinux-8 almalinux-8-arm64 almalinux-9 almalinux-9-arm64 almalinux-10 almalinux-10-arm64"},
-		{"rocky-linux-cloud", "rocky-linux-8 rocky-linux-8-optimized-gcp-arm64 rocky-linux-9 rocky-linux-9-arm64 rocky-linux-10 rocky-linux-10-arm64"},
+		{
+			"rocky-linux-cloud",
+			"rocky-linux-8 rocky-linux-8-optimized-gcp-arm64 rocky-linux-9 rocky-linux-9-arm64 rocky-linux-10 rocky-linux-10-arm64",
+		},
 	} {
 		for family := range strings.FieldsSeq(of.families) {
 			image := &compute.Image{
-				Kind: "compute#image", Id: next(), Name: family + "-v20261010", Family: family, Architecture: "X86_64", CreationTimestamp: catalogTime,
-				Status: "READY", DiskSizeGb: 20, SelfLink: linkBase + "projects/" + of.project + "/global/images/" + family + "-v20261010",
+				Kind: "compute#image", Id: next(), Name: family + "-v20261010", Family: family, Architecture: "X86_64",
+				CreationTimestamp: catalogTime,
+				Status:            "READY", DiskSizeGb: 20,
+				SelfLink: linkBase + "projects/" + of.project + "/global/images/" + family + "-v20261010",
 			}
 			if strings.HasSuffix(family, "-arm64") {
 				image.Architecture = "ARM64"
@@ -205,9 +228,9 @@ func (c *catalog) link(url string) string {
 	return linkBase + url
 }
 
-func find[T any](all []T, link string, of func(T) string) (found T, ok bool) {
+func find[T any](all []T, link string, linkOf func(T) string) (found T, ok bool) {
 	for _, x := range all {
-		if of(x) == link {
+		if linkOf(x) == link {
 			return x, true
 		}
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/provisionr/provisionr/internal/api/permissions"
 )
 
-// Config of a server. The zero value is a project with unlimited capacity and quota, whose operations take 20 ms.
+// Config configures a [Server]. The zero value is a project with unlimited capacity and quota, whose operations take 20 ms.
 type Config struct {
-	// Model of the API. Default: loaded, which takes about 0.1 s. It may be shared.
+	// Model is the parsed discovery document, which servers may share. If it is nil, New loads it, which takes about 0.1 s.
 	Model *Model
 	// Project id. Default: test-project.
 	Project string
@@ -25,19 +25,19 @@ type Config struct {
 	Auth func(token string) int
 	// Pending and Running are how long operations are in these states. Default: 5 ms and 15 ms.
 	Pending, Running time.Duration
-	// Lag is how long lists show a former state.
+	// Lag is how far lists lag behind the current state.
 	Lag time.Duration
-	// PreemptionNotice is how long a preempted instance is STOPPING. Default: 30s, as the vendor gives it.
+	// PreemptionNotice is how long a preempted instance is STOPPING. Default: 30s, as Google documents.
 	PreemptionNotice time.Duration
 	// RequireShielded is the organisation policy compute.requireShieldedVm.
 	RequireShielded bool
 	// Boot is what instances write to their serial port. Default: one line.
 	Boot string
-	// ProjectMetadata is what all instances find in project/attributes of the metadata server, such as ssh-keys.
+	// ProjectMetadata is served to all instances under project/attributes of the metadata server. An example key is ssh-keys.
 	ProjectMetadata map[string]string
 }
 
-// Server is an http.Handler that serves the API. All methods may be called concurrently.
+// Server is an in-memory fake of the Compute Engine API, and an http.Handler. All methods may be called concurrently.
 type Server struct {
 	// URL is the endpoint for a client, with the path /compute/v1/.
 	URL string
@@ -48,20 +48,20 @@ type Server struct {
 	model  *Model
 	catalog
 
-	mu          sync.Mutex
-	instances   []*instance
-	byName      map[string]*instance // zone/name of those that exist
-	disks       []*disk
-	diskNamed   map[string]*disk
-	firewalls   []*firewall
-	operations  map[string]*operation // scope/name
-	unfinished  []*operation
-	requests    map[string]*operation // by method, path and request id
-	serial      uint64
-	addresses   uint32
-	used        map[string]bool       // addresses
-	lastAddress map[string]netip.Addr // by range
-	// granted are the caller's permissions, and documented those of the manual.
+	mu            sync.Mutex
+	instances     []*instance
+	byName        map[string]*instance // existing instances, by zone/name
+	disks         []*disk
+	disksByKey    map[string]*disk
+	firewalls     []*firewall
+	operations    map[string]*operation // scope/name
+	unfinished    []*operation
+	requests      map[string]*operation // by method, path and request id
+	serial        uint64
+	addresses     uint32
+	usedAddresses map[string]bool
+	lastAddress   map[string]netip.Addr // by range
+	// granted lists the client's IAM permissions. documented lists all permissions that `provider policy` can print.
 	granted, documented []string
 	controls
 	balancers
@@ -86,14 +86,14 @@ func New(c Config) (*Server, error) {
 	s := &Server{
 		granted: documented, documented: documented,
 		config: c, model: c.Model, catalog: newCatalog(c.Project),
-		byName: map[string]*instance{}, diskNamed: map[string]*disk{}, operations: map[string]*operation{}, requests: map[string]*operation{},
-		serial: 1000, used: map[string]bool{}, lastAddress: map[string]netip.Addr{},
+		byName: map[string]*instance{}, disksByKey: map[string]*disk{}, operations: map[string]*operation{}, requests: map[string]*operation{},
+		serial: 1000, usedAddresses: map[string]bool{}, lastAddress: map[string]netip.Addr{},
 	}
 	s.capacity, s.quota = map[string]int{}, map[string]float64{}
 	return s, nil
 }
 
-// Start serves until the end of the test, which fails if there was a violation.
+// Start returns a server that runs until the test ends. The test fails if any request or response has violated the API's definition.
 func Start(t testing.TB, c Config) *Server {
 	t.Helper()
 	s, err := New(c)
@@ -101,7 +101,7 @@ func Start(t testing.TB, c Config) *Server {
 		t.Fatal(err)
 	}
 	if c.Pipe {
-		s.pipe(t)
+		s.serveInMemory(t)
 	} else {
 		server := httptest.NewServer(s)
 		t.Cleanup(server.Close)
@@ -115,8 +115,7 @@ func Start(t testing.TB, c Config) *Server {
 	return s
 }
 
-// pipe serves in memory.
-func (s *Server) pipe(t testing.TB) {
+func (s *Server) serveInMemory(t testing.TB) {
 	network := memnet.Serve(s)
 	s.URL, s.Client = "http://compute.test"+s.model.basePath, network.Client()
 	t.Cleanup(func() {

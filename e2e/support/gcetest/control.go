@@ -11,18 +11,18 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// Call is a request that the server got.
+// Call is a request that the fake has received.
 type Call struct {
-	// Method of the discovery document, as compute.instances.insert; empty for an unknown path.
+	// Method is the ID in the discovery document, such as compute.instances.insert. It is empty for an unknown path.
 	Method    string
 	Verb, URL string
 	Body      []byte
 	At        time.Time
-	// Status of the answer; 0 while there is none.
+	// Status is the HTTP status of the response, or 0 until there is one.
 	Status int
 }
 
-// Answer is an error answer in place of the real one.
+// Answer is an injected error response.
 type Answer struct {
 	Status  int
 	Reason  string
@@ -35,33 +35,37 @@ func (a *Answer) error() *apiError {
 	return &apiError{a.Status, cmp.Or(a.Reason, "backendError"), cmp.Or(a.Message, http.StatusText(a.Status))}
 }
 
-// Throttled is the answer to too many requests (https://cloud.google.com/compute/docs/api-rate-limits).
+// Throttled returns the response for an exceeded rate limit (https://cloud.google.com/compute/docs/api-rate-limits).
 func Throttled(after time.Duration) *Answer {
-	return &Answer{Status: 403, Reason: "rateLimitExceeded", Message: "Quota exceeded for quota metric 'Queries' and limit 'Queries per minute' of service 'compute.googleapis.com'", RetryAfter: after}
+	return &Answer{
+		Status: 403, Reason: "rateLimitExceeded",
+		Message: "Quota exceeded for quota metric 'Queries' and limit 'Queries per minute' of service 'compute.googleapis.com'", RetryAfter: after,
+	}
 }
 
-// Fault is what goes wrong with one call. The zero value is nothing.
+// Fault describes the faults to inject into one call. The zero value injects none.
 type Fault struct {
 	Delay time.Duration
-	// Before answers in place of acting, After in place of the answer.
+	// Before makes the call fail without taking effect. After makes it fail after it has taken effect.
 	Before, After *Answer
-	// DropBefore cuts the connection before acting, Drop after it.
+	// DropBefore closes the connection before the call takes effect, and Drop afterwards.
 	DropBefore, Drop bool
-	// Truncate cuts the connection within the answer.
+	// Truncate closes the connection halfway through the response.
 	Truncate bool
 	// Stale makes a list show a state that is this much older.
 	Stale time.Duration
 }
 
+// controls contains the hooks and limits that a test has set.
 type controls struct {
-	fault       func(Call) Fault
-	watch       func(Call)
-	capacity    map[string]int // by zone, or zone and machine type
-	quota       map[string]float64
-	throttle    int
-	after       time.Duration
-	unreachable []string
-	warned      []string // the names of the instances whose preemption is announced
+	fault               func(Call) Fault
+	watch               func(Call)
+	capacity            map[string]int // by zone, or zone and machine type
+	quota               map[string]float64
+	callsToThrottle     int
+	throttleRetryAfter  time.Duration
+	unreachable         []string
+	preemptionAnnounced []string // the names of the instances whose preemption is announced
 }
 
 // SetFault installs a hook that chooses each call's fault. Nil removes it. f must not call the server.
@@ -72,11 +76,11 @@ func (s *Server) SetWatch(f func(Call)) { s.locked(func() { s.watch = f }) }
 
 // Throttle rejects the next calls as rate-limited.
 func (s *Server) Throttle(calls int, after time.Duration) {
-	s.locked(func() { s.throttle, s.after = calls, after })
+	s.locked(func() { s.callsToThrottle, s.throttleRetryAfter = calls, after })
 }
 
-// SetCapacity bounds how many more instances there is room for: where is a zone, zone/TYPE, zone/spot or zone/on-demand.
-// Less than zero removes the bound.
+// SetCapacity allows only the given number of further instances. where is ZONE, ZONE/TYPE, ZONE/spot or ZONE/on-demand. A negative
+// number removes the limit.
 func (s *Server) SetCapacity(where string, more int) {
 	s.locked(func() {
 		if s.capacity[where] = more; more < 0 {
@@ -85,8 +89,8 @@ func (s *Server) SetCapacity(where string, more int) {
 	})
 }
 
-// SetQuota sets a limit of a region, as CPUS, or for the region Global that of each project, as FIREWALLS.
-// Less than zero removes it.
+// SetQuota sets a regional quota, such as CPUS. With the region Global, it sets a quota of each project, such as FIREWALLS. A negative
+// limit removes the setting.
 func (s *Server) SetQuota(region, metric string, limit float64) {
 	s.locked(func() {
 		if s.quota[region+"/"+metric] = limit; limit < 0 {
@@ -104,6 +108,7 @@ func (s *Server) Usage(region, metric string) (used float64) {
 // SetUnreachable makes aggregated lists omit these zones and report them as unreachable.
 func (s *Server) SetUnreachable(zones ...string) { s.locked(func() { s.unreachable = zones }) }
 
+// locked calls f with the mutex held, after advancing the operations to the current time.
 func (s *Server) locked(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,7 +133,7 @@ func (s *Server) capacityOf(zone, machineType string, spot bool) (left int, boun
 	return left, bounded
 }
 
-func (s *Server) take(zone, machineType string, spot bool) {
+func (s *Server) consumeCapacity(zone, machineType string, spot bool) {
 	for _, key := range capacityKeys(zone, machineType, spot) {
 		if _, ok := s.capacity[key]; ok {
 			s.capacity[key]--
@@ -136,21 +141,21 @@ func (s *Server) take(zone, machineType string, spot bool) {
 	}
 }
 
-// record logs a call and returns its fault.
+// record logs a call. It returns the call's index in the log, the fault to inject and the hook set by SetWatch.
 func (s *Server) record(c Call) (n int, f Fault, watch func(Call)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.calls = append(s.calls, c)
-	if s.throttle > 0 {
-		s.throttle--
-		f.Before = Throttled(s.after)
+	if s.callsToThrottle > 0 {
+		s.callsToThrottle--
+		f.Before = Throttled(s.throttleRetryAfter)
 	} else if s.fault != nil {
 		f = s.fault(c)
 	}
 	return len(s.calls) - 1, f, s.watch
 }
 
-func (s *Server) answered(n, status int) { s.locked(func() { s.calls[n].Status = status }) }
+func (s *Server) recordStatus(n, status int) { s.locked(func() { s.calls[n].Status = status }) }
 
 // Calls returns the calls so far.
 func (s *Server) Calls() (calls []Call) {
@@ -158,20 +163,20 @@ func (s *Server) Calls() (calls []Call) {
 	return calls
 }
 
-// Violate records a violation.
+// Violate records a violation: a request or response that does not conform to the API. It fails a test that uses [Start].
 func (s *Server) Violate(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.violate(format, args...)
+	s.violateLocked(format, args...)
 }
 
-func (s *Server) violate(format string, args ...any) {
+func (s *Server) violateLocked(format string, args ...any) {
 	if len(s.violations) < 100 {
 		s.violations = append(s.violations, fmt.Sprintf(format, args...))
 	}
 }
 
-// Violations returns what did not conform to the API so far, and forgets it.
+// Violations returns the recorded violations and clears the list.
 func (s *Server) Violations() (violations []string) {
 	s.locked(func() { violations, s.violations = s.violations, nil })
 	return violations
@@ -203,7 +208,7 @@ func (s *Server) Requested(name string) (all []compute.Instance) {
 // Disks returns the existing disks.
 func (s *Server) Disks() (all []compute.Disk) {
 	s.locked(func() {
-		for _, d := range s.diskNamed {
+		for _, d := range s.disksByKey {
 			all = append(all, *d.Disk)
 		}
 	})
@@ -224,15 +229,15 @@ func (s *Server) Firewalls() (all []compute.Firewall) {
 	return all
 }
 
-// AddInstance makes an instance without a request, running since an hour ago.
+// AddInstance creates an instance directly, as if it had been running for an hour.
 func (s *Server) AddInstance(zone string, i compute.Instance) (err error) {
 	s.locked(func() {
-		p, failed := s.plan(zone, &i)
-		if failed != nil {
-			err = fmt.Errorf("%s", failed.message)
+		p, apiErr := s.planInsert(zone, &i)
+		if apiErr != nil {
+			err = fmt.Errorf("%s", apiErr.message)
 			return
 		}
-		made := s.create(time.Now().Add(-time.Hour), p, s.next(), s.link("zones/"+zone+"/instances/"+i.Name))
+		made := s.create(time.Now().Add(-time.Hour), p, s.nextID(), s.link("zones/"+zone+"/instances/"+i.Name))
 		made.request = nil
 		made.set(func(i *compute.Instance) { i.Status = "RUNNING" })
 	})
@@ -242,14 +247,15 @@ func (s *Server) AddInstance(zone string, i compute.Instance) (err error) {
 // AddDisk creates an unattached disk that is an hour old.
 func (s *Server) AddDisk(zone, name string, labels map[string]string) {
 	s.locked(func() {
-		p := &plan{wanted: &compute.Instance{Name: name}, zone: zone, sizes: []int64{10}}
+		p := &insertPlan{wanted: &compute.Instance{Name: name}, zone: zone, diskSizes: []int64{10}}
 		attached := &compute.AttachedDisk{InitializeParams: &compute.AttachedDiskInitializeParams{DiskName: name, Labels: labels}}
 		s.createDisk(time.Now().Add(-time.Hour), p, 0, attached, "")
-		s.diskNamed[zone+"/disks/"+name].Users = nil
+		s.disksByKey[zone+"/disks/"+name].Users = nil
 	})
 }
 
-// Remove deletes the instances and disks with these labels, without lag.
+// Remove deletes the instances and disks that have all the given labels. They disappear from lists immediately, regardless of
+// Config.Lag.
 func (s *Server) Remove(labels map[string]string) {
 	has := func(of map[string]string) bool {
 		for key, value := range labels {
@@ -263,10 +269,10 @@ func (s *Server) Remove(labels map[string]string) {
 		past := time.Now().Add(-24 * time.Hour)
 		for _, i := range s.byName {
 			if has(i.Labels) {
-				s.remove(i, past)
+				s.removeInstance(i, past)
 			}
 		}
-		for _, d := range s.diskNamed {
+		for _, d := range s.disksByKey {
 			if has(d.Labels) {
 				s.removeDisk(d, past)
 			}
@@ -276,7 +282,7 @@ func (s *Server) Remove(labels map[string]string) {
 	})
 }
 
-// Change changes the instance of that name; it reports whether there is one.
+// Change calls change on the named instance, and reports whether it exists.
 func (s *Server) Change(name string, change func(*compute.Instance)) (ok bool) {
 	s.locked(func() {
 		for _, i := range s.byName {
@@ -300,14 +306,16 @@ func (s *Server) Write(name, text string) {
 	})
 }
 
-// ChangeFirewall changes or, where change returns nil, removes the firewall of that name, or adds it if there is none.
+// ChangeFirewall replaces the named firewall rule with the result of change, creating the rule first if necessary. If change returns
+// nil, the rule is deleted.
 func (s *Server) ChangeFirewall(name string, change func(*compute.Firewall) *compute.Firewall) {
 	s.locked(func() {
 		f := s.firewall(s.project, name)
 		if f == nil {
 			f = &firewall{Firewall: &compute.Firewall{
-				Kind: "compute#firewall", Id: s.next(), Name: name, SelfLink: s.link("global/firewalls/" + name), CreationTimestamp: time.Now().Format(stamp),
-				Direction: "INGRESS", Priority: 1000, Network: s.link("global/networks/default"),
+				Kind: "compute#firewall", Id: s.nextID(), Name: name, SelfLink: s.link("global/firewalls/" + name),
+				CreationTimestamp: time.Now().Format(timeFormat),
+				Direction:         "INGRESS", Priority: 1000, Network: s.link("global/networks/default"),
 			}}
 			s.firewalls = append(s.firewalls, f)
 		}
@@ -320,8 +328,9 @@ func (s *Server) ChangeFirewall(name string, change func(*compute.Firewall) *com
 	})
 }
 
-// Preempt takes a spot instance back: it is STOPPING for the notice, then deleted or stopped as its
-// instanceTerminationAction says (https://cloud.google.com/compute/docs/instances/spot, preemption process).
+// Preempt preempts a spot instance, and reports whether it found one. The instance is STOPPING for Config.PreemptionNotice, and is then
+// deleted or stopped according to its instanceTerminationAction (https://cloud.google.com/compute/docs/instances/spot, preemption
+// process).
 func (s *Server) Preempt(name string) (ok bool) {
 	s.locked(func() {
 		for _, i := range s.byName {
@@ -330,13 +339,13 @@ func (s *Server) Preempt(name string) (ok bool) {
 			}
 			ok = true
 			i.set(func(x *compute.Instance) { x.Status = "STOPPING" })
-			o := s.start(time.Now(), "compute.instances.preempted", "zones/"+i.zone, i.SelfLink, i.Id, "")
+			o := s.startOperation(time.Now(), "compute.instances.preempted", "zones/"+i.zone, i.SelfLink, i.Id, "")
 			o.runAt, o.doneAt = time.Now(), time.Now().Add(s.config.PreemptionNotice)
 			o.finish = func(now time.Time) *opError {
 				if i.Scheduling.InstanceTerminationAction == "DELETE" {
-					s.remove(i, now)
+					s.removeInstance(i, now)
 				} else if i.deleted.IsZero() {
-					i.set(func(x *compute.Instance) { x.Status, x.LastStopTimestamp = "TERMINATED", now.Format(stamp) })
+					i.set(func(x *compute.Instance) { x.Status, x.LastStopTimestamp = "TERMINATED", now.Format(timeFormat) })
 				}
 				return nil
 			}

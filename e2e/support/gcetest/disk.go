@@ -15,31 +15,34 @@ type disk struct {
 	zone             string
 	created, deleted time.Time
 	deleting         bool
-	body             map[string]any
+	cachedJSON       map[string]any
 }
 
-// entry caches the disk's JSON, because large lists are frequent.
+// entry returns the disk as an item of a list. It caches the JSON, because large lists are frequent.
 func (d *disk) entry() entry {
-	if d.body == nil {
-		generic, _ := decoded(d.Disk)
-		d.body, _ = generic.(map[string]any)
+	if d.cachedJSON == nil {
+		generic, _ := toGenericJSON(d.Disk)
+		d.cachedJSON, _ = generic.(map[string]any)
 	}
-	return entry{"zones/" + d.zone, d.body}
+	return entry{"zones/" + d.zone, d.cachedJSON}
 }
 
 func (d *disk) key() string { return d.zone + "/disks/" + d.Name }
 
-// createDisk makes a disk of an instance.
-func (s *Server) createDisk(now time.Time, p *plan, n int, wanted *compute.AttachedDisk, user string) *compute.AttachedDisk {
+// createDisk creates the nth disk of a new instance, or attaches the existing disk that wanted.Source names. user is the instance's
+// self link.
+func (s *Server) createDisk(now time.Time, p *insertPlan, n int, wanted *compute.AttachedDisk, user string) *compute.AttachedDisk {
 	if wanted.Source != "" {
-		there := s.diskNamed[strings.TrimPrefix(s.link(wanted.Source), s.link("zones/"))]
-		there.Users, there.LastAttachTimestamp, there.body = []string{user}, now.Format(stamp), nil
-		return attachedDisk(there, n, wanted)
+		existing := s.disksByKey[strings.TrimPrefix(s.link(wanted.Source), s.link("zones/"))]
+		existing.Users = []string{user}
+		existing.LastAttachTimestamp = now.Format(timeFormat)
+		existing.cachedJSON = nil
+		return attachedDisk(existing, n, wanted)
 	}
 	init := wanted.InitializeParams
 	d := &disk{zone: p.zone, created: now, Disk: &compute.Disk{
-		Kind: "compute#disk", Id: s.next(), Name: diskName(p.wanted.Name, n, wanted), SizeGb: p.sizes[n], Labels: init.Labels, Status: "READY",
-		CreationTimestamp: now.Format(stamp), Zone: s.link("zones/" + p.zone), Users: []string{user}, ProvisionedIops: init.ProvisionedIops,
+		Kind: "compute#disk", Id: s.nextID(), Name: diskName(p.wanted.Name, n, wanted), SizeGb: p.diskSizes[n], Labels: init.Labels, Status: "READY",
+		CreationTimestamp: now.Format(timeFormat), Zone: s.link("zones/" + p.zone), Users: []string{user}, ProvisionedIops: init.ProvisionedIops,
 		ProvisionedThroughput: init.ProvisionedThroughput, LabelFingerprint: fingerprint(1), PhysicalBlockSizeBytes: 4096,
 		Type: s.link(cmp.Or(init.DiskType, "zones/"+p.zone+"/diskTypes/pd-standard")),
 	}}
@@ -48,27 +51,30 @@ func (s *Server) createDisk(now time.Time, p *plan, n int, wanted *compute.Attac
 	}
 	d.SelfLink = s.link("zones/" + p.zone + "/disks/" + d.Name)
 	s.disks = append(s.disks, d)
-	s.diskNamed[d.key()] = d
+	s.disksByKey[d.key()] = d
 	return attachedDisk(d, n, wanted)
 }
 
 func attachedDisk(d *disk, n int, wanted *compute.AttachedDisk) *compute.AttachedDisk {
 	return &compute.AttachedDisk{
-		Kind: "compute#attachedDisk", AutoDelete: wanted.AutoDelete, Boot: wanted.Boot, DeviceName: cmp.Or(wanted.DeviceName, d.Name), DiskSizeGb: d.SizeGb,
-		Index: int64(n), Interface: "SCSI", Mode: "READ_WRITE", Type: "PERSISTENT", Source: d.SelfLink,
+		Kind: "compute#attachedDisk", AutoDelete: wanted.AutoDelete, Boot: wanted.Boot, DeviceName: cmp.Or(wanted.DeviceName, d.Name),
+		DiskSizeGb: d.SizeGb,
+		Index:      int64(n), Interface: "SCSI", Mode: "READ_WRITE", Type: "PERSISTENT", Source: d.SelfLink,
 	}
 }
 
 func (s *Server) removeDisk(d *disk, now time.Time) {
 	d.deleted = now
-	delete(s.diskNamed, d.key())
+	delete(s.disksByKey, d.key())
 }
 
+// listedDisks returns the disks that a list shows. Lists lag, so these are the disks that existed a moment ago.
 func (s *Server) listedDisks(c *call) []entry {
 	at := c.now.Add(-s.config.Lag - c.stale)
 	var all []*disk
 	for _, d := range s.disks {
-		if d.created.After(at) || !d.deleted.IsZero() && !d.deleted.After(at) {
+		wasDeleted := !d.deleted.IsZero() && !d.deleted.After(at)
+		if d.created.After(at) || wasDeleted {
 			continue
 		}
 		if zone := c.path["zone"]; zone == "" || zone == d.zone {
@@ -90,7 +96,7 @@ func (s *Server) aggregateDisks(c *call) (any, *apiError) {
 }
 
 func (s *Server) getDisk(c *call) (any, *apiError) {
-	d := s.diskNamed[c.path["zone"]+"/disks/"+c.path["disk"]]
+	d := s.disksByKey[c.path["zone"]+"/disks/"+c.path["disk"]]
 	if d == nil {
 		return nil, notFound(s.link("zones/" + c.path["zone"] + "/disks/" + c.path["disk"]))
 	}
@@ -98,44 +104,45 @@ func (s *Server) getDisk(c *call) (any, *apiError) {
 }
 
 func (s *Server) deleteDisk(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
-	if _, failed := s.getDisk(c); failed != nil {
-		return nil, failed
+	if _, apiErr := s.getDisk(c); apiErr != nil {
+		return nil, apiErr
 	}
-	d := s.diskNamed[c.path["zone"]+"/disks/"+c.path["disk"]]
+	d := s.disksByKey[c.path["zone"]+"/disks/"+c.path["disk"]]
 	switch {
 	case len(d.Users) > 0:
-		return nil, errorf(400, "resourceInUseByAnotherResource", "The disk resource '%s' is already being used by '%s'", d.SelfLink[len(linkBase):], d.Users[0])
+		return nil, errorf(400, "resourceInUseByAnotherResource", "The disk resource '%s' is already being used by '%s'",
+			d.SelfLink[len(linkBase):], d.Users[0])
 	case d.deleting:
 		return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", d.SelfLink[len(linkBase):])
 	}
-	o := s.start(c.now, "delete", "zones/"+d.zone, d.SelfLink, d.Id, c.query.Get("requestId"))
-	o.begin = func(time.Time) *opError { d.deleting, d.Status, d.body = true, "DELETING", nil; return nil }
+	o := s.startOperation(c.now, "delete", "zones/"+d.zone, d.SelfLink, d.Id, c.query.Get("requestId"))
+	o.begin = func(time.Time) *opError { d.deleting, d.Status, d.cachedJSON = true, "DELETING", nil; return nil }
 	o.finish = func(now time.Time) *opError { s.removeDisk(d, now); return nil }
-	s.remember(c, o)
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }
 
 func (s *Server) resizeDisk(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
-	if _, failed := s.getDisk(c); failed != nil {
-		return nil, failed
+	if _, apiErr := s.getDisk(c); apiErr != nil {
+		return nil, apiErr
 	}
 	var wanted compute.DisksResizeRequest
 	if err := json.Unmarshal(c.raw, &wanted); err != nil {
 		return nil, errorf(400, "parseError", "Parse Error")
 	}
-	d := s.diskNamed[c.path["zone"]+"/disks/"+c.path["disk"]]
+	d := s.disksByKey[c.path["zone"]+"/disks/"+c.path["disk"]]
 	if wanted.SizeGb <= d.SizeGb {
 		return nil, errorf(400, "invalid", "Requested disk size %d GB must be larger than the present %d GB", wanted.SizeGb, d.SizeGb)
 	}
-	o := s.start(c.now, "resize", "zones/"+d.zone, d.SelfLink, d.Id, c.query.Get("requestId"))
+	o := s.startOperation(c.now, "resize", "zones/"+d.zone, d.SelfLink, d.Id, c.query.Get("requestId"))
 	o.begin = func(time.Time) *opError { return nil }
-	o.finish = func(time.Time) *opError { d.SizeGb, d.body = wanted.SizeGb, nil; return nil }
-	s.remember(c, o)
+	o.finish = func(time.Time) *opError { d.SizeGb, d.cachedJSON = wanted.SizeGb, nil; return nil }
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }

@@ -2,7 +2,7 @@ package gcetest
 
 import "fmt"
 
-// apiError is an answer that is an error, in the form of
+// apiError is an error response, in the format described at
 // https://cloud.google.com/compute/docs/troubleshooting/troubleshooting-reference (error responses).
 type apiError struct {
 	status  int

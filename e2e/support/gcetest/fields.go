@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// selection is a parsed partial response mask: nil selects all below
-// (https://cloud.google.com/compute/docs/api/how-tos/performance, partial responses).
+// selection is a parsed "fields" parameter, which requests a partial response
+// (https://cloud.google.com/compute/docs/api/how-tos/performance). It maps a field's name to the selected subfields, and nil selects
+// all of them. For example, a/b(c,d) becomes {a: {b: {c: nil, d: nil}}}.
 type selection map[string]selection
 
 func parseFields(mask string) (selection, error) {
@@ -45,21 +46,21 @@ func (p *fieldParser) path(s selection) error {
 		return fmt.Errorf("a name is missing before %q", p.rest)
 	}
 	p.rest = p.rest[end:]
-	var below selection
+	var subfields selection
 	switch {
 	case strings.HasPrefix(p.rest, "/"):
 		p.rest = p.rest[1:]
-		below = s[name]
-		if below == nil {
-			below = selection{}
+		subfields = s[name]
+		if subfields == nil {
+			subfields = selection{}
 		}
-		if err := p.path(below); err != nil {
+		if err := p.path(subfields); err != nil {
 			return err
 		}
 	case strings.HasPrefix(p.rest, "("):
 		p.rest = p.rest[1:]
 		var err error
-		if below, err = p.list(); err != nil {
+		if subfields, err = p.list(); err != nil {
 			return err
 		}
 		if !strings.HasPrefix(p.rest, ")") {
@@ -67,12 +68,12 @@ func (p *fieldParser) path(s selection) error {
 		}
 		p.rest = p.rest[1:]
 	}
-	s[name] = below
+	s[name] = subfields
 	return nil
 }
 
-// of returns what the mask selects of a decoded body.
-func (s selection) of(v any) any {
+// apply returns the selected parts of a decoded JSON value.
+func (s selection) apply(v any) any {
 	if s == nil {
 		return v
 	}
@@ -80,16 +81,16 @@ func (s selection) of(v any) any {
 	case []any:
 		selected := make([]any, len(v))
 		for i, x := range v {
-			selected[i] = s.of(x)
+			selected[i] = s.apply(x)
 		}
 		return selected
 	case map[string]any:
 		selected := map[string]any{}
 		for name, x := range v {
 			if below, ok := s[name]; ok {
-				selected[name] = below.of(x)
+				selected[name] = below.apply(x)
 			} else if below, ok := s["*"]; ok {
-				selected[name] = below.of(x)
+				selected[name] = below.apply(x)
 			}
 		}
 		return selected

@@ -10,8 +10,9 @@ import (
 	"unicode"
 )
 
-// filter is a parsed filter expression: AIP-160's comparisons with AND, OR, NOT and parentheses, or the older form with eq
-// and ne, whose literal is a regular expression (methods' reference, parameter filter). Nil matches everything.
+// filter is the parsed "filter" parameter of a list method, as described in Google's API reference. There are two syntaxes: AIP-160's
+// comparisons with AND, OR, NOT and parentheses, and an older one with eq and ne, whose operand is a regular expression. A nil filter
+// matches everything.
 type filter struct {
 	op          string // and, or, not, or a comparison
 	left, right *filter
@@ -35,7 +36,7 @@ func parseFilter(expression string) (*filter, error) {
 		return nil, err
 	case len(p.tokens) > 0:
 		return nil, fmt.Errorf("unexpected %q", p.tokens[0].text)
-	case p.old && p.new:
+	case p.sawOldSyntax && p.sawNewSyntax:
 		return nil, fmt.Errorf("the two types of filter expressions cannot be mixed")
 	}
 	return f, nil
@@ -86,8 +87,8 @@ func filterTokens(s string) ([]filterToken, error) {
 }
 
 type filterParser struct {
-	tokens   []filterToken
-	old, new bool
+	tokens                     []filterToken
+	sawOldSyntax, sawNewSyntax bool
 }
 
 func (p *filterParser) peek() string {
@@ -106,7 +107,7 @@ func (p *filterParser) take() (filterToken, error) {
 	return t, nil
 }
 
-// sequence is factors joined by AND or by nothing; OR binds tighter (AIP-160, logical operators).
+// sequence parses factors that are joined by AND, which may be omitted. OR binds tighter than AND (AIP-160, logical operators).
 func (p *filterParser) sequence() (*filter, error) {
 	left, err := p.factor()
 	for err == nil && len(p.tokens) > 0 && p.peek() != ")" {
@@ -167,12 +168,12 @@ func (p *filterParser) comparison() (*filter, error) {
 	f := &filter{op: op.text, field: strings.Split(name.text, "."), value: value.text}
 	switch op.text {
 	case "eq", "ne":
-		p.old = true
+		p.sawOldSyntax = true
 		if f.pattern, err = regexp.Compile("^(?:" + value.text + ")$"); err != nil {
 			return nil, err
 		}
 	case "=", "!=", "<", "<=", ">", ">=", ":":
-		p.new = true
+		p.sawNewSyntax = true
 		if strings.Contains(value.text, "*") && (op.text != ":" || value.text != "*") {
 			return nil, fmt.Errorf("wildcards are supported by :* alone here")
 		}
@@ -189,6 +190,7 @@ func (f *filter) matches(body map[string]any) (bool, error) {
 	switch f.op {
 	case "and", "or":
 		left, err := f.left.matches(body)
+		// Short-circuit: true decides an OR, and false decides an AND.
 		if err != nil || left == (f.op == "or") {
 			return left, err
 		}
@@ -213,7 +215,7 @@ func (f *filter) compare(v any) (bool, error) {
 	var value string
 	switch v := v.(type) {
 	case nil:
-		// A missing field equals no value.
+		// A missing field is unequal to every value.
 		return f.op == "!=" || f.op == "ne", nil
 	case string:
 		value = v
@@ -253,13 +255,13 @@ func (f *filter) compare(v any) (bool, error) {
 	return order >= 0, nil
 }
 
-// unknown returns a field of the filter that resources of the schema do not have.
-func (f *filter) unknown(m *Model, item *schema) string {
+// unknownField returns a field that the filter uses but the item's schema does not have, or "" if there is none.
+func (f *filter) unknownField(m *Model, item *schema) string {
 	if f == nil || item == nil {
 		return ""
 	}
 	if f.field == nil {
-		return cmp.Or(f.left.unknown(m, item), f.right.unknown(m, item))
+		return cmp.Or(f.left.unknownField(m, item), f.right.unknownField(m, item))
 	}
 	at := item
 	for _, name := range f.field {

@@ -16,7 +16,7 @@ import (
 type firewall struct {
 	*compute.Firewall
 	created, deleted time.Time
-	busy             bool
+	busy             bool // an operation on the rule is in progress
 }
 
 func (f *firewall) project() string {
@@ -52,7 +52,8 @@ func (s *Server) listFirewalls(c *call) (any, *apiError) {
 	at := c.now.Add(-s.config.Lag - c.stale)
 	var all []*firewall
 	for _, f := range s.firewalls {
-		if f.project() == c.path["project"] && !f.created.After(at) && (f.deleted.IsZero() || f.deleted.After(at)) {
+		existed := !f.created.After(at) && (f.deleted.IsZero() || f.deleted.After(at))
+		if existed && f.project() == c.path["project"] {
 			all = append(all, f)
 		}
 	}
@@ -61,12 +62,12 @@ func (s *Server) listFirewalls(c *call) (any, *apiError) {
 }
 
 func (s *Server) insertFirewall(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
 	var wanted compute.Firewall
-	if failed := c.decode(&wanted); failed != nil {
-		return nil, failed
+	if apiErr := c.decode(&wanted); apiErr != nil {
+		return nil, apiErr
 	}
 	project := c.path["project"]
 	link := firewallLinkIn(project, wanted.Name)
@@ -82,40 +83,40 @@ func (s *Server) insertFirewall(c *call) (any, *apiError) {
 	}
 	wanted.Network = s.link(cmp.Or(wanted.Network, "global/networks/default"))
 	wanted.Direction = cmp.Or(wanted.Direction, "INGRESS")
-	if failed := s.checkFirewall(&wanted); failed != nil {
-		return nil, failed
+	if apiErr := s.checkFirewall(&wanted); apiErr != nil {
+		return nil, apiErr
 	}
 	if !strings.HasPrefix(wanted.Network, linkBase+"projects/"+project+"/") {
 		return nil, invalid("resource.network", "'%s'. Cross project referencing is not allowed for this resource.", wanted.Network)
 	}
-	wanted.Kind, wanted.Id, wanted.SelfLink, wanted.CreationTimestamp = "compute#firewall", s.next(), link, c.now.Format(stamp)
-	o := s.start(c.now, "insert", "global", link, wanted.Id, c.query.Get("requestId"))
+	wanted.Kind, wanted.Id, wanted.SelfLink, wanted.CreationTimestamp = "compute#firewall", s.nextID(), link, c.now.Format(timeFormat)
+	o := s.startOperation(c.now, "insert", "global", link, wanted.Id, c.query.Get("requestId"))
 	o.begin = func(now time.Time) *opError {
 		if exists() {
 			return &opError{"RESOURCE_ALREADY_EXISTS", 409, "The resource '" + link[len(linkBase):] + "' already exists"}
 		}
-		if limit := s.limit(Global, "FIREWALLS"); s.rulesIn(project) >= limit {
+		if limit := s.quotaLimit(Global, "FIREWALLS"); s.rulesIn(project) >= limit {
 			return &opError{"QUOTA_EXCEEDED", 403, fmt.Sprintf("Quota 'FIREWALLS' exceeded.  Limit: %.1f globally.", limit)}
 		}
 		s.firewalls = append(s.firewalls, &firewall{Firewall: &wanted, created: now, busy: true})
 		return nil
 	}
-	o.in(project)
-	o.finish = func(time.Time) *opError { s.release(project, wanted.Name); return nil }
-	s.remember(c, o)
+	o.setProject(project)
+	o.finish = func(time.Time) *opError { s.clearFirewallBusy(project, wanted.Name); return nil }
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }
 
-func (s *Server) release(project, name string) {
+func (s *Server) clearFirewallBusy(project, name string) {
 	if f := s.firewall(project, name); f != nil {
 		f.busy = false
 	}
 }
 
-// patchFirewall replaces what the body has (JSON merge patch); network and direction cannot change.
+// patchFirewall replaces the fields that are present in the request (JSON merge patch). The name, network and direction cannot change.
 func (s *Server) patchFirewall(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
 	f := s.firewall(c.path["project"], c.path["firewall"])
 	if f == nil {
@@ -126,8 +127,8 @@ func (s *Server) patchFirewall(c *call) (any, *apiError) {
 	}
 	patched := *f.Firewall
 	patched.Allowed, patched.Denied, patched.SourceRanges, patched.SourceTags, patched.TargetTags = nil, nil, nil, nil, nil
-	if failed := c.decode(&patched); failed != nil {
-		return nil, failed
+	if apiErr := c.decode(&patched); apiErr != nil {
+		return nil, apiErr
 	}
 	var given map[string]json.RawMessage
 	_ = json.Unmarshal(c.raw, &given)
@@ -151,20 +152,20 @@ func (s *Server) patchFirewall(c *call) (any, *apiError) {
 	if patched.Network != f.Network || patched.Direction != f.Direction || patched.Name != f.Name {
 		return nil, errorf(400, "invalid", "Name, network and direction of a firewall cannot be changed")
 	}
-	if failed := s.checkFirewall(&patched); failed != nil {
-		return nil, failed
+	if apiErr := s.checkFirewall(&patched); apiErr != nil {
+		return nil, apiErr
 	}
 	f.busy = true
-	o := s.start(c.now, "patch", "global", f.SelfLink, f.Id, c.query.Get("requestId"))
-	o.in(f.project())
+	o := s.startOperation(c.now, "patch", "global", f.SelfLink, f.Id, c.query.Get("requestId"))
+	o.setProject(f.project())
 	o.finish = func(time.Time) *opError { f.Firewall, f.busy = &patched, false; return nil }
-	s.remember(c, o)
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }
 
 func (s *Server) deleteFirewall(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
 	f := s.firewall(c.path["project"], c.path["firewall"])
 	if f == nil {
@@ -174,14 +175,14 @@ func (s *Server) deleteFirewall(c *call) (any, *apiError) {
 		return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", f.SelfLink[len(linkBase):])
 	}
 	f.busy = true
-	o := s.start(c.now, "delete", "global", f.SelfLink, f.Id, c.query.Get("requestId"))
-	o.in(f.project())
+	o := s.startOperation(c.now, "delete", "global", f.SelfLink, f.Id, c.query.Get("requestId"))
+	o.setProject(f.project())
 	o.finish = func(now time.Time) *opError { f.deleted, f.busy = now, false; return nil }
-	s.remember(c, o)
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }
 
-// checkFirewall follows the resource's reference (REST resource firewalls).
+// checkFirewall validates a rule according to Google's API reference ("REST Resource: firewalls").
 func (s *Server) checkFirewall(f *compute.Firewall) *apiError {
 	if _, ok := find(s.networks, f.Network, networkLink); !ok {
 		return notFound(f.Network)
@@ -200,32 +201,32 @@ func (s *Server) checkFirewall(f *compute.Firewall) *apiError {
 	case len(f.SourceRanges) == 0 && len(f.SourceTags) == 0:
 		return invalid("resource", "At least one of sourceRanges and sourceTags must be specified")
 	}
-	six := 0
+	ipv6Ranges := 0
 	for _, r := range f.SourceRanges {
 		p, err := netip.ParsePrefix(r)
 		if err != nil || p.Masked() != p {
 			return invalid("resource.sourceRanges", "'%s'. Must be a CIDR address range", r)
 		}
 		if p.Addr().Is6() {
-			six++
+			ipv6Ranges++
 		}
 	}
-	if six > 0 && six < len(f.SourceRanges) {
+	if ipv6Ranges > 0 && ipv6Ranges < len(f.SourceRanges) {
 		return invalid("resource.sourceRanges", "IPv4 and IPv6 ranges cannot be mixed")
 	}
 	for _, tag := range slices.Concat(f.SourceTags, f.TargetTags) {
-		if !name1035.MatchString(tag) {
-			return invalid("resource.tags", "'%s'. Must be a match of regex '%s'", tag, name1035)
+		if !rfc1035Name.MatchString(tag) {
+			return invalid("resource.tags", "'%s'. Must be a match of regex '%s'", tag, rfc1035Name)
 		}
 	}
 	for _, a := range f.Allowed {
-		if failed := checkProtocol(a.IPProtocol, a.Ports); failed != nil {
-			return failed
+		if apiErr := checkProtocol(a.IPProtocol, a.Ports); apiErr != nil {
+			return apiErr
 		}
 	}
 	for _, d := range f.Denied {
-		if failed := checkProtocol(d.IPProtocol, d.Ports); failed != nil {
-			return failed
+		if apiErr := checkProtocol(d.IPProtocol, d.Ports); apiErr != nil {
+			return apiErr
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// maxBody of a request; instances.insert with 512 KiB of metadata is the largest.
+// maxBody limits the size of a request. The largest is instances.insert with 512 KiB of metadata.
 const maxBody = 4 << 20
 
 var uuid = regexp.MustCompile(`^[0-9a-fA-F]{8}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{4}-[0-9a-fA-F]{12}$`)
@@ -28,7 +28,7 @@ type call struct {
 	url    string
 	raw    []byte
 	now    time.Time
-	// stale is how much older than usual a list is.
+	// stale is an injected extra lag for lists, on top of Config.Lag.
 	stale time.Duration
 }
 
@@ -65,25 +65,25 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if f.DropBefore {
 		panic(http.ErrAbortHandler)
 	}
-	status, answer := 0, any(nil)
+	status, response := 0, any(nil)
 	if f.Before != nil {
-		status, answer = f.Before.Status, f.Before.error().body()
-		s.retryAfter(w, f.Before)
+		status, response = f.Before.Status, f.Before.error().body()
+		s.setRetryAfter(w, f.Before)
 	} else {
-		status, answer = s.serve(r, m, path, body, f)
+		status, response = s.serve(r, m, path, body, f)
 		if f.After != nil {
-			status, answer = f.After.Status, f.After.error().body()
-			s.retryAfter(w, f.After)
+			status, response = f.After.Status, f.After.error().body()
+			s.setRetryAfter(w, f.After)
 		}
 	}
-	s.answered(n, status)
+	s.recordStatus(n, status)
 	if f.Drop {
 		panic(http.ErrAbortHandler)
 	}
-	s.write(w, status, answer, f.Truncate)
+	s.write(w, status, response, f.Truncate)
 }
 
-func (s *Server) retryAfter(w http.ResponseWriter, a *Answer) {
+func (s *Server) setRetryAfter(w http.ResponseWriter, a *Answer) {
 	if a.RetryAfter > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(int((a.RetryAfter+time.Second-1)/time.Second)))
 	}
@@ -106,7 +106,8 @@ func (s *Server) write(w http.ResponseWriter, status int, answer any, truncate b
 	_, _ = w.Write(text)
 }
 
-// serve authenticates, validates, acts and validates what it answers.
+// serve authenticates, validates, authorizes and executes a request, and returns the status and body of the response. A request or
+// response that does not conform to the discovery document is recorded as a violation, which fails the test.
 func (s *Server) serve(r *http.Request, m *method, path map[string]string, body []byte, f Fault) (int, any) {
 	if e := s.authenticate(r); e != nil {
 		return e.status, e.body()
@@ -119,14 +120,14 @@ func (s *Server) serve(r *http.Request, m *method, path map[string]string, body 
 		return 404, errorf(404, "notFound", "no such method").body()
 	}
 	c := &call{method: m, path: path, query: r.URL.Query(), url: r.URL.Path, raw: body, now: time.Now(), stale: f.Stale}
-	if wrong := s.checkRequest(c, r); len(wrong) > 0 {
-		s.Violate("%s: %s", m.ID, strings.Join(wrong, "; "))
-		return 400, errorf(400, "badRequest", "%s", strings.Join(wrong, "; ")).body()
+	if problems := s.checkRequest(c, r); len(problems) > 0 {
+		s.Violate("%s: %s", m.ID, strings.Join(problems, "; "))
+		return 400, errorf(400, "badRequest", "%s", strings.Join(problems, "; ")).body()
 	}
 	if e := s.authorize(c); e != nil {
 		return e.status, e.body()
 	}
-	answer, failed := s.act(r.Context(), c)
+	answer, failed := s.dispatch(r.Context(), c)
 	if failed != nil {
 		return failed.status, failed.body()
 	}
@@ -134,21 +135,21 @@ func (s *Server) serve(r *http.Request, m *method, path map[string]string, body 
 	if !ok {
 		s.Violate("%s: answer is a %T", m.ID, answer)
 	}
-	if wrong := s.model.checkBody(m.ID, inResponse, m.Response, any(generic)); len(wrong) > 0 {
-		s.Violate("%s: answer: %s", m.ID, strings.Join(wrong, "; "))
+	if problems := s.model.checkBody(m.ID, inResponse, m.Response, any(generic)); len(problems) > 0 {
+		s.Violate("%s: answer: %s", m.ID, strings.Join(problems, "; "))
 	}
 	if mask := c.query.Get("fields"); mask != "" {
 		selected, err := parseFields(mask)
 		if err != nil {
 			return 400, errorf(400, "invalidParameter", "Invalid field selection %s: %v", mask, err).body()
 		}
-		return 200, selected.of(generic)
+		return 200, selected.apply(generic)
 	}
 	return 200, generic
 }
 
-// decoded converts a value to its generic JSON form, with numbers as json.Number.
-func decoded(v any) (any, error) {
+// toGenericJSON converts a value to its generic JSON form, with numbers as json.Number.
+func toGenericJSON(v any) (any, error) {
 	text, err := json.Marshal(v)
 	if err != nil {
 		return nil, err
@@ -177,41 +178,42 @@ func (s *Server) authenticate(r *http.Request) *apiError {
 	case 0:
 		return nil
 	case http.StatusUnauthorized:
-		return errorf(401, "authError", "Request had invalid authentication credentials. Expected OAuth 2 access token, login cookie or other valid authentication credential.")
+		return errorf(401, "authError",
+			"Request had invalid authentication credentials. Expected OAuth 2 access token, login cookie or other valid authentication credential.")
 	}
 	return errorf(403, "forbidden", "Required permission for 'projects/%s'", s.project)
 }
 
 func (s *Server) checkRequest(c *call, r *http.Request) []string {
-	wrong := s.model.checkParameters(c.method, c.path, c.query)
+	problems := s.model.checkParameters(c.method, c.path, c.query)
 	if c.method.Request == nil {
 		if len(c.raw) > 0 {
-			wrong = append(wrong, "a body where there must be none")
+			problems = append(problems, "a body where there must be none")
 		}
-		return wrong
+		return problems
 	}
 	if kind := r.Header.Get("Content-Type"); !strings.HasPrefix(kind, "application/json") {
-		wrong = append(wrong, fmt.Sprintf("content type %q", kind))
+		problems = append(problems, fmt.Sprintf("content type %q", kind))
 	}
 	if len(c.raw) > maxBody {
-		return append(wrong, "the body is too large")
+		return append(problems, "the body is too large")
 	}
 	generic, err := decode(c.raw)
 	if err != nil {
-		return append(wrong, fmt.Sprintf("the body is no JSON: %v", err))
+		return append(problems, fmt.Sprintf("the body is no JSON: %v", err))
 	}
-	return append(wrong, s.model.checkBody(c.method.ID, inRequest, c.method.Request, generic)...)
+	return append(problems, s.model.checkBody(c.method.ID, inRequest, c.method.Request, generic)...)
 }
 
-// ofHost are the collections that HostProject has.
-var ofHost = []string{"networks", "subnetworks", "firewalls", "routers", "routes", "globalOperations", "projects"}
+// hostProjectCollections lists the collections that exist in HostProject, the Shared VPC's host.
+var hostProjectCollections = []string{"networks", "subnetworks", "firewalls", "routers", "routes", "globalOperations", "projects"}
 
-// act dispatches a call to its handler. All except wait hold the lock throughout.
-func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
+// dispatch passes a call to its handler. All handlers except wait run with the mutex held.
+func (s *Server) dispatch(ctx context.Context, c *call) (any, *apiError) {
 	switch project := c.path["project"]; {
 	case project == s.project:
 	case strings.HasPrefix(c.method.ID, "compute.images.") && publicProject(project):
-	case project == HostProject && slices.Contains(ofHost, strings.Split(c.method.ID, ".")[1]):
+	case project == HostProject && slices.Contains(hostProjectCollections, strings.Split(c.method.ID, ".")[1]):
 	default:
 		return nil, errorf(404, "notFound", "The resource 'projects/%s' was not found", project)
 	}
@@ -221,7 +223,7 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.advance(c.now)
-	if e := s.places(c); e != nil {
+	if e := s.checkLocation(c); e != nil {
 		return nil, e
 	}
 	handler := map[string]func(*call) (any, *apiError){
@@ -229,7 +231,8 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 		"compute.instances.getSerialPortOutput": s.serialPort, "compute.instances.reset": s.resetInstance,
 		"compute.instances.start": s.startFrom("TERMINATED", "start"), "compute.instances.resume": s.startFrom("SUSPENDED", "resume"),
 		"compute.instances.list": s.listInstances, "compute.instances.aggregatedList": s.aggregateInstances,
-		"compute.disks.get": s.getDisk, "compute.disks.list": s.listDisks, "compute.disks.aggregatedList": s.aggregateDisks, "compute.disks.delete": s.deleteDisk, "compute.disks.resize": s.resizeDisk,
+		"compute.disks.get": s.getDisk, "compute.disks.list": s.listDisks, "compute.disks.aggregatedList": s.aggregateDisks,
+		"compute.disks.delete": s.deleteDisk, "compute.disks.resize": s.resizeDisk,
 		"compute.zoneOperations.get": s.operation, "compute.globalOperations.get": s.operation,
 		"compute.firewalls.insert": s.insertFirewall, "compute.firewalls.patch": s.patchFirewall, "compute.firewalls.get": s.getFirewall,
 		"compute.firewalls.list": s.listFirewalls, "compute.firewalls.delete": s.deleteFirewall,
@@ -248,7 +251,7 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 		handler = s.balancerHandler(c.method.ID)
 	}
 	if handler == nil {
-		s.violate("%s is not served by this test server", c.method.ID)
+		s.violateLocked("%s is not served by this test server", c.method.ID)
 		return nil, errorf(501, "notImplemented", "%s is not implemented", c.method.ID)
 	}
 	answer, err := handler(c)
@@ -256,15 +259,15 @@ func (s *Server) act(ctx context.Context, c *call) (any, *apiError) {
 		return nil, err
 	}
 	// Copy the response, so that it cannot change after the lock is released.
-	generic, failed := decoded(answer)
+	generic, failed := toGenericJSON(answer)
 	if failed != nil {
 		return nil, errorf(500, "backendError", "%v", failed)
 	}
 	return generic, nil
 }
 
-// places refuses zones and regions that do not exist.
-func (s *Server) places(c *call) *apiError {
+// checkLocation returns an error if the path names a zone or region that does not exist.
+func (s *Server) checkLocation(c *call) *apiError {
 	if zone := c.path["zone"]; zone != "" && !s.hasZone(zone) {
 		return errorf(400, "invalid", "Invalid value for field 'zone': '%s'. Unknown zone.", zone)
 	}

@@ -10,16 +10,17 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// SetPermissions replaces what the caller may do, in every project.
+// SetPermissions replaces the client's IAM permissions in all projects.
 func (s *Server) SetPermissions(granted []string) { s.locked(func() { s.granted = granted }) }
 
-// authorize refuses a call that needs a permission which is not granted. One that no policy has is also a violation.
+// authorize rejects a call that needs a permission that is not granted. If the permission is also missing from the policy that
+// Provisionr documents, authorize records a violation, which fails the test.
 func (s *Server) authorize(c *call) *apiError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, name := range s.required(c) {
+	for _, name := range s.requiredPermissions(c) {
 		if !slices.Contains(s.documented, name) {
-			s.violate("%s needs the permission %s, which `provider policy` does not name", c.method.ID, name)
+			s.violateLocked("%s needs the permission %s, which `provider policy` does not name", c.method.ID, name)
 		}
 		if !slices.Contains(s.granted, name) {
 			return errorf(403, "forbidden", "Required '%s' permission for 'projects/%s'", name, c.path["project"])
@@ -28,8 +29,9 @@ func (s *Server) authorize(c *call) *apiError {
 	return nil
 }
 
-// required returns the permissions of a call, as "IAM Permissions" in each method's reference has them.
-func (s *Server) required(c *call) []string {
+// requiredPermissions returns the permissions that a call needs, according to "IAM Permissions" in each method's reference. Most are
+// named after the method: compute.disks.insert, for example, needs compute.disks.create.
+func (s *Server) requiredPermissions(c *call) []string {
 	id := c.method.ID
 	dot := strings.LastIndexByte(id, '.') + 1
 	verbs := map[string]string{"insert": "create", "patch": "update", "aggregatedList": "list", "wait": "get", "getXpnHost": "get"}
@@ -46,7 +48,7 @@ func (s *Server) required(c *call) []string {
 	case id == "compute.instances.insert":
 		var wanted compute.Instance
 		_ = c.decode(&wanted) // the handler reports it
-		return append(own, s.implied(&wanted)...)
+		return append(own, s.instancePermissions(&wanted)...)
 	}
 	return own
 }
@@ -54,11 +56,11 @@ func (s *Server) required(c *call) []string {
 // publicProject reports whether everybody may use a project's images.
 func publicProject(name string) bool { return strings.HasSuffix(name, "-cloud") }
 
-// implied returns the permissions that the fields of a new instance need
+// instancePermissions returns the permissions that the fields of a new instance need
 // (https://cloud.google.com/compute/docs/instances/create-start-instance, "Required permissions", and the fields' reference).
-func (s *Server) implied(i *compute.Instance) (all []string) {
-	need := func(name string, because bool) {
-		if because {
+func (s *Server) instancePermissions(i *compute.Instance) (all []string) {
+	need := func(name string, applies bool) {
+		if applies {
 			all = append(all, name)
 		}
 	}
@@ -84,10 +86,11 @@ func (s *Server) implied(i *compute.Instance) (all []string) {
 	return all
 }
 
-// testPermissionsPath is that of Resource Manager's projects.testIamPermissions, which the server answers beside Compute Engine's methods.
+// testPermissionsPath matches Resource Manager's projects.testIamPermissions, which the fake serves in addition to Compute Engine's
+// methods.
 var testPermissionsPath = regexp.MustCompile(`^/v1/projects/[^/]+:testIamPermissions$`)
 
-// testPermissions answers with those of the named permissions that are granted. It takes at most 100.
+// testPermissions responds with the subset of the requested permissions that is granted. A request may name at most 100.
 func (s *Server) testPermissions(body []byte) (int, any) {
 	var asked struct {
 		Permissions []string `json:"permissions,omitempty"`

@@ -23,24 +23,24 @@ type instance struct {
 	health           string
 	serialPort       string
 	request          *compute.Instance
-	body             map[string]any
+	cachedJSON       map[string]any
 }
 
 func (i *instance) entry() entry {
-	if i.body == nil {
-		generic, _ := decoded(i.Instance)
-		i.body, _ = generic.(map[string]any)
+	if i.cachedJSON == nil {
+		generic, _ := toGenericJSON(i.Instance)
+		i.cachedJSON, _ = generic.(map[string]any)
 	}
-	return entry{"zones/" + i.zone, i.body}
+	return entry{"zones/" + i.zone, i.cachedJSON}
 }
 
 // set changes an instance, whose JSON is then regenerated.
 func (i *instance) set(change func(*compute.Instance)) {
 	change(i.Instance)
-	i.body = nil
+	i.cachedJSON = nil
 }
 
-func (s *Server) lookUp(c *call) (*instance, *apiError) {
+func (s *Server) lookUpInstance(c *call) (*instance, *apiError) {
 	name := c.path["instance"]
 	if i := s.byName[c.path["zone"]+"/"+name]; i != nil {
 		return i, nil
@@ -56,19 +56,20 @@ func (s *Server) lookUp(c *call) (*instance, *apiError) {
 }
 
 func (s *Server) getInstance(c *call) (any, *apiError) {
-	i, failed := s.lookUp(c)
-	if failed != nil {
-		return nil, failed
+	i, apiErr := s.lookUpInstance(c)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	return i.entry().body, nil
 }
 
-// listed returns the instances as lists show them.
-func (s *Server) listed(c *call) []entry {
+// listedInstances returns the instances that a list shows. Lists lag, so these are the instances that existed a moment ago.
+func (s *Server) listedInstances(c *call) []entry {
 	at := c.now.Add(-s.config.Lag - c.stale)
 	var all []entry
 	for _, i := range s.instances {
-		if i.created.After(at) || !i.deleted.IsZero() && !i.deleted.After(at) {
+		wasDeleted := !i.deleted.IsZero() && !i.deleted.After(at)
+		if i.created.After(at) || wasDeleted {
 			continue
 		}
 		if zone := c.path["zone"]; zone == "" || zone == i.zone {
@@ -82,39 +83,42 @@ func (s *Server) listed(c *call) []entry {
 }
 
 func (s *Server) listInstances(c *call) (any, *apiError) {
-	return s.list(c, "instanceList", s.listed(c))
+	return s.list(c, "instanceList", s.listedInstances(c))
 }
 
 func (s *Server) aggregateInstances(c *call) (any, *apiError) {
-	return s.aggregate(c, "instanceAggregatedList", "instances", s.listed(c))
+	return s.aggregate(c, "instanceAggregatedList", "instances", s.listedInstances(c))
 }
 
 func (s *Server) insertInstance(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
 	var wanted compute.Instance
-	if failed := c.decode(&wanted); failed != nil {
-		return nil, failed
+	if apiErr := c.decode(&wanted); apiErr != nil {
+		return nil, apiErr
 	}
 	zone := c.path["zone"]
 	if s.byName[zone+"/"+wanted.Name] != nil {
 		return nil, errorf(409, "alreadyExists", "The resource 'projects/%s/zones/%s/instances/%s' already exists", s.project, zone, wanted.Name)
 	}
-	p, failed := s.plan(zone, &wanted)
-	if failed != nil {
-		return nil, failed
+	p, apiErr := s.planInsert(zone, &wanted)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	id := s.next()
+	id := s.nextID()
 	link := s.link("zones/" + zone + "/instances/" + wanted.Name)
-	o := s.start(c.now, "insert", "zones/"+zone, link, id, c.query.Get("requestId"))
+	o := s.startOperation(c.now, "insert", "zones/"+zone, link, id, c.query.Get("requestId"))
 	var made *instance
 	o.begin = func(now time.Time) *opError {
 		if s.byName[zone+"/"+wanted.Name] != nil {
 			return &opError{"RESOURCE_ALREADY_EXISTS", 409, "The resource '" + link[len(linkBase):] + "' already exists"}
 		}
-		if metric := s.exceeded(p); metric != "" {
-			return &opError{"QUOTA_EXCEEDED", 403, fmt.Sprintf("Quota '%s' exceeded.  Limit: %.1f in region %s.", metric, s.limit(p.region, metric), p.region)}
+		if metric := s.exceededQuota(p); metric != "" {
+			return &opError{
+				"QUOTA_EXCEEDED", 403,
+				fmt.Sprintf("Quota '%s' exceeded.  Limit: %.1f in region %s.", metric, s.quotaLimit(p.region, metric), p.region),
+			}
 		}
 		made = s.create(now, p, id, link)
 		return nil
@@ -126,18 +130,22 @@ func (s *Server) insertInstance(c *call) (any, *apiError) {
 		if left, bounded := s.capacityOf(zone, p.machineType.Name, p.spot); bounded {
 			if left <= 0 {
 				for n, d := range made.Disks {
-					d.AutoDelete = wanted.Disks[n].Source == "" // a failed insert leaves nothing that it made
+					d.AutoDelete = wanted.Disks[n].Source == "" // a failed insert deletes the disks that it created
 				}
-				s.remove(made, now)
-				return &opError{"ZONE_RESOURCE_POOL_EXHAUSTED", 503, fmt.Sprintf("The zone '%s' does not have enough resources available to fulfill the request.  Try a different zone, or try again later.", zone)}
+				s.removeInstance(made, now)
+				return &opError{
+					"ZONE_RESOURCE_POOL_EXHAUSTED", 503,
+					fmt.Sprintf("The zone '%s' does not have enough resources available to fulfill the request.  "+
+						"Try a different zone, or try again later.", zone),
+				}
 			}
-			s.take(zone, p.machineType.Name, p.spot)
+			s.consumeCapacity(zone, p.machineType.Name, p.spot)
 		}
-		made.set(func(i *compute.Instance) { i.Status, i.LastStartTimestamp = "RUNNING", now.Format(stamp) })
+		made.set(func(i *compute.Instance) { i.Status, i.LastStartTimestamp = "RUNNING", now.Format(timeFormat) })
 		made.serialPort += s.config.Boot
 		return nil
 	}
-	s.remember(c, o)
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }
 
@@ -148,30 +156,36 @@ func operationOf(o *operation) any {
 	return o.Operation
 }
 
-// plan is an insert request that was checked.
-type plan struct {
+// insertPlan is a validated instances.insert request.
+type insertPlan struct {
 	wanted      *compute.Instance
 	zone        string
 	region      string
 	machineType *compute.MachineType
 	subnetwork  *compute.Subnetwork
 	spot        bool
-	sizes       []int64
+	diskSizes   []int64
 }
 
 // create adds an instance in the PROVISIONING state.
-func (s *Server) create(now time.Time, p *plan, id uint64, link string) *instance {
+func (s *Server) create(now time.Time, p *insertPlan, id uint64, link string) *instance {
 	made := *p.wanted
-	made.Kind, made.Id, made.SelfLink, made.Zone = "compute#instance", id, link, s.link("zones/"+p.zone)
-	made.Status, made.CreationTimestamp, made.Fingerprint, made.LabelFingerprint = "PROVISIONING", now.Format(stamp), fingerprint(id), fingerprint(id)
-	made.MachineType, made.CpuPlatform = p.machineType.SelfLink, "Unknown CPU Platform"
+	made.Kind, made.Id, made.SelfLink = "compute#instance", id, link
+	made.Zone = s.link("zones/" + p.zone)
+	made.Status = "PROVISIONING"
+	made.CreationTimestamp = now.Format(timeFormat)
+	made.Fingerprint, made.LabelFingerprint = fingerprint(id), fingerprint(id)
+	made.MachineType = p.machineType.SelfLink
+	made.CpuPlatform = "Unknown CPU Platform"
 	scheduling := compute.Scheduling{}
 	if made.Scheduling != nil {
 		scheduling = *made.Scheduling
 	}
 	restart := !p.spot
 	scheduling.ProvisioningModel = cmp.Or(scheduling.ProvisioningModel, "STANDARD")
-	scheduling.AutomaticRestart, scheduling.Preemptible, scheduling.OnHostMaintenance = &restart, p.spot, "MIGRATE"
+	scheduling.AutomaticRestart = &restart
+	scheduling.Preemptible = p.spot
+	scheduling.OnHostMaintenance = "MIGRATE"
 	if p.spot || len(p.machineType.Accelerators) > 0 {
 		scheduling.OnHostMaintenance = "TERMINATE"
 	}
@@ -198,16 +212,18 @@ func (s *Server) create(now time.Time, p *plan, id uint64, link string) *instanc
 	return i
 }
 
-func (s *Server) networkInterface(p *plan) *compute.NetworkInterface {
+func (s *Server) networkInterface(p *insertPlan) *compute.NetworkInterface {
 	nic := *p.wanted.NetworkInterfaces[0]
-	nic.Kind, nic.Name, nic.Network, nic.Subnetwork, nic.Fingerprint = "compute#networkInterface", "nic0", p.subnetwork.Network, p.subnetwork.SelfLink, fingerprint(1)
+	nic.Kind, nic.Name = "compute#networkInterface", "nic0"
+	nic.Network, nic.Subnetwork = p.subnetwork.Network, p.subnetwork.SelfLink
+	nic.Fingerprint = fingerprint(1)
 	nic.StackType = cmp.Or(nic.StackType, "IPV4_ONLY")
-	defer func() { s.used[nic.NetworkIP] = true }()
+	defer func() { s.usedAddresses[nic.NetworkIP] = true }()
 	s.addresses++
 	if nic.StackType == "IPV6_ONLY" {
 		nic.Ipv6AccessType, nic.Ipv6Address = p.subnetwork.Ipv6AccessType, fmt.Sprintf("fd20:0:6::%x", s.addresses)
 	} else if nic.NetworkIP == "" {
-		nic.NetworkIP = s.address(p.subnetwork.IpCidrRange)
+		nic.NetworkIP = s.nextFreeAddress(p.subnetwork.IpCidrRange)
 	}
 	if nic.StackType == "IPV4_IPV6" && p.subnetwork.Ipv6AccessType == "INTERNAL" {
 		nic.Ipv6AccessType, nic.Ipv6Address = p.subnetwork.Ipv6AccessType, fmt.Sprintf("fd20:0:1::%x", s.addresses)
@@ -220,14 +236,16 @@ func (s *Server) networkInterface(p *plan) *compute.NetworkInterface {
 	nic.AccessConfigs = nil
 	for _, a := range p.wanted.NetworkInterfaces[0].AccessConfigs {
 		access := *a
-		access.Kind, access.NatIP, access.NetworkTier = "compute#accessConfig", cmp.Or(a.NatIP, fmt.Sprintf("203.0.113.%d", 1+s.addresses%254)), cmp.Or(a.NetworkTier, "PREMIUM")
+		access.Kind = "compute#accessConfig"
+		access.NatIP = cmp.Or(a.NatIP, fmt.Sprintf("203.0.113.%d", 1+s.addresses%254))
+		access.NetworkTier = cmp.Or(a.NetworkTier, "PREMIUM")
 		nic.AccessConfigs = append(nic.AccessConfigs, &access)
 	}
 	return &nic
 }
 
-// address returns the next one of a range that no instance has.
-func (s *Server) address(cidr string) string {
+// nextFreeAddress returns the next unused address of a range, wrapping around at its end.
+func (s *Server) nextFreeAddress(cidr string) string {
 	prefix := netip.MustParsePrefix(cidr)
 	a := s.lastAddress[cidr]
 	if !a.IsValid() {
@@ -237,7 +255,7 @@ func (s *Server) address(cidr string) string {
 		if a = a.Next(); !prefix.Contains(a.Next()) {
 			a = prefix.Addr().Next().Next()
 		}
-		if !s.used[a.String()] {
+		if !s.usedAddresses[a.String()] {
 			break
 		}
 	}
@@ -250,12 +268,12 @@ func fingerprint(n uint64) string {
 }
 
 func (s *Server) deleteInstance(c *call) (any, *apiError) {
-	if o, failed := s.replay(c); o != nil || failed != nil {
-		return operationOf(o), failed
+	if o, apiErr := s.replayedOperation(c); o != nil || apiErr != nil {
+		return operationOf(o), apiErr
 	}
-	i, failed := s.lookUp(c)
-	if failed != nil {
-		return nil, failed
+	i, apiErr := s.lookUpInstance(c)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	if i.DeletionProtection {
 		return nil, errorf(400, "invalid", "Invalid resource usage: 'Resource cannot be deleted if it's protected against deletion.'")
@@ -263,46 +281,46 @@ func (s *Server) deleteInstance(c *call) (any, *apiError) {
 	if i.deleting {
 		return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", i.SelfLink[len(linkBase):])
 	}
-	o := s.start(c.now, "delete", "zones/"+i.zone, i.SelfLink, i.Id, c.query.Get("requestId"))
+	o := s.startOperation(c.now, "delete", "zones/"+i.zone, i.SelfLink, i.Id, c.query.Get("requestId"))
 	o.begin = func(time.Time) *opError {
 		i.deleting = true
 		i.set(func(i *compute.Instance) { i.Status = "STOPPING" })
 		return nil
 	}
 	o.finish = func(now time.Time) *opError {
-		s.remove(i, now)
+		s.removeInstance(i, now)
 		return nil
 	}
-	s.remember(c, o)
+	s.recordRequestID(c, o)
 	return o.Operation, nil
 }
 
-// resetInstance counts a reset. The instance stays RUNNING throughout.
+// resetInstance increments the instance's reset counter. The instance stays RUNNING throughout.
 func (s *Server) resetInstance(c *call) (any, *apiError) {
-	i, failed := s.lookUp(c)
-	if failed != nil {
-		return nil, failed
+	i, apiErr := s.lookUpInstance(c)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	if i.Status != "RUNNING" {
 		return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", i.SelfLink[len(linkBase):])
 	}
 	i.resets++
-	return s.start(c.now, "reset", "zones/"+i.zone, i.SelfLink, i.Id, "").Operation, nil
+	return s.startOperation(c.now, "reset", "zones/"+i.zone, i.SelfLink, i.Id, "").Operation, nil
 }
 
-// startFrom returns the handler of a method that makes an instance run again, and that takes only instances with one status.
+// startFrom returns the handler of instances.start or instances.resume. The handler accepts only an instance with the given status.
 func (s *Server) startFrom(status, method string) func(*call) (any, *apiError) {
 	return func(c *call) (any, *apiError) {
-		i, failed := s.lookUp(c)
-		if failed != nil {
-			return nil, failed
+		i, apiErr := s.lookUpInstance(c)
+		if apiErr != nil {
+			return nil, apiErr
 		}
 		if i.Status != status {
 			return nil, errorf(400, "resourceNotReady", "The resource '%s' is not ready", i.SelfLink[len(linkBase):])
 		}
 		i.starts++
 		i.set(func(i *compute.Instance) { i.Status = "STAGING" })
-		o := s.start(c.now, method, "zones/"+i.zone, i.SelfLink, i.Id, "")
+		o := s.startOperation(c.now, method, "zones/"+i.zone, i.SelfLink, i.Id, "")
 		o.finish = func(time.Time) *opError {
 			if i.Status == "STAGING" {
 				i.set(func(i *compute.Instance) { i.Status = "RUNNING" })
@@ -337,22 +355,22 @@ func (s *Server) Starts(name string) (n int) {
 	return n
 }
 
-// remove ends an instance and the disks that go with it.
-func (s *Server) remove(i *instance, now time.Time) {
+// removeInstance deletes an instance and its auto-delete disks, and detaches its other disks.
+func (s *Server) removeInstance(i *instance, now time.Time) {
 	if !i.deleted.IsZero() {
 		return
 	}
 	i.deleted = now
-	delete(s.used, i.NetworkInterfaces[0].NetworkIP)
+	delete(s.usedAddresses, i.NetworkInterfaces[0].NetworkIP)
 	delete(s.byName, i.zone+"/"+i.Name)
 	for _, d := range i.Disks {
-		disk := s.diskNamed[strings.TrimPrefix(d.Source, s.link("zones/"))]
+		disk := s.disksByKey[strings.TrimPrefix(d.Source, s.link("zones/"))]
 		switch {
 		case disk == nil:
 		case d.AutoDelete:
 			s.removeDisk(disk, now)
 		default:
-			disk.Users, disk.LastDetachTimestamp, disk.body = nil, now.Format(stamp), nil
+			disk.Users, disk.LastDetachTimestamp, disk.cachedJSON = nil, now.Format(timeFormat), nil
 		}
 	}
 }
@@ -361,9 +379,9 @@ func (s *Server) remove(i *instance, now time.Time) {
 const maxSerial = 1 << 20
 
 func (s *Server) serialPort(c *call) (any, *apiError) {
-	i, failed := s.lookUp(c)
-	if failed != nil {
-		return nil, failed
+	i, apiErr := s.lookUpInstance(c)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	all := i.serialPort
 	oldest := max(0, len(all)-maxSerial)

@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 )
 
-// projectNumber stands for the project in the metadata's paths.
+// projectNumber is the project's numeric ID, which the metadata uses in resource paths.
 const projectNumber = 123456789012
 
 // SetMetadata sets one item of an instance's metadata, as `gcloud compute instances add-metadata` does.
@@ -30,8 +30,8 @@ func (s *Server) SetMetadata(name, key, value string) {
 	})
 }
 
-// ServeMetadata answers as the metadata server does to the instance of that name, whose card has the hardware address mac. It has what
-// Google's guest agent (google_guest_agent/metadata.go) and cloud-init (DataSourceGCE.py) ask for, and the notice of a preemption.
+// ServeMetadata acts as the metadata server for the named instance, whose network interface has the hardware address mac. It serves the
+// keys that Google's guest agent (google_guest_agent/metadata.go) and cloud-init (DataSourceGCE.py) read, and the preemption notice.
 func (s *Server) ServeMetadata(name, mac string, w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Metadata-Flavor", "Google")
 	// Only guest attributes could be written, and a project has them switched off by default.
@@ -40,8 +40,8 @@ func (s *Server) ServeMetadata(name, mac string, w http.ResponseWriter, r *http.
 		return
 	}
 	query, began := r.URL.Query(), time.Now()
-	seconds, _ := strconv.Atoi(query.Get("timeout_sec")) // Without it, the wait has no end.
-	known := query.Get("last_etag")
+	seconds, _ := strconv.Atoi(query.Get("timeout_sec")) // Without it, there is no timeout.
+	lastETag := query.Get("last_etag")
 	for {
 		value, found := metadataAt(s.metadataOf(name, mac), r.URL.Path)
 		if !found {
@@ -49,9 +49,9 @@ func (s *Server) ServeMetadata(name, mac string, w http.ResponseWriter, r *http.
 			return
 		}
 		etag := fmt.Sprintf("%.8x", sha256.Sum256([]byte(value)))
-		known = cmp.Or(known, etag)
+		lastETag = cmp.Or(lastETag, etag)
 		expired := seconds > 0 && time.Since(began) >= time.Duration(seconds)*time.Second
-		if query.Get("wait_for_change") != "true" || etag != known || expired {
+		if query.Get("wait_for_change") != "true" || etag != lastETag || expired {
 			w.Header().Set("ETag", etag)
 			fmt.Fprint(w, value)
 			return
@@ -62,30 +62,32 @@ func (s *Server) ServeMetadata(name, mac string, w http.ResponseWriter, r *http.
 	}
 }
 
-// metadataOf returns all that an instance can read, with the keys of a recursive query. It is nil if there is no such instance.
+// metadataOf returns an instance's whole metadata tree, with the keys that a recursive query returns. It is nil if there is no such
+// instance.
 func (s *Server) metadataOf(name, mac string) map[string]any {
 	all := s.Instances()
 	n := slices.IndexFunc(all, func(i compute.Instance) bool { return i.Name == name })
 	if n < 0 {
 		return nil
 	}
-	i, own, shared := all[n], map[string]any{}, map[string]any{}
+	i := all[n]
+	instanceAttributes, projectAttributes := map[string]any{}, map[string]any{}
 	for _, item := range i.Metadata.Items {
-		own[item.Key] = *item.Value
+		instanceAttributes[item.Key] = *item.Value
 	}
 	for key, value := range s.config.ProjectMetadata {
-		shared[key] = value
+		projectAttributes[key] = value
 	}
 	preempted := "FALSE"
 	s.locked(func() {
-		if slices.Contains(s.warned, name) {
+		if slices.Contains(s.preemptionAnnounced, name) {
 			preempted = "TRUE"
 		}
 	})
 	return map[string]any{
-		"project": map[string]any{"projectId": s.project, "numericProjectId": projectNumber, "attributes": shared},
+		"project": map[string]any{"projectId": s.project, "numericProjectId": projectNumber, "attributes": projectAttributes},
 		"instance": map[string]any{
-			"id": i.Id, "name": name, "attributes": own, "preempted": preempted,
+			"id": i.Id, "name": name, "attributes": instanceAttributes, "preempted": preempted,
 			"hostname":          cmp.Or(i.Hostname, fmt.Sprintf("%s.%s.c.%s.internal", name, path.Base(i.Zone), s.project)),
 			"zone":              fmt.Sprintf("projects/%d/zones/%s", projectNumber, path.Base(i.Zone)),
 			"machineType":       fmt.Sprintf("projects/%d/machineTypes/%s", projectNumber, path.Base(i.MachineType)),
@@ -94,26 +96,27 @@ func (s *Server) metadataOf(name, mac string) map[string]any {
 	}
 }
 
-// metadataAt returns a text as it is, and anything else as JSON. A path has project-id where JSON has projectId.
-func metadataAt(at any, urlPath string) (value string, found bool) {
+// metadataAt looks up a URL path in a metadata tree. It returns a string verbatim, and any other value as JSON. A path segment such as
+// project-id matches the key projectId.
+func metadataAt(node any, urlPath string) (value string, found bool) {
 	below, found := strings.CutPrefix(urlPath, "/computeMetadata/v1/")
 	for part := range strings.FieldsFuncSeq(below, func(r rune) bool { return r == '/' }) {
-		directory, _ := at.(map[string]any)
-		at = nil
+		directory, _ := node.(map[string]any)
+		node = nil
 		for key, entry := range directory {
 			if key == part || strings.EqualFold(key, strings.ReplaceAll(part, "-", "")) {
-				at = entry
+				node = entry
 			}
 		}
 	}
-	if plain, ok := at.(string); ok {
+	if plain, ok := node.(string); ok {
 		return plain, found
 	}
-	encoded, err := json.Marshal(at)
-	return string(encoded), found && at != nil && err == nil
+	encoded, err := json.Marshal(node)
+	return string(encoded), found && node != nil && err == nil
 }
 
-// AnnouncePreemption tells a spot instance through its metadata that it is preempted. The API shows nothing of it until Preempt.
+// AnnouncePreemption sets "preempted" in a spot instance's metadata. The Compute Engine API shows no change until Preempt is called.
 func (s *Server) AnnouncePreemption(name string) {
-	s.locked(func() { s.warned = append(s.warned, name) })
+	s.locked(func() { s.preemptionAnnounced = append(s.preemptionAnnounced, name) })
 }

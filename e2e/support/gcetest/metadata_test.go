@@ -24,6 +24,7 @@ func TestWaitForChangeEndsWithAPreemption(t *testing.T) {
 		time.AfterFunc(15*time.Second, func() { s.AnnouncePreemption("one") })
 		r := httptest.NewRequest(http.MethodGet, "/computeMetadata/v1/instance/preempted?wait_for_change=true&timeout_sec=10", nil)
 		r.Header.Set("Metadata-Flavor", "Google")
+		// The first request times out after 10 s. The second is waiting when the preemption is announced at 15 s.
 		for _, want := range []string{"FALSE", "TRUE"} {
 			answer := httptest.NewRecorder()
 			s.ServeMetadata("one", "", answer, r)

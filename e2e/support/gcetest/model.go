@@ -15,12 +15,12 @@ import (
 	"google.golang.org/api/compute/v1"
 )
 
-// Model is the vendor's discovery document: what requests and responses may look like.
+// Model is Google's parsed discovery document for Compute Engine, which defines the valid requests and responses.
 type Model struct {
-	schemas  map[string]*schema
-	methods  map[string]*method
-	common   map[string]*schema
-	basePath string
+	schemas          map[string]*schema
+	methods          map[string]*method
+	commonParameters map[string]*schema
+	basePath         string
 }
 
 // schema is a JSON schema of the discovery format, or a parameter
@@ -66,9 +66,9 @@ type resource struct {
 
 // LoadModel reads the discovery document from the source folder of the client library, which ships it. It does so once per
 // process, since parsing takes longer than most tests.
-func LoadModel() (*Model, error) { return loaded() }
+func LoadModel() (*Model, error) { return loadModelOnce() }
 
-var loaded = sync.OnceValues(loadModel)
+var loadModelOnce = sync.OnceValues(loadModel)
 
 func loadModel() (*Model, error) {
 	path, err := documentPath()
@@ -88,7 +88,7 @@ func loadModel() (*Model, error) {
 	if err := json.Unmarshal(data, &document); err != nil {
 		return nil, fmt.Errorf("cannot read %s: %w", path, err)
 	}
-	m := &Model{schemas: document.Schemas, methods: map[string]*method{}, common: document.Parameters, basePath: document.BasePath}
+	m := &Model{schemas: document.Schemas, methods: map[string]*method{}, commonParameters: document.Parameters, basePath: document.BasePath}
 	if err := m.add(&document.resource); err != nil {
 		return nil, err
 	}
@@ -100,7 +100,8 @@ func loadModel() (*Model, error) {
 	return m, nil
 }
 
-// documentPath asks the running program where the library was compiled from, and the go command if that was trimmed.
+// documentPath returns the path of the discovery document in the client library's source. It uses the source path that is recorded in
+// the running binary, and falls back to `go list` if the binary was built with -trimpath.
 func documentPath() (string, error) {
 	const name = "compute-api.json"
 	if f := runtime.FuncForPC(reflect.ValueOf(compute.NewService).Pointer()); f != nil {
@@ -156,7 +157,8 @@ func (s *schema) compile() (err error) {
 	return s.AdditionalProperties.compile()
 }
 
-// outputOnly says that a property must not be sent. The document marks some by readOnly, the others in words alone.
+// outputOnly reports whether a client must not send a property. The document marks some such properties with readOnly, and others only
+// in their description.
 func (s *schema) outputOnly() bool {
 	return s.ReadOnly || strings.HasPrefix(s.Description, "[Output Only]") || strings.HasPrefix(s.Description, "Output only")
 }
@@ -190,7 +192,7 @@ func (m *Model) match(verb, path string) (*method, map[string]string) {
 	return best, found
 }
 
-// itemOf returns the schema of what a list method lists.
+// itemOf returns the schema of the items that a list or aggregatedList method returns, or nil.
 func (m *Model) itemOf(x *method) *schema {
 	if x.Response == nil || m.schemas[x.Response.Ref] == nil {
 		return nil

@@ -19,7 +19,7 @@ type operation struct {
 	begin, finish func(now time.Time) *opError
 	inserted      time.Time
 	runAt, doneAt time.Time
-	body          string
+	requestKey    string
 }
 
 // opError is the failure of an accepted operation.
@@ -29,17 +29,18 @@ type opError struct {
 	message string
 }
 
-const stamp = "2006-01-02T15:04:05.000-07:00"
+const timeFormat = "2006-01-02T15:04:05.000-07:00"
 
-func (s *Server) next() uint64 { s.serial++; return s.serial }
+func (s *Server) nextID() uint64 { s.serial++; return s.serial }
 
-// start records an operation that the caller has checked.
-func (s *Server) start(now time.Time, kind, scope, target string, targetID uint64, requestID string) *operation {
-	id := s.next()
-	o := &operation{scope: scope, project: s.project, inserted: now, runAt: now.Add(s.config.Pending), doneAt: now.Add(s.config.Pending + s.config.Running), Operation: &compute.Operation{
-		Kind: "compute#operation", Id: id, Name: fmt.Sprintf("operation-%d-%08x", now.UnixMilli(), id), OperationType: kind, Status: "PENDING",
-		TargetLink: target, TargetId: targetID, InsertTime: now.Format(stamp), ClientOperationId: requestID, User: "test@example.com",
-	}}
+// startOperation creates a PENDING operation for a request that has already been validated.
+func (s *Server) startOperation(now time.Time, kind, scope, target string, targetID uint64, requestID string) *operation {
+	id := s.nextID()
+	o := &operation{scope: scope, project: s.project, inserted: now, runAt: now.Add(s.config.Pending),
+		doneAt: now.Add(s.config.Pending + s.config.Running), Operation: &compute.Operation{
+			Kind: "compute#operation", Id: id, Name: fmt.Sprintf("operation-%d-%08x", now.UnixMilli(), id), OperationType: kind, Status: "PENDING",
+			TargetLink: target, TargetId: targetID, InsertTime: now.Format(timeFormat), ClientOperationId: requestID, User: "test@example.com",
+		}}
 	link := linkBase + "projects/" + s.project + "/" + scope
 	if scope != "global" {
 		o.Zone = link
@@ -50,9 +51,10 @@ func (s *Server) start(now time.Time, kind, scope, target string, targetID uint6
 	return o
 }
 
-// in moves an operation to another project.
-func (o *operation) in(project string) {
-	o.SelfLink, o.project = strings.Replace(o.SelfLink, "projects/"+o.project+"/", "projects/"+project+"/", 1), project
+// setProject moves an operation to another project.
+func (o *operation) setProject(project string) {
+	o.SelfLink = strings.Replace(o.SelfLink, "projects/"+o.project+"/", "projects/"+project+"/", 1)
+	o.project = project
 }
 
 // advance runs all operation steps that are due, in order.
@@ -79,7 +81,7 @@ func (s *Server) advance(now time.Time) {
 func (s *Server) step(o *operation, at time.Time) {
 	var failed *opError
 	if o.Status == "PENDING" {
-		o.Status, o.StartTime, o.Progress = "RUNNING", at.Format(stamp), 0
+		o.Status, o.StartTime, o.Progress = "RUNNING", at.Format(timeFormat), 0
 		if o.begin != nil {
 			failed = o.begin(at)
 		}
@@ -89,7 +91,7 @@ func (s *Server) step(o *operation, at time.Time) {
 	} else if o.finish != nil {
 		failed = o.finish(at)
 	}
-	o.Status, o.EndTime, o.Progress = "DONE", at.Format(stamp), 100
+	o.Status, o.EndTime, o.Progress = "DONE", at.Format(timeFormat), 100
 	if failed != nil {
 		o.HttpErrorStatusCode, o.HttpErrorMessage = failed.status, strings.ReplaceAll(failed.code, "_", " ")
 		o.Error = &compute.OperationError{Errors: []*compute.OperationErrorErrors{{Code: failed.code, Message: failed.message}}}
@@ -107,7 +109,7 @@ func (s *Server) operation(c *call) (any, *apiError) {
 
 // wait implements operations.wait, which returns when the operation is done or after two minutes.
 func (s *Server) wait(ctx context.Context, c *call) (any, *apiError) {
-	limit := c.now.Add(2 * time.Minute)
+	deadline := c.now.Add(2 * time.Minute)
 	for {
 		now := time.Now()
 		s.mu.Lock()
@@ -126,10 +128,10 @@ func (s *Server) wait(ctx context.Context, c *call) (any, *apiError) {
 		if o == nil {
 			return nil, notFound(linkBase + "projects/" + s.project + "/" + c.scope() + "/operations/" + c.path["operation"])
 		}
-		if !until.After(now) || !limit.After(now) {
+		if !until.After(now) || !deadline.After(now) {
 			break
 		}
-		timer := time.NewTimer(slices.MinFunc([]time.Time{until, limit}, func(a, b time.Time) int { return a.Compare(b) }).Sub(now))
+		timer := time.NewTimer(min(until.Sub(now), deadline.Sub(now)))
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -144,16 +146,16 @@ func (s *Server) wait(ctx context.Context, c *call) (any, *apiError) {
 	if failed != nil {
 		return nil, failed
 	}
-	generic, err := decoded(answer)
+	generic, err := toGenericJSON(answer)
 	if err != nil {
 		return nil, errorf(500, "backendError", "%v", err)
 	}
 	return generic, nil
 }
 
-// replay returns the operation of an earlier request with the same id. One id for two different requests is the caller's
-// mistake: the vendor asks for a unique id for each request.
-func (s *Server) replay(c *call) (*operation, *apiError) {
+// replayedOperation returns the operation of an earlier request with the same requestId, or nil. Reusing an ID for a different request
+// is recorded as a violation of the API, because Google requires a unique ID for each request.
+func (s *Server) replayedOperation(c *call) (*operation, *apiError) {
 	id := c.query.Get("requestId")
 	if id == "" {
 		return nil, nil
@@ -165,16 +167,16 @@ func (s *Server) replay(c *call) (*operation, *apiError) {
 	if o == nil {
 		return nil, nil
 	}
-	if key := c.key(); o.body != key {
-		s.violate("%s uses request id %s again for something else", c.method.ID, id)
+	if key := c.key(); o.requestKey != key {
+		s.violateLocked("%s uses request id %s again for something else", c.method.ID, id)
 		return nil, errorf(409, "conflict", "request id %s was used for another request", id)
 	}
 	return o, nil
 }
 
-func (s *Server) remember(c *call, o *operation) {
+func (s *Server) recordRequestID(c *call, o *operation) {
 	if id := c.query.Get("requestId"); id != "" {
-		o.body = c.key()
+		o.requestKey = c.key()
 		s.requests[id] = o
 	}
 }

@@ -23,19 +23,19 @@ const (
 )
 
 var (
-	name1035   = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$`)
-	labelKey   = regexp.MustCompile(`^[\p{Ll}\p{Lo}][\p{Ll}\p{Lo}\p{N}_-]{0,62}$`)
-	labelValue = regexp.MustCompile(`^[\p{Ll}\p{Lo}\p{N}_-]{0,63}$`)
-	metaKey    = regexp.MustCompile(`^[a-zA-Z0-9-_]{1,128}$`)
-	customType = regexp.MustCompile(`^(n1|n2|n2d|e2)-custom-([0-9]+)-([0-9]+)$|^custom-([0-9]+)-([0-9]+)$`)
+	rfc1035Name = regexp.MustCompile(`^[a-z]([-a-z0-9]{0,61}[a-z0-9])?$`)
+	labelKey    = regexp.MustCompile(`^[\p{Ll}\p{Lo}][\p{Ll}\p{Lo}\p{N}_-]{0,62}$`)
+	labelValue  = regexp.MustCompile(`^[\p{Ll}\p{Lo}\p{N}_-]{0,63}$`)
+	metaKey     = regexp.MustCompile(`^[a-zA-Z0-9-_]{1,128}$`)
+	customType  = regexp.MustCompile(`^(n1|n2|n2d|e2)-custom-([0-9]+)-([0-9]+)$|^custom-([0-9]+)-([0-9]+)$`)
 )
 
-// plan checks what an insert asks for.
-func (s *Server) plan(zone string, wanted *compute.Instance) (*plan, *apiError) {
+// planInsert validates an instances.insert request, and resolves its machine type, subnetwork and disk sizes.
+func (s *Server) planInsert(zone string, wanted *compute.Instance) (*insertPlan, *apiError) {
 	region := zone[:strings.LastIndex(zone, "-")]
-	p := &plan{wanted: wanted, zone: zone, region: region}
-	if !name1035.MatchString(wanted.Name) {
-		return nil, invalid("resource.name", "'%s'. Must be a match of regex '%s'", wanted.Name, name1035)
+	p := &insertPlan{wanted: wanted, zone: zone, region: region}
+	if !rfc1035Name.MatchString(wanted.Name) {
+		return nil, invalid("resource.name", "'%s'. Must be a match of regex '%s'", wanted.Name, rfc1035Name)
 	}
 	if wanted.MachineType == "" {
 		return nil, errorf(400, "required", "Required field 'resource.machineType' not specified")
@@ -53,8 +53,8 @@ func (s *Server) plan(zone string, wanted *compute.Instance) (*plan, *apiError) 
 		func() *apiError { return s.checkNetwork(p) },
 		func() *apiError { return s.checkDisks(p) },
 	} {
-		if failed := check(); failed != nil {
-			return nil, failed
+		if apiErr := check(); apiErr != nil {
+			return nil, apiErr
 		}
 	}
 	if shielded := wanted.ShieldedInstanceConfig; s.config.RequireShielded && (shielded == nil || !shielded.EnableSecureBoot) {
@@ -94,7 +94,8 @@ func (s *Server) machineType(link string) (*compute.MachineType, bool) {
 	_, _ = fmt.Sscan(m[3]+m[5], &memory)
 	parts := strings.Split(base, "/")
 	return &compute.MachineType{
-		Kind: "compute#machineType", Id: 1, Name: name, GuestCpus: cpus, MemoryMb: memory, Architecture: "X86_64", SelfLink: link, Zone: parts[len(parts)-3],
+		Kind: "compute#machineType", Id: 1, Name: name, GuestCpus: cpus, MemoryMb: memory, Architecture: "X86_64", SelfLink: link,
+		Zone: parts[len(parts)-3],
 	}, cpus > 0 && memory >= 1024 && memory%256 == 0
 }
 
@@ -153,14 +154,14 @@ func checkTags(tags *compute.Tags) *apiError {
 		return invalid("resource.tags", "At most %d tags are allowed", maxTags)
 	}
 	for _, tag := range tags.Items {
-		if !name1035.MatchString(tag) {
-			return invalid("resource.tags.items", "'%s'. Must be a match of regex '%s'", tag, name1035)
+		if !rfc1035Name.MatchString(tag) {
+			return invalid("resource.tags.items", "'%s'. Must be a match of regex '%s'", tag, rfc1035Name)
 		}
 	}
 	return nil
 }
 
-func (s *Server) checkScheduling(p *plan) *apiError {
+func (s *Server) checkScheduling(p *insertPlan) *apiError {
 	scheduling := p.wanted.Scheduling
 	if len(p.machineType.Accelerators) > 0 && (scheduling == nil || scheduling.OnHostMaintenance != "TERMINATE") {
 		return invalid("resource.scheduling", "Instances with guest accelerators do not support live migration.")
@@ -180,7 +181,7 @@ func (s *Server) checkScheduling(p *plan) *apiError {
 	return nil
 }
 
-func (s *Server) checkNetwork(p *plan) *apiError {
+func (s *Server) checkNetwork(p *insertPlan) *apiError {
 	if len(p.wanted.NetworkInterfaces) == 0 {
 		return errorf(400, "required", "Required field 'resource.networkInterfaces' not specified: at least one network interface is required")
 	}
@@ -213,7 +214,7 @@ func (s *Server) checkNetwork(p *plan) *apiError {
 			return invalid("resource.networkInterfaces[0]", "Subnetwork should be specified for custom subnetmode network")
 		}
 	}
-	if six := p.subnetwork.StackType == "IPV6_ONLY"; six != (nic.StackType == "IPV6_ONLY") {
+	if ipv6Only := p.subnetwork.StackType == "IPV6_ONLY"; ipv6Only != (nic.StackType == "IPV6_ONLY") {
 		return invalid("resource.networkInterfaces[0].stackType", "'%s'. The subnetwork is %s", nic.StackType, p.subnetwork.StackType)
 	}
 	if nic.StackType == "IPV4_IPV6" && p.subnetwork.StackType != "IPV4_IPV6" {
@@ -224,7 +225,8 @@ func (s *Server) checkNetwork(p *plan) *apiError {
 	}
 	for _, a := range nic.AccessConfigs {
 		if a.NatIP != "" && (!slices.Contains(reservedAddresses(), a.NatIP) || s.userOf(a.NatIP) != "") {
-			return invalid("resource.networkInterfaces[0].accessConfigs[0].natIP", "'%s'. The specified external IP address was not found or is in use", a.NatIP)
+			return invalid("resource.networkInterfaces[0].accessConfigs[0].natIP",
+				"'%s'. The specified external IP address was not found or is in use", a.NatIP)
 		}
 	}
 	if len(nic.AccessConfigs) > 1 {
@@ -233,7 +235,7 @@ func (s *Server) checkNetwork(p *plan) *apiError {
 	return nil
 }
 
-func (s *Server) checkDisks(p *plan) *apiError {
+func (s *Server) checkDisks(p *insertPlan) *apiError {
 	if len(p.wanted.Disks) == 0 {
 		return errorf(400, "required", "Required field 'resource.disks' not specified: at least one disk is required")
 	}
@@ -247,15 +249,15 @@ func (s *Server) checkDisks(p *plan) *apiError {
 		case d.Source != "" && init != nil:
 			return invalid(field, "'source' and 'initializeParams' exclude each other")
 		case d.Source != "":
-			if failed := s.checkSource(p, field, d); failed != nil {
-				return failed
+			if apiErr := s.checkSource(p, field, d); apiErr != nil {
+				return apiErr
 			}
-			p.sizes = append(p.sizes, 0)
+			p.diskSizes = append(p.diskSizes, 0)
 			continue
 		case init == nil:
 			return errorf(501, "notImplemented", "%s: a disk must have a source or be new here", field)
 		}
-		size, least := max(d.DiskSizeGb, init.DiskSizeGb), int64(10)
+		size, minSize := max(d.DiskSizeGb, init.DiskSizeGb), int64(10)
 		if n == 0 {
 			image, ok := find(s.images, s.link(init.SourceImage), imageLink)
 			if !ok {
@@ -265,41 +267,43 @@ func (s *Server) checkDisks(p *plan) *apiError {
 				return errorf(400, "resourceNotReady", "The resource '%s' is not ready", init.SourceImage)
 			}
 			if image.Architecture != p.machineType.Architecture {
-				return invalid(field, "The image's architecture %s is not that of the machine type, %s", image.Architecture, p.machineType.Architecture)
+				return invalid(field, "The image's architecture %s is not that of the machine type, %s", image.Architecture,
+					p.machineType.Architecture)
 			}
-			least = image.DiskSizeGb
+			minSize = image.DiskSizeGb
 			if size == 0 {
-				size = least
+				size = minSize
 			}
 		}
-		if size < least {
-			return invalid(field+".initializeParams.diskSizeGb", "Requested disk size cannot be smaller than %d GB", least)
+		if size < minSize {
+			return invalid(field+".initializeParams.diskSizeGb", "Requested disk size cannot be smaller than %d GB", minSize)
 		}
 		if init.DiskType != "" {
-			if _, ok := find(s.diskTypes, s.link(init.DiskType), diskTypeLink); !ok || !strings.Contains(s.link(init.DiskType), "/zones/"+p.zone+"/") {
+			if _, ok := find(s.diskTypes, s.link(init.DiskType), diskTypeLink); !ok || !strings.Contains(s.link(init.DiskType),
+				"/zones/"+p.zone+"/") {
 				return invalid(field+".initializeParams.diskType", "'%s'. The referenced resource does not exist.", init.DiskType)
 			}
 		}
 		if kind := cmp.Or(init.DiskType[strings.LastIndex(init.DiskType, "/")+1:], "pd-standard"); !attachable(p.machineType.Name, kind) {
 			return errorf(400, "badRequest", "[%s] features are not compatible for creating instance.", kind)
 		}
-		if failed := checkLabels(field+".initializeParams.labels", init.Labels); failed != nil {
-			return failed
+		if apiErr := checkLabels(field+".initializeParams.labels", init.Labels); apiErr != nil {
+			return apiErr
 		}
 		name := diskName(p.wanted.Name, n, d)
-		if !name1035.MatchString(name) || names[name] {
+		if !rfc1035Name.MatchString(name) || names[name] {
 			return invalid(field+".initializeParams.diskName", "'%s' is no name or used twice", name)
 		}
 		names[name] = true
-		if s.diskNamed[p.zone+"/disks/"+name] != nil {
+		if s.disksByKey[p.zone+"/disks/"+name] != nil {
 			return errorf(409, "alreadyExists", "The resource 'projects/%s/zones/%s/disks/%s' already exists", s.project, p.zone, name)
 		}
-		p.sizes = append(p.sizes, size)
+		p.diskSizes = append(p.diskSizes, size)
 	}
 	return nil
 }
 
-// attachable says whether machines of a type take disks of a type.
+// attachable reports whether a machine type supports a disk type.
 func attachable(machineType, disk string) bool {
 	switch machineType[:strings.Index(machineType+"-", "-")] {
 	case "n4":
@@ -312,19 +316,19 @@ func attachable(machineType, disk string) bool {
 	return true
 }
 
-// checkSource refuses a disk that cannot be attached.
-func (s *Server) checkSource(p *plan, field string, d *compute.AttachedDisk) *apiError {
+// checkSource returns an error if the existing disk that d.Source names cannot be attached to the new instance.
+func (s *Server) checkSource(p *insertPlan, field string, d *compute.AttachedDisk) *apiError {
 	link := s.link(d.Source)
-	there := s.diskNamed[strings.TrimPrefix(link, s.link("zones/"))]
+	existing := s.disksByKey[strings.TrimPrefix(link, s.link("zones/"))]
 	switch {
-	case there == nil:
+	case existing == nil:
 		return notFound(link)
-	case there.zone != p.zone:
+	case existing.zone != p.zone:
 		return invalid(field+".source", "'%s'. The disk and the instance must be in the same zone", link)
-	case !attachable(p.machineType.Name, there.Type[strings.LastIndex(there.Type, "/")+1:]):
+	case !attachable(p.machineType.Name, existing.Type[strings.LastIndex(existing.Type, "/")+1:]):
 		return errorf(400, "badRequest", "The type of disk '%s' cannot be used by machine type %s.", link, p.machineType.Name)
-	case len(there.Users) > 0:
-		return errorf(400, "resourceInUseByAnotherResource", "The disk resource '%s' is already being used by '%s'", link, there.Users[0])
+	case len(existing.Users) > 0:
+		return errorf(400, "resourceInUseByAnotherResource", "The disk resource '%s' is already being used by '%s'", link, existing.Users[0])
 	}
 	return nil
 }

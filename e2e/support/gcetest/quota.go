@@ -11,11 +11,11 @@ import (
 // unlimited is the limit of a quota that no test has set.
 const unlimited = 1e6
 
-// metrics of a region's quota that the server counts (https://cloud.google.com/compute/resource-usage).
+// metrics lists the regional quotas that the fake tracks (https://cloud.google.com/compute/resource-usage).
 var metrics = []string{"INSTANCES", "CPUS", "N2_CPUS", "C3_CPUS", "T2A_CPUS", "PREEMPTIBLE_CPUS", "IN_USE_ADDRESSES", "DISKS_TOTAL_GB",
 	"SSD_TOTAL_GB", "HDB_TOTAL_GB"}
 
-func (s *Server) limit(region, metric string) float64 {
+func (s *Server) quotaLimit(region, metric string) float64 {
 	if limit, ok := s.quota[region+"/"+metric]; ok {
 		return limit
 	}
@@ -26,26 +26,27 @@ func (s *Server) limit(region, metric string) float64 {
 }
 
 func (s *Server) getRegion(c *call) (any, *apiError) {
-	answer, failed := get(s, c, s.regions, regionLink)
-	if failed != nil {
-		return nil, failed
+	answer, apiErr := get(s, c, s.regions, regionLink)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	region, _ := answer.(*compute.Region)
 	copied := *region
 	for _, metric := range metrics {
 		copied.Quotas = append(copied.Quotas, &compute.Quota{
-			Metric: metric, Limit: s.limit(region.Name, metric), Usage: s.usage(region.Name)[metric], ForceSendFields: []string{"Limit", "Usage"},
+			Metric: metric, Limit: s.quotaLimit(region.Name, metric), Usage: s.usage(region.Name)[metric],
+			ForceSendFields: []string{"Limit", "Usage"},
 		})
 	}
 	return &copied, nil
 }
 
-// Global stands for a region in the quotas of a whole project.
+// Global is used in place of a region's name for project-wide quotas.
 const Global = "global"
 
 func (s *Server) getProject(c *call) (any, *apiError) {
 	name := c.path["project"]
-	rules := &compute.Quota{Metric: "FIREWALLS", Limit: s.limit(Global, "FIREWALLS"), Usage: s.rulesIn(name)}
+	rules := &compute.Quota{Metric: "FIREWALLS", Limit: s.quotaLimit(Global, "FIREWALLS"), Usage: s.rulesIn(name)}
 	return &compute.Project{Kind: "compute#project", Name: name, Quotas: []*compute.Quota{rules}}, nil
 }
 
@@ -59,16 +60,16 @@ func (s *Server) rulesIn(project string) (n float64) {
 	return n
 }
 
-// usage is what the instances of a region use.
+// usage returns how much of each quota the instances and disks of a region use.
 func (s *Server) usage(region string) map[string]float64 {
 	used := map[string]float64{}
 	for _, i := range s.byName {
 		if strings.HasPrefix(i.zone, region+"-") {
 			t, _ := s.machineType(i.MachineType)
-			s.need(used, region, t, i.Scheduling.ProvisioningModel == "SPOT", len(i.NetworkInterfaces[0].AccessConfigs))
+			s.addInstanceUsage(used, region, t, i.Scheduling.ProvisioningModel == "SPOT", len(i.NetworkInterfaces[0].AccessConfigs))
 		}
 	}
-	for _, d := range s.diskNamed {
+	for _, d := range s.disksByKey {
 		if strings.HasPrefix(d.zone, region+"-") {
 			used[diskMetric(d.Type)] += float64(d.SizeGb)
 		}
@@ -86,7 +87,7 @@ func diskMetric(diskType string) string {
 	return "SSD_TOTAL_GB"
 }
 
-func (s *Server) need(sum map[string]float64, region string, t *compute.MachineType, spot bool, addresses int) {
+func (s *Server) addInstanceUsage(sum map[string]float64, region string, t *compute.MachineType, spot bool, addresses int) {
 	sum["INSTANCES"]++
 	sum["IN_USE_ADDRESSES"] += float64(addresses)
 	metric := "CPUS"
@@ -94,25 +95,25 @@ func (s *Server) need(sum map[string]float64, region string, t *compute.MachineT
 	if m := strings.ToUpper(family) + "_CPUS"; slices.Contains(metrics, m) {
 		metric = m
 	}
-	if spot && s.limit(region, "PREEMPTIBLE_CPUS") > 0 {
+	if spot && s.quotaLimit(region, "PREEMPTIBLE_CPUS") > 0 {
 		metric = "PREEMPTIBLE_CPUS"
 	}
 	sum[metric] += float64(t.GuestCpus)
 }
 
-// exceeded names the quota that a plan exceeds.
-func (s *Server) exceeded(p *plan) string {
+// exceededQuota returns the first quota that the planned instance would exceed, or "".
+func (s *Server) exceededQuota(p *insertPlan) string {
 	sum := s.usage(p.region)
 	before := maps.Clone(sum)
-	s.need(sum, p.region, p.machineType, p.spot, len(p.wanted.NetworkInterfaces[0].AccessConfigs))
+	s.addInstanceUsage(sum, p.region, p.machineType, p.spot, len(p.wanted.NetworkInterfaces[0].AccessConfigs))
 	for n, d := range p.wanted.Disks {
 		if d.InitializeParams == nil {
 			continue // an existing disk is already counted
 		}
-		sum[diskMetric(d.InitializeParams.DiskType)] += float64(p.sizes[n])
+		sum[diskMetric(d.InitializeParams.DiskType)] += float64(p.diskSizes[n])
 	}
 	for _, metric := range metrics {
-		if sum[metric] > before[metric] && sum[metric] > s.limit(p.region, metric) {
+		if sum[metric] > before[metric] && sum[metric] > s.quotaLimit(p.region, metric) {
 			return metric
 		}
 	}

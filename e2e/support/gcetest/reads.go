@@ -16,30 +16,30 @@ func typeLink(t *compute.MachineType) string      { return t.SelfLink }
 func diskTypeLink(t *compute.DiskType) string     { return t.SelfLink }
 func policyLink(p *compute.ResourcePolicy) string { return p.SelfLink }
 
-// get answers with the resource whose link is the request's path.
-func get[T any](s *Server, c *call, all []T, of func(T) string) (any, *apiError) {
+// get returns the resource whose self link is the request's path.
+func get[T any](s *Server, c *call, all []T, linkOf func(T) string) (any, *apiError) {
 	link := linkBase + strings.TrimPrefix(c.url, s.model.basePath)
-	if x, ok := find(all, link, of); ok {
+	if x, ok := find(all, link, linkOf); ok {
 		return x, nil
 	}
 	return nil, notFound(link)
 }
 
-// below lists the resources whose link is below the request's path.
-func below[T any](s *Server, c *call, kind string, all []T, of func(T) string) (any, *apiError) {
+// listUnderPath lists the resources whose self link begins with the request's path.
+func listUnderPath[T any](s *Server, c *call, kind string, all []T, linkOf func(T) string) (any, *apiError) {
 	prefix := linkBase + strings.TrimPrefix(c.url, s.model.basePath) + "/"
-	var some []T
+	var matching []T
 	for _, x := range all {
-		if strings.HasPrefix(of(x), prefix) {
-			some = append(some, x)
+		if strings.HasPrefix(linkOf(x), prefix) {
+			matching = append(matching, x)
 		}
 	}
-	return s.list(c, kind, entries(some, func(T) string { return "" }))
+	return s.list(c, kind, entries(matching, func(T) string { return "" }))
 }
 
 func (s *Server) getImage(c *call) (any, *apiError) { return get(s, c, s.images, imageLink) }
 func (s *Server) listImages(c *call) (any, *apiError) {
-	return below(s, c, "imageList", s.images, imageLink)
+	return listUnderPath(s, c, "imageList", s.images, imageLink)
 }
 
 // imageFromFamily returns the newest image of the family that is not deprecated (images.getFromFamily).
@@ -67,33 +67,35 @@ func (s *Server) getMachineType(c *call) (any, *apiError) {
 }
 
 func (s *Server) listMachineTypes(c *call) (any, *apiError) {
-	return below(s, c, "machineTypeList", s.machineTypes, typeLink)
+	return listUnderPath(s, c, "machineTypeList", s.machineTypes, typeLink)
 }
 
 func (s *Server) listDiskTypes(c *call) (any, *apiError) {
-	return below(s, c, "diskTypeList", s.diskTypes, diskTypeLink)
+	return listUnderPath(s, c, "diskTypeList", s.diskTypes, diskTypeLink)
 }
 
 func (s *Server) listZones(c *call) (any, *apiError) {
-	return below(s, c, "zoneList", s.zones, zoneLink)
+	return listUnderPath(s, c, "zoneList", s.zones, zoneLink)
 }
 
 func (s *Server) listRegions(c *call) (any, *apiError) {
-	return below(s, c, "regionList", s.regions, regionLink)
+	return listUnderPath(s, c, "regionList", s.regions, regionLink)
 }
 
 func (s *Server) getNetwork(c *call) (any, *apiError) { return get(s, c, s.networks, networkLink) }
 func (s *Server) listNetworks(c *call) (any, *apiError) {
-	return below(s, c, "networkList", s.networks, networkLink)
+	return listUnderPath(s, c, "networkList", s.networks, networkLink)
 }
 
 func (s *Server) listSubnetworks(c *call) (any, *apiError) {
-	return below(s, c, "subnetworkList", s.subnetworks, subnetLink)
+	return listUnderPath(s, c, "subnetworkList", s.subnetworks, subnetLink)
 }
 
-// getHost answers with the project that shares its networks (projects.getXpnHost).
+// getHost implements projects.getXpnHost, which returns the host project of the Shared VPC.
 func (s *Server) getHost(*call) (any, *apiError) {
-	return &compute.Project{Kind: "compute#project", Id: 7, Name: HostProject, SelfLink: linkBase + "projects/" + HostProject, XpnProjectStatus: "HOST"}, nil
+	return &compute.Project{
+		Kind: "compute#project", Id: 7, Name: HostProject, SelfLink: linkBase + "projects/" + HostProject, XpnProjectStatus: "HOST",
+	}, nil
 }
 
 // listAddresses lists the reserved addresses and their users.
@@ -101,15 +103,17 @@ func (s *Server) listAddresses(c *call) (any, *apiError) {
 	var all []*compute.Address
 	for n, address := range reservedAddresses() {
 		a := &compute.Address{
-			Kind: "compute#address", Id: uint64(n + 1), Name: fmt.Sprintf("fixed-%d", n+1), Address: address, AddressType: "EXTERNAL", Status: "RESERVED",
-			Region: s.link("regions/" + Region), SelfLink: s.link(fmt.Sprintf("regions/%s/addresses/fixed-%d", Region, n+1)), CreationTimestamp: catalogTime,
+			Kind: "compute#address", Id: uint64(n + 1), Name: fmt.Sprintf("fixed-%d", n+1), Address: address, AddressType: "EXTERNAL",
+			Status: "RESERVED",
+			Region: s.link("regions/" + Region), SelfLink: s.link(fmt.Sprintf("regions/%s/addresses/fixed-%d", Region, n+1)),
+			CreationTimestamp: catalogTime,
 		}
 		if user := s.userOf(address); user != "" {
 			a.Status, a.Users = "IN_USE", []string{user}
 		}
 		all = append(all, a)
 	}
-	return below(s, c, "addressList", all, func(a *compute.Address) string { return a.SelfLink })
+	return listUnderPath(s, c, "addressList", all, func(a *compute.Address) string { return a.SelfLink })
 }
 
 func reservedAddresses() []string { return []string{Address, "198.51.100.11"} }
@@ -128,5 +132,5 @@ func (s *Server) userOf(address string) string {
 
 func (s *Server) getPolicy(c *call) (any, *apiError) { return get(s, c, s.policies, policyLink) }
 func (s *Server) listPolicies(c *call) (any, *apiError) {
-	return below(s, c, "resourcePolicyList", s.policies, policyLink)
+	return listUnderPath(s, c, "resourcePolicyList", s.policies, policyLink)
 }

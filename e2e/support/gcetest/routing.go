@@ -2,7 +2,8 @@ package gcetest
 
 import "google.golang.org/api/compute/v1"
 
-// SetNATs gives a network of the server's project a router in Region with these Cloud NAT gateways. As at Google, none has one at first.
+// SetNATs replaces the routers with a single router in Region, which gives the network these Cloud NAT gateways. As at Google, a
+// network has no NAT by default.
 func (s *Server) SetNATs(network string, nats ...*compute.RouterNat) {
 	s.locked(func() {
 		s.routers = []*compute.Router{{
@@ -17,9 +18,9 @@ func (s *Server) ChangeRoutes(change func([]*compute.Route) []*compute.Route) {
 }
 
 func (s *Server) listRouters(c *call) (any, *apiError) {
-	return below(s, c, "routerList", s.routers, func(r *compute.Router) string { return r.SelfLink })
+	return listUnderPath(s, c, "routerList", s.routers, func(r *compute.Router) string { return r.SelfLink })
 }
 
 func (s *Server) listRoutes(c *call) (any, *apiError) {
-	return below(s, c, "routeList", s.routes, func(r *compute.Route) string { return r.SelfLink })
+	return listUnderPath(s, c, "routeList", s.routes, func(r *compute.Route) string { return r.SelfLink })
 }

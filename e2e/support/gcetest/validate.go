@@ -21,40 +21,40 @@ const (
 	inResponse
 )
 
-// checkParameters returns what is wrong with the parameters of a request.
+// checkParameters validates a request's parameters against Google's discovery document, and returns the problems.
 func (m *Model) checkParameters(x *method, path map[string]string, query url.Values) []string {
-	var wrong []string
+	var problems []string
 	for name, value := range path {
 		if p := x.Parameters[name]; p == nil {
-			wrong = append(wrong, fmt.Sprintf("the document has no path parameter %q", name))
+			problems = append(problems, fmt.Sprintf("the document has no path parameter %q", name))
 		} else if err := checkParameter(p, value); err != "" {
-			wrong = append(wrong, fmt.Sprintf("path parameter %s %q %s", name, value, err))
+			problems = append(problems, fmt.Sprintf("path parameter %s %q %s", name, value, err))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		p := x.Parameters[name]
 		if p == nil {
-			p = m.common[name]
+			p = m.commonParameters[name]
 		}
 		switch {
 		case p == nil || p.Location != "query":
-			wrong = append(wrong, fmt.Sprintf("no query parameter %q", name))
+			problems = append(problems, fmt.Sprintf("no query parameter %q", name))
 			continue
 		case len(query[name]) > 1 && !p.Repeated:
-			wrong = append(wrong, fmt.Sprintf("query parameter %q is given more than once", name))
+			problems = append(problems, fmt.Sprintf("query parameter %q is given more than once", name))
 		}
 		for _, value := range query[name] {
 			if err := checkParameter(p, value); err != "" {
-				wrong = append(wrong, fmt.Sprintf("query parameter %s %q %s", name, value, err))
+				problems = append(problems, fmt.Sprintf("query parameter %s %q %s", name, value, err))
 			}
 		}
 	}
 	for name, p := range x.Parameters {
 		if p.Required && p.Location == "query" && !query.Has(name) {
-			wrong = append(wrong, fmt.Sprintf("query parameter %q is missing", name))
+			problems = append(problems, fmt.Sprintf("query parameter %q is missing", name))
 		}
 	}
-	return wrong
+	return problems
 }
 
 func checkParameter(p *schema, value string) string {
@@ -108,23 +108,23 @@ func checkString(s *schema, value string) string {
 
 var duration = regexp.MustCompile(`^-?[0-9]+(\.[0-9]{1,9})?s$`)
 
-// checkBody returns what is wrong with a decoded body. Numbers must have been decoded as json.Number.
+// checkBody validates a decoded body against a schema, and returns the problems. Numbers must have been decoded as json.Number.
 func (m *Model) checkBody(methodID string, d direction, s *schema, value any) []string {
 	c := checker{m, methodID, d, nil}
 	c.value("body", s, value)
-	slices.Sort(c.wrong)
-	return c.wrong
+	slices.Sort(c.problems)
+	return c.problems
 }
 
 type checker struct {
 	model  *Model
 	method string
 	direction
-	wrong []string
+	problems []string
 }
 
 func (c *checker) failf(format string, args ...any) {
-	c.wrong = append(c.wrong, fmt.Sprintf(format, args...))
+	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
 func (c *checker) value(at string, s *schema, value any) {
@@ -158,7 +158,7 @@ func (c *checker) value(at string, s *schema, value any) {
 		}
 		for i, item := range v {
 			c.value(fmt.Sprintf("%s[%d]", at, i), s.Items, item)
-			// The document puts the pattern of some arrays, as of tags, on the array instead of its items.
+			// The document puts the pattern of some arrays, such as tags, on the array instead of its items.
 			if text, ok := item.(string); ok && s.pattern != nil && !s.pattern.MatchString(text) {
 				c.failf("%s[%d] %q does not match %s", at, i, text, s.Pattern)
 			}
