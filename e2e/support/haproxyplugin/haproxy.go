@@ -13,21 +13,24 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// haproxy speaks the runtime API (HAProxy's management guide, 9.3). A group is a backend, and a target is a server.
+// haproxy implements provider.Balancer with HAProxy's runtime API (management guide, section 9.3). A load balancer group is an HAProxy
+// backend, and each of its targets is a server in that backend.
 type haproxy struct{ socket string }
 
 // server is a row of "show stat".
 type server struct{ status, sessions, check string }
 
-// draining reports whether the server is in maintenance, where it gets no new requests and keeps those that it has.
+// draining reports whether the server is in maintenance mode, in which it finishes its current requests but gets no new ones.
 func (s server) draining() bool { return s.status == "MAINT" }
 
-// serverName has the port, because a machine is in a backend twice while that changes.
+// serverName returns a machine's name in the backend. It includes the port, because a machine is in the backend twice while the port is
+// being changed.
 func serverName(group *provisionrv1.LoadBalancer, machine *provisionrv1.BalancerTarget) string {
 	return fmt.Sprintf("%s:%d", machine.GetMachineId(), group.GetPort())
 }
 
-// Targets also deletes the targets that have drained, which a cloud does by itself.
+// Targets reports the state of the given machines in a backend. It also deletes the targets that have finished draining, as a cloud's
+// load balancer does automatically.
 func (h haproxy) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {
@@ -68,25 +71,25 @@ func (h haproxy) ChangeTarget(
 	s, listed := servers[serverName(group, machine)]
 	name := group.GetName() + "/" + serverName(group, machine)
 	set := "set server " + name
-	// HAProxy takes a server that leaves maintenance for healthy. This way it has to pass its checks first.
+	// HAProxy assumes that a server that leaves maintenance is healthy. This sequence makes it pass its health checks first.
 	enable := []string{set + " state drain", "enable health " + name, set + " health down", set + " state ready"}
 	switch {
 	case change == provisionrv1.TargetChange_TARGET_CHANGE_ADD && !listed:
 		add := fmt.Sprintf("add server %s %s:%d check inter 500ms rise 4 fall 2", name, machine.GetAddress(), group.GetPort())
-		return h.do(ctx, "New server registered.", slices.Insert(enable, 0, add)...)
+		return h.runCommands(ctx, "New server registered.", slices.Insert(enable, 0, add)...)
 	case change == provisionrv1.TargetChange_TARGET_CHANGE_ADD && s.draining():
-		return h.do(ctx, "", enable...)
+		return h.runCommands(ctx, "", enable...)
 	case change == provisionrv1.TargetChange_TARGET_CHANGE_DRAIN && listed:
-		return h.do(ctx, "", set+" state maint")
+		return h.runCommands(ctx, "", set+" state maint")
 	case change == provisionrv1.TargetChange_TARGET_CHANGE_REMOVE && listed:
-		return h.do(ctx, "Server deleted.", set+" state maint", "shutdown sessions server "+name, "del server "+name)
+		return h.runCommands(ctx, "Server deleted.", set+" state maint", "shutdown sessions server "+name, "del server "+name)
 	}
 	return nil
 }
 
 // servers returns the rows of a backend by their names.
 func (h haproxy) servers(ctx context.Context, backend string) (map[string]server, error) {
-	answer, err := h.ask(ctx, "show stat")
+	answer, err := h.roundTrip(ctx, "show stat")
 	if err != nil {
 		return nil, err
 	}
@@ -107,17 +110,18 @@ func (h haproxy) servers(ctx context.Context, backend string) (map[string]server
 	return servers, nil
 }
 
-// do sends commands in one line, so that the plugin's end cannot come between them. Only the answer's text tells whether they succeeded.
-func (h haproxy) do(ctx context.Context, success string, commands ...string) error {
+// runCommands sends the commands on a single line, so that a crash of the plugin cannot leave them half done. The API has no status
+// codes, so the response must equal the text success.
+func (h haproxy) runCommands(ctx context.Context, success string, commands ...string) error {
 	line := strings.Join(commands, "; ")
-	answer, err := h.ask(ctx, line)
+	answer, err := h.roundTrip(ctx, line)
 	if err == nil && answer != success {
 		return provider.Errorf(provider.Unknown, "cannot %s: %s", line, answer)
 	}
 	return err
 }
 
-func (h haproxy) ask(ctx context.Context, line string) (string, error) {
+func (h haproxy) roundTrip(ctx context.Context, line string) (string, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", h.socket)
 	if err != nil {
 		return "", provider.Errorf(provider.Unknown, "cannot reach HAProxy: %w", err)

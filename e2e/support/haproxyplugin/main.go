@@ -1,4 +1,4 @@
-// Haproxyplugin is a provider plugin for tests. Its machines are those of the provider local, and its load balancers are the backends of
+// Haproxyplugin is a provider plugin for tests. Its machines come from the "local" provider, and its load balancers are the backends of
 // an HAProxy on this host. To try it, run this as root in the checkout, after `make test-prerequisites build`:
 //
 //	go build -o /tmp/lab/plugin ./e2e/support/haproxyplugin
@@ -9,7 +9,7 @@
 //	bin/provisionr apply -f e2e/support/haproxyplugin/lab.yaml
 //	curl 127.0.0.1:8404/ 127.0.0.1:8404/slow '127.0.0.1:8404/stats;csv'
 //
-// In the end, stop HAProxy, and run `bin/provisionr dev down --data /tmp/lab/data` and `ip link delete lab`.
+// To clean up, stop HAProxy, and run `bin/provisionr dev down --data /tmp/lab/data` and `ip link delete lab`.
 package main
 
 import (
@@ -29,7 +29,7 @@ func main() {
 	plugin.Serve(open)
 }
 
-type lab struct {
+type balancedProvider struct {
 	provider.Provider
 	provider.Starter
 	provider.Balancer
@@ -48,5 +48,5 @@ func open(c plugin.Config) (provider.Provider, error) {
 	go func() { // It ends with the process.
 		c.Logger.Error("cannot serve the networks", "err", machines.Run(context.Background()))
 	}()
-	return lab{machines, machines, haproxy{socket}}, nil
+	return balancedProvider{machines, machines, haproxy{socket}}, nil
 }
