@@ -12,7 +12,7 @@ import (
 // Balancer is a load balancer.
 type Balancer struct {
 	schema.LoadBalancer
-	// Health has the results of the checks by server and listening port. The others are unknown.
+	// Health contains the results of health checks, by server ID and listening port. A missing entry is reported as "unknown".
 	Health map[int64]map[int]string
 }
 
@@ -26,13 +26,13 @@ func (p *Project) AddBalancer(name string) *Balancer {
 	return b
 }
 
-func targets(server int64) func(schema.LoadBalancerTarget) bool {
+func targetsServer(server int64) func(schema.LoadBalancerTarget) bool {
 	return func(t schema.LoadBalancerTarget) bool { return t.Server != nil && t.Server.ID == server }
 }
 
-func (s *Server) listBalancers(r *http.Request) (any, *refusal) {
+func (s *Server) listBalancers(r *http.Request) (any, *apiError) {
 	var found []schema.LoadBalancer
-	for _, b := range inOrder(s.balancers) {
+	for _, b := range sortedByID(s.balancers) {
 		for i, t := range b.Targets {
 			if t.Server != nil {
 				b.Targets[i].HealthStatus = b.healthOf(t.Server.ID)
@@ -42,7 +42,7 @@ func (s *Server) listBalancers(r *http.Request) (any, *refusal) {
 			found = append(found, b.LoadBalancer)
 		}
 	}
-	return paged(r, found, "name")
+	return paginate(r, found, "name")
 }
 
 func (b *Balancer) healthOf(server int64) (all []schema.LoadBalancerTargetHealthStatus) {
@@ -53,54 +53,58 @@ func (b *Balancer) healthOf(server int64) (all []schema.LoadBalancerTargetHealth
 	return all
 }
 
-func (s *Server) idleBalancer(r *http.Request) (*Balancer, *refusal) {
+// idleBalancer returns the load balancer that the request names, and an error if a running action has locked it.
+func (s *Server) idleBalancer(r *http.Request) (*Balancer, *apiError) {
 	b, missing := byID(r, s.balancers)
 	if missing != nil {
 		return nil, missing
 	}
-	return b, s.unlocked(b.ID)
+	return b, s.checkUnlocked(b.ID)
 }
 
-func (s *Server) addTarget(r *http.Request) (any, *refusal) {
+func (s *Server) addTarget(r *http.Request) (any, *apiError) {
 	request, malformed := decode[schema.LoadBalancerActionAddTargetRequest](r)
 	b, busy := s.idleBalancer(r)
-	if refused := cmp.Or(malformed, busy); refused != nil {
-		return nil, refused
+	if apiErr := cmp.Or(malformed, busy); apiErr != nil {
+		return nil, apiErr
 	}
 	if request.Type != "server" || request.Server == nil {
 		return nil, violation("the target is no server")
 	}
-	server, private := s.Servers[request.Server.ID], request.UsePrivateIP != nil && *request.UsePrivateIP
+	server := s.Servers[request.Server.ID]
+	private := request.UsePrivateIP != nil && *request.UsePrivateIP
 	switch {
 	case server == nil:
 		return nil, notFound("server")
-	case slices.ContainsFunc(b.Targets, targets(server.ID)):
-		return nil, refuse(http.StatusConflict, hcloud.ErrorCodeTargetAlreadyDefined, "target is already defined")
+	case slices.ContainsFunc(b.Targets, targetsServer(server.ID)):
+		return nil, newAPIError(http.StatusConflict, hcloud.ErrorCodeTargetAlreadyDefined, "target is already defined")
 	case !private && server.PublicNet.IPv4.ID == 0:
-		return nil, refuse(http.StatusUnprocessableEntity, hcloud.ErrorCodeMissingIPv4, "server has no public IPv4 address")
+		return nil, newAPIError(http.StatusUnprocessableEntity, hcloud.ErrorCodeMissingIPv4, "server has no public IPv4 address")
 	case private && len(b.PrivateNet) == 0:
-		return nil, refuse(http.StatusUnprocessableEntity, hcloud.ErrorCodeLoadBalancerNotAttachedToNetwork, "balancer has no network")
+		return nil, newAPIError(http.StatusUnprocessableEntity, hcloud.ErrorCodeLoadBalancerNotAttachedToNetwork, "balancer has no network")
 	case private && !slices.Contains(s.Created[server.ID].Networks, b.PrivateNet[0].Network):
-		return nil, refuse(http.StatusUnprocessableEntity, hcloud.ErrorCodeServerNotAttachedToNetwork, "server is in another network")
+		return nil, newAPIError(http.StatusUnprocessableEntity, hcloud.ErrorCodeServerNotAttachedToNetwork, "server is in another network")
 	}
 	target := schema.LoadBalancerTarget{Type: "server", Server: &schema.LoadBalancerTargetServer{ID: server.ID}, UsePrivateIP: private}
-	action := s.begin("add_target", b.ID, 1, func(*schema.Action) { b.Targets = append(b.Targets, target) })
+	action := s.startAction("add_target", b.ID, 1, func(*schema.Action) { b.Targets = append(b.Targets, target) })
 	return schema.LoadBalancerActionAddTargetResponse{Action: action}, nil
 }
 
-func (s *Server) removeTarget(r *http.Request) (any, *refusal) {
+func (s *Server) removeTarget(r *http.Request) (any, *apiError) {
 	request, malformed := decode[schema.LoadBalancerActionRemoveTargetRequest](r)
 	b, busy := s.idleBalancer(r)
-	switch refused := cmp.Or(malformed, busy); {
-	case refused != nil:
-		return nil, refused
+	switch apiErr := cmp.Or(malformed, busy); {
+	case apiErr != nil:
+		return nil, apiErr
 	case request.Type != "server" || request.Server == nil:
 		return nil, violation("the target is no server")
-	case !slices.ContainsFunc(b.Targets, targets(request.Server.ID)):
-		return nil, refuse(http.StatusUnprocessableEntity, "load_balancer_target_not_found", "target not found")
+	case !slices.ContainsFunc(b.Targets, targetsServer(request.Server.ID)):
+		return nil, newAPIError(http.StatusUnprocessableEntity, "load_balancer_target_not_found", "target not found")
 	}
-	action := s.begin("remove_target", b.ID, 1, func(*schema.Action) { b.drop(request.Server.ID) })
+	action := s.startAction("remove_target", b.ID, 1, func(*schema.Action) { b.removeServer(request.Server.ID) })
 	return schema.LoadBalancerActionRemoveTargetResponse{Action: action}, nil
 }
 
-func (b *Balancer) drop(server int64) { b.Targets = slices.DeleteFunc(b.Targets, targets(server)) }
+func (b *Balancer) removeServer(server int64) {
+	b.Targets = slices.DeleteFunc(b.Targets, targetsServer(server))
+}

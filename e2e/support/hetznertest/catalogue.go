@@ -16,8 +16,8 @@ var locations = []schema.Location{
 	{ID: 4, Name: "ash", NetworkZone: "us-east"},
 }
 
-// stock fills the catalogue. The prices are made up.
-func (s *Server) stock() {
+// fillCatalogue adds the built-in network, server types and images. The prices are made up.
+func (s *Server) fillCatalogue() {
 	s.Networks = []schema.Network{{ID: 10, Name: "main", IPRange: "10.0.0.0/16", Subnets: []schema.NetworkSubnet{
 		{Type: "cloud", IPRange: "10.0.0.0/20", NetworkZone: Region, Gateway: "10.0.0.1"},
 	}}}
@@ -25,7 +25,7 @@ func (s *Server) stock() {
 		name, architecture  string
 		cores, memory, disk int
 		price               float64
-		locations           int
+		locations           int // the type is offered in this many of the first locations
 	}{
 		{"ccx13", "x86", 2, 8, 80, 0.025, 4}, {"ccx43", "x86", 16, 64, 360, 0.2, 4}, {"cpx22", "x86", 2, 4, 80, 0.012, 3},
 		{"cx23", "x86", 2, 4, 40, 0.006, 3}, {"cx33", "x86", 4, 8, 80, 0.01, 3}, {"cx53", "x86", 16, 32, 320, 0.036, 3},
@@ -51,37 +51,37 @@ func (s *Server) stock() {
 	}
 }
 
-func (s *Server) listLocations(r *http.Request) (any, *refusal) { return paged(r, locations) }
-func (s *Server) listTypes(r *http.Request) (any, *refusal)     { return paged(r, s.Types) }
+func (s *Server) listLocations(r *http.Request) (any, *apiError) { return paginate(r, locations) }
+func (s *Server) listTypes(r *http.Request) (any, *apiError)     { return paginate(r, s.Types) }
 
-func (s *Server) listKeys(r *http.Request) (any, *refusal) {
-	return paged(r, []schema.SSHKey{{ID: keyID, Name: "admin"}})
+func (s *Server) listKeys(r *http.Request) (any, *apiError) {
+	return paginate(r, []schema.SSHKey{{ID: keyID, Name: "admin"}})
 }
 
-func (s *Server) listGroups(r *http.Request) (any, *refusal) {
-	return paged(r, []schema.PlacementGroup{{ID: groupID, Name: "apart", Type: "spread"}})
+func (s *Server) listGroups(r *http.Request) (any, *apiError) {
+	return paginate(r, []schema.PlacementGroup{{ID: groupID, Name: "apart", Type: "spread"}})
 }
 
-func (s *Server) listImages(r *http.Request) (any, *refusal) {
+func (s *Server) listImages(r *http.Request) (any, *apiError) {
 	query := r.URL.Query()
 	if query.Has("label_selector") {
-		return selected(r, s.imagesByID(), func(i *schema.Image) map[string]string { return i.Labels })
+		return listByLabel(r, s.imagesByID(), func(i *schema.Image) map[string]string { return i.Labels })
 	}
 	excludes := func(parameter, value string) bool {
 		return query.Has(parameter) && !slices.Contains(query[parameter], value)
 	}
-	return paged(r, slices.DeleteFunc(slices.Clone(s.Images), func(i schema.Image) bool {
+	return paginate(r, slices.DeleteFunc(slices.Clone(s.Images), func(i schema.Image) bool {
 		hidden := i.Deprecation != nil && query.Get("include_deprecated") != "true"
 		return hidden || excludes("type", i.Type) || excludes("status", i.Status) || excludes("architecture", i.Architecture)
 	}), "type", "status", "architecture", "include_deprecated")
 }
 
-func (s *Server) listNetworks(r *http.Request) (any, *refusal) {
+func (s *Server) listNetworks(r *http.Request) (any, *apiError) {
 	networks := slices.Clone(s.Networks)
 	for i, n := range networks {
 		networks[i].Servers = slices.Concat(n.Servers, s.members(n.ID))
 	}
-	return paged(r, networks)
+	return paginate(r, networks)
 }
 
 // members returns the servers that were created in a network.

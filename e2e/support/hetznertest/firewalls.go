@@ -13,12 +13,12 @@ import (
 
 var ports = regexp.MustCompile(`^[1-9][0-9]{0,4}(-[1-9][0-9]{0,4})?$`)
 
-func (s *Server) listFirewalls(r *http.Request) (any, *refusal) {
-	return selected(r, s.Firewalls, func(f *schema.Firewall) map[string]string { return f.Labels })
+func (s *Server) listFirewalls(r *http.Request) (any, *apiError) {
+	return listByLabel(r, s.Firewalls, func(f *schema.Firewall) map[string]string { return f.Labels })
 }
 
-// rulesOf checks inbound rules.
-func rulesOf(requests []schema.FirewallRuleRequest) ([]schema.FirewallRule, *refusal) {
+// parseRules validates inbound firewall rules and converts them to their stored form. Each source address counts as one effective rule.
+func parseRules(requests []schema.FirewallRuleRequest) ([]schema.FirewallRule, *apiError) {
 	rules, effective := []schema.FirewallRule{}, 0
 	for _, r := range requests {
 		hasPorts := r.Protocol == "tcp" || r.Protocol == "udp"
@@ -35,7 +35,8 @@ func rulesOf(requests []schema.FirewallRuleRequest) ([]schema.FirewallRule, *ref
 				return nil, violation("%q is no range", text)
 			}
 		}
-		rules, effective = append(rules, schema.FirewallRule(r)), effective+len(r.SourceIPs)
+		rules = append(rules, schema.FirewallRule(r))
+		effective += len(r.SourceIPs)
 	}
 	if len(rules) > 50 || effective > 500 {
 		return nil, violation("%d rules, in effect %d", len(rules), effective)
@@ -43,56 +44,56 @@ func rulesOf(requests []schema.FirewallRuleRequest) ([]schema.FirewallRule, *ref
 	return rules, nil
 }
 
-func (s *Server) createFirewall(r *http.Request) (any, *refusal) {
+func (s *Server) createFirewall(r *http.Request) (any, *apiError) {
 	request, malformed := decode[schema.FirewallCreateRequest](r)
-	labels, badLabels := labelsOf(request.Labels)
-	rules, badRules := rulesOf(request.Rules)
-	switch refused := cmp.Or(malformed, badLabels, badRules); {
-	case refused != nil:
-		return nil, refused
+	labels, badLabels := parseLabels(request.Labels)
+	rules, badRules := parseRules(request.Rules)
+	switch apiErr := cmp.Or(malformed, badLabels, badRules); {
+	case apiErr != nil:
+		return nil, apiErr
 	case request.Name == "" || len(request.Name) > 128:
 		return nil, violation("name %q", request.Name)
-	case slices.ContainsFunc(inOrder(s.Firewalls), func(f *schema.Firewall) bool { return f.Name == request.Name }):
-		return nil, taken()
+	case slices.ContainsFunc(sortedByID(s.Firewalls), func(f *schema.Firewall) bool { return f.Name == request.Name }):
+		return nil, nameTakenError()
 	}
 	f := &schema.Firewall{ID: s.NewID(), Name: request.Name, Labels: labels, Rules: rules}
 	s.Firewalls[f.ID] = f
-	return schema.FirewallCreateResponse{Firewall: *f, Actions: []schema.Action{s.begin("set_firewall_rules", f.ID, 1, nothing)}}, nil
+	return schema.FirewallCreateResponse{Firewall: *f, Actions: []schema.Action{s.startAction("set_firewall_rules", f.ID, 1, noEffect)}}, nil
 }
 
-func (s *Server) updateFirewall(r *http.Request) (any, *refusal) {
+func (s *Server) updateFirewall(r *http.Request) (any, *apiError) {
 	request, malformed := decode[schema.FirewallUpdateRequest](r)
-	labels, badLabels := labelsOf(request.Labels)
+	labels, badLabels := parseLabels(request.Labels)
 	f, missing := byID(r, s.Firewalls)
-	if refused := cmp.Or(malformed, badLabels, missing); refused != nil {
-		return nil, refused
+	if apiErr := cmp.Or(malformed, badLabels, missing); apiErr != nil {
+		return nil, apiErr
 	}
 	f.Labels = labels
 	return schema.FirewallUpdateResponse{Firewall: *f}, nil
 }
 
-func (s *Server) setRules(r *http.Request) (any, *refusal) {
+func (s *Server) setRules(r *http.Request) (any, *apiError) {
 	request, malformed := decode[schema.FirewallActionSetRulesRequest](r)
-	rules, badRules := rulesOf(request.Rules)
+	rules, badRules := parseRules(request.Rules)
 	f, missing := byID(r, s.Firewalls)
-	if refused := cmp.Or(malformed, badRules, missing); refused != nil {
-		return nil, refused
+	if apiErr := cmp.Or(malformed, badRules, missing); apiErr != nil {
+		return nil, apiErr
 	}
 	if request.Rules == nil {
 		return nil, violation("rules must be an array")
 	}
 	f.Rules = rules
-	return schema.FirewallActionSetRulesResponse{Actions: []schema.Action{s.begin("set_firewall_rules", f.ID, 1, nothing)}}, nil
+	return schema.FirewallActionSetRulesResponse{Actions: []schema.Action{s.startAction("set_firewall_rules", f.ID, 1, noEffect)}}, nil
 }
 
-func (s *Server) deleteFirewall(r *http.Request) (any, *refusal) {
-	f, refused := byID(r, s.Firewalls)
-	if refused != nil {
-		return nil, refused
+func (s *Server) deleteFirewall(r *http.Request) (any, *apiError) {
+	f, apiErr := byID(r, s.Firewalls)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	for _, server := range s.Servers {
 		if slices.ContainsFunc(server.PublicNet.Firewalls, func(applied schema.ServerFirewall) bool { return applied.ID == f.ID }) {
-			return nil, refuse(http.StatusUnprocessableEntity, hcloud.ErrorCodeResourceInUse, "firewall is still in use")
+			return nil, newAPIError(http.StatusUnprocessableEntity, hcloud.ErrorCodeResourceInUse, "firewall is still in use")
 		}
 	}
 	delete(s.Firewalls, f.ID)

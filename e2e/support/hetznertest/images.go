@@ -12,7 +12,7 @@ import (
 // maxSnapshots is a new project's limit (Hetzner Docs, "Backups/Snapshots").
 const maxSnapshots = 30
 
-// Snapshots counts the images that are not Hetzner's.
+// Snapshots returns the number of snapshots, the images that were created from servers.
 func (p *Project) Snapshots() int {
 	return len(slices.DeleteFunc(slices.Clone(p.Images), func(i schema.Image) bool { return i.Type != "snapshot" }))
 }
@@ -25,24 +25,25 @@ func (s *Server) imagesByID() map[int64]*schema.Image {
 	return all
 }
 
-// createImage makes a snapshot, which needs a disk as large as its server's. Each request makes another one.
-func (s *Server) createImage(r *http.Request) (any, *refusal) {
-	request, refused := decode[schema.ServerActionCreateImageRequest](r)
-	if refused != nil {
-		return nil, refused
+// createImage takes a snapshot of a server. The snapshot can boot only on a disk at least as large as that server's. The request is not
+// idempotent.
+func (s *Server) createImage(r *http.Request) (any, *apiError) {
+	request, apiErr := decode[schema.ServerActionCreateImageRequest](r)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	server, refused := s.idle(r)
-	if refused != nil {
-		return nil, refused
+	server, apiErr := s.idleServer(r)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	labels, refused := labelsOf(request.Labels)
+	labels, apiErr := parseLabels(request.Labels)
 	switch {
-	case refused != nil:
-		return nil, refused
+	case apiErr != nil:
+		return nil, apiErr
 	case request.Type == nil || *request.Type != "snapshot" || request.Description == nil:
 		return nil, violation("only snapshots with a description outlive their server and can be told apart")
 	case s.Snapshots() >= maxSnapshots:
-		return nil, refuse(http.StatusForbidden, hcloud.ErrorCodeResourceLimitExceeded, "snapshot limit reached")
+		return nil, newAPIError(http.StatusForbidden, hcloud.ErrorCodeResourceLimitExceeded, "snapshot limit reached")
 	}
 	t := s.Types[slices.IndexFunc(s.Types, func(t schema.ServerType) bool { return t.ID == server.ServerType.ID })]
 	image := schema.Image{
@@ -50,31 +51,32 @@ func (s *Server) createImage(r *http.Request) (any, *refusal) {
 		Architecture: t.Architecture, DiskSize: float32(t.Disk), CreatedFrom: &schema.ImageCreatedFrom{ID: server.ID, Name: server.Name},
 	}
 	s.Images = append(s.Images, image)
-	return schema.ServerActionCreateImageResponse{Image: image, Action: s.begin("create_image", server.ID, 2, func(*schema.Action) {
+	return schema.ServerActionCreateImageResponse{Image: image, Action: s.startAction("create_image", server.ID, 2, func(*schema.Action) {
 		made := s.imagesByID()[image.ID]
 		made.Status, made.ImageSize = "available", new(float32(1.4))
 	})}, nil
 }
 
-func (s *Server) getImage(r *http.Request) (any, *refusal) {
-	image, refused := byID(r, s.imagesByID())
-	if refused != nil {
-		return nil, refused
+func (s *Server) getImage(r *http.Request) (any, *apiError) {
+	image, apiErr := byID(r, s.imagesByID())
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	return schema.ImageGetResponse{Image: *image}, nil
 }
 
-func (s *Server) deleteImage(r *http.Request) (any, *refusal) {
-	image, refused := byID(r, s.imagesByID())
+func (s *Server) deleteImage(r *http.Request) (any, *apiError) {
+	image, apiErr := byID(r, s.imagesByID())
 	switch {
-	case refused != nil:
-		return nil, refused
+	case apiErr != nil:
+		return nil, apiErr
 	case image.Type != "snapshot":
 		return nil, violation("only snapshots can be deleted")
 	case image.Status == "creating":
-		return nil, refuse(http.StatusLocked, hcloud.ErrorCodeLocked, "another action is running")
+		return nil, newAPIError(http.StatusLocked, hcloud.ErrorCodeLocked, "another action is running")
 	}
 	id := image.ID
-	s.Images, s.deleted = slices.DeleteFunc(s.Images, func(i schema.Image) bool { return i.ID == id }), append(s.deleted, id)
+	s.Images = slices.DeleteFunc(s.Images, func(i schema.Image) bool { return i.ID == id })
+	s.deletedImages = append(s.deletedImages, id)
 	return nil, nil
 }

@@ -26,7 +26,7 @@ func buffered(r *http.Request) *http.Request {
 	return r
 }
 
-func decode[T any](r *http.Request) (request T, refused *refusal) {
+func decode[T any](r *http.Request) (request T, apiErr *apiError) {
 	d := json.NewDecoder(r.Body)
 	d.DisallowUnknownFields()
 	if err := d.Decode(&request); err != nil || r.Header.Get("Content-Type") != "application/json" {
@@ -35,8 +35,8 @@ func decode[T any](r *http.Request) (request T, refused *refusal) {
 	return request, nil
 }
 
-// labelsOf returns the labels of a request.
-func labelsOf(given *map[string]string) (map[string]string, *refusal) {
+// parseLabels validates and copies the labels of a request, which may be nil.
+func parseLabels(given *map[string]string) (map[string]string, *apiError) {
 	labels := map[string]string{}
 	for key, value := range *cmp.Or(given, &labels) {
 		if ok, err := hcloud.ValidateResourceLabels(map[string]any{key: value}); !ok || strings.HasPrefix(key, "hetzner.cloud/") {
@@ -47,29 +47,31 @@ func labelsOf(given *map[string]string) (map[string]string, *refusal) {
 	return labels, nil
 }
 
-// selected answers with a page of the items that the request's label selector matches. It knows the forms KEY and KEY=VALUE.
-func selected[T any](r *http.Request, all map[int64]*T, labels func(*T) map[string]string) (any, *refusal) {
-	items := inOrder(all)
+// listByLabel returns a page of the items that match the request's label selector. It supports the forms KEY and KEY=VALUE.
+func listByLabel[T any](r *http.Request, all map[int64]*T, labels func(*T) map[string]string) (any, *apiError) {
+	items := sortedByID(all)
 	if order := r.URL.Query().Get("sort"); order == "" {
-		slices.Reverse(items) // No order is promised.
+		slices.Reverse(items) // The API guarantees no order, so the client must not rely on one.
 	} else if order != "id:asc" {
 		return nil, violation("unknown order %q", order)
 	}
 	for term := range strings.FieldsFuncSeq(r.URL.Query().Get("label_selector"), func(c rune) bool { return c == ',' }) {
-		key, value, compares := strings.Cut(term, "=")
-		if _, refused := labelsOf(&map[string]string{key: value}); refused != nil {
-			return nil, refused
+		key, value, hasValue := strings.Cut(term, "=")
+		if _, apiErr := parseLabels(&map[string]string{key: value}); apiErr != nil {
+			return nil, apiErr
 		}
 		items = slices.DeleteFunc(items, func(item *T) bool {
-			has, ok := labels(item)[key]
-			return !ok || compares && has != value
+			actual, ok := labels(item)[key]
+			differs := hasValue && actual != value
+			return !ok || differs
 		})
 	}
-	return paged(r, items, "label_selector", "sort")
+	return paginate(r, items, "label_selector", "sort")
 }
 
-// paged answers with the requested page of a collection, which may have the given further parameters.
-func paged[T any](r *http.Request, items []T, parameters ...string) (any, *refusal) {
+// paginate returns the requested page of a collection. parameters lists the query parameters that are allowed besides page and
+// per_page.
+func paginate[T any](r *http.Request, items []T, parameters ...string) (any, *apiError) {
 	query := r.URL.Query()
 	for name := range query {
 		if name != "page" && name != "per_page" && !slices.Contains(parameters, name) {

@@ -21,19 +21,19 @@ const (
 	Token, ReadOnlyToken = "token-that-reads-and-writes", "token-that-only-reads"
 	// Region has the locations fsn1, nbg1 and hel1, and the project's one network.
 	Region = "eu-central"
-	// CallsPerHour is the size of the project's bucket, which gains one call a second.
+	// CallsPerHour is the project's rate limit: the size of a token bucket that gains one token a second.
 	CallsPerHour = 3600
 )
 
-// Config of a server.
+// Config configures a [Server].
 type Config struct {
-	// Boot is how long the creation of a server takes. Other actions take a fifth of it. Default: nothing takes time, and servers claim
-	// to be an hour old, so that a test in real time never waits.
+	// Boot is how long it takes to create and start a VM, which Hetzner calls a server. Most other actions take a fifth of that. If it
+	// is zero, actions finish immediately and servers claim to be an hour old, so that a test in real time never waits.
 	Boot time.Duration
-	// NetworkSize is how many servers a network takes. Default: 100, as at Hetzner.
+	// NetworkSize is how many servers fit in a network. Default: 100, as at Hetzner.
 	NetworkSize int
-	// RealGuests says that the test runs a guest for each server. A server that is asked to shut down then runs until the test sets its
-	// status. Default: it is off a moment later.
+	// RealGuests is set if the test boots a real guest for each server. After a shutdown request, a server then keeps running until the
+	// test sets its status. Otherwise it powers off a moment later.
 	RealGuests bool
 }
 
@@ -45,17 +45,17 @@ type Project struct {
 	Networks  []schema.Network
 	Types     []schema.ServerType
 	Images    []schema.Image
-	// PrimaryIPs counts those that exist.
+	// PrimaryIPs is the number of primary IPs that exist.
 	PrimaryIPs int
 	// Capacity and Quota bound the number of servers. Negative: no bound.
 	Capacity, Quota int
-	// FailCreation is the code with which the action of the next server's creation fails, or "".
+	// FailCreation, if set, is the error code with which the next create_server action fails.
 	FailCreation string
-	// Left is how many calls the project may make at once.
+	// Left is the number of tokens left in the rate limit's bucket.
 	Left float64
 	// Calls counts all requests, and Refused those beyond the rate limit.
 	Calls, Refused int
-	// Created holds the request of each server that was ever created, and Resets counts its resets, by ID.
+	// Created contains the request of each server that was ever created, and Resets counts its resets, by ID.
 	Created map[int64]schema.ServerCreateRequest
 	Resets  map[int64]int
 	// AskedToShutDown has the IDs of the servers whose power button was pressed since they last started.
@@ -75,7 +75,7 @@ func (p *Project) NewID() int64 {
 	return p.lastID
 }
 
-// Server serves one project. It is safe for concurrent use.
+// Server is an in-memory fake of the Hetzner Cloud API, with one project. It is safe for concurrent use.
 type Server struct {
 	config Config
 	mux    *http.ServeMux
@@ -84,17 +84,17 @@ type Server struct {
 	Project
 	refilled time.Time
 	actions  map[int64]*schema.Action
-	pending  []pending
-	// deleted are the IDs of former snapshots.
-	deleted []int64
+	pending  []pendingAction
+	// deletedImages are the IDs of former snapshots.
+	deletedImages []int64
 }
 
-// pending is a running action, which locks a server or volume.
-type pending struct {
-	action *schema.Action
-	locks  int64
-	ends   time.Time
-	effect func()
+// pendingAction is a running action, which locks a server or volume.
+type pendingAction struct {
+	action   *schema.Action
+	lockedID int64
+	ends     time.Time
+	effect   func()
 }
 
 // New returns a project with the network "main" (10.0.0.0/16), which has no routes, the SSH key "admin" and the placement group "apart".
@@ -105,8 +105,8 @@ func New(c Config) *Server {
 		Created: map[int64]schema.ServerCreateRequest{}, Resets: map[int64]int{}, Capacity: -1, Quota: -1, Left: CallsPerHour, lastID: 1000,
 		AskedToShutDown: map[int64]bool{}, balancers: map[int64]*Balancer{},
 	}}
-	s.stock()
-	for pattern, handle := range map[string]func(*http.Request) (any, *refusal){
+	s.fillCatalogue()
+	for pattern, handle := range map[string]func(*http.Request) (any, *apiError){
 		"GET /locations": s.listLocations, "GET /server_types": s.listTypes, "GET /images": s.listImages, "GET /networks": s.listNetworks,
 		"GET /ssh_keys": s.listKeys, "GET /placement_groups": s.listGroups, "GET /actions": s.listActions,
 		"GET /servers": s.listServers, "POST /servers": s.createServer, "DELETE /servers/{id}": s.deleteServer,
@@ -119,7 +119,7 @@ func New(c Config) *Server {
 		"DELETE /firewalls/{id}": s.deleteFirewall, "POST /firewalls/{id}/actions/set_rules": s.setRules,
 		"GET /load_balancers": s.listBalancers, "POST /load_balancers/{id}/actions/add_target": s.addTarget,
 		"POST /load_balancers/{id}/actions/remove_target": s.removeTarget,
-		"/": func(*http.Request) (any, *refusal) { return nil, violation("there is no such route") },
+		"/": func(*http.Request) (any, *apiError) { return nil, violation("there is no such route") },
 	} {
 		s.mux.HandleFunc(strings.Replace(pattern, " /", " /v1/", 1), func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, handle) })
 	}
@@ -128,13 +128,14 @@ func New(c Config) *Server {
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.mux.ServeHTTP(w, r) }
 
-// Do calls f with the current state, which it may change but not keep.
+// Do finishes the actions that are due, and calls f with the mutex held. f may modify the project but must not retain it.
 func (s *Server) Do(f func(*Project)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	s.Left, s.refilled = min(CallsPerHour, s.Left+now.Sub(s.refilled).Seconds()), now
-	s.pending = slices.DeleteFunc(s.pending, func(p pending) bool {
+	s.Left = min(CallsPerHour, s.Left+now.Sub(s.refilled).Seconds())
+	s.refilled = now
+	s.pending = slices.DeleteFunc(s.pending, func(p pendingAction) bool {
 		if now.Before(p.ends) {
 			return false
 		}
@@ -144,22 +145,22 @@ func (s *Server) Do(f func(*Project)) {
 	f(&s.Project)
 }
 
-func (s *Server) serve(w http.ResponseWriter, r *http.Request, handle func(*http.Request) (any, *refusal)) {
+func (s *Server) serve(w http.ResponseWriter, r *http.Request, handle func(*http.Request) (any, *apiError)) {
 	// Reading and writing may block, which must not happen under the lock.
 	r = buffered(r)
 	status, data := http.StatusOK, []byte(nil)
 	s.Do(func(*Project) {
 		var answer any
-		refused := s.admit(r, w.Header())
-		if refused == nil {
-			answer, refused = handle(r)
+		apiErr := s.admit(r, w.Header())
+		if apiErr == nil {
+			answer, apiErr = handle(r)
 		}
 		switch {
-		case refused != nil:
-			if refused.violates {
-				s.Violations = append(s.Violations, r.Method+" "+r.URL.Path+": "+refused.message)
+		case apiErr != nil:
+			if apiErr.isViolation {
+				s.Violations = append(s.Violations, r.Method+" "+r.URL.Path+": "+apiErr.message)
 			}
-			status, answer = refused.status, errorBody(refused.code, refused.message)
+			status, answer = apiErr.status, errorBody(apiErr.code, apiErr.message)
 		case answer == nil:
 			status = http.StatusNoContent
 			return
@@ -173,8 +174,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, handle func(*http
 	_, _ = w.Write(data) // The client may be gone.
 }
 
-// admit counts a call and checks its token.
-func (s *Server) admit(r *http.Request, h http.Header) *refusal {
+// admit applies the rate limit to a request and checks its API token.
+func (s *Server) admit(r *http.Request, h http.Header) *apiError {
 	s.Calls++
 	allowed := s.Left >= 1
 	if allowed {
@@ -186,16 +187,16 @@ func (s *Server) admit(r *http.Request, h http.Header) *refusal {
 	switch token := r.Header.Get("Authorization"); {
 	case !allowed:
 		s.Refused++
-		return refuse(http.StatusTooManyRequests, hcloud.ErrorCodeRateLimitExceeded, "limit of 3600 requests per hour reached")
+		return newAPIError(http.StatusTooManyRequests, hcloud.ErrorCodeRateLimitExceeded, "limit of 3600 requests per hour reached")
 	case token != "Bearer "+Token && token != "Bearer "+ReadOnlyToken:
-		return refuse(http.StatusUnauthorized, hcloud.ErrorCodeUnauthorized, "unable to authenticate")
+		return newAPIError(http.StatusUnauthorized, hcloud.ErrorCodeUnauthorized, "unable to authenticate")
 	case token != "Bearer "+Token && r.Method != http.MethodGet:
-		return refuse(http.StatusForbidden, hcloud.ErrorCodeForbidden, "the token is read-only")
+		return newAPIError(http.StatusForbidden, hcloud.ErrorCodeForbidden, "the token is read-only")
 	}
 	return nil
 }
 
-// Throttled answers as the API does to a call too many, which does not say how long to wait.
+// Throttled writes the API's response for an exceeded rate limit, which does not say how long to wait.
 func Throttled(w http.ResponseWriter, _ time.Duration) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusTooManyRequests)
@@ -206,35 +207,37 @@ func errorBody(code hcloud.ErrorCode, message string) schema.ErrorResponse {
 	return schema.ErrorResponse{Error: schema.Error{Code: string(code), Message: message, DetailsRaw: json.RawMessage("{}")}}
 }
 
-// refusal is an error of the API.
-type refusal struct {
-	status   int
-	code     hcloud.ErrorCode
-	message  string
-	violates bool
+// apiError is an error of the API.
+type apiError struct {
+	status      int
+	code        hcloud.ErrorCode
+	message     string
+	isViolation bool
 }
 
-func refuse(status int, code hcloud.ErrorCode, message string) *refusal {
-	return &refusal{status: status, code: code, message: message}
+func newAPIError(status int, code hcloud.ErrorCode, message string) *apiError {
+	return &apiError{status: status, code: code, message: message}
 }
 
-func violation(format string, args ...any) *refusal {
-	return &refusal{http.StatusUnprocessableEntity, hcloud.ErrorCodeInvalidInput, fmt.Sprintf(format, args...), true}
+// violation returns the error for a request that a correct client would never send. serve records it in Violations.
+func violation(format string, args ...any) *apiError {
+	return &apiError{http.StatusUnprocessableEntity, hcloud.ErrorCodeInvalidInput, fmt.Sprintf(format, args...), true}
 }
 
-func notFound(what string) *refusal {
-	return refuse(http.StatusNotFound, hcloud.ErrorCodeNotFound, what+" not found")
+func notFound(what string) *apiError {
+	return newAPIError(http.StatusNotFound, hcloud.ErrorCodeNotFound, what+" not found")
 }
 
-func taken() *refusal {
-	return refuse(http.StatusConflict, hcloud.ErrorCodeUniquenessError, "name is already used")
+func nameTakenError() *apiError {
+	return newAPIError(http.StatusConflict, hcloud.ErrorCodeUniquenessError, "name is already used")
 }
 
-// begin starts an action that takes a fifth of Config.Boot so many times, and returns its first state.
-func (s *Server) begin(command string, locks int64, fifths time.Duration, effect func(*schema.Action)) schema.Action {
+// startAction starts an asynchronous action that locks a resource, and returns the action's initial state. After Config.Boot*fifths/5,
+// the action finishes and effect is called.
+func (s *Server) startAction(command string, lockedID int64, fifths time.Duration, effect func(*schema.Action)) schema.Action {
 	a := &schema.Action{ID: s.NewID(), Command: command, Status: "running", Started: time.Now()}
 	s.actions[a.ID] = a
-	p := pending{a, locks, time.Now().Add(s.config.Boot * fifths / 5), func() { effect(a) }}
+	p := pendingAction{a, lockedID, time.Now().Add(s.config.Boot * fifths / 5), func() { effect(a) }}
 	if s.config.Boot == 0 {
 		p.finish()
 	} else {
@@ -243,22 +246,22 @@ func (s *Server) begin(command string, locks int64, fifths time.Duration, effect
 	return *a
 }
 
-func nothing(*schema.Action) {}
+func noEffect(*schema.Action) {}
 
-func (p pending) finish() {
+func (p pendingAction) finish() {
 	p.action.Status, p.action.Progress, p.action.Finished = "success", 100, &p.ends
 	p.effect()
 }
 
-// unlocked refuses a change of resources on which an action runs.
-func (s *Server) unlocked(ids ...int64) *refusal {
-	if slices.ContainsFunc(s.pending, func(p pending) bool { return slices.Contains(ids, p.locks) }) {
-		return refuse(http.StatusLocked, hcloud.ErrorCodeLocked, "another action is running")
+// checkUnlocked returns an error if an action is running on any of the resources.
+func (s *Server) checkUnlocked(ids ...int64) *apiError {
+	if slices.ContainsFunc(s.pending, func(p pendingAction) bool { return slices.Contains(ids, p.lockedID) }) {
+		return newAPIError(http.StatusLocked, hcloud.ErrorCodeLocked, "another action is running")
 	}
 	return nil
 }
 
-func (s *Server) listActions(r *http.Request) (any, *refusal) {
+func (s *Server) listActions(r *http.Request) (any, *apiError) {
 	ids := r.URL.Query()["id"]
 	if len(ids) == 0 || len(ids) > 25 {
 		return nil, violation("%d actions are asked for", len(ids))
@@ -273,7 +276,7 @@ func (s *Server) listActions(r *http.Request) (any, *refusal) {
 }
 
 // byID returns the item that the request's path names.
-func byID[T any](r *http.Request, all map[int64]*T) (*T, *refusal) {
+func byID[T any](r *http.Request, all map[int64]*T) (*T, *apiError) {
 	id, _ := strconv.ParseInt(r.PathValue("id"), 10, 64)
 	if all[id] == nil {
 		return nil, notFound("resource")
@@ -281,8 +284,7 @@ func byID[T any](r *http.Request, all map[int64]*T) (*T, *refusal) {
 	return all[id], nil
 }
 
-// inOrder returns items by ID.
-func inOrder[T any](all map[int64]*T) (items []*T) {
+func sortedByID[T any](all map[int64]*T) (items []*T) {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		items = append(items, all[id])
 	}

@@ -15,28 +15,28 @@ import (
 
 var hostName = regexp.MustCompile(`^[a-zA-Z0-9]([-a-zA-Z0-9]{0,61}[a-zA-Z0-9])?$`)
 
-func (s *Server) listServers(r *http.Request) (any, *refusal) {
-	return selected(r, s.Servers, func(v *schema.Server) map[string]string { return v.Labels })
+func (s *Server) listServers(r *http.Request) (any, *apiError) {
+	return listByLabel(r, s.Servers, func(v *schema.Server) map[string]string { return v.Labels })
 }
 
-func (s *Server) createServer(r *http.Request) (any, *refusal) {
-	request, refused := decode[schema.ServerCreateRequest](r)
-	if refused != nil {
-		return nil, refused
+func (s *Server) createServer(r *http.Request) (any, *apiError) {
+	request, apiErr := decode[schema.ServerCreateRequest](r)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	if request.Name == "" { // It is how a client asks whether it may write.
-		return nil, refuse(http.StatusUnprocessableEntity, hcloud.ErrorCodeInvalidInput, "invalid input in field 'name'")
+	if request.Name == "" { // Not a violation: a client sends this to test whether its token may write.
+		return nil, newAPIError(http.StatusUnprocessableEntity, hcloud.ErrorCodeInvalidInput, "invalid input in field 'name'")
 	}
 	request.PublicNet = cmp.Or(request.PublicNet, &schema.ServerCreatePublicNet{EnableIPv4: true, EnableIPv6: true})
 	server := &schema.Server{Name: request.Name, Status: "initializing", Created: time.Now(), PrivateNet: []schema.ServerPrivateNet{}}
-	if server.Labels, refused = labelsOf(request.Labels); refused != nil {
-		return nil, refused
+	if server.Labels, apiErr = parseLabels(request.Labels); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := s.choose(request, server); refused != nil {
-		return nil, refused
+	if apiErr := s.setTypeAndLocation(request, server); apiErr != nil {
+		return nil, apiErr
 	}
-	if refused := cmp.Or(s.checkParts(request, server.Location.Name), s.checkRoom(request)); refused != nil {
-		return nil, refused
+	if apiErr := cmp.Or(s.checkCreateRequest(request, server.Location.Name), s.checkQuotaAndCapacity(request)); apiErr != nil {
+		return nil, apiErr
 	}
 	server.ID = s.NewID()
 	if s.config.Boot == 0 {
@@ -54,7 +54,8 @@ func (s *Server) createServer(r *http.Request) (any, *refusal) {
 		server.PublicNet.Firewalls = append(server.PublicNet.Firewalls, schema.ServerFirewall{ID: f.Firewall, Status: "applied"})
 	}
 	for _, id := range request.Volumes {
-		s.Volumes[id].Server, server.Volumes = &server.ID, append(server.Volumes, id)
+		s.Volumes[id].Server = &server.ID
+		server.Volumes = append(server.Volumes, id)
 	}
 	s.Servers[server.ID], s.Created[server.ID] = server, request
 	answer := schema.ServerCreateResponse{Server: *server}
@@ -63,7 +64,7 @@ func (s *Server) createServer(r *http.Request) (any, *refusal) {
 	}
 	failure := s.FailCreation
 	s.FailCreation = ""
-	answer.Action = s.begin("create_server", server.ID, 4, func(a *schema.Action) {
+	answer.Action = s.startAction("create_server", server.ID, 4, func(a *schema.Action) {
 		server.Status = "off"
 		for _, id := range request.Networks {
 			server.PrivateNet = append(server.PrivateNet, schema.ServerPrivateNet{Network: id, IP: s.freeAddress(id)})
@@ -79,8 +80,8 @@ func (s *Server) createServer(r *http.Request) (any, *refusal) {
 	return answer, nil
 }
 
-// choose gives a new server its type and location.
-func (s *Server) choose(request schema.ServerCreateRequest, server *schema.Server) *refusal {
+// setTypeAndLocation sets a new server's type and location, and checks that they are compatible with each other and with the image.
+func (s *Server) setTypeAndLocation(request schema.ServerCreateRequest, server *schema.Server) *apiError {
 	t := slices.IndexFunc(s.Types, func(t schema.ServerType) bool {
 		return t.Name == request.ServerType.Name || t.ID == request.ServerType.ID
 	})
@@ -88,13 +89,15 @@ func (s *Server) choose(request schema.ServerCreateRequest, server *schema.Serve
 		return request.Location == l.Name || request.Location == fmt.Sprint(l.ID)
 	})
 	i := slices.IndexFunc(s.Images, func(i schema.Image) bool { return i.ID == request.Image.ID })
-	if slices.Contains(s.deleted, request.Image.ID) || i >= 0 && s.Images[i].Status != "available" {
-		return refuse(http.StatusUnprocessableEntity, hcloud.ErrorCodeInvalidInput, "image not found")
+	notReady := i >= 0 && s.Images[i].Status != "available"
+	if notReady || slices.Contains(s.deletedImages, request.Image.ID) {
+		return newAPIError(http.StatusUnprocessableEntity, hcloud.ErrorCodeInvalidInput, "image not found")
 	}
 	if t < 0 || l < 0 || i < 0 {
 		return violation("no such type, location or image")
 	}
-	// The API repeats all of the type and the image in each server, which would take most of the time of large tests.
+	// The real API embeds the whole type and image in each server. The fake does not, because that would dominate the time of large
+	// tests.
 	server.ServerType, server.Location = schema.ServerType{ID: s.Types[t].ID, Name: s.Types[t].Name}, locations[l]
 	site := slices.IndexFunc(s.Types[t].Locations, func(l schema.ServerTypeLocation) bool { return l.ID == server.Location.ID })
 	switch {
@@ -108,12 +111,12 @@ func (s *Server) choose(request schema.ServerCreateRequest, server *schema.Serve
 	return nil
 }
 
-func unavailable() *refusal {
-	return refuse(http.StatusPreconditionFailed, hcloud.ErrorCodeResourceUnavailable, "error during placement")
+func unavailable() *apiError {
+	return newAPIError(http.StatusPreconditionFailed, hcloud.ErrorCodeResourceUnavailable, "error during placement")
 }
 
-// checkParts checks a request's fields, and what it attaches.
-func (s *Server) checkParts(request schema.ServerCreateRequest, location string) *refusal {
+// checkCreateRequest validates a request's fields and the resources that it attaches to the server.
+func (s *Server) checkCreateRequest(request schema.ServerCreateRequest, location string) *apiError {
 	public := request.PublicNet.EnableIPv4 || request.PublicNet.EnableIPv6
 	switch {
 	case !hostName.MatchString(request.Name), len(request.UserData) > 32<<10:
@@ -129,18 +132,18 @@ func (s *Server) checkParts(request schema.ServerCreateRequest, location string)
 	}
 	for _, other := range s.Servers {
 		if other.Name == request.Name {
-			return taken()
+			return nameTakenError()
 		}
 	}
 	for _, id := range request.Volumes {
-		if refused := s.attachable(s.Volumes[id], location); refused != nil {
-			return refused
+		if apiErr := s.checkAttachable(s.Volumes[id], location); apiErr != nil {
+			return apiErr
 		}
 	}
 	return nil
 }
 
-func (s *Server) checkRoom(request schema.ServerCreateRequest) *refusal {
+func (s *Server) checkQuotaAndCapacity(request schema.ServerCreateRequest) *apiError {
 	full := s.Quota >= 0 && len(s.Servers) >= s.Quota
 	for _, id := range request.Networks {
 		if !slices.ContainsFunc(s.Networks, func(n schema.Network) bool { return n.ID == id }) {
@@ -150,14 +153,14 @@ func (s *Server) checkRoom(request schema.ServerCreateRequest) *refusal {
 	}
 	switch {
 	case full:
-		return refuse(http.StatusForbidden, hcloud.ErrorCodeResourceLimitExceeded, "server limit reached")
+		return newAPIError(http.StatusForbidden, hcloud.ErrorCodeResourceLimitExceeded, "server limit reached")
 	case s.Capacity >= 0 && len(s.Servers) >= s.Capacity:
 		return unavailable()
 	}
 	return nil
 }
 
-// freeAddress returns the lowest of a network's first subnet.
+// freeAddress returns the lowest unused address in a network's first subnet.
 func (s *Server) freeAddress(network int64) string {
 	used := map[string]bool{}
 	for _, server := range s.Servers {
@@ -173,35 +176,35 @@ func (s *Server) freeAddress(network int64) string {
 	return address.String()
 }
 
-// idle returns the request's server unless an action runs on it.
-func (s *Server) idle(r *http.Request) (*schema.Server, *refusal) {
-	server, refused := byID(r, s.Servers)
-	if refused != nil {
-		return nil, refused
+// idleServer returns the server that the request names, and an error if a running action has locked it.
+func (s *Server) idleServer(r *http.Request) (*schema.Server, *apiError) {
+	server, apiErr := byID(r, s.Servers)
+	if apiErr != nil {
+		return nil, apiErr
 	}
-	return server, s.unlocked(server.ID)
+	return server, s.checkUnlocked(server.ID)
 }
 
-func (s *Server) deleteServer(r *http.Request) (any, *refusal) {
-	server, refused := s.idle(r)
-	if refused != nil {
-		return nil, refused
+func (s *Server) deleteServer(r *http.Request) (any, *apiError) {
+	server, apiErr := s.idleServer(r)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	if server.Protection.Delete {
-		return nil, refuse(http.StatusLocked, hcloud.ErrorCodeProtected, "server deletion is protected")
+		return nil, newAPIError(http.StatusLocked, hcloud.ErrorCodeProtected, "server deletion is protected")
 	}
 	if server.Status == "running" {
 		s.PowerCuts++
 	}
 	server.Status = "deleting"
-	return schema.ServerDeleteResponse{Action: s.begin("delete_server", server.ID, 1, func(*schema.Action) { s.remove(server) })}, nil
+	return schema.ServerDeleteResponse{Action: s.startAction("delete_server", server.ID, 1, func(*schema.Action) { s.remove(server) })}, nil
 }
 
 // remove detaches a server's volumes, and deletes it with the primary IPs that were created for it.
 func (s *Server) remove(server *schema.Server) {
 	delete(s.Servers, server.ID)
 	for _, b := range s.balancers {
-		b.drop(server.ID)
+		b.removeServer(server.ID)
 	}
 	for _, id := range server.Volumes {
 		s.Volumes[id].Server = nil
@@ -213,47 +216,47 @@ func (s *Server) remove(server *schema.Server) {
 	}
 }
 
-func (s *Server) resetServer(r *http.Request) (any, *refusal) {
-	server, refused := s.idle(r)
-	if refused != nil {
-		return nil, refused
+func (s *Server) resetServer(r *http.Request) (any, *apiError) {
+	server, apiErr := s.idleServer(r)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	s.Resets[server.ID]++
-	return schema.ServerActionResetResponse{Action: s.begin("reset_server", server.ID, 1, nothing)}, nil
+	return schema.ServerActionResetResponse{Action: s.startAction("reset_server", server.ID, 1, noEffect)}, nil
 }
 
-func (s *Server) getServer(r *http.Request) (any, *refusal) {
-	server, refused := byID(r, s.Servers)
-	if refused != nil {
-		return nil, refused
+func (s *Server) getServer(r *http.Request) (any, *apiError) {
+	server, apiErr := byID(r, s.Servers)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	return schema.ServerGetResponse{Server: *server}, nil
 }
 
-// shutDown's action ends when the guest has been asked, well before it is off.
-func (s *Server) shutDown(r *http.Request) (any, *refusal) {
-	server, refused := s.idle(r)
-	if refused != nil {
-		return nil, refused
+// shutDown asks the guest to power off. The returned action finishes when the request is delivered, well before the server is off.
+func (s *Server) shutDown(r *http.Request) (any, *apiError) {
+	server, apiErr := s.idleServer(r)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	s.AskedToShutDown[server.ID] = true
-	s.begin("guest", 0, 4, func(*schema.Action) {
+	s.startAction("guest", 0, 4, func(*schema.Action) {
 		if server.Status == "running" && !s.config.RealGuests {
 			server.Status = "off"
 		}
 	})
-	return schema.ServerActionShutdownResponse{Action: s.begin("shutdown_server", server.ID, 1, nothing)}, nil
+	return schema.ServerActionShutdownResponse{Action: s.startAction("shutdown_server", server.ID, 1, noEffect)}, nil
 }
 
-func (s *Server) powerOn(r *http.Request) (any, *refusal) {
-	server, refused := s.idle(r)
-	if refused != nil {
-		return nil, refused
+func (s *Server) powerOn(r *http.Request) (any, *apiError) {
+	server, apiErr := s.idleServer(r)
+	if apiErr != nil {
+		return nil, apiErr
 	}
 	return schema.ServerActionPoweronResponse{Action: s.start(server, 1)}, nil
 }
 
 func (s *Server) start(server *schema.Server, fifths time.Duration) schema.Action {
 	delete(s.AskedToShutDown, server.ID)
-	return s.begin("start_server", server.ID, fifths, func(*schema.Action) { server.Status = "running" })
+	return s.startAction("start_server", server.ID, fifths, func(*schema.Action) { server.Status = "running" })
 }
