@@ -12,15 +12,16 @@ import (
 	"testing"
 )
 
-// Archive is a signed archive of Debian packages, one suite, in a directory: serve it, or name it as file:DIR.
+// Archive is a signed apt repository with one suite, stored in a directory. A test can serve it over HTTP, or use it as the source
+// file:DIR.
 type Archive struct {
 	testing.TB
-	// Dir is the archive, Key the armoured public key that it is signed with.
+	// Dir is the repository's directory. Key is the ASCII-armoured public key that verifies its signature.
 	Dir, Key string
 	// Suite is the name under which it is published.
-	Suite   string
-	home    string
-	indices map[string]*bytes.Buffer
+	Suite     string
+	gnupgHome string
+	indices   map[string]*bytes.Buffer
 }
 
 // Suite is the suite of a new Archive.
@@ -29,7 +30,7 @@ const Suite = "stable"
 // NewArchive returns an empty, unpublished archive. It needs gpg.
 func NewArchive(t testing.TB, dir string) *Archive {
 	t.Helper()
-	a := &Archive{TB: t, Dir: dir, Suite: Suite, home: t.TempDir(), indices: make(map[string]*bytes.Buffer)}
+	a := &Archive{TB: t, Dir: dir, Suite: Suite, gnupgHome: t.TempDir(), indices: make(map[string]*bytes.Buffer)}
 	a.run("gpg", "--batch", "--pinentry-mode", "loopback", "--passphrase", "", "--quick-gen-key", "test@example.org", "ed25519", "sign", "never")
 	t.Cleanup(func() { a.run("gpgconf", "--kill", "all") })
 	a.Key = a.run("gpg", "--batch", "--armor", "--export")
@@ -39,7 +40,7 @@ func NewArchive(t testing.TB, dir string) *Archive {
 func (a *Archive) run(name string, args ...string) string {
 	a.Helper()
 	cmd := exec.Command(name, args...)
-	cmd.Env = append(os.Environ(), "GNUPGHOME="+a.home)
+	cmd.Env = append(os.Environ(), "GNUPGHOME="+a.gnupgHome)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -49,12 +50,13 @@ func (a *Archive) run(name string, args ...string) string {
 	return string(out)
 }
 
-// Add builds a package in a component. Fields are extra lines for its control file; scripts are maintainer scripts by name.
-// A name that begins with a slash is the path of another executable file.
+// Add builds a package and adds it to a component. fields contains extra lines for its control file. scripts maps the names of
+// maintainer scripts to their text; a name that is an absolute path installs an executable file there instead.
 func (a *Archive) Add(component, name, version, fields string, scripts map[string]string) {
 	a.Helper()
 	tree := a.TempDir()
-	control := fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: test <test@example.org>\nDescription: of a test\n%s", name, version, fields)
+	control := fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: test <test@example.org>\nDescription: of a test\n%s",
+		name, version, fields)
 	files := map[string]string{"DEBIAN/control": control, "opt/" + name: version + "\n"}
 	for script, text := range scripts {
 		if filepath.IsAbs(script) {
@@ -94,8 +96,9 @@ func (a *Archive) Publish() {
 		a.write(filepath.Join(a.Dir, "dists", a.Suite, name), index.String())
 	}
 	release := filepath.Join(a.Dir, "dists", a.Suite, "Release")
-	a.write(release, fmt.Sprintf("Origin: Test\nSuite: %s\nCodename: %s\nDate: Mon, 01 Jan 2024 00:00:00 UTC\nArchitectures: %s\nComponents: %s\nSHA256:\n%s",
-		a.Suite, a.Suite, arch, strings.Join(components, " "), sums.String()))
+	a.write(release,
+		fmt.Sprintf("Origin: Test\nSuite: %s\nCodename: %s\nDate: Mon, 01 Jan 2024 00:00:00 UTC\nArchitectures: %s\nComponents: %s\nSHA256:\n%s",
+			a.Suite, a.Suite, arch, strings.Join(components, " "), sums.String()))
 	a.run("gpg", "--batch", "--yes", "--clearsign", "--output", filepath.Join(filepath.Dir(release), "InRelease"), release)
 }
 

@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// Commands answers commands from a script and records them. The zero value has an empty script.
+// Commands is a fake of host.Commands. It records each command, and returns the result that the test has registered with On. The zero
+// value has no results registered.
 type Commands struct {
 	mu    sync.Mutex
 	rules []rule
@@ -31,7 +32,8 @@ type rule struct {
 	answer func(Call) (host.Result, error)
 }
 
-// On answers commands whose line is prefix, or begins with it and a space. The newest matching rule wins.
+// On registers a function that produces the result of the commands whose line equals prefix, or begins with prefix and a space. The
+// newest matching rule wins.
 func (c *Commands) On(prefix string, answer func(Call) (host.Result, error)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,7 +50,7 @@ func (c *Commands) Fail(prefix string, exit int, stderr string) {
 	c.On(prefix, func(Call) (host.Result, error) { return host.Result{Exit: exit, Stderr: []byte(stderr)}, nil })
 }
 
-// Run implements host.Commands. A command that no rule matches cannot start.
+// Run implements host.Commands. It returns an error if no rule matches the command.
 func (c *Commands) Run(ctx context.Context, cmd host.Command) (host.Result, error) {
 	if err := ctx.Err(); err != nil {
 		return host.Result{}, err

@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// Debian returns a temporary machine without packages, sources or keys that runs this host's apt-get and dpkg. It needs root.
+// Debian returns a host that is a temporary chroot, with no packages, apt sources or keys. It runs the real apt-get and dpkg from an
+// overlay of this machine's /usr. It needs root.
 func Debian(t testing.TB) host.Host {
 	t.Helper()
 	dir := t.TempDir()
@@ -39,9 +40,12 @@ func Debian(t testing.TB) host.Host {
 	mount("tmpfs", dir, "tmpfs", "mode=755")
 	h := host.Host{Root: filepath.Join(dir, "root")}
 	h.Commands = chrooted(h.Root)
-	for _, sub := range []string{"upper", "work", "root/proc", "root/dev", "root/etc/apt/sources.list.d", "root/etc/apt/apt.conf.d", "root/etc/apt/preferences.d",
-		"root/etc/apt/trusted.gpg.d", "root/etc/alternatives", "root/var/lib/dpkg/info", "root/var/lib/dpkg/updates", "root/var/lib/dpkg/triggers", "root/var/lib/apt/lists/partial",
-		"root/var/cache/apt/archives/partial", "root/var/log/apt", "root/run", "root/tmp"} {
+	for _, sub := range []string{
+		"upper", "work", "root/proc", "root/dev", "root/etc/apt/sources.list.d", "root/etc/apt/apt.conf.d", "root/etc/apt/preferences.d",
+		"root/etc/apt/trusted.gpg.d", "root/etc/alternatives", "root/var/lib/dpkg/info", "root/var/lib/dpkg/updates",
+		"root/var/lib/dpkg/triggers", "root/var/lib/apt/lists/partial",
+		"root/var/cache/apt/archives/partial", "root/var/log/apt", "root/run", "root/tmp",
+	} {
 		if err := os.MkdirAll(filepath.Join(dir, sub), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +60,8 @@ func Debian(t testing.TB) host.Host {
 		}
 	}
 	for name, minor := range map[string]uint32{"null": 3, "zero": 5, "random": 8, "urandom": 9} {
-		if err := errors.Join(unix.Mknod(h.Root+"/dev/"+name, unix.S_IFCHR, int(unix.Mkdev(1, minor))), os.Chmod(h.Root+"/dev/"+name, 0o666)); err != nil {
+		if err := errors.Join(unix.Mknod(h.Root+"/dev/"+name, unix.S_IFCHR, int(unix.Mkdev(1, minor))),
+			os.Chmod(h.Root+"/dev/"+name, 0o666)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -69,7 +74,7 @@ func Debian(t testing.TB) host.Host {
 		Write(t, h, name, string(content))
 	}
 	Write(t, h, "/var/lib/dpkg/status", "")
-	awk, err := filepath.EvalSymlinks("/usr/bin/awk") // for apt-key; alternatives are links by way of /etc
+	awk, err := filepath.EvalSymlinks("/usr/bin/awk") // for apt-key; alternatives are symlinks that go through /etc
 	if err == nil {
 		err = os.Symlink(awk, h.Root+"/etc/alternatives/awk")
 	}

@@ -19,13 +19,13 @@ func New(t testing.TB) (host.Host, *Commands, *Units) {
 // Write creates a file and its parent directories below the host's root.
 func Write(t testing.TB, h host.Host, name, content string) {
 	t.Helper()
-	on := filepath.Join(h.Root, name)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(on), 0o755), os.WriteFile(on, []byte(content), 0o644)); err != nil {
+	path := filepath.Join(h.Root, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// EnableSELinux gives a host SELinux, and lets the programs that label files succeed.
+// EnableSELinux makes SELinux appear to be enforcing on the host, and makes the commands that label files succeed.
 func EnableSELinux(t testing.TB, h host.Host, c *Commands) {
 	t.Helper()
 	Write(t, h, "/sys/fs/selinux/enforce", "1")

@@ -11,7 +11,7 @@ import (
 const inNamespace = "PROVISIONR_TEST_NAMESPACE"
 
 // InNamespace reruns the test as root in a new network namespace. It returns true in that run, and false in the original one, which
-// should then return. Say what the test needs before this call, because a skip in the second run is not reported.
+// should then return. Check the test's prerequisites before this call, because a skip in the second run is not reported.
 func InNamespace(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(inNamespace) != "" {

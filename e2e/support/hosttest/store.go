@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/agent/stored"
 )
 
-// Store stands in for the files that the servers keep for package locks. Machines can only read it.
+// Store is an in-memory fake of the content-addressed store in which the servers keep the files of pools' locked package versions. Of
+// stored.Files it implements only Get, because machines can only read the store.
 type Store struct {
 	stored.Files
 	contents sync.Map

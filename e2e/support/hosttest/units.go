@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// Units is a service manager in memory. The zero value has no units.
+// Units is an in-memory fake of systemd that implements host.Units. The zero value has no units.
 type Units struct {
 	mu    sync.Mutex
 	units map[string]host.Detail
@@ -19,10 +19,10 @@ type Units struct {
 	log   []string
 }
 
-// Set makes a unit exist in that state.
+// Set creates or replaces a unit.
 func (u *Units) Set(name string, unit host.Unit) { u.SetDetail(name, host.Detail{Unit: unit}) }
 
-// SetDetail is Set with all that Inspect returns.
+// SetDetail is like Set, but also sets the details that Inspect returns.
 func (u *Units) SetDetail(name string, unit host.Detail) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -79,7 +79,7 @@ func (u *Units) Stop(_ context.Context, name string) error {
 	return u.change("stop", name, func(unit *host.Detail) { unit.Active, unit.Sub = "inactive", "dead" })
 }
 
-// StopAlone implements host.Units. These units pass no job on.
+// StopAlone implements host.Units. It is the same as Stop, because the fake never propagates a stop to other units.
 func (u *Units) StopAlone(ctx context.Context, name string) error { return u.Stop(ctx, name) }
 
 // Restart implements host.Units.
@@ -130,8 +130,12 @@ func (u *Units) DaemonReload(context.Context) error {
 
 func (u *Units) activate(unit *host.Detail) {
 	u.runs++
-	unit.Active, unit.Sub, unit.Result, unit.Invocation = "active", "running", "success", fmt.Sprint("run", u.runs)
-	unit.Since, unit.Restarts, unit.Exited, unit.Populated = time.Now(), 0, false, unit.Detached != ""
+	unit.Active, unit.Sub, unit.Result = "active", "running", "success"
+	unit.Invocation = fmt.Sprint("run", u.runs)
+	unit.Since = time.Now()
+	unit.Restarts = 0
+	unit.Exited = false
+	unit.Populated = unit.Detached != ""
 }
 
 func (u *Units) change(action, name string, f func(*host.Detail)) error {
