@@ -1,8 +1,8 @@
 // Package issuertest runs npm's oidc-provider, a certified OpenID Connect issuer, for tests. Version 8 is the last that runs on
 // the Node.js of Debian 12.
 //
-// Anybody can sign in without a password. The login ann is ann@example.com, bob+sre is bob@example.com in the group sre, and the
-// login unverified has an unverified address. Clients may redirect to /callback or /oidc/callback on any port of 127.0.0.1.
+// Anybody can sign in without a password. The login "ann" is ann@example.com, "bob+sre" is bob@example.com in the group sre, and
+// "unverified" has an unverified email address. Clients may redirect to /callback or /oidc/callback on any port of 127.0.0.1.
 package issuertest
 
 import (
@@ -38,7 +38,8 @@ func Start(t testing.TB) *Issuer {
 	need.Program(t, "npm", "node")
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, files))
-	install := exec.CommandContext(t.Context(), "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund", "--no-update-notifier")
+	install := exec.CommandContext(t.Context(), "npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund",
+		"--no-update-notifier")
 	install.Dir = dir
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("npm ci: %v\n%s", err, out)
