@@ -19,7 +19,8 @@ import (
 // ThisHost is the network namespace in which the test runs.
 const ThisHost = "/proc/thread-self/ns/net"
 
-// Lab serves one subnet until its test ends.
+// Lab is a simulated host that replaces the internet for the machines in one subnet. It serves DNS, NTP and a package mirror from its
+// own network namespace, until the test ends.
 type Lab struct {
 	t         testing.TB
 	address   string
@@ -29,7 +30,7 @@ type Lab struct {
 	records []dns.RR
 }
 
-// Address returns where the lab of a subnet serves. Machines need it only as their DNS server, and find the rest by name.
+// Address returns the lab's IP address in a subnet. Machines need it only as their DNS server, and find the other services by name.
 func Address(subnet porttest.Subnet) string { return subnet.Address(253) }
 
 // Start connects a lab to a bridge of the test. bridgeNamespace is the path of the network namespace that has the bridge.
@@ -38,8 +39,8 @@ func Start(t testing.TB, subnet porttest.Subnet, bridgeNamespace, bridge string)
 	l := &Lab{t: t, address: Address(subnet)}
 	l.createNamespace()
 	l.connect(bridgeNamespace, bridge)
-	t.Cleanup(l.serveNames())
-	t.Cleanup(l.serveTime())
+	t.Cleanup(l.serveDNS())
+	t.Cleanup(l.serveNTP())
 	t.Cleanup(l.serveMirror())
 	return l
 }
@@ -81,8 +82,8 @@ func listen[Socket any](l *Lab, open func(network, address string) (Socket, erro
 	return socket
 }
 
-// onOwnThread runs a function that changes its thread's network namespace, and then changes that back. The thread must not simply end,
-// because that would kill the child processes that it has started with Pdeathsig.
+// onOwnThread runs f on a locked OS thread, so that f can change the thread's network namespace, and then restores the namespace.
+// Letting the thread exit instead would kill any child processes that it has started with Pdeathsig.
 func onOwnThread(f func() error) error {
 	runtime.LockOSThread()
 	home, err := os.Open(ThisHost)

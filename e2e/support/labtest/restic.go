@@ -32,7 +32,7 @@ func Restic() http.Handler {
 					names = append(names, name)
 				}
 			}
-			_ = json.NewEncoder(w).Encode(names) // A client that gets no answer asks again.
+			_ = json.NewEncoder(w).Encode(names) // A client that gets no response retries.
 		case exists:
 			http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(content))
 		default:

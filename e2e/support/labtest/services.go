@@ -26,8 +26,9 @@ func (l *Lab) AddRecord(text string) {
 	l.records = dns.Dedup(append(l.records, record), nil)
 }
 
-// serveNames acts as the machines' upstream resolver. It knows only the lab's records, and asks no other server.
-func (l *Lab) serveNames() (stop func()) {
+// serveDNS acts as the upstream resolver of the test's machines, which have no internet access. It serves only the records from
+// AddRecord, and never forwards a query.
+func (l *Lab) serveDNS() (stop func()) {
 	udp, tcp := listen(l, net.ListenPacket, "udp4", "53"), listen(l, net.Listen, "tcp4", "53")
 	go dns.ActivateAndServe(nil, udp, dns.HandlerFunc(l.answer))
 	go dns.ActivateAndServe(tcp, nil, dns.HandlerFunc(l.answer))
@@ -52,11 +53,11 @@ func (l *Lab) answer(w dns.ResponseWriter, query *dns.Msg) {
 			reply.Answer = append(reply.Answer, record)
 		}
 	}
-	_ = w.WriteMsg(reply) // A client that gets no answer asks again.
+	_ = w.WriteMsg(reply) // A client that gets no response retries.
 }
 
-// serveTime serves this host's time under the names that Debian's chrony and systemd-timesyncd ask by default.
-func (l *Lab) serveTime() (stop func()) {
+// serveNTP serves this host's time under the names that Debian's chrony and systemd-timesyncd use by default.
+func (l *Lab) serveNTP() (stop func()) {
 	for n := range 4 {
 		l.AddRecord(fmt.Sprintf("%d.debian.pool.ntp.org. A %s", n, l.address))
 	}

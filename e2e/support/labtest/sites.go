@@ -10,7 +10,8 @@ import (
 	"os/exec"
 )
 
-// Serve publishes a name and serves a web site on a port of its own, so that [Lab.Silence] can take that site alone away.
+// Serve makes a web site available to the test's machines under a DNS name. Each site has its own port, so that [Lab.Silence] can make
+// a single site unreachable.
 func (l *Lab) Serve(name string, port int, site http.Handler) {
 	l.AddRecord(name + ". A " + l.address)
 	server := &http.Server{Handler: site}
@@ -18,7 +19,7 @@ func (l *Lab) Serve(name string, port int, site http.Handler) {
 	l.t.Cleanup(func() { server.Close() })
 }
 
-// Silence drops all packets to a TCP and UDP port of the lab, so that its clients wait until they give up.
+// Silence drops all TCP and UDP packets to a port, so that clients time out, until restore is called.
 func (l *Lab) Silence(port int) (restore func()) {
 	table := fmt.Sprint("table ip silence", port)
 	l.nft(fmt.Sprintf("%s { chain input { type filter hook input priority 0; meta l4proto { tcp, udp } th dport %d drop; }; }", table, port))
