@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Daemon has the storage pool "default", and the network "machines" on the bridge lab0.
+// Daemon is a running libvirtd. It has the storage pool "default", and the network "machines" on the bridge lab0.
 type Daemon struct {
 	// Socket is the read-write socket, and Images the directory of the storage pool.
 	Socket, Images string
@@ -23,8 +23,8 @@ type Daemon struct {
 	PID int
 }
 
-// Start runs libvirtd until the test ends. repository is the root of the source, and address that of the bridge, with a prefix length.
-// The network's DNS server asks resolver. If that is "", the network has no DNS server.
+// Start runs libvirtd until the test ends. repository is the root of the source tree, and address is the bridge's address in CIDR
+// notation. The network's DNS server forwards queries to resolver. If resolver is "", the network has no DNS server.
 func Start(t *testing.T, repository, address, resolver string) Daemon {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "libvirtd-") // The test's own directory may be too long for a socket.
