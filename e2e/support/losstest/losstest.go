@@ -1,4 +1,6 @@
-// Package losstest approves losses for tests that send commands to the state machine without a plan.
+// Package losstest helps tests that send commands directly to the state machine. The state machine allows a loss, such as removing or
+// replacing a machine, only with a permission, which normally comes from a plan that a user has approved. This package supplies such
+// permissions without a plan.
 package losstest
 
 import (
@@ -11,15 +13,18 @@ import (
 // spareSlots is how many slots a test may add to a pool while a change rolls out.
 const spareSlots = 20
 
-// Approved returns the command with the consent to every loss in the pools that it applies.
+// Approved adds to command the consent to remove or replace machines, and to leave disks behind, for every slot of the pools that the
+// command applies. It returns command.
 func Approved(s *state.Snapshot, command *raftlogv1.Command) *raftlogv1.Command {
 	if s.FeatureLevel() < state.LevelLosses {
 		return command
 	}
 	command.Consents = map[string]*provisionrv1.Consents{}
 	for _, o := range command.GetApplyObjects().GetObjects() {
-		name, consents := o.GetPool().GetMetadata().GetName(), &provisionrv1.Consents{}
-		for n := range max(o.GetPool().GetSpec().GetSize(), s.Pool(name).GetSpec().GetSize()) + spareSlots {
+		name := o.GetPool().GetMetadata().GetName()
+		size := max(o.GetPool().GetSpec().GetSize(), s.Pool(name).GetSpec().GetSize())
+		consents := &provisionrv1.Consents{}
+		for n := range size + spareSlots {
 			for _, kind := range []loss.Kind{loss.Remove, loss.Replace, loss.LeaveDisk} {
 				loss.Allow(consents, kind, provisionrv1.Permission_PERMISSION_PLAN, 0, n+1)
 			}
@@ -29,7 +34,7 @@ func Approved(s *state.Snapshot, command *raftlogv1.Command) *raftlogv1.Command 
 	return command
 }
 
-// Replace returns a person's request to replace a machine, which permits its deletion.
+// Replace returns the command for a user's request to replace a machine. The request itself permits the machine's deletion.
 func Replace(id string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{ReplaceMachine: &raftlogv1.ReplaceMachine{Id: id, Reason: "the test asks"}}}
 }
