@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-// maxIdle is how many connections a client keeps.
+// maxIdle is how many idle connections a client keeps.
 const maxIdle = 16
 
 // Network serves one handler. Make it with Serve and end it with Close.
@@ -32,7 +32,7 @@ func Serve(handler http.Handler) *Network {
 
 // Client returns a new client. Every address that it dials, with or without TLS, reaches the server.
 func (n *Network) Client() *http.Client {
-	return &http.Client{Transport: buffered{&http.Transport{DialContext: n.dial, DialTLSContext: n.dial, MaxIdleConnsPerHost: maxIdle}}}
+	return &http.Client{Transport: bufferingTransport{&http.Transport{DialContext: n.dial, DialTLSContext: n.dial, MaxIdleConnsPerHost: maxIdle}}}
 }
 
 // Close stops the server, closes its connections and waits for it.
@@ -73,11 +73,11 @@ func (l listener) Close() error {
 
 func (listener) Addr() net.Addr { return &net.UnixAddr{Name: "memory"} }
 
-// buffered copies request bodies. SDKs close theirs as soon as a response arrives. Over a pipe, that often happens before the transport has
-// read to the end, and it then drops the connection in the middle of the response.
-type buffered struct{ *http.Transport }
+// bufferingTransport copies request bodies. SDKs close theirs as soon as a response arrives. Over a pipe, that often happens
+// before the transport has read to the end, and it then drops the connection in the middle of the response.
+type bufferingTransport struct{ *http.Transport }
 
-func (w buffered) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w bufferingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.Body == nil {
 		return w.Transport.RoundTrip(r)
 	}

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 )
 
-// TestNetwork talks over two clients within a bubble, which ends only when nothing of the network is left.
+// Every URL reaches the handler. The synctest bubble also checks that Close leaves no goroutine behind.
 func TestNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) }))
@@ -20,7 +20,7 @@ func TestNetwork(t *testing.T) {
 				}
 				body, err := io.ReadAll(answer.Body)
 				if err != nil || string(body) != url {
-					t.Errorf("%q, %v", body, err)
+					t.Errorf("body = %q, %v; want %q", body, err, url)
 				}
 				if err := answer.Body.Close(); err != nil {
 					t.Error(err)
@@ -32,7 +32,7 @@ func TestNetwork(t *testing.T) {
 			t.Error(err)
 		}
 		if _, err := n.Client().Get("http://any.test/"); err == nil {
-			t.Error("it serves after its end")
+			t.Error("a request succeeded after Close, want an error")
 		}
 	})
 }
