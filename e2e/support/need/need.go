@@ -1,5 +1,5 @@
-// Package need lets a test say what it needs beyond Go and Debian's essential packages. A test that lacks something is skipped, and says
-// what it lacks. With CI=true in the environment it fails instead, so that CI cannot lose a test unnoticed.
+// Package need checks a test's prerequisites beyond Go and Debian's essential packages. If one is missing, the test is skipped with a
+// message that names it. With CI=true in the environment the test fails instead, so that CI cannot skip a test unnoticed.
 package need
 
 import (
@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Available ends the test unless err, the result of trying to use what it needs, is nil.
+// Available skips or fails the test if err is not nil. what names a prerequisite, and err is the result of trying to use it.
 func Available(t testing.TB, what string, err error) {
 	t.Helper()
 	if err == nil {
@@ -23,7 +23,7 @@ func Available(t testing.TB, what string, err error) {
 	}
 }
 
-// Program ends the test unless all the programs are on the PATH.
+// Program skips or fails the test unless all the programs are on the PATH.
 func Program(t testing.TB, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -32,7 +32,7 @@ func Program(t testing.TB, names ...string) {
 	}
 }
 
-// Command ends the test unless a command that tries what it needs succeeds.
+// Command runs a program that probes for the prerequisite named what, and skips or fails the test if the program fails.
 func Command(t testing.TB, what, program string, args ...string) {
 	t.Helper()
 	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
@@ -40,8 +40,8 @@ func Command(t testing.TB, what, program string, args ...string) {
 	}
 }
 
-// Root ends the test unless it runs as root. In a container even root may not mount or make namespaces, so a test that does should pass
-// the error of its attempt to Available instead.
+// Root skips or fails the test unless it runs as root. In a container, even root may be unable to mount or create namespaces, so a test
+// that needs those should try them and pass the error to Available instead.
 func Root(t testing.TB) {
 	t.Helper()
 	if uid := os.Geteuid(); uid != 0 {
@@ -49,7 +49,7 @@ func Root(t testing.TB) {
 	}
 }
 
-// UserNamespaces ends the test unless it can be root in a new user namespace with its own network and mounts.
+// UserNamespaces skips or fails the test unless it can be root in a new user namespace with its own network and mounts.
 func UserNamespaces(t testing.TB) {
 	t.Helper()
 	Command(t, "user namespaces", "unshare", "--map-root-user", "--net", "--mount", "true")

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// recorder notes how a test would have ended.
+// recorder is a testing.TB that records a skip or failure instead of ending the test.
 type recorder struct {
 	testing.TB
 	outcome string
