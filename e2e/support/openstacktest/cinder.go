@@ -7,46 +7,48 @@ import (
 	"strings"
 )
 
-// A Volume is one of Cinder's.
+// A Volume is a block storage volume in the fake of Cinder.
 type Volume struct {
 	ID, Name, Status, Zone string
 	// Size is in GiB.
 	Size     int
 	Metadata map[string]string
 	// Server is the ID of the server that has the volume, and Device is the name that Nova gave it there.
-	Server, Device string
-	// ends says that it is deleted with its server.
-	ends bool
+	Server, Device   string
+	deleteWithServer bool
 }
 
 func (c *Cloud) serveCinder() {
-	c.On("GET "+volume+"os-availability-zone", 200, func(*http.Request, Object) any { return zones(c.VolumeZones...) })
-	c.On("GET "+volume+"volumes/detail", 200, func(*http.Request, Object) any {
+	c.On("GET "+cinderPath+"os-availability-zone", 200, func(*http.Request, Object) any { return zones(c.VolumeZones...) })
+	c.On("GET "+cinderPath+"volumes/detail", 200, func(*http.Request, Object) any {
 		all := []Object{}
 		for _, id := range slices.Sorted(maps.Keys(c.Volumes)) {
-			all = append(all, c.look(c.Volumes[id]))
+			all = append(all, c.describeAndAdvance(c.Volumes[id]))
 		}
 		return Object{"volumes": all}
 	})
-	c.On("POST "+volume+"volumes", 202, c.createVolume)
+	c.On("POST "+cinderPath+"volumes", 202, c.createVolume)
 	for method, status := range map[string]int{"GET": 200, "PUT": 200, "DELETE": 202} {
-		c.On(method+" "+volume+"volumes/{id}", status, c.volume)
+		c.On(method+" "+cinderPath+"volumes/{id}", status, c.serveVolume)
 	}
-	c.On("POST "+volume+"volumes/{id}/action", 202, c.extend)
+	c.On("POST "+cinderPath+"volumes/{id}/action", 202, c.extend)
 }
 
-// look describes a volume, and lets what it is about to do happen.
-func (c *Cloud) look(v *Volume) Object {
-	told := Object{
+// describeAndAdvance returns a volume's description, and then advances a transitional status by one step. For example, a client that
+// polls a new volume sees "creating" once, and then "available".
+func (c *Cloud) describeAndAdvance(v *Volume) Object {
+	description := Object{
 		"id": v.ID, "name": v.Name, "status": v.Status, "size": v.Size, "availability_zone": v.Zone,
 		"metadata": maps.Clone(v.Metadata), "attachments": []Object{},
 	}
-	if v.Status == "in-use" || v.Status == "extending" && v.Server != "" {
-		told["attachments"] = []Object{{"server_id": v.Server, "volume_id": v.ID, "device": v.Device}}
+	extendingOnline := v.Status == "extending" && v.Server != ""
+	if v.Status == "in-use" || extendingOnline {
+		description["attachments"] = []Object{{"server_id": v.Server, "volume_id": v.ID, "device": v.Device}}
 	}
 	switch v.Status {
 	case "creating", "extending":
-		if v.Status = "available"; v.Server != "" {
+		v.Status = "available"
+		if v.Server != "" {
 			v.Status = "in-use"
 		}
 	case "reserved":
@@ -56,7 +58,7 @@ func (c *Cloud) look(v *Volume) Object {
 	case "deleting":
 		delete(c.Volumes, v.ID)
 	}
-	return told
+	return description
 }
 
 func (c *Cloud) createVolume(_ *http.Request, body Object) any {
@@ -78,7 +80,7 @@ func (c *Cloud) createVolume(_ *http.Request, body Object) any {
 	return Object{"volume": Object{"id": v.ID, "status": v.Status, "size": v.Size, "metadata": v.Metadata}}
 }
 
-func (c *Cloud) volume(r *http.Request, body Object) any {
+func (c *Cloud) serveVolume(r *http.Request, body Object) any {
 	v := c.Volumes[r.PathValue("id")]
 	switch {
 	case v == nil:
@@ -94,15 +96,17 @@ func (c *Cloud) volume(r *http.Request, body Object) any {
 			v.Metadata[key] = value.(string)
 		}
 	}
-	return Object{"volume": c.look(v)}
+	return Object{"volume": c.describeAndAdvance(v)}
 }
 
 func (c *Cloud) extend(r *http.Request, body Object) any {
-	v, to := c.Volumes[r.PathValue("id")], int(body["os-extend"].(Object)["new_size"].(float64))
+	v := c.Volumes[r.PathValue("id")]
+	newSize := int(body["os-extend"].(Object)["new_size"].(float64))
 	online := v.Status == "in-use" && r.Header.Get("OpenStack-API-Version") == "volume 3.42"
-	if v.Status != "available" && !online || to <= v.Size {
+	extendable := v.Status == "available" || online
+	if !extendable || newSize <= v.Size {
 		return Refusal{Status: 400, Message: "Invalid volume: it must be available and grow"}
 	}
-	v.Status, v.Size = "extending", to
+	v.Status, v.Size = "extending", newSize
 	return nil
 }

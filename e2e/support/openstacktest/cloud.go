@@ -1,7 +1,8 @@
-// Package openstacktest imitates as much of Keystone, Nova, Neutron, Cinder and Glance as machines with volumes and baked images need.
+// Package openstacktest is an in-memory fake of the parts of Keystone, Nova, Neutron, Cinder and Glance that are needed to run machines
+// with volumes and baked images.
 //
-// States are those of the services' API references. What takes time there is done here once it has been looked at. Most lists ignore
-// their filters, and security groups are stored but filter no packets.
+// The statuses follow the services' API references. Asynchronous work does not depend on time: it advances one step each time a client
+// reads the resource. Most lists ignore their filters, and security groups are stored but not enforced.
 package openstacktest
 
 import (
@@ -16,14 +17,14 @@ import (
 )
 
 // The paths of the services.
-const compute, network, volume = "/compute/v2.1/", "/network/v2.0/", "/volume/v3/p/"
+const novaPath, neutronPath, cinderPath = "/compute/v2.1/", "/network/v2.0/", "/volume/v3/p/"
 
 // A Cloud has one project. It is an [http.Handler], and an [http.RoundTripper] that needs no connection. Its fields may be read and
 // changed while no call is under way.
 type Cloud struct {
-	// Mux has the calls that the cloud answers.
+	// Mux routes the API's requests.
 	Mux *http.ServeMux
-	// Ports, Servers and Volumes are listed by their IDs, and FloatingIPs by their addresses.
+	// Ports, Servers and Volumes are keyed by their IDs, and FloatingIPs by their addresses.
 	Ports, FloatingIPs map[string]Object
 	Servers            map[string]*Server
 	Volumes            map[string]*Volume
@@ -35,15 +36,16 @@ type Cloud struct {
 	// NetworkName and Subnet describe the only network. Its gateway is the subnet's first address.
 	NetworkName string
 	Subnet      netip.Prefix
-	// Foreign makes the network another project's. With 1 its addresses cannot be chosen, and with 2 its subnets cannot either.
+	// Foreign, if not 0, makes the network belong to another project. With 1, a client may not choose a port's IP or MAC address. With
+	// 2, it may not choose the subnet either.
 	Foreign int
 	// VolumeZones are Cinder's zones. Nova's are az1 and az2.
 	VolumeZones []string
-	// AttachesAcrossZones lets a server have the volumes of another zone.
+	// AttachesAcrossZones allows a volume to be attached to a server in another zone.
 	AttachesAcrossZones bool
 	// VolumeCreated, if set, is called with each volume that is made through Cinder.
 	VolumeCreated func(Volume)
-	// ListImages, if set, replaces the answer to a list of images.
+	// ListImages, if set, produces the response to a request for the list of images.
 	ListImages func(visibility string) any
 
 	mu     sync.Mutex
@@ -52,18 +54,18 @@ type Cloud struct {
 	leased netip.Addr
 	// snapshots are the images that Nova has made, by ID.
 	snapshots map[string]Object
-	// cuts counts the servers that were deleted while they ran.
-	cuts int
+	// powerCuts counts the servers that were deleted while they ran.
+	powerCuts int
 	// After skip more calls, the next fail calls fail.
 	skip, fail int
-	// lose is the method of the next call whose answer is lost.
-	lose string
+	// loseMethod is the HTTP method of the next call whose response is lost.
+	loseMethod string
 }
 
 // An Object is a JSON object.
 type Object = map[string]any
 
-// A Refusal is the answer to a call that a service does not carry out. Only Neutron's have a Type.
+// A Refusal is an error response. Only Neutron's errors have a Type.
 type Refusal struct {
 	Status        int
 	Message, Type string
@@ -76,7 +78,7 @@ func New() *Cloud {
 		Volumes: map[string]*Volume{}, snapshots: map[string]Object{},
 		RuleQuota: 100, NetworkName: "net", Subnet: netip.MustParsePrefix("10.88.0.0/24"), VolumeZones: []string{"az1", "az2"},
 	}
-	c.On("POST /identity/v3/auth/tokens", 201, token)
+	c.On("POST /identity/v3/auth/tokens", 201, issueToken)
 	c.serveNova()
 	c.serveNeutron()
 	c.serveGroups()
@@ -85,15 +87,15 @@ func New() *Cloud {
 	return c
 }
 
-// On adds a call. Its answer is sent as JSON with the status, unless it is a [Refusal].
-func (c *Cloud) On(pattern string, status int, answer func(r *http.Request, body Object) any) {
+// On registers a handler for a pattern. Its result is sent as JSON with the given status, or as an error if it is a [Refusal].
+func (c *Cloud) On(pattern string, status int, handle func(r *http.Request, body Object) any) {
 	c.Mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		var body Object
-		_ = json.NewDecoder(r.Body).Decode(&body) // most have none
-		value := answer(r, body)
-		if no, ok := value.(Refusal); ok {
-			value = Object{"fault": Object{"code": no.Status, "message": no.Message, "type": no.Type}}
-			w.WriteHeader(no.Status)
+		_ = json.NewDecoder(r.Body).Decode(&body) // most requests have no body
+		value := handle(r, body)
+		if refusal, ok := value.(Refusal); ok {
+			value = Object{"fault": Object{"code": refusal.Status, "message": refusal.Message, "type": refusal.Type}}
+			w.WriteHeader(refusal.Status)
 		} else {
 			w.WriteHeader(status)
 		}
@@ -103,7 +105,7 @@ func (c *Cloud) On(pattern string, status int, answer func(r *http.Request, body
 	})
 }
 
-// Answers adds a path that always gives the same answer to GET.
+// Answers registers a fixed response to GET requests for a path.
 func (c *Cloud) Answers(path string, answer any) {
 	c.On("GET "+path, 200, func(*http.Request, Object) any { return answer })
 }
@@ -125,7 +127,7 @@ func (c *Cloud) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.Mux.ServeHTTP(w, r)
 }
 
-// RoundTrip answers in place of a connection.
+// RoundTrip implements [http.RoundTripper] by calling ServeHTTP directly.
 func (c *Cloud) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := r.Context().Err(); err != nil {
 		return nil, err
@@ -137,8 +139,8 @@ func (c *Cloud) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.ServeHTTP(w, r)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.Method == c.lose {
-		c.lose = ""
+	if r.Method == c.loseMethod {
+		c.loseMethod = ""
 		return nil, io.ErrUnexpectedEOF
 	}
 	response := w.Result()
@@ -152,13 +154,14 @@ func (c *Cloud) NewID(kind string) string {
 	return fmt.Sprintf("%s-%04d", kind, c.serial)
 }
 
-// newUUID returns an ID for what a guest sees, and so must have the real form. It too sorts after the earlier ones.
+// newUUID returns an ID for a resource that a guest can see, and that therefore needs a real UUID. Like those of NewID, the IDs are
+// ascending.
 func (c *Cloud) newUUID() string {
 	c.serial++
 	return fmt.Sprintf("%08x-55e6-4b7a-9c01-2d3e4f5a6b7c", c.serial)
 }
 
-func token(r *http.Request, _ Object) any {
+func issueToken(r *http.Request, _ Object) any {
 	var catalog []Object
 	for kind, path := range map[string]string{
 		"compute": "compute/v2.1", "network": "network", "image": "image", "volumev3": "volume/v3/p", "load-balancer": "balancer",

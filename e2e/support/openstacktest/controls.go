@@ -7,7 +7,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Fail lets skip calls pass, and answers the next calls with an internal error.
+// Fail lets the next skip calls succeed, and then fails the given number of calls with HTTP 500.
 func (c *Cloud) Fail(_ *testing.T, skip, calls int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -21,11 +21,12 @@ func (c *Cloud) WillFail() bool {
 	return c.fail > 0
 }
 
-// LoseResponse makes [Cloud.RoundTrip] carry out the next call with that HTTP method, and lose its answer.
+// LoseResponse makes [Cloud.RoundTrip] execute the next request with the given HTTP method, but return an error instead of the
+// response.
 func (c *Cloud) LoseResponse(method string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.lose = method
+	c.loseMethod = method
 }
 
 // Restarts counts the reboots of a machine's servers.
@@ -58,7 +59,7 @@ func (c *Cloud) PowerOff(_ *testing.T, _, machineID string) { c.SetStatus(machin
 func (c *Cloud) PowerCuts() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.cuts
+	return c.powerCuts
 }
 
 // Twin copies a kept disk with its metadata, and returns the copy's ID.
@@ -71,7 +72,7 @@ func (c *Cloud) Twin(_ *testing.T, _ string, of *provisionrv1.KeptDisk) string {
 	return twin.ID
 }
 
-// Snapshots maps the ID of each image that Nova has made to that of its server.
+// Snapshots maps the ID of each image that Nova has made to the ID of the server that it was made from.
 func (c *Cloud) Snapshots() map[string]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

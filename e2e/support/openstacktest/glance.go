@@ -16,16 +16,16 @@ func (c *Cloud) serveGlance() {
 		}
 		return c.listImages()
 	})
-	c.On("GET /image/v2/images/{id}", 200, c.image)
-	c.On("DELETE /image/v2/images/{id}", 204, c.image)
+	c.On("GET /image/v2/images/{id}", 200, c.serveImage)
+	c.On("DELETE /image/v2/images/{id}", 204, c.serveImage)
 }
 
-// baseImage has the properties that Nova copies into the snapshots of its servers.
+// baseImage returns the built-in Debian image. Nova copies its properties into the snapshots of servers that boot from it.
 func baseImage() Object {
 	return Object{"id": "img", "name": "debian-12-generic", "status": "active", "min_disk": 2, "os_distro": "debian", "os_version": "12"}
 }
 
-// listImages ignores filters, and lets each unfinished snapshot take its next step.
+// listImages lists all images, ignoring filters. Each call advances unfinished snapshots by one status.
 func (c *Cloud) listImages() any {
 	all := []Object{baseImage()}
 	for _, id := range slices.Sorted(maps.Keys(c.snapshots)) {
@@ -36,7 +36,7 @@ func (c *Cloud) listImages() any {
 	return Object{"images": all}
 }
 
-// createImage follows "Create Image (createImage Action)".
+// createImage starts a snapshot of a server (Nova's API reference, "Create Image (createImage Action)").
 func (c *Cloud) createImage(s *Server, wanted Object) any {
 	for _, i := range c.snapshots {
 		if i["instance_uuid"] == s.ID && i["status"] != "active" {
@@ -53,8 +53,8 @@ func (c *Cloud) createImage(s *Server, wanted Object) any {
 	return Object{"image_id": i["id"]}
 }
 
-// image gets or deletes one. As on Ceph, it cannot be deleted while a server's disk is a clone of it.
-func (c *Cloud) image(r *http.Request, _ Object) any {
+// serveImage gets or deletes an image. As with Ceph, an image cannot be deleted while a server's disk is a clone of it.
+func (c *Cloud) serveImage(r *http.Request, _ Object) any {
 	id := r.PathValue("id")
 	switch {
 	case id == "img" && r.Method == http.MethodGet:

@@ -9,21 +9,21 @@ import (
 const rulesKey = "security_group_rules"
 
 func (c *Cloud) serveGroups() {
-	c.On("GET "+network+"security-groups", 200, func(*http.Request, Object) any { return Object{"security_groups": c.Groups} })
-	c.On("POST "+network+"security-groups", 201, c.createGroup)
-	c.On("DELETE "+network+"security-groups/{id}", 204, func(r *http.Request, _ Object) any {
+	c.On("GET "+neutronPath+"security-groups", 200, func(*http.Request, Object) any { return Object{"security_groups": c.Groups} })
+	c.On("POST "+neutronPath+"security-groups", 201, c.createGroup)
+	c.On("DELETE "+neutronPath+"security-groups/{id}", 204, func(r *http.Request, _ Object) any {
 		c.Groups = slices.DeleteFunc(c.Groups, hasID(r.PathValue("id")))
 		return nil
 	})
-	c.On("POST "+network+"security-group-rules", 201, c.createRule)
-	c.On("DELETE "+network+"security-group-rules/{id}", 204, c.deleteRule)
+	c.On("POST "+neutronPath+"security-group-rules", 201, c.createRule)
+	c.On("DELETE "+neutronPath+"security-group-rules/{id}", 204, c.deleteRule)
 }
 
 func hasID(id any) func(Object) bool {
 	return func(o Object) bool { return o["id"] == id }
 }
 
-// createGroup follows "Create security group": a new group lets everything out.
+// createGroup creates a security group, which allows all egress by default (Neutron's API reference, "Create security group").
 func (c *Cloud) createGroup(_ *http.Request, body Object) any {
 	group := body["security_group"].(Object)
 	group["id"] = c.NewID("group")

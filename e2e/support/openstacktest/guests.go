@@ -9,7 +9,7 @@ import (
 // RootGiB is the size of the flavor's root disk.
 const RootGiB = 10
 
-// A Guest is what a hypervisor knows about a server.
+// A Guest describes a server of the fake to a hypervisor, for tests that boot a real virtual machine in its place.
 type Guest struct {
 	Server
 	MAC     string
@@ -18,12 +18,13 @@ type Guest struct {
 	Volumes []Volume
 }
 
-// Guests lets each server take the next step of its life, and returns those that still have their ports.
+// Guests advances each server's pending change of status, as a client's read would, and returns the servers that still have their
+// network port.
 func (c *Cloud) Guests() (all []Guest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.Servers {
-		c.server(s)
+		c.describeAndAdvanceServer(s)
 		port := c.Ports[s.Port]
 		if port["device_id"] != s.ID {
 			continue

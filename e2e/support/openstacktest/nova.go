@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// A Server is one of Nova's.
+// A Server is a virtual machine in the fake of Nova.
 type Server struct {
 	ID, Name, Status, Task, Zone string
 	Metadata                     map[string]string
@@ -22,24 +22,24 @@ type Server struct {
 }
 
 func (c *Cloud) serveNova() {
-	c.Answers(compute+"{$}", Object{"version": Object{"id": "v2.1", "status": "CURRENT", "version": "2.96", "min_version": "2.1"}})
-	c.Answers(compute+"flavors/detail", Object{"flavors": []Object{{"id": "small", "name": "small", "vcpus": 1, "ram": 1024, "disk": RootGiB}}})
-	c.Answers(compute+"os-availability-zone", zones("az1", "az2"))
-	c.On("POST "+compute+"servers", 202, c.createServer)
-	c.On("GET "+compute+"servers/detail", 200, c.listServers)
-	c.On("GET "+compute+"servers/{id}", 200, c.getServer)
-	c.On("DELETE "+compute+"servers/{id}", 204, func(r *http.Request, _ Object) any {
+	c.Answers(novaPath+"{$}", Object{"version": Object{"id": "v2.1", "status": "CURRENT", "version": "2.96", "min_version": "2.1"}})
+	c.Answers(novaPath+"flavors/detail", Object{"flavors": []Object{{"id": "small", "name": "small", "vcpus": 1, "ram": 1024, "disk": RootGiB}}})
+	c.Answers(novaPath+"os-availability-zone", zones("az1", "az2"))
+	c.On("POST "+novaPath+"servers", 202, c.createServer)
+	c.On("GET "+novaPath+"servers/detail", 200, c.listServers)
+	c.On("GET "+novaPath+"servers/{id}", 200, c.getServer)
+	c.On("DELETE "+novaPath+"servers/{id}", 204, func(r *http.Request, _ Object) any {
 		if s := c.Servers[r.PathValue("id")]; s != nil {
 			if s.Status == "ACTIVE" {
-				c.cuts++
+				c.powerCuts++
 			}
 			s.Task = "deleting"
 			return nil
 		}
 		return Refusal{Status: 404, Message: "Instance could not be found."}
 	})
-	c.On("POST "+compute+"servers/{id}/action", 202, c.action)
-	c.On("POST "+compute+"servers/{id}/os-volume_attachments", 200, c.attach)
+	c.On("POST "+novaPath+"servers/{id}/action", 202, c.action)
+	c.On("POST "+novaPath+"servers/{id}/os-volume_attachments", 200, c.attach)
 }
 
 func (c *Cloud) action(r *http.Request, body Object) any {
@@ -66,7 +66,7 @@ func (c *Cloud) action(r *http.Request, body Object) any {
 	return nil
 }
 
-// stop follows "Stop Server (os-stop Action)": the answer comes while the guest still runs.
+// stop begins to power the server off. Nova responds while the guest is still running (API reference, "Stop Server (os-stop Action)").
 func (s *Server) stop() any {
 	if s.Status != "ACTIVE" || s.Task != "" {
 		return Refusal{Status: 409, Message: "Cannot 'stop' instance while it is in this state"}
@@ -75,7 +75,7 @@ func (s *Server) stop() any {
 	return nil
 }
 
-// start is an action that Nova takes only in one status. The answer comes before the status changes.
+// start begins to power the server on, if its status begins with from. Nova responds before the status changes.
 func (s *Server) start(from string) any {
 	if !strings.HasPrefix(s.Status, from) || s.Task != "" {
 		return Refusal{Status: 409, Message: "Cannot 'start' instance while it is in this state"}
@@ -112,43 +112,44 @@ func (c *Cloud) createServer(_ *http.Request, body Object) any {
 	for _, one := range mapping {
 		if d := one.(Object); d["destination_type"] == "volume" {
 			v := &Volume{ID: c.newUUID(), Status: "in-use", Zone: s.Zone, Size: int(d["volume_size"].(float64))}
-			v.ends, _ = d["delete_on_termination"].(bool)
+			v.deleteWithServer, _ = d["delete_on_termination"].(bool)
 			if d["source_type"] == "blank" {
 				v.Name = s.ID + "-blank-vol"
 			} else {
 				s.devices = 0
 			}
-			c.plug(s, v)
+			c.assignDevice(s, v)
 			c.Volumes[v.ID] = v
 		}
 	}
 	return Object{"server": Object{"id": s.ID}}
 }
 
-func (c *Cloud) plug(s *Server, v *Volume) {
+func (c *Cloud) assignDevice(s *Server, v *Volume) {
 	v.Server, v.Device = s.ID, "/dev/vd"+string(rune('a'+s.devices))
 	s.devices++
 }
 
-// server describes a server, and lets the next step of its life happen.
-func (c *Cloud) server(s *Server) Object {
-	told := Object{
+// describeAndAdvanceServer returns a server's description, and then completes its pending build, power change or deletion. A client
+// that polls therefore sees each transitional status once.
+func (c *Cloud) describeAndAdvanceServer(s *Server) Object {
+	description := Object{
 		"id": s.ID, "name": s.Name, "status": s.Status,
 		"OS-EXT-STS:task_state": s.Task, "OS-EXT-AZ:availability_zone": s.Zone, "metadata": s.Metadata, "image": "",
 	}
 	if s.Image != "" {
-		told["image"] = Object{"id": s.Image}
+		description["image"] = Object{"id": s.Image}
 	}
 	if s.Status != "BUILD" {
-		told["OS-SRV-USG:launched_at"] = "2026-01-01T00:00:00.000000"
+		description["OS-SRV-USG:launched_at"] = "2026-01-01T00:00:00.000000"
 	}
 	attached := []Object{}
 	for _, id := range slices.Sorted(maps.Keys(c.Volumes)) {
 		if v := c.Volumes[id]; v.Server == s.ID {
-			attached = append(attached, Object{"id": id, "delete_on_termination": v.ends})
+			attached = append(attached, Object{"id": id, "delete_on_termination": v.deleteWithServer})
 		}
 	}
-	told["os-extended-volumes:volumes_attached"] = attached
+	description["os-extended-volumes:volumes_attached"] = attached
 	if s.Task == "powering-off" {
 		s.Status, s.Task = "SHUTOFF", ""
 	}
@@ -156,7 +157,7 @@ func (c *Cloud) server(s *Server) Object {
 		if s.Status == "BUILD" || s.Task == "powering-on" {
 			s.Status, s.Task = "ACTIVE", ""
 		}
-		return told
+		return description
 	}
 	delete(c.Servers, s.ID)
 	if port := c.Ports[s.Port]; port != nil {
@@ -165,30 +166,30 @@ func (c *Cloud) server(s *Server) Object {
 	for id, v := range c.Volumes {
 		if v.Server == s.ID {
 			v.Server, v.Status = "", "available"
-			if v.ends {
+			if v.deleteWithServer {
 				delete(c.Volumes, id)
 			}
 		}
 	}
-	return told
+	return description
 }
 
 func (c *Cloud) listServers(*http.Request, Object) any {
 	all := []Object{}
 	for _, id := range slices.Sorted(maps.Keys(c.Servers)) {
-		all = append(all, c.server(c.Servers[id]))
+		all = append(all, c.describeAndAdvanceServer(c.Servers[id]))
 	}
 	return Object{"servers": all}
 }
 
 func (c *Cloud) getServer(r *http.Request, _ Object) any {
 	if s := c.Servers[r.PathValue("id")]; s != nil {
-		return Object{"server": c.server(s)}
+		return Object{"server": c.describeAndAdvanceServer(s)}
 	}
 	return Refusal{Status: 404, Message: "Instance could not be found."}
 }
 
-// attach follows "Attach a volume to an instance": the volume is reserved when the answer comes.
+// attach begins to attach a volume, whose status is "reserved" when Nova responds (API reference, "Attach a volume to an instance").
 func (c *Cloud) attach(r *http.Request, body Object) any {
 	s, v := c.Servers[r.PathValue("id")], c.Volumes[body["volumeAttachment"].(Object)["volumeId"].(string)]
 	switch {
@@ -202,6 +203,6 @@ func (c *Cloud) attach(r *http.Request, body Object) any {
 		return Refusal{Status: 400, Message: "Invalid volume: Instance and volume are not in the same availability_zone"}
 	}
 	v.Status = "reserved"
-	c.plug(s, v)
+	c.assignDevice(s, v)
 	return Object{"volumeAttachment": Object{"id": v.ID, "volumeId": v.ID, "serverId": s.ID, "device": v.Device}}
 }
