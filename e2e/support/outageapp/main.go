@@ -1,4 +1,5 @@
-// Outageapp is the service of the tests of outages. With a pool's DNS name as its argument, it is that service's client instead.
+// Outageapp is the workload that runs on machines in the outage tests. Without arguments, it is an HTTP server. Given a pool's DNS
+// name, it is a client that calls all the pool's machines in a loop, and prints one line for each round.
 package main
 
 import (
@@ -14,8 +15,8 @@ import (
 	"time"
 )
 
-// answerTime is how long an answer takes, so that the client needs no pause between its calls.
-const answerTime = 50 * time.Millisecond
+// responseDelay slows down the server, so that the client needs no pause between its calls.
+const responseDelay = 50 * time.Millisecond
 
 func main() {
 	if len(os.Args) == 1 {
@@ -25,13 +26,13 @@ func main() {
 		answers, err := callAll(os.Args[1])
 		if err != nil {
 			answers = "failed: " + err.Error()
-			time.Sleep(answerTime)
+			time.Sleep(responseDelay)
 		}
 		fmt.Println(answers)
 	}
 }
 
-// serve gives an answer that is unique to this process, so that clients notice a restart.
+// serve responds to every request with a text that is unique to this process, so that clients notice a restart.
 func serve() error {
 	name, err := os.Hostname()
 	if err != nil {
@@ -39,7 +40,7 @@ func serve() error {
 	}
 	answer := name + " " + rand.Text()
 	return http.ListenAndServe(":8080", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		time.Sleep(answerTime)
+		time.Sleep(responseDelay)
 		fmt.Fprint(w, answer)
 	}))
 }
