@@ -1,5 +1,7 @@
-// Outageplugin is a provider plugin for tests: a cloud whose API can fail while its machines go on. The machines are those of the provider
-// local. The setting data is the server's data directory, and the API is down while the file exists that the setting downWhile names.
+// Outageplugin is a provider plugin for tests. It simulates a cloud whose API fails while its machines keep running. The machines come
+// from the "local" provider.
+//
+// It has two settings. "data" is the server's data directory. "downWhile" is a path: the API is down while that file exists.
 package main
 
 import (
@@ -33,7 +35,8 @@ func open(c plugin.Config) (provider.Provider, error) {
 	return cloud{machines, machines, c.Settings["downWhile"]}, nil
 }
 
-// cloud fails only the calls that a resting pool needs. A restart or termination would succeed, so that a test notices it.
+// cloud wraps a provider. During an outage it fails only the calls that an idle pool makes. A restart or termination would succeed, so
+// that the test notices if the server wrongly requests one.
 type cloud struct {
 	provider.Provider
 	provider.Starter
