@@ -1,4 +1,5 @@
-// Package plugintest starts a plugin's real program as a server does, so that its own module can run the conformance suite against it.
+// Package plugintest runs a provider plugin's executable in the same way as a Provisionr server does. A plugin's author can use it to
+// run the conformance suite, package providertest, from the plugin's own module.
 package plugintest
 
 import (
@@ -24,8 +25,8 @@ func Build(t *testing.T, pkg string) string {
 	return path
 }
 
-// New returns a function for providertest.Config.New. Each of its calls starts the program with the settings, until the end of that
-// test. The plugin's output goes to the test's.
+// New returns a function for providertest.Config.New. Each call of that function starts the plugin with the given settings, and stops
+// it when the test ends. The plugin logs to the test's output.
 func New(path string, settings map[string]string) func(t *testing.T, cluster string) provider.Provider {
 	return func(t *testing.T, cluster string) provider.Provider {
 		t.Helper()
