@@ -12,10 +12,11 @@ import (
 // The range lies below 32768, where Linux's ephemeral ports begin (ip_local_port_range in ip(7)), with room for offsets.
 const first, count = 11000, 16000
 
-// Reserve returns a loopback port that is free for TCP and UDP. So are the ports at the given offsets from it.
+// Reserve returns a loopback port that is free for TCP and UDP, and reserves it until the test ends. It does the same for the ports at
+// the given offsets from it.
 func Reserve(t testing.TB, offsets ...int) uint16 {
 	t.Helper()
-	taken := func(port int) bool { return !lock(t, fmt.Sprint("port-", port)) || !free(port) }
+	taken := func(port int) bool { return !lock(t, fmt.Sprint("port-", port)) || !isFree(port) }
 	start := rand.IntN(count)
 	for i := range count {
 		port := first + (start+i)%count
@@ -27,7 +28,8 @@ func Reserve(t testing.TB, offsets ...int) uint16 {
 	return 0
 }
 
-// lock takes a name until the test ends. An abstract socket is a lock that ends with its process.
+// lock tries to lock a name across all processes until the test ends, and reports whether it succeeded. It uses an abstract Unix
+// socket, which the kernel releases if the process dies.
 func lock(t testing.TB, name string) bool {
 	socket, err := net.Listen("unix", "@provisionr-test-"+name)
 	if err == nil {
@@ -36,8 +38,8 @@ func lock(t testing.TB, name string) bool {
 	return err == nil
 }
 
-func free(port int) bool {
-	// A child that is forked meanwhile would hold the probes' sockets until it executes.
+func isFree(port int) bool {
+	// Block forks, because a child would keep these sockets open until it calls exec.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	address := fmt.Sprintf("127.0.0.1:%d", port)
