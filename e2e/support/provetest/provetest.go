@@ -1,4 +1,5 @@
-// Package provetest gives proofs a machine in a temporary directory, and a network in memory.
+// Package provetest is a fixture for testing the agent's proofs, the checks that a machine matches its desired state. It fakes the
+// machine with a temporary directory, and the network in memory.
 package provetest
 
 import (
@@ -46,36 +47,37 @@ func State() *desired.State {
 	}
 }
 
-// World is all that a prover can reach. Tests spoil it.
+// World is a prover together with the fake files, DNS, ports, clocks and interfaces that it inspects. A test changes the fields to make
+// a proof fail.
 type World struct {
 	*prove.Prover
 	Root string
-	// DNS overrides the right answers, by "SERVER NAME".
+	// DNS overrides the correct DNS answers. A key is "SERVER NAME".
 	DNS        map[string]Answer
 	Hosts      map[string][]netip.Addr
 	Ports      map[string]Port
 	Clocks     map[string]ntp.Answer
 	Run        *converge.Run
 	Interfaces []prove.Link
-	// Lost has the pings that are not answered.
+	// Lost maps an address to the error that pinging it returns.
 	Lost map[netip.Addr]error
-	// PathMTU is the size above which all are lost, unless it is 0.
+	// PathMTU, if not 0, is the size above which all pings are lost.
 	PathMTU int
 }
 
-// Answer is what a DNS server says.
+// Answer is the result of a DNS query.
 type Answer struct {
 	Data []string
 	Err  error
 }
 
-// Port says Line to who connects, or fails.
+// Port is a fake TCP port. It sends Line to each client, unless Err is set, which makes connecting fail.
 type Port struct {
 	Line string
 	Err  error
 }
 
-// New returns a world in which the proofs of every machine hold for [State].
+// New returns a healthy World, in which the proofs that apply to every machine pass for [State].
 func New(t testing.TB, proofs ...prove.Proof) *World {
 	h, _, _ := hosttest.New(t)
 	w := &World{
@@ -88,8 +90,10 @@ func New(t testing.TB, proofs ...prove.Proof) *World {
 			{Name: "lo", Up: true, MTU: 65536, Addresses: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/8")}},
 			{Name: "host0", Up: true, MTU: 1500, Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.1/24")}},
 		},
-		Lost:   map[netip.Addr]error{},
-		Clocks: map[string]ntp.Answer{"10.0.0.254": {Offset: 3 * time.Millisecond, RTT: time.Millisecond}, "10.0.0.253": {Offset: -2 * time.Millisecond}},
+		Lost: map[netip.Addr]error{},
+		Clocks: map[string]ntp.Answer{
+			"10.0.0.254": {Offset: 3 * time.Millisecond, RTT: time.Millisecond}, "10.0.0.253": {Offset: -2 * time.Millisecond},
+		},
 		Run: &converge.Run{Outcomes: []converge.Outcome{
 			{Resource: "package/all"}, {Resource: "file//etc/motd", Diff: "was repaired", Changed: true}, {Resource: "user/ada"},
 			{Resource: "hosts/hostname"}, {Resource: "firewall/nftables"}, {Resource: "service/zk.service"},
@@ -104,7 +108,11 @@ func New(t testing.TB, proofs ...prove.Proof) *World {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.Exchange, p.Lookup, p.Reversed, p.Dial, p.Time = w.ask, w.resolve, w.names, w.ConnectTo, w.clockOf
+	p.Exchange = w.queryDNS
+	p.Lookup = w.resolve
+	p.Reversed = w.reverseLookup
+	p.Dial = w.ConnectTo
+	p.Time = w.clockOf
 	p.Links = func() ([]prove.Link, error) { return w.Interfaces, nil }
 	p.Ping = func(_ context.Context, a netip.Addr, size int) error {
 		if w.PathMTU > 0 && size > w.PathMTU {
@@ -119,13 +127,13 @@ func New(t testing.TB, proofs ...prove.Proof) *World {
 // Write creates a file on the machine.
 func (w *World) Write(t testing.TB, name, content string) {
 	t.Helper()
-	on := filepath.Join(w.Root, name)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(on), 0o755), os.WriteFile(on, []byte(content), 0o644)); err != nil {
+	path := filepath.Join(w.Root, name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (w *World) ask(_ context.Context, server, name string, _ uint16) ([]string, error) {
+func (w *World) queryDNS(_ context.Context, server, name string, _ uint16) ([]string, error) {
 	name = strings.TrimSuffix(name, ".")
 	if a, ok := w.DNS[server+" "+name]; ok {
 		return a.Data, a.Err
@@ -147,21 +155,21 @@ func (w *World) resolve(ctx context.Context, name string) ([]netip.Addr, error) 
 	if a, ok := w.Hosts[name]; ok {
 		return a, nil
 	}
-	data, err := w.ask(ctx, "", name, 0)
+	data, err := w.queryDNS(ctx, "", name, 0)
 	if err != nil {
 		return nil, &net.DNSError{IsNotFound: true}
 	}
 	return []netip.Addr{netip.MustParseAddr(data[0])}, nil
 }
 
-// names answers as /etc/hosts does for the machine's own address, and as DNS for others.
-func (w *World) names(ctx context.Context, address string) ([]string, error) {
+// reverseLookup returns the names of an address: from DNS, and for the machine's own address also the short name in /etc/hosts.
+func (w *World) reverseLookup(ctx context.Context, address string) ([]string, error) {
 	if a, ok := w.DNS["programs "+address]; ok {
 		return a.Data, a.Err
 	}
 	octets := strings.Split(address, ".")
 	slices.Reverse(octets)
-	names, err := w.ask(ctx, "", strings.Join(octets, ".")+".in-addr.arpa", 0)
+	names, err := w.queryDNS(ctx, "", strings.Join(octets, ".")+".in-addr.arpa", 0)
 	if err == nil && address == "10.0.0.1" {
 		names = append(names, "zk-1")
 	}
