@@ -7,7 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// address returns an address of the network that this run has not used, and the prefix length.
+// address returns an address in the network that this run of the suite has not used yet, and the network's prefix length.
 func (r *run) address(t *testing.T, spec *provisionrv1.NetworkSpec) (string, uint32) {
 	t.Helper()
 	cidr, err := netip.ParsePrefix(spec.GetCidr())
@@ -16,7 +16,7 @@ func (r *run) address(t *testing.T, spec *provisionrv1.NetworkSpec) (string, uin
 	}
 	// The first addresses are the network's own and the gateway's.
 	a := cidr.Masked().Addr().Next().Next()
-	for range r.made {
+	for range r.requestCount {
 		a = a.Next()
 	}
 	if !cidr.Contains(a) {

@@ -15,15 +15,17 @@ import (
 
 // Balancer describes a cloud's load balancers to [RunBalancer].
 type Balancer struct {
-	// Group exists, and has no targets. With an x after its name, it does not exist.
+	// Group is an existing target group without targets. There must be no group with the same name followed by "x".
 	Group *provisionrv1.LoadBalancer
-	// Unusable are groups that no machine can join, by a part of the remedy that the error must name.
+	// Unusable contains groups that no machine can join. Each key is a part of the advice that the provider's error must contain.
 	Unusable map[string]*provisionrv1.LoadBalancer
 	// StaysToDrain says that a draining machine must stay listed, because removing it may cut its connections.
 	StaysToDrain bool
-	// Serving counts the targets that get new requests if they are healthy, without the provider's code.
+	// Serving returns the number of targets that would get new requests if they were healthy. It must query the cloud directly, not the
+	// provider.
 	Serving func() int
-	// Check sets the result of a machine's health checks. Before that it has none. If Check is nil, all targets are healthy at once.
+	// Check sets the result of a machine's health checks, which have no result until then. If Check is nil, all targets are healthy
+	// immediately.
 	Check func(machine *provisionrv1.BalancerTarget, healthy bool)
 }
 
@@ -38,8 +40,8 @@ const (
 	unlistedTarget  = provisionrv1.Membership_STATE_UNSPECIFIED
 )
 
-// balancing is a run with a group.
-type balancing struct {
+// balancerTest is the state of [RunBalancer].
+type balancerTest struct {
 	*run
 	Balancer
 	t   *testing.T
@@ -51,25 +53,25 @@ type balancing struct {
 func RunBalancer(t *testing.T, c Config, balancer Balancer) {
 	r := newRun(c)
 	p := r.New(t, r.cluster)
-	b := balancing{run: r, Balancer: balancer, t: t, p: p, api: provider.BalancerOf(p)}
-	b.checksGroups()
-	one, bystander := b.machine(), b.machine()
+	b := balancerTest{run: r, Balancer: balancer, t: t, p: p, api: provider.BalancerOf(p)}
+	b.testInvalidGroups()
+	one, bystander := b.launchMachine(), b.launchMachine()
 	b.join(one)
 	b.join(bystander)
-	b.reportsHealth(one, bystander)
-	b.drainsAndReturns(one)
-	b.leavesWhenGone(one)
-	b.sparesNextOwner(one)
-	b.becomes(bystander, healthyTarget)
+	b.testHealthReport(one, bystander)
+	b.testDrainAndRejoin(one)
+	b.testRemoveTerminated(one)
+	b.testReusedAddress(one)
+	b.awaitState(bystander, healthyTarget)
 }
 
-func (b balancing) checksGroups() {
+func (b balancerTest) testInvalidGroups() {
 	if report := b.report(); len(report.GetTargets()) > 0 {
-		b.t.Errorf("got %v without machines", report)
+		b.t.Errorf("got %v without machines, want no targets", report)
 	}
 	refuses := func(group *provisionrv1.LoadBalancer, kind provider.ErrorKind, remedy string) {
 		_, err := b.api.Targets(b.t.Context(), group, nil)
-		if !wants(b.t, "Targets of "+group.String(), err, kind) {
+		if !wantErrorKind(b.t, "Targets of "+group.String(), err, kind) {
 			return
 		}
 		if !strings.Contains(err.Error(), group.GetName()) || !strings.Contains(err.Error(), remedy) {
@@ -84,22 +86,22 @@ func (b balancing) checksGroups() {
 	}
 }
 
-func (b balancing) join(m *provisionrv1.BalancerTarget) {
+func (b balancerTest) join(m *provisionrv1.BalancerTarget) {
 	before := b.Serving()
 	b.change(m, drainTarget)
-	b.becomes(m, unlistedTarget)
+	b.awaitState(m, unlistedTarget)
 	b.change(m, addTarget)
-	b.serves(before + 1)
+	b.awaitServing(before + 1)
 	if b.Check != nil {
-		b.becomes(m, unhealthyTarget)
+		b.awaitState(m, unhealthyTarget)
 		b.Check(m, true)
 	}
-	b.becomes(m, healthyTarget)
+	b.awaitState(m, healthyTarget)
 }
 
-func (b balancing) reportsHealth(m, other *provisionrv1.BalancerTarget) {
+func (b balancerTest) testHealthReport(m, other *provisionrv1.BalancerTarget) {
 	if report := b.report(m); len(report.GetTargets()) != 1 {
-		b.t.Errorf("got %v for one machine", report)
+		b.t.Errorf("got %v for one machine, want one target", report)
 	}
 	if b.Check == nil {
 		return
@@ -116,47 +118,48 @@ func (b balancing) reportsHealth(m, other *provisionrv1.BalancerTarget) {
 	b.Check(m, true)
 }
 
-func (b balancing) drainsAndReturns(m *provisionrv1.BalancerTarget) {
+func (b balancerTest) testDrainAndRejoin(m *provisionrv1.BalancerTarget) {
 	for _, removed := range []bool{false, true} {
 		b.change(m, drainTarget)
-		b.serves(1)
-		b.becomes(m, drainingTarget, unlistedTarget)
+		b.awaitServing(1)
+		b.awaitState(m, drainingTarget, unlistedTarget)
 		if b.StaysToDrain {
-			b.becomes(m, drainingTarget)
+			b.awaitState(m, drainingTarget)
 		}
 		if removed {
 			b.remove(m)
 		}
 		b.change(m, addTarget)
-		b.serves(2)
-		b.becomes(m, healthyTarget)
+		b.awaitServing(2)
+		b.awaitState(m, healthyTarget)
 	}
 }
 
-func (b balancing) leavesWhenGone(m *provisionrv1.BalancerTarget) {
+func (b balancerTest) testRemoveTerminated(m *provisionrv1.BalancerTarget) {
 	b.terminate(b.t, b.p, provider.Instance{MachineID: m.GetMachineId(), ProviderID: m.GetProviderId()})
 	b.change(m, drainTarget)
 	b.remove(m)
-	b.serves(1)
+	b.awaitServing(1)
 }
 
-// sparesNextOwner lets a machine that is gone leave once more, after another has got its address.
-func (b balancing) sparesNextOwner(gone *provisionrv1.BalancerTarget) {
-	next := b.machine()
+// testReusedAddress removes a terminated machine again after a new machine has taken over its address. The new machine must stay in the
+// group.
+func (b balancerTest) testReusedAddress(gone *provisionrv1.BalancerTarget) {
+	next := b.launchMachine()
 	gone.Address = next.GetAddress()
 	b.join(next)
 	b.change(gone, drainTarget)
 	b.remove(gone)
-	b.serves(2)
-	b.becomes(next, healthyTarget)
+	b.awaitServing(2)
+	b.awaitState(next, healthyTarget)
 }
 
-// machine launches one, and waits until it runs.
-func (b balancing) machine() *provisionrv1.BalancerTarget {
+// launchMachine launches a machine and waits until it is running.
+func (b balancerTest) launchMachine() *provisionrv1.BalancerTarget {
 	request := b.request(b.t, b.p)
 	id := b.launch(b.t, b.p, request).MachineID
 	var i provider.Instance
-	b.until(b.t, b.p, "the machine runs", func(all map[string]provider.Instance) bool {
+	b.awaitList(b.t, b.p, "the machine runs", func(all map[string]provider.Instance) bool {
 		i = all[id]
 		return i.State == provider.Running && i.Address.IsValid()
 	})
@@ -166,8 +169,8 @@ func (b balancing) machine() *provisionrv1.BalancerTarget {
 	}
 }
 
-// change makes a change twice, as after a lost answer.
-func (b balancing) change(m *provisionrv1.BalancerTarget, change provisionrv1.TargetChange) {
+// change applies a change twice, because it must be idempotent in case a response is lost. It retries on provider.Held errors.
+func (b balancerTest) change(m *provisionrv1.BalancerTarget, change provisionrv1.TargetChange) {
 	b.t.Helper()
 	for range 2 {
 		b.eventually(b.t, "the balancer takes a change", func() (bool, any) {
@@ -180,17 +183,17 @@ func (b balancing) change(m *provisionrv1.BalancerTarget, change provisionrv1.Ta
 	}
 }
 
-// remove allows a cloud that shows draining to finish it.
-func (b balancing) remove(m *provisionrv1.BalancerTarget) {
+// remove removes a target and waits until it is unlisted. If the cloud reports draining, that state is accepted too.
+func (b balancerTest) remove(m *provisionrv1.BalancerTarget) {
 	b.change(m, removeTarget)
 	if b.report().GetShowsDraining() {
-		b.becomes(m, unlistedTarget, drainingTarget)
+		b.awaitState(m, unlistedTarget, drainingTarget)
 	} else {
-		b.becomes(m, unlistedTarget)
+		b.awaitState(m, unlistedTarget)
 	}
 }
 
-func (b balancing) report(machines ...*provisionrv1.BalancerTarget) *provisionrv1.BalancerReport {
+func (b balancerTest) report(machines ...*provisionrv1.BalancerTarget) *provisionrv1.BalancerReport {
 	b.t.Helper()
 	report, err := b.api.Targets(b.t.Context(), b.Group, machines)
 	if err != nil {
@@ -199,7 +202,7 @@ func (b balancing) report(machines ...*provisionrv1.BalancerTarget) *provisionrv
 	return report
 }
 
-func (b balancing) becomes(m *provisionrv1.BalancerTarget, states ...provisionrv1.Membership_State) {
+func (b balancerTest) awaitState(m *provisionrv1.BalancerTarget, states ...provisionrv1.Membership_State) {
 	b.t.Helper()
 	b.eventually(b.t, fmt.Sprint("the machine is in one of ", states), func() (bool, any) {
 		target := b.report(m).GetTargets()[m.GetMachineId()]
@@ -207,7 +210,7 @@ func (b balancing) becomes(m *provisionrv1.BalancerTarget, states ...provisionrv
 	})
 }
 
-func (b balancing) serves(want int) {
+func (b balancerTest) awaitServing(want int) {
 	b.t.Helper()
 	b.eventually(b.t, fmt.Sprint(want, " targets get requests"), func() (bool, any) {
 		got := b.Serving()

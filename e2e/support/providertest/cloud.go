@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// Cloud is an account in memory with the machines of any number of clusters.
+// Cloud is a simulated, in-memory cloud account, which can contain the machines of any number of clusters.
 type Cloud = sim.Cloud
 
 // Instance is a machine of a Cloud.
@@ -93,7 +93,7 @@ func SimControls(c *Cloud) Controls {
 	}
 }
 
-// faults holds the faults injected through the controls.
+// faults contains the faults injected through the controls.
 type faults struct {
 	mu         sync.Mutex
 	lose       string
@@ -101,6 +101,8 @@ type faults struct {
 	watch      func()
 }
 
+// check is the cloud's fault hook. The cloud calls it with an operation's name before the operation, and with "lost-" and the name
+// after a change has taken effect.
 func (f *faults) check(op, _ string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -125,7 +127,7 @@ func (f *faults) check(op, _ string) error {
 	return provider.Errorf(provider.Unknown, "500 Internal Server Error from %s", op)
 }
 
-// SimTypos are wishes that a simulated cloud cannot fulfil.
+// SimTypos returns misspelt settings that a simulated cloud must reject, each with the correction that it must suggest.
 func SimTypos() []Typo {
 	return []Typo{
 		{"an image", func(w *provisionrv1.Wish) { w.Image = &provisionrv1.Image{Name: "debain-12-amd64"} }, "debian-12-amd64"},

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Config of a run of the suite.
+// Config configures a run of the conformance suite against one provider.
 type Config struct {
 	// Name is the provider's kind, such as aws. The credential cases require it and expect it in their errors.
 	Name string
@@ -16,9 +16,10 @@ type Config struct {
 	New func(t *testing.T, cluster string) provider.Provider
 	// Network of the machines. Default: 10.88.0.0/24, managed.
 	Network *provisionrv1.Network
-	// Wish describes the machines; cluster, pool, network and count are filled in. Default: Debian 12.
+	// Wish describes the wanted machines, such as their hardware and image, for the provider to resolve into a concrete choice. The
+	// suite fills in the cluster, pool, network and count. Default: Debian 12.
 	Wish *provisionrv1.Wish
-	// Typos make a wish impossible to fulfil. The suite adds a misspelt machine type itself.
+	// Typos are misspellings in Wish that the provider must reject. The suite adds a misspelt machine type itself.
 	Typos []Typo
 	// Prepare completes a launch request whose machine, cluster, slot, address and choice are set. Optional.
 	Prepare func(*provider.LaunchRequest)
@@ -26,7 +27,8 @@ type Config struct {
 	Many int
 	// Timeout bounds how long the provider may take until a call's effect shows in a list. Default: 60s.
 	Timeout time.Duration
-	// Reserved is how long the cloud may keep what a refused launch leaves, such as a network interface. Default: nothing is left.
+	// Reserved is how long a resource of a rejected launch, such as a network interface, may remain in the cloud. By default nothing
+	// may remain.
 	Reserved time.Duration
 	// Public makes the case Life ask for a public address, although Wish does not.
 	Public bool
@@ -39,9 +41,9 @@ type Config struct {
 	Without map[Case]string
 }
 
-// Typo makes a wish impossible.
+// Typo is a misspelt name in a request for machines.
 type Typo struct {
-	// Name of what is misspelt, as image.
+	// Name says what is misspelt, such as "an image".
 	Name string
 	// Change misspells it.
 	Change func(*provisionrv1.Wish)
@@ -49,7 +51,7 @@ type Typo struct {
 	Nearest string
 }
 
-// Op is what a control applies to.
+// Op names the provider's call that a control applies to.
 type Op string
 
 // The mutating calls of a provider. If one makes several API calls, the control applies to the call that makes the change.
@@ -61,45 +63,45 @@ const (
 
 // Controls manipulate the cloud directly, bypassing the provider. Each is optional, and undoes lasting changes with t.Cleanup.
 type Controls struct {
-	// Capacity is how many more machines there is room for.
+	// Capacity limits the cloud's capacity to the given number of further machines.
 	Capacity func(t *testing.T, more int)
-	// Quota is how many more machines the account may have.
+	// Quota limits the account's quota to the given number of further machines.
 	Quota func(t *testing.T, more int)
 	// Throttle rate-limits the next calls. after is the wait to advertise, if the API supports that.
 	Throttle func(t *testing.T, calls int, after time.Duration)
-	// LoseResponse lets the next call of this kind act and loses its response.
+	// LoseResponse lets the next call of this kind take effect, but drops its response.
 	LoseResponse func(t *testing.T, op Op)
 	// Fail lets skip calls pass, then fails the given number with a server error and no effect. A negative number fails all further
 	// calls.
 	Fail func(t *testing.T, skip, calls int)
 	// Watch calls f before the cloud handles each request, until stop is called. f may block.
 	Watch func(t *testing.T, f func()) (stop func())
-	// Calls is how many calls the cloud got so far, and Limited how many the provider's limiter let through.
+	// Calls returns how many calls the cloud has received. Limited returns how many have passed through the provider's rate limiter.
 	Calls   func() uint64
 	Limited func(p provider.Provider) uint64
-	// Fill makes n machines of a cluster without the provider, as cheaply as can be, and returns their ids. Empty removes
-	// them.
+	// Fill creates n machines of a cluster as cheaply as possible, and returns their IDs and a function that removes them.
 	Fill func(t *testing.T, cluster string, n int) (machineIDs []string, empty func())
 	// Duplicate makes a second instance with the tags of the machine's first, as a cloud without idempotency does.
 	Duplicate func(t *testing.T, cluster, machineID string)
 	// Leftover creates a resource without an instance, such as a port or a disk, as an interrupted launch would.
 	Leftover func(t *testing.T, cluster, machineID string)
-	// Twin makes a detached disk with the tags of a kept one, as a person who restores a snapshot might, and returns its id. A provider
-	// whose disks have their identity in a unique name needs none.
+	// Twin creates a detached disk with the same tags as a kept disk, as restoring a snapshot might, and returns its ID. It is not
+	// needed if the provider identifies disks by a unique name.
 	Twin func(t *testing.T, cluster string, of *provisionrv1.KeptDisk) string
-	// PowerCuts counts the machines that lost their power while they ran. A cloud that shuts down what it deletes needs none.
+	// PowerCuts returns how many machines were deleted without a clean shutdown. It is not needed if the cloud always shuts a machine
+	// down before deleting it.
 	PowerCuts func() int
 	// Sent returns the image, type, zone, network, subnet, groups and spot setting of the machine's create request. Fields that the
 	// API lacks are empty.
 	Sent func(t *testing.T, machineID string) *provisionrv1.Choice
-	// Restarts is how often the cloud has restarted the machine. Without it, the provider's own tests must show that it does.
+	// Restarts returns how often the cloud has restarted the machine. If it is nil, the provider's own tests must verify restarts.
 	Restarts func(machineID string) int
 	// PowerOff does what the machine's own poweroff command would.
 	PowerOff func(t *testing.T, cluster, machineID string)
 	// Stored counts the images and snapshots that calls have made and that still exist, whatever their tags. No case requires it.
 	Stored func() int
-	// Rules reads the rules of a pool's group; not ok if there is none. Order does not matter. A source that is a group
-	// is named by its pool.
+	// Rules returns the rules of a pool's firewall group in any order, and whether the group exists. A source that is another group is
+	// given as that group's pool.
 	Rules func(t *testing.T, cluster, pool string) (rules []provider.FirewallRule, ok bool)
 	// AddRule adds a rule to a pool's group, as a person might by hand.
 	AddRule func(t *testing.T, cluster, pool string, rule provider.FirewallRule)
@@ -110,12 +112,12 @@ type Controls struct {
 	Secrets []string
 }
 
-// KeptDisks are the cases of providers whose disks outlive their machine.
+// KeptDisks returns the cases that apply only to providers whose disks can outlive their machine.
 func KeptDisks() []Case {
 	return []Case{KeptDisk, HeldDisk, DiskSets, GrownDisk, DiskZone, TwinDisks, CleanShutdown, KeptDiskFaults}
 }
 
-// Cases are all cases, in the order in which they run.
+// Cases returns all cases, in the order in which they run.
 func Cases() (all []Case) {
 	for _, test := range new(run).tests() {
 		all = append(all, test.name)

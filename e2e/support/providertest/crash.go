@@ -28,8 +28,8 @@ type CrashConfig struct {
 	Terminating func(machineID string) bool
 	// Paths returns the files that must not outlive a machine.
 	Paths func(machineID string) []string
-	// Want are the states that kills must leave behind at least once: "" for an absent machine, "terminating" for a
-	// termination that had begun.
+	// Want lists the states in which a kill must leave a machine at least once. "" means that the machine is absent, and "terminating"
+	// that its termination had begun.
 	Want []provider.State
 }
 
@@ -62,24 +62,26 @@ func CrashMain[C any](open func(C) (provider.Provider, error)) {
 // that follows, and checks that a new server can finish both. Timing decides what a kill interrupts, so it continues until it has
 // seen every wanted state.
 func Crash(t *testing.T, c CrashConfig) {
-	least, most := 25, 100
+	minKills, maxKills := 25, 100
 	if testing.Short() {
-		least = 6
+		minKills = 6
 	}
 	outcomes := map[provider.State]int{}
 	unseen := func(s provider.State) bool { return outcomes[s] == 0 }
-	var whole time.Duration
-	for n := 0; n < least || slices.ContainsFunc(c.Want, unseen); n++ {
-		if n == most {
+	var fullRunTime time.Duration
+	for n := 0; n < minKills || slices.ContainsFunc(c.Want, unseen); n++ {
+		if n == maxKills {
 			t.Fatalf("%d kills left %v, want each of %q", n, outcomes, c.Want)
 		}
-		// Multiples of the golden ratio spread evenly, however many there are.
-		launch, delay := c.Request(n), time.Duration(float64(whole)*math.Mod(float64(n)*math.Phi, 1))
+		launch := c.Request(n)
+		// The fractional parts of multiples of the golden ratio are spread evenly between 0 and 1, however many there are.
+		fraction := math.Mod(float64(n)*math.Phi, 1)
+		delay := time.Duration(float64(fullRunTime) * fraction)
 		if n%10 == 0 {
-			delay = 0 // Time a whole run again: the host's load changes.
+			delay = 0 // Measure an uninterrupted run again, because the host's load changes.
 		}
 		if took := c.runServer(t, launch, delay); delay == 0 {
-			whole = took
+			fullRunTime = took
 		}
 		p, id := c.Open(), launch.Request.GetMachineId()
 		state := new(run).list(t, p)[id].State
@@ -87,11 +89,11 @@ func Crash(t *testing.T, c CrashConfig) {
 		switch instance, err := p.Launch(t.Context(), launch); {
 		case c.Terminating(id):
 			outcomes["terminating"]++
-			wants(t, fmt.Sprintf("killed after %v: launching a machine that was being terminated", delay), err, provider.Unknown)
+			wantErrorKind(t, fmt.Sprintf("killed after %v: launching a machine that was being terminated", delay), err, provider.Unknown)
 		case err != nil:
 			t.Fatalf("killed after %v, was %q: %v", delay, state, err)
 		case instance.State != provider.Running && state != provider.Stopped:
-			t.Errorf("killed after %v, was %q: launched again it is %s", delay, state, instance.State)
+			t.Errorf("killed after %v, was %q: launched again it is %s, want running", delay, state, instance.State)
 		}
 		if err := p.Terminate(t.Context(), id, ""); err != nil {
 			t.Fatalf("killed after %v: %v", delay, err)

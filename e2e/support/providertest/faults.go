@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// maxCalls bounds the calls of the API for one call of the provider.
+// maxCalls is the most requests to the cloud's API that one call of the provider may make.
 const maxCalls = 100
 
 // lostLaunch tests a launch that takes effect but whose response is lost.
@@ -21,25 +21,25 @@ func (r *run) lostLaunch(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	r.Cloud.LoseResponse(t, LaunchOp)
 	_, err := p.Launch(t.Context(), clone(request))
-	wants(t, "a launch without a response", err, provider.Unknown)
+	wantErrorKind(t, "a launch without a response", err, provider.Unknown)
 	i := r.launch(t, r.New(t, r.cluster), request)
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	r.terminate(t, p, i)
 
 	// If the launch is abandoned instead, Terminate must find the instance without its provider id.
 	request = r.request(t, p)
 	r.Cloud.LoseResponse(t, LaunchOp)
 	_, err = p.Launch(t.Context(), clone(request))
-	wants(t, "a launch without a response", err, provider.Unknown)
-	r.until(t, p, "the machine is there all the same", func(all map[string]provider.Instance) bool { return len(all) == 1 })
+	wantErrorKind(t, "a launch without a response", err, provider.Unknown)
+	r.awaitList(t, p, "the machine exists although the response was lost", func(all map[string]provider.Instance) bool { return len(all) == 1 })
 	r.terminate(t, p, provider.Instance{MachineID: request.Request.GetMachineId()})
 }
 
 func (r *run) lostTerminate(t *testing.T, p provider.Provider) {
 	i := r.launch(t, p, r.request(t, p))
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	r.Cloud.LoseResponse(t, TerminateOp)
-	wants(t, "a termination without a response", p.Terminate(t.Context(), i.MachineID, i.ProviderID), provider.Unknown)
+	wantErrorKind(t, "a termination without a response", p.Terminate(t.Context(), i.MachineID, i.ProviderID), provider.Unknown)
 	r.terminate(t, r.New(t, r.cluster), i)
 }
 
@@ -56,18 +56,18 @@ func (r *run) cancelAtEachCall(t *testing.T, p provider.Provider) {
 		})
 		_, err := p.Launch(ctx, clone(request))
 		stop()
-		untouched := ctx.Err() == nil
+		finishedUncancelled := ctx.Err() == nil
 		cancel()
 		if err != nil {
-			wants(t, "a cancelled launch", err, provider.Unknown)
+			wantErrorKind(t, "a cancelled launch", err, provider.Unknown)
 		}
 		i := r.launch(t, r.New(t, r.cluster), request)
-		r.only(t, p, i)
+		r.awaitOnly(t, p, i)
 		r.terminate(t, p, i)
 		switch {
-		case untouched && n == 0:
+		case finishedUncancelled && n == 0:
 			t.Fatal("a launch made no call")
-		case untouched:
+		case finishedUncancelled:
 			return
 		}
 	}
@@ -83,21 +83,21 @@ func (r *run) failAtEachCall(t *testing.T, p provider.Provider) {
 		_, err := p.Launch(t.Context(), clone(request))
 		r.Cloud.Fail(t, 0, 0)
 		if launched = err == nil; !launched {
-			wants(t, "a launch with a server error", err, provider.Unknown)
+			wantErrorKind(t, "a launch with a server error", err, provider.Unknown)
 		}
 		i := r.launch(t, r.New(t, r.cluster), request)
-		r.only(t, p, i)
+		r.awaitOnly(t, p, i)
 		r.terminate(t, p, i)
 	}
 	terminated := false
 	for n := 0; n < maxCalls && !terminated; n++ {
 		i := r.launch(t, p, r.request(t, p))
-		r.only(t, p, i)
+		r.awaitOnly(t, p, i)
 		r.Cloud.Fail(t, n, 1)
 		err := p.Terminate(t.Context(), i.MachineID, i.ProviderID)
 		r.Cloud.Fail(t, 0, 0)
 		if terminated = err == nil; !terminated {
-			wants(t, "a termination with a server error", err, provider.Unknown)
+			wantErrorKind(t, "a termination with a server error", err, provider.Unknown)
 		}
 		r.terminate(t, r.New(t, r.cluster), i)
 	}
@@ -121,22 +121,22 @@ func (r *run) partialBatch(t *testing.T, p provider.Provider) {
 		wait.Go(func() { made[n], errs[n] = p.Launch(t.Context(), clone(request)) })
 	}
 	wait.Wait()
-	var there []provider.Instance
+	var launched []provider.Instance
 	var refused []provider.LaunchRequest
 	for n, err := range errs {
 		if err == nil {
-			there = append(there, made[n])
+			launched = append(launched, made[n])
 		} else {
 			refused = append(refused, requests[n])
-			wants(t, "a launch without capacity", err, provider.NoCapacity)
+			wantErrorKind(t, "a launch without capacity", err, provider.NoCapacity)
 		}
 	}
-	if len(there) != room {
-		t.Errorf("%d machines where there is room for %d", len(there), room)
+	if len(launched) != room {
+		t.Errorf("%d machines where there is room for %d", len(launched), room)
 	}
-	r.until(t, p, "only those that were not refused are there", func(all map[string]provider.Instance) bool {
+	r.awaitList(t, p, "only those that were not refused are there", func(all map[string]provider.Instance) bool {
 		r.dropReserved(all, refused...)
-		return len(all) == len(there) && !slices.ContainsFunc(there, func(i provider.Instance) bool {
+		return len(all) == len(launched) && !slices.ContainsFunc(launched, func(i provider.Instance) bool {
 			return all[i.MachineID].ProviderID != i.ProviderID
 		})
 	})
@@ -144,34 +144,35 @@ func (r *run) partialBatch(t *testing.T, p provider.Provider) {
 	r.Cloud.Capacity(t, machines)
 	for _, request := range refused {
 		request.Request.Attempt++
-		there = append(there, r.launch(t, p, request))
+		launched = append(launched, r.launch(t, p, request))
 	}
-	r.only(t, p, there...)
-	for _, i := range there {
+	r.awaitOnly(t, p, launched...)
+	for _, i := range launched {
 		r.terminate(t, p, i)
 	}
 }
 
+// quotaTyped checks that a launch beyond the quota fails with the error kind QuotaExceeded, and succeeds once the quota is raised.
 func (r *run) quotaTyped(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	r.Cloud.Quota(t, 0)
 	_, err := p.Launch(t.Context(), clone(request))
-	wants(t, "a launch beyond the quota", err, provider.QuotaExceeded)
+	wantErrorKind(t, "a launch beyond the quota", err, provider.QuotaExceeded)
 	all := r.list(t, p)
 	if r.dropReserved(all, request); len(all) != 0 {
 		t.Errorf("a refused launch left %v", all)
 	}
 	if r.Reserved > 0 {
-		r.abandoned(t, p, request)
+		r.checkAbandonedLaunch(t, p, request)
 	}
 	r.Cloud.Quota(t, 5)
 	request.Request.Attempt++
 	i := r.launch(t, p, request)
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	r.terminate(t, p, i)
 }
 
-// dropReserved removes from a list what refused launches may leave, if the cloud reserves anything.
+// dropReserved removes the leftovers of rejected launches from a list, if Config.Reserved allows the cloud to keep them for a while.
 func (r *run) dropReserved(all map[string]provider.Instance, refused ...provider.LaunchRequest) {
 	for _, request := range refused {
 		if id := request.Request.GetMachineId(); r.Reserved > 0 && all[id].State == provider.Stopped {
@@ -180,35 +181,36 @@ func (r *run) dropReserved(all map[string]provider.Instance, refused ...provider
 	}
 }
 
-// abandoned gives up a machine that has just been refused, and then has its successor refused. A leader that knows nothing of the
-// launch must see what is reserved, and must not be told that it is gone before it is.
-func (r *run) abandoned(t *testing.T, p provider.Provider, request provider.LaunchRequest) {
+// checkAbandonedLaunch terminates a machine whose launch was just rejected. A restarted provider, which knows nothing of the launch,
+// must list the resources that the cloud still reserves, and must not report them deleted too early. It then gives the request a new
+// machine ID, whose launch is rejected too.
+func (r *run) checkAbandonedLaunch(t *testing.T, p provider.Provider, request provider.LaunchRequest) {
 	next, id := r.New(t, r.cluster), request.Request.GetMachineId()
-	r.until(t, next, "what is reserved is listed", func(all map[string]provider.Instance) bool { return all[id].State == provider.Stopped })
-	wants(t, "Terminate of what is reserved", next.Terminate(t.Context(), id, ""), provider.Held)
+	r.awaitList(t, next, "what is reserved is listed", func(all map[string]provider.Instance) bool { return all[id].State == provider.Stopped })
+	wantErrorKind(t, "Terminate of what is reserved", next.Terminate(t.Context(), id, ""), provider.Held)
 	r.terminate(t, next, provider.Instance{MachineID: id})
 	request.Request.MachineId = "m-" + random(16)
 	r.removeAtEnd(t, p, request.Request.GetMachineId())
 	_, err := p.Launch(t.Context(), clone(request))
-	wants(t, "a launch beyond the quota", err, provider.QuotaExceeded)
+	wantErrorKind(t, "a launch beyond the quota", err, provider.QuotaExceeded)
 }
 
-// quiet is how long the suite waits for calls that must not come.
-const quiet = 150 * time.Millisecond
+// quietPeriod is how long the suite waits for calls that must not come.
+const quietPeriod = 150 * time.Millisecond
 
 // throttling checks that a rate-limit error pauses all callers for the requested time.
 func (r *run) throttling(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
-	r.Cloud.Throttle(t, 1, 2*quiet)
+	r.Cloud.Throttle(t, 1, 2*quietPeriod)
 	began := time.Now()
 	_, err := p.Launch(t.Context(), clone(request))
 	before := r.Cloud.Calls()
-	if !wants(t, "a launch that is throttled", err, provider.RateLimited) {
+	if !wantErrorKind(t, "a launch that is throttled", err, provider.RateLimited) {
 		return
 	}
 	after := provider.AfterOf(err)
 	if after <= 0 || after > time.Minute {
-		t.Errorf("a throttled call asks to wait %s", after)
+		t.Errorf("a throttled call asks to wait %s, want more than 0 and at most a minute", after)
 	}
 	var wait sync.WaitGroup
 	for range 4 {
@@ -221,20 +223,20 @@ func (r *run) throttling(t *testing.T, p provider.Provider) {
 		})
 	}
 	select {
-	case <-time.After(min(after*3/4, quiet)):
+	case <-time.After(min(after*3/4, quietPeriod)):
 	case <-t.Context().Done():
 	}
 	// On a busy host this goroutine may wake only after the pause is over.
 	if calls := r.Cloud.Calls() - before; calls > 0 && time.Since(began) < after {
-		t.Errorf("%d calls came while the provider had asked for none", calls)
+		t.Errorf("%d calls reached the cloud during the backoff, want none", calls)
 	}
 	wait.Wait()
 	i := r.launch(t, p, request)
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	r.terminate(t, p, i)
 }
 
-// noCallUnlimited compares what the cloud saw with what the limiter let through.
+// noCallUnlimited checks that every request to the cloud passes through the provider's rate limiter.
 func (r *run) noCallUnlimited(t *testing.T, p provider.Provider) {
 	for _, call := range []struct {
 		name string
@@ -243,13 +245,13 @@ func (r *run) noCallUnlimited(t *testing.T, p provider.Provider) {
 		{"EnsureNetwork", func() { r.networkOf(t, p) }},
 		{"EnsureFirewall", func() {
 			if groups, ok := p.(provider.FirewallGroups); ok {
-				r.ensure(t, groups, r.firewall(t, p, pool, ruleOf("tcp", 22, "0.0.0.0/0")))
+				r.ensureFirewall(t, groups, r.firewall(t, p, pool, fromRange("tcp", 22, "0.0.0.0/0")))
 			}
 		}},
 		{"Resolve", func() { r.resolve(t, p, r.wish(t, p, 1)) }},
 		{"Launch, Console, Prune, Terminate", func() {
 			i := r.launch(t, p, r.request(t, p))
-			r.only(t, p, i)
+			r.awaitOnly(t, p, i)
 			if _, err := p.Console(t.Context(), i.MachineID, i.ProviderID); err != nil {
 				t.Error(err)
 			}
@@ -272,7 +274,7 @@ func (r *run) noCallUnlimited(t *testing.T, p provider.Provider) {
 		}
 	}
 	if r.Cloud.Limited(p) == 0 {
-		t.Error("the limiter was not asked at all")
+		t.Error("no call passed through the rate limiter")
 	}
 }
 
@@ -288,15 +290,17 @@ func (r *run) refusedCredentials(t *testing.T, _ provider.Provider) {
 func (r *run) unauthorized(t *testing.T, p provider.Provider) {
 	check := func(what string, err error) {
 		t.Helper()
-		if !wants(t, what, err, provider.Unauthorized) {
+		if !wantErrorKind(t, what, err, provider.Unauthorized) {
 			return
 		}
-		if text := err.Error(); r.Name == "" || !strings.Contains(text, r.Name) || strings.Contains(text, "\n") || len(text) < 40 {
+		text := err.Error()
+		namesProvider := r.Name != "" && strings.Contains(text, r.Name)
+		if !namesProvider || strings.Contains(text, "\n") || len(text) < 40 {
 			t.Errorf("%s: %q does not say in one line that it is about %q and what to do", what, text, r.Name)
 		}
 		for _, secret := range r.Cloud.Secrets {
 			if strings.Contains(err.Error(), secret) {
-				t.Errorf("%s: the error holds a secret", what)
+				t.Errorf("%s: the error contains a secret", what)
 			}
 		}
 	}
@@ -306,7 +310,7 @@ func (r *run) unauthorized(t *testing.T, p provider.Provider) {
 		n++
 	}
 	if n != 1 {
-		t.Errorf("List yielded %d times", n)
+		t.Errorf("List yielded %d times, want once, with the error", n)
 	}
 	_, err := p.Resolve(t.Context(), &provisionrv1.Wish{
 		ClusterId: r.cluster, Pool: pool, Count: 1, Network: r.Network, Hardware: r.Wish.GetHardware(), Image: r.Wish.GetImage(),

@@ -12,7 +12,7 @@ import (
 // peer is a second pool, used as a source in the first pool's rules.
 const peer = "peer"
 
-func ruleOf(protocol string, port uint16, from string) provider.FirewallRule {
+func fromRange(protocol string, port uint16, from string) provider.FirewallRule {
 	return provider.FirewallRule{Protocol: protocol, First: port, Last: port, From: netip.MustParsePrefix(from)}
 }
 
@@ -35,7 +35,7 @@ func (r *run) groups(t *testing.T, p provider.Provider) provider.FirewallGroups 
 	return groups
 }
 
-func (r *run) ensure(t *testing.T, groups provider.FirewallGroups, f provider.Firewall) {
+func (r *run) ensureFirewall(t *testing.T, groups provider.FirewallGroups, f provider.Firewall) {
 	t.Helper()
 	if err := groups.EnsureFirewall(t.Context(), f); err != nil {
 		t.Fatalf("EnsureFirewall: %v", err)
@@ -51,7 +51,7 @@ func (r *run) deleteGroup(t *testing.T, groups provider.FirewallGroups, pool str
 	})
 }
 
-func texts(rules []provider.FirewallRule) []string {
+func sortedRuleTexts(rules []provider.FirewallRule) []string {
 	var lines []string
 	for _, rule := range rules {
 		lines = append(lines, rule.String())
@@ -60,17 +60,18 @@ func texts(rules []provider.FirewallRule) []string {
 	return lines
 }
 
-// has waits until the cloud has just these rules for the pool, or those of them that it can have.
-func (r *run) has(t *testing.T, pool string, wanted ...provider.FirewallRule) {
+// awaitRules waits until the pool's firewall group has exactly these rules. With Config.RangesOnly, rules whose source is a pool are
+// not expected.
+func (r *run) awaitRules(t *testing.T, pool string, wanted ...provider.FirewallRule) {
 	t.Helper()
 	wanted = slices.DeleteFunc(slices.Clone(wanted), func(rule provider.FirewallRule) bool { return r.RangesOnly && rule.Pool != "" })
 	r.eventually(t, "the group of "+pool+" has its rules", func() (bool, any) {
 		rules, ok := r.Cloud.Rules(t, r.cluster, pool)
-		return ok && slices.Equal(texts(rules), texts(wanted)), strings.Join(texts(rules), "; ")
+		return ok && slices.Equal(sortedRuleTexts(rules), sortedRuleTexts(wanted)), strings.Join(sortedRuleTexts(rules), "; ")
 	})
 }
 
-func (r *run) hasGroups(t *testing.T, groups provider.FirewallGroups, wanted ...string) {
+func (r *run) awaitGroups(t *testing.T, groups provider.FirewallGroups, wanted ...string) {
 	t.Helper()
 	r.eventually(t, "there are just the groups of "+strings.Join(wanted, ", "), func() (bool, any) {
 		pools, err := groups.Firewalls(t.Context())
@@ -85,54 +86,55 @@ func (r *run) hasGroups(t *testing.T, groups provider.FirewallGroups, wanted ...
 // firewallConverges checks that rules are created and replaced, and that manual changes are reverted.
 func (r *run) firewallConverges(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
-	r.hasGroups(t, groups)
+	r.awaitGroups(t, groups)
 	many := []provider.FirewallRule{
-		ruleOf("tcp", 22, "0.0.0.0/0"), ruleOf("tcp", 443, "10.0.0.0/8"), ruleOf("tcp", 443, "192.168.0.0/16"),
+		fromRange("tcp", 22, "0.0.0.0/0"), fromRange("tcp", 443, "10.0.0.0/8"), fromRange("tcp", 443, "192.168.0.0/16"),
 		{Protocol: "tcp", First: 8000, Last: 8100, From: netip.MustParsePrefix("10.0.0.0/8")},
-		ruleOf("udp", 53, "10.0.0.0/8"), ruleOf("icmp", 0, "0.0.0.0/0"),
+		fromRange("udp", 53, "10.0.0.0/8"), fromRange("icmp", 0, "0.0.0.0/0"),
 		fromPool("tcp", 2181, pool), fromPool("tcp", 2181, peer), fromPool("udp", 4789, peer), fromPool("all", 0, pool),
-		fromPool("112", 0, peer), ruleOf("50", 0, "10.0.0.0/8"),
+		fromPool("112", 0, peer), fromRange("50", 0, "10.0.0.0/8"),
 	}
 	for range 2 {
-		r.ensure(t, groups, r.firewall(t, p, pool, many...))
-		r.has(t, pool, many...)
+		r.ensureFirewall(t, groups, r.firewall(t, p, pool, many...))
+		r.awaitRules(t, pool, many...)
 	}
 	if r.RangesOnly {
-		r.ensure(t, groups, r.firewall(t, p, peer))
+		r.ensureFirewall(t, groups, r.firewall(t, p, peer))
 	}
-	// The group that a rule names is made, without rules of its own.
-	r.has(t, peer)
-	r.hasGroups(t, groups, peer, pool)
-	others := []provider.FirewallRule{ruleOf("tcp", 22, "10.1.0.0/16"), ruleOf("tcp", 443, "10.0.0.0/8"), fromPool("tcp", 2181, peer)}
+	// A group that a rule names as its source is created too, without any rules.
+	r.awaitRules(t, peer)
+	r.awaitGroups(t, groups, peer, pool)
+	others := []provider.FirewallRule{fromRange("tcp", 22, "10.1.0.0/16"), fromRange("tcp", 443, "10.0.0.0/8"), fromPool("tcp", 2181, peer)}
 	if r.RangesOnly {
 		others = others[:2]
 	}
-	r.ensure(t, groups, r.firewall(t, p, pool, others...))
-	r.has(t, pool, others...)
-	byHand := ruleOf("tcp", 3389, "0.0.0.0/0")
+	r.ensureFirewall(t, groups, r.firewall(t, p, pool, others...))
+	r.awaitRules(t, pool, others...)
+	byHand := fromRange("tcp", 3389, "0.0.0.0/0")
 	r.Cloud.AddRule(t, r.cluster, pool, byHand)
-	r.has(t, pool, append(slices.Clone(others), byHand)...)
+	r.awaitRules(t, pool, append(slices.Clone(others), byHand)...)
 	r.eventually(t, "what was added by hand is removed", func() (bool, any) {
-		r.ensure(t, r.groups(t, r.New(t, r.cluster)), r.firewall(t, p, pool, others...))
+		r.ensureFirewall(t, r.groups(t, r.New(t, r.cluster)), r.firewall(t, p, pool, others...))
 		rules, _ := r.Cloud.Rules(t, r.cluster, pool)
-		return slices.Equal(texts(rules), texts(others)), texts(rules)
+		return slices.Equal(sortedRuleTexts(rules), sortedRuleTexts(others)), sortedRuleTexts(rules)
 	})
-	// Both ways: the peers may be reached by the pool as well.
-	r.ensure(t, groups, r.firewall(t, p, peer, fromPool("tcp", 9000, pool)))
-	r.has(t, peer, fromPool("tcp", 9000, pool))
-	r.has(t, pool, others...)
-	r.ensure(t, groups, r.firewall(t, p, pool))
-	r.has(t, pool)
+	// Two groups can name each other as sources.
+	r.ensureFirewall(t, groups, r.firewall(t, p, peer, fromPool("tcp", 9000, pool)))
+	r.awaitRules(t, peer, fromPool("tcp", 9000, pool))
+	r.awaitRules(t, pool, others...)
+	r.ensureFirewall(t, groups, r.firewall(t, p, pool))
+	r.awaitRules(t, pool)
 
+	// Another cluster can neither see nor delete the groups.
 	other := r.groups(t, r.New(t, r.cluster+"x"))
-	r.hasGroups(t, other)
+	r.awaitGroups(t, other)
 	if err := other.DeleteFirewall(t.Context(), peer); err != nil {
 		t.Errorf("DeleteFirewall by another cluster: %v", err)
 	}
-	r.has(t, peer, fromPool("tcp", 9000, pool))
+	r.awaitRules(t, peer, fromPool("tcp", 9000, pool))
 	r.deleteGroup(t, groups, pool)
 	r.deleteGroup(t, groups, peer)
-	r.hasGroups(t, groups)
+	r.awaitGroups(t, groups)
 	if !r.RangesOnly {
 		r.firewallPackets(t, p, groups)
 	}
@@ -141,9 +143,9 @@ func (r *run) firewallConverges(t *testing.T, p provider.Provider) {
 // firewallPlan checks that PlanFirewall describes the changes without making them.
 func (r *run) firewallPlan(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
-	kept, removed, added := ruleOf("tcp", 22, "0.0.0.0/0"), fromPool("tcp", 2181, pool), ruleOf("udp", 53, "10.0.0.0/8")
+	unchanged, removed, added := fromRange("tcp", 22, "0.0.0.0/0"), fromPool("tcp", 2181, pool), fromRange("udp", 53, "10.0.0.0/8")
 	if r.RangesOnly {
-		removed = ruleOf("tcp", 2181, "192.0.2.0/24")
+		removed = fromRange("tcp", 2181, "192.0.2.0/24")
 	}
 	plan := func(rules ...provider.FirewallRule) provider.FirewallPlan {
 		t.Helper()
@@ -154,65 +156,66 @@ func (r *run) firewallPlan(t *testing.T, p provider.Provider) {
 		slices.Sort(planned.Add)
 		return planned
 	}
-	if got, want := plan(kept, removed), texts([]provider.FirewallRule{kept, removed}); !slices.Equal(got.Add, want) || len(got.Remove) > 0 {
+	if got, want := plan(unchanged, removed), sortedRuleTexts([]provider.FirewallRule{unchanged, removed}); !slices.Equal(got.Add,
+		want) || len(got.Remove) > 0 {
 		t.Errorf("a new group is planned as %q, want it to add %q", got.Lines(), want)
 	}
 	if _, ok := r.Cloud.Rules(t, r.cluster, pool); ok {
 		t.Error("PlanFirewall made the group")
 	}
-	r.ensure(t, groups, r.firewall(t, p, pool, kept, removed))
-	r.has(t, pool, kept, removed)
+	r.ensureFirewall(t, groups, r.firewall(t, p, pool, unchanged, removed))
+	r.awaitRules(t, pool, unchanged, removed)
 	r.eventually(t, "there is nothing more to do", func() (bool, any) {
-		lines := plan(removed, kept).Lines()
+		lines := plan(removed, unchanged).Lines()
 		return len(lines) == 0, lines
 	})
-	if got, want := plan(kept, added).Lines(), []string{"+ " + added.String(), "- " + removed.String()}; !slices.Equal(got, want) {
+	if got, want := plan(unchanged, added).Lines(), []string{"+ " + added.String(), "- " + removed.String()}; !slices.Equal(got, want) {
 		t.Errorf("two changes are planned as %q, want %q", got, want)
 	}
-	// "All ports" has two spellings, which a plan writes alike.
-	bare, ranged := ruleOf("udp", 0, "10.0.0.0/8"), added
+	// "All ports" can be written as no range or as 1-65535. The plan must treat both as one rule.
+	bare, ranged := fromRange("udp", 0, "10.0.0.0/8"), added
 	ranged.First, ranged.Last = 1, 65535
-	if got := plan(kept, removed, bare, ranged).Add; len(got) != 1 {
-		t.Errorf("one new rule is planned as %q", got)
+	if got := plan(unchanged, removed, bare, ranged).Add; len(got) != 1 {
+		t.Errorf("one new rule is planned as %q, want one addition", got)
 	}
-	r.has(t, pool, kept, removed)
+	r.awaitRules(t, pool, unchanged, removed)
 	r.deleteGroup(t, groups, pool)
 }
 
-// firewallDelete deletes groups that name one another, but none that a machine uses.
+// firewallDelete checks that groups can be deleted although they name each other, but not while a machine uses them.
 // Safeguard: A firewall group that a machine uses is not deleted.
 func (r *run) firewallDelete(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
 	if err := groups.DeleteFirewall(t.Context(), pool); err != nil {
 		t.Errorf("DeleteFirewall of an absent group: %v", err)
 	}
-	r.ensure(t, groups, r.firewall(t, p, pool, fromPool("tcp", 1, peer), fromPool("tcp", 2, pool)))
-	r.ensure(t, groups, r.firewall(t, p, peer, fromPool("tcp", 3, pool), ruleOf("tcp", 4, "0.0.0.0/0")))
+	r.ensureFirewall(t, groups, r.firewall(t, p, pool, fromPool("tcp", 1, peer), fromPool("tcp", 2, pool)))
+	r.ensureFirewall(t, groups, r.firewall(t, p, peer, fromPool("tcp", 3, pool), fromRange("tcp", 4, "0.0.0.0/0")))
 	request := r.request(t, p)
 	i := r.launch(t, p, request)
-	r.only(t, p, i)
-	wants(t, "DeleteFirewall of a group that a machine uses", groups.DeleteFirewall(t.Context(), pool), provider.Unknown)
+	r.awaitOnly(t, p, i)
+	wantErrorKind(t, "DeleteFirewall of a group that a machine uses", groups.DeleteFirewall(t.Context(), pool), provider.Unknown)
 	if _, ok := r.Cloud.Rules(t, r.cluster, pool); !ok {
 		t.Error("a group that a machine uses was deleted")
 	}
-	r.has(t, peer, fromPool("tcp", 3, pool), ruleOf("tcp", 4, "0.0.0.0/0"))
+	r.awaitRules(t, peer, fromPool("tcp", 3, pool), fromRange("tcp", 4, "0.0.0.0/0"))
 	r.terminate(t, p, i)
 	r.deleteGroup(t, groups, pool)
-	r.hasGroups(t, groups, peer)
-	r.has(t, peer, ruleOf("tcp", 4, "0.0.0.0/0"))
+	r.awaitGroups(t, groups, peer)
+	r.awaitRules(t, peer, fromRange("tcp", 4, "0.0.0.0/0"))
 	r.deleteGroup(t, groups, peer)
-	r.hasGroups(t, groups)
+	r.awaitGroups(t, groups)
 }
 
-// firewallLost loses the response of a change, which the next call completes.
+// firewallLost checks that retrying EnsureFirewall completes a change whose response was lost.
 func (r *run) firewallLost(t *testing.T, p provider.Provider) {
 	groups := r.groups(t, p)
-	rules := []provider.FirewallRule{ruleOf("tcp", 22, "0.0.0.0/0"), fromPool("tcp", 2181, peer)}
+	rules := []provider.FirewallRule{fromRange("tcp", 22, "0.0.0.0/0"), fromPool("tcp", 2181, peer)}
 	r.Cloud.LoseResponse(t, FirewallOp)
 	err := groups.EnsureFirewall(t.Context(), r.firewall(t, p, pool, rules...))
-	wants(t, "EnsureFirewall without a response", err, provider.Unknown)
-	r.ensure(t, r.groups(t, r.New(t, r.cluster)), r.firewall(t, p, pool, rules...))
-	r.has(t, pool, rules...)
+	wantErrorKind(t, "EnsureFirewall without a response", err, provider.Unknown)
+	r.ensureFirewall(t, r.groups(t, r.New(t, r.cluster)), r.firewall(t, p, pool, rules...))
+	r.awaitRules(t, pool, rules...)
 	r.deleteGroup(t, groups, pool)
 	r.deleteGroup(t, groups, peer)
 }

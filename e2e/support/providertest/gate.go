@@ -10,13 +10,15 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Gate stands in front of the test server of an HTTP API, and provides the controls that are the same for every cloud.
+// Gate is HTTP middleware for the fake of a cloud's API. It counts requests and injects throttling, errors and lost responses, which
+// gives the conformance suite those [Controls] that work the same for every cloud.
 type Gate struct {
-	// Next is the test server.
+	// Next is the fake of the cloud's API.
 	Next http.Handler
-	// Op says whether a request is the one that makes the change of an operation, or returns "". It must not consume the body.
+	// Op returns the operation that a request carries out, such as LaunchOp for the request that creates an instance, or "" for any
+	// other request. It must not consume the body.
 	Op func(*http.Request) Op
-	// Throttled answers as the vendor does to a call too many.
+	// Throttled writes the cloud's response for an exceeded rate limit.
 	Throttled func(w http.ResponseWriter, after time.Duration)
 
 	mu                   sync.Mutex
@@ -30,22 +32,22 @@ type Gate struct {
 func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	op := g.Op(r)
 	var watch func()
-	g.set(func() { g.calls++; watch = g.watch })
+	g.locked(func() { g.calls++; watch = g.watch })
 	if watch != nil {
 		watch()
 	}
-	answer := func() { g.Next.ServeHTTP(w, r) }
-	g.set(func() {
+	respond := func() { g.Next.ServeHTTP(w, r) }
+	g.locked(func() {
 		switch after := g.after; {
 		case g.throttle > 0:
 			g.throttle--
-			answer = func() { g.Throttled(w, after) }
+			respond = func() { g.Throttled(w, after) }
 		case g.fail != 0 && g.skip == 0:
 			g.fail--
-			answer = func() { http.Error(w, "the service is out of order", http.StatusServiceUnavailable) }
+			respond = func() { http.Error(w, "the service is out of order", http.StatusServiceUnavailable) }
 		case op != "" && op == g.lose:
 			g.lose = ""
-			answer = func() {
+			respond = func() {
 				g.Next.ServeHTTP(httptest.NewRecorder(), r)
 				panic(http.ErrAbortHandler)
 			}
@@ -53,10 +55,10 @@ func (g *Gate) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			g.skip = max(0, g.skip-1)
 		}
 	})
-	answer()
+	respond()
 }
 
-func (g *Gate) set(f func()) {
+func (g *Gate) locked(f func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	f()
@@ -66,23 +68,23 @@ func (g *Gate) set(f func()) {
 func (g *Gate) Controls() Controls {
 	return Controls{
 		Throttle: func(_ *testing.T, calls int, after time.Duration) {
-			g.set(func() { g.throttle, g.after = calls, after })
+			g.locked(func() { g.throttle, g.after = calls, after })
 		},
-		LoseResponse: func(_ *testing.T, op Op) { g.set(func() { g.lose = op }) },
-		Fail:         func(_ *testing.T, skip, calls int) { g.set(func() { g.skip, g.fail = skip, calls }) },
+		LoseResponse: func(_ *testing.T, op Op) { g.locked(func() { g.lose = op }) },
+		Fail:         func(_ *testing.T, skip, calls int) { g.locked(func() { g.skip, g.fail = skip, calls }) },
 		Watch: func(_ *testing.T, f func()) func() {
-			g.set(func() { g.watch = f })
-			return func() { g.set(func() { g.watch = nil }) }
+			g.locked(func() { g.watch = f })
+			return func() { g.locked(func() { g.watch = nil }) }
 		},
 		Calls: func() (n uint64) {
-			g.set(func() { n = g.calls })
+			g.locked(func() { n = g.calls })
 			return n
 		},
 		Limited: limitedCalls,
 	}
 }
 
-// limitedCalls returns how many calls a provider's limiter has let through, or 0 if it shows none.
+// limitedCalls returns how many calls a provider's limiter has let through, or 0 if the provider exposes no limiter.
 func limitedCalls(p provider.Provider) uint64 {
 	if limited, ok := p.(interface{ Limiter() *provider.Limiter }); ok {
 		return limited.Limiter().Calls()

@@ -16,23 +16,26 @@ import (
 
 func (r *run) capabilities(t *testing.T, p provider.Provider) {
 	if a, b := p.Capabilities(), p.Capabilities(); a != b || a.UserDataLimit < 8<<10 || a.SettleWindow < 0 || a.ListPage < 0 {
-		t.Errorf("capabilities %+v, then %+v", a, b)
+		t.Errorf("capabilities %+v, then %+v; want them equal, at least 8 KiB of user-data and no negative values", a, b)
 	}
 	if _, has := p.(provider.FirewallGroups); p.Capabilities().HostBound && p.Capabilities().Grouped != has {
 		t.Errorf("firewall groups: %t, but Capabilities.Grouped says otherwise", has)
 	}
 }
 
+// network checks that EnsureNetwork keeps the requested settings and is idempotent.
 func (r *run) network(t *testing.T, p provider.Provider) {
 	first, err := p.EnsureNetwork(t.Context(), proto.CloneOf(r.Network))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if wanted := r.Network.GetSpec().GetCidr(); wanted != "" && first.GetCidr() != wanted || first.GetCidr() == "" {
+	wanted := r.Network.GetSpec().GetCidr()
+	rangeChanged := wanted != "" && first.GetCidr() != wanted
+	if rangeChanged || first.GetCidr() == "" {
 		t.Errorf("the range %q became %q", wanted, first.GetCidr())
 	}
 	if first.GetManaged() != r.Network.GetSpec().GetManaged() {
-		t.Errorf("managed became %t", first.GetManaged())
+		t.Errorf("managed became %t, want it unchanged", first.GetManaged())
 	}
 	completed := proto.CloneOf(r.Network)
 	completed.Spec = first
@@ -42,6 +45,7 @@ func (r *run) network(t *testing.T, p provider.Provider) {
 	}
 }
 
+// absent checks that, for a machine that does not exist, Terminate succeeds and Console returns NotFound.
 func (r *run) absent(t *testing.T, p provider.Provider) {
 	id := "m-" + random(16)
 	for range 2 {
@@ -50,15 +54,16 @@ func (r *run) absent(t *testing.T, p provider.Provider) {
 		}
 	}
 	_, err := p.Console(t.Context(), id, "")
-	wants(t, "Console of an absent machine", err, provider.NotFound)
+	wantErrorKind(t, "Console of an absent machine", err, provider.NotFound)
 }
 
+// cancelled checks that calls with a cancelled context report an error.
 func (r *run) cancelled(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := p.Launch(ctx, request)
-	wants(t, "Launch with a cancelled context, of whose outcome nothing is known", err, provider.Unknown)
+	wantErrorKind(t, "Launch with a cancelled context", err, provider.Unknown)
 	complete := true
 	for _, err := range p.List(ctx) {
 		if err != nil {
@@ -78,12 +83,12 @@ func (r *run) userDataLimit(t *testing.T, p provider.Provider) {
 	const begin = "#cloud-config\n#"
 	request.UserData = append([]byte(begin), bytes.Repeat([]byte("x"), p.Capabilities().UserDataLimit)...)
 	_, err := p.Launch(t.Context(), request)
-	wants(t, "Launch with too much user-data", err, provider.Invalid)
+	wantErrorKind(t, "Launch with too much user-data", err, provider.Invalid)
 	if len(r.list(t, p)) != 0 {
-		t.Error("something was made of an invalid launch")
+		t.Error("an invalid launch created resources, want none")
 	}
 	request.UserData = request.UserData[:p.Capabilities().UserDataLimit]
-	r.once(t, p, request)
+	r.launchAndTerminate(t, p, request)
 }
 
 // life follows a machine from launch to termination, repeating each call and restarting the provider.
@@ -93,7 +98,7 @@ func (r *run) life(t *testing.T, p provider.Provider) {
 		request.Request.Placement = &provisionrv1.Placement{PublicAddress: true}
 	}
 	first := r.launch(t, p, request)
-	r.only(t, p, first)
+	r.awaitOnly(t, p, first)
 	if again := r.launch(t, p, request); again.ProviderID != first.ProviderID {
 		t.Errorf("a second launch made another machine: %v and %v", first, again)
 	}
@@ -111,17 +116,17 @@ func (r *run) life(t *testing.T, p provider.Provider) {
 			t.Errorf("the machine has address %s instead of %s", got, address)
 		}
 	} else {
-		r.until(t, p, "the machine has an address", func(all map[string]provider.Instance) bool {
+		r.awaitList(t, p, "the machine has an address", func(all map[string]provider.Instance) bool {
 			return all[first.MachineID].Address.IsValid()
 		})
 	}
 	if request.Request.GetPlacement().GetPublicAddress() {
-		r.until(t, p, "the machine has a public address", func(all map[string]provider.Instance) bool {
+		r.awaitList(t, p, "the machine has a public address", func(all map[string]provider.Instance) bool {
 			return all[first.MachineID].Public.Is4()
 		})
 	}
 	if text, err := p.Console(t.Context(), first.MachineID, first.ProviderID); err != nil || len(text) > 64<<10 {
-		t.Errorf("Console: %d bytes, %v", len(text), err)
+		t.Errorf("Console: %d bytes, %v; want at most 64 KiB and no error", len(text), err)
 	}
 	r.terminate(t, restarted, first)
 	if err := p.Terminate(t.Context(), first.MachineID, first.ProviderID); err != nil {
@@ -129,13 +134,14 @@ func (r *run) life(t *testing.T, p provider.Provider) {
 	}
 }
 
+// concurrent checks that concurrent launches of the same machine create only one instance.
 func (r *run) concurrent(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	const calls = 4
 	ids := make([]string, calls)
 	var wait sync.WaitGroup
 	for n := range calls {
-		// Every other launch comes from a new leader.
+		// Every other launch uses a new provider, as after a change of leader.
 		by := p
 		if n%2 == 1 {
 			by = r.New(t, r.cluster)
@@ -150,10 +156,10 @@ func (r *run) concurrent(t *testing.T, p provider.Provider) {
 	}
 	wait.Wait()
 	if len(slices.Compact(slices.Clone(ids))) != 1 {
-		t.Errorf("concurrent launches made %v", ids)
+		t.Errorf("concurrent launches made %v, want one instance", ids)
 	}
 	i := provider.Instance{MachineID: request.Request.GetMachineId(), ProviderID: ids[0]}
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	r.terminate(t, p, i)
 }
 
@@ -165,10 +171,10 @@ func (r *run) cutOff(t *testing.T, p provider.Provider) {
 		_, err := p.Launch(ctx, clone(request))
 		cancel()
 		if err != nil {
-			wants(t, "a launch that was cut off", err, provider.Unknown)
+			wantErrorKind(t, "a launch that was cut off", err, provider.Unknown)
 		}
 		second := r.launch(t, p, request)
-		r.only(t, p, second)
+		r.awaitOnly(t, p, second)
 		r.terminate(t, p, second)
 	}
 }
@@ -177,7 +183,7 @@ func (r *run) cutOff(t *testing.T, p provider.Provider) {
 func (r *run) isolation(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	mine := r.launch(t, p, request)
-	r.only(t, p, mine)
+	r.awaitOnly(t, p, mine)
 	other := r.New(t, r.cluster+"x")
 	if all := r.list(t, other); len(all) != 0 {
 		t.Errorf("another cluster sees %v", all)
@@ -195,14 +201,14 @@ func (r *run) isolation(t *testing.T, p provider.Provider) {
 	if again := r.launch(t, p, request); again.ProviderID != mine.ProviderID {
 		t.Errorf("another cluster terminated the machine: %v became %v", mine, again)
 	}
-	r.only(t, p, mine)
+	r.awaitOnly(t, p, mine)
 	r.terminate(t, p, mine)
 }
 
 // lateLaunch checks that a deposed leader's late launch does not recreate a terminated machine.
 func (r *run) lateLaunch(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
-	r.once(t, p, request)
+	r.launchAndTerminate(t, p, request)
 	if i, err := p.Launch(t.Context(), clone(request)); err == nil && i.State != provider.Gone {
 		t.Errorf("a launch after the machine's end made %v", i)
 	}
@@ -216,7 +222,7 @@ func (r *run) lateLaunch(t *testing.T, p provider.Provider) {
 func (r *run) pruneKeeps(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	i := r.launch(t, p, request)
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	if err := p.Prune(t.Context(), i.MachineID, i.ProviderID); err != nil {
 		t.Errorf("Prune without duplicates: %v", err)
 	}
@@ -225,14 +231,15 @@ func (r *run) pruneKeeps(t *testing.T, p provider.Provider) {
 	if again := r.launch(t, p, request); again.ProviderID != i.ProviderID {
 		t.Errorf("Prune deleted the last instance: %v became %v", i, again)
 	}
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	r.terminate(t, p, i)
 }
 
+// sendsChoice checks that Launch sends the cloud exactly the image, type, placement and groups that Resolve has chosen.
 func (r *run) sendsChoice(t *testing.T, p provider.Provider) {
 	w := r.wish(t, p, 1)
 	if groups, ok := p.(provider.FirewallGroups); ok {
-		r.ensure(t, groups, r.firewall(t, p, pool))
+		r.ensureFirewall(t, groups, r.firewall(t, p, pool))
 		defer r.deleteGroup(t, groups, pool)
 	}
 	for n, choice := range r.resolve(t, p, w) {
@@ -253,23 +260,23 @@ func (r *run) sendsChoice(t *testing.T, p provider.Provider) {
 			{"spot", choice.GetSpot(), sent.GetSpot(), true},
 		} {
 			if field.compare && field.want != field.got {
-				t.Errorf("choice %d: the %s sent is %v, that committed %v", n, field.name, field.got, field.want)
+				t.Errorf("choice %d: the %s sent is %v, want %v", n, field.name, field.got, field.want)
 			}
 		}
 		wanted, got := slices.Sorted(slices.Values(choice.GetGroups())), slices.Sorted(slices.Values(sent.GetGroups()))
 		if !slices.Equal(wanted, got) {
-			t.Errorf("choice %d: the groups sent are %v, those committed %v", n, got, wanted)
+			t.Errorf("choice %d: the groups sent are %v, want %v", n, got, wanted)
 		}
-		if _, filters := p.(provider.FirewallGroups); filters && len(wanted) == 0 {
-			t.Errorf("choice %d has no group of the pool, which exists", n)
+		if _, hasFirewallGroups := p.(provider.FirewallGroups); hasFirewallGroups && len(wanted) == 0 {
+			t.Errorf("choice %d has no groups, want the pool's firewall group", n)
 		}
-		r.only(t, p, i)
+		r.awaitOnly(t, p, i)
 		r.terminate(t, p, i)
 	}
 }
 
-// spot returns a copy of w that asks for spot capacity.
-func spot(w *provisionrv1.Wish, fallback bool) *provisionrv1.Wish {
+// withSpot returns a copy of w that asks for spot capacity.
+func withSpot(w *provisionrv1.Wish, fallback bool) *provisionrv1.Wish {
 	w = proto.CloneOf(w)
 	w.Spot = &provisionrv1.Spot{Fallback: fallback}
 	return w

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// fill makes many machines without the provider, and waits until they are listed.
+// fill creates Config.Many machines directly in the cloud, and waits until the provider lists them. empty removes them.
 func (r *run) fill(t *testing.T, p provider.Provider) (ids []string, empty func()) {
 	t.Helper()
 	ids, empty = r.Cloud.Fill(t, r.cluster, r.Many)
@@ -16,10 +16,11 @@ func (r *run) fill(t *testing.T, p provider.Provider) (ids []string, empty func(
 	if len(ids) != r.Many {
 		t.Fatalf("Fill made %d machines instead of %d", len(ids), r.Many)
 	}
-	r.until(t, p, "all machines are listed", func(all map[string]provider.Instance) bool { return len(all) == len(ids) })
+	r.awaitList(t, p, "all machines are listed", func(all map[string]provider.Instance) bool { return len(all) == len(ids) })
 	return ids, empty
 }
 
+// pagination checks that a list of many pages is complete, and does not take needlessly many calls.
 func (r *run) pagination(t *testing.T, p provider.Provider) {
 	ids, empty := r.fill(t, p)
 	defer empty()
@@ -31,11 +32,12 @@ func (r *run) pagination(t *testing.T, p provider.Provider) {
 		seen := map[string]bool{}
 		for _, i := range all {
 			if i.ProviderID == "" || seen[i.ProviderID] {
-				t.Fatalf("two machines are %q", i.ProviderID)
+				t.Fatalf("the provider ID %q is empty or not unique", i.ProviderID)
 			}
 			seen[i.ProviderID] = true
 		}
 	}
+	// Stopping the iteration early must be safe.
 	for range p.List(t.Context()) {
 		break
 	}
@@ -70,13 +72,13 @@ func (r *run) brokenList(t *testing.T, p provider.Provider) {
 		}
 		r.Cloud.Fail(t, 0, 0)
 		if last == nil {
-			// With all pages read by then, there was nothing to fail.
+			// No error is correct only if all pages were read before the failures began.
 			if skip == 0 || n < r.Many {
 				t.Errorf("a list that failed after %d calls yielded %d of %d machines and looks complete", skip, n, r.Many)
 			}
 			return
 		}
-		wants(t, "a list that failed", last, provider.Unknown)
+		wantErrorKind(t, "a list that failed", last, provider.Unknown)
 	}
 }
 
@@ -85,25 +87,26 @@ func (r *run) orphanSweep(t *testing.T, p provider.Provider) {
 	id := "m-" + random(16)
 	r.removeAtEnd(t, p, id)
 	r.Cloud.Leftover(t, r.cluster, id)
-	r.until(t, p, "what is left of a machine is listed", func(all map[string]provider.Instance) bool {
+	r.awaitList(t, p, "what is left of a machine is listed", func(all map[string]provider.Instance) bool {
 		return len(all) == 1 && all[id].State == provider.Stopped
 	})
 	other := r.New(t, r.cluster+"x")
 	if all := r.list(t, other); len(all) != 0 {
-		t.Errorf("another cluster sees %v", all)
+		t.Errorf("another cluster sees %v, want nothing", all)
 	}
 	if err := other.Terminate(t.Context(), id, ""); err != nil {
 		t.Errorf("Terminate by another cluster: %v", err)
 	}
-	r.until(t, p, "another cluster deletes nothing", func(all map[string]provider.Instance) bool { return len(all) == 1 })
+	r.awaitList(t, p, "another cluster deletes nothing", func(all map[string]provider.Instance) bool { return len(all) == 1 })
 	r.terminate(t, p, provider.Instance{MachineID: id})
 }
 
+// duplicates checks a machine that has two instances: Prune must leave only the chosen instance, and Terminate must delete both.
 func (r *run) duplicates(t *testing.T, p provider.Provider) {
 	request := r.request(t, p)
 	id := request.Request.GetMachineId()
 	first := r.launch(t, p, request)
-	both := func() (list []provider.Instance) {
+	duplicateAndList := func() (list []provider.Instance) {
 		r.Cloud.Duplicate(t, r.cluster, id)
 		r.eventually(t, "both instances are listed", func() (bool, any) {
 			list = r.instances(t, p)
@@ -111,8 +114,8 @@ func (r *run) duplicates(t *testing.T, p provider.Provider) {
 		})
 		return list
 	}
-	if list := both(); list[0].ProviderID == list[1].ProviderID {
-		t.Fatalf("both instances are %s", list[0].ProviderID)
+	if list := duplicateAndList(); list[0].ProviderID == list[1].ProviderID {
+		t.Fatalf("both instances have the ID %s, want different IDs", list[0].ProviderID)
 	}
 	if again := r.launch(t, p, request); again.MachineID != id || len(r.instances(t, p)) != 2 {
 		t.Errorf("a launch made a third instance: %v", r.instances(t, p))
@@ -130,10 +133,10 @@ func (r *run) duplicates(t *testing.T, p provider.Provider) {
 		})
 	}
 	prune(first)
-	list := both()
+	list := duplicateAndList()
 	second := list[slices.IndexFunc(list, func(i provider.Instance) bool { return i.ProviderID != first.ProviderID })]
 	prune(second)
-	both()
+	duplicateAndList()
 	if err := p.Terminate(t.Context(), id, second.ProviderID); err != nil {
 		t.Fatalf("Terminate: %v", err)
 	}

@@ -16,22 +16,22 @@ func (r *run) start(t *testing.T, p provider.Provider) {
 	_, diskless := r.Without[KeptDisk]
 	slot := request.Request.GetSlot()
 	if !diskless {
-		request = r.keeps(t, p, slot, leastGib)
+		request = r.requestWithKeptDisk(t, p, slot, minDiskGiB)
 	}
 	id := r.launch(t, p, request).MachineID
-	before := r.reaches(t, p, id, provider.Running)
+	before := r.awaitMachineState(t, p, id, provider.Running)
 	r.Cloud.PowerOff(t, r.cluster, id)
-	r.reaches(t, p, id, provider.Stopped)
+	r.awaitMachineState(t, p, id, provider.Stopped)
 
 	start := func(p provider.Provider, id string) error {
 		return provider.Start(t.Context(), p, id, before.ProviderID)
 	}
-	wants(t, "Start of an absent machine", start(p, "m-"+random(16)), provider.NotFound)
-	wants(t, "Start by another cluster", start(r.New(t, "t"+random(7)), id), provider.NotFound)
+	wantErrorKind(t, "Start of an absent machine", start(p, "m-"+random(16)), provider.NotFound)
+	wantErrorKind(t, "Start by another cluster", start(r.New(t, "t"+random(7)), id), provider.NotFound)
 	if start(p, "") == nil {
 		t.Error("Start without a machine id succeeded")
 	}
-	r.reaches(t, p, id, provider.Stopped)
+	r.awaitMachineState(t, p, id, provider.Stopped)
 
 	// A machine is already listed as stopped while it shuts down.
 	r.eventually(t, "Start succeeds", func() (bool, any) {
@@ -42,7 +42,7 @@ func (r *run) start(t *testing.T, p provider.Provider) {
 		if err := start(p, id); err != nil {
 			t.Errorf("Start of a %s machine: %v", state, err)
 		}
-		if after := r.reaches(t, p, id, provider.Running); after.ProviderID != before.ProviderID || after.Address != before.Address {
+		if after := r.awaitMachineState(t, p, id, provider.Running); after.ProviderID != before.ProviderID || after.Address != before.Address {
 			t.Errorf("the machine came back as %+v, want %+v", after, before)
 		}
 	}
@@ -50,19 +50,19 @@ func (r *run) start(t *testing.T, p provider.Provider) {
 		t.Errorf("got %d restarts, want none", restarts(id))
 	}
 	if !diskless {
-		r.disk(t, p, slot, id)
+		r.awaitDisk(t, p, slot, id)
 	}
 	r.terminate(t, p, before)
-	wants(t, "Start of a terminated machine", start(p, id), provider.NotFound)
+	wantErrorKind(t, "Start of a terminated machine", start(p, id), provider.NotFound)
 	if !diskless {
 		r.deleteDisk(t, p, slot)
 	}
 }
 
-// reaches waits until a machine is listed in a state. A running one must also have its address.
-func (r *run) reaches(t *testing.T, p provider.Provider, id string, state provider.State) (i provider.Instance) {
+// awaitMachineState waits until a machine is listed in a state. A running one must also have its address.
+func (r *run) awaitMachineState(t *testing.T, p provider.Provider, id string, state provider.State) (i provider.Instance) {
 	t.Helper()
-	r.until(t, p, "the machine is "+string(state), func(all map[string]provider.Instance) bool {
+	r.awaitList(t, p, "the machine is "+string(state), func(all map[string]provider.Instance) bool {
 		i = all[id]
 		return i.State == state && (state != provider.Running || i.Address.IsValid())
 	})

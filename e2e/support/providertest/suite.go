@@ -19,22 +19,22 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// pool that the suite's machines belong to.
+// pool is the name of the pool that the suite's machines belong to.
 const pool = "pt"
 
 // run is one run of the suite. It has its own cluster id, which isolates it from concurrent and failed runs.
 type run struct {
 	Config
-	cluster string
-	made    int
+	cluster      string
+	requestCount int
 }
 
-// test is one case: what it needs, and what it does with a fresh provider.
+// test is one case of the suite. f runs it with a fresh provider.
 type test struct {
 	name Case
-	// possible says that all controls are there.
-	possible bool
-	f        func(*testing.T, provider.Provider)
+	// hasControls is true if the Config supplies all the controls that the case needs.
+	hasControls bool
+	f           func(*testing.T, provider.Provider)
 }
 
 func (r *run) tests() []test {
@@ -93,8 +93,8 @@ func (r *run) tests() []test {
 	}
 }
 
-// Run checks the contract of provider.Provider. It launches five machines at most at a time, beside those of
-// Controls.Fill, and leaves nothing.
+// Run runs the conformance suite, which checks the contract of provider.Provider. It launches at most five machines at a time, apart
+// from those of Controls.Fill, and cleans up after itself.
 func Run(t *testing.T, c Config) {
 	r := newRun(c)
 	r.forEachCase(t, r.runCase)
@@ -123,12 +123,12 @@ func newRun(c Config) *run {
 
 func (r *run) runCase(t *testing.T, i int) {
 	test := r.tests()[i]
-	if !test.possible {
+	if !test.hasControls {
 		t.Fatal("a control that the case needs is missing, and Config.Without does not say why")
 	}
 	p := r.New(t, r.cluster)
 	test.f(t, p)
-	r.until(t, p, "the test left nothing", func(all map[string]provider.Instance) bool { return len(all) == 0 })
+	r.awaitList(t, p, "the test left nothing", func(all map[string]provider.Instance) bool { return len(all) == 0 })
 }
 
 // forEachCase runs f as a subtest for every case that is not excluded, until one fails.
@@ -136,10 +136,10 @@ func (r *run) forEachCase(t *testing.T, f func(t *testing.T, i int)) {
 	// These controls are optional, so that the tests of released plugins keep passing.
 	without := map[Case]string{}
 	if r.Cloud.Twin == nil {
-		without[TwinDisks] = "the cloud makes no two disks of one identity"
+		without[TwinDisks] = "the test cannot create two disks with the same identity"
 	}
 	if r.Cloud.PowerCuts == nil {
-		without[CleanShutdown] = "the cloud counts no power cuts"
+		without[CleanShutdown] = "the cloud does not count power cuts"
 	}
 	if r.Cloud.PowerOff == nil {
 		without[Start] = "the test cannot switch a machine off"
@@ -159,7 +159,7 @@ func (r *run) forEachCase(t *testing.T, f func(t *testing.T, i int)) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(without)) {
-		t.Errorf("Config.Without names %s, which is no case", name)
+		t.Errorf("Config.Without names %s, which is not a case", name)
 	}
 }
 
@@ -181,7 +181,7 @@ func (r *run) networkOf(t *testing.T, p provider.Provider) *provisionrv1.Network
 	return n
 }
 
-// wish returns the wish for count machines.
+// wish returns the requirements for count machines, which the provider's Resolve turns into concrete choices.
 func (r *run) wish(t *testing.T, p provider.Provider, count uint32) *provisionrv1.Wish {
 	t.Helper()
 	w := proto.CloneOf(r.Wish)
@@ -207,13 +207,13 @@ func (r *run) resolve(t *testing.T, p provider.Provider, w *provisionrv1.Wish) [
 	return offer.GetChoices()
 }
 
-// request returns a new machine's request, whose machine is terminated at the end of the test whatever happens.
+// request returns the launch request for a new machine, and registers a cleanup that terminates the machine.
 func (r *run) request(t *testing.T, p provider.Provider) provider.LaunchRequest {
 	t.Helper()
 	w := r.wish(t, p, 1)
 	spec := w.GetNetwork().GetSpec()
-	r.made++
-	slot := fmt.Sprintf("%s-%d", pool, r.made)
+	r.requestCount++
+	slot := fmt.Sprintf("%s-%d", pool, r.requestCount)
 	request := provider.LaunchRequest{
 		Request: &provisionrv1.LaunchRequest{
 			MachineId: "m-" + random(16), ClusterId: r.cluster, ClusterName: r.cluster, Attempt: 1, Pool: pool, Slot: slot,
@@ -239,18 +239,19 @@ func (r *run) removeAtEnd(t *testing.T, p provider.Provider, machineID string) {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), r.Reserved+r.Timeout)
 		defer cancel()
-		if err := r.outwait(ctx, p, provider.Instance{MachineID: machineID}); err != nil {
+		if err := r.terminateWithRetry(ctx, p, provider.Instance{MachineID: machineID}); err != nil {
 			t.Errorf("Terminate at the end: %v", err)
 		}
 	})
 }
 
-// outwait terminates a machine, and tries again when asked to for as long as the cloud may keep something of it reserved.
-func (r *run) outwait(ctx context.Context, p provider.Provider, i provider.Instance) error {
+// terminateWithRetry terminates a machine. For up to Config.Reserved, it retries if the provider reports that a resource is still
+// reserved.
+func (r *run) terminateWithRetry(ctx context.Context, p provider.Provider, i provider.Instance) error {
 	for released := time.Now().Add(r.Reserved); ; {
-		early := time.Now().Before(released)
+		mayBeReserved := time.Now().Before(released)
 		err := p.Terminate(ctx, i.MachineID, i.ProviderID)
-		if provider.KindOf(err) != provider.Held || provider.AfterOf(err) <= 0 || !early {
+		if provider.KindOf(err) != provider.Held || provider.AfterOf(err) <= 0 || !mayBeReserved {
 			return err
 		}
 		if err := provider.Sleep(ctx, provider.AfterOf(err)); err != nil {
@@ -277,7 +278,7 @@ func (r *run) instances(t *testing.T, p provider.Provider) []provider.Instance {
 	return all
 }
 
-// list is instances by machine id, of which there are no duplicates.
+// list returns the instances by machine ID. It fails the test if a machine has two instances.
 func (r *run) list(t *testing.T, p provider.Provider) map[string]provider.Instance {
 	t.Helper()
 	all := map[string]provider.Instance{}
@@ -290,8 +291,7 @@ func (r *run) list(t *testing.T, p provider.Provider) map[string]provider.Instan
 	return all
 }
 
-// poll bounds the time between two lists.
-const poll = 200 * time.Millisecond
+const maxPollInterval = 200 * time.Millisecond
 
 // eventually polls with backoff until done, to allow for stale lists.
 func (r *run) eventually(t *testing.T, what string, done func() (ok bool, found any)) {
@@ -303,18 +303,18 @@ func (r *run) eventually(t *testing.T, what string, done func() (ok bool, found 
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("nothing within %s showed that %s; the last was: %v", r.Timeout, what, found)
+			t.Fatalf("timed out after %s waiting until %s; last result: %v", r.Timeout, what, found)
 		}
 		select {
 		case <-t.Context().Done():
 			t.Fatal(t.Context().Err())
 		case <-time.After(wait):
 		}
-		wait = min(2*wait, poll)
+		wait = min(2*wait, maxPollInterval)
 	}
 }
 
-func (r *run) until(t *testing.T, p provider.Provider, what string, done func(map[string]provider.Instance) bool) {
+func (r *run) awaitList(t *testing.T, p provider.Provider, what string, done func(map[string]provider.Instance) bool) {
 	t.Helper()
 	r.eventually(t, what, func() (bool, any) {
 		all := r.list(t, p)
@@ -322,10 +322,10 @@ func (r *run) until(t *testing.T, p provider.Provider, what string, done func(ma
 	})
 }
 
-// only waits until a list has exactly these machines.
-func (r *run) only(t *testing.T, p provider.Provider, instances ...provider.Instance) {
+// awaitOnly waits until a list has exactly these machines.
+func (r *run) awaitOnly(t *testing.T, p provider.Provider, instances ...provider.Instance) {
 	t.Helper()
-	r.until(t, p, fmt.Sprintf("there is just %v", instances), func(all map[string]provider.Instance) bool {
+	r.awaitList(t, p, fmt.Sprintf("there is just %v", instances), func(all map[string]provider.Instance) bool {
 		for _, i := range instances {
 			if all[i.MachineID].ProviderID != i.ProviderID {
 				return false
@@ -347,11 +347,12 @@ func (r *run) launch(t *testing.T, p provider.Provider, request provider.LaunchR
 	return i
 }
 
-// once launches a machine and terminates it after it has been listed: before, it might still turn up in a later list.
-func (r *run) once(t *testing.T, p provider.Provider, request provider.LaunchRequest) {
+// launchAndTerminate launches a machine, waits until it is listed, and terminates it. Without the wait, a stale list could first show
+// the machine after its termination.
+func (r *run) launchAndTerminate(t *testing.T, p provider.Provider, request provider.LaunchRequest) {
 	t.Helper()
 	i := r.launch(t, p, request)
-	r.only(t, p, i)
+	r.awaitOnly(t, p, i)
 	r.terminate(t, p, i)
 }
 
@@ -361,17 +362,17 @@ func clone(r provider.LaunchRequest) provider.LaunchRequest {
 
 func (r *run) terminate(t *testing.T, p provider.Provider, i provider.Instance) {
 	t.Helper()
-	if err := r.outwait(t.Context(), p, i); err != nil {
+	if err := r.terminateWithRetry(t.Context(), p, i); err != nil {
 		t.Fatalf("Terminate: %v", err)
 	}
-	r.until(t, p, "the terminated machine is absent", func(all map[string]provider.Instance) bool {
+	r.awaitList(t, p, "the terminated machine is absent", func(all map[string]provider.Instance) bool {
 		_, there := all[i.MachineID]
 		return !there
 	})
 }
 
-// wants fails the test unless err is of the kind.
-func wants(t *testing.T, what string, err error, kind provider.ErrorKind) bool {
+// wantErrorKind reports whether err is an error of the given kind, and fails the test if not.
+func wantErrorKind(t *testing.T, what string, err error, kind provider.ErrorKind) bool {
 	t.Helper()
 	if err == nil || provider.KindOf(err) != kind {
 		t.Errorf("%s: %v (%q), want %s", what, err, provider.KindOf(err), kind)

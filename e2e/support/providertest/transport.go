@@ -7,9 +7,9 @@ import (
 
 // InOrder returns a transport on which a cancelled request fails only after the server has handled it.
 //
-// Use it for servers without idempotency tokens. There an abandoned launch can overtake its own retry or termination and leave an
-// instance that no provider can prevent; the control loop removes it as a duplicate or orphan. The cases that cancel a launch would
-// then depend on scheduling.
+// Use it to test a provider whose cloud has no idempotency tokens. Such a cloud can handle a cancelled launch after its retry or
+// termination, and so create an instance that no provider can prevent. In production, the control loop removes that instance as a
+// duplicate or orphan. In the suite, it would make the cases that cancel a launch flaky.
 func InOrder(next http.RoundTripper) http.RoundTripper { return inOrder{next} }
 
 type inOrder struct{ next http.RoundTripper }
