@@ -19,15 +19,15 @@ import (
 
 // Like a real agent, a simulated one checks all peers in a small pool, and only the next few in a large one.
 const (
-	allPeers  = 20
-	ringPeers = 4
+	smallPoolSize = 20
+	ringPeers     = 4
 )
 
-// DesiredHash is the hash of a simulated machine's desired state. It depends only on its grown disks, the number of files, standby and the
-// slot's holder.
+// DesiredHash stands in for the hash of a simulated machine's desired state. It depends only on the number of desired files, on which
+// machine occupies the slot, on whether this machine is on standby, and on its grown disks.
 func DesiredHash(s *state.Snapshot, id string) string {
 	m := s.Machine(id)
-	hash := fmt.Sprintf("f%d/%s", files(s, m), s.Slot(m.GetSpec().GetSlot()).GetHolder())
+	hash := fmt.Sprintf("f%d/%s", desiredFileCount(s, m), s.Slot(m.GetSpec().GetSlot()).GetHolder())
 	if m.GetStatus().GetStandby() != nil {
 		hash += "/standby"
 	}
@@ -37,9 +37,10 @@ func DesiredHash(s *state.Snapshot, id string) string {
 	return hash
 }
 
-// files counts a machine's desired files. With membersAtOnce there is one more per member, and a departing member keeps its count.
-// Each revision of a secret counts as a file too.
-func files(s *state.Snapshot, m *provisionrv1.Machine) int {
+// desiredFileCount returns the number that represents a machine's configuration in the simulation: the machine's service must restart
+// whenever it changes. It is the number of the pool's files plus the revision of each secret. With rollout.membersAtOnce, the number of
+// members is added too, but does not drop for a machine that is itself leaving.
+func desiredFileCount(s *state.Snapshot, m *provisionrv1.Machine) int {
 	pool, members := s.PoolOf(m), 0
 	if pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
 		if members = int(state.Members(pool)); !state.IsMember(pool, m.GetSpec().GetIndex()) {
@@ -60,8 +61,8 @@ func (w *World) NeedRestart(id string) {
 	w.services[id] = service{files: -1}
 }
 
-// recorded returns the instances that exist according to the machine records.
-func (w *World) recorded() []Instance {
+// recordedInstances returns the instances that exist according to the machine records.
+func (w *World) recordedInstances() []Instance {
 	var out []Instance
 	for m := range w.Read().Machines() {
 		phase := m.GetStatus().GetPhase()
@@ -87,7 +88,7 @@ func (w *World) Behind() bool {
 	return w.behind
 }
 
-// SetBehind sets whether a server is behind.
+// SetBehind sets whether the servers report that they are overloaded and lag behind their agents.
 func (w *World) SetBehind(behind bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -133,7 +134,7 @@ func (w *World) SetBoot(takes time.Duration) {
 	w.Boot = takes
 }
 
-// Break selects the slots whose machines boot but never hold a session.
+// Break selects the slots whose machines boot, but whose agents never stay connected.
 func (w *World) Break(broken func(slot string) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -146,14 +147,14 @@ func (w *World) isBroken(slot string) bool {
 	return w.broken(slot)
 }
 
-// Block selects the connections between machines that get no answer.
+// Block selects the connections between machines that time out.
 func (w *World) Block(blocked func(from *provisionrv1.Machine, address string, port uint32) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.blocked = blocked
 }
 
-// probe answers for a machine that tries the ports of another.
+// probe returns the result of machine id probing another machine's ports.
 func (w *World) probe(id string, p *agentv1.Probe) *agentv1.Answer {
 	from, list := w.Read().Machine(id), &agentv1.ReachList{}
 	w.mu.Lock()
@@ -168,8 +169,8 @@ func (w *World) probe(id string, p *agentv1.Probe) *agentv1.Answer {
 	return &agentv1.Answer{Kind: &agentv1.Answer_Reached{Reached: list}}
 }
 
-// RunAgents plays every machine until ctx ends: it boots, calls, joins, converges, proves itself and its peers, and falls
-// silent when its instance stops.
+// RunAgents simulates the agents of all machines until ctx ends. Each machine boots, joins the cluster, converges and reports proofs
+// for itself and its peers. Its agent disconnects when its instance stops.
 func (w *World) RunAgents(ctx context.Context) {
 	tick := time.NewTicker(w.Tick)
 	defer tick.Stop()
@@ -182,9 +183,9 @@ func (w *World) RunAgents(ctx context.Context) {
 		w.Yield("agents")
 		running := map[string]bool{}
 		for _, i := range w.Instances() {
-			if i.Running && !running[i.MachineID] && !w.away(i.MachineID) {
+			if i.Running && !running[i.MachineID] && !w.isRebooting(i.MachineID) {
 				running[i.MachineID] = true
-				w.agent(i.MachineID)
+				w.stepAgent(i.MachineID)
 			}
 		}
 		connected, _ := w.Connected()
@@ -196,8 +197,8 @@ func (w *World) RunAgents(ctx context.Context) {
 	}
 }
 
-// agent performs one machine's next step. Refused commands are retried at the next tick.
-func (w *World) agent(id string) {
+// stepAgent performs one machine's next step. Refused commands are retried at the next tick.
+func (w *World) stepAgent(id string) {
 	s := w.Read()
 	m := s.Machine(id)
 	status := m.GetStatus()
@@ -219,7 +220,9 @@ func (w *World) agent(id string) {
 		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BootStage{BootStage: &raftlogv1.BootStage{Id: id, Stage: "started"}}})
 	case w.isBroken(m.GetSpec().GetSlot()):
 	case status.GetKeyFingerprint() == "":
-		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: &raftlogv1.BindKey{Id: id, Attempt: status.GetAttempt(), KeyFingerprint: key}}})
+		_ = w.Do(&raftlogv1.Command{
+			Kind: &raftlogv1.Command_BindKey{BindKey: &raftlogv1.BindKey{Id: id, Attempt: status.GetAttempt(), KeyFingerprint: key}},
+		})
 	case !status.GetSessionSeen():
 		w.Connect(id, true)
 		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SessionSeen{SessionSeen: &raftlogv1.SessionSeen{Id: id, KeyFingerprint: key}}})
@@ -229,8 +232,9 @@ func (w *World) agent(id string) {
 	}
 }
 
-// observation is everything that the report of a machine without checks depends on.
-type observation struct {
+// reportInputs is everything that a machine's report depends on, if its pool has no checks. While it is unchanged, the report is
+// skipped.
+type reportInputs struct {
 	snapshot                    *state.Snapshot
 	boot, rebootRequired, waits string
 	converged, crashes          bool
@@ -241,8 +245,12 @@ type observation struct {
 func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	boot := w.bootID(id)
-	converged, waits := w.serve(id, files(s, m), state.Served(m) && !state.MayInterrupt(m) && m.GetStatus().GetStandby() == nil)
-	seen := observation{s, boot, w.rebootRequired(id, m.GetSpec().GetSlot()), strings.Join(waits, "\n"), converged, w.crashes(id), ""}
+	needsTurn := state.Served(m) && !state.MayInterrupt(m) && m.GetStatus().GetStandby() == nil
+	converged, waits := w.convergeService(id, desiredFileCount(s, m), needsTurn)
+	seen := reportInputs{
+		snapshot: s, boot: boot, rebootRequired: w.rebootRequired(id, m.GetSpec().GetSlot()),
+		waits: strings.Join(waits, "\n"), converged: converged, crashes: w.crashes(id),
+	}
 	copied := w.copyProgress(s, m)
 	if copied != nil {
 		seen.copied = copied.String()
@@ -252,12 +260,12 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	}
 	hash := DesiredHash(s, id)
 	if !converged && len(waits) == 0 {
-		hash = m.GetStatus().GetAgent().GetDesiredHash() // An agent names a state only when its run has ended.
+		hash = m.GetStatus().GetAgent().GetDesiredHash() // An agent reports a new hash only when it has finished converging.
 	}
 	report := &raftlogv1.ReportMachine{Id: id}
 	agent := m.GetStatus().GetAgent()
-	if !proto.Equal(agent.GetCopy(), copied) || agent.GetDesiredHash() != hash ||
-		agent.GetBootId() != boot || agent.GetConverged() != converged || !slices.Equal(agent.GetInterrupts(), waits) {
+	convergenceChanged := agent.GetDesiredHash() != hash || agent.GetConverged() != converged || !slices.Equal(agent.GetInterrupts(), waits)
+	if convergenceChanged || agent.GetBootId() != boot || !proto.Equal(agent.GetCopy(), copied) {
 		report.Agent = &provisionrv1.AgentStatus{
 			Version: "1", BootId: boot, DesiredHash: hash, Converged: converged, PoolGeneration: state.Wanted(s.Pool(m.GetSpec().GetPool()), m),
 			ProvenHash: &hash, Interrupts: waits, TakesTurns: true, Level: fsm.Level, Copy: copied,
@@ -266,27 +274,30 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	if why := seen.rebootRequired; why != m.GetStatus().GetFacts().GetRebootRequired() {
 		report.Facts = &provisionrv1.Facts{RebootRequired: why}
 	}
-	prove := func(subject, assumption string, holds bool) {
+	prove := func(subject, assumption string, passes bool) {
 		outcome := provisionrv1.ProofState_PROOF_STATE_PROVEN
-		if !holds {
+		if !passes {
 			outcome = provisionrv1.ProofState_PROOF_STATE_FAILED
 		}
 		if s.Proof(subject, assumption, id).GetState() != outcome {
 			report.Proofs = append(report.Proofs, &provisionrv1.Proof{Machine: subject, Assumption: assumption, State: outcome, DesiredHash: hash})
 		}
 	}
-	named := s.Slot(m.GetSpec().GetSlot()).GetHolder() == id
-	if prove(id, "services", !seen.crashes); seen.crashes && len(report.Proofs) > 0 {
-		report.Proofs[0].Failure = &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, Subject: "service/web.service", Cause: "crash loop"}
+	hasDNSName := s.Slot(m.GetSpec().GetSlot()).GetHolder() == id
+	prove(id, "services", !seen.crashes)
+	if seen.crashes && len(report.Proofs) > 0 {
+		report.Proofs[0].Failure = &provisionrv1.Failure{
+			Kind: provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, Subject: "service/web.service", Cause: "crash loop",
+		}
 	}
 	prove(id, "clock", true)
 	if len(s.PoolOf(m).GetSpec().GetFilesystems()) > 0 {
 		prove(id, "filesystems", true)
 	}
-	prove(id, "dns.forward", named)
-	prove(id, "dns.reverse", named)
+	prove(id, "dns.forward", hasDNSName)
+	prove(id, "dns.reverse", hasDNSName)
 	for _, c := range s.PoolOf(m).GetSpec().GetChecks() {
-		prove(id, state.CheckAssumption(c), w.holds(id, c.GetName()))
+		prove(id, state.CheckAssumption(c), w.checkPasses(id, c.GetName()))
 	}
 	for peer := range peersOf(s, m) {
 		prove(peer, "peer.dns", true)
@@ -298,20 +309,21 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	}
 }
 
-// peersOf returns the connected holders that a machine checks.
+// peersOf returns the IDs of the peers that a machine checks: the machines that occupy the following slots, wrapping around, if they
+// have ever connected.
 func peersOf(s *state.Snapshot, m *provisionrv1.Machine) map[string]bool {
 	pool := s.Pool(m.GetSpec().GetPool())
 	size := pool.GetSpec().GetSize()
-	looks := min(size, allPeers)
-	if size > allPeers {
-		looks = ringPeers
+	remaining := min(size, smallPoolSize)
+	if size > smallPoolSize {
+		remaining = ringPeers
 	}
 	out := map[string]bool{}
-	for index := m.GetSpec().GetIndex(); looks > 0; {
+	for index := m.GetSpec().GetIndex(); remaining > 0; {
 		if index = index%max(size, pool.GetRollout().GetTop()) + 1; !state.Stays(pool, index) {
 			continue
 		}
-		looks--
+		remaining--
 		holder := s.Slot(fmt.Sprintf("%s-%d", m.GetSpec().GetPool(), index)).GetHolder()
 		if holder != "" && holder != m.GetMetadata().GetName() && s.Machine(holder).GetStatus().GetSessionSeen() {
 			out[holder] = true

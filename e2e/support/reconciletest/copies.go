@@ -6,14 +6,16 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// SetCopies sets what edits the reports of replacements that copy kept disks. With nil, each pass is done at once.
+// SetCopies sets a hook that edits the progress that a simulated replacement machine reports while it copies the kept disks of the
+// machine that it replaces. Without a hook, each pass of the copy finishes immediately.
 func (w *World) SetCopies(edit func(*provisionrv1.CopyProgress)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.copies = edit
+	w.editCopyProgress = edit
 }
 
-// copyProgress returns what a machine reports of the copy that it receives, or nil.
+// copyProgress returns the progress that m reports, or nil unless m is its slot's replacement (the "heir") and has to copy disks from
+// the slot's current machine (the "holder").
 func (w *World) copyProgress(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.CopyProgress {
 	slot := s.Slot(m.GetSpec().GetSlot())
 	holder := s.Machine(slot.GetHolder())
@@ -23,8 +25,8 @@ func (w *World) copyProgress(s *state.Snapshot, m *provisionrv1.Machine) *provis
 	progress := &provisionrv1.CopyProgress{Final: state.FinalPass(holder), Done: true}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.copies != nil {
-		w.copies(progress)
+	if w.editCopyProgress != nil {
+		w.editCopyProgress(progress)
 	}
 	return progress
 }

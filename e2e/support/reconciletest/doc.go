@@ -18,7 +18,7 @@
 //
 // In a bubble time stands still while any goroutine waits for something outside it. A provider over HTTP must therefore
 // be given an http.Client whose transport calls the test server's handler directly, or over net.Pipe: an idle connection
-// of the real network would stop the clock for good.
+// on the real network would stop the clock permanently.
 //
 // Machines' IDs and the order of goroutines vary between runs, unless Config.Order decides them.
 package reconciletest

@@ -16,11 +16,13 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// maxYield exceeds the loop's rest between two plans, so that calls overtake plans as well as each other.
+// maxYield is the longest sleep of Yield. It exceeds the control loop's pause between two planning rounds, so that calls are reordered
+// relative to those rounds as well as to each other.
 const maxYield = 20 * time.Millisecond
 
-// Yield gives its caller an instant of its own, which follows from Config.Order, the present time and the key. Virtual time advances only
-// when all goroutines wait, so those that yield with different keys go on one at a time. Without an order it does nothing.
+// Yield makes the order of concurrent events reproducible. It sleeps for a pseudo-random time, derived from the seed Config.Order, the
+// current time and the key. Virtual time advances only when all goroutines are blocked, so goroutines that yield with different keys
+// resume one at a time. If Config.Order is 0, Yield does nothing.
 func (w *World) Yield(key ...any) {
 	if w.Order == 0 {
 		return
@@ -30,7 +32,8 @@ func (w *World) Yield(key ...any) {
 	time.Sleep(1 + time.Duration(rand.NewPCG(w.Order, h.Sum64()).Uint64()%uint64(maxYield)))
 }
 
-// yieldFor yields before a command of the loop, with a key that is free of random IDs.
+// yieldFor yields before the control loop commits a command. To stay reproducible, it keeps random IDs out of the key, and replaces the
+// random ID of a new machine.
 func (w *World) yieldFor(c *raftlogv1.Command) {
 	if w.Order == 0 {
 		return
@@ -50,74 +53,74 @@ func (w *World) yieldFor(c *raftlogv1.Command) {
 	}
 }
 
-// NewID returns an ID for the next command. Like random IDs, these do not sort by age.
+// NewID returns a reproducible ID for use in the next command. Like random IDs, these do not sort by age.
 func (w *World) NewID(prefix string) string {
 	return fmt.Sprintf("%s-%016x", prefix, rand.NewPCG(w.Order, w.Read().Version().GetIndex()).Uint64())
 }
 
-// History returns the time, kind and outcome of each command so far, if the world has an order.
+// History returns the time, kind and outcome of each command so far, if Config.Order is set.
 func (w *World) History() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.history
 }
 
-// ordered is a simulated provider that yields before the loop's calls.
-type ordered struct {
+// yieldingProvider is a simulated provider that calls Yield before the control loop's calls.
+type yieldingProvider struct {
 	*sim.Provider
 	w    *World
 	name string
 }
 
-func (o ordered) after(key ...any) *sim.Provider {
+func (o yieldingProvider) afterYield(key ...any) *sim.Provider {
 	o.w.Yield(o.name, key)
 	return o.Provider
 }
 
-func (o ordered) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
-	return o.after("list").List(ctx)
+func (o yieldingProvider) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
+	return o.afterYield("list").List(ctx)
 }
 
-func (o ordered) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
-	return o.after("launch", r.Request.GetMachineId()).Launch(ctx, r)
+func (o yieldingProvider) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
+	return o.afterYield("launch", r.Request.GetMachineId()).Launch(ctx, r)
 }
 
-func (o ordered) Terminate(ctx context.Context, machineID, providerID string) error {
-	return o.after("terminate", machineID).Terminate(ctx, machineID, providerID)
+func (o yieldingProvider) Terminate(ctx context.Context, machineID, providerID string) error {
+	return o.afterYield("terminate", machineID).Terminate(ctx, machineID, providerID)
 }
 
-func (o ordered) Prune(ctx context.Context, machineID, keep string) error {
-	return o.after("prune", machineID).Prune(ctx, machineID, keep)
+func (o yieldingProvider) Prune(ctx context.Context, machineID, keep string) error {
+	return o.afterYield("prune", machineID).Prune(ctx, machineID, keep)
 }
 
-func (o ordered) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
-	return o.after("resolve", w.GetPool()).Resolve(ctx, w)
+func (o yieldingProvider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+	return o.afterYield("resolve", w.GetPool()).Resolve(ctx, w)
 }
 
-func (o ordered) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
-	return o.after("disks", slot).KeptDisks(ctx, slot)
+func (o yieldingProvider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
+	return o.afterYield("disks", slot).KeptDisks(ctx, slot)
 }
 
-func (o ordered) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	return o.after("network", n.GetMetadata().GetName()).EnsureNetwork(ctx, n)
+func (o yieldingProvider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
+	return o.afterYield("network", n.GetMetadata().GetName()).EnsureNetwork(ctx, n)
 }
 
-func (o ordered) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
-	return o.after("firewall", f.Pool).EnsureFirewall(ctx, f)
+func (o yieldingProvider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
+	return o.afterYield("firewall", f.Pool).EnsureFirewall(ctx, f)
 }
 
-func (o ordered) Firewalls(ctx context.Context) ([]string, error) {
-	return o.after("firewalls").Firewalls(ctx)
+func (o yieldingProvider) Firewalls(ctx context.Context) ([]string, error) {
+	return o.afterYield("firewalls").Firewalls(ctx)
 }
 
-func (o ordered) DeleteFirewall(ctx context.Context, pool string) error {
-	return o.after("delete firewall", pool).DeleteFirewall(ctx, pool)
+func (o yieldingProvider) DeleteFirewall(ctx context.Context, pool string) error {
+	return o.afterYield("delete firewall", pool).DeleteFirewall(ctx, pool)
 }
 
-func (o ordered) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
-	return o.after("plan firewall", f.Pool).PlanFirewall(ctx, f)
+func (o yieldingProvider) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
+	return o.afterYield("plan firewall", f.Pool).PlanFirewall(ctx, f)
 }
 
-func (o ordered) Console(ctx context.Context, machineID, providerID string) (string, error) {
-	return o.after("console", machineID).Console(ctx, machineID, providerID)
+func (o yieldingProvider) Console(ctx context.Context, machineID, providerID string) (string, error) {
+	return o.afterYield("console", machineID).Console(ctx, machineID, providerID)
 }

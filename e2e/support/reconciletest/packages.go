@@ -4,7 +4,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// SetInstallObstacle sets what agents answer when they are asked whether a new machine could install the pool's packages.
+// SetInstallObstacle sets the simulated agents' response when a server asks whether a new machine could install the pool's packages.
+// obstacle is the reason why it could not, or "" if it could. err makes the request itself fail.
 func (w *World) SetInstallObstacle(obstacle string, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 
 // Reboots configures simulated reboots.
 type Reboots struct {
-	// Required returns why a machine needs a reboot after the given number of them, or "".
+	// Required returns why a slot's machine needs a reboot, given how often it has already rebooted, or "" if it needs none.
 	Required func(slot string, boots int) string
 	// Ignored selects machines that accept a reboot but do not perform it. Nil means none.
 	Ignored func(slot string) bool
@@ -33,7 +33,8 @@ func (w *World) Boots(id string) int {
 	return w.boots[id]
 }
 
-// Ask implements reconcile.Agents for every server: it supports reboots and checks.
+// Ask implements reconcile.Agents. It simulates an agent's response to a request to run checks, to test the installation of packages,
+// to probe ports or to reboot.
 func (w *World) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	if connected, _ := w.Connected(); !connected[id] {
 		return nil, errs.New(errs.Unavailable, "machine %s has no session", id)
@@ -64,22 +65,22 @@ func (w *World) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.An
 func (w *World) Bounce(id string) {
 	w.mu.Lock()
 	w.boots[id]++
-	w.back[id] = time.Now().Add(w.reboots.Takes)
+	w.rebootEnds[id] = time.Now().Add(w.reboots.Takes)
 	w.mu.Unlock()
 	w.Connect(id, false)
 }
 
-// away reports whether a machine is rebooting.
-func (w *World) away(id string) bool {
+// isRebooting reports whether a machine is rebooting.
+func (w *World) isRebooting(id string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return time.Now().Before(w.back[id])
+	return time.Now().Before(w.rebootEnds[id])
 }
 
 // bootID returns the boot id, which changes when a reboot completes.
 func (w *World) bootID(id string) string {
 	boots := w.Boots(id)
-	if w.away(id) {
+	if w.isRebooting(id) {
 		boots--
 	}
 	return fmt.Sprintf("boot-%d", boots)

@@ -23,23 +23,24 @@ import (
 // Hook is called at every point between two steps of a server that a crash could separate: see reconcile.Config.Hook.
 type Hook func(s *Server, point string)
 
-// Server is one process that leads from its start until it is killed or deposed.
+// Server is a simulated Provisionr server that runs the real control loop. It is the leader from its start until it is killed or
+// deposed.
 type Server struct {
 	world *World
-	// lost ends with the leadership, and dead with the process.
-	lost, dead context.Context
-	depose     context.CancelFunc
-	kill       context.CancelFunc
-	done       chan struct{}
+	// leaderCtx is cancelled when the server loses the leadership, and processCtx when it is killed.
+	leaderCtx, processCtx context.Context
+	depose                context.CancelFunc
+	kill                  context.CancelFunc
+	done                  chan struct{}
 }
 
-// Start starts a server, which leads at once. There should be one at a time. The hook may be nil; it may kill or depose
-// its server.
+// Start starts a server, which is the leader immediately. Only one should run at a time. The hook may be nil; it may kill or depose its
+// server.
 func (w *World) Start(ctx context.Context, hook Hook) *Server {
 	w.t.Helper()
 	s := &Server{world: w, done: make(chan struct{})}
-	s.dead, s.kill = context.WithCancel(ctx)
-	s.lost, s.depose = context.WithCancel(s.dead)
+	s.processCtx, s.kill = context.WithCancel(ctx)
+	s.leaderCtx, s.depose = context.WithCancel(s.processCtx)
 	providers := w.Providers
 	if w.Renew != nil {
 		providers = w.Renew()
@@ -47,9 +48,9 @@ func (w *World) Start(ctx context.Context, hook Hook) *Server {
 	var registry provider.Registry
 	for name, p := range providers {
 		if w.Order != 0 {
-			p = ordered{p.(*sim.Provider), w, name}
+			p = yieldingProvider{p.(*sim.Provider), w, name}
 		}
-		registry.Set(name, s.mortal(p))
+		registry.Set(name, s.wrapProvider(p))
 	}
 	c := reconcile.Config{
 		NotUndone: plan.NotUndone,
@@ -74,13 +75,13 @@ func (w *World) Start(ctx context.Context, hook Hook) *Server {
 	}
 	go func() {
 		defer close(s.done)
-		_ = loop.Run(s.lost)
+		_ = loop.Run(s.leaderCtx)
 	}()
 	w.Yield("started")
 	return s
 }
 
-// Keep starts a server, and another one whenever it ends, until ctx ends.
+// Keep keeps a server running until ctx ends, by starting a new one whenever the previous one stops.
 func (w *World) Keep(ctx context.Context, hook Hook) {
 	go func() {
 		for ctx.Err() == nil {
@@ -97,7 +98,7 @@ func (s *Server) Kill() { s.kill() }
 func (s *Server) Depose() { s.depose() }
 
 // Alive reports whether the server has been neither killed nor deposed.
-func (s *Server) Alive() bool { return s.lost.Err() == nil }
+func (s *Server) Alive() bool { return s.leaderCtx.Err() == nil }
 
 // Done is closed when its loop has ended.
 func (s *Server) Done() <-chan struct{} { return s.done }
@@ -107,8 +108,8 @@ var (
 	errDeposed = errors.New("another member leads")
 )
 
-func (s *Server) alive() error {
-	if s.dead.Err() != nil {
+func (s *Server) checkNotKilled() error {
+	if s.processCtx.Err() != nil {
 		return errDead
 	}
 	return nil
@@ -119,7 +120,7 @@ func (s *Server) LeaderLoop(ctx context.Context, f func(context.Context) error) 
 
 // VerifyLeader implements reconcile.Leadership.
 func (s *Server) VerifyLeader(context.Context) error {
-	if s.lost.Err() != nil {
+	if s.leaderCtx.Err() != nil {
 		return errDeposed
 	}
 	return nil
@@ -140,7 +141,7 @@ func (s *Server) Do(ctx context.Context, caller *provisionrv1.Caller, _ string, 
 // Ask implements reconcile.Agents.
 func (s *Server) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	s.world.Yield("ask", id)
-	if err := s.alive(); err != nil {
+	if err := s.checkNotKilled(); err != nil {
 		return nil, err
 	}
 	return s.world.Ask(ctx, id, ask)
@@ -161,7 +162,7 @@ func token(parts ...any) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:])
 }
 
-// Seed is what the user-data of every machine is rendered from.
+// Seed returns the cluster's settings from which every machine's user-data is rendered.
 func Seed() *provisionrv1.Seed {
 	return &provisionrv1.Seed{
 		CaPins: []string{base64.StdEncoding.EncodeToString(make([]byte, 32))}, ApiEndpoints: []string{"10.88.0.1:7443"},
@@ -169,98 +170,98 @@ func Seed() *provisionrv1.Seed {
 	}
 }
 
-// mortal wraps a provider so that it refuses the calls of a dead process.
-func (s *Server) mortal(p provider.Provider) provider.Provider {
-	m := mortal{p, provider.BalancerOf(p), s}
+// wrapProvider wraps a provider so that its mutating calls fail once the server has been killed.
+func (s *Server) wrapProvider(p provider.Provider) provider.Provider {
+	m := killableProvider{p, provider.BalancerOf(p), s}
 	if groups, ok := p.(provider.FirewallGroups); ok {
-		return mortalGroups{m, groups}
+		return killableFirewallProvider{m, groups}
 	}
 	return m
 }
 
-type mortal struct {
+type killableProvider struct {
 	provider.Provider
 	provider.Balancer
 	s *Server
 }
 
-func (m mortal) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
-	if err := m.s.alive(); err != nil {
+func (m killableProvider) Launch(ctx context.Context, r provider.LaunchRequest) (provider.Instance, error) {
+	if err := m.s.checkNotKilled(); err != nil {
 		return provider.Instance{}, err
 	}
 	return m.Provider.Launch(ctx, r)
 }
 
-func (m mortal) Terminate(ctx context.Context, machineID, providerID string) error {
-	if err := m.s.alive(); err != nil {
+func (m killableProvider) Terminate(ctx context.Context, machineID, providerID string) error {
+	if err := m.s.checkNotKilled(); err != nil {
 		return err
 	}
 	return m.Provider.Terminate(ctx, machineID, providerID)
 }
 
-func (m mortal) Restart(ctx context.Context, machineID, providerID string) error {
-	if err := m.s.alive(); err != nil {
+func (m killableProvider) Restart(ctx context.Context, machineID, providerID string) error {
+	if err := m.s.checkNotKilled(); err != nil {
 		return err
 	}
 	return m.Provider.Restart(ctx, machineID, providerID)
 }
 
-func (m mortal) Start(ctx context.Context, machineID, providerID string) error {
-	if err := m.s.alive(); err != nil {
+func (m killableProvider) Start(ctx context.Context, machineID, providerID string) error {
+	if err := m.s.checkNotKilled(); err != nil {
 		return err
 	}
 	return provider.Start(ctx, m.Provider, machineID, providerID)
 }
 
-func (m mortal) Prune(ctx context.Context, machineID, keep string) error {
-	if err := m.s.alive(); err != nil {
+func (m killableProvider) Prune(ctx context.Context, machineID, keep string) error {
+	if err := m.s.checkNotKilled(); err != nil {
 		return err
 	}
 	return m.Provider.Prune(ctx, machineID, keep)
 }
 
-func (m mortal) Account(ctx context.Context) (string, error) {
+func (m killableProvider) Account(ctx context.Context) (string, error) {
 	return provider.AccountOf(ctx, m.Provider)
 }
 
-func (m mortal) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
+func (m killableProvider) KeptDisks(ctx context.Context, slot string) ([]*provisionrv1.KeptDisk, error) {
 	return provider.KeptDisks(ctx, m.Provider, slot)
 }
 
-func (m mortal) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
-	if err := m.s.alive(); err != nil {
+func (m killableProvider) GrowKeptDisk(ctx context.Context, id string, gib uint32) error {
+	if err := m.s.checkNotKilled(); err != nil {
 		return err
 	}
 	return m.Provider.(provider.DiskKeeper).GrowKeptDisk(ctx, id, gib)
 }
 
 // DeleteKeptDisk fails, because only users may delete kept disks.
-func (m mortal) DeleteKeptDisk(context.Context, string) error {
+func (m killableProvider) DeleteKeptDisk(context.Context, string) error {
 	return provider.Errorf(provider.Invalid, "the control loop deletes no disk that is kept")
 }
 
-type mortalGroups struct {
-	mortal
+type killableFirewallProvider struct {
+	killableProvider
 	groups provider.FirewallGroups
 }
 
-func (m mortalGroups) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
-	if err := m.s.alive(); err != nil {
+func (m killableFirewallProvider) EnsureFirewall(ctx context.Context, f provider.Firewall) error {
+	if err := m.s.checkNotKilled(); err != nil {
 		return err
 	}
 	return m.groups.EnsureFirewall(ctx, f)
 }
 
-func (m mortalGroups) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
+func (m killableFirewallProvider) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
 	return m.groups.PlanFirewall(ctx, f)
 }
 
-func (m mortalGroups) Firewalls(ctx context.Context) ([]string, error) {
+func (m killableFirewallProvider) Firewalls(ctx context.Context) ([]string, error) {
 	return m.groups.Firewalls(ctx)
 }
 
-func (m mortalGroups) DeleteFirewall(ctx context.Context, pool string) error {
-	if err := m.s.alive(); err != nil {
+func (m killableFirewallProvider) DeleteFirewall(ctx context.Context, pool string) error {
+	if err := m.s.checkNotKilled(); err != nil {
 		return err
 	}
 	return m.groups.DeleteFirewall(ctx, pool)

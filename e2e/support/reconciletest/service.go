@@ -9,15 +9,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// service is a simulated machine's service. It restarts when the number of the pool's files changes.
+// service is the one service of a simulated machine. Its configuration is represented by a number of files, and it restarts when that
+// number changes.
 type service struct {
 	files int
-	// back is when it serves again.
-	back time.Time
+	// upAt is when its latest restart finishes.
+	upAt time.Time
 }
 
-// serve restarts a service with the given number of files, unless it must wait for a turn. waits lists the pending interruptions.
-func (w *World) serve(id string, files int, wait bool) (converged bool, waits []string) {
+// convergeService restarts a machine's service if its number of files has changed. If needsTurn is set, the machine has no permission
+// to interrupt a working service yet, so the restart is postponed and listed in waits.
+func (w *World) convergeService(id string, files int, needsTurn bool) (converged bool, waits []string) {
 	crashes := w.crashes(id)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -26,13 +28,13 @@ func (w *World) serve(id string, files int, wait bool) (converged bool, waits []
 	case !runs:
 		s = service{files: files}
 	case s.files == files:
-	case wait && !crashes:
+	case needsTurn && !crashes:
 		return false, []string{"restart web.service"}
 	default:
-		s = service{files: files, back: time.Now().Add(w.Restart)}
+		s = service{files: files, upAt: time.Now().Add(w.Restart)}
 	}
 	w.services[id] = s
-	return !time.Now().Before(s.back), nil
+	return !time.Now().Before(s.upAt), nil
 }
 
 // crashes reports whether a machine's service is in a crash loop.
@@ -43,8 +45,8 @@ func (w *World) crashes(id string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.services[id]
-	after, ever := w.Crashes[s.files]
-	return ever && !time.Now().Before(s.back.Add(after))
+	after, willCrash := w.Crashes[s.files]
+	return willCrash && !time.Now().Before(s.upAt.Add(after))
 }
 
 // Down returns the slots that the servers have taken out of service for a restart, reboot or replacement. It ignores broken machines.
@@ -56,15 +58,16 @@ func (w *World) Down(pool string) []string {
 		if !slot.GetServed() || !state.IsMember(s.Pool(pool), slot.GetIndex()) || w.isBroken(slot.GetMetadata().GetName()) {
 			continue
 		}
-		away := w.Interrupted(m.GetMetadata().GetName())
+		isDown := w.Interrupted(m.GetMetadata().GetName())
 		switch m.GetStatus().GetPhase() {
-		case provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING:
+		case provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED,
+			provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING:
 		case provisionrv1.Phase_PHASE_CONVERGING:
-			away = away || !state.Served(m)
+			isDown = isDown || !state.Served(m)
 		default:
-			away = true
+			isDown = true
 		}
-		if away {
+		if isDown {
 			down = append(down, slot.GetMetadata().GetName())
 		}
 	}
@@ -75,25 +78,26 @@ func (w *World) Down(pool string) []string {
 func (w *World) Interrupted(id string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return time.Now().Before(w.back[id]) || time.Now().Before(w.services[id].back)
+	return time.Now().Before(w.rebootEnds[id]) || time.Now().Before(w.services[id].upAt)
 }
 
-// holds answers a check, whose name is the number of files that the machine's service must run with.
-func (w *World) holds(id, check string) bool {
+// checkPasses evaluates a simulated check, whose name is a number. For example, the check "2" passes if the machine's service is up and
+// has at least 2 files.
+func (w *World) checkPasses(id, check string) bool {
 	files, err := strconv.Atoi(check)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := w.services[id]
-	return err == nil && s.files >= files && !time.Now().Before(s.back)
+	return err == nil && s.files >= files && !time.Now().Before(s.upAt)
 }
 
-// Lead makes rollout.last succeed on one machine.
+// Lead makes a machine its application's leader: the pool's rollout.last command succeeds only there, so a rollout interrupts it last.
 func (w *World) Lead(id string) { w.leader.Store(id) }
 
 func (w *World) examine(id string, e *agentv1.Examine) *agentv1.Examination {
 	out := &agentv1.Examination{Last: len(e.GetLast()) > 0 && w.leader.Load() == id}
 	for _, c := range e.GetChecks() {
-		out.Outcomes = append(out.Outcomes, &agentv1.CheckOutcome{Name: c.GetName(), Holds: w.holds(id, c.GetName())})
+		out.Outcomes = append(out.Outcomes, &agentv1.CheckOutcome{Name: c.GetName(), Holds: w.checkPasses(id, c.GetName())})
 	}
 	return out
 }

@@ -41,43 +41,45 @@ type Instance struct {
 	Running bool
 }
 
-// Config of a World.
+// Config configures a [World].
 type Config struct {
 	// Providers by the name of their Provider object. Required.
 	Providers map[string]provider.Provider
 	// Renew creates fresh providers for each server that starts. Default: all servers share Providers.
 	Renew func() map[string]provider.Provider
-	// Objects that the cluster begins with. Default: for every provider an object and a network of its name, 10.N.0.0/16
-	// with N from 88 on in the order of names, managed where the provider takes addresses. A zone named default, of the
-	// domain provisionr.internal, is always there.
+	// Objects are the cluster's initial objects. By default, each provider gets a Provider object and a network with its name. In order
+	// of name, the networks are 10.88.0.0/16, 10.89.0.0/16 and so on, and they are managed if the provider supports managed addresses.
+	// A DNS zone named "default", with the domain provisionr.internal, is always added.
 	Objects []*provisionrv1.Object
-	// Instances returns what really exists. Agents run on those that run. Default: every machine whose record has a
-	// provider's id, until it is terminated.
+	// Instances returns the instances that really exist. An agent is simulated for each running instance. By default, they are the
+	// machines whose record has a provider ID, until they are terminated.
 	Instances func() []Instance
-	// NoAgents leaves the machines to the test, which reports for them with Do and Connect.
+	// NoAgents turns off the simulated agents. The test then reports for the machines, with Do and Connect.
 	NoAgents bool
 	// Boot is how long a machine takes from its first appearance to its first sign of life. Default: none.
 	Boot time.Duration
 	// Restart is how long a service is down after the pool's files change. Default: 0.
 	Restart time.Duration
-	// Crashes says, by the number of files, how long after its start a service falls into a crash loop. Default: never.
+	// Crashes maps a number of desired files, which represents a version of the configuration, to the time after which a service
+	// started with that version enters a crash loop. By default, services never crash.
 	Crashes map[int]time.Duration
 	// FailsAt names a provider at which every service that is started falls into a crash loop. Default: none.
 	FailsAt string
 	// Tick is how often agents do their next step. Default: 500ms.
 	Tick time.Duration
-	// Loop changes the configuration of each server's loop; nil leaves it.
+	// Loop, if set, modifies the configuration of each server's control loop.
 	Loop func(*reconcile.Config)
 	// Check is called with every step of Until; nil checks nothing.
 	Check func(*World)
-	// Patience is how long Until waits in the world's time. Default: an hour.
+	// Patience is the timeout of Until, in virtual time. Default: an hour.
 	Patience time.Duration
-	// Order decides the order of all that happens at once, and the IDs of machines: see [World.Yield]. It needs simulated providers.
-	// Default: the Go scheduler decides.
+	// Order is a seed that makes the order of concurrent events, and the IDs of machines, reproducible: see [World.Yield]. It needs
+	// simulated providers. With 0, the Go scheduler decides the order.
 	Order uint64
 }
 
-// World is a cluster. Its methods may be called from any goroutine of its bubble.
+// World is a simulated cluster for testing the control loop: the real state machine and store, with simulated servers and agents. Its
+// methods may be called from any goroutine in its synctest bubble.
 type World struct {
 	Config
 	t     testing.TB
@@ -93,20 +95,20 @@ type World struct {
 	// appeared is when each instance was first seen running.
 	appeared map[string]time.Time
 	// reported is what each agent last saw when it had nothing to report.
-	reported map[string]observation
+	reported map[string]reportInputs
 	behind   bool
 	broken   func(slot string) bool
 	blocked  func(from *provisionrv1.Machine, address string, port uint32) bool
 	// installObstacle and installError are the answer of all agents to a CheckInstall.
 	installObstacle string
 	installError    error
-	// boots counts each machine's reboots, and back is when the latest one ends.
-	reboots  Reboots
-	boots    map[string]int
-	back     map[string]time.Time
-	services map[string]service
-	copies   func(*provisionrv1.CopyProgress)
-	// leader holds the id of the machine that is to be interrupted last.
+	// boots counts each machine's reboots, and rebootEnds is when the latest one ends.
+	reboots          Reboots
+	boots            map[string]int
+	rebootEnds       map[string]time.Time
+	services         map[string]service
+	editCopyProgress func(*provisionrv1.CopyProgress)
+	// leader stores the id of the machine that is to be interrupted last.
 	leader atomic.Value
 }
 
@@ -117,7 +119,7 @@ func Run(t *testing.T, c Config, f func(ctx context.Context, w *World)) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		if c.Order != 0 {
-			defer time.Sleep(time.Second) // Nothing interrupts a yield.
+			defer time.Sleep(time.Second) // Let sleeping calls of Yield finish, because they ignore cancellation.
 		}
 		defer cancel()
 		w := New(t, c)
@@ -136,10 +138,10 @@ func New(t testing.TB, c Config) *World {
 	w := &World{
 		Config: c, t: t, store: state.New(), sessions: map[string]bool{}, changed: make(chan struct{}),
 		appeared: map[string]time.Time{}, broken: func(string) bool { return false },
-		boots: map[string]int{}, back: map[string]time.Time{}, services: map[string]service{}, reported: map[string]observation{},
+		boots: map[string]int{}, rebootEnds: map[string]time.Time{}, services: map[string]service{}, reported: map[string]reportInputs{},
 	}
 	if w.Instances == nil {
-		w.Instances = w.recorded
+		w.Instances = w.recordedInstances
 	}
 	w.fsm = fsm.New(w.store, fsm.Level, slog.New(slog.DiscardHandler))
 	objects := []*provisionrv1.Object{{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
@@ -166,7 +168,7 @@ func defaultObjects(providers map[string]provider.Provider) []*provisionrv1.Obje
 	return objects
 }
 
-// ProviderObject returns a Provider object. Its kind has no meaning in a world: the provider is the one of that name.
+// ProviderObject returns a Provider object. Its type is irrelevant, because a World looks up the provider by name in Config.Providers.
 func ProviderObject(name string) *provisionrv1.Object {
 	return &provisionrv1.Object{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
 		Metadata: &provisionrv1.Metadata{Name: name},
@@ -211,7 +213,7 @@ func (w *World) Restore(s *state.Snapshot) {
 
 // DoAs is Do on behalf of a caller.
 func (w *World) DoAs(caller *provisionrv1.Caller, command *raftlogv1.Command) error {
-	defer w.Yield("committed") // Those who watch the state go first.
+	defer w.Yield("committed") // Let the watchers of the state run before the caller continues.
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.index++
@@ -241,15 +243,15 @@ func (w *World) must(command *raftlogv1.Command) {
 	}
 }
 
-// Apply applies objects, which must succeed, and approves every loss that follows.
+// Apply applies objects, and approves any resulting deletion of machines or data. It fails the test on an error.
 func (w *World) Apply(objects ...*provisionrv1.Object) {
 	w.t.Helper()
 	command := &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}
 	w.must(losstest.Approved(w.Read(), command))
 }
 
-// Pool applies a pool of that size, of the first provider by name; changes may alter it. Agents may be silent for 20
-// seconds.
+// Pool applies a pool of the given size, after passing its spec to each of changes. By default the pool uses the alphabetically first
+// provider, and safety.silentAfter is 20 seconds.
 func (w *World) Pool(name string, size uint32, changes ...func(*provisionrv1.PoolSpec)) {
 	w.t.Helper()
 	spec := &provisionrv1.PoolSpec{
@@ -265,7 +267,7 @@ func (w *World) Pool(name string, size uint32, changes ...func(*provisionrv1.Poo
 	}}})
 }
 
-// Remove deletes an object; kind is a lower case plural, as pools.
+// Remove deletes an object; kind is a lower case plural, such as "pools".
 func (w *World) Remove(kind, name string) {
 	w.t.Helper()
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: &raftlogv1.DeleteObject{Kind: kind, Name: name}}})
@@ -282,14 +284,14 @@ func (w *World) Machines(pool string) []*provisionrv1.Machine {
 	return out
 }
 
-// Until lets time pass until the condition holds and returns how long it took. It fails the test when that takes longer than
+// Until lets time pass until the condition is true and returns how long it took. It fails the test when that takes longer than
 // Config.Patience.
 func (w *World) Until(what string, condition func(*state.Snapshot) bool) time.Duration {
 	w.t.Helper()
 	start := time.Now()
 	for !condition(w.Read()) {
 		if time.Since(start) > w.Patience {
-			w.t.Fatalf("%s passed and %s is not so:\n%s", w.Patience, what, w.Describe())
+			w.t.Fatalf("timed out after %s waiting until %s:\n%s", w.Patience, what, w.Describe())
 		}
 		time.Sleep(250 * time.Millisecond)
 		if w.Check != nil {
