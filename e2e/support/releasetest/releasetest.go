@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 )
 
-// Dir returns the folder below bin in which `make released` has built a release. It ends the test if that has not happened.
+// Dir returns the folder below bin in which `make released` has built a release. It fails the test if that has not happened.
 func Dir(t testing.TB, bin string, r version.Release) string {
 	t.Helper()
 	dir := filepath.Join(bin, "released", r.Version)
