@@ -14,10 +14,12 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
-// Start returns the address of a server on loopback. Its administrator is in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+// Start runs a server on loopback until the test ends, and returns its address. env is added to its environment, from which it reads
+// the administrator's credentials: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 func Start(t testing.TB, env ...string) string {
 	dir, port := t.TempDir(), porttest.Reserve(t)
-	cmd := exec.CommandContext(t.Context(), "weed", "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false", "-master.peers=none",
+	cmd := exec.CommandContext(t.Context(), "weed", "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false",
+		"-master.peers=none",
 		"-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock",
 		"-s3", fmt.Sprint("-s3.port=", port), "-s3.port.iceberg=0", "-s3.localSocket=s3.sock")
 	for _, flag := range strings.Fields("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
@@ -39,8 +41,8 @@ func Start(t testing.TB, env ...string) string {
 			r.Body.Close()
 			return address
 		} else if time.Now().After(deadline) {
-			said, _ := os.ReadFile(log.Name())
-			t.Fatalf("%v\n%s", err, said)
+			output, _ := os.ReadFile(log.Name())
+			t.Fatalf("%v\n%s", err, output)
 		}
 	}
 }
