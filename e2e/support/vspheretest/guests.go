@@ -40,10 +40,11 @@ var (
 	prefixPattern  = regexp.MustCompile(`addresses: \['([^']*)'`)
 )
 
-// StaticAddress returns the address that guestinfo tells the guest to take, or the zero prefix if there is none.
+// StaticAddress returns the static address in the VM's cloud-init metadata, or the zero prefix if there is none. The metadata is
+// base64, and contains the network configuration as base64 again.
 func (m Machine) StaticAddress() netip.Prefix {
 	find := func(pattern *regexp.Regexp, encoded string) string {
-		text, _ := base64.StdEncoding.DecodeString(encoded) // What cannot be decoded names no address.
+		text, _ := base64.StdEncoding.DecodeString(encoded) // Invalid base64 just yields no address.
 		if found := pattern.FindSubmatch(text); found != nil {
 			return string(found[1])
 		}
@@ -53,7 +54,7 @@ func (m Machine) StaticAddress() netip.Prefix {
 	return address
 }
 
-// guestTools accepts a request to shut down, for which the simulator would cut the power at once.
+// guestTools handles ShutdownGuest in place of a VM, and does nothing. The simulator's own handler would power the VM off immediately.
 type guestTools struct{}
 
 func (*guestTools) Reference() types.ManagedObjectReference {

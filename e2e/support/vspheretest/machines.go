@@ -8,12 +8,12 @@ import (
 	"github.com/vmware/govmomi/vim25/types"
 )
 
-// Machine is the truth about a virtual machine that was cloned, as of the last request.
+// Machine is the actual state of a cloned virtual machine as of the last request, for tests to inspect.
 type Machine struct {
 	Ref types.ManagedObjectReference
 	// Clone is the request that made it.
 	Clone *types.CloneVM_Task
-	// Extra is its extraConfig, also while the API does not show it yet.
+	// Extra is its extraConfig, even while the clone is in progress and the API hides it.
 	Extra map[string]string
 	// Booted says that it was ever powered on.
 	Booted, PoweredOn, Destroyed bool
@@ -26,7 +26,7 @@ type Machine struct {
 	Disks []Disk
 }
 
-// Machines returns all that were ever cloned, by ID. It does not wait for a request to end.
+// Machines returns all VMs that were ever cloned, sorted by ID. It does not wait for a request in progress.
 func (s *Server) Machines() []Machine {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -38,8 +38,8 @@ func (s *Server) Machines() []Machine {
 	return all
 }
 
-// note changes the record of a virtual machine.
-func (s *Server) note(vm types.ManagedObjectReference, f func(*Machine)) {
+// updateMachine calls f with the record of a VM, creating the record if necessary.
+func (s *Server) updateMachine(vm types.ManagedObjectReference, f func(*Machine)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.machines[vm] == nil {
@@ -48,13 +48,14 @@ func (s *Server) note(vm types.ManagedObjectReference, f func(*Machine)) {
 	f(s.machines[vm])
 }
 
-// record copies what the simulator has now.
-func (s *Server) record() {
+// syncMachines updates all records from the simulator's current state.
+func (s *Server) syncMachines() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ref, m := range s.machines {
 		vm, exists := s.objects.Get(ref).(*simulator.VirtualMachine)
-		m.Destroyed, m.PoweredOn = !exists, exists && vm.Runtime.PowerState == types.VirtualMachinePowerStatePoweredOn
+		m.Destroyed = !exists
+		m.PoweredOn = exists && vm.Runtime.PowerState == types.VirtualMachinePowerStatePoweredOn
 		if !exists {
 			continue
 		}

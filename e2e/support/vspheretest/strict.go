@@ -17,13 +17,13 @@ import (
 	"github.com/vmware/govmomi/vmdk"
 )
 
-// timer is something that has happened for the first request after its time.
+// timer is a delayed change. No goroutine waits for it: f runs at the start of the first request after the time at.
 type timer struct {
 	at time.Time
 	f  func()
 }
 
-func (t timer) fire() bool {
+func (t timer) fireIfDue() bool {
 	due := !time.Now().Before(t.at)
 	if due {
 		t.f()
@@ -31,8 +31,9 @@ func (t timer) fire() bool {
 	return due
 }
 
-// correct sees each call before the simulator does. It refuses it, or notes what to mend when its tasks have ended.
-func (s *Server) correct(ctx *simulator.Context, call *simulator.Method) (mo.Reference, types.BaseMethodFault) {
+// intercept makes govmomi's simulator behave more like a real vCenter. It runs before the simulator handles a call, and can reject the
+// call, redirect it to another object, or schedule a correction for when the call's task has finished.
+func (s *Server) intercept(ctx *simulator.Context, call *simulator.Method) (mo.Reference, types.BaseMethodFault) {
 	if ctx.Session == nil {
 		return nil, nil
 	}
@@ -40,10 +41,11 @@ func (s *Server) correct(ctx *simulator.Context, call *simulator.Method) (mo.Ref
 		return nil, &types.TaskInProgress{}
 	}
 	vm, _ := s.objects.Get(call.This).(*simulator.VirtualMachine)
-	// The next task is the call's own, unless a fault is injected.
+	// onTaskSuccess schedules f for when this call's task has succeeded. That is the next task to be created, unless a fault is
+	// injected.
 	last := s.lastTask()
-	then := func(f func(*simulator.Task)) {
-		s.after = append(s.after, func() {
+	onTaskSuccess := func(f func(*simulator.Task)) {
+		s.afterTasks = append(s.afterTasks, func() {
 			tasks := s.tasks()
 			if n := slices.Index(tasks, last) + 1; n < len(tasks) {
 				if task := s.objects.Get(tasks[n]).(*simulator.Task); task.Info.Error == nil {
@@ -56,40 +58,42 @@ func (s *Server) correct(ctx *simulator.Context, call *simulator.Method) (mo.Ref
 	case *types.Logout:
 		delete(s.sessions, ctx.Session.Key)
 	case *types.HasPrivilegeOnEntities:
-		call.This.Value = "strict" // or the session would find the simulator's own
+		call.This.Value = "strict" // otherwise the session would use the simulator's own AuthorizationManager
 		return &authorization{s.Denied}, nil
 	case *types.CloneVM_Task:
-		then(func(task *simulator.Task) { s.prolong(task, request) })
+		onTaskSuccess(func(task *simulator.Task) { s.delayClone(task, request) })
 	case *types.ReconfigVM_Task:
 		if vm != nil && cmp.Or(request.Spec.ChangeVersion, vm.Config.ChangeVersion) != vm.Config.ChangeVersion {
 			return nil, &types.ConcurrentAccess{}
 		}
-		then(func(*simulator.Task) { s.reconfigured(ctx, vm, request) })
+		onTaskSuccess(func(*simulator.Task) { s.afterReconfigure(ctx, vm, request) })
 	case *types.SearchDatastore_Task:
-		then(func(task *simulator.Task) { s.measure(ctx, task.Info.Result.(types.HostDatastoreBrowserSearchResults)) })
+		onTaskSuccess(func(task *simulator.Task) {
+			s.fillDiskCapacities(ctx, task.Info.Result.(types.HostDatastoreBrowserSearchResults))
+		})
 	case *types.PowerOnVM_Task:
-		then(func(*simulator.Task) { s.boot(vm) })
+		onTaskSuccess(func(*simulator.Task) { s.boot(vm) })
 	case *types.ShutdownGuest:
 		if s.RealGuests && vm != nil && vm.Runtime.PowerState == types.VirtualMachinePowerStatePoweredOn {
-			s.note(vm.Self, func(m *Machine) { m.AskedToShutDown = true })
+			s.updateMachine(vm.Self, func(m *Machine) { m.AskedToShutDown = true })
 			call.This = new(guestTools).Reference()
 			return new(guestTools), nil
 		}
 	case *types.Destroy_Task:
 		file := s.serialFile(vm)
 		if _, err := os.Stat(file); err == nil {
-			then(func(*simulator.Task) { touch(file) })
+			onTaskSuccess(func(*simulator.Task) { touch(file) })
 		}
 	case *types.ResetVM_Task:
-		then(func(*simulator.Task) { s.note(vm.Self, func(m *Machine) { m.Resets++ }) })
+		onTaskSuccess(func(*simulator.Task) { s.updateMachine(vm.Self, func(m *Machine) { m.Resets++ }) })
 	}
 	return nil, nil
 }
 
-// prolong keeps a clone running, and its virtual machine without a configuration.
-func (s *Server) prolong(task *simulator.Task, request *types.CloneVM_Task) {
+// delayClone makes a finished clone task appear to run for CloneTime. Until then, the new VM has no configuration.
+func (s *Server) delayClone(task *simulator.Task, request *types.CloneVM_Task) {
 	vm := s.objects.Get(task.Info.Result.(types.ManagedObjectReference)).(*simulator.VirtualMachine)
-	s.note(vm.Self, func(m *Machine) { m.Clone = request })
+	s.updateMachine(vm.Self, func(m *Machine) { m.Clone = request })
 	done := task.Info
 	s.cloning[vm.Self], vm.Config = vm.Config, &types.VirtualMachineConfigInfo{}
 	task.Info.State, task.Info.Result = types.TaskInfoStateRunning, nil
@@ -99,8 +103,9 @@ func (s *Server) prolong(task *simulator.Task, request *types.CloneVM_Task) {
 	}})
 }
 
-func (s *Server) reconfigured(ctx *simulator.Context, vm *simulator.VirtualMachine, request *types.ReconfigVM_Task) {
-	// The simulator's version is the time, which may stand still.
+// afterReconfigure gives a VM a new changeVersion, and writes the sizes of edited disks to their descriptor files.
+func (s *Server) afterReconfigure(ctx *simulator.Context, vm *simulator.VirtualMachine, request *types.ReconfigVM_Task) {
+	// The simulator uses the time as the version, but virtual time may not have advanced.
 	s.serial++
 	vm.Config.ChangeVersion = fmt.Sprint(s.serial)
 	for _, change := range request.Spec.DeviceChange {
@@ -113,7 +118,7 @@ func (s *Server) reconfigured(ctx *simulator.Context, vm *simulator.VirtualMachi
 	}
 }
 
-func (s *Server) measure(ctx *simulator.Context, found types.HostDatastoreBrowserSearchResults) {
+func (s *Server) fillDiskCapacities(ctx *simulator.Context, found types.HostDatastoreBrowserSearchResults) {
 	for _, file := range found.File {
 		if disk, ok := file.(*types.VmDiskFileInfo); ok {
 			descriptor, _ := s.descriptor(ctx, found.FolderPath+"/"+disk.Path)
@@ -130,23 +135,26 @@ func (s *Server) descriptor(ctx *simulator.Context, file string) (*vmdk.Descript
 	return descriptor, path
 }
 
-// boot has a guest report a bridge of its own, then a link-local address and a lease in 10.88.0.0/16 on its card.
+// boot simulates a guest's start. BootTime after its first start, the guest reports its addresses: first that of an internal bridge,
+// and then, for its network card, a link-local address and a DHCP lease in 10.88.0.0/16.
 func (s *Server) boot(vm *simulator.VirtualMachine) {
-	again := false
-	s.note(vm.Self, func(m *Machine) {
-		again, m.Booted, m.AskedToShutDown = m.Booted, true, false
+	bootedBefore := false
+	s.updateMachine(vm.Self, func(m *Machine) {
+		bootedBefore = m.Booted
+		m.Booted = true
+		m.AskedToShutDown = false
 		m.Starts++
 	})
 	if file := s.serialFile(vm); file != "" {
 		touch(file)
 	}
-	if again {
+	if bootedBefore {
 		return // It keeps its lease.
 	}
 	s.serial++
 	lease := fmt.Sprintf("10.88.%d.%d", 1+s.serial/250, 1+s.serial%250)
 	if s.RealGuests {
-		s.note(vm.Self, func(m *Machine) { lease = m.StaticAddress().Addr().String() })
+		s.updateMachine(vm.Self, func(m *Machine) { lease = m.StaticAddress().Addr().String() })
 	}
 	s.timers = append(s.timers, timer{time.Now().Add(s.BootTime), func() {
 		vm.Guest.Net = []types.GuestNicInfo{
@@ -175,7 +183,7 @@ func touch(file string) {
 	}
 }
 
-// authorization grants all privileges but some.
+// authorization is an AuthorizationManager that grants all privileges except the denied ones.
 type authorization struct{ denied []string }
 
 func (*authorization) Reference() types.ManagedObjectReference {

@@ -5,12 +5,12 @@
 //
 // Where the simulator is laxer than a vCenter, the server corrects it:
 //
-//   - A clone takes time. Meanwhile its virtual machine has a name but no configuration, and takes no other task.
+//   - A clone takes time. Meanwhile its virtual machine has a name but no configuration, and rejects other tasks.
 //   - A reconfiguration fails if its changeVersion is not the current one.
 //   - A disk's file has the size that the disk was grown to, and a search reports it.
 //   - A guest reports an address some time after it is powered on.
 //   - A serial port's file appears at the first boot, and outlives its virtual machine.
-//   - Files need a session, privileges can be missing, and the port group of uplinks says that it is one.
+//   - Datastore files require a session, privileges can be denied, and the uplink port group is marked as such.
 //
 // Faults come from the simulator's own injection: see [Server.Inject].
 package vspheretest
@@ -41,7 +41,7 @@ import (
 const (
 	User, Password = "provisionr@vsphere.local", "correct-horse-battery"
 	Datastore      = "LocalDS_0"
-	// PortGroup is a distributed one. There is also the standard "VM Network".
+	// PortGroup is a distributed port group. There is also the standard port group "VM Network".
 	PortGroup = "DC0_DVPG0"
 	// Cluster and OtherCluster are compute clusters.
 	Cluster, OtherCluster = "DC0_C0", "DC0_C1"
@@ -50,16 +50,16 @@ const (
 	TemplateMiB = 1024
 )
 
-// Getenv has the account's credentials.
+// Getenv is a replacement for os.Getenv that supplies the account's credentials.
 func Getenv(name string) string {
 	return map[string]string{"VSPHERE_USER": User, "VSPHERE_PASSWORD": Password}[name]
 }
 
-// Server is a vCenter. Set its fields before the first request.
+// Server is a simulated vCenter. Set its fields before the first request.
 type Server struct {
 	// CloneTime is how long a clone takes, and BootTime how long a guest needs to report its address.
 	CloneTime, BootTime time.Duration
-	// Denied are privileges that the account is told it lacks.
+	// Denied lists the privileges that HasPrivilegeOnEntities reports as not granted.
 	Denied []string
 	// RealGuests says that the test runs a guest for each machine. A machine then reports the address in its guestinfo, and when it is
 	// asked to shut down, it runs until the test powers it off.
@@ -68,13 +68,14 @@ type Server struct {
 	service *simulator.Service
 	objects *simulator.Registry
 	admin   *vim25.Client
-	// turn is held during a request, and guards the fields up to mu.
-	turn     chan struct{}
-	after    []func()
-	timers   []timer
-	cloning  map[types.ManagedObjectReference]*types.VirtualMachineConfigInfo
-	sessions map[string]bool
-	serial   int
+	// requestLock is held during a request, and guards the fields up to mu. It is a channel so that waiting for it does not stop
+	// virtual time.
+	requestLock chan struct{}
+	afterTasks  []func()
+	timers      []timer
+	cloning     map[types.ManagedObjectReference]*types.VirtualMachineConfigInfo
+	sessions    map[string]bool
+	serial      int
 
 	mu       sync.Mutex
 	machines map[types.ManagedObjectReference]*Machine
@@ -89,7 +90,7 @@ func New(t testing.TB) *Server {
 		t.Fatal(err)
 	}
 	s := &Server{
-		service: model.Service, objects: model.Map(), turn: make(chan struct{}, 1), sessions: map[string]bool{},
+		service: model.Service, objects: model.Map(), requestLock: make(chan struct{}, 1), sessions: map[string]bool{},
 		cloning: map[types.ManagedObjectReference]*types.VirtualMachineConfigInfo{}, machines: map[types.ManagedObjectReference]*Machine{},
 	}
 	t.Cleanup(model.Remove)
@@ -103,7 +104,7 @@ func New(t testing.TB) *Server {
 		group := e.(*simulator.DistributedVirtualPortgroup)
 		group.Config.Uplink = new(strings.Contains(group.Name, "DVUplinks"))
 	}
-	s.objects.Handler = s.correct
+	s.objects.Handler = s.intercept
 	s.AddTemplate(t, Template, "debian12_64Guest")
 	return s
 }
@@ -129,11 +130,12 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(answer.Body.Bytes()) // the client may have left
 }
 
-// exclusively calls f while nothing else happens, and completes what it has started.
+// exclusively fires the due timers and calls f, with all other requests locked out. It then waits for the tasks that f has started, and
+// applies the scheduled corrections.
 func (s *Server) exclusively(f func()) {
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
-	s.timers = slices.DeleteFunc(s.timers, timer.fire)
+	s.requestLock <- struct{}{}
+	defer func() { <-s.requestLock }()
+	s.timers = slices.DeleteFunc(s.timers, timer.fireIfDue)
 	before := s.lastTask()
 	f()
 	for task := s.lastTask(); task != before; task = s.lastTask() {
@@ -143,11 +145,11 @@ func (s *Server) exclusively(f func()) {
 		}
 		before = task
 	}
-	for _, f := range s.after {
+	for _, f := range s.afterTasks {
 		f()
 	}
-	s.after = nil
-	s.record()
+	s.afterTasks = nil
+	s.syncMachines()
 }
 
 // tasks returns the latest tasks, oldest first.
@@ -173,7 +175,7 @@ func (s *Server) Admin(t testing.TB, f func(*vim25.Client, *simulator.Registry) 
 	}
 }
 
-// AddTemplate adds a template like the first. change may alter its specification.
+// AddTemplate adds a VM template with the same hardware as [Template]. change may alter its specification.
 func (s *Server) AddTemplate(t testing.TB, name, guestID string, change ...func(*types.VirtualMachineConfigSpec)) {
 	t.Helper()
 	s.Admin(t, func(c *vim25.Client, objects *simulator.Registry) error {
@@ -205,8 +207,8 @@ func (s *Server) AddTemplate(t testing.TB, name, guestID string, change ...func(
 	})
 }
 
-// Inject has the simulator answer calls of a method with a fault, after it has let skip of them pass: so many times, or always for 0.
-// It replaces an earlier fault of that method. A nil fault only does that.
+// Inject makes calls of a method fail with a fault. The first skip calls pass, and the next times calls fail; if times is 0, all
+// further calls fail. It replaces any earlier fault for that method, so a nil fault removes it.
 func (s *Server) Inject(method string, fault types.BaseMethodFault, skip, times int) {
 	s.exclusively(func() {
 		s.service.RemoveFaultRule(slices.IndexFunc(s.service.GetFaultRules(), func(r *simulator.FaultInjectionRule) bool {
@@ -219,13 +221,13 @@ func (s *Server) Inject(method string, fault types.BaseMethodFault, skip, times 
 	})
 }
 
-// Sessions returns how many are open.
+// Sessions returns the number of open sessions.
 func (s *Server) Sessions() (n int) {
 	s.exclusively(func() { n = len(s.sessions) })
 	return n
 }
 
-// ExpireSessions ends them all, as a restart of the vCenter does.
+// ExpireSessions ends all sessions, as a restart of the vCenter does.
 func (s *Server) ExpireSessions() {
 	s.exclusively(func() {
 		ctx := &simulator.Context{Session: &simulator.Session{}}
