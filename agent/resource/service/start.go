@@ -37,8 +37,15 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bo
 	var before map[string]string
 	var failure error
 	if !replaced {
-		if _, before, err = s.daemonProcesses(ctx); err != nil {
+		current, processes, err := s.daemonProcesses(ctx)
+		if err != nil {
 			return err
+		}
+		// If the unit was down a moment ago and is running now, systemd has started it, for example for a client of its socket. Its
+		// processes are then new, and must not be mistaken for survivors of a restart.
+		startedMeanwhile := !u.Runs() && current.Runs()
+		if !startedMeanwhile {
+			before = processes
 		}
 		failure = s.launch(ctx, u, todo.has(restart), s.vitals.Starting(s.want.Name, all, renewed))
 	}

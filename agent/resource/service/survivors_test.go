@@ -67,3 +67,30 @@ func TestRestartMayKeepOldChildren(t *testing.T) {
 		r.restartLeaves(pids, "restart web", false)
 	}
 }
+
+// activatedOnStart is a service manager in which a socket's client wins the race to start a unit: the unit looks stopped until the
+// agent tries to start it, but a closer inspection already finds it running.
+type activatedOnStart struct {
+	*hosttest.Units
+	started bool
+}
+
+func (a *activatedOnStart) Unit(ctx context.Context, name string) (host.Unit, error) {
+	unit, err := a.Units.Unit(ctx, name)
+	if !a.started {
+		unit.Active, unit.Sub = "inactive", "dead"
+	}
+	return unit, err
+}
+
+func (a *activatedOnStart) Start(context.Context, string) error {
+	a.started = true
+	return nil
+}
+
+func TestProcessThatSystemdJustStartedIsNoSurvivor(t *testing.T) {
+	r := dueForRestart(t)
+	r.host.Units = &activatedOnStart{Units: r.units}
+	r.succeeds("")
+	r.succeeds("") // No restart is owed.
+}
