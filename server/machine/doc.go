@@ -1,5 +1,5 @@
-// Package machine is the room that owns what a server does for one machine: the downloads of its boot, its desired state, and the session
-// of its agent.
+// Package machine groups the packages that serve individual machines: the downloads during boot, the desired state, and the session of
+// the agent. It is one of the server's layers, which are called rooms.
 //
 // May import the rooms: provider, state, network.
 package machine

@@ -30,7 +30,7 @@ func (h *Handler) serveAdopt(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch {
-	case m.GetStatus().GetSessionSeen() || !booting(m.GetStatus().GetPhase()):
+	case m.GetStatus().GetSessionSeen() || !isBooting(m.GetStatus().GetPhase()):
 		refuseAdoption(w, "the machine has joined already, or is no longer expected to", http.StatusConflict)
 		return
 	case !h.limiterOf(id).Allow():
@@ -49,7 +49,8 @@ func (h *Handler) serveAdopt(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(script) // A failure means that the client is gone.
 }
 
-// refuseAdoption answers with a script that prints the reason and fails, because the adoption line pipes every answer into a shell.
+// refuseAdoption responds with a script that prints the reason and fails, because the command that adopts a machine pipes every
+// response into a shell.
 func refuseAdoption(w http.ResponseWriter, reason string, status int) {
 	http.Error(w, "echo "+text.ShellQuote("provisionr: cannot adopt this machine: "+reason)+" >&2; exit 1", status)
 }

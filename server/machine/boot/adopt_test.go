@@ -10,6 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/machine/boot"
 )
 
+// The adoption script is served only with the right join token, only until the machine has joined, and at a limited rate. The cases
+// share one machine, so each change carries over to the later cases.
 func TestAdopt(t *testing.T) {
 	h, c := newHandler(t, nil)
 	c.machine.Spec = &provisionrv1.MachineSpec{Provider: "metal"}
@@ -39,10 +41,10 @@ func TestAdopt(t *testing.T) {
 			}
 			w := call(h, "GET", tt.path, "", cloudinit.TokenHeader, tt.token)
 			if w.Code != tt.code {
-				t.Fatalf("%d %s", w.Code, w.Body)
+				t.Fatalf("status = %d (%s), want %d", w.Code, w.Body, tt.code)
 			}
 			if tt.code == http.StatusOK && (w.Body.String() != "#!/bin/sh\n" || w.Header().Get("Cache-Control") != "no-store") {
-				t.Errorf("%q %v", w.Body, w.Header())
+				t.Errorf("body = %q, headers = %v; want the script and Cache-Control: no-store", w.Body, w.Header())
 			}
 			if tt.token != "" && strings.Contains(w.Body.String(), tt.token) {
 				t.Error("the answer has the token")
@@ -55,6 +57,6 @@ func TestAdopt(t *testing.T) {
 		codes[call(h, "GET", path, "", cloudinit.TokenHeader, good).Code]++
 	}
 	if codes[http.StatusTooManyRequests] == 0 || codes[http.StatusOK] == 0 {
-		t.Errorf("nothing paces the requests for one machine: %v", codes)
+		t.Errorf("responses by status = %v, want both 200 and 429", codes)
 	}
 }

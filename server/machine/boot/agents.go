@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// maxAgent bounds an agent's binary in bytes.
-const maxAgent = 256 << 20
+// maxProgramBytes limits the size of an agent or helper binary.
+const maxProgramBytes = 256 << 20
 
 // architectures that agents are served for, by GOARCH.
 var architectures = []string{"amd64", "arm64"}
@@ -76,8 +76,8 @@ func open(dir fs.FS, name string) (program, error) {
 	}
 	info, err := file.Stat()
 	at, seekable := file.(io.ReaderAt)
-	if err != nil || !seekable || !info.Mode().IsRegular() || info.Size() > maxAgent {
-		return program{}, errors.Join(err, file.Close(), errs.New(errs.Invalid, "it is not a regular file of at most %d bytes", maxAgent))
+	if err != nil || !seekable || !info.Mode().IsRegular() || info.Size() > maxProgramBytes {
+		return program{}, errors.Join(err, file.Close(), errs.New(errs.Invalid, "it is not a regular file of at most %d bytes", maxProgramBytes))
 	}
 	content, h := io.NewSectionReader(at, 0, info.Size()), sha256.New()
 	if _, err := io.Copy(h, content); err != nil {
@@ -86,7 +86,7 @@ func open(dir fs.FS, name string) (program, error) {
 	return program{content: content, sha256: [sha256.Size]byte(h.Sum(nil)), file: file}, nil
 }
 
-// SHA256 returns the hexadecimal hash of the binary for each architecture, as a machine's seed names it.
+// SHA256 returns the hexadecimal hash of the agent for each GOARCH, in the form that a machine's user-data contains.
 func (a *Agents) SHA256() map[string]string {
 	hashes := map[string]string{}
 	for arch, agent := range a.byArch {
@@ -113,7 +113,7 @@ func (a *Agents) Helpers() map[string][]byte {
 	return hashes
 }
 
-// Program returns the agent or helper with a hash.
+// Program returns the agent or helper binary that has the given hash.
 func (a *Agents) Program(sha256 []byte) (content io.ReaderAt, size int64, ok bool) {
 	for _, all := range []map[string]program{a.byArch, a.helpers} {
 		for _, program := range all {

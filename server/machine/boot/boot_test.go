@@ -21,22 +21,22 @@ import (
 	"github.com/provisionr/provisionr/server/machine/boot"
 )
 
-// cluster is what the handler needs of the others.
-type cluster struct {
+// fakeCluster implements boot.Tokens and boot.Proposer for one machine, and records the boot stages that are committed.
+type fakeCluster struct {
 	mu      sync.Mutex
 	machine *provisionrv1.Machine
 	stages  []string
 	err     error
 }
 
-func (c *cluster) CheckBeaconToken(id string, attempt uint32, token string) error {
+func (c *fakeCluster) CheckBeaconToken(id string, attempt uint32, token string) error {
 	if token != fmt.Sprintf("%s|%d", id, attempt) {
 		return errs.New(errs.Unauthenticated, "no")
 	}
 	return nil
 }
 
-func (c *cluster) CheckMachineToken(id string, attempt uint32, token string) error {
+func (c *fakeCluster) CheckMachineToken(id string, attempt uint32, token string) error {
 	switch {
 	case token == "broken":
 		return errs.New(errs.Unavailable, "no key yet")
@@ -46,7 +46,7 @@ func (c *cluster) CheckMachineToken(id string, attempt uint32, token string) err
 	return nil
 }
 
-func (c *cluster) Do(_ context.Context, caller *provisionrv1.Caller, id string, command *raftlogv1.Command) (*provisionrv1.Version, error) {
+func (c *fakeCluster) Do(_ context.Context, caller *provisionrv1.Caller, id string, command *raftlogv1.Command) (*provisionrv1.Version, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
@@ -59,7 +59,7 @@ func (c *cluster) Do(_ context.Context, caller *provisionrv1.Caller, id string, 
 	return nil, nil
 }
 
-func newHandler(t *testing.T, change func(*boot.Config)) (*boot.Handler, *cluster) {
+func newHandler(t *testing.T, change func(*boot.Config)) (*boot.Handler, *fakeCluster) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+"/provisionr-agent-amd64", []byte("the agent"), 0o755); err != nil {
@@ -70,7 +70,7 @@ func newHandler(t *testing.T, change func(*boot.Config)) (*boot.Handler, *cluste
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = agents.Close() })
-	c := &cluster{machine: &provisionrv1.Machine{
+	c := &fakeCluster{machine: &provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{Name: "m-1"},
 		Status:   &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_BOOTING, Attempt: 1},
 	}}
@@ -115,13 +115,13 @@ func TestAgentDownload(t *testing.T) {
 	etag := `"` + hex.EncodeToString(sum[:]) + `"`
 	w := call(h, "GET", "/boot/v1/agent/amd64", "")
 	if w.Code != 200 || w.Body.String() != "the agent" || w.Header().Get("ETag") != etag {
-		t.Errorf("download: %d %q %v", w.Code, w.Body, w.Header())
+		t.Errorf("download: %d %q %v, want 200 with the agent and its hash as ETag", w.Code, w.Body, w.Header())
 	}
 	if w := call(h, "GET", "/boot/v1/agent/amd64", "", "If-None-Match", etag); w.Code != http.StatusNotModified {
-		t.Errorf("conditional download: %d", w.Code)
+		t.Errorf("conditional download: %d, want 304", w.Code)
 	}
 	if w := call(h, "GET", "/boot/v1/agent/amd64", "", "Range", "bytes=4-"); w.Code != http.StatusPartialContent || w.Body.String() != "agent" {
-		t.Errorf("resumed download: %d %q", w.Code, w.Body)
+		t.Errorf("resumed download: %d %q, want 206 with the rest of the file", w.Code, w.Body)
 	}
 	for path, want := range map[string]int{
 		"/boot/v1/agent/arm64": 404, "/boot/v1/agent/..%2fetc": 404, "/boot/v1/": 404, "/boot/v1/beacon": 405,
@@ -132,7 +132,7 @@ func TestAgentDownload(t *testing.T) {
 	}
 }
 
-// slowWriter holds a download until it is released.
+// slowWriter blocks a download until release is closed.
 type slowWriter struct {
 	*httptest.ResponseRecorder
 	began, release chan struct{}
@@ -155,25 +155,25 @@ func TestDownloadsAreBounded(t *testing.T) {
 	}()
 	<-slow.began
 	if w := call(h, "GET", "/boot/v1/agent/amd64", ""); w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") == "" {
-		t.Errorf("a second download: %d %v", w.Code, w.Header())
+		t.Errorf("a second download: %d %v, want 503 with Retry-After", w.Code, w.Header())
 	}
 	close(slow.release)
 	<-done
 	if w := call(h, "GET", "/boot/v1/agent/amd64", ""); w.Code != 200 {
-		t.Errorf("a download after the first ended: %d", w.Code)
+		t.Errorf("a download after the first ended: %d, want 200", w.Code)
 	}
 }
 
 func TestOpenAgents(t *testing.T) {
 	if _, err := boot.OpenAgents(fstest.MapFS{}); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
-		t.Errorf("an empty directory: %v", err)
+		t.Errorf("an empty directory: %v, want NotFound with a hint", err)
 	}
 	if _, err := boot.OpenAgents(fstest.MapFS{"provisionr-agent-amd64/x": {}}); err == nil {
 		t.Error("a directory was taken for a binary")
 	}
 	agents, err := boot.OpenAgents(fstest.MapFS{"provisionr-agent-arm64": {Data: []byte("x")}})
 	if err != nil || len(agents.SHA256()) != 1 || agents.SHA256()["arm64"] == "" {
-		t.Errorf("%v, %v", agents, err)
+		t.Errorf("OpenAgents = %v, %v; want only an agent for arm64", agents, err)
 	}
 }
 
@@ -184,7 +184,7 @@ func beacon(id string, attempt int, token, stage string) string {
 func TestBeacon(t *testing.T) {
 	for name, test := range map[string]struct {
 		body   string
-		change func(*cluster)
+		change func(*fakeCluster)
 		want   int
 		stages int
 	}{
@@ -197,11 +197,11 @@ func TestBeacon(t *testing.T) {
 		"long stage":        {body: beacon("m-1", 1, "m-1|1", strings.Repeat("x", 65)), want: 400},
 		"stage with escape": {body: beacon("m-1", 1, "m-1|1", "\x1b[31mred"), want: 400},
 		"no stage":          {body: beacon("m-1", 1, "m-1|1", ""), want: 400},
-		"repeated":          {body: beacon("m-1", 1, "m-1|1", "started"), want: 204, change: func(c *cluster) { c.machine.Status.BootStage = "started" }},
-		"after the boot": {body: beacon("m-1", 1, "m-1|1", "started"), want: 204, change: func(c *cluster) {
+		"repeated":          {body: beacon("m-1", 1, "m-1|1", "started"), want: 204, change: func(c *fakeCluster) { c.machine.Status.BootStage = "started" }},
+		"after the boot": {body: beacon("m-1", 1, "m-1|1", "started"), want: 204, change: func(c *fakeCluster) {
 			c.machine.Status.Phase = provisionrv1.Phase_PHASE_READY
 		}},
-		"no leader": {body: beacon("m-1", 1, "m-1|1", "started"), want: 503, change: func(c *cluster) { c.err = errs.New(errs.Unavailable, "no leader") }},
+		"no leader": {body: beacon("m-1", 1, "m-1|1", "started"), want: 503, change: func(c *fakeCluster) { c.err = errs.New(errs.Unavailable, "no leader") }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, c := newHandler(t, nil)
@@ -215,7 +215,7 @@ func TestBeacon(t *testing.T) {
 	}
 }
 
-func TestBeaconsArePaced(t *testing.T) {
+func TestBeaconsAreRateLimited(t *testing.T) {
 	h, c := newHandler(t, nil)
 	refused := 0
 	for i := range 100 {
@@ -226,13 +226,13 @@ func TestBeaconsArePaced(t *testing.T) {
 	if refused < 80 || len(c.stages)+refused != 100 {
 		t.Errorf("%d of 100 beacons at once were committed, %d refused", len(c.stages), refused)
 	}
-	// Strangers do not use up what machines may send.
+	// Requests with a wrong token do not use up the rate limit.
 	h, c = newHandler(t, func(c *boot.Config) { c.BeaconsPerSecond = 1 })
 	for range 100 {
 		call(h, "POST", "/boot/v1/beacon", beacon("m-1", 1, "wrong", "started"))
 	}
 	if w := call(h, "POST", "/boot/v1/beacon", beacon("m-1", 1, "m-1|1", "started")); w.Code != 204 || len(c.stages) != 1 {
-		t.Errorf("a beacon after a flood of strangers: %d", w.Code)
+		t.Errorf("a beacon after a flood of wrong tokens: %d, want 204 and one recorded stage", w.Code)
 	}
 }
 
@@ -282,13 +282,13 @@ func TestPrograms(t *testing.T) {
 	helpers := agents.Helpers()
 	want := sha256.Sum256([]byte("wireguard for arm"))
 	if len(helpers) != 2 || string(helpers["wireguard/arm64"]) != string(want[:]) {
-		t.Errorf("helpers %x", helpers)
+		t.Errorf("helpers %x, want the hashes of both wireguard binaries", helpers)
 	}
 	want = sha256.Sum256([]byte("the agent"))
 	if string(agents.Agent("amd64")) != string(want[:]) || agents.Agent("arm64") != nil {
-		t.Errorf("agents %x and %x", agents.Agent("amd64"), agents.Agent("arm64"))
+		t.Errorf("agents %x and %x, want a hash for amd64 and none for arm64", agents.Agent("amd64"), agents.Agent("arm64"))
 	}
 	if _, err := boot.OpenAgents(fstest.MapFS{"provisionr-wireguard-amd64": {Data: []byte("wireguard")}}); !errs.Is(err, errs.NotFound) {
-		t.Errorf("without an agent: %v", err)
+		t.Errorf("without an agent: %v, want NotFound", err)
 	}
 }

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	maxBeacon       = 4 << 10
-	maxStage        = 64
+	maxBeaconBytes  = 4 << 10
+	maxStageLength  = 64
 	downloadTimeout = 10 * time.Minute
 	proposeTimeout  = 10 * time.Second
 	// maxLimiters bounds the per-machine rate limiters. When it is reached, all of them are reset.
@@ -43,7 +43,7 @@ type Tokens interface {
 
 // Config of a Handler. All fields without a default are required.
 type Config struct {
-	// Member is this member's name, the caller of its commands.
+	// Member is this server's name. It is recorded as the caller of the commands that the handler commits.
 	Member string
 	Agents *Agents
 	// Machine returns the machine's record, or nil.
@@ -89,6 +89,7 @@ func New(c Config) (*Handler, error) {
 
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.ServeHTTP(w, r) }
 
+// beacon is the request with which a booting machine reports the stage that it has reached.
 type beacon struct {
 	MachineID string `json:"machine_id"`
 	Attempt   uint32 `json:"attempt"`
@@ -101,8 +102,8 @@ var stagePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9 .:/%_-]*$`)
 
 func (h *Handler) serveBeacon(w http.ResponseWriter, r *http.Request) {
 	var b beacon
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBeacon)).Decode(&b); err != nil || b.MachineID == "" ||
-		len(b.MachineID) > 63 || len(b.Stage) > maxStage || !stagePattern.MatchString(b.Stage) {
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBeaconBytes)).Decode(&b); err != nil || b.MachineID == "" ||
+		len(b.MachineID) > 63 || len(b.Stage) > maxStageLength || !stagePattern.MatchString(b.Stage) {
 		http.Error(w, "not a beacon", http.StatusBadRequest)
 		return
 	}
@@ -122,7 +123,7 @@ func (h *Handler) serveBeacon(w http.ResponseWriter, r *http.Request) {
 		// The record may not have been replicated to this member yet. The answer does not reveal whether it exists.
 		http.Error(w, "unknown machine or token", http.StatusForbidden)
 		return
-	case m.GetStatus().GetBootStage() == b.Stage || !booting(m.GetStatus().GetPhase()):
+	case m.GetStatus().GetBootStage() == b.Stage || !isBooting(m.GetStatus().GetPhase()):
 		w.WriteHeader(http.StatusNoContent)
 		return
 	case !h.limiterOf(b.MachineID).Allow() || !h.beacons.Allow():
@@ -144,8 +145,8 @@ func (h *Handler) serveBeacon(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// booting reports whether boot stages are recorded in a phase.
-func booting(p provisionrv1.Phase) bool {
+// isBooting reports whether boot stages are recorded in a phase.
+func isBooting(p provisionrv1.Phase) bool {
 	switch p {
 	case provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING:
 		return true

@@ -5,7 +5,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Seed combines a committed launch request and its tokens into the input of the user-data.
+// Seed returns the values from which a machine's user-data is rendered, given its committed launch request and its tokens.
 func Seed(request *provisionrv1.LaunchRequest, joinToken, beaconToken string) cloudinit.Seed {
 	seed := request.GetSeed()
 	return cloudinit.Seed{

@@ -8,23 +8,24 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// networks are the ranges of a pool's networks as one of its machines sees them. own may be "", and others are sorted.
-type networks struct {
+// networkRanges lists the CIDR ranges of a pool's networks, for the firewall rules of one of its machines. own is the range of that
+// machine's network and may be empty. others is sorted.
+type networkRanges struct {
 	own    string
 	others []string
 }
 
-func (n networks) all() []string {
+func (n networkRanges) all() []string {
 	if n.own == "" {
 		return n.others
 	}
 	return append([]string{n.own}, n.others...)
 }
 
-// networks returns those that one generation of a pool names, and those that the pool has machines in. So a move opens nothing on the old
-// machines before its first replacement exists.
-func (v *view) networks(p *provisionrv1.Pool, own string) networks {
-	n := networks{own: own}
+// networks returns the ranges of the networks that the given generation of a pool names, or in which the pool has machines. When a pool
+// moves to another network, the old machines therefore do not admit that network until the first replacement exists.
+func (v *view) networks(p *provisionrv1.Pool, own string) networkRanges {
+	n := networkRanges{own: own}
 	if v.s.FeatureLevel() < state.LevelMoves {
 		return n
 	}
@@ -38,9 +39,10 @@ func (v *view) networks(p *provisionrv1.Pool, own string) networks {
 	return n
 }
 
-// otherAddresses returns the addresses of the machines that firewalls admit beside a slot's holder, which may be nil: those in another
-// place, and those that need their peers to drain. A replacement in the holder's own place stays out, because its services already run under
-// the holder's identity.
+// otherAddresses returns the addresses that firewalls admit for a slot in addition to those of holder, the slot's current machine,
+// which may be nil. They belong to the slot's machines in another provider or network, and to those that need their peers while they
+// drain. A replacement in the holder's own provider and network is not admitted, because its services already run under the holder's
+// identity.
 func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Machine) (all []string) {
 	if v.s.FeatureLevel() < state.LevelMoves {
 		return nil
@@ -51,7 +53,8 @@ func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Mach
 		}
 		moves := holder != nil && state.PlaceOf(m) != state.PlaceOf(holder)
 		backsUp := m.GetStatus().GetLastBackup().GetDraining() // Its repository may be in another pool.
-		if moves || drains(m) && (backsUp || v.s.Pool(slot.GetPool()).GetSpec().GetRollout().GetMustDrain()) {
+		needsPeers := isDraining(m) && (backsUp || v.s.Pool(slot.GetPool()).GetSpec().GetRollout().GetMustDrain())
+		if moves || needsPeers {
 			for _, address := range dnszone.Addresses(v.s, m) {
 				all = append(all, address.String())
 			}
@@ -60,16 +63,16 @@ func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Mach
 	return all
 }
 
-// occupies reports whether a machine, which may be nil, counts for [state.Snapshot.OccupiedPlaces].
-func occupies(m *provisionrv1.Machine) bool {
+// occupiesPlace reports whether [state.Snapshot.OccupiedPlaces] includes the provider and network of m, which may be nil.
+func occupiesPlace(m *provisionrv1.Machine) bool {
 	return m != nil && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE
 }
 
-// admissible reports whether a machine may be admitted without holding its slot.
+// admissible reports whether firewalls may admit a machine that is not the current machine of its slot.
 func admissible(m *provisionrv1.Machine) bool {
-	return occupies(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_FAILED && m.GetStatus().GetQuarantined() == ""
+	return occupiesPlace(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_FAILED && m.GetStatus().GetQuarantined() == ""
 }
 
-func drains(m *provisionrv1.Machine) bool {
+func isDraining(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DRAINING
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
-// put writes rows past the rules of the FSM.
-func (l *log) put(t *testing.T, rows ...any) {
+// put writes rows directly to the store, bypassing the state machine's validation.
+func (l *testCluster) put(t *testing.T, rows ...any) {
 	t.Helper()
 	tx := l.store.Begin()
 	for _, row := range rows {
@@ -26,9 +26,9 @@ func (l *log) put(t *testing.T, rows ...any) {
 	l.store.Publish()
 }
 
-// newMove has a pool web with all its machines, and a second network.
-func newMove(t *testing.T, size uint32, spec string) *log {
-	l := newLog(t)
+// newMove returns a cluster with a pool "web", all its machines, and a second network "far" that the pool could move to.
+func newMove(t *testing.T, size uint32, spec string) *testCluster {
+	l := newTestCluster(t)
 	l.do(t, `put_member { member { metadata { name: "s1" } feature_level: %d } }`, fsm.Level)
 	l.do(t, `set_feature_level { level: %d }`, fsm.Level)
 	spec = fmt.Sprintf(`size: %d os { distribution: "debian" release: "12" } %s`, size, spec)
@@ -40,12 +40,13 @@ func newMove(t *testing.T, size uint32, spec string) *log {
 	return l
 }
 
-// beside returns a machine of a slot of web that does not hold it.
-func beside(t *testing.T, index int, network, status string) *provisionrv1.Machine {
+// secondMachine returns an additional machine for slot web-INDEX, next to the slot's current machine (its holder).
+func secondMachine(t *testing.T, index int, network, status string) *provisionrv1.Machine {
 	return parse(t, fmt.Sprintf(`metadata { name: "m-other-%d" } spec { pool: "web" slot: "web-%[1]d" index: %[1]d provider: "local" network: %q }
 		status { address: "10.99.0.%[1]d" %[3]s }`, index, network, status), &provisionrv1.Machine{})
 }
 
+// Firewalls admit a slot's second machine only if it is in another network or must drain, and is not gone, failed or quarantined.
 func TestWhoIsAdmittedBesideTheHolder(t *testing.T) {
 	for _, c := range []struct {
 		name, spec, network, status string
@@ -61,7 +62,7 @@ func TestWhoIsAdmittedBesideTheHolder(t *testing.T) {
 		{"one that must drain", "rollout { must_drain: true }", "local", "phase: PHASE_DRAINING", true},
 	} {
 		l := newMove(t, 2, c.spec)
-		l.put(t, beside(t, 1, c.network, c.status))
+		l.put(t, secondMachine(t, 1, c.network, c.status))
 		member := decode(t, compiled(t, l, "m-web-2"), "members/web/0", &agentv1.MemberChunk{}).Members[0]
 		if got := slices.Equal(member.OtherAddresses, []string{"10.99.0.1"}); got != c.admitted || member.Address != "10.88.0.2" {
 			t.Errorf("%s: the member is %v, want admitted %t", c.name, member, c.admitted)
@@ -69,6 +70,7 @@ func TestWhoIsAdmittedBesideTheHolder(t *testing.T) {
 	}
 }
 
+// The firewall source "network" covers both networks for as long as the pool has machines in both.
 func TestNetworkMeansBothWhileAPoolIsInTwo(t *testing.T) {
 	l := newMove(t, 1, `firewall { ssh_from: "network" }`)
 	var kept Compiler
@@ -76,7 +78,7 @@ func TestNetworkMeansBothWhileAPoolIsInTwo(t *testing.T) {
 		status string
 		want   []string
 	}{{"phase: PHASE_PENDING", []string{"10.88.0.0/24", "10.99.0.0/24"}}, {"phase: PHASE_GONE", []string{"10.88.0.0/24"}}} {
-		l.put(t, beside(t, 1, "far", step.status))
+		l.put(t, secondMachine(t, 1, "far", step.status))
 		c, err := kept.Compile(l.store.Read(), "m-web-1")
 		if err != nil {
 			t.Fatal(err)
@@ -88,12 +90,12 @@ func TestNetworkMeansBothWhileAPoolIsInTwo(t *testing.T) {
 	}
 }
 
-func TestAReplacementIsWorkOnlyForNeighbours(t *testing.T) {
+func TestReplacementReconfiguresOnlyNeighbours(t *testing.T) {
 	const size = 40
 	l := newMove(t, size, "")
-	l.put(t, beside(t, 1, "far", "phase: PHASE_CONVERGING"))
+	l.put(t, secondMachine(t, 1, "far", "phase: PHASE_CONVERGING"))
 	before := l.store.Read()
-	l.put(t, beside(t, 20, "far", "phase: PHASE_CONVERGING"))
+	l.put(t, secondMachine(t, 20, "far", "phase: PHASE_CONVERGING"))
 	var was, is Compiler
 	var changed []int
 	for i := 1; i <= size; i++ {

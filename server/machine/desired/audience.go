@@ -11,26 +11,29 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Audience decides which machines must hear of a change without waiting for a batch. A machine's copy of its pool may lack a name,
-// because its agent then asks for it. The copy must never give a wrong answer.
+// Audience decides which machines must be sent a change of pool membership immediately, and which can wait for a later batch. Each
+// agent answers DNS queries from its copy of the pool's member list. That copy may lack a new name, because the agent then asks a
+// server, but it must never give a wrong answer. So a new member can usually wait, while a changed address cannot.
 //
-// The zero value is ready. It must be given every [Changes] in order, by one goroutine.
+// The zero value is ready to use. One goroutine must pass it every [Changes], in order.
 type Audience struct {
-	pools map[string]announced
+	pools map[string]announcedPool
 }
 
-// announced is what an Audience remembers of a pool.
-type announced struct {
+// announcedPool is the membership of a pool at the previous call of Split.
+type announcedPool struct {
 	members []*agentv1.Member
-	// sharedRank is the highest rank that the shared names in any machine's copy may list.
+	// sharedRank is the highest [zone.Rank] of a member that any machine's copy may list under the DNS names of the whole pool. Those
+	// shared names list the ready members with the lowest ranks, up to [zone.MaxShared].
 	sharedRank uint64
 }
 
-// Split divides the changed pools. The urgent ones concern every machine whose state [State.Reads] them. The others come with the sorted
-// indexes of their changed members, and concern only the states for which [State.ReadsMembers] or [Neighbourhood.Includes] is true.
+// Split divides the changed pools by urgency. An urgent pool affects every machine for which [State.Reads] is true. Each other pool is
+// returned with the sorted indexes of its changed members, and affects only the machines for which [State.ReadsMembers] or
+// [Neighbourhood.Includes] is true.
 func (a *Audience) Split(c *Compiler, s *state.Snapshot, changes Changes) (urgent map[string]bool, others map[string][]uint32) {
 	if a.pools == nil || changes.Everyone {
-		a.pools = map[string]announced{}
+		a.pools = map[string]announcedPool{}
 	}
 	urgent, others = map[string]bool{}, map[string][]uint32{}
 	for pool := range changes.Pools {
@@ -43,20 +46,20 @@ func (a *Audience) Split(c *Compiler, s *state.Snapshot, changes Changes) (urgen
 		before, known := a.pools[pool]
 		if known && !changes.reconfigured[pool] {
 			if indexes, canWait := before.compare(r.Members, occupiedRanges(s, pool)); canWait {
-				a.pools[pool] = announced{r.Members, before.sharedRank}
+				a.pools[pool] = announcedPool{r.Members, before.sharedRank}
 				if len(indexes) > 0 {
 					others[pool] = indexes
 				}
 				continue
 			}
 		}
-		urgent[pool], a.pools[pool] = true, announced{r.Members, sharedRank(r.Members)}
+		urgent[pool], a.pools[pool] = true, announcedPool{r.Members, sharedRank(r.Members)}
 	}
 	return urgent, others
 }
 
 // compare returns the indexes of the members that have changed, or false if one of the changes cannot wait.
-func (a announced) compare(members []*agentv1.Member, cidrs []string) (indexes []uint32, canWait bool) {
+func (a announcedPool) compare(members []*agentv1.Member, cidrs []string) (indexes []uint32, canWait bool) {
 	outside := roster.Outside(cidrs...)
 	for was, is := range roster.Pairs(a.members, members) {
 		wrongAnswer := was.GetAddress() != "" && !roster.SameNames(was, is)
@@ -96,7 +99,7 @@ func occupiedRanges(s *state.Snapshot, pool string) (cidrs []string) {
 	return cidrs
 }
 
-// roster returns the members of a pool, which need not exist.
+// roster returns the member list of a pool. It is empty if the pool does not exist.
 func (c *Compiler) roster(s *state.Snapshot, pool string) (*roster.Roster, error) {
 	if s.Pool(pool) == nil {
 		return &roster.Roster{}, nil // The view would keep an entry for ever.
@@ -106,7 +109,8 @@ func (c *Compiler) roster(s *state.Snapshot, pool string) (*roster.Roster, error
 	return c.viewOf(s).roster(pool)
 }
 
-// ReadsMembers reports whether the state may depend on more members of some pools than the machine's neighbours. A nil state may.
+// ReadsMembers reports whether the state may depend on members of the given pools other than the machine's neighbours. It returns true
+// for a nil state.
 func (c *State) ReadsMembers(pools map[string]bool) bool {
 	if c == nil {
 		return true
@@ -117,8 +121,9 @@ func (c *State) ReadsMembers(pools map[string]bool) bool {
 	return slices.ContainsFunc(c.common.rosters, func(r *roster.Roster) bool { return r != c.common.ring && pools[r.Pool] })
 }
 
-// Neighbourhood is the part of a pool's ring from a machine's predecessor to the last peer that it probes. It lets a pass over all
-// machines skip most of them without reading their states. The zero value is that of a machine without a ring.
+// Neighbourhood is the range of slot indexes from a machine's predecessor to the last peer that it probes. (The members of a large pool
+// form a ring, in which each probes only the next few.) It lets a loop over all machines skip most of them without reading their
+// states. The zero value means that the machine is not in a ring.
 type Neighbourhood struct {
 	pool        string
 	first, last uint32
@@ -127,7 +132,7 @@ type Neighbourhood struct {
 	IsAllItReads bool
 }
 
-// Neighbourhood returns that of the state, which may be nil.
+// Neighbourhood returns the neighbourhood of the state's machine. c may be nil.
 func (c *State) Neighbourhood() Neighbourhood {
 	if c == nil || c.common.ring == nil {
 		return Neighbourhood{}
@@ -141,7 +146,7 @@ func (c *State) Neighbourhood() Neighbourhood {
 	return n
 }
 
-// Includes reports whether one of the sorted indexes of its pool lies in the neighbourhood.
+// Includes reports whether a changed member lies in the neighbourhood. changed has the sorted slot indexes for each pool.
 func (n Neighbourhood) Includes(changed map[string][]uint32) bool {
 	indexes := changed[n.pool]
 	if len(indexes) == 0 {
@@ -155,4 +160,4 @@ func (n Neighbourhood) Includes(changed map[string][]uint32) bool {
 }
 
 // readsDistantPeers reports whether a VPN or the manifest makes machines depend on members of their ring that are not their neighbours.
-func (c *common) readsDistantPeers() bool { return len(c.settings) > 1 || c.namesPeers }
+func (c *sharedState) readsDistantPeers() bool { return len(c.settings) > 1 || c.namesPeers }

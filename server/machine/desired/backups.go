@@ -14,10 +14,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxSpread bounds the time over which a pool's backups begin.
+// maxSpread limits the period over which the starts of a pool's backups are staggered.
 const maxSpread = time.Hour
 
-// addBackups must be called once c has its services and timers.
+// addBackups compiles the pool's backup settings into c. It must be called after c has its services and timers.
 func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 	b := spec.Backups(p.GetSpec())
 	if b == nil {
@@ -30,18 +30,18 @@ func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 		MaxAge: b.MaxAge, Timeout: b.Timeout, Spread: durationpb.New(min(maxSpread, interval/2)),
 		FirstOnly: b.OncePer == "pool", StartFrom: b.StartFrom, Check: b.Drill.GetCheck(), DrillOf: b.Drill.GetOf(),
 	}
-	source := drilled(p)
+	source := drillSourceName(p)
 	if b.StartFrom == "self" {
 		c.Backups.StartFrom = cmp.Or(source, c.Name)
 	}
 	for _, s := range c.Services {
-		if s.Running && !partOfSystem(s.Name) && !strings.Contains(s.Name, "@.") {
+		if s.Running && !isSystemUnit(s.Name) && !strings.Contains(s.Name, "@.") {
 			c.Backups.Services = append(c.Backups.Services, s.Name)
 		}
 	}
 	switch {
 	case source != "":
-		standBy(c)
+		makeStandby(c)
 	case len(b.Stop) == 0:
 		// The agent reports a failure with its cause, so the job need not.
 		run := strings.Join(spec.BackupCommand("run"), " ") + " || true"
@@ -50,7 +50,7 @@ func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 	return nil
 }
 
-// addSlotData says what a machine must know of its slot to make backups, or to start from one.
+// addSlotData adds to c the facts about its slot that a machine needs to make backups, or to start from a backup.
 func (v *view) addSlotData(c *agentv1.MachineComponent, m *provisionrv1.Machine, b *provisionrv1.Backups) {
 	if b == nil {
 		return
@@ -62,16 +62,18 @@ func (v *view) addSlotData(c *agentv1.MachineComponent, m *provisionrv1.Machine,
 	}
 }
 
-// drilled returns the pool whose backup a drill's pool restores, or "".
-func drilled(p *provisionrv1.Pool) string {
+// drillSourceName returns the name of the pool whose backup p restores, if p is the temporary pool of a drill (a test restore).
+// Otherwise it returns "". For a drill of slot db-1 it returns "db".
+func drillSourceName(p *provisionrv1.Pool) string {
 	slot := p.GetSpec().GetBackups().GetDrill().GetOf()
 	return slot[:max(0, strings.LastIndexByte(slot, '-'))]
 }
 
-// repositoryRole returns the fields uid and creates of a pool's backups, which depend on other pools.
+// repositoryRole returns the values of Backups.Uid and Backups.Creates, which depend on other pools. A drill uses the UID of its source
+// pool. A pool creates its repository unless an older pool with a non-zero size uses the same repository.
 func (v *view) repositoryRole(p *provisionrv1.Pool) (uid string, creates bool) {
 	if !spec.BackedUp(p.GetSpec()) {
-		return v.s.Pool(drilled(p)).GetMetadata().GetUid(), false
+		return v.s.Pool(drillSourceName(p)).GetMetadata().GetUid(), false
 	}
 	own := repositoryOf(p)
 	for other := range v.s.Pools() {
@@ -84,7 +86,7 @@ func (v *view) repositoryRole(p *provisionrv1.Pool) (uid string, creates bool) {
 	return p.GetMetadata().GetUid(), true
 }
 
-// repositoryOf renders a pool's repository as far as is needed to tell it from others.
+// repositoryOf returns a string by which the backup repositories of pools can be compared. It renders a template with sample data.
 func repositoryOf(p *provisionrv1.Pool) string {
 	text := p.GetSpec().GetBackups().GetRepository()
 	if !strings.Contains(text, "{{") {

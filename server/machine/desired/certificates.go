@@ -15,10 +15,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// defaultLifetime is that of a service's certificate.
+// defaultLifetime is the lifetime of a service's certificate if the manifest sets none.
 const defaultLifetime = 720 * time.Hour
 
-// Certificates returns the certificates of a pool, with their default lifetime.
+// Certificates returns the certificates of a pool in the form that agents receive, with the default lifetime filled in.
 func Certificates(pool *provisionrv1.PoolSpec) (out []*agentv1.Certificate) {
 	for _, c := range pool.GetCertificates() {
 		lifetime := defaultLifetime
@@ -55,7 +55,7 @@ func ServiceNames(s *state.Snapshot, m *provisionrv1.Machine, pool *provisionrv1
 	return slices.Compact(names)
 }
 
-// serviceAuthorities returns the trusted authorities for services in PEM, the one that signs first.
+// serviceAuthorities returns the trusted CA certificates for services in PEM, beginning with the CA that currently signs.
 func (v *view) serviceAuthorities() []byte {
 	if v.serviceRoots == nil {
 		for _, one := range state.ServiceAuthorities(v.s.Authorities()) {

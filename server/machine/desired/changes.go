@@ -14,30 +14,32 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// Changes says whose desired state may differ between two snapshots.
+// Changes describes which machines' desired states may differ between two snapshots. It is used to invalidate the compiler's cache and
+// to decide which agents need an update.
 type Changes struct {
-	// Machines holds the ids of those whose own inputs were changed, deleted ones included.
+	// Machines contains the IDs of the machines whose own inputs changed, including deleted machines.
 	Machines map[string]bool
 	// Shared is set if other machines may be affected too.
 	Shared bool
-	// Names is set if that is only because members have changed.
+	// Names is set if the only reason for Shared is that members of pools have changed.
 	Names bool
-	// Pools narrows Shared down to the machines whose state [State.Reads] one of them, unless Everyone is set.
+	// Pools limits Shared to the machines whose state reads one of these pools (see [State.Reads]), unless Everyone is set.
 	Pools    map[string]bool
 	Everyone bool
 
-	// all means that nothing compiled is known to be valid. Otherwise the membership is, except in these slots.
+	// all means that the whole cache is invalid.
 	all bool
-	// pools are those whose machines may have another generation, or other settings.
+	// pools contains the pools whose machines may have a different generation or different settings.
 	pools map[string]bool
+	// slots contains the names of the slots whose entries in the cached member lists are invalid.
 	slots map[slotKey]string
-	// reconfigured are those among pools of which more than the size has changed.
+	// reconfigured marks the entries of pools in which more than the size has changed.
 	reconfigured map[string]bool
-	// deleted are the ids among Machines that have no record any more.
+	// deleted lists the IDs in Machines whose records were deleted.
 	deleted []string
 }
 
-// slotKey is the place of the slot with a name.
+// slotKey identifies a slot by its pool and index.
 type slotKey struct {
 	pool  string
 	index uint32
@@ -57,31 +59,33 @@ func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 			break
 		}
 		tables |= w.Table
-		d.write(w)
+		d.markWrite(w)
 	}
-	if (tables&state.TableZones != 0 || d.claims6) && !d.all {
+	if (tables&state.TableZones != 0 || d.wroteIPv6Claim) && !d.all {
 		d.all = !slices.Equal(dnszone.Origins(before), dnszone.Origins(after))
 	}
 	d.Pools, d.Everyone = maps.Clone(d.pools), d.all || tables&state.TableSecrets != 0
 	for slot := range d.slots {
 		d.Pools[slot.pool] = true
 	}
-	others := d.Everyone || len(d.pools) > 0
-	d.Shared, d.Names = others || len(d.slots) > 0, !others && len(d.slots) > 0
+	beyondMembership := d.Everyone || len(d.pools) > 0
+	d.Shared = beyondMembership || len(d.slots) > 0
+	d.Names = !beyondMembership && len(d.slots) > 0
 	return d.Changes
 }
 
-// comparison gathers Changes.
+// comparison accumulates the Changes between an old view (was) and a new view (is).
 type comparison struct {
 	was, is *view
-	// compared holds the machines that [comparison.machine] has seen.
+	// compared contains the machines that [comparison.markMachine] has processed.
 	compared map[string]bool
-	// claims6 is set if the claim of an IPv6 address was written, which may bring a reverse zone.
-	claims6 bool
+	// wroteIPv6Claim is set if the reservation of an IPv6 address was written, which may add a reverse DNS zone.
+	wroteIPv6Claim bool
 	Changes
 }
 
-func (d *comparison) write(w state.Write) {
+// markWrite marks everything that one write to the state may have changed.
+func (d *comparison) markWrite(w state.Write) {
 	before, after := d.was.s, d.is.s
 	switch w.Table {
 	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys, state.TableWorkflows:
@@ -89,7 +93,7 @@ func (d *comparison) write(w state.Write) {
 	case state.TableDiskHomes:
 		// No desired state reads them, but the receipts that go with the states of the slot's machines do.
 		slot := after.Slot(w.Name())
-		d.copiers(slot)
+		d.markCopyPeers(slot)
 		if holder := slot.GetHolder(); holder != "" {
 			d.Machines[holder] = true
 		}
@@ -97,42 +101,43 @@ func (d *comparison) write(w state.Write) {
 		// The caller considers them once for all rows.
 	case state.TableMachines:
 		if !w.Progress || d.progressMatters(before.Machine(w.Name()), after.Machine(w.Name())) {
-			d.machine(w.Name())
+			d.markMachine(w.Name())
 		}
 	case state.TableCluster:
 		// The record is also written with each change of DNS.
 		d.all = d.all || before.FeatureLevel() != after.FeatureLevel() || before.Paused(nil) != after.Paused(nil)
 		d.all = d.all || !proto.Equal(before.Cluster().GetDefaultRepository(), after.Cluster().GetDefaultRepository())
 	default:
-		d.row(w.Row(before))
-		d.row(w.Row(after))
+		d.markRow(w.Row(before))
+		d.markRow(w.Row(after))
 	}
 }
 
-// row notes what depends on one version of a row.
-func (d *comparison) row(row any) {
+// markRow marks everything that depends on the old or new version of a row. A row of any other type than these invalidates the whole
+// cache.
+func (d *comparison) markRow(row any) {
 	switch row := row.(type) {
 	case nil:
 	case *provisionrv1.AddressClaim:
-		d.claims6 = d.claims6 || strings.Contains(row.GetAddress(), ":")
+		d.wroteIPv6Claim = d.wroteIPv6Claim || strings.Contains(row.GetAddress(), ":")
 		if id := row.GetMachine(); id != "" {
-			d.machine(id)
+			d.markMachine(id)
 		}
 	case *provisionrv1.Slot:
-		d.copiers(row)
+		d.markCopyPeers(row)
 		if row.GetBackup() != nil && row.GetHolder() != "" {
-			d.machine(row.GetHolder())
+			d.markMachine(row.GetHolder())
 		}
 		d.slots[slotKey{row.GetPool(), row.GetIndex()}] = row.GetMetadata().GetName()
 	case *provisionrv1.Pool, *provisionrv1.Revision:
 		name := state.PoolOf(row)
-		d.pool(name)
+		d.markPool(name)
 		d.reconfigured[name] = d.reconfigured[name] || !d.onlyResized(row)
 	case *provisionrv1.WorkflowRun:
 		for _, part := range state.CurrentStep(row).GetMachines() {
 			// A run holds only machines that have a turn.
 			if id := part.GetId(); d.is.s.Machine(id).GetStatus().GetTurn() != nil {
-				d.machine(id)
+				d.markMachine(id)
 			}
 		}
 	default:
@@ -140,20 +145,21 @@ func (d *comparison) row(row any) {
 	}
 }
 
-func (d *comparison) pool(name string) {
+// markPool marks a pool as changed, along with the machines and slots that the change may affect.
+func (d *comparison) markPool(name string) {
 	if d.pools[name] {
 		return
 	}
 	d.pools[name] = true
 	for m := range d.is.s.MachinesOf(name) {
 		if m.GetStatus().GetVpnAddress() != "" {
-			d.machine(m.GetMetadata().GetName())
+			d.markMachine(m.GetMetadata().GetName())
 		}
 	}
 	was, is := d.was.s.Pool(name), d.is.s.Pool(name)
 	sameDraining := was.GetSpec().GetRollout().GetMustDrain() == is.GetSpec().GetRollout().GetMustDrain()
 	for slot := range d.is.s.SlotsOf(name) {
-		d.copiers(slot)
+		d.markCopyPeers(slot)
 		if index := slot.GetIndex(); !sameDraining || state.IsMember(was, index) != state.IsMember(is, index) {
 			d.slots[slotKey{name, index}] = slot.GetMetadata().GetName()
 		}
@@ -170,11 +176,12 @@ func (d *comparison) progressMatters(was, is *provisionrv1.Machine) bool {
 		return false
 	}
 	generation := func(m *provisionrv1.Machine) uint64 { return d.is.s.PoolOf(m).GetMetadata().GetGeneration() }
-	return state.Served(was) != state.Served(is) || d.is.waits(was) != d.is.waits(is) || generation(was) != generation(is)
+	return state.Served(was) != state.Served(is) || d.is.needsTurn(was) != d.is.needsTurn(is) || generation(was) != generation(is)
 }
 
-// machine notes a machine, and the components in which others see it if they would show it differently.
-func (d *comparison) machine(id string) {
+// markMachine marks a machine as changed. It also marks the shared components that describe the machine to others (VPN peers, the
+// pool's networks and its member list), if they would differ.
+func (d *comparison) markMachine(id string) {
 	if d.compared[id] {
 		return
 	}
@@ -183,19 +190,20 @@ func (d *comparison) machine(id string) {
 	if is == nil {
 		d.deleted = append(d.deleted, id)
 	}
-	d.copiers(d.is.s.Slot(is.GetSpec().GetSlot()))
+	d.markCopyPeers(d.is.s.Slot(is.GetSpec().GetSlot()))
 	node := d.is.vpnNode(is)
 	sameVpn := was.GetStatus().GetVpn() == is.GetStatus().GetVpn()
 	samePublic := was.GetStatus().GetPublicAddress() == is.GetStatus().GetPublicAddress()
-	otherNode := !proto.Equal(d.was.vpnNode(was), node) || node != nil && !(sameVpn && samePublic)
-	reroutes := (node.GetRelay() || node.GetGateway()) && stays(was) != stays(is)
-	d.all = d.all || otherNode || reroutes
+	endpointChanged := node != nil && !(sameVpn && samePublic)
+	nodeChanged := !proto.Equal(d.was.vpnNode(was), node) || endpointChanged
+	reroutes := (node.GetRelay() || node.GetGateway()) && isReliable(was) != isReliable(is)
+	d.all = d.all || nodeChanged || reroutes
 	pool := cmp.Or(is, was).GetSpec().GetPool()
-	if occupies(was) != occupies(is) && !slices.Equal(d.was.s.OccupiedPlaces(pool), d.is.s.OccupiedPlaces(pool)) {
-		d.pool(pool)
+	if occupiesPlace(was) != occupiesPlace(is) && !slices.Equal(d.was.s.OccupiedPlaces(pool), d.is.s.OccupiedPlaces(pool)) {
+		d.markPool(pool)
 		d.reconfigured[pool] = true
 	}
-	sameStanding := poolview.Serves(was) == poolview.Serves(is) && admissible(was) == admissible(is) && drains(was) == drains(is)
+	sameStanding := poolview.Serves(was) == poolview.Serves(is) && admissible(was) == admissible(is) && isDraining(was) == isDraining(is)
 	if sameVpn && sameStanding && proto.Equal(memberOf(d.was.s, was), memberOf(d.is.s, is)) {
 		return
 	}

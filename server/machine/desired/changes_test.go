@@ -15,8 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// writer makes random writes to everything that desired states depend on, past the rules of the FSM.
-type writer struct {
+// randomWriter makes random writes to every table that desired states depend on, bypassing the state machine's validation.
+type randomWriter struct {
 	*rand.Rand
 	t *testing.T
 }
@@ -26,12 +26,12 @@ var (
 	someIndexes = []uint32{1, 2, roster.ChunkSize + 1}
 )
 
-func oneOf[T any](w writer, values ...T) T { return values[w.IntN(len(values))] }
+func oneOf[T any](w randomWriter, values ...T) T { return values[w.IntN(len(values))] }
 
 func machineID(pool string, index uint32) string { return fmt.Sprintf("m-%s-%d", pool, index) }
 
-// text fills each %s of a message with one of its choices.
-func (w writer) text(into proto.Message, format string, choices ...[]string) any {
+// text parses format as protobuf text, after filling each verb with a random element of the corresponding list of choices.
+func (w randomWriter) text(into proto.Message, format string, choices ...[]string) any {
 	var args []any
 	for _, c := range choices {
 		args = append(args, oneOf(w, c...))
@@ -41,15 +41,15 @@ func (w writer) text(into proto.Message, format string, choices ...[]string) any
 
 func either(choices ...string) []string { return choices }
 
-func (w writer) poolSpec() string {
+func (w randomWriter) poolSpec() string {
 	return oneOf(w, `size: 1 `, `size: 300 `) + oneOf(w, ``, `roles: "r" `, `rollout { must_drain: true } `) + oneOf(w, ``, `provider: "p" network: "n" `) +
 		oneOf(w, ``, `files { path: "/s" secret: "s" } `, `certificates { path: "/c" } `) +
 		oneOf(w, ``, `firewall { rules { name: "x" ports: "1" from: "role:r" from: "network" } } `, `firewall { ssh_from: "pool:a" } `) +
 		oneOf(w, ``, `vpn { name: "wg" }`, `vpn { name: "wg" relay: true }`, `vpn { name: "wg" gateway: true }`)
 }
 
-// machine changes one thing of a machine, so that no other change hides an input that was overlooked.
-func (w writer) machine(s *state.Snapshot, pool string, index uint32) *provisionrv1.Machine {
+// machine returns a new machine, or the existing machine with one field changed. Changing several could hide a missed invalidation.
+func (w randomWriter) machine(s *state.Snapshot, pool string, index uint32) *provisionrv1.Machine {
 	id := machineID(pool, index)
 	m := s.Machine(id)
 	if m == nil {
@@ -87,7 +87,7 @@ func (w writer) machine(s *state.Snapshot, pool string, index uint32) *provision
 	return m
 }
 
-func (w writer) row(s *state.Snapshot) any {
+func (w randomWriter) row(s *state.Snapshot) any {
 	pool, index := oneOf(w, somePools...), oneOf(w, someIndexes...)
 	id, generation := either(machineID(pool, index)), either("1", "2")
 	switch w.IntN(32) {
@@ -133,7 +133,7 @@ func (w writer) row(s *state.Snapshot) any {
 	return w.machine(s, pool, index)
 }
 
-func (w writer) write(store *state.Store) {
+func (w randomWriter) write(store *state.Store) {
 	tx := store.Begin()
 	row := w.row(store.Read())
 	if cluster, ok := row.(*provisionrv1.Cluster); ok {
@@ -147,8 +147,8 @@ func (w writer) write(store *state.Store) {
 	store.Publish()
 }
 
-// everything returns all that a compiler says about a machine. Their hashes stand for the components.
-func everything(c *Compiler, s *state.Snapshot, id string) string {
+// encodedState returns a machine's whole compiled state as a comparable string, or "" on error. Components appear as their hashes.
+func encodedState(c *Compiler, s *state.Snapshot, id string) string {
 	compiled, err := c.Compile(s, id)
 	if err != nil {
 		return ""
@@ -157,14 +157,16 @@ func everything(c *Compiler, s *state.Snapshot, id string) string {
 	return string(append(wire, byte(compiled.Level)))
 }
 
-func TestKeptStatesEqualFreshOnes(t *testing.T) {
+// After each random write, Changes must report every machine whose state has changed, and a compiler with a warm cache must give the
+// same results as a new compiler.
+func TestCachedStatesEqualFreshOnes(t *testing.T) {
 	seeds := uint64(10)
 	if !depth.Full() {
 		seeds = 2
 	}
 	for seed := range seeds {
-		w, store := writer{rand.New(rand.NewPCG(seed, 0)), t}, state.New()
-		kept := &Compiler{Newest: seed%2 == 1}
+		w, store := randomWriter{rand.New(rand.NewPCG(seed, 0)), t}, state.New()
+		cached := &Compiler{Newest: seed%2 == 1}
 		last, lastStates := store.Read(), map[string]string{}
 		compiled := map[string]*State{}
 		for step := range 1000 {
@@ -173,12 +175,12 @@ func TestKeptStatesEqualFreshOnes(t *testing.T) {
 				written = store.Fork()
 			}
 			w.write(written)
-			s, fresh := written.Read(), &Compiler{Newest: kept.Newest}
-			changes := kept.Changes(last, s)
+			s, fresh := written.Read(), &Compiler{Newest: cached.Newest}
+			changes := cached.Changes(last, s)
 			for _, pool := range somePools {
 				for _, index := range someIndexes {
 					id := machineID(pool, index)
-					want := everything(fresh, s, id)
+					want := encodedState(fresh, s, id)
 					shared := changes.Everyone || changes.Shared && compiled[id].Reads(changes.Pools)
 					if !shared && !changes.Machines[id] && want != lastStates[id] {
 						t.Fatalf("seed %d, step %d: %s has changed unnoticed", seed, step, id)
@@ -188,14 +190,14 @@ func TestKeptStatesEqualFreshOnes(t *testing.T) {
 					if w.IntN(4) == 0 {
 						continue // Not every machine is compiled in every snapshot.
 					}
-					if everything(kept, s, id) != want {
-						t.Fatalf("seed %d, step %d: the kept state of %s differs from a fresh one", seed, step, id)
+					if encodedState(cached, s, id) != want {
+						t.Fatalf("seed %d, step %d: the cached state of %s differs from a fresh one", seed, step, id)
 					}
 				}
 			}
-			for id := range kept.view.states {
-				if kept.view.s.Machine(id) == nil {
-					t.Fatalf("seed %d, step %d: the state of the deleted %s is kept", seed, step, id)
+			for id := range cached.view.states {
+				if cached.view.s.Machine(id) == nil {
+					t.Fatalf("seed %d, step %d: the state of the deleted %s is still cached", seed, step, id)
 				}
 			}
 			last = s
@@ -203,8 +205,8 @@ func TestKeptStatesEqualFreshOnes(t *testing.T) {
 	}
 }
 
-func TestReportIsNoWorkForOtherMachines(t *testing.T) {
-	l := newLog(t)
+func TestReportDoesNotRecompileOtherMachines(t *testing.T) {
+	l := newTestCluster(t)
 	id, other := l.launch(t, "zk", 1), l.launch(t, "zk", 2)
 	var c Compiler
 	before := l.store.Read()
@@ -222,25 +224,25 @@ func TestReportIsNoWorkForOtherMachines(t *testing.T) {
 	}
 }
 
-func TestDisksOfASlotConcernItsHolder(t *testing.T) {
-	l := newLog(t)
+func TestChangedDisksMarkTheSlotsMachine(t *testing.T) {
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	before := l.store.Read()
-	rows(t, l.store, &raftlogv1.DiskHome{Slot: "zk-1"})
+	putRows(t, l.store, &raftlogv1.DiskHome{Slot: "zk-1"})
 	if changes := new(Compiler).Changes(before, l.store.Read()); !changes.Machines[id] {
 		t.Errorf("the changes are %+v, want the holder", changes)
 	}
 }
 
 func TestStateThatReadsAnyPoolChangesOnlyWithOne(t *testing.T) {
-	s := &State{common: &common{readsAny: true}}
+	s := &State{common: &sharedState{readsAny: true}}
 	if none, one := s.Reads(nil), s.Reads(map[string]bool{"db": true}); none || !one {
-		t.Errorf("got %t for no pool and %t for one", none, one)
+		t.Errorf("got %t for no pool and %t for one, want false and true", none, one)
 	}
 }
 
 func TestOwnReportKeepsTheEncodedState(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	var c Compiler
 	first, _ := c.Compile(l.store.Read(), id)
@@ -251,7 +253,7 @@ func TestOwnReportKeepsTheEncodedState(t *testing.T) {
 }
 
 func TestNewMemberRebuildsOneChunk(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	l.apply(t, poolObject("big", parse(t, `size: 600 os { distribution: "debian" release: "12" }`, &provisionrv1.PoolSpec{})))
 	id, unrelated := l.launch(t, "big", 1), l.launch(t, "zk", 1)
 	var c Compiler
@@ -273,10 +275,10 @@ func TestNewMemberRebuildsOneChunk(t *testing.T) {
 	}
 }
 
-// The random writes seldom arrive at this case.
+// Pausing the cluster must invalidate cached states. The test with random writes seldom reaches this case.
 func TestPausingTheClusterMakesMachinesWait(t *testing.T) {
 	store := state.New()
-	rows(t, store, parse(t, `metadata { name: "a" generation: 2 } rollout { at_once: 2 }`, &provisionrv1.Pool{}),
+	putRows(t, store, parse(t, `metadata { name: "a" generation: 2 } rollout { at_once: 2 }`, &provisionrv1.Pool{}),
 		parse(t, `metadata { name: "m" } spec { pool: "a" } status { proven_generation: 1 }`, &provisionrv1.Machine{}))
 	var c Compiler
 	for _, paused := range []string{"", "by hand", ""} {
@@ -287,13 +289,13 @@ func TestPausingTheClusterMakesMachinesWait(t *testing.T) {
 		}
 		store.Publish()
 		if got, err := c.Compile(store.Read(), "m"); err != nil || got.Desired().GetWait() != (paused != "") {
-			t.Errorf("paused %q: got %v, %v", paused, got, err)
+			t.Errorf("paused %q: got %v, %v; want Wait to be set only while paused", paused, got, err)
 		}
 	}
 }
 
-func TestResizeEncodesNoMachineAgain(t *testing.T) {
-	l := newLog(t)
+func TestResizeDoesNotReencodeMachines(t *testing.T) {
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	var c Compiler
 	first, _ := c.Compile(l.store.Read(), id)

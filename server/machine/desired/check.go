@@ -10,15 +10,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Check compiles the kept states again from nothing, and returns the machines whose states differ. That is a defect in
-// [Compiler.Changes], which it mends by forgetting all that was kept.
+// Check recompiles every cached state from scratch, and returns the IDs of the machines whose states differ. A difference means that
+// [Compiler.Changes] has missed an invalidation. Check recovers from it by replacing the whole cache.
 func (c *Compiler) Check(s *state.Snapshot) (differ []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	kept, fresh := c.viewOf(s), (&Compiler{Programs: c.Programs, Newest: c.Newest}).viewOf(s)
-	for _, id := range slices.Sorted(maps.Keys(kept.states)) {
-		// An error leaves no state, and must occur in both.
-		have, _ := kept.compile(id)
+	cached, fresh := c.viewOf(s), (&Compiler{Programs: c.Programs, Newest: c.Newest}).viewOf(s)
+	for _, id := range slices.Sorted(maps.Keys(cached.states)) {
+		// An error gives a nil state, so the comparison also detects an error on only one side.
+		have, _ := cached.compile(id)
 		want, _ := fresh.compile(id)
 		if !have.equal(want) {
 			differ = append(differ, id)

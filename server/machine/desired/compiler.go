@@ -7,10 +7,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Compiler compiles desired states. It keeps at most one for each machine, and the components that they share, until a write changes their
-// inputs. The zero value is ready, and it is safe for concurrent use.
+// Compiler compiles the desired states of machines. It caches at most one state for each machine, and the components that states share,
+// until a write changes their inputs. The zero value is ready to use, and it is safe for concurrent use.
 type Compiler struct {
-	// Programs holds the SHA-256 of this member's helper binaries by NAME/GOARCH, such as wireguard/amd64. Set it before the first use.
+	// Programs has the SHA-256 of this server's helper binaries by NAME/GOARCH, such as wireguard/amd64. Set it before the first use.
 	Programs map[string][]byte
 	// Newest selects each pool's newest generation instead of the machine's target. Set it before the first use.
 	Newest bool
@@ -26,9 +26,10 @@ func (c *Compiler) Compile(s *state.Snapshot, machineID string) (*State, error) 
 	return c.viewOf(s).compile(machineID)
 }
 
-// viewOf moves what is kept to a snapshot. The caller holds the lock.
+// viewOf returns the cache, brought up to date with s. It starts a new cache if the old one cannot be updated. The caller holds c.mu.
 func (c *Compiler) viewOf(s *state.Snapshot) *view {
-	if c.view == nil || c.view.s != s && !c.view.advance(s, c.Changes(c.view.s, s)) {
+	reusable := c.view != nil && (c.view.s == s || c.view.advance(s, c.Changes(c.view.s, s)))
+	if !reusable {
 		c.view = newView(s, c.view)
 		c.view.programs, c.view.newest = c.Programs, c.Newest
 	}

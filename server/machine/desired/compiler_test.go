@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// decode unmarshals the named component of a state, after verifying its hash.
 func decode[M proto.Message](t testing.TB, c *State, name string, into M) M {
 	t.Helper()
 	for _, ref := range c.Desired().GetComponents() {
@@ -47,8 +48,9 @@ func parse[M proto.Message](t testing.TB, text string, into M) M {
 	return into
 }
 
+// A pool's spec compiles to the expected machine, pool and member components, with defaults filled in.
 func TestCompile(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	enabled := true
 	content, template := "hello", "{{ .Machine.Name }}"
 	l.apply(t,
@@ -113,7 +115,7 @@ func TestCompile(t *testing.T) {
 
 // TestCompileIsDeterministic: the hash depends on the state alone, and the cache changes nothing.
 func TestCompileIsDeterministic(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	variables := map[string]string{}
 	for i := range 20 {
 		variables[fmt.Sprint("v", i)] = "x"
@@ -153,13 +155,13 @@ func TestCompileIsDeterministic(t *testing.T) {
 		t.Error("a machine that does not exist has a hash")
 	}
 	if _, err := new(Compiler).Compile(l.store.Read(), "m-none"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("error %v", err)
+		t.Errorf("error = %v, want NotFound", err)
 	}
 }
 
 // TestChunks: a change of one member touches one chunk of 256.
 func TestChunks(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	l.apply(t, poolObject("big", &provisionrv1.PoolSpec{Size: 600, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	parts := func(s *state.Snapshot) map[string]string {
 		r, err := newView(s, nil).roster("big")
@@ -174,7 +176,7 @@ func TestChunks(t *testing.T) {
 	}
 	before := parts(l.store.Read())
 	if len(before) != 3 {
-		t.Fatalf("%d chunks of 600 slots", len(before))
+		t.Fatalf("%d chunks of 600 slots, want 3", len(before))
 	}
 	l.launch(t, "big", 257)
 	after := parts(l.store.Read())
@@ -186,7 +188,7 @@ func TestChunks(t *testing.T) {
 }
 
 func BenchmarkCompile(b *testing.B) {
-	l := newLog(b)
+	l := newTestCluster(b)
 	l.apply(b, poolObject("big", &provisionrv1.PoolSpec{Size: 200, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	var ids []string
 	for i := range uint32(200) {
@@ -203,12 +205,12 @@ func BenchmarkCompile(b *testing.B) {
 	}
 }
 
-// TestReplacement gives a replacement its own address under the slot's name, while its peers see the holder alone.
+// A replacement gets the slot's name with its own address. Its peers see only the old machine until the handover.
 func TestReplacement(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	l.apply(t, poolObject("duo", &provisionrv1.PoolSpec{Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	create := func(id string, index uint32, replacement bool) {
-		l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
+		l.mustApply(t, &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
 			Id: id, Pool: "duo", Index: index, PoolGeneration: 1, Heir: replacement,
 		}}})
 	}
@@ -220,22 +222,22 @@ func TestReplacement(t *testing.T) {
 	own := decode(t, replacement, "machine", &agentv1.MachineComponent{})
 	address := l.store.Read().Machine("m-replacement").GetStatus().GetAddress()
 	if own.GetName() != "duo-1" || own.GetMachineId() != "m-replacement" || own.GetAddress() != address || address == "" {
-		t.Errorf("the replacement is told %v", own)
+		t.Errorf("the replacement is told %v, want the name duo-1 with its own ID and address", own)
 	}
 	if after := compiled(t, l, "m-2"); after.Hash() != before.Hash() {
 		t.Error("a peer is told of a replacement")
 	}
-	l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{Slot: "duo-1", Holder: "m-1", Heir: "m-replacement"}}})
+	l.mustApply(t, &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{Slot: "duo-1", Holder: "m-1", Heir: "m-replacement"}}})
 	members := decode(t, compiled(t, l, "m-2"), "members/duo/0", &agentv1.MemberChunk{})
 	if m := members.GetMembers()[0]; m.GetMachineId() != "m-replacement" || m.GetAddress() != address {
-		t.Errorf("after the handover the peer sees %v", m)
+		t.Errorf("after the handover the peer sees %v, want the replacement", m)
 	}
 	if compiled(t, l, "m-replacement").Hash() == replacement.Hash() {
 		t.Error("the replacement does not learn that it has the name")
 	}
 }
 
-func compiled(t testing.TB, l *log, id string) *State {
+func compiled(t testing.TB, l *testCluster, id string) *State {
 	t.Helper()
 	c, err := new(Compiler).Compile(l.store.Read(), id)
 	if err != nil {

@@ -11,8 +11,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Configuration describes what a desired state does to a machine. It leaves out what a restore changes even though the machine stays as
-// it is: the numbers of generations, the UIDs of pools and the addresses of servers.
+// Configuration summarises the effect of a desired state on a machine, so that the effects before and after the cluster is restored
+// from a snapshot can be compared. It omits the values that a restore changes without affecting the machine: generation numbers, the
+// UIDs of pools and the addresses of servers.
 type Configuration struct {
 	// These are digests of the pool's spec, the machine's own settings, the members that it depends on, and its VPN peers if it has any.
 	Spec, Settings, Members, Vpn []byte
@@ -37,7 +38,7 @@ func poolConfiguration(c *agentv1.PoolComponent, s *provisionrv1.PoolSpec) Confi
 	return Configuration{Spec: digestOf(bare, launch), Lock: c.GetPackageLock().GetId(), Secrets: c.Secrets}
 }
 
-// Configuration returns what the state does to its machine.
+// Configuration returns the summary of the state's effect on its machine.
 func (c *State) Configuration() Configuration {
 	out := c.common.configuration
 	own := &agentv1.MachineComponent{}

@@ -8,7 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// copySettings copies the fields that agents receive as they are.
+// copySettings copies to c the fields of a pool's spec that agents receive unchanged. They have the proto option "copied".
 func copySettings(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec) {
 	for field, value := range pool.ProtoReflect().Range {
 		if spec.OptionsOf(field).GetCopied() {

@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkCounterpart checks, recursively, that the agent's message has a field with the same name and type as a field of the manifest.
 func checkCounterpart(t *testing.T, from protoreflect.FieldDescriptor, in protoreflect.MessageDescriptor) {
 	to := in.Fields().ByName(from.Name())
 	if to == nil || to.Kind() != from.Kind() || to.IsList() != from.IsList() || to.IsMap() != from.IsMap() {
@@ -22,7 +23,8 @@ func checkCounterpart(t *testing.T, from protoreflect.FieldDescriptor, in protor
 	}
 }
 
-// A field that both sides declare is copied, with everything in it, unless poolComponent compiles it.
+// Every field that both PoolSpec and the agent's PoolComponent declare must either be marked as copied, or be compiled by
+// poolComponent.
 func TestSettingsReachTheAgent(t *testing.T) {
 	compiled := []protoreflect.Name{
 		"repositories", "files", "users", "firewall", "services", "downloads", "ssh", "swap", "filesystems", "os_policy", "checks",

@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// withRepositorySecrets adds the secrets that a pool needs for a default repository. It also returns a text that changes with that
-// repository's settings, which belong to no generation.
+// withRepositorySecrets appends to refs the secrets that a pool needs to use the cluster's default backup repository. It also returns
+// the repository's settings as a string for a cache key, because they can change without a new generation of the pool.
 func (v *view) withRepositorySecrets(p *provisionrv1.Pool, refs []*agentv1.SecretRef) (_ []*agentv1.SecretRef, settings string) {
 	add := func(name, stored string) {
 		if !slices.ContainsFunc(refs, func(r *agentv1.SecretRef) bool { return r.Name == name }) {
@@ -29,7 +29,8 @@ func (v *view) withRepositorySecrets(p *provisionrv1.Pool, refs []*agentv1.Secre
 	return refs, settings
 }
 
-// setRepository gives a pool's backups the repositories that they have from the cluster.
+// setRepository fills in the repository that a pool backs up to and the repository that its new machines restore from, taking the
+// cluster's default repository into account.
 func (v *view) setRepository(b *agentv1.Backups, p *provisionrv1.Pool) {
 	resolved := repository.Backups(v.s, p)
 	b.Repository, b.Secret, b.Environment = resolved.Repository, resolved.Secret, resolved.Environment

@@ -7,10 +7,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// copy returns a machine's part in copying its slot's kept disks, or nil.
-func (v *view) copy(m *provisionrv1.Machine) *agentv1.Copy {
+// diskCopy returns m's instructions for copying its slot's kept disks from the slot's current machine (the holder) to the replacement
+// (the heir). It returns nil if m is neither of them, or if the replacement needs no copy.
+func (v *view) diskCopy(m *provisionrv1.Machine) *agentv1.Copy {
 	id, slot := m.GetMetadata().GetName(), v.s.Slot(m.GetSpec().GetSlot())
-	if slot.GetHeir() == "" || id != slot.GetHolder() && id != slot.GetHeir() {
+	takesPart := id == slot.GetHolder() || id == slot.GetHeir()
+	if slot.GetHeir() == "" || !takesPart {
 		return nil
 	}
 	holder, replacement := v.s.Machine(slot.GetHolder()), v.s.Machine(slot.GetHeir())
@@ -28,8 +30,9 @@ func (v *view) copy(m *provisionrv1.Machine) *agentv1.Copy {
 	return c
 }
 
-// copiers notes the holder and the replacement of a slot, which may be nil: the part of each in a copy depends on the other.
-func (d *comparison) copiers(slot *provisionrv1.Slot) {
+// markCopyPeers marks both the holder and the replacement of a slot as changed, because the copy instructions of each depend on the
+// other. slot may be nil.
+func (d *comparison) markCopyPeers(slot *provisionrv1.Slot) {
 	if slot.GetHeir() != "" {
 		d.Machines[slot.GetHolder()], d.Machines[slot.GetHeir()] = true, true
 	}

@@ -12,10 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// drillSource returns the pool whose backup a drill's pool restores, at the generation of the slot's machine. It returns nil for
-// other pools, and if the source is gone.
+// drillSource returns the pool whose backup p restores, at the generation of the backed-up slot's machine. p is the temporary pool of a
+// drill, which tests a backup by restoring it on an isolated machine. The result is nil for other pools, and if the source is gone.
 func (v *view) drillSource(p *provisionrv1.Pool) *provisionrv1.Pool {
-	source := v.s.Pool(drilled(p))
+	source := v.s.Pool(drillSourceName(p))
 	if source == nil {
 		return nil
 	}
@@ -23,20 +23,21 @@ func (v *view) drillSource(p *provisionrv1.Pool) *provisionrv1.Pool {
 	return v.s.PoolAt(source, state.Wanted(source, v.s.Machine(slot.GetHolder())))
 }
 
-// addDrill cuts the machine of a drill's pool off, and tells it what to check and what it cannot show. It leaves other pools alone.
+// addDrill adds to c the egress rules that isolate a drill's machine, the checks to run, and the list of things that this drill cannot
+// demonstrate (DrillNotShown). It does nothing if p is not a drill's pool.
 func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionrv1.PoolSpec) {
-	if drilled(p) == "" {
+	if drillSourceName(p) == "" {
 		return
 	}
 	b := c.Backups
-	out := &agentv1.FirewallRule{Name: drill.ResticRule, Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}}
-	c.Firewall.Egress = []*agentv1.FirewallRule{{Name: "peers", Protocol: "any", Pools: []string{drilled(p)}, Drop: true}, out}
+	allowOutbound := &agentv1.FirewallRule{Name: drill.ResticRule, Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}}
+	c.Firewall.Egress = []*agentv1.FirewallRule{{Name: "peers", Protocol: "any", Pools: []string{drillSourceName(p)}, Drop: true}, allowOutbound}
 	if strings.HasPrefix(b.Repository, "/") && b.Repository != spec.LocalRepository {
 		// It is the pool's own software that mounts a shared directory.
-		out.Name = "software"
+		allowOutbound.Name = "software"
 		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (the repository is a mount, so the cut came after the fetch)")
 	} else if p.GetSpec().GetBackups().GetDrill().GetOnlineSetup() {
-		out.Name = "software"
+		allowOutbound.Name = "software"
 		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (drill.onlineSetup is set, so the cut came after the fetch)")
 	}
 	if state.Locked(source) && !state.Locked(p.GetSpec()) {

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A drill restores a backup on one isolated machine. Its settings must list the parts of the source pool that it cannot test.
 func TestDrillIsToldWhatItCannotShow(t *testing.T) {
 	pool := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Backups: &provisionrv1.Backups{Drill: &provisionrv1.Drill{Of: "db-1"}}}}
 	c := &agentv1.PoolComponent{Firewall: &agentv1.Firewall{}, Backups: &agentv1.Backups{Repository: "/mnt/nfs"}}
@@ -20,10 +21,11 @@ func TestDrillIsToldWhatItCannotShow(t *testing.T) {
 		}
 	}
 	if !c.Backups.DrillLacksPeers {
-		t.Error("the checks of three machines must pass on one")
+		t.Error("DrillLacksPeers = false, want true for a source pool of three machines")
 	}
 }
 
+// With onlineSetup, outbound traffic during a drill's setup is allowed for all programs, not only for restic.
 func TestOnlineSetupLetsCommandsOut(t *testing.T) {
 	for _, online := range []bool{false, true} {
 		backups := &provisionrv1.Backups{Drill: &provisionrv1.Drill{Of: "db-1", OnlineSetup: online}}

@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// joinedState has one machine in each of the pools east and hub (network a), and open and west (network b). Those of hub, which is a
-// relay, and of open have public addresses.
+// joinedState returns a state with one machine in each of four pools: "east" and "hub" in network a, and "open" and "west" in network
+// b. "hub" is a relay, and "hub" and "open" have public addresses. vpn and b are added to the specs of the VPN and of network b.
 func joinedState(t *testing.T, vpn, b string) *state.Store {
 	all := vpnRows(0, map[string]*provisionrv1.PoolVpn{"east": {}, "hub": {Relay: true}, "open": {}, "west": {}}, 1)
 	for _, row := range all {
@@ -27,13 +27,15 @@ func joinedState(t *testing.T, vpn, b string) *state.Store {
 		}
 	}
 	store := state.New()
-	rows(t, store, append(all,
+	putRows(t, store, append(all,
 		&provisionrv1.Vpn{Metadata: named("wg"), Spec: parse(t, `cidr: "10.99.0.0/16" `+vpn, &provisionrv1.VpnSpec{})},
 		&provisionrv1.Network{Metadata: named("a"), Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/12"}},
 		&provisionrv1.Network{Metadata: named("b"), Spec: parse(t, `cidr: "11.0.0.0/12" `+b, &provisionrv1.NetworkSpec{})})...)
 	return store
 }
 
+// Each case checks how the machine of pool viewer reaches the machine of pool node. want has the form "ENDPOINT via RELAY [ROUTED
+// RANGES] KEEPALIVE".
 func TestVpnJoinsNetworks(t *testing.T) {
 	const joins = `networks: ["a", "b"] `
 	for _, c := range []struct{ name, vpn, b, viewer, node, want string }{
@@ -76,7 +78,7 @@ func TestAPublicAddressReachesThePeers(t *testing.T) {
 	before, m := compiler.Hash(store.Read(), "m-east-1"), state.ShallowCopy(store.Read().Machine("m-open-1"))
 	m.Status = state.ShallowCopy(m.Status)
 	m.Status.PublicAddress = "192.0.2.9"
-	if rows(t, store, m); compiler.Hash(store.Read(), "m-east-1") == before {
+	if putRows(t, store, m); compiler.Hash(store.Read(), "m-east-1") == before {
 		t.Error("the desired state of a peer has stayed the same")
 	}
 }

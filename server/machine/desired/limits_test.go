@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// An account's limits go into a limits.conf file and into drop-ins for that account's services, unless a unit sets the limit itself.
 func TestLimits(t *testing.T) {
 	c := &agentv1.PoolComponent{Services: []*agentv1.Service{
 		{Content: new("[Service]\nUser=db\nLimitNPROC=9\n")}, {Content: new("[Service]\nUser=web\n")},
@@ -23,10 +24,10 @@ func TestLimits(t *testing.T) {
 }
 
 func TestReferredPoolsAreSent(t *testing.T) {
-	got := readsOf(&agentv1.PoolComponent{
+	got := memberDependenciesOf(&agentv1.PoolComponent{
 		Name: "web", Services: []*agentv1.Service{{WaitFor: []*agentv1.Dependency{{Pool: "db"}}}},
 	}, &provisionrv1.PoolSpec{Files: []*provisionrv1.File{{Template: new(`{{ (index (members "cache") 0).FQDN }}`)}}}).pools
 	if !slices.Equal(got, []string{"cache", "db", "web"}) {
-		t.Error(got)
+		t.Errorf("pools = %v, want cache, db and web", got)
 	}
 }

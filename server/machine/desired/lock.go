@@ -6,7 +6,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// PackageLock compiles a package lock for agents. A nil lock gives one that is pending.
+// PackageLock converts a package lock (the exact package versions of a generation) to the form that agents receive. A nil lock gives an
+// empty result, which means that the lock is pending.
 func PackageLock(lock *provisionrv1.PackageLock) *agentv1.PackageLock {
 	out := &agentv1.PackageLock{Id: lock.GetId(), IndexSha256: lock.GetIndex().GetSha256()}
 	for _, p := range lock.GetPackages() {
@@ -24,7 +25,7 @@ func PackageLock(lock *provisionrv1.PackageLock) *agentv1.PackageLock {
 // PoolComponent compiles a locked pool, which may come from [state.Snapshot.PoolAt], for a machine that is to resolve its packages.
 // Its firewall rules lack the addresses of networks and the pools of roles.
 func PoolComponent(s *state.Snapshot, p *provisionrv1.Pool) (*agentv1.PoolComponent, error) {
-	component, err := poolComponent(p, networks{}, func(string) []string { return nil })
+	component, err := poolComponent(p, networkRanges{}, func(string) []string { return nil })
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The state machine derives the inputs of a lock without compiling a desired state. Both must imply the same packages.
+// The state machine lists the inputs of a package lock without compiling a desired state. Both ways must find the same implied
+// packages, which are packages that the manifest needs but does not list, such as sudo for an administrator.
 func TestLockInputsHaveTheImpliedPackages(t *testing.T) {
 	data, err := os.ReadFile("../../../internal/manifest/spec/testdata/full.yaml")
 	if err != nil {
@@ -48,6 +49,6 @@ func TestLockInputsHaveTheImpliedPackages(t *testing.T) {
 func TestLockInputsHaveNoCredentials(t *testing.T) {
 	pool := &provisionrv1.PoolSpec{Repositories: []*provisionrv1.Repository{{Uris: []string{"https://ann:hidden@example.org/apt?hidden"}}}}
 	if got := strings.Join(state.LockInputs(pool), "; "); !strings.Contains(got, " uris=https://example.org/apt ") {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want the URI without its user and query", got)
 	}
 }

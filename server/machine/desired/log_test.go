@@ -13,16 +13,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// log applies commands with the real FSM.
-type log struct {
+// testCluster is a cluster's state, to which tests apply commands with the real state machine but without Raft.
+type testCluster struct {
 	store *state.Store
 	fsm   *fsm.FSM
 }
 
-// newLog makes a cluster with one member, a network, and a pool zk of three.
-func newLog(t testing.TB) *log {
+// newTestCluster returns a cluster with one server, a network, and a pool "zk" of size three.
+func newTestCluster(t testing.TB) *testCluster {
 	store := state.New()
-	l := &log{store, fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
+	l := &testCluster{store, fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
 	l.do(t, `init_cluster { cluster { id: "c-test" name: "test" }
 		objects { zone { metadata { name: "default" } spec { domain: "p.internal" } } }
 		objects { provider { metadata { name: "local" } spec { local { owner: "s1" } } } }
@@ -34,7 +34,7 @@ func newLog(t testing.TB) *log {
 	return l
 }
 
-func (l *log) must(t testing.TB, c *raftlogv1.Command) {
+func (l *testCluster) mustApply(t testing.TB, c *raftlogv1.Command) {
 	t.Helper()
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Command: c}}})
 	if err != nil {
@@ -46,18 +46,18 @@ func (l *log) must(t testing.TB, c *raftlogv1.Command) {
 }
 
 // do applies a command in the protobuf text format.
-func (l *log) do(t testing.TB, format string, args ...any) {
+func (l *testCluster) do(t testing.TB, format string, args ...any) {
 	t.Helper()
-	l.must(t, parse(t, fmt.Sprintf(format, args...), &raftlogv1.Command{}))
+	l.mustApply(t, parse(t, fmt.Sprintf(format, args...), &raftlogv1.Command{}))
 }
 
-func (l *log) apply(t testing.TB, objects ...*provisionrv1.Object) {
+func (l *testCluster) apply(t testing.TB, objects ...*provisionrv1.Object) {
 	t.Helper()
-	l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}})
+	l.mustApply(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}})
 }
 
 // launch creates and launches the machine of a slot.
-func (l *log) launch(t testing.TB, pool string, index uint32) (id string) {
+func (l *testCluster) launch(t testing.TB, pool string, index uint32) (id string) {
 	t.Helper()
 	id = fmt.Sprintf("m-%s-%d", pool, index)
 	l.do(t, `create_machine { id: %q pool: %q index: %d pool_generation: %d }`, id, pool, index, l.store.Read().Pool(pool).GetMetadata().GetGeneration())

@@ -24,29 +24,31 @@ import (
 // section 6.6.
 const purposeSSH = "ssh"
 
-// basis is what machines' own components may read of their pool. It lacks what changes most often, so a resize or a new file leaves them
-// as they are.
-type basis struct {
+// machineInputs is the part of a pool from which the per-machine components are compiled, with a digest that serves as their cache key.
+// It omits the fields that change most often, so a resize or a new file does not invalidate those components.
+type machineInputs struct {
 	pool *provisionrv1.Pool
-	// zoned gives them their availability zone. Other pools keep their hashes without it.
+	// zoned is set if the components include the machine's availability zone. Other pools omit the zone, so that their hashes do not
+	// change.
 	zoned  bool
 	digest [sha256.Size]byte
 }
 
-func (v *view) basisOf(p *provisionrv1.Pool, zoned bool) *basis {
+func (v *view) machineInputsOf(p *provisionrv1.Pool, zoned bool) *machineInputs {
 	spec := state.ShallowCopy(p.GetSpec())
 	spec.Size, spec.Files, spec.Packages, spec.Services, spec.Downloads, spec.Users = 0, nil, nil, nil, nil, nil
 	pool := &provisionrv1.Pool{Spec: spec, Rollout: &provisionrv1.Rollout{HeldDomains: p.GetRollout().GetHeldDomains()}}
 	settings := v.s.CurrentRevision(p).GetNetwork()
-	// Stored messages can be encoded.
+	// Encoding a stored message cannot fail.
 	ofPool, _ := proto.MarshalOptions{Deterministic: true}.Marshal(pool)
 	ofNetwork, _ := proto.MarshalOptions{Deterministic: true}.Marshal(settings)
-	// The generation only serves to find those settings again.
+	// The metadata is not part of the digest. It is needed only to look up the network settings again.
 	pool.Metadata = &provisionrv1.Metadata{Name: p.GetMetadata().GetName(), Generation: p.GetMetadata().GetGeneration()}
-	return &basis{pool, zoned, sha256.Sum256(fmt.Appendf(ofPool, " %t %t %x", zoned, settings == nil, ofNetwork))}
+	return &machineInputs{pool, zoned, sha256.Sum256(fmt.Appendf(ofPool, " %t %t %x", zoned, settings == nil, ofNetwork))}
 }
 
-func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.MachineComponent {
+// machineComponent compiles the part of a desired state that is specific to m.
+func (v *view) machineComponent(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv1.MachineComponent {
 	spec := m.GetSpec()
 	network := v.s.Network(spec.GetNetwork())
 	settings := v.s.SettingsIn(pool, network)
@@ -65,8 +67,8 @@ func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv
 		GrownDisks:     state.GrownDisks(pool, m),
 		Vpn:            v.vpnMember(m, pool),
 	}
-	if held := pool.GetRollout().GetHeldDomains(); len(held) > 0 {
-		c.Zones = slices.DeleteFunc(slices.Clone(c.Zones), func(origin string) bool { return slices.Contains(held, origin) })
+	if withheld := pool.GetRollout().GetHeldDomains(); len(withheld) > 0 {
+		c.Zones = slices.DeleteFunc(slices.Clone(c.Zones), func(origin string) bool { return slices.Contains(withheld, origin) })
 	}
 	_, c.Domain, _ = strings.Cut(c.Fqdn, ".")
 	if len(c.NtpServers) == 0 && len(c.NtpPools) == 0 {
@@ -76,19 +78,21 @@ func (v *view) machine(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agentv
 		c.ServiceAuthorities, c.ServiceNames = v.serviceAuthorities(), ServiceNames(v.s, m, pool)
 	}
 	c.Address = dnszone.FirstAddress(v.s, m)
-	c.Copy, c.Retries = v.copy(m), m.GetStatus().GetRetries()
+	c.Copy, c.Retries = v.diskCopy(m), m.GetStatus().GetRetries()
 	v.addSlotData(c, m, pool.GetSpec().GetBackups())
 	c.MetadataService, c.Spot = v.metadataService(m, pool)
 	return c
 }
 
-// metadataService returns the kind of a machine's cloud if its agent must know it: to exempt the service from egress rules, or to watch
-// it, which spot says. Other machines keep the desired state of earlier levels.
+// metadataService returns the kind of a machine's cloud if the agent needs the cloud's metadata service: either to exempt it from
+// egress rules, or to watch it for spot interruptions, in which case spot is true. It returns "" for other machines, so that their
+// desired state is the same as at earlier feature levels.
 func (v *view) metadataService(m *provisionrv1.Machine, pool *provisionrv1.Pool) (kind string, spot bool) {
 	kind = spec.ProviderKind(v.s.Provider(m.GetSpec().GetProvider()))
 	spot = state.IsSpot(m) && metadata.Announces(kind)
 	exempt := len(pool.GetSpec().GetFirewall().GetEgress()) > 0 && len(metadata.Endpoints(kind)) > 0
-	if v.s.FeatureLevel() < state.LevelMetadata || !spot && !exempt {
+	needed := spot || exempt
+	if v.s.FeatureLevel() < state.LevelMetadata || !needed {
 		return "", false
 	}
 	return kind, spot

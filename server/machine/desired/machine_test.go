@@ -7,6 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// An agent learns its cloud's kind only if it must exempt the metadata service from egress rules, or watch it for spot interruptions.
+// That requires feature level 6.
 func TestOnlyMachinesThatNeedItLearnOfTheMetadataService(t *testing.T) {
 	const egress = `firewall { egress { name: "web" ports: "443" to: "any" } }`
 	for _, c := range []struct {
@@ -16,19 +18,19 @@ func TestOnlyMachinesThatNeedItLearnOfTheMetadataService(t *testing.T) {
 		want       string
 		watched    bool
 	}{
-		{6, "aws", ``, false, "", false},
-		{6, "aws", egress, false, "aws", false},
-		{6, "hetzner", egress, false, "hetzner", false},
-		{6, "azure", ``, true, "azure", true},
-		{5, "aws", egress, true, "", false},
-		{6, "plugin", egress, true, "", false},
-		{6, "sim", egress, false, "", false},
+		{level: 6, kind: "aws"},
+		{level: 6, kind: "aws", pool: egress, want: "aws"},
+		{level: 6, kind: "hetzner", pool: egress, want: "hetzner"},
+		{level: 6, kind: "azure", spot: true, want: "azure", watched: true},
+		{level: 5, kind: "aws", pool: egress, spot: true},
+		{level: 6, kind: "plugin", pool: egress, spot: true},
+		{level: 6, kind: "sim", pool: egress},
 	} {
 		store := twoPools(t, c.level, c.pool)
-		rows(t, store, parse(t, `metadata { name: "p" } spec { `+c.kind+` {} }`, &provisionrv1.Provider{}))
+		putRows(t, store, parse(t, `metadata { name: "p" } spec { `+c.kind+` {} }`, &provisionrv1.Provider{}))
 		m := parse(t, fmt.Sprintf(`spec { provider: "p" } status { launch { choice { spot: %t } } }`, c.spot), &provisionrv1.Machine{})
 		s := store.Read()
-		if got := newView(s, nil).machine(m, s.Pool("web")); got.GetMetadataService() != c.want || got.GetSpot() != c.watched {
+		if got := newView(s, nil).machineComponent(m, s.Pool("web")); got.GetMetadataService() != c.want || got.GetSpot() != c.watched {
 			t.Errorf("%+v: got %q and %t", c, got.GetMetadataService(), got.GetSpot())
 		}
 	}

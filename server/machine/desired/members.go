@@ -14,34 +14,35 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// membership is a pool's roster, and what may have changed since: all of it, or the slots with these names, by index.
-type membership struct {
+// cachedRoster is a pool's roster (its list of members, as agents receive it), with the entries that must be recomputed before use.
+type cachedRoster struct {
 	*roster.Roster
-	all   bool
-	slots map[uint32]string
+	allStale bool
+	// staleSlots has the names of the slots that may have changed, by index.
+	staleSlots map[uint32]string
 }
 
 // roster returns a pool's membership and readiness. Empty slots are included, because templates depend only on the names.
 func (v *view) roster(pool string) (*roster.Roster, error) {
 	known := v.members[pool]
 	if known == nil {
-		known = &membership{Roster: &roster.Roster{Pool: pool}, all: true}
+		known = &cachedRoster{Roster: &roster.Roster{Pool: pool}, allStale: true}
 	}
-	if !known.all && len(known.slots) == 0 {
+	if !known.allStale && len(known.staleSlots) == 0 {
 		return known.Roster, nil
 	}
 	var before, after []*agentv1.Member
-	if known.all {
+	if known.allStale {
 		before = known.Members
 		for slot := range v.s.SlotsOf(pool) {
 			after = append(after, v.member(slot))
 		}
 	} else {
-		for _, index := range slices.Sorted(maps.Keys(known.slots)) {
+		for _, index := range slices.Sorted(maps.Keys(known.staleSlots)) {
 			if at, ok := roster.Find(known.Members, index); ok {
 				before = append(before, known.Members[at])
 			}
-			if slot := v.s.Slot(known.slots[index]); slot != nil {
+			if slot := v.s.Slot(known.staleSlots[index]); slot != nil {
 				after = append(after, v.member(slot))
 			}
 		}
@@ -51,10 +52,11 @@ func (v *view) roster(pool string) (*roster.Roster, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.members[pool] = &membership{Roster: r, slots: map[uint32]string{}}
+	v.members[pool] = &cachedRoster{Roster: r, staleSlots: map[uint32]string{}}
 	return r, nil
 }
 
+// member returns the roster's entry for a slot.
 func (v *view) member(slot *provisionrv1.Slot) *agentv1.Member {
 	m := v.s.Machine(slot.GetHolder())
 	member := memberOf(v.s, m)
@@ -69,7 +71,7 @@ func (v *view) member(slot *provisionrv1.Slot) *agentv1.Member {
 	return member
 }
 
-// memberOf returns the fields of a member that come from the slot's holder, which may be nil.
+// memberOf returns the fields of a roster entry that come from m, the slot's current machine, which may be nil.
 func memberOf(s *state.Snapshot, m *provisionrv1.Machine) *agentv1.Member {
 	out := &agentv1.Member{}
 	if addrs := dnszone.Addresses(s, m); len(addrs) > 0 {
@@ -84,7 +86,8 @@ func memberOf(s *state.Snapshot, m *provisionrv1.Machine) *agentv1.Member {
 	return out
 }
 
-// dnsServers returns host:port of every member's DNS server, as reachable from a network, in order of member.
+// dnsServers returns the host:port at which each of the cluster's servers answers DNS queries from a network, in the order of the
+// servers.
 func (v *view) dnsServers(network string) []string {
 	if known, ok := v.servers[network]; ok {
 		return known

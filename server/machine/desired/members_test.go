@@ -10,9 +10,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestFurtherAddresses: peers are told all addresses of a machine; those beside the first ask nothing of them.
+// A machine's secondary addresses are sent to its peers, but do not change the hash of their desired states.
 func TestFurtherAddresses(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	l.launch(t, "zk", 2)
 	before := compiled(t, l, id)
@@ -38,7 +38,7 @@ func TestFurtherAddresses(t *testing.T) {
 }
 
 func TestReadyMembers(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	l.do(t, `set_phase { id: %q from: PHASE_LAUNCHING to: PHASE_READY }`, l.launch(t, "zk", 2))
 	want := parse(t, `pool: "zk" members { index: 2 }`, &agentv1.MemberChunk{})

@@ -28,9 +28,9 @@ const (
 	defaultShell     = "/bin/bash"
 )
 
-// poolComponent maps a pool's spec, with every default filled in. poolsOf returns
-// the pools of a role. Secrets are left to the caller.
-func poolComponent(p *provisionrv1.Pool, in networks, poolsOf func(role string) []string) (*agentv1.PoolComponent, error) {
+// poolComponent compiles a pool's spec into the component that all its agents receive, with defaults filled in. poolsOf returns the
+// pools that have a role. The caller adds the secrets.
+func poolComponent(p *provisionrv1.Pool, in networkRanges, poolsOf func(role string) []string) (*agentv1.PoolComponent, error) {
 	spec := p.GetSpec()
 	rules, err := firewall.Of(spec)
 	if err != nil {
@@ -87,7 +87,7 @@ func poolComponent(p *provisionrv1.Pool, in networks, poolsOf func(role string) 
 	if err := cmp.Or(addTimers(c, spec.GetTimers()...), addBackups(c, p)); err != nil {
 		return nil, err
 	}
-	systemOf(c, spec)
+	addSystemSettings(c, spec)
 	copySettings(c, spec)
 	return c, nil
 }
@@ -110,7 +110,7 @@ func repositoriesOf(repositories []*provisionrv1.Repository) ([]*agentv1.Reposit
 func downloadsOf(downloads []*provisionrv1.Download) ([]*agentv1.Download, error) {
 	var out []*agentv1.Download
 	for _, d := range downloads {
-		mode, err := modeOf(d.GetMode(), programMode)
+		mode, err := parseMode(d.GetMode(), programMode)
 		if err != nil {
 			return nil, errs.New(errs.Invalid, "download %s: %w", d.GetPath(), err)
 		}
@@ -136,7 +136,8 @@ func filesOf(files []*provisionrv1.File) ([]*agentv1.File, error) {
 		// Unspecified attributes are left to the agent, which can see the existing file.
 		c, mode := &agentv1.File{Path: f.GetPath(), Owner: f.GetOwner(), Group: f.GetGroup()}, uint32(0)
 		c.IfMissing, c.Validate, c.Render = f.GetIfMissing(), f.GetValidate(), f.GetRender() && f.GetValidate() != ""
-		if f.GetAbsent() && !spec.IsPart(f) || f.GetLink() != "" {
+		removesFile := f.GetAbsent() && !spec.IsPart(f)
+		if removesFile || f.GetLink() != "" {
 			// Unused, but the previous release includes them in the hash.
 			c.Owner, c.Group, mode = defaultOwner, defaultOwner, defaultMode
 		}
@@ -162,7 +163,7 @@ func filesOf(files []*provisionrv1.File) ([]*agentv1.File, error) {
 			c.Source = &agentv1.File_Content{Content: []byte(f.GetContent())}
 		}
 		var err error
-		if c.Mode, err = modeOf(f.GetMode(), mode); err != nil {
+		if c.Mode, err = parseMode(f.GetMode(), mode); err != nil {
 			return nil, errs.New(errs.Invalid, "file %s: %w", f.GetPath(), err)
 		}
 		out = appendFile(out, c)
@@ -170,9 +171,9 @@ func filesOf(files []*provisionrv1.File) ([]*agentv1.File, error) {
 	return out, nil
 }
 
-func modeOf(text string, standard uint32) (uint32, error) {
+func parseMode(text string, fallback uint32) (uint32, error) {
 	if text == "" {
-		return standard, nil
+		return fallback, nil
 	}
 	mode, err := strconv.ParseUint(text, 8, 12)
 	if err != nil {

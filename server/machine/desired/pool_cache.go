@@ -17,11 +17,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/feature"
 )
 
-// poolKey identifies the inputs of a pool component, excluding the objects it refers to.
+// poolKey is the cache key of a compiled pool component. It does not cover the objects that the pool refers to, such as secrets.
 type poolKey struct {
 	name       string
 	generation uint64
-	// spec never changes. The generation alone would not do, because the forks that previews come from reuse its number.
+	// spec is immutable, so it can be compared by pointer. The generation alone is not enough, because previews are compiled from
+	// copies of the state that use the same number for different specs.
 	spec *provisionrv1.PoolSpec
 	cidr string
 	// standby is set for machines that must not serve.
@@ -30,21 +31,23 @@ type poolKey struct {
 	lock string
 }
 
-// cachedPool is an encoded pool component, with what it reads of the membership.
+// cachedPool is the cached, encoded form of the settings that a pool's machines share, along with their dependencies.
 type cachedPool struct {
 	part  roster.Part
-	reads reads
+	reads memberDependencies
 	// zoned is set if a template reads the machine's availability zone.
 	zoned  bool
 	refers references
-	// context holds the values of the references at the time of encoding.
-	context string
+	// dependencies encodes the values of the inputs outside poolKey at the time of encoding. If they change, the component is
+	// recompiled.
+	dependencies string
 	// level is [State.Level].
 	level         uint32
 	configuration Configuration
-	// common and basis are checked in each epoch of a view, and were last in this one.
-	common *common
-	basis  *basis
+	// common and basis are revalidated whenever the view's epoch, which counts changes of shared inputs, has advanced. epoch is its
+	// value at the last validation.
+	common *sharedState
+	basis  *machineInputs
 	epoch  uint64
 }
 
@@ -58,6 +61,7 @@ func (v *view) keyOf(p *provisionrv1.Pool, m *provisionrv1.Machine) poolKey {
 	}
 }
 
+// pool returns the compiled pool for key, reusing the cached component if its dependencies have not changed.
 func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 	known, ok := v.pools[key]
 	if ok && known.epoch == v.epoch {
@@ -72,10 +76,10 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 	secrets, storage := v.withRepositorySecrets(p, v.secretRefs(p, refers.secrets))
 	in := v.networks(p, key.cidr)
 	uid, creates := v.repositoryRole(p)
-	context := v.context(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates, storage)
+	dependencies := v.encodeReferences(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates, storage)
 	source := v.drillSource(p)
-	context += fmt.Sprint(" drill of ", source.GetMetadata().GetGeneration())
-	if !ok || known.context != context {
+	dependencies += fmt.Sprint(" drill of ", source.GetMetadata().GetGeneration())
+	if !ok || known.dependencies != dependencies {
 		component, err := poolComponent(p, in, v.poolsOf)
 		if err != nil {
 			return nil, errs.New(errs.KindOf(err), "cannot compile pool %s: %w", key.name, err)
@@ -90,26 +94,26 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 			v.setRepository(b, p)
 		}
 		if v.s.FeatureLevel() < state.LevelWatched {
-			watchAsBefore(component)
+			dropAdditionalWatches(component)
 		}
 		if v.s.FeatureLevel() >= state.LevelPublished {
 			component.PublishedPorts = state.PublishedPorts(p.GetSpec())
 		}
 		if key.standby {
-			standBy(component)
+			makeStandby(component)
 		}
-		known = &cachedPool{reads: readsOf(component, p.GetSpec()), refers: refers, context: context, level: feature.AgentLevel(p.GetSpec())}
+		known = &cachedPool{reads: memberDependenciesOf(component, p.GetSpec()), refers: refers, dependencies: dependencies, level: feature.AgentLevel(p.GetSpec())}
 		known.configuration = poolConfiguration(component, p.GetSpec())
 		known.zoned = slices.ContainsFunc(sites.Templates(p.GetSpec()), func(s sites.Site) bool { return tmpl.ReadsZone(s.Text) })
 		if known.part, err = roster.Encode("pool", component); err != nil {
 			return nil, err
 		}
 	}
-	shared, err := v.common(p, in, known)
+	shared, err := v.compileShared(p, in, known)
 	if err != nil {
 		return nil, err
 	}
-	known.common, known.basis, known.epoch = shared, v.basisOf(p, known.zoned), v.epoch
+	known.common, known.basis, known.epoch = shared, v.machineInputsOf(p, known.zoned), v.epoch
 	v.pools[key] = known
 	return known, nil
 }
@@ -132,8 +136,8 @@ func referencesOf(p *provisionrv1.Pool) references {
 	return references{secrets: state.SecretsOf(p), roles: slices.Sorted(maps.Keys(roles))}
 }
 
-// context returns the current values of the references as a comparable string.
-func (v *view) context(secrets []*agentv1.SecretRef, roles []string) string {
+// encodeReferences returns the revisions of secrets and the pools of roles as a string that can be compared.
+func (v *view) encodeReferences(secrets []*agentv1.SecretRef, roles []string) string {
 	var b strings.Builder
 	for _, ref := range secrets {
 		b.WriteString(ref.Name + "=" + strconv.FormatUint(ref.Revision, 10) + "/" + strconv.FormatInt(ref.Restore, 10) + ";")

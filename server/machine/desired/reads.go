@@ -15,18 +15,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// reads says which members the resources and proofs of a pool's machines depend on, beside each machine's neighbours.
-type reads struct {
-	// pools are the pools that are referred to in any way, the own among them, in order.
+// memberDependencies records which members of which pools a pool's configuration and proofs depend on. Only those members, and the
+// neighbours that each machine probes, go into the hash of a desired state, so other members can change without reconfiguring the
+// machine.
+type memberDependencies struct {
+	// pools lists every pool that is referred to, including the pool itself, sorted.
 	pools []string
-	// Of those, whole are read entirely, and dialed are waited for. slots are named one by one.
+	// whole contains the pools whose entire member list is read, dialed the pools that a service waits for, and slots the individual
+	// slots that firewall rules name.
 	whole, dialed, slots map[string]bool
-	// firewall is set if machines have one.
+	// firewall is set if the machines' firewall is enabled.
 	firewall bool
 }
 
-func readsOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) reads {
-	r := reads{
+func memberDependenciesOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) memberDependencies {
+	r := memberDependencies{
 		pools: []string{c.GetName()}, whole: map[string]bool{}, dialed: map[string]bool{}, slots: map[string]bool{},
 		firewall: c.GetFirewall().GetEnabled(),
 	}
@@ -64,12 +67,19 @@ func readsOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) reads {
 	return r
 }
 
-// of returns the members of a roster that all machines of a pool in a network read, or true if they read all. They do in a small pool,
-// where each probes every other.
-func (r reads) of(members *roster.Roster, pool string, in networks) (some []*agentv1.Member, all bool) {
-	own := members.Pool == pool
-	if r.whole[members.Pool] || own && (len(members.Members) <= roster.AllPeers || r.firewall && members.Listed(in.all()...)) {
+// selectMembers returns the entries of members on which every machine of pool depends, or all = true if they depend on the whole list.
+// For example, the machines of a small pool depend on its whole list, because each probes every other.
+func (r memberDependencies) selectMembers(members *roster.Roster, pool string, in networkRanges) (some []*agentv1.Member, all bool) {
+	if r.whole[members.Pool] {
 		return nil, true
+	}
+	if members.Pool == pool {
+		if len(members.Members) <= roster.AllPeers {
+			return nil, true
+		}
+		if r.firewall && members.Listed(in.all()...) {
+			return nil, true
+		}
 	}
 	if r.dialed[members.Pool] {
 		some = slices.Clone(roster.Dialed(members.Members))
@@ -85,8 +95,8 @@ func (r reads) of(members *roster.Roster, pool string, in networks) (some []*age
 	return some, false
 }
 
-// namesSlotOf reports whether a slot of a pool is named. The slot need not exist.
-func (r reads) namesSlotOf(pool string) bool {
+// namesSlotOf reports whether a firewall rule names a slot of pool. The slot need not exist.
+func (r memberDependencies) namesSlotOf(pool string) bool {
 	for slot := range r.slots {
 		if of, _ := state.SplitSlot(slot); of == pool {
 			return true
@@ -95,8 +105,8 @@ func (r reads) namesSlotOf(pool string) bool {
 	return false
 }
 
-// appendNeighbours appends the members that one machine of a pool probes or waits for, and its own while its slot moves.
-// [State.Neighbourhood] relies on this order.
+// appendNeighbours appends the members that a machine probes, then the predecessor that it waits for, and then its own entry if its
+// slot is moving. [State.Neighbourhood] relies on this order.
 func appendNeighbours(to, members []*agentv1.Member, index uint32, machineID string) []*agentv1.Member {
 	to = append(roster.AppendPeers(to, members, index, machineID), roster.Predecessor(members, index))
 	if own := roster.Moving(members, index); own != nil {
@@ -105,7 +115,7 @@ func appendNeighbours(to, members []*agentv1.Member, index uint32, machineID str
 	return to
 }
 
-// appendMembers appends the input of members, which may be nil, to the hash of a desired state.
+// appendMembers appends the encoding of members to the input of a desired state's hash. Entries may be nil.
 func appendMembers(to []byte, members []*agentv1.Member) []byte {
 	for _, m := range members {
 		var body []byte

@@ -11,16 +11,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// seat writes a slot with a ready machine at an address.
-func seat(t *testing.T, store *state.Store, pool string, index uint32, address string) {
+// putReadyMachine writes a slot with a ready machine at an address.
+func putReadyMachine(t *testing.T, store *state.Store, pool string, index uint32, address string) {
 	id, name := machineID(pool, index), fmt.Sprint(pool, "-", index)
 	fqdn := name + ".provisionr.internal"
-	rows(t, store, &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: pool, Index: index, Holder: id, Fqdn: fqdn},
+	putRows(t, store, &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: pool, Index: index, Holder: id, Fqdn: fqdn},
 		parse(t, fmt.Sprintf(`metadata { name: %q } spec { pool: %q index: %d slot: %q network: "n" } status { phase: PHASE_READY address: %q }`,
 			id, pool, index, name, address), &provisionrv1.Machine{}))
 }
 
-// twoPools returns the pools web, with a spec, and db. Each has 30 machines.
+// twoPools returns a state at the given feature level with the pools "web" and "db", each of 30 machines. spec is added to the spec of
+// "web".
 func twoPools(t *testing.T, level uint32, spec string) *state.Store {
 	store := state.New()
 	tx := store.Begin()
@@ -28,16 +29,18 @@ func twoPools(t *testing.T, level uint32, spec string) *state.Store {
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	rows(t, store, parse(t, `metadata { name: "n" } spec { cidr: "10.0.0.0/16" }`, &provisionrv1.Network{}),
+	putRows(t, store, parse(t, `metadata { name: "n" } spec { cidr: "10.0.0.0/16" }`, &provisionrv1.Network{}),
 		parse(t, `metadata { name: "web" } spec { size: 30 `+spec+`}`, &provisionrv1.Pool{}),
 		parse(t, `metadata { name: "db" } spec { size: 30 }`, &provisionrv1.Pool{}))
 	for i := uint32(1); i <= 30; i++ {
-		seat(t, store, "web", i, fmt.Sprint("10.0.1.", i))
-		seat(t, store, "db", i, fmt.Sprint("10.0.2.", i))
+		putReadyMachine(t, store, "web", i, fmt.Sprint("10.0.1.", i))
+		putReadyMachine(t, store, "db", i, fmt.Sprint("10.0.2.", i))
 	}
 	return store
 }
 
+// Each case changes the address of the machine at pool and index. want is the number of machines in "web" whose desired state changes
+// as a result, which must be only those that depend on that member.
 func TestOnlyReadersOfAMemberConverge(t *testing.T) {
 	const waits, named = `services { name: "s" wait_for { pool: "db" port: 1 } }`, `firewall { ssh_from: "machine:db-20" }`
 	for _, c := range []struct {
@@ -67,7 +70,7 @@ func TestOnlyReadersOfAMemberConverge(t *testing.T) {
 			return all
 		}
 		before := hashes()
-		seat(t, store, c.pool, c.index, c.address)
+		putReadyMachine(t, store, c.pool, c.index, c.address)
 		changed := slices.DeleteFunc(hashes(), func(hash string) bool { return slices.Contains(before, hash) })
 		if len(changed) != int(c.want) {
 			t.Errorf("%s: %d machines converge, want %d", c.name, len(changed), c.want)
@@ -85,10 +88,10 @@ func TestOthersGetOnlyTheChangedMember(t *testing.T) {
 		return compiled
 	}
 	before := compile()
-	if seat(t, store, "web", 31, ""); compile().Outdates(before) {
-		t.Error("a member without an address is worth a message")
+	if putReadyMachine(t, store, "web", 31, ""); compile().Outdates(before) {
+		t.Error("a member without an address causes an update, want none")
 	}
-	seat(t, store, "web", 31, "10.0.9.9")
+	putReadyMachine(t, store, "web", 31, "10.0.9.9")
 	components, u := compile().Update(before)
 	if size := proto.Size(u); !compile().Outdates(before) || len(components) > 0 || len(u.GetHash()) > 0 || size == 0 || size > 100 {
 		t.Errorf("got %d components and %d bytes (%v), want a new member in 100 bytes", len(components), size, u)

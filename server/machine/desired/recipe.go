@@ -16,17 +16,17 @@ import (
 // Recipe returns the part of a pool that can be baked into an image, given its network's mirrors. It has nothing that names the pool or
 // is secret. lock is nil for a pool without one. The error says why the pool cannot have an image.
 func Recipe(p *provisionrv1.Pool, lock *provisionrv1.PackageLock, mirrors map[string]string, sharedKernel bool) (*agentv1.Recipe, error) {
-	whole, err := poolComponent(p, networks{}, func(string) []string { return nil })
+	whole, err := poolComponent(p, networkRanges{}, func(string) []string { return nil })
 	if err != nil {
 		return nil, err
 	}
 	for _, r := range whole.GetRepositories() {
-		if slices.ContainsFunc(r.GetUris(), mayHoldSecret) || mayHoldSecret(r.GetSignedByUrl()) {
+		if slices.ContainsFunc(r.GetUris(), mayContainSecret) || mayContainSecret(r.GetSignedByUrl()) {
 			return nil, errs.New(errs.Unsupported, "a URL of repository %s may hold a secret", r.GetName())
 		}
 	}
 	for _, mirror := range mirrors {
-		if mayHoldSecret(mirror) {
+		if mayContainSecret(mirror) {
 			return nil, errs.New(errs.Unsupported, "the URL of a package mirror may hold a secret")
 		}
 	}
@@ -47,11 +47,11 @@ func Recipe(p *provisionrv1.Pool, lock *provisionrv1.PackageLock, mirrors map[st
 		}
 	}
 	for _, d := range whole.GetDownloads() {
-		early := pkgconf.Download(d, whole)
-		if early && (slices.ContainsFunc(d.GetUrls(), mayHoldSecret) || private(d.GetPath(), d.GetMode())) {
-			return nil, unshared(d.GetPath())
+		configuresPackages := pkgconf.Download(d, whole)
+		if configuresPackages && (slices.ContainsFunc(d.GetUrls(), mayContainSecret) || isPrivateFile(d.GetPath(), d.GetMode())) {
+			return nil, errNotShareable(d.GetPath())
 		}
-		if early || standsAlone(d, whole) {
+		if configuresPackages || canBakeDownload(d, whole) {
 			pool.Downloads = append(pool.Downloads, d)
 		}
 	}
@@ -60,14 +60,14 @@ func Recipe(p *provisionrv1.Pool, lock *provisionrv1.PackageLock, mirrors map[st
 			continue
 		}
 		if !shareable(f) {
-			return nil, unshared(f.GetPath())
+			return nil, errNotShareable(f.GetPath())
 		}
 		pool.Files = append(pool.Files, f)
 	}
 	return &agentv1.Recipe{Machine: machine, Pool: pool}, nil
 }
 
-func unshared(path string) error {
+func errNotShareable(path string) error {
 	return errs.New(errs.Unsupported, "%s configures the package manager, and is a template or may hold a secret", path)
 }
 
@@ -82,28 +82,30 @@ func shareable(f *agentv1.File) bool {
 	case f.GetSecret() != "", f.GetTemplate() != "", slices.ContainsFunc(f.GetParts().GetParts(), (*agentv1.Part).GetRender):
 		return false
 	}
-	return !private(f.GetPath(), f.GetMode()) && !credentials.MatchString(pkgconf.Text(f))
+	return !isPrivateFile(f.GetPath(), f.GetMode()) && !credentials.MatchString(pkgconf.Text(f))
 }
 
-func private(path string, mode uint32) bool {
-	return strings.HasPrefix(path, "/etc/apt/auth.conf") || mode != 0 && mode&0o004 == 0
+func isPrivateFile(path string, mode uint32) bool {
+	worldReadable := mode == 0 || mode&0o004 != 0
+	return strings.HasPrefix(path, "/etc/apt/auth.conf") || !worldReadable
 }
 
-// mayHoldSecret reports whether a URL has a user or a query, as signed URLs do.
-func mayHoldSecret(address string) bool {
+// mayContainSecret reports whether a URL has a user or a query, as signed URLs do.
+func mayContainSecret(address string) bool {
 	u, err := url.Parse(address)
 	return err != nil || u.User != nil || u.RawQuery != ""
 }
 
-// standsAlone reports whether a download is the same if it comes before the pool's accounts and file systems. Outside /opt and /usr, its
-// directories may be ones that a package's script should have created.
-func standsAlone(d *agentv1.Download, pool *agentv1.PoolComponent) bool {
+// canBakeDownload reports whether a download gives the same result if it is installed before the pool's accounts and file systems
+// exist, and has no secret in its URLs. It must be under /opt or /usr, because elsewhere it might create directories that a package's
+// script should create.
+func canBakeDownload(d *agentv1.Download, pool *agentv1.PoolComponent) bool {
 	within := func(dir string) bool { return dir != "" && strings.HasPrefix(d.GetPath()+"/", dir+"/") }
 	owns := func(account string) bool {
 		return account != defaultOwner && (account == d.GetOwner() || account == d.GetGroup())
 	}
 	switch {
-	case !within("/opt") && !within("/usr"), slices.ContainsFunc(d.GetUrls(), mayHoldSecret):
+	case !within("/opt") && !within("/usr"), slices.ContainsFunc(d.GetUrls(), mayContainSecret):
 	case slices.ContainsFunc(pool.GetFilesystems(), func(f *agentv1.Filesystem) bool { return within(f.GetPath()) }):
 	case slices.ContainsFunc(pool.GetUsers(), func(u *agentv1.User) bool { return owns(u.GetName()) || within(u.GetHome()) }):
 	case slices.ContainsFunc(pool.GetGroups(), func(g *agentv1.Group) bool { return owns(g.GetName()) }):

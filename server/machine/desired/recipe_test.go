@@ -45,7 +45,7 @@ func TestRecipeHasThePackageManagersSettingsUnlessTheyArePrivate(t *testing.T) {
 	} {
 		recipe, err := desired.Recipe(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Files: []*provisionrv1.File{f}}}, nil, nil, true)
 		if (err == nil) != baked || baked && len(recipe.GetPool().GetFiles()) != 1 {
-			t.Errorf("%v: got %v, %v", f, recipe, err)
+			t.Errorf("%v: got %v, %v; want baked = %t", f, recipe, err, baked)
 		}
 	}
 }

@@ -10,11 +10,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// watchable splits what a list of paths covers in two: the list that 0.3.0 compiled, and the rest. The first must never change,
-// because to an older agent a new path in it is a reason to restart, reload or run.
+// watchable expands the paths in restartOn, reloadOn and runOn to the managed files that they cover. It produces two lists: the list
+// that release 0.3.0 compiled, and the additional files. The first list must never change, because an older agent treats a new path in
+// it as a reason to restart, reload or run.
 type watchable struct {
 	all *spec.Watchable
-	// contents are what a directory covered in 0.3.0. In reloadOn it covered entries, which also has links and absent paths.
+	// contents lists the files that a watched directory could cover in 0.3.0. For reloadOn the list was entries, which also has links
+	// and absent paths.
 	contents, entries []string
 }
 
@@ -25,7 +27,8 @@ func watchedIn(pool *provisionrv1.PoolSpec) watchable {
 			continue
 		}
 		w.entries = append(w.entries, f.GetPath())
-		if spec.IsPart(f) || !f.GetAbsent() && f.GetLink() == "" {
+		hasContent := !f.GetAbsent() && f.GetLink() == ""
+		if spec.IsPart(f) || hasContent {
 			w.contents = append(w.contents, f.GetPath())
 		}
 	}
@@ -43,7 +46,8 @@ func (w watchable) addTo(c *agentv1.Service, s *provisionrv1.Service) {
 	c.ReloadOn, c.AlsoReloadOn = exceptPaths(reloadOn, c.RestartOn), exceptPaths(also, c.RestartOn)
 }
 
-// expand replaces each name by the files below it, if there are any. also is what else the names cover.
+// expand returns, as first, the names with each directory replaced by the files below it, if there are any. also lists the other paths
+// that the names cover.
 func (w watchable) expand(names, files []string) (first, also []string) {
 	for _, name := range names {
 		name = strings.TrimSuffix(name, "/")
@@ -64,8 +68,9 @@ func exceptPaths(paths, others []string) []string {
 	return slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(others, path) })
 }
 
-// watchAsBefore leaves only the lists of 0.3.0. A leader must reach the same hash as the older server that a machine is connected to.
-func watchAsBefore(c *agentv1.PoolComponent) {
+// dropAdditionalWatches leaves only the lists that 0.3.0 compiled, because during an upgrade the leader must compute the same hash as
+// an older server to which a machine is connected.
+func dropAdditionalWatches(c *agentv1.PoolComponent) {
 	for _, s := range c.Services {
 		s.AlsoRestartOn, s.AlsoReloadOn = nil, nil
 	}

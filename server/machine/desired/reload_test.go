@@ -21,6 +21,8 @@ func TestWatchedPathsAreExpanded(t *testing.T) {
 	}
 }
 
+// restartOn, reloadOn and runOn cover the same files for one directory. Files that release 0.3.0 did not watch go into the separate
+// Also lists, which older agents ignore.
 func TestAllListsCoverTheSameAndOlderAgentsSeeNothingNew(t *testing.T) {
 	on := []string{"/web"}
 	c, err := poolComponent(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{
@@ -31,7 +33,7 @@ func TestAllListsCoverTheSameAndOlderAgentsSeeNothingNew(t *testing.T) {
 		Downloads: []*provisionrv1.Download{{Path: "/web/jar"}},
 		Services:  []*provisionrv1.Service{{RestartOn: on}, {ReloadOn: on}},
 		Commands:  []*provisionrv1.Command{{RunOn: on}},
-	}}, networks{}, nil)
+	}}, networkRanges{}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,7 +5,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// onlyResized reports whether a written pool or revision brings the pool's machines at most other members and a new generation number.
+// onlyResized reports whether the write of row, a Pool or a Revision, is a plain resize: for the pool's existing machines it changes at
+// most the member list and the generation number. It returns false during a rollout in waves, and for a generation that is forced on
+// all machines at once.
 func (d *comparison) onlyResized(row any) bool {
 	was, is := d.was.s.Pool(state.PoolOf(row)), d.is.s.Pool(state.PoolOf(row))
 	for _, p := range []*provisionrv1.Pool{was, is} {

@@ -58,7 +58,7 @@ func addTimers(c *agentv1.PoolComponent, timers ...*provisionrv1.Timer) error {
 	return nil
 }
 
-// interpreter returns what precedes a timer's script in ExecStart (systemd.service(5)).
+// interpreter returns the interpreter command that precedes a timer's script in ExecStart, escaped as systemd.service(5) requires.
 func interpreter(t *provisionrv1.Timer) (words string) {
 	for _, word := range shebang.Interpreter(t.Run) {
 		if t.Render && strings.Contains(word, "{{") {
@@ -75,7 +75,7 @@ func interpreter(t *provisionrv1.Timer) (words string) {
 func jobUnit(t *provisionrv1.Timer) string {
 	name := job.Name(t.Name)
 	start := interpreter(t) + name.Script()
-	// A run that is caught up starts during the boot.
+	// The unit waits for the network, because systemd starts a missed run during boot.
 	return fmt.Sprintf(`[Unit]
 Description=Job %s
 Wants=network-online.target

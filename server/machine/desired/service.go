@@ -13,6 +13,7 @@ import (
 
 const defaultInitializeTimeout = 10 * time.Minute
 
+// serviceOf compiles a service of the manifest into the form that agents receive.
 func serviceOf(s *provisionrv1.Service, watched watchable) *agentv1.Service {
 	c := &agentv1.Service{
 		Name: spec.UnitName(s.GetName()), Running: s.GetState() != "stopped" && !s.GetMasked(), Content: s.Content, Override: s.Override,
@@ -27,7 +28,7 @@ func serviceOf(s *provisionrv1.Service, watched watchable) *agentv1.Service {
 	return c
 }
 
-// addStartup copies what precedes a service's first start.
+// addStartup copies the prerequisites of a service's first start: the ports to wait for and the initialisation command.
 func addStartup(c *agentv1.Service, s *provisionrv1.Service) {
 	for _, w := range s.GetWaitFor() {
 		c.WaitFor = append(c.WaitFor, &agentv1.Dependency{Pool: w.GetPool(), Port: w.GetPort()})

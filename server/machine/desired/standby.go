@@ -8,11 +8,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// standBy turns a pool component into that of a machine which must not serve: the same files and packages, with the services stopped
-// and without what needs them.
-func standBy(c *agentv1.PoolComponent) {
+// makeStandby modifies a pool component for a machine that must not serve clients. The files and packages stay the same, but the
+// services are stopped, and the commands, checks and published ports that need running services are removed.
+func makeStandby(c *agentv1.PoolComponent) {
 	for _, s := range c.Services {
-		if s.Running && !partOfSystem(s.Name) {
+		if s.Running && !isSystemUnit(s.Name) {
 			s.Running, s.Enabled = false, false
 		}
 		s.WaitFor, s.Initialize = nil, nil
@@ -24,8 +24,13 @@ func standBy(c *agentv1.PoolComponent) {
 	}
 }
 
-// partOfSystem reports whether a unit holds data, or is one that a machine's own proofs need.
-func partOfSystem(unit string) bool {
-	return slices.Contains([]string{".mount", ".automount", ".swap", ".slice"}, path.Ext(unit)) || strings.HasPrefix(unit, "systemd-") ||
-		slices.Contains([]string{"ssh", "sshd", "chrony", "chronyd", "dbus", "networkmanager"}, strings.ToLower(strings.TrimSuffix(unit, path.Ext(unit))))
+// isSystemUnit reports whether a systemd unit must keep running on a standby machine, because it provides storage or because the
+// machine's own proofs need it.
+func isSystemUnit(unit string) bool {
+	kind := path.Ext(unit)
+	if slices.Contains([]string{".mount", ".automount", ".swap", ".slice"}, kind) || strings.HasPrefix(unit, "systemd-") {
+		return true
+	}
+	name := strings.ToLower(strings.TrimSuffix(unit, kind))
+	return slices.Contains([]string{"ssh", "sshd", "chrony", "chronyd", "dbus", "networkmanager"}, name)
 }

@@ -13,9 +13,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// State is the desired state of one machine. It is immutable; bodies are shared between machines.
+// State is the desired state of one machine: a set of content-addressed components, of which one is the machine's own and the others
+// are shared with its pool. It is immutable.
 type State struct {
-	// Level is the feature level that an agent needs to understand this state. One of a lower level must not get it.
+	// Level is the feature level that an agent needs to understand this state. It must not be sent to an agent with a lower level.
 	Level uint32
 
 	machine    string
@@ -24,56 +25,59 @@ type State struct {
 	wait       bool
 	hold       *agentv1.Hold
 	own        roster.Part
-	common     *common
-	// neighbours are in the hash if common has a ring.
+	common     *sharedState
+	// neighbours are the members that this machine probes or waits for. They are part of the hash if common.ring is set.
 	neighbours []*agentv1.Member
 	hash       string
 }
 
-// common holds what the machines of a pool share. It is immutable, except for differences.
-type common struct {
-	// settings are the components pool and, if there is one, vpn. rosters are in order of pool.
+// sharedState is the part of a desired state that the machines of a pool share. It is immutable, except for the cache in differences.
+type sharedState struct {
+	// settings contains the "pool" component, followed by the "vpn" component if there is one.
 	settings []roster.Part
-	rosters  []*roster.Roster
-	// wanted is their input to the hash of a desired state. narrow says that it leaves out the members that are not read.
-	wanted []byte
+	// rosters are the member lists of the pools that the machines refer to, sorted by pool.
+	rosters []*roster.Roster
+	// hashInput is the contribution of settings and rosters to the hash of a desired state.
+	hashInput []byte
+	// narrow is set if hashInput omits the members that the machines do not depend on.
 	narrow bool
-	// ring is the machines' own pool, if each depends on its neighbours there and not on all members.
+	// ring is the roster of the machines' own pool if each machine depends only on its neighbours in it. Otherwise it is nil.
 	ring *roster.Roster
 	// namesPeers is set if the manifest names single machines of that pool.
 	namesPeers bool
-	// readsAny is set if they may change with a pool that has no roster here: through a role, a VPN or a repository of backups.
+	// readsAny is set if the state may depend on a pool that is not in rosters, through a role, a VPN or a backup repository.
 	readsAny bool
-	// configuration has the pool's parts of a [Configuration], and members is the part of wanted that is about members.
+	// configuration has the pool's parts of a [Configuration], and members is the part of hashInput that is about members.
 	configuration Configuration
 	members       []byte
 
 	differences differences
 }
 
-// with returns the state of the same machine with other shared components.
-func (c *State) with(shared *common) *State {
+// withShared returns the state of the same machine with other shared components.
+func (c *State) withShared(shared *sharedState) *State {
 	if c.common == shared {
 		return c
 	}
 	next := *c
 	next.common = shared
-	var room [roster.AllPeers + 1]*agentv1.Member
-	neighbours := room[:0]
+	var buffer [roster.AllPeers + 1]*agentv1.Member
+	neighbours := buffer[:0]
 	if shared.ring != nil {
 		neighbours = appendNeighbours(neighbours, shared.ring.Members, c.index, c.machine)
 	}
-	if c.common != nil && slices.Equal(neighbours, c.neighbours) && bytes.Equal(c.common.wanted, shared.wanted) {
+	if c.common != nil && slices.Equal(neighbours, c.neighbours) && bytes.Equal(c.common.hashInput, shared.hashInput) {
 		return &next
 	}
 	// The hash covers each component's name, a zero octet and its hash, in order of name, and then the members that are read singly.
-	hash := sha256.Sum256(appendMembers(append(appendWanted(nil, c.own), shared.wanted...), neighbours))
+	hash := sha256.Sum256(appendMembers(append(appendHashInput(nil, c.own), shared.hashInput...), neighbours))
 	next.neighbours, next.hash = slices.Clone(neighbours), hex.EncodeToString(hash[:])
 	return &next
 }
 
-// appendWanted appends a component's input to the hash of a desired state. Readiness has none.
-func appendWanted(to []byte, p roster.Part) []byte {
+// appendHashInput appends a component's contribution to the hash of a desired state. Components that only list readiness contribute
+// nothing.
+func appendHashInput(to []byte, p roster.Part) []byte {
 	if p.Wanted == nil {
 		return to
 	}
@@ -83,7 +87,7 @@ func appendWanted(to []byte, p roster.Part) []byte {
 // Hash returns the hash of the desired state in lower case hexadecimal, as agents' reports are recorded.
 func (c *State) Hash() string { return c.hash }
 
-// Reads reports whether the state may change with one of some pools, or with their members. A nil state may.
+// Reads reports whether the state may depend on any of the given pools or their members. It returns true for a nil state.
 func (c *State) Reads(pools map[string]bool) bool {
 	if c == nil || c.common.readsAny && len(pools) > 0 {
 		return true

@@ -15,8 +15,8 @@ const (
 	labelSize = 11
 )
 
-// systemOf maps what belongs to the operating system: disks and updates.
-func systemOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) {
+// addSystemSettings compiles the pool's swap, file systems and operating system policy into c.
+func addSystemSettings(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec) {
 	if s := spec.GetSwap(); s != nil {
 		c.Swap = &agentv1.Swap{SizeMib: s.GetSizeMib(), Path: cmp.Or(s.GetPath(), defaultSwap)}
 	}

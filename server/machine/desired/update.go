@@ -12,29 +12,30 @@ import (
 )
 
 const (
-	// maxUpdate bounds the changes of members in one update, in bytes. More are sent as components.
-	maxUpdate = 4 << 20
+	// maxUpdateBytes limits the size of the membership changes in one incremental update. Larger changes are sent as whole components.
+	maxUpdateBytes = 4 << 20
 	// maxDifferences bounds the differences that are remembered for one version of a pool's shared components. The machines in a
 	// batch may have any version since the previous batch.
 	maxDifferences = 512
 )
 
-// difference is a change of membership. It is immutable.
+// difference is the set of changes between two versions of the rosters (the pools' member lists) in a desired state. It is immutable.
 type difference struct {
 	members []*agentv1.MemberUpdate
 	size    int
-	// named is set if a member with an address has changed.
-	named bool
+	// affectsNames is set if a member that has an address, and so appears in DNS, has changed.
+	affectsNames bool
 }
 
-// differences remembers the difference from each earlier membership, by its digests, because most machines of a pool need the same one.
+// differences caches the difference from each earlier version of the rosters, keyed by their digests, because most machines of a pool
+// need the same difference.
 type differences struct {
 	mu    sync.Mutex
 	known map[string]*difference
 }
 
-// since returns how the membership differs from an earlier one.
-func (c *common) since(before *common) *difference {
+// diffSince returns how the membership differs from an earlier one.
+func (c *sharedState) diffSince(before *sharedState) *difference {
 	key := make([]byte, 0, 64)
 	for _, r := range before.rosters {
 		key = binary.BigEndian.AppendUint64(key, r.Digest)
@@ -60,7 +61,7 @@ func (c *common) since(before *common) *difference {
 	return d
 }
 
-func (c *common) roster(pool string) *roster.Roster {
+func (c *sharedState) roster(pool string) *roster.Roster {
 	if i := slices.IndexFunc(c.rosters, func(r *roster.Roster) bool { return r.Pool == pool }); i >= 0 {
 		return c.rosters[i]
 	}
@@ -78,16 +79,22 @@ func (d *difference) add(before, after *roster.Roster) {
 	changes, named := roster.Diff(before.Members, after.Members)
 	body, _ := proto.Marshal(changes) // The roster has encoded these members.
 	d.members = append(d.members, &agentv1.MemberUpdate{Pool: after.Pool, Digest: after.Digest, Changes: body})
-	d.size, d.named = d.size+len(body), d.named || named
+	d.size, d.affectsNames = d.size+len(body), d.affectsNames || named
 }
 
-// Outdates reports whether an agent that has an earlier state, which may be nil, needs this one. It can do without a new generation of
-// the same content, and without changes of members that it does not read and that have no address.
+// Outdates reports whether c must be sent to an agent that has the state before, which may be nil. The agent does not need a new
+// generation with the same content, nor changes to members that it does not depend on and that have no address.
 func (c *State) Outdates(before *State) bool {
-	return before != c && (c.Reconfigures(before) || before.common != c.common && c.common.since(before.common).named)
+	if before == c {
+		return false
+	}
+	if c.Reconfigures(before) {
+		return true
+	}
+	return before.common != c.common && c.common.diffSince(before.common).affectsNames
 }
 
-// Reconfigures reports whether the state changes more than the names that a machine with an earlier state, which may be nil, answers.
+// Reconfigures reports whether going from before, which may be nil, to c changes more than the DNS names that the agent answers.
 func (c *State) Reconfigures(before *State) bool {
 	if before == nil || before.hash != c.hash || before.wait != c.wait || !samePart(before.own, c.own) {
 		return true
@@ -95,11 +102,11 @@ func (c *State) Reconfigures(before *State) bool {
 	return before.hold != c.hold && !proto.Equal(before.hold, c.hold)
 }
 
-// Update returns what takes an agent from an earlier state to this one: components, and the message that follows them. That is nil if
-// the agent needs a whole [State.Desired].
+// Update returns an incremental update from before to c: the changed components, and the message to send after them. The message is nil
+// if the agent needs a whole [State.Desired] instead.
 func (c *State) Update(before *State) (components []*agentv1.Component, u *agentv1.Update) {
-	was, is, d := before.settings(), c.settings(), c.common.since(before.common)
-	if len(was) != len(is) || d.size > maxUpdate {
+	was, is, d := before.settings(), c.settings(), c.common.diffSince(before.common)
+	if len(was) != len(is) || d.size > maxUpdateBytes {
 		return nil, nil
 	}
 	u = &agentv1.Update{PoolGeneration: c.generation, Wait: c.wait, Hold: c.hold, Members: d.members}
@@ -108,7 +115,8 @@ func (c *State) Update(before *State) (components []*agentv1.Component, u *agent
 	}
 	for i, p := range is {
 		if !samePart(was[i], p) {
-			u.Components, components = append(u.Components, p.Ref), append(components, &agentv1.Component{Hash: p.Ref.Hash, Body: p.Body})
+			u.Components = append(u.Components, p.Ref)
+			components = append(components, &agentv1.Component{Hash: p.Ref.Hash, Body: p.Body})
 		}
 	}
 	return components, u

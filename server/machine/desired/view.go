@@ -14,20 +14,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// view compiles machines of one snapshot at a time, and remembers the results and what they share.
+// view is the Compiler's cache. It compiles desired states from one snapshot of the cluster's state at a time, and stores the results
+// and the components that they share. advance moves it to another snapshot.
 type view struct {
 	s        *state.Snapshot
 	programs map[string][]byte
 	// newest is [Compiler.Newest].
 	newest bool
-	// states are the compiled machines. epoch counts the changes of shared inputs; a state of an earlier one must be checked.
-	states map[string]checkedState
-	epoch  uint64
+	// states has the compiled states by machine ID.
+	states map[string]cachedState
+	// epoch counts the changes of shared inputs. An entry from an earlier epoch must be revalidated before use.
+	epoch uint64
 	// pools caches what the machines of a pool share, and written holds the epoch in which each pool last changed.
 	pools   map[poolKey]*cachedPool
 	written map[string]uint64
-	// members are the rosters of the pools, vpns the encoded nodes that each generation of a pool sees.
-	members map[string]*membership
+	// members has each pool's roster (its member list). vpns has the encoded VPN peers of each generation of a pool.
+	members map[string]*cachedRoster
 	vpns    map[string]roster.Part
 	// nodes holds the members of each VPN, and roles the pools of each role. Both are filled on demand.
 	nodes map[string]*vpnNodes
@@ -42,21 +44,22 @@ type view struct {
 	serviceRoots []byte
 }
 
-type checkedState struct {
+// cachedState is a machine's compiled state, with the epoch in which it was last validated.
+type cachedState struct {
 	*State
 	epoch uint64
-	// pool and key are of the generation that it was compiled from. pool is nil once the machine's own inputs have been written.
+	// pool and key identify the generation that the state was compiled from. pool is reset to nil when the machine's own inputs change.
 	pool *provisionrv1.Pool
 	key  poolKey
-	// basis is that of its own component.
-	basis *basis
+	// basis is the input from which the machine's own component was compiled.
+	basis *machineInputs
 }
 
 // newView returns a view that reuses the cache of the previous one, which may be nil.
 func newView(s *state.Snapshot, before *view) *view {
 	v := &view{
-		s: s, states: map[string]checkedState{}, pools: map[poolKey]*cachedPool{}, written: map[string]uint64{},
-		members: map[string]*membership{}, vpns: map[string]roster.Part{}, nodes: map[string]*vpnNodes{},
+		s: s, states: map[string]cachedState{}, pools: map[poolKey]*cachedPool{}, written: map[string]uint64{},
+		members: map[string]*cachedRoster{}, vpns: map[string]roster.Part{}, nodes: map[string]*vpnNodes{},
 		servers: map[string][]string{}, ranges: map[string][]string{}, origins: dnszone.Origins(s), authorities: sshAuthorities(s),
 	}
 	if before != nil {
@@ -66,17 +69,17 @@ func newView(s *state.Snapshot, before *view) *view {
 				v.pools[key] = cached
 			}
 		}
-		// Rosters are kept, because a difference between two of them is found by the members that they share.
+		// Reuse the rosters, because comparing two versions of a roster relies on their sharing the unchanged members.
 		for pool, m := range before.members {
 			if s.Pool(pool) != nil {
-				v.members[pool] = &membership{Roster: m.Roster, all: true}
+				v.members[pool] = &cachedRoster{Roster: m.Roster, allStale: true}
 			}
 		}
 	}
 	return v
 }
 
-// advance moves the view to another snapshot and forgets what has changed. It reports false if a new view is needed.
+// advance moves the view to another snapshot and invalidates the entries that c affects. It returns false if a new view is needed.
 func (v *view) advance(s *state.Snapshot, c Changes) bool {
 	if c.all {
 		return false
@@ -87,11 +90,11 @@ func (v *view) advance(s *state.Snapshot, c Changes) bool {
 	}
 	for id := range c.Machines {
 		if known, ok := v.states[id]; ok {
-			v.states[id] = checkedState{State: known.State}
+			v.states[id] = cachedState{State: known.State}
 		}
 	}
 	for pool := range c.pools {
-		// What was not used between two changes is of a generation that no machine has any more.
+		// Evict entries that were not used since the pool's previous change, because no machine has their generation any more.
 		deleted, last := s.Pool(pool) == nil, v.written[pool]
 		maps.DeleteFunc(v.pools, func(key poolKey, cached *cachedPool) bool {
 			return key.name == pool && (deleted || cached.epoch < last)
@@ -100,12 +103,12 @@ func (v *view) advance(s *state.Snapshot, c Changes) bool {
 		if deleted {
 			delete(v.members, pool)
 			delete(v.written, pool)
-			maps.DeleteFunc(v.states, func(_ string, known checkedState) bool { return known.key.name == pool })
+			maps.DeleteFunc(v.states, func(_ string, known cachedState) bool { return known.key.name == pool })
 		}
 	}
 	for key, name := range c.slots {
-		if m := v.members[key.pool]; m != nil && !m.all {
-			m.slots[key.index] = name
+		if m := v.members[key.pool]; m != nil && !m.allStale {
+			m.staleSlots[key.index] = name
 		}
 	}
 	if c.Shared {
@@ -123,6 +126,7 @@ func (v *view) poolOf(m *provisionrv1.Machine) *provisionrv1.Pool {
 	return v.s.PoolOf(m)
 }
 
+// compile returns the desired state of a machine, recompiling only the parts whose inputs have changed.
 func (v *view) compile(machineID string) (*State, error) {
 	known := v.states[machineID]
 	if known.pool != nil && known.epoch == v.epoch {
@@ -147,20 +151,24 @@ func (v *view) compile(machineID string) (*State, error) {
 	if stale {
 		if known.basis != nil && known.basis.digest == shared.basis.digest {
 			known.State = new(*known.State)
-		} else if known.State, err = v.own(m, shared.basis, known.State); err != nil {
+		} else if known.State, err = v.compileOwn(m, shared.basis, known.State); err != nil {
 			return nil, err
 		}
 		known.basis = shared.basis
-		known.Level, known.generation, known.wait, known.hold = shared.level, known.key.generation, v.waits(m), v.hold(m)
+		known.Level = shared.level
+		known.generation = known.key.generation
+		known.wait = v.needsTurn(m)
+		known.hold = v.hold(m)
 	}
-	known.State, known.epoch = known.with(shared.common), v.epoch
+	known.State, known.epoch = known.withShared(shared.common), v.epoch
 	v.states[machineID] = known
 	return known.State, nil
 }
 
-// common joins a pool's component with the membership and the VPN nodes that its machines need.
-func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) (*common, error) {
-	c := &common{settings: []roster.Part{cached.part}, narrow: v.s.FeatureLevel() >= state.LevelMembers}
+// compileShared combines a pool's component with the rosters and VPN peers that its machines need. It returns the cached result if none
+// of them has changed.
+func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *cachedPool) (*sharedState, error) {
+	c := &sharedState{settings: []roster.Part{cached.part}, narrow: v.s.FeatureLevel() >= state.LevelMembers}
 	c.readsAny = len(cached.refers.roles) > 0 || pool.GetSpec().GetVpn() != nil || pool.GetSpec().GetBackups() != nil
 	name := pool.GetMetadata().GetName()
 	if v.s.Vpn(pool.GetSpec().GetVpn().GetName()) != nil {
@@ -184,7 +192,7 @@ func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) 
 	wanted := slices.Clone(c.settings)
 	var selected []*agentv1.Member
 	for _, r := range c.rosters {
-		some, all := cached.reads.of(r, name, in)
+		some, all := cached.reads.selectMembers(r, name, in)
 		if all || !c.narrow {
 			wanted = append(wanted, r.Parts()...)
 			continue
@@ -196,25 +204,26 @@ func (v *view) common(pool *provisionrv1.Pool, in networks, cached *cachedPool) 
 	}
 	roster.Sort(wanted)
 	for _, p := range wanted {
-		c.wanted = appendWanted(c.wanted, p)
+		c.hashInput = appendHashInput(c.hashInput, p)
 		if !slices.ContainsFunc(c.settings, func(setting roster.Part) bool { return samePart(setting, p) }) {
-			c.members = appendWanted(c.members, p)
+			c.members = appendHashInput(c.members, p)
 		}
 	}
 	c.configuration, c.members = cached.configuration, appendMembers(c.members, selected)
-	c.wanted = appendMembers(c.wanted, selected)
+	c.hashInput = appendMembers(c.hashInput, selected)
 	return c, nil
 }
 
-// waits reports whether a machine must wait for a turn before it interrupts a service.
-func (v *view) waits(m *provisionrv1.Machine) bool {
+// needsTurn reports whether a machine must wait for the leader's permission (a turn) before it interrupts a service.
+func (v *view) needsTurn(m *provisionrv1.Machine) bool {
 	pool := v.s.Pool(m.GetSpec().GetPool())
 	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
 	serves := state.Served(m) && m.GetStatus().GetStandby() == nil
 	return v.s.FeatureLevel() >= state.LevelProven && serves && !state.MayInterrupt(m) && !atOnce
 }
 
-// hold returns what a machine's agent must know of its holds, or nil. A person's and a run's together last as long as either.
+// hold returns the hold that a machine's agent must respect, or nil. If both a person and a workflow run have put the machine on hold,
+// the later end time applies.
 func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 	run := v.s.RunHold(m)
 	h := cmp.Or(m.GetStatus().GetHold(), run, v.s.LastBackupHold(m))
@@ -228,10 +237,10 @@ func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 	return out
 }
 
-// own begins a state with the machine's own component. Most writes leave that alone, and then it is a copy of the previous state, which
-// saves hashing.
-func (v *view) own(m *provisionrv1.Machine, b *basis, previous *State) (*State, error) {
-	component := v.machine(m, b.pool)
+// compileOwn returns a new state with the machine's own component. Most writes do not change that component, and then the result is a
+// copy of the previous state, which saves hashing.
+func (v *view) compileOwn(m *provisionrv1.Machine, b *machineInputs, previous *State) (*State, error) {
+	component := v.machineComponent(m, b.pool)
 	component.Programs = v.programs
 	if b.zoned {
 		component.AvailabilityZone = m.GetStatus().GetLaunch().GetChoice().GetZone()
@@ -245,7 +254,7 @@ func (v *view) own(m *provisionrv1.Machine, b *basis, previous *State) (*State, 
 	}
 	if len(v.programs) > 0 {
 		component.Programs = nil
-		bare, _ := roster.Encode("machine", component) // It is less than what was just encoded.
+		bare, _ := roster.Encode("machine", component) // This cannot fail, because a superset was just encoded.
 		own.Wanted = bare.Wanted
 	}
 	return &State{machine: component.MachineId, index: component.Index, own: own}, nil

@@ -18,7 +18,8 @@ import (
 // peerParty prefixes the name of a VpnPeer, so that it cannot collide with a pool's.
 const peerParty = "peer/"
 
-// vpnNodes holds all nodes of one VPN.
+// vpnNodes lists all nodes of one WireGuard VPN: machines, and VpnPeers (devices that Provisionr does not manage). Each node's peer
+// list is derived from it.
 type vpnNodes struct {
 	vpn *provisionrv1.Vpn
 	// nodes are the machines by pool and index, then the VpnPeers by name. seenBy adds the fields that depend on the viewer.
@@ -29,7 +30,7 @@ type vpnNodes struct {
 	// relays need an update when a machine joins.
 	mesh bool
 	// joined is nil unless the VPN joins networks.
-	joined *joining
+	joined *joinedNetworks
 }
 
 // viewer is the party whose configuration is being compiled: a pool, or a VpnPeer, which counts as behind NAT.
@@ -55,17 +56,17 @@ func VpnNodes(s *state.Snapshot, vpn, peer string) []*agentv1.VpnNode {
 	if s.Vpn(vpn) == nil {
 		return nil
 	}
-	return v.gather(vpn).seenBy(viewer{peer: peer, behindNAT: true})
+	return v.listVpnNodes(vpn).seenBy(viewer{peer: peer, behindNAT: true})
 }
 
-// usualMTU is that of the networks of the clouds where it is below 1,500 (Google's "Maximum transmission unit", Neutron's Geneve networks
+// usualMTU is the network MTU of the clouds where it is below 1,500 (Google's "Maximum transmission unit", Neutron's Geneve networks
 // under OVN, Hetzner's "Networks FAQ").
 var usualMTU = map[string]uint32{"gce": 1460, "openstack": 1442, "hetzner": 1450}
 
 // VpnPeerMTU returns the MTU of a VpnPeer: the VPN's, or less if the network of one of its machines cannot carry that. Agents look at
 // their interfaces, but servers know only the manifest and the cloud.
 func VpnPeerMTU(s *state.Snapshot, vpn string) uint32 {
-	const overhead, least = 80, 1280 // of WireGuard over IPv6, and what IPv6 needs
+	const overhead, least = 80, 1280 // WireGuard's overhead over IPv6, and IPv6's minimum MTU
 	mtu := cmp.Or(s.VpnInForce(vpn).GetSpec().GetMtu(), state.DefaultVpnMTU)
 	for m := range s.VpnMachines(vpn) {
 		kind := spec.ProviderKind(s.Provider(m.GetSpec().GetProvider()))
@@ -88,7 +89,7 @@ func (v *view) vpnMember(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agen
 		Name: p.GetName(), Cidr: spec.GetCidr(), Port: cmp.Or(spec.GetPort(), state.DefaultVpnPort), Mtu: cmp.Or(spec.GetMtu(), state.DefaultVpnMTU),
 		Gateway: p.GetGateway(), Relay: p.GetRelay(), BehindNat: p.GetBehindNat(), Routes: spec.GetRoutes(),
 	}
-	if network := m.GetSpec().GetNetwork(); lists(vpn, network) {
+	if network := m.GetSpec().GetNetwork(); listsNetwork(vpn, network) {
 		c.Joined = joinedRanges(v.s, vpn, network)
 	}
 	if p.GetRelay() {
@@ -100,7 +101,7 @@ func (v *view) vpnMember(m *provisionrv1.Machine, pool *provisionrv1.Pool) *agen
 	return c
 }
 
-// vpn returns the encoded vpn component of a pool's machines in the network with a range.
+// vpn returns the encoded "vpn" component for the machines of a pool that are in the network with the given range.
 func (v *view) vpn(pool *provisionrv1.Pool, cidr string) (roster.Part, error) {
 	name, spec := pool.GetMetadata().GetName(), pool.GetSpec().GetVpn()
 	key := name + "/" + strconv.FormatUint(pool.GetMetadata().GetGeneration(), 10) + "/" + cidr
@@ -109,7 +110,7 @@ func (v *view) vpn(pool *provisionrv1.Pool, cidr string) (roster.Part, error) {
 	}
 	all, w := v.vpnNodes(spec.GetName()), viewer{pool: name, relay: spec.GetRelay(), gateway: spec.GetGateway(), behindNAT: spec.GetBehindNat()}
 	if all.joined != nil {
-		w.network = networkWith(v.s, cidr)
+		w.network = networkByCIDR(v.s, cidr)
 	}
 	encoded, err := roster.Encode("vpn", &agentv1.VpnComponent{Nodes: all.seenBy(w)})
 	if err == nil {
@@ -118,18 +119,18 @@ func (v *view) vpn(pool *provisionrv1.Pool, cidr string) (roster.Part, error) {
 	return encoded, err
 }
 
-// vpnNodes caches gather.
+// vpnNodes returns the cached result of listVpnNodes.
 func (v *view) vpnNodes(name string) *vpnNodes {
 	all, ok := v.nodes[name]
 	if !ok {
-		all = v.gather(name)
+		all = v.listVpnNodes(name)
 		v.nodes[name] = all
 	}
 	return all
 }
 
-// gather lists the nodes of a VPN that have a key and an address.
-func (v *view) gather(name string) *vpnNodes {
+// listVpnNodes lists the nodes of a VPN that have a key and an address.
+func (v *view) listVpnNodes(name string) *vpnNodes {
 	all := &vpnNodes{vpn: v.s.VpnInForce(name)}
 	machines := slices.SortedFunc(v.s.VpnMachines(name), func(a, b *provisionrv1.Machine) int {
 		return cmp.Or(cmp.Compare(a.GetSpec().GetPool(), b.GetSpec().GetPool()), cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()),
@@ -148,9 +149,9 @@ func (v *view) gather(name string) *vpnNodes {
 		}
 		all.nodes = append(all.nodes, node)
 	}
-	all.relays, all.gateways = v.reliable(all.relays), v.reliable(all.gateways)
+	all.relays, all.gateways = v.preferReliable(all.relays), v.preferReliable(all.gateways)
 	all.mesh = len(all.nodes) <= int(cmp.Or(all.vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)) || len(all.relays) == 0
-	all.joined = v.newJoining(all)
+	all.joined = v.newJoinedNetworks(all)
 	for p := range v.s.VpnPeersOf(name) {
 		all.nodes = append(all.nodes, &agentv1.VpnNode{
 			Name: p.GetMetadata().GetName(), PublicKey: p.GetSpec().GetPublicKey(), Address: p.GetAddress(), Routes: p.GetSpec().GetRoutes(), BehindNat: true,
@@ -159,7 +160,7 @@ func (v *view) gather(name string) *vpnNodes {
 	return all
 }
 
-// vpnNode returns a machine as a node of its VPN, or nil if it is none.
+// vpnNode returns a machine as a node of its VPN, or nil if the machine is not a usable node.
 func (v *view) vpnNode(m *provisionrv1.Machine) *agentv1.VpnNode {
 	status := m.GetStatus()
 	if status.GetVpnAddress() == "" || status.GetFacts().GetVpnPublicKey() == "" {
@@ -182,7 +183,8 @@ func (v *view) vpnNode(m *provisionrv1.Machine) *agentv1.VpnNode {
 	return node
 }
 
-// vpnOf returns a machine's part in its VPN. Below LevelBrakes, all machines of a pool move together.
+// vpnOf returns the VPN settings of the machine's generation. Below the feature level LevelBrakes it uses the newest generation, so all
+// machines of a pool switch together.
 func (v *view) vpnOf(m *provisionrv1.Machine) *provisionrv1.PoolVpn {
 	if v.s.FeatureLevel() < state.LevelBrakes {
 		return v.s.Pool(m.GetSpec().GetPool()).GetSpec().GetVpn()
@@ -190,17 +192,17 @@ func (v *view) vpnOf(m *provisionrv1.Machine) *provisionrv1.PoolVpn {
 	return v.poolOf(m).GetSpec().GetVpn()
 }
 
-// reliable leaves out machines that are on their way out or lost, unless there are no others.
-func (v *view) reliable(ids []string) []string {
-	staying := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !stays(v.s.Machine(id)) })
+// preferReliable returns the machines among ids for which isReliable is true, or all of them if there is none.
+func (v *view) preferReliable(ids []string) []string {
+	staying := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isReliable(v.s.Machine(id)) })
 	if len(staying) == 0 {
 		return ids
 	}
 	return staying
 }
 
-// stays reports whether a machine is neither on its way out nor lost.
-func stays(m *provisionrv1.Machine) bool {
+// isReliable reports whether a machine is not unreachable, failed or being removed.
+func isReliable(m *provisionrv1.Machine) bool {
 	switch m.GetStatus().GetPhase() {
 	case provisionrv1.Phase_PHASE_UNREACHABLE, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING,
 		provisionrv1.Phase_PHASE_FAILED:
@@ -214,11 +216,11 @@ func stays(m *provisionrv1.Machine) bool {
 func (a *vpnNodes) seenBy(w viewer) []*agentv1.VpnNode {
 	gateway := ""
 	if !w.gateway {
-		gateway = choose(a.gateways, a.vpn.GetMetadata().GetName())
+		gateway = pickByHash(a.gateways, a.vpn.GetMetadata().GetName())
 	}
 	home := ""
 	if !a.mesh && !w.isRelay() {
-		home = choose(a.joined.within(a.relays, w), w.party())
+		home = pickByHash(a.joined.reachableRelays(a.relays, w), w.party())
 	}
 	var nodes []*agentv1.VpnNode
 	for _, n := range a.nodes {
@@ -240,7 +242,7 @@ func (a *vpnNodes) seenBy(w viewer) []*agentv1.VpnNode {
 			Name: n.Name, MachineId: n.MachineId, Pool: n.Pool, PublicKey: n.PublicKey, Endpoint: n.Endpoint, Address: n.Address, Routes: routes,
 			Gateway: n.Gateway, Relay: n.Relay, BehindNat: n.BehindNat, Via: via,
 		}
-		a.joined.complete(w, node, home != "" && n.MachineId == home)
+		a.joined.addRoutes(w, node, home != "" && n.MachineId == home)
 		nodes = append(nodes, node)
 	}
 	return nodes
@@ -254,21 +256,21 @@ func (a *vpnNodes) via(w viewer, n *agentv1.VpnNode) string {
 		other.peer = n.Name
 	}
 	switch {
-	case a.mesh && (w.behindNAT && other.behindNAT || a.joined.apart(w, other)):
+	case a.mesh && (w.behindNAT && other.behindNAT || a.joined.needRelay(w, other)):
 		first, second := min(w.party(), other.party()), max(w.party(), other.party())
-		return choose(a.joined.within(a.relays, w, other), first+"\x00"+second)
+		return pickByHash(a.joined.reachableRelays(a.relays, w, other), first+"\x00"+second)
 	case !a.mesh && !n.Relay:
-		return choose(a.joined.within(a.relays, other), other.party())
+		return pickByHash(a.joined.reachableRelays(a.relays, other), other.party())
 	}
 	return ""
 }
 
-// choose picks a machine by rendezvous hashing, so that removing one reassigns only its own share.
-func choose(ids []string, what string) string {
+// pickByHash picks a machine by rendezvous hashing, so that removing one reassigns only its own share.
+func pickByHash(ids []string, key string) string {
 	best, most := "", uint64(0)
 	for _, id := range ids {
 		h := fnv.New64a()
-		h.Write([]byte(what + "\x00" + id))
+		h.Write([]byte(key + "\x00" + id))
 		if sum := mix(h.Sum64()); best == "" || sum > most {
 			best, most = id, sum
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// rows writes rows of the state, past the rules of the FSM.
-func rows(t testing.TB, store *state.Store, rows ...any) {
+// putRows writes rows directly to the store, bypassing the state machine's validation.
+func putRows(t testing.TB, store *state.Store, rows ...any) {
 	t.Helper()
 	tx := store.Begin()
 	for _, row := range rows {
@@ -34,7 +34,7 @@ func poolRow(name string, generation uint64, spec *provisionrv1.PoolSpec) *provi
 	}
 }
 
-// vpnRows are a Vpn and pools of machines attached to it.
+// vpnRows returns the rows of a VPN "wg", a VpnPeer "laptop", and the given pools with ready machines in that VPN.
 func vpnRows(meshLimit uint32, pools map[string]*provisionrv1.PoolVpn, size uint32) []any {
 	out := []any{
 		&provisionrv1.Vpn{Metadata: named("wg"), Spec: &provisionrv1.VpnSpec{Cidr: "10.99.0.0/16", MeshLimit: meshLimit, Routes: []string{"10.0.0.0/8"}}},
@@ -83,13 +83,15 @@ func vpnSeenBy(t testing.TB, s *state.Snapshot, id string) map[string]*agentv1.V
 	return out
 }
 
+// In a mesh, nodes peer directly unless both are behind NAT. Such a pair uses the same relay in both directions. One gateway carries
+// the VPN's routes.
 func TestVpn(t *testing.T) {
 	store := state.New()
-	rows(t, store, vpnRows(0, map[string]*provisionrv1.PoolVpn{
+	putRows(t, store, vpnRows(0, map[string]*provisionrv1.PoolVpn{
 		"edge": {Relay: true, Gateway: true}, "home": {BehindNat: true}, "web": {}, "aside": {},
 	}, 2)...)
 	aside := poolRow("aside", 2, &provisionrv1.PoolSpec{Size: 2, Vpn: &provisionrv1.PoolVpn{Name: "other"}})
-	rows(t, store, aside)
+	putRows(t, store, aside)
 	s := store.Read()
 	c, err := new(Compiler).Compile(s, "m-web-1")
 	if err != nil {
@@ -101,7 +103,7 @@ func TestVpn(t *testing.T) {
 	}
 	web, home, edge := vpnSeenBy(t, s, "m-web-1"), vpnSeenBy(t, s, "m-home-1"), vpnSeenBy(t, s, "m-edge-1")
 	if len(web) != 7 {
-		t.Fatalf("%d nodes: %v", len(web), sortedKeys(web))
+		t.Fatalf("%d nodes: %v, want 7", len(web), sortedKeys(web))
 	}
 	if n := web["web-2"]; n.GetEndpoint() != "10.4.0.2:51820" || n.GetPublicKey() != "key-web-2" || n.GetVia() != "" || n.GetAddress() != "10.99.4.2" {
 		t.Errorf("a machine is %v", n)
@@ -135,18 +137,18 @@ func TestVpn(t *testing.T) {
 		}
 	}
 	if gateways != 1 || len(edge["edge-1"].GetRoutes())+len(edge["edge-2"].GetRoutes()) > 0 {
-		t.Errorf("%d gateways have the routes", gateways)
+		t.Errorf("%d gateways have the routes, want 1, and none as seen from a gateway", gateways)
 	}
 	if VpnNodes(s, "none", "laptop") != nil {
 		t.Error("a vpn that does not exist has nodes")
 	}
 }
 
-// TestVpnBeyondTheMesh: whoever is no relay has one peer, and both ways of a pair lead over the same relays.
+// Above the mesh limit, a node that is not a relay has one direct peer, its home relay. All relays agree on which relay that is.
 func TestVpnBeyondTheMesh(t *testing.T) {
 	store := state.New()
 	all := vpnRows(5, map[string]*provisionrv1.PoolVpn{"edge": {Relay: true}, "db": {Gateway: true}, "web": {BehindNat: true}, "app": {}}, 3)
-	rows(t, store, all...)
+	putRows(t, store, all...)
 	s := store.Read()
 	homes := map[string]string{}
 	for _, pool := range []string{"app", "db", "web"} {
@@ -189,11 +191,12 @@ func TestVpnBeyondTheMesh(t *testing.T) {
 	if m := decode(t, c, "members/app/0", &agentv1.MemberChunk{}).GetMembers()[1]; m.GetVpnAddress() == "" {
 		t.Errorf("a member that is no node has no address in the VPN: %v", m)
 	}
+	// When its home relay becomes unreachable, a node switches to another relay.
 	for _, row := range all {
 		if m, ok := row.(*provisionrv1.Machine); ok && m.GetMetadata().GetName() == homes["app"] {
 			m = proto.CloneOf(m)
 			m.Status.Phase = provisionrv1.Phase_PHASE_UNREACHABLE
-			rows(t, store, m)
+			putRows(t, store, m)
 		}
 	}
 	for _, n := range vpnSeenBy(t, store.Read(), "m-app-1") {
@@ -203,31 +206,32 @@ func TestVpnBeyondTheMesh(t *testing.T) {
 	}
 }
 
-// TestVpnJoin: beyond the mesh a machine that joins changes nothing for those that are no relays, and in it one component.
+// A new node changes the desired state of an ordinary machine in a mesh, but not above the mesh limit. A quarantined machine leaves the
+// VPN.
 func TestVpnJoin(t *testing.T) {
 	for limit, changes := range map[uint32]bool{5: false, 64: true} {
 		store := state.New()
-		rows(t, store, vpnRows(limit, map[string]*provisionrv1.PoolVpn{"edge": {Relay: true}, "db": {}, "web": {}}, 3)...)
+		putRows(t, store, vpnRows(limit, map[string]*provisionrv1.PoolVpn{"edge": {Relay: true}, "db": {}, "web": {}}, 3)...)
 		before, _ := new(Compiler).Compile(store.Read(), "m-web-1")
 		m := proto.CloneOf(store.Read().Machine("m-db-3"))
 		m.Status.VpnAddress, m.Status.Facts = "10.99.77.1", &provisionrv1.Facts{VpnPublicKey: "key-new"}
-		rows(t, store, m)
+		putRows(t, store, m)
 		after, err := new(Compiler).Compile(store.Read(), "m-web-1")
 		if err != nil || (before.Hash() != after.Hash()) != changes {
-			t.Errorf("with limit %d: %v", limit, err)
+			t.Errorf("with limit %d: error %v; want no error and hash changed = %t", limit, err, changes)
 		}
 		m = proto.CloneOf(m)
 		m.Status.Quarantined = "cloned"
-		rows(t, store, m)
+		putRows(t, store, m)
 		if nodes := vpnSeenBy(t, store.Read(), "m-edge-1"); nodes["db-3"] != nil || nodes["db-2"] == nil {
 			t.Error("a quarantined machine is in the VPN")
 		}
 	}
 }
 
-// TestCompileReferences: what a pool refers to is in its component, and a change of it changes the component.
+// The pool component includes the secrets and roles that the pool refers to, and changes when they do.
 func TestCompileReferences(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	template := `{{ secret "db" }}{{ secret "api" }}`
 	l.apply(t, poolObject("web", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}}))
 	id := l.launch(t, "web", 1)
@@ -244,7 +248,7 @@ func TestCompileReferences(t *testing.T) {
 	}
 	row := poolRow("web", 9, spec)
 	row.Metadata.Uid = l.store.Read().Pool("web").GetMetadata().GetUid()
-	rows(t, l.store, row, &provisionrv1.Secret{Metadata: named("db"), Revision: 3})
+	putRows(t, l.store, row, &provisionrv1.Secret{Metadata: named("db"), Revision: 3})
 	var shared Compiler
 	read := func() *State {
 		t.Helper()
@@ -275,34 +279,34 @@ func TestCompileReferences(t *testing.T) {
 	}
 	decode(t, first, "members/zk/0", &agentv1.MemberChunk{})
 
-	rows(t, l.store, &provisionrv1.Secret{Metadata: named("unrelated"), Revision: 1})
+	putRows(t, l.store, &provisionrv1.Secret{Metadata: named("unrelated"), Revision: 1})
 	if read().Hash() != first.Hash() {
 		t.Error("a secret that it does not refer to changes the hash")
 	}
-	rows(t, l.store, &provisionrv1.Secret{Metadata: named("tls"), Revision: 1})
+	putRows(t, l.store, &provisionrv1.Secret{Metadata: named("tls"), Revision: 1})
 	second := read()
 	if second.Hash() == first.Hash() {
 		t.Error("a new value of a secret does not change the hash")
 	}
-	rows(t, l.store, poolRow("disks", 1, &provisionrv1.PoolSpec{Size: 1, Roles: []string{"data"}}))
+	putRows(t, l.store, poolRow("disks", 1, &provisionrv1.PoolSpec{Size: 1, Roles: []string{"data"}}))
 	rules := decode(t, read(), "pool", &agentv1.PoolComponent{}).GetFirewall().GetRules()
 	if !slices.Equal(rules[1].GetPools(), []string{"disks"}) {
 		t.Errorf("the role stands for %v", rules[1].GetPools())
 	}
 }
 
-// TestGenerationOnTrial: a machine is told the generation that it is to have, previews the newest.
+// During a rollout, each machine gets the generation that was released to it, while a preview uses the newest generation.
 func TestGenerationOnTrial(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	first, second := l.launch(t, "zk", 1), l.launch(t, "zk", 2)
 	pool := proto.CloneOf(l.store.Read().Pool("zk"))
 	settled := pool.GetMetadata().GetGeneration()
-	rows(t, l.store, &provisionrv1.Revision{Pool: "zk", Generation: settled, Spec: proto.CloneOf(pool.GetSpec())})
+	putRows(t, l.store, &provisionrv1.Revision{Pool: "zk", Generation: settled, Spec: proto.CloneOf(pool.GetSpec())})
 	pool.Metadata.Generation++
 	pool.Spec.Timezone, pool.Rollout = "Europe/Berlin", &provisionrv1.Rollout{Settled: settled, Members: pool.GetSpec().GetSize()}
 	canary := proto.CloneOf(l.store.Read().Machine(first))
 	canary.Status.Release = settled + 1
-	rows(t, l.store, pool, canary)
+	putRows(t, l.store, pool, canary)
 	zone := func(c *Compiler, id string) string {
 		compiled, err := c.Compile(l.store.Read(), id)
 		if err != nil {
@@ -321,12 +325,12 @@ func TestGenerationOnTrial(t *testing.T) {
 	}
 }
 
-// TestProgramsAreNotAsked: what a member has for a machine to run is told and changes no hash of what is desired.
-func TestProgramsAreNotAsked(t *testing.T) {
-	l := newLog(t)
+// The hashes of a server's helper programs are sent to agents, but are not part of the desired state's hash.
+func TestHelperProgramsDoNotChangeTheHash(t *testing.T) {
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	wire := append([]byte{0, 0, 0, 11}, "ssh-ed25519....."...)
-	rows(t, l.store,
+	putRows(t, l.store,
 		&raftlogv1.Authority{Id: "ssh-1", Purpose: "ssh", Certificate: wire}, &raftlogv1.Authority{Id: "old", Purpose: "ssh", Certificate: append([]byte{0, 0, 0, 11}, "ssh-ed25519 old"...), State: "retired"},
 		&raftlogv1.Authority{Id: "broken", Purpose: "ssh", Certificate: []byte{0, 0, 1}},
 		&raftlogv1.Authority{Id: "tls", Certificate: wire})
@@ -348,7 +352,7 @@ func TestProgramsAreNotAsked(t *testing.T) {
 
 func TestPeerMTUFitsEveryNetwork(t *testing.T) {
 	store := state.New()
-	rows(t, store, vpnRows(0, map[string]*provisionrv1.PoolVpn{"web": {}}, 2)...)
+	putRows(t, store, vpnRows(0, map[string]*provisionrv1.PoolVpn{"web": {}}, 2)...)
 	machine := proto.CloneOf(store.Read().Machine("m-web-2"))
 	machine.Spec.Provider = "google"
 	google := &provisionrv1.Provider{Metadata: named("google"),
@@ -360,7 +364,7 @@ func TestPeerMTUFitsEveryNetwork(t *testing.T) {
 		change []any
 		want   uint32
 	}{{nil, 1420}, {[]any{google, machine}, 1380}, {pool(8896), 1420}, {pool(1300), 1280}} {
-		rows(t, store, step.change...)
+		putRows(t, store, step.change...)
 		if got := VpnPeerMTU(store.Read(), "wg"); got != step.want {
 			t.Errorf("after %v: got %d, want %d", step.change, got, step.want)
 		}

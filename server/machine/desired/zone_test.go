@@ -9,7 +9,7 @@ import (
 
 func TestOnlyPoolsThatReadTheZoneGetIt(t *testing.T) {
 	for template, want := range map[string]string{"{{ .Machine.Zone }}": "eu-1a", "{{ .Vars.Zone }} .Machine.Zone": ""} {
-		l := newLog(t)
+		l := newTestCluster(t)
 		l.apply(t, poolObject("web", &provisionrv1.PoolSpec{
 			Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 			Files: []*provisionrv1.File{{Path: "/etc/rack", Template: &template}},

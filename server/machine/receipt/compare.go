@@ -16,7 +16,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// TakeBack returns the command that records the machine of a verified receipt, or nil if there is nothing to record. r may be nil.
+// TakeBack returns the command that recreates, after a restore, the record of a machine that the snapshot lacks. r is the machine's
+// verified receipt (the signed copy of its record that its agent stores), and may be nil. The result is nil if there is nothing new to
+// record.
 func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
 	if !restored.Returns(s, r) {
 		return nil
@@ -27,8 +29,8 @@ func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_TakeBack{TakeBack: &raftlogv1.TakeBack{Receipt: r}}}
 }
 
-// Compare returns the next command that records how a machine differs from the restored state, or nil if the record is right.
-// An agent without a receipt is judged by the hashes of the components in its cache.
+// Compare compares a machine's actual configuration with the restored state. It returns the next command needed to record the result,
+// or nil if the record is up to date. If the agent has no receipt, Compare uses the hashes of the components in the agent's cache.
 func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cached [][]byte) (*raftlogv1.Command, error) {
 	m := s.Machine(id)
 	pool := s.Pool(m.GetSpec().GetPool())
@@ -59,8 +61,8 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordComparison{RecordComparison: c}}, nil
 }
 
-// lostMemberships adds to a machine's record the load balancers that it has joined since the snapshot, so that it is drained from them
-// before it is interrupted. It returns nil if there are none.
+// lostMemberships returns a command that records the load balancers that a machine has joined since the snapshot, so that it is drained
+// from them before it is interrupted. It returns nil if there are none.
 func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Receipt) *raftlogv1.RecordMemberships {
 	recorded := m.GetStatus().GetLoadBalancers()
 	lost := slices.DeleteFunc(slices.Clone(r.GetMachine().GetStatus().GetLoadBalancers()), func(shown *provisionrv1.Membership) bool {
@@ -74,7 +76,7 @@ func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Re
 	return &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName(), Memberships: slices.Concat(recorded, lost)}
 }
 
-// differences returns the sorted names of the parts in which a compiler's state could take a machine back.
+// differences returns the sorted names of the parts of m's configuration that the desired state from c might roll back.
 func (n *Notary) differences(
 	s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, r *raftlogv1.Receipt, cached [][]byte,
 ) ([]string, error) {
@@ -90,7 +92,8 @@ func (n *Notary) differences(
 	return slices.DeleteFunc(slices.Compact(parts), func(part string) bool { return bytes.Equal(wanted[part], r.GetConfiguration()[part]) }), err
 }
 
-// differencesFromCache serves agents of earlier releases. Their members may differ whenever the provider could have newer machines.
+// differencesFromCache is differences for agents of earlier releases, which have no receipt. It assumes that the member lists differ
+// whenever the provider could have machines that are newer than the snapshot.
 func differencesFromCache(s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, cached [][]byte) (parts []string, err error) {
 	compiled, err := c.Compile(s, m.GetMetadata().GetName())
 	if err != nil || len(cached) == 0 {
@@ -100,7 +103,8 @@ func differencesFromCache(s *state.Snapshot, m *provisionrv1.Machine, c *desired
 		parts = append(parts, restored.PartSpec)
 	}
 	provider := m.GetSpec().GetProvider()
-	if len(s.LastRestore().GetUnknown()) > 0 || restored.CanList(s, provider) && !s.ListedSinceRestore(provider) {
+	awaitsListing := restored.CanList(s, provider) && !s.ListedSinceRestore(provider)
+	if len(s.LastRestore().GetUnknown()) > 0 || awaitsListing {
 		parts = append(parts, restored.PartMembers)
 	}
 	return parts, nil

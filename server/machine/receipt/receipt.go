@@ -1,8 +1,8 @@
 // Package receipt lets servers recognise machines that are newer than a restored snapshot.
 //
-// An agent speaks only for its own machine, so its word cannot decide which slot, address or disks the machine has. The servers therefore
-// leave a signed receipt with each agent, which holds the lasting parts of the machine's record and digests of its configuration. The
-// key is as old as the cluster, so every snapshot can verify every receipt.
+// An agent cannot be trusted to say which slot, address or disks its machine has. The servers therefore give each agent a signed
+// receipt, which contains the long-lived parts of the machine's record and digests of its configuration. The signing key is created
+// with the cluster, so a cluster restored from any snapshot can verify every receipt.
 package receipt
 
 import (
@@ -39,7 +39,8 @@ func NewNotary(keys Keys, compiler *desired.Compiler) *Notary {
 	return &Notary{keys: keys, released: compiler, newest: &desired.Compiler{Newest: true}}
 }
 
-// Issue returns the receipt that goes with a machine's current desired state. It returns last, which may be nil, if that says the same.
+// Issue returns the receipt for a machine's current desired state. If its content equals that of last, which may be nil, it returns
+// last.
 func (n *Notary) Issue(s *state.Snapshot, id string, last *raftlogv1.Receipt) (*raftlogv1.Receipt, error) {
 	configuration, err := n.configuration(s, id, n.released)
 	if err != nil {
@@ -47,7 +48,7 @@ func (n *Notary) Issue(s *state.Snapshot, id string, last *raftlogv1.Receipt) (*
 	}
 	m := s.Machine(id)
 	r := &raftlogv1.Receipt{
-		Restore: s.RestoreID(), Index: last.GetIndex(), Machine: lasting(m), Configuration: configuration,
+		Restore: s.RestoreID(), Index: last.GetIndex(), Machine: durableFields(m), Configuration: configuration,
 		Holder: s.Slot(m.GetSpec().GetSlot()).GetHolder() == id, Disks: s.DiskHome(m.GetSpec().GetSlot()),
 	}
 	// In a rollout the digests differ, and they are much quicker to compare than the record.
@@ -58,8 +59,8 @@ func (n *Notary) Issue(s *state.Snapshot, id string, last *raftlogv1.Receipt) (*
 	return r, nil
 }
 
-// lasting returns the parts of a machine's record that its agent does not report again.
-func lasting(m *provisionrv1.Machine) *provisionrv1.Machine {
+// durableFields returns the parts of a machine's record that its agent does not report again.
+func durableFields(m *provisionrv1.Machine) *provisionrv1.Machine {
 	s := m.GetStatus()
 	return &provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{Name: m.GetMetadata().GetName(), Created: m.GetMetadata().GetCreated()},
@@ -74,7 +75,8 @@ func lasting(m *provisionrv1.Machine) *provisionrv1.Machine {
 	}
 }
 
-// configuration returns the digests of a machine's desired state. Secrets count by their values, because a restore repeats revisions.
+// configuration returns the digest of each part of a machine's desired state. Secrets are identified by a MAC of their values, because
+// revision numbers are reused after a restore.
 func (n *Notary) configuration(s *state.Snapshot, id string, compiler *desired.Compiler) (map[string][]byte, error) {
 	compiled, err := compiler.Compile(s, id)
 	if err != nil {

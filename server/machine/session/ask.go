@@ -19,9 +19,16 @@ const (
 	maxAsk = maxMessage - 64<<10
 )
 
-// Ask sends a request to an agent that is connected to this member, and assigns its id. Errors have kind NotFound without a session;
-// Canceled if the session ends first, which the request itself may cause, or if a reboot names an earlier boot; Timeout without an
-// answer, for example from an agent that predates the request; and Conflict if the agent refuses.
+// Ask sends a request to an agent that is connected to this server, and waits for the answer. It assigns the request's ID. The kinds of
+// error are:
+//
+//   - NotFound if the agent has no session here.
+//
+//   - Canceled if the session ends first, which the request itself may cause, or if a reboot request names an earlier boot.
+//
+//   - Timeout if there is no answer, for example because the agent is too old to know the request.
+//
+//   - Conflict if the agent refuses.
 func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	s, err := h.session(machineID)
 	if err != nil {
@@ -38,11 +45,11 @@ func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*age
 		ctx, cancel = context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 	}
-	id, x, err := s.begin()
+	id, x, err := s.beginExchange()
 	if err != nil {
 		return nil, err
 	}
-	defer s.finish(id, x)
+	defer s.finishExchange(id, x)
 	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Ask{Ask: &agentv1.Ask{Id: id, Kind: ask.GetKind()}}})
 	select {
 	case <-ctx.Done():

@@ -15,17 +15,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-func raise(level uint32) *raftlogv1.Command {
+func setFeatureLevel(level uint32) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}}
 }
 
-// raised is a member of a cluster at the newest level.
-func raised(t testing.TB, edit func(*Config)) *member {
+// startAtNewestLevel starts a test server and raises its cluster to the newest feature level.
+func startAtNewestLevel(t testing.TB, edit func(*Config)) *testServer {
 	t.Helper()
-	m := start(t, edit)
-	m.log.must(t, putMember(&provisionrv1.Member{
+	m := startServer(t, edit)
+	m.log.mustCommit(t, putMember(&provisionrv1.Member{
 		Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444", DnsAddress: "0.0.0.0:5353", NetworkHosts: map[string]string{"local": "10.88.0.1"},
-	}), raise(fsm.Level))
+	}), setFeatureLevel(fsm.Level))
 	return m
 }
 
@@ -37,11 +37,12 @@ func answer(a *agentv1.Answer) *agentv1.AgentMessage {
 
 var aProbe = &agentv1.Ask{Id: "not this one", Kind: &agentv1.Ask_Probe{Probe: &agentv1.Probe{Address: "10.88.0.9", Ports: []uint32{22}}}}
 
+// Ask returns the agent's first answer with the request's ID, and a distinct error for each way in which a request can fail.
 func TestAsk(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	if _, err := m.Ask(t.Context(), a.id, aProbe); !errs.Is(err, errs.NotFound) {
-		t.Errorf("without a session: %v", err)
+		t.Errorf("without a session: %v, want NotFound", err)
 	}
 	a.mustConnect(m)
 	type outcome struct {
@@ -54,23 +55,23 @@ func TestAsk(t *testing.T) {
 			got, err := m.Ask(ctx, a.id, q)
 			done <- outcome{got, err}
 		}()
-		return a.hear(isAsk).GetAsk().GetId(), done
+		return a.receive(isAsk).GetAsk().GetId(), done
 	}
 	t.Run("answered", func(t *testing.T) {
 		id, done := ask(t.Context(), aProbe)
 		reached := &agentv1.ReachList{Reached: []*agentv1.Reach{{Port: 22, Greeting: "SSH-2.0"}}}
-		a.say(answer(&agentv1.Answer{Id: "of another time"}))
-		a.say(answer(&agentv1.Answer{Id: id, Kind: &agentv1.Answer_Reached{Reached: reached}}))
-		a.say(answer(&agentv1.Answer{Id: id}))
+		a.send(answer(&agentv1.Answer{Id: "of another time"}))
+		a.send(answer(&agentv1.Answer{Id: id, Kind: &agentv1.Answer_Reached{Reached: reached}}))
+		a.send(answer(&agentv1.Answer{Id: id}))
 		if got := <-done; got.err != nil || got.answer.GetReached().GetReached()[0].GetGreeting() != "SSH-2.0" {
-			t.Errorf("%v, error %v", got.answer, got.err)
+			t.Errorf("%v, error %v, want the first answer with this ID", got.answer, got.err)
 		}
 	})
 	t.Run("refused", func(t *testing.T) {
 		id, done := ask(t.Context(), aProbe)
-		a.say(answer(&agentv1.Answer{Id: id, Error: "no such thing"}))
+		a.send(answer(&agentv1.Answer{Id: id, Error: "no such thing"}))
 		if got := <-done; !errs.Is(got.err, errs.Conflict) || got.err.Error() != "zk-1: no such thing" {
-			t.Errorf("error %v", got.err)
+			t.Errorf("error %v, want Conflict with the agent's message", got.err)
 		}
 	})
 	t.Run("not answered", func(t *testing.T) {
@@ -78,7 +79,7 @@ func TestAsk(t *testing.T) {
 		defer cancel()
 		_, done := ask(ctx, aProbe)
 		if got := <-done; !errs.Is(got.err, errs.Timeout) || !strings.Contains(errs.HintOf(got.err), "agents upgrade zk-1") {
-			t.Errorf("error %v, hint %q", got.err, errs.HintOf(got.err))
+			t.Errorf("error %v, hint %q, want Timeout with a hint to upgrade", got.err, errs.HintOf(got.err))
 		}
 	})
 	t.Run("caller gives up", func(t *testing.T) {
@@ -86,19 +87,19 @@ func TestAsk(t *testing.T) {
 		_, done := ask(ctx, aProbe)
 		cancel()
 		if got := <-done; !errors.Is(got.err, context.Canceled) {
-			t.Errorf("error %v", got.err)
+			t.Errorf("error %v, want context.Canceled", got.err)
 		}
 	})
 	t.Run("reboot of another boot", func(t *testing.T) {
 		_, err := m.Ask(t.Context(), a.id, &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{BootId: "boot-0"}}})
 		if !errs.Is(err, errs.Canceled) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want Canceled", err)
 		}
 	})
 	t.Run("too large", func(t *testing.T) {
 		large := &agentv1.Preview{Components: []*agentv1.Component{{Body: make([]byte, maxAsk)}}}
 		if _, err := m.Ask(t.Context(), a.id, &agentv1.Ask{Kind: &agentv1.Ask_Preview{Preview: large}}); !errs.Is(err, errs.Exhausted) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want Exhausted", err)
 		}
 	})
 	t.Run("session ends", func(t *testing.T) {
@@ -107,19 +108,20 @@ func TestAsk(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := <-done; !errs.Is(got.err, errs.Canceled) {
-			t.Errorf("error %v", got.err)
+			t.Errorf("error %v, want Canceled", got.err)
 		}
 	})
 }
 
+// Reported facts are truncated, committed only when they change, and replaced as a whole.
 func TestFacts(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	report := func(sequence uint64, facts *agentv1.Facts) *provisionrv1.Facts {
 		t.Helper()
-		a.say(reportMessage(&agentv1.Report{Sequence: sequence, Facts: facts}))
-		a.hear(func(m *agentv1.ServerMessage) bool { return m.GetReportAck().GetSequence() == sequence })
+		a.send(reportMessage(&agentv1.Report{Sequence: sequence, Facts: facts}))
+		a.receive(func(m *agentv1.ServerMessage) bool { return m.GetReportAck().GetSequence() == sequence })
 		return m.log.store.Read().Machine(a.id).GetStatus().GetFacts()
 	}
 	facts := &agentv1.Facts{OsRelease: "Debian", Kernel: "6.1", SshHostKeys: []string{"ssh-ed25519 AAAA"}, Cpus: 2, RebootRequired: strings.Repeat("x", 999)}
@@ -127,44 +129,44 @@ func TestFacts(t *testing.T) {
 	// A report without facts keeps the earlier ones.
 	got := report(2, nil)
 	if got.GetOsRelease() != "Debian" || got.GetCpus() != 2 || len(got.GetSshHostKeys()) != 1 || len(got.GetRebootRequired()) != maxFact {
-		t.Errorf("facts %v", got)
+		t.Errorf("facts %v, want those of the first report, truncated", got)
 	}
 	if report(3, facts); m.log.facts != 1 {
 		t.Errorf("facts that did not change were committed %d times", m.log.facts)
 	}
 	if next := report(4, &agentv1.Facts{Cpus: 4}); next.GetCpus() != 4 || next.GetOsRelease() != "" {
-		t.Errorf("facts %v", next)
+		t.Errorf("facts %v, want only those of the last report", next)
 	}
 }
 
 func TestAuditedDifferencesAreEvents(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	a.say(reportMessage(&agentv1.Report{Sequence: 1, Changes: []*agentv1.ResourceChange{
+	a.send(reportMessage(&agentv1.Report{Sequence: 1, Changes: []*agentv1.ResourceChange{
 		{Resource: "file//etc/motd", Diff: "-old\n+new", Drift: true, Audit: true}, {Resource: "file//etc/issue", Diff: "-was\n+is", Drift: true},
 	}}))
-	a.hear(isAck)
+	a.receive(isAck)
 	events := map[string]string{}
 	for e := range m.log.store.Read().Events(0) {
 		events[e.GetReason()] = e.GetMessage()
 	}
 	if got := events["AuditDifference"]; !strings.Contains(got, "file//etc/motd") || !strings.Contains(got, "-old\n+new") || !strings.Contains(got, "left unchanged") {
-		t.Errorf("audit %q", got)
+		t.Errorf("audit %q, want the file, its diff and that it was left unchanged", got)
 	}
 	if got := events["DriftRepaired"]; !strings.Contains(got, "-was\n+is") {
-		t.Errorf("drift %q", got)
+		t.Errorf("drift %q, want the diff", got)
 	}
 }
 
 func TestSlowCopyIsAWarning(t *testing.T) {
 	const reason = "the file system is neither ext4 nor XFS"
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 
-	a.say(reportMessage(&agentv1.Report{Sequence: 1, Changes: []*agentv1.ResourceChange{{Resource: "copy", Diff: reason}}}))
-	a.hear(isAck)
+	a.send(reportMessage(&agentv1.Report{Sequence: 1, Changes: []*agentv1.ResourceChange{{Resource: "copy", Diff: reason}}}))
+	a.receive(isAck)
 
 	for e := range m.log.store.Read().Events(0) {
 		if e.GetReason() == "CopySlow" && e.GetWarning() && strings.Contains(e.GetMessage(), reason) {
@@ -175,29 +177,29 @@ func TestSlowCopyIsAWarning(t *testing.T) {
 }
 
 func TestProgramOfAnAgentIsKnown(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.program = []byte{0xab, 0xcd}
 	a.mustConnect(m)
-	a.say(reportMessage(&agentv1.Report{Sequence: 1}))
-	a.hear(isAck)
+	a.send(reportMessage(&agentv1.Report{Sequence: 1}))
+	a.receive(isAck)
 	if got := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetProgram(); got != "abcd" {
-		t.Errorf("program %q", got)
+		t.Errorf("program %q, want abcd", got)
 	}
 }
 
 // TestDesiredStateFollowsSecrets: a new value reaches the machines that refer to it at once.
 func TestDesiredStateFollowsSecrets(t *testing.T) {
-	m := raised(t, nil)
-	m.log.must(t, putSecret("db", 1), apply(poolObject("app", &provisionrv1.PoolSpec{
+	m := startAtNewestLevel(t, nil)
+	m.log.mustCommit(t, putSecret("db", 1), apply(poolObject("app", &provisionrv1.PoolSpec{
 		Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Files: []*provisionrv1.File{{Path: "/etc/db", Secret: "db"}},
 	})))
 	a := m.join(t, m.log.launch(t, "app", 1))
 	a.mustConnect(m)
-	first := a.hearDesired()
-	m.log.must(t, putSecret("db", 2))
-	if next := a.hearDesired(); string(next.GetHash()) == string(first.GetHash()) {
-		t.Error("a new revision is no new desired state")
+	first := a.receiveDesired()
+	m.log.mustCommit(t, putSecret("db", 2))
+	if next := a.receiveDesired(); string(next.GetHash()) == string(first.GetHash()) {
+		t.Error("a new revision did not change the desired state")
 	}
 	m.eventually(t, "the secret has two revisions", func(s *state.Snapshot) bool { return s.Secret("db").GetRevision() == 2 })
 }

@@ -11,29 +11,32 @@ import (
 )
 
 const (
-	// pulse is how often a server checks that it gets processor time.
-	pulse = time.Second
-	// harmfulDelay is the shortest delay that puts a server behind. It is half of the time that a ping or a handshake may take, so a host
-	// that is merely busy stays below it.
+	// heartbeatInterval is how often a server checks that it gets processor time.
+	heartbeatInterval = time.Second
+	// harmfulDelay is the shortest delay after which a server is considered behind. It is half the timeout of a ping or a handshake, so
+	// a host that is merely busy stays below it.
 	harmfulDelay = 5 * time.Second
-	// After a delay, a server stays behind for as long as its trouble has lasted, within these bounds. Agents need that time to return:
-	// they wait up to half as long as they have been without a server, and a minute at most.
+	// After a delay, a server is considered behind for as long again as the delays have lasted, within these bounds. Agents need that
+	// time to reconnect: their backoff is up to half the time that they have been disconnected, and at most a minute.
 	minRecovery, maxRecovery = 15 * time.Second, 90 * time.Second
 )
 
-// delays is a server's record of its own slowness. The zero value is that of a server that keeps up.
-type delays struct {
+// delayTracker detects that this server is "behind": so overloaded or stalled that agents may have lost their sessions through no fault
+// of their machines. The leader postpones decisions about unresponsive machines during that time. The zero value means no delay.
+type delayTracker struct {
 	mu sync.Mutex
-	// ran is the time of the last pulse. lost is how late the pulses have been, less the time that has passed as planned.
-	ran  time.Time
+	// lastHeartbeat is when watchDelays last ran.
+	lastHeartbeat time.Time
+	// lost accumulates the lateness of heartbeats. Each heartbeat reduces it by heartbeatInterval.
 	lost time.Duration
-	// The trouble began at since, and the server is behind until until. cause describes the latest delay.
+	// since and until delimit the period in which the server is behind. cause describes the latest delay.
 	since, until time.Time
 	cause        string
 }
 
-// note records a delay that ends now, if it is harmful. The format has one verb for its length.
-func (d *delays) note(now time.Time, delay time.Duration, format string) {
+// record registers a delay that ends now, unless it is shorter than harmfulDelay. format describes the cause, with one verb for the
+// duration.
+func (d *delayTracker) record(now time.Time, delay time.Duration, format string) {
 	if delay < harmfulDelay {
 		return
 	}
@@ -46,29 +49,30 @@ func (d *delays) note(now time.Time, delay time.Duration, format string) {
 	d.cause = fmt.Sprintf(format, delay.Round(time.Second))
 }
 
-// notePulse records that the process runs. Short pauses add up if they take more than half of the time.
-func (d *delays) notePulse(now time.Time) {
-	lost := d.notePause(now)
+// recordHeartbeat records that the process is running. Short pauses add up if they take more than half of the time.
+func (d *delayTracker) recordHeartbeat(now time.Time) {
+	lost := d.recordLostTime(now)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ran, d.lost = now, max(0, min(lost, harmfulDelay)-pulse)
+	d.lastHeartbeat, d.lost = now, max(0, min(lost, harmfulDelay)-heartbeatInterval)
 }
 
-// notePause records and returns the time that the process has lost until now.
-func (d *delays) notePause(now time.Time) time.Duration {
+// recordLostTime records and returns the time that the process has lost until now.
+func (d *delayTracker) recordLostTime(now time.Time) time.Duration {
 	d.mu.Lock()
 	lost := d.lost
-	if !d.ran.IsZero() {
-		lost += max(0, now.Sub(d.ran)-pulse)
+	if !d.lastHeartbeat.IsZero() {
+		lost += max(0, now.Sub(d.lastHeartbeat)-heartbeatInterval)
 	}
 	d.mu.Unlock()
-	d.note(now, lost, "it was frozen or short of CPU for %s")
+	d.record(now, lost, "it was frozen or short of CPU for %s")
 	return lost
 }
 
-// behind returns why the server is behind, or "". It looks for a pause itself, because its caller may wake from one before the pulse does.
-func (d *delays) behind(now time.Time) string {
-	d.notePause(now)
+// behind returns why the server is behind, or "". It checks for a pause itself, because after a pause its caller may run before the
+// next heartbeat.
+func (d *delayTracker) behind(now time.Time) string {
+	d.recordLostTime(now)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if now.Before(d.until) {
@@ -82,14 +86,14 @@ func (h *Hub) Behind() string { return h.delays.behind(time.Now()) }
 
 // HandshakeWaited records how long a connection has waited for its handshake to begin.
 func (h *Hub) HandshakeWaited(wait time.Duration) {
-	h.delays.note(time.Now(), wait, "agents waited %s for their turn to connect")
+	h.delays.record(time.Now(), wait, "agents waited %s for their turn to connect")
 }
 
-// watchDelays keeps the pulse until ctx ends, and logs when the server falls behind and when it has recovered.
+// watchDelays records heartbeats until ctx ends, and logs when the server falls behind and when it has recovered.
 func (h *Hub) watchDelays(ctx context.Context) {
-	for before := ""; times.Sleep(ctx, pulse); {
-		runtime.Gosched() // A timer's goroutine runs first, whereas those of sessions wait in line.
-		h.delays.notePulse(time.Now())
+	for before := ""; times.Sleep(ctx, heartbeatInterval); {
+		runtime.Gosched() // Wait in the run queue as sessions do, because a goroutine woken by a timer would skip it.
+		h.delays.recordHeartbeat(time.Now())
 		why := h.Behind()
 		switch {
 		case why != "" && before == "":

@@ -15,28 +15,30 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
 
+// A server whose process was paused declares itself "behind" for a while, so that its agents are not blamed for the silence. Each case
+// lists how late the heartbeats are, and how long the server must then stay behind.
 func TestPausesPutAServerBehind(t *testing.T) {
 	for name, tt := range map[string]struct {
 		pauses    []time.Duration
 		behindFor time.Duration
 	}{
-		"busy":            {slices.Repeat([]time.Duration{pulse / 2}, 100), 0},
+		"busy":            {slices.Repeat([]time.Duration{heartbeatInterval / 2}, 100), 0},
 		"rare hiccups":    {slices.Repeat([]time.Duration{3 * time.Second, 0, 0, 0}, 100), 0},
 		"briefly frozen":  {[]time.Duration{6 * time.Second}, minRecovery},
 		"frozen":          {[]time.Duration{time.Minute}, time.Minute},
 		"frozen for long": {[]time.Duration{time.Hour}, maxRecovery},
 		"throttled":       {slices.Repeat([]time.Duration{2 * time.Second}, 100), maxRecovery},
 	} {
-		var d delays
+		var d delayTracker
 		now := time.Unix(1e9, 0)
 		for _, pause := range tt.pauses {
-			d.notePulse(now)
-			now = now.Add(pulse + pause)
+			d.recordHeartbeat(now)
+			now = now.Add(heartbeatInterval + pause)
 		}
 		thawed := now
-		// The first question comes before the pulse has woken.
-		for ; d.behind(now) != "" && now.Sub(thawed) < time.Hour; now = now.Add(pulse) {
-			d.notePulse(now)
+		// The first call of behind comes before the first heartbeat after the pause.
+		for ; d.behind(now) != "" && now.Sub(thawed) < time.Hour; now = now.Add(heartbeatInterval) {
+			d.recordHeartbeat(now)
 		}
 		if got := now.Sub(thawed); got != tt.behindFor {
 			t.Errorf("%s: behind for %s, want %s", name, got, tt.behindFor)
@@ -47,7 +49,7 @@ func TestPausesPutAServerBehind(t *testing.T) {
 func TestQueuedHandshakesPutAServerBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var h Hub
-		full := &admission{slots: make(chan struct{}), waited: h.HandshakeWaited}
+		full := &handshakeLimiter{semaphore: make(chan struct{}), waited: h.HandshakeWaited}
 		if _, _, err := full.ServerHandshake(nil); err == nil || h.Behind() == "" {
 			t.Errorf("got error %v and behind %q, want both", err, h.Behind())
 		}
@@ -60,7 +62,7 @@ func TestMessageThatWasReadLateShowsNoClone(t *testing.T) {
 		f.hub.HandshakeWaited(time.Minute)
 		old.last.Store(time.Now().UnixNano())
 		rebooted := &session{machine: old.machine, boot: "new", address: "new", out: newOutbox(nil), end: func(error) {}}
-		if f.hub.enter(rebooted, time.Now()) {
+		if f.hub.addSession(rebooted, time.Now()) {
 			t.Error("a machine that came back with another address is taken for a clone")
 		}
 	})
@@ -75,24 +77,24 @@ func TestPortIsTriedAgainAfterAPause(t *testing.T) {
 				time.Sleep(took)
 				return nil, context.DeadlineExceeded
 			}}}
-			if h.reach(t.Context(), "127.0.0.1", []uint32{22}); attempts != want {
+			if h.probeFromServer(t.Context(), "127.0.0.1", []uint32{22}); attempts != want {
 				t.Errorf("%d attempts after a timeout that took %s, want %d", attempts, took, want)
 			}
 		}
 	})
 }
 
-// polled is another member, which has the session of machine m.
-type polled struct {
+// fakeMember is another server, which answers polls after a delay and has the session of machine "m".
+type fakeMember struct {
 	takes  time.Duration
 	behind bool
 }
 
-func (p polled) Conn(context.Context, string) (*grpc.ClientConn, error) {
+func (p fakeMember) Conn(context.Context, string) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///s2", grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUnaryInterceptor(p.answer))
 }
 
-func (p polled) answer(ctx context.Context, _ string, _, reply any, conn *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
+func (p fakeMember) answer(ctx context.Context, _ string, _, reply any, conn *grpc.ClientConn, _ grpc.UnaryInvoker, _ ...grpc.CallOption) error {
 	defer conn.Close()
 	times.Sleep(ctx, p.takes)
 	r := reply.(*memberv1.SessionsResponse)
@@ -102,7 +104,7 @@ func (p polled) answer(ctx context.Context, _ string, _, reply any, conn *grpc.C
 
 func TestSlowMemberKeepsItsAgents(t *testing.T) {
 	type view struct{ connected, complete, behind bool }
-	for member, want := range map[polled]view{
+	for member, want := range map[fakeMember]view{
 		{takes: 3 * time.Second}:  {connected: true, complete: true},
 		{takes: 20 * time.Second}: {connected: true, behind: true},
 		{behind: true}:            {connected: true, behind: true},

@@ -17,7 +17,8 @@ type ServiceSigner interface {
 	IssueService(pki.Service) ([]byte, error)
 }
 
-// CertifyService signs a key for a certificate in the machine's own spec. The state decides its names and its lifetime.
+// CertifyService issues a TLS certificate that the calling machine's spec lists. The names and the lifetime come from the cluster's
+// state, not from the request.
 func (h *Hub) CertifyService(ctx context.Context, req *agentv1.CertifyServiceRequest) (*agentv1.CertifyServiceResponse, error) {
 	if h.cfg.ServiceSigner == nil {
 		return nil, errs.New(errs.Unsupported, "this server certifies no services")

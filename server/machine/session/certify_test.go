@@ -12,15 +12,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// serviceSigner says what it signed.
+// serviceSigner is a fake that returns the names and lifetime instead of a certificate.
 type serviceSigner struct{}
 
 func (serviceSigner) IssueService(s pki.Service) ([]byte, error) {
 	return fmt.Append(nil, s.Hosts, s.TTL), nil
 }
 
+// A machine gets a certificate with its own names, but only for a path in its spec and only while it belongs to its slot.
 func TestCertifyService(t *testing.T) {
-	m := start(t, func(c *Config) { c.ServiceSigner = serviceSigner{} })
+	m := startServer(t, func(c *Config) { c.ServiceSigner = serviceSigner{} })
 	pool := proto.CloneOf(m.log.store.Read().Pool("zk"))
 	pool.Spec.Aliases, pool.Spec.Roles, pool.Spec.Certificates = []string{"q"}, []string{"db"}, []*provisionrv1.ServiceCertificate{{Path: "/tls"}}
 	m.log.put(t, pool)
@@ -38,15 +39,15 @@ func TestCertifyService(t *testing.T) {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 	if _, err := certify("/other", request); !errs.Is(err, errs.Denied) {
-		t.Errorf("a path that is not in the spec: %v", err)
+		t.Errorf("a path that is not in the spec: %v, want Denied", err)
 	}
 	if _, err := certify("/tls", []byte("text")); !errs.Is(err, errs.Invalid) {
-		t.Errorf("a malformed request: %v", err)
+		t.Errorf("a malformed request: %v, want Invalid", err)
 	}
 	slot := proto.CloneOf(m.log.store.Read().Slot("zk-1"))
 	slot.Holder = "m-other"
 	m.log.put(t, slot)
 	if _, err := certify("/tls", request); !errs.Is(err, errs.Conflict) {
-		t.Errorf("after the slot's handover: %v", err)
+		t.Errorf("after the slot's handover: %v, want Conflict", err)
 	}
 }

@@ -33,24 +33,24 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const (
-	clusterID = "c-test"
-	patience  = 10 * time.Second
+	clusterID   = "c-test"
+	waitTimeout = 10 * time.Second
 )
 
-// log is a consensus of one: commands go straight to the real FSM.
-type log struct {
+// fakeRaft implements Consensus by applying commands directly to the real state machine.
+type fakeRaft struct {
 	mu    sync.Mutex
 	store *state.Store
 	fsm   *fsm.FSM
 	index uint64
-	// refuse, where set, fails every command of a report.
+	// refuse, if set, is returned for every ReportMachine command.
 	refuse error
 	syncs  int
 	// facts counts the reports with facts.
 	facts int
 }
 
-func (l *log) Do(_ context.Context, who *provisionrv1.Caller, id string, c *raftlogv1.Command) (*provisionrv1.Version, error) {
+func (l *fakeRaft) Do(_ context.Context, who *provisionrv1.Caller, id string, c *raftlogv1.Command) (*provisionrv1.Version, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.refuse != nil && c.GetReportMachine() != nil {
@@ -74,7 +74,7 @@ func (l *log) Do(_ context.Context, who *provisionrv1.Caller, id string, c *raft
 	return results[0].Version, nil
 }
 
-func (l *log) Sync(_ context.Context, c provisionrv1.Consistency) error {
+func (l *fakeRaft) Sync(_ context.Context, c provisionrv1.Consistency) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if c == provisionrv1.Consistency_CONSISTENCY_LEADER {
@@ -83,13 +83,13 @@ func (l *log) Sync(_ context.Context, c provisionrv1.Consistency) error {
 	return nil
 }
 
-func (l *log) fail(err error) {
+func (l *fakeRaft) failReports(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.refuse = err
 }
 
-func (l *log) must(t testing.TB, commands ...*raftlogv1.Command) {
+func (l *fakeRaft) mustCommit(t testing.TB, commands ...*raftlogv1.Command) {
 	t.Helper()
 	for _, c := range commands {
 		if _, err := l.Do(t.Context(), &provisionrv1.Caller{Name: "test", Kind: "server"}, rand.Text(), c); err != nil {
@@ -110,12 +110,12 @@ func poolObject(name string, spec *provisionrv1.PoolSpec) *provisionrv1.Object {
 
 func named(name string) *provisionrv1.Metadata { return &provisionrv1.Metadata{Name: name} }
 
-// newLog makes a cluster with one member, a network, and a pool zk of three.
-func newLog(t testing.TB) *log {
+// newFakeRaft returns a cluster with one server, a network, and a pool "zk" of size three.
+func newFakeRaft(t testing.TB) *fakeRaft {
 	t.Helper()
 	store := state.New()
-	l := &log{store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
-	l.must(t,
+	l := &fakeRaft{store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
+	l.mustCommit(t,
 		&raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
 			Cluster: &provisionrv1.Cluster{Id: clusterID, Name: "test"},
 			Objects: []*provisionrv1.Object{
@@ -134,11 +134,11 @@ func newLog(t testing.TB) *log {
 	return l
 }
 
-// launch makes the machine of a slot, up to where it may join.
-func (l *log) launch(t testing.TB, pool string, index uint32, keptDisks ...uint32) (id string) {
+// launch creates the machine of a slot and begins its launch, so that its agent may join.
+func (l *fakeRaft) launch(t testing.TB, pool string, index uint32, keptDisks ...uint32) (id string) {
 	t.Helper()
 	id = fmt.Sprintf("m-%s-%d", pool, index)
-	l.must(t,
+	l.mustCommit(t,
 		&raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
 			Id: id, Pool: pool, Index: index, PoolGeneration: l.store.Read().Pool(pool).GetMetadata().GetGeneration(),
 		}}},
@@ -149,10 +149,10 @@ func (l *log) launch(t testing.TB, pool string, index uint32, keptDisks ...uint3
 	return id
 }
 
-func (l *log) phase(t testing.TB, id string, to provisionrv1.Phase) {
+func (l *fakeRaft) setPhase(t testing.TB, id string, to provisionrv1.Phase) {
 	t.Helper()
 	from := l.store.Read().Machine(id).GetStatus().GetPhase()
-	l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{Id: id, From: []provisionrv1.Phase{from}, To: to}}})
+	l.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{Id: id, From: []provisionrv1.Phase{from}, To: to}}})
 }
 
 // authority signs with one key and knows one token for each machine and attempt.
@@ -179,47 +179,48 @@ func (a authority) CheckMachineToken(id string, attempt uint32, shown string) er
 	return nil
 }
 
-// member is a hub on loopback with real TLS.
-type member struct {
+// testServer is a Hub that listens on loopback with real TLS.
+type testServer struct {
 	*Hub
-	log     *log
+	log     *fakeRaft
 	ca      authority
 	address string
-	records *records
+	logs    *logBuffer
 	// stopHub makes Run return, and waits for that.
 	stopHub func()
 }
 
-// records keeps what was logged.
-type records struct {
+// logBuffer keeps what was logged.
+type logBuffer struct {
 	mu   sync.Mutex
 	text string
 }
 
-func (r *records) Write(p []byte) (int, error) {
+func (r *logBuffer) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.text += string(p)
 	return len(p), nil
 }
 
-func (r *records) String() string {
+func (r *logBuffer) String() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.text
 }
 
-func start(t testing.TB, edit func(*Config)) *member {
+// startServer runs a testServer until the test ends. edit, if not nil, modifies the Hub's configuration.
+func startServer(t testing.TB, edit func(*Config)) *testServer {
 	t.Helper()
-	// Certificates that ended long ago were issued by an authority that was older still.
+	// Backdate the CA, so that tests can issue certificates that expired long ago.
 	ca, err := pki.NewAuthority(clusterID, time.Now().Add(-100*24*time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &member{log: newLog(t), ca: authority{ca}, records: &records{}}
+	m := &testServer{log: newFakeRaft(t), ca: authority{ca}, logs: &logBuffer{}}
 	cfg := Config{
 		Member: "s1", Cluster: clusterID, State: m.log.store, Consensus: m.log, Tokens: m.ca, Authority: m.ca, Keys: testKeys{},
-		Logger: slog.New(slog.NewTextHandler(m.records, nil)), PushInterval: time.Millisecond, ReportInterval: time.Millisecond,
+		Logger: slog.New(slog.NewTextHandler(m.logs, nil)), PushInterval: time.Millisecond, ReportInterval: time.Millisecond,
 	}
 	if edit != nil {
 		edit(&cfg)
@@ -263,8 +264,9 @@ func start(t testing.TB, edit func(*Config)) *member {
 	return m
 }
 
-// certificate makes a certificate for an identity; a nil key is made.
-func (m *member) certificate(t testing.TB, id pki.ID, key *ecdsa.PrivateKey, ttl time.Duration) *tls.Certificate {
+// certificate issues a certificate for an identity. It generates a key if key is nil. A negative ttl gives a certificate that expired
+// that long ago.
+func (m *testServer) certificate(t testing.TB, id pki.ID, key *ecdsa.PrivateKey, ttl time.Duration) *tls.Certificate {
 	t.Helper()
 	var err error
 	if key == nil {
@@ -284,12 +286,12 @@ func (m *member) certificate(t testing.TB, id pki.ID, key *ecdsa.PrivateKey, ttl
 }
 
 // dial connects from an address of loopback, with a certificate or none.
-func (m *member) dial(t testing.TB, cert *tls.Certificate, from string) agentv1.AgentServiceClient {
+func (m *testServer) dial(t testing.TB, cert *tls.Certificate, from string) agentv1.AgentServiceClient {
 	t.Helper()
 	return agentv1.NewAgentServiceClient(m.connection(t, cert, from))
 }
 
-func (m *member) connection(t testing.TB, cert *tls.Certificate, from string) *grpc.ClientConn {
+func (m *testServer) connection(t testing.TB, cert *tls.Certificate, from string) *grpc.ClientConn {
 	t.Helper()
 	client := pki.ClientConfig{Roots: m.ca.roots, Cluster: clusterID, Protocols: []string{"h2"}}
 	if cert != nil {
@@ -312,8 +314,8 @@ func (m *member) connection(t testing.TB, cert *tls.Certificate, from string) *g
 	return conn
 }
 
-// agent is a machine's side of a session.
-type agent struct {
+// fakeAgent is a machine's side of a session.
+type fakeAgent struct {
 	t    testing.TB
 	id   string
 	key  *ecdsa.PrivateKey
@@ -328,13 +330,13 @@ type agent struct {
 }
 
 // join joins a machine with a new key.
-func (m *member) join(t testing.TB, id string) *agent {
+func (m *testServer) join(t testing.TB, id string) *fakeAgent {
 	t.Helper()
 	key, err := pki.NewKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &agent{t: t, id: id, key: key}
+	a := &fakeAgent{t: t, id: id, key: key}
 	resp, err := m.joinWith(t, id, token(id, 1), key)
 	if err != nil {
 		t.Fatal(err)
@@ -345,7 +347,7 @@ func (m *member) join(t testing.TB, id string) *agent {
 	return a
 }
 
-func (m *member) joinWith(t testing.TB, id, shown string, key *ecdsa.PrivateKey) (*agentv1.JoinResponse, error) {
+func (m *testServer) joinWith(t testing.TB, id, shown string, key *ecdsa.PrivateKey) (*agentv1.JoinResponse, error) {
 	t.Helper()
 	csr, err := pki.NewCSR(key)
 	if err != nil {
@@ -356,7 +358,7 @@ func (m *member) joinWith(t testing.TB, id, shown string, key *ecdsa.PrivateKey)
 }
 
 // connect opens a session and reads the welcome.
-func (a *agent) connect(m *member, from, boot string, have ...[]byte) (*agentv1.Welcome, error) {
+func (a *fakeAgent) connect(m *testServer, from, boot string, have ...[]byte) (*agentv1.Welcome, error) {
 	a.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	a.t.Cleanup(cancel)
@@ -365,7 +367,7 @@ func (a *agent) connect(m *member, from, boot string, have ...[]byte) (*agentv1.
 		return nil, errs.FromRPC(err)
 	}
 	a.stream = stream
-	a.say(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: &agentv1.Hello{
+	a.send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: &agentv1.Hello{
 		AgentVersion: "1.0", BootId: boot, Have: have, Program: a.program, TakesTurns: a.takesTurns, Level: a.level, Receipt: a.receipt,
 	}}})
 	first, err := stream.Recv()
@@ -375,21 +377,21 @@ func (a *agent) connect(m *member, from, boot string, have ...[]byte) (*agentv1.
 	return first.GetWelcome(), nil
 }
 
-func (a *agent) mustConnect(m *member) {
+func (a *fakeAgent) mustConnect(m *testServer) {
 	a.t.Helper()
 	if w, err := a.connect(m, "127.0.0.1", "boot-1"); err != nil || w == nil {
 		a.t.Fatalf("welcome %v, error %v", w, err)
 	}
 }
 
-func (a *agent) say(m *agentv1.AgentMessage) {
+func (a *fakeAgent) send(m *agentv1.AgentMessage) {
 	a.t.Helper()
-	// Where sending fails, receiving tells why.
+	// If sending fails, the next Recv returns the reason.
 	_ = a.stream.Send(m)
 }
 
-// hear returns the next message that is of a wanted kind.
-func (a *agent) hear(want func(*agentv1.ServerMessage) bool) *agentv1.ServerMessage {
+// receive returns the next message that is of a wanted kind.
+func (a *fakeAgent) receive(want func(*agentv1.ServerMessage) bool) *agentv1.ServerMessage {
 	a.t.Helper()
 	for {
 		m, err := a.stream.Recv()
@@ -405,13 +407,13 @@ func (a *agent) hear(want func(*agentv1.ServerMessage) bool) *agentv1.ServerMess
 	}
 }
 
-func (a *agent) hearDesired() *agentv1.Desired {
+func (a *fakeAgent) receiveDesired() *agentv1.Desired {
 	a.t.Helper()
-	return a.hear(func(m *agentv1.ServerMessage) bool { return m.GetDesired() != nil }).GetDesired()
+	return a.receive(func(m *agentv1.ServerMessage) bool { return m.GetDesired() != nil }).GetDesired()
 }
 
-// end reads until the session ends and returns why.
-func (a *agent) end() error {
+// waitForEnd reads until the session ends and returns why.
+func (a *fakeAgent) waitForEnd() error {
 	for {
 		if _, err := a.stream.Recv(); err != nil {
 			return errs.FromRPC(err)
@@ -420,12 +422,12 @@ func (a *agent) end() error {
 }
 
 // eventually waits for a condition of the state, which is looked at after each change.
-func (m *member) eventually(t testing.TB, what string, holds func(*state.Snapshot) bool) {
+func (m *testServer) eventually(t testing.TB, what string, condition func(*state.Snapshot) bool) {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(waitTimeout)
 	for {
 		changed := m.log.store.Watch()
-		if holds(m.log.store.Read()) {
+		if condition(m.log.store.Read()) {
 			return
 		}
 		select {
@@ -436,7 +438,7 @@ func (m *member) eventually(t testing.TB, what string, holds func(*state.Snapsho
 	}
 }
 
-func reasons(s *state.Snapshot) []string {
+func eventReasons(s *state.Snapshot) []string {
 	var out []string
 	for e := range s.Events(0) {
 		out = append(out, e.GetReason())

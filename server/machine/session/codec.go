@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// shareFrom is the size in bytes from which sharing a body is cheaper than copying it.
-const shareFrom = 4 << 10
+// minSharedBytes is the size in bytes from which sharing a body is cheaper than copying it.
+const minSharedBytes = 4 << 10
 
 // sharingCodec encodes like gRPC's codec, but refers to the immutable bodies that many agents get. gRPC would copy them for each agent.
 //
@@ -28,14 +28,14 @@ func newSharingCodec() sharingCodec { return sharingCodec{encoding.GetCodecV2(gr
 // Marshal implements [encoding.CodecV2].
 func (c sharingCodec) Marshal(v any) (mem.BufferSlice, error) {
 	m, _ := v.(*agentv1.ServerMessage)
-	if component := m.GetComponent(); len(component.GetBody()) >= shareFrom {
+	if component := m.GetComponent(); len(component.GetBody()) >= minSharedBytes {
 		rest := state.ShallowCopy(component)
 		rest.Body = nil
 		encoded, err := encodeWith(rest, encodeField(rest, "body", mem.SliceBuffer(component.Body)))
 		return encodeField(m, "component", encoded...), err
 	}
 	pools := m.GetUpdate().GetMembers()
-	if !slices.ContainsFunc(pools, func(pool *agentv1.MemberUpdate) bool { return len(pool.Changes) >= shareFrom }) {
+	if !slices.ContainsFunc(pools, func(pool *agentv1.MemberUpdate) bool { return len(pool.Changes) >= minSharedBytes }) {
 		return c.CodecV2.Marshal(v)
 	}
 	update := state.ShallowCopy(m.GetUpdate())

@@ -14,10 +14,10 @@ import (
 )
 
 func TestLargeBodyArrivesWithoutBeingCopied(t *testing.T) {
-	server := start(t, nil)
+	server := startServer(t, nil)
 	a := server.join(t, server.log.launch(t, "zk", 1))
 	a.mustConnect(server)
-	body := bytes.Repeat([]byte("0123456789"), shareFrom)
+	body := bytes.Repeat([]byte("0123456789"), minSharedBytes)
 	members := []*agentv1.MemberUpdate{{Pool: "db", Digest: 1, Changes: body}, {Pool: "web", Digest: 2}}
 	for name, m := range map[string]*agentv1.ServerMessage{
 		"component": {Kind: &agentv1.ServerMessage_Component{Component: &agentv1.Component{Hash: []byte("hash"), Body: body}}},
@@ -30,7 +30,7 @@ func TestLargeBodyArrivesWithoutBeingCopied(t *testing.T) {
 		}
 		want := proto.Clone(m)
 		server.find(a.id).out.add(m)
-		a.hear(func(got *agentv1.ServerMessage) bool { return proto.Equal(got, want) })
+		a.receive(func(got *agentv1.ServerMessage) bool { return proto.Equal(got, want) })
 	}
 }
 

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// confirmPort is where an agent greets with its machine's id.
+	// confirmPort is the port on which an agent sends its machine's ID to anyone who connects.
 	confirmPort = port.Greeting
 	// reachTimeout bounds one attempt to reach a port, greeting included.
 	reachTimeout = 3 * time.Second
@@ -34,12 +34,12 @@ const (
 	maxPeers = 3
 	// maxGreeting bounds the greeting that is read, in bytes.
 	maxGreeting = 255
-	// maxConfirms bounds the confirmations in progress on this member.
+	// maxConfirms bounds the confirmations in progress on this server.
 	maxConfirms = 128
 )
 
-// Confirm probes ports of the calling machine from this member, and then from some peers if that fails. An unreachable port is not an
-// error: the response lists each attempt.
+// Confirm lets an agent check that its machine can be reached from outside. It probes the requested ports from this server, and then
+// from some peers if that fails. An unreachable port is not an error: the response lists each attempt.
 func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv1.ConfirmResponse, error) {
 	m, err := h.authenticate(ctx, "confirm")
 	if err != nil {
@@ -47,7 +47,7 @@ func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv
 	}
 	ports := slices.Compact(slices.Sorted(slices.Values(req.GetPorts())))
 	snapshot := h.cfg.State.Read()
-	allowed := confirmable(snapshot, m.GetSpec().GetPool())
+	allowed := confirmablePorts(snapshot, m.GetSpec().GetPool())
 	for _, port := range ports {
 		if !slices.Contains(allowed, port) {
 			return nil, errs.New(errs.Denied, "port %d cannot be confirmed: the allowed ports are %v", port, allowed)
@@ -62,21 +62,22 @@ func (h *Hub) Confirm(ctx context.Context, req *agentv1.ConfirmRequest) (*agentv
 	if address == "" {
 		return nil, errs.New(errs.Conflict, "the address of %s is not known", m.GetSpec().GetSlot())
 	}
-	resp := &agentv1.ConfirmResponse{Reached: h.reach(ctx, address, ports)}
+	resp := &agentv1.ConfirmResponse{Reached: h.probeFromServer(ctx, address, ports)}
 	var missed []uint32
 	for _, r := range resp.Reached {
-		if !greeted(r, m.GetMetadata().GetName()) {
+		if !hasExpectedGreeting(r, m.GetMetadata().GetName()) {
 			missed = append(missed, r.GetPort())
 		}
 	}
 	if len(missed) > 0 {
-		resp.Reached = append(resp.Reached, h.probe(ctx, snapshot, m, &agentv1.Probe{Address: address, Ports: missed})...)
+		resp.Reached = append(resp.Reached, h.probeFromPeers(ctx, snapshot, m, &agentv1.Probe{Address: address, Ports: missed})...)
 	}
 	return resp, nil
 }
 
-// confirmable returns the ports that a pool's machines may have probed: the agent's, and sshd's in any generation that they may be at.
-func confirmable(s *state.Snapshot, pool string) []uint32 {
+// confirmablePorts returns the ports that a pool's machines may ask to have probed: the agent's port, and sshd's port in any stored
+// generation.
+func confirmablePorts(s *state.Snapshot, pool string) []uint32 {
 	ports := []uint32{confirmPort, port.SSH, uint32(firewall.SSHPort(s.Pool(pool).GetSpec()))}
 	for r := range s.Revisions(pool) {
 		ports = append(ports, uint32(firewall.SSHPort(r.GetSpec())))
@@ -85,24 +86,24 @@ func confirmable(s *state.Snapshot, pool string) []uint32 {
 	return slices.Compact(ports)
 }
 
-// greeted reports whether the expected service answered a probe.
-func greeted(r *agentv1.Reach, machineID string) bool {
+// hasExpectedGreeting reports whether the expected service answered a probe.
+func hasExpectedGreeting(r *agentv1.Reach, machineID string) bool {
 	if r.GetPort() == confirmPort {
 		return r.GetGreeting() == machineID
 	}
 	return strings.HasPrefix(r.GetGreeting(), "SSH-")
 }
 
-// reach probes all ports concurrently from this member.
-func (h *Hub) reach(ctx context.Context, address string, ports []uint32) []*agentv1.Reach {
+// probeFromServer probes all ports concurrently from this server.
+func (h *Hub) probeFromServer(ctx context.Context, address string, ports []uint32) []*agentv1.Reach {
 	reached := make([]*agentv1.Reach, len(ports))
 	var all sync.WaitGroup
 	for i, port := range ports {
 		all.Go(func() {
 			began := time.Now()
 			reached[i] = h.reachPort(ctx, address, port)
-			// An attempt that ends well after its timeout was held up by this server, which may have missed the answer.
-			if reached[i].GetError() != "" && time.Since(began) > reachTimeout+pulse {
+			// If the attempt ended well after its timeout, this server was stalled and may have missed the answer, so retry.
+			if reached[i].GetError() != "" && time.Since(began) > reachTimeout+heartbeatInterval {
 				reached[i] = h.reachPort(ctx, address, port)
 			}
 		})
@@ -126,14 +127,14 @@ func (h *Hub) reachPort(ctx context.Context, address string, port uint32) *agent
 	}
 	// Ending ctx ends the read.
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })()
-	if r.Greeting, err = greeting(conn); err != nil {
+	if r.Greeting, err = readGreeting(conn); err != nil {
 		r.Error = text.Head("no greeting: "+err.Error(), maxText)
 	}
 	return r
 }
 
-// greeting reads the first line, up to maxGreeting bytes.
-func greeting(from io.Reader) (string, error) {
+// readGreeting reads the first line, up to maxGreeting bytes.
+func readGreeting(from io.Reader) (string, error) {
 	line, err := bufio.NewReaderSize(io.LimitReader(from, maxGreeting), maxGreeting+1).ReadString('\n')
 	line = text.Head(strings.TrimRight(line, "\r\n"), maxGreeting)
 	if line != "" {
@@ -142,8 +143,8 @@ func greeting(from io.Reader) (string, error) {
 	return "", cmp.Or(err, errors.New("an empty line"))
 }
 
-// probe asks the machine's peers to probe it concurrently, and returns their attempts.
-func (h *Hub) probe(ctx context.Context, snapshot *state.Snapshot, m *provisionrv1.Machine, probe *agentv1.Probe) []*agentv1.Reach {
+// probeFromPeers asks the machine's peers to probe it concurrently, and returns their attempts.
+func (h *Hub) probeFromPeers(ctx context.Context, snapshot *state.Snapshot, m *provisionrv1.Machine, probe *agentv1.Probe) []*agentv1.Reach {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	peers := peersOf(snapshot, m, h.cfg.Peers().IsConnected)

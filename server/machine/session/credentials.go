@@ -29,11 +29,11 @@ const (
 
 // authenticate authenticates and rate-limits a call, and returns the calling machine.
 func (h *Hub) authenticate(ctx context.Context, call string) (*provisionrv1.Machine, error) {
-	return h.authenticateWithin(ctx, call, h.callLimit)
+	return h.authenticateWithLimit(ctx, call, h.callLimit)
 }
 
-// authenticateWithin is authenticate for calls that have another rate limit.
-func (h *Hub) authenticateWithin(ctx context.Context, call string, limit *rateLimit) (*provisionrv1.Machine, error) {
+// authenticateWithLimit is authenticate for calls that have another rate limit.
+func (h *Hub) authenticateWithLimit(ctx context.Context, call string, limit *rateLimit) (*provisionrv1.Machine, error) {
 	id, cert, err := h.identify(ctx)
 	if err != nil {
 		return nil, err
@@ -49,7 +49,7 @@ func (h *Hub) authenticateWithin(ctx context.Context, call string, limit *rateLi
 		h.logRefusal(ctx, call, id, err)
 		return nil, err
 	}
-	h.keepDuring(ctx, id)
+	h.pinDuringCall(ctx, id)
 	return m, nil
 }
 
@@ -68,7 +68,7 @@ func (h *Hub) Secrets(ctx context.Context, req *agentv1.SecretsRequest) (*agentv
 	id := m.GetMetadata().GetName()
 	values, err := h.secrets(h.cfg.State.Read(), id, req.GetSecrets())
 	if errs.Is(err, errs.Denied) || errs.Is(err, errs.Conflict) {
-		// This member may lag behind the one that sent the desired state.
+		// This server may lag behind the one that sent the desired state.
 		syncCtx, cancel := context.WithTimeout(ctx, commitTimeout)
 		defer cancel()
 		if h.cfg.Consensus.Sync(syncCtx, provisionrv1.Consistency_CONSISTENCY_LEADER) == nil {
@@ -82,6 +82,7 @@ func (h *Hub) Secrets(ctx context.Context, req *agentv1.SecretsRequest) (*agentv
 	return &agentv1.SecretsResponse{Values: values}, nil
 }
 
+// secrets decrypts the requested secrets, after checking that the machine may read each of these revisions.
 func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.SecretRef) ([][]byte, error) {
 	compiled, err := h.compiler.Compile(s, machineID)
 	if err != nil {
@@ -106,7 +107,7 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 			return nil, errs.New(errs.NotFound, "the secret %q is not set", name).WithHint("set it with `provisionr secret set %s`", name)
 		}
 		record := s.SecretAt(stored, ref.GetRevision())
-		if record == nil || ref.GetRevision() != revision && !poolUses(s, s.Machine(machineID).GetSpec().GetPool(), ref) {
+		if record == nil || ref.GetRevision() != revision && !poolUsesRevision(s, s.Machine(machineID).GetSpec().GetPool(), ref) {
 			return nil, errs.New(errs.Conflict, "the secret %q has revision %d now, not %d", name, revision, ref.GetRevision())
 		}
 		if record.GetRestore() != ref.GetRestore() {
@@ -127,7 +128,8 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 	return values, nil
 }
 
-// derivedPassword returns the repository whose password a machine knows by the name of a secret, or nil for an ordinary secret.
+// derivedPassword returns the backup repository whose password the machine requests under this secret name, or nil for an ordinary
+// secret. Such a password is not stored, but derived from the secret of the cluster's default repository.
 func derivedPassword(s *state.Snapshot, machineID, secret string) *repository.Derived {
 	for _, r := range repository.Readable(s, s.PoolOf(s.Machine(machineID))) {
 		if r.SecretName() == secret {
@@ -137,8 +139,9 @@ func derivedPassword(s *state.Snapshot, machineID, secret string) *repository.De
 	return nil
 }
 
-// poolUses reports whether any kept generation of a pool has a value. A machine needs those of others to preview a rollout or an undo.
-func poolUses(s *state.Snapshot, pool string, ref *agentv1.SecretRef) bool {
+// poolUsesRevision reports whether any stored generation of a pool uses this revision of a secret. A machine needs the secrets of other
+// generations to preview a rollout or an undo.
+func poolUsesRevision(s *state.Snapshot, pool string, ref *agentv1.SecretRef) bool {
 	for r := range s.Revisions(pool) {
 		if s.SecretRevision(r, ref.GetName()) == ref.GetRevision() {
 			return true

@@ -21,7 +21,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// ports are what is found on machines' ports: "" never answers, a port that is not there refuses.
+// ports is a fake network. It maps each open host:port to the greeting that it sends before it closes. Other ports refuse connections.
 type ports map[string]string
 
 func (p ports) dial(_ context.Context, _, address string) (net.Conn, error) {
@@ -37,16 +37,17 @@ func (p ports) dial(_ context.Context, _, address string) (net.Conn, error) {
 	return here, nil
 }
 
-func said(reached []*agentv1.Reach) (out []string) {
+func formatProbes(reached []*agentv1.Reach) (out []string) {
 	for _, r := range reached {
 		out = append(out, fmt.Sprintf("%s %d %q %s", r.GetObserver(), r.GetPort(), r.GetGreeting(), r.GetError()))
 	}
 	return out
 }
 
+// Confirm probes the allowed ports of a machine from the server, and falls back to the machine's peers.
 func TestConfirm(t *testing.T) {
 	listening := ports{}
-	m := start(t, func(c *Config) { c.Dial = listening.dial })
+	m := startServer(t, func(c *Config) { c.Dial = listening.dial })
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	client := m.dial(t, a.cert, "127.0.0.1")
 	address := m.log.store.Read().Machine(a.id).GetStatus().GetAddress()
@@ -56,35 +57,35 @@ func TestConfirm(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return said(resp.GetReached())
+		return formatProbes(resp.GetReached())
 	}
 	listening[address+":22"], listening[address+":7446"] = "SSH-2.0-OpenSSH\r\nmore", a.id+"\n"
 	if got, want := confirm(7446, 22, 22), []string{`s1 22 "SSH-2.0-OpenSSH" `, `s1 7446 "` + a.id + `" `}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	if _, err := client.Confirm(t.Context(), &agentv1.ConfirmRequest{Ports: []uint32{80}}); !errs.Is(errs.FromRPC(err), errs.Denied) {
-		t.Errorf("another port: %v", err)
+		t.Errorf("another port: %v, want Denied", err)
 	}
 
-	// The server does not reach it, and there is nobody else.
+	// The server's probes fail, and no peer is connected.
 	delete(listening, address+":22")
 	listening[address+":7446"] = "another machine\n"
 	if got, want := confirm(22, 7446), []string{`s1 22 "" connection refused`, `s1 7446 "another machine" `}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 
-	// Peers try for it.
+	// Connected peers probe the port too. Results for other ports, and the observer that a peer claims to be, are ignored.
 	peer, late := m.join(t, m.log.launch(t, "zk", 2)), m.join(t, m.log.launch(t, "zk", 3))
 	peer.mustConnect(m)
 	late.mustConnect(m)
 	go func() {
-		ask := peer.hear(isAsk).GetAsk()
+		ask := peer.receive(isAsk).GetAsk()
 		var reached []*agentv1.Reach
 		for _, port := range append(ask.GetProbe().GetPorts(), 80) {
 			reached = append(reached, &agentv1.Reach{Port: port, Greeting: "SSH-2.0 of " + ask.GetProbe().GetAddress(), Observer: "somebody else"})
 		}
-		peer.say(answer(&agentv1.Answer{Id: ask.GetId(), Kind: &agentv1.Answer_Reached{Reached: &agentv1.ReachList{Reached: reached}}}))
-		late.say(answer(&agentv1.Answer{Id: late.hear(isAsk).GetAsk().GetId(), Error: "probes are off"}))
+		peer.send(answer(&agentv1.Answer{Id: ask.GetId(), Kind: &agentv1.Answer_Reached{Reached: &agentv1.ReachList{Reached: reached}}}))
+		late.send(answer(&agentv1.Answer{Id: late.receive(isAsk).GetAsk().GetId(), Error: "probes are off"}))
 	}()
 	if got, want := confirm(22), []string{
 		`s1 22 "" connection refused`, `zk-2 22 "SSH-2.0 of ` + address + `" `, `zk-3 22 "" the peer could not be asked: zk-3: probes are off`,
@@ -93,9 +94,9 @@ func TestConfirm(t *testing.T) {
 	}
 }
 
-func TestConfirmIsPaced(t *testing.T) {
+func TestConcurrentConfirmsAreLimited(t *testing.T) {
 	entered, leave := make(chan struct{}, perMachine), make(chan struct{})
-	m := start(t, func(c *Config) {
+	m := startServer(t, func(c *Config) {
 		c.Dial = func(context.Context, string, string) (net.Conn, error) {
 			entered <- struct{}{}
 			<-leave
@@ -114,7 +115,7 @@ func TestConfirmIsPaced(t *testing.T) {
 		<-entered
 	}
 	if err := confirm(); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("one too many: %v", err)
+		t.Errorf("one too many: %v, want Exhausted", err)
 	}
 	close(leave)
 	for range perMachine {
@@ -131,18 +132,18 @@ func TestGreeting(t *testing.T) {
 	for text, want := range map[string]string{
 		"m-1\n": "m-1", "SSH-2.0\r\nx": "SSH-2.0", "no end": "no end", strings.Repeat("x", 999): strings.Repeat("x", maxGreeting),
 	} {
-		if got, err := greeting(strings.NewReader(text)); err != nil || got != want {
+		if got, err := readGreeting(strings.NewReader(text)); err != nil || got != want {
 			t.Errorf("greeting of %q: %q, %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"", "\n", "\r\n"} {
-		if got, err := greeting(strings.NewReader(text)); err == nil {
-			t.Errorf("greeting of %q: %q", text, got)
+		if got, err := readGreeting(strings.NewReader(text)); err == nil {
+			t.Errorf("greeting of %q: %q, want an error", text, got)
 		}
 	}
 }
 
-// openSecrets says which revision it opened.
+// openSecrets is a fake whose plaintext names the secret and its revision.
 type openSecrets struct{}
 
 func (openSecrets) OpenSecret(s *provisionrv1.Secret) ([]byte, error) {
@@ -155,15 +156,16 @@ func putSecret(name string, revision uint64) *raftlogv1.Command {
 	}}}
 }
 
+// A machine can read only the secrets that its pool refers to, at the revisions of the pool's generations. No value is logged.
 func TestSecrets(t *testing.T) {
-	m := raised(t, func(c *Config) { c.Secrets = openSecrets{} })
+	m := startAtNewestLevel(t, func(c *Config) { c.Secrets = openSecrets{} })
 	template := `{{ secret "tls" }}`
-	m.log.must(t, putSecret("db", 1), putSecret("db", 2), putSecret("tls", 1), putSecret("other", 1), apply(poolObject("app", &provisionrv1.PoolSpec{
+	m.log.mustCommit(t, putSecret("db", 1), putSecret("db", 2), putSecret("tls", 1), putSecret("other", 1), apply(poolObject("app", &provisionrv1.PoolSpec{
 		Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 		Files: []*provisionrv1.File{{Path: "/etc/db", Secret: "db"}, {Path: "/etc/tls", Template: &template}, {Path: "/etc/unset", Secret: "unset"}},
 	})))
 	a, stranger := m.join(t, m.log.launch(t, "app", 1)), m.join(t, m.log.launch(t, "zk", 1))
-	ask := func(by *agent, refs ...*agentv1.SecretRef) ([]string, error) {
+	ask := func(by *fakeAgent, refs ...*agentv1.SecretRef) ([]string, error) {
 		resp, err := m.dial(t, by.cert, "127.0.0.1").Secrets(t.Context(), &agentv1.SecretsRequest{Secrets: refs})
 		var values []string
 		for _, v := range resp.GetValues() {
@@ -176,10 +178,10 @@ func TestSecrets(t *testing.T) {
 	}
 	got, err := ask(a, ref("tls", 1), ref("db", 2))
 	if want := []string{"value 1 of tls", "value 2 of db"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("%q, error %v", got, err)
+		t.Errorf("%q, error %v, want %q", got, err, want)
 	}
 	for what, tt := range map[string]struct {
-		by   *agent
+		by   *fakeAgent
 		ref  *agentv1.SecretRef
 		kind errs.Kind
 	}{
@@ -191,30 +193,30 @@ func TestSecrets(t *testing.T) {
 		"of another pool": {stranger, ref("db", 2), errs.Denied},
 	} {
 		if got, err := ask(tt.by, tt.ref); !errs.Is(err, tt.kind) {
-			t.Errorf("%s: %q, error %v", what, got, err)
+			t.Errorf("%s: %q, error %v, want %s", what, got, err, tt.kind)
 		}
 	}
-	m.log.must(t, putSecret("db", 3))
+	m.log.mustCommit(t, putSecret("db", 3))
 	got, err = ask(a, ref("db", 2), ref("db", 3))
 	if want := []string{"value 2 of db", "value 3 of db"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q and the error %v, want the values of both generations", got, err)
 	}
 	if _, err := ask(a, make([]*agentv1.SecretRef, maxSecrets+1)...); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("too many: %v", err)
+		t.Errorf("too many: %v, want Exhausted", err)
 	}
-	if _, err := ask(&agent{}, ref("db", 2)); !errs.Is(err, errs.Unauthenticated) {
-		t.Errorf("without a certificate: %v", err)
+	if _, err := ask(&fakeAgent{}, ref("db", 2)); !errs.Is(err, errs.Unauthenticated) {
+		t.Errorf("without a certificate: %v, want Unauthenticated", err)
 	}
-	m.log.phase(t, a.id, provisionrv1.Phase_PHASE_TERMINATING)
+	m.log.setPhase(t, a.id, provisionrv1.Phase_PHASE_TERMINATING)
 	if _, err := ask(a, ref("db", 2)); !errs.Is(err, errs.Denied) {
-		t.Errorf("of a machine that is being deleted: %v", err)
+		t.Errorf("of a machine that is being deleted: %v, want Denied", err)
 	}
-	if strings.Contains(m.records.String(), "value") {
+	if strings.Contains(m.logs.String(), "value") {
 		t.Error("a value is in the log")
 	}
 }
 
-// hostSigner says what it signed.
+// hostSigner is a fake that returns its arguments instead of a certificate.
 type hostSigner struct{}
 
 func (hostSigner) SignHost(key []byte, principals []string, ttl time.Duration) ([]byte, error) {
@@ -225,7 +227,7 @@ func (hostSigner) SignHost(key []byte, principals []string, ttl time.Duration) (
 }
 
 func TestCertifyHost(t *testing.T) {
-	m := start(t, func(c *Config) { c.HostSigner = hostSigner{} })
+	m := startServer(t, func(c *Config) { c.HostSigner = hostSigner{} })
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	client := m.dial(t, a.cert, "127.0.0.1")
 	resp, err := client.CertifyHost(t.Context(), &agentv1.CertifyHostRequest{PublicKeys: []string{"ssh-a", "ssh-b"}})
@@ -237,20 +239,21 @@ func TestCertifyHost(t *testing.T) {
 		t.Errorf("%q, want %q", resp.GetCertificates(), want)
 	}
 	if in := time.Until(resp.GetRenewAt().AsTime()); in < 14*24*time.Hour || in > 15*24*time.Hour {
-		t.Errorf("renewed in %s", in)
+		t.Errorf("renewed in %s, want 15 days", in)
 	}
 	for what, keys := range map[string][]string{
 		"no key": {"-----BEGIN OPENSSH PRIVATE KEY-----"}, "a long one": {"ssh-" + strings.Repeat("x", maxKey)}, "too many": make([]string, maxHostKeys+1),
 	} {
 		if _, err := client.CertifyHost(t.Context(), &agentv1.CertifyHostRequest{PublicKeys: keys}); !errs.Is(errs.FromRPC(err), errs.Invalid) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v, want Invalid", what, err)
 		}
 	}
 }
 
-// TestPrincipals: a machine whose slot has another holder is certified for its addresses alone, and its calls have a pace.
+// A replacement's host certificate has the slot's names, while a machine that has left its slot gets only its addresses. The calls are
+// rate-limited.
 func TestPrincipals(t *testing.T) {
-	m := start(t, func(c *Config) { c.HostSigner = hostSigner{} })
+	m := startServer(t, func(c *Config) { c.HostSigner = hostSigner{} })
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	client := m.dial(t, a.cert, "127.0.0.1")
 	certify := func() (string, error) {
@@ -280,7 +283,7 @@ func TestPrincipals(t *testing.T) {
 		}
 	}
 	if !errs.Is(err, errs.Exhausted) {
-		t.Errorf("after %d calls: %v", callBurst+2, err)
+		t.Errorf("after %d calls: %v, want Exhausted", callBurst+2, err)
 	}
 }
 
@@ -303,7 +306,7 @@ func (p programs) Helpers() map[string][]byte {
 
 func TestFetch(t *testing.T) {
 	content := bytes.Repeat([]byte("program "), 50_000)
-	m := start(t, func(c *Config) { c.Programs = programs{content, {}} })
+	m := startServer(t, func(c *Config) { c.Programs = programs{content, {}} })
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	client := m.dial(t, a.cert, "127.0.0.1")
 	fetch := func(hash [32]byte, offset uint64) (got []byte, size uint64, err error) {
@@ -332,10 +335,10 @@ func TestFetch(t *testing.T) {
 		t.Errorf("an empty one: %d bytes of %d, error %v", len(got), size, err)
 	}
 	if _, _, err := fetch(hash, uint64(len(content))+1); !errs.Is(err, errs.Invalid) {
-		t.Errorf("beyond the end: %v", err)
+		t.Errorf("beyond the end: %v, want Invalid", err)
 	}
 	if _, _, err := fetch([32]byte{}, 0); !errs.Is(err, errs.NotFound) {
-		t.Errorf("unknown: %v", err)
+		t.Errorf("unknown: %v, want NotFound", err)
 	}
 	c, err := m.compiler.Compile(m.log.store.Read(), a.id)
 	if err != nil {
@@ -348,9 +351,9 @@ func TestFetch(t *testing.T) {
 	}
 }
 
-// TestUnsupportedCalls: a member without the means says so.
+// A server that is configured without secrets, a host signer or programs refuses the calls for them as unsupported.
 func TestUnsupportedCalls(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	client := m.dial(t, a.cert, "127.0.0.1")
 	_, secrets := client.Secrets(t.Context(), &agentv1.SecretsRequest{})
@@ -362,13 +365,13 @@ func TestUnsupportedCalls(t *testing.T) {
 	_, fetch := stream.Recv()
 	for what, err := range map[string]error{"secrets": secrets, "certify": certify, "fetch": fetch} {
 		if !errs.Is(errs.FromRPC(err), errs.Unsupported) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v, want Unsupported", what, err)
 		}
 	}
 }
 
 // put writes a row without a command.
-func (l *log) put(t testing.TB, row any) {
+func (l *fakeRaft) put(t testing.TB, row any) {
 	tx := l.store.Begin()
 	tx.Put(row)
 	if err := tx.Commit(); err != nil {

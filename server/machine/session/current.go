@@ -17,12 +17,12 @@ const (
 	cutOffAfter = 20 * time.Second
 )
 
-// keepCurrent protects agents from a server that is behind, until ctx ends.
+// keepCurrent protects agents from a server whose state lags behind the leader's, until ctx ends.
 //
-// A session gets its first desired state only after this server has caught up with the moment at which the session began. Another
-// server may have sent a newer state, and the machine would go back to the old one.
+// A session gets its first desired state only after this server has applied everything that was committed before the session began.
+// Otherwise it could roll back a newer state that another server has sent.
 //
-// A server that cannot catch up ends its sessions. The leader cannot see them, and would replace the machines as silent.
+// A server that cannot catch up ends its sessions, because the leader cannot see them and would replace the machines as unreachable.
 func (h *Hub) keepCurrent(ctx context.Context) {
 	tick := time.NewTicker(syncInterval)
 	defer tick.Stop()
@@ -41,7 +41,7 @@ func (h *Hub) keepCurrent(ctx context.Context) {
 		}
 		wake(h.cutOff)
 		if time.Since(lastGood) >= cutOffAfter {
-			h.delays.note(time.Now(), time.Since(lastGood), "it sent its agents away after it had not kept up with a leader for %s")
+			h.delays.record(time.Now(), time.Since(lastGood), "it sent its agents away after it had not kept up with a leader for %s")
 			lastGood = time.Now()
 			sessions := h.all()
 			h.cfg.Logger.Warn("this server cannot keep up with a leader; its agents will try the other servers", "agents", len(sessions))

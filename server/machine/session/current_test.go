@@ -13,9 +13,9 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// follower is a log whose server may be unable to reach the leader.
+// follower is a fakeRaft whose server can reach the leader only while connected is set.
 type follower struct {
-	*log
+	*fakeRaft
 	hub       *Hub
 	connected atomic.Bool
 	// inTransit, if set, runs once between the proposal of a command and its commit. An error loses the command.
@@ -29,7 +29,7 @@ func (f *follower) Do(ctx context.Context, caller *provisionrv1.Caller, id strin
 			return nil, err
 		}
 	}
-	return f.log.Do(ctx, caller, id, c)
+	return f.fakeRaft.Do(ctx, caller, id, c)
 }
 
 func (f *follower) Sync(context.Context, provisionrv1.Consistency) error {
@@ -41,7 +41,7 @@ func (f *follower) Sync(context.Context, provisionrv1.Consistency) error {
 
 // sessionAtFollower runs a hub with one session. The context ends with the session.
 func sessionAtFollower(t *testing.T) (*follower, *session, context.Context) {
-	f := &follower{log: newLog(t)}
+	f := &follower{fakeRaft: newFakeRaft(t)}
 	h, err := New(Config{
 		Member: "s1", Cluster: clusterID, State: f.store, Consensus: f, Tokens: authority{}, Authority: noRoots{}, Keys: testKeys{},
 		Logger: slog.New(slog.DiscardHandler),
@@ -52,7 +52,7 @@ func sessionAtFollower(t *testing.T) (*follower, *session, context.Context) {
 	f.hub = h
 	ctx, end := context.WithCancelCause(t.Context())
 	s := &session{machine: f.launch(t, "zk", 1), out: newOutbox(nil), end: end}
-	h.enter(s, time.Now())
+	h.addSession(s, time.Now())
 	go h.Run(t.Context())
 	synctest.Wait()
 	return f, s, ctx
@@ -65,12 +65,12 @@ func (noRoots) RootsPEM() []byte { return nil }
 func TestLaggingServerSendsNoDesiredState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, s, _ := sessionAtFollower(t)
-		f.launch(t, "zk", 2) // Replaying the log is not catching up.
-		if time.Sleep(2 * syncInterval); s.out.started() {
+		f.launch(t, "zk", 2) // Applying a log entry does not show that the server has caught up.
+		if time.Sleep(2 * syncInterval); s.out.hasOfferedState() {
 			t.Error("the machine got a state that may be older than its own")
 		}
 		f.connected.Store(true)
-		if time.Sleep(2 * syncInterval); !s.out.started() {
+		if time.Sleep(2 * syncInterval); !s.out.hasOfferedState() {
 			t.Error("the machine got no state after the server had caught up")
 		}
 	})
@@ -89,7 +89,7 @@ func TestCutOffServerReleasesItsAgents(t *testing.T) {
 			t.Errorf("the session's end is %v, want unavailable", context.Cause(session))
 		}
 		if f.hub.Behind() == "" {
-			t.Error("the server does not say that it is why its agents are gone")
+			t.Error("Behind() is empty, want the reason why the server sent its agents away")
 		}
 	})
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// proofsDigest returns the digest of the stored proofs of a report's agent. It is nil unless that report is the snapshot's newest: only
-// then is the snapshot current, and [Hub.endOverwritten] notices a later loss.
+// proofsDigest returns the digest of the stored proofs that the agent of report r has made, or nil if one of them has a Failure. It
+// also returns nil unless r is the agent's latest report in the snapshot, because only then is the snapshot known to be current, and
+// [Hub.endOverwritten] will notice if the report is lost later.
 func proofsDigest(snapshot *state.Snapshot, r *report) []byte {
 	machine := r.session.machine
 	if !proto.Equal(snapshot.Machine(machine).GetStatus().GetAgent().GetReported(), r.status.GetReported()) {

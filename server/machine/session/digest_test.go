@@ -8,8 +8,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// The first acknowledgement in each session has the digest of all proofs that the server has stored from this agent.
 func TestANewSessionIsToldWhichProofsAreStored(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	proofs := []*agentv1.Proof{
 		{Assumption: "dns.forward", Machine: a.id, State: agentv1.ProofState_PROOF_STATE_FAILED, Expected: "x", Found: "y", Remedy: "z"},
@@ -17,8 +18,8 @@ func TestANewSessionIsToldWhichProofsAreStored(t *testing.T) {
 	}
 	for i, step := range []struct{ sent, stored []*agentv1.Proof }{{proofs[:1], proofs[:1]}, {proofs[1:], proofs}, {nil, proofs}} {
 		a.mustConnect(m)
-		a.say(reportMessage(&agentv1.Report{Sequence: 1, Proofs: step.sent}))
-		if got := a.hear(isAck).GetReportAck().GetProofsDigest(); !bytes.Equal(got, proofsum.Of(step.stored)) {
+		a.send(reportMessage(&agentv1.Report{Sequence: 1, Proofs: step.sent}))
+		if got := a.receive(isAck).GetReportAck().GetProofsDigest(); !bytes.Equal(got, proofsum.Of(step.stored)) {
 			t.Errorf("session %d: the digest %x is not that of %v", i, got, step.stored)
 		}
 	}

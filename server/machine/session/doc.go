@@ -8,10 +8,10 @@
 //
 // Invariants:
 //
-//   - A machine has at most one session per member; a new one ends the old one. Two live machines with one identity are quarantined.
-//   - A machine's desired state never goes back when it changes servers. After a restore it gets none until its receipt shows that
+//   - A machine has at most one session per server; a new one ends the old one. Two live machines with one identity are quarantined.
+//   - A machine's desired state is never rolled back when it changes servers. After a restore it gets none until its receipt shows that
 //     nothing would change, or a person has resumed the cluster.
-//   - While a server is behind, the list of connected agents is incomplete: its own delay may be why some are missing.
+//   - While a server is overloaded, the list of connected agents is incomplete: its own delay may be why some are missing.
 //   - If a restore or a delayed report replaces an agent's status, the agent is made to report again.
 //   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed. The one exception is a status that
 //     waits for its proofs, which the agent repeats in its next session.

@@ -13,19 +13,19 @@ import (
 const (
 	// maxExchanges limits the concurrent commands, verifications and requests on one machine.
 	maxExchanges = 32
-	// maxOutput is the number of buffered output messages. A command is cancelled if the buffer stays full for slowReader.
-	maxOutput  = 64
-	slowReader = 5 * time.Second
+	// maxOutput is the number of buffered output messages. A command is cancelled if the buffer stays full for slowReaderTimeout.
+	maxOutput         = 64
+	slowReaderTimeout = 5 * time.Second
 )
 
-// exchange is a command, verification or question in progress.
+// exchange is a request to an agent (Exec, Verify or Ask) whose caller is waiting for the response.
 type exchange struct {
 	// output gets a command's output, or nil once for a verification that is done.
 	output chan *agentv1.ExecOutput
-	// answer gets the answer to a question.
+	// answer receives the response to an Ask.
 	answer chan *agentv1.Answer
-	// over is closed when the caller stops waiting, and ended when the session ends.
-	over, ended chan struct{}
+	// callerDone is closed when the caller stops waiting, and ended when the session ends.
+	callerDone, ended chan struct{}
 }
 
 // Exec runs a command on a connected machine and streams its output and exit status, labelled with slot. It fails with kind NotFound if the
@@ -35,11 +35,11 @@ func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv
 	if err != nil {
 		return err
 	}
-	id, x, err := s.begin()
+	id, x, err := s.beginExchange()
 	if err != nil {
 		return err
 	}
-	defer s.finish(id, x)
+	defer s.finishExchange(id, x)
 	s.commands.Add(1)
 	defer s.commands.Add(-1)
 	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Exec{Exec: &agentv1.Exec{
@@ -97,11 +97,11 @@ func (h *Hub) Verify(ctx context.Context, machineID string) error {
 	if err != nil {
 		return err
 	}
-	id, x, err := s.begin()
+	id, x, err := s.beginExchange()
 	if err != nil {
 		return err
 	}
-	defer s.finish(id, x)
+	defer s.finishExchange(id, x)
 	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Verify{Verify: &agentv1.Verify{Id: id}}})
 	select {
 	case <-ctx.Done():
@@ -113,7 +113,8 @@ func (h *Hub) Verify(ctx context.Context, machineID string) error {
 	}
 }
 
-func (s *session) begin() (id string, x *exchange, err error) {
+// beginExchange registers an exchange under a new ID. The caller must call finishExchange.
+func (s *session) beginExchange() (id string, x *exchange, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
@@ -128,16 +129,16 @@ func (s *session) begin() (id string, x *exchange, err error) {
 	id = rand.Text()
 	x = &exchange{
 		output: make(chan *agentv1.ExecOutput, maxOutput), answer: make(chan *agentv1.Answer, 1),
-		over: make(chan struct{}), ended: make(chan struct{}),
+		callerDone: make(chan struct{}), ended: make(chan struct{}),
 	}
 	s.waiting[id] = x
 	return id, x, nil
 }
 
-func (s *session) finish(id string, x *exchange) {
+func (s *session) finishExchange(id string, x *exchange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	close(x.over)
+	close(x.callerDone)
 	delete(s.waiting, id)
 }
 
@@ -157,7 +158,7 @@ func (s *session) exchange(id string) *exchange {
 	return s.waiting[id]
 }
 
-// deliver passes output to the waiting caller. A slow caller blocks the session for at most slowReader.
+// deliver passes output to the waiting caller. A slow caller blocks the session for at most slowReaderTimeout.
 func (s *session) deliver(ctx context.Context, out *agentv1.ExecOutput) {
 	x := s.exchange(out.GetId())
 	if x == nil {
@@ -170,9 +171,9 @@ func (s *session) deliver(ctx context.Context, out *agentv1.ExecOutput) {
 	}
 	select {
 	case x.output <- out:
-	case <-x.over:
+	case <-x.callerDone:
 	case <-ctx.Done():
-	case <-time.After(slowReader):
+	case <-time.After(slowReaderTimeout):
 		s.cutOff(out.GetId(), x)
 	}
 }
@@ -193,7 +194,8 @@ func (s *session) cutOff(id string, x *exchange) {
 	}
 }
 
-func (s *session) verified(id string) {
+// deliverVerified wakes the caller of Verify.
+func (s *session) deliverVerified(id string) {
 	if x := s.exchange(id); x != nil {
 		select {
 		case x.output <- nil:

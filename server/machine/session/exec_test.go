@@ -12,17 +12,17 @@ import (
 func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}
-		id, x, err := s.begin()
+		id, x, err := s.beginExchange()
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.finish(id, x)
+		defer s.finishExchange(id, x)
 		start := time.Now()
 		for range maxOutput + 10 {
 			s.deliver(t.Context(), &agentv1.ExecOutput{Id: id})
 		}
-		if took := time.Since(start); took != slowReader {
-			t.Errorf("the session stalled for %s, want %s", took, slowReader)
+		if took := time.Since(start); took != slowReaderTimeout {
+			t.Errorf("the session stalled for %s, want %s", took, slowReaderTimeout)
 		}
 		for range maxOutput - 1 {
 			<-x.output

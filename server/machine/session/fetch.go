@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxFetches bounds the transfers of programs in progress on this member.
+	// maxFetches bounds the transfers of programs in progress on this server.
 	maxFetches = 32
 	// fetchChunk is the size of one message, in bytes: no more than the window of a connection.
 	fetchChunk = 32 << 10
@@ -21,7 +21,7 @@ const (
 	fetchTimeout = 10 * time.Minute
 )
 
-// Fetch streams a program, from an offset on.
+// Fetch streams the agent or helper binary with the requested hash, starting at the requested offset.
 func (h *Hub) Fetch(req *agentv1.FetchRequest, stream grpc.ServerStreamingServer[agentv1.FetchResponse]) error {
 	if h.cfg.Programs == nil {
 		return errs.New(errs.Unsupported, "this server has no programs")

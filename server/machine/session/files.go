@@ -18,18 +18,21 @@ import (
 )
 
 const (
-	// maxTransfers bounds the transfers of locked files in progress on this member. Further ones wait, up to transfersEach for a machine.
+	// maxTransfers limits the concurrent file transfers on this server. Further transfers wait. One machine may have at most
+	// transfersEach running or waiting.
 	maxTransfers, transfersEach = 64, 8
 	// stallTimeout is how long a transfer may make no progress.
 	stallTimeout = 5 * time.Minute
 	// A machine needs one call for each file, so these calls have a rate limit of their own.
 	fileCallEvery, fileCallBurst = 20 * time.Millisecond, 16384
-	// One machine cannot fill the store: it may upload 8 GiB at once, and about as much again per day. Files count in whole units.
+	// To keep one machine from filling the store, it may upload 8 GiB at once, and about 8 GiB more per day. Sizes are rounded up to
+	// whole units.
 	uploadUnit               = 256 << 10
 	uploadEvery, uploadBurst = 3 * time.Second, 8 << 30 / uploadUnit
 )
 
-// Files keeps the files of package locks by their SHA-256.
+// Files stores the files of package locks by their SHA-256. A package lock fixes the exact packages and downloads of a pool's
+// generation, and the servers keep copies of them.
 type Files interface {
 	// Open returns a file that any server has.
 	Open(ctx context.Context, sha256 []byte) (*os.File, error)
@@ -59,7 +62,7 @@ type fileService struct {
 
 func (f *fileService) GetFile(req *agentv1.GetFileRequest, stream grpc.ServerStreamingServer[agentv1.FileChunk]) error {
 	ctx := stream.Context()
-	m, err := f.hub.authenticateWithin(ctx, "get file", f.calls)
+	m, err := f.hub.authenticateWithLimit(ctx, "get file", f.calls)
 	if err != nil {
 		return err
 	}
@@ -115,6 +118,7 @@ func (f *fileService) PutFile(stream grpc.ClientStreamingServer[agentv1.FileChun
 	return stream.SendAndClose(&agentv1.PutFileResponse{})
 }
 
+// countUpload charges size bytes to a machine's upload quota, and fails if the quota is used up.
 func (f *fileService) countUpload(machineID string, size int) error {
 	for left := max(size, 1); left > 0; left -= uploadUnit {
 		if !f.uploads.allow(machineID) {
@@ -136,7 +140,7 @@ func (f *fileService) MissingFiles(ctx context.Context, req *agentv1.FileDigests
 
 // authenticateUploader returns the calling machine if a stored generation of its pool is locked.
 func (f *fileService) authenticateUploader(ctx context.Context) (*provisionrv1.Machine, error) {
-	m, err := f.hub.authenticateWithin(ctx, "put file", f.calls)
+	m, err := f.hub.authenticateWithLimit(ctx, "put file", f.calls)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +152,7 @@ func (f *fileService) authenticateUploader(ctx context.Context) (*provisionrv1.M
 	return nil, errs.New(errs.Denied, "pool %s has no package lock, so its machines cannot upload files", m.GetSpec().GetPool())
 }
 
-// transfer calls run when it is its turn, and gives up if it reports no progress for stallTimeout.
+// transfer calls run once fewer than maxTransfers are in progress. It gives up if run reports no progress for stallTimeout.
 func (f *fileService) transfer(ctx context.Context, m *provisionrv1.Machine, run func(progress func()) error) error {
 	release, err := f.admitted.Take(m.GetMetadata().GetName())
 	if err != nil {

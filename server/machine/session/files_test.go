@@ -26,7 +26,7 @@ func localFiles(t testing.TB) Files {
 
 // Safeguard: A machine reads only the files of its own pool's locks, and uploads only if its pool is locked.
 func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	conn := m.connection(t, m.join(t, m.log.launch(t, "zk", 1)).cert, "127.0.0.1")
 	content := bytes.Repeat([]byte("package "), 200_000)
 	digest := sha256.Sum256(content)
@@ -54,7 +54,7 @@ func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
 		m.log.store.Publish()
 	}
 	if err := put(); !errs.Is(err, errs.Denied) {
-		t.Errorf("an upload without a lock: %v", err)
+		t.Errorf("an upload without a lock: %v, want Denied", err)
 	}
 	lockWith("")
 	if err := errors.Join(put(), put()); err != nil {
@@ -64,7 +64,7 @@ func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
 		t.Errorf("missing %x, error %v", missing, err)
 	}
 	if err := get(0); !errs.Is(err, errs.Denied) {
-		t.Errorf("a file of another lock: %v", err)
+		t.Errorf("a file of another lock: %v, want Denied", err)
 	}
 	lockWith("1234")
 	err := get(0)

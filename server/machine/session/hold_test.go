@@ -8,9 +8,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// afterChange runs f once an agent that had proven one state has reported that it converged to the next, as edit leaves that report.
-// commands counts what has been committed since.
-func afterChange(t *testing.T, edit func(*agentv1.Report), f func(h *Hub, s *session, commands func(after time.Duration) uint64)) {
+// withConvergedReport simulates an agent that has proven one desired state, and then reports that it has converged to the next but not
+// proven it yet. edit modifies that second report. It then calls f, whose argument commands sleeps for a duration and returns the
+// number of commands committed since the second report.
+func withConvergedReport(t *testing.T, edit func(*agentv1.Report), f func(h *Hub, s *session, commands func(after time.Duration) uint64)) {
 	synctest.Test(t, func(t *testing.T) {
 		log, s, _ := sessionAtFollower(t)
 		h := log.hub
@@ -30,27 +31,28 @@ func afterChange(t *testing.T, edit func(*agentv1.Report), f func(h *Hub, s *ses
 	})
 }
 
+// A report that only says "converged" is deferred, and committed in one command with the proofs that follow it.
 func TestConvergedWaitsForItsProofs(t *testing.T) {
-	afterChange(t, func(*agentv1.Report) {}, func(h *Hub, s *session, commands func(time.Duration) uint64) {
+	withConvergedReport(t, func(*agentv1.Report) {}, func(h *Hub, s *session, commands func(time.Duration) uint64) {
 		if got := commands(time.Second); got != 0 {
 			t.Errorf("%d commands before the proofs, want 0", got)
 		}
 		h.reports.add(s, &agentv1.Report{Sequence: 3, Converged: true, DesiredHash: []byte{2}, ProvenHash: []byte{2}}, h.eventLimit)
-		if soon, late := commands(100*time.Millisecond), commands(2*holdFor); soon != 1 || late != 1 {
+		if soon, late := commands(100*time.Millisecond), commands(2*waitForProofs); soon != 1 || late != 1 {
 			t.Errorf("%d commands with the proofs and %d in all, want 1", soon, late)
 		}
 	})
 }
 
 func TestConvergedDoesNotWaitForEver(t *testing.T) {
-	afterChange(t, func(*agentv1.Report) {}, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
-		if got := commands(holdFor + 2*retryReports); got != 1 {
+	withConvergedReport(t, func(*agentv1.Report) {}, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
+		if got := commands(waitForProofs + 2*reportRetryDelay); got != 1 {
 			t.Errorf("%d commands, want 1", got)
 		}
 	})
 }
 
-func TestNewsIsNotHeld(t *testing.T) {
+func TestReportWithOtherContentIsNotDeferred(t *testing.T) {
 	for name, edit := range map[string]func(*agentv1.Report){
 		"failure":   func(r *agentv1.Report) { r.Converged, r.Failed = false, true },
 		"interrupt": func(r *agentv1.Report) { r.Interrupts = []string{"restart app"} },
@@ -61,7 +63,7 @@ func TestNewsIsNotHeld(t *testing.T) {
 		"restart":   func(r *agentv1.Report) { r.StartedServices = true },
 		"unsettled": func(r *agentv1.Report) { r.DesiredHash, r.ProvenHash = []byte{1}, []byte{} },
 	} {
-		afterChange(t, edit, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
+		withConvergedReport(t, edit, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
 			if got := commands(100 * time.Millisecond); got != 1 {
 				t.Errorf("%s: %d commands, want 1", name, got)
 			}
@@ -69,13 +71,13 @@ func TestNewsIsNotHeld(t *testing.T) {
 	}
 }
 
-func TestHeldReportIsAcknowledged(t *testing.T) {
-	m := start(t, nil)
+func TestDeferredReportIsAcknowledged(t *testing.T) {
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	for _, n := range []byte{1, 2} {
-		a.say(reportMessage(&agentv1.Report{Sequence: uint64(n), Converged: true, DesiredHash: []byte{n}, ProvenHash: []byte{1}}))
-		a.hear(func(m *agentv1.ServerMessage) bool { return m.GetReportAck().GetSequence() == uint64(n) })
+		a.send(reportMessage(&agentv1.Report{Sequence: uint64(n), Converged: true, DesiredHash: []byte{n}, ProvenHash: []byte{1}}))
+		a.receive(func(m *agentv1.ServerMessage) bool { return m.GetReportAck().GetSequence() == uint64(n) })
 	}
 	if got := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetDesiredHash(); got != "01" {
 		t.Errorf("the stored hash is %q at the second acknowledgement, want the first: the agent cannot send its proofs before", got)

@@ -24,13 +24,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// State is what a Hub reads.
+// State gives a Hub read access to this server's copy of the replicated state.
 type State interface {
 	Read() *state.Snapshot
 	Watch(tables ...state.Table) <-chan struct{}
 }
 
-// Consensus is where a Hub writes.
+// Consensus lets a Hub commit commands through Raft and wait for the local state to catch up.
 type Consensus interface {
 	// Do commits a command and waits until the local state has it. Commands that are given at the same time are batched.
 	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, command *raftlogv1.Command) (*provisionrv1.Version, error)
@@ -52,11 +52,11 @@ type Authority interface {
 	RootsPEM() []byte
 }
 
-// Peers reaches agents at any member.
+// Peers reaches agents that are connected to any server.
 type Peers interface {
 	// IsConnected reports whether a machine has a session.
 	IsConnected(machineID string) bool
-	// Ask asks such a machine.
+	// Ask sends a request to a connected machine and returns its answer.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
@@ -82,7 +82,7 @@ type Programs interface {
 
 // Config of a Hub.
 type Config struct {
-	// Member is this member's name, Cluster the cluster's id. Required.
+	// Member is this server's name, and Cluster is the cluster's ID. Both are required.
 	Member, Cluster string
 	// State, Consensus, Tokens, Authority, Keys and Logger are required.
 	State     State
@@ -91,10 +91,10 @@ type Config struct {
 	Authority Authority
 	Keys      receipt.Keys
 	Logger    *slog.Logger
-	// Peers returns access to the agents of all members. It is first called when agents are served, so the result may be built
-	// from this Hub. Default: the agents of this member.
+	// Peers returns access to the agents of all servers. It is not called before agents are served, so the result may be built from
+	// this Hub. Default: only the agents of this server.
 	Peers func() Peers
-	// Secrets, the signers and Programs answer the calls of agents about them. Default: each is unsupported.
+	// Secrets, the signers and Programs are optional. If one is nil, the agent calls that need it fail with kind Unsupported.
 	Secrets       Secrets
 	HostSigner    HostSigner
 	ServiceSigner ServiceSigner
@@ -107,11 +107,13 @@ type Config struct {
 	ReportInterval time.Duration
 	// SendTimeout is how long one message may wait for an agent to read before the agent is disconnected. Zero means 30 s.
 	SendTimeout time.Duration
-	// Differs is told of the machines whose kept desired states a check has found wrong, and mended. Default: there are no checks.
+	// Differs is called with the machines whose cached desired states a periodic check has found wrong and corrected. Default: there
+	// are no checks.
 	Differs func(subjects []string)
 }
 
-// Hub serves all agents of one member.
+// Hub is the gRPC service for the agents that are connected to this server. It keeps a session for each, pushes desired states to them,
+// and commits their reports.
 type Hub struct {
 	agentv1.UnimplementedAgentServiceServer
 	cfg Config
@@ -127,8 +129,8 @@ type Hub struct {
 	changed   chan struct{}
 	// ids caches the keys of sessions for one revision.
 	ids []string
-	// behind are the sessions that wait for this server to catch up, and caughtUp those that then wait for their first desired state,
-	// or for the names that they have asked for.
+	// behind contains the sessions that wait for this server to catch up with the leader. caughtUp contains the sessions that can then
+	// be sent their first desired state, or the DNS names that they have requested.
 	behind, caughtUp map[*session]bool
 
 	// opened is signalled when a session begins.
@@ -142,7 +144,7 @@ type Hub struct {
 	compiler desired.Compiler
 	notary   *receipt.Notary
 	reports  reports
-	delays   delays
+	delays   delayTracker
 	// checked is the state that endOverwritten saw last.
 	checked state.Mark
 	// confirms and fetches limit how many slow agent calls run at once.

@@ -11,25 +11,26 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Initialize commits a machine's claim to initialize a service, or its report that the data exists. Only the service and epoch in the
-// machine's own spec are accepted.
+// Initialize records that a machine is about to run a service's one-time initialisation, or that the initialisation has completed. It
+// accepts only a service and epoch that the machine's own spec lists.
 func (h *Hub) Initialize(ctx context.Context, req *agentv1.InitializeRequest) (*agentv1.InitializeResponse, error) {
 	m, err := h.authenticate(ctx, "initialize")
 	if err != nil {
 		return nil, err
 	}
 	snapshot := h.cfg.State.Read()
-	if !slices.ContainsFunc(snapshot.PoolOf(m).GetSpec().GetServices(), func(s *provisionrv1.Service) bool {
+	isRequested := func(s *provisionrv1.Service) bool {
 		return spec.UnitName(s.GetName()) == req.GetService() && s.GetInitialize() != nil && s.GetInitialize().GetEpoch() == req.GetEpoch()
-	}) {
+	}
+	if !slices.ContainsFunc(snapshot.PoolOf(m).GetSpec().GetServices(), isRequested) {
 		return nil, errs.New(errs.Denied, "the spec of machine %s does not initialize this service at epoch %d", m.GetSpec().GetSlot(), req.GetEpoch())
 	}
-	// A refused agent keeps asking. This keeps its attempts out of the log.
+	// Check before committing, because a refused agent keeps retrying and would fill the Raft log.
 	if err := snapshot.RefuseInitialization(m, req.GetService(), req.GetEpoch()); err != nil && !req.GetCompleted() {
 		return nil, err
 	}
 	c := &raftlogv1.InitializeService{Machine: m.GetMetadata().GetName(), Service: req.GetService(), Epoch: req.GetEpoch(), Completed: req.GetCompleted()}
-	if err := h.do(ctx, c.Machine, &raftlogv1.Command{Kind: &raftlogv1.Command_InitializeService{InitializeService: c}}); err != nil {
+	if err := h.commitAsMachine(ctx, c.Machine, &raftlogv1.Command{Kind: &raftlogv1.Command_InitializeService{InitializeService: c}}); err != nil {
 		return nil, err
 	}
 	return &agentv1.InitializeResponse{}, nil

@@ -35,7 +35,7 @@ func (h *Hub) Join(ctx context.Context, req *agentv1.JoinRequest) (*agentv1.Join
 		h.logRefusal(ctx, "join", req.GetMachineId(), err)
 		return nil, err
 	}
-	h.cfg.Logger.Info("machine joined", "machine", req.GetMachineId(), "attempt", req.GetAttempt(), "from", remote(ctx))
+	h.cfg.Logger.Info("machine joined", "machine", req.GetMachineId(), "attempt", req.GetAttempt(), "from", remoteAddress(ctx))
 	return resp, nil
 }
 
@@ -52,7 +52,7 @@ func (h *Hub) join(ctx context.Context, req *agentv1.JoinRequest) (*agentv1.Join
 		return nil, err
 	}
 	// The token is valid, so a round trip to the leader is acceptable. The FSM makes the final decision.
-	m, err := h.record(ctx, req.GetMachineId(), func(m *provisionrv1.Machine) bool {
+	m, err := h.lookUpMachine(ctx, req.GetMachineId(), func(m *provisionrv1.Machine) bool {
 		return m.GetStatus().GetAttempt() >= req.GetAttempt() && !awaitsDisks(m)
 	})
 	if err != nil {
@@ -98,7 +98,8 @@ func (h *Hub) renew(ctx context.Context, id string, cert *x509.Certificate, req 
 		return nil, err
 	}
 	if s := h.cfg.State.Read(); s.UnknownInstance(id) != nil && s.KeepsInstance(id) && fingerprint == pki.CertFingerprint(cert) {
-		// A machine that a restore has lost needs a valid certificate to show its receipt.
+		// The restored snapshot lacks this machine. It needs a valid certificate to connect and present its receipt, from which its
+		// record is recreated.
 		chain, err := h.cfg.Authority.Issue(pki.ID{Cluster: h.cfg.Cluster, Kind: pki.Agent, Name: id}, key, pki.AgentTTL)
 		return &agentv1.JoinResponse{Certificate: chain, ServerTime: timestamppb.Now()}, err
 	}
@@ -123,7 +124,7 @@ func (h *Hub) issue(ctx context.Context, m *provisionrv1.Machine, attempt uint32
 	if err != nil {
 		return nil, err
 	}
-	err = h.do(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: &raftlogv1.BindKey{
+	err = h.commitAsMachine(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: &raftlogv1.BindKey{
 		Id: id, Attempt: attempt, KeyFingerprint: fingerprint, CertificateSerial: pki.Serial(certs[0]),
 	}}})
 	if err != nil {
@@ -133,8 +134,8 @@ func (h *Hub) issue(ctx context.Context, m *provisionrv1.Machine, attempt uint32
 	return &agentv1.JoinResponse{Certificate: chain, ServerTime: timestamppb.Now(), Trust: h.trust(s, m.GetSpec().GetNetwork())}, nil
 }
 
-// do commits a command of a machine.
-func (h *Hub) do(ctx context.Context, machineID string, c *raftlogv1.Command) error {
+// commitAsMachine commits a command with the machine as its caller.
+func (h *Hub) commitAsMachine(ctx context.Context, machineID string, c *raftlogv1.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	caller := &provisionrv1.Caller{Name: machineID, Kind: string(pki.Agent)}
@@ -169,19 +170,19 @@ func (h *Hub) identify(ctx context.Context) (machineID string, cert *x509.Certif
 // admit returns a machine's record if the certificate has its key and the machine may connect.
 func (h *Hub) admit(ctx context.Context, id string, cert *x509.Certificate) (*provisionrv1.Machine, error) {
 	fingerprint := pki.CertFingerprint(cert)
-	m, err := h.record(ctx, id, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetKeyFingerprint() == fingerprint })
+	m, err := h.lookUpMachine(ctx, id, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetKeyFingerprint() == fingerprint })
 	if err != nil {
 		return nil, err
 	}
 	if joinedAfterSnapshot(h.cfg.State.Read(), m, cert) {
 		bind := &raftlogv1.BindKey{Id: id, Attempt: m.GetStatus().GetAttempt(), KeyFingerprint: fingerprint, CertificateSerial: pki.Serial(cert)}
-		if err := h.do(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: bind}}); err != nil {
+		if err := h.commitAsMachine(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: bind}}); err != nil {
 			return nil, err
 		}
 	} else if m.GetStatus().GetKeyFingerprint() != fingerprint {
 		return nil, errs.New(errs.Denied, "machine %s is bound to another key", id)
 	}
-	return m, checkStanding(m)
+	return m, checkMayConnect(m)
 }
 
 // joinedAfterSnapshot reports whether a machine joined after the snapshot that the cluster was restored from: it has a certificate but no recorded
@@ -189,11 +190,13 @@ func (h *Hub) admit(ctx context.Context, id string, cert *x509.Certificate) (*pr
 func joinedAfterSnapshot(s *state.Snapshot, m *provisionrv1.Machine, cert *x509.Certificate) bool {
 	status := m.GetStatus()
 	issued, launched := cert.NotBefore.Add(pki.Backdate), status.GetLaunchedAt().AsTime().Truncate(time.Second)
-	return s.Cluster().GetIncarnation() > 1 && status.GetKeyFingerprint() == "" && (status.GetAttempt() <= 1 || !issued.Before(launched))
+	wasRestored := s.Cluster().GetIncarnation() > 1
+	ofCurrentAttempt := status.GetAttempt() <= 1 || !issued.Before(launched)
+	return wasRestored && status.GetKeyFingerprint() == "" && ofCurrentAttempt
 }
 
-// checkStanding refuses a machine that is quarantined or being deleted.
-func checkStanding(m *provisionrv1.Machine) error {
+// checkMayConnect refuses a machine that is quarantined or being deleted.
+func checkMayConnect(m *provisionrv1.Machine) error {
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
 	if why := m.GetStatus().GetQuarantined(); why != "" {
 		return errs.New(errs.Denied, "%s (%s) is quarantined: %s", slot, id, why).WithHint("delete the machine; its pool replaces it")
@@ -205,9 +208,9 @@ func checkStanding(m *provisionrv1.Machine) error {
 	return nil
 }
 
-// record returns a machine's record. If the local copy does not satisfy the condition, it first catches up with the leader, because the
-// machine may come from a member that is further ahead.
-func (h *Hub) record(ctx context.Context, id string, satisfies func(*provisionrv1.Machine) bool) (*provisionrv1.Machine, error) {
+// lookUpMachine returns a machine's record. If the local copy does not satisfy the condition, it first catches up with the leader, because the
+// machine may come from a server that is further ahead.
+func (h *Hub) lookUpMachine(ctx context.Context, id string, satisfies func(*provisionrv1.Machine) bool) (*provisionrv1.Machine, error) {
 	if m := h.cfg.State.Read().Machine(id); m != nil && satisfies(m) {
 		return m, nil
 	}
@@ -234,7 +237,7 @@ func (h *Hub) trust(s *state.Snapshot, network string) *agentv1.Trust {
 
 // logRefusal logs a refused call and its caller. The agent receives the same error.
 func (h *Hub) logRefusal(ctx context.Context, what, machineID string, err error) {
-	h.cfg.Logger.Warn("agent refused", "call", what, "machine", text.Head(machineID, maxID), "from", remote(ctx), "kind", string(errs.KindOf(err)), "error", err)
+	h.cfg.Logger.Warn("agent refused", "call", what, "machine", text.Head(machineID, maxID), "from", remoteAddress(ctx), "kind", string(errs.KindOf(err)), "error", err)
 }
 
 func keyOf(csr []byte) (key any, fingerprint string, err error) {
@@ -246,7 +249,7 @@ func keyOf(csr []byte) (key any, fingerprint string, err error) {
 	return pub, fingerprint, err
 }
 
-func remote(ctx context.Context) string {
+func remoteAddress(ctx context.Context) string {
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		return p.Addr.String()
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 func TestJoin(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	id := m.log.launch(t, "zk", 1)
 	key, err := pki.NewKey()
 	if err != nil {
@@ -37,11 +37,11 @@ func TestJoin(t *testing.T) {
 			t.Fatal(err)
 		}
 		if who, err := pki.FromCert(certs[0]); err != nil || who != (pki.ID{Cluster: clusterID, Kind: pki.Agent, Name: id}) {
-			t.Errorf("certificate of %v, error %v", who, err)
+			t.Errorf("certificate of %v, error %v, want this agent's identity", who, err)
 		}
 		trust := resp.GetTrust()
 		if !slices.Equal(trust.GetEndpoints(), []string{"10.88.0.1:7444"}) || trust.GetClusterId() != clusterID || len(trust.GetRoots()) == 0 || trust.GetVersion() == 0 {
-			t.Errorf("trust %v", trust)
+			t.Errorf("trust %v, want the endpoint, cluster ID, roots and a version", trust)
 		}
 		if since := time.Since(resp.GetServerTime().AsTime()); since < 0 || since > time.Minute {
 			t.Errorf("server's time is %v off", since)
@@ -52,14 +52,14 @@ func TestJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := m.log.store.Read().Machine(id).GetStatus(); got.GetKeyFingerprint() != fingerprint || got.GetCertificateSerial() == "" {
-		t.Errorf("status %v", got)
+		t.Errorf("status %v, want the key's fingerprint and a serial", got)
 	}
 }
 
 func TestJoinRefused(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	id, gone := m.log.launch(t, "zk", 1), m.log.launch(t, "zk", 2)
-	m.log.phase(t, gone, provisionrv1.Phase_PHASE_TERMINATING)
+	m.log.setPhase(t, gone, provisionrv1.Phase_PHASE_TERMINATING)
 	key, err := pki.NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -83,22 +83,22 @@ func TestJoinRefused(t *testing.T) {
 			if !strings.Contains(err.Error(), tt.id) {
 				t.Errorf("error %q does not name the machine", err)
 			}
-			if log := m.records.String(); !strings.Contains(log, tt.id) || !strings.Contains(log, string(tt.kind)) {
+			if log := m.logs.String(); !strings.Contains(log, tt.id) || !strings.Contains(log, string(tt.kind)) {
 				t.Errorf("not logged: %s", log)
 			}
-			if strings.Contains(err.Error()+m.records.String(), tt.token) {
+			if strings.Contains(err.Error()+m.logs.String(), tt.token) {
 				t.Error("the token is shown")
 			}
 		})
 	}
 	if _, err := m.dial(t, nil, "127.0.0.1").Join(t.Context(), &agentv1.JoinRequest{MachineId: id, Token: token(id, 1), Attempt: 1, Csr: []byte("junk")}); !errs.Is(errs.FromRPC(err), errs.Invalid) {
-		t.Errorf("broken csr: %v", err)
+		t.Errorf("broken csr: %v, want Invalid", err)
 	}
 }
 
-// TestJoinAwaitsDisks: an agent gets to work when the machine has its disks, which is when the provider's launch has returned.
+// A machine with kept disks cannot join until the provider's launch has returned, because only then are the disks attached.
 func TestJoinAwaitsDisks(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	id := m.log.launch(t, "zk", 1, 2)
 	key, err := pki.NewKey()
 	if err != nil {
@@ -107,28 +107,27 @@ func TestJoinAwaitsDisks(t *testing.T) {
 	if _, err := m.joinWith(t, id, token(id, 1), key); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "disks") {
 		t.Errorf("before the launch has returned: %v", err)
 	}
-	m.log.phase(t, id, provisionrv1.Phase_PHASE_BOOTING)
+	m.log.setPhase(t, id, provisionrv1.Phase_PHASE_BOOTING)
 	if _, err := m.joinWith(t, id, token(id, 1), key); err != nil {
 		t.Errorf("thereafter: %v", err)
 	}
 }
 
 func TestTokenIsUsedUp(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	if !m.log.store.Read().Machine(a.id).GetStatus().GetSessionSeen() {
 		t.Error("the first session is not recorded")
 	}
 	if _, err := m.joinWith(t, a.id, token(a.id, 1), a.key); !errs.Is(err, errs.Denied) || !strings.Contains(err.Error(), "used") {
-		t.Errorf("error %v", err)
+		t.Errorf("error %v, want Denied because the token is used", err)
 	}
 }
 
-// TestJoinedAfterSnapshot: a machine that joined after the snapshot that the cluster was restored from is taken back, but not one
-// of an earlier launch attempt.
+// After a restore, a machine that joined after the snapshot is accepted, unless its certificate is from an earlier launch attempt.
 func TestJoinedAfterSnapshot(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	connect := func(id string, issued time.Time) error {
 		key, err := pki.NewKey()
 		if err != nil {
@@ -138,27 +137,27 @@ func TestJoinedAfterSnapshot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a := &agent{t: t, id: id, cert: &tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}}
+		a := &fakeAgent{t: t, id: id, cert: &tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key, Leaf: cert}}
 		_, err = a.connect(m, "127.0.0.1", "boot-1")
 		return err
 	}
 	now := time.Now()
 	once, twice := m.log.launch(t, "zk", 1), m.log.launch(t, "zk", 2)
-	m.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
+	m.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
 		Launch: &provisionrv1.LaunchRequest{MachineId: twice, Attempt: 2}, Deadline: timestamppb.New(now.Add(time.Hour)),
 	}}})
 	if err := connect(once, now); !errs.Is(err, errs.Denied) {
-		t.Errorf("before any restore: %v", err)
+		t.Errorf("before any restore: %v, want Denied", err)
 	}
-	m.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{Incarnation: 2}}})
+	m.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{Incarnation: 2}}})
 	if err := connect(once, now.Add(-time.Hour)); err != nil {
 		t.Errorf("after the restore: %v", err)
 	}
 	if err := connect(once, now); !errs.Is(err, errs.Denied) {
-		t.Errorf("a second key: %v", err)
+		t.Errorf("a second key: %v, want Denied", err)
 	}
 	if err := connect(twice, now.Add(-time.Hour)); !errs.Is(err, errs.Denied) {
-		t.Errorf("of an earlier attempt: %v", err)
+		t.Errorf("of an earlier attempt: %v, want Denied", err)
 	}
 	if err := connect(twice, time.Now()); err != nil {
 		t.Errorf("of the present attempt: %v", err)
@@ -166,7 +165,7 @@ func TestJoinedAfterSnapshot(t *testing.T) {
 }
 
 func TestSecondKeyQuarantines(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	other, err := pki.NewKey()
@@ -174,21 +173,21 @@ func TestSecondKeyQuarantines(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := m.joinWith(t, a.id, token(a.id, 1), other); !errs.Is(err, errs.Denied) {
-		t.Fatalf("error %v", err)
+		t.Fatalf("error %v, want Denied", err)
 	}
-	if err := a.end(); !errs.Is(err, errs.Denied) || !strings.Contains(err.Error(), "quarantined") {
+	if err := a.waitForEnd(); !errs.Is(err, errs.Denied) || !strings.Contains(err.Error(), "quarantined") {
 		t.Errorf("the running session ended with %v", err)
 	}
 	if _, err := a.connect(m, "127.0.0.1", "boot-1"); !errs.Is(err, errs.Denied) {
-		t.Errorf("a quarantined machine connects: %v", err)
+		t.Errorf("a quarantined machine connects: %v, want Denied", err)
 	}
-	if got := reasons(m.log.store.Read()); !slices.Contains(got, "MachineQuarantined") {
-		t.Errorf("events %v", got)
+	if got := eventReasons(m.log.store.Read()); !slices.Contains(got, "MachineQuarantined") {
+		t.Errorf("events %v, want MachineQuarantined", got)
 	}
 }
 
 func TestRenew(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	id := pki.ID{Cluster: clusterID, Kind: pki.Agent, Name: a.id}
 	other, err := pki.NewKey()
@@ -240,26 +239,26 @@ func TestRenew(t *testing.T) {
 		}
 		_, err = m.dial(t, m.certificate(t, id, other, time.Hour), "127.0.0.1").Renew(t.Context(), &agentv1.RenewRequest{Csr: csr})
 		if !errs.Is(errs.FromRPC(err), errs.Denied) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want Denied", err)
 		}
 	})
 }
 
 func TestSessionRefused(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	id := pki.ID{Cluster: clusterID, Kind: pki.Agent, Name: a.id}
 	right := a.cert
 	t.Run("ended certificate", func(t *testing.T) {
 		a.cert = m.certificate(t, id, a.key, -time.Minute)
 		if _, err := a.connect(m, "127.0.0.1", "b"); !errs.Is(err, errs.Unauthenticated) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want Unauthenticated", err)
 		}
 	})
 	t.Run("no certificate", func(t *testing.T) {
 		a.cert = nil
 		if _, err := a.connect(m, "127.0.0.1", "b"); !errs.Is(err, errs.Unauthenticated) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want Unauthenticated", err)
 		}
 	})
 	t.Run("a user's certificate with the machine's name and key", func(t *testing.T) {
@@ -270,35 +269,36 @@ func TestSessionRefused(t *testing.T) {
 	})
 	t.Run("deleted machine", func(t *testing.T) {
 		a.cert = right
-		m.log.phase(t, a.id, provisionrv1.Phase_PHASE_TERMINATING)
+		m.log.setPhase(t, a.id, provisionrv1.Phase_PHASE_TERMINATING)
 		if _, err := a.connect(m, "127.0.0.1", "b"); !errs.Is(err, errs.Denied) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want Denied", err)
 		}
 	})
 }
 
 func TestClonedIdentity(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	clone := *a
 	a.mustConnect(m)
 	if _, err := clone.connect(m, "127.0.0.2", "boot-2"); !errs.Is(err, errs.Denied) || !strings.Contains(err.Error(), "quarantined") {
 		t.Errorf("the clone: %v", err)
 	}
-	if err := a.end(); !errs.Is(err, errs.Denied) {
-		t.Errorf("the original: %v", err)
+	if err := a.waitForEnd(); !errs.Is(err, errs.Denied) {
+		t.Errorf("the original: %v, want Denied", err)
 	}
 	m.eventually(t, "quarantine", func(s *state.Snapshot) bool {
 		return strings.Contains(s.Machine(a.id).GetStatus().GetQuarantined(), "cloned identity")
 	})
 	if _, ids := m.Sessions(); len(ids) != 0 {
-		t.Errorf("sessions %v", ids)
+		t.Errorf("sessions %v, want none", ids)
 	}
 }
 
-// The listener's TLS settings refuse these first, but they are made elsewhere.
+// The Hub rejects the certificates of users and servers itself, because the TLS configuration that normally does so comes from its
+// caller.
 func TestHubIdentifiesOnlyAgents(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	for kind, want := range map[pki.Kind]errs.Kind{pki.Agent: "", pki.User: errs.Denied, pki.Server: errs.Denied} {
 		cert := m.certificate(t, pki.ID{Cluster: clusterID, Kind: kind, Name: "m-1"}, nil, time.Hour)
 		info := credentials.TLSInfo{State: tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert.Leaf}}}

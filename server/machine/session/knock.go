@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/network/dnszone"
 )
 
-// Knock tries TCP ports of a machine from this member and from some of the machine's peers. It returns the ports that took a connection,
-// those on which the machine refused one, and whether any peer took part.
+// Knock probes TCP ports of a machine from this server and from some of the machine's peers. It returns the ports that accepted a
+// connection, the ports that refused one, and whether any peer took part.
 func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open, refused []uint32, byPeer bool) {
 	snapshot := h.cfg.State.Read()
 	m := snapshot.Machine(machineID)
@@ -26,7 +26,7 @@ func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	note := func(port uint32, connected, wasRefused, peer bool) {
+	recordResult := func(port uint32, connected, wasRefused, peer bool) {
 		mu.Lock()
 		defer mu.Unlock()
 		byPeer = byPeer || peer
@@ -40,7 +40,7 @@ func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open
 	for _, port := range ports {
 		all.Go(func() {
 			err := h.connect(ctx, address, port)
-			note(port, err == nil, errors.Is(err, syscall.ECONNREFUSED), false)
+			recordResult(port, err == nil, errors.Is(err, syscall.ECONNREFUSED), false)
 		})
 	}
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_Probe{Probe: &agentv1.Probe{Address: address, Ports: ports, ConnectOnly: true}}}
@@ -48,12 +48,12 @@ func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open
 		all.Go(func() {
 			answer, _ := h.cfg.Peers().Ask(ctx, peer.GetMetadata().GetName(), ask) // A peer that does not answer takes no part.
 			for _, r := range answer.GetReached().GetReached() {
-				note(r.GetPort(), r.GetAddress() != "", r.GetRefused(), true)
+				recordResult(r.GetPort(), r.GetAddress() != "", r.GetRefused(), true)
 			}
 		})
 	}
 	all.Wait()
-	// Something on the way may refuse one observer's connections.
+	// A port is open if any observer could connect, because a firewall on the path may refuse the others.
 	return open, slices.DeleteFunc(refused, func(port uint32) bool { return slices.Contains(open, port) }), byPeer
 }
 

@@ -32,12 +32,12 @@ type rateLimit struct {
 
 	mu sync.Mutex
 	// until is when each machine's allowance will be full again. Entries in the past are pruned periodically.
-	until map[string]time.Time
-	prune int
+	until      map[string]time.Time
+	pruneAbove int
 }
 
 func newRateLimit(every time.Duration, burst int) *rateLimit {
-	return &rateLimit{every: every, burst: burst, until: map[string]time.Time{}, prune: 1024}
+	return &rateLimit{every: every, burst: burst, until: map[string]time.Time{}, pruneAbove: 1024}
 }
 
 // allow takes one of the machine's tokens, and reports whether there was one.
@@ -53,9 +53,9 @@ func (p *rateLimit) allow(machineID string) bool {
 		return false
 	}
 	p.until[machineID] = until.Add(p.every)
-	if len(p.until) > p.prune {
+	if len(p.until) > p.pruneAbove {
 		maps.DeleteFunc(p.until, func(_ string, t time.Time) bool { return t.Before(now) })
-		p.prune = max(1024, 2*len(p.until))
+		p.pruneAbove = max(1024, 2*len(p.until))
 	}
 	return true
 }

@@ -31,21 +31,22 @@ import (
 	"github.com/provisionr/provisionr/server/network/dnszone"
 )
 
-// startResolver connects an agent's link and stub to a hub that sends no change by itself, and whose DNS server is silent. It returns
-// the stub's address, and that of web-41, which was launched after the agent had got its state.
-func startResolver(t *testing.T) (m *member, resolver string, newest netip.Addr) {
+// startResolver connects a real agent's session client and DNS stub resolver to a hub that pushes no changes, and whose DNS server
+// never answers. It returns the resolver's address, and the address of web-41, which is launched after the agent has received its
+// state.
+func startResolver(t *testing.T) (m *testServer, resolver string, newest netip.Addr) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	m = start(t, func(c *Config) { c.PushInterval = time.Hour })
+	m = startServer(t, func(c *Config) { c.PushInterval = time.Hour })
 	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
 	must(err)
 	t.Cleanup(func() { _ = silent.Close() })
 	server := &provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: m.address, DnsAddress: silent.LocalAddr().String()}
-	m.log.must(t, putMember(server), raise(fsm.Level), webPool(largeSize+1, "plain"))
+	m.log.mustCommit(t, putMember(server), setFeatureLevel(fsm.Level), webPool(largeSize+1, "plain"))
 	for i := range uint32(largeSize) {
 		m.log.launch(t, "web", i+1)
 	}
@@ -84,7 +85,7 @@ func startResolver(t *testing.T) (m *member, resolver string, newest netip.Addr)
 
 func awaitAnswer(t *testing.T, resolver, name string, kind uint16, want string) {
 	t.Helper()
-	for deadline, tick := time.Now().Add(patience), time.Tick(time.Millisecond); ; <-tick {
+	for deadline, tick := time.Now().Add(waitTimeout), time.Tick(time.Millisecond); ; <-tick {
 		reply, err := dns.Exchange(new(dns.Msg).SetQuestion(dns.Fqdn(name), kind), resolver)
 		if err == nil && len(reply.Answer) == 1 && strings.HasSuffix(reply.Answer[0].String(), "\t"+want) {
 			return

@@ -7,13 +7,16 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/roster"
 )
 
-// levelAsksForNames is the feature level from which an agent that lacks a name sends an empty Want, and waits for an Update.
+// levelAsksForNames is the feature level from which agents request missing DNS names on demand. An agent answers DNS queries from its
+// copy of the pools' member lists, to which new members are added in batches. If it lacks a name, it sends an empty Want message and
+// waits for an Update.
 const levelAsksForNames = 8
 
 // lastBatchTimeout bounds the time that a stopping server spends on sending the names that agents lack.
 const lastBatchTimeout = 5 * time.Second
 
-// requestNames has push send a session the members that it lacks, and lets it follow further changes for a while.
+// requestNames handles such a request. It makes the push loop send the session its missing members, and send further membership changes
+// without batching for [roster.FollowFor].
 func (h *Hub) requestNames(s *session) {
 	s.followsUntil.Store(time.Now().Add(roster.FollowFor).UnixNano())
 	if !h.callLimit.allow(s.machine) {
@@ -28,8 +31,8 @@ func (h *Hub) requestNames(s *session) {
 	}
 }
 
-// follows reports whether a session gets each change of the members of some pools, and does not wait for a batch.
-func (s *session) follows(pools map[string]bool, now time.Time) bool {
+// needsMembersNow reports whether a session must get a membership change of the given pools without waiting for the next batch.
+func (s *session) needsMembersNow(pools map[string]bool, now time.Time) bool {
 	if !s.asksForNames || s.withheld || now.UnixNano() < s.followsUntil.Load() {
 		return s.compiled.Reads(pools)
 	}
@@ -47,25 +50,26 @@ func (o *outbox) confirmNames() {
 // serveBatch offers all sessions the members that they lack.
 func (p *pusher) serveBatch() {
 	p.serveChanged(time.Now()) // It adds the latest changes to the batch.
-	maps.Copy(p.owed, p.batch)
+	maps.Copy(p.pendingForAll, p.batch)
 	clear(p.batch)
-	p.paid = time.Time{}
+	p.nextRoundAt = time.Time{}
 	p.serveChanged(time.Now())
 }
 
-// serveLastBatch returns once agents have been sent all names, which they may have to answer for a long time without a server.
+// serveLastBatch sends the pending batch at shutdown, and waits up to lastBatchTimeout for it to be written, because agents may have to
+// answer DNS queries without a server for a long time.
 func (p *pusher) serveLastBatch() {
 	p.serveBatch()
 	deadline := time.Now().Add(lastBatchTimeout)
 	for _, s := range p.served() {
-		for s.asksForNames && s.out.sendsState() && time.Now().Before(deadline) {
+		for s.asksForNames && s.out.hasUnwrittenState() && time.Now().Before(deadline) {
 			time.Sleep(time.Millisecond)
 		}
 	}
 }
 
-// sendsState reports whether a desired state has yet to be written to a stream that still works.
-func (o *outbox) sendsState() bool {
+// hasUnwrittenState reports whether a desired state has yet to be written to a stream that still works.
+func (o *outbox) hasUnwrittenState() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.unwritten && o.err == nil

@@ -29,22 +29,22 @@ func webPool(size uint32, template string) *raftlogv1.Command {
 // largePool is a pusher that has served the ready machines of the pool web. Nothing runs in the background.
 type largePool struct {
 	*pusher
-	log *log
+	log *fakeRaft
 	web []*session
 }
 
 func newLargePool(t *testing.T, template string, asksForNames bool) *largePool {
-	l, p, _ := pusherOf(t)
-	l.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+	l, p, _ := newTestPusher(t)
+	l.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
 	p.refreshSSH()
 	p.serveChanged(time.Now())
-	l.must(t, webPool(largeSize, template))
+	l.mustCommit(t, webPool(largeSize, template))
 	pool := &largePool{pusher: p, log: l}
 	for i := range uint32(largeSize) {
 		s := &session{machine: l.launch(t, "web", i+1), level: fsm.Level, asksForNames: asksForNames, out: newOutbox(nil)}
-		s.end = func(error) { p.leave(s) }
-		l.phase(t, s.machine, provisionrv1.Phase_PHASE_READY)
-		p.enter(s, time.Now())
+		s.end = func(error) { p.removeSession(s) }
+		l.setPhase(t, s.machine, provisionrv1.Phase_PHASE_READY)
+		p.addSession(s, time.Now())
 		pool.web = append(pool.web, s)
 	}
 	p.release(pool.web)
@@ -53,20 +53,20 @@ func newLargePool(t *testing.T, template string, asksForNames bool) *largePool {
 	return pool
 }
 
-// pass serves the changes without regard to the pace, and returns how many sessions it has visited.
+// pass pushes the pending changes, ignoring the rate limit, and returns the number of sessions that it visited.
 func (p *largePool) pass() int {
-	p.paid = time.Time{}
+	p.nextRoundAt = time.Time{}
 	return p.serveChanged(time.Now())
 }
 
-// grow adds a machine, and returns the most sessions that one of the steps has visited.
+// grow adds a machine in three steps (resize, launch, ready), and returns the largest number of sessions that a step visited.
 func (p *largePool) grow(t *testing.T) int {
 	size := p.last.Pool("web").GetSpec().GetSize() + 1
-	p.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: "web", Size: size}}})
+	p.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: "web", Size: size}}})
 	resized := p.pass()
 	id := p.log.launch(t, "web", size)
 	launched := p.pass()
-	p.log.phase(t, id, provisionrv1.Phase_PHASE_READY)
+	p.log.setPhase(t, id, provisionrv1.Phase_PHASE_READY)
 	return max(resized, launched, p.pass())
 }
 
@@ -104,31 +104,32 @@ func TestReceiptIsMadeAgainOnlyAfterAWriteThatMayChangeIt(t *testing.T) {
 	s := p.web[10]
 	before := s.receiptBasis
 	report := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{Version: "new"}}
-	p.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
+	p.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
 	p.grow(t)
 	if p.serveBatch(); s.receiptBasis != before {
-		t.Error("it was made again for a report, a resize and a batch")
+		t.Error("the receipt was made again for a report, a resize and a batch")
 	}
-	p.log.phase(t, s.machine, provisionrv1.Phase_PHASE_UNREACHABLE)
+	p.log.setPhase(t, s.machine, provisionrv1.Phase_PHASE_UNREACHABLE)
 	if p.pass(); s.receiptBasis == before {
-		t.Error("it was not made again after a write to the record")
+		t.Error("the receipt was not made again after a write to the record")
 	}
 }
 
 func TestNewSettingGoesToAllAtOnce(t *testing.T) {
 	p := newLargePool(t, "plain", true)
-	p.log.must(t, webPool(largeSize+1, "other"))
+	p.log.mustCommit(t, webPool(largeSize+1, "other"))
 	if got := p.pass(); got != largeSize {
 		t.Errorf("%d sessions were visited, want all", got)
 	}
 }
 
+// After an agent has requested missing DNS names, it gets further membership changes without waiting for a batch.
 func TestAgentThatAsksForNamesFollowsThem(t *testing.T) {
 	p := newLargePool(t, "plain", true)
 	p.requestNames(p.web[10])
 	p.serveNew()
 	if p.grow(t); !peersKnownTo(t, p.web[10])[largeSize].GetReady() {
-		t.Error("it has not heard that the next member is ready")
+		t.Error("the agent was not told that the next member is ready")
 	}
 }
 
@@ -136,7 +137,7 @@ func TestRequestForNamesIsAnsweredIfNoneIsMissing(t *testing.T) {
 	p := newLargePool(t, "plain", true)
 	s := p.web[10]
 	s.out.takesUpdates = true
-	for s.out.sendsState() {
+	for s.out.hasUnwrittenState() {
 		_, _ = s.out.next()
 	}
 	p.requestNames(s)
@@ -146,6 +147,8 @@ func TestRequestForNamesIsAnsweredIfNoneIsMissing(t *testing.T) {
 	}
 }
 
+// Between batches, an agent's member list may lack new members. But it must never have an outdated address, nor list a machine that is
+// not ready under the pool's shared DNS names.
 func TestCopyThatWaitsForABatchGivesNoWrongAnswer(t *testing.T) {
 	p, random := newLargePool(t, "plain", true), rand.New(rand.NewPCG(1, 2))
 	for step := range 80 {
@@ -154,15 +157,15 @@ func TestCopyThatWaitsForABatchGivesNoWrongAnswer(t *testing.T) {
 		case step%4 == 0:
 			p.grow(t)
 		case phase == provisionrv1.Phase_PHASE_READY:
-			p.log.phase(t, id, provisionrv1.Phase_PHASE_UNREACHABLE)
+			p.log.setPhase(t, id, provisionrv1.Phase_PHASE_UNREACHABLE)
 		case phase == provisionrv1.Phase_PHASE_UNREACHABLE && step%2 == 0:
-			p.log.phase(t, id, provisionrv1.Phase_PHASE_READY)
+			p.log.setPhase(t, id, provisionrv1.Phase_PHASE_READY)
 		case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
-			p.log.phase(t, id, provisionrv1.Phase_PHASE_TERMINATING)
-			p.log.phase(t, id, provisionrv1.Phase_PHASE_GONE)
+			p.log.setPhase(t, id, provisionrv1.Phase_PHASE_TERMINATING)
+			p.log.setPhase(t, id, provisionrv1.Phase_PHASE_GONE)
 		}
 		p.pass()
-		if missed := p.overlooked(p.served()); len(missed) > 0 {
+		if missed := p.missedUpdates(p.served()); len(missed) > 0 {
 			t.Fatalf("step %d: %v lack a change of their configuration", step, missed)
 		}
 		fresh := &session{machine: p.web[0].machine, level: fsm.Level, out: newOutbox(nil)}

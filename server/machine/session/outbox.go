@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
-// Limits of one agent's queues. Desired state and trust are not queued, because only the newest matters.
+// Limits of one agent's queues. The desired state and the trust (root certificates and server endpoints) are not queued, because only
+// their newest versions matter.
 const (
 	maxQueued = 256
 	maxWanted = 8192
@@ -30,19 +31,19 @@ type outbox struct {
 	trust      *agentv1.Trust
 	receipt    []byte
 	wanted     [][]byte
-	// offered is the newest desired state. sent is the one that the agent has once it has got the messages in sending. Until
-	// there is one, it has the components in cached.
+	// offered is the newest desired state. sent is the state that the agent will have once it has received the messages in sending.
 	offered, sent *desired.State
 	sending       []*agentv1.ServerMessage
-	cached        [][]byte
-	takesUpdates  bool
+	// cached has the hashes of the components that the agent already has, while sent is nil.
+	cached       [][]byte
+	takesUpdates bool
 	// unwritten is set from the offer of a desired state until the sender has nothing left to write.
 	unwritten bool
-	// owesUpdate is set while the answer to a request for names has yet to leave.
+	// owesUpdate is set while the response to a request for DNS names has not been sent.
 	owesUpdate bool
 	// sentTrust is the trust last sent to the agent.
 	sentTrust *agentv1.Trust
-	// sentSSH is the newest list of revoked SSH certificates, and ssh is the same until it has left.
+	// sentSSH is the newest list of revoked SSH certificates. ssh is the same list until it has been sent, and then nil.
 	sentSSH, ssh *agentv1.SshAccess
 	err          error
 }
@@ -83,14 +84,14 @@ func (o *outbox) add(m *agentv1.ServerMessage) {
 		o.sentTrust = w.GetTrust()
 	}
 	if len(o.queue) >= maxQueued {
-		o.err = slow()
+		o.err = errSlowAgent()
 	} else {
 		o.queue = append(o.queue, m)
 	}
 	o.wakeSender()
 }
 
-func slow() error {
+func errSlowAgent() error {
 	return errs.New(errs.Exhausted, "the agent does not read what it is sent").WithHint("it may reconnect")
 }
 
@@ -141,7 +142,8 @@ func (o *outbox) offerTrust(t *agentv1.Trust) {
 	o.wakeSender()
 }
 
-// offerReceipt queues a receipt in place of any earlier one. It leaves before the desired state, so that no machine is ahead of its receipt.
+// offerReceipt queues a receipt (the signed record of the machine's configuration), replacing any unsent one. It is sent before the
+// desired state, so that a machine's configuration is never newer than its receipt.
 func (o *outbox) offerReceipt(signed []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -153,7 +155,7 @@ func sameTrust(a, b *agentv1.Trust) bool {
 	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints)
 }
 
-// want queues components by hash, or the whole state.
+// want handles an agent's request for particular components, or for the whole state.
 func (o *outbox) want(w *agentv1.Want) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -162,7 +164,7 @@ func (o *outbox) want(w *agentv1.Want) {
 	}
 	hashes := w.GetHashes()
 	if len(o.wanted)+len(hashes) > maxWanted {
-		o.err = slow()
+		o.err = errSlowAgent()
 	} else {
 		o.wanted = append(o.wanted, hashes...)
 	}
@@ -216,7 +218,7 @@ func (o *outbox) next() (*agentv1.ServerMessage, error) {
 
 // flush writes the outbox to the stream until it is empty, or either fails. A write that blocks longer than timeout ends the session.
 func (s *session) flush(stream agentv1.AgentService_SessionServer, timeout time.Duration) error {
-	stalled := time.AfterFunc(timeout, func() { s.end(slow()) })
+	stalled := time.AfterFunc(timeout, func() { s.end(errSlowAgent()) })
 	defer stalled.Stop()
 	for {
 		m, err := s.out.next()

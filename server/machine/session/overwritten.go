@@ -8,13 +8,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// endOverwritten ends the sessions whose committed reports have been replaced, by a restore or by an older report that reached the
-// leader late, or were cut down for older servers. Agents report only changes, so the wrong status would last. In a new session they
-// report it again, and their proofs if those differ.
+// endOverwritten ends each session whose last committed report is missing from the state, because a restore or a delayed older report
+// has overwritten it. It also ends sessions whose reports were stripped for older servers, once the feature level has risen. Agents
+// report only changes, so the wrong status would otherwise persist. In a new session they report their status again, and their proofs
+// if those differ.
 //
-// Committing the status again would not do: this may be the session that the agent has left.
+// Committing the status again would be unsafe, because the agent may already have left this session for another server.
 //
-// It returns the number of records that it read: only those can differ that were written or reported to since the last call.
+// It returns the number of machine records that it read. It skips the machines with no write and no report since the last call.
 func (h *Hub) endOverwritten() (read int) {
 	snapshot := h.cfg.State.Read()
 	writes, known := snapshot.Diff(h.checked)
@@ -41,7 +42,7 @@ func (h *Hub) endOverwritten() (read int) {
 	return read
 }
 
-// checkStatus notes whether the state still has the session's last status.
+// checkStatus sets s.overwritten if the stored status is not the one that the session committed last.
 func (s *session) checkStatus(snapshot *state.Snapshot) {
 	stored := snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported().AsTime()
 	if len(s.committed) > 0 && !slices.ContainsFunc(s.committed, stored.Equal) {

@@ -14,24 +14,27 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
-// overwriteReport lets a session report, and then commits a report that its former server sent.
+// overwriteReport commits a session's report, and then overwrites it with an older report that was delayed at the agent's previous
+// server. The returned context ends with the session.
 func overwriteReport(t *testing.T) (*Hub, *session, context.Context) {
 	f, s, ctx := sessionAtFollower(t)
 	f.connected.Store(true)
 	f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9, Interrupts: []string{"restart app"}}, f.hub.eventLimit)
 	if time.Sleep(2*syncInterval + time.Second); ctx.Err() != nil {
-		t.Fatalf("the session ended although its report stands: %v", context.Cause(ctx))
+		t.Fatalf("the session ended although its report was still stored: %v", context.Cause(ctx))
 	}
 	late := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{PoolGeneration: 8}}
-	f.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: late}})
+	f.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: late}})
 	return f.hub, s, ctx
 }
 
+// Agents report only changes. So when a delayed report overwrites a newer one, the server must end the session to make the agent report
+// again.
 func TestLateReportDoesNotLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, session := overwriteReport(t)
 		if time.Sleep(syncInterval); session.Err() == nil {
-			t.Error("the agent will not repeat its request for a turn")
+			t.Error("the session is still open, so the agent will not repeat its request for a turn")
 		}
 	})
 }
@@ -41,7 +44,7 @@ func TestNextReportDoesNotHideALateOne(t *testing.T) {
 		h, s, session := overwriteReport(t)
 		h.reports.add(s, &agentv1.Report{PoolGeneration: 9}, h.eventLimit)
 		if time.Sleep(syncInterval); session.Err() == nil {
-			t.Error("the agent will not repeat its proofs")
+			t.Error("the session is still open, so the agent will not repeat its proofs")
 		}
 	})
 }
@@ -51,13 +54,13 @@ func TestLateReportDuringACommitIsNoticed(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f, s, session := sessionAtFollower(t)
 			f.connected.Store(true)
-			f.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+			f.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
 			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
 			time.Sleep(time.Second)
 			synctest.Wait()
 			f.inTransit = func() error {
 				late := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{Reported: &timestamppb.Timestamp{Seconds: 1}}}
-				f.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: late}})
+				f.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: late}})
 				return outcome
 			}
 			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
@@ -69,7 +72,7 @@ func TestLateReportDuringACommitIsNoticed(t *testing.T) {
 }
 
 // Safeguard: A server waits for running commands before it makes an agent reconnect to report again.
-func TestLateReportKillsNoCommand(t *testing.T) {
+func TestLateReportDoesNotKillARunningCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, s, session := overwriteReport(t)
 		s.waiting = map[string]*exchange{}
@@ -85,7 +88,7 @@ func TestLateReportKillsNoCommand(t *testing.T) {
 }
 
 func TestOnlyChangedRecordsAreComparedWithReports(t *testing.T) {
-	l, p, sessions := pusherOf(t)
+	l, p, sessions := newTestPusher(t)
 	for _, step := range []struct {
 		name string
 		do   func()
@@ -93,7 +96,7 @@ func TestOnlyChangedRecordsAreComparedWithReports(t *testing.T) {
 	}{
 		{"the first pass", func() {}, 3},
 		{"nothing", func() {}, 0},
-		{"a write", func() { l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY) }, 1},
+		{"a write", func() { l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY) }, 1},
 		{"a report that wrote nothing", func() { sessions[1].committed = []time.Time{time.Unix(0, 0)} }, 1},
 		{"nothing again", func() {}, 0},
 	} {

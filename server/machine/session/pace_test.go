@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestPace(t *testing.T) {
+func TestRateLimitRefillsAndForgetsIdleMachines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newRateLimit(time.Second, 3)
 		count := func(id string) (n int) {
@@ -19,18 +19,18 @@ func TestPace(t *testing.T) {
 			return n
 		}
 		if a, b := count("a"), count("b"); a != 3 || b != 3 {
-			t.Errorf("at once %d and %d", a, b)
+			t.Errorf("allowed %d and %d calls at once, want 3 for each machine", a, b)
 		}
 		time.Sleep(2 * time.Second)
 		if n := count("a"); n != 2 {
-			t.Errorf("after two intervals %d", n)
+			t.Errorf("allowed %d calls after two intervals, want 2", n)
 		}
 		time.Sleep(time.Hour)
 		for i := range 1100 {
 			p.allow(fmt.Sprint(i))
 		}
 		if n := len(p.until); n > 1101 || p.until["b"] != (time.Time{}) {
-			t.Errorf("%d machines are remembered", n)
+			t.Errorf("%d machines are remembered, want the idle ones to be pruned", n)
 		}
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Timing distinguishes two holders of one identity from one machine reconnecting: a machine cannot have rebooted elsewhere within
-// aliveWithin of its last message, and one that was replaced does not return.
+// These durations distinguish a cloned machine from one that reconnects with a new boot ID and address. A machine cannot have rebooted
+// elsewhere within aliveWithin of its last message. Nor can a displaced boot ID and address reappear within returnsIn.
 const (
 	aliveWithin = 10 * time.Second
 	returnsIn   = 2 * time.Minute
@@ -23,7 +23,7 @@ type origin struct {
 
 func (o origin) same(boot, address string) bool { return o.boot == boot && o.address == address }
 
-// Sessions returns the ids of this member's connected machines, and a revision that increases when they change. Callers share the list.
+// Sessions returns the ids of this server's connected machines, and a revision that increases when they change. Callers share the list.
 func (h *Hub) Sessions() (revision uint64, machineIDs []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -38,7 +38,7 @@ func (h *Hub) Sessions() (revision uint64, machineIDs []string) {
 	return h.revision, h.ids
 }
 
-// IsConnected reports whether a machine has a session with this member, or has just been sent to another.
+// IsConnected reports whether a machine has a session with this server, or has just been sent to another.
 func (h *Hub) IsConnected(machineID string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -75,20 +75,23 @@ func (h *Hub) all() []*session {
 	return slices.Collect(maps.Values(h.sessions))
 }
 
-// enter makes s the machine's session and ends the previous one. If it detects a clone, neither session is kept.
-func (h *Hub) enter(s *session, now time.Time) (clone bool) {
+// addSession makes s the machine's session and ends the previous one. If it detects a clone, neither session is kept.
+func (h *Hub) addSession(s *session, now time.Time) (clone bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if old := h.sessions[s.machine]; old != nil {
-		// A server that is behind may only just have read a message that was sent long ago.
-		before, wasAlive := h.displaced[s.machine], now.Sub(old.heard()) < aliveWithin && h.delays.behind(now) == ""
+		// An overloaded server may only just have read a message that was sent long ago, so the message does not show that the sender
+		// is alive.
+		wasAlive := now.Sub(old.lastMessageAt()) < aliveWithin && h.delays.behind(now) == ""
+		before := h.displaced[s.machine]
+		reappeared := before.same(s.boot, s.address) && now.Sub(before.at) < returnsIn
 		moved := old.boot != s.boot && old.address != s.address
-		clone = moved && (wasAlive || before.same(s.boot, s.address) && now.Sub(before.at) < returnsIn)
+		clone = moved && (wasAlive || reappeared)
 		if clone {
 			delete(h.sessions, s.machine)
 			delete(h.displaced, s.machine)
 			old.end(errs.New(errs.Denied, "another machine has this identity: both are quarantined"))
-			h.touch()
+			h.notifyChanged()
 			return true
 		}
 		h.displaced[s.machine] = origin{old.boot, old.address, now}
@@ -96,12 +99,12 @@ func (h *Hub) enter(s *session, now time.Time) (clone bool) {
 	}
 	s.cameBack = now.Sub(h.sentAway[s.machine]) < settledAfter
 	h.sessions[s.machine], h.behind[s] = s, true
-	h.touch()
+	h.notifyChanged()
 	return false
 }
 
-// leave removes s, unless a newer session took its place.
-func (h *Hub) leave(s *session) {
+// removeSession removes s, unless a newer session took its place.
+func (h *Hub) removeSession(s *session) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.behind, s)
@@ -109,11 +112,12 @@ func (h *Hub) leave(s *session) {
 	if h.sessions[s.machine] == s {
 		delete(h.sessions, s.machine)
 		delete(h.displaced, s.machine)
-		h.touch()
+		h.notifyChanged()
 	}
 }
 
-func (h *Hub) touch() {
+// notifyChanged records that the set of sessions has changed, and wakes the callers of Changed. The caller holds h.mu.
+func (h *Hub) notifyChanged() {
 	h.revision++
 	h.ids = nil
 	close(h.changed)

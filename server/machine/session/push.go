@@ -16,15 +16,18 @@ import (
 )
 
 const (
-	// restFactor is the ratio of rest to work. It limits a flood of small changes to a sixth of a processor.
+	// restFactor is the ratio of the pause after a pass to the duration of the pass. It limits a flood of small changes to a sixth of a
+	// CPU.
 	restFactor = 5
-	// longRest limits the rest. A pass over a large pool takes seconds, and every later change would wait five times as long.
-	longRest = time.Second
-	// A change of members may go to every machine that knows the pool. After namesBurst such rounds, messages leave at one per namesEvery
-	// and carry all that has changed meanwhile: with 10,000 agents, once in 5 s.
+	// maxRest caps that pause, because a pass over a large pool takes seconds, and later changes would wait five times as long.
+	maxRest = time.Second
+	// A membership change may have to be sent to every machine that knows the pool, which is called a round. After a burst of
+	// namesBurst rounds, the rate is limited to one message per namesEvery, and changes are merged meanwhile. With 10,000 agents that
+	// is a round every 5 s.
 	namesEvery = 500 * time.Microsecond
 	namesBurst = 4
-	// offerBatch is how many sessions are woken before they get to run. With all at once, each step of an API call would wait behind them.
+	// offerBatch is the number of sessions that offer wakes before it yields the CPU. If it woke all at once, each step of an API call
+	// would wait behind them.
 	offerBatch = 32
 )
 
@@ -39,7 +42,7 @@ func (h *Hub) push(ctx context.Context) {
 	var due <-chan time.Time // Set to rest.C once something has changed.
 	var batchDue <-chan time.Time
 	for {
-		if p.owesRound() {
+		if p.hasPendingRound() {
 			changed, due = nil, rest.C
 		}
 		if len(p.batch) == 0 {
@@ -68,11 +71,12 @@ func (h *Hub) push(ctx context.Context) {
 		case <-due:
 			changed, due = h.watch(), nil
 			start := time.Now()
-			if visited := p.serveChanged(start); visited > 0 || p.owesRound() {
+			if visited := p.serveChanged(start); visited > 0 || p.hasPendingRound() {
 				rest.Reset(h.restAfter(time.Since(start)))
 			} else {
-				// A report concerns no session, but the turn that it leads to follows within milliseconds.
-				rest.Reset(max(h.cfg.PushInterval/10, min(restFactor*time.Since(start), longRest)))
+				// No session was affected, as after an agent's report. Pause only briefly, because a report often leads to the next
+				// machine's turn within milliseconds.
+				rest.Reset(max(h.cfg.PushInterval/10, min(restFactor*time.Since(start), maxRest)))
 			}
 		}
 	}
@@ -80,7 +84,7 @@ func (h *Hub) push(ctx context.Context) {
 
 // restAfter returns the pause after a pass over the sessions.
 func (h *Hub) restAfter(took time.Duration) time.Duration {
-	return max(h.cfg.PushInterval, min(restFactor*took, longRest))
+	return max(h.cfg.PushInterval, min(restFactor*took, maxRest))
 }
 
 func (h *Hub) watch() <-chan struct{} {
@@ -89,17 +93,19 @@ func (h *Hub) watch() <-chan struct{} {
 		state.TableVpns, state.TableVpnPeers, state.TableSecrets, state.TableRuns)
 }
 
-// pusher remembers what sessions were offered.
+// pusher is the state of the push loop. It tracks which changes have yet to be offered to which sessions.
 type pusher struct {
 	*Hub
 	// last is the snapshot that all current sessions have, except those of the machines in recent, which began with a later one.
 	last   *state.Snapshot
 	recent map[string]bool
-	// owed holds the pools whose change of members waits until paid has passed. So does owedToFollowers, for the changes that go only to
-	// the sessions that follow them. The other sessions lack members of the pools in batch.
-	owed, owedToFollowers, batch map[string]bool
-	paid                         time.Time
-	audience                     desired.Audience
+	// These are sets of pools with unsent changes. The next round sends pendingForAll to every session that reads those pools, and
+	// pendingForFollowers only to the sessions for which needsMembersNow is true. The other sessions get those members later, with
+	// batch.
+	pendingForAll, pendingForFollowers, batch map[string]bool
+	// nextRoundAt is the earliest time at which the rate limit allows another round.
+	nextRoundAt time.Time
+	audience    desired.Audience
 	// compared is the state of the last check.
 	compared state.Mark
 	checks   times.Chore
@@ -110,14 +116,14 @@ type pusher struct {
 func newPusher(h *Hub) *pusher {
 	return &pusher{
 		Hub: h, last: h.cfg.State.Read(), recent: map[string]bool{},
-		owed: map[string]bool{}, owedToFollowers: map[string]bool{}, batch: map[string]bool{},
+		pendingForAll: map[string]bool{}, pendingForFollowers: map[string]bool{}, batch: map[string]bool{},
 	}
 }
 
-// owesRound reports whether a change of members waits for the pace.
-func (p *pusher) owesRound() bool { return len(p.owed)+len(p.owedToFollowers) > 0 }
+// hasPendingRound reports whether a membership change is waiting for the rate limit.
+func (p *pusher) hasPendingRound() bool { return len(p.pendingForAll)+len(p.pendingForFollowers) > 0 }
 
-// check gives all sessions what a new server would, in case a change was missed.
+// check recompiles all desired states from scratch and offers them to the sessions, in case an incremental update was missed.
 func (p *pusher) check() {
 	if p.cfg.Differs == nil || p.cfg.State.Read().Mark() == p.compared {
 		return
@@ -126,7 +132,7 @@ func (p *pusher) check() {
 		p.serveChanged(time.Now())
 		p.compared = p.last.Mark()
 		sessions := p.served()
-		if differ := append(p.overlooked(sessions), p.compiler.Check(p.last)...); len(differ) > 0 {
+		if differ := append(p.missedUpdates(sessions), p.compiler.Check(p.last)...); len(differ) > 0 {
 			p.cfg.Differs(differ)
 		}
 		for _, s := range sessions {
@@ -141,11 +147,11 @@ func (p *pusher) served() []*session {
 	return slices.DeleteFunc(p.all(), func(s *session) bool { return !s.current })
 }
 
-// overlooked returns the machines whose sessions lack a change that no pass would bring them.
-func (p *pusher) overlooked(sessions []*session) (machines []string) {
+// missedUpdates returns the machines whose sessions lack a change that no pending round or batch would deliver.
+func (p *pusher) missedUpdates(sessions []*session) (machines []string) {
 	for _, s := range sessions {
 		now, err := p.compiler.Compile(p.last, s.machine)
-		if err != nil || s.compiled.Reads(p.owed) || s.follows(p.owedToFollowers, time.Now()) {
+		if err != nil || s.compiled.Reads(p.pendingForAll) || s.needsMembersNow(p.pendingForFollowers, time.Now()) {
 			continue
 		}
 		if now.Reconfigures(s.compiled) || now.Outdates(s.compiled) && !s.compiled.Reads(p.batch) {
@@ -178,13 +184,15 @@ func (p *pusher) serveChanged(now time.Time) int {
 	snapshot := p.cfg.State.Read()
 	changes := p.compiler.Changes(p.last, snapshot)
 	urgent, others := p.audience.Split(&p.compiler, snapshot, changes)
-	maps.Copy(p.owed, urgent)
+	maps.Copy(p.pendingForAll, urgent)
 	for pool := range others {
-		p.owedToFollowers[pool], p.batch[pool] = true, true
+		p.pendingForFollowers[pool], p.batch[pool] = true, true
 	}
-	// A change that has been undone since is no difference to the last snapshot, but a recent session may have seen it.
+	// Revisit the recent sessions, because they may have seen a change that has since been undone, and so is not in the diff.
 	maps.Copy(changes.Machines, p.recent)
-	shared := changes.Shared && !changes.Names || p.owesRound() && !now.Before(p.paid)
+	settingsChanged := changes.Shared && !changes.Names
+	roundIsDue := p.hasPendingRound() && !now.Before(p.nextRoundAt)
+	shared := settingsChanged || roundIsDue
 	var sessions []*session
 	for id := range changes.Machines {
 		if s := p.find(id); s != nil && s.current {
@@ -197,23 +205,25 @@ func (p *pusher) serveChanged(now time.Time) int {
 		round = time.Duration(len(sessions)) * namesEvery
 		sessions = slices.DeleteFunc(sessions, func(s *session) bool {
 			s.inputsWritten = s.inputsWritten || changes.Everyone
-			inRound := shared && (len(p.owed) > 0 && s.compiled.Reads(p.owed) || s.follows(p.owedToFollowers, now))
+			inRound := shared && (len(p.pendingForAll) > 0 && s.compiled.Reads(p.pendingForAll) || s.needsMembersNow(p.pendingForFollowers, now))
 			return !inRound && !s.inputsWritten && !s.neighbourhood.Includes(others)
 		})
 	}
 	p.last, p.recent = snapshot, map[string]bool{}
 	if sent := p.offer(snapshot, sessions); shared {
-		maps.DeleteFunc(p.batch, func(pool string, _ bool) bool { return p.owed[pool] })
-		clear(p.owed)
-		clear(p.owedToFollowers)
-		// Rounds that could not wait are not made up for: at most one is owed.
-		p.paid = now.Add(min(max(p.paid.Sub(now), -namesBurst*round)+time.Duration(sent)*namesEvery, round))
+		maps.DeleteFunc(p.batch, func(pool string, _ bool) bool { return p.pendingForAll[pool] })
+		clear(p.pendingForAll)
+		clear(p.pendingForFollowers)
+		// Charge the sent messages to the rate limit. Credit is capped at namesBurst rounds. Debt is capped at one round, so rounds
+		// that bypassed the limit do not add up.
+		debt := max(p.nextRoundAt.Sub(now), -namesBurst*round) + time.Duration(sent)*namesEvery
+		p.nextRoundAt = now.Add(min(debt, round))
 	}
 	return len(sessions)
 }
 
-// offer offers sessions their desired state and trust, and ends those whose machines have lost their standing. It returns
-// how many need a new state.
+// offer queues the desired state and trust of each session, and ends the sessions of machines that are unknown, quarantined or being
+// deleted. It returns the number of sessions that needed a new state.
 func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 	trusts := map[string]*agentv1.Trust{}
 	for _, s := range sessions {
@@ -230,7 +240,7 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 			s.end(errs.New(kind, "machine %s is not known any more", s.machine))
 			continue
 		}
-		if err := checkStanding(m); err != nil {
+		if err := checkMayConnect(m); err != nil {
 			s.end(err)
 			continue
 		}
@@ -243,7 +253,7 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 			trusts[s.network] = h.trust(snapshot, s.network)
 		}
 		s.out.offerTrust(trusts[s.network])
-		if s.withholds(snapshot, m) {
+		if s.updateWithheld(snapshot, m) {
 			wake(h.withheld)
 			continue
 		}

@@ -13,9 +13,9 @@ import (
 
 // Safeguard: An agent gets no desired state that it is too old to understand.
 func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
-	m := start(t, nil)
-	m.log.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
-	m.log.must(t, apply(poolObject("new", &provisionrv1.PoolSpec{
+	m := startServer(t, nil)
+	m.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
+	m.log.mustCommit(t, apply(poolObject("new", &provisionrv1.PoolSpec{
 		Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 		Files: []*provisionrv1.File{{Path: "/srv/data", Directory: true, Owner: "999"}},
 	})))
@@ -23,8 +23,8 @@ func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
 		a := m.join(t, m.log.launch(t, "new", uint32(i+1)))
 		a.level = level
 		a.mustConnect(m)
-		a.say(reportMessage(&agentv1.Report{Sequence: 1}))
-		a.hear(func(m *agentv1.ServerMessage) bool { return m.GetReportAck() != nil })
+		a.send(reportMessage(&agentv1.Report{Sequence: 1}))
+		a.receive(func(m *agentv1.ServerMessage) bool { return m.GetReportAck() != nil })
 		s, err := m.session(a.id)
 		if err != nil {
 			t.Fatal(err)
@@ -33,22 +33,22 @@ func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
 		s = &session{machine: s.machine, level: s.level, out: newOutbox(nil)}
 		m.offer(m.log.store.Read(), []*session{s})
 		stored := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetLevel()
-		if got, want := s.out.started(), level == fsm.Level; got != want || stored != level {
+		if got, want := s.out.hasOfferedState(), level == fsm.Level; got != want || stored != level {
 			t.Errorf("level %d is stored as %d; got a desired state: %t, want %t", level, stored, got, want)
 		}
 	}
 }
 
-// started reports whether a desired state was offered.
-func (o *outbox) started() bool {
+// hasOfferedState reports whether a desired state was offered.
+func (o *outbox) hasOfferedState() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.offered != nil
 }
 
-// pusherOf returns a pusher with three sessions, of which it has served two. Nothing runs in the background.
-func pusherOf(t *testing.T) (*log, *pusher, []*session) {
-	l := newLog(t)
+// newTestPusher returns a pusher with three sessions, of which it has served two. Nothing runs in the background.
+func newTestPusher(t *testing.T) (*fakeRaft, *pusher, []*session) {
+	l := newFakeRaft(t)
 	h, err := New(Config{
 		Member: "s1", Cluster: clusterID, State: l.store, Consensus: l, Tokens: authority{}, Authority: noRoots{}, Keys: testKeys{},
 		Logger: slog.New(slog.DiscardHandler),
@@ -59,7 +59,7 @@ func pusherOf(t *testing.T) (*log, *pusher, []*session) {
 	var sessions []*session
 	for i := range uint32(3) {
 		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), out: newOutbox(nil)})
-		h.enter(sessions[i], time.Now())
+		h.addSession(sessions[i], time.Now())
 	}
 	p := newPusher(h)
 	h.release(sessions[:2])
@@ -69,70 +69,71 @@ func pusherOf(t *testing.T) (*log, *pusher, []*session) {
 }
 
 func TestOnlyAffectedSessionsAreVisited(t *testing.T) {
-	l, p, sessions := pusherOf(t)
+	l, p, sessions := newTestPusher(t)
 	report := &raftlogv1.ReportMachine{Id: sessions[0].machine, Agent: &provisionrv1.AgentStatus{Version: "new"}}
-	l.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
+	l.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
 	if got := p.serveChanged(time.Now()); got != 0 {
 		t.Errorf("a report: %d sessions were visited, want 0", got)
 	}
-	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
 	if got := p.serveChanged(time.Now()); got != 2 {
 		t.Errorf("a ready member: %d sessions were visited, want the 2 that are current", got)
 	}
 }
 
 func TestOtherPoolsAreNotVisited(t *testing.T) {
-	l, p, _ := pusherOf(t)
-	l.must(t, apply(poolObject("other", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	l, p, _ := newTestPusher(t)
+	l.mustCommit(t, apply(poolObject("other", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
 	l.launch(t, "other", 1)
 	if got := p.serveChanged(time.Now()); got != 0 {
 		t.Errorf("%d sessions were visited, want 0", got)
 	}
 }
 
+// missedUpdates reports a session that lacks a change only if no pending round would deliver it.
 func TestOverlookedSessionIsNamed(t *testing.T) {
-	l, p, sessions := pusherOf(t)
-	p.paid = time.Now().Add(time.Hour)
-	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	l, p, sessions := newTestPusher(t)
+	p.nextRoundAt = time.Now().Add(time.Hour)
+	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
 	p.serveChanged(time.Now())
-	if got := p.overlooked(sessions[:2]); len(got) > 0 {
-		t.Errorf("%v only wait for the next pass", got)
+	if got := p.missedUpdates(sessions[:2]); len(got) > 0 {
+		t.Errorf("missed updates = %v, want none while the round is pending", got)
 	}
-	clear(p.owed)
-	if got := p.overlooked(sessions[:2]); len(got) != 1 || got[0] != sessions[1].machine {
+	clear(p.pendingForAll)
+	if got := p.missedUpdates(sessions[:2]); len(got) != 1 || got[0] != sessions[1].machine {
 		t.Errorf("got %v, want the peer", got)
 	}
 }
 
 func TestNewSessionLearnsThatAChangeWasUndone(t *testing.T) {
-	l, p, sessions := pusherOf(t)
-	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	l, p, sessions := newTestPusher(t)
+	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
 	p.serveChanged(time.Now())
-	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_UNREACHABLE)
+	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_UNREACHABLE)
 	p.release(sessions[2:])
 	p.serveNew()
 	seen := sessions[2].out.offered
-	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
 	if p.serveChanged(time.Now()); !sessions[2].out.offered.Outdates(seen) {
 		t.Error("the session still has the state in which its peer was unreachable")
 	}
 }
 
-func TestChangesOfMembersArePaced(t *testing.T) {
-	l, p, sessions := pusherOf(t)
+func TestMembershipChangesAreRateLimited(t *testing.T) {
+	l, p, sessions := newTestPusher(t)
 	now := time.Now()
-	p.paid = now.Add(time.Second)
-	l.phase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
-	if got := p.serveChanged(now); got != 1 || !p.owed["zk"] {
+	p.nextRoundAt = now.Add(time.Second)
+	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
+	if got := p.serveChanged(now); got != 1 || !p.pendingForAll["zk"] {
 		t.Errorf("%d sessions were visited, want only the machine's own", got)
 	}
-	if got := p.serveChanged(p.paid); got != 2 || len(p.owed) > 0 {
+	if got := p.serveChanged(p.nextRoundAt); got != 2 || len(p.pendingForAll) > 0 {
 		t.Errorf("later, %d sessions were visited, want both", got)
 	}
 }
 
 func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
-	l, p, sessions := pusherOf(t)
+	l, p, sessions := newTestPusher(t)
 	o := &sessions[0].out
 	o.takesUpdates, o.cached = true, [][]byte{o.offered.Desired().GetComponents()[0].GetHash()}
 	expect := func(when, want string) {
@@ -149,25 +150,25 @@ func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
 		}
 	}
 	expect("at first", "component component desired ")
-	l.phase(t, sessions[1].machine, provisionrv1.Phase_PHASE_READY)
+	l.setPhase(t, sessions[1].machine, provisionrv1.Phase_PHASE_READY)
 	expect("a ready peer", "update ")
 	o.want(&agentv1.Want{Whole: true})
 	expect("on request", "component component component component desired ")
 	o.takesUpdates = false
-	l.phase(t, sessions[2].machine, provisionrv1.Phase_PHASE_READY)
+	l.setPhase(t, sessions[2].machine, provisionrv1.Phase_PHASE_READY)
 	expect("to an older agent", "component desired ")
 }
 
 func TestChangeOfMembersWaitsOneRoundAtMost(t *testing.T) {
-	l, p, _ := pusherOf(t)
+	l, p, _ := newTestPusher(t)
 	now := time.Now()
 	for size := range uint32(20) {
 		debian := &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
-		l.must(t, apply(poolObject("zk", &provisionrv1.PoolSpec{Size: 3 + size, Os: debian})))
+		l.mustCommit(t, apply(poolObject("zk", &provisionrv1.PoolSpec{Size: 3 + size, Os: debian})))
 		p.serveChanged(now)
 	}
-	if wait := p.paid.Sub(now); wait != 2*namesEvery {
-		t.Errorf("after 20 rounds to two sessions, the next waits %s", wait)
+	if wait := p.nextRoundAt.Sub(now); wait != 2*namesEvery {
+		t.Errorf("after 20 rounds to two sessions, the next waits %s, want the time for one round", wait)
 	}
 }
 

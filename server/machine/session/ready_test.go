@@ -10,19 +10,19 @@ import (
 	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
-// TestReadinessIsNotConvergedTo: that a machine becomes ready is told to its peers, and asks nothing of them.
-func TestReadinessIsNotConvergedTo(t *testing.T) {
-	m := start(t, nil)
+// When a machine becomes ready, its peers are sent a new desired state with the same hash, so they need not converge again.
+func TestPeerReadinessDoesNotChangeTheHash(t *testing.T) {
+	m := startServer(t, nil)
 	peer := m.log.launch(t, "zk", 2)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	first := a.hearDesired()
+	first := a.receiveDesired()
 	before := new(desired.Compiler).Hash(m.log.store.Read(), a.id)
-	m.log.phase(t, peer, provisionrv1.Phase_PHASE_READY)
+	m.log.setPhase(t, peer, provisionrv1.Phase_PHASE_READY)
 	if after := new(desired.Compiler).Hash(m.log.store.Read(), a.id); after != before {
 		t.Error("a peer that becomes ready changes the hash of the desired state")
 	}
-	second := a.hearDesired()
+	second := a.receiveDesired()
 	if diff := cmp.Diff(first.GetHash(), second.GetHash()); diff != "" {
 		t.Errorf("the hash that was sent (-before +after):\n%s", diff)
 	}

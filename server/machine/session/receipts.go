@@ -18,14 +18,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// readReceipt verifies the receipt in a hello, which it returns or nil, and takes its machine back if a restore has lost the record.
+// readReceipt verifies and returns the receipt in an agent's Hello, or nil if there is no valid one. A receipt is a server-signed copy
+// of the machine's record and of digests of its configuration. If the cluster was restored from a snapshot that lacks the machine,
+// readReceipt recreates the record from the receipt.
 func (h *Hub) readReceipt(ctx context.Context, id string, cert *x509.Certificate, hello *agentv1.Hello) (*raftlogv1.Receipt, error) {
 	r, err := h.notary.Verify(hello.GetReceipt(), id, pki.CertFingerprint(cert))
 	if err != nil {
 		return nil, err
 	}
 	if command := receipt.TakeBack(h.cfg.State.Read(), r); command != nil {
-		if err := h.do(ctx, id, command); err != nil {
+		if err := h.commitAsMachine(ctx, id, command); err != nil {
 			return nil, err
 		}
 	}
@@ -60,16 +62,17 @@ func (h *Hub) offerReceipt(snapshot *state.Snapshot, s *session, m *provisionrv1
 	return nil
 }
 
-// receiptBasis is what a receipt was made from. While it stays the same, a pass over many sessions need not make the receipt again.
-// The record is compared only after a write to the machine's inputs, because reports and resizes change nothing in it that lasts.
+// receiptBasis identifies the versions of the machine's record and desired state from which a receipt was made, so that the receipt is
+// not rebuilt on every pass. record is compared only after a write to the machine's inputs, because reports and resizes do not change
+// the fields that a receipt contains.
 type receiptBasis struct {
 	record *provisionrv1.Version
 	hash   string
 }
 
-// withholds reports whether a session must get no desired state. When that ends, the agent is asked for all its proofs again, because
-// those about machines that had no record yet were dropped.
-func (s *session) withholds(snapshot *state.Snapshot, m *provisionrv1.Machine) bool {
+// updateWithheld records and reports whether the session's desired state must be withheld because of a restore. When that ends, it asks
+// the agent for all its proofs again, because proofs about machines that had no record yet were dropped.
+func (s *session) updateWithheld(snapshot *state.Snapshot, m *provisionrv1.Machine) bool {
 	before := s.withheld
 	if s.withheld = snapshot.KeepsConfiguration(m); before && !s.withheld {
 		s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Verify{Verify: &agentv1.Verify{}}})
@@ -77,7 +80,7 @@ func (s *session) withholds(snapshot *state.Snapshot, m *provisionrv1.Machine) b
 	return s.withheld
 }
 
-// compareRestored compares the machines that get no desired state with the restored state whenever that changes, until ctx ends.
+// compareRestored calls compareAll after each change of the state while any desired state is withheld, until ctx ends.
 func (h *Hub) compareRestored(ctx context.Context) {
 	for {
 		changed, began := h.watch(), time.Now()
@@ -89,7 +92,7 @@ func (h *Hub) compareRestored(ctx context.Context) {
 		var retry <-chan time.Time
 		if err != nil && ctx.Err() == nil {
 			h.cfg.Logger.Warn("cannot compare a machine with the restored state; trying again", "error", err)
-			retry = time.After(retryReports)
+			retry = time.After(reportRetryDelay)
 		}
 		select {
 		case <-ctx.Done():
@@ -103,7 +106,8 @@ func (h *Hub) compareRestored(ctx context.Context) {
 	}
 }
 
-// compareAll commits what the receipts of such machines show, and reports whether there are any.
+// compareAll compares the receipt of each machine whose desired state is withheld with the restored state, and commits the results. It
+// reports whether there are any such machines.
 func (h *Hub) compareAll(ctx context.Context) (waiting bool, err error) {
 	var group errgroup.Group
 	group.SetLimit(maxCommits)
@@ -116,13 +120,13 @@ func (h *Hub) compareAll(ctx context.Context) (waiting bool, err error) {
 		group.Go(func() error {
 			r := s.receipt.Load()
 			if command := receipt.TakeBack(snapshot, r); command != nil {
-				return h.do(ctx, s.machine, command)
+				return h.commitAsMachine(ctx, s.machine, command)
 			}
 			command, err := h.notary.Compare(snapshot, s.machine, r, s.cached)
 			if command == nil {
 				return err
 			}
-			return h.do(ctx, s.machine, command)
+			return h.commitAsMachine(ctx, s.machine, command)
 		})
 	}
 	return waiting, group.Wait()

@@ -28,14 +28,14 @@ func (testKeys) OpenSecret(s *provisionrv1.Secret) ([]byte, error) { return s.Ge
 
 // restorable is a server whose state can be saved and restored. Its pool db has one slot and reads a secret.
 type restorable struct {
-	*member
+	*testServer
 	t     *testing.T
 	saved bytes.Buffer
 }
 
 func startRestorable(t *testing.T) *restorable {
-	r := &restorable{member: start(t, nil), t: t}
-	r.log.must(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), raise(fsm.Level))
+	r := &restorable{testServer: startServer(t, nil), t: t}
+	r.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
 	r.setSecret("old")
 	r.applyPool("db", 1, "UTC")
 	return r
@@ -44,14 +44,14 @@ func startRestorable(t *testing.T) *restorable {
 func (r *restorable) read() *state.Snapshot { return r.log.store.Read() }
 
 func (r *restorable) applyPool(name string, size uint32, timezone string) {
-	r.log.must(r.t, apply(poolObject(name, &provisionrv1.PoolSpec{
+	r.log.mustCommit(r.t, apply(poolObject(name, &provisionrv1.PoolSpec{
 		Size: size, Timezone: timezone, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 		Files: []*provisionrv1.File{{Path: "/etc/password", Secret: "password"}},
 	})))
 }
 
 func (r *restorable) setSecret(value string) {
-	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: &provisionrv1.Secret{
+	r.log.mustCommit(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: &provisionrv1.Secret{
 		Metadata: named("password"), Revision: r.read().Secret("password").GetRevision() + 1, Ciphertext: []byte(value), KeyVersion: 1,
 	}}}})
 }
@@ -62,14 +62,15 @@ func (r *restorable) create(id, pool string, index uint32) *raftlogv1.Command {
 	}}}
 }
 
-// serving returns the agent of a new ready machine, which has its receipt and is disconnected.
-func (r *restorable) serving(id, pool string, index uint32) *agent {
-	r.log.must(r.t, r.create(id, pool, index), &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
+// addReadyMachine creates a ready machine and returns its agent, which is disconnected. The agent has its receipt: the signed copy of
+// its record and configuration by which servers recognise it after a restore.
+func (r *restorable) addReadyMachine(id, pool string, index uint32) *fakeAgent {
+	r.log.mustCommit(r.t, r.create(id, pool, index), &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
 		Launch: &provisionrv1.LaunchRequest{MachineId: id, Attempt: 1},
 	}}})
 	a := r.join(r.t, id)
 	a.level, a.receipt = fsm.Level, []byte{}
-	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+	r.log.mustCommit(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id: id, From: []provisionrv1.Phase{r.read().Machine(id).GetStatus().GetPhase()}, To: provisionrv1.Phase_PHASE_READY, ProvenGeneration: 1,
 	}}})
 	r.update(a)
@@ -77,13 +78,13 @@ func (r *restorable) serving(id, pool string, index uint32) *agent {
 }
 
 // update gives an agent its pool's newest generation in a short session.
-func (r *restorable) update(a *agent) *agentv1.Desired {
+func (r *restorable) update(a *fakeAgent) *agentv1.Desired {
 	release := &raftlogv1.ReleaseGeneration{Pool: r.read().Machine(a.id).GetSpec().GetPool()}
-	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: release}})
-	a.mustConnect(r.member)
-	d := a.hearDesired()
+	r.log.mustCommit(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: release}})
+	a.mustConnect(r.testServer)
+	d := a.receiveDesired()
 	_ = a.stream.CloseSend()
-	_ = a.end()
+	_ = a.waitForEnd()
 	return d
 }
 
@@ -93,7 +94,7 @@ func (r *restorable) save() {
 	}
 }
 
-// restore brings the saved state back, and has the provider list some instances that it lacks.
+// restore restores the saved state, and records that the provider lists the given instances, which that state lacks.
 func (r *restorable) restore(unknown ...string) {
 	listing := &raftlogv1.RecordListing{Provider: "local"}
 	for _, id := range unknown {
@@ -102,11 +103,11 @@ func (r *restorable) restore(unknown ...string) {
 	if err := r.log.fsm.Restore(&r.saved); err != nil {
 		r.t.Fatal(err)
 	}
-	r.log.must(r.t,
+	r.log.mustCommit(r.t,
 		&raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{Incarnation: 2}}},
 		&raftlogv1.Command{Kind: &raftlogv1.Command_BeginRecovery{BeginRecovery: &raftlogv1.BeginRecovery{}}})
 	listing.Restore = r.read().RestoreID()
-	r.log.must(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordListing{RecordListing: listing}})
+	r.log.mustCommit(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordListing{RecordListing: listing}})
 }
 
 func (r *restorable) try(c *raftlogv1.Command) error {
@@ -121,7 +122,7 @@ func (r *restorable) resume() {
 	}
 }
 
-func (r *restorable) awaitDifference(a *agent, part string) {
+func (r *restorable) awaitDifference(a *fakeAgent, part string) {
 	r.t.Helper()
 	r.eventually(r.t, "the machine differs in "+part, func(s *state.Snapshot) bool {
 		return s.Ahead(s.Machine(a.id)) && slices.Equal(s.Machine(a.id).GetStatus().GetComparison().GetDiffers(), []string{part})
@@ -131,82 +132,82 @@ func (r *restorable) awaitDifference(a *agent, part string) {
 // Safeguard: After a restore, a machine keeps a newer configuration until the servers have the same.
 func TestRestoreSendsNoOlderConfiguration(t *testing.T) {
 	r := startRestorable(t)
-	a := r.serving("m-a", "db", 1)
+	a := r.addReadyMachine("m-a", "db", 1)
 	r.save()
 	r.applyPool("db", 1, "Europe/Oslo")
 	r.applyPool("db", 1, "Europe/Rome")
 	has := r.update(a)
 	r.restore()
-	a.mustConnect(r.member)
+	a.mustConnect(r.testServer)
 	r.awaitDifference(a, "its spec")
 	r.applyPool("db", 1, "Europe/Rome")
-	if got := a.hearDesired(); !bytes.Equal(got.GetHash(), has.GetHash()) {
+	if got := a.receiveDesired(); !bytes.Equal(got.GetHash(), has.GetHash()) {
 		t.Errorf("the machine's first state, of generation %d, is not the one that it has", got.GetPoolGeneration())
 	}
 }
 
 func TestRestoreTellsTwoValuesOfOneRevisionApart(t *testing.T) {
 	r := startRestorable(t)
-	a := r.serving("m-a", "db", 1)
+	a := r.addReadyMachine("m-a", "db", 1)
 	r.save()
 	r.setSecret("lost")
 	has := r.update(a)
 	r.restore()
 	r.setSecret("other")
-	a.mustConnect(r.member)
+	a.mustConnect(r.testServer)
 	r.awaitDifference(a, "the secret password")
 	r.resume()
-	if got := a.hearDesired(); got.GetPoolGeneration() != 2 || bytes.Equal(got.GetHash(), has.GetHash()) {
+	if got := a.receiveDesired(); got.GetPoolGeneration() != 2 || bytes.Equal(got.GetHash(), has.GetHash()) {
 		t.Errorf("the machine does not learn of the other value from generation %d", got.GetPoolGeneration())
 	}
 }
 
 func TestRestoreProtectsAnAgentThatWasAway(t *testing.T) {
 	r := startRestorable(t)
-	a := r.serving("m-a", "db", 1)
+	a := r.addReadyMachine("m-a", "db", 1)
 	r.save()
 	r.setSecret("new")
 	r.update(a)
 	r.restore()
 	r.resume()
-	a.mustConnect(r.member)
+	a.mustConnect(r.testServer)
 	r.awaitDifference(a, "the secret password")
 	r.setSecret("new")
-	if got := a.hearDesired().GetPoolGeneration(); got != 2 {
-		t.Errorf("the machine went to generation %d", got)
+	if got := a.receiveDesired().GetPoolGeneration(); got != 2 {
+		t.Errorf("the machine went to generation %d, want 2", got)
 	}
 }
 
 func TestRestoreTakesBackAReplacementAndAnAddedSlot(t *testing.T) {
 	r := startRestorable(t)
-	r.serving("m-old", "db", 1)
+	r.addReadyMachine("m-old", "db", 1)
 	r.save()
-	r.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: "local"}}})
+	r.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: "local"}}})
 	r.applyPool("db", 3, "UTC")
-	agents, before := map[string]*agent{"db-1": r.serving("m-new", "db", 1), "db-3": r.serving("m-added", "db", 3)}, r.read()
+	agents, before := map[string]*fakeAgent{"db-1": r.addReadyMachine("m-new", "db", 1), "db-3": r.addReadyMachine("m-added", "db", 3)}, r.read()
 	r.restore("m-new", "m-added")
 	for slot, a := range agents {
-		a.mustConnect(r.member)
+		a.mustConnect(r.testServer)
 		s, address := r.read(), before.Machine(a.id).GetStatus().GetAddress()
 		if s.Slot(slot).GetHolder() != a.id || s.Claim("local", address).GetMachine() != a.id || !state.Served(s.Machine(a.id)) {
 			t.Errorf("%s is not back at %s: %v", slot, address, s.Machine(a.id))
 		}
 	}
 	if got := slices.Collect(state.FinalNumbers(r.read().Pool("db"))); !slices.Equal(got, []uint32{1, 3}) {
-		t.Errorf("the pool has the slots %v", got)
+		t.Errorf("the pool has the slots %v, want 1 and 3", got)
 	}
 }
 
 func TestRestoreTakesNothingBackWithoutItsOwnReceipt(t *testing.T) {
 	r := startRestorable(t)
 	r.save()
-	a, other := r.serving("m-a", "db", 1), r.serving("m-b", "zk", 1)
+	a, other := r.addReadyMachine("m-a", "db", 1), r.addReadyMachine("m-b", "zk", 1)
 	r.restore("m-a", "m-b")
 	for name, shown := range map[string][]byte{
 		"no": {}, "another machine's": other.receipt, "an altered": bytes.ReplaceAll(a.receipt, []byte("db"), []byte("zk")),
 	} {
 		a.receipt = shown
-		if _, err := a.connect(r.member, "127.0.0.1", "boot-1"); err == nil || r.read().MachineCount() > 0 {
+		if _, err := a.connect(r.testServer, "127.0.0.1", "boot-1"); err == nil || r.read().MachineCount() > 0 {
 			t.Errorf("%s receipt was accepted", name)
 		}
 	}
@@ -216,18 +217,18 @@ func TestRestoreKeepsASlotAndAddressForAMachineOfAMissingPool(t *testing.T) {
 	r := startRestorable(t)
 	r.save()
 	r.applyPool("web", 1, "UTC")
-	a := r.serving("m-a", "web", 1)
+	a := r.addReadyMachine("m-a", "web", 1)
 	r.restore("m-a")
-	if _, err := a.connect(r.member, "127.0.0.1", "boot-1"); !errs.Is(err, errs.Unavailable) {
-		t.Fatalf("the agent is told %v", err)
+	if _, err := a.connect(r.testServer, "127.0.0.1", "boot-1"); !errs.Is(err, errs.Unavailable) {
+		t.Fatalf("the agent is told %v, want Unavailable", err)
 	}
 	r.resume()
-	r.serving("m-b", "db", 1) // It would get the same address.
+	r.addReadyMachine("m-b", "db", 1) // It would get the same address.
 	if r.applyPool("web", 1, "UTC"); r.try(r.create("m-double", "web", 1)) == nil {
-		t.Fatal("web-1 was doubled")
+		t.Fatal("a second machine was created for web-1")
 	}
-	a.mustConnect(r.member)
-	a.hearDesired()
+	a.mustConnect(r.testServer)
+	a.receiveDesired()
 }
 
 // Safeguard: An instance that a restored snapshot lacks is deleted only at a person's request, and not while the cluster is paused.
@@ -237,7 +238,7 @@ func TestRestoreKeepsAnUnknownInstance(t *testing.T) {
 	r.restore("m-a")
 	r.resume()
 	if all, _ := restored.Differences(r.read()); len(all) != 1 || !strings.Contains(all[0].GetMessage(), "provisionr delete machine m-a") {
-		t.Errorf("the differences are %v", all)
+		t.Errorf("the differences are %v, want one that says how to delete m-a", all)
 	}
 	pause := func(by string) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Paused: &by}}}
@@ -245,23 +246,23 @@ func TestRestoreKeepsAnUnknownInstance(t *testing.T) {
 	giveUp := &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: &raftlogv1.DeleteObject{Kind: "machines", Name: "m-a"}}}
 	reap := &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: &raftlogv1.DeleteInstance{Id: "m-a", Provider: "local"}}}
 	if r.try(reap) == nil {
-		t.Error("it is deleted unasked")
+		t.Error("the instance was deleted without a request")
 	}
-	if r.log.must(t, giveUp, pause("ann")); r.try(reap) == nil {
-		t.Error("it is deleted during a pause")
+	if r.log.mustCommit(t, giveUp, pause("ann")); r.try(reap) == nil {
+		t.Error("the instance was deleted during a pause")
 	}
-	r.log.must(t, pause(""), reap)
+	r.log.mustCommit(t, pause(""), reap)
 }
 
 func TestResumingBeforeTheNextComparisonSkipsTheRestoredGeneration(t *testing.T) {
 	r := startRestorable(t)
-	a := r.serving("m-a", "db", 1)
+	a := r.addReadyMachine("m-a", "db", 1)
 	r.save()
 	r.applyPool("db", 1, "Europe/Rome")
 	has := r.update(a)
 	r.restore()
 	// The agent stays away, so that nothing compares it with the manifest that is applied next.
-	r.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordComparison{RecordComparison: &raftlogv1.RecordComparison{
+	r.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordComparison{RecordComparison: &raftlogv1.RecordComparison{
 		Id: a.id, Comparison: &provisionrv1.Comparison{Restore: r.read().RestoreID(), Differs: []string{restored.PartSpec}},
 	}}})
 	r.applyPool("db", 1, "Europe/Rome")
@@ -269,24 +270,25 @@ func TestResumingBeforeTheNextComparisonSkipsTheRestoredGeneration(t *testing.T)
 		t.Fatalf("generation %d is released before the cluster resumes", wanted)
 	}
 	r.resume()
-	a.mustConnect(r.member)
-	if got := a.hearDesired(); !bytes.Equal(got.GetHash(), has.GetHash()) {
+	a.mustConnect(r.testServer)
+	if got := a.receiveDesired(); !bytes.Equal(got.GetHash(), has.GetHash()) {
 		t.Errorf("the machine's first state, of generation %d, is not the one that it has", got.GetPoolGeneration())
 	}
 }
 
+// An unknown instance that was baking an image does not block the recovery, and may be deleted without a person's request.
 func TestRestoreGivesUpABakingMachine(t *testing.T) {
 	r := startRestorable(t)
 	r.save()
 	r.restore("b-a")
 	all, _ := restored.Differences(r.read())
 	if slices.ContainsFunc(all, func(d *provisionrv1.RecoveryDifference) bool { return d.GetName() == "b-a" }) {
-		t.Errorf("it holds up the recovery: %v", all)
+		t.Errorf("the instance blocks the recovery: %v", all)
 	}
 	if r.read().UnknownInstance("b-a") == nil {
 		t.Error("nothing reserves its address")
 	}
 	r.resume()
 	reap := &raftlogv1.DeleteInstance{Id: "b-a", Provider: "local"}
-	r.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: reap}})
+	r.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: reap}})
 }

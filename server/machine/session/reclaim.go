@@ -15,8 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// commitReclaim records an agent's notice, which may be nil and which each of its reports repeats. Only a spot machine is believed. It
-// returns only errors that are worth a retry.
+// commitReclaim records an agent's notice that the cloud is about to reclaim its machine. r may be nil. The notice is ignored unless
+// the machine is a spot instance, and is recorded once although every report repeats it. Only retryable errors are returned.
 func (h *Hub) commitReclaim(ctx context.Context, id string, r *agentv1.Reclaim) error {
 	if r == nil {
 		return nil
@@ -30,7 +30,7 @@ func (h *Hub) commitReclaim(ctx context.Context, id string, r *agentv1.Reclaim) 
 		notice.At = timestamppb.New(time.Unix(r.GetAt(), 0))
 	}
 	record := &raftlogv1.RecordNotice{Id: id, Notice: notice}
-	err := h.do(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordNotice{RecordNotice: record}})
+	err := h.commitAsMachine(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordNotice{RecordNotice: record}})
 	if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) {
 		return nil // The machine is gone.
 	}

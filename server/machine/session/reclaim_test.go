@@ -14,12 +14,12 @@ import (
 
 // Safeguard: An agent's notice counts only if its own machine is a spot machine.
 func TestOnlyASpotMachineIsReclaimed(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	self := &provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}
-	m.log.must(t, putMember(self), raise(fsm.Level))
+	m.log.mustCommit(t, putMember(self), setFeatureLevel(fsm.Level))
 	for index, spot := range []bool{false, true} {
 		id := m.log.launch(t, "zk", uint32(index+1))
-		m.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
+		m.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
 			Launch:   &provisionrv1.LaunchRequest{MachineId: id, Attempt: 2, Choice: &provisionrv1.Choice{Spot: spot}},
 			Deadline: timestamppb.New(time.Now().Add(time.Hour)),
 		}}})
@@ -27,7 +27,7 @@ func TestOnlyASpotMachineIsReclaimed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := m.log.store.Read().Machine(id).GetStatus().GetNotice(); (got.GetFromAgent() && got.GetAt().GetSeconds() == 7) != spot {
-			t.Errorf("spot %t: got the notice %v", spot, got)
+			t.Errorf("spot %t: got the notice %v, want one only for a spot machine", spot, got)
 		}
 	}
 }

@@ -43,11 +43,11 @@ const (
 	maxFilesystems = 32
 )
 
-// retryReports is how long to wait after reports could not be committed.
-const retryReports = time.Second
+// reportRetryDelay is how long to wait after reports could not be committed.
+const reportRetryDelay = time.Second
 
-// holdFor is how long a report waits for the proofs that follow it, so that a change costs one command instead of two.
-const holdFor = 3 * time.Second
+// waitForProofs is how long a report waits for the proofs that follow it, so that a change costs one command instead of two.
+const waitForProofs = 3 * time.Second
 
 // reports buffers agents' reports until they are committed, merged into one per session.
 type reports struct {
@@ -68,8 +68,8 @@ type report struct {
 	facts *provisionrv1.Facts
 	// reclaim is the cloud's notice, or nil.
 	reclaim *agentv1.Reclaim
-	// heldUntil is when it is committed even if no other report has followed. It is zero for most.
-	heldUntil time.Time
+	// deferredUntil is set on a report that waits for its proofs. At that time it is committed without them.
+	deferredUntil time.Time
 }
 
 type proofKey struct{ machine, assumption string }
@@ -93,28 +93,29 @@ func (r *reports) add(s *session, in *agentv1.Report, events *rateLimit) {
 		s.facts = factsOf(in.GetFacts())
 	}
 	fresh.facts, fresh.reclaim = s.facts, in.GetReclaim()
-	hold := awaitsProofs(in, s.proven) && fresh.reclaim == nil && len(fresh.events)+fresh.dropped == 0
-	if s.proven = nil; uneventful(in) && bytes.Equal(in.GetProvenHash(), in.GetDesiredHash()) {
+	deferCommit := awaitsProofs(in, s.proven) && fresh.reclaim == nil && len(fresh.events)+fresh.dropped == 0
+	if s.proven = nil; convergedCleanly(in) && bytes.Equal(in.GetProvenHash(), in.GetDesiredHash()) {
 		s.proven = in.GetProvenHash()
 	}
 	r.mu.Lock()
 	if old := r.pending[s.machine]; old != nil {
-		fresh, hold = merge(old, fresh), false
+		fresh, deferCommit = merge(old, fresh), false
 	}
-	if hold {
-		fresh.heldUntil = time.Now().Add(holdFor)
+	if deferCommit {
+		fresh.deferredUntil = time.Now().Add(waitForProofs)
 	}
 	r.pending[s.machine] = fresh
 	r.mu.Unlock()
-	if hold {
-		// The agent sends nothing more until then. Nothing can be lost: the report is only a status, which each new session repeats.
+	if deferCommit {
+		// Acknowledge before the commit, because the agent sends its proofs only after that. Nothing can be lost: the report contains
+		// only a status, which the agent repeats in each new session.
 		s.acknowledge(&agentv1.ReportAck{Sequence: in.GetSequence()})
 	}
 	r.signal()
 }
 
-// uneventful reports whether an agent has converged, and has nothing to say about it.
-func uneventful(in *agentv1.Report) bool {
+// convergedCleanly reports whether an agent has converged with no failure, message or pending interruption.
+func convergedCleanly(in *agentv1.Report) bool {
 	return in.GetConverged() && !in.GetFailed() && in.GetFailure() == nil && in.GetMessage() == "" && len(in.GetInterrupts()) == 0
 }
 
@@ -122,7 +123,7 @@ func uneventful(in *agentv1.Report) bool {
 // Until it is committed, the machine looks as if it had not finished the change.
 func awaitsProofs(in *agentv1.Report, proven []byte) bool {
 	movedOn := len(proven) > 0 && bytes.Equal(in.GetProvenHash(), proven) && !bytes.Equal(in.GetDesiredHash(), proven)
-	return movedOn && uneventful(in) && !in.GetStartedServices() && len(in.GetProofs()) == 0 && in.GetFacts() == nil
+	return movedOn && convergedCleanly(in) && !in.GetStartedServices() && len(in.GetProofs()) == 0 && in.GetFacts() == nil
 }
 
 func (s *session) acknowledge(ack *agentv1.ReportAck) {
@@ -162,13 +163,13 @@ func (r *report) addEvent(e *provisionrv1.Event) {
 	r.events = append(r.events, e)
 }
 
-// takeAllowed removes and returns the reports that are not held and that the rate limit allows. The others stay pending.
+// takeAllowed removes and returns the reports that are not deferred and that the rate limit allows. The others stay pending.
 func (r *reports) takeAllowed(within *rateLimit) (taken map[string]*report, left bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	taken, now := map[string]*report{}, time.Now()
 	for id, pending := range r.pending {
-		if !pending.heldUntil.After(now) && within.allow(id) {
+		if !pending.deferredUntil.After(now) && within.allow(id) {
 			taken[id] = pending
 			delete(r.pending, id)
 		}
@@ -204,11 +205,11 @@ func (h *Hub) commitReports(ctx context.Context) {
 		wait := h.cfg.ReportInterval
 		round, left := h.reports.takeAllowed(h.reportLimit)
 		if !h.commitRound(ctx, round) {
-			wait = retryReports
+			wait = reportRetryDelay
 			h.reports.signal()
 		} else if left {
-			// Retry the held and throttled reports later, without delaying the others.
-			time.AfterFunc(retryReports, h.reports.signal)
+			// Retry the deferred and throttled reports later, without delaying the others.
+			time.AfterFunc(reportRetryDelay, h.reports.signal)
 		}
 		// The pause follows the round, so that an idle server commits a report at once and a busy one gathers many.
 		if !times.Sleep(ctx, wait) {
@@ -248,7 +249,8 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	snapshot := h.cfg.State.Read()
 	s.checkStatus(snapshot)
 	c.Agent.PoolGeneration = h.notary.Generation(snapshot, s.machine, c.Agent)
-	// No other report can then slip in between the check and the commit, and this one cannot replace a newer one.
+	// Follows makes the commit conditional on the stored report, so no other report can slip in between the check and the commit, and
+	// this report cannot replace a newer one.
 	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
 	if snapshot.FeatureLevel() < state.LevelSubjects {
 		for _, e := range c.Events {
@@ -256,24 +258,26 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 		}
 	}
 	if level := snapshot.FeatureLevel(); level < state.LevelServing {
-		if c = proto.CloneOf(c); lower(c, level) {
+		if c = proto.CloneOf(c); downgradeReport(c, level) {
 			s.loweredTo = level
 		}
 	}
-	known, allowance := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
+	// Backup and package facts have separate rate limits. Otherwise the frequent facts of a disk that is filling up could suppress
+	// them, and no later report might follow.
+	known, rateLimitKey := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
 	if !proto.Equal(c.Facts.GetBackup(), known.GetBackup()) {
-		allowance += "/backup" // A disk that fills up must not hold this back: no later report may come.
+		rateLimitKey += "/backup"
 	} else if c.Facts.GetPackagesDigest() != known.GetPackagesDigest() {
-		allowance += "/packages"
+		rateLimitKey += "/packages"
 	}
-	if c.Facts != nil && (proto.Equal(c.Facts, known) || !h.factsLimit.allow(allowance)) {
+	if c.Facts != nil && (proto.Equal(c.Facts, known) || !h.factsLimit.allow(rateLimitKey)) {
 		c.Facts = nil
 	}
 	if r.dropped > 0 {
 		h.cfg.Logger.Warn("part of an agent's report dropped", "machine", s.machine, "dropped", r.dropped)
 		r.dropped = 0
 	}
-	err := h.do(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
+	err := h.commitAsMachine(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
 	ack := &agentv1.ReportAck{Sequence: r.sequence}
 	switch reported := r.status.GetReported().AsTime(); errs.KindOf(err) {
 	case "":
@@ -294,9 +298,9 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	return nil
 }
 
-// lower removes from a report what servers of a feature level cannot store, and reports whether there was anything. Below
-// [state.LevelFailures] they know no warnings, so a proof that is only a warning holds for them.
-func lower(c *raftlogv1.ReportMachine, level uint32) bool {
+// downgradeReport removes the fields that servers at a feature level cannot store, and reports whether it removed any. Warnings do not
+// exist below [state.LevelFailures], so a proof that is only a warning is stored as proven.
+func downgradeReport(c *raftlogv1.ReportMachine, level uint32) bool {
 	for _, p := range c.GetProofs() {
 		if level < state.LevelFailures && poolview.Warning(p) {
 			p.State = provisionrv1.ProofState_PROOF_STATE_PROVEN

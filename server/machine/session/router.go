@@ -16,7 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Local is the agents connected to this member.
+// Local gives access to the agents that are connected to this member, which is this server of the cluster. [Hub] implements it.
 type Local interface {
 	// Sessions returns their machine ids and a number that changes with them.
 	Sessions() (revision uint64, machineIDs []string)
@@ -47,10 +47,10 @@ type RouterConfig struct {
 	Interval time.Duration
 }
 
-// Router tracks which member has each agent's session, and sends requests to the agent through that member.
+// Router tracks which member (server) of the cluster has each agent's session, and sends requests to the agent through that member.
 //
-// This is soft state: it polls the other members, and believes an answer for five intervals. If one is unreachable or behind,
-// the view is incomplete, and callers must not conclude that its agents are silent.
+// This information is not replicated: the Router polls the other members, and trusts each response for five intervals. If a member is
+// unreachable or overloaded ("behind"), the view is incomplete, and callers must not conclude that its agents are disconnected.
 type Router struct {
 	config RouterConfig
 
@@ -73,11 +73,11 @@ type remoteSessions struct {
 	behind bool
 }
 
-// An answer is believed for validIntervals, and awaited for pollIntervals: a slow member still has its agents.
+// A response is trusted for validIntervals. A poll times out only after pollIntervals, because a slow member still has its agents.
 const validIntervals, pollIntervals = 5, 30
 
-// valid reports whether an answer is recent enough to be believed.
-func (r *Router) valid(v remoteSessions) bool {
+// isFresh reports whether an answer is recent enough to be believed.
+func (r *Router) isFresh(v remoteSessions) bool {
 	return time.Since(v.at) <= validIntervals*r.config.Interval
 }
 
@@ -122,15 +122,15 @@ func (r *Router) Run(ctx context.Context) error {
 func (r *Router) signal() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.touch()
+	r.signalLocked()
 }
 
-func (r *Router) touch() {
+func (r *Router) signalLocked() {
 	close(r.changed)
 	r.changed = make(chan struct{})
 }
 
-// poll asks each other member that owes no answer. A slow one does not hold up the others.
+// poll starts a request to each other member that has none in flight, so a slow member does not delay the others.
 func (r *Router) poll(ctx context.Context, polls *sync.WaitGroup) {
 	members := r.config.Members()
 	r.mu.Lock()
@@ -162,8 +162,8 @@ func (r *Router) pollMember(ctx context.Context, name string, known remoteSessio
 	}
 	latest.behind = answer.GetBehind() || latest.at.Sub(asked) > validIntervals*r.config.Interval
 	r.members[name] = latest
-	if !r.valid(known) || known.revision != latest.revision {
-		r.touch()
+	if !r.isFresh(known) || known.revision != latest.revision {
+		r.signalLocked()
 	}
 }
 
@@ -209,7 +209,7 @@ func (r *Router) Connected() (machines map[string]bool, complete bool) {
 	defer r.mu.Unlock()
 	revisions := map[string]uint64{r.config.Self: revision}
 	for _, name := range members {
-		if s := r.members[name]; r.valid(s) {
+		if s := r.members[name]; r.isFresh(s) {
 			revisions[name] = s.revision
 		} else if name != r.config.Self {
 			complete = false
@@ -227,7 +227,7 @@ func (r *Router) Connected() (machines map[string]bool, complete bool) {
 // IsConnected is [Router.Connected] for one machine.
 func (r *Router) IsConnected(machineID string) bool {
 	member := r.find(machineID)
-	return member != "" && (member == r.config.Self || !r.silent(member))
+	return member != "" && (member == r.config.Self || !r.isUnresponsive(member))
 }
 
 // Changed is closed at the next change.

@@ -22,7 +22,7 @@ func (r *Router) HasSession(machineID string) bool {
 	return r.find(machineID) != ""
 }
 
-// route returns a client of the member that has a machine's session, or nil if this member has it.
+// route returns a client for the server (member) that has a machine's session, or nil if this server has it.
 func (r *Router) route(ctx context.Context, machineID string) (memberv1.MemberServiceClient, error) {
 	member := r.find(machineID)
 	switch member {
@@ -43,8 +43,9 @@ func (r *Router) route(ctx context.Context, machineID string) (memberv1.MemberSe
 // followInterval is the pause before a request is sent again to an agent that is changing servers.
 const followInterval = 250 * time.Millisecond
 
-// follow repeats a request while the member that lists a machine has no session with it. Such a request has not reached the agent.
-func (r *Router) follow(ctx context.Context, machineID string, request func() error) error {
+// retryWhileMoving retries a request while the agent is moving between servers, which shows as NotFound from the server that still
+// lists it. Retrying is safe, because such a request has not reached the agent.
+func (r *Router) retryWhileMoving(ctx context.Context, machineID string, request func() error) error {
 	for began := time.Now(); ; {
 		err := request()
 		if !errs.Is(err, errs.NotFound) || time.Since(began) > 2*handoverTime {
@@ -69,7 +70,7 @@ func (r *Router) Exec(ctx context.Context, machineID, slot string, req *provisio
 	// Whatever error send returns, it must not make the command run again.
 	following, stop := context.WithCancel(ctx)
 	defer stop()
-	return r.follow(following, machineID, func() error {
+	return r.retryWhileMoving(following, machineID, func() error {
 		return r.execOnce(ctx, machineID, slot, req, func(response *provisionrv1.ExecResponse) error {
 			stop()
 			return send(response)
@@ -109,7 +110,7 @@ func (r *Router) execOnce(
 
 // Verify returns when the machine has proven its assumptions again and the proofs are committed.
 func (r *Router) Verify(ctx context.Context, machineID string) error {
-	return r.follow(ctx, machineID, func() error { return r.verifyOnce(ctx, machineID) })
+	return r.retryWhileMoving(ctx, machineID, func() error { return r.verifyOnce(ctx, machineID) })
 }
 
 func (r *Router) verifyOnce(ctx context.Context, machineID string) error {
@@ -128,7 +129,7 @@ func (r *Router) verifyOnce(ctx context.Context, machineID string) error {
 // without a session, and Canceled if the session ends first.
 func (r *Router) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	var answer *agentv1.Answer
-	err := r.follow(ctx, machineID, func() (err error) {
+	err := r.retryWhileMoving(ctx, machineID, func() (err error) {
 		answer, err = r.askOnce(ctx, machineID, ask)
 		return err
 	})
@@ -150,8 +151,8 @@ func (r *Router) askOnce(ctx context.Context, machineID string, ask *agentv1.Ask
 // copyTimeout bounds a member's answer about its copy of a log.
 const copyTimeout = 3 * time.Second
 
-// ReadCopy returns a part of a command's log from the first other member that has a copy. Without one the part is absent, and an error
-// names the members that did not answer.
+// ReadCopy reads part of a workflow command's log from the first other server that has a copy. If none has, it returns a part marked
+// Absent, or an error that names the servers that did not answer.
 func (r *Router) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 	type answer struct {
 		member string
@@ -164,7 +165,7 @@ func (r *Router) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv
 	for _, name := range others {
 		go func() {
 			var resp *memberv1.ReadOutputResponse
-			if conn, err := r.config.Conns.Conn(ctx, name); err == nil && !r.silent(name) {
+			if conn, err := r.config.Conns.Conn(ctx, name); err == nil && !r.isUnresponsive(name) {
 				resp, _ = memberv1.NewMemberServiceClient(conn).ReadOutput(ctx, &memberv1.ReadOutputRequest{Logs: []*agentv1.ReadOutput{req}})
 			}
 			answers <- answer{name, resp.GetParts()}
@@ -184,9 +185,9 @@ func (r *Router) ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv
 	return &agentv1.OutputPart{Absent: true}, nil
 }
 
-// silent reports whether a member has stopped answering polls. Waiting for it would delay each of a run's logs.
-func (r *Router) silent(member string) bool {
+// isUnresponsive reports whether a server has stopped answering polls. ReadCopy skips such a server, which would delay every log.
+func (r *Router) isUnresponsive(member string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.valid(r.members[member])
+	return !r.isFresh(r.members[member])
 }

@@ -17,12 +17,12 @@ func TestAgentIsFoundAfterItLeftASilentServer(t *testing.T) {
 	}}
 	for range 100 {
 		if member := r.find("m"); member != "s3" {
-			t.Fatalf("the session is at %q", member)
+			t.Fatalf("the session is at %q, want s3, which listed it most recently", member)
 		}
 	}
 }
 
-func TestFindingAnAgentIsALookUp(t *testing.T) {
+func TestFindingAnAgentDoesNotAllocate(t *testing.T) {
 	r := &Router{config: RouterConfig{Self: "s1", Local: noSessions{}, Interval: time.Hour}, members: map[string]remoteSessions{
 		"s2": {machines: setOf([]string{"there"}), at: time.Now()},
 		"s3": {machines: setOf([]string{"at a silent server"}), at: time.Unix(1, 0)},

@@ -20,8 +20,8 @@ import (
 	"github.com/provisionr/provisionr/server/machine/session"
 )
 
-// hub is the sessions of one member, and its MemberService.
-type hub struct {
+// fakeHub is the list of machines that are connected to one server.
+type fakeHub struct {
 	memberv1.UnimplementedMemberServiceServer
 	mu       sync.Mutex
 	revision uint64
@@ -30,11 +30,12 @@ type hub struct {
 	asked    chan bool
 }
 
-func newHub(machines ...string) *hub {
-	return &hub{revision: 1, machines: machines, changed: make(chan struct{}), asked: make(chan bool, 64)}
+func newHub(machines ...string) *fakeHub {
+	return &fakeHub{revision: 1, machines: machines, changed: make(chan struct{}), asked: make(chan bool, 64)}
 }
 
-type local struct{ *hub }
+// local presents a fakeHub as this server. Its responses begin with "here".
+type local struct{ *fakeHub }
 
 func (l local) Sessions() (uint64, []string) {
 	l.mu.Lock()
@@ -61,7 +62,7 @@ func (l local) Behind() string { return "" }
 
 func (l local) Verify(context.Context, string) error { return nil }
 
-func (h *hub) set(machines ...string) {
+func (h *fakeHub) set(machines ...string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.machines = machines
@@ -70,7 +71,8 @@ func (h *hub) set(machines ...string) {
 	h.changed = make(chan struct{})
 }
 
-type member struct{ *hub }
+// member presents a fakeHub as another server, reached through gRPC. Its responses begin with "there".
+type member struct{ *fakeHub }
 
 func (m member) Sessions(_ context.Context, r *memberv1.SessionsRequest) (*memberv1.SessionsResponse, error) {
 	m.mu.Lock()
@@ -116,7 +118,7 @@ func (c conns) Conn(_ context.Context, name string) (*grpc.ClientConn, error) {
 	return nil, errors.New("unreachable")
 }
 
-func TestFleet(t *testing.T) {
+func TestRouterReachesAgentsOnAllServers(t *testing.T) {
 	here, there := newHub("m-1"), newHub("m-2")
 	server := grpc.NewServer()
 	memberv1.RegisterMemberServiceServer(server, member{there})
@@ -141,7 +143,7 @@ func TestFleet(t *testing.T) {
 		t.Fatal(err)
 	}
 	if machines, complete := sessions.Connected(); complete || !machines["m-1"] || machines["m-2"] {
-		t.Errorf("before any question: %v, complete %v", machines, complete)
+		t.Errorf("before the first poll: %v, complete %v; want only m-1, incomplete", machines, complete)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -164,6 +166,7 @@ func TestFleet(t *testing.T) {
 		}
 	}
 	await("both members", func(m map[string]bool, complete bool) bool { return complete && m["m-1"] && m["m-2"] })
+	// Each request goes to the server that has the machine's session.
 	for id, want := range map[string]string{"m-1": "here m-1", "m-2": "there m-2"} {
 		var got string
 		err := sessions.Exec(ctx, id, "web-1", &provisionrv1.ExecRequest{}, func(r *provisionrv1.ExecResponse) error {
@@ -175,13 +178,13 @@ func TestFleet(t *testing.T) {
 		}
 	}
 	if err := sessions.Exec(ctx, "m-9", "web-9", &provisionrv1.ExecRequest{}, nil); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("Exec on a machine without a session: %v", err)
+		t.Errorf("Exec on a machine without a session: %v, want Unavailable", err)
 	}
 	if err := sessions.Verify(ctx, "m-1"); err != nil {
 		t.Errorf("Verify here: %v", err)
 	}
 	if err := sessions.Verify(ctx, "m-2"); !errs.Is(err, errs.Timeout) {
-		t.Errorf("Verify there: %v", err)
+		t.Errorf("Verify there: %v, want Timeout", err)
 	}
 	question := &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: " why"}}}
 	for id, want := range map[string]string{"m-1": "here m-1", "m-2": "there m-2 why"} {
@@ -190,13 +193,15 @@ func TestFleet(t *testing.T) {
 		}
 	}
 	if _, err := sessions.Ask(ctx, "m-9", question); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("Ask a machine without a session: %v", err)
+		t.Errorf("Ask a machine without a session: %v, want Unavailable", err)
 	}
+	// The caller's deadline is passed on to the other server.
 	hour, stop := context.WithTimeout(ctx, time.Hour)
 	if _, err := sessions.Ask(hour, "m-2", question); !errs.Is(err, errs.Conflict) || err.Error() != "within 1h0m0s" {
 		t.Errorf("Ask there, bounded: %v", err)
 	}
 	stop()
+	// Wait for a poll that finds no change. Then check that the view follows changes of sessions and servers.
 	for unchanged := range there.asked {
 		if unchanged {
 			break

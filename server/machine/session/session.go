@@ -34,8 +34,8 @@ type session struct {
 	program string
 	// takesTurns is set if the agent supports Desired.wait.
 	takesTurns bool
-	// asksForNames is set if the agent asks for the members that it lacks. awaitsNames is set from such a request until push takes it up,
-	// and the agent then gets each change until followsUntil, in Unix nanoseconds.
+	// asksForNames is set if the agent requests missing pool members on demand. awaitsNames is set from such a request until Hub.push
+	// handles it. The agent then gets each membership change without batching until followsUntil, in Unix nanoseconds.
 	asksForNames bool
 	awaitsNames  atomic.Bool
 	followsUntil atomic.Int64
@@ -45,13 +45,15 @@ type session struct {
 	current bool
 	// inputsWritten is set from a change of the machine's own inputs until push offers it a state.
 	inputsWritten bool
-	// compiled is the state that push compiled last, or nil, and neighbourhood is that state's.
+	// compiled is the desired state that push compiled last, or nil. neighbourhood caches compiled.Neighbourhood().
 	neighbourhood desired.Neighbourhood
 	compiled      *desired.State
-	// receipt describes the configuration that the agent has. If it began without one, cached has the hashes of its components.
+	// receipt describes the configuration that the agent has, for comparison after a restore. If the agent connected without a receipt,
+	// cached has the hashes of its components instead.
 	receipt atomic.Pointer[raftlogv1.Receipt]
 	cached  [][]byte
-	// keepsReceipts is set if the agent stores them, and withheld while it gets no desired state. Only push uses these three.
+	// keepsReceipts is set if the agent stores receipts. withheld is set while it gets no desired state because of a restore. Only push
+	// uses these two and receiptBasis.
 	keepsReceipts, withheld bool
 	receiptBasis            receiptBasis
 	// last is the time of the agent's latest message, in Unix nanoseconds.
@@ -62,8 +64,9 @@ type session struct {
 	facts *provisionrv1.Facts
 	// proven is the hash of the state that the agent's latest report showed as applied and proven, or nil. The same goroutine uses it.
 	proven []byte
-	// committed has the time in the last status that this session committed, and in later ones whose outcome is unknown. Once the state
-	// has had another status, overwritten is set. checked is committed as of the last comparison. Only commitReports uses them.
+	// committed has the timestamp of the last status that this session committed, and of later commits whose outcome is unknown.
+	// overwritten is set once the stored status has none of those timestamps. checked is the value of committed at the last comparison.
+	// Only commitReports uses these fields.
 	committed, checked []time.Time
 	overwritten        bool
 	// loweredTo is the feature level at which a report was stored without details that older servers do not know, or 0.
@@ -82,7 +85,7 @@ type session struct {
 	closing bool
 }
 
-func (s *session) heard() time.Time { return time.Unix(0, s.last.Load()) }
+func (s *session) lastMessageAt() time.Time { return time.Unix(0, s.last.Load()) }
 
 // Session serves a machine's long-lived stream.
 func (h *Hub) Session(stream agentv1.AgentService_SessionServer) error {
@@ -93,10 +96,10 @@ func (h *Hub) Session(stream agentv1.AgentService_SessionServer) error {
 		return err
 	}
 	s.end = cancel
-	if h.enter(s, time.Now()) {
+	if h.addSession(s, time.Now()) {
 		return h.quarantine(ctx, s)
 	}
-	defer h.leave(s)
+	defer h.removeSession(s)
 	defer s.endExchanges()
 	h.cfg.Logger.Info("agent connected", "machine", s.machine, "slot", s.slot, "from", s.address, "agent", s.version)
 	err = h.serve(ctx, s, stream)
@@ -133,7 +136,7 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 		boot: text.Head(hello.GetBootId(), maxBoot), version: hello.GetAgentVersion(),
 		program:    hex.EncodeToString(hello.GetProgram()[:min(len(hello.GetProgram()), sha256.Size)]),
 		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(), keepsReceipts: hello.Receipt != nil,
-		address: remote(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello), asksForNames: hello.GetLevel() >= levelAsksForNames,
+		address: remoteAddress(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello), asksForNames: hello.GetLevel() >= levelAsksForNames,
 	}
 	if s.receipt.Store(shown); shown == nil {
 		s.cached = hello.GetHave()
@@ -144,7 +147,7 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 	s.last.Store(time.Now().UnixNano())
 	if !m.GetStatus().GetSessionSeen() {
 		seen := &raftlogv1.SessionSeen{Id: id, KeyFingerprint: pki.CertFingerprint(cert)}
-		if err := h.do(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_SessionSeen{SessionSeen: seen}}); err != nil {
+		if err := h.commitAsMachine(ctx, id, &raftlogv1.Command{Kind: &raftlogv1.Command_SessionSeen{SessionSeen: seen}}); err != nil {
 			return nil, err
 		}
 	}
@@ -184,7 +187,7 @@ func receiveHello(stream agentv1.AgentService_SessionServer) (*agentv1.Hello, er
 	}
 }
 
-// quarantine commits that two machines hold one identity.
+// quarantine records that two machines have connected with the same identity, and returns the error for the agent.
 func (h *Hub) quarantine(ctx context.Context, s *session) error {
 	err := errs.New(errs.Denied, "another machine has the identity of %s (%s): both are quarantined", s.slot, s.machine).
 		WithHint("a machine was cloned: delete it; its pool replaces it")
@@ -192,7 +195,7 @@ func (h *Hub) quarantine(ctx context.Context, s *session) error {
 	command := &raftlogv1.Quarantine{Id: s.machine, Reason: "cloned identity: a second machine, at " + s.address + ", connected with it"}
 	// Commit the quarantine even if the clone disconnects.
 	ctx = context.WithoutCancel(ctx)
-	if failed := h.do(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_Quarantine{Quarantine: command}}); failed != nil {
+	if failed := h.commitAsMachine(ctx, s.machine, &raftlogv1.Command{Kind: &raftlogv1.Command_Quarantine{Quarantine: command}}); failed != nil {
 		h.cfg.Logger.Error("cannot quarantine machine", "machine", s.machine, "error", failed)
 	}
 	return err
@@ -231,7 +234,7 @@ func (h *Hub) receive(ctx context.Context, s *session, stream agentv1.AgentServi
 		case *agentv1.AgentMessage_ExecOutput:
 			s.deliver(ctx, kind.ExecOutput)
 		case *agentv1.AgentMessage_VerifyDone:
-			s.verified(kind.VerifyDone.GetId())
+			s.deliverVerified(kind.VerifyDone.GetId())
 		case *agentv1.AgentMessage_Answer:
 			s.deliverAnswer(kind.Answer)
 		case *agentv1.AgentMessage_Hello:

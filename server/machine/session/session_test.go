@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
-func want(hashes ...[]byte) *agentv1.AgentMessage {
+func wantMessage(hashes ...[]byte) *agentv1.AgentMessage {
 	return &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Want{Want: &agentv1.Want{Hashes: hashes}}}
 }
 
@@ -29,17 +29,17 @@ func reportMessage(r *agentv1.Report) *agentv1.AgentMessage {
 func isAck(m *agentv1.ServerMessage) bool { return m.GetReportAck() != nil }
 
 func TestDesiredStateIsPushed(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	d := a.hearDesired()
+	d := a.receiveDesired()
 	if got := new(desired.Compiler).Hash(m.log.store.Read(), a.id); got != fmt.Sprintf("%x", d.GetHash()) {
 		t.Errorf("pushed %x, compiled %s", d.GetHash(), got)
 	}
 	bodies := map[string][]byte{}
 	for _, ref := range d.GetComponents() {
-		a.say(want(ref.GetHash()))
-		c := a.hear(func(m *agentv1.ServerMessage) bool { return m.GetComponent() != nil }).GetComponent()
+		a.send(wantMessage(ref.GetHash()))
+		c := a.receive(func(m *agentv1.ServerMessage) bool { return m.GetComponent() != nil }).GetComponent()
 		if string(c.GetHash()) != string(ref.GetHash()) {
 			t.Fatalf("component %x, wanted %x", c.GetHash(), ref.GetHash())
 		}
@@ -49,24 +49,24 @@ func TestDesiredStateIsPushed(t *testing.T) {
 	if err := proto.Unmarshal(bodies["machine"], &own); err != nil || own.GetFqdn() != "zk-1.p.internal" {
 		t.Errorf("machine %v, error %v", &own, err)
 	}
-	m.log.must(t, apply(poolObject("zk", &provisionrv1.PoolSpec{
+	m.log.mustCommit(t, apply(poolObject("zk", &provisionrv1.PoolSpec{
 		Size: 3, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Variables: map[string]string{"a": "b"},
 	})))
-	if next := a.hearDesired(); string(next.GetHash()) == string(d.GetHash()) || next.GetPoolGeneration() != d.GetPoolGeneration()+1 {
-		t.Errorf("after a change: %v", next)
+	if next := a.receiveDesired(); string(next.GetHash()) == string(d.GetHash()) || next.GetPoolGeneration() != d.GetPoolGeneration()+1 {
+		t.Errorf("after a change: %v, want a new hash and the next generation", next)
 	}
 }
 
-// TestOnlyChangesArePushed: what changes nothing for a machine is not sent to it.
+// Changes to an unrelated pool are not sent to a machine. A new peer changes only its member list.
 func TestOnlyChangesArePushed(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	first := a.hearDesired()
-	m.log.must(t, apply(poolObject("other", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	first := a.receiveDesired()
+	m.log.mustCommit(t, apply(poolObject("other", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
 	m.log.launch(t, "other", 1)
 	m.log.launch(t, "zk", 2)
-	second := a.hearDesired()
+	second := a.receiveDesired()
 	names := func(d *agentv1.Desired) (out []string) {
 		for _, ref := range d.GetComponents() {
 			out = append(out, fmt.Sprintf("%s=%x", ref.GetName(), ref.GetHash()[:4]))
@@ -80,11 +80,12 @@ func TestOnlyChangesArePushed(t *testing.T) {
 	}
 }
 
+// A report is acknowledged and stored as the agent's status, its proofs, and events for drift and failures.
 func TestReports(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	a.say(reportMessage(&agentv1.Report{
+	a.send(reportMessage(&agentv1.Report{
 		Sequence: 7, DesiredHash: []byte{1, 2}, PoolGeneration: 1, Converged: true,
 		Proofs: []*agentv1.Proof{{Assumption: "dns.forward", Machine: a.id, State: agentv1.ProofState_PROOF_STATE_FAILED, Expected: "x", Found: "y"}},
 		Changes: []*agentv1.ResourceChange{
@@ -93,74 +94,74 @@ func TestReports(t *testing.T) {
 			{Resource: "file//etc/first", Diff: "new"},
 		},
 	}))
-	if ack := a.hear(isAck).GetReportAck(); ack.GetSequence() != 7 {
-		t.Errorf("ack of %d", ack.GetSequence())
+	if ack := a.receive(isAck).GetReportAck(); ack.GetSequence() != 7 {
+		t.Errorf("ack of %d, want 7", ack.GetSequence())
 	}
 	s := m.log.store.Read()
 	status := s.Machine(a.id).GetStatus().GetAgent()
 	if !status.GetConverged() || status.GetDesiredHash() != "0102" || status.GetVersion() != "1.0" || status.GetBootId() != "boot-1" {
-		t.Errorf("status %v", status)
+		t.Errorf("status %v, want the values from the report and the hello", status)
 	}
 	if p := s.Proof(a.id, "dns.forward", a.id); p.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED || p.GetDesiredHash() != "0102" {
-		t.Errorf("proof %v", p)
+		t.Errorf("proof %v, want a failed proof for hash 0102", p)
 	}
-	got := reasons(s)
+	got := eventReasons(s)
 	if !slices.Contains(got, "DriftRepaired") || !slices.Contains(got, "ResourceFailed") {
-		t.Errorf("events %v", got)
+		t.Errorf("events %v, want DriftRepaired and ResourceFailed", got)
 	}
 }
 
-// TestReportsArePaced: a machine that reports and drifts without end is heard in the end, and fills no history.
-func TestReportsArePaced(t *testing.T) {
-	m := start(t, nil)
+// When an agent floods the server with reports, its last report is still committed, but events above the rate limit are dropped.
+func TestReportsAreRateLimited(t *testing.T) {
+	m := startServer(t, nil)
 	m.eventLimit, m.reportLimit = newRateLimit(time.Hour, 3), newRateLimit(100*time.Millisecond, 2)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	for i := range uint64(20) {
-		a.say(reportMessage(&agentv1.Report{Sequence: i + 1, Changes: []*agentv1.ResourceChange{{Resource: "file//a", Drift: true}}}))
+		a.send(reportMessage(&agentv1.Report{Sequence: i + 1, Changes: []*agentv1.ResourceChange{{Resource: "file//a", Drift: true}}}))
 	}
-	a.hear(func(m *agentv1.ServerMessage) bool { return m.GetReportAck().GetSequence() == 20 })
-	told := 0
+	a.receive(func(m *agentv1.ServerMessage) bool { return m.GetReportAck().GetSequence() == 20 })
+	events := 0
 	for e := range m.log.store.Read().Events(0) {
 		if e.GetReason() == "DriftRepaired" {
-			told++
+			events++
 		}
 	}
-	if told != 3 {
-		t.Errorf("%d events", told)
+	if events != 3 {
+		t.Errorf("%d events, want 3", events)
 	}
 }
 
-// TestReportsAreNotLost: what cannot be committed is not acknowledged, and is committed later with what came since.
+// A report that cannot be committed is retried, merged with the reports that have arrived since.
 func TestReportsAreNotLost(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	m.log.fail(errs.New(errs.Unavailable, "no leader"))
+	m.log.failReports(errs.New(errs.Unavailable, "no leader"))
 	proof := func(name string) []*agentv1.Proof {
 		return []*agentv1.Proof{{Assumption: name, Machine: a.id, State: agentv1.ProofState_PROOF_STATE_PROVEN}}
 	}
-	a.say(reportMessage(&agentv1.Report{Sequence: 1, Proofs: proof("one")}))
-	a.say(reportMessage(&agentv1.Report{Sequence: 2, Converged: true, Proofs: proof("two")}))
-	deadline := time.Now().Add(patience)
-	for !strings.Contains(m.records.String(), "cannot commit reports") {
+	a.send(reportMessage(&agentv1.Report{Sequence: 1, Proofs: proof("one")}))
+	a.send(reportMessage(&agentv1.Report{Sequence: 2, Converged: true, Proofs: proof("two")}))
+	deadline := time.Now().Add(waitTimeout)
+	for !strings.Contains(m.logs.String(), "cannot commit reports") {
 		if time.Now().After(deadline) {
 			t.Fatal("the failure is not logged")
 		}
 		<-time.After(time.Millisecond)
 	}
-	m.log.fail(nil)
+	m.log.failReports(nil)
 	for ack := uint64(0); ack != 2; {
-		ack = a.hear(isAck).GetReportAck().GetSequence()
+		ack = a.receive(isAck).GetReportAck().GetSequence()
 	}
 	s := m.log.store.Read()
 	if s.Proof(a.id, "one", a.id) == nil || s.Proof(a.id, "two", a.id) == nil || !s.Machine(a.id).GetStatus().GetAgent().GetConverged() {
-		t.Errorf("machine %v", s.Machine(a.id).GetStatus())
+		t.Errorf("machine %v, want it converged with both proofs stored", s.Machine(a.id).GetStatus())
 	}
 }
 
 func TestNewerSessionReplacesOlder(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	changed := m.Changed()
 	a.mustConnect(m)
@@ -173,17 +174,17 @@ func TestNewerSessionReplacesOlder(t *testing.T) {
 	if _, err := a.connect(m, "127.0.0.1", "boot-2"); err != nil { // It rebooted.
 		t.Fatal(err)
 	}
-	if err := older.end(); !errs.Is(err, errs.Conflict) {
-		t.Errorf("the older session ended with %v", err)
+	if err := older.waitForEnd(); !errs.Is(err, errs.Conflict) {
+		t.Errorf("the older session ended with %v, want Conflict", err)
 	}
 	if next, ids := m.Sessions(); !slices.Equal(ids, []string{a.id}) || next <= revision {
 		t.Errorf("sessions %v at %d after %d", ids, next, revision)
 	}
-	a.hearDesired()
+	a.receiveDesired()
 }
 
 func TestExec(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	var got []string
@@ -194,13 +195,13 @@ func TestExec(t *testing.T) {
 			return nil
 		})
 	}()
-	order := a.hear(func(m *agentv1.ServerMessage) bool { return m.GetExec() != nil }).GetExec()
+	order := a.receive(func(m *agentv1.ServerMessage) bool { return m.GetExec() != nil }).GetExec()
 	if !slices.Equal(order.GetCommand(), []string{"echo", "hi"}) || string(order.GetStdin()) != "in" {
-		t.Errorf("order %v", order)
+		t.Errorf("order %v, want the command and its input", order)
 	}
 	say := func(out *agentv1.ExecOutput) {
 		out.Id = order.GetId()
-		a.say(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_ExecOutput{ExecOutput: out}})
+		a.send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_ExecOutput{ExecOutput: out}})
 	}
 	say(&agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stdout{Stdout: []byte("out")}})
 	say(&agentv1.ExecOutput{Event: &agentv1.ExecOutput_Stderr{Stderr: []byte("err")}})
@@ -214,15 +215,15 @@ func TestExec(t *testing.T) {
 }
 
 func TestExecEnds(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	ignore := func(*provisionrv1.ExecResponse) error { return nil }
 	req := &provisionrv1.ExecRequest{Command: []string{"sleep"}}
 	if err := m.Exec(t.Context(), a.id, "zk-1", req, ignore); !errs.Is(err, errs.NotFound) {
-		t.Errorf("without a session: %v", err)
+		t.Errorf("without a session: %v, want NotFound", err)
 	}
 	if err := m.Verify(t.Context(), a.id); !errs.Is(err, errs.NotFound) {
-		t.Errorf("verify without a session: %v", err)
+		t.Errorf("verify without a session: %v, want NotFound", err)
 	}
 	a.mustConnect(m)
 	isExec := func(m *agentv1.ServerMessage) bool { return m.GetExec() != nil }
@@ -234,45 +235,45 @@ func TestExecEnds(t *testing.T) {
 	t.Run("caller gives up", func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := run(ctx)
-		id := a.hear(isExec).GetExec().GetId()
+		id := a.receive(isExec).GetExec().GetId()
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want context.Canceled", err)
 		}
-		a.hear(func(m *agentv1.ServerMessage) bool { return m.GetExecCancel().GetId() == id })
+		a.receive(func(m *agentv1.ServerMessage) bool { return m.GetExecCancel().GetId() == id })
 	})
 	t.Run("session ends", func(t *testing.T) {
 		done := run(t.Context())
-		a.hear(isExec)
+		a.receive(isExec)
 		if err := a.stream.CloseSend(); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-done; !errs.Is(err, errs.Unavailable) {
-			t.Errorf("error %v", err)
+			t.Errorf("error %v, want Unavailable", err)
 		}
 	})
 }
 
 func TestVerify(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	done := make(chan error, 1)
 	go func() { done <- m.Verify(t.Context(), a.id) }()
-	id := a.hear(func(m *agentv1.ServerMessage) bool { return m.GetVerify() != nil }).GetVerify().GetId()
-	a.say(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_VerifyDone{VerifyDone: &agentv1.VerifyDone{Id: id}}})
+	id := a.receive(func(m *agentv1.ServerMessage) bool { return m.GetVerify() != nil }).GetVerify().GetId()
+	a.send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_VerifyDone{VerifyDone: &agentv1.VerifyDone{Id: id}}})
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
 }
 
-// TestSlowConsumer: an agent that does not read loses its session, and what waited for it is bounded.
+// An agent that stops reading loses its session, and the calls that wait for it fail.
 func TestSlowConsumer(t *testing.T) {
-	m := start(t, func(c *Config) { c.SendTimeout = 100 * time.Millisecond })
+	m := startServer(t, func(c *Config) { c.SendTimeout = 100 * time.Millisecond })
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	changed := m.Changed()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	// Nobody reads at the agent: the first message fills the windows, the second waits.
 	done := make(chan error, 2)
@@ -283,11 +284,11 @@ func TestSlowConsumer(t *testing.T) {
 	}
 	for range 2 {
 		if err := <-done; !errs.Is(err, errs.Unavailable) {
-			t.Fatalf("error %v", err)
+			t.Fatalf("error %v, want Unavailable", err)
 		}
 	}
 	<-changed
-	if err := a.end(); err == nil {
+	if err := a.waitForEnd(); err == nil {
 		t.Error("the session goes on")
 	}
 }
@@ -298,62 +299,62 @@ func TestOutboxIsBounded(t *testing.T) {
 		o.add(&agentv1.ServerMessage{})
 	}
 	if _, err := o.next(); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("messages: %v", err)
+		t.Errorf("messages: %v, want Exhausted", err)
 	}
 	o = newOutbox(nil)
 	o.want(&agentv1.Want{Hashes: make([][]byte, maxWanted)})
 	o.want(&agentv1.Want{Hashes: make([][]byte, 1)})
 	if _, err := o.next(); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("components: %v", err)
+		t.Errorf("components: %v, want Exhausted", err)
 	}
 }
 
 func TestTrustIsPushed(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	a.hearDesired()
+	a.receiveDesired()
 	s2 := &provisionrv1.Member{Metadata: named("s2"), FeatureLevel: 1, AgentAddress: "192.0.2.2:7444"}
-	m.log.must(t, putMember(s2))
-	trust := a.hear(func(m *agentv1.ServerMessage) bool { return m.GetTrust() != nil }).GetTrust()
+	m.log.mustCommit(t, putMember(s2))
+	trust := a.receive(func(m *agentv1.ServerMessage) bool { return m.GetTrust() != nil }).GetTrust()
 	if !slices.Equal(trust.GetEndpoints(), []string{"10.88.0.1:7444", "192.0.2.2:7444"}) {
-		t.Errorf("endpoints %v", trust.GetEndpoints())
+		t.Errorf("endpoints %v, want those of both servers", trust.GetEndpoints())
 	}
 }
 
-// TestLaggingMember: a machine whose key this member has not heard of yet makes it look at the leader first.
+// A server syncs with the leader only if its own copy of a machine's record is not sufficient.
 func TestLaggingMember(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	before := m.log.syncs
 	a.mustConnect(m)
 	if m.log.syncs != before {
 		t.Error("asked the leader without need")
 	}
-	if _, err := m.record(t.Context(), a.id, func(*provisionrv1.Machine) bool { return false }); err != nil || m.log.syncs != before+1 {
-		t.Errorf("error %v, %d syncs", err, m.log.syncs-before)
+	if _, err := m.lookUpMachine(t.Context(), a.id, func(*provisionrv1.Machine) bool { return false }); err != nil || m.log.syncs != before+1 {
+		t.Errorf("error %v, %d syncs, want no error and 1 sync", err, m.log.syncs-before)
 	}
 }
 
 func TestDeletionEndsTheSession(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	a.hearDesired()
-	m.log.phase(t, a.id, provisionrv1.Phase_PHASE_TERMINATING)
-	if err := a.end(); !errs.Is(err, errs.Denied) {
-		t.Errorf("error %v", err)
+	a.receiveDesired()
+	m.log.setPhase(t, a.id, provisionrv1.Phase_PHASE_TERMINATING)
+	if err := a.waitForEnd(); !errs.Is(err, errs.Denied) {
+		t.Errorf("error %v, want Denied", err)
 	}
 }
 
 func TestAnIdleSessionHasTwoGoroutines(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	a.hearDesired()
+	a.receiveDesired()
 	stacks, got := make([]byte, 1<<20), 0
 	// The goroutine that sent the state may not have ended yet.
-	for began := time.Now(); got != 2 && time.Since(began) < patience; runtime.Gosched() {
+	for began := time.Now(); got != 2 && time.Since(began) < waitTimeout; runtime.Gosched() {
 		got = 0
 		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
 			if strings.Contains(stack, "(*Hub).serve") {
@@ -368,7 +369,7 @@ func TestAnIdleSessionHasTwoGoroutines(t *testing.T) {
 
 // A status with invalid UTF-8 cannot be encoded, so none of the session's reports would be committed.
 func TestLongBootIDIsCutBetweenCharacters(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	head := strings.Repeat("a", maxBoot-1)
 	if _, err := a.connect(m, "127.0.0.1", head+"é"); err != nil {

@@ -28,13 +28,13 @@ const (
 	minSilentAfter = 2 * time.Minute
 )
 
-// Spread sends agents to the other servers while this one has more than its share, until ctx ends. It only ends their sessions: an agent
-// tries its previous server last. surplus is [Router.Surplus].
+// Spread rebalances agents until ctx ends: while this server has more than its share, it sends some to the other servers. Ending a
+// session is enough for that, because an agent tries its previous server last. surplus is [Router.Surplus].
 func (h *Hub) Spread(ctx context.Context, surplus func() int) error {
-	for even := time.Now(); times.Sleep(ctx, spreadInterval-handoverTime); {
+	for lastBalanced := time.Now(); times.Sleep(ctx, spreadInterval-handoverTime); {
 		if n := surplus(); n == 0 {
-			even = time.Now()
-		} else if time.Since(even) >= spreadAfter {
+			lastBalanced = time.Now()
+		} else if time.Since(lastBalanced) >= spreadAfter {
 			h.sendAway(n, time.Now())
 		}
 		times.Sleep(ctx, handoverTime)
@@ -58,7 +58,7 @@ func (r *Router) Surplus() int {
 			continue
 		}
 		other := r.members[name]
-		if !r.valid(other) {
+		if !r.isFresh(other) {
 			return 0
 		}
 		total, fewest = total+len(other.machines), min(fewest, len(other.machines))
@@ -70,14 +70,18 @@ func (r *Router) Surplus() int {
 	return max(0, len(local)-average)
 }
 
-// sendAway ends one round's share of the sessions that nothing depends on, and no more than surplus.
+// sendAway ends idle sessions: at most spreadPercent of all sessions (or one), and no more than surplus.
 func (h *Hub) sendAway(surplus int, now time.Time) {
 	snapshot, sessions := h.cfg.State.Read(), h.all()
 	works := snapshot.Works()
 	left := min(surplus, max(1, len(sessions)*spreadPercent/100))
 	for _, s := range sessions {
 		_, inRun := works[s.machine]
-		if inRun || s.cameBack || now.Sub(s.heard()) < settledAfter || !h.atRest(snapshot, s.machine) || !s.closeIfUnused() {
+		recentlyActive := now.Sub(s.lastMessageAt()) < settledAfter
+		if inRun || s.cameBack || recentlyActive {
+			continue
+		}
+		if !h.atRest(snapshot, s.machine) || !s.closeIfUnused() {
 			continue
 		}
 		h.mu.Lock()
@@ -115,8 +119,8 @@ func (s *session) closeIfUnused() bool {
 	return true
 }
 
-// keepDuring keeps a machine's agent at this server until the call with the given context ends.
-func (h *Hub) keepDuring(ctx context.Context, machineID string) {
+// pinDuringCall keeps a machine's agent at this server until the call with the given context ends.
+func (h *Hub) pinDuringCall(ctx context.Context, machineID string) {
 	if s := h.find(machineID); s != nil {
 		s.calls.Add(1)
 		context.AfterFunc(ctx, func() { s.calls.Add(-1) })
@@ -130,6 +134,6 @@ func (h *Hub) endHandovers(now time.Time) {
 	maps.DeleteFunc(h.sentAway, func(_ string, at time.Time) bool { return now.Sub(at) >= settledAfter })
 	if len(h.handovers) > 0 {
 		clear(h.handovers)
-		h.touch()
+		h.notifyChanged()
 	}
 }

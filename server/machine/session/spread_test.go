@@ -13,29 +13,30 @@ import (
 )
 
 // restingAgent returns a connected agent whose machine is ready and has applied its desired state.
-func restingAgent(t *testing.T) (*member, *agent) {
-	m := start(t, nil)
+func restingAgent(t *testing.T) (*testServer, *fakeAgent) {
+	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
-	m.log.phase(t, a.id, provisionrv1.Phase_PHASE_READY)
+	m.log.setPhase(t, a.id, provisionrv1.Phase_PHASE_READY)
 	compiled, err := m.compiler.Compile(m.log.store.Read(), a.id)
 	if err != nil {
 		t.Fatal(err)
 	}
 	report := &agentv1.Report{Sequence: 1, Converged: true, DesiredHash: compiled.Desired().GetHash()}
-	a.say(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Report{Report: report}})
-	a.hear(func(m *agentv1.ServerMessage) bool { return m.GetReportAck() != nil })
+	a.send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Report{Report: report}})
+	a.receive(func(m *agentv1.ServerMessage) bool { return m.GetReportAck() != nil })
 	return m, a
 }
 
-func (m *member) sendsAway() bool {
+// sendsAway runs one round of rebalancing, and reports whether it sent an agent to another server.
+func (m *testServer) sendsAway() bool {
 	m.sendAway(1, time.Now().Add(settledAfter))
 	return len(m.handovers) > 0
 }
 
 func TestAgentCountsAsConnectedWhileItChangesServers(t *testing.T) {
 	m, a := restingAgent(t)
-	if !m.sendsAway() || !errs.Is(a.end(), errs.Unavailable) {
+	if !m.sendsAway() || !errs.Is(a.waitForEnd(), errs.Unavailable) {
 		t.Fatal("the agent was not sent away")
 	}
 	if _, ids := m.Sessions(); len(ids) != 1 || !m.IsConnected(a.id) {
@@ -51,10 +52,10 @@ func TestAgentCountsAsConnectedWhileItChangesServers(t *testing.T) {
 }
 
 func TestBusyAgentKeepsItsServer(t *testing.T) {
-	for name, occupy := range map[string]func(*member, *agent){
-		"a command":  func(m *member, a *agent) { _, _, _ = m.find(a.id).begin() },
-		"a transfer": func(m *member, a *agent) { m.keepDuring(t.Context(), a.id) },
-		"a change":   func(m *member, _ *agent) { m.log.launch(t, "zk", 2) },
+	for name, occupy := range map[string]func(*testServer, *fakeAgent){
+		"a command":  func(m *testServer, a *fakeAgent) { _, _, _ = m.find(a.id).beginExchange() },
+		"a transfer": func(m *testServer, a *fakeAgent) { m.pinDuringCall(t.Context(), a.id) },
+		"a change":   func(m *testServer, _ *fakeAgent) { m.log.launch(t, "zk", 2) },
 	} {
 		m, a := restingAgent(t)
 		if occupy(m, a); m.sendsAway() {
@@ -82,6 +83,8 @@ func routerWith(own int, others ...int) *Router {
 	return &Router{config: config, members: members}
 }
 
+// A server's surplus is the number of agents that it should send to other servers. Each key lists the agents of this server and two
+// others.
 func TestOnlyAnUnevenHealthyClusterHasASurplus(t *testing.T) {
 	for agents, want := range map[[3]int]int{{150, 150, 0}: 50, {0, 150, 150}: 0, {105, 105, 90}: 0, {9, 0, 0}: 0, {300, 0, -1}: 0} {
 		if got := routerWith(agents[0], agents[1:]...).Surplus(); got != want {
@@ -90,7 +93,7 @@ func TestOnlyAnUnevenHealthyClusterHasASurplus(t *testing.T) {
 	}
 }
 
-// arriving has no session with an agent until a time.
+// arriving is a Local whose agent connects only at the given time.
 type arriving struct {
 	Local
 	at time.Time

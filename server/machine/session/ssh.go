@@ -19,7 +19,7 @@ func (p *pusher) refreshSSH() {
 	p.offerSSH(p.served())
 }
 
-// offerSSH offers sessions the revocations of SSH certificates. Nothing that holds back a desired state holds back these.
+// offerSSH queues the list of revoked SSH certificates for sessions. It is sent even to agents whose desired state is withheld.
 func (p *pusher) offerSSH(sessions []*session) {
 	snapshot := p.cfg.State.Read()
 	for _, s := range sessions {

@@ -9,20 +9,21 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// After a restore, a machine with a newer configuration gets no desired state. It must still get revocations of SSH certificates.
 func TestSSHRevocationsArriveDuringARecovery(t *testing.T) {
 	r := startRestorable(t)
-	a := r.serving("m-1", "db", 1)
+	a := r.addReadyMachine("m-1", "db", 1)
 	r.save()
 	r.applyPool("db", 1, "Europe/Berlin")
 	r.update(a)
 	r.restore()
 	revoke := func(id string) {
 		revocation := &raftlogv1.Revocation{Id: id, Time: timestamppb.Now()}
-		r.log.must(t, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: revocation}}})
+		r.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: revocation}}})
 	}
 	revoke("ssh/while-away")
-	a.mustConnect(r.member)
-	a.hear(func(m *agentv1.ServerMessage) bool { return len(m.GetSshAccess().GetRevoked()) == 1 })
+	a.mustConnect(r.testServer)
+	a.receive(func(m *agentv1.ServerMessage) bool { return len(m.GetSshAccess().GetRevoked()) == 1 })
 	revoke("ssh/while-connected")
-	a.hear(func(m *agentv1.ServerMessage) bool { return len(m.GetSshAccess().GetRevoked()) == 2 })
+	a.receive(func(m *agentv1.ServerMessage) bool { return len(m.GetSshAccess().GetRevoked()) == 2 })
 }

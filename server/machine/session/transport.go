@@ -23,8 +23,8 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// A connection that has been silent for pingAfter is pinged, and closed if it stays so for pingTimeout.
 	pingAfter, pingTimeout = 20 * time.Second, 10 * time.Second
-	// pingBeat is the time between two batches of pings. The wait for it is part of pingTimeout.
-	pingBeat = 500 * time.Millisecond
+	// pingBatchInterval is the time between two batches of pings. The wait for it is part of pingTimeout.
+	pingBatchInterval = 500 * time.Millisecond
 )
 
 // ServerOptions returns gRPC options that keep idle streams small, detect dead peers and limit handshakes. Agents may ping every 10 s.
@@ -33,7 +33,7 @@ const (
 func ServerOptions(config *tls.Config, waited func(time.Duration)) []grpc.ServerOption {
 	const window = 64 << 10
 	return []grpc.ServerOption{
-		grpc.Creds(&admission{credentials.NewTLS(config), make(chan struct{}, maxHandshakes), waited}),
+		grpc.Creds(&handshakeLimiter{credentials.NewTLS(config), make(chan struct{}, maxHandshakes), waited}),
 		grpc.ForceServerCodecV2(newSharingCodec()),
 		grpc.ConnectionTimeout(2 * handshakeTimeout),
 		// A connection has a write buffer only while it writes.
@@ -45,26 +45,26 @@ func ServerOptions(config *tls.Config, waited func(time.Duration)) []grpc.Server
 	}
 }
 
-// admission limits concurrent TLS handshakes. When all agents reconnect at once, they queue here instead of all timing out together.
-type admission struct {
+// handshakeLimiter limits concurrent TLS handshakes. When all agents reconnect at once, they queue here instead of all timing out together.
+type handshakeLimiter struct {
 	credentials.TransportCredentials
-	slots  chan struct{}
-	waited func(time.Duration)
+	semaphore chan struct{}
+	waited    func(time.Duration)
 }
 
-// ServerHandshake waits for its turn. Where it returns an error, gRPC closes the connection.
-func (a *admission) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+// ServerHandshake performs the handshake once fewer than maxHandshakes are in progress. After an error, gRPC closes the connection.
+func (a *handshakeLimiter) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	arrived := time.Now()
 	select {
-	case a.slots <- struct{}{}:
+	case a.semaphore <- struct{}{}:
 		a.waited(time.Since(arrived))
 	case <-ctx.Done():
 		a.waited(time.Since(arrived))
 		return nil, nil, errs.New(errs.Exhausted, "too many connections at once")
 	}
-	defer func() { <-a.slots }()
+	defer func() { <-a.semaphore }()
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return nil, nil, err
 	}
@@ -73,34 +73,34 @@ func (a *admission) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthIn
 		return nil, nil, err
 	}
 	// gRPC clears the deadline after the HTTP/2 preface.
-	return &batched{Conn: secured, opened: time.Now()}, info, conn.SetDeadline(time.Now().Add(handshakeTimeout))
+	return &pingBatchingConn{Conn: secured, opened: time.Now()}, info, conn.SetDeadline(time.Now().Add(handshakeTimeout))
 }
 
 // Clone shares the limit with the original.
-func (a *admission) Clone() credentials.TransportCredentials {
-	return &admission{a.TransportCredentials.Clone(), a.slots, a.waited}
+func (a *handshakeLimiter) Clone() credentials.TransportCredentials {
+	return &handshakeLimiter{a.TransportCredentials.Clone(), a.semaphore, a.waited}
 }
 
-// batched is a connection whose pings leave together with those of all others. Waking an idle process costs more than a ping does, and
-// gRPC would do so twice for each.
-type batched struct {
+// pingBatchingConn delays keepalive pings so that all connections send them at the same moments. Waking an idle process is more
+// expensive than a ping, and gRPC would wake it twice for each ping.
+type pingBatchingConn struct {
 	net.Conn
 	opened time.Time
 	// heard is the time from opened until the last read.
 	heard atomic.Int64
 }
 
-func (c *batched) Read(p []byte) (int, error) {
+func (c *pingBatchingConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.heard.Store(int64(time.Since(c.opened)))
 	return n, err
 }
 
-// Write waits for the next beat if the connection is due for a ping.
-func (c *batched) Write(p []byte) (int, error) {
+// Write waits until the next multiple of pingBatchInterval if the connection is due for a ping.
+func (c *pingBatchingConn) Write(p []byte) (int, error) {
 	now := time.Now()
 	if silence := now.Sub(c.opened) - time.Duration(c.heard.Load()); silence >= pingAfter {
-		time.Sleep(pingBeat - now.Sub(now.Truncate(pingBeat)))
+		time.Sleep(pingBatchInterval - now.Sub(now.Truncate(pingBatchInterval)))
 	}
 	return c.Conn.Write(p)
 }

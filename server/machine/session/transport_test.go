@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-func TestOnlyASilentConnectionWaitsForTheBeat(t *testing.T) {
+// A write is delayed to the next batch of pings only if the connection has been silent for long enough to be due for a ping.
+func TestOnlyPingsAreDelayedForBatching(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, agent := net.Pipe()
 		defer server.Close()
 		go io.Copy(agent, agent)
-		c := &batched{Conn: server, opened: time.Now()}
+		c := &pingBatchingConn{Conn: server, opened: time.Now()}
 		for _, step := range []struct{ silence, wait time.Duration }{
-			{pingAfter + pingBeat/5, pingBeat * 4 / 5},
-			{pingAfter - pingBeat/5, 0},
+			{pingAfter + pingBatchInterval/5, pingBatchInterval * 4 / 5},
+			{pingAfter - pingBatchInterval/5, 0},
 		} {
 			time.Sleep(step.silence)
 			began := time.Now()

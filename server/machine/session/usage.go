@@ -10,10 +10,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxServices bounds the units in a machine's usage.
+// maxServices limits the number of systemd units in a machine's usage.
 const maxServices = 64
 
-// Usage converts and truncates an agent's measurement.
+// Usage converts an agent's measurement of resource usage to the API's form. Because agents are not trusted, it truncates texts and
+// lists, and drops values that are out of range.
 func Usage(m *agentv1.Measurement) *provisionrv1.MachineUsage {
 	usage := &provisionrv1.MachineUsage{
 		Cpus: m.GetCpus(), MemoryBytes: m.GetMemoryBytes(), MemoryAvailableBytes: min(m.GetMemoryAvailableBytes(), m.GetMemoryBytes()),
