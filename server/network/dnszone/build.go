@@ -22,7 +22,7 @@ type Config struct {
 	Signing Signing
 }
 
-// MemberHosts returns a member's addresses in the machines' networks, or else the host of its DNS address, or else that of its agent
+// MemberHosts returns a server's addresses in the machines' networks, or else the host of its DNS address, or else that of its agent
 // address. Host names and unspecified addresses are skipped.
 func MemberHosts(m *provisionrv1.Member) []netip.Addr {
 	var hosts []netip.Addr
@@ -48,24 +48,25 @@ func appendHost(hosts []netip.Addr, host string) []netip.Addr {
 	return append(hosts, addr.Unmap())
 }
 
-// plan returns the configuration of every zone, sorted by origin.
-func plan(s *state.Snapshot, cfg Config) []zone.Config {
+// buildZoneConfigs returns the configuration of every zone, sorted by origin.
+func buildZoneConfigs(s *state.Snapshot, cfg Config) []zone.Config {
 	if s.Cluster() == nil {
 		return nil
 	}
-	return newView(s, cfg).plan()
+	return newView(s, cfg).zoneConfigs()
 }
 
-// newView reads everything from a snapshot except its records.
+// newView returns a view of a snapshot, with the layout of the zones and the ready machines of each pool and role. It builds no
+// records.
 func newView(s *state.Snapshot, cfg Config) *view {
-	v := &view{cfg: cfg, layout: newLayout(s, cfg), pools: map[string]*group{}, roles: map[roleKey]*group{}}
+	v := &view{cfg: cfg, layout: newLayout(s, cfg), pools: map[string]*readyGroup{}, roles: map[roleKey]*readyGroup{}}
 	v.setSnapshot(s)
 	for pool := range s.Pools() {
 		v.fillPool(pool)
 		for _, role := range RolesOf(pool) {
 			key := roleKey{s.ZoneName(pool), role}
 			if v.roles[key] == nil {
-				v.roles[key] = &group{}
+				v.roles[key] = &readyGroup{}
 			}
 			v.addReady(v.roles[key], pool)
 		}
@@ -81,13 +82,13 @@ func (v *view) setSnapshot(s *state.Snapshot) {
 func (v *view) releaseSnapshot() { v.s, v.static = nil, nil }
 
 func (v *view) fillPool(pool *provisionrv1.Pool) {
-	g := &group{}
+	g := &readyGroup{}
 	v.addReady(g, pool)
 	v.pools[pool.GetMetadata().GetName()] = g
 }
 
 func (v *view) fillRole(key roleKey) {
-	g := &group{}
+	g := &readyGroup{}
 	for pool := range v.s.Pools() {
 		if v.s.ZoneName(pool) == key.zone && slices.Contains(RolesOf(pool), key.role) {
 			v.addReady(g, pool)
@@ -96,7 +97,7 @@ func (v *view) fillRole(key roleKey) {
 	v.roles[key] = g
 }
 
-func (v *view) addReady(g *group, pool *provisionrv1.Pool) {
+func (v *view) addReady(g *readyGroup, pool *provisionrv1.Pool) {
 	for slot := range v.s.SlotsOf(pool.GetMetadata().GetName()) {
 		if poolview.Serves(v.s.Machine(slot.GetHolder())) {
 			g.set(slot.GetMetadata().GetName(), true)
@@ -117,12 +118,12 @@ func isLabel(s string) bool {
 
 func isLowerOrDigit(c rune) bool { return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' }
 
-// plan makes the records of all names.
-func (v *view) plan() []zone.Config {
+// zoneConfigs builds the configuration of every zone with all its records, sorted by origin.
+func (v *view) zoneConfigs() []zone.Config {
 	configs := make(map[string]*zone.Config, len(v.layout.zones))
 	for name, z := range v.layout.zones {
 		c := z.config(Serial(v.s.Cluster()))
-		c.Records = v.apex(z)
+		c.Records = v.apexRecords(z)
 		configs[name] = &c
 	}
 	add := func(object string, records func(*origin) []zone.Record) {
@@ -143,7 +144,7 @@ func (v *view) plan() []zone.Config {
 	for pool := range v.s.Pools() {
 		machines[v.s.ZoneName(pool)] += int(pool.GetSpec().GetSize())
 		for n := range v.s.PoolNames(pool) {
-			add(n.Zone, func(z *origin) []zone.Record { return v.pool(z, pool, n.Name) })
+			add(n.Zone, func(z *origin) []zone.Record { return v.poolRecords(z, pool, n.Name) })
 		}
 	}
 	for object, n := range machines {
@@ -153,10 +154,10 @@ func (v *view) plan() []zone.Config {
 		}
 	}
 	for key := range v.roles {
-		add(key.zone, func(z *origin) []zone.Record { return v.role(z, key.role) })
+		add(key.zone, func(z *origin) []zone.Record { return v.roleRecords(z, key.role) })
 	}
-	pointers := v.planSlots(configs)
-	point := func(addr netip.Addr, target string) {
+	pointers := v.addMachineRecords(configs)
+	addPTR := func(addr netip.Addr, target string) {
 		if z, name := v.layout.pointerName(addr); z != nil {
 			if r, err := zone.Named(name, zone.TypePTR, target); err == nil {
 				configs[z.name].Records = append(configs[z.name].Records, r)
@@ -164,11 +165,11 @@ func (v *view) plan() []zone.Config {
 		}
 	}
 	for addr, target := range pointers {
-		point(addr, target)
+		addPTR(addr, target)
 	}
 	for addr, target := range v.layout.statics.all() {
 		if _, machine := pointers[addr]; !machine {
-			point(addr, target)
+			addPTR(addr, target)
 		}
 	}
 	out := make([]zone.Config, 0, len(configs))
@@ -178,8 +179,8 @@ func (v *view) plan() []zone.Config {
 	return out
 }
 
-// planSlots adds the records of all machines' own names. It returns the PTR target of each address: the first name that has it.
-func (v *view) planSlots(configs map[string]*zone.Config) map[netip.Addr]string {
+// addMachineRecords adds the records of all machines' own names. It returns the PTR target of each address: the first name that has it.
+func (v *view) addMachineRecords(configs map[string]*zone.Config) map[netip.Addr]string {
 	pointers := make(map[netip.Addr]string, v.s.MachineCount())
 	for slot := range v.s.Slots() {
 		z := v.zoneOf(slot)
@@ -191,7 +192,8 @@ func (v *view) planSlots(configs map[string]*zone.Config) map[netip.Addr]string 
 		c.Records = v.appendSlot(c.Records, slot)
 		for _, r := range c.Records[first:] {
 			addr, ok := netip.AddrFromSlice(r.Data)
-			if !ok || r.Type != zone.TypeA && r.Type != zone.TypeAAAA {
+			isAddress := r.Type == zone.TypeA || r.Type == zone.TypeAAAA
+			if !ok || !isAddress {
 				continue
 			}
 			if _, taken := pointers[addr]; !taken {
@@ -211,10 +213,11 @@ func (v *view) zoneOf(slot *provisionrv1.Slot) *origin {
 	return nil
 }
 
-// Serial is the SOA serial of a cluster's zones: uint32 arithmetic, which RFC 1982 compares.
+// Serial returns the SOA serial of a cluster's zones. It may wrap around, as RFC 1982 allows.
 func Serial(c *provisionrv1.Cluster) uint32 { return c.GetSerialBase() + uint32(c.GetZoneIndex()) }
 
-// Addresses returns a machine's claimed addresses, or else the one its provider reports. A nil or gone machine has none.
+// Addresses returns the addresses reserved for a machine, or else the address that its provider reports. A nil or gone machine has
+// none.
 func Addresses(s *state.Snapshot, m *provisionrv1.Machine) []netip.Addr {
 	if m == nil || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 		return nil

@@ -12,10 +12,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// tracker collects the names that a set of changed rows may affect.
+// tracker supports incremental updates of the DNS zones. It collects the names that a set of changed rows of the state may affect, so
+// that only their records are recomputed.
 type tracker struct {
 	*view
-	// slots and pools need one update each. Pools map to their earlier value, or nil if they are new.
+	// slots and pools map the names of the changed slots and pools to their earlier values, which may be nil.
 	slots map[string]*provisionrv1.Slot
 	pools map[string]*provisionrv1.Pool
 	// names and addrs are the names and PTR records to recompute.
@@ -25,6 +26,7 @@ type tracker struct {
 	statics bool
 }
 
+// nameKey identifies a DNS name by the name of its Zone object and its name relative to that zone.
 type nameKey struct{ object, rel string }
 
 // track advances the view to a snapshot and collects the names that the changed rows may affect. It returns false if the layout changed, in
@@ -39,37 +41,41 @@ func (v *view) track(s *state.Snapshot, rows []state.Row) (*tracker, bool) {
 		names: map[nameKey]bool{}, addrs: map[netip.Addr]bool{},
 	}
 	for _, row := range rows {
-		if !t.row(row) {
+		if !t.markRow(row) {
 			return nil, false
 		}
 	}
-	// Pools first: they decide which groups there are.
+	// Handle pools before slots, because pools determine which groups of ready machines exist.
 	for name, before := range t.pools {
-		t.pool(name, before, s.Pool(name))
+		t.updatePool(name, before, s.Pool(name))
 	}
 	for name, before := range t.slots {
-		t.slot(name, before)
+		t.updateSlot(name, before)
 	}
 	if t.statics {
 		before := v.layout.statics
-		v.layout.statics = newStatics(s)
-		for addr := range before.moved(v.layout.statics) {
+		v.layout.statics = newStaticPTRs(s)
+		for addr := range before.changedAddresses(v.layout.statics) {
 			t.addrs[addr] = true
 		}
 	}
 	return t, true
 }
 
-func (t *tracker) row(row state.Row) bool {
+// markRow marks the names that one changed row affects. It returns false if the layout (the set of zones and their settings) changed.
+func (t *tracker) markRow(row state.Row) bool {
 	switch row.Table {
 	case state.TableZones:
 		before, _ := row.Before.(*state.ZoneRow)
-		return t.zone(before, t.s.Zone(row.Name))
+		return t.markZone(before, t.s.Zone(row.Name))
 	case state.TableNetworks:
 		before, _ := row.Before.(*provisionrv1.Network)
 		after := t.s.Network(row.Name)
-		return before != nil && after != nil && before.GetSpec().GetCidr() == after.GetSpec().GetCidr() &&
-			before.GetSpec().GetReverse() == after.GetSpec().GetReverse() && before.GetSpec().GetManaged() == after.GetSpec().GetManaged()
+		if before == nil || after == nil {
+			return false
+		}
+		was, is := before.GetSpec(), after.GetSpec()
+		return was.GetCidr() == is.GetCidr() && was.GetReverse() == is.GetReverse() && was.GetManaged() == is.GetManaged()
 	case state.TableMembers:
 		before, _ := row.Before.(*provisionrv1.Member)
 		after := t.s.Member(row.Name)
@@ -81,19 +87,19 @@ func (t *tracker) row(row state.Row) bool {
 	case state.TableSlots:
 		before, _ := row.Before.(*provisionrv1.Slot)
 		t.markSlot(row.Name, before)
-		t.machine(before.GetHolder())
+		t.markMachine(before.GetHolder())
 	case state.TableMachines:
-		t.machine(row.Name)
+		t.markMachine(row.Name)
 	case state.TableClaims:
 		before, _ := row.Before.(*provisionrv1.AddressClaim)
 		network, address, _ := strings.Cut(row.Name, "/")
-		return t.claim(network, address, before)
+		return t.markClaim(network, address, before)
 	}
 	return true
 }
 
-// zone marks a zone's changed records. It returns false if the layout changed. Transfer settings are ignored.
-func (t *tracker) zone(before *state.ZoneRow, after *provisionrv1.Zone) bool {
+// markZone marks a zone's changed records. It returns false if the layout changed. Transfer settings are ignored.
+func (t *tracker) markZone(before *state.ZoneRow, after *provisionrv1.Zone) bool {
 	if before == nil || after == nil {
 		return false
 	}
@@ -117,8 +123,8 @@ func (t *tracker) markSlot(slot string, before *provisionrv1.Slot) {
 	}
 }
 
-// machine marks a machine's slot and addresses.
-func (t *tracker) machine(id string) {
+// markMachine marks a machine's slot and addresses.
+func (t *tracker) markMachine(id string) {
 	m := t.s.Machine(id)
 	if m == nil {
 		return
@@ -129,11 +135,12 @@ func (t *tracker) machine(id string) {
 	}
 }
 
-// claim marks a claim's machines and address. It returns false if an extra range appears or disappears.
-func (t *tracker) claim(network, address string, before *provisionrv1.AddressClaim) bool {
+// markClaim marks the address of a changed reservation, and its old and new machines. It returns false if that adds or removes an extra
+// range, which needs a reverse zone of its own.
+func (t *tracker) markClaim(network, address string, before *provisionrv1.AddressClaim) bool {
 	after := t.s.Claim(network, address)
-	t.machine(before.GetMachine())
-	t.machine(after.GetMachine())
+	t.markMachine(before.GetMachine())
+	t.markMachine(after.GetMachine())
 	if addr, err := netip.ParseAddr(address); err == nil {
 		t.addrs[addr.Unmap()] = true
 	}
@@ -149,8 +156,8 @@ func (t *tracker) claim(network, address string, before *provisionrv1.AddressCla
 	return !t.layout.extraRanges[prefix]
 }
 
-// pool marks the names of a changed pool and, if its roles or zone changed, those of its roles and machines.
-func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
+// updatePool marks the names of a changed pool and, if its roles or zone changed, those of its roles and machines.
+func (t *tracker) updatePool(name string, before, after *provisionrv1.Pool) {
 	for _, p := range []*provisionrv1.Pool{before, after} {
 		if p == nil {
 			continue
@@ -184,8 +191,8 @@ func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
 	}
 }
 
-// slot marks a slot's own name, the PTR records of its machine, and the shared names that list it.
-func (t *tracker) slot(name string, before *provisionrv1.Slot) {
+// updateSlot marks a slot's own name, the PTR records of its machine, and the shared names that list it.
+func (t *tracker) updateSlot(name string, before *provisionrv1.Slot) {
 	slot := t.s.Slot(name)
 	for _, s := range []*provisionrv1.Slot{before, slot} {
 		if z := t.zoneOf(s); z != nil {
@@ -237,7 +244,7 @@ func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change 
 		// Keys can change without a changed row.
 		if z.signing == zone.Online {
 			delete(t.names, nameKey{z.object, apexName})
-			add(z, z.name, t.apex(z))
+			add(z, z.name, t.apexRecords(z))
 		}
 	}
 	for key := range t.names {
@@ -247,7 +254,7 @@ func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change 
 	}
 	for addr := range t.addrs {
 		if z, name := t.layout.pointerName(addr); z != nil {
-			add(z, name, t.pointer(addr, name))
+			add(z, name, t.ptrRecord(addr, name))
 		}
 	}
 	for _, changes := range out {

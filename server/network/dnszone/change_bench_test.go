@@ -29,18 +29,18 @@ import (
 )
 
 const (
-	// changedHosts is as many as a cluster takes: state.MaxMachines.
+	// changedHosts is the number of machines in the benchmark's cluster, which is the maximum.
 	changedHosts    = state.MaxMachines
 	changedPoolSize = 10000
 	// changesPerSecond are made while the time to their answers is measured.
 	changesPerSecond = 100
-	// changeable machines are launched, so that they can become ready: each once.
+	// changeable is the number of machines that are launching. Each can become ready once.
 	changeable = 4000
 )
 
-// BenchmarkChange measures how long it takes until a machine that becomes ready, at an address that was not known before, is
-// answered by each of three members, forward and reverse, with as many hosts as a cluster takes and 100 such changes a second.
-// Raft, state, publisher and DNS server are the real ones, in one process; only TLS between members is left out.
+// BenchmarkChange measures the time from a machine becoming ready at a new address until each of three servers answers forward and
+// reverse queries for it. The cluster has the maximum number of machines, and 100 such changes per second. It runs the real Raft,
+// state, publisher and DNS server in one process, and omits only the TLS between servers.
 func BenchmarkChange(b *testing.B) {
 	members := startMembers(b, 3)
 	leader := members[0]
@@ -107,7 +107,7 @@ func hostAddress(i int) netip.Addr {
 	return netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)})
 }
 
-// newChange is of the i-th launched machine: they are spread over all pools.
+// newChange returns the change for the i-th launching machine. Those machines are spread over all pools.
 func newChange(i int) change {
 	i *= changedHosts / changeable
 	id, pool, index := hostOf(i)
@@ -119,8 +119,8 @@ func (c change) command() *raftlogv1.Command {
 		Id: c.id, From: []provisionrv1.Phase{provisionrv1.Phase_PHASE_LAUNCHING}, To: provisionrv1.Phase_PHASE_READY, Address: c.address.String()}}}
 }
 
-// await asks a server for the machine's name, every millisecond, until it answers the new address, and then at once for the
-// address's name: both are of one version.
+// await queries a server for the machine's name every millisecond, and returns the time at which it gets the new address. It then
+// checks that the PTR record was published at the same time.
 func (c change) await(b *testing.B, server netip.AddrPort) time.Time {
 	conn, err := net.Dial("udp", server.String())
 	if err != nil {
@@ -166,7 +166,7 @@ func question(name string, qtype byte) []byte {
 	return append(q, 0, 0, qtype, 0, 1)
 }
 
-// manyHosts is a snapshot of a cluster with all hosts: machines with an address, of which those to be changed are launched.
+// manyHosts returns a saved state with changedHosts machines, of which changeable are launching.
 func manyHosts(b *testing.B) *bytes.Buffer {
 	version := &provisionrv1.Version{Incarnation: 1, Index: 1}
 	named := func(name string) *provisionrv1.Metadata { return &provisionrv1.Metadata{Name: name, Version: version} }
@@ -261,7 +261,7 @@ func newBenchMember(b *testing.B, name string, conns benchConns) *benchMember {
 			return d.DialContext(ctx, "tcp", address)
 		},
 		Logger: log, Fatal: func(err error) { b.Errorf("%s: %v", name, err) },
-		// One process has all members and all their garbage: the host may be slow without being dead.
+		// The timeouts are long, because all servers share one process and its garbage collection.
 		HeartbeatTimeout: 5 * time.Second, ElectionTimeout: 5 * time.Second, LeaseTimeout: 5 * time.Second,
 	})
 	if err != nil {
@@ -311,12 +311,12 @@ func (m *benchMember) serve(b *testing.B) {
 }
 
 // eventually waits for a condition that other goroutines bring about.
-func eventually(b *testing.B, what string, holds func() bool) {
+func eventually(b *testing.B, what string, condition func() bool) {
 	b.Helper()
 	deadline := time.After(2 * time.Minute)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for !holds() {
+	for !condition() {
 		select {
 		case <-tick.C:
 		case <-deadline:

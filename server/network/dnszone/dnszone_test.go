@@ -28,7 +28,7 @@ func put(t *testing.T, store *state.Store, zoneIndex uint64, rows ...any) {
 	for _, row := range rows {
 		tx.Put(row)
 	}
-	// As the log's applier registers them.
+	// Register the owners of names, as the state machine would.
 	for pool := range tx.Pools() {
 		for n := range tx.PoolNames(pool) {
 			tx.ClaimName(n)
@@ -43,8 +43,8 @@ func put(t *testing.T, store *state.Store, zoneIndex uint64, rows ...any) {
 	store.Publish()
 }
 
-// machine returns a machine with its slot and claim.
-func machine(pool string, index uint32, address string, phase provisionrv1.Phase) []any {
+// machineRows returns a machine with its slot and claim.
+func machineRows(pool string, index uint32, address string, phase provisionrv1.Phase) []any {
 	slot := fmt.Sprintf("%s-%d", pool, index)
 	id := "m-" + slot
 	return []any{
@@ -55,7 +55,9 @@ func machine(pool string, index uint32, address string, phase provisionrv1.Phase
 	}
 }
 
-func cluster(t *testing.T) *state.Store {
+// newTestStore returns a state with two servers, static records, and a pool "zk" with two ready machines, one booting and one empty
+// slot.
+func newTestStore(t *testing.T) *state.Store {
 	store := state.New()
 	rows := []any{
 		&provisionrv1.Zone{Metadata: meta("default"), Spec: &provisionrv1.ZoneSpec{Domain: "p.internal", Records: []*provisionrv1.StaticRecord{
@@ -68,16 +70,16 @@ func cluster(t *testing.T) *state.Store {
 		&provisionrv1.Pool{Metadata: meta("zk"), Spec: &provisionrv1.PoolSpec{Size: 4, Aliases: []string{"quorum"}}},
 		&provisionrv1.Slot{Metadata: meta("zk-4"), Pool: "zk", Index: 4, Fqdn: "zk-4.p.internal"},
 	}
-	rows = append(rows, machine("zk", 1, "10.88.0.2", provisionrv1.Phase_PHASE_READY)...)
-	rows = append(rows, machine("zk", 2, "10.88.1.3", provisionrv1.Phase_PHASE_BOOTING)...)
-	rows = append(rows, machine("zk", 3, "10.88.0.4", provisionrv1.Phase_PHASE_READY)...)
+	rows = append(rows, machineRows("zk", 1, "10.88.0.2", provisionrv1.Phase_PHASE_READY)...)
+	rows = append(rows, machineRows("zk", 2, "10.88.1.3", provisionrv1.Phase_PHASE_BOOTING)...)
+	rows = append(rows, machineRows("zk", 3, "10.88.0.4", provisionrv1.Phase_PHASE_READY)...)
 	put(t, store, 9, rows...)
 	return store
 }
 
 func TestRecords(t *testing.T) {
 	var got []string
-	for _, r := range dnszone.Records(cluster(t).Read()) {
+	for _, r := range dnszone.Records(newTestStore(t).Read()) {
 		got = append(got, fmt.Sprintf("%s | %s %d %s %s", r.Zone, r.Name, r.Ttl, r.Type, r.Data))
 	}
 	want := []string{
@@ -117,7 +119,7 @@ func TestRecords(t *testing.T) {
 }
 
 func TestBuild(t *testing.T) {
-	zones, err := dnszone.Build(cluster(t).Read(), dnszone.Config{})
+	zones, err := dnszone.Build(newTestStore(t).Read(), dnszone.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,10 +129,10 @@ func TestBuild(t *testing.T) {
 		}
 	}
 	if len(zones) != 3 {
-		t.Errorf("%d zones", len(zones))
+		t.Errorf("%d zones, want 3", len(zones))
 	}
 	if zones, err := dnszone.Build(state.New().Read(), dnszone.Config{}); err != nil || zones != nil {
-		t.Errorf("before the cluster exists: %v %v", zones, err)
+		t.Errorf("before the cluster exists: %v %v, want no zones and no error", zones, err)
 	}
 }
 
@@ -151,13 +153,14 @@ func TestMemberHosts(t *testing.T) {
 	}
 }
 
-// sets records what is published.
-type sets chan []*zone.Zone
+// publishedZones records what is published.
+type publishedZones chan []*zone.Zone
 
-func (s sets) Set(zones []*zone.Zone) error { s <- zones; return nil }
+func (s publishedZones) Set(zones []*zone.Zone) error { s <- zones; return nil }
 
+// The publisher serves zones at the start, after a new machine and after a new network, but not after a write that changes no name.
 func TestPublisher(t *testing.T) {
-	store, published := cluster(t), make(sets, 10)
+	store, published := newTestStore(t), make(publishedZones, 10)
 	p, err := dnszone.NewPublisher(dnszone.PublisherConfig{State: store, Answers: published, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -177,7 +180,7 @@ func TestPublisher(t *testing.T) {
 	}
 	next()
 	put(t, store, 9) // The same names: nothing to do.
-	put(t, store, 10, machine("zk", 4, "10.88.0.9", provisionrv1.Phase_PHASE_BOOTING)...)
+	put(t, store, 10, machineRows("zk", 4, "10.88.0.9", provisionrv1.Phase_PHASE_BOOTING)...)
 	if got := next()[0].Serial(); got != 9 {
 		t.Errorf("serial %d, want 9", got)
 	}
@@ -199,7 +202,7 @@ func BenchmarkBuild(b *testing.B) {
 	tx.Put(&provisionrv1.Network{Metadata: meta("local"), Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/8"}})
 	tx.Put(&provisionrv1.Pool{Metadata: meta("p"), Spec: &provisionrv1.PoolSpec{Size: 10000}})
 	for i := range uint32(10000) {
-		for _, row := range machine("p", i+1, netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}).String(), provisionrv1.Phase_PHASE_READY) {
+		for _, row := range machineRows("p", i+1, netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}).String(), provisionrv1.Phase_PHASE_READY) {
 			tx.Put(row)
 		}
 	}
@@ -214,9 +217,9 @@ func BenchmarkBuild(b *testing.B) {
 	}
 }
 
-// TestSecondAddress has a machine with an IPv6 address beside: both have the name, and each points back. A replacement has none.
+// A machine with an additional IPv6 address gets A, AAAA and both PTR records. Its pending replacement gets no records.
 func TestSecondAddress(t *testing.T) {
-	store := cluster(t)
+	store := newTestStore(t)
 	claim := func(address, id string) *provisionrv1.AddressClaim {
 		return &provisionrv1.AddressClaim{Metadata: meta("local/" + address), Network: "local", Address: address, Machine: id}
 	}

@@ -2,8 +2,8 @@
 // transfers.
 //
 // The zones are a function of one snapshot, so servers at the same version give the same answers and serial. A machine's own
-// records exist as soon as it claims an address. Shared names (pools, aliases, endpoints, roles) list a bounded number of ready
-// machines, chosen by rank. An address has exactly one PTR: that of the machine that claims it, or else that of the first static
+// records exist as soon as it is given an address. Shared names (pools, aliases, endpoints, roles) list a bounded number of ready
+// machines, chosen by a hash. An address has exactly one PTR: that of the machine that has it, or else that of the first static
 // record with it.
 //
 // A [Publisher] reads the changed rows from [state.Store.Changes] and recomputes only the names they affect. It rebuilds everything
@@ -11,5 +11,5 @@
 //
 // A zone that cannot be signed is left out, and one that is slow to sign does not delay the others.
 //
-// Serials never decrease (RFC 1982): after a restore, the old zones are served until the new incarnation has begun.
+// Serials never decrease (RFC 1982): after a restore, the old zones are served until the cluster has committed a new, higher serial base.
 package dnszone

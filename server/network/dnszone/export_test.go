@@ -8,15 +8,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Publish publishes a snapshot at once. It reports whether all zones were built anew.
-func (p *Publisher) Publish(ctx context.Context, s *state.Snapshot) (anew bool, err error) {
+// Publish publishes a snapshot synchronously. It reports whether all zones were rebuilt from scratch.
+func (p *Publisher) Publish(ctx context.Context, s *state.Snapshot) (rebuilt bool, err error) {
 	before := p.view
 	err = p.publish(ctx, s)
 	return p.view != before, err
 }
 
 // Group is a group of ready slots.
-type Group = group
+type Group = readyGroup
 
 func (g *Group) Set(slot string, ready bool) (touched, unknown bool) { return g.set(slot, ready) }
 
@@ -27,14 +27,14 @@ func (g *Group) Shared() (slots []string) {
 	return slots
 }
 
-// Forget drops what the publisher knows beside the zones.
+// Forget drops the publisher's data for incremental updates, leaving the served zones.
 func (p *Publisher) Forget() { p.view = nil }
 
 // Build makes the zones of a snapshot in order of origin, without signatures: one for each domain, and the reverse zones of
 // every network. Before the cluster exists there are none.
 func Build(s *state.Snapshot, cfg Config) ([]*zone.Zone, error) {
 	var zones []*zone.Zone
-	for _, c := range plan(s, cfg) {
+	for _, c := range buildZoneConfigs(s, cfg) {
 		z, err := zone.Build(c)
 		if err != nil {
 			return nil, errs.New(errs.Internal, "cannot build the dns zones: %w", err)

@@ -17,8 +17,12 @@ import (
 func SameFacts(before, after *provisionrv1.Machine) bool {
 	b, a := before.GetStatus(), after.GetStatus()
 	f, g := b.GetFacts(), a.GetFacts()
-	return b.GetAgent().GetVersion() == a.GetAgent().GetVersion() && f.GetOsRelease() == g.GetOsRelease() && f.GetKernel() == g.GetKernel() &&
-		(slices.Equal(f.GetSshHostKeys(), g.GetSshHostKeys()) || slices.Equal(hostKeys(f), hostKeys(g)))
+	sameAgent := b.GetAgent().GetVersion() == a.GetAgent().GetVersion()
+	sameSystem := f.GetOsRelease() == g.GetOsRelease() && f.GetKernel() == g.GetKernel()
+	if !sameAgent || !sameSystem {
+		return false
+	}
+	return slices.Equal(f.GetSshHostKeys(), g.GetSshHostKeys()) || slices.Equal(hostKeys(f), hostKeys(g))
 }
 
 // hostKey is the data of an SSHFP record.

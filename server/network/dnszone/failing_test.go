@@ -21,31 +21,31 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// refusing has signers of some origins only, and says how often it was asked for others.
-type refusing struct {
-	*signing
+// failingKeys returns an error instead of a signer for the origin in refused, and counts those requests in asked.
+type failingKeys struct {
+	*fakeKeys
 	mu      sync.Mutex
 	refused string
 	asked   int
 }
 
-func (r *refusing) refuse(origin string) {
+func (r *failingKeys) refuse(origin string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.refused = origin
 }
 
-func (r *refusing) Signer(s *state.Snapshot, origin string) (dnszone.Signer, error) {
+func (r *failingKeys) Signer(s *state.Snapshot, origin string) (dnszone.Signer, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if origin == r.refused {
 		r.asked++
 		return nil, errors.New("no data key")
 	}
-	return r.signing.Signer(s, origin)
+	return r.fakeKeys.Signer(s, origin)
 }
 
-// published is the origins and serials of what was set, one text each time.
+// published records the origins and serials of the zones, as one string for each call of Set.
 type published []string
 
 func (p *published) Set(zones []*zone.Zone) error {
@@ -59,12 +59,13 @@ func (p *published) Set(zones []*zone.Zone) error {
 
 func (p *published) last() string { return (*p)[len(*p)-1] }
 
-// TestFailingZone: a zone that cannot be signed is not answered, the others go on change by change, and it comes back.
+// A zone that cannot be signed is not served, while the other zones are still updated incrementally. It returns once its key is
+// available.
 func TestFailingZone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, out, log := newWorld(t), &published{}, &bytes.Buffer{}
-		w.must(apply(zoneObject("other", &provisionrv1.ZoneSpec{Domain: "o.internal", Dnssec: "presigned"})))
-		keys := &refusing{signing: &signing{t: t, keys: map[string]*dnssec.Key{}}}
+		w, out, log := newTestCluster(t), &published{}, &bytes.Buffer{}
+		w.mustApply(apply(zoneObject("other", &provisionrv1.ZoneSpec{Domain: "o.internal", Dnssec: "presigned"})))
+		keys := &failingKeys{fakeKeys: &fakeKeys{t: t, keys: map[string]*dnssec.Key{}}}
 		gone := 0
 		p, err := dnszone.NewPublisher(dnszone.PublisherConfig{
 			State: w.store, Answers: out, Logger: slog.New(slog.NewTextHandler(log, nil)), Zones: dnszone.Config{Signing: keys},
@@ -77,7 +78,7 @@ func TestFailingZone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		anew := 0
+		rebuilds := 0
 		publish := func() {
 			t.Helper()
 			whole, err := p.Publish(t.Context(), w.store.Read())
@@ -85,37 +86,39 @@ func TestFailingZone(t *testing.T) {
 				t.Fatal(err)
 			}
 			if whole {
-				anew++
+				rebuilds++
 			}
 		}
 		publish()
 		keys.refuse("o.internal")
 		for i := range uint32(5) {
-			w.must(apply(poolObject("web", &provisionrv1.PoolSpec{Size: i + 1})))
-			w.serve(fmt.Sprintf("m-%d", i), "web", i+1)
+			w.mustApply(apply(poolObject("web", &provisionrv1.PoolSpec{Size: i + 1})))
+			w.addReadyMachine(fmt.Sprintf("m-%d", i), "web", i+1)
 			publish()
 			if last := out.last(); strings.Contains(last, "o.internal") || !strings.Contains(last, fmt.Sprintf("p.internal.%d", dnszone.Serial(w.store.Read().Cluster()))) {
-				t.Fatalf("published %s", last)
+				t.Fatalf("published %s, want the current p.internal and no o.internal", last)
 			}
 		}
-		if anew != 1 || gone != 1 || keys.asked != 1 {
-			t.Errorf("built %d times, %d zones gone, asked %d times for a key", anew, gone, keys.asked)
+		if rebuilds != 1 || gone != 1 || keys.asked != 1 {
+			t.Errorf("built %d times, %d zones gone, asked %d times for a key, want 1 of each", rebuilds, gone, keys.asked)
 		}
+		// After the backoff, the key is requested once more.
 		time.Sleep(10 * time.Second)
 		publish()
 		publish()
-		if anew != 1 || keys.asked != 2 {
-			t.Errorf("built %d times, asked %d times for a key", anew, keys.asked)
+		if rebuilds != 1 || keys.asked != 2 {
+			t.Errorf("built %d times, asked %d times for a key, want 1 and 2", rebuilds, keys.asked)
 		}
-		w.must(apply(zoneObject("other", &provisionrv1.ZoneSpec{Domain: "o.internal", Dnssec: "presigned", Records: []*provisionrv1.StaticRecord{
+		// A new network causes a rebuild, which still omits the failing zone.
+		w.mustApply(apply(zoneObject("other", &provisionrv1.ZoneSpec{Domain: "o.internal", Dnssec: "presigned", Records: []*provisionrv1.StaticRecord{
 			{Name: "w", Text: []string{"x"}}}})))
 		publish()
-		w.must(apply(networkObject("more", &provisionrv1.NetworkSpec{Cidr: "10.77.0.0/24", Provider: "local"})))
+		w.mustApply(apply(networkObject("more", &provisionrv1.NetworkSpec{Cidr: "10.77.0.0/24", Provider: "local"})))
 		publish()
-		if last := out.last(); anew != 2 || strings.Contains(last, "o.internal") || !strings.Contains(last, "77.10.in-addr.arpa") {
-			t.Errorf("published %s, built %d times", last, anew)
+		if last := out.last(); rebuilds != 2 || strings.Contains(last, "o.internal") || !strings.Contains(last, "77.10.in-addr.arpa") {
+			t.Errorf("published %s, built %d times", last, rebuilds)
 		}
-		// What opens keys comes.
+		// The data key, which decrypts the signing keys, arrives.
 		keys.refuse("")
 		tx := w.store.Begin()
 		tx.PutSealedKey(&raftlogv1.SealedKey{Version: 1})
@@ -124,21 +127,21 @@ func TestFailingZone(t *testing.T) {
 		}
 		w.store.Publish()
 		publish()
-		if last := out.last(); !strings.Contains(last, "o.internal") || anew != 3 {
-			t.Errorf("published %s, built %d times", last, anew)
+		if last := out.last(); !strings.Contains(last, "o.internal") || rebuilds != 3 {
+			t.Errorf("published %s, built %d times, want o.internal and 3 builds", last, rebuilds)
 		}
 		if n := strings.Count(log.String(), "cannot be signed"); n != 1 {
-			t.Errorf("logged %d times: %s", n, log)
+			t.Errorf("logged %d times: %s, want once", n, log)
 		}
 	})
 }
 
-// TestFailingZoneIsTriedAgain: without any change.
+// Signing is retried after the backoff even if the state does not change.
 func TestFailingZoneIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, out := newWorld(t), make(sets, 10)
-		w.must(apply(zoneObject("other", &provisionrv1.ZoneSpec{Domain: "o.internal", Dnssec: "presigned"})))
-		keys := &refusing{signing: &signing{t: t, keys: map[string]*dnssec.Key{}}, refused: "o.internal"}
+		w, out := newTestCluster(t), make(publishedZones, 10)
+		w.mustApply(apply(zoneObject("other", &provisionrv1.ZoneSpec{Domain: "o.internal", Dnssec: "presigned"})))
+		keys := &failingKeys{fakeKeys: &fakeKeys{t: t, keys: map[string]*dnssec.Key{}}, refused: "o.internal"}
 		p, err := dnszone.NewPublisher(dnszone.PublisherConfig{State: w.store, Answers: out, Logger: slog.New(slog.DiscardHandler), Zones: dnszone.Config{Signing: keys}})
 		if err != nil {
 			t.Fatal(err)
@@ -165,10 +168,10 @@ func TestFailingZoneIsTriedAgain(t *testing.T) {
 	})
 }
 
-// TestLargeZoneKeepsNobodyWaiting: before a large zone is signed the others are published, and the former version of it.
+// While a large zone is being signed, the other zones are published together with its previous version.
 func TestLargeZoneKeepsNobodyWaiting(t *testing.T) {
-	store, out := cluster(t), &published{}
-	keys := &signing{t: t, keys: map[string]*dnssec.Key{}}
+	store, out := newTestStore(t), &published{}
+	keys := &fakeKeys{t: t, keys: map[string]*dnssec.Key{}}
 	var records []*provisionrv1.StaticRecord
 	for i := range 4200 {
 		records = append(records, &provisionrv1.StaticRecord{Name: fmt.Sprintf("r%d", i), Text: []string{"x"}})
@@ -196,6 +199,6 @@ func TestLargeZoneKeepsNobodyWaiting(t *testing.T) {
 		t.Errorf("published %q", *out)
 	}
 	if deltas["o.internal."] != 1 || deltas["p.internal."] != 1 {
-		t.Errorf("deltas %v", deltas)
+		t.Errorf("deltas %v, want one for each zone", deltas)
 	}
 }

@@ -34,9 +34,8 @@ func newPublisher(t *testing.T, store *state.Store, a *answers, delta func(from,
 	return p
 }
 
-// TestGoneIsTold: whoever keeps differences of a zone hears that it goes.
-func TestGoneIsTold(t *testing.T) {
-	w, a := newWorld(t), &answers{}
+func TestDeltaReportsADeletedZone(t *testing.T) {
+	w, a := newTestCluster(t), &answers{}
 	var gone []string
 	p := newPublisher(t, w.store, a, func(from, to *zone.Zone, _ []string) {
 		if to == nil {
@@ -44,21 +43,21 @@ func TestGoneIsTold(t *testing.T) {
 		}
 	})
 	for _, c := range []*raftlogv1.Command{apply(zoneObject("other", &provisionrv1.ZoneSpec{Domain: "example.org"})), remove("zones", "other")} {
-		w.must(c)
+		w.mustApply(c)
 		if _, err := p.Publish(t.Context(), w.store.Read()); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if !slices.Equal(gone, []string{"example.org."}) {
-		t.Errorf("gone are %v", gone)
+		t.Errorf("removed zones = %v, want only example.org.", gone)
 	}
 }
 
-// TestNoZones: that there are none is published as well, once.
+// A cluster without zones publishes the empty set, exactly once.
 func TestNoZones(t *testing.T) {
-	w, a := &world{t: t, store: state.New()}, &answers{}
+	w, a := &testCluster{t: t, store: state.New()}, &answers{}
 	w.fsm = fsm.New(w.store, fsm.Level, slog.New(slog.DiscardHandler))
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
 		Cluster: &provisionrv1.Cluster{Id: "c", Name: "c", FeatureLevel: fsm.Level},
 	}}})
 	p := newPublisher(t, w.store, a, nil)
@@ -68,6 +67,6 @@ func TestNoZones(t *testing.T) {
 		}
 	}
 	if a.set != 1 || len(a.zones) > 0 {
-		t.Errorf("published %d times, last %d zones", a.set, len(a.zones))
+		t.Errorf("published %d times, last %d zones, want once with none", a.set, len(a.zones))
 	}
 }

@@ -7,47 +7,48 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// reserve is how many candidates a group keeps, so that losing one rarely requires a scan of all slots.
-const reserve = 4 * zone.MaxShared
+// maxCandidates is how many candidates a group keeps, so that losing one rarely requires a scan of all slots.
+const maxCandidates = 4 * zone.MaxShared
 
-// share is a ready slot.
-type share struct {
+// rankedSlot is a slot whose machine is ready. Its rank is a hash of its name.
+type rankedSlot struct {
 	rank uint64
 	slot string
 }
 
-func compareShares(a, b share) int {
+func compareByRank(a, b rankedSlot) int {
 	return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.slot, b.slot))
 }
 
-// group is the ready slots of a pool or a role.
-type group struct {
-	// best are the lowest-ranked slots in order, at most reserve of them.
-	best []share
+// readyGroup selects the machines that the shared DNS name of a pool or role resolves to: the [zone.MaxShared] ready slots with the
+// lowest ranks. It is updated incrementally.
+type readyGroup struct {
+	// best lists the ready slots with the lowest ranks in order, at most maxCandidates of them.
+	best []rankedSlot
 	// partial is true if there may be ready slots beyond best.
 	partial bool
 }
 
 // shared returns the slots that the group's names list.
-func (g *group) shared() []share {
+func (g *readyGroup) shared() []rankedSlot {
 	if g == nil {
 		return nil
 	}
 	return g.best[:min(len(g.best), zone.MaxShared)]
 }
 
-// set notes whether a slot is ready. It reports whether the slot is, or was, among those that share the names, and whether
-// the group has too few candidates left to determine those slots, in which case it must be rebuilt.
-func (g *group) set(slot string, ready bool) (touched, unknown bool) {
-	s := share{zone.Rank(slot), slot}
-	at, present := slices.BinarySearchFunc(g.best, s, compareShares)
+// set records whether a slot is ready. touched reports whether the shared name lists the slot, or listed it before. needsRebuild
+// reports that too few candidates are left to determine the listed slots.
+func (g *readyGroup) set(slot string, ready bool) (touched, needsRebuild bool) {
+	s := rankedSlot{zone.Rank(slot), slot}
+	at, present := slices.BinarySearchFunc(g.best, s, compareByRank)
 	switch {
 	case present && !ready:
 		g.best = slices.Delete(g.best, at, at+1)
 	case !present && ready && (at < len(g.best) || !g.partial):
 		g.best = slices.Insert(g.best, at, s)
-		if len(g.best) > reserve {
-			g.best, g.partial = g.best[:reserve], true
+		if len(g.best) > maxCandidates {
+			g.best, g.partial = g.best[:maxCandidates], true
 		}
 	case !present:
 		// The slot ranks behind all candidates, or was not ready before either.

@@ -20,13 +20,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// signing has one key for each zone that asks for one.
-type signing struct {
+// fakeKeys implements dnszone.Signing. It generates one key for each zone on first use.
+type fakeKeys struct {
 	t    fataler
 	keys map[string]*dnssec.Key
 }
 
-func (k *signing) key(origin string) *dnssec.Key {
+func (k *fakeKeys) key(origin string) *dnssec.Key {
 	if k.keys[origin] == nil {
 		key, err := dnssec.Generate(origin)
 		if err != nil {
@@ -37,22 +37,22 @@ func (k *signing) key(origin string) *dnssec.Key {
 	return k.keys[origin]
 }
 
-func (k *signing) states(origin string) []dnssec.KeyState {
+func (k *fakeKeys) states(origin string) []dnssec.KeyState {
 	return []dnssec.KeyState{{Key: k.key(origin), State: dnssec.Active}}
 }
 
-func (k *signing) Mode(_ *state.Snapshot, _ string, wanted zone.Signing) zone.Signing { return wanted }
+func (k *fakeKeys) Mode(_ *state.Snapshot, _ string, wanted zone.Signing) zone.Signing { return wanted }
 
-func (k *signing) Signer(_ *state.Snapshot, origin string) (dnszone.Signer, error) {
+func (k *fakeKeys) Signer(_ *state.Snapshot, origin string) (dnszone.Signer, error) {
 	return dnssec.New(dnssec.Config{Keys: k.states(origin), Signed: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)})
 }
 
-func (k *signing) Keys(_ *state.Snapshot, origin string) []zone.Record {
+func (k *fakeKeys) Keys(_ *state.Snapshot, origin string) []zone.Record {
 	return dnssec.KeyRecords(origin, k.states(origin))
 }
 
-// whole builds the zones of a snapshot as a server does that has just started.
-func (k *signing) whole(t fataler, s *state.Snapshot) []*zone.Zone {
+// buildFromScratch builds and signs the zones of a snapshot, like a server that has just started.
+func (k *fakeKeys) buildFromScratch(t fataler, s *state.Snapshot) []*zone.Zone {
 	zones, err := dnszone.Build(s, dnszone.Config{Signing: k})
 	if err != nil {
 		t.Fatalf("build: %v", err)
@@ -76,7 +76,7 @@ func (k *signing) whole(t fataler, s *state.Snapshot) []*zone.Zone {
 	return zones
 }
 
-// contents returns what zones have, without the serials where these are not asked for.
+// contents returns all records of the zones as sorted strings. It omits SOA and RRSIG records unless serials is set.
 func contents(zones []*zone.Zone, serials bool) []string {
 	var out []string
 	for _, z := range zones {
@@ -91,7 +91,7 @@ func contents(zones []*zone.Zone, serials bool) []string {
 	return out
 }
 
-// checker follows a publisher.
+// checker receives a publisher's output and checks its invariants.
 type checker struct {
 	t      *rapid.T
 	deltas map[string]bool
@@ -99,7 +99,7 @@ type checker struct {
 	set    int
 }
 
-// Set has the next version of all zones answered.
+// Set checks that Delta was called for each existing zone first, and that the serials are equal and have not decreased.
 func (c *checker) Set(zones []*zone.Zone) error {
 	for _, z := range zones {
 		for _, before := range c.zones {
@@ -124,7 +124,7 @@ func (c *checker) Set(zones []*zone.Zone) error {
 	return nil
 }
 
-// delta checks that what differs is named.
+// delta checks that names lists every name whose records differ between two versions of a zone.
 func (c *checker) delta(from, to *zone.Zone, names []string) {
 	c.deltas[from.Origin()] = true
 	if names == nil || to == nil {
@@ -145,7 +145,7 @@ func (c *checker) delta(from, to *zone.Zone, names []string) {
 	}
 }
 
-// checkPointers checks that each address of a machine's name has one pointer at most, and that to the name.
+// checkPointers checks that each address of a machine has at most one PTR record, which points to the machine's name.
 func checkPointers(t *rapid.T, s *state.Snapshot, zones []*zone.Zone) {
 	pointers := map[string][]string{}
 	for _, z := range zones {
@@ -173,13 +173,13 @@ func checkPointers(t *rapid.T, s *state.Snapshot, zones []*zone.Zone) {
 	}
 }
 
-// TestHistories applies random logs, with restores of earlier states. Published version by version or several at a time, the
-// zones are what building them anew gives, octet by octet; serials go on; and what is different has another serial.
+// TestHistories applies random commands and restores earlier states. Whether every version is published or some are skipped, the
+// incrementally updated zones must equal a rebuild byte for byte. Serials must not decrease, and must change whenever records do.
 func TestHistories(t *testing.T) {
-	anew, partial := 0, 0
+	rebuilds, incremental := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
-		w := newWorld(t)
-		keys := &signing{t: t, keys: map[string]*dnssec.Key{}}
+		w := newTestCluster(t)
+		keys := &fakeKeys{t: t, keys: map[string]*dnssec.Key{}}
 		c := &checker{t: t, deltas: map[string]bool{}}
 		p, err := dnszone.NewPublisher(dnszone.PublisherConfig{
 			State: w.store, Answers: c, Logger: slog.New(slog.DiscardHandler), Zones: dnszone.Config{Signing: keys}, Delta: c.delta,
@@ -223,22 +223,22 @@ func TestHistories(t *testing.T) {
 				continue
 			}
 			if publish() {
-				anew++
+				rebuilds++
 			} else {
-				partial++
+				incremental++
 			}
-			if diff := cmp.Diff(contents(keys.whole(t, s), true), contents(c.zones, true)); diff != "" {
+			if diff := cmp.Diff(contents(keys.buildFromScratch(t, s), true), contents(c.zones, true)); diff != "" {
 				t.Fatalf("published is not what is built (-built +published):\n%s", diff)
 			}
 			checkPointers(t, s, c.zones)
 		}
 	})
-	if partial < anew {
-		t.Errorf("of %d versions %d were built anew", anew+partial, anew)
+	if incremental < rebuilds {
+		t.Errorf("of %d versions %d were built anew, want at most half", rebuilds+incremental, rebuilds)
 	}
 }
 
-// TestGroups: whoever comes and goes, the names are shared by the same ready slots as if all had been looked at.
+// As slots become ready and unready at random, an incrementally updated group selects the same slots as a group built from scratch.
 func TestGroups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const slots = 160

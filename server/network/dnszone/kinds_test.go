@@ -15,8 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/network/dnszone"
 )
 
-// texts returns the records of some names in presentation form.
-func texts(records []*provisionrv1.Record, names ...string) (out []string) {
+// formatRecords returns the records of some names in presentation form.
+func formatRecords(records []*provisionrv1.Record, names ...string) (out []string) {
 	for _, r := range records {
 		if slices.Contains(names, r.GetName()) {
 			out = append(out, fmt.Sprintf("%s %d %s %s", strings.TrimSuffix(r.GetName(), ".p.internal."), r.GetTtl(), r.GetType(), r.GetData()))
@@ -25,29 +25,28 @@ func texts(records []*provisionrv1.Record, names ...string) (out []string) {
 	return out
 }
 
-// serve has a machine of a pool ready.
-func (w *world) serve(id, pool string, index uint32) {
-	w.must(create(id, pool, index, w.store.Read().Pool(pool).GetMetadata().GetGeneration(), false))
-	w.must(launch(id, 1))
-	w.must(phase(id, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_LAUNCHING))
+func (w *testCluster) addReadyMachine(id, pool string, index uint32) {
+	w.mustApply(createMachine(id, pool, index, w.store.Read().Pool(pool).GetMetadata().GetGeneration(), false))
+	w.mustApply(launch(id, 1))
+	w.mustApply(setPhase(id, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_LAUNCHING))
 }
 
 func TestKindsOfRecords(t *testing.T) {
-	w := newWorld(t)
-	w.must(apply(zoneObject("default", &provisionrv1.ZoneSpec{Domain: "p.internal", Ttl: 60, Records: []*provisionrv1.StaticRecord{
+	w := newTestCluster(t)
+	w.mustApply(apply(zoneObject("default", &provisionrv1.ZoneSpec{Domain: "p.internal", Ttl: 60, Records: []*provisionrv1.StaticRecord{
 		{Name: "@", Text: []string{`say "hi" \ é`}, Caa: []string{"128 Issue ca.example.net"}},
 		{Name: "www", Cname: "web"}, {Name: "far.away", Cname: "example.org."},
 		{Name: "_ldap._tcp", Services: []*provisionrv1.ServiceRecord{{Priority: 1, Weight: 2, Port: 389, Target: "web"}}},
 		{Name: "six", Addresses: []string{"2001:db8::1", "192.0.2.1"}, Text: []string{strings.Repeat("x", 300)}},
 	}})))
-	w.must(apply(poolObject("web", &provisionrv1.PoolSpec{Size: 2, Roles: []string{"front", "edge"},
+	w.mustApply(apply(poolObject("web", &provisionrv1.PoolSpec{Size: 2, Roles: []string{"front", "edge"},
 		Endpoints: []*provisionrv1.PoolEndpoint{{Service: "http", Port: 80}, {Service: "quic", Protocol: "udp", Port: 443}},
 		Records:   []*provisionrv1.StaticRecord{{Name: "motto.web", Text: []string{"fast"}}}})))
-	w.serve("m-1", "web", 1)
-	w.serve("m-2", "web", 2)
-	w.must(phase("m-2", provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_READY))
+	w.addReadyMachine("m-1", "web", 1)
+	w.addReadyMachine("m-2", "web", 2)
+	w.mustApply(setPhase("m-2", provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_READY))
 	key := []byte("a host key")
-	w.must(report("m-1", "1.2", &provisionrv1.Facts{OsRelease: "Debian GNU/Linux 12", Kernel: "6.1.0", SshHostKeys: []string{
+	w.mustApply(report("m-1", "1.2", &provisionrv1.Facts{OsRelease: "Debian GNU/Linux 12", Kernel: "6.1.0", SshHostKeys: []string{
 		"ssh-ed25519 " + base64.StdEncoding.EncodeToString(key)}}))
 	records := dnszone.Records(w.store.Read())
 	want := []string{
@@ -70,7 +69,7 @@ func TestKindsOfRecords(t *testing.T) {
 		`web-2 60 TXT "pool=web" "roles=front,edge"`,
 		"www 60 CNAME web.p.internal.",
 	}
-	got := texts(records, "p.internal.", "_http._tcp.web.p.internal.", "_ldap._tcp.p.internal.", "_quic._udp.web.p.internal.", "edge.role.p.internal.",
+	got := formatRecords(records, "p.internal.", "_http._tcp.web.p.internal.", "_ldap._tcp.p.internal.", "_quic._udp.web.p.internal.", "edge.role.p.internal.",
 		"far.away.p.internal.", "front.role.p.internal.", "motto.web.p.internal.", "six.p.internal.", "web-1.p.internal.", "web-2.p.internal.", "www.p.internal.")
 	got = slices.DeleteFunc(got, func(r string) bool { return strings.Contains(r, " SOA ") || strings.Contains(r, " NS ") })
 	if diff := cmp.Diff(want, got); diff != "" {
@@ -79,26 +78,26 @@ func TestKindsOfRecords(t *testing.T) {
 	if got := dnszone.Data(zone.Record{Type: 99, Data: []byte{1, 0xab}}); got != `\# 2 01ab` {
 		t.Errorf("an unknown type is %s", got)
 	}
-	// What is below them exists as a name only.
+	// The count includes empty non-terminals, such as "role" and "away".
 	zones, err := dnszone.Build(w.store.Read(), dnszone.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, z := range zones {
 		if z.Origin() == "p.internal." && z.Len() != 19 {
-			t.Errorf("%d names", z.Len())
+			t.Errorf("%d names, want 19", z.Len())
 		}
 	}
 }
 
-// TestSharedNamesAreBounded: a name of many machines has those of some, and fits the smallest answer.
+// A name that many machines share lists only as many of them as fit in the smallest UDP response.
 func TestSharedNamesAreBounded(t *testing.T) {
-	w := newWorld(t)
+	w := newTestCluster(t)
 	long := strings.Repeat("a", 63)
-	w.must(apply(poolObject("web", &provisionrv1.PoolSpec{Size: 40, Aliases: []string{long}, Roles: []string{"front"},
+	w.mustApply(apply(poolObject("web", &provisionrv1.PoolSpec{Size: 40, Aliases: []string{long}, Roles: []string{"front"},
 		Endpoints: []*provisionrv1.PoolEndpoint{{Service: "http", Port: 80}}})))
 	for i := range uint32(40) {
-		w.serve(fmt.Sprintf("m-%d", i+1), "web", i+1)
+		w.addReadyMachine(fmt.Sprintf("m-%d", i+1), "web", i+1)
 	}
 	count := func() map[string]int {
 		n := map[string]int{}
@@ -113,26 +112,26 @@ func TestSharedNamesAreBounded(t *testing.T) {
 			t.Errorf("%s has %d records, want %d", name, got, want)
 		}
 	}
-	before := texts(dnszone.Records(w.store.Read()), "web.p.internal.")
+	before := formatRecords(dnszone.Records(w.store.Read()), "web.p.internal.")
 	shared := strings.Fields(before[0])
-	// The one that goes is replaced; the others stay.
+	// When a listed machine stops being ready, another takes its place and the rest stay.
 	for m := range w.store.Read().Machines() {
 		if m.GetStatus().GetAddress() == shared[3] {
-			w.must(phase(m.GetMetadata().GetName(), provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_READY))
+			w.mustApply(setPhase(m.GetMetadata().GetName(), provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_READY))
 		}
 	}
-	after := texts(dnszone.Records(w.store.Read()), "web.p.internal.")
+	after := formatRecords(dnszone.Records(w.store.Read()), "web.p.internal.")
 	left := slices.DeleteFunc(slices.Clone(after), func(r string) bool { return slices.Contains(before, r) })
 	if len(after) != 24 || len(left) != 1 {
-		t.Errorf("after one has gone: %d records, of which new: %v", len(after), left)
+		t.Errorf("after one has gone: %d records, of which new: %v, want 24 with one new", len(after), left)
 	}
 }
 
-// TestClassless: a range longer than 24 bits has a zone of its own, unless the octet's zone is ours all the same.
+// A classless network smaller than a /24 gets its own reverse zone (RFC 2317), unless the cluster serves the whole /24 anyway.
 func TestClassless(t *testing.T) {
-	w := newWorld(t)
+	w := newTestCluster(t)
 	reverse := func(name, cidr, reverse string) {
-		w.must(apply(networkObject(name, &provisionrv1.NetworkSpec{Cidr: cidr, Provider: "local", Reverse: reverse})))
+		w.mustApply(apply(networkObject(name, &provisionrv1.NetworkSpec{Cidr: cidr, Provider: "local", Reverse: reverse})))
 	}
 	pointers := func() (out []string) {
 		for _, r := range dnszone.Records(w.store.Read()) {
@@ -148,7 +147,7 @@ func TestClassless(t *testing.T) {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
 	}
-	w.must(apply(zoneObject("default", &provisionrv1.ZoneSpec{Domain: "p.internal", Records: []*provisionrv1.StaticRecord{
+	w.mustApply(apply(zoneObject("default", &provisionrv1.ZoneSpec{Domain: "p.internal", Records: []*provisionrv1.StaticRecord{
 		{Name: "in", Addresses: []string{"10.70.0.65"}}, {Name: "out", Addresses: []string{"10.70.0.129"}}}})))
 	reverse("far", "10.70.0.64/26", "classless")
 	check("65.64/26.0.70.10.in-addr.arpa. 64/26.0.70.10.in-addr.arpa in.p.internal.")

@@ -13,11 +13,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// layout lists the zones and their settings. It depends only on the cluster, zone, network and member rows, and on claims of addresses
-// outside all networks.
+// layout lists the cluster's forward and reverse DNS zones and their settings, without their records. It depends only on the rows of
+// the cluster, zones, networks and servers, and on machines' addresses outside all networks.
 type layout struct {
-	mark mark
-	// zones are by origin, without final dot. objects are the forward ones, by the name of their zone object.
+	cluster clusterSettings
+	// zones has all zones by origin, without the final dot. objects has the forward zones by the name of their Zone object in the
+	// manifest.
 	zones, objects map[string]*origin
 	// networks are disjoint and sorted by address. classless maps those with a zone of their own (RFC 2317) to its origin.
 	networks  []netip.Prefix
@@ -25,11 +26,11 @@ type layout struct {
 	// extraRanges cover the addresses that machines have outside all networks.
 	extraRanges map[netip.Prefix]bool
 	// statics supplies the PTR targets of addresses that no machine has.
-	statics *statics
+	statics *staticPTRs
 }
 
-// mark holds the fields of the cluster row that affect records, other than the serial.
-type mark struct {
+// clusterSettings holds the fields of the cluster row that affect records, other than the serial.
+type clusterSettings struct {
 	incarnation uint64
 	defaultZone string
 }
@@ -52,26 +53,26 @@ func (o *origin) config(serial uint32) zone.Config {
 // newLayout reads the layout from a snapshot.
 func newLayout(s *state.Snapshot, cfg Config) *layout {
 	l := &layout{
-		mark: markOf(s), statics: newStatics(s),
+		cluster: clusterSettingsOf(s), statics: newStaticPTRs(s),
 		zones: map[string]*origin{}, objects: map[string]*origin{}, classless: map[netip.Prefix]string{},
 	}
 	for z := range s.Zones() {
 		domain := z.GetSpec().GetDomain()
 		l.zones[domain] = &origin{
 			name: domain, object: z.GetMetadata().GetName(), ttl: cmp.Or(z.GetSpec().GetTtl(), defaultTTL),
-			wanted: wanted(z), signing: cfg.mode(s, domain, wanted(z)), servers: nameServers(s, domain),
+			wanted: requestedSigning(z), signing: cfg.mode(s, domain, requestedSigning(z)), servers: nameServers(s, domain),
 		}
 	}
 	for _, z := range l.zones {
 		l.objects[z.object] = z
 	}
-	standard := s.Zone(s.DefaultZoneName())
-	domain := standard.GetSpec().GetDomain()
+	defaultZone := s.Zone(s.DefaultZoneName())
+	domain := defaultZone.GetSpec().GetDomain()
 	if domain == "" {
 		return l
 	}
 	servers := nameServers(s, domain)
-	for _, r := range ranges(s) {
+	for _, r := range networkRanges(s) {
 		if l.networks = append(l.networks, r.prefix); r.classless != "" {
 			l.classless[r.prefix] = r.classless
 		}
@@ -80,20 +81,20 @@ func newLayout(s *state.Snapshot, cfg Config) *layout {
 	for _, name := range reverseOrigins(l.networks, l.classless, l.extraRanges) {
 		if l.zones[name] == nil {
 			l.zones[name] = &origin{
-				name: name, ttl: defaultTTL, wanted: wanted(standard), signing: cfg.mode(s, name, wanted(standard)), servers: servers,
+				name: name, ttl: defaultTTL, wanted: requestedSigning(defaultZone), signing: cfg.mode(s, name, requestedSigning(defaultZone)), servers: servers,
 			}
 		}
 	}
 	return l
 }
 
-func markOf(s *state.Snapshot) mark {
-	return mark{incarnation: s.Cluster().GetIncarnation(), defaultZone: s.DefaultZoneName()}
+func clusterSettingsOf(s *state.Snapshot) clusterSettings {
+	return clusterSettings{incarnation: s.Cluster().GetIncarnation(), defaultZone: s.DefaultZoneName()}
 }
 
 // validFor reports whether the inputs that the change log does not cover are the same in another snapshot.
 func (l *layout) validFor(s *state.Snapshot, cfg Config) bool {
-	if markOf(s) != l.mark {
+	if clusterSettingsOf(s) != l.cluster {
 		return false
 	}
 	for name, z := range l.zones {
@@ -104,7 +105,7 @@ func (l *layout) validFor(s *state.Snapshot, cfg Config) bool {
 	return true
 }
 
-// nameServers lists all members. If there are none it returns a placeholder, because a zone must have a name server.
+// nameServers lists all of the cluster's servers. If there are none it returns a placeholder, because a zone must have a name server.
 func nameServers(s *state.Snapshot, domain string) []zone.NameServer {
 	var servers []zone.NameServer
 	for m := range s.Members() {
@@ -122,9 +123,9 @@ type network struct {
 	classless string
 }
 
-// ranges returns the ranges of all networks, sorted by address. It skips a network whose provider has not reported the range yet, which has
+// networkRanges returns the ranges of all networks, sorted by address. It skips a network whose provider has not reported the range yet, which has
 // no machines either. A classless range gets no zone of its own if the cluster serves its /24 for another network.
-func ranges(s *state.Snapshot) []network {
+func networkRanges(s *state.Snapshot) []network {
 	var out []network
 	for n := range s.Networks() {
 		prefix, err := netip.ParsePrefix(n.GetSpec().GetCidr())
@@ -143,8 +144,8 @@ func ranges(s *state.Snapshot) []network {
 		if out[i].classless == "" {
 			continue
 		}
-		octet := netip.PrefixFrom(out[i].prefix.Addr(), 24).Masked()
-		if slices.ContainsFunc(out, func(n network) bool { return n.classless == "" && n.prefix.Overlaps(octet) }) {
+		slash24 := netip.PrefixFrom(out[i].prefix.Addr(), 24).Masked()
+		if slices.ContainsFunc(out, func(n network) bool { return n.classless == "" && n.prefix.Overlaps(slash24) }) {
 			out[i].classless = ""
 		}
 	}
@@ -177,15 +178,15 @@ func unmanagedNetworks(s *state.Snapshot) (names []string) {
 // extraRangeOf returns the /64 prefix of a claimed IPv6 address that is outside all networks.
 func extraRangeOf(networks []netip.Prefix, claim *provisionrv1.AddressClaim) (netip.Prefix, bool) {
 	addr, err := netip.ParseAddr(claim.GetAddress())
-	if _, inside := find(networks, addr); err != nil || !addr.Is6() || inside {
+	if _, inside := findRange(networks, addr); err != nil || !addr.Is6() || inside {
 		return netip.Prefix{}, false
 	}
 	prefix, err := addr.Prefix(64)
 	return prefix, err == nil
 }
 
-// find returns the range that contains an address. The ranges must be disjoint and sorted.
-func find(ranges []netip.Prefix, addr netip.Addr) (netip.Prefix, bool) {
+// findRange returns the range that contains an address. The ranges must be disjoint and sorted.
+func findRange(ranges []netip.Prefix, addr netip.Addr) (netip.Prefix, bool) {
 	i, found := slices.BinarySearchFunc(ranges, addr, func(p netip.Prefix, addr netip.Addr) int { return p.Addr().Compare(addr) })
 	if !found {
 		i--
@@ -219,20 +220,20 @@ func Origins(s *state.Snapshot) []string {
 	for z := range s.Zones() {
 		origins = append(origins, z.GetSpec().GetDomain())
 	}
-	var networks, octets []netip.Prefix
-	for _, r := range ranges(s) {
+	var networks, classful []netip.Prefix
+	for _, r := range networkRanges(s) {
 		if networks = append(networks, r.prefix); r.classless == "" {
-			octets = append(octets, r.prefix)
+			classful = append(classful, r.prefix)
 		}
 	}
-	origins = append(origins, reverseOrigins(octets, nil, extraRanges(s, networks))...)
+	origins = append(origins, reverseOrigins(classful, nil, extraRanges(s, networks))...)
 	slices.Sort(origins)
 	return slices.Compact(origins)
 }
 
 // pointerName returns the zone and name (without final dot) of an address's PTR record, or nil if it is outside all ranges.
 func (l *layout) pointerName(addr netip.Addr) (*origin, string) {
-	within, ok := find(l.networks, addr)
+	within, ok := findRange(l.networks, addr)
 	if own, classless := l.classless[within]; ok && classless {
 		octets := addr.As4()
 		return l.zones[own], fmt.Sprintf("%d.%s", octets[3], own)

@@ -23,16 +23,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// answered keeps the zones that were published last.
-type answered struct{ zones []*zone.Zone }
+// lastPublished keeps the zones that were published last.
+type lastPublished struct{ zones []*zone.Zone }
 
-func (a *answered) Set(zones []*zone.Zone) error {
+func (a *lastPublished) Set(zones []*zone.Zone) error {
 	a.zones = zones
 	return nil
 }
 
 // names returns the A and PTR records of the slots of pool a.
-func (a *answered) names() (all []string) {
+func (a *lastPublished) names() (all []string) {
 	for _, z := range a.zones {
 		for r := range z.All() {
 			if r.Type == zone.TypePTR || r.Type == zone.TypeA && strings.HasPrefix(r.Name, "a-") {
@@ -43,12 +43,13 @@ func (a *answered) names() (all []string) {
 	return all
 }
 
-func bothWays(fqdn, address string) []string {
+func forwardAndReverse(fqdn, address string) []string {
 	return []string{fqdn + ". " + address, zone.ReverseName(netip.MustParseAddr(address)) + " " + fqdn + "."}
 }
 
-// replicated returns the same as [answered.names] from what a machine's stub resolver is told.
-func replicated(t *rapid.T, c *desired.Compiler, s *state.Snapshot, id string) (all []string) {
+// namesKnownToAgent returns the records that a machine's stub resolver derives from its desired state, in the format of
+// [lastPublished.names].
+func namesKnownToAgent(t *rapid.T, c *desired.Compiler, s *state.Snapshot, id string) (all []string) {
 	compiled, err := c.Compile(s, id)
 	if err != nil {
 		t.Fatal(err)
@@ -60,25 +61,25 @@ func replicated(t *rapid.T, c *desired.Compiler, s *state.Snapshot, id string) (
 		}
 		for _, m := range chunk.Members {
 			if m.Address != "" {
-				all = append(all, bothWays(m.Fqdn, m.Address)...)
+				all = append(all, forwardAndReverse(m.Fqdn, m.Address)...)
 			}
 		}
 	}
 	return all
 }
 
-// nextOf returns a step in the life of a machine.
-func nextOf(t *rapid.T, s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.Command {
+// nextLifecycleCommand returns a command that advances a machine to its next phase, or sometimes terminates it.
+func nextLifecycleCommand(t *rapid.T, s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.Command {
 	id, now, slot := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), s.Slot(m.GetSpec().GetSlot())
 	switch {
 	case now == provisionrv1.Phase_PHASE_TERMINATING:
-		return phase(id, provisionrv1.Phase_PHASE_GONE, now)
+		return setPhase(id, provisionrv1.Phase_PHASE_GONE, now)
 	case now == provisionrv1.Phase_PHASE_DRAINING, rapid.IntRange(0, 9).Draw(t, "dies") == 9:
-		return phase(id, provisionrv1.Phase_PHASE_TERMINATING, now)
+		return setPhase(id, provisionrv1.Phase_PHASE_TERMINATING, now)
 	case now == provisionrv1.Phase_PHASE_PENDING:
 		return launch(id, 1)
 	case now == provisionrv1.Phase_PHASE_LAUNCHING:
-		c := phase(id, provisionrv1.Phase_PHASE_CONVERGING, now)
+		c := setPhase(id, provisionrv1.Phase_PHASE_CONVERGING, now)
 		if m.GetSpec().GetNetwork() == "cloud" { // It has few addresses, and reuses them at once.
 			c.GetSetPhase().Address = fmt.Sprint("10.77.0.", rapid.IntRange(2, 6).Draw(t, "address"))
 		}
@@ -87,17 +88,17 @@ func nextOf(t *rapid.T, s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.C
 		handOver := &raftlogv1.HandOver{Slot: m.GetSpec().GetSlot(), Holder: slot.GetHolder(), Heir: id}
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: handOver}}
 	}
-	return phase(id, provisionrv1.Phase_PHASE_READY, now)
+	return setPhase(id, provisionrv1.Phase_PHASE_READY, now)
 }
 
 // TestNamesDuringMoves moves a pool back and forth between two providers, with the steps of its machines in any order. After each step,
-// exactly the holders have a forward and a reverse name, on the servers and in every machine's replica, and each machine's certificate
+// exactly the slots' current machines have a forward and a reverse name, on the servers and in every machine's replica, and each machine's certificate
 // has its name and its own address.
 func TestNamesDuringMoves(t *testing.T) {
 	moved := 0
 	rapid.Check(t, func(t *rapid.T) {
-		w, served, compiler := newWorld(t), &answered{}, &desired.Compiler{}
-		w.must(apply(&provisionrv1.Object{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
+		w, served, compiler := newTestCluster(t), &lastPublished{}, &desired.Compiler{}
+		w.mustApply(apply(&provisionrv1.Object{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
 			Metadata: &provisionrv1.Metadata{Name: "cloud"},
 			Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}},
 		}}}, networkObject("cloud", &provisionrv1.NetworkSpec{Cidr: "10.77.0.0/24", Provider: "cloud"})))
@@ -114,14 +115,14 @@ func TestNamesDuringMoves(t *testing.T) {
 			})
 			switch {
 			case step%20 == 0:
-				w.must(apply(poolObject("a", &provisionrv1.PoolSpec{Size: 2, Provider: providers[step/20%2]})))
+				w.mustApply(apply(poolObject("a", &provisionrv1.PoolSpec{Size: 2, Provider: providers[step/20%2]})))
 			case len(live) == 0 || slot.GetHeir() == "" && rapid.Bool().Draw(t, "replacement"):
-				w.apply(create(fmt.Sprint("m-", step), "a", index, s.Pool("a").GetMetadata().GetGeneration(), slot.GetHolder() != ""))
+				w.apply(createMachine(fmt.Sprint("m-", step), "a", index, s.Pool("a").GetMetadata().GetGeneration(), slot.GetHolder() != ""))
 			default:
 				if s.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
 					w.apply(losstest.Replace(slot.GetHolder()))
 				}
-				w.apply(nextOf(t, s, pick(t, "machine", live...)))
+				w.apply(nextLifecycleCommand(t, s, pick(t, "machine", live...)))
 			}
 			before, s := s.Machine(slot.GetHolder()), w.store.Read()
 			after := s.Machine(s.Slot(fmt.Sprint("a-", index)).GetHolder())
@@ -139,11 +140,11 @@ func TestNamesDuringMoves(t *testing.T) {
 	}
 }
 
-func checkNames(t *rapid.T, s *state.Snapshot, served *answered, compiler *desired.Compiler) {
+func checkNames(t *rapid.T, s *state.Snapshot, served *lastPublished, compiler *desired.Compiler) {
 	var want []string
 	for slot := range s.SlotsOf("a") {
 		if m := s.Machine(slot.GetHolder()); m.GetStatus().GetAddress() != "" {
-			want = append(want, bothWays(slot.GetFqdn(), m.GetStatus().GetAddress())...)
+			want = append(want, forwardAndReverse(slot.GetFqdn(), m.GetStatus().GetAddress())...)
 		}
 	}
 	same := func(who string, got []string) {
@@ -157,7 +158,7 @@ func checkNames(t *rapid.T, s *state.Snapshot, served *answered, compiler *desir
 		if address == "" || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 			continue
 		}
-		same(m.GetMetadata().GetName(), replicated(t, compiler, s, m.GetMetadata().GetName()))
+		same(m.GetMetadata().GetName(), namesKnownToAgent(t, compiler, s, m.GetMetadata().GetName()))
 		names := desired.ServiceNames(s, m, s.PoolOf(m))
 		if !slices.Contains(names, address) || !slices.Contains(names, m.GetSpec().GetFqdn()) {
 			t.Fatalf("the certificate of %s at %s is for %v", m.GetMetadata().GetName(), address, names)

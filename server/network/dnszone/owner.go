@@ -29,8 +29,8 @@ type view struct {
 	cfg    Config
 	s      *state.Snapshot
 	layout *layout
-	pools  map[string]*group
-	roles  map[roleKey]*group
+	pools  map[string]*readyGroup
+	roles  map[roleKey]*readyGroup
 	// static caches the static records of a pool by name.
 	static map[*provisionrv1.Pool]map[string]*provisionrv1.StaticRecord
 }
@@ -50,13 +50,13 @@ func Target(name, domain string) string {
 	return name + "." + domain
 }
 
-// records returns the records of a relative name in a forward zone, or nil if the name has no owner.
+// records returns the records of a name relative to a forward zone, or nil if no slot, pool, role or static record has that name.
 func (v *view) records(z *origin, rel string) []zone.Record {
 	if rel == apexName {
-		return v.apex(z)
+		return v.apexRecords(z)
 	}
 	if role, ok := strings.CutSuffix(rel, RoleSuffix); ok {
-		return v.role(z, role)
+		return v.roleRecords(z, role)
 	}
 	owner := v.s.NameOwner(z.object, rel)
 	if owner == nil {
@@ -66,16 +66,16 @@ func (v *view) records(z *origin, rel string) []zone.Record {
 	case state.OwnerSlot:
 		return v.appendSlot(nil, v.s.Slot(rel))
 	case state.OwnerPool:
-		return v.pool(z, v.s.Pool(owner.Owner), rel)
+		return v.poolRecords(z, v.s.Pool(owner.Owner), rel)
 	case state.OwnerZone:
 		return staticData(z.name, v.s.Records(owner.Owner).Named(rel))
 	}
 	return nil
 }
 
-// apex returns an origin's records other than SOA and NS. A forward zone without a CAA record of its own gets one that forbids issuing
+// apexRecords returns an origin's records other than SOA and NS. A forward zone without a CAA record of its own gets one that forbids issuing
 // certificates (RFC 8659 section 4.2).
-func (v *view) apex(z *origin) []zone.Record {
+func (v *view) apexRecords(z *origin) []zone.Record {
 	var records []zone.Record
 	if z.object != "" {
 		records = staticData(z.name, v.s.Records(z.object).Named(apexName))
@@ -102,31 +102,32 @@ func (v *view) appendSlot(records []zone.Record, slot *provisionrv1.Slot) []zone
 	return appendFacts(records, slot.GetFqdn(), v.s.Pool(slot.GetPool()), m)
 }
 
-// pool returns the records of one of a pool's names: the addresses or services of its ready machines, or a static record.
-func (v *view) pool(z *origin, pool *provisionrv1.Pool, rel string) []zone.Record {
+// poolRecords returns the records of one of a pool's names: the addresses or services of its ready machines, or a static record.
+func (v *view) poolRecords(z *origin, pool *provisionrv1.Pool, rel string) []zone.Record {
 	name := pool.GetMetadata().GetName()
 	if rel == name || slices.Contains(pool.GetSpec().GetAliases(), rel) {
-		return v.addresses(absoluteName(rel, z.name), v.pools[name])
+		return v.addressRecords(absoluteName(rel, z.name), v.pools[name])
 	}
 	for _, e := range pool.GetSpec().GetEndpoints() {
 		if state.EndpointName(name, e) == rel {
-			return v.services(absoluteName(rel, z.name), v.pools[name], e.GetPort())
+			return v.srvRecords(absoluteName(rel, z.name), v.pools[name], e.GetPort())
 		}
 	}
 	return staticData(z.name, v.staticRecord(pool, rel))
 }
 
-// role returns the addresses of a role's ready machines, or nil if the name would be too long.
-func (v *view) role(z *origin, role string) []zone.Record {
+// roleRecords returns the addresses of a role's ready machines, or nil if the name would be too long.
+func (v *view) roleRecords(z *origin, role string) []zone.Record {
 	name := absoluteName(role+RoleSuffix, z.name)
 	if len(name) > maxName {
 		return nil
 	}
-	return v.addresses(name, v.roles[roleKey{z.object, role}])
+	return v.addressRecords(name, v.roles[roleKey{z.object, role}])
 }
 
-// addresses returns the address records of a shared name. The agents' stub resolvers choose the same ones.
-func (v *view) addresses(name string, g *group) []zone.Record {
+// addressRecords returns the A and AAAA records of a name that a group's machines share. The agents' stub resolvers choose the same
+// records.
+func (v *view) addressRecords(name string, g *readyGroup) []zone.Record {
 	return zone.Shared(name, func(yield func([]netip.Addr) bool) {
 		for _, share := range g.shared() {
 			if !yield(Addresses(v.s, v.s.Machine(v.s.Slot(share.slot).GetHolder()))) {
@@ -136,8 +137,9 @@ func (v *view) addresses(name string, g *group) []zone.Record {
 	})
 }
 
-// services returns an SRV record (RFC 2782) of equal weight for each of a group's machines, as many as fit the smallest UDP response.
-func (v *view) services(name string, g *group, port uint32) []zone.Record {
+// srvRecords returns an SRV record (RFC 2782) of equal weight for each of a group's machines, as many as fit the smallest UDP response.
+func (v *view) srvRecords(name string, g *readyGroup, port uint32) []zone.Record {
+	// Sizes in bytes: the header plus the question's type and class, an OPT record plus a cookie, and each record without its data.
 	const fixed, cookie, owner = 12 + 4, 11 + 28, 12
 	room := zone.MinUDP - fixed - cookie - (len(name) + 2)
 	var records []zone.Record

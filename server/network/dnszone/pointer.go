@@ -8,9 +8,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pointer returns an address's PTR record, if it has one. The target is the machine that claimed the address (the first by name, if several
+// ptrRecord returns an address's PTR record, if it has one. The target is the machine that claimed the address (the first by name, if several
 // did in different networks), or else the first static record with that address.
-func (v *view) pointer(addr netip.Addr, name string) []zone.Record {
+func (v *view) ptrRecord(addr netip.Addr, name string) []zone.Record {
 	target := cmp.Or(v.claimedBy(addr), v.layout.statics.target(addr))
 	if target == "" {
 		return nil
@@ -26,7 +26,7 @@ func (v *view) pointer(addr netip.Addr, name string) []zone.Record {
 // outside its network's range, and some providers have no networks.
 func (v *view) claimedBy(addr netip.Addr) string {
 	slot, fqdn := "", ""
-	look := func(domain string) {
+	considerClaim := func(domain string) {
 		m := v.s.Machine(v.s.Claim(domain, addr.String()).GetMachine())
 		if len(Addresses(v.s, m)) == 0 {
 			return
@@ -40,10 +40,10 @@ func (v *view) claimedBy(addr netip.Addr) string {
 		}
 	}
 	for n := range v.s.Networks() {
-		look(n.GetMetadata().GetName())
+		considerClaim(n.GetMetadata().GetName())
 	}
 	for p := range v.s.Providers() {
-		look(state.ProviderDomain(p.GetMetadata().GetName()))
+		considerClaim(state.ProviderDomain(p.GetMetadata().GetName()))
 	}
 	return fqdn
 }

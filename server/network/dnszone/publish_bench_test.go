@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// hundredThousand is a state with as many hosts as a cluster takes, and a publisher that has published it.
-func hundredThousand(b *testing.B) (*state.Store, *fsm.FSM, *dnszone.Publisher) {
+// newFullCluster returns a state with the maximum number of machines, its state machine, and a publisher that has published it.
+func newFullCluster(b *testing.B) (*state.Store, *fsm.FSM, *dnszone.Publisher) {
 	store := state.New()
 	machine := fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))
 	if err := machine.Restore(manyHosts(b)); err != nil {
@@ -34,17 +34,17 @@ type discard struct{}
 
 func (discard) Set([]*zone.Zone) error { return nil }
 
-// BenchmarkPublish has one machine of 100,000 become ready at an address and measures the time from the publication of the
-// state until its zones are handed over.
+// BenchmarkPublish measures how long the publisher takes to update the zones after one of 100,000 machines becomes ready at a new
+// address.
 func BenchmarkPublish(b *testing.B) {
-	store, machine, p := hundredThousand(b)
-	w := &world{t: b, store: store, fsm: machine, index: 1}
+	store, machine, p := newFullCluster(b)
+	w := &testCluster{t: b, store: store, fsm: machine, index: 1}
 	var times []time.Duration
 	b.ReportAllocs()
 	i := 0
 	for b.Loop() {
 		b.StopTimer()
-		w.must(newChange(i % changeable).command())
+		w.mustApply(newChange(i % changeable).command())
 		i++
 		s := store.Read()
 		b.StartTimer()
@@ -78,7 +78,7 @@ func heap() int64 {
 
 // BenchmarkBuildAll builds the zones of 100,000 hosts.
 func BenchmarkBuildAll(b *testing.B) {
-	store, _, _ := hundredThousand(b)
+	store, _, _ := newFullCluster(b)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := dnszone.Build(store.Read(), dnszone.Config{}); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// State is what a Publisher reads.
+// State gives a Publisher the cluster's state and the log of its changed rows.
 type State interface {
 	Read() *state.Snapshot
 	Watch(tables ...state.Table) <-chan struct{}
@@ -57,7 +57,8 @@ type Publisher struct {
 	serial      uint32
 	// signers holds the signer of each signed zone's current version.
 	signers map[string]Signer
-	// failed holds the origins that could not be signed. They are retried at retryAt, or as soon as the data key differs from sealed.
+	// failed contains the origins that could not be signed. They are retried at retryAt, or as soon as the cluster's data key, which
+	// encrypts the signing keys, differs from sealed.
 	failed  map[string]bool
 	retryAt time.Time
 	backoff time.Duration
@@ -94,6 +95,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 	}
 }
 
+// publish brings the served zones up to date with s, incrementally if possible.
 func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
 	if p.shouldRetry(s) {
 		p.view = nil
@@ -107,12 +109,12 @@ func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
 		p.cfg.Logger.Warn("dns zones are not updated until the restore is complete", "serial", serial, "published", p.serial)
 		return nil
 	}
-	t, err := p.change(s, serial)
+	t, err := p.updateIncrementally(s, serial)
 	if err != nil {
 		p.cfg.Logger.Warn("dns zones are rebuilt after an error", "error", err)
 	}
 	if t == nil {
-		if t, err = p.build(s); err != nil {
+		if t, err = p.rebuild(s); err != nil {
 			return err
 		}
 	}
@@ -134,7 +136,7 @@ func (p *Publisher) publish(ctx context.Context, s *state.Snapshot) error {
 // signAndServe runs an update's signing jobs and serves the result. If signing is slow, it first serves the other zones together with the
 // previous versions of the signed ones.
 func (p *Publisher) signAndServe(ctx context.Context, t *update, serial uint32) error {
-	if t.names() > slowSigning {
+	if t.namesToSign() > slowSigning {
 		first := maps.Clone(t.versions)
 		for _, j := range t.jobs {
 			if j.former != nil {

@@ -10,7 +10,7 @@ import (
 // queryHistory counts DNS queries per minute for the last hour. The zero value is ready to use.
 type queryHistory struct {
 	mu sync.Mutex
-	// minutes ends with the minute that is running.
+	// minutes ends with the current minute.
 	minutes [60]uint64
 }
 
@@ -57,5 +57,5 @@ func (r *Service) queries() (total uint64) {
 	return total
 }
 
-// QueriesPerMinute returns the number of queries in each of the last 60 minutes, ending with the one that is running.
+// QueriesPerMinute returns the number of queries in each of the last 60 minutes, ending with the current minute.
 func (r *Service) QueriesPerMinute() []uint64 { return r.history.perMinute() }

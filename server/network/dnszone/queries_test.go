@@ -14,7 +14,7 @@ func TestQueriesAreCountedPerMinute(t *testing.T) {
 		go history.sample(t.Context(), func() uint64 { return uint64(time.Since(start) / time.Second) })
 		time.Sleep(131 * time.Second)
 		if got := history.perMinute()[56:]; !slices.Equal(got, []uint64{0, 60, 60, 10}) {
-			t.Errorf("at one query per second, the last minutes have %v", got)
+			t.Errorf("at one query per second, the last minutes have %v, want [0 60 60 10]", got)
 		}
 	})
 }

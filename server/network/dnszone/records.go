@@ -14,11 +14,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Records returns what the servers answer, without signatures, in presentation form (RFC 1035 section 5.1), sorted by zone,
+// Records returns all records that the servers serve, without signatures, in presentation form (RFC 1035 section 5.1), sorted by zone,
 // name, type and data. The Zone of a record is its origin without final dot.
 func Records(s *state.Snapshot) []*provisionrv1.Record {
 	var all []*provisionrv1.Record
-	for _, c := range plan(s, Config{}) {
+	for _, c := range buildZoneConfigs(s, Config{}) {
 		all = append(all, records(c)...)
 	}
 	return all

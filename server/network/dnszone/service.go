@@ -19,11 +19,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// cookieCheck is how often the DNS cookie secrets are refreshed. They change once a day.
-const cookieCheck = time.Minute
+// cookieRefreshInterval is how often the DNS cookie secrets are refreshed. They change once a day.
+const cookieRefreshInterval = time.Minute
 
-// catchUp is how long DNS waits for this member's state to catch up. After that, stale answers are better than none.
-const catchUp = 10 * time.Second
+// catchUpTimeout is how long DNS waits for this server's state to catch up. After that, stale answers are better than none.
+const catchUpTimeout = 10 * time.Second
 
 // Keys are the DNSSEC and transfer keys of zones.
 type Keys interface {
@@ -36,17 +36,17 @@ type ServiceConfig struct {
 	// Name identifies this server in answers.
 	Name string
 	Port uint16
-	// RateLimit is that of [dnsserver.Config]. Machines and secondaries are exempt.
+	// RateLimit is passed to [dnsserver.Config]. Machines and secondaries are exempt.
 	RateLimit int
 	State     *state.Store
 	// CaughtUp is closed once State has caught up with the cluster.
 	CaughtUp <-chan struct{}
 	Keys     Keys
-	// Online signs answers as they are asked for. The caller gives it its keys.
+	// Online signs responses at query time. The caller supplies its keys.
 	Online *dnssec.Online
 	// CookieSecrets returns the secrets of DNS cookies at a time.
 	CookieSecrets func(time.Time) ([2][16]byte, error)
-	// Divert receives each version of the zones in place of the DNS port. Default: they are served.
+	// Divert, if set, receives each version of the zones, and the Service does not listen on the DNS port.
 	Divert func(*zone.Set)
 	Logger *slog.Logger
 }
@@ -56,7 +56,7 @@ type Service struct {
 	config    ServiceConfig
 	publisher *Publisher
 	transfers *transfer.Server
-	known     sources
+	known     exemptSources
 	history   queryHistory
 	cookies   atomic.Pointer[[2][16]byte]
 	// set holds the zones being served.
@@ -82,7 +82,7 @@ func NewService(c ServiceConfig) (r *Service, err error) {
 // Run keeps the zones current and transfers them until ctx ends.
 func (r *Service) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	for _, run := range []func(context.Context) error{r.transfers.Run, r.afterCatchUp(r.publisher.Run), r.notifyLate, r.keepCookies} {
+	for _, run := range []func(context.Context) error{r.transfers.Run, r.afterCatchUp(r.publisher.Run), r.notifyLate, r.refreshCookies} {
 		group.Go(func() error { return run(ctx) })
 	}
 	group.Go(func() error { return r.history.sample(ctx, r.queries) })
@@ -174,14 +174,14 @@ func (r *Service) notify(zones []*zone.Zone) {
 	r.transfers.Notify(origins...)
 }
 
-// afterCatchUp delays run until the state has caught up, or for catchUp at most.
+// afterCatchUp delays run until the state has caught up, or for catchUpTimeout at most.
 func (r *Service) afterCatchUp(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.config.CaughtUp:
-		case <-time.After(catchUp):
+		case <-time.After(catchUpTimeout):
 		}
 		return run(ctx)
 	}
@@ -197,8 +197,8 @@ func (r *Service) notifyLate(ctx context.Context) error {
 	return nil
 }
 
-// keepCookies refreshes the DNS cookie secrets, which every member derives from the cluster's keys once it has them.
-func (r *Service) keepCookies(ctx context.Context) error {
+// refreshCookies refreshes the DNS cookie secrets, which every server derives from the cluster's keys once it has them.
+func (r *Service) refreshCookies(ctx context.Context) error {
 	for {
 		changed := r.config.State.Watch(state.TableCluster)
 		if secrets, err := r.config.CookieSecrets(time.Now()); err == nil {
@@ -210,7 +210,7 @@ func (r *Service) keepCookies(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-time.After(cookieCheck):
+		case <-time.After(cookieRefreshInterval):
 			continue
 		}
 		// Every change of a name also changes that table, so limit the rate.

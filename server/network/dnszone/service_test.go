@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// TestListeners: whoever listens answers from the zones of now, whether it came before or after them, until it ends.
+// Every listener serves the current zones, whether it started before or after they were published, and is removed when its context
+// ends.
 func TestListeners(t *testing.T) {
 	r := &Service{config: ServiceConfig{Name: "a", Logger: slog.New(slog.DiscardHandler)}}
 	publish := func(serial uint32) {
@@ -42,7 +43,7 @@ func TestListeners(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.listeners[3].Current().Zones()[0].Serial(); got != 2 {
-		t.Errorf("one who comes later answers serial %d", got)
+		t.Errorf("a listener that starts later serves serial %d, want 2", got)
 	}
 	cancel()
 	if err := group.Wait(); err != nil || len(r.listeners) != 0 {
@@ -50,8 +51,8 @@ func TestListeners(t *testing.T) {
 	}
 }
 
-// TestLate: zones are published when the state has caught up, else after a while, and not at all when the member ends.
-func TestLate(t *testing.T) {
+// Zones are published once the state has caught up, or after a timeout, but not if the server stops first.
+func TestPublishingWaitsForTheStateToCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, after := range []time.Duration{0, time.Second, time.Hour} {
 			caughtUp := make(chan struct{})
@@ -62,7 +63,7 @@ func TestLate(t *testing.T) {
 				ran = time.Since(begin)
 				return nil
 			})
-			if err := run(t.Context()); err != nil || ran != min(after, catchUp) {
+			if err := run(t.Context()); err != nil || ran != min(after, catchUpTimeout) {
 				t.Errorf("published after %s, the state was there after %s: %v", ran, after, err)
 			}
 		}

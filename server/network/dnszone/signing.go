@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Signing provides the DNSSEC keys of zones. Its results depend on the snapshot alone, so that all servers sign alike; a change in them
-// must come with a change of names, else it waits for the next one. Origins have no final dot.
+// Signing provides the DNSSEC keys of zones. Its results must depend only on the snapshot, so that all servers sign alike. Changed
+// results are published only with the next change of DNS names, so they must be committed together with one. Origins have no final dot.
 type Signing interface {
 	// Mode returns the signing mode in effect: wanted, or unsigned while the zone has no active key.
 	Mode(s *state.Snapshot, origin string, wanted zone.Signing) zone.Signing
@@ -30,8 +30,8 @@ type Signer interface {
 	SignAll(ctx context.Context, plain, former *zone.Zone) ([]zone.Change, error)
 }
 
-// wanted returns the signing mode that a zone object requests.
-func wanted(z *provisionrv1.Zone) zone.Signing {
+// requestedSigning returns the signing mode that a zone object requests.
+func requestedSigning(z *provisionrv1.Zone) zone.Signing {
 	switch z.GetSpec().GetDnssec() {
 	case "presigned":
 		return zone.Presigned
@@ -61,7 +61,7 @@ type SignedZone struct {
 
 // Signed returns the zones that require signing, sorted by origin. Reverse zones follow the default zone.
 func Signed(s *state.Snapshot) []SignedZone {
-	if s.Cluster() == nil || !anyWanted(s) {
+	if s.Cluster() == nil || !anyZoneRequestsSigning(s) {
 		return nil
 	}
 	var out []SignedZone
@@ -74,7 +74,7 @@ func Signed(s *state.Snapshot) []SignedZone {
 	return out
 }
 
-// anyWanted reports whether any zone requests signing. It is much cheaper than computing the layout.
-func anyWanted(s *state.Snapshot) bool {
-	return slices.ContainsFunc(slices.Collect(s.Zones()), func(z *provisionrv1.Zone) bool { return wanted(z) != zone.Unsigned })
+// anyZoneRequestsSigning reports whether any zone requests signing. It is much cheaper than computing the layout.
+func anyZoneRequestsSigning(s *state.Snapshot) bool {
+	return slices.ContainsFunc(slices.Collect(s.Zones()), func(z *provisionrv1.Zone) bool { return requestedSigning(z) != zone.Unsigned })
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// sources are exempt from the DNS rate limit: the machines' networks and the zones' secondaries.
-type sources struct {
+// exemptSources is the set of source addresses that the DNS rate limit does not apply to: the machines' networks and the zones'
+// secondary servers. watch keeps it up to date.
+type exemptSources struct {
 	known atomic.Pointer[knownSources]
 }
 
@@ -19,7 +20,7 @@ type knownSources struct {
 	secondaries map[netip.Addr]bool
 }
 
-func (k *sources) has(addr netip.Addr) bool {
+func (k *exemptSources) has(addr netip.Addr) bool {
 	known := k.known.Load()
 	return known != nil && (known.secondaries[addr] || slices.ContainsFunc(known.networks, func(p netip.Prefix) bool { return p.Contains(addr) }))
 }
@@ -42,7 +43,7 @@ func knownOf(s *state.Snapshot) *knownSources {
 	return known
 }
 
-func (k *sources) watch(ctx context.Context, store *state.Store) error {
+func (k *exemptSources) watch(ctx context.Context, store *state.Store) error {
 	for {
 		changed := store.Watch(state.TableNetworks, state.TableZones)
 		k.known.Store(knownOf(store.Read()))

@@ -8,13 +8,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestKnownSources: networks of machines and the zones' secondaries are answered without limit, others not.
+// Only the machines' networks and the zones' secondaries are exempt from the DNS rate limit.
 func TestKnownSources(t *testing.T) {
 	store := state.New()
-	var known sources
+	var known exemptSources
 	has := func(addr string) bool { return known.has(netip.MustParseAddr(addr)) }
 	if has("10.0.0.1") {
-		t.Error("knows somebody before there is anything")
+		t.Error("an address is exempt before any state was loaded")
 	}
 	tx := store.Begin()
 	tx.Put(&provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "local"}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/24"}})
@@ -32,7 +32,7 @@ func TestKnownSources(t *testing.T) {
 		"10.0.0.1": true, "192.0.2.53": true, "192.0.2.54": true, "2001:db8::1": true, "10.0.1.1": false, "192.0.2.55": false, "2001:db8::2": false,
 	} {
 		if has(addr) != want {
-			t.Errorf("%s: %v", addr, !want)
+			t.Errorf("%s is exempt: %v, want %v", addr, !want, want)
 		}
 	}
 }

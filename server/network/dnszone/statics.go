@@ -10,9 +10,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// statics maps the addresses of static records to their PTR targets. The first name wins, and zones come before pools. It refers to the
-// records instead of copying them, because a cluster may have many.
-type statics struct {
+// staticPTRs maps the addresses of static (user-defined) DNS records to their PTR targets. If several records have an address, the
+// first wins, and the records of zones come before those of pools. It refers to the records instead of copying them, because a cluster
+// may have many.
+type staticPTRs struct {
 	owners []staticOwner
 	// places has one entry per address, sorted.
 	places []staticPlace
@@ -30,8 +31,8 @@ type staticPlace struct {
 	owner, at uint32
 }
 
-func newStatics(s *state.Snapshot) *statics {
-	st := &statics{}
+func newStaticPTRs(s *state.Snapshot) *staticPTRs {
+	st := &staticPTRs{}
 	size := 0
 	add := func(domain string, records *state.Records) {
 		if records.Len() > 0 {
@@ -62,7 +63,7 @@ func newStatics(s *state.Snapshot) *statics {
 }
 
 // all yields the addresses in order, and what they point to.
-func (st *statics) all() iter.Seq2[netip.Addr, string] {
+func (st *staticPTRs) all() iter.Seq2[netip.Addr, string] {
 	return func(yield func(netip.Addr, string) bool) {
 		for _, p := range st.places {
 			if !yield(netip.AddrFrom16(p.addr).Unmap(), st.name(p)) {
@@ -73,7 +74,7 @@ func (st *statics) all() iter.Seq2[netip.Addr, string] {
 }
 
 // target returns what an address points to, or "".
-func (st *statics) target(addr netip.Addr) string {
+func (st *staticPTRs) target(addr netip.Addr) string {
 	wanted := addr.As16()
 	i, found := slices.BinarySearchFunc(st.places, wanted, func(p staticPlace, wanted [16]byte) int {
 		return bytes.Compare(p.addr[:], wanted[:])
@@ -84,13 +85,13 @@ func (st *statics) target(addr netip.Addr) string {
 	return st.name(st.places[i])
 }
 
-func (st *statics) name(p staticPlace) string {
+func (st *staticPTRs) name(p staticPlace) string {
 	owner := st.owners[p.owner]
 	return absoluteName(owner.records.NameAt(p.at), owner.domain)
 }
 
-// moved yields the addresses whose PTR target differs in after.
-func (st *statics) moved(after *statics) iter.Seq[netip.Addr] {
+// changedAddresses yields the addresses whose PTR target differs in after.
+func (st *staticPTRs) changedAddresses(after *staticPTRs) iter.Seq[netip.Addr] {
 	return func(yield func(netip.Addr) bool) {
 		for b, a := st.places, after.places; len(b)+len(a) > 0; {
 			var order int
@@ -120,7 +121,8 @@ func (st *statics) moved(after *statics) iter.Seq[netip.Addr] {
 	}
 }
 
-func (st *statics) sameName(p staticPlace, after *statics, q staticPlace) bool {
+func (st *staticPTRs) sameName(p staticPlace, after *staticPTRs, q staticPlace) bool {
 	b, a := st.owners[p.owner], after.owners[q.owner]
-	return b.records == a.records && b.domain == a.domain && p.at == q.at || st.name(p) == after.name(q)
+	sameRecord := b.records == a.records && b.domain == a.domain && p.at == q.at
+	return sameRecord || st.name(p) == after.name(q)
 }

@@ -43,11 +43,11 @@ func drawStatics(t *rapid.T) []*provisionrv1.StaticRecord {
 	return records
 }
 
-// TestStatics: addresses point to the first of their names, and those that do not any more are told.
+// Each address points to the first static record that has it, and changedAddresses yields exactly the addresses whose target changed.
 func TestStatics(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		store := state.New()
-		var before *statics
+		var before *staticPTRs
 		var was map[netip.Addr]string
 		for index := range uint64(3) {
 			rows := []any{&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "p"}, Spec: &provisionrv1.PoolSpec{Zone: "b", Records: drawStatics(t)}}}
@@ -72,7 +72,7 @@ func TestStatics(t *testing.T) {
 				add(z.GetSpec().GetDomain(), z.GetSpec().GetRecords())
 			}
 			add(s.Zone("b").GetSpec().GetDomain(), s.Pool("p").GetSpec().GetRecords())
-			now := newStatics(s)
+			now := newStaticPTRs(s)
 			if got := maps.Collect(now.all()); !maps.Equal(got, want) {
 				t.Fatalf("addresses point to %v, want %v", got, want)
 			}
@@ -93,7 +93,7 @@ func TestStatics(t *testing.T) {
 						moved = append(moved, addr)
 					}
 				}
-				got := slices.Collect(before.moved(now))
+				got := slices.Collect(before.changedAddresses(now))
 				slices.SortFunc(got, netip.Addr.Compare)
 				slices.SortFunc(moved, netip.Addr.Compare)
 				if !slices.Equal(got, moved) {
@@ -105,24 +105,24 @@ func TestStatics(t *testing.T) {
 	})
 }
 
-type keep struct{ zones []*zone.Zone }
+type zoneRecorder struct{ zones []*zone.Zone }
 
-func (k *keep) Set(zones []*zone.Zone) error {
+func (k *zoneRecorder) Set(zones []*zone.Zone) error {
 	k.zones = zones
 	return nil
 }
 
-// TestStaticsAreSmall: a static record takes little beyond the zones that are answered from.
+// The state and the publisher use little memory for each static record, in addition to the served zones.
 func TestStaticsAreSmall(t *testing.T) {
-	const zones, records, most = 4, 10000, 80
-	alive := func() int64 {
+	const zones, records, maxBytesPerRecord = 4, 10000, 80
+	heapBytes := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
-	before := alive()
-	store, answers := state.New(), &keep{}
+	before := heapBytes()
+	store, answers := state.New(), &zoneRecorder{}
 	p, err := NewPublisher(PublisherConfig{State: store, Answers: answers, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -147,15 +147,15 @@ func TestStaticsAreSmall(t *testing.T) {
 	if names < 2*zones*records {
 		t.Fatalf("%d names are answered", names)
 	}
-	all := alive() - before
+	all := heapBytes() - before
 	runtime.KeepAlive(store)
 	runtime.KeepAlive(p)
 	store, p = nil, nil
-	answered := alive() - before
+	answered := heapBytes() - before
 	runtime.KeepAlive(answers)
 	each := float64(all-answered) / (zones * records)
-	if each > most {
-		t.Errorf("a static record takes %.1f octets beyond the zones, want at most %d", each, most)
+	if each > maxBytesPerRecord {
+		t.Errorf("a static record takes %.1f octets beyond the zones, want at most %d", each, maxBytesPerRecord)
 	}
 	t.Logf("a static record takes %.1f octets beyond the zones, and %.1f in them", each, float64(answered)/(zones*records))
 }

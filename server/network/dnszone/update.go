@@ -11,9 +11,9 @@ import (
 
 // update holds the next versions of all zones.
 type update struct {
-	// versions are by origin; those that need signing are among the jobs.
+	// versions has the finished zones by origin. The zones that still need signing are in jobs.
 	versions map[string]version
-	jobs     []job
+	jobs     []signingJob
 	// same is true if the published zones are already current.
 	same bool
 }
@@ -24,8 +24,8 @@ type version struct {
 	names      []string
 }
 
-// job is a zone to be signed.
-type job struct {
+// signingJob is a zone to be signed.
+type signingJob struct {
 	origin string
 	// former is served until the job is done. It may be nil.
 	former *zone.Zone
@@ -35,16 +35,16 @@ type job struct {
 	sign   func(context.Context) (version, error)
 }
 
-// names estimates how many names need signing in all zones.
-func (t *update) names() (n int) {
+// namesToSign estimates how many names need signing in all zones.
+func (t *update) namesToSign() (n int) {
 	for _, j := range t.jobs {
 		n += j.names
 	}
 	return n
 }
 
-// change derives the next versions from the current ones. It returns nil if a full rebuild is needed.
-func (p *Publisher) change(s *state.Snapshot, serial uint32) (*update, error) {
+// updateIncrementally derives the next versions from the current ones. It returns nil if a full rebuild is needed.
+func (p *Publisher) updateIncrementally(s *state.Snapshot, serial uint32) (*update, error) {
 	view := p.view
 	if view == nil {
 		return nil, nil
@@ -74,7 +74,7 @@ func (p *Publisher) change(s *state.Snapshot, serial uint32) (*update, error) {
 			p.resign(t, s, origin, from, serial, changes[origin])
 			continue
 		}
-		v, err := advance(from, serial, changes[origin])
+		v, err := applyChanges(from, serial, changes[origin])
 		if err != nil {
 			return nil, err
 		}
@@ -96,16 +96,16 @@ func (p *Publisher) resign(t *update, s *state.Snapshot, origin string, from *zo
 	if p.signers[origin] != signer {
 		names = from.Len()
 	}
-	t.jobs = append(t.jobs, job{origin: origin, former: from, names: names, signer: signer, sign: func(ctx context.Context) (version, error) {
+	t.jobs = append(t.jobs, signingJob{origin: origin, former: from, names: names, signer: signer, sign: func(ctx context.Context) (version, error) {
 		signed, err := signer.Sign(ctx, from, serial, changes)
 		if err != nil {
 			return version{}, err
 		}
-		return advance(from, serial, signed)
+		return applyChanges(from, serial, signed)
 	}})
 }
 
-func advance(from *zone.Zone, serial uint32, changes []zone.Change) (version, error) {
+func applyChanges(from *zone.Zone, serial uint32, changes []zone.Change) (version, error) {
 	to, err := from.With(serial, changes)
 	if err != nil {
 		return version{}, err
@@ -117,11 +117,11 @@ func advance(from *zone.Zone, serial uint32, changes []zone.Change) (version, er
 	return version{from: from, zone: to, names: names}, nil
 }
 
-// build rebuilds all zones.
-func (p *Publisher) build(s *state.Snapshot) (*update, error) {
+// rebuild rebuilds all zones.
+func (p *Publisher) rebuild(s *state.Snapshot) (*update, error) {
 	view := newView(s, p.cfg.Zones)
 	t := &update{versions: make(map[string]version, len(view.layout.zones))}
-	for _, c := range view.plan() {
+	for _, c := range view.zoneConfigs() {
 		z, err := zone.Build(c)
 		if err != nil {
 			return nil, fmt.Errorf("cannot build zone %s: %w", c.Origin, err)
@@ -152,7 +152,7 @@ func (p *Publisher) sign(t *update, s *state.Snapshot, origin string, plain *zon
 		return
 	}
 	former := p.zones[origin]
-	t.jobs = append(t.jobs, job{origin: origin, former: former, names: plain.Len(), signer: signer, sign: func(ctx context.Context) (version, error) {
+	t.jobs = append(t.jobs, signingJob{origin: origin, former: former, names: plain.Len(), signer: signer, sign: func(ctx context.Context) (version, error) {
 		changes, err := signer.SignAll(ctx, plain, former)
 		if err != nil {
 			return version{}, err

@@ -15,11 +15,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fataler is what tests of all kinds have.
+// fataler is implemented by testing.T, testing.B and rapid.T.
 type fataler interface{ Fatalf(string, ...any) }
 
-// world is a state that a log makes.
-type world struct {
+// testCluster is a cluster's state, to which tests apply commands with the real state machine.
+type testCluster struct {
 	t     fataler
 	store *state.Store
 	fsm   *fsm.FSM
@@ -28,9 +28,9 @@ type world struct {
 	saved []byte
 }
 
-// newWorld has a cluster with a zone, a managed network and one whose provider gives the addresses.
-func newWorld(t fataler) *world {
-	w := &world{t: t, store: state.New()}
+// newTestCluster returns a cluster with a zone, a managed network "local", and a network "far" whose provider assigns the addresses.
+func newTestCluster(t fataler) *testCluster {
+	w := &testCluster{t: t, store: state.New()}
 	w.fsm = fsm.New(w.store, fsm.Level, slog.New(slog.DiscardHandler))
 	w.fsm.OnFatal(func(err error) { t.Fatalf("stopped: %v", err) })
 	w.apply(&raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
@@ -47,8 +47,8 @@ func newWorld(t fataler) *world {
 	return w
 }
 
-// apply applies commands in one entry; those that make no sense are refused.
-func (w *world) apply(commands ...*raftlogv1.Command) []fsm.Result {
+// apply applies commands as one log entry and returns their results, which may be errors.
+func (w *testCluster) apply(commands ...*raftlogv1.Command) []fsm.Result {
 	entry := &raftlogv1.Entry{}
 	for _, c := range commands {
 		entry.Requests = append(entry.Requests, &raftlogv1.Request{Command: c, Time: &timestamppb.Timestamp{Seconds: int64(w.index)}})
@@ -61,7 +61,7 @@ func (w *world) apply(commands ...*raftlogv1.Command) []fsm.Result {
 	return w.fsm.Apply(w.index, data)
 }
 
-func (w *world) must(commands ...*raftlogv1.Command) {
+func (w *testCluster) mustApply(commands ...*raftlogv1.Command) {
 	for i, r := range w.apply(commands...) {
 		if r.Err != nil {
 			w.t.Fatalf("%v: %v", commands[i], r.Err)
@@ -69,7 +69,7 @@ func (w *world) must(commands ...*raftlogv1.Command) {
 	}
 }
 
-func (w *world) save() {
+func (w *testCluster) save() {
 	var b bytes.Buffer
 	if err := w.store.Read().Save(&b); err != nil {
 		w.t.Fatalf("save: %v", err)
@@ -77,9 +77,8 @@ func (w *world) save() {
 	w.saved = b.Bytes()
 }
 
-// restore goes back to the saved state and begins an incarnation whose serials are above all before, as a restored cluster
-// does.
-func (w *world) restore(between func()) {
+// restore restores the saved state, calls between, and then commits a serial base above all earlier serials, as a real restore does.
+func (w *testCluster) restore(between func()) {
 	if w.saved == nil {
 		return
 	}
@@ -93,7 +92,7 @@ func (w *world) restore(between func()) {
 	if other := left.GetSerialBase() + uint32(left.GetZoneIndex()); int32(other-base) > 0 {
 		base = other
 	}
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{
 		Incarnation: left.GetIncarnation() + 1, SerialBase: base + 1,
 	}}})
 }
@@ -119,7 +118,7 @@ func putMember(name, host string) *raftlogv1.Command {
 		Metadata: &provisionrv1.Metadata{Name: name}, DnsAddress: host + ":53", FeatureLevel: fsm.Level}}}}
 }
 
-func create(id, pool string, index uint32, generation uint64, replacement bool) *raftlogv1.Command {
+func createMachine(id, pool string, index uint32, generation uint64, replacement bool) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
 		Id: id, Pool: pool, Index: index, PoolGeneration: generation, Heir: replacement}}}
 }
@@ -129,7 +128,7 @@ func launch(id string, attempt uint32) *raftlogv1.Command {
 		Launch: &provisionrv1.LaunchRequest{MachineId: id, Attempt: attempt}}}}
 }
 
-func phase(id string, to, from provisionrv1.Phase) *raftlogv1.Command {
+func setPhase(id string, to, from provisionrv1.Phase) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{Id: id, To: to, From: []provisionrv1.Phase{from}}}}
 }
 
@@ -147,7 +146,7 @@ func pick[T any](t *rapid.T, label string, values ...T) T {
 	return rapid.SampledFrom(values).Draw(t, label)
 }
 
-// drawCommand draws commands that mostly make sense, about few machines so that they meet each other.
+// drawCommand draws a random command that is usually valid. It uses few machines, so that the commands interact.
 func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	pool := pick(t, "pool", "a", "b", "c")
 	id := fmt.Sprintf("m-%d", rapid.IntRange(1, 12).Draw(t, "machine"))
@@ -155,7 +154,7 @@ func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	slot := s.Slot(fmt.Sprintf("%s-%d", pool, rapid.IntRange(1, 4).Draw(t, "slot")))
 	generation := s.Pool(pool).GetMetadata().GetGeneration()
 	if m == nil && rapid.IntRange(0, 3).Draw(t, "fresh") > 0 {
-		return create(id, pool, max(1, slot.GetIndex()), generation, slot.GetHolder() != "")
+		return createMachine(id, pool, max(1, slot.GetIndex()), generation, slot.GetHolder() != "")
 	}
 	switch rapid.IntRange(0, 20).Draw(t, "command") {
 	case 0, 1, 2:
@@ -178,16 +177,16 @@ func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	case 7, 8:
 		return launch(id, m.GetStatus().GetAttempt()+1)
 	case 9, 10, 11:
-		return phase(id, provisionrv1.Phase_PHASE_READY, m.GetStatus().GetPhase())
+		return setPhase(id, provisionrv1.Phase_PHASE_READY, m.GetStatus().GetPhase())
 	case 12, 13:
-		c := phase(id, m.GetStatus().GetPhase(), m.GetStatus().GetPhase())
+		c := setPhase(id, m.GetStatus().GetPhase(), m.GetStatus().GetPhase())
 		c.GetSetPhase().Address = pick(t, "address", "", "10.99.0.5", "10.99.0.70", "10.1.1.1", "2001:db8:0:1::5")
 		c.GetSetPhase().Address6 = pick(t, "address6", "", "2001:db8:0:1::6", "2001:db8:0:2::6", "2001:db8:0:2::7")
 		return c
 	case 14:
-		return phase(id, pick(t, "phase", provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_DEGRADED), m.GetStatus().GetPhase())
+		return setPhase(id, pick(t, "phase", provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_DEGRADED), m.GetStatus().GetPhase())
 	case 15:
-		return phase(id, provisionrv1.Phase_PHASE_GONE, m.GetStatus().GetPhase())
+		return setPhase(id, provisionrv1.Phase_PHASE_GONE, m.GetStatus().GetPhase())
 	case 16:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{
 			Slot: slot.GetMetadata().GetName(), Holder: slot.GetHolder(), Heir: slot.GetHeir()}}}

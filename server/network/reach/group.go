@@ -10,16 +10,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// groupRoom is how many rules a pool can have by default, by kind of provider: five security groups of 60, the effective rules of a
-// Hetzner firewall, and the ranges of one rule at Google. defaultRoom is what an Azure group has left beside our rules that deny.
-var groupRoom = map[string]int{"aws": 300, "hetzner": 500, "gce": 5000}
+// ruleLimits is the number of rules that a pool can have under each cloud's default quota: five AWS security groups of 60, the
+// effective rules of a Hetzner firewall, and the ranges of one rule at Google. defaultRuleLimit is an Azure group's limit minus
+// Provisionr's deny rules.
+var ruleLimits = map[string]int{"aws": 300, "hetzner": 500, "gce": 5000}
 
-const defaultRoom = 994
+const defaultRuleLimit = 994
 
-// Group is a pool's cloud firewall group in one place.
+// Group is a pool's cloud firewall, such as an AWS security group, in one place. A place is a provider and network.
 type Group struct {
 	Rules []firewall.Allow
-	// Kept describes what it blocks although the machines admit it.
+	// Kept describes the traffic that the group blocks although the machines' own firewalls allow it.
 	Kept []string
 	// Shared is set if the pool is in other networks of the same account, where its group has the same rules.
 	Shared bool
@@ -27,13 +28,14 @@ type Group struct {
 
 // GroupOf compiles a pool's group in one place. The pool and network need not be applied yet. The result is deterministic.
 //
-// The group is in front of all machines, so it also admits what the settled generation does. Otherwise a removed rule would cut off the
-// machines that a first wave, a pause or a missing approval protects. Their own firewalls keep out what only the newer one admits.
+// The group applies to all machines at once, so during a rollout it allows the traffic of both the old and the new generation.
+// Otherwise removing a rule would cut off the machines that the rollout has not reached. Their own firewalls block the traffic that
+// only the new generation allows.
 //
-// Machines in other places are admitted by address. If the cloud has no room for that, the places with the most machines are admitted by
-// range until it has, but only if the machines' own firewalls are enforced.
+// Machines in other places are allowed by address. If that exceeds the cloud's rule limit, the places with the most machines are
+// allowed by range instead, but only if the machines' own firewalls are enforced.
 func GroupOf(s *state.Snapshot, pool *provisionrv1.Pool, provider string, network *provisionrv1.Network) Group {
-	v := now(s, pool, provider, network)
+	v := currentView(s, pool, provider, network)
 	generations := []*provisionrv1.Pool{pool, s.PoolAt(pool, state.Wanted(pool, nil))}
 	if len(v.places) > 1 {
 		// A machine that waits to be moved keeps its generation even in the last wave.
@@ -46,17 +48,17 @@ func GroupOf(s *state.Snapshot, pool *provisionrv1.Pool, provider string, networ
 	if slices.ContainsFunc(generations, func(p *provisionrv1.Pool) bool { return p.GetSpec().GetMode() == "audit" }) {
 		return compile(views, 0)
 	}
-	room := cmp.Or(groupRoom[spec.ProviderKind(s.Provider(provider))], defaultRoom)
-	for most := room; ; most /= 2 {
-		if g := compile(views, most); len(g.Rules) <= room || most == 1 {
+	limit := cmp.Or(ruleLimits[spec.ProviderKind(s.Provider(provider))], defaultRuleLimit)
+	for maxAddresses := limit; ; maxAddresses /= 2 {
+		if g := compile(views, maxAddresses); len(g.Rules) <= limit || maxAddresses == 1 {
 			return g
 		}
 	}
 }
 
-// compile joins the groups of some generations, of which the first is the newest. most is [firewall.World.MostAddresses].
-func compile(generations []view, most int) Group {
-	g := Group{Shared: len(generations[0].sharers()) > 0}
+// compile merges the rules of several generations, newest first, into one group. maxAddresses is [firewall.World.MostAddresses].
+func compile(generations []view, maxAddresses int) Group {
+	g := Group{Shared: len(generations[0].placesInSameAccount()) > 0}
 	seen := map[firewall.Allow]bool{}
 	for i, v := range generations {
 		f, own, err := v.firewall()
@@ -64,7 +66,7 @@ func compile(generations []view, most int) Group {
 			continue // Admission rejects invalid rules. Fail closed anyway.
 		}
 		w := v.world()
-		w.MostAddresses = most
+		w.MostAddresses = maxAddresses
 		rules, kept := f.Cloud(own, w)
 		if i == 0 {
 			g.Kept = kept

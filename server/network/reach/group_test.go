@@ -15,11 +15,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// homes are the providers of the networks 10.N.0.0/16.
-var homes = []string{1: "ec2", 2: "google", 3: "ec2"}
+// providerOfNetwork has the provider of network N, whose range is 10.N.0.0/16.
+var providerOfNetwork = []string{1: "ec2", 2: "google", 3: "ec2"}
 
-// moving has the pool db in network 1, which admits web. web is to be in network to, and has so many machines in each network.
-func moving(t *testing.T, to int, machines map[int]int, dbSpec string) *state.Snapshot {
+// stateDuringMove returns a state in which pool "web" is moving to network number to. machines gives the number of its machines in each
+// network. Pool "db" stays in network 1 and allows port 80 from "web".
+func stateDuringMove(t *testing.T, to int, machines map[int]int, dbSpec string) *state.Snapshot {
 	store := state.New()
 	tx := store.Begin()
 	put := func(row proto.Message, format string, args ...any) {
@@ -30,16 +31,16 @@ func moving(t *testing.T, to int, machines map[int]int, dbSpec string) *state.Sn
 	}
 	put(&provisionrv1.Provider{}, `metadata { name: "ec2" } spec { aws {} }`)
 	put(&provisionrv1.Provider{}, `metadata { name: "google" } spec { gce {} }`)
-	for n := 1; n < len(homes); n++ {
-		put(&provisionrv1.Network{}, `metadata { name: "n%d" } spec { cidr: "10.%[1]d.0.0/16" provider: %q }`, n, homes[n])
+	for n := 1; n < len(providerOfNetwork); n++ {
+		put(&provisionrv1.Network{}, `metadata { name: "n%d" } spec { cidr: "10.%[1]d.0.0/16" provider: %q }`, n, providerOfNetwork[n])
 		for i := range machines[n] {
 			put(&provisionrv1.Machine{}, `metadata { name: "m-%d-%d" } spec { pool: "web" slot: "web-%[2]d" index: %[2]d network: "n%[1]d" provider: %[3]q }
-				status { phase: PHASE_READY address: "10.%[1]d.%[4]d.%[5]d" }`, n, i+1, homes[n], i/100, 2*(i%100)+1)
+				status { phase: PHASE_READY address: "10.%[1]d.%[4]d.%[5]d" }`, n, i+1, providerOfNetwork[n], i/100, 2*(i%100)+1)
 		}
 	}
 	const rule = `firewall { ssh_from: "network" rules { name: "app" ports: "80" from: "pool:web" } }`
 	put(&provisionrv1.Pool{}, `metadata { name: "db" } spec { provider: "ec2" network: "n1" %s %s }`, rule, dbSpec)
-	put(&provisionrv1.Pool{}, `metadata { name: "web" } spec { provider: %q network: "n%d" hardware { disks { keep: true } } %s }`, homes[to], to, rule)
+	put(&provisionrv1.Pool{}, `metadata { name: "web" } spec { provider: %q network: "n%d" hardware { disks { keep: true } } %s }`, providerOfNetwork[to], to, rule)
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +50,7 @@ func moving(t *testing.T, to int, machines map[int]int, dbSpec string) *state.Sn
 
 // sources returns the sorted sources from which a pool's group in a network admits a TCP port.
 func sources(s *state.Snapshot, pool string, network int, port uint16) (all []string) {
-	for _, r := range reach.GroupOf(s, s.Pool(pool), homes[network], s.Network(fmt.Sprint("n", network))).Rules {
+	for _, r := range reach.GroupOf(s, s.Pool(pool), providerOfNetwork[network], s.Network(fmt.Sprint("n", network))).Rules {
 		if r.Protocol == "tcp" && r.Ports.Contains(port) && r.Pool == "" {
 			all = append(all, r.From.String())
 		} else if r.Protocol == "tcp" && r.Ports.Contains(port) {
@@ -62,7 +63,7 @@ func sources(s *state.Snapshot, pool string, network int, port uint16) (all []st
 
 // Safeguard: During a move, firewall groups admit both the old machines and the new ones.
 func TestGroupsFollowAMove(t *testing.T) {
-	across, within := moving(t, 2, map[int]int{1: 1, 2: 1}, ""), moving(t, 3, map[int]int{1: 1, 3: 1}, "")
+	acrossProviders, within := stateDuringMove(t, 2, map[int]int{1: 1, 2: 1}, ""), stateDuringMove(t, 3, map[int]int{1: 1, 3: 1}, "")
 	for _, c := range []struct {
 		what    string
 		s       *state.Snapshot
@@ -71,23 +72,23 @@ func TestGroupsFollowAMove(t *testing.T) {
 		port    uint16
 		want    []string
 	}{
-		{"the old place", across, "web", 1, 80, []string{"10.2.0.1/32", "web"}},
-		{"the new place", across, "web", 2, 80, []string{"10.1.0.1/32", "web"}},
-		{"a pool that refers to it", across, "db", 1, 80, []string{"10.2.0.1/32", "web"}},
-		{"its networks", across, "web", 1, 22, []string{"10.1.0.0/16", "10.2.0.0/16"}},
-		{"another pool's network", across, "db", 1, 22, []string{"10.1.0.0/16"}},
-		{"the copy", across, "web", 1, 7448, []string{"10.2.0.1/32", "web"}},
+		{"the old place", acrossProviders, "web", 1, 80, []string{"10.2.0.1/32", "web"}},
+		{"the new place", acrossProviders, "web", 2, 80, []string{"10.1.0.1/32", "web"}},
+		{"a pool that refers to it", acrossProviders, "db", 1, 80, []string{"10.2.0.1/32", "web"}},
+		{"its networks", acrossProviders, "web", 1, 22, []string{"10.1.0.0/16", "10.2.0.0/16"}},
+		{"another pool's network", acrossProviders, "db", 1, 22, []string{"10.1.0.0/16"}},
+		{"the copy", acrossProviders, "web", 1, 7448, []string{"10.2.0.1/32", "web"}},
 		{"no copy within a provider", within, "web", 1, 7448, nil},
 		{"the old network of one provider", within, "web", 1, 80, []string{"10.1.0.1/32", "10.3.0.1/32"}},
 		{"the new network of one provider", within, "web", 3, 80, []string{"10.1.0.1/32", "10.3.0.1/32"}},
-		{"afterwards", moving(t, 2, map[int]int{2: 1}, ""), "db", 1, 80, []string{"10.2.0.1/32"}},
-		{"too many for EC2", moving(t, 2, map[int]int{2: 299, 3: 1}, ""), "db", 1, 80, []string{"10.2.0.0/16", "10.3.0.1/32"}},
+		{"afterwards", stateDuringMove(t, 2, map[int]int{2: 1}, ""), "db", 1, 80, []string{"10.2.0.1/32"}},
+		{"too many for EC2", stateDuringMove(t, 2, map[int]int{2: 299, 3: 1}, ""), "db", 1, 80, []string{"10.2.0.0/16", "10.3.0.1/32"}},
 	} {
 		if diff := cmp.Diff(c.want, sources(c.s, c.pool, c.network, c.port)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.what, diff)
 		}
 	}
-	for s, want := range map[*state.Snapshot]bool{across: false, within: true} {
+	for s, want := range map[*state.Snapshot]bool{acrossProviders: false, within: true} {
 		if got := reach.GroupOf(s, s.Pool("web"), "ec2", s.Network("n1")).Shared; got != want {
 			t.Errorf("towards %s the group is shared: %t", s.Pool("web").GetSpec().GetNetwork(), got)
 		}
@@ -96,14 +97,14 @@ func TestGroupsFollowAMove(t *testing.T) {
 
 // Safeguard: A move does not open a firewall group to a whole range if the machines have no firewall of their own.
 func TestNoRangeWithoutAHostFirewall(t *testing.T) {
-	s := moving(t, 2, map[int]int{2: 400}, `mode: "audit"`)
+	s := stateDuringMove(t, 2, map[int]int{2: 400}, `mode: "audit"`)
 	if got := sources(s, "db", 1, 80); len(got) != 400 {
 		t.Errorf("%d sources, want each machine's address", len(got))
 	}
 }
 
 func TestListSeesBothPlaces(t *testing.T) {
-	s := moving(t, 2, map[int]int{1: 1, 2: 2}, "")
+	s := stateDuringMove(t, 2, map[int]int{1: 1, 2: 2}, "")
 	for port, want := range map[uint32][]string{
 		80: {"web-1 true", "web-1 true", "web-2 true"}, 22: {"web-1 false", "web-1 true", "web-2 false"},
 	} {
@@ -118,10 +119,10 @@ func TestListSeesBothPlaces(t *testing.T) {
 	}
 }
 
-func TestLeftBehind(t *testing.T) {
-	s := moving(t, 2, nil, "")
+func TestAccessLostByMove(t *testing.T) {
+	s := stateDuringMove(t, 2, nil, "")
 	side, _, err := reach.Policies(s, s.Pool("db"))
-	got := reach.LeftBehind(side, side, "web", []netip.Addr{netip.MustParseAddr("10.1.0.0")}, netip.MustParseAddr("10.2.0.0"))
+	got := reach.AccessLostByMove(side, side, "web", []netip.Addr{netip.MustParseAddr("10.1.0.0")}, netip.MustParseAddr("10.2.0.0"))
 	if err != nil || len(got) != 1 || fmt.Sprint(got[0].Ports) != "[22]" {
 		t.Errorf("got %v, %v, want the port that only its network may reach", got, err)
 	}

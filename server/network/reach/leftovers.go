@@ -9,10 +9,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// RulesOfLastMove returns the rules that a pool's group in one place had during a recent move. The group keeps them until the servers
-// next update or delete it. A move is recent while the machines that it deleted are on record.
+// RulesOfLastMove returns the rules that a pool's cloud firewall group in one provider and network had while the pool was last moving
+// between networks or providers. The cloud keeps those rules until the servers next update or delete the group. The result is nil once
+// the records of the machines that the move deleted are gone.
 func RulesOfLastMove(s *state.Snapshot, pool *provisionrv1.Pool, provider string, network *provisionrv1.Network) []firewall.Allow {
-	v, present := now(s, pool, provider, network), s.Places(pool)
+	v, present := currentView(s, pool, provider, network), s.Places(pool)
 	var generations []uint64
 	for m := range s.MachinesOf(pool.GetMetadata().GetName()) {
 		at := state.PlaceOf(m)

@@ -44,21 +44,21 @@ func List(s *state.Snapshot, q *provisionrv1.ListReachRequest, sees func(pool st
 		if err != nil {
 			return nil, err
 		}
-		var others []*provisionrv1.Reach
+		var hiddenRows []*provisionrv1.Reach
 		for _, from := range t.sources(q.GetFrom()) {
 			if t.hides(from, sees) {
 				if q.GetFrom() == "" {
-					others = appendNew(others, t.reached(source{otherPools, from.Packet}, q))
+					hiddenRows = appendNew(hiddenRows, t.reachRows(source{otherPools, from.Packet}, q))
 				}
 				continue
 			}
 			known = true
-			all = append(all, t.reached(from, q)...)
+			all = append(all, t.reachRows(from, q)...)
 			if len(all) > Max {
 				return nil, errs.New(errs.Exhausted, "the answer has more than %d lines", Max).WithHint("ask about one source or one pool")
 			}
 		}
-		all = append(all, others...)
+		all = append(all, hiddenRows...)
 	}
 	if !known {
 		return nil, errs.New(errs.NotFound, "cannot find source %q", q.GetFrom()).WithHint("give a pool, a machine, network, vpn, outside, or an address")
@@ -100,7 +100,7 @@ type target struct {
 
 func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	first := s.NamedPlaces(pool)[0]
-	v := now(s, pool, first.Provider, s.Network(first.Network))
+	v := currentView(s, pool, first.Provider, s.Network(first.Network))
 	f, own, err := v.firewall()
 	if err != nil {
 		return nil, err
@@ -114,8 +114,8 @@ func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	return t, nil
 }
 
-// outside are documentation addresses (RFC 5737). The first that no rule matches represents the rest of the world.
-var outside = []string{"198.51.100.1", "203.0.113.1", "192.0.2.1", "198.51.100.254", "203.0.113.254", "192.0.2.254"}
+// outsideAddresses are documentation addresses (RFC 5737). The first that no rule matches represents the rest of the world.
+var outsideAddresses = []string{"198.51.100.1", "203.0.113.1", "192.0.2.1", "198.51.100.254", "203.0.113.254", "192.0.2.254"}
 
 // sources returns all sources, or only those that match wanted.
 func (t *target) sources(wanted string) []source {
@@ -133,12 +133,13 @@ func (t *target) sources(wanted string) []source {
 	var all []source
 	for _, p := range t.world.Peers() {
 		if wanted == "" || wanted == p.Name {
-			all = append(all, t.members(p, len(ranges) > 0)...)
+			all = append(all, t.poolSources(p, len(ranges) > 0)...)
 		}
 	}
 	unnamed := func(a netip.Addr) bool {
 		return !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(a) }) && t.packetFrom(a).Pool == ""
 	}
+	// Represent "network" by an address in it that belongs to no machine and that no rule names.
 	if t.world.Network.IsValid() {
 		for a, left := t.world.Network.Addr().Next(), 1024; t.world.Network.Contains(a) && left > 0; a, left = a.Next(), left-1 {
 			if unnamed(a) {
@@ -150,7 +151,7 @@ func (t *target) sources(wanted string) []source {
 	if t.vpn.IsValid() {
 		all = append(all, source{"vpn", firewall.Packet{From: t.vpn.Addr().Next(), VPN: true}})
 	}
-	for _, text := range outside {
+	for _, text := range outsideAddresses {
 		if a := netip.MustParseAddr(text); unnamed(a) && !t.world.InNetwork(a) {
 			all = append(all, source{"outside", firewall.Packet{From: a}})
 			break
@@ -174,8 +175,8 @@ func (t *target) ranges() (all []netip.Prefix) {
 	return all
 }
 
-// members returns a pool as one source, or its machines separately if the rules treat them differently.
-func (t *target) members(p firewall.Peer, apart bool) []source {
+// poolSources returns a pool as one source, or its machines separately if the rules treat them differently.
+func (t *target) poolSources(p firewall.Peer, apart bool) []source {
 	apart = apart || p.Spread() || slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
 		return slices.ContainsFunc(r.From, func(s firewall.Source) bool { return s.Kind == firewall.Machine })
 	})
@@ -185,26 +186,27 @@ func (t *target) members(p firewall.Peer, apart bool) []source {
 		whole.From = h.Addresses[0]
 		all = append(all, source{h.Slot, firewall.Packet{Pool: p.Name, Slot: h.Slot, From: h.Addresses[0]}})
 	}
-	if !apart || len(all) < 2 || !t.differ(all) {
+	if !apart || len(all) < 2 || !t.rulesDistinguish(all) {
 		return []source{whole}
 	}
 	return all
 }
 
-// differ reports whether a rule for a single machine, a range or the network matches only some of the sources.
-func (t *target) differ(all []source) bool {
+// rulesDistinguish reports whether a rule for a single machine, a range or the network matches only some of the sources.
+func (t *target) rulesDistinguish(all []source) bool {
 	for _, r := range t.policy {
 		for _, s := range r.From {
-			if s.Kind != firewall.Machine && s.Kind != firewall.Range && (s.Kind != firewall.Network || r.Own) {
+			isUserNetworkRule := s.Kind == firewall.Network && !r.Own
+			if s.Kind != firewall.Machine && s.Kind != firewall.Range && !isUserNetworkRule {
 				continue
 			}
-			named := func(from source) bool {
+			matches := func(from source) bool {
 				if s.Kind == firewall.Network {
 					return t.world.InNetwork(from.From)
 				}
 				return s.Name == from.Slot && s.Name != "" || s.Range.Contains(from.From)
 			}
-			if first := named(all[0]); slices.ContainsFunc(all, func(from source) bool { return named(from) != first }) {
+			if first := matches(all[0]); slices.ContainsFunc(all, func(from source) bool { return matches(from) != first }) {
 				return true
 			}
 		}
@@ -224,8 +226,8 @@ func (t *target) packetFrom(a netip.Addr) firewall.Packet {
 	return firewall.Packet{From: a, VPN: t.vpn.Contains(a)}
 }
 
-// reached returns the open port ranges for a source, or the verdict for the requested port.
-func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*provisionrv1.Reach) {
+// reachRows returns a row for each range of ports that is open to a source. If q names a port, it returns that port's row, open or not.
+func (t *target) reachRows(from source, q *provisionrv1.ListReachRequest) (all []*provisionrv1.Reach) {
 	wanted := q.GetProtocol()
 	if wanted == "" && q.GetPort() != 0 {
 		wanted = string(firewall.TCP)

@@ -15,6 +15,7 @@ import (
 
 func everyPool(string) bool { return true }
 
+// List combines the machines' firewall with the cloud's. Each expected row has the form "FROM TO PROTOCOL PORTS OPEN RULE CLOUD".
 func TestList(t *testing.T) {
 	store := state.New()
 	tx := store.Begin()
@@ -63,7 +64,7 @@ func TestList(t *testing.T) {
 	}
 	for _, q := range []*provisionrv1.ListReachRequest{{To: "nosuch"}, {From: "nosuch"}} {
 		if _, err := reach.List(store.Read(), q, everyPool); !errs.Is(err, errs.NotFound) {
-			t.Errorf("%v: %v", q, err)
+			t.Errorf("%v: %v, want NotFound", q, err)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Policies returns what a pool's firewall admits and what it lets out once all rollouts are done, for [firewall.Gained].
+// Policies returns a pool's inbound and outbound firewall policies as they will be once all rollouts are done, for [firewall.Gained].
 func Policies(s *state.Snapshot, pool *provisionrv1.Pool) (in, out firewall.Side, err error) {
-	v := finally(s, pool, s.NamedPlaces(pool)[0])
+	v := finalView(s, pool, s.NamedPlaces(pool)[0])
 	f, own, err := v.firewall()
 	in = firewall.Side{Policy: f.Policy(own), World: v.world(), VPN: vpnRange(s, pool)}
 	out = in
@@ -22,10 +22,11 @@ func Policies(s *state.Snapshot, pool *provisionrv1.Pool) (in, out firewall.Side
 	return in, out, err
 }
 
-// KeptOut describes what a pool's cloud groups block although its rules admit it. A group can drop a pool only with its whole network.
+// KeptOut describes the traffic that a pool's cloud firewall groups block although its rules allow it. That happens because a group can
+// block another pool only by blocking that pool's whole network.
 func KeptOut(s *state.Snapshot, pool *provisionrv1.Pool) (all []string) {
 	for _, at := range s.NamedPlaces(pool) {
-		v := finally(s, pool, at)
+		v := finalView(s, pool, at)
 		f, own, err := v.firewall()
 		if err != nil || !slices.ContainsFunc(f.Rules, func(r firewall.Rule) bool { return r.Drop }) {
 			return nil
@@ -36,9 +37,12 @@ func KeptOut(s *state.Snapshot, pool *provisionrv1.Pool) (all []string) {
 	return all
 }
 
-// LeftBehind returns what a pool admits from another at any of the addresses from, before that moves, and not at the address to
-// afterwards. Built-in rules do not count.
-func LeftBehind(before, after firewall.Side, moving string, from []netip.Addr, to netip.Addr) (lost []firewall.Traffic) {
+// AccessLostByMove returns the traffic that the pool named moving can no longer send to a destination pool after it has moved: the
+// destination's policy before allows it from one of the addresses in from, but after does not allow it from the address to. Access that
+// only built-in rules gave is ignored.
+//
+// For example, if db allows port 5432 from "network" and web moves to another network, web loses port 5432.
+func AccessLostByMove(before, after firewall.Side, moving string, from []netip.Addr, to netip.Addr) (lost []firewall.Traffic) {
 	both := slices.Concat(before.Policy, after.Policy)
 	for _, protocol := range both.Protocols() {
 		t := firewall.Traffic{Protocol: protocol, Source: firewall.Source{Kind: firewall.Pool, Name: moving}}
@@ -82,8 +86,8 @@ func rangeOf(n *provisionrv1.Network) netip.Prefix {
 	return prefix.Masked()
 }
 
-// Servers returns the known source addresses of members for the machines of a network: their addresses in that network, and their agent,
-// Raft and API addresses.
+// Servers returns the known addresses from which the cluster's servers may connect to the machines of a network: their addresses in
+// that network, and their agent, Raft and API addresses.
 func Servers(s *state.Snapshot, network string) []netip.Prefix {
 	var found []netip.Prefix
 	for m := range s.Members() {

@@ -12,21 +12,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// view is the state as the firewall of a pool sees it in one place. The pool and the network need not be stored yet.
+// view supplies the facts from the cluster's state that are needed to compile one pool's firewall in one place (a provider and
+// network). The pool and the network need not be stored yet.
 type view struct {
 	s       *state.Snapshot
 	pool    *provisionrv1.Pool
 	here    state.Place
 	network *provisionrv1.Network
-	// places are those of the pool, here among them.
+	// places lists all places of the pool, including here.
 	places []state.Place
 	// placesOf and rolesOf describe any pool.
 	placesOf func(*provisionrv1.Pool) []state.Place
 	rolesOf  func(*provisionrv1.Pool) []string
 }
 
-// now returns the view that holds while rollouts are under way.
-func now(s *state.Snapshot, pool *provisionrv1.Pool, provider string, network *provisionrv1.Network) view {
+// currentView returns the view that includes the old places and roles that pools still have during rollouts.
+func currentView(s *state.Snapshot, pool *provisionrv1.Pool, provider string, network *provisionrv1.Network) view {
 	here := state.Place{Provider: provider, Network: network.GetMetadata().GetName()}
 	// The pool's places lack the name of a network that is not stored yet.
 	stored := state.Place{Provider: provider, Network: s.Network(here.Network).GetMetadata().GetName()}
@@ -34,14 +35,14 @@ func now(s *state.Snapshot, pool *provisionrv1.Pool, provider string, network *p
 	return view{s, pool, here, network, append(others, here), s.Places, s.Roles}
 }
 
-// finally returns the view that holds once they are done.
-func finally(s *state.Snapshot, pool *provisionrv1.Pool, here state.Place) view {
+// finalView returns the view as it will be once all rollouts are done.
+func finalView(s *state.Snapshot, pool *provisionrv1.Pool, here state.Place) view {
 	roles := func(p *provisionrv1.Pool) []string { return p.GetSpec().GetRoles() }
 	return view{s, pool, here, s.Network(here.Network), s.NamedPlaces(pool), s.NamedPlaces, roles}
 }
 
-// sharers returns the pool's other places in the same account. Some clouds have one group for them all.
-func (v view) sharers() []state.Place {
+// placesInSameAccount returns the pool's other places in the same cloud account. Some clouds use one firewall group for all of them.
+func (v view) placesInSameAccount() []state.Place {
 	return slices.DeleteFunc(slices.Clone(v.places), func(at state.Place) bool {
 		return at == v.here || !v.s.SameAccount(at.Provider, v.here.Provider)
 	})
@@ -51,12 +52,13 @@ func (v view) sharers() []state.Place {
 func (v view) firewall() (firewall.Firewall, firewall.Own, error) {
 	f, err := firewall.Of(v.pool.GetSpec())
 	own := firewall.Own{Servers: Servers(v.s, v.here.Network)}
-	for _, at := range v.sharers() {
+	for _, at := range v.placesInSameAccount() {
 		own.Servers = append(own.Servers, Servers(v.s, at.Network)...)
 	}
 	if vpn := v.s.VpnInForce(v.pool.GetSpec().GetVpn().GetName()); vpn != nil {
 		own.VPN = uint16(cmp.Or(vpn.GetSpec().GetPort(), state.DefaultVpnPort))
 	}
+	// Kept disks are copied between machines when the pool moves to another provider.
 	own.Copy = slices.ContainsFunc(v.places, func(at state.Place) bool { return at.Provider != v.here.Provider }) &&
 		slices.ContainsFunc(v.places, v.keepsDisks)
 	return f, own, err
@@ -73,10 +75,10 @@ func (v view) rangeOf(at state.Place) netip.Prefix {
 	return rangeOf(v.s.Network(at.Network))
 }
 
-// world resolves the names in the pool's rules. If the pool has [view.sharers], no group is a source: that makes the rules the same in all
-// of these networks, and valid in each.
+// world returns the resolver for the pools, roles and machines that the pool's rules name. If the pool has [view.placesInSameAccount],
+// sources are given by address and never by firewall group, so that the rules are the same in all these networks and valid in each.
 func (v view) world() firewall.World {
-	name, byGroup := v.pool.GetMetadata().GetName(), len(v.sharers()) == 0
+	name, byGroup := v.pool.GetMetadata().GetName(), len(v.placesInSameAccount()) == 0
 	w := firewall.World{
 		Pool: name, Network: rangeOf(v.network), Machines: v.machines,
 		Peer: func(other string) (firewall.Peer, bool) {
@@ -107,6 +109,7 @@ func (v view) world() firewall.World {
 	return w
 }
 
+// peer describes a pool as a source of traffic. If byGroup is set, its machines in v.here are identified by their firewall group.
 func (v view) peer(p *provisionrv1.Pool, places []state.Place, byGroup bool) firewall.Peer {
 	name := p.GetMetadata().GetName()
 	out := firewall.Peer{Name: name, Roles: v.rolesOf(p), Network: v.rangeOf(places[0])}

@@ -1,6 +1,8 @@
-// Package routes decides how machines in two places reach each other, and refuses changes that leave a pool without a route.
+// Package routes determines how machines in two places (a place is a provider and network) reach each other, and finds the changes that
+// would leave a pool without a route.
 //
-// It is pure, and judges what the manifests say. Whether packets arrive is proven by each machine that moves, before the old one goes.
+// It does no I/O and relies on what the manifests declare. Actual connectivity is proven by each moved machine before the old machine
+// is deleted.
 //
-// Only pools that are in several places are judged. Others may refer to each other across networks of which nothing is declared.
+// Only pools that are in several places are checked. Other pools may refer to each other across networks with no declared route.
 package routes

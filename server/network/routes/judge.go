@@ -9,19 +9,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Verdict is the route between an end of a pool that is in several places, and another end that it must reach.
+// Verdict is the result of checking one connection that a pool needs while it is in several networks or providers. From is the pool's
+// machines in one of them, and To is the machines that they must reach.
 type Verdict struct {
-	// To is of the same pool or of a related one. It is the zero End for the servers.
+	// To belongs to the same pool or to a related pool. The zero End means the cluster's servers.
 	From, To End
 	Route
 }
 
-// Judge returns the verdicts on a change. Where there is no route, the change must be refused. A pair that had none before is left out:
-// the change does not cause that, and may be the undo of what did.
+// Judge checks the routes that pools need after a change. If a returned route does not exist, the change must be refused. A pair that
+// had no route before the change is omitted, because the change is not the cause, and may even be undoing the cause.
 func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 	relations := RelationsIn(after)
-	// was returns an end as it was before the change, if it was there.
-	was := func(e End) (End, bool) {
+	// endBefore returns an end as it was before the change, and whether it existed.
+	endBefore := func(e End) (End, bool) {
 		ends := endsOf(before, before.Pool(e.Pool))
 		if i := slices.IndexFunc(ends, func(old End) bool { return old.At == e.At }); i >= 0 {
 			return ends[i], true
@@ -38,15 +39,15 @@ func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 			others = append(others, endsOf(after, related)...)
 		}
 		for i, from := range own {
-			oldFrom, hadFrom := was(from)
+			oldFrom, hadFrom := endBefore(from)
 			if route := toServers(after, from.At); !route.Exists && !hadFrom {
 				verdicts = append(verdicts, Verdict{From: from, Route: route})
 			}
 			for _, to := range slices.Concat(own[i+1:], others) {
-				oldTo, hadTo := was(to)
+				oldTo, hadTo := endBefore(to)
 				route := Between(after, from, to)
-				known := !route.Exists && hadFrom && hadTo && !Between(before, oldFrom, oldTo).Exists
-				if from.At.Network != to.At.Network && !known {
+				alreadyUnreachable := !route.Exists && hadFrom && hadTo && !Between(before, oldFrom, oldTo).Exists
+				if from.At.Network != to.At.Network && !alreadyUnreachable {
 					verdicts = append(verdicts, Verdict{from, to, route})
 				}
 			}
@@ -55,8 +56,8 @@ func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 	return verdicts
 }
 
-// toServers reports no route if every server would be called at an address in another network that is not routed to a place. A Vpn is no
-// help, because machines join it through the servers.
+// toServers returns the route from a place to the cluster's servers. There is none if every server's address is in another network that
+// is not routed to that place. A VPN does not help, because machines join it through the servers.
 func toServers(s *state.Snapshot, at state.Place) Route {
 	_, endpoints := s.Endpoints(at.Network)
 	if len(endpoints) == 0 || spec.Bound(s.Provider(at.Provider)) {

@@ -25,7 +25,7 @@ func server(address string) any {
 	return row(&provisionrv1.Member{}, "s1", `agent_address: "`+address+`:7444"`)
 }
 
-// network is that of the provider with the same name, which is a letter.
+// network returns a network of the provider with the same name. The name is a letter, whose code gives the range: "a" has 10.97.0.0/16.
 func network(name, spec, rest string) any {
 	return row(&provisionrv1.Network{}, name, fmt.Sprintf(`spec {provider: %q cidr: "10.%d.0.0/16" %s} %s`, name, name[0], spec, rest))
 }
@@ -54,7 +54,7 @@ func snapshot(t *testing.T, rows ...any) *state.Snapshot {
 	return store.Read()
 }
 
-func lines(verdicts []Verdict) (all []string) {
+func formatVerdicts(verdicts []Verdict) (all []string) {
 	for _, v := range verdicts {
 		line := fmt.Sprintf("%s@%s %s@%s %s", v.From.Pool, v.From.At.Network, v.To.Pool, v.To.At.Network, v.How)
 		if !v.Exists {
@@ -111,7 +111,7 @@ func TestJudgeAMove(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			before := snapshot(t, append(c.rows, pool("db", `provider: "a" `+c.db))...)
-			got := lines(Judge(before, snapshot(t, append(c.rows, pool("db", `provider: "b" `+c.db))...)))
+			got := formatVerdicts(Judge(before, snapshot(t, append(c.rows, pool("db", `provider: "b" `+c.db))...)))
 			ok := len(got) == len(c.want)
 			for i := 0; ok && i < len(got); i++ {
 				begins, follows, _ := strings.Cut(c.want[i], " … ")
@@ -127,14 +127,14 @@ func TestJudgeAMove(t *testing.T) {
 func TestPoolsInOnePlaceEachAreNotJudged(t *testing.T) {
 	db := pool("db", `provider: "a"`)
 	if got := Judge(snapshot(t, db), snapshot(t, db, pool("app", `provider: "c" `+listsDB))); got != nil {
-		t.Errorf("got %q, want no verdict", lines(got))
+		t.Errorf("got %q, want no verdict", formatVerdicts(got))
 	}
 }
 
-func TestAWayThatIsInUseStays(t *testing.T) {
+func TestRemovingARouteInUseIsRefused(t *testing.T) {
 	spread := pool("db", `providers: ["a", "b"]`)
 	got := Judge(snapshot(t, spread, network("b", `routed_to: "a"`, "")), snapshot(t, spread))
 	if len(got) != 1 || got[0].Exists {
-		t.Errorf("got %q, want a refusal", lines(got))
+		t.Errorf("got %q, want a refusal", formatVerdicts(got))
 	}
 }

@@ -19,7 +19,7 @@ type Relations struct {
 // RelationsIn returns the relations of a snapshot.
 func RelationsIn(s *state.Snapshot) Relations { return Relations{s, map[string][]firewall.Source{}} }
 
-// Of returns, by name, the other pools that refer to a pool or that it refers to.
+// Of returns the other pools that refer to p or that p refers to, sorted by name.
 func (r Relations) Of(p *provisionrv1.Pool) (related []*provisionrv1.Pool) {
 	for other := range r.s.Pools() {
 		if other.GetMetadata().GetName() != p.GetMetadata().GetName() && (r.refers(other, p) || r.refers(p, other)) {
@@ -37,12 +37,14 @@ func (r Relations) refers(from, to *provisionrv1.Pool) bool {
 		r.targets[name] = targets
 	}
 	return slices.ContainsFunc(targets, func(t firewall.Source) bool {
-		return t.Kind == firewall.Pool && t.Name == to.GetMetadata().GetName() ||
-			t.Kind == firewall.Role && slices.Contains(to.GetSpec().GetRoles(), t.Name)
+		namesPool := t.Kind == firewall.Pool && t.Name == to.GetMetadata().GetName()
+		namesRole := t.Kind == firewall.Role && slices.Contains(to.GetSpec().GetRoles(), t.Name)
+		return namesPool || namesRole
 	})
 }
 
-// targetsOf returns what a pool's templates list, its services wait for and its rules allow. A rule that drops asks for no route.
+// targetsOf returns the pools that a spec's templates list or its services wait for, and the sources that its firewall rules allow.
+// Rules that drop traffic are skipped, because they need no route.
 func targetsOf(spec *provisionrv1.PoolSpec) (targets []firewall.Source) {
 	add := func(pools ...string) {
 		for _, pool := range pools {

@@ -10,11 +10,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// End is the machines of one pool in one place.
+// End is one end of a route: the machines of one pool in one place (a provider and network).
 type End struct {
 	Pool string
 	At   state.Place
-	// Vpn is their part in a VPN, or nil.
+	// Vpn has the machines' VPN settings, or is nil.
 	Vpn *provisionrv1.PoolVpn
 	// Public is set if they have public addresses.
 	Public bool
@@ -22,10 +22,10 @@ type End struct {
 
 // EndOf returns the end that a machine belongs to.
 func EndOf(s *state.Snapshot, m *provisionrv1.Machine) End {
-	return End{m.GetSpec().GetPool(), state.PlaceOf(m), s.PoolOf(m).GetSpec().GetVpn(), public(m.GetSpec().GetPlacement())}
+	return End{m.GetSpec().GetPool(), state.PlaceOf(m), s.PoolOf(m).GetSpec().GetVpn(), hasPublicAddress(m.GetSpec().GetPlacement())}
 }
 
-func public(p *provisionrv1.Placement) bool {
+func hasPublicAddress(p *provisionrv1.Placement) bool {
 	return p.GetPublicAddress() || len(p.GetPublicAddresses()) > 0
 }
 
@@ -37,7 +37,7 @@ func endsOf(s *state.Snapshot, p *provisionrv1.Pool) (ends []End) {
 	name, named := p.GetMetadata().GetName(), s.NamedPlaces(p)
 	for _, at := range named {
 		there := state.At(p, at.Provider).GetSpec()
-		ends = append(ends, End{name, at, there.GetVpn(), public(there.GetPlacement())})
+		ends = append(ends, End{name, at, there.GetVpn(), hasPublicAddress(there.GetPlacement())})
 	}
 	for _, at := range s.OccupiedPlaces(name) {
 		for m := range s.MachinesIn(name, at) {
@@ -54,9 +54,9 @@ func endsOf(s *state.Snapshot, p *provisionrv1.Pool) (ends []End) {
 type Route struct {
 	// Exists is false if they do not.
 	Exists bool
-	// How continues "they reach each other", or says why they cannot.
+	// How completes the sentence "they reach each other ...", or says why they cannot.
 	How string
-	// Remedy says what to do if there is no route or, if there is one, should packets not arrive.
+	// Remedy says how to create the route or, if it exists, what to check when packets do not arrive.
 	Remedy string
 }
 
@@ -65,7 +65,7 @@ func Between(s *state.Snapshot, a, b End) Route {
 	x, y := a.At.Network, b.At.Network
 	for _, end := range []End{a, b} {
 		if vpn := s.Vpn(end.Vpn.GetName()); Joins(vpn, x, y) {
-			return through(s, vpn, a, b)
+			return routeThroughVpn(s, vpn, a, b)
 		}
 	}
 	switch {
@@ -73,7 +73,7 @@ func Between(s *state.Snapshot, a, b End) Route {
 		return Route{true, "within the network", "check the network's own filters"}
 	case hostRoutes(s, x, y):
 		return Route{true, "through their host", "check that no other firewall of the host drops forwarded packets: nft list ruleset"}
-	case declared(s, x, y):
+	case routeIsDeclared(s, x, y):
 		return Route{true, "by the routes that routedTo declares", "check the routes and filters of both networks, in both directions"}
 	}
 	none := Route{How: "no routes are declared between the networks, and no Vpn joins them"}
@@ -89,8 +89,8 @@ func Between(s *state.Snapshot, a, b End) Route {
 	return none
 }
 
-// through returns the route through a Vpn that joins the networks of two ends.
-func through(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Route {
+// routeThroughVpn returns the route through a Vpn that joins the networks of two ends.
+func routeThroughVpn(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Route {
 	name := vpn.GetMetadata().GetName()
 	for _, end := range []End{a, b} {
 		if end.Vpn.GetName() != name {
@@ -102,14 +102,14 @@ func through(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Route {
 	}
 	machines, relays := Members(s, name)
 	limit := cmp.Or(vpn.GetSpec().GetMeshLimit(), state.DefaultVpnMeshLimit)
-	mesh := len(relays) == 0 || machines < limit // A replacement comes before a machine goes.
+	mesh := len(relays) == 0 || machines < limit // Leave room for a replacement, which joins before the old machine leaves.
 	check := fmt.Sprintf("check that UDP port %d is open between the networks, and see `wg show pvn0` on both machines",
 		cmp.Or(vpn.GetSpec().GetPort(), state.DefaultVpnPort))
 	const addRelay = "add a pool with `vpn: {name: %s, relay: true}` and placement.publicAddress in one of the networks"
 	switch {
-	case mesh && Meet(s, vpn, a, b):
+	case mesh && CanConnect(s, vpn, a, b):
 		return Route{true, "through vpn " + name, check}
-	case slices.ContainsFunc(relays, func(r End) bool { return Meet(s, vpn, r, a) && Meet(s, vpn, r, b) }):
+	case slices.ContainsFunc(relays, func(r End) bool { return CanConnect(s, vpn, r, a) && CanConnect(s, vpn, r, b) }):
 		return Route{true, "through a relay of vpn " + name, check}
 	case mesh:
 		return Route{
@@ -129,8 +129,8 @@ func Joins(vpn *provisionrv1.Vpn, x, y string) bool {
 	return x != y && slices.Contains(listed, x) && slices.Contains(listed, y)
 }
 
-// Meet reports whether one of two ends can open a WireGuard connection to the other.
-func Meet(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) bool {
+// CanConnect reports whether one of two ends can open a WireGuard connection to the other.
+func CanConnect(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) bool {
 	routed, joined := Routed(s, a.At.Network, b.At.Network), Joins(vpn, a.At.Network, b.At.Network)
 	accepts := func(e End) bool { return !e.Vpn.GetBehindNat() && (routed || joined && e.Public) }
 	return accepts(a) || accepts(b)
@@ -138,10 +138,10 @@ func Meet(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) bool {
 
 // Routed reports whether machines of two networks are known to reach each other's addresses without a VPN.
 func Routed(s *state.Snapshot, x, y string) bool {
-	return x == y || declared(s, x, y) || hostRoutes(s, x, y)
+	return x == y || routeIsDeclared(s, x, y) || hostRoutes(s, x, y)
 }
 
-func declared(s *state.Snapshot, x, y string) bool {
+func routeIsDeclared(s *state.Snapshot, x, y string) bool {
 	return slices.Contains(s.Network(x).GetSpec().GetRoutedTo(), y) || slices.Contains(s.Network(y).GetSpec().GetRoutedTo(), x)
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// State is what a Keeper reads.
+// State gives a Keeper read access to the cluster's state.
 type State interface {
 	Read() *state.Snapshot
 	Watch(tables ...state.Table) <-chan struct{}
@@ -113,7 +113,7 @@ func (k *Keeper) Keep(ctx context.Context) error {
 // execute carries out a plan and continues past failures. Existing keys come first, because their signatures expire.
 func (k *Keeper) execute(ctx context.Context, p plan, now time.Time) error {
 	var failed, raced error
-	note := func(err error) {
+	recordError := func(err error) {
 		if errs.Is(err, errs.Conflict) {
 			raced = err
 		} else if err != nil {
@@ -124,13 +124,13 @@ func (k *Keeper) execute(ctx context.Context, p plan, now time.Time) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		note(k.cfg.Put(ctx, command))
+		recordError(k.cfg.Put(ctx, command))
 	}
-	for _, origin := range p.make {
+	for _, origin := range p.needFirstKey {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		note(k.createFirstKey(ctx, origin, now))
+		recordError(k.createFirstKey(ctx, origin, now))
 	}
 	return cmp.Or(failed, raced)
 }
@@ -148,7 +148,7 @@ func (k *Keeper) createFirstKey(ctx context.Context, origin string, now time.Tim
 }
 
 // generate returns the command that creates a key of an origin.
-func (k *Keeper) generate(s *state.Snapshot, origin, in string, now time.Time) (*raftlogv1.Command, error) {
+func (k *Keeper) generate(s *state.Snapshot, origin, keyState string, now time.Time) (*raftlogv1.Command, error) {
 	var taken []uint16
 	for key := range s.ZoneKeysOf(origin) {
 		taken = append(taken, uint16(key.GetTag()))
@@ -164,9 +164,9 @@ func (k *Keeper) generate(s *state.Snapshot, origin, in string, now time.Time) (
 	defer clear(private)
 	row := &provisionrv1.ZoneKey{
 		Metadata: &provisionrv1.Metadata{Name: state.ZoneKeyName(origin, uint32(key.Tag()))},
-		Origin:   origin, Tag: uint32(key.Tag()), State: in, PublicKey: key.Public(),
+		Origin:   origin, Tag: uint32(key.Tag()), State: keyState, PublicKey: key.Public(),
 	}
-	if in == state.KeyActive {
+	if keyState == state.KeyActive {
 		row.Signed = timestamppb.New(now)
 	}
 	if row.Ciphertext, row.KeyVersion, err = k.cfg.Sealer.SealZoneKey(row.GetMetadata().GetName(), private); err != nil {

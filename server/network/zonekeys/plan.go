@@ -25,12 +25,12 @@ const (
 	unknownTTL = 24 * time.Hour
 )
 
-// plan lists the work that is due. next is when more will be, or zero if nothing is scheduled.
+// plan lists the maintenance of DNSSEC keys that is due. next is the time at which more will be due, or zero if nothing is scheduled.
 type plan struct {
-	// make are origins that need their first key.
-	make     []string
-	commands []*raftlogv1.Command
-	next     time.Time
+	// needFirstKey lists the signed origins that have no active key.
+	needFirstKey []string
+	commands     []*raftlogv1.Command
+	next         time.Time
 }
 
 // planOf decides which keys to create, refresh and remove. It updates unsigned, which records since when each origin that has keys has not
@@ -41,7 +41,7 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 		signed[z.Origin] = z
 		delete(unsigned, z.Origin)
 		if s.ActiveZoneKey(z.Origin) == nil {
-			p.make = append(p.make, z.Origin)
+			p.needFirstKey = append(p.needFirstKey, z.Origin)
 		}
 	}
 	hasKeys := map[string]bool{}
@@ -54,7 +54,7 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 		}
 		switch k.GetState() {
 		case state.KeyActive:
-			p.sign(k, z.Mode, now)
+			p.refreshSigningTime(k, z.Mode, now)
 		case state.KeyRetired:
 			p.remove(k, removableAt(k, z.TTL), now)
 		}
@@ -68,8 +68,8 @@ func removableAt(k *provisionrv1.ZoneKey, ttl time.Duration) time.Time {
 	return k.GetSince().AsTime().Add(dnssec.Timing{TTL: ttl, DS: parentTTL}.Retire())
 }
 
-// sign advances a zone's signing time. For online signing, the time only has to stay recent enough for a switch to presigning.
-func (p *plan) sign(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
+// refreshSigningTime advances a zone's signing time. For online signing, the time only has to stay recent enough for a switch to presigning.
+func (p *plan) refreshSigningTime(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
 	signed := k.GetSigned().AsTime()
 	step := dnssec.Tick
 	if mode == zone.Online {
@@ -80,9 +80,9 @@ func (p *plan) sign(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
 		p.next = times.Earliest(p.next, due)
 		return
 	}
-	again := proto.CloneOf(k)
-	again.Signed = timestamppb.New(now)
-	p.commands = append(p.commands, put(again))
+	updated := proto.CloneOf(k)
+	updated.Signed = timestamppb.New(now)
+	p.commands = append(p.commands, put(updated))
 }
 
 func (p *plan) removeAfterGrace(k *provisionrv1.ZoneKey, now time.Time, unsigned map[string]time.Time) {

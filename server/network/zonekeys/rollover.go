@@ -15,12 +15,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Roll returns the command that publishes a new key. The state machine, not Roll, refuses a second published key, so that a retried request
+// Roll returns the command that publishes a new DNSSEC key. The state machine, not Roll, refuses a second published key, so that a retried request
 // gets its original result.
 func (k *Keeper) Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, error) {
 	origin = canonical(origin)
 	if s.ActiveZoneKey(origin) == nil {
-		return nil, noKeys(s, origin)
+		return nil, errNoKeys(s, origin)
 	}
 	return k.generate(s, origin, state.KeyPublished, k.cfg.Now())
 }
@@ -31,28 +31,28 @@ func (k *Keeper) Activate(s *state.Snapshot, origin string, tag uint32) (*raftlo
 	row := s.ZoneKey(state.ZoneKeyName(origin, tag))
 	if row == nil {
 		if s.ActiveZoneKey(origin) == nil {
-			return nil, noKeys(s, origin)
+			return nil, errNoKeys(s, origin)
 		}
 		return nil, errs.New(errs.NotFound, "zone %s has no key %d", origin, tag).WithHint("see provisionr dns keys")
 	}
-	again := proto.CloneOf(row)
+	updated := proto.CloneOf(row)
 	switch now := k.cfg.Now(); row.GetState() {
 	case state.KeyActive:
 	case state.KeyPublished:
-		if ready := readyAt(row, ttls(s)); now.Before(ready) {
+		if ready := readyAt(row, signedZoneTTLs(s)); now.Before(ready) {
 			return nil, errs.New(errs.Conflict, "key %d of zone %s is too new: resolvers may not know it before %s", tag, origin, formatTime(ready)).
 				WithHint("wait for it: signatures that a resolver cannot check make the zone unreachable")
 		}
-		again.State, again.Signed = state.KeyActive, timestamppb.New(now)
+		updated.State, updated.Signed = state.KeyActive, timestamppb.New(now)
 	default:
 		return nil, errs.New(errs.Conflict, "key %d of zone %s is %s and cannot be activated again", tag, origin, row.GetState()).
 			WithHint("make a new one: provisionr dns roll %s", origin)
 	}
-	return put(again), nil
+	return put(updated), nil
 }
 
-func noKeys(s *state.Snapshot, origin string) error {
-	if _, signed := ttls(s)[origin]; signed {
+func errNoKeys(s *state.Snapshot, origin string) error {
+	if _, signed := signedZoneTTLs(s)[origin]; signed {
 		return errs.New(errs.Unavailable, "zone %s has no key yet", origin).WithHint("its first one is made within seconds, once all servers have this version")
 	}
 	return errs.New(errs.NotFound, "zone %s is not signed", origin).WithHint("set spec.dnssec of its Zone; reverse zones follow the default zone")
@@ -62,13 +62,13 @@ func noKeys(s *state.Snapshot, origin string) error {
 func (k *Keeper) List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyInfo {
 	var out []*provisionrv1.ZoneKeyInfo
 	origin = canonical(origin)
-	signed, now := ttls(s), k.cfg.Now()
+	signed, now := signedZoneTTLs(s), k.cfg.Now()
 	for row := range s.ZoneKeys() {
 		if origin != "" && row.GetOrigin() != origin {
 			continue
 		}
 		info := &provisionrv1.ZoneKeyInfo{
-			Origin: row.GetOrigin(), Tag: row.GetTag(), State: row.GetState(), Since: row.GetSince(), Next: next(row, signed, now),
+			Origin: row.GetOrigin(), Tag: row.GetTag(), State: row.GetState(), Since: row.GetSince(), Next: describeNextStep(row, signed, now),
 		}
 		if key, err := dnssec.Public(row.GetOrigin(), row.GetPublicKey()); err == nil {
 			info.Ds, info.Dnskey = key.DSText(), key.DNSKEYText()
@@ -78,8 +78,8 @@ func (k *Keeper) List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyI
 	return out
 }
 
-// ttls returns the TTLs of the signed zones, by origin.
-func ttls(s *state.Snapshot) map[string]time.Duration {
+// signedZoneTTLs returns the TTLs of the signed zones, by origin.
+func signedZoneTTLs(s *state.Snapshot) map[string]time.Duration {
 	out := map[string]time.Duration{}
 	for _, z := range dnszone.Signed(s) {
 		out[z.Origin] = z.TTL
@@ -96,8 +96,8 @@ func readyAt(row *provisionrv1.ZoneKey, signed map[string]time.Duration) time.Ti
 	return row.GetSince().AsTime().Add(dnssec.Timing{TTL: ttl}.Publish())
 }
 
-// next describes a key's next step.
-func next(row *provisionrv1.ZoneKey, signed map[string]time.Duration, now time.Time) string {
+// describeNextStep describes a key's next step.
+func describeNextStep(row *provisionrv1.ZoneKey, signed map[string]time.Duration, now time.Time) string {
 	ttl, ok := signed[row.GetOrigin()]
 	if !ok {
 		return "its zone is not signed any more: it is removed after two days"

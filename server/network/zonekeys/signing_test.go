@@ -16,22 +16,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-func signed(t *testing.T, mode string) *world {
+func newSignedCluster(t *testing.T, mode string) *testCluster {
 	t.Helper()
-	w := newWorld(t)
-	w.sign(mode)
-	w.step()
+	w := newTestCluster(t)
+	w.setDNSSEC(mode)
+	w.maintainKeysOnce()
 	return w
 }
 
-func (w *world) step() {
+func (w *testCluster) maintainKeysOnce() {
 	w.t.Helper()
 	if err := w.keeper.execute(w.t.Context(), planOf(w.store.Read(), time.Now(), map[string]time.Time{}), time.Now()); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// answers is what a server answers from; it stops what gives it zones.
+// answers records the first published zones and then stops the publisher.
 type answers struct {
 	zones map[string]*zone.Zone
 	stop  context.CancelFunc
@@ -48,7 +48,7 @@ func (a *answers) Set(zones []*zone.Zone) error {
 
 // A publisher signs with the keeper's keys, and two servers make the same octets.
 func TestPublisherSigns(t *testing.T) {
-	w := signed(t, "presigned")
+	w := newSignedCluster(t, "presigned")
 	var out [2]map[string]*zone.Zone
 	for i := range out {
 		keeper, err := New(w.keeper.cfg)
@@ -85,13 +85,13 @@ func rows(z *zone.Zone) string {
 	return b.String()
 }
 
-func TestSignerIsRemembered(t *testing.T) {
-	w := signed(t, "presigned")
+func TestSignerIsCachedUntilKeysChange(t *testing.T) {
+	w := newSignedCluster(t, "presigned")
 	one, err := w.keeper.Signer(w.store.Read(), domain)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.sign("presigned")
+	w.setDNSSEC("presigned")
 	if again, err := w.keeper.Signer(w.store.Read(), domain+"."); err != nil || again != one || w.opened != 1 {
 		t.Errorf("another signer of the same keys: %v, opened %d times", err, w.opened)
 	}
@@ -99,14 +99,14 @@ func TestSignerIsRemembered(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.must(command)
+	w.mustCommit(command)
 	if other, err := w.keeper.Signer(w.store.Read(), domain); err != nil || other == one || w.opened != 2 {
 		t.Errorf("the same signer with another key: %v, opened %d times", err, w.opened)
 	}
 	if keys := w.keeper.Keys(w.store.Read(), domain); len(keys) != 6 || keys[0].Type != zone.TypeDNSKEY {
 		t.Errorf("keys %v", keys)
 	}
-	w.broken[w.only(domain, state.KeyActive).GetMetadata().GetName()] = true
+	w.broken[w.requireOneKey(domain, state.KeyActive).GetMetadata().GetName()] = true
 	fresh, err := New(w.keeper.cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -117,18 +117,18 @@ func TestSignerIsRemembered(t *testing.T) {
 }
 
 func TestMode(t *testing.T) {
-	w := newWorld(t)
-	w.sign("presigned")
+	w := newTestCluster(t)
+	w.setDNSSEC("presigned")
 	if m := w.keeper.Mode(w.store.Read(), domain, zone.Presigned); m != zone.Unsigned {
-		t.Errorf("mode %v without a key", m)
+		t.Errorf("mode %v without a key, want unsigned", m)
 	}
-	w.step()
+	w.maintainKeysOnce()
 	if m := w.keeper.Mode(w.store.Read(), domain, zone.Presigned); m != zone.Presigned {
-		t.Errorf("mode %v", m)
+		t.Errorf("mode %v, want presigned", m)
 	}
 }
 
-// online takes keys as dnssec.Online does, and says how many.
+// online wraps dnssec.Online, and sends the number of keys in each call of SetKeys to given.
 type online struct {
 	*dnssec.Online
 	given chan int
@@ -139,26 +139,27 @@ func (o *online) SetKeys(keys []dnssec.KeyState) error {
 	return o.Online.SetKeys(keys)
 }
 
+// Follow gives the online signer the current keys after every change.
 func TestFollow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := signed(t, "presigned")
+		w := newSignedCluster(t, "presigned")
 		ctx, cancel := context.WithCancel(t.Context())
 		o, done := &online{dnssec.NewOnline(dnssec.OnlineConfig{}), make(chan int, 100)}, make(chan error, 1)
 		go func() { done <- w.keeper.Follow(ctx, o) }()
 		if n := <-o.given; n != 0 {
 			t.Errorf("%d keys while no zone is signed online", n)
 		}
-		w.sign("online")
+		w.setDNSSEC("online")
 		if n := <-o.given; n != 2 {
-			t.Errorf("%d keys of two zones", n)
+			t.Errorf("%d keys of two zones, want 2", n)
 		}
 		command, err := w.keeper.Roll(w.store.Read(), domain)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.must(command)
+		w.mustCommit(command)
 		if n := <-o.given; n != 3 {
-			t.Errorf("%d keys after a new one", n)
+			t.Errorf("%d keys after a new one, want 3", n)
 		}
 		cancel()
 		if err := <-done; err != nil {
@@ -169,8 +170,9 @@ func TestFollow(t *testing.T) {
 
 const tsigSecret = "bXkgdmVyeSBsb25nIHNoYXJlZCBzZWNyZXQgb2YgMzI="
 
+// A transfer policy has only the usable keys and secondaries. Problems are logged once, without the secrets' values.
 func TestPolicy(t *testing.T) {
-	w := newWorld(t)
+	w := newTestCluster(t)
 	if p := w.keeper.Policy(domain + "."); len(p.Keys) != 0 {
 		t.Fatalf("policy %v", p)
 	}
@@ -214,17 +216,17 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// What opens a secret may come to this member after the secret.
+// The data key that decrypts a secret may reach this server later than the secret.
 func TestPolicyWaitsForTheDataKey(t *testing.T) {
-	w := newWorld(t)
+	w := newTestCluster(t)
 	w.apply(zoneObject("default", &provisionrv1.ZoneSpec{Domain: domain, Transfer: &provisionrv1.ZoneTransfer{
 		Keys: []*provisionrv1.TransferKey{{Name: "ns2", Secret: "one"}}}}))
 	w.setSecret("one", tsigSecret)
-	w.breakAll(true, "one")
+	w.setUndecryptable(true, "one")
 	if p := w.keeper.Policy(domain); len(p.Keys) != 0 {
-		t.Fatalf("keys %v", p.Keys)
+		t.Fatalf("keys %v, want none", p.Keys)
 	}
-	w.breakAll(false, "one")
+	w.setUndecryptable(false, "one")
 	w.putSealedKey(2)
 	if p := w.keeper.Policy(domain); len(p.Keys) != 1 {
 		t.Error("a key that can be opened now is not used")
@@ -234,28 +236,28 @@ func TestPolicyWaitsForTheDataKey(t *testing.T) {
 // Keys that cannot be opened are tried again after a while, and at once with another data key.
 func TestFollowTriesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := signed(t, "online")
-		first, second := w.only(domain, state.KeyActive).GetMetadata().GetName(), w.only(reverse, state.KeyActive).GetMetadata().GetName()
-		w.breakAll(true, first, second)
+		w := newSignedCluster(t, "online")
+		first, second := w.requireOneKey(domain, state.KeyActive).GetMetadata().GetName(), w.requireOneKey(reverse, state.KeyActive).GetMetadata().GetName()
+		w.setUndecryptable(true, first, second)
 		ctx, cancel := context.WithCancel(t.Context())
 		o, done := &online{dnssec.NewOnline(dnssec.OnlineConfig{}), make(chan int, 100)}, make(chan error, 1)
 		go func() { done <- w.keeper.Follow(ctx, o) }()
 		begin := time.Now()
 		for range 3 {
 			if n := <-o.given; n != 0 {
-				t.Errorf("%d keys", n)
+				t.Errorf("%d keys, want 0", n)
 			}
 		}
 		synctest.Wait()
-		w.breakAll(false, first)
+		w.setUndecryptable(false, first)
 		if n := <-o.given; n != 1 || time.Since(begin) != 3*retryDelay {
-			t.Errorf("%d keys after %s", n, time.Since(begin))
+			t.Errorf("%d keys after %s, want 1 at the third retry", n, time.Since(begin))
 		}
 		synctest.Wait()
-		w.breakAll(false, second)
+		w.setUndecryptable(false, second)
 		w.putSealedKey(2)
 		if n := <-o.given; n != 2 || time.Since(begin) != 3*retryDelay {
-			t.Errorf("%d keys after %s", n, time.Since(begin))
+			t.Errorf("%d keys after %s, want 2 without a further delay", n, time.Since(begin))
 		}
 		cancel()
 		if err := <-done; err != nil {

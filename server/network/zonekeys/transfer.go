@@ -18,7 +18,7 @@ import (
 type policy struct {
 	zone    *provisionrv1.Zone
 	secrets []*provisionrv1.Secret
-	// sealed is the data key, which may reach this member later than the secrets.
+	// sealed is the data key that decrypts the secrets. It may reach this server later than the secrets.
 	sealed *raftlogv1.SealedKey
 	transfer.Policy
 }
