@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Complete returns objects with what the state adds to them, such as the sizes of pools, and validates them against that state.
+// Complete fills in the fields of objects that come from the stored state, such as the current size of a pool whose manifest omits it.
+// It then validates the objects against that state.
 func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
 	for _, o := range objects {
 		keepOldDefaults(snapshot, o)
@@ -29,14 +30,15 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 			objects[i] = state.ObjectOf(snapshot.WithAddedRecords(zone))
 		}
 	}
-	options := spec.Options{Known: knownIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()}
+	options := spec.Options{Known: existsIn(snapshot), Provider: snapshot.Provider, Done: ctx.Done()}
 	for p := range snapshot.Providers() {
 		options.ProviderNames = append(options.ProviderNames, p.GetMetadata().GetName())
 	}
 	return objects, spec.ValidateAll(objects, options)
 }
 
-// withSizes is [state.Snapshot.WithSizes], if the state machine does the same.
+// withSizes fills in the sizes of pools with [state.Snapshot.WithSizes]. It fails if a size has to be filled in while the cluster's
+// feature level is too low for the state machine to do the same.
 func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
 	sized := snapshot.WithSizes(objects)
 	for i, o := range objects {
@@ -48,8 +50,8 @@ func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*pro
 	return sized, nil
 }
 
-// knownIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.
-func knownIn(snapshot *state.Snapshot) func(kind, name string) bool {
+// existsIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.
+func existsIn(snapshot *state.Snapshot) func(kind, name string) bool {
 	return func(kind, name string) bool {
 		if kind == "Zone" {
 			// Avoid decoding the zone's records for every reference.
@@ -59,11 +61,12 @@ func knownIn(snapshot *state.Snapshot) func(kind, name string) bool {
 	}
 }
 
-// keepOldDefaults fills in, in place, the file attributes and shells that the first release stored as defaults and this one leaves to
-// the machine. Otherwise an unchanged manifest would start a rollout that removes them.
+// keepOldDefaults preserves the defaults that the first release stored in a pool: the mode, owner and group of files, and the shell of
+// accounts. Later releases leave these fields empty, so reapplying an unchanged manifest would otherwise start a rollout that removes
+// them. It modifies o in place.
 func keepOldDefaults(snapshot *state.Snapshot, o *provisionrv1.Object) {
 	if snapshot.Revision(spec.Name(o), 1).GetCaller() != nil {
-		return // That release recorded no revisions, so it did not create this pool.
+		return // The first release recorded no revisions, so it did not create this pool.
 	}
 	keep := func(field *string, stored, oldDefault string) {
 		if *field == "" && stored == oldDefault {
@@ -92,8 +95,9 @@ func keepOldDefaults(snapshot *state.Snapshot, o *provisionrv1.Object) {
 	}
 }
 
-// dropLocalNetwork removes, in place, the network that defaulting gives a pool of the built-in provider, if the pool names another. A
-// manifest that was exported with that default can then be moved by changing one line, like the one that it came from.
+// dropLocalNetwork clears spec.network if it names the built-in local network but the pool uses another provider. An exported manifest
+// contains that network as a default. Clearing it lets the user move the pool by changing only the provider, as in the original
+// manifest.
 func dropLocalNetwork(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) {
 	builtIn := s.GetNetwork() == spec.LocalName && snapshot.Network(spec.LocalName).GetSpec().GetProvider() == spec.LocalName
 	if builtIn && !slices.Equal(spec.Providers(s), []string{spec.LocalName}) {
@@ -103,7 +107,7 @@ func dropLocalNetwork(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) {
 
 // admit completes objects from the snapshot and runs the validation that the FSM does not. The result has the pools' effective sizes.
 func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
-	if onlySwitchProtection(snapshot, objects) {
+	if onlyTogglesProtection(snapshot, objects) {
 		return objects, nil
 	}
 	if err := setOwners(snapshot, objects); err != nil {
@@ -131,9 +135,10 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 	return objects, nil
 }
 
-// onlySwitchProtection reports whether the request is one stored pool, with no other change to its spec than that of safety.protect.
-// That needs no validation and no provider: a pool whose image or neighbour is gone could otherwise be neither protected nor deleted.
-func onlySwitchProtection(snapshot *state.Snapshot, objects []*provisionrv1.Object) bool {
+// onlyTogglesProtection reports whether the request consists of one existing pool, and changes nothing in its spec but safety.protect.
+// Such a request skips validation and the providers' checks. Otherwise a pool that refers to a deleted image or pool could be neither
+// protected nor unprotected and deleted.
+func onlyTogglesProtection(snapshot *state.Snapshot, objects []*provisionrv1.Object) bool {
 	if len(objects) != 1 {
 		return false
 	}

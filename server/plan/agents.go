@@ -13,26 +13,26 @@ import (
 
 const agentTooOld = "the agent is too old for this spec"
 
-// tooOld reports whether a machine's agent last stated a level below the given one.
-func tooOld(m *provisionrv1.Machine, level uint32) bool {
+// agentBelowLevel reports whether a machine's agent last reported a feature level below level. It is false if the agent has not reported yet.
+func agentBelowLevel(m *provisionrv1.Machine, level uint32) bool {
 	agent := m.GetStatus().GetAgent()
 	return agent != nil && agent.GetLevel() < level
 }
 
-// oldAgents returns the slots whose machines stay in a pool, and have an agent that would not understand its spec.
-func oldAgents(after *state.Snapshot, pool *provisionrv1.Pool) map[string]bool {
+// slotsWithOldAgents returns the set of slots that remain in the pool and whose agents are too old to understand the pool's spec.
+func slotsWithOldAgents(after *state.Snapshot, pool *provisionrv1.Pool) map[string]bool {
 	slots, level := map[string]bool{}, feature.AgentLevel(pool.GetSpec())
 	for m := range after.MachinesOf(pool.GetMetadata().GetName()) {
-		if tooOld(m, level) && state.Living(m) && state.Stays(pool, m.GetSpec().GetIndex()) {
+		if agentBelowLevel(m, level) && state.Living(m) && state.Stays(pool, m.GetSpec().GetIndex()) {
 			slots[m.GetSpec().GetSlot()] = true
 		}
 	}
 	return slots
 }
 
-// oldAgentWarnings warns of the agents that a pool's spec makes the servers upgrade.
+// oldAgentWarnings returns a warning if the servers will have to upgrade agents because the pool's spec uses newer features.
 func oldAgentWarnings(after *state.Snapshot, pool *provisionrv1.Pool) []string {
-	slots := slices.Sorted(maps.Keys(oldAgents(after, pool)))
+	slots := slices.Sorted(maps.Keys(slotsWithOldAgents(after, pool)))
 	if len(slots) == 0 {
 		return nil
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
-// LossKind says what is lost or exposed. The values enter fingerprints, so add new ones at the end.
+// LossKind classifies a [Loss]. The numeric values are hashed into [Plan.Fingerprint], so add new ones at the end.
 type LossKind int
 
 // Kinds of losses.
@@ -35,29 +35,34 @@ const (
 	DiskReturned
 )
 
-// Loss is one thing that a request removes or exposes. It is the same for every caller.
+// Loss is a destructive or exposing effect of a request, such as a deleted machine or an opened port. Unlike the text of a plan, it
+// does not depend on which pools the caller may see.
 type Loss struct {
 	Kind LossKind
-	// Pool is the one that suffers it, if any.
+	// Pool is the name of the affected pool, if any.
 	Pool string
 	// Subject names the slot, token, part of the pool or traffic.
 	Subject string
 }
 
-func (r *Plan) lose(kind LossKind, pool, subject string) {
+// recordLoss records a loss, unless the pool is already being deleted.
+func (r *Plan) recordLoss(kind LossKind, pool, subject string) {
 	if r.Before.Pool(pool).GetMetadata().GetDeleted() == nil {
 		r.Losses = append(r.Losses, Loss{kind, pool, subject})
 	}
 }
 
-// loseMachine leaves out what happens without the request too, so that a plan outlasts the progress of an earlier change.
-func (r *Plan) loseMachine(kind LossKind, m *provisionrv1.Machine) {
+// recordMachineLoss records the loss of a machine, unless an earlier change is already removing its slot. Omitting such machines keeps the
+// plan's fingerprint stable while the earlier change makes progress.
+func (r *Plan) recordMachineLoss(kind LossKind, m *provisionrv1.Machine) {
 	if state.Stays(r.Before.Pool(m.GetSpec().GetPool()), m.GetSpec().GetIndex()) {
-		r.lose(kind, m.GetSpec().GetPool(), m.GetSpec().GetSlot())
+		r.recordLoss(kind, m.GetSpec().GetPool(), m.GetSpec().GetSlot())
 	}
 }
 
-// consentsOf returns what the command allows in a pool. A cluster that is being upgraded does not get to see them.
+// consentsOf returns the command's consents for a pool, which list the losses that the servers may cause without further approval. It
+// adds an empty entry if there is none. While some servers are too old to understand consents, the result is not attached to the
+// command.
 func (r *Plan) consentsOf(pool string) *provisionrv1.Consents {
 	if r.Before.FeatureLevel() < state.LevelLosses {
 		return &provisionrv1.Consents{}
@@ -69,17 +74,19 @@ func (r *Plan) consentsOf(pool string) *provisionrv1.Consents {
 	return r.Command.Consents[pool]
 }
 
-// consent lets the command cause a loss in a slot. Call it only where the plan tells of that loss: any other waits for a person.
-func (r *Plan) consent(kind loss.Kind, o outcome) {
+// permitLoss permits the command to cause a kind of loss in o's slot. Call it only where the plan shows that loss to the user, because
+// every other loss must wait for an operator's approval.
+func (r *Plan) permitLoss(kind loss.Kind, o outcome) {
 	loss.Allow(r.consentsOf(o.To.GetPool()), kind, provisionrv1.Permission_PERMISSION_PLAN, 0, o.To.GetIndex())
 }
 
-// Fingerprint identifies the plan's effects in this cluster. A second part, after a dot, stands for losses that providers told of.
+// Fingerprint returns a hash of the plan's effects and the cluster's ID. A client sends it back to confirm the plan; see [Plan.Bind].
+// If providers reported losses, a dot and a hash of those losses follow.
 func (r *Plan) Fingerprint() string {
 	facts := []string{r.Before.Cluster().GetId()}
 	for _, o := range r.Command.GetApplyObjects().GetObjects() {
 		o = proto.CloneOf(o)
-		spec.Metadata(o).Version = nil // It is a condition, not an effect.
+		spec.Metadata(o).Version = nil // The version is a precondition, not an effect.
 		facts = append(facts, runplan.Hash(o))
 	}
 	for _, c := range r.Changes {
@@ -93,26 +100,27 @@ func (r *Plan) Fingerprint() string {
 	for _, l := range r.Losses {
 		facts = append(facts, fmt.Sprintf("%d %q %q", l.Kind, l.Pool, l.Subject))
 	}
-	if len(r.reported) == 0 {
+	if len(r.providerLosses) == 0 {
 		return digest(facts)
 	}
-	return digest(facts) + "." + digest(r.reported)
+	return digest(facts) + "." + digest(r.providerLosses)
 }
 
+// digest hashes a set of strings, ignoring order and duplicates.
 func digest(set []string) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", slices.Compact(slices.Sorted(slices.Values(set)))))
 	return fmt.Sprintf("%x", sum[:16])
 }
 
-// Bind fails unless the plan can be carried out and has the approved effects. It then gives the command its premises, so that the state
-// machine refuses it if they change before the commit.
+// Bind checks that the plan can be carried out and that its effects match approved, the fingerprint that the user confirmed. It also
+// adds premises to the command: preconditions that make the state machine refuse it if the relevant objects change before the commit.
 func (r *Plan) Bind(approved string) error {
 	if r.Refused != nil {
 		return r.Refused
 	}
-	// Providers may be silent this time, or not have been asked.
-	unreported, _, _ := strings.Cut(approved, ".")
-	if now := r.Fingerprint(); now != approved && now != unreported {
+	// Also accept a match without the providers' part, because this time they may not have responded or may not have been queried.
+	withoutProviderPart, _, _ := strings.Cut(approved, ".")
+	if current := r.Fingerprint(); current != approved && current != withoutProviderPart {
 		return state.StalePlan("other fields would change, or other things would be lost")
 	}
 	if r.Before.FeatureLevel() >= state.LevelPremises {
@@ -121,7 +129,8 @@ func (r *Plan) Bind(approved string) error {
 	return r.Rejected
 }
 
-// premises covers the request's objects, the places of its pools, and the pools that lose something.
+// premises returns a precondition for each object that the plan depends on: the request's objects, the providers, networks and VPNs of
+// its pools, and the pools that suffer a loss.
 func (r *Plan) premises() (all []*raftlogv1.Premise) {
 	seen := map[[2]string]bool{}
 	add := func(kind, name string) {

@@ -14,12 +14,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// describeBackups says what a pool's backups have of the data that it loses, and what a new repository is worth.
+// describeBackups adds information about backups to a pool's change: how old the backups of the machines that get deleted are, and
+// warnings about where new backups are stored and who can read them.
 func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	if c.Kind != "Pool" {
 		return
 	}
-	before, after, slots := r.Before.Pool(c.Name), r.After.Pool(c.Name), distinct(r.wiped[c.Name])
+	before, after := r.Before.Pool(c.Name), r.After.Pool(c.Name)
+	slots := distinct(r.wipedSlots[c.Name])
 	if len(slots) > 0 {
 		ages := poolview.BackupAges(r.Before, before, r.Now, slots...)
 		ages = append(ages, poolview.LastBackups(r.After, slots...)...)
@@ -53,12 +55,12 @@ func backupScope(p *provisionrv1.Pool) string {
 	return "the pool backs up only " + text.Few(saved)
 }
 
-// backups lists what is no longer saved or kept. Either may be nil.
-func (l *listing) backups(was, is *provisionrv1.Backups) {
+// addBackupLosses adds a line for each way in which the new backup settings save or retain less than the old ones. was and is may be nil.
+func (l *lineList) addBackupLosses(was, is *provisionrv1.Backups) {
 	if was == nil || is == nil {
 		return
 	}
-	l.some("no longer backed up:", slices.Concat(missing(was.Paths, is.Paths, itself), missing(is.Exclude, was.Exclude, itself)))
+	l.addIfAny("no longer backed up:", slices.Concat(difference(was.Paths, is.Paths, stringKey), difference(is.Exclude, was.Exclude, stringKey)))
 	if was.Load != "" && is.Load == "" {
 		l.add("the snapshots of dumps can no longer be restored: keep backups.load while you need them")
 	}
@@ -70,7 +72,7 @@ func (l *listing) backups(was, is *provisionrv1.Backups) {
 	switch {
 	case was.Repository != is.Repository:
 		l.add("the snapshots stay in the earlier repository, where restores no longer look")
-	case is.AppendOnly:
+	case is.AppendOnly: // No snapshot is deleted.
 	case was.AppendOnly:
 		l.add("the snapshots beyond backups.keep are deleted after the next backup")
 	case len(fewer) > 0:
@@ -81,8 +83,8 @@ func (l *listing) backups(was, is *provisionrv1.Backups) {
 // backupVerbs name the workflows that the servers make for a pool with backups.
 var backupVerbs = []string{"save", "restore", "drill"}
 
-// BackupOwner returns the pool for whose backups the servers made a workflow, or "". A person's copy of one has the annotation too,
-// but another name. w may be nil.
+// BackupOwner returns the name of the pool for which the servers generated the backup workflow w, or "" for any other workflow or nil.
+// It checks the name as well as the annotation, because a user's copy of a generated workflow has the annotation too.
 func BackupOwner(w *provisionrv1.Workflow) string {
 	pool := w.GetMetadata().GetAnnotations()[spec.BackupsAnnotation]
 	if slices.ContainsFunc(backupVerbs, func(verb string) bool { return w.GetMetadata().GetName() == spec.BackupWorkflow(pool, verb) }) {
@@ -91,7 +93,8 @@ func BackupOwner(w *provisionrv1.Workflow) string {
 	return ""
 }
 
-// checkBackupNames keeps people's workflows apart from those that the servers make for a pool.
+// checkBackupNames rejects a change to a generated backup workflow, and a pool whose backup workflows would take the name of a user's
+// workflow.
 func checkBackupNames(s *state.Snapshot, o *provisionrv1.Object) error {
 	if was := s.Workflow(o.GetWorkflow().GetMetadata().GetName()); BackupOwner(was) != "" && len(spec.Diff(state.ObjectOf(was), o)) > 0 {
 		return errs.New(errs.Conflict, "cannot change workflow %s: it follows from the backups of pool %s", spec.Name(o), BackupOwner(was)).

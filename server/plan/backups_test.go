@@ -7,6 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// The workflow that the servers generate for a pool's backups cannot be edited. A user's copy has the same annotation but another name,
+// and can.
 func TestCopyOfABackupWorkflowCanBeChanged(t *testing.T) {
 	for name, refused := range map[string]bool{"backups-web-save": true, "copy": false} {
 		meta := &provisionrv1.Metadata{Name: name, Annotations: map[string]string{"provisionr/backups": "web"}}

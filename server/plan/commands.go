@@ -13,57 +13,61 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// commandConsequences says which commands a change makes run, as far as the manifest tells. Only machines know what a guard says or a
-// template yields.
-func commandConsequences(was, is *provisionrv1.PoolSpec, c *provisionrv1.Change) {
+// describeCommands adds to c which of a pool's commands will run when its spec changes from was to is. It uses only the manifests,
+// because only a machine can render a template or evaluate a command's guard (its creates or test field).
+func describeCommands(was, is *provisionrv1.PoolSpec, c *provisionrv1.Change) {
 	before := byKey(was.GetCommands(), (*provisionrv1.Command).GetName)
-	for _, now := range is.GetCommands() {
-		old, where, unless := before[now.Name], "each machine", "its test succeeds"
-		if now.OncePer == "pool" {
+	for _, command := range is.GetCommands() {
+		old := before[command.Name]
+		where, unless := "each machine", "its test succeeds"
+		if command.OncePer == "pool" {
 			where = "the first machine"
 		}
-		if now.Creates != "" {
-			unless = now.Creates + " has data"
+		if command.Creates != "" {
+			unless = command.Creates + " has data"
 		}
-		edited := old.GetRun() != now.Run || !maps.Equal(old.GetEnvironment(), now.Environment) ||
-			old.GetUser() != now.User || old.GetDirectory() != now.Directory
+		edited := old.GetRun() != command.Run || !maps.Equal(old.GetEnvironment(), command.Environment) ||
+			old.GetUser() != command.User || old.GetDirectory() != command.Directory
+		guardChanged := old == nil || old.Creates != command.Creates || old.Test != command.Test
 		switch {
-		case len(now.RunOn) > 0 && (edited || !slices.EqualFunc(inputs(was, old), inputs(is, now), proto.Equal)):
-			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s", now.Name, where, restarts(now)))
-		case old == nil || old.Creates != now.Creates || old.Test != now.Test || old.OncePer != now.OncePer:
-			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s, unless %s", now.Name, where, restarts(now), unless))
+		case len(command.RunOn) > 0 && (edited || !slices.EqualFunc(watchedEntries(was, old), watchedEntries(is, command), proto.Equal)):
+			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s", command.Name, where, restartClause(command)))
+		case guardChanged || old.OncePer != command.OncePer:
+			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s, unless %s", command.Name, where, restartClause(command), unless))
 		case edited:
 			c.Warnings = append(c.Warnings, fmt.Sprintf("command %s has changed, but does not run again where its work is done: "+
-				"change its guard too, or give it runOn", now.Name))
+				"change its guard too, or give it runOn", command.Name))
 		}
 	}
 }
 
-func restarts(c *provisionrv1.Command) string {
+// restartClause returns the clause that names the services which start or restart after a command, or "" if there are none.
+func restartClause(c *provisionrv1.Command) string {
 	if len(c.Before) == 0 {
 		return ""
 	}
 	return " and then starts or restarts " + strings.Join(c.Before, ", ")
 }
 
-// inputs returns the entries that a command's runOn covers, without their attributes.
-func inputs(pool *provisionrv1.PoolSpec, c *provisionrv1.Command) (entries []proto.Message) {
+// watchedEntries returns the files, downloads and certificates that a command watches through runOn. It strips the fields that do not affect
+// their content, such as mode and owner.
+func watchedEntries(pool *provisionrv1.PoolSpec, c *provisionrv1.Command) (entries []proto.Message) {
 	covered := spec.WatchableOf(pool).Covered(c.GetRunOn())
-	named := func(path string) bool { return slices.Contains(covered, path) }
+	isWatched := func(path string) bool { return slices.Contains(covered, path) }
 	for _, f := range pool.GetFiles() {
-		if named(f.Path) {
+		if isWatched(f.Path) {
 			f = proto.CloneOf(f)
 			f.Mode, f.Owner, f.Group, f.Validate = "", "", "", ""
 			entries = append(entries, f)
 		}
 	}
 	for _, d := range pool.GetDownloads() {
-		if named(d.Path) {
+		if isWatched(d.Path) {
 			entries = append(entries, &provisionrv1.Download{Path: d.Path, Sha256: d.Sha256, Sha512: d.Sha512})
 		}
 	}
 	for _, cert := range pool.GetCertificates() {
-		if slices.ContainsFunc(pki.ServiceFiles(cert.Path), named) {
+		if slices.ContainsFunc(pki.ServiceFiles(cert.Path), isWatched) {
 			entries = append(entries, &provisionrv1.ServiceCertificate{Path: cert.Path, Lifetime: cert.Lifetime})
 		}
 	}

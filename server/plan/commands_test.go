@@ -19,24 +19,27 @@ func specOf(t *testing.T, text string) *provisionrv1.PoolSpec {
 	return spec
 }
 
-func wantLine(t *testing.T, of string, lines []string, want string) {
+// wantLine checks that lines contain want, or that there are no lines if want is empty.
+func wantLine(t *testing.T, caseName string, lines []string, want string) {
 	t.Helper()
-	if got := strings.Join(lines, "\n"); !strings.Contains(got, want) || want == "" && got != "" {
-		t.Errorf("%s: got %q, want %q", of, got, want)
+	got := strings.Join(lines, "\n")
+	if !strings.Contains(got, want) || (want == "" && got != "") {
+		t.Errorf("%s: got %q, want %q", caseName, got, want)
 	}
 }
 
 func TestPlanSaysWhichCommandsRun(t *testing.T) {
-	const once, again = `commands {name: "c" run: "a" creates: "/d"}`, `commands {name: "c" test: "t" run_on: "/in" before: "app"}`
+	const runsOnce, watchesInput = `commands {name: "c" run: "a" creates: "/d"}`, `commands {name: "c" test: "t" run_on: "/in" before: "app"}`
+	// Each case has the old spec, the new spec and a part of the expected message, or "" for no message.
 	for _, c := range []struct{ was, is, want string }{
-		{"", once, "command c runs on each machine, unless /d has data"},
-		{once, once, ""},
-		{once, strings.Replace(once, `"a"`, `"b"`, 1), "does not run again"},
-		{again + `files {path: "/in/a" content: "1"}`, again + `files {path: "/in/a" content: "2"}`, "and then starts or restarts app"},
-		{again + `files {path: "/in/a" content: "1"}`, again + `files {path: "/in/a" content: "1" mode: "0600"}`, ""},
+		{"", runsOnce, "command c runs on each machine, unless /d has data"},
+		{runsOnce, runsOnce, ""},
+		{runsOnce, strings.Replace(runsOnce, `"a"`, `"b"`, 1), "does not run again"},
+		{watchesInput + `files {path: "/in/a" content: "1"}`, watchesInput + `files {path: "/in/a" content: "2"}`, "and then starts or restarts app"},
+		{watchesInput + `files {path: "/in/a" content: "1"}`, watchesInput + `files {path: "/in/a" content: "1" mode: "0600"}`, ""},
 	} {
 		change := &provisionrv1.Change{}
-		commandConsequences(specOf(t, c.was), specOf(t, c.is), change)
+		describeCommands(specOf(t, c.was), specOf(t, c.is), change)
 		wantLine(t, c.is, slices.Concat(change.Outlook, change.Warnings), c.want)
 	}
 }

@@ -15,17 +15,18 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// DiskKind is the kind in the deletion of a kept disk.
+// DiskKind is the value of Deletion.Kind for a kept disk.
 const DiskKind = "Disk"
 
-// deleteDisk plans the deletion of a kept disk. It describes the loss even if the disk is in use, because the caller may be about to delete
+// planDiskDeletion plans the deletion of a kept disk. It describes the loss even if the disk is in use, because the caller may be about to delete
 // its pool.
-func (r *Plan) deleteDisk(c *provisionrv1.Change) error {
+func (r *Plan) planDiskDeletion(c *provisionrv1.Change) error {
 	r.Changes, r.After = []*provisionrv1.Change{c}, r.Before
 	provider, id, _ := strings.Cut(c.Name, "/")
-	// Earlier releases advise PROVIDER/SLOT for a blocked slot, and never delete a disk for it.
+	// The name is normally PROVIDER/DISK-ID. Earlier releases tell users to pass PROVIDER/SLOT when a slot is blocked waiting for its
+	// disks. That form lets the slot start without its data, and never deletes a disk.
 	if home := r.Before.DiskHome(id); home != nil && home.GetProvider() == provider && keptdisk.Blocked(r.Before, id) {
-		r.foresee(ReleaseDisks(id, provider))
+		r.simulate(ReleaseDisks(id, provider))
 		c.Losses = []string{DisksGivenUp(id, provider)}
 		return nil
 	}
@@ -42,11 +43,11 @@ func (r *Plan) deleteDisk(c *provisionrv1.Change) error {
 	}
 	c.Losses, c.Warnings = []string{r.diskLoss(disk)}, r.diskBackups(disk)
 	OverviewOf(c).Backups = slices.Clone(c.Warnings)
-	r.reported = slices.Clone(c.Losses)
+	r.providerLosses = slices.Clone(c.Losses)
 	deletion := &raftlogv1.DeleteDisk{Provider: provider, Disk: disk.KeptDisk, HasTwin: disk.HasTwin}
 	r.Command = &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteDisk{DeleteDisk: deletion}}
 	if r.Before.FeatureLevel() >= state.LevelLosses {
-		r.foresee(r.Command)
+		r.simulate(r.Command)
 	} else if err := disk.CheckUnused(r.Before); err != nil {
 		r.Refused = err
 	}
@@ -72,7 +73,7 @@ func findDisk(provider, id string, listed []*provisionrv1.KeptDisk) (keptdisk.Di
 		"or add --abandon to keep them and let the slot start without their data", id, strings.Join(ofSlot, " "))
 }
 
-// diskLoss says what is on a disk, and whether another disk has it too.
+// diskLoss returns a sentence that says which data is lost with a disk, and whether a copy exists.
 func (r *Plan) diskLoss(d keptdisk.Disk) string {
 	data := replace.Data(r.Before, d.GetSlot())
 	deleted := fmt.Sprintf("%s, of %s is deleted", d.Describe(), d.GetSlot())
@@ -111,7 +112,7 @@ func (r *Plan) diskBackups(d keptdisk.Disk) []string {
 	return []string{age}
 }
 
-// ReleaseDisks returns the command that gives up a slot's data at a provider.
+// ReleaseDisks returns the command that lets a slot start without the data on its kept disks at a provider. It deletes no disk.
 func ReleaseDisks(slot, provider string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseDisks{ReleaseDisks: &raftlogv1.ReleaseDisks{Slot: slot, Provider: provider}}}
 }

@@ -12,60 +12,72 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// describeDisks says which kept disks of a slot do not simply go on as they are.
-func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
-	soon := o.stays && (o.machine == nil || o.Differs != "")
-	switch news := soon || o.To.GetProvider() != o.was.To.GetProvider(); {
-	case o.Block != nil && (news || o.was.Block == nil):
+// describeDisks adds warnings and losses for the kept disks of one slot: disks that block its next machine, are left behind at the old
+// provider, are reattached with outdated data, or change in size. It adds nothing for a disk that remains in use unchanged.
+//
+// A loss is shown if this request causes it or if the slot is about to get a new machine. Only a loss that this request causes is
+// recorded for the plan's fingerprint.
+func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
+	getsNewMachine := o.stays && (o.machine == nil || o.Differs != "")
+	machineOrProviderChanges := getsNewMachine || o.To.GetProvider() != o.baseline.To.GetProvider()
+	switch {
+	case o.Block != nil && (machineOrProviderChanges || o.baseline.Block == nil):
 		say(&c.Warnings, "the next machine of SLOTS has to wait: %s", o.Block)
-	case o.Via != nil && news:
+	case o.Via != nil && machineOrProviderChanges:
 		say(&c.Warnings, "the data of SLOTS is at %s: the next machine starts there, and then moves to %s", o.From, o.To.GetProvider())
 	}
-	// This plan or an earlier one has said that the slot moves. That also holds if it is scaled away now, and scaling brings it back.
-	if o.Via != nil || !o.stays && o.Copies {
-		r.consent(loss.Replace, o)
+	// Permit the replacement that moves the slot, because this plan or an earlier one has shown the move. The permission also covers a
+	// slot that is scaled away now and that scaling brings back later.
+	if o.Via != nil || (!o.stays && o.Copies) {
+		r.permitLoss(loss.Replace, o)
 	}
 	for _, d := range o.Disks {
-		changes := !slices.Contains(o.was.Disks, d) || o.was.Block != nil
-		lose := func(kind LossKind, at, format string) {
+		causedByRequest := !slices.Contains(o.baseline.Disks, d) || o.baseline.Block != nil
+		reportLoss := func(kind LossKind, at, format string) {
 			say(&c.Losses, format, d, at)
-			if changes {
-				r.lose(kind, c.Name, fmt.Sprint(o.slot, d))
+			if causedByRequest {
+				r.recordLoss(kind, c.Name, fmt.Sprint(o.slot, d))
 			}
 		}
 		switch {
-		case d.Number == 0, o.Block != nil:
-		case d.Fate == replace.LeftBehind && (soon || changes):
-			lose(DiskLeftBehind, o.From, "the next machine of SLOTS starts without the data on kept %s: that is not copied, and stays at %s")
-			r.consent(loss.LeaveDisk, o)
-			if soon && slices.Contains(state.KeptDisks(o.Via.GetHardware()), d.Number) {
+		case d.Number == 0, o.Block != nil: // The root disk is not kept, and a blocked slot gets no machine.
+		case d.Fate == replace.LeftBehind && (getsNewMachine || causedByRequest):
+			reportLoss(DiskLeftBehind, o.From, "the next machine of SLOTS starts without the data on kept %s: that is not copied, and stays at %s")
+			r.permitLoss(loss.LeaveDisk, o)
+			if getsNewMachine && slices.Contains(state.KeptDisks(o.Via.GetHardware()), d.Number) {
 				say(&c.Losses, "until SLOTS has moved, it serves from all its old disks, with data that may be outdated on kept %s", d)
-			} else if soon && o.Copies && o.Via == nil {
+			} else if getsNewMachine && o.Copies && o.Via == nil {
 				say(&c.Losses, "if SLOTS loses its machine before it has moved, it may serve from its old disks again, "+
 					"with data that may be outdated on kept %s", d)
 			}
-		case d.Fate == replace.Returns && (soon || changes):
-			lose(DiskReturned, o.To.GetProvider(),
+		case d.Fate == replace.Returns && (getsNewMachine || causedByRequest):
+			reportLoss(DiskReturned, o.To.GetProvider(),
 				"the next machine of SLOTS gets the outdated kept %s back, unless you have deleted it: see `provisionr audit cloud %s`")
 		case d.Fate == replace.Deleted && o.stays && !o.Misplaced && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
 			say(&c.Warnings, "keep applies only to new machines: %s of SLOTS is still deleted with the machine, so copy its data first", d)
-		case d.Fate == replace.Reattached && losesLabel(pool, d):
+		case d.Fate == replace.Reattached && expectsDifferentLabel(pool, d):
 			say(&c.Warnings, "kept %s of SLOTS is known by its label: write `label: %s` for its file system", d, d.Label)
 		}
 		r.describeSize(o, d, say, c)
 	}
-	if soon && o.Block == nil {
+	if getsNewMachine && o.Block == nil {
 		r.describeUncopied(o, say, c)
 	}
 	if o.stays && state.FallsBack(pool) {
-		r.describeFallback(pool, o, soon, say, c)
+		r.describeFallback(pool, o, getsNewMachine, say, c)
 	}
 }
 
-// describeUncopied names the old disks that may hold a slot's only data, if its next machine gets an empty disk at the same provider.
-func (r *Plan) describeUncopied(o outcome, say sayer, c *provisionrv1.Change) {
+// describeUncopied warns if a slot's next machine gets an empty disk at a provider that still has an old disk of the slot whose data
+// was never copied. That old disk may contain the only copy of the data.
+func (r *Plan) describeUncopied(o outcome, say slotReporter, c *provisionrv1.Change) {
 	kept := state.KeptDisks(o.To.GetHardware())
-	if r.KeptDisks == nil || len(kept) == 0 || o.Copies || o.Via != nil || o.machine != nil && !o.Misplaced {
+	if r.KeptDisks == nil || len(kept) == 0 {
+		return
+	}
+	dataIsCopied := o.Copies || o.Via != nil
+	staysInPlace := o.machine != nil && !o.Misplaced
+	if dataIsCopied || staysInPlace {
 		return
 	}
 	listed, _ := r.KeptDisks(o.To.GetProvider()) // A provider that does not answer must not stop the plan.
@@ -80,8 +92,9 @@ func (r *Plan) describeUncopied(o outcome, say sayer, c *provisionrv1.Change) {
 	}
 }
 
-// describeFallback names outdated disks at another provider of a pool that falls back. A slot without a machine may go to any of them.
-func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, soon bool, say sayer, c *provisionrv1.Change) {
+// describeFallback reports the outdated disks that a slot has left at another of its pool's providers. With providerPolicy: fallback,
+// the slot's next machine may be launched at any of those providers, and would then get the outdated disks back.
+func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, getsNewMachine bool, say slotReporter, c *provisionrv1.Change) {
 	home := replace.Data(r.After, o.slot)
 	if !home.GetReleased() || home.GetProvider() == o.To.GetProvider() {
 		return
@@ -94,42 +107,48 @@ func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, soon bool, s
 		if !mayReturn(pool) {
 			continue
 		}
-		changes := !mayReturn(r.Before.Pool(c.Name))
-		if changes {
-			r.lose(DiskReturned, c.Name, fmt.Sprint(o.slot, d))
+		causedByRequest := !mayReturn(r.Before.Pool(c.Name))
+		if causedByRequest {
+			r.recordLoss(DiskReturned, c.Name, fmt.Sprint(o.slot, d))
 		}
-		if soon || changes {
+		if getsNewMachine || causedByRequest {
 			say(&c.Losses, "the next machine of SLOTS gets the outdated kept %s back if it is launched at %s: see `provisionr audit cloud %[2]s`",
 				d, home.GetProvider())
 		}
 	}
 }
 
-// losesLabel reports whether a pool looks for another label on a disk, as it does by default with another path.
-func losesLabel(pool *provisionrv1.Pool, d replace.Disk) bool {
+// expectsDifferentLabel reports whether the pool's spec expects a different file system label than disk d has. This happens when the mount path
+// changes, because the default label is derived from the path.
+func expectsDifferentLabel(pool *provisionrv1.Pool, d replace.Disk) bool {
 	return d.Path != "" && slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool {
 		return f.GetDisk() == d.Number && replace.LabelOf(f) != d.Label
 	})
 }
 
-// describeSize says what comes of a size that differs from that of a kept disk.
-func (r *Plan) describeSize(o outcome, d replace.Disk, say sayer, c *provisionrv1.Change) {
+// describeSize explains what happens if the spec's size differs from a kept disk's actual size: the disk grows, stays larger, or is
+// copied onto a smaller disk.
+func (r *Plan) describeSize(o outcome, d replace.Disk, say slotReporter, c *provisionrv1.Change) {
 	wanted := state.SizeOf(o.To, cmp.Or(d.Onto, d.Number))
-	copied, resized := d.Fate == replace.Copied, wanted != state.SizeOf(o.was.To, d.Number)
-	if !o.stays || d.Fate == replace.Deleted || !copied && !resized {
+	copied := d.Fate == replace.Copied
+	resized := wanted != state.SizeOf(o.baseline.To, d.Number)
+	if !o.stays || d.Fate == replace.Deleted {
+		return
+	}
+	if !copied && !resized {
 		return
 	}
 	var listed []*provisionrv1.KeptDisk
 	if r.KeptDisks != nil {
 		listed, _ = r.KeptDisks(o.From) // If the provider does not answer, the recorded size is used.
 	}
-	switch has := o.RealGib(r.Before, o.machine, d.Number, listed); {
-	case copied && o.CopyGib(r.After, o.machine, d, has) > wanted:
-		say(&c.Warnings, "disk %d of SLOTS has %d GiB, so its copy gets %[2]d GiB too, although sizeGib is %d", d.Number, has, wanted)
-	case copied && has > wanted:
+	switch actual := o.RealGib(r.Before, o.machine, d.Number, listed); {
+	case copied && o.CopyGib(r.After, o.machine, d, actual) > wanted:
+		say(&c.Warnings, "disk %d of SLOTS has %d GiB, so its copy gets %[2]d GiB too, although sizeGib is %d", d.Number, actual, wanted)
+	case copied && actual > wanted:
 		say(&c.Warnings, "disk %d of SLOTS is copied from %d GiB onto %d GiB: if the data does not fit, the copy fails and the old machine "+
-			"stays; set sizeGib to %[2]d to be sure", d.Number, has, wanted)
-	case d.Fate == replace.Reattached && has > wanted:
+			"stays; set sizeGib to %[2]d to be sure", d.Number, actual, wanted)
+	case d.Fate == replace.Reattached && actual > wanted:
 		say(&c.Warnings, "disk %d stays larger than %d GiB on SLOTS: a kept disk never shrinks", d.Number, wanted)
 	case resized && slices.Contains(o.Growths, replace.Growth{Disk: d.Number, Gib: wanted}):
 		say(&c.Outlook, "disk %d grows in place to %d GiB on SLOTS, and cannot shrink again", d.Number, wanted)

@@ -1,14 +1,14 @@
-// Package plan says what a request would do: which fields change, which machines come and go, what is lost or newly exposed, and what
-// happens to other pools.
+// Package plan previews what a request would do: which fields change, which machines are created, replaced or deleted, what is lost or
+// newly exposed, and how other pools are affected.
 //
-// [Make] makes every plan, as a pure function of the request and the state: no I/O, no clock. The state machine makes the state after, so
-// a plan never repeats its rules. What only machines know is fetched by the caller and passed in, see [Sample]. A context only ends
-// the work early.
+// [Make] computes every plan, as a pure function of the request and the state: it does no I/O and does not read the clock. It gets the
+// resulting state by running the request through the state machine, so this package does not duplicate the state machine's rules. The
+// caller fetches any information that only machines have; see [Sample]. Contexts are used only for cancellation.
 //
-// Of a pool that the caller may not see, a plan says only that it exists.
+// If a request affects a pool that the caller may not see, the plan reveals only that such a pool exists.
 //
-// As a room, with the packages below it, it owns what people are told before and after a change: its effects, what providers say to it,
-// and why a machine or a rollout is as it is.
+// This package and its subpackages form a room (a layer of the server). The room is responsible for the explanations that users get
+// before and after a change: its effects, the providers' objections to it, and why a machine or a rollout is in its current state.
 //
 // May import the rooms: provider, state, network, pool.
 package plan

@@ -7,8 +7,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// droppedPackages warns of the packages that a pool no longer lists, because no machine removes them.
-func droppedPackages(before, after *provisionrv1.PoolSpec) []string {
+// droppedPackageWarnings returns a warning about the packages that were removed from a pool's spec, because they stay installed on its
+// machines.
+func droppedPackageWarnings(before, after *provisionrv1.PoolSpec) []string {
 	listed := byKey(after.GetPackages(), (*provisionrv1.Package).GetName)
 	var names []string
 	for _, p := range before.GetPackages() {

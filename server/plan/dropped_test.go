@@ -11,6 +11,6 @@ func TestDroppedPackagesStayInstalled(t *testing.T) {
 		{patch, absent, ""},
 		{absent, "", ""},
 	} {
-		wantLine(t, c.before+" to "+c.after, droppedPackages(specOf(t, c.before), specOf(t, c.after)), c.want)
+		wantLine(t, c.before+" to "+c.after, droppedPackageWarnings(specOf(t, c.before), specOf(t, c.after)), c.want)
 	}
 }

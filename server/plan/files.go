@@ -11,12 +11,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fileKey identifies an entry of files: a path, or one part of it.
+// fileKey returns a unique key for an entry of spec.files. An entry manages either a whole file or a part of one, such as a line.
 func fileKey(f *provisionrv1.File) string { return f.GetPath() + "\n" + spec.PartName(f) }
 
-// files lists the files and parts of files that machines lose, and the access that files open.
-func (l *listing) files(was, is []*provisionrv1.File) {
-	for _, f := range missing(was, is, fileKey) {
+// addFileLosses compares the old and new spec.files. It adds a line for each file or part of a file that is removed or overwritten, each change
+// to a file that controls access (such as sudoers), and each mode that becomes more permissive.
+func (l *lineList) addFileLosses(was, is []*provisionrv1.File) {
+	for _, f := range difference(was, is, fileKey) {
 		switch {
 		case f.GetAbsent() && spec.IsPart(f):
 			l.add("file %s gets back the removed lines that %s", f.GetPath(), spec.PartName(f))
@@ -44,13 +45,16 @@ func (l *listing) files(was, is []*provisionrv1.File) {
 	}
 	for _, f := range is {
 		old := before[fileKey(f)]
-		if accessFile.MatchString(f.GetPath()) && (!f.GetAbsent() || spec.IsPart(f)) && !f.GetDirectory() && !proto.Equal(old, f) {
+		isDeleted := f.GetAbsent() && !spec.IsPart(f)
+		editsContent := !isDeleted && !f.GetDirectory()
+		if editsContent && accessFile.MatchString(f.GetPath()) && !proto.Equal(old, f) {
 			l.add("file %s changes who gets in, or what they may do", f.GetPath())
 		}
 		if old == nil || old.GetAbsent() || f.GetAbsent() || f.GetLink() != "" {
 			continue
 		}
-		// Execute bits give nobody the content.
+		// The mask covers setuid, setgid, and read and write for group and others. Execute bits are ignored because they do not expose
+		// content.
 		if from, to := modeOf(old), modeOf(f); to&^from&0o6066 != 0 {
 			l.add("file %s is opened to more accounts: its mode changes from %04o to %04o", f.GetPath(), from, to)
 		}
@@ -70,8 +74,8 @@ func modeOf(f *provisionrv1.File) uint64 {
 	return mode
 }
 
-// unwritten warns of changed entries with ifMissing, which existing machines ignore.
-func unwritten(was, is []*provisionrv1.File) (warnings []string) {
+// ifMissingWarnings warns of changed entries with ifMissing, which existing machines ignore.
+func ifMissingWarnings(was, is []*provisionrv1.File) (warnings []string) {
 	before := byKey(was, fileKey)
 	for _, f := range is {
 		if old := before[fileKey(f)]; f.GetIfMissing() && old != nil && !proto.Equal(old, f) {

@@ -14,27 +14,31 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// compare adds what an existing pool's firewall starts and stops admitting to the losses of the first change that touches it.
-func (n *neighbours) compare(c *provisionrv1.Change, pool string) {
+// describeFirewall adds to c's losses the traffic that an existing pool's firewall starts or stops allowing. If several changes of a request
+// affect the same pool, only the first one gets these lines.
+func (n *indirectEffects) describeFirewall(c *provisionrv1.Change, pool string) {
 	was, is := n.before.Pool(pool), n.after.Pool(pool)
-	if n.compared[pool] || was == nil || is == nil || n.gone() {
+	if n.firewallDescribed[pool] || was == nil || is == nil || n.cancelled() {
 		return
 	}
-	n.compared[pool] = true
-	for _, text := range n.exposure(was, is) {
-		c.Losses = append(c.Losses, n.line(c, pool, text))
+	n.firewallDescribed[pool] = true
+	for _, text := range n.diffFirewall(was, is) {
+		c.Losses = append(c.Losses, n.formatForPool(c, pool, text))
 	}
-	n.leaveBehind(c, was, is)
+	n.reportAccessLostByMove(c, was, is)
 }
 
-// leaveBehind adds what other pools stop admitting from machines that get a new network, because their rules name only an old one.
-func (n *neighbours) leaveBehind(c *provisionrv1.Change, was, is *provisionrv1.Pool) {
-	old, now, name := n.before.NamedPlaces(was), n.after.NamedPlaces(is), is.GetMetadata().GetName()
-	for _, at := range now {
-		// A new place may get machines from any old one, and a place that stays from those that are left.
+// reportAccessLostByMove reports the ports of other pools that a pool's machines can no longer reach after they move to another network. For
+// example, if db allows port 5432 only from 10.1.0.0/16 and web moves from that network to 10.2.0.0/16, web loses its access to db.
+func (n *indirectEffects) reportAccessLostByMove(c *provisionrv1.Change, was, is *provisionrv1.Pool) {
+	name := is.GetMetadata().GetName()
+	oldPlaces, newPlaces := n.before.NamedPlaces(was), n.after.NamedPlaces(is)
+	for _, at := range newPlaces {
+		// An added network can receive machines from any old network. A retained network receives them only from removed ones.
 		var from []netip.Addr
-		for _, source := range old {
-			if a := addressIn(n.before, source); a.IsValid() && !(slices.Contains(old, at) && slices.Contains(now, source)) {
+		for _, source := range oldPlaces {
+			bothRetained := slices.Contains(oldPlaces, at) && slices.Contains(newPlaces, source)
+			if a := addressIn(n.before, source); a.IsValid() && !bothRetained {
 				from = append(from, a)
 			}
 		}
@@ -44,15 +48,15 @@ func (n *neighbours) leaveBehind(c *provisionrv1.Change, was, is *provisionrv1.P
 		}
 		for other := range n.after.Pools() {
 			pool := other.GetMetadata().GetName()
-			if pool == name || n.before.Pool(pool) == nil || n.gone() {
+			if pool == name || n.before.Pool(pool) == nil || n.cancelled() {
 				continue
 			}
 			before, _, _ := reach.Policies(n.before, n.before.Pool(pool)) // Validation refuses rules that give an error.
 			after, _, _ := reach.Policies(n.after, other)
-			for _, t := range reach.LeftBehind(before, after, name, from, to) {
-				n.lose(IngressClosed, pool, trafficKey(t))
+			for _, t := range reach.AccessLostByMove(before, after, name, from, to) {
+				n.recordLoss(IngressClosed, pool, trafficKey(t))
 				text := fmt.Sprintf("%s is not open to %s in network %s; name pool:%[2]s in the rule", portsOf(t), name, at.Network)
-				c.Losses = append(c.Losses, n.line(c, pool, text))
+				c.Losses = append(c.Losses, n.formatForPool(c, pool, text))
 			}
 		}
 	}
@@ -64,12 +68,14 @@ func addressIn(s *state.Snapshot, at state.Place) netip.Addr {
 	return prefix.Addr()
 }
 
-// agentRule reports whether a rule is the built-in one for the agent's port, which follows a pool's network wherever that is.
-func agentRule(r firewall.Rule) bool {
+// isAgentRule reports whether r is the built-in rule for the agent's port. Plans ignore it because it always follows the pool's network.
+func isAgentRule(r firewall.Rule) bool {
 	return r.Own && r.Protocol == firewall.TCP && r.Ports[0].Contains(port.Greeting)
 }
 
-func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
+// diffFirewall returns a line for each kind of inbound or outbound traffic that is opened or closed between two versions of a pool. It also
+// records that traffic as losses of the plan.
+func (n *indirectEffects) diffFirewall(was, is *provisionrv1.Pool) (lost lineList) {
 	before, now := was.GetSpec().GetFirewall(), is.GetSpec().GetFirewall()
 	if now.GetDisabled() {
 		if !before.GetDisabled() {
@@ -82,14 +88,15 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 	if errBefore != nil || errAfter != nil {
 		return nil // Validation refuses such rules.
 	}
-	oldIn.Policy, newIn.Policy = slices.DeleteFunc(oldIn.Policy, agentRule), slices.DeleteFunc(newIn.Policy, agentRule)
-	say := func(kind LossKind, format string, from, to firewall.Side) {
+	oldIn.Policy, newIn.Policy = slices.DeleteFunc(oldIn.Policy, isAgentRule), slices.DeleteFunc(newIn.Policy, isAgentRule)
+	// reportDifference reports the traffic that the policy to allows and the policy from does not.
+	reportDifference := func(kind LossKind, format string, from, to firewall.Side) {
 		all, ok := firewall.Gained(from, to)
 		if !ok {
 			lost.add("the firewall has too many sources and ports to compare: this change may open or close something")
 		}
 		for _, t := range all {
-			n.lose(kind, is.GetMetadata().GetName(), trafficKey(t))
+			n.recordLoss(kind, is.GetMetadata().GetName(), trafficKey(t))
 			ports := portsOf(t)
 			if inbound := kind == IngressOpened || kind == IngressClosed; inbound && ports == fmt.Sprint("tcp ", firewall.SSHPort(is.GetSpec())) {
 				ports = "ssh (" + ports + ")"
@@ -97,22 +104,24 @@ func (n *neighbours) exposure(was, is *provisionrv1.Pool) (lost listing) {
 			lost.add(format, ports, n.sourceName(t.Source))
 		}
 	}
-	say(IngressOpened, "%s is opened to %s", oldIn, newIn)
-	say(IngressClosed, "%s is no longer open to %s", newIn, oldIn)
+	reportDifference(IngressOpened, "%s is opened to %s", oldIn, newIn)
+	reportDifference(IngressClosed, "%s is no longer open to %s", newIn, oldIn)
 	if HasGroup(n.before, was) {
-		for _, kept := range missing(reach.KeptOut(n.before, was), reach.KeptOut(n.after, is), itself) {
-			n.lose(IngressOpened, is.GetMetadata().GetName(), kept)
-			lost.add("the cloud may no longer keep out %s", kept)
+		for _, blocked := range difference(reach.KeptOut(n.before, was), reach.KeptOut(n.after, is), stringKey) {
+			n.recordLoss(IngressOpened, is.GetMetadata().GetName(), blocked)
+			lost.add("the cloud may no longer keep out %s", blocked)
 		}
 	}
-	switch wasFree, isFree := before.GetDisabled() || len(before.GetEgress()) == 0, len(now.GetEgress()) == 0; {
-	case isFree && !wasFree:
+	wasUnrestricted := before.GetDisabled() || len(before.GetEgress()) == 0
+	isUnrestricted := len(now.GetEgress()) == 0
+	switch {
+	case isUnrestricted && !wasUnrestricted:
 		lost.add("all egress rules are removed: the machines can connect anywhere")
-	case wasFree && !isFree:
+	case wasUnrestricted && !isUnrestricted:
 		lost.add("the machines can connect only where the egress rules allow")
 	default:
-		say(EgressOpened, "the machines can now connect to %[2]s on %[1]s", oldOut, newOut)
-		say(EgressClosed, "the machines can no longer connect to %[2]s on %[1]s", newOut, oldOut)
+		reportDifference(EgressOpened, "the machines can now connect to %[2]s on %[1]s", oldOut, newOut)
+		reportDifference(EgressClosed, "the machines can no longer connect to %[2]s on %[1]s", newOut, oldOut)
 	}
 	return distinct(lost)
 }
@@ -134,17 +143,17 @@ func portsOf(t firewall.Traffic) string {
 	return string(t.Protocol) + " " + strings.Join(ranges, ",")
 }
 
-func (n *neighbours) sourceName(s firewall.Source) string {
+func (n *indirectEffects) sourceName(s firewall.Source) string {
 	switch {
 	case s.Kind == firewall.Any:
 		return "everybody"
-	case s.Kind == firewall.Pool && !n.sees(s.Name):
+	case s.Kind == firewall.Pool && !n.canSee(s.Name):
 		return "a pool that you cannot see"
 	}
 	return s.String()
 }
 
-// HasGroup reports whether a cloud's firewall is in front of any of a pool's machines.
+// HasGroup reports whether any of a pool's machines run in a cloud, and are therefore behind a cloud firewall group.
 func HasGroup(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 	return slices.ContainsFunc(s.Places(pool), func(at state.Place) bool { return spec.Cloud(s.Provider(at.Provider)) })
 }

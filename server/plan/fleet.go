@@ -15,12 +15,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fleetConsequences describes what a pool's lifetimes, jobs and scaling will do later. A rule that starts to delete machines of an
-// existing pool counts as a loss.
-func fleetConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Pool, c *provisionrv1.Change, now time.Time) {
+// describeFleetPolicies describes the future effects of the settings that add and remove machines automatically: ttl, machineTtl,
+// spot.returnAfter, jobs and scaling. A setting that makes an existing pool delete machines, or delete them sooner, is listed as a
+// loss. The others are listed in the change's outlook. before is nil for a new pool.
+func describeFleetPolicies(snapshot *state.Snapshot, before, after *provisionrv1.Pool, c *provisionrv1.Change, now time.Time) {
 	old, s := before.GetSpec(), after.GetSpec()
-	say := func(loss bool, format string, args ...any) {
-		if line := fmt.Sprintf(format, args...); loss && before != nil {
+	report := func(isLoss bool, format string, args ...any) {
+		if line := fmt.Sprintf(format, args...); isLoss && before != nil {
 			c.Losses = append(c.Losses, line)
 		} else {
 			c.Outlook = append(c.Outlook, line)
@@ -28,12 +29,13 @@ func fleetConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Poo
 	}
 	switch ttl, end := state.TTL(s).AsDuration(), before.GetFleet().GetExpires(); {
 	case ttl == 0 && end != nil:
-		say(false, "the pool no longer expires")
+		report(false, "the pool no longer expires")
 	case ttl == 0:
 	case proto.Equal(s.GetTtl(), state.TTL(old)):
-		say(false, "the pool still expires at %s: an unchanged ttl does not extend its life", state.Moment(end.AsTime()))
+		report(false, "the pool still expires at %s: an unchanged ttl does not extend its life", state.Moment(end.AsTime()))
 	default:
-		say(end == nil || now.Add(ttl).Before(end.AsTime()), "the pool and its machines are deleted %s after this is applied", spec.FormatDuration(ttl))
+		expiresSooner := end == nil || now.Add(ttl).Before(end.AsTime())
+		report(expiresSooner, "the pool and its machines are deleted %s after this is applied", spec.FormatDuration(ttl))
 	}
 	if expiresBelowMinimum(s) {
 		line := fmt.Sprintf("the ttl deletes all machines although safety.keepAtLeast is %d: to keep them, remove ttl or set safety.protect",
@@ -48,37 +50,41 @@ func fleetConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Poo
 		c.Warnings = append(c.Warnings, "ttl and machineTtl have no effect while safety.protect is set")
 	}
 	if ttl := state.MachineTTL(s).AsDuration(); ttl > 0 {
-		say(state.MachineTTL(old) == nil || ttl < old.GetMachineTtl().AsDuration(),
-			"each machine is replaced %s after its launch%s", spec.FormatDuration(ttl), alreadyAged(snapshot, after, now))
+		report(state.MachineTTL(old) == nil || ttl < old.GetMachineTtl().AsDuration(),
+			"each machine is replaced %s after its launch%s", spec.FormatDuration(ttl), expiredMachinesClause(snapshot, after, now))
 	}
-	if wait, was := soonestReturn(s), soonestReturn(old); wait > 0 {
-		say(was == 0 || wait < was,
+	if wait, was := shortestSpotReturn(s), shortestSpotReturn(old); wait > 0 {
+		report(was == 0 || wait < was,
 			"a machine that fell back to on-demand is replaced %s after its launch, once there is spot capacity", spec.FormatDuration(wait))
 	}
 	if done := s.GetJobs().GetDone(); len(done) > 0 {
-		say(!slices.Equal(done, old.GetJobs().GetDone()), "an idle machine is replaced as soon as jobs.done succeeds on it")
+		report(!slices.Equal(done, old.GetJobs().GetDone()), "an idle machine is replaced as soon as jobs.done succeeds on it")
 	}
 	switch limit, was := s.GetJobs().GetFinishWithin().AsDuration(), old.GetJobs().GetFinishWithin().AsDuration(); {
 	case limit > 0:
-		say(old.GetJobs() != nil && (was == 0 || limit < was), "a busy machine has %s to finish its job before it is removed or replaced", spec.FormatDuration(limit))
+		shortened := old.GetJobs() != nil && (was == 0 || limit < was)
+		report(shortened, "a busy machine has %s to finish its job before it is removed or replaced", spec.FormatDuration(limit))
 	case s.GetJobs() != nil:
-		say(false, "a busy machine finishes its job before it is removed or replaced")
+		report(false, "a busy machine finishes its job before it is removed or replaced")
 	case old.GetJobs() != nil:
-		say(true, "machines no longer finish their jobs before they are removed, replaced or restarted")
+		report(true, "machines no longer finish their jobs before they are removed, replaced or restarted")
 	}
 	switch policy := s.GetScaling(); {
 	case policy != nil && state.Protected(after):
-		say(false, "the size can grow from %d to %d, but does not shrink while safety.protect is set", s.GetSize(), policy.GetMax())
+		report(false, "the size can grow from %d to %d, but does not shrink while safety.protect is set", s.GetSize(), policy.GetMax())
 	case policy != nil:
-		say(policy.GetMin() < s.GetSize() && (old.GetScaling() == nil || state.Protected(before) || policy.GetMin() < old.GetScaling().GetMin()),
+		canShrink := policy.GetMin() < s.GetSize()
+		minimumDrops := old.GetScaling() == nil || state.Protected(before) || policy.GetMin() < old.GetScaling().GetMin()
+		report(canShrink && minimumDrops,
 			"the size moves between %d and %d, starting at %d; machines that are not needed for %s are deleted",
 			policy.GetMin(), policy.GetMax(), s.GetSize(), spec.FormatDuration(policy.GetShrinkAfter().AsDuration()))
 	case old.GetScaling() != nil:
-		say(false, "the size stays at %d", s.GetSize())
+		report(false, "the size stays at %d", s.GetSize())
 	}
 	for _, entry := range s.GetScaling().GetSchedule() {
 		w := entry.GetDuring()
-		say(false, "the size is at least %d from %s to %s %s (%s)", entry.GetSize(), w.GetFrom(), w.GetTo(), w.GetTimezone(), cmp.Or(strings.Join(w.GetDays(), ", "), "every day"))
+		days := cmp.Or(strings.Join(w.GetDays(), ", "), "every day")
+		report(false, "the size is at least %d from %s to %s %s (%s)", entry.GetSize(), w.GetFrom(), w.GetTo(), w.GetTimezone(), days)
 	}
 	c.Warnings = append(c.Warnings, fleetWarnings(snapshot, s)...)
 }
@@ -88,8 +94,8 @@ func expiresBelowMinimum(s *provisionrv1.PoolSpec) bool {
 	return state.TTL(s) != nil && s.GetSafety().GetKeepAtLeast() > 0
 }
 
-// alreadyAged names the machines whose lifetime is over, as the end of a sentence.
-func alreadyAged(snapshot *state.Snapshot, pool *provisionrv1.Pool, now time.Time) string {
+// expiredMachinesClause returns a clause that names the machines which are already older than machineTtl, or "" if there are none.
+func expiredMachinesClause(snapshot *state.Snapshot, pool *provisionrv1.Pool, now time.Time) string {
 	var names []string
 	for m := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
 		if end, ok := state.EndOfLife(pool, m); ok && end.Before(now) && m.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING {
@@ -113,16 +119,16 @@ func fleetWarnings(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) (warnings
 	if len(s.GetJobs().GetDone()) > 0 && slices.ContainsFunc(s.GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep) {
 		warnings = append(warnings, "kept disks are not cleaned between jobs")
 	}
-	exclusive := len(state.KeptDisks(s.GetHardware()))+len(s.GetPlacement().GetPublicAddresses()) > 0
-	if exclusive && soonestReturn(s) > 0 {
+	hasKeptDisksOrAddresses := len(state.KeptDisks(s.GetHardware()))+len(s.GetPlacement().GetPublicAddresses()) > 0
+	if hasKeptDisksOrAddresses && shortestSpotReturn(s) > 0 {
 		warnings = append(warnings, "spot.returnAfter leaves machines with kept disks or a reserved address on demand: "+
 			"`provisionr machine replace NAME` tries spot again")
 	}
 	return warnings
 }
 
-// soonestReturn returns the shortest spot.returnAfter at a pool's providers, or 0 if it has none.
-func soonestReturn(s *provisionrv1.PoolSpec) (soonest time.Duration) {
+// shortestSpotReturn returns the shortest spot.returnAfter at a pool's providers, or 0 if it has none.
+func shortestSpotReturn(s *provisionrv1.PoolSpec) (soonest time.Duration) {
 	for _, name := range spec.Providers(s) {
 		if wait := spec.At(s, name).GetSpot().GetReturnAfter().AsDuration(); wait > 0 && (soonest == 0 || wait < soonest) {
 			soonest = wait

@@ -21,17 +21,19 @@ func TestPlanNamesTheReturnToSpot(t *testing.T) {
 	}
 	const line = "a machine that fell back to on-demand is replaced 2h after its launch, once there is spot capacity"
 	for name, c := range map[string]struct {
-		before     *durationpb.Duration
-		keep, loss bool
+		before         *durationpb.Duration
+		keep, wantLoss bool
 	}{
-		"new":             {nil, false, true},
-		"shorter":         {durationpb.New(3 * time.Hour), false, true},
-		"with kept disks": {durationpb.New(2 * time.Hour), true, false},
+		"new":             {wantLoss: true},
+		"shorter":         {before: durationpb.New(3 * time.Hour), wantLoss: true},
+		"with kept disks": {before: durationpb.New(2 * time.Hour), keep: true},
 	} {
 		got := &provisionrv1.Change{}
-		fleetConsequences(state.New().Read(), pool(c.before, c.keep), pool(durationpb.New(2*time.Hour), c.keep), got, time.Now())
-		if slices.Contains(got.Losses, line) != c.loss || slices.Contains(got.Outlook, line) == c.loss || len(got.Warnings) > 0 != c.keep {
-			t.Errorf("%s: got %v, want a loss %t and a warning %t", name, got, c.loss, c.keep)
+		describeFleetPolicies(state.New().Read(), pool(c.before, c.keep), pool(durationpb.New(2*time.Hour), c.keep), got, time.Now())
+		inLosses, inOutlook := slices.Contains(got.Losses, line), slices.Contains(got.Outlook, line)
+		warned := len(got.Warnings) > 0
+		if inLosses != c.wantLoss || inOutlook == c.wantLoss || warned != c.keep {
+			t.Errorf("%s: got %v, want a loss %t and a warning %t", name, got, c.wantLoss, c.keep)
 		}
 	}
 }

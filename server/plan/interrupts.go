@@ -13,50 +13,51 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Sample is the machines of a pool that predict what a change interrupts.
+// Sample is a subset of a pool's machines whose agents are asked to predict which services a change will interrupt. The caller creates
+// it with [Plan.Sample], sends the requests to the agents, and then calls [Sample.Describe].
 type Sample struct {
-	// Ask holds the plans that the caller completes with the machines' answers.
+	// Ask has an empty plan for each sampled machine. The caller fills it in with the agent's response.
 	Ask []*provisionrv1.MachinePlan
 
 	plan *Plan
 	pool *provisionrv1.Pool
-	// closes means that the change also closes a port.
-	closes bool
+	// closesPort means that the change also closes a port.
+	closesPort bool
 	// order lists the interruptions in the order first reported; machines maps each to the affected machines.
 	order    []string
 	machines map[string][]string
-	// asked counts the answers, and others the machines outside the sample. unknown lists those that could not answer, and why is the first
-	// reason.
-	asked, others int
+	// answered counts the usable responses, and notSampled the machines that were omitted because the sample was full.
+	answered, notSampled int
+	// unknown lists the machines for which there is no prediction. unknownReason is the reason for the first of them.
 	unknown       []string
-	why           string
+	unknownReason string
 }
 
-// Sample picks at most limit machines for a caller with a role, or returns nil if the change reconfigures no pool. connected holds the
-// machines whose agents have a session.
+// Sample selects up to limit machines to preview the change c, or returns nil if c does not reconfigure a pool. role is the caller's
+// role, and connected is the set of IDs of the machines whose agents have a session.
 func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected map[string]bool, limit int) *Sample {
 	if c.Kind != "Pool" || c.Action != Update || !reconfigured(r.Before, r.After, c.Name) {
 		return nil
 	}
 	e := &Sample{plan: r, pool: r.After.Pool(c.Name), machines: map[string][]string{}}
-	e.closes = r.closesPort(c.Name)
-	old := oldAgents(r.After, e.pool)
+	e.closesPort = r.closesPort(c.Name)
+	old := slotsWithOldAgents(r.After, e.pool)
 	for _, p := range Machines(r.After, e.pool) {
 		switch status := r.After.Machine(p.Id).GetStatus(); {
 		case old[p.Machine]:
-			e.silent(p.Machine, agentTooOld)
+			e.markUnknown(p.Machine, agentTooOld)
 		case p.Error != "":
 			// It is created, replaced or deleted, not updated.
 		case role < provisionrv1.Role_ROLE_OPERATOR:
-			e.silent(p.Machine, "previewing a manifest on machines requires the operator role")
+			e.markUnknown(p.Machine, "previewing a manifest on machines requires the operator role")
 		case !connected[p.Id]:
-			e.silent(p.Machine, "the agent is not connected")
+			e.markUnknown(p.Machine, "the agent is not connected")
 		case status.GetAgent() == nil:
-			e.silent(p.Machine, "the agent has not reported yet")
+			e.markUnknown(p.Machine, "the agent has not reported yet")
 		case !status.GetAgent().GetTakesTurns():
-			e.silent(p.Machine, "the agent is from an older release and restarts services without waiting for other machines")
+			e.markUnknown(p.Machine, "the agent is from an older release and restarts services without waiting for other machines")
 		case len(e.Ask) == limit:
-			e.others++
+			e.notSampled++
 		default:
 			e.Ask = append(e.Ask, p)
 		}
@@ -64,22 +65,23 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 	return e
 }
 
-func (e *Sample) silent(machine, why string) {
-	e.unknown, e.why = append(e.unknown, machine), cmp.Or(e.why, why)
+// markUnknown records that there is no prediction for a machine.
+func (e *Sample) markUnknown(machine, why string) {
+	e.unknown, e.unknownReason = append(e.unknown, machine), cmp.Or(e.unknownReason, why)
 }
 
-func (e *Sample) add(p *provisionrv1.MachinePlan) {
+func (e *Sample) addResponse(p *provisionrv1.MachinePlan) {
 	if p.GetError() != "" {
-		e.silent(p.GetMachine(), p.GetError())
+		e.markUnknown(p.GetMachine(), p.GetError())
 		return
 	}
 	interrupts := slices.ContainsFunc(p.Resources, func(r *provisionrv1.ResourcePlan) bool { return r.Interrupts != "" })
 	unchecked := slices.ContainsFunc(p.Resources, func(r *provisionrv1.ResourcePlan) bool { return r.Error != "" })
 	if unchecked && !interrupts {
-		e.silent(p.GetMachine(), "some settings could not be checked, which `provisionr plan --machines` lists")
+		e.markUnknown(p.GetMachine(), "some settings could not be checked, which `provisionr plan --machines` lists")
 		return
 	}
-	e.asked++
+	e.answered++
 	for _, r := range p.GetResources() {
 		what := r.GetInterrupts()
 		if what == "" || slices.Contains(e.machines[what], p.GetMachine()) {
@@ -92,12 +94,13 @@ func (e *Sample) add(p *provisionrv1.MachinePlan) {
 	}
 }
 
-// Describe adds the interruptions to a change. Call it once, when the machines have answered. turns are the durations of earlier turns.
+// Describe adds the predicted interruptions to c. Call it once, after filling in Ask. turns are the durations of earlier turns (the
+// periods in which one machine restarted its services), from which it estimates the total time.
 func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 	for _, p := range e.Ask {
-		e.add(p)
+		e.addResponse(p)
 	}
-	lines, sentences := (*listing)(&c.Interrupts), (*listing)(&OverviewOf(c).Interruptions)
+	lines, sentences := (*lineList)(&c.Interrupts), (*lineList)(&OverviewOf(c).Interruptions)
 	if len(e.Ask)+len(e.unknown) > 0 {
 		*sentences = slices.DeleteFunc(*sentences, func(s string) bool { return s == notAsked })
 	}
@@ -106,31 +109,31 @@ func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 			lines.add("and %d more", len(e.order)-i)
 			break
 		}
-		where := e.where(len(e.machines[what]), !strings.HasPrefix(what, "reload "), turns)
+		where := e.formatScope(len(e.machines[what]), !strings.HasPrefix(what, "reload "), turns)
 		lines.add("%s, %s", what, where)
 	}
 	e.addSentences(sentences, turns)
-	if len(e.order) > 0 && e.closes {
+	if len(e.order) > 0 && e.closesPort {
 		const clients = "clients of the closed ports, at once, even while a restart waits or after it is rejected: " +
 			"to move a service to another port, keep the old one open until the rollout is done"
 		lines.add(clients)
 		sentences.add("this cuts off " + clients)
 	}
-	if len(e.order) == 0 && e.asked > 0 {
-		lines.add("nothing on %s", text.Count(e.asked, "machine"))
-		if e.others+len(e.unknown) > 0 {
-			sentences.add("the new settings restart no service on the %s that answered", text.Count(e.asked, "machine"))
+	if len(e.order) == 0 && e.answered > 0 {
+		lines.add("nothing on %s", text.Count(e.answered, "machine"))
+		if e.notSampled+len(e.unknown) > 0 {
+			sentences.add("the new settings restart no service on the %s that answered", text.Count(e.answered, "machine"))
 		}
 	}
 	if len(e.unknown) > 0 {
-		lines.add("unknown for %s: %s", text.Few(e.unknown), e.why)
-		sentences.add("it is not known whether services are interrupted on %s: %s", machineNames(e.unknown), e.why)
+		lines.add("unknown for %s: %s", text.Few(e.unknown), e.unknownReason)
+		sentences.add("it is not known whether services are interrupted on %s: %s", machineNames(e.unknown), e.unknownReason)
 	}
 	e.plan.sayIfUninterrupted(c)
 }
 
 // addSentences adds one sentence for each action, however many reasons the agents give for it.
-func (e *Sample) addSentences(sentences *listing, turns []time.Duration) {
+func (e *Sample) addSentences(sentences *lineList, turns []time.Duration) {
 	var actions []string
 	reasons, machines := map[string][]string{}, map[string][]string{}
 	for _, what := range e.order {
@@ -149,13 +152,13 @@ func (e *Sample) addSentences(sentences *listing, turns []time.Duration) {
 			break
 		}
 		slices.Sort(machines[action])
-		where := e.where(len(slices.Compact(machines[action])), !strings.HasPrefix(action, "reload "), turns)
-		sentences.add("%s", interruption(action, where, reasons[action]))
+		where := e.formatScope(len(slices.Compact(machines[action])), !strings.HasPrefix(action, "reload "), turns)
+		sentences.add("%s", formatInterruption(action, where, reasons[action]))
 	}
 }
 
-// interruption makes a sentence of an action that agents predict, such as "restart db.service".
-func interruption(action, where string, reasons []string) string {
+// formatInterruption formats an action that agents predict, such as "restart db.service", as a sentence.
+func formatInterruption(action, where string, reasons []string) string {
 	if len(reasons) > 0 {
 		where += " (" + text.Few(reasons) + ")"
 	}
@@ -170,12 +173,13 @@ func interruption(action, where string, reasons []string) string {
 	return fmt.Sprintf("this will %s %s", action, where)
 }
 
-// where describes how many machines are affected, and for a change by turns how many at a time and the estimated duration.
-func (e *Sample) where(n int, byTurns bool, turns []time.Duration) string {
+// formatScope returns a phrase such as "on 6 machines, 2 at a time, taking about 30s" for an action that n sampled machines predict. The pace
+// and the duration are included only if byTurns is set, which means that each machine waits for its turn.
+func (e *Sample) formatScope(n int, byTurns bool, turns []time.Duration) string {
 	line := "on " + text.Count(n, "machine")
-	if e.others > 0 {
-		line = fmt.Sprintf("on %d of %d sampled machines (%d in total)", n, e.asked, e.asked+e.others+len(e.unknown))
-		n = n * (e.asked + e.others) / e.asked
+	if e.notSampled > 0 {
+		line = fmt.Sprintf("on %d of %d sampled machines (%d in total)", n, e.answered, e.answered+e.notSampled+len(e.unknown))
+		n = n * (e.answered + e.notSampled) / e.answered
 	}
 	if n == 1 {
 		return line
@@ -189,7 +193,9 @@ func (e *Sample) where(n int, byTurns bool, turns []time.Duration) string {
 	}
 	if byTurns && len(turns) > 0 {
 		turns = slices.Sorted(slices.Values(turns))
-		took := turns[len(turns)/2] * time.Duration((n+together-1)/together)
+		medianTurn := turns[len(turns)/2]
+		batches := (n + together - 1) / together
+		took := medianTurn * time.Duration(batches)
 		line += fmt.Sprintf(", taking about %s", max(took.Round(time.Second), time.Second))
 	}
 	return line

@@ -7,8 +7,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
-// describeLeaving says what ends and what stays when a user is deleted or loses a right.
-func (r *Plan) describeLeaving(c *provisionrv1.Change) {
+// describeUserRevocation describes the side effects of deleting a user or reducing the user's permissions. It lists the unused join tokens
+// that are revoked, and warns about access that remains valid afterwards.
+func (r *Plan) describeUserRevocation(c *provisionrv1.Change) {
 	remaining := r.After.UnusedJoinTokens(r.Now)
 	for _, token := range r.Before.UnusedJoinTokens(r.Now) {
 		same := func(other *provisionrv1.UnusedJoinToken) bool { return other.Id == token.Id }

@@ -9,14 +9,16 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// lockFields describes how the package locks of two revisions differ, with one entry for each package whose version does.
+// lockFields returns the differences between the package locks (the pinned package versions) of two revisions of a pool: one entry for
+// the lock's ID, and one for each package whose version changes.
 func lockFields(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
 	was, is := snapshot.Lock(from.GetPackageLock()), snapshot.Lock(to.GetPackageLock())
 	if is == nil || was.GetId() == is.GetId() {
 		return nil
 	}
 	fields := []*provisionrv1.FieldChange{{Path: "lock", Before: was.GetId(), After: is.GetId()}}
-	if was = cmp.Or(was, snapshot.PreviousLock(snapshot.PoolAt(snapshot.Pool(from.GetPool()), from.GetGeneration()))); was == nil {
+	oldPool := snapshot.PoolAt(snapshot.Pool(from.GetPool()), from.GetGeneration())
+	if was = cmp.Or(was, snapshot.PreviousLock(oldPool)); was == nil {
 		return fields // Only the machines know which versions they have.
 	}
 	for _, change := range lockfile.Diff(was, is) {
@@ -34,25 +36,26 @@ func (r *Plan) describeLock(before *provisionrv1.Pool, c *provisionrv1.Change) {
 	if r.Refused != nil {
 		return
 	}
-	after, warnings := r.After.Pool(c.Name), (*listing)(&c.Warnings)
-	was, is := state.Locked(before.GetSpec()), state.Locked(after.GetSpec())
+	after, warnings := r.After.Pool(c.Name), (*lineList)(&c.Warnings)
+	wasLocked, isLocked := state.Locked(before.GetSpec()), state.Locked(after.GetSpec())
 	hasOwnUpgrades := r.Before.HasMachines(c.Name) || r.After.Provider(state.ProviderFor(after, 1)).GetSpec().GetStatic() != nil
-	if is && !was && hasOwnUpgrades && after.GetSpec().GetOsPolicy().GetUnattendedUpgrades() == "" {
+	if isLocked && !wasLocked && hasOwnUpgrades && after.GetSpec().GetOsPolicy().GetUnattendedUpgrades() == "" {
 		warnings.add("the lock turns off the machines' own automatic upgrades: run `provisionr lock update %s`, or set osPolicy.unattendedUpgrades", c.Name)
 	}
 	switch {
-	case was && !is:
+	case wasLocked && !isLocked:
 		warnings.add("the packages are no longer locked: machines keep their versions, and new ones install what the repositories offer")
 	case r.After.LockPending(after):
 		r.describePendingLock(before, after, c)
-	case is && !was && r.Before.HasMachines(c.Name):
+	case isLocked && !wasLocked && r.Before.HasMachines(c.Name):
 		warnings.add("packages are upgraded or downgraded to the versions of the lock: `provisionr plan --machines` lists them")
 	}
 }
 
-// describePendingLock tells of versions that nobody knows until a machine has resolved them.
+// describePendingLock describes a change that needs a new lock. The plan cannot list the versions, because a machine has yet to resolve
+// them.
 func (r *Plan) describePendingLock(before, after *provisionrv1.Pool, c *provisionrv1.Change) {
-	outlook, interruptions := (*listing)(&c.Outlook), (*listing)(&OverviewOf(c).Interruptions)
+	outlook, interruptions := (*lineList)(&c.Outlook), (*lineList)(&OverviewOf(c).Interruptions)
 	switch {
 	case !r.Before.HasMachines(c.Name):
 		outlook.add("the first machine resolves the packages, and every later one gets the same versions")
@@ -72,7 +75,8 @@ func (r *Plan) describePendingLock(before, after *provisionrv1.Pool, c *provisio
 	}
 }
 
-// keepsSettingsUntilDeleted reports whether a machine never gets a pool's new generation, and must go before its replacement comes.
+// keepsSettingsUntilDeleted reports whether the pool has a machine that will never receive the new generation and that must be deleted
+// before its replacement is launched.
 func (r *Plan) keepsSettingsUntilDeleted(pool *provisionrv1.Pool) bool {
 	for m := range r.After.MachinesOf(pool.GetMetadata().GetName()) {
 		staysBehind := state.Living(m) && r.After.GenerationOn(pool, m) != pool.GetMetadata().GetGeneration()

@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// lockedState has a pool of one machine. lock is "off", "pending", "failing", or the ID "1" or "2", which is also the version of app.
+// lockedState returns a state with a pool of one machine. lock describes the pool's package lock: "off", "pending", "failing", or the
+// lock ID "1" or "2". The ID is also the locked version of the package app.
 func lockedState(t *testing.T, generation uint64, lock string) *state.Snapshot {
 	r := &provisionrv1.Revision{Pool: "web", Generation: generation, Spec: &provisionrv1.PoolSpec{Size: 1, PackageLock: "auto"}}
 	switch lock {
@@ -37,7 +38,7 @@ func lockedState(t *testing.T, generation uint64, lock string) *state.Snapshot {
 	return store.Read()
 }
 
-func TestPlanOfLock(t *testing.T) {
+func TestPlanDescribesPackageLockChanges(t *testing.T) {
 	for _, test := range []struct{ from, to, want string }{
 		{"off", "pending", "may restart its services"},
 		{"off", "1", "upgraded or downgraded"},
@@ -53,6 +54,7 @@ func TestPlanOfLock(t *testing.T) {
 	}
 }
 
+// A wait for a pool continues while its package lock is being resolved, and ends as halted if resolving fails.
 func TestWaitForLock(t *testing.T) {
 	for lock, want := range map[string]provisionrv1.WaitResult{"pending": poolview.Undecided, "failing": poolview.Halted} {
 		s, start := lockedState(t, 1, lock), time.Unix(1e9, 0)

@@ -14,25 +14,30 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// listing collects the lines of a plan.
-type listing []string
+// lineList collects lines of text for a plan. In the methods that compare two versions of an object, was is the old version and is the
+// new one.
+type lineList []string
 
-func (l *listing) add(format string, args ...any) { *l = append(*l, fmt.Sprintf(format, args...)) }
+func (l *lineList) add(format string, args ...any) { *l = append(*l, fmt.Sprintf(format, args...)) }
 
-// bySlots collects sentences, so that each stands once, with the names of all its slots in the place of SLOTS.
-type bySlots struct {
+// slotMessages merges messages that are the same for several slots. The placeholder SLOTS in a message is replaced by the names of all those
+// slots: "SLOTS will move", reported for web-1 and for web-2, becomes "web-1, web-2 will move".
+type slotMessages struct {
 	order []sentence
 	slots map[sentence][]string
 }
 
+// sentence is a message together with the list that it will be appended to.
 type sentence struct {
 	list *[]string
 	text string
 }
 
-type sayer func(list *[]string, format string, args ...any)
+// slotReporter reports a message about one slot, for appending to list. format may contain the placeholder SLOTS.
+type slotReporter func(list *[]string, format string, args ...any)
 
-func (b *bySlots) of(slot string) sayer {
+// forSlot returns the function that reports messages about a slot.
+func (b *slotMessages) forSlot(slot string) slotReporter {
 	return func(list *[]string, format string, args ...any) {
 		s := sentence{list, fmt.Sprintf(strings.Replace(format, "SLOTS", "\x00", 1), args...)}
 		if b.slots[s] == nil {
@@ -42,13 +47,14 @@ func (b *bySlots) of(slot string) sayer {
 	}
 }
 
-func (b *bySlots) write() {
+// flush appends each collected message to its list, with the slots' names filled in.
+func (b *slotMessages) flush() {
 	for _, s := range b.order {
 		*s.list = append(*s.list, strings.Replace(s.text, "\x00", machineNames(distinct(b.slots[s])), 1))
 	}
 }
 
-// machineNames lists machines in a length that does not grow with their number.
+// machineNames formats a list of machines, abbreviating a long one.
 func machineNames(slots []string) string {
 	if len(slots) <= 2 {
 		return strings.Join(slots, ", ")
@@ -56,35 +62,37 @@ func machineNames(slots []string) string {
 	return fold.Brief(slots, text.MaxNamed)
 }
 
-// losses lists what a change removes or exposes, apart from machines and firewalls. An omission in a manifest takes effect even if it
-// was unintended. before is nil for a new object, which can only open the way to something that exists.
-func losses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object) (lost listing) {
+// objectLosses lists everything that a change to an object removes or exposes, except for machines and firewall rules. Users need this list
+// because an accidental omission in a manifest takes effect too. before is nil for a new object, which removes nothing but may grant
+// access.
+func objectLosses(snapshot, after *state.Snapshot, before, object *provisionrv1.Object) (lost lineList) {
 	switch {
 	case before.GetPool() != nil:
 		was, is := before.GetPool(), object.GetPool()
-		lost.poolNames(snapshot, after, was, is)
-		lost.endpoints(snapshot, was, is)
-		lost.balancers(was, is)
-		lost.accounts(was.GetSpec(), is.GetSpec())
-		lost.access(was.GetSpec(), is.GetSpec())
-		lost.safeguards(was.GetSpec(), is.GetSpec())
-		lost.software(was.GetSpec(), is.GetSpec())
-		lost.kernel(was.GetSpec(), is.GetSpec())
-		lost.backups(repository.Backups(snapshot, was), repository.Backups(after, is))
+		lost.addPoolNameLosses(snapshot, after, was, is)
+		lost.addEndpointChanges(snapshot, was, is)
+		lost.addBalancerLosses(was, is)
+		lost.addAccountChanges(was.GetSpec(), is.GetSpec())
+		lost.addRemoteAccessChanges(was.GetSpec(), is.GetSpec())
+		lost.addWeakenedSafeguards(was.GetSpec(), is.GetSpec())
+		lost.addSoftwareLosses(was.GetSpec(), is.GetSpec())
+		lost.addKernelLosses(was.GetSpec(), is.GetSpec())
+		lost.addBackupLosses(repository.Backups(snapshot, was), repository.Backups(after, is))
 		lost = append(lost, spec.Removals(was.GetSpec(), is.GetSpec())...)
 	case before.GetZone() != nil:
-		lost.zone(snapshot, after, before.GetZone(), object.GetZone())
+		lost.addZoneChanges(snapshot, after, before.GetZone(), object.GetZone())
 	case before.GetVpn() != nil:
-		lost.routes(spec.Name(object), before.GetVpn().GetSpec().GetRoutes(), object.GetVpn().GetSpec().GetRoutes())
+		lost.addRouteChanges(spec.Name(object), before.GetVpn().GetSpec().GetRoutes(), object.GetVpn().GetSpec().GetRoutes())
 	case object.GetUser() != nil:
-		lost.user(before.GetUser(), object.GetUser())
+		lost.addUserChanges(before.GetUser(), object.GetUser())
 	case object.GetVpnPeer() != nil:
-		lost.device(spec.Name(object), before.GetVpnPeer().GetSpec(), object.GetVpnPeer().GetSpec())
+		lost.addPeerChanges(spec.Name(object), before.GetVpnPeer().GetSpec(), object.GetVpnPeer().GetSpec())
 	}
 	return lost
 }
 
-func itself(s string) string { return s }
+// stringKey is the key function for lists of strings.
+func stringKey(s string) string { return s }
 
 func byKey[T any](items []T, key func(T) string) map[string]T {
 	all := make(map[string]T, len(items))
@@ -94,23 +102,24 @@ func byKey[T any](items []T, key func(T) string) map[string]T {
 	return all
 }
 
-// missing returns the items of before whose key is not in after.
-func missing[T any](before, after []T, key func(T) string) []T {
-	kept := byKey(after, key)
-	return slices.DeleteFunc(slices.Clone(before), func(item T) bool { _, ok := kept[key(item)]; return ok })
+// difference returns the items of the first list whose key does not occur in the second.
+func difference[T any](items, others []T, key func(T) string) []T {
+	excluded := byKey(others, key)
+	return slices.DeleteFunc(slices.Clone(items), func(item T) bool { _, ok := excluded[key(item)]; return ok })
 }
 
-// poolNames lists the names that a pool loses, with their new owners.
-func (l *listing) poolNames(snapshot, after *state.Snapshot, was, is *provisionrv1.Pool) {
+// addPoolNameLosses lists the DNS names that a pool loses, with their new owners.
+func (l *lineList) addPoolNameLosses(snapshot, after *state.Snapshot, was, is *provisionrv1.Pool) {
 	for n := range snapshot.PoolNames(was) {
-		l.name(snapshot, after, n)
+		l.addNameLoss(snapshot, after, n)
 	}
-	l.roles(snapshot, was, is)
-	l.values(snapshot.Zone(snapshot.ZoneName(was)), was.GetSpec().GetRecords(), is.GetSpec().GetRecords())
+	l.addRoleLosses(snapshot, was, is)
+	l.addRecordValueLosses(snapshot.Zone(snapshot.ZoneName(was)), was.GetSpec().GetRecords(), is.GetSpec().GetRecords())
 }
 
-// endpoints lists the SRV records that get another port. DNS follows the newest spec, whatever the machines have.
-func (l *listing) endpoints(snapshot *state.Snapshot, was, is *provisionrv1.Pool) {
+// addEndpointChanges lists the SRV records whose port changes. DNS follows the newest spec immediately, even before the machines have applied
+// it.
+func (l *lineList) addEndpointChanges(snapshot *state.Snapshot, was, is *provisionrv1.Pool) {
 	name := func(e *provisionrv1.PoolEndpoint) string { return state.EndpointName(was.GetMetadata().GetName(), e) }
 	listed := byKey(is.GetSpec().GetEndpoints(), name)
 	for _, old := range was.GetSpec().GetEndpoints() {
@@ -122,8 +131,8 @@ func (l *listing) endpoints(snapshot *state.Snapshot, was, is *provisionrv1.Pool
 	}
 }
 
-// balancers lists the groups that a pool's machines leave, also by moving to another provider.
-func (l *listing) balancers(was, is *provisionrv1.Pool) {
+// addBalancerLosses lists the load balancers that a pool's machines leave, including those at a provider that the pool stops using.
+func (l *lineList) addBalancerLosses(was, is *provisionrv1.Pool) {
 	for _, at := range spec.Providers(was.GetSpec()) {
 		for _, group := range spec.Balancers(was.GetSpec(), at) {
 			if !state.Names(is, at) || spec.GroupIndex(spec.Balancers(is.GetSpec(), at), group) < 0 {
@@ -133,20 +142,20 @@ func (l *listing) balancers(was, is *provisionrv1.Pool) {
 	}
 }
 
-// roles lists the names of roles that a pool's machines leave. is may be nil.
-func (l *listing) roles(snapshot *state.Snapshot, was, is *provisionrv1.Pool) {
-	for _, role := range missing(was.GetSpec().GetRoles(), is.GetSpec().GetRoles(), itself) {
+// addRoleLosses lists the DNS names of the roles that a pool gives up. The new version is nil for a deleted pool.
+func (l *lineList) addRoleLosses(snapshot *state.Snapshot, was, is *provisionrv1.Pool) {
+	for _, role := range difference(was.GetSpec().GetRoles(), is.GetSpec().GetRoles(), stringKey) {
 		l.add("the machines leave name %s", fullName(snapshot, state.NameOwner{Zone: snapshot.ZoneName(was), Name: role + dnszone.RoleSuffix}))
 	}
 }
 
-// zone lists the names that a zone loses, and who can newly copy it.
-func (l *listing) zone(snapshot, after *state.Snapshot, was, is *provisionrv1.Zone) {
+// addZoneChanges lists the names that a zone loses, and the secondary servers that are added or removed.
+func (l *lineList) addZoneChanges(snapshot, after *state.Snapshot, was, is *provisionrv1.Zone) {
 	name, before, now := is.GetMetadata().GetName(), was.GetSpec().GetTransfer(), is.GetSpec().GetTransfer()
-	for _, s := range missing(now.GetSecondaries(), before.GetSecondaries(), (*provisionrv1.Secondary).GetAddress) {
+	for _, s := range difference(now.GetSecondaries(), before.GetSecondaries(), (*provisionrv1.Secondary).GetAddress) {
 		l.add("secondary %s can copy the whole zone", s.GetAddress())
 	}
-	for _, s := range missing(before.GetSecondaries(), now.GetSecondaries(), (*provisionrv1.Secondary).GetAddress) {
+	for _, s := range difference(before.GetSecondaries(), now.GetSecondaries(), (*provisionrv1.Secondary).GetAddress) {
 		l.add("secondary %s gets no more updates", s.GetAddress())
 	}
 	if domain := was.GetSpec().GetDomain(); domain != is.GetSpec().GetDomain() {
@@ -155,13 +164,14 @@ func (l *listing) zone(snapshot, after *state.Snapshot, was, is *provisionrv1.Zo
 	}
 	for record := range snapshot.Records(name).Changed(after.Records(name)) {
 		if snapshot.Records(name).Has(record) {
-			l.name(snapshot, after, state.NameOwner{Zone: name, Name: record, Kind: state.OwnerZone, Owner: name})
+			l.addNameLoss(snapshot, after, state.NameOwner{Zone: name, Name: record, Kind: state.OwnerZone, Owner: name})
 		}
 	}
-	l.values(was, was.GetSpec().GetRecords(), is.GetSpec().GetRecords())
+	l.addRecordValueLosses(was, was.GetSpec().GetRecords(), is.GetSpec().GetRecords())
 }
 
-func (l *listing) name(snapshot, after *state.Snapshot, n state.NameOwner) {
+// addNameLoss adds a line if a DNS name is removed or gets another owner.
+func (l *lineList) addNameLoss(snapshot, after *state.Snapshot, n state.NameOwner) {
 	switch now := after.NameOwner(n.Zone, n.Name); {
 	case now == nil:
 		l.add("name %s is removed", fullName(snapshot, n))
@@ -174,8 +184,8 @@ func fullName(snapshot *state.Snapshot, n state.NameOwner) string {
 	return n.Name + "." + snapshot.Zone(n.Zone).GetSpec().GetDomain()
 }
 
-// values lists the kinds of values, such as addresses, of which a name that stays has none left.
-func (l *listing) values(zone *provisionrv1.Zone, was, is []*provisionrv1.StaticRecord) {
+// addRecordValueLosses lists the records that still exist but lose all their values of one type, such as all their addresses.
+func (l *lineList) addRecordValueLosses(zone *provisionrv1.Zone, was, is []*provisionrv1.StaticRecord) {
 	listed := byKey(is, (*provisionrv1.StaticRecord).GetName)
 	for _, r := range was {
 		now := listed[r.GetName()]
@@ -191,20 +201,20 @@ func (l *listing) values(zone *provisionrv1.Zone, was, is []*provisionrv1.Static
 	}
 }
 
-// routes lists the ranges that a VPN gains and loses.
-func (l *listing) routes(vpn string, was, is []string) {
-	for _, route := range missing(was, is, itself) {
+// addRouteChanges lists the ranges that a VPN gains and loses.
+func (l *lineList) addRouteChanges(vpn string, was, is []string) {
+	for _, route := range difference(was, is, stringKey) {
 		l.add("%s is no longer reachable through vpn %s", route, vpn)
 	}
-	for _, route := range missing(is, was, itself) {
+	for _, route := range difference(is, was, stringKey) {
 		l.add("%s becomes reachable through vpn %s", route, vpn)
 	}
 }
 
-// device lists who loses and who gains the access of a VPN peer. was is nil for a new peer.
-func (l *listing) device(name string, was, is *provisionrv1.VpnPeerSpec) {
+// addPeerChanges lists who loses and who gains the access of a VPN peer. was is nil for a new peer.
+func (l *lineList) addPeerChanges(name string, was, is *provisionrv1.VpnPeerSpec) {
 	if was.GetVpn() == is.GetVpn() && was.GetPublicKey() == is.GetPublicKey() {
-		l.routes(is.GetVpn(), was.GetRoutes(), is.GetRoutes())
+		l.addRouteChanges(is.GetVpn(), was.GetRoutes(), is.GetRoutes())
 		return
 	}
 	if was != nil {
@@ -213,8 +223,8 @@ func (l *listing) device(name string, was, is *provisionrv1.VpnPeerSpec) {
 	l.add("the device with this key gains access to vpn %s", is.GetVpn())
 }
 
-// user lists the access that an API user loses or gains. was is nil for a new user.
-func (l *listing) user(was, is *provisionrv1.User) {
+// addUserChanges lists the access that an API user loses or gains. was is nil for a new user.
+func (l *lineList) addUserChanges(was, is *provisionrv1.User) {
 	name, before, now := is.GetMetadata().GetName(), was.GetSpec(), is.GetSpec()
 	switch {
 	case now.GetDisabled() && was != nil && !before.GetDisabled():
@@ -225,12 +235,13 @@ func (l *listing) user(was, is *provisionrv1.User) {
 	case before.GetDisabled():
 		l.add("user %s is enabled again", name)
 	}
-	l.rights("loses", "can no longer", was, is)
-	l.rights("gains", "can now", is, was)
+	l.addPermissionDifference("loses", "can no longer", was, is)
+	l.addPermissionDifference("gains", "can now", is, was)
 }
 
-// rights lists those that one version of a user has and the other lacks.
-func (l *listing) rights(verb, can string, has, lacks *provisionrv1.User) {
+// addPermissionDifference lists the permissions that one version of a user has and the other lacks. verb and can give the wording, such as "gains" and
+// "can now".
+func (l *lineList) addPermissionDifference(verb, can string, has, lacks *provisionrv1.User) {
 	name := has.GetMetadata().GetName()
 	if role := has.GetSpec().GetRole(); role > lacks.GetSpec().GetRole() {
 		l.add("user %s %s the role %s", name, verb, state.RoleName(role))

@@ -14,10 +14,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// accounts lists the access that accounts on a pool's machines lose and gain.
-func (l *listing) accounts(was, is *provisionrv1.PoolSpec) {
+// addAccountChanges lists the accounts and groups that are deleted from a pool's machines, and the access that accounts lose or gain. Throughout
+// this file, was is the pool's old spec and is the new one.
+func (l *lineList) addAccountChanges(was, is *provisionrv1.PoolSpec) {
 	before, listed := byKey(was.GetUsers(), (*provisionrv1.UserAccount).GetName), byKey(is.GetUsers(), (*provisionrv1.UserAccount).GetName)
-	for _, u := range slices.Concat(was.GetUsers(), missing(is.GetUsers(), was.GetUsers(), (*provisionrv1.UserAccount).GetName)) {
+	for _, u := range slices.Concat(was.GetUsers(), difference(is.GetUsers(), was.GetUsers(), (*provisionrv1.UserAccount).GetName)) {
 		name := u.GetName()
 		switch old, now := before[name], listed[name]; {
 		case old.GetAbsent() && (now == nil || now.GetAbsent()):
@@ -26,10 +27,10 @@ func (l *listing) accounts(was, is *provisionrv1.PoolSpec) {
 		case now.GetAbsent():
 			l.add("account %s is deleted; its home directory is kept", name)
 		default:
-			l.account(old, now)
+			l.addAccountAccessChanges(old, now)
 		}
 	}
-	for _, g := range missing(was.GetGroups(), is.GetGroups(), (*provisionrv1.Group).GetName) {
+	for _, g := range difference(was.GetGroups(), is.GetGroups(), (*provisionrv1.Group).GetName) {
 		if !g.GetAbsent() {
 			l.add("group %s is deleted, unless an account still uses it", g.GetName())
 		}
@@ -39,16 +40,16 @@ func (l *listing) accounts(was, is *provisionrv1.PoolSpec) {
 	}
 }
 
-// account compares two versions of an account that stays. was is nil for a new one.
-func (l *listing) account(was, is *provisionrv1.UserAccount) {
+// addAccountAccessChanges lists the keys, privileges and groups that one account loses or gains. was is nil for a new account.
+func (l *lineList) addAccountAccessChanges(was, is *provisionrv1.UserAccount) {
 	name := is.GetName()
-	if keys := missing(was.GetSshKeys(), is.GetSshKeys(), itself); len(keys) > 0 {
+	if keys := difference(was.GetSshKeys(), is.GetSshKeys(), stringKey); len(keys) > 0 {
 		l.add("account %s loses %d of %d ssh keys", name, len(keys), len(was.GetSshKeys()))
 	}
 	if is.GetExclusiveKeys() && !was.GetExclusiveKeys() {
 		l.add("account %s loses the ssh keys that the manifest does not list", name)
 	}
-	if keys := missing(is.GetSshKeys(), was.GetSshKeys(), itself); len(keys) > 0 {
+	if keys := difference(is.GetSshKeys(), was.GetSshKeys(), stringKey); len(keys) > 0 {
 		l.add("account %s gains %s", name, text.Count(len(keys), "ssh key"))
 	}
 	switch {
@@ -57,13 +58,13 @@ func (l *listing) account(was, is *provisionrv1.UserAccount) {
 	case is.GetAdmin() && !was.GetAdmin():
 		l.add("account %s becomes an admin", name)
 	}
-	l.some("account "+name+" can no longer run as root:", missing(was.GetSudo(), is.GetSudo(), itself))
-	l.some("account "+name+" can now run as root:", missing(is.GetSudo(), was.GetSudo(), itself))
+	l.addIfAny("account "+name+" can no longer run as root:", difference(was.GetSudo(), is.GetSudo(), stringKey))
+	l.addIfAny("account "+name+" can now run as root:", difference(is.GetSudo(), was.GetSudo(), stringKey))
 	groups := func(u *provisionrv1.UserAccount) []string {
-		return missing(append([]string{u.GetGroup()}, u.GetGroups()...), []string{"", name}, itself)
+		return difference(append([]string{u.GetGroup()}, u.GetGroups()...), []string{"", name}, stringKey)
 	}
-	l.some("account "+name+" leaves groups:", missing(groups(was), groups(is), itself))
-	l.some("account "+name+" joins groups:", missing(groups(is), groups(was), itself))
+	l.addIfAny("account "+name+" leaves groups:", difference(groups(was), groups(is), stringKey))
+	l.addIfAny("account "+name+" joins groups:", difference(groups(is), groups(was), stringKey))
 	locked := func(u *provisionrv1.UserAccount) bool {
 		return slices.Contains([]string{"nologin", "false"}, path.Base(u.GetShell()))
 	}
@@ -75,14 +76,14 @@ func (l *listing) account(was, is *provisionrv1.UserAccount) {
 	}
 }
 
-// some adds a line that ends in a list, unless that is empty.
-func (l *listing) some(text string, items []string) {
+// addIfAny adds a line that consists of text and the comma-separated items. It adds nothing if there are no items.
+func (l *lineList) addIfAny(text string, items []string) {
 	if len(items) > 0 {
 		l.add("%s %s", text, strings.Join(items, ", "))
 	}
 }
 
-// newlyAbsent returns the keys of the items that is asks to remove, and was did not.
+// newlyAbsent returns the keys of the items that are marked absent in the new list but not in the old one.
 func newlyAbsent[T interface{ GetAbsent() bool }](was, is []T, key func(T) string) (keys []string) {
 	before := byKey(was, key)
 	for _, item := range is {
@@ -94,13 +95,13 @@ func newlyAbsent[T interface{ GetAbsent() bool }](was, is []T, key func(T) strin
 }
 
 var (
-	// sshAccess matches the keywords of sshd_config(5) that grant or refuse something, and accessFile the files that do.
+	// sshAccess matches the keywords of sshd_config(5) that control access. accessFile matches the paths of files that control access.
 	sshAccess  = regexp.MustCompile(`(?i)^(permit|allow|deny|authorized|trusted|gateway|listen|port$|force|chroot|disable)|authentication|forwarding`)
 	accessFile = regexp.MustCompile(`/authorized_keys2?$|^/etc/(sudoers|ssh/sshd_config|pam\.d/|passwd$|shadow$|group$)`)
 )
 
-// access lists the ways to a pool's machines that open or close, apart from accounts and firewall rules.
-func (l *listing) access(was, is *provisionrv1.PoolSpec) {
+// addRemoteAccessChanges lists the changes in how a pool's machines can be reached: through SSH, public addresses and VPNs.
+func (l *lineList) addRemoteAccessChanges(was, is *provisionrv1.PoolSpec) {
 	if before, now := firewall.SSHPort(was), firewall.SSHPort(is); before != now {
 		l.add("sshd moves from port %d to port %d; open sessions stay", before, now)
 	}
@@ -113,14 +114,14 @@ func (l *listing) access(was, is *provisionrv1.PoolSpec) {
 	case before && !now:
 		l.add("ssh accepts the cluster's certificates")
 	}
-	l.some("ssh settings return to their defaults:", removedKeys(was.GetSsh().GetSettings(), is.GetSsh().GetSettings()))
+	l.addIfAny("ssh settings return to their defaults:", removedKeys(was.GetSsh().GetSettings(), is.GetSsh().GetSettings()))
 	for _, key := range slices.Sorted(maps.Keys(is.GetSsh().GetSettings())) {
 		if value := is.GetSsh().GetSettings()[key]; value != was.GetSsh().GetSettings()[key] && sshAccess.MatchString(key) {
 			l.add("ssh changes who gets in, or what they may do: %s %s", key, value)
 		}
 	}
 
-	l.placements(was, is)
+	l.addPlacementChanges(was, is)
 
 	if left, joined := was.GetVpn().GetName(), is.GetVpn().GetName(); left != joined && left != "" {
 		l.add("the machines leave vpn %s and lose their addresses in it", left)
@@ -136,17 +137,18 @@ func (l *listing) access(was, is *provisionrv1.PoolSpec) {
 	}
 }
 
-// placements lists what a pool's machines gain at each of its providers. At a new one, that is compared with the first of the old.
-func (l *listing) placements(was, is *provisionrv1.PoolSpec) {
-	var gained listing
+// addPlacementChanges lists the public addresses, cloud permissions and firewall groups that a pool's machines gain at each of its providers. A
+// newly added provider is compared with the first provider of the old spec.
+func (l *lineList) addPlacementChanges(was, is *provisionrv1.PoolSpec) {
+	var gained lineList
 	for _, name := range spec.Providers(is) {
 		old := spec.Providers(was)[max(0, slices.Index(spec.Providers(was), name))]
-		gained.placement(spec.At(was, old).GetPlacement(), spec.At(is, name).GetPlacement())
+		gained.addPlacementGains(spec.At(was, old).GetPlacement(), spec.At(is, name).GetPlacement())
 	}
 	*l = append(*l, distinct(gained)...)
 }
 
-func (l *listing) placement(before, now *provisionrv1.Placement) {
+func (l *lineList) addPlacementGains(before, now *provisionrv1.Placement) {
 	public := func(p *provisionrv1.Placement) bool { return p.GetPublicAddress() || len(p.GetPublicAddresses()) > 0 }
 	if public(now) && !public(before) {
 		l.add("the machines get public addresses")
@@ -157,15 +159,15 @@ func (l *listing) placement(before, now *provisionrv1.Placement) {
 	if identity := now.GetIdentity(); identity != "" && identity != before.GetIdentity() {
 		l.add("the machines get the permissions of the cloud identity %s", identity)
 	}
-	l.some("the cloud also admits what these firewall groups do:", missing(now.GetFirewallGroups(), before.GetFirewallGroups(), itself))
+	l.addIfAny("the cloud also admits what these firewall groups do:", difference(now.GetFirewallGroups(), before.GetFirewallGroups(), stringKey))
 }
 
 func removedKeys(was, is map[string]string) []string {
-	return missing(slices.Sorted(maps.Keys(was)), slices.Collect(maps.Keys(is)), itself)
+	return difference(slices.Sorted(maps.Keys(was)), slices.Collect(maps.Keys(is)), stringKey)
 }
 
-// safeguards lists those that a pool gives up.
-func (l *listing) safeguards(was, is *provisionrv1.PoolSpec) {
+// addWeakenedSafeguards lists the safety settings that the new spec removes or weakens.
+func (l *lineList) addWeakenedSafeguards(was, is *provisionrv1.PoolSpec) {
 	if was.GetSafety().GetProtect() && !is.GetSafety().GetProtect() {
 		l.add("safety.protect is lifted: the pool can be shrunk, and it, its machines and its kept disks can be deleted")
 	}
@@ -195,11 +197,11 @@ func (l *listing) safeguards(was, is *provisionrv1.PoolSpec) {
 	}
 }
 
-// software lists the services, files and packages that machines lose.
-func (l *listing) software(was, is *provisionrv1.PoolSpec) {
+// addSoftwareLosses lists the services, files and packages that machines lose.
+func (l *lineList) addSoftwareLosses(was, is *provisionrv1.PoolSpec) {
 	services := byKey(was.GetServices(), (*provisionrv1.Service).GetName)
 	stopped := func(s *provisionrv1.Service) bool { return s.GetState() == "stopped" || s.GetMasked() }
-	for _, s := range missing(was.GetServices(), is.GetServices(), (*provisionrv1.Service).GetName) {
+	for _, s := range difference(was.GetServices(), is.GetServices(), (*provisionrv1.Service).GetName) {
 		switch {
 		case s.Content != nil:
 			l.add("service %s is stopped and its unit deleted", s.GetName())
@@ -222,23 +224,23 @@ func (l *listing) software(was, is *provisionrv1.PoolSpec) {
 			l.add("service %s starts empty if %s has no data", s.GetName(), s.GetInitialize().GetCreates())
 		}
 	}
-	l.files(was.GetFiles(), is.GetFiles())
+	l.addFileLosses(was.GetFiles(), is.GetFiles())
 	for _, name := range newlyAbsent(was.GetPackages(), is.GetPackages(), (*provisionrv1.Package).GetName) {
 		l.add("package %s is removed", name)
 	}
 }
 
-// kernel lists the modules and parameters that the machines' kernel loses.
-func (l *listing) kernel(was, is *provisionrv1.PoolSpec) {
+// addKernelLosses lists the modules and parameters that the machines' kernel loses.
+func (l *lineList) addKernelLosses(was, is *provisionrv1.PoolSpec) {
 	for _, name := range newlyAbsent(was.GetModules(), is.GetModules(), (*provisionrv1.KernelModule).GetName) {
 		l.add("module %s is unloaded", name)
 	}
-	for _, m := range missing(was.GetModules(), is.GetModules(), (*provisionrv1.KernelModule).GetName) {
+	for _, m := range difference(was.GetModules(), is.GetModules(), (*provisionrv1.KernelModule).GetName) {
 		if m.GetAbsent() {
 			l.add("module %s can be loaded again", m.GetName())
 		} else {
 			l.add("module %s is no longer loaded at boot", m.GetName())
 		}
 	}
-	l.some("kernel parameters return to their original values:", removedKeys(was.GetSysctl(), is.GetSysctl()))
+	l.addIfAny("kernel parameters return to their original values:", removedKeys(was.GetSysctl(), is.GetSysctl()))
 }

@@ -20,17 +20,17 @@ const maxMissing = 100
 // maxHolds limits the holds that a plan names.
 const maxHolds = 10
 
-// outcome is what a request makes of a slot, and was is what would become of it without the request.
+// outcome describes what happens to one slot if the request is applied: whether its machine is replaced, and what becomes of its disks.
 type outcome struct {
 	replace.Decision
-	was     replace.Decision
-	slot    string
-	machine *provisionrv1.Machine
-	stays   bool
+	baseline replace.Decision // the decision without the request, for comparison
+	slot     string
+	machine  *provisionrv1.Machine // the slot's current machine, or nil
+	stays    bool                  // the slot is part of the pool at its new size
 }
 
-// outcomes decides on each slot that a pool has, would have, or has left kept disks of, by number. It leaves out those that are
-// [Plan.untouched].
+// outcomes returns an outcome for each slot that a pool has, will have, or still has kept disks for, in order of slot number. It skips
+// the slots in [Plan.unaffectedSlots].
 func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 	name := pool.GetMetadata().GetName()
 	numbers := slices.AppendSeq(r.Before.NumbersWithDisks(name), state.FinalNumbers(pool))
@@ -38,30 +38,34 @@ func (r *Plan) outcomes(pool *provisionrv1.Pool) (all []outcome) {
 		numbers = append(numbers, slot.GetIndex())
 	}
 	slices.Sort(numbers)
-	untouched := r.untouched(pool)
+	untouched := r.unaffectedSlots(pool)
 	for _, n := range slices.Compact(numbers) {
 		if untouched[n] {
 			continue
 		}
 		o := outcome{slot: state.SlotNamed(name, n), stays: state.Stays(pool, n)}
 		o.machine = r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
-		if leaving(o.machine) {
-			o.machine = r.After.Machine(o.machine.GetMetadata().GetName()) // The request may call its deletion off.
+		if isBeingRemoved(o.machine) {
+			o.machine = r.After.Machine(o.machine.GetMetadata().GetName()) // The request may cancel its deletion.
 		}
 		o.Decision = replace.Decide(r.After, replace.Slot{Pool: pool, Index: n, Old: o.machine})
-		o.was = replace.Decide(r.Before, replace.Slot{Pool: r.Before.Pool(name), Index: n, Old: o.machine})
+		o.baseline = replace.Decide(r.Before, replace.Slot{Pool: r.Before.Pool(name), Index: n, Old: o.machine})
 		all = append(all, o)
 	}
 	return all
 }
 
-// untouched returns the numbers of the slots of which a plan has nothing to say, because the request only resizes a proven pool, and
-// they stay with a ready machine and without kept disks.
-func (r *Plan) untouched(pool *provisionrv1.Pool) map[uint32]bool {
+// unaffectedSlots returns the set of slot numbers that a plan can skip. It is empty unless the request only resizes a pool whose current
+// revision is proven. A slot is then skipped if it remains in the pool, has exactly one machine, which is ready, and has no kept disks.
+func (r *Plan) unaffectedSlots(pool *provisionrv1.Pool) map[uint32]bool {
 	name := pool.GetMetadata().GetName()
-	was := r.Before.CurrentRevision(r.Before.Pool(name))
-	onlyResizes := r.Refused == nil && was.GetProven() && state.OnlyResized(r.Before.Pool(name), pool) && !reconfigured(r.Before, r.After, name)
-	if !onlyResizes || len(r.Objects) > 1 || r.automaticUndo(pool) != nil || len(state.KeptDisks(pool.GetSpec().GetHardware())) > 0 {
+	revision := r.Before.CurrentRevision(r.Before.Pool(name))
+	if r.Refused != nil || !revision.GetProven() || len(r.Objects) > 1 {
+		return nil
+	}
+	onlyResizes := state.OnlyResized(r.Before.Pool(name), pool) && !reconfigured(r.Before, r.After, name)
+	hasKeptDisks := len(state.KeptDisks(pool.GetSpec().GetHardware())) > 0
+	if !onlyResizes || hasKeptDisks || r.automaticUndo(pool) != nil {
 		return nil
 	}
 	numbers := make(map[uint32]bool, pool.GetSpec().GetSize())
@@ -71,9 +75,10 @@ func (r *Plan) untouched(pool *provisionrv1.Pool) map[uint32]bool {
 			continue
 		}
 		_, hasAnother := numbers[n]
-		proven := status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetProvenGeneration() == was.GetGeneration()
-		dismissed := status.GetReplace() != "" || m.GetMetadata().GetDeleted() != nil
-		numbers[n] = proven && !dismissed && !hasAnother && state.Stays(pool, n) && state.DisksOf(m) == nil
+		proven := status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetProvenGeneration() == revision.GetGeneration()
+		removalRequested := status.GetReplace() != "" || m.GetMetadata().GetDeleted() != nil
+		stable := proven && !removalRequested && !hasAnother
+		numbers[n] = stable && state.Stays(pool, n) && state.DisksOf(m) == nil
 	}
 	for _, n := range r.Before.NumbersWithDisks(name) {
 		delete(numbers, n)
@@ -85,37 +90,39 @@ func decide(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine)
 	return replace.Decide(s, replace.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m})
 }
 
-// describeInterim says what comes of a machine that a slot gets before the change reaches it.
-func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, said *bySlots, c *provisionrv1.Change) {
+// describeInterim reports the losses of an interim machine: a machine that slot n may get from an older generation, before the rollout
+// of this change reaches the slot. The change may then replace that machine too.
+func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slotMessages, c *provisionrv1.Change) {
 	o := outcome{slot: state.SlotNamed(c.Name, n), machine: replace.Interim(r.After, pool, n), stays: true}
 	if o.machine == nil {
 		return
 	}
-	say := said.of(o.slot)
+	say := messages.forSlot(o.slot)
 	holder := r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
 	if holder != nil && state.SkipsCopy(pool) && !state.SkipsCopy(r.Before.Pool(c.Name)) {
-		// That policy holds at once, and so for the move that brings this machine.
+		// rollout.moveData: drain takes effect immediately, so it also applies to the move that creates the interim machine.
 		is, was := replace.Of(r.After, holder, time.Time{}), replace.Of(r.Before, holder, time.Time{})
-		r.describeDisks(pool, outcome{Decision: is, was: was, slot: o.slot, machine: holder, stays: true}, say, c)
+		r.describeDisks(pool, outcome{Decision: is, baseline: was, slot: o.slot, machine: holder, stays: true}, say, c)
 	}
-	o.Decision, o.was = decide(r.After, pool, o.machine), replace.Of(r.After, o.machine, time.Time{})
+	o.Decision, o.baseline = decide(r.After, pool, o.machine), replace.Of(r.After, o.machine, time.Time{})
 	if o.Differs != "" {
 		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced because %s, and %s",
 			o.Differs, o.Lost())
-		r.consent(loss.Replace, o)
+		r.permitLoss(loss.Replace, o)
 	}
 	for _, d := range o.With(replace.Copied) {
 		if data := replace.Data(r.After, o.slot); data == nil || data.GetReleased() {
 			say(&c.Losses, "if the move reaches SLOTS before it has ever been ready, the next machine starts without the data on kept %s", d)
-			r.lose(DiskLeftBehind, c.Name, fmt.Sprint(o.slot, d))
+			r.recordLoss(DiskLeftBehind, c.Name, fmt.Sprint(o.slot, d))
 		}
 	}
 	r.describeDisks(pool, o, say, c)
 }
 
-// describeSetBack names the further losses of a slot that needs a new machine during the rollout. For example, db-1 has moved west and
-// db-2 has not, when a second change is applied. If db-1 then dies, its next machine belongs in the east at first, and moves again.
-func (r *Plan) describeSetBack(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
+// describeRepairDuringRollout reports the additional losses if a slot needs a new machine during the rollout. That machine is built from the last
+// generation that was fully rolled out. For example, db-1 has moved from east to west and db-2 has not, when a second change is
+// applied. If db-1 then dies, its next machine belongs in the east at first, and has to move again.
+func (r *Plan) describeRepairDuringRollout(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
 	if o.machine == nil && r.Before.DiskHome(o.slot) == nil {
 		return
 	}
@@ -123,10 +130,10 @@ func (r *Plan) describeSetBack(pool *provisionrv1.Pool, o outcome, say sayer, c 
 	if next.machine == nil {
 		return
 	}
-	next.Decision, next.was = decide(r.After, pool, next.machine), replace.Of(r.After, next.machine, time.Time{})
-	if why := cmp.Or(next.Differs, next.was.Differs); why != "" && o.Differs == "" {
+	next.Decision, next.baseline = decide(r.After, pool, next.machine), replace.Of(r.After, next.machine, time.Time{})
+	if why := cmp.Or(next.Differs, next.baseline.Differs); why != "" && o.Differs == "" {
 		say(&c.Warnings, "if SLOTS needs a new machine before the rollout ends, that one may be replaced again because %s, and %s", why, next.Lost())
-		r.consent(loss.Replace, o)
+		r.permitLoss(loss.Replace, o)
 	}
 	leavesDisk := func(o outcome) bool { return o.Differs != "" && o.Block == nil && len(o.With(replace.LeftBehind)) > 0 }
 	if leavesDisk(next) && !leavesDisk(o) {
@@ -134,7 +141,8 @@ func (r *Plan) describeSetBack(pool *provisionrv1.Pool, o outcome, say sayer, c 
 	}
 }
 
-// Machines returns an empty plan for each machine that a pool has or would have, by index. One that cannot be asked has an error.
+// Machines returns an empty MachinePlan for each machine that a pool has or would have, in order of index. If a machine cannot preview
+// the change, its Error field says why.
 func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.MachinePlan {
 	name := pool.GetMetadata().GetName()
 	var out []*provisionrv1.MachinePlan
@@ -146,7 +154,7 @@ func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.Ma
 		}
 		have[m.GetSpec().GetIndex()] = true
 		switch why := decide(after, pool, m).Differs; {
-		case leaving(m):
+		case isBeingRemoved(m):
 			p.Error = "it is being deleted"
 		case !state.Stays(pool, m.GetSpec().GetIndex()) || pool.GetMetadata().GetDeleted() != nil:
 			p.Error = "it would be deleted"
@@ -154,7 +162,7 @@ func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.Ma
 			p.Error = "it would be replaced: " + why
 		case !state.Living(m):
 			p.Error = "it has not been launched yet"
-		case tooOld(m, level):
+		case agentBelowLevel(m, level):
 			p.Error = agentTooOld + ": run `" + feature.UpgradeCommand(name) + "`"
 		}
 		out = append(out, p)

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Request is all that a plan depends on.
+// Request contains all the inputs of a plan.
 type Request struct {
 	// Exactly one of Apply, Scale and Delete is set.
 	Apply  []*provisionrv1.Object
@@ -20,7 +20,7 @@ type Request struct {
 	// Undo and Origins, if set, are recorded with Apply.
 	Undo    *provisionrv1.Undo
 	Origins map[string]*provisionrv1.Origin
-	// PackageLocks gives pools in Apply that have packageLock: auto another lock. It holds IDs by pool name.
+	// PackageLocks maps pool names to the IDs of new package locks. It applies to the pools in Apply that have packageLock: auto.
 	PackageLocks map[string]string
 
 	Before *state.Snapshot
@@ -28,50 +28,54 @@ type Request struct {
 	NewID  func() string
 	// Sees reports whether the caller may know of a pool.
 	Sees func(pool string) bool
-	// Future returns what the state machine makes of Before with a command, or its refusal.
+	// Future runs a command on a copy of Before. It returns the resulting state, or the state machine's error.
 	Future func(*raftlogv1.Command) (*state.Snapshot, error)
-	// Ask adds what only providers know to the changes, and returns their objection. If it is nil, nobody is asked.
+	// Ask checks the plan with the providers and adds their findings to its changes. It returns an error if a provider rejects the
+	// plan. If Ask is nil, providers are not contacted.
 	Ask func(context.Context, *Plan) error
-	// KeptDisks is required for the deletion of a disk. Without it, other plans go by the recorded sizes of disks.
+	// KeptDisks is required to plan the deletion of a disk. If it is nil, other plans use the disk sizes recorded in the state.
 	KeptDisks DiskLister
 }
 
 // DiskLister returns the kept disks that a provider lists.
 type DiskLister func(provider string) ([]*provisionrv1.KeptDisk, error)
 
-// Plan is a request with its command and effects.
+// Plan is the preview of a request: the Raft command that would carry it out, and the effects of that command.
 type Plan struct {
 	Request
 	Command *raftlogv1.Command
-	// After is the state with the command, or Before if that is refused.
+	// After is the state after the command, or Before if the state machine refuses the command.
 	After *state.Snapshot
-	// Objects are those that are applied or scaled, as completed from the state. Changes has one entry for each, or for the deletion.
+	// Objects are the applied or scaled objects, completed from the state. Changes has one entry for each object, or one for the
+	// deletion.
 	Objects []*provisionrv1.Object
 	Changes []*provisionrv1.Change
-	// Losses are those that do not follow from the changed fields alone. Changes has all losses, in words.
+	// Losses are the destructive or exposing effects that cannot be inferred from the changed fields alone. They are part of the plan's
+	// fingerprint. Changes describes all losses as text.
 	Losses []Loss
-	// Refused is the state machine's refusal. Rejected is that of a provider, or for want of a route, which Changes also tells.
+	// Refused is the state machine's error, if any. Rejected is set if a provider objects or a network route is missing; Changes
+	// reports that problem too.
 	Refused, Rejected error
 	// CannotBake says, by pool and then by provider, why the provider would refuse to bake the pool's image.
 	CannotBake map[string]map[string]string
 
-	// reported are the losses that providers told of.
-	reported []string
-	// wiped holds, by pool, the slots whose machines are deleted with their data.
-	wiped map[string][]string
+	// providerLosses lists the losses that providers reported.
+	providerLosses []string
+	// wipedSlots holds, by pool, the slots whose machines are deleted with their data.
+	wipedSlots map[string][]string
 }
 
 // Make plans a request. It fails if the request is invalid or ctx ends.
 func Make(ctx context.Context, request Request) (*Plan, error) {
-	r := &Plan{Request: request, wiped: map[string][]string{}}
+	r := &Plan{Request: request, wipedSlots: map[string][]string{}}
 	var err error
 	switch {
 	case r.Delete != nil:
-		err = r.delete(ctx)
+		err = r.planDelete(ctx)
 	case r.Scale != nil:
-		err = r.scale(ctx)
+		err = r.planScale(ctx)
 	default:
-		err = r.apply(ctx)
+		err = r.planApply(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -80,46 +84,48 @@ func Make(ctx context.Context, request Request) (*Plan, error) {
 		r.describeBackups(c)
 		r.describeInterruptions(c)
 	}
-	if onlySwitchProtection(r.Before, r.Apply) {
+	if onlyTogglesProtection(r.Before, r.Apply) {
 		r.Command.Consents = nil // `provisionr protect` shows no plan, so it approves nothing new.
 	} else if r.Refused == nil && r.Ask != nil {
-		r.ask(ctx)
+		r.checkProvidersAndRoutes(ctx)
 	}
 	return r, nil
 }
 
-func (r *Plan) apply(ctx context.Context) (err error) {
+func (r *Plan) planApply(ctx context.Context) (err error) {
 	if r.Objects, err = admit(ctx, r.Before, r.Apply); err != nil {
 		return err
 	}
-	r.foresee(r.applyCommand(r.Apply))
-	return r.applying(ctx)
+	r.simulate(r.applyCommand(r.Apply))
+	return r.describeObjects(ctx)
 }
 
-func (r *Plan) scale(ctx context.Context) error {
-	r.foresee(&raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: r.Scale}})
+func (r *Plan) planScale(ctx context.Context) error {
+	r.simulate(&raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: r.Scale}})
 	if r.Refused != nil {
 		return nil
 	}
 	r.Objects = []*provisionrv1.Object{r.After.Object("Pool", r.Scale.GetName())}
-	return r.applying(ctx)
+	return r.describeObjects(ctx)
 }
 
-func (r *Plan) foresee(cmd *raftlogv1.Command) {
+// simulate runs cmd on a copy of the state, and sets Command, After and Refused.
+func (r *Plan) simulate(cmd *raftlogv1.Command) {
 	r.Command = cmd
 	if r.After, r.Refused = r.Future(cmd); r.Refused != nil {
 		r.After = r.Before
 	}
 }
 
-func (r *Plan) ask(ctx context.Context) {
-	known := make([]int, len(r.Changes))
+// checkProvidersAndRoutes checks the plan with the providers, records the losses that they add, and checks the routes between networks. It sets Rejected.
+func (r *Plan) checkProvidersAndRoutes(ctx context.Context) {
+	lossesBefore := make([]int, len(r.Changes))
 	for i, c := range r.Changes {
-		known[i] = len(c.Losses)
+		lossesBefore[i] = len(c.Losses)
 	}
 	r.Rejected = r.Ask(ctx, r)
 	for i, c := range r.Changes {
-		r.reported = append(r.reported, c.Losses[known[i]:]...)
+		r.providerLosses = append(r.providerLosses, c.Losses[lossesBefore[i]:]...)
 	}
 	if r.Delete == nil {
 		r.Rejected = cmp.Or(r.Rejected, r.describeRoutes(r.Changes))

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// The estimate of a copy's last pass assumes these figures. The speed is that of a basic cloud disk.
+// A move copies a machine's data while its services run, then stops them and copies the remaining changes in a last pass. The estimated
+// duration of that pass is based on these figures. The speed is that of a basic cloud disk.
 const (
 	assumedMiBPerSecond   = 125
 	assumedFilesPerSecond = 5000
@@ -21,35 +22,36 @@ const (
 	levelVerifiesLive = 8
 )
 
-// estimateLastPass returns the seconds that the last pass over some file systems takes under the assumptions, and if every file has
-// changed. ok is false unless the machine has reported how full all of them are.
+// estimateLastPass estimates the duration, in seconds, of the last pass over the file systems mounted at paths. likely assumes that
+// assumedChangedPercent of the data has changed, and longest that all of it has. ok is false unless the machine has reported the usage
+// of every file system.
 func estimateLastPass(status *provisionrv1.MachineStatus, paths []string) (likely, longest float64, ok bool) {
-	var read, list float64
+	var readSeconds, listSeconds float64
 	disks := status.GetFacts().GetFilesystems()
 	for _, path := range paths {
 		i := slices.IndexFunc(disks, func(d *provisionrv1.DiskUsage) bool { return d.GetPath() == path })
 		if i < 0 {
 			return 0, 0, false
 		}
-		read += max(0, float64(disks[i].GetSizeBytes())-float64(disks[i].GetAvailableBytes())) / (assumedMiBPerSecond << 20)
-		list += max(0, float64(disks[i].GetInodes())-float64(disks[i].GetAvailableInodes())) / assumedFilesPerSecond
+		readSeconds += max(0, float64(disks[i].GetSizeBytes())-float64(disks[i].GetAvailableBytes())) / (assumedMiBPerSecond << 20)
+		listSeconds += max(0, float64(disks[i].GetInodes())-float64(disks[i].GetAvailableInodes())) / assumedFilesPerSecond
 	}
-	likely = list + readsOfChangedFile*read*assumedChangedPercent/100
+	likely = listSeconds + readsOfChangedFile*readSeconds*assumedChangedPercent/100
 	if status.GetAgent().GetLevel() < levelVerifiesLive {
-		likely += read
+		likely += readSeconds
 	}
-	return likely, list + readsOfChangedFile*read, len(paths) > 0
+	return likely, listSeconds + readsOfChangedFile*readSeconds, len(paths) > 0
 }
 
-// describeStop estimates how long the copy of a slot's data stops its services, and warns if rollout.deadline does not allow for that.
-func (o outcome) describeStop(pool *provisionrv1.Pool, say sayer, c *provisionrv1.Change) {
+// describeDowntime estimates how long the copy of a slot's data stops its services, and warns if rollout.deadline does not allow for that.
+func (o outcome) describeDowntime(pool *provisionrv1.Pool, say slotReporter, c *provisionrv1.Change) {
 	status := o.machine.GetStatus()
 	likely, longest, ok := estimateLastPass(status, o.CopiedPaths())
 	if !ok {
 		return
 	}
 	say(&c.Moves, "the services of SLOTS stop for their restart plus about %s if changed files hold %d%% of the data, or %s if all files change",
-		roundedUp(likely), assumedChangedPercent, roundedUp(longest))
+		formatRoundedUp(likely), assumedChangedPercent, formatRoundedUp(longest))
 	say(&c.Moves, "the estimate assumes %d MiB and %d files a second; files with hard links, writable mappings or O_DIRECT count as changed",
 		assumedMiBPerSecond, assumedFilesPerSecond)
 	if status.GetAgent().GetLevel() < levelVerifiesLive {
@@ -65,8 +67,9 @@ func (o outcome) describeStop(pool *provisionrv1.Pool, say sayer, c *provisionrv
 	}
 }
 
-// roundedUp is coarse, so that machines with similar amounts of data share a sentence.
-func roundedUp(seconds float64) string {
+// formatRoundedUp formats a duration, rounded up to 5 seconds or, above 90 seconds, to whole minutes. The rounding is coarse so that machines
+// with similar amounts of data share one message.
+func formatRoundedUp(seconds float64) string {
 	if seconds > 90 {
 		return text.Count(int(math.Ceil(seconds/60)), "minute")
 	}

@@ -8,10 +8,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-func TestEstimatesTheStopOfAMove(t *testing.T) {
+// The plan estimates how long services are down while a machine's data is moved, and warns if rollout.deadline is too short for that.
+func TestMoveDowntimeEstimate(t *testing.T) {
 	for name, tc := range map[string]struct {
 		gib, files    uint64
-		level         uint32
+		agentLevel    uint32
 		want, warning string
 	}{
 		"little data":    {10, 100, 8, "about 5 seconds if changed files hold 1% of the data, or 5 minutes if", ""},
@@ -21,20 +22,20 @@ func TestEstimatesTheStopOfAMove(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := outcome{machine: &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{
-				Agent: &provisionrv1.AgentStatus{Level: tc.level},
+				Agent: &provisionrv1.AgentStatus{Level: tc.agentLevel},
 				Facts: &provisionrv1.Facts{Filesystems: []*provisionrv1.DiskUsage{
 					{Path: "/", SizeBytes: 1 << 40},
 					{Path: "/data", SizeBytes: (tc.gib + 50) << 30, AvailableBytes: 50 << 30, Inodes: tc.files},
 				}},
 			}}}
 			o.Disks = []replace.Disk{{Number: 1, Path: "/data", Fate: replace.Copied}}
-			c, said := &provisionrv1.Change{}, bySlots{slots: map[sentence][]string{}}
-			o.describeStop(nil, said.of("db-1"), c)
-			said.write()
+			c, messages := &provisionrv1.Change{}, slotMessages{slots: map[sentence][]string{}}
+			o.describeDowntime(nil, messages.forSlot("db-1"), c)
+			messages.flush()
 			if got := strings.Join(c.Moves, "\n"); !strings.Contains(got, tc.want) {
 				t.Errorf("the plan says %q, want %q", got, tc.want)
 			}
-			if got := strings.Join(c.Warnings, "\n"); !strings.Contains(got, tc.warning) || tc.warning == "" && got != "" {
+			if got := strings.Join(c.Warnings, "\n"); !strings.Contains(got, tc.warning) || (tc.warning == "" && got != "") {
 				t.Errorf("the plan warns %q, want %q", got, tc.warning)
 			}
 		})

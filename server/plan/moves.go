@@ -15,49 +15,52 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// disksRemain is said of the kept disks that no machine uses after a move or a deletion.
+// disksRemain is the message about kept disks that are unused after a move or a deletion. SLOTS is a placeholder for the slots' names.
 const disksRemain = "the old kept disks of SLOTS stay at %s, with their data, until you delete them; `provisionr get disks` lists them"
 
-// describeMove says what becomes of a machine that a pool's new spec takes to another provider or network.
-func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
-	made, why := o.machine.GetSpec(), ""
+// describeMove describes the move of a slot to another provider or network: its destination, the order of the steps, the data that is
+// copied, the downtime, and the addresses that are lost.
+func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
+	oldSpec, caveat := o.machine.GetSpec(), ""
 	from, to := state.PlaceOf(o.machine), state.Place{Provider: o.To.GetProvider(), Network: o.To.GetNetwork()}
-	underWay := cmp.Or(r.After.Machine(r.After.Slot(o.slot).GetHeir()), replace.Interim(r.After, pool, made.GetIndex()))
-	switch first := underWay.GetSpec().GetProvider(); {
-	case state.FallsBack(pool) && state.Names(pool, first) && first != to.Provider:
-		why = ", or to " + first + " if the move that is under way gets there first"
+	// An earlier change may already be moving the slot.
+	pendingReplacement := cmp.Or(r.After.Machine(r.After.Slot(o.slot).GetHeir()), replace.Interim(r.After, pool, oldSpec.GetIndex()))
+	switch pendingProvider := pendingReplacement.GetSpec().GetProvider(); {
+	case state.FallsBack(pool) && state.Names(pool, pendingProvider) && pendingProvider != to.Provider:
+		caveat = ", or to " + pendingProvider + " if the move that is under way gets there first"
 	case from.Provider == to.Provider:
-		if anew := state.ProviderFor(pool, made.GetIndex()); anew != to.Provider && len(o.With(replace.Reattached)) == 0 {
-			why = ", or to " + anew + " if the machine dies first"
+		if repairProvider := state.ProviderFor(pool, oldSpec.GetIndex()); repairProvider != to.Provider && len(o.With(replace.Reattached)) == 0 {
+			caveat = ", or to " + repairProvider + " if the machine dies first"
 		}
 	case state.Names(pool, from.Provider):
-		why = ", because machines are spread evenly; with providerPolicy: fallback they would stay"
+		caveat = ", because machines are spread evenly; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
-		why = ", or to the next provider that has capacity"
+		caveat = ", or to the next provider that has capacity"
 	}
-	say(&c.Moves, "SLOTS will move from %s to %s%s", from, to, why)
-	say(&c.Moves, "the machines keep their names, get new addresses, and %s", orderOf(pool))
-	o.describeTurn(pool, say, c)
+	say(&c.Moves, "SLOTS will move from %s to %s%s", from, to, caveat)
+	say(&c.Moves, "the machines keep their names, get new addresses, and %s", formatMoveOrder(pool))
+	o.describeReplacementOrder(pool, say, c)
 	o.describeData(say, c)
-	o.describeStop(pool, say, c)
-	switch reserved := state.PublicAddress(made.GetPlacement(), made.GetIndex()); {
-	case reserved == "" && made.GetPlacement().GetPublicAddress():
+	o.describeDowntime(pool, say, c)
+	switch reserved := state.PublicAddress(oldSpec.GetPlacement(), oldSpec.GetIndex()); {
+	case reserved == "" && oldSpec.GetPlacement().GetPublicAddress():
 		say(&c.Losses, "the public addresses of SLOTS are released at %s", from.Provider)
-	case reserved != "" && reserved != state.PublicAddress(o.To.GetPlacement(), made.GetIndex()):
+	case reserved != "" && reserved != state.PublicAddress(o.To.GetPlacement(), oldSpec.GetIndex()):
 		say(&c.Losses, "SLOTS loses the public address %s, which stays reserved at %s", reserved, from.Provider)
 	}
 	if !state.Names(pool, from.Provider) && spec.Cloud(r.After.Provider(from.Provider)) {
-		say(&c.Moves, "%s", detail(c, "the pool's firewall group at "+from.Provider+", if it has one, is deleted with its last machine there"))
+		say(&c.Moves, "%s", markAsDetail(c, "the pool's firewall group at "+from.Provider+", if it has one, is deleted with its last machine there"))
 	}
 }
 
-// orderOf says in which order a pool's slots get a change.
-func orderOf(pool *provisionrv1.Pool) string {
+// formatMoveOrder returns a phrase that describes the order in which a pool's slots move.
+func formatMoveOrder(pool *provisionrv1.Pool) string {
 	policy, order := pool.GetSpec().GetRollout(), "move in the order of their numbers"
 	if len(policy.GetLast()) > 0 {
 		order += ", but those that rollout.last picks go last"
 	}
-	if waves := waveplan.Count(policy.GetWaves(), int(pool.GetSpec().GetSize())); waves > 1 && state.Wanted(pool, nil) != pool.GetMetadata().GetGeneration() {
+	waves := waveplan.Count(policy.GetWaves(), int(pool.GetSpec().GetSize()))
+	if waves > 1 && state.Wanted(pool, nil) != pool.GetMetadata().GetGeneration() {
 		order += fmt.Sprintf(", in %d waves", waves)
 		if policy.GetPause() {
 			order += ", with a pause after the first"
@@ -66,8 +69,8 @@ func orderOf(pool *provisionrv1.Pool) string {
 	return order
 }
 
-// describeTurn says whether the new machine comes before the old one goes.
-func (o outcome) describeTurn(pool *provisionrv1.Pool, say sayer, c *provisionrv1.Change) {
+// describeReplacementOrder says whether the new machine is launched before or after the old one is deleted.
+func (o outcome) describeReplacementOrder(pool *provisionrv1.Pool, say slotReporter, c *provisionrv1.Change) {
 	const deletes = "each machine is deleted before its replacement starts, %d at a time, because %s"
 	switch atOnce := max(1, state.MaxUnavailable(pool)); {
 	case o.Order != replace.DeleteFirst:
@@ -80,12 +83,12 @@ func (o outcome) describeTurn(pool *provisionrv1.Pool, say sayer, c *provisionrv
 		say(&c.Moves, deletes, atOnce, "safety.maxSurge is 0")
 	}
 	if o.Order == replace.StopThenRename {
-		say(&c.Moves, "%s", detail(c, "services stop on the old machine before they start on the new one"))
+		say(&c.Moves, "%s", markAsDetail(c, "services stop on the old machine before they start on the new one"))
 	}
 }
 
 // describeData says which data moves with a slot.
-func (o outcome) describeData(say sayer, c *provisionrv1.Change) {
+func (o outcome) describeData(say slotReporter, c *provisionrv1.Change) {
 	if len(o.With(replace.Reattached)) > 0 {
 		say(&c.Moves, "the kept disks are attached to the replacements")
 	}
@@ -123,10 +126,10 @@ func describeProviders(future *state.Snapshot, pool *provisionrv1.Pool, c *provi
 		}
 		c.Outlook = append(c.Outlook, "machines are spread over the providers: "+strings.Join(shares, ", "))
 	default:
-		var turns []string
+		var assignments []string
 		for i, provider := range all {
-			turns = append(turns, fmt.Sprintf("%s-%d at %s", c.Name, i+1, provider))
+			assignments = append(assignments, fmt.Sprintf("%s-%d at %s", c.Name, i+1, provider))
 		}
-		c.Outlook = append(c.Outlook, "machines are spread by number: "+strings.Join(turns, ", ")+", and so on")
+		c.Outlook = append(c.Outlook, "machines are spread by number: "+strings.Join(assignments, ", ")+", and so on")
 	}
 }

@@ -18,49 +18,50 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// neighbours finds what the changes of one request do through other objects: to the pools that refer to a changed pool, live in a
-// changed network or share a VPN. Firewalls are here too, because their rules name such objects.
-type neighbours struct {
+// indirectEffects finds the indirect effects of a request: the effects on pools that refer to a changed pool, are in a changed network, or
+// share a VPN with a changed object. It also compares firewalls, because their rules refer to such objects.
+type indirectEffects struct {
 	before, after *state.Snapshot
-	// sees reports whether the caller may know of a pool, and gone whether the caller has hung up.
-	sees func(pool string) bool
-	gone func() bool
-	lose func(kind LossKind, pool, subject string)
-	// uses returns the references of all pools by what they refer to.
-	uses func() map[firewall.Source][]use
-	// compared are the pools whose firewall an earlier change has covered. originsTold is the same for the cluster's zones.
-	compared    map[string]bool
-	originsTold bool
+	// canSee reports whether the caller may see a pool, and cancelled whether the request's context is done.
+	canSee     func(pool string) bool
+	cancelled  func() bool
+	recordLoss func(kind LossKind, pool, subject string)
+	// references returns the references of all pools, indexed by the pool or role that they refer to.
+	references func() map[firewall.Source][]reference
+	// These prevent duplicate lines. They record which pools' firewalls an earlier change of the request has described, and whether one
+	// has described the cluster's list of DNS zones.
+	firewallDescribed map[string]bool
+	originsDescribed  bool
 }
 
-// use is a part of a pool that depends on the machines of a pool or role.
-type use struct {
+// reference is a part of a pool, such as a template or a firewall rule, that depends on the machines of a pool or role.
+type reference struct {
 	pool, part string
-	// follows is what happens when those machines change, and loses what happens when they are gone.
-	follows, loses string
-	// restarts means that a service restarts then.
+	// onChange is the message for when those machines change, and onDelete the message for when their pool is deleted.
+	onChange, onDelete string
+	// restarts is true if either event restarts a service.
 	restarts bool
 }
 
-func newNeighbours(ctx context.Context, r *Plan) *neighbours {
-	return &neighbours{
-		before: r.Before, after: r.After, compared: map[string]bool{},
-		lose: r.lose, sees: r.Sees, gone: func() bool { return ctx.Err() != nil },
-		uses: sync.OnceValue(func() map[firewall.Source][]use {
-			all := map[firewall.Source][]use{}
+func newIndirectEffects(ctx context.Context, r *Plan) *indirectEffects {
+	return &indirectEffects{
+		before: r.Before, after: r.After, firewallDescribed: map[string]bool{},
+		recordLoss: r.recordLoss, canSee: r.Sees, cancelled: func() bool { return ctx.Err() != nil },
+		references: sync.OnceValue(func() map[firewall.Source][]reference {
+			all := map[firewall.Source][]reference{}
 			for p := range r.After.Pools() {
-				addUses(all, p)
+				addReferences(all, p)
 			}
 			return all
 		}),
 	}
 }
 
-// addUses adds a pool's references, including those to itself.
-func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
+// addReferences adds a pool's references, including those to itself.
+func addReferences(all map[firewall.Source][]reference, p *provisionrv1.Pool) {
 	name, spec := p.GetMetadata().GetName(), p.GetSpec()
 	add := func(target firewall.Source, part, follows, loses string) {
-		all[target] = append(all[target], use{pool: name, part: part, follows: follows, loses: loses})
+		all[target] = append(all[target], reference{pool: name, part: part, onChange: follows, onDelete: loses})
 	}
 	for _, site := range sites.Templates(spec) {
 		listed := tmpl.Pools(site.Text)
@@ -69,10 +70,10 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 		}
 		for _, pool := range listed {
 			what, target := site.Kind+" "+site.Name, poolSource(pool)
-			then, restarts := sequel(spec, site)
-			all[target] = append(all[target], use{
+			clause, restarts := templateRestartClause(spec, site)
+			all[target] = append(all[target], reference{
 				pool: name, part: site.Kind + "/" + site.Name, restarts: restarts,
-				follows: what + " is rendered again" + then, loses: what + " no longer lists these machines" + then,
+				onChange: what + " is rendered again" + clause, onDelete: what + " no longer lists these machines" + clause,
 			})
 		}
 	}
@@ -105,8 +106,9 @@ func addUses(all map[firewall.Source][]use, p *provisionrv1.Pool) {
 
 func poolSource(name string) firewall.Source { return firewall.Source{Kind: firewall.Pool, Name: name} }
 
-// sequel names the services that restart or reload when a template yields another text, as the end of a sentence.
-func sequel(pool *provisionrv1.PoolSpec, site sites.Site) (end string, restarts bool) {
+// templateRestartClause returns a clause such as ", which restarts nginx" that names the services which restart or reload when the output of the
+// template at site changes. It also reports whether any service restarts.
+func templateRestartClause(pool *provisionrv1.PoolSpec, site sites.Site) (end string, restarts bool) {
 	field := site.Path[strings.LastIndexByte(site.Path, '.')+1:]
 	switch {
 	case site.Kind == "service" && (field == "content" || field == "override"):
@@ -139,130 +141,136 @@ func sequel(pool *provisionrv1.PoolSpec, site sites.Site) (end string, restarts 
 	return end, restarted != nil
 }
 
-// usesOf returns the references to some roles and, unless it is "", to a pool.
-func (n *neighbours) usesOf(pool string, roles []string) []use {
-	all := slices.Clone(n.uses()[poolSource(pool)])
+// referencesTo returns the references to some roles and, unless it is "", to a pool.
+func (n *indirectEffects) referencesTo(pool string, roles []string) []reference {
+	all := slices.Clone(n.references()[poolSource(pool)])
 	for _, role := range roles {
-		all = append(all, n.uses()[firewall.Source{Kind: firewall.Role, Name: role}]...)
+		all = append(all, n.references()[firewall.Source{Kind: firewall.Role, Name: role}]...)
 	}
 	return all
 }
 
-// describe adds the losses and effects of any change but the deletion of a pool. turnover says that machines come or go.
-func (n *neighbours) describe(c *provisionrv1.Change, turnover bool) {
+// describe adds the indirect losses and effects of any change except the deletion of a pool. membersChange is true if the change
+// creates, replaces or deletes machines.
+func (n *indirectEffects) describe(c *provisionrv1.Change, membersChange bool) {
 	switch c.Kind {
 	case "Pool":
-		n.changePool(c, turnover)
+		n.describePool(c, membersChange)
 	case "Network":
-		n.changeNetwork(c)
-		n.changeOrigins(c)
+		n.describeNetwork(c)
+		n.describeOrigins(c)
 	case "Vpn":
-		n.changeVpn(c)
-		n.changeOrigins(c)
+		n.describeVpn(c)
+		n.describeOrigins(c)
 	case "VpnPeer":
-		n.changePeers(c, n.before.VpnPeer(c.Name).GetSpec().GetVpn(), n.after.VpnPeer(c.Name).GetSpec().GetVpn())
+		n.describePeers(c, n.before.VpnPeer(c.Name).GetSpec().GetVpn(), n.after.VpnPeer(c.Name).GetSpec().GetVpn())
 	case "Zone":
-		n.changeOrigins(c)
-		n.changeZone(c)
+		n.describeOrigins(c)
+		n.describeZone(c)
 	}
 }
 
-func (n *neighbours) changePool(c *provisionrv1.Change, turnover bool) {
+func (n *indirectEffects) describePool(c *provisionrv1.Change, membersChange bool) {
 	was, is := n.before.Pool(c.Name).GetSpec(), n.after.Pool(c.Name).GetSpec()
-	n.compare(c, c.Name)
-	n.enterZone(c)
-	target, roles := "", slices.Concat(missing(was.GetRoles(), is.GetRoles(), itself), missing(is.GetRoles(), was.GetRoles(), itself))
-	if turnover || was == nil {
-		target, roles = c.Name, slices.Concat(is.GetRoles(), missing(was.GetRoles(), is.GetRoles(), itself))
+	n.describeFirewall(c, c.Name)
+	n.describeZoneSwitch(c)
+	// If the set of machines is unchanged, only references to added or removed roles are affected. Otherwise all references to the pool
+	// and to its old and new roles are.
+	target, roles := "", slices.Concat(difference(was.GetRoles(), is.GetRoles(), stringKey), difference(is.GetRoles(), was.GetRoles(), stringKey))
+	if membersChange || was == nil {
+		target, roles = c.Name, slices.Concat(is.GetRoles(), difference(was.GetRoles(), is.GetRoles(), stringKey))
 	}
-	for _, u := range n.usesOf(target, roles) {
-		n.compare(c, u.pool)
-		if u.follows != "" && n.before.Pool(u.pool) != nil {
-			n.atOnce(c, u.pool, u.follows)
+	for _, u := range n.referencesTo(target, roles) {
+		n.describeFirewall(c, u.pool)
+		if u.onChange != "" && n.before.Pool(u.pool) != nil {
+			n.addImmediateEffect(c, u.pool, u.onChange)
 			if overview := OverviewOf(c); u.restarts {
 				overview.Interruptions = distinct(append(overview.Interruptions, c.Effects[len(c.Effects)-1]))
 			}
 		}
 	}
-	if turnover || !proto.Equal(was.GetVpn(), is.GetVpn()) {
-		n.changePeers(c, was.GetVpn().GetName(), is.GetVpn().GetName())
+	if membersChange || !proto.Equal(was.GetVpn(), is.GetVpn()) {
+		n.describePeers(c, was.GetVpn().GetName(), is.GetVpn().GetName())
 	}
 	c.Effects, c.Losses = distinct(c.Effects), distinct(c.Losses)
 }
 
-// losePool adds what other pools lose with a deleted one.
-func (n *neighbours) losePool(pool *provisionrv1.Pool, c *provisionrv1.Change) {
-	for _, u := range n.usesOf(c.Name, pool.GetSpec().GetRoles()) {
+// describePoolDeletion reports the references of other pools that break when pool is deleted.
+func (n *indirectEffects) describePoolDeletion(pool *provisionrv1.Pool, c *provisionrv1.Change) {
+	for _, u := range n.referencesTo(c.Name, pool.GetSpec().GetRoles()) {
 		if u.pool != c.Name {
-			n.lose(ReferenceBroken, u.pool, u.part)
-			c.Losses = append(c.Losses, n.line(c, u.pool, u.loses))
+			n.recordLoss(ReferenceBroken, u.pool, u.part)
+			c.Losses = append(c.Losses, n.formatForPool(c, u.pool, u.onDelete))
 			if overview := OverviewOf(c); u.restarts {
-				overview.Interruptions = distinct(append(overview.Interruptions, n.line(c, u.pool, u.follows)))
+				overview.Interruptions = distinct(append(overview.Interruptions, n.formatForPool(c, u.pool, u.onChange)))
 			}
 		}
 	}
 	if vpn := pool.GetSpec().GetVpn(); vpn.GetGateway() || vpn.GetRelay() {
 		c.Losses = append(c.Losses, fmt.Sprintf("vpn %s loses these machines as gateways and relays", vpn.GetName()))
 	}
-	n.changePeers(c, pool.GetSpec().GetVpn().GetName(), "")
+	n.describePeers(c, pool.GetSpec().GetVpn().GetName(), "")
 	c.Losses = distinct(c.Losses)
 }
 
-func (n *neighbours) within(network string) func(*provisionrv1.Pool) bool {
+func (n *indirectEffects) inNetwork(network string) func(*provisionrv1.Pool) bool {
 	return func(p *provisionrv1.Pool) bool { return n.after.NetworkOf(p).GetMetadata().GetName() == network }
 }
 
-// catchUpWith reports whether a change is of a network that has a pool with earlier settings. Applying it ends that.
-func (n *neighbours) catchUpWith(c *provisionrv1.Change) bool {
-	return c.Kind == "Network" && slices.ContainsFunc(n.existing(n.within(c.Name)), n.getsSettings)
+// updatesOutdatedPool reports whether c applies a network in which some pool still uses older network settings. Applying the network updates
+// that pool, even if no field of the network changes.
+func (n *indirectEffects) updatesOutdatedPool(c *provisionrv1.Change) bool {
+	return c.Kind == "Network" && slices.ContainsFunc(n.existingPools(n.inNetwork(c.Name)), n.getsNetworkSettings)
 }
 
-// getsSettings reports whether a pool gets other settings of its network as a new generation.
-func (n *neighbours) getsSettings(pool string) bool {
+// getsNetworkSettings reports whether a pool gets a new generation with different network settings.
+func (n *indirectEffects) getsNetworkSettings(pool string) bool {
 	return reconfigured(n.before, n.after, pool) && len(settingsFields(n.before, n.after,
 		n.before.CurrentRevision(n.before.Pool(pool)), n.after.CurrentRevision(n.after.Pool(pool)))) > 0
 }
 
-// changeNetwork describes a change of a network to the pools in it.
-func (n *neighbours) changeNetwork(c *provisionrv1.Change) {
+// describeNetwork describes a change of a network to the pools in it.
+func (n *indirectEffects) describeNetwork(c *provisionrv1.Change) {
 	// The other fields of a network reach machines as a generation, or only at their launch.
-	atOnce := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return f.GetPath() == "spec.cidr" })
-	for _, pool := range n.existing(n.within(c.Name)) {
-		n.compare(c, pool)
-		if generation := n.after.Pool(pool).GetMetadata().GetGeneration(); n.getsSettings(pool) {
-			c.Effects = append(c.Effects, n.line(c, pool, fmt.Sprintf("the new settings roll out as revision %d", generation)))
+	cidrChanged := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return f.GetPath() == "spec.cidr" })
+	for _, pool := range n.existingPools(n.inNetwork(c.Name)) {
+		n.describeFirewall(c, pool)
+		if generation := n.after.Pool(pool).GetMetadata().GetGeneration(); n.getsNetworkSettings(pool) {
+			c.Effects = append(c.Effects, n.formatForPool(c, pool, fmt.Sprintf("the new settings roll out as revision %d", generation)))
 		}
-		if atOnce {
-			n.atOnce(c, pool, "the new range applies at once, without a first wave or approval")
+		if cidrChanged {
+			n.addImmediateEffect(c, pool, "the new range applies at once, without a first wave or approval")
 		}
 	}
 }
 
-// changePeers names the other pools of the VPNs that something leaves and joins.
-func (n *neighbours) changePeers(c *provisionrv1.Change, left, joined string) {
+// describePeers reports the pools whose VPN peers change because machines or a device leave one VPN and join another. Either name may be
+// empty.
+func (n *indirectEffects) describePeers(c *provisionrv1.Change, left, joined string) {
 	for _, vpn := range slices.Compact([]string{left, joined}) {
 		if vpn == "" {
 			continue
 		}
-		for _, pool := range n.existing(func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == vpn }) {
-			n.atOnce(c, pool, "the peers in vpn "+vpn+" change")
+		for _, pool := range n.existingPools(func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == vpn }) {
+			n.addImmediateEffect(c, pool, "the peers in vpn "+vpn+" change")
 		}
 	}
 }
 
-// changeOrigins names the zones that machines start or stop asking the servers about. A new zone hides a public one of its name.
-func (n *neighbours) changeOrigins(c *provisionrv1.Change) {
-	if n.originsTold || len(n.existing(func(*provisionrv1.Pool) bool { return true })) == 0 {
+// describeOrigins reports the DNS zones that machines start or stop resolving through the servers. This matters because a new zone
+// shadows a public zone of the same name.
+func (n *indirectEffects) describeOrigins(c *provisionrv1.Change) {
+	if n.originsDescribed || len(n.existingPools(func(*provisionrv1.Pool) bool { return true })) == 0 {
 		return
 	}
-	n.originsTold = true
-	effects, was, is := (*listing)(&c.Effects), dnszone.Origins(n.before), dnszone.Origins(n.after)
-	effects.some("all machines ask the cluster for names in", missing(is, was, itself))
-	effects.some("all machines stop asking the cluster for names in", missing(was, is, itself))
+	n.originsDescribed = true
+	effects, was, is := (*lineList)(&c.Effects), dnszone.Origins(n.before), dnszone.Origins(n.after)
+	effects.addIfAny("all machines ask the cluster for names in", difference(is, was, stringKey))
+	effects.addIfAny("all machines stop asking the cluster for names in", difference(was, is, stringKey))
 }
 
-// existing returns the names of the pools that exist already and will match.
-func (n *neighbours) existing(matches func(*provisionrv1.Pool) bool) (names []string) {
+// existingPools returns the names of the pools that exist before the request and satisfy matches after it.
+func (n *indirectEffects) existingPools(matches func(*provisionrv1.Pool) bool) (names []string) {
 	for p := range n.after.Pools() {
 		if name := p.GetMetadata().GetName(); n.before.Pool(name) != nil && matches(p) {
 			names = append(names, name)
@@ -271,12 +279,13 @@ func (n *neighbours) existing(matches func(*provisionrv1.Pool) bool) (names []st
 	return names
 }
 
-// line says what a change does to a pool. Of a pool that the caller may not see, it says only that there is one.
-func (n *neighbours) line(c *provisionrv1.Change, pool, text string) string {
+// formatForPool prefixes text with the name of the affected pool, unless c changes that pool itself. If the caller may not see the pool, it
+// returns a generic message instead.
+func (n *indirectEffects) formatForPool(c *provisionrv1.Change, pool, text string) string {
 	switch {
 	case c.Kind == "Pool" && c.Name == pool:
 		return text
-	case !n.sees(pool):
+	case !n.canSee(pool):
 		return "a pool that you cannot see is affected"
 	}
 	return "pool " + pool + ": " + text

@@ -11,10 +11,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// notAsked stands in a plan until a [Sample] of the machines has answered.
+// notAsked is a placeholder in a plan's list of interruptions. [Sample.Describe] replaces it with the agents' predictions.
 const notAsked = "services may be interrupted: the machines have not been asked what the new settings restart"
 
-// servicesOf names the services that a pool runs.
+// servicesOf returns a phrase that names the services which a pool runs.
 func servicesOf(pool *provisionrv1.Pool) string {
 	var names []string
 	for _, s := range pool.GetSpec().GetServices() {
@@ -39,9 +39,12 @@ func atATime(n int) string {
 	return fmt.Sprintf("%d at a time", n)
 }
 
-// describeOutage says what the replacement of a machine means for its services.
-func (r *Plan) describeOutage(pool *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
-	list, services, pace := &OverviewOf(c).Interruptions, servicesOf(r.Before.Pool(c.Name)), ""
+// describeOutage says whether and for how long the replacement of a machine interrupts its services. say replaces SLOTS with slot
+// names.
+func (r *Plan) describeOutage(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
+	list := &OverviewOf(c).Interruptions
+	services := servicesOf(r.Before.Pool(c.Name))
+	pace := ""
 	if state.Members(pool) > 1 {
 		pace = ", " + atATime(state.MaxUnavailable(pool))
 	}
@@ -58,37 +61,39 @@ func (r *Plan) describeOutage(pool *provisionrv1.Pool, o outcome, say sayer, c *
 	}
 }
 
-// describeRequestedReplacement names a replacement that the change does not cause, because the change may end its wait.
-func (r *Plan) describeRequestedReplacement(o outcome, say sayer, c *provisionrv1.Change) {
-	if o.Cause == replace.Asked && o.Differs == "" && !leaving(o.machine) {
+// describeRequestedReplacement mentions a replacement that was requested earlier and is still pending, because this change may unblock
+// it.
+func (r *Plan) describeRequestedReplacement(o outcome, say slotReporter, c *provisionrv1.Change) {
+	if o.Cause == replace.Asked && o.Differs == "" && !isBeingRemoved(o.machine) {
 		say(&OverviewOf(c).Interruptions, "an earlier request to replace SLOTS still stands: the replacement may interrupt %s, and %s",
 			servicesOf(r.Before.Pool(c.Name)), o.Lost())
 	}
 }
 
-// describeInterruptions completes what a plan says of interruptions, as far as that is possible without asking machines.
+// describeInterruptions completes a change's list of service interruptions, as far as is possible without querying the machines.
 func (r *Plan) describeInterruptions(c *provisionrv1.Change) {
 	reachesMachines := slices.Contains([]string{"Pool", "Network", "Vpn", "Zone"}, c.Kind)
 	if !reachesMachines || c.Action == None || r.Refused != nil {
 		return
 	}
 	updatesInPlace := slices.ContainsFunc(c.Machines, func(line string) bool { return strings.HasPrefix(line, "converge ") })
-	if overview := OverviewOf(c); updatesInPlace || c.Kind != "Pool" && len(c.Effects) > 0 {
+	affectsPools := c.Kind != "Pool" && len(c.Effects) > 0
+	if overview := OverviewOf(c); updatesInPlace || affectsPools {
 		overview.Interruptions = append(overview.Interruptions, notAsked)
 	}
 	r.sayIfUninterrupted(c)
 }
 
-// sayIfUninterrupted says that no service is interrupted, unless the plan says something else already.
+// sayIfUninterrupted adds a line saying that no service is interrupted, if the change lists no interruption.
 func (r *Plan) sayIfUninterrupted(c *provisionrv1.Change) {
 	closes := func(l Loss) bool { return l.Pool == c.Name && (l.Kind == IngressClosed || l.Kind == EgressClosed) }
-	switch said := (*listing)(&OverviewOf(c).Interruptions); {
-	case len(*said) > 0:
+	switch interruptions := (*lineList)(&OverviewOf(c).Interruptions); {
+	case len(*interruptions) > 0:
 	case c.Kind == "Pool" && slices.ContainsFunc(r.Losses, closes):
-		said.add("no service is stopped or restarted, but the firewall blocks traffic that it allowed before")
+		interruptions.add("no service is stopped or restarted, but the firewall blocks traffic that it allowed before")
 	case len(c.Losses) > 0: // Clients may still notice, for example that a name is gone.
-		said.add("no service is stopped or restarted")
+		interruptions.add("no service is stopped or restarted")
 	default:
-		said.add("no service is interrupted")
+		interruptions.add("no service is interrupted")
 	}
 }

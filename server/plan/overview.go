@@ -17,19 +17,22 @@ func OverviewOf(c *provisionrv1.Change) *provisionrv1.Overview {
 	return c.Overview
 }
 
-// detail marks a sentence of a change's moves or warnings as one that a brief plan leaves out, and returns it.
-func detail(c *provisionrv1.Change, sentence string) string {
+// markAsDetail marks a sentence as a detail, which the brief form of a plan omits. It returns the sentence, for the caller to add to c.Moves
+// or c.Warnings.
+func markAsDetail(c *provisionrv1.Change, sentence string) string {
 	if o := OverviewOf(c); !slices.Contains(o.Details, sentence) {
 		o.Details = append(o.Details, sentence)
 	}
 	return sentence
 }
 
-// describeFields marks the fields of a pool that get their default, and sums up those of a new pool.
+// describeFields records in the overview which of a pool's changed fields get their default value. For a new pool, it also summarizes
+// the other fields.
 func describeFields(c *provisionrv1.Change) {
 	bare := state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: c.Name}, Spec: &provisionrv1.PoolSpec{}})
 	spec.Default(bare)
-	defaults, overview := byKey(spec.Diff(nil, bare), (*provisionrv1.FieldChange).GetPath), OverviewOf(c)
+	defaults := byKey(spec.Diff(nil, bare), (*provisionrv1.FieldChange).GetPath)
+	overview := OverviewOf(c)
 	var notable []*provisionrv1.FieldChange
 	for _, f := range c.Fields {
 		isDefault := f.After != "" && f.After == defaults[f.Path].GetAfter()
@@ -46,8 +49,9 @@ func describeFields(c *provisionrv1.Change) {
 	}
 }
 
-// summarize reduces each list of a new pool to the names of its entries. Firewall rules and entries without names get a line each,
-// with their settings.
+// summarize shortens the fields of a new pool by reducing each list to the names of its entries. For example, the fields under
+// spec.packages[git] and spec.packages[nginx] become one field, spec.packages, that names git and nginx. Firewall rules and unnamed
+// entries get one line each, with their settings.
 func summarize(fields []*provisionrv1.FieldChange) (summary []*provisionrv1.FieldChange) {
 	parts := map[string][]string{}
 	for _, f := range fields {
@@ -58,7 +62,7 @@ func summarize(fields []*provisionrv1.FieldChange) (summary []*provisionrv1.Fiel
 		case !inList:
 			summary = append(summary, f)
 			continue
-		case named && strings.Count(path, ".") == 1:
+		case named && strings.Count(path, ".") == 1: // A list directly under spec: show only the entry's name.
 		case setting == "name":
 			continue
 		default:

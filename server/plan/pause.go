@@ -9,29 +9,30 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// atOnce adds an effect that reaches a pool without a generation.
-func (n *neighbours) atOnce(c *provisionrv1.Change, pool, text string) {
+// addImmediateEffect adds an effect that reaches a pool's machines immediately, without a rollout. Pausing the pool does not defer such an effect.
+func (n *indirectEffects) addImmediateEffect(c *provisionrv1.Change, pool, text string) {
 	if n.after.Paused(n.after.Pool(pool)) {
 		text += "; its pause does not hold this, except for restarts"
 	}
-	c.Effects = append(c.Effects, n.line(c, pool, text))
+	c.Effects = append(c.Effects, n.formatForPool(c, pool, text))
 }
 
-// changeVpn says which of a VPN's settings apply at once, and which wait for a pause to end.
-func (n *neighbours) changeVpn(c *provisionrv1.Change) {
+// describeVpn says which of a VPN's new settings apply immediately, and which are deferred until its paused pools are resumed.
+func (n *indirectEffects) describeVpn(c *provisionrv1.Change) {
 	inForce := n.after.VpnInForce(c.Name)
-	now, later := vpnFields(n.before.VpnInForce(c.Name), inForce), vpnFields(inForce, n.after.Vpn(c.Name))
-	for _, pool := range n.existing(func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == c.Name }) {
-		if n.compare(c, pool); now != "" {
-			n.atOnce(c, pool, "the new settings ("+now+") apply at once, without a first wave or approval")
+	immediate, deferred := vpnFields(n.before.VpnInForce(c.Name), inForce), vpnFields(inForce, n.after.Vpn(c.Name))
+	for _, pool := range n.existingPools(func(p *provisionrv1.Pool) bool { return p.GetSpec().GetVpn().GetName() == c.Name }) {
+		n.describeFirewall(c, pool)
+		if immediate != "" {
+			n.addImmediateEffect(c, pool, "the new settings ("+immediate+") apply at once, without a first wave or approval")
 		}
 	}
-	if later == "" {
+	if deferred == "" {
 		return
 	}
 	for _, pool := range n.after.PausedIn(c.Name) {
 		c.Effects = append(c.Effects,
-			n.line(c, pool, "its pause holds the new settings ("+later+") for the whole vpn, until `provisionr rollout resume`"))
+			n.formatForPool(c, pool, "its pause holds the new settings ("+deferred+") for the whole vpn, until `provisionr rollout resume`"))
 	}
 }
 
@@ -48,36 +49,41 @@ func vpnFields(was, is *provisionrv1.Vpn) string {
 	return strings.Join(distinct(names), ", ")
 }
 
-// changeZone says what paused pools notice of a change to a zone. Its records are the same for everybody who asks.
-func (n *neighbours) changeZone(c *provisionrv1.Change) {
+// describeZone describes how a change to a DNS zone affects paused pools. A pause can defer a new domain, but not a change of records,
+// because all DNS clients get the same answers.
+func (n *indirectEffects) describeZone(c *provisionrv1.Change) {
 	was, is := n.before.Zone(c.Name), n.after.Zone(c.Name)
 	if was.GetMetadata().GetGeneration() == is.GetMetadata().GetGeneration() {
 		return
 	}
-	for _, pool := range n.existing(n.after.Paused) {
-		if holds(n.after, pool, is) {
+	for _, pool := range n.existingPools(n.after.Paused) {
+		if pauseDefersZone(n.after, pool, is) {
 			c.Effects = append(c.Effects,
-				n.line(c, pool, "its pause keeps "+is.GetSpec().GetDomain()+" from its machines, until `provisionr rollout resume`"))
+				n.formatForPool(c, pool, "its pause keeps "+is.GetSpec().GetDomain()+" from its machines, until `provisionr rollout resume`"))
 		}
-		if was != nil && !holds(n.before, pool, was) || is != nil && !holds(n.after, pool, is) {
-			n.atOnce(c, pool, "its machines get the new answers at once")
+		resolvedBefore := was != nil && !pauseDefersZone(n.before, pool, was)
+		resolvedAfter := is != nil && !pauseDefersZone(n.after, pool, is)
+		if resolvedBefore || resolvedAfter {
+			n.addImmediateEffect(c, pool, "its machines get the new answers at once")
 		}
 	}
 }
 
-// enterZone names the paused pools that get a zone because a pool's machines will have their names in it.
-func (n *neighbours) enterZone(c *provisionrv1.Change) {
+// describeZoneSwitch handles a pool that starts to use a DNS zone. It reports the paused pools for which that zone was deferred, because they
+// start resolving it immediately.
+func (n *indirectEffects) describeZoneSwitch(c *provisionrv1.Change) {
 	name := n.after.ZoneName(n.after.Pool(c.Name))
 	if name == n.before.ZoneName(n.before.Pool(c.Name)) {
 		return
 	}
-	for _, pool := range n.existing(n.after.Paused) {
-		if zone := n.after.Zone(name); holds(n.before, pool, zone) {
-			n.atOnce(c, pool, "its machines ask the cluster for names in "+zone.GetSpec().GetDomain())
+	for _, pool := range n.existingPools(n.after.Paused) {
+		if zone := n.after.Zone(name); pauseDefersZone(n.before, pool, zone) {
+			n.addImmediateEffect(c, pool, "its machines ask the cluster for names in "+zone.GetSpec().GetDomain())
 		}
 	}
 }
 
-func holds(s *state.Snapshot, pool string, zone *provisionrv1.Zone) bool {
+// pauseDefersZone reports whether a pool's pause keeps its machines from resolving a zone through the cluster.
+func pauseDefersZone(s *state.Snapshot, pool string, zone *provisionrv1.Zone) bool {
 	return slices.Contains(s.Pool(pool).GetRollout().GetHeldDomains(), zone.GetSpec().GetDomain())
 }

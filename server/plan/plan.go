@@ -23,10 +23,10 @@ const (
 	None   = "none"
 )
 
-// applying describes the effect of applying the objects, with one change for each. It fails only if ctx ends.
-func (r *Plan) applying(ctx context.Context) error {
+// describeObjects adds one entry to r.Changes for each of r.Objects, describing the effects of applying it. It fails only if ctx is done.
+func (r *Plan) describeObjects(ctx context.Context) error {
 	snapshot, after := r.Before, r.After
-	others := newNeighbours(ctx, r)
+	indirect := newIndirectEffects(ctx, r)
 	for _, o := range r.Objects {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -36,41 +36,41 @@ func (r *Plan) applying(ctx context.Context) error {
 		before := snapshot.Object(c.Kind, c.Name)
 		c.Fields = changedFields(before, o)
 		if p := before.GetPool(); p != nil {
-			now, then := snapshot.CurrentRevision(p), after.CurrentRevision(after.Pool(c.Name))
-			c.Fields = slices.Concat(c.Fields, secretFields(snapshot, now, then), settingsFields(snapshot, after, now, then))
-			c.Fields = append(c.Fields, lockFields(after, now, then)...)
-			c.Warnings = keptSecrets(after, then)
+			oldRevision, newRevision := snapshot.CurrentRevision(p), after.CurrentRevision(after.Pool(c.Name))
+			c.Fields = slices.Concat(c.Fields, secretFields(snapshot, oldRevision, newRevision), settingsFields(snapshot, after, oldRevision, newRevision))
+			c.Fields = append(c.Fields, lockFields(after, oldRevision, newRevision)...)
+			c.Warnings = pinnedSecretWarnings(after, newRevision)
 		}
 		switch {
 		case before == nil:
 			c.Action = Create
-		case len(c.Fields) == 0 && !others.catchUpWith(c):
+		case len(c.Fields) == 0 && !indirect.updatesOutdatedPool(c):
 			c.Action = None
 			continue
 		}
-		turnover := false
+		membersChange := false
 		if p := o.GetPool(); p != nil {
 			describeFields(c)
-			turnover = r.consequences(before.GetPool(), p, c)
+			membersChange = r.describeMachines(before.GetPool(), p, c)
 			r.describeLock(before.GetPool(), c)
-			commandConsequences(before.GetPool().GetSpec(), p.GetSpec(), c)
+			describeCommands(before.GetPool().GetSpec(), p.GetSpec(), c)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)
 			c.Warnings = append(c.Warnings, holdWarnings(after, c.Name)...)
 			if snapshot.Recovering() {
 				c.Warnings = append(c.Warnings, state.RecoveryWait+"; see `provisionr status`")
 			}
-			fleetConsequences(snapshot, before.GetPool(), p, c, r.Now)
+			describeFleetPolicies(snapshot, before.GetPool(), p, c, r.Now)
 		}
 		if z := o.GetZone(); z != nil {
-			zoneConsequences(snapshot, before.GetZone(), z, c)
+			describeZoneChange(snapshot, before.GetZone(), z, c)
 		}
 		c.Warnings = append(c.Warnings, selectionWarnings(after, o.GetWorkflow())...)
 		c.Warnings = append(c.Warnings, meaning.Warnings(o.GetWorkflow().GetSpec())...)
-		c.Losses = append(c.Losses, losses(snapshot, after, before, o)...)
+		c.Losses = append(c.Losses, objectLosses(snapshot, after, before, o)...)
 		if user := before.GetUser(); user != nil && lasting.Shrinks(user, after.User(c.Name)) {
-			r.describeLeaving(c)
+			r.describeUserRevocation(c)
 		}
-		others.describe(c, turnover)
+		indirect.describe(c, membersChange)
 	}
 	return nil
 }
@@ -85,8 +85,9 @@ func changedFields(before, after *provisionrv1.Object) []*provisionrv1.FieldChan
 	return spec.Diff(before, after)
 }
 
-// zoneConsequences warns of changes that would break validation or zone transfers, and says which records stay.
-func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
+// describeZoneChange warns of changes that would break DNSSEC validation or zone transfers, and notes that records added through the API
+// remain.
+func describeZoneChange(snapshot *state.Snapshot, before, after *provisionrv1.Zone, c *provisionrv1.Change) {
 	if n := len(after.GetAddedRecords()); n > 0 {
 		c.Outlook = append(c.Outlook, "the zone keeps "+text.Count(n, "record")+" added through the API; `provisionr delete record NAME` deletes one")
 	}
@@ -95,7 +96,8 @@ func zoneConsequences(snapshot *state.Snapshot, before, after *provisionrv1.Zone
 	}
 	for _, k := range after.GetSpec().GetTransfer().GetKeys() {
 		if secret := k.GetSecret(); snapshot.Secret(secret) == nil {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: transfers with key %s are refused until you run `provisionr secret set %s`", secret, k.GetName(), secret))
+			c.Warnings = append(c.Warnings, fmt.Sprintf(
+				"secret %s does not exist yet: transfers with key %s are refused until you run `provisionr secret set %s`", secret, k.GetName(), secret))
 		}
 	}
 }

@@ -10,29 +10,30 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestPlanAfterCompletion plans a network that its provider has completed: what the user wrote is what counts.
+// A provider fills in fields of a network, such as its gateway. The plan compares the manifest with the spec that the user wrote
+// earlier, so those fields do not appear as changes.
 func TestPlanAfterCompletion(t *testing.T) {
-	mine := &provisionrv1.Network{
+	manifest := &provisionrv1.Network{
 		Metadata: &provisionrv1.Metadata{Name: "lan"}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24", Provider: "local"},
 	}
-	full := proto.CloneOf(mine)
-	full.Written = mine.GetSpec()
-	full.Spec = &provisionrv1.NetworkSpec{
+	stored := proto.CloneOf(manifest)
+	stored.Written = manifest.GetSpec()
+	stored.Spec = &provisionrv1.NetworkSpec{
 		Cidr: "10.9.0.0/24", Provider: "local", Gateway: "10.9.0.1", Managed: true, NtpServers: []string{"10.9.0.1"}, HttpProxy: "http://10.9.0.1:3142",
 	}
-	own := proto.CloneOf(mine)
-	own.Spec.NtpServers = []string{"192.0.2.1"}
+	edited := proto.CloneOf(manifest)
+	edited.Spec.NtpServers = []string{"192.0.2.1"}
 	for name, test := range map[string]struct {
 		after *provisionrv1.Network
 		want  int
-	}{"the same": {mine, 0}, "a value of the user's own": {own, 1}} {
-		if got := changedFields(state.ObjectOf(full), state.ObjectOf(test.after)); len(got) != test.want {
-			t.Errorf("%s: %v", name, got)
+	}{"the same": {manifest, 0}, "one edited field": {edited, 1}} {
+		if got := changedFields(state.ObjectOf(stored), state.ObjectOf(test.after)); len(got) != test.want {
+			t.Errorf("%s: changed fields = %v, want %d", name, got, test.want)
 		}
 	}
 }
 
-// TestReferencesAreCheap: that a pool's zone is there is found out without a look at the zone's records.
+// Checking that a zone exists must not decode its records.
 func TestReferencesAreCheap(t *testing.T) {
 	const many = 2000
 	zone := &provisionrv1.Zone{
@@ -48,16 +49,16 @@ func TestReferencesAreCheap(t *testing.T) {
 		t.Fatal(err)
 	}
 	store.Publish()
-	known := knownIn(store.Read())
+	known := existsIn(store.Read())
 	if !known("Zone", "lab") || known("Zone", "nosuch") || known("Pool", "lab") {
-		t.Error("not what is there is known")
+		t.Error("want Zone lab to exist, and neither Zone nosuch nor Pool lab")
 	}
 	if n := testing.AllocsPerRun(10, func() { known("Zone", "lab") }); n > many {
-		t.Errorf("it takes %.0f allocations", n)
+		t.Errorf("the lookup takes %.0f allocations, want at most %d", n, many)
 	}
 }
 
-func TestRequestCannotSayWhatWasWritten(t *testing.T) {
+func TestNetworkWrittenFieldIsOutputOnly(t *testing.T) {
 	n := &provisionrv1.Network{Written: &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24"}}
 	if got := withoutOutputFields([]*provisionrv1.Object{state.ObjectOf(n)})[0].GetNetwork().GetWritten(); got != nil {
 		t.Errorf("written is %v, want none", got)

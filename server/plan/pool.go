@@ -18,114 +18,118 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// consequences describes how a pool change affects its machines, and reports whether any come or go. The future state determines which
-// are removed.
-func (r *Plan) consequences(before, after *provisionrv1.Pool, c *provisionrv1.Change) (turnover bool) {
+// describeMachines adds to c what happens to each machine of a changed pool, and permits the command to cause the losses that it lists. It
+// reports whether any machine is created, replaced or deleted. before is nil for a new pool. The simulated state, r.After, determines
+// which slots are removed.
+func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv1.Change) (membersChange bool) {
 	snapshot, future := r.Before, r.After
 	name := after.GetMetadata().GetName()
-	then := future.Pool(name)
+	newPool := future.Pool(name)
 	if r.Refused != nil {
-		then = after
+		newPool = after
 	}
-	respecified := before != nil && reconfigured(snapshot, future, name)
+	configChanged := before != nil && reconfigured(snapshot, future, name)
 	var replaced, deleted, converged int
-	said := bySlots{slots: map[sentence][]string{}}
-	lines, lost := (*listing)(&c.Machines), (*listing)(&c.Losses)
-	r.consentsOf(name) // Even if it names no loss, the plan takes the place of earlier ones.
-	outcomes := r.outcomes(then)
+	messages := slotMessages{slots: map[sentence][]string{}}
+	lines, lost := (*lineList)(&c.Machines), (*lineList)(&c.Losses)
+	r.consentsOf(name) // Even an empty set of consents replaces the consents of earlier plans.
+	outcomes := r.outcomes(newPool)
+	// List the machines that are created, replaced or updated in place.
 	for _, o := range outcomes {
 		switch {
 		case !o.stays:
-		case o.machine == nil, o.Differs == "" && leaving(o.machine):
+		case o.machine == nil, o.Differs == "" && isBeingRemoved(o.machine):
 			lines.add("create %s", o.slot)
 			if state.Served(o.machine) {
-				said.of(o.slot)(&c.Warnings, "it is too late to keep SLOTS: the deletion has begun, and %s", o.Lost())
+				messages.forSlot(o.slot)(&c.Warnings, "it is too late to keep SLOTS: the deletion has begun, and %s", o.Lost())
 			}
-			turnover = true
+			membersChange = true
 		case o.Differs != "":
 			lines.add("replace %s", o.slot)
-			turnover = true
-			if o.was.Differs == "" {
-				r.loseMachine(MachineReplaced, o.machine)
+			membersChange = true
+			if o.baseline.Differs == "" {
+				r.recordMachineLoss(MachineReplaced, o.machine)
 			}
-			lost.add("%s", loss.Of(then, o.machine, o.Decision))
-			r.consent(loss.Replace, o)
-			r.describeOutage(then, o, said.of(o.slot), c)
+			lost.add("%s", loss.Of(newPool, o.machine, o.Decision))
+			r.permitLoss(loss.Replace, o)
+			r.describeOutage(newPool, o, messages.forSlot(o.slot), c)
 			if !o.Adopted {
-				r.wiped[name] = append(r.wiped[name], o.slot)
+				r.wipedSlots[name] = append(r.wipedSlots[name], o.slot)
 			}
 			if !o.Misplaced && !o.Adopted {
 				replaced++
 			} else if o.Misplaced && o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
-				r.describeMove(then, o, said.of(o.slot), c)
+				r.describeMove(newPool, o, messages.forSlot(o.slot), c)
 			}
-		case respecified:
+		case configChanged:
 			lines.add("converge %s", o.slot)
 			converged++
 		}
 	}
-	undone := r.automaticUndo(then)
+	// Describe each slot's disks, the losses that are possible later in the rollout, and the deletions.
+	undone := r.automaticUndo(newPool)
 	for _, o := range outcomes {
-		r.describeDisks(then, o, said.of(o.slot), c)
+		r.describeDisks(newPool, o, messages.forSlot(o.slot), c)
 		if o.stays {
-			r.describeInterim(then, o.To.GetIndex(), &said, c)
-			r.describeSetBack(then, o, said.of(o.slot), c)
-			r.describeRequestedReplacement(o, said.of(o.slot), c)
+			r.describeInterim(newPool, o.To.GetIndex(), &messages, c)
+			r.describeRepairDuringRollout(newPool, o, messages.forSlot(o.slot), c)
+			r.describeRequestedReplacement(o, messages.forSlot(o.slot), c)
 		}
 		if o.stays && undone != nil {
-			r.describeUndo(then, undone, o, said.of(o.slot), c)
+			r.describeUndo(newPool, undone, o, messages.forSlot(o.slot), c)
 		}
-		if !o.stays && o.machine != nil && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !leaving(o.machine)) {
-			r.deleteMachine(then, o.machine, said.of(o.slot), c)
-			r.consent(loss.Remove, o)
-			turnover = true
+		removed := !o.stays && o.machine != nil
+		if removed && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !isBeingRemoved(o.machine)) {
+			r.describeMachineDeletion(newPool, o.machine, messages.forSlot(o.slot), c)
+			r.permitLoss(loss.Remove, o)
+			membersChange = true
 			if !o.Adopted {
 				deleted++
 			}
 		}
 		replacement := snapshot.Machine(snapshot.Slot(o.slot).GetHeir())
-		if replacement == nil || leaving(replacement) {
+		if replacement == nil || isBeingRemoved(replacement) {
 			continue
 		}
-		if end := decide(future, then, replacement); !o.stays || end.Differs != "" {
+		if decision := decide(future, newPool, replacement); !o.stays || decision.Differs != "" {
 			lines.add("delete the replacement of %s", o.slot)
-			r.loseMachine(ReplacementDeleted, replacement)
-			if o.stays && replace.Interim(future, then, o.To.GetIndex()) != nil {
-				said.of(o.slot)(&c.Warnings, "the replacement of SLOTS may still take over before the waves bring this change")
+			r.recordMachineLoss(ReplacementDeleted, replacement)
+			if o.stays && replace.Interim(future, newPool, o.To.GetIndex()) != nil {
+				messages.forSlot(o.slot)(&c.Warnings, "the replacement of SLOTS may still take over before the waves bring this change")
 			}
 			lost.add("the replacement of %s at provider %s is deleted before it takes over, and %s",
-				o.slot, replacement.GetSpec().GetProvider(), end.Lost())
+				o.slot, replacement.GetSpec().GetProvider(), decision.Lost())
 		}
 	}
-	for n := range then.GetSpec().GetScaling().GetMax() {
-		if !state.Stays(then, n+1) {
-			r.describeInterim(then, n+1, &said, c) // Scaling adds it without a plan.
+	for n := range newPool.GetSpec().GetScaling().GetMax() {
+		if !state.Stays(newPool, n+1) {
+			r.describeInterim(newPool, n+1, &messages, c) // Autoscaling can add this slot without a further plan.
 		}
 	}
-	said.write()
-	describeProviders(future, then, c)
-	if respecified && future.Paused(then) {
+	messages.flush()
+	describeProviders(future, newPool, c)
+	if configChanged && future.Paused(newPool) {
 		c.Outlook = append(c.Outlook, "the pool is paused: its machines get this after `provisionr rollout resume`, "+
 			"but its DNS names, its new roles and new entries of its cloud firewall apply at once")
 	}
-	if open, next := rollout.Within(then.GetSpec().GetRollout().GetWindows(), r.Now); respecified && !open {
+	if open, next := rollout.Within(newPool.GetSpec().GetRollout().GetWindows(), r.Now); configChanged && !open {
 		c.Warnings = append(c.Warnings, "the maintenance window is closed: restarts and replacements of working machines wait until "+
 			next.Format(time.RFC3339))
 	}
-	if deleted > 0 && state.Protected(then) {
+	if deleted > 0 && state.Protected(newPool) {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool is still shrinking, which now waits for `provisionr unprotect %s`", name))
 	} else if deleted > 0 {
-		c.Warnings = append(c.Warnings, detail(c, "this deletes "+text.Count(deleted, "machine")+", with all data that is not on kept disks"))
+		c.Warnings = append(c.Warnings, markAsDetail(c, "this deletes "+text.Count(deleted, "machine")+", with all data that is not on kept disks"))
 	}
 	if replaced > 0 {
-		c.Warnings = append(c.Warnings, detail(c, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
+		c.Warnings = append(c.Warnings, markAsDetail(c, "the change cannot be made in place: it replaces "+text.Count(replaced, "machine")+
 			", with all data that is not on kept disks"))
 	}
-	if converged > 0 && r.Undo == nil { // An undo has its own list of what stays.
-		c.Warnings = append(c.Warnings, droppedPackages(before.GetSpec(), after.GetSpec())...)
+	if converged > 0 && r.Undo == nil { // An undo reports separately what it does not revert.
+		c.Warnings = append(c.Warnings, droppedPackageWarnings(before.GetSpec(), after.GetSpec())...)
 	}
 	r.warnOfSpec(before, after, c)
-	return turnover
+	return membersChange
 }
 
 // warnOfSpec adds the warnings about a pool's spec that do not depend on its machines.
@@ -136,13 +140,15 @@ func (r *Plan) warnOfSpec(before, after *provisionrv1.Pool, c *provisionrv1.Chan
 	if before == nil && after.GetSpec().GetSize() == 0 && after.GetSpec().GetScaling() == nil {
 		c.Warnings = append(c.Warnings, fmt.Sprintf("the pool has no machines: set spec.size or run `provisionr scale %s SIZE`", c.Name))
 	}
-	c.Warnings = append(c.Warnings, unwritten(before.GetSpec().GetFiles(), after.GetSpec().GetFiles())...)
+	c.Warnings = append(c.Warnings, ifMissingWarnings(before.GetSpec().GetFiles(), after.GetSpec().GetFiles())...)
 	for _, slot := range unknownMachines(r.After, after) {
-		c.Warnings = append(c.Warnings, fmt.Sprintf("firewall rules refer to machine:%s, which does not exist: that entry matches nothing until it does", slot))
+		c.Warnings = append(c.Warnings,
+			fmt.Sprintf("firewall rules refer to machine:%s, which does not exist: that entry matches nothing until it does", slot))
 	}
 	for _, secret := range state.SecretsOf(after) {
 		if r.Before.Secret(secret) == nil {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("secret %s does not exist yet: files that use it fail until you run `provisionr secret set %s`", secret, secret))
+			c.Warnings = append(c.Warnings,
+				fmt.Sprintf("secret %s does not exist yet: files that use it fail until you run `provisionr secret set %s`", secret, secret))
 		}
 	}
 	c.Warnings = append(c.Warnings, lint.Pool(after.GetSpec())...)
@@ -153,22 +159,23 @@ func (r *Plan) warnOfSpec(before, after *provisionrv1.Pool, c *provisionrv1.Chan
 	c.Warnings = append(c.Warnings, meshLimitWarnings(r.After, after.GetSpec().GetVpn().GetName())...)
 }
 
-// leaving reports whether a machine goes whatever its pool's spec becomes.
-func leaving(m *provisionrv1.Machine) bool {
+// isBeingRemoved reports whether a machine is already being removed, regardless of its pool's spec.
+func isBeingRemoved(m *provisionrv1.Machine) bool {
 	phase := m.GetStatus().GetPhase()
 	return phase == provisionrv1.Phase_PHASE_DRAINING || phase == provisionrv1.Phase_PHASE_TERMINATING
 }
 
 // reconfigured reports whether a pool gets a generation that changes more than its size and its protection.
 func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
-	// The future has the present revision too, and says which secrets and settings it used.
+	// Read the old revision from the future state too, because that state records which secrets and network settings it used.
 	was, is := state.ShallowCopy(future.CurrentRevision(snapshot.Pool(pool))), future.CurrentRevision(future.Pool(pool))
 	was.Spec = spec.WithProtection(was.GetSpec(), is.GetSpec().GetSafety().GetProtect())
 	return !state.SameButForSize(was, is)
 }
 
-func (r *Plan) deleteMachine(pool *provisionrv1.Pool, m *provisionrv1.Machine, say sayer, c *provisionrv1.Change) {
-	r.loseMachine(MachineDeleted, m)
+// describeMachineDeletion adds the deletion of a machine to c, with the data that is lost and the services that stop.
+func (r *Plan) describeMachineDeletion(pool *provisionrv1.Pool, m *provisionrv1.Machine, say slotReporter, c *provisionrv1.Change) {
+	r.recordMachineLoss(MachineDeleted, m)
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
 	decision, services := replace.Of(r.Before, m, r.Now), servicesOf(r.Before.Pool(c.Name))
 	c.Losses = append(c.Losses, loss.Of(pool, m, decision).String())
@@ -176,7 +183,7 @@ func (r *Plan) deleteMachine(pool *provisionrv1.Pool, m *provisionrv1.Machine, s
 		say(&OverviewOf(c).Interruptions, "this does not stop %s on SLOTS, but the pool's names no longer lead there", services)
 		return
 	}
-	r.wiped[c.Name] = append(r.wiped[c.Name], m.GetSpec().GetSlot())
+	r.wipedSlots[c.Name] = append(r.wipedSlots[c.Name], m.GetSpec().GetSlot())
 	say(&OverviewOf(c).Interruptions, "this stops %s on SLOTS for good", services)
 	if decision.From != "" && len(state.KeptDisks(m.GetSpec().GetHardware())) > 0 {
 		list := &c.Outlook

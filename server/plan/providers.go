@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// setOwners sets the owner of host-bound providers in place if there is only one candidate. It rejects a missing or unknown owner.
+// setOwners fills in the owner of each provider that runs on one server's host. The owner is that server. It defaults to the stored
+// owner, or else to the cluster's only member. setOwners modifies the objects in place, and rejects a missing or unknown owner.
 func setOwners(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	var members []string
 	for m := range snapshot.Members() {
@@ -30,7 +31,8 @@ func setOwners(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 		}
 		switch {
 		case owner == "":
-			return errs.New(errs.Invalid, "cannot apply Provider %q: spec.%s.owner is missing: it runs on the host of one member", spec.Name(o), spec.ProviderKind(p)).
+			return errs.New(errs.Invalid, "cannot apply Provider %q: spec.%s.owner is missing: it runs on the host of one member",
+				spec.Name(o), spec.ProviderKind(p)).
 				WithHint("set owner to one of %s", strings.Join(members, ", "))
 		case !slices.Contains(members, owner) && owner != spec.Owner(before):
 			return errs.New(errs.Invalid, "cannot apply Provider %q: there is no member %q", spec.Name(o), owner).
@@ -45,24 +47,26 @@ func setOwners(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 // unnoticed.
 func checkProviderChange(snapshot *state.Snapshot, before, after *provisionrv1.Provider) error {
 	name := after.GetMetadata().GetName()
-	what := state.Moved(before, after)
+	changedSetting := state.Moved(before, after)
 	machines := state.MachinesAt(snapshot, name)
-	if before == nil || what == "" || machines == 0 {
-		return secondLocal(snapshot, after)
+	if before == nil || changedSetting == "" || machines == 0 {
+		return checkSingleLocalProvider(snapshot, after)
 	}
-	return errs.New(errs.Conflict, "cannot change %s of Provider %q: it has %d machines, which would no longer be found", what, name, machines).
+	return errs.New(errs.Conflict, "cannot change %s of Provider %q: it has %d machines, which would no longer be found", changedSetting, name, machines).
 		WithHint("create another Provider and move the pools to it")
 }
 
-// secondLocal rejects a second local provider on a host while older servers remain, on which each would treat the other's containers as
-// its own.
-func secondLocal(snapshot *state.Snapshot, after *provisionrv1.Provider) error {
+// checkSingleLocalProvider rejects a second local provider on the same host while the cluster has older servers. On those servers, each of the two
+// providers would treat the other's containers as its own.
+func checkSingleLocalProvider(snapshot *state.Snapshot, after *provisionrv1.Provider) error {
 	if spec.ProviderKind(after) != spec.LocalName || snapshot.FeatureLevel() >= state.LevelPaths {
 		return nil
 	}
 	for p := range snapshot.Providers() {
-		if spec.ProviderKind(p) == spec.LocalName && spec.Owner(p) == spec.Owner(after) && p.GetMetadata().GetName() != after.GetMetadata().GetName() {
-			return errs.New(errs.Conflict, "cannot apply Provider %q: member %s has the provider %s of kind local already", after.GetMetadata().GetName(), spec.Owner(p), p.GetMetadata().GetName()).
+		localOnSameHost := spec.ProviderKind(p) == spec.LocalName && spec.Owner(p) == spec.Owner(after)
+		if localOnSameHost && p.GetMetadata().GetName() != after.GetMetadata().GetName() {
+			return errs.New(errs.Conflict, "cannot apply Provider %q: member %s has the provider %s of kind local already",
+				after.GetMetadata().GetName(), spec.Owner(p), p.GetMetadata().GetName()).
 				WithHint("use %s: pools may share a provider", p.GetMetadata().GetName())
 		}
 	}

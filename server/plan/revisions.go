@@ -13,17 +13,19 @@ import (
 
 // Between lists the fields that differ between two revisions of a pool.
 func Between(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
-	as := func(r *provisionrv1.Revision) *provisionrv1.Object {
+	asObject := func(r *provisionrv1.Revision) *provisionrv1.Object {
 		return state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: r.GetPool()}, Spec: r.GetSpec()})
 	}
-	return slices.Concat(spec.Diff(as(from), as(to)), secretFields(snapshot, from, to), settingsFields(snapshot, snapshot, from, to),
+	return slices.Concat(spec.Diff(asObject(from), asObject(to)), secretFields(snapshot, from, to), settingsFields(snapshot, snapshot, from, to),
 		lockFields(snapshot, from, to))
 }
 
-// settingsFields describes how the network's settings differ between two revisions of a pool, each of its own state.
+// settingsFields returns the network settings that differ between two revisions of a pool. It looks up from in the state before, and to
+// in the state after.
 func settingsFields(before, after *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
 	settings := func(s *state.Snapshot, r *provisionrv1.Revision) *provisionrv1.Object {
-		return state.ObjectOf(&provisionrv1.Network{Spec: state.Settings(r, s.NetworkOf(s.PoolAt(s.Pool(r.GetPool()), r.GetGeneration())))})
+		pool := s.PoolAt(s.Pool(r.GetPool()), r.GetGeneration())
+		return state.ObjectOf(&provisionrv1.Network{Spec: state.Settings(r, s.NetworkOf(pool))})
 	}
 	fields := spec.Diff(settings(before, from), settings(after, to))
 	for _, f := range fields {
@@ -32,7 +34,7 @@ func settingsFields(before, after *state.Snapshot, from, to *provisionrv1.Revisi
 	return fields
 }
 
-// secretFields describes the secrets whose values differ between two revisions of a pool, by their revisions.
+// secretFields returns the secrets that differ between two revisions of a pool. It shows their revision numbers, not their values.
 func secretFields(snapshot *state.Snapshot, from, to *provisionrv1.Revision) (fields []*provisionrv1.FieldChange) {
 	for _, name := range state.ChangedSecrets(from, to) {
 		revision := func(r *provisionrv1.Revision) string {
@@ -43,8 +45,8 @@ func secretFields(snapshot *state.Snapshot, from, to *provisionrv1.Revision) (fi
 	return fields
 }
 
-// keptSecrets tells of the secrets of which a revision of a pool does not use the current value.
-func keptSecrets(snapshot *state.Snapshot, r *provisionrv1.Revision) (notes []string) {
+// pinnedSecretWarnings returns a warning for each secret that a pool's revision pins to an older value.
+func pinnedSecretWarnings(snapshot *state.Snapshot, r *provisionrv1.Revision) (notes []string) {
 	for _, name := range slices.Sorted(maps.Keys(r.GetSecrets())) {
 		notes = append(notes, fmt.Sprintf("the pool keeps revision %d of secret %s, not the current %d, until you run `provisionr secret set %s`",
 			r.GetSecrets()[name], name, snapshot.Secret(name).GetRevision(), name))

@@ -9,11 +9,12 @@ import (
 	"github.com/provisionr/provisionr/server/network/routes"
 )
 
-// describeRoutes adds to the changes how the pools that are in several places are reached. It returns an error for the first that would not
-// be.
+// describeRoutes checks the connectivity of pools that span several providers or networks. It adds each required route to the change of
+// the pool at either end, and returns an error for the first route that would be missing.
 func (r *Plan) describeRoutes(changes []*provisionrv1.Change) (refusal error) {
 	changes = slices.DeleteFunc(slices.Clone(changes), func(c *provisionrv1.Change) bool {
-		return c.Action == None || c.Kind != "Pool" && c.Kind != "Network" && c.Kind != "Vpn"
+		affectsRoutes := c.Kind == "Pool" || c.Kind == "Network" || c.Kind == "Vpn"
+		return c.Action == None || !affectsRoutes
 	})
 	if len(changes) == 0 {
 		return nil
@@ -21,28 +22,29 @@ func (r *Plan) describeRoutes(changes []*provisionrv1.Change) (refusal error) {
 	for _, c := range changes {
 		r.warnOfUnknownNetworks(c)
 	}
-	for _, v := range routes.Judge(r.Before, r.After) {
-		i := slices.IndexFunc(changes, func(c *provisionrv1.Change) bool { return c.Kind == "Pool" && c.Name == v.From.Pool })
+	for _, route := range routes.Judge(r.Before, r.After) {
+		i := slices.IndexFunc(changes, func(c *provisionrv1.Change) bool { return c.Kind == "Pool" && c.Name == route.From.Pool })
 		if i < 0 {
-			i = slices.IndexFunc(changes, func(c *provisionrv1.Change) bool { return c.Kind == "Pool" && c.Name == v.To.Pool })
+			i = slices.IndexFunc(changes, func(c *provisionrv1.Change) bool { return c.Kind == "Pool" && c.Name == route.To.Pool })
 		}
-		c, from, to := changes[max(i, 0)], r.end(v.From), r.end(v.To)
+		c := changes[max(i, 0)] // The first change, if the request contains neither pool.
+		from, to := r.formatRouteEnd(route.From), r.formatRouteEnd(route.To)
 		switch {
-		case !v.Exists:
-			why := fmt.Sprintf("%s could not reach %s: %s", from, to, v.How)
-			c.Errors = distinct(append(c.Errors, why+": "+v.Remedy))
+		case !route.Exists:
+			why := fmt.Sprintf("%s could not reach %s: %s", from, to, route.How)
+			c.Errors = distinct(append(c.Errors, why+": "+route.Remedy))
 			if refusal == nil {
-				refusal = errs.New(errs.Invalid, "cannot apply: %s", why).WithHint("%s", v.Remedy)
+				refusal = errs.New(errs.Invalid, "cannot apply: %s", why).WithHint("%s", route.Remedy)
 			}
 		case i >= 0:
-			c.Moves = append(c.Moves, detail(c, fmt.Sprintf("%s reaches %s %s", from, to, v.How)))
+			c.Moves = append(c.Moves, markAsDetail(c, fmt.Sprintf("%s reaches %s %s", from, to, route.How)))
 		}
 	}
 	return refusal
 }
 
-// end names an end of a verdict.
-func (r *Plan) end(e routes.End) string {
+// formatRouteEnd describes one end of a route, without naming a pool that the caller may not see.
+func (r *Plan) formatRouteEnd(e routes.End) string {
 	switch {
 	case e.Pool == "":
 		return "the servers"
@@ -52,7 +54,8 @@ func (r *Plan) end(e routes.End) string {
 	return fmt.Sprintf("pool %s in network %s", e.Pool, e.At.Network)
 }
 
-// warnOfUnknownNetworks warns of names that have no effect. They are no error, so that the network of a finished move can be deleted.
+// warnOfUnknownNetworks warns if a network or VPN refers to a network that does not exist. This is not an error, so that the old
+// network can be deleted after a move.
 func (r *Plan) warnOfUnknownNetworks(c *provisionrv1.Change) {
 	o := r.After.Object(c.Kind, c.Name)
 	for _, name := range slices.Concat(o.GetNetwork().GetSpec().GetRoutedTo(), o.GetVpn().GetSpec().GetNetworks()) {

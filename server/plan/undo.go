@@ -13,40 +13,42 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// NotUndone tells what a pool's return to a revision cannot take back. Every generation since counts, because even one that failed may
-// have reached a machine. Every plan tells of grown disks, replaced machines and files with ifMissing, so they are left out.
+// NotUndone lists the effects that rolling a pool back to an earlier revision cannot revert, such as installed packages. It considers
+// every later generation, because even a failed one may have reached a machine. It omits grown disks, replaced machines and files with
+// ifMissing, because every plan already reports them.
 func NotUndone(snapshot *state.Snapshot, p *provisionrv1.Pool, to *provisionrv1.Revision) (notes []string) {
-	var left listing
+	var notReverted lineList
 	for _, r := range snapshot.RevisionsOf(p) {
 		if r.GetGeneration() > to.GetGeneration() {
 			if unresolved := state.Locked(r.GetSpec()) && r.GetPackageLock() == ""; !unresolved {
-				left.packagesLeft(r.GetSpec(), to.GetSpec())
+				notReverted.addUnrevertedPackages(r.GetSpec(), to.GetSpec())
 			}
-			left.workLeft(r, to)
-			left.systemLeft(r.GetSpec(), to.GetSpec())
+			notReverted.addUnrevertedScripts(r, to)
+			notReverted.addUnrevertedSettings(r.GetSpec(), to.GetSpec())
 		}
 	}
 	if snapshot.LockOf(p) != nil && !state.Locked(to.GetSpec()) {
-		left.add("packages keep the versions of the lock, because revision %d has none to return to", to.GetGeneration())
+		notReverted.add("packages keep the versions of the lock, because revision %d has none to return to", to.GetGeneration())
 	}
 	for _, name := range slices.Sorted(maps.Keys(to.GetSecrets())) {
 		if revision := to.GetSecrets()[name]; snapshot.SecretAt(name, revision) == nil {
-			left.add("revision %d of secret %s is no longer kept, so the pool gets the current value", revision, name)
+			notReverted.add("revision %d of secret %s is no longer kept, so the pool gets the current value", revision, name)
 		}
 	}
-	as := func(s *provisionrv1.PoolSpec) *provisionrv1.Object {
+	asObject := func(s *provisionrv1.PoolSpec) *provisionrv1.Object {
 		return state.ObjectOf(&provisionrv1.Pool{Spec: s})
 	}
-	for _, f := range spec.Diff(as(to.GetSpec()), as(state.Reverted(p.GetSpec(), to.GetSpec()))) {
-		left.add("%s stays as it is now", f.GetPath())
+	for _, f := range spec.Diff(asObject(to.GetSpec()), asObject(state.Reverted(p.GetSpec(), to.GetSpec()))) {
+		notReverted.add("%s stays as it is now", f.GetPath())
 	}
-	for _, line := range distinct(left) {
+	for _, line := range distinct(notReverted) {
 		notes = append(notes, "not undone: "+line)
 	}
 	return notes
 }
 
-// automaticUndo returns the pool as an undo that asks nobody would make it, or nil. It may go back further than the change at hand.
+// automaticUndo returns the pool as it would be after an automatic rollback (rollout.onFailure: undo), or nil if there would be no
+// rollback. The rollback may also revert changes that precede this one.
 func (r *Plan) automaticUndo(pool *provisionrv1.Pool) *provisionrv1.Pool {
 	if pool.GetSpec().GetRollout().GetOnFailure() != "undo" {
 		return nil
@@ -57,8 +59,8 @@ func (r *Plan) automaticUndo(pool *provisionrv1.Pool) *provisionrv1.Pool {
 	return nil
 }
 
-// describeUndo warns if the return to undone would replace a slot's machine.
-func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say sayer, c *provisionrv1.Change) {
+// describeUndo warns if an automatic rollback from pool to undone would replace a slot's machine.
+func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
 	m := cmp.Or(replace.Successor(r.After, pool, o.To.GetIndex()), o.machine)
 	if m == nil {
 		return
@@ -69,8 +71,8 @@ func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say saye
 	}
 }
 
-// packagesLeft lists the packages that a return from one spec to another leaves as they are.
-func (l *listing) packagesLeft(from, to *provisionrv1.PoolSpec) {
+// addUnrevertedPackages lists the packages that a rollback from one spec to another does not restore.
+func (l *lineList) addUnrevertedPackages(from, to *provisionrv1.PoolSpec) {
 	wanted := byKey(to.GetPackages(), (*provisionrv1.Package).GetName)
 	for _, p := range from.GetPackages() {
 		switch back := wanted[p.Name]; {
@@ -78,7 +80,7 @@ func (l *listing) packagesLeft(from, to *provisionrv1.PoolSpec) {
 			l.add("package %s stays removed (list it to install it again)", p.Name)
 		case back == nil:
 			l.add("package %s stays installed (list it with `absent: true` to remove it)", p.Name)
-		case back.Absent, back.Version != "", state.Locked(to):
+		case back.Absent, back.Version != "", state.Locked(to): // The earlier spec determines the result.
 		case p.Absent:
 			l.add("package %s comes back in its newest version (give it a `version` to get the earlier one)", p.Name)
 		case p.Version != "", p.Repository != "" && back.Repository == "", back.Hold && !p.Hold:
@@ -87,8 +89,8 @@ func (l *listing) packagesLeft(from, to *provisionrv1.PoolSpec) {
 	}
 }
 
-// workLeft lists the scripts that may have run because of one revision, and whose work outlasts a return to another.
-func (l *listing) workLeft(from, to *provisionrv1.Revision) {
+// addUnrevertedScripts lists the commands and timers that may have run because of the revision from. A rollback does not revert their effects.
+func (l *lineList) addUnrevertedScripts(from, to *provisionrv1.Revision) {
 	was, is := from.GetSpec(), to.GetSpec()
 	sameValues := len(state.ChangedSecrets(from, to)) == 0 && maps.Equal(was.GetVariables(), is.GetVariables()) &&
 		maps.Equal(was.GetStructuredVariables(), is.GetStructuredVariables())
@@ -98,22 +100,23 @@ func (l *listing) workLeft(from, to *provisionrv1.Revision) {
 	}
 	commands := byKey(is.GetCommands(), (*provisionrv1.Command).GetName)
 	for _, c := range was.GetCommands() {
-		same := proto.Equal(c, commands[c.Name]) && slices.EqualFunc(inputs(was, c), inputs(is, c), proto.Equal)
-		readsValues := c.Render || slices.ContainsFunc(inputs(was, c), rendered)
-		if !same || readsValues && !sameValues {
+		same := proto.Equal(c, commands[c.Name]) && slices.EqualFunc(watchedEntries(was, c), watchedEntries(is, c), proto.Equal)
+		readsValues := c.Render || slices.ContainsFunc(watchedEntries(was, c), rendered)
+		if !same || (readsValues && !sameValues) {
 			l.add("what command %s did, where it ran", c.Name)
 		}
 	}
 	timers := byKey(is.GetTimers(), (*provisionrv1.Timer).GetName)
 	for _, t := range was.GetTimers() {
-		if !proto.Equal(t, timers[t.Name]) || t.Render && !sameValues {
+		if !proto.Equal(t, timers[t.Name]) || (t.Render && !sameValues) {
 			l.add("what timer %s did, where it ran", t.Name)
 		}
 	}
 }
 
-// systemLeft lists the other things of which one spec says something, and which another leaves as it finds them.
-func (l *listing) systemLeft(from, to *provisionrv1.PoolSpec) {
+// addUnrevertedSettings lists the services, files, accounts, groups and OS policies that the spec from changed and that a rollback does not
+// restore.
+func (l *lineList) addUnrevertedSettings(from, to *provisionrv1.PoolSpec) {
 	services := byKey(to.GetServices(), (*provisionrv1.Service).GetName)
 	for _, s := range from.GetServices() {
 		if services[s.Name] == nil && s.Content == nil {
@@ -123,23 +126,25 @@ func (l *listing) systemLeft(from, to *provisionrv1.PoolSpec) {
 			l.add("service %s keeps its data in %s", s.Name, s.Initialize.GetCreates())
 		}
 	}
-	for _, f := range missing(from.GetFiles(), to.GetFiles(), fileKey) {
+	for _, f := range difference(from.GetFiles(), to.GetFiles(), fileKey) {
 		if f.Absent && !spec.IsPart(f) {
 			l.add("file %s stays deleted if it was a directory or larger than 1 MiB", f.Path)
 		}
 	}
-	for _, u := range missing(from.GetUsers(), to.GetUsers(), (*provisionrv1.UserAccount).GetName) {
+	for _, u := range difference(from.GetUsers(), to.GetUsers(), (*provisionrv1.UserAccount).GetName) {
 		if u.Absent {
 			l.add("account %s stays deleted", u.Name)
 		}
 	}
-	for _, g := range missing(from.GetGroups(), to.GetGroups(), (*provisionrv1.Group).GetName) {
+	for _, g := range difference(from.GetGroups(), to.GetGroups(), (*provisionrv1.Group).GetName) {
 		if g.Absent {
 			l.add("group %s stays deleted", g.Name)
 		}
 	}
 	was, is := from.GetOsPolicy(), to.GetOsPolicy()
-	if upgrades := was.GetUnattendedUpgrades(); upgrades != is.GetUnattendedUpgrades() && upgrades != "" && upgrades != "off" && !state.Locked(to) {
+	upgrades := was.GetUnattendedUpgrades()
+	upgradesEnabled := upgrades != "" && upgrades != "off"
+	if upgradesEnabled && upgrades != is.GetUnattendedUpgrades() && !state.Locked(to) {
 		l.add("automatic upgrades stay installed")
 	}
 	if was.GetSelinux() != "" && is.GetSelinux() == "" {

@@ -12,7 +12,8 @@ import (
 func TestNotUndone(t *testing.T) {
 	const patch, newer = `packages {name: "patch"}`, `packages {name: "patch" version: "2"}`
 	const command = `commands {name: "c" run_on: "/in"} files {path: "/in" template: "{{ .Vars.v }}"}`
-	// Each history returns to its first generation.
+	// history lists a pool's successive specs, separated by "|". The pool is rolled back to the first. want is a part of the expected
+	// note, or "" if everything is reverted.
 	for _, c := range []struct{ history, want string }{
 		{patch + "|" + newer, "not undone: package patch keeps its installed version"},
 		{patch + "|" + newer + "|" + patch, "package patch keeps its installed version"},

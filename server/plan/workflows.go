@@ -8,15 +8,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// selectionWarnings names the steps of a workflow, which may be nil, that match no pool.
+// selectionWarnings returns a warning for each step of a workflow whose machine selector matches no pool. It skips selectors that
+// consist only of templates, and named pools that an earlier step may create. w may be nil.
 func selectionWarnings(s *state.Snapshot, w *provisionrv1.Workflow) (warnings []string) {
-	mayCreate := false
+	mayCreatePools := false
 	for _, step := range w.GetSpec().GetSteps() {
-		mayCreate = mayCreate || step.GetApply() != "" || step.GetWorkflow() != nil
+		mayCreatePools = mayCreatePools || step.GetApply() != "" || step.GetWorkflow() != nil
 		work := step.GetMachines()
 		pool, role := literal(work.GetPool()), literal(work.GetRole())
-		unknown := pool == "" && role == "" && len(work.GetLabels()) == 0
-		if unknown || mayCreate && work.GetPool() != "" {
+		nothingToCheck := pool == "" && role == "" && len(work.GetLabels()) == 0
+		if nothingToCheck || (mayCreatePools && work.GetPool() != "") {
 			continue
 		}
 		if _, err := s.SelectPools(pool, role, work.GetLabels()); err != nil {
@@ -26,7 +27,7 @@ func selectionWarnings(s *state.Snapshot, w *provisionrv1.Workflow) (warnings []
 	return warnings
 }
 
-// literal returns the text of a template, or "" if only a run can tell it.
+// literal returns template if it is plain text, or "" if it has actions, whose values are known only when the workflow runs.
 func literal(template string) string {
 	if strings.Contains(template, "{{") {
 		return ""

@@ -10,37 +10,39 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// checkAccount refuses settings with which a provider would reach another account than that of its machines. Without machines it may
-// move, and what stays behind is a loss.
-func (q *inquiry) checkAccount(ctx context.Context) {
+// checkAccount rejects new provider settings that lead to a different cloud account than the one that contains the provider's machines.
+// A provider without machines may change accounts. The plan then reports the resources left in the old account as losses.
+func (q *objectCheck) checkAccount(ctx context.Context) {
 	name := q.change.Name
 	before, machines := q.snapshot.Provider(name), state.MachinesAt(q.snapshot, name)
-	recorded := before.GetStatus().GetAccount()
-	if !spec.Cloud(before) || state.SameSettings(before, q.newSettings) || machines == 0 && recorded == "" {
+	oldAccount := before.GetStatus().GetAccount()
+	nothingToProtect := machines == 0 && oldAccount == ""
+	if !spec.Cloud(before) || state.SameSettings(before, q.newSettings) || nothingToProtect {
 		return
 	}
-	var account string
-	trial, err := q.desk.Providers.Trial(ctx, q.newSettings)
+	var newAccount string
+	trial, err := q.checker.Providers.Trial(ctx, q.newSettings)
 	if err == nil {
-		account, err = provider.AccountOf(ctx, trial)
+		newAccount, err = provider.AccountOf(ctx, trial)
 	}
-	if running, missing := q.desk.Providers.Provider(name); err == nil && recorded == "" {
-		if err = missing; err == nil {
-			recorded, err = provider.AccountOf(ctx, running)
+	// If the old account was never recorded, get it from the provider that runs with the old settings.
+	if running, lookupErr := q.checker.Providers.Provider(name); err == nil && oldAccount == "" {
+		if err = lookupErr; err == nil {
+			oldAccount, err = provider.AccountOf(ctx, running)
 		}
 	}
 	switch {
 	case err != nil && !errs.Is(err, errs.Unsupported):
 		q.warn("cannot tell whether provider %s would stay in its account: %s", name, err)
-	case account == recorded:
+	case newAccount == oldAccount:
 	case machines == 0:
-		left, err := q.desk.RemainsAt(ctx, q.snapshot, name)
+		left, err := q.checker.RemainsAt(ctx, q.snapshot, name)
 		if what := left.Describe(err); what != "" {
-			q.change.Losses = append(q.change.Losses, fmt.Sprintf("it leaves behind in account %s: %s", recorded, what))
+			q.change.Losses = append(q.change.Losses, fmt.Sprintf("it leaves behind in account %s: %s", oldAccount, what))
 		}
 	case !findsMachines(ctx, q.snapshot, name, trial):
 		q.fail(errs.Invalid, "these settings reach account %s, but its %d machines are in %s and would no longer be found; "+
-			"create another Provider and move the pools to it", account, machines, recorded)
+			"create another Provider and move the pools to it", newAccount, machines, oldAccount)
 	}
 }
 

@@ -14,32 +14,32 @@ import (
 	"github.com/provisionr/provisionr/server/state/keptdisk"
 )
 
-// auditTimeout bounds the list of a provider.
+// auditTimeout limits the time for listing all resources of one provider.
 const auditTimeout = 60 * time.Second
 
-// The verdicts of an audit.
+// The values of AuditEntry.Verdict, which says how a resource compares with the cluster's state.
 const (
-	verdictMatched  = "matched"
-	verdictOrphan   = "orphan"
-	verdictMissing  = "missing"
-	verdictExpected = "expected"
-	verdictKept     = "kept"
-	verdictAltered  = "altered"
+	verdictMatched  = "matched"  // an instance that belongs to a recorded machine
+	verdictOrphan   = "orphan"   // an instance that no machine accounts for
+	verdictMissing  = "missing"  // a recorded machine without an instance
+	verdictExpected = "expected" // a normal mismatch, such as during a launch or a deletion
+	verdictKept     = "kept"     // a kept disk
+	verdictAltered  = "altered"  // a firewall rule that differs from the pool's spec
 )
 
-// Audit is all that the cluster has at a provider.
+// Audit is an inventory of the cluster's resources at one provider.
 type Audit struct {
 	provider  string
 	instances []provider.Instance
 	images    []*provisionrv1.BakedImage
-	// others are the entries that need no comparison with machines' records.
+	// others are the entries for kept disks and firewall groups, which already have their verdicts.
 	others []*provisionrv1.AuditEntry
 	// Groups names the pools that have a firewall group.
 	Groups []string
 }
 
 // Audit lists a provider's instances, kept disks, baked images and altered firewall groups. It fails unless the lists are complete.
-func (d *Desk) Audit(ctx context.Context, snapshot *state.Snapshot, name string) (*Audit, error) {
+func (d *Checker) Audit(ctx context.Context, snapshot *state.Snapshot, name string) (*Audit, error) {
 	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
 	defer cancel()
 	p, err := d.Provider(ctx, snapshot, name)
@@ -57,7 +57,7 @@ func (d *Desk) Audit(ctx context.Context, snapshot *state.Snapshot, name string)
 	if err != nil {
 		return nil, incompleteListError(name, err)
 	}
-	audit := &Audit{provider: name, instances: instances, others: keptDisks(snapshot, name, disks)}
+	audit := &Audit{provider: name, instances: instances, others: keptDiskEntries(snapshot, name, disks)}
 	if audit.images, err = bakedImages(ctx, snapshot, name, p); err != nil {
 		return nil, incompleteListError(name, err)
 	}
@@ -76,7 +76,7 @@ func (d *Desk) Audit(ctx context.Context, snapshot *state.Snapshot, name string)
 	return audit, nil
 }
 
-// Against gives each thing a verdict by the records of a snapshot.
+// Against compares the inventory with the state, and returns an entry with a verdict for each resource.
 func (a *Audit) Against(snapshot *state.Snapshot) []*provisionrv1.AuditEntry {
 	return slices.Concat(auditEntries(snapshot, a.provider, a.instances), a.others, imageEntries(snapshot, a.provider, a.images))
 }
@@ -103,7 +103,7 @@ func auditEntries(snapshot *state.Snapshot, name string, instances []provider.In
 		if m.GetSpec().GetProvider() != name {
 			m = nil
 		}
-		e := entry(m)
+		e := machineEntry(m)
 		e.Machine, e.ProviderId, e.State = i.MachineID, i.ProviderID, string(i.State)
 		if i.Address.IsValid() {
 			e.Address = i.Address.String()
@@ -121,7 +121,7 @@ func auditEntries(snapshot *state.Snapshot, name string, instances []provider.In
 		if m.GetSpec().GetProvider() != name || listed[m.GetMetadata().GetName()] || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 			continue
 		}
-		e := entry(m)
+		e := machineEntry(m)
 		e.Verdict = verdictMissing
 		switch m.GetStatus().GetPhase() {
 		case provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_FAILED:
@@ -132,19 +132,21 @@ func auditEntries(snapshot *state.Snapshot, name string, instances []provider.In
 	return entries
 }
 
-func entry(m *provisionrv1.Machine) *provisionrv1.AuditEntry {
+func machineEntry(m *provisionrv1.Machine) *provisionrv1.AuditEntry {
 	return &provisionrv1.AuditEntry{
 		Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(), ProviderId: m.GetStatus().GetProviderId(),
 		Address: m.GetStatus().GetAddress(), Phase: m.GetStatus().GetPhase(),
 	}
 }
 
-func verdictOf(m *provisionrv1.Machine, i provider.Instance, again bool) string {
+// verdictOf classifies an instance. m is its machine's record, or nil. duplicate is true if another instance of that machine was
+// already listed.
+func verdictOf(m *provisionrv1.Machine, i provider.Instance, duplicate bool) string {
 	phase := m.GetStatus().GetPhase()
 	switch {
 	case i.State == provider.Gone, m != nil && phase == provisionrv1.Phase_PHASE_TERMINATING:
 		return verdictExpected
-	case m == nil, phase == provisionrv1.Phase_PHASE_GONE, again, phase == provisionrv1.Phase_PHASE_PENDING:
+	case m == nil, phase == provisionrv1.Phase_PHASE_GONE, duplicate, phase == provisionrv1.Phase_PHASE_PENDING:
 		return verdictOrphan
 	case !strings.EqualFold(m.GetStatus().GetProviderId(), i.ProviderID) && m.GetStatus().GetProviderId() != "":
 		// A duplicate: Prune deletes it.
@@ -153,8 +155,8 @@ func verdictOf(m *provisionrv1.Machine, i provider.Instance, again bool) string 
 	return verdictMatched
 }
 
-// keptDisks returns the audit entries for kept disks.
-func keptDisks(s *state.Snapshot, providerName string, disks []*provisionrv1.KeptDisk) []*provisionrv1.AuditEntry {
+// keptDiskEntries returns the audit entries for kept disks.
+func keptDiskEntries(s *state.Snapshot, providerName string, disks []*provisionrv1.KeptDisk) []*provisionrv1.AuditEntry {
 	var entries []*provisionrv1.AuditEntry
 	for _, d := range keptdisk.At(providerName, disks) {
 		what := fmt.Sprintf("%s, %s", d.Describe(), d.Content(s))

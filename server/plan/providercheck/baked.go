@@ -15,14 +15,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The verdicts on baked images.
+// The audit's verdicts for baked images, which are machine images with a pool's software preinstalled. An image is cached while a pool
+// needs it, and garbage otherwise.
 const (
 	verdictCached  = "cached"
 	verdictGarbage = "garbage"
 )
 
-// bakedImages lists a provider's images, without those of another provider in the same account. A cloud is not asked if nothing is baked
-// there, and may refuse while no bake has got far enough to leave anything.
+// bakedImages lists a provider's baked images, excluding those of another provider in the same account. It skips a cloud at which no
+// bake is recorded or needed. It ignores a permission error unless a bake has launched a machine, because no image can exist before
+// that.
 func bakedImages(ctx context.Context, snapshot *state.Snapshot, name string, p provider.Provider) ([]*provisionrv1.BakedImage, error) {
 	bakes := snapshot.BakesAt(name)
 	if len(bakes) == 0 && !spec.OnHost(snapshot.Provider(name)) && len(recipe.Needs(snapshot, name)) == 0 {
@@ -41,7 +43,7 @@ func bakedImages(ctx context.Context, snapshot *state.Snapshot, name string, p p
 	}), err
 }
 
-// imageEntries gives each image of a provider its verdict, and the pools that need it.
+// imageEntries returns an audit entry for each image, with its verdict and the pools that need it.
 func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.BakedImage) (entries []*provisionrv1.AuditEntry) {
 	if len(images) == 0 {
 		return nil
@@ -60,14 +62,15 @@ func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.
 	return entries
 }
 
-// checkBake asks whether the provider can bake the pool's image, and what that changes about its offer for the base image.
-func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, base *provisionrv1.Offer) {
+// checkBake checks that the provider can bake the pool's image, and adds the provider's notes about baking to the plan. wish describes
+// the requested machines, and base is the provider's offer for them without baking.
+func (q *objectCheck) checkBake(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, base *provisionrv1.Offer) {
 	name := state.ProviderName(q.pool)
 	if !recipe.Bakes(q.after, q.pool, name) {
 		return
 	}
-	told := !q.grows && recipe.Bakes(q.snapshot, q.snapshot.Pool(q.change.Name), name)
-	if told && q.keepsBakedImage(q.network()) {
+	alreadyReported := !q.grows && recipe.Bakes(q.snapshot, q.snapshot.Pool(q.change.Name), name)
+	if alreadyReported && q.keepsBakedImage(q.network()) {
 		return
 	}
 	wish = proto.CloneOf(wish)
@@ -79,8 +82,8 @@ func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *prov
 	if provider.KindOf(err) == provider.Invalid {
 		q.cannotBake = withoutName(name, err)
 	}
-	if told {
-		return // An earlier plan has said the rest.
+	if alreadyReported {
+		return // An earlier plan has shown the notes.
 	}
 	for _, note := range offer.GetNotes() {
 		if !slices.Contains(base.GetNotes(), note) {
@@ -90,14 +93,14 @@ func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *prov
 }
 
 // keepsBakedImage reports whether the change needs no other baked image, and asks the provider for the same machines as before.
-func (q *inquiry) keepsBakedImage(network *provisionrv1.Network) bool {
+func (q *objectCheck) keepsBakedImage(network *provisionrv1.Network) bool {
 	before := state.At(q.snapshot.Pool(q.change.Name), state.ProviderName(q.pool))
 	sameWish := proto.Equal(q.snapshot.WishOf(before, network), q.snapshot.WishOf(q.pool, network))
 	return sameWish && len(recipe.Changes(q.snapshot, q.after, q.change.Name, nil)) == 0
 }
 
 // refusedBakes returns the providers' reasons for not baking, by pool and then by provider.
-func refusedBakes(pools []*inquiry) map[string]map[string]string {
+func refusedBakes(pools []*objectCheck) map[string]map[string]string {
 	refused := map[string]map[string]string{}
 	for _, q := range pools {
 		if q.cannotBake == "" {

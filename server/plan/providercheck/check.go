@@ -27,15 +27,17 @@ const (
 	topicOffer   = "offer"
 )
 
-// accountCheck is one check of a provider for the machines of a wish.
+// accountCheck collects the findings about whether a provider's account can launch the machines that wish describes. A wish is a
+// request for machines: their operating system, hardware, network and number.
 type accountCheck struct {
 	provider provider.Provider
 	wish     *provisionrv1.Wish
-	found    provider.Findings
+	findings provider.Findings
 }
 
-// CheckAccount asks a provider for everything that machines need of it. What it refuses is a finding; only a wrong request is an error.
-func (d *Desk) CheckAccount(
+// CheckAccount checks that a provider has the credentials, permissions, network and capacity that machines need. It reports problems as
+// findings in the response, and returns an error only for an invalid request.
+func (d *Checker) CheckAccount(
 	ctx context.Context, snapshot *state.Snapshot, r *provisionrv1.CheckProviderRequest,
 ) (*provisionrv1.CheckProviderResponse, error) {
 	object := snapshot.Provider(r.GetName())
@@ -49,27 +51,27 @@ func (d *Desk) CheckAccount(
 	}
 	_, keeps := p.(provider.DiskKeeper)
 	response := &provisionrv1.CheckProviderResponse{KeepsDisks: keeps && spec.Traits(object).GetDisks()}
-	if response.Wish, err = checkedWish(snapshot, r); err != nil {
+	if response.Wish, err = wishToCheck(snapshot, r); err != nil {
 		return nil, err
 	}
 	c := &accountCheck{provider: p, wish: response.Wish}
-	if c.credentials(ctx, object) && c.lists(ctx) {
-		if !spec.Cloud(object) || c.network(ctx) { // Only for clouds does EnsureNetwork change nothing.
-			response.Choice = c.offer(ctx)
+	if c.checkCredentials(ctx, object) && c.checkListing(ctx) {
+		if !spec.Cloud(object) || c.checkNetwork(ctx) { // Outside clouds, EnsureNetwork would make changes.
+			response.Choice = c.checkOffer(ctx)
 		}
-		// Only now, because a pool that cannot be baked for still gets its machines.
+		// Set Bakes after getting the offer, because a pool still gets machines if its image cannot be baked.
 		c.wish.Bakes = recipe.Bakes(snapshot, snapshot.Pool(r.GetPool()), r.GetName())
-		c.balancers(ctx)
-		c.own(ctx, response.Choice)
+		c.checkBalancers(ctx)
+		c.runProviderChecks(ctx, response.Choice)
 	}
 	seed, err := d.Seed(snapshot, c.wish.GetNetwork())
-	c.routeToServers(seed, err)
-	response.Findings = c.found
+	c.checkRouteToServers(seed, err)
+	response.Findings = c.findings
 	return response, nil
 }
 
-// checkedWish returns the wish of the request's pool, or that of one small machine.
-func checkedWish(snapshot *state.Snapshot, r *provisionrv1.CheckProviderRequest) (*provisionrv1.Wish, error) {
+// wishToCheck returns the wish for the request's pool, or for one small machine if the request names no pool.
+func wishToCheck(snapshot *state.Snapshot, r *provisionrv1.CheckProviderRequest) (*provisionrv1.Wish, error) {
 	pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "check"}, Spec: &provisionrv1.PoolSpec{
 		Provider: r.GetName(), Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 		Hardware: &provisionrv1.Hardware{MemoryMib: spec.SmallMachineMiB},
@@ -101,23 +103,23 @@ func checkedWish(snapshot *state.Snapshot, r *provisionrv1.CheckProviderRequest)
 	return wish, nil
 }
 
-// step runs a call that machines cannot do without, and records its result. It reports whether the call succeeded.
+// step runs one required check with a timeout, and records the result as a finding. It reports whether the check passed.
 func (c *accountCheck) step(ctx context.Context, topic, subject string, call func(context.Context) (detail string, err error)) bool {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	detail, err := call(ctx)
 	switch {
 	case err == nil:
-		c.found.OK(topic, subject, detail)
+		c.findings.OK(topic, subject, detail)
 	case provider.KindOf(err) == provider.Unknown && errs.HintOf(err) == "":
-		c.found.Missing(topic, subject, err.Error(), "check that this server reaches the provider, and try again")
+		c.findings.Missing(topic, subject, err.Error(), "check that this server reaches the provider, and try again")
 	default:
-		c.found.Missing(topic, subject, err.Error(), errs.HintOf(err))
+		c.findings.Missing(topic, subject, err.Error(), errs.HintOf(err))
 	}
 	return err == nil
 }
 
-func (c *accountCheck) credentials(ctx context.Context, object *provisionrv1.Provider) bool {
+func (c *accountCheck) checkCredentials(ctx context.Context, object *provisionrv1.Provider) bool {
 	if _, identified := c.provider.(provider.Identified); !identified {
 		return true
 	}
@@ -130,9 +132,9 @@ func (c *accountCheck) credentials(ctx context.Context, object *provisionrv1.Pro
 	})
 }
 
-// lists tries the lists without which the control loop does nothing. It reports whether the provider answers at all. If not, all else
-// could only come from its caches.
-func (c *accountCheck) lists(ctx context.Context) bool {
+// checkListing checks that instances, kept disks and firewall groups can be listed, because the control loop depends on that. It reports
+// whether the provider responds at all. If it does not, further checks would only return cached results.
+func (c *accountCheck) checkListing(ctx context.Context) bool {
 	var failure error
 	listed := c.step(ctx, topicAccount, "instances", func(ctx context.Context) (string, error) {
 		n := 0
@@ -147,11 +149,11 @@ func (c *accountCheck) lists(ctx context.Context) bool {
 		return fmt.Sprintf("%d of this cluster", n), ctx.Err()
 	})
 	if !listed {
-		answers := failure != nil && provider.KindOf(failure) != provider.Unknown
-		if !answers {
-			c.found = c.found[len(c.found)-1:] // The identity was remembered.
+		responded := failure != nil && provider.KindOf(failure) != provider.Unknown
+		if !responded {
+			c.findings = c.findings[len(c.findings)-1:] // Drop the finding about the identity, which came from a cache.
 		}
-		return answers
+		return responded
 	}
 	if keeper, ok := c.provider.(provider.DiskKeeper); ok {
 		c.step(ctx, topicAccount, "kept disks", func(ctx context.Context) (string, error) {
@@ -168,17 +170,17 @@ func (c *accountCheck) lists(ctx context.Context) bool {
 	return true
 }
 
-// network finds the wish's network, and fills in the provider's values.
-func (c *accountCheck) network(ctx context.Context) bool {
+// checkNetwork finds the wish's network, and fills in the provider's values.
+func (c *accountCheck) checkNetwork(ctx context.Context) bool {
 	return c.step(ctx, topicNetwork, c.wish.GetNetwork().GetMetadata().GetName(), func(ctx context.Context) (_ string, err error) {
-		c.wish.Network, err = completed(ctx, c.provider, c.wish.GetNetwork())
+		c.wish.Network, err = completeNetwork(ctx, c.provider, c.wish.GetNetwork())
 		s := c.wish.GetNetwork().GetSpec()
 		return strings.TrimSpace(s.GetId() + " " + s.GetCidr()), err
 	})
 }
 
-// offer returns the provider's first choice, or nil.
-func (c *accountCheck) offer(ctx context.Context) *provisionrv1.Choice {
+// checkOffer checks that the provider has an image and a machine type for the wish. It returns the provider's first choice, or nil.
+func (c *accountCheck) checkOffer(ctx context.Context) *provisionrv1.Choice {
 	var offer *provisionrv1.Offer
 	subject := c.wish.GetOs().GetDistribution() + " " + c.wish.GetOs().GetRelease()
 	c.step(ctx, topicOffer, subject, func(ctx context.Context) (_ string, err error) {
@@ -191,7 +193,7 @@ func (c *accountCheck) offer(ctx context.Context) *provisionrv1.Choice {
 		return strings.Join(choiceLines(offer.GetChoices()[:1]), "; "), nil
 	})
 	for _, warning := range offer.GetWarnings() {
-		c.found.Warn(topicOffer, subject, warning, "")
+		c.findings.Warn(topicOffer, subject, warning, "")
 	}
 	if len(offer.GetChoices()) == 0 {
 		return nil
@@ -199,29 +201,30 @@ func (c *accountCheck) offer(ctx context.Context) *provisionrv1.Choice {
 	return offer.GetChoices()[0]
 }
 
-// own adds what only the provider can find out.
-func (c *accountCheck) own(ctx context.Context, choice *provisionrv1.Choice) {
+// runProviderChecks runs the provider's own checks, if it has any.
+func (c *accountCheck) runProviderChecks(ctx context.Context, choice *provisionrv1.Choice) {
 	if checker, ok := c.provider.(provider.Checker); ok {
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 		defer cancel()
-		c.found = append(c.found, checker.Check(ctx, c.wish, choice)...)
+		c.findings = append(c.findings, checker.Check(ctx, c.wish, choice)...)
 	}
 }
 
-// routeToServers says what is known about the machines' route to the servers.
-func (c *accountCheck) routeToServers(seed *provisionrv1.Seed, err error) {
+// checkRouteToServers adds a finding about whether machines can reach the servers. seed contains the addresses that machines would connect
+// to, and err is the error from computing it.
+func (c *accountCheck) checkRouteToServers(seed *provisionrv1.Seed, err error) {
 	const subject = "to the servers"
 	if err != nil {
-		c.found.Missing(provider.Route, subject, err.Error(), errs.HintOf(err))
+		c.findings.Missing(provider.Route, subject, err.Error(), errs.HintOf(err))
 		return
 	}
 	dialled := "machines dial " + strings.Join(seed.GetApiEndpoints(), ", ") + " and " + strings.Join(seed.GetAgentEndpoints(), ", ")
 	switch stranded := state.Stranded(c.wish.GetNetwork().GetMetadata().GetName(), seed); {
 	case c.provider.Capabilities().HostBound:
-		c.found.OK(provider.Route, subject, dialled)
+		c.findings.OK(provider.Route, subject, dialled)
 	case stranded != nil:
-		c.found.Missing(provider.Route, subject, stranded.Message, stranded.Hint)
+		c.findings.Missing(provider.Route, subject, stranded.Message, stranded.Hint)
 	default:
-		c.found.Unknown(provider.Route, subject, dialled+"; only a launch shows whether they get through")
+		c.findings.Unknown(provider.Route, subject, dialled+"; only a launch shows whether they get through")
 	}
 }

@@ -11,29 +11,30 @@ import (
 )
 
 const (
-	// Timeout limits the provider calls for one pool, or one question.
+	// Timeout limits all the provider calls for one pool, or for one standalone query.
 	Timeout = 15 * time.Second
-	// maxAsked limits the concurrent inquiries.
-	maxAsked = 8
+	// maxConcurrent limits the number of checks that run at the same time.
+	maxConcurrent = 8
 )
 
-// Providers finds providers wherever they run.
+// Providers gives access to providers by name, including those that run on another server.
 type Providers interface {
 	Provider(name string) (provider.Provider, error)
-	// Trial builds a provider from an object that is not applied yet, for use until ctx ends. It fails with kind Unsupported if that
-	// would change a host.
+	// Trial builds a temporary provider from settings that are not applied yet. The provider is valid until ctx is done. Trial fails
+	// with kind Unsupported if building it would modify a host.
 	Trial(ctx context.Context, object *provisionrv1.Provider) (provider.Provider, error)
 }
 
-// Desk puts questions to providers. Every field is required.
-type Desk struct {
+// Checker runs read-only queries against providers, for plans and audits. Every field is required.
+type Checker struct {
 	Providers Providers
-	// Seed returns the server addresses and pins for the user-data of a network's machines.
+	// Seed returns the servers' addresses and the pins that authenticate them, for the user-data of a network's machines.
 	Seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 }
 
-// Provider returns a running provider, or an error of kind Conflict if it reaches another account than the recorded one.
-func (d *Desk) Provider(ctx context.Context, snapshot *state.Snapshot, name string) (provider.Provider, error) {
+// Provider returns the named provider. It returns an error of kind Conflict if the provider's credentials lead to a different account
+// than the recorded one.
+func (d *Checker) Provider(ctx context.Context, snapshot *state.Snapshot, name string) (provider.Provider, error) {
 	p, err := d.Providers.Provider(name)
 	if err != nil || snapshot.Provider(name).GetStatus() == nil {
 		return p, err
@@ -45,14 +46,14 @@ func (d *Desk) Provider(ctx context.Context, snapshot *state.Snapshot, name stri
 	return p, state.WrongAccount(snapshot.Provider(name), account)
 }
 
-// inParallel calls f for all items, at most maxAsked at a time.
+// inParallel calls f for each item, at most maxConcurrent at a time, and waits for all calls to return.
 func inParallel[T any](items []T, f func(int, T)) {
 	var running sync.WaitGroup
-	places := make(chan struct{}, maxAsked)
+	semaphore := make(chan struct{}, maxConcurrent)
 	for i, item := range items {
-		places <- struct{}{}
+		semaphore <- struct{}{}
 		running.Go(func() {
-			defer func() { <-places }()
+			defer func() { <-semaphore }()
 			f(i, item)
 		})
 	}

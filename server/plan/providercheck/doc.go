@@ -1,6 +1,7 @@
-// Package providercheck asks providers what only they know: whether they can supply what a manifest wants, which image is the newest, what
-// the cluster has in their accounts, and which permissions, quotas and routes those lack.
+// Package providercheck queries providers on behalf of plans and audits: whether they can supply the machines that a manifest
+// describes, which image is the newest, which resources the cluster has in their accounts, and which permissions, quotas and routes are
+// missing.
 //
-// A check changes nothing at a provider. It asks only a provider that reaches the account of its machines. Only a definite refusal
-// fails a manifest; a provider that does not answer within [Timeout] causes a warning.
+// Checks are read-only. A provider is queried only if its credentials lead to the account that contains its machines. Only a definite
+// rejection fails a manifest; a provider that does not respond within [Timeout] causes a warning.
 package providercheck

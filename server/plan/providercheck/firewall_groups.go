@@ -18,13 +18,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// firewall adds the changes of a pool's firewall group to its plan, including those that undo a change by hand.
-func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string, network *provisionrv1.Network) {
+// checkFirewallGroup adds to the plan the changes of a pool's firewall group, which is the cloud's firewall in front of its machines. They
+// include the reversal of manual edits.
+func (q *objectCheck) checkFirewallGroup(ctx context.Context, p provider.Provider, name string, network *provisionrv1.Network) {
 	groups, ok := p.(provider.FirewallGroups)
 	if !ok {
 		return
 	}
-	whole := cmp.Or(q.after.Pool(q.change.Name), q.pool) // q.pool may be its part at this provider.
+	whole := cmp.Or(q.after.Pool(q.change.Name), q.pool) // q.pool may be restricted to this provider.
 	was, wanted := rulesIn(q.snapshot, q.change.Name, name), planner.FirewallOf(q.after, whole, name, network)
 	plan, err := groups.PlanFirewall(ctx, wanted)
 	if err != nil {
@@ -35,7 +36,7 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 		return
 	}
 	for _, line := range plan.Lines() {
-		q.say("firewall: %s", line)
+		q.addInfo("firewall: %s", line)
 	}
 	if q.unchanged && maps.Equal(was, wanted.Texts()) {
 		q.warn("its firewall group at %s differs from the manifest; the servers correct that within ten minutes, with or without an apply", name)
@@ -50,8 +51,9 @@ func (q *inquiry) firewall(ctx context.Context, p provider.Provider, name string
 	}
 }
 
-// withoutLeftovers drops the rules that the servers made and have yet to remove: those for a finished move, and for deleted machines.
-func (q *inquiry) withoutLeftovers(rules []string, providerName string, network *provisionrv1.Network) []string {
+// withoutLeftovers filters out the obsolete rules that the servers created themselves, for a finished move or for deleted machines, so
+// that they are not reported as manual edits.
+func (q *objectCheck) withoutLeftovers(rules []string, providerName string, network *provisionrv1.Network) []string {
 	pool := q.snapshot.Pool(q.change.Name)
 	if len(rules) == 0 || pool == nil {
 		return rules
@@ -60,12 +62,12 @@ func (q *inquiry) withoutLeftovers(rules []string, providerName string, network 
 	former := reach.FormerAddresses(q.snapshot)
 	return slices.DeleteFunc(rules, func(rule string) bool {
 		_, from, _ := strings.Cut(rule, " from ")
-		source, _ := netip.ParsePrefix(from) // A group is no address.
-		return ofMove[rule] || source.IsSingleIP() && former[source.Addr()]
+		source, _ := netip.ParsePrefix(from) // This fails harmlessly if the source is a group.
+		return ofMove[rule] || (source.IsSingleIP() && former[source.Addr()])
 	})
 }
 
-// firewallsIn returns a pool's firewall groups at a provider as a state has them. There are none if the pool does not exist.
+// firewallsIn returns the firewall groups that a pool should have at a provider according to s, or nil if the pool does not exist.
 func firewallsIn(s *state.Snapshot, name, providerName string) (all []provider.Firewall) {
 	pool := s.Pool(name)
 	if pool == nil {
@@ -95,50 +97,54 @@ func sameGroups(before, after *state.Snapshot, pool *provisionrv1.Pool) bool {
 	})
 }
 
-// reviewUnchanged asks the providers about the pools that a manifest holds unchanged, and about other pools whose firewall group follows
-// from it. The latter are reported with the first change. All share one time limit, and none can make the apply fail.
-func (d *Desk) reviewUnchanged(ctx context.Context, m *plan.Plan) {
-	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
+// checkUnchangedPools checks the cloud pools that the request does not change directly: pools that it lists unchanged, and other pools
+// whose firewall groups it affects. Findings about the latter are added to the first changed pool, or else to the first changed object.
+// All these checks share one timeout, and their errors become warnings.
+func (d *Checker) checkUnchangedPools(ctx context.Context, m *plan.Plan) {
+	snapshot, after := m.Before, m.After
+	objects, changes := m.Objects, m.Changes
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
-	own := map[string]*provisionrv1.Change{}
+	changeOfPool := map[string]*provisionrv1.Change{}
 	var firstPool, first *provisionrv1.Change
 	for i, c := range slices.Backward(changes) {
 		if objects[i].GetPool() != nil {
-			own[c.Name] = c
+			changeOfPool[c.Name] = c
 		}
 		if c.Action != plan.None {
 			first = c
-			if own[c.Name] == c {
+			if changeOfPool[c.Name] == c {
 				firstPool = c
 			}
 		}
 	}
 	cause := cmp.Or(firstPool, first)
-	var asked, parts []*inquiry
+	var poolChecks, providerChecks []*objectCheck
 	for pool := range after.Pools() {
 		name := pool.GetMetadata().GetName()
 		switch {
 		case !plan.HasGroup(after, pool), pool.GetMetadata().GetDeleted() != nil:
 			continue
-		case own[name] != nil:
-			if own[name].Action != plan.None {
+		case changeOfPool[name] != nil:
+			if changeOfPool[name].Action != plan.None {
 				continue
 			}
 		case cause == nil, ctx.Err() != nil, !m.Sees(name), sameGroups(snapshot, after, pool):
 			continue
 		}
-		q := &inquiry{desk: d, snapshot: snapshot, after: after, objects: objects, change: &provisionrv1.Change{Name: name}, unchanged: true}
-		asked, parts = append(asked, q), append(parts, q.perProvider(pool)...)
+		q := &objectCheck{checker: d, snapshot: snapshot, after: after, objects: objects, change: &provisionrv1.Change{Name: name}, unchanged: true}
+		poolChecks = append(poolChecks, q)
+		providerChecks = append(providerChecks, q.perProvider(pool)...)
 	}
-	inParallel(parts, func(_ int, q *inquiry) { q.run(ctx) })
-	for _, q := range parts {
-		q.report()
+	inParallel(providerChecks, func(_ int, q *objectCheck) { q.run(ctx) })
+	for _, q := range providerChecks {
+		q.mergeIntoPlan()
 	}
-	for _, q := range asked {
-		c, prefix := own[q.change.Name], ""
+	for _, q := range poolChecks {
+		c, prefix := changeOfPool[q.change.Name], ""
 		if c == nil {
-			c, prefix, q.change.Outlook = cause, "pool "+q.change.Name+": ", nil
+			c, prefix = cause, "pool "+q.change.Name+": "
+			q.change.Outlook = nil
 		}
 		add := func(to *[]string, lines ...string) {
 			for _, line := range lines {
@@ -158,12 +164,13 @@ func alteredGroups(
 ) ([]*provisionrv1.AuditEntry, error) {
 	var wanted []provider.Firewall
 	for pool := range snapshot.Pools() {
-		// A group is set up before the first launch.
-		set := slices.Contains(present, pool.GetMetadata().GetName())
+		// A group is created before the first launch, so it should exist once a launch has been attempted.
+		hasGroup := slices.Contains(present, pool.GetMetadata().GetName())
 		for m := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
-			set = set || m.GetStatus().GetAttempt() > 0 && m.GetSpec().GetProvider() == name
+			launchedHere := m.GetStatus().GetAttempt() > 0 && m.GetSpec().GetProvider() == name
+			hasGroup = hasGroup || launchedHere
 		}
-		if set && pool.GetMetadata().GetDeleted() == nil {
+		if hasGroup && pool.GetMetadata().GetDeleted() == nil {
 			wanted = append(wanted, firewallsIn(snapshot, pool.GetMetadata().GetName(), name)...)
 		}
 	}

@@ -9,30 +9,33 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pinnedImage returns the image that the pool's new machines would get, or nil if none is pinned for its selector.
-func (q *inquiry) pinnedImage() *provisionrv1.PinnedImage {
+// pinnedImage returns the image that is recorded for the pool's new machines, so that they all get the same one. It returns nil if no
+// image is pinned for the pool's image settings at this provider.
+func (q *objectCheck) pinnedImage() *provisionrv1.PinnedImage {
 	return q.snapshot.PinnedImage(q.snapshot.Pool(q.change.Name), q.snapshot.SelectorOf(state.ProviderName(q.pool), q.pool.GetSpec()))
 }
 
-// pinnedOffer returns the offer that a launch would get: with the pinned image, unless that can no longer be used.
-func (q *inquiry) pinnedOffer(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+// pinnedOffer returns the provider's offer (image, types and zones) for the machines that wish describes. Like a real launch, it uses
+// the pinned image, and falls back to the newest image if the provider rejects the pinned one.
+func (q *objectCheck) pinnedOffer(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	pinned := q.pinnedImage()
 	if pinned == nil {
 		return p.Resolve(ctx, wish)
 	}
-	offer, gone := p.Resolve(ctx, provider.WithImage(wish, pinned.GetId()))
-	if provider.KindOf(gone) != provider.Invalid {
-		return offer, gone
+	offer, pinnedErr := p.Resolve(ctx, provider.WithImage(wish, pinned.GetId()))
+	if provider.KindOf(pinnedErr) != provider.Invalid {
+		return offer, pinnedErr
 	}
 	offer, err := p.Resolve(ctx, wish)
 	if err == nil {
-		q.warn("the pinned image %s can no longer be used, so the next launch pins the newest: %s", state.Named(pinned.GetName(), pinned.GetId()), gone)
+		q.warn("the pinned image %s can no longer be used, so the next launch pins the newest: %s", state.Named(pinned.GetName(), pinned.GetId()), pinnedErr)
 	}
 	return offer, err
 }
 
-// lookForNewerImage reports an image that is newer than the pinned one. Without an answer, it reports what the leader saw last.
-func (q *inquiry) lookForNewerImage(ctx context.Context, p provider.Provider, network *provisionrv1.Network) {
+// lookForNewerImage adds a note to the plan if there is a newer image than the pinned one. If the provider does not respond, it uses
+// the result of the leader's last lookup.
+func (q *objectCheck) lookForNewerImage(ctx context.Context, p provider.Provider, network *provisionrv1.Network) {
 	pinned := q.pinnedImage()
 	if pinned == nil {
 		return
@@ -46,7 +49,9 @@ func (q *inquiry) lookForNewerImage(ctx context.Context, p provider.Provider, ne
 }
 
 // Image asks a pool's provider for the image with an ID, or for the selector's newest if id is empty.
-func (d *Desk) Image(ctx context.Context, snapshot *state.Snapshot, pool *provisionrv1.Pool, selector *provisionrv1.ImageSelector, id string) (*provisionrv1.PinnedImage, error) {
+func (d *Checker) Image(
+	ctx context.Context, snapshot *state.Snapshot, pool *provisionrv1.Pool, selector *provisionrv1.ImageSelector, id string,
+) (*provisionrv1.PinnedImage, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	pool = state.At(pool, selector.GetProvider())

@@ -11,49 +11,50 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// networks returns an inquiry for each changed network that no pool's inquiry covers.
-func (d *Desk) networks(m *plan.Plan, pools []*inquiry) []*inquiry {
-	var asked []*inquiry
+// networkChecks returns a check for each changed network, except for networks that are already checked as part of a pool.
+func (d *Checker) networkChecks(m *plan.Plan, pools []*objectCheck) []*objectCheck {
+	var checks []*objectCheck
 	for i, o := range m.Objects {
 		n := o.GetNetwork()
-		if n == nil || m.Changes[i].Action == plan.None || slices.ContainsFunc(pools, func(q *inquiry) bool { return q.network() == n }) {
+		if n == nil || m.Changes[i].Action == plan.None || slices.ContainsFunc(pools, func(q *objectCheck) bool { return q.network() == n }) {
 			continue
 		}
-		asked = append(asked, &inquiry{desk: d, snapshot: m.Before, after: m.After, objects: m.Objects, change: m.Changes[i], alone: n})
+		checks = append(checks, &objectCheck{checker: d, snapshot: m.Before, after: m.After, objects: m.Objects, change: m.Changes[i], standaloneNetwork: n})
 	}
-	return asked
+	return checks
 }
 
 // resolveNetwork looks a network up at its provider and fills in its missing values.
-func (q *inquiry) resolveNetwork(ctx context.Context) {
-	name := q.alone.GetSpec().GetProvider()
+func (q *objectCheck) resolveNetwork(ctx context.Context) {
+	name := q.standaloneNetwork.GetSpec().GetProvider()
 	if !spec.Cloud(q.after.Provider(name)) {
 		return
 	}
 	p, err := q.provider(ctx, name)
 	if err == nil {
-		q.completed, err = completed(ctx, p, q.alone)
+		q.resolvedNetwork, err = completeNetwork(ctx, p, q.standaloneNetwork)
 	}
 	if err != nil {
-		q.recordProviderError(name, "network "+q.alone.GetMetadata().GetName(), err)
+		q.recordProviderError(name, "network "+q.standaloneNetwork.GetMetadata().GetName(), err)
 	}
 }
 
 // checkOverlaps refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
 // reported the range, which would leave their machines waiting forever.
-func checkOverlaps(ctx context.Context, m *plan.Plan, asked []*inquiry) {
+func checkOverlaps(ctx context.Context, m *plan.Plan, checks []*objectCheck) {
 	objects := m.Objects
-	resolved := slices.DeleteFunc(slices.Clone(asked), func(q *inquiry) bool { return q.completed == nil || len(q.change.Errors) > 0 })
-	try := func(networks ...*inquiry) error {
-		with := slices.Clone(objects)
+	resolved := slices.DeleteFunc(slices.Clone(checks), func(q *objectCheck) bool { return q.resolvedNetwork == nil || len(q.change.Errors) > 0 })
+	// try simulates the request with the networks' resolved ranges. If that succeeds, later calls include those ranges too.
+	try := func(networks ...*objectCheck) error {
+		candidate := slices.Clone(objects)
 		for _, q := range networks {
-			name := q.completed.GetMetadata().GetName()
-			with = slices.DeleteFunc(with, func(o *provisionrv1.Object) bool { return o.GetNetwork().GetMetadata().GetName() == name })
-			with = append(with, state.ObjectOf(q.completed))
+			name := q.resolvedNetwork.GetMetadata().GetName()
+			candidate = slices.DeleteFunc(candidate, func(o *provisionrv1.Object) bool { return o.GetNetwork().GetMetadata().GetName() == name })
+			candidate = append(candidate, state.ObjectOf(q.resolvedNetwork))
 		}
-		_, err := m.Try(with)
+		_, err := m.Try(candidate)
 		if err == nil {
-			objects = with
+			objects = candidate
 		}
 		return err
 	}

@@ -20,37 +20,40 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// inquiry checks one pool, one network without a pool, or one provider's new settings with the provider.
-type inquiry struct {
-	desk *Desk
-	// snapshot and after are the state before and after the manifest, which holds the objects.
+// objectCheck checks one changed object with its provider. The object is a pool, a network that no changed pool uses, or the provider's own
+// new settings. A pool with several providers gets one check for each.
+type objectCheck struct {
+	checker *Checker
+	// snapshot and after are the states before and after the request, and objects are all the request's objects.
 	snapshot, after *state.Snapshot
 	objects         []*provisionrv1.Object
-	// whole is a pool, and pool its part at the provider that is asked.
-	whole, pool *provisionrv1.Pool
-	// change collects the findings. For a pool, they are then added to planned.
+	// wholePool is the pool being checked, and pool is the same pool with only the settings for this provider.
+	wholePool, pool *provisionrv1.Pool
+	// change collects the findings. For a pool, they are later merged into planned, which is the pool's entry in the plan.
 	change, planned *provisionrv1.Change
 	// grows is set if machines will be launched, and unchanged if the manifest leaves the pool as it is.
 	grows, unchanged bool
-	// alone is the network if there is no pool. completed is the network with the provider's values filled in.
-	alone, completed *provisionrv1.Network
-	// newSettings is the provider if there is neither.
+	// standaloneNetwork is set if the object is a network. resolvedNetwork is that network or the pool's, with the provider's values
+	// filled in.
+	standaloneNetwork, resolvedNetwork *provisionrv1.Network
+	// newSettings is set if the object is a provider.
 	newSettings *provisionrv1.Provider
 	// offer says what the provider would launch, if the pool grows.
 	offer string
 	// cannotBake says why the provider would refuse to bake the pool's image.
 	cannotBake string
-	// kinds holds the kind of each entry in change.Errors.
-	kinds []errs.Kind
+	// errorKinds holds the kind of each entry in change.Errors.
+	errorKinds []errs.Kind
 }
 
-// Check adds the providers' offers to the changes, and returns an error if one rejects a change. A provider that does not answer causes a
-// warning.
-func (d *Desk) Check(ctx context.Context, m *plan.Plan) error {
-	snapshot, after, objects, changes := m.Before, m.After, m.Objects, m.Changes
-	var pools, providers []*inquiry
+// Check checks a plan with the providers, and adds their offers to its changes: the images, machine types and zones that they would
+// use. It returns an error if a provider rejects a change. A provider that does not respond causes only a warning.
+func (d *Checker) Check(ctx context.Context, m *plan.Plan) error {
+	snapshot, after := m.Before, m.After
+	objects, changes := m.Objects, m.Changes
+	var pools, providers []*objectCheck
 	for i, o := range objects {
-		q := &inquiry{desk: d, snapshot: snapshot, after: after, objects: objects, change: changes[i]}
+		q := &objectCheck{checker: d, snapshot: snapshot, after: after, objects: objects, change: changes[i]}
 		switch {
 		case changes[i].Action == plan.None:
 		case o.GetPool() != nil:
@@ -61,19 +64,19 @@ func (d *Desk) Check(ctx context.Context, m *plan.Plan) error {
 			providers = append(providers, q)
 		}
 	}
-	asked := slices.Concat(providers, pools, d.networks(m, pools))
-	inParallel(asked, func(_ int, q *inquiry) {
+	checks := slices.Concat(providers, pools, d.networkChecks(m, pools))
+	inParallel(checks, func(_ int, q *objectCheck) {
 		ctx, cancel := context.WithTimeout(ctx, Timeout)
 		defer cancel()
 		q.run(ctx)
 	})
-	checkOverlaps(ctx, m, asked)
+	checkOverlaps(ctx, m, checks)
 	for _, q := range pools {
-		q.report()
+		q.mergeIntoPlan()
 	}
 	m.CannotBake = refusedBakes(pools)
-	d.reviewUnchanged(ctx, m)
-	return refusal(asked)
+	d.checkUnchangedPools(ctx, m)
+	return combineRejections(checks)
 }
 
 // launches reports whether a line of a plan launches a machine.
@@ -81,14 +84,14 @@ func launches(line string) bool {
 	return strings.HasPrefix(line, "create ") || strings.HasPrefix(line, "replace ")
 }
 
-// refusal combines the providers' rejections into one error, or returns nil.
-func refusal(asked []*inquiry) error {
+// combineRejections combines the providers' rejections into one error, or returns nil.
+func combineRejections(checks []*objectCheck) error {
 	var texts []string
 	kind := errs.Exhausted
-	for _, q := range asked {
+	for _, q := range checks {
 		for i, why := range q.change.Errors {
 			texts = append(texts, fmt.Sprintf("%s %s: %s", strings.ToLower(q.change.Kind), q.change.Name, why))
-			if q.kinds[i] != errs.Exhausted {
+			if q.errorKinds[i] != errs.Exhausted {
 				kind = errs.Invalid
 			}
 		}
@@ -103,23 +106,23 @@ func refusal(asked []*inquiry) error {
 		WithHint("run `provisionr plan` for details; nothing was changed")
 }
 
-func (q *inquiry) fail(kind errs.Kind, format string, args ...any) {
+func (q *objectCheck) fail(kind errs.Kind, format string, args ...any) {
 	q.change.Errors = append(q.change.Errors, fmt.Sprintf(format, args...))
-	q.kinds = append(q.kinds, kind)
+	q.errorKinds = append(q.errorKinds, kind)
 }
 
-func (q *inquiry) warn(format string, args ...any) {
+func (q *objectCheck) warn(format string, args ...any) {
 	q.change.Warnings = append(q.change.Warnings, fmt.Sprintf(format, args...))
 }
 
-func (q *inquiry) say(format string, args ...any) {
+func (q *objectCheck) addInfo(format string, args ...any) {
 	q.change.Provider = append(q.change.Provider, fmt.Sprintf(format, args...))
 }
 
-func (q *inquiry) run(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx) // It ends the trial provider.
+func (q *objectCheck) run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx) // Cancelling releases a temporary provider.
 	defer cancel()
-	if q.alone != nil {
+	if q.standaloneNetwork != nil {
 		q.resolveNetwork(ctx)
 		return
 	}
@@ -138,36 +141,36 @@ func (q *inquiry) run(ctx context.Context) {
 		q.fail(errs.Invalid, "provider %s has no network: apply one with spec.provider: %s", name, name)
 		return
 	}
-	q.userData(network, p.Capabilities())
+	q.checkUserData(network, p.Capabilities())
 	if spec.Cloud(q.after.Provider(name)) {
 		// For clouds, EnsureNetwork is read-only.
-		network, err = completed(ctx, p, network)
+		network, err = completeNetwork(ctx, p, network)
 		if err != nil {
 			q.recordProviderError(name, "network "+network.GetMetadata().GetName(), err)
 			return
 		}
-		q.completed = network
+		q.resolvedNetwork = network
 	}
 	if !q.unchanged {
-		q.resolve(ctx, p, network)
+		q.checkOffer(ctx, p, network)
 	}
 	q.lookForNewerImage(ctx, p, network)
-	q.firewall(ctx, p, name, network)
-	q.balancers(ctx, p, name)
+	q.checkFirewallGroup(ctx, p, name, network)
+	q.checkBalancers(ctx, p, name)
 }
 
-// provider returns the running provider, or a trial one if the manifest changes it.
-func (q *inquiry) provider(ctx context.Context, name string) (provider.Provider, error) {
+// provider returns the running provider, or a temporary one with the new settings if the request changes them.
+func (q *objectCheck) provider(ctx context.Context, name string) (provider.Provider, error) {
 	for _, o := range q.objects {
 		if p := o.GetProvider(); p.GetMetadata().GetName() == name && !proto.Equal(p.GetSpec(), q.snapshot.Provider(name).GetSpec()) {
-			return q.desk.Providers.Trial(ctx, p)
+			return q.checker.Providers.Trial(ctx, p)
 		}
 	}
-	return q.desk.Provider(ctx, q.snapshot, name)
+	return q.checker.Provider(ctx, q.snapshot, name)
 }
 
-// network returns the network that the pool will have, as the manifest has it if it does, or nil.
-func (q *inquiry) network() *provisionrv1.Network {
+// network returns the network that the pool will use, or nil. It prefers the request's version of the network to the stored one.
+func (q *objectCheck) network() *provisionrv1.Network {
 	network := q.after.NetworkOf(q.pool)
 	for _, o := range q.objects {
 		if n := o.GetNetwork(); n != nil && n.GetMetadata().GetName() == network.GetMetadata().GetName() {
@@ -177,7 +180,8 @@ func (q *inquiry) network() *provisionrv1.Network {
 	return network
 }
 
-func completed(ctx context.Context, p provider.Provider, n *provisionrv1.Network) (*provisionrv1.Network, error) {
+// completeNetwork returns the network with the values that the provider fills in, such as its address range.
+func completeNetwork(ctx context.Context, p provider.Provider, n *provisionrv1.Network) (*provisionrv1.Network, error) {
 	s, err := p.EnsureNetwork(ctx, proto.CloneOf(n))
 	if err != nil || s == nil {
 		return n, err
@@ -187,15 +191,16 @@ func completed(ctx context.Context, p provider.Provider, n *provisionrv1.Network
 	return n, nil
 }
 
-func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *provisionrv1.Network) {
+// checkOffer gets the provider's offer for the pool's machines and adds it to the change.
+func (q *objectCheck) checkOffer(ctx context.Context, p provider.Provider, network *provisionrv1.Network) {
 	s, name := q.pool.GetSpec(), state.ProviderName(q.pool)
 	wish := q.snapshot.WishOf(q.pool, network)
-	wish.Count = shareOf(q.whole, name)
+	wish.Count = shareOf(q.wholePool, name)
 	offer, err := q.pinnedOffer(ctx, p, wish)
-	if provider.KindOf(err) == provider.QuotaExceeded && state.FallsBack(q.whole) {
-		short := err
+	if provider.KindOf(err) == provider.QuotaExceeded && state.FallsBack(q.wholePool) {
+		quotaErr := err
 		if offer, err = q.pinnedOffer(ctx, p, q.snapshot.WishOf(q.pool, network)); err == nil {
-			q.warn("provider %s cannot take the whole pool: %s", name, withoutName(name, short))
+			q.warn("provider %s cannot take the whole pool: %s", name, withoutName(name, quotaErr))
 		}
 	}
 	if err != nil {
@@ -208,19 +213,20 @@ func (q *inquiry) resolve(ctx context.Context, p provider.Provider, network *pro
 		q.offer = offerSentence(name, offer.GetChoices())
 	}
 	for _, why := range offer.GetNotes() {
-		q.say("why: %s", why)
+		q.addInfo("why: %s", why)
 	}
 	q.checkBake(ctx, p, wish, offer)
 	q.checkTemporaryDisk(offer)
-	if first, second := state.InTurn(offer.GetChoices(), 1), state.InTurn(offer.GetChoices(), 2); state.Spreads(s.GetPlacement()) &&
-		wish.GetCount() != 1 && len(first) > 0 && first[0].GetZone() != second[0].GetZone() {
-		one, two := firstSlots(q.whole, name)
-		q.say("why: machines are spread across zones: %s-%d %s, %[1]s-%[4]d %s", q.change.Name, one, first[0].GetZone(), two, second[0].GetZone())
+	first, second := state.InTurn(offer.GetChoices(), 1), state.InTurn(offer.GetChoices(), 2)
+	spreads := state.Spreads(s.GetPlacement()) && wish.GetCount() != 1
+	if spreads && len(first) > 0 && first[0].GetZone() != second[0].GetZone() {
+		one, two := firstSlots(q.wholePool, name)
+		q.addInfo("why: machines are spread across zones: %s-%d %s, %[1]s-%[4]d %s", q.change.Name, one, first[0].GetZone(), two, second[0].GetZone())
 	}
 }
 
 // checkTemporaryDisk warns of a file system at the path where some of the offered types have their temporary disk.
-func (q *inquiry) checkTemporaryDisk(offer *provisionrv1.Offer) {
+func (q *objectCheck) checkTemporaryDisk(offer *provisionrv1.Offer) {
 	for _, f := range q.pool.GetSpec().GetFilesystems() {
 		types := valuesOf(offer.GetChoices(), func(c *provisionrv1.Choice) string {
 			if c.GetExtra()[provider.ExtraTemporaryDisk] != f.GetPath() {
@@ -235,22 +241,22 @@ func (q *inquiry) checkTemporaryDisk(offer *provisionrv1.Offer) {
 	}
 }
 
-// withoutName returns a provider's error for a sentence that already names the provider, which is often named after its kind.
+// withoutName returns the text of err without a leading "name: ", to avoid messages such as "provider aws: aws: ...".
 func withoutName(name string, err error) string { return strings.TrimPrefix(err.Error(), name+": ") }
 
 // recordProviderError records a definite rejection as a plan error, and any other failure as a warning.
-func (q *inquiry) recordProviderError(name, what string, err error) {
+func (q *objectCheck) recordProviderError(name, what string, err error) {
 	why := withoutName(name, err)
 	switch kind := provider.KindOf(err); {
 	case errs.Is(err, errs.Unsupported):
 		q.warn("provider %s is not applied yet, so its %s cannot be checked", name, what)
 	case errs.Is(err, errs.Conflict):
 		q.warn("%s: %s", err, errs.HintOf(err))
-	case kind == provider.Unauthorized && q.alone != nil:
+	case kind == provider.Unauthorized && q.standaloneNetwork != nil:
 		q.warn("provider %s: %s", name, why) // No machine is launched yet, and the servers may get credentials later.
 	case errs.Is(err, errs.Invalid), kind == provider.Invalid, kind == provider.NotFound, kind == provider.Unauthorized:
 		q.fail(errs.Invalid, "provider %s: %s", name, why)
-	case kind == provider.QuotaExceeded && q.grows && !state.FallsBack(q.whole):
+	case kind == provider.QuotaExceeded && q.grows && !state.FallsBack(q.wholePool):
 		q.fail(errs.Exhausted, "provider %s: %s", name, why)
 	case kind == provider.QuotaExceeded, kind == provider.NoCapacity:
 		q.warn("provider %s: %s", name, why)
@@ -272,7 +278,8 @@ func choiceLines(choices []*provisionrv1.Choice) []string {
 	line("image", ", then ", func(c *provisionrv1.Choice) string { return state.Named(c.GetImageName(), c.GetImage()) })
 	line("type", ", then ", func(c *provisionrv1.Choice) string {
 		t := state.Named(c.GetTypeName(), c.GetType())
-		if t == "" || c.GetCpus() == 0 && c.GetMemoryMib() == 0 {
+		sizeUnknown := c.GetCpus() == 0 && c.GetMemoryMib() == 0
+		if t == "" || sizeUnknown {
 			return t
 		}
 		return fmt.Sprintf("%s: %d cpus, %d MiB", t, c.GetCpus(), c.GetMemoryMib())
@@ -305,7 +312,7 @@ func priceOf(c *provisionrv1.Choice) string {
 	return c.GetPriceClass()
 }
 
-// offerSentence says what new machines are and how they are paid for, or returns "" if the provider does not tell.
+// offerSentence summarizes the type, image and price of new machines, or returns "" if the provider reports none of them.
 func offerSentence(provider string, choices []*provisionrv1.Choice) string {
 	var parts []string
 	add := func(what string, property func(*provisionrv1.Choice) string) {

@@ -12,30 +12,30 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// silent is a provider that never answers.
-type silent struct{ provider.Provider }
+// hangingProvider is a provider that never answers.
+type hangingProvider struct{ provider.Provider }
 
-func (silent) Resolve(ctx context.Context, _ *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+func (hangingProvider) Resolve(ctx context.Context, _ *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-// A provider that does not answer leaves a plan without its part, after a bounded time.
+// A provider that does not respond causes a warning after the timeout, not an error.
 func TestSilentProvider(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := &inquiry{snapshot: state.New().Read(), change: &provisionrv1.Change{Name: "web"}, pool: &provisionrv1.Pool{}}
+		q := &objectCheck{snapshot: state.New().Read(), change: &provisionrv1.Change{Name: "web"}, pool: &provisionrv1.Pool{}}
 		ctx, cancel := context.WithTimeout(t.Context(), Timeout)
 		defer cancel()
-		q.resolve(ctx, silent{}, nil)
+		q.checkOffer(ctx, hangingProvider{}, nil)
 		if w := q.change.Warnings; len(w) != 1 || !strings.Contains(w[0], "did not answer within 15s") || len(q.change.Errors) > 0 {
-			t.Errorf("%v", q.change)
+			t.Errorf("change = %v, want one warning about the timeout and no errors", q.change)
 		}
 	})
 }
 
 func TestProviderIsAskedAboutTheNetworkThatThePoolGets(t *testing.T) {
 	store := state.New()
-	q := &inquiry{snapshot: store.Read(), pool: &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Provider: "cloud"}}}
+	q := &objectCheck{snapshot: store.Read(), pool: &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Provider: "cloud"}}}
 	tx := store.Begin()
 	for _, name := range []string{"cloud", "another"} {
 		n := &provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.NetworkSpec{Provider: "cloud"}}
@@ -57,10 +57,10 @@ func TestFileSystemInPlaceOfTheTemporaryDiskIsWarnedOf(t *testing.T) {
 		{Type: "plain"}, {Type: "scratch", Extra: map[string]string{provider.ExtraTemporaryDisk: "/mnt"}},
 	}}
 	pool := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Filesystems: []*provisionrv1.Filesystem{{Path: "/mnt"}, {Path: "/mnt/data"}}}}
-	q := &inquiry{pool: pool, change: &provisionrv1.Change{}}
+	q := &objectCheck{pool: pool, change: &provisionrv1.Change{}}
 	q.checkTemporaryDisk(offer)
 	if w := q.change.Warnings; len(w) != 1 || !strings.Contains(w[0], "type scratch will not") {
-		t.Errorf("got the warnings %q", w)
+		t.Errorf("warnings = %q, want one about the type scratch", w)
 	}
 }
 
@@ -77,7 +77,7 @@ func (neverBakes) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv
 func TestPlanPromisesNoBakeThatTheProviderRefuses(t *testing.T) {
 	store := state.New()
 	pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Provider: "azure", Bake: new(true)}}
-	q := &inquiry{snapshot: store.Read(), whole: pool, pool: pool, change: &provisionrv1.Change{Name: "web"}}
+	q := &objectCheck{snapshot: store.Read(), wholePool: pool, pool: pool, change: &provisionrv1.Change{Name: "web"}}
 	tx := store.Begin()
 	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelBakes})
 	tx.Put(&provisionrv1.Provider{
@@ -90,9 +90,9 @@ func TestPlanPromisesNoBakeThatTheProviderRefuses(t *testing.T) {
 	}
 	store.Publish()
 	q.after = store.Read()
-	q.resolve(t.Context(), neverBakes{}, nil)
-	got := recipe.Changes(q.snapshot, q.after, "web", refusedBakes([]*inquiry{q})["web"])
+	q.checkOffer(t.Context(), neverBakes{}, nil)
+	got := recipe.Changes(q.snapshot, q.after, "web", refusedBakes([]*objectCheck{q})["web"])
 	if len(got) != 1 || !strings.HasSuffix(got[0], "base image; no image can be baked: not for arm64") {
-		t.Errorf("the plan says %q", got)
+		t.Errorf("the plan says %q, want one line saying that no image can be baked for arm64", got)
 	}
 }

@@ -7,24 +7,27 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// perProvider returns a copy of q for each of a pool's providers. They can run at the same time, and [inquiry.report] to q's change.
-func (q *inquiry) perProvider(pool *provisionrv1.Pool) (parts []*inquiry) {
+// perProvider returns a copy of q for each of a pool's providers. Each copy collects its own findings, so the copies can run
+// concurrently. [objectCheck.mergeIntoPlan] then adds the findings to q's change.
+func (q *objectCheck) perProvider(pool *provisionrv1.Pool) (parts []*objectCheck) {
 	pool = state.ShallowCopy(pool)
 	stored := q.after.Pool(q.change.Name)
 	pool.SlotProviders, pool.Rollout = stored.GetSlotProviders(), stored.GetRollout() // They decide each provider's share.
 	for _, name := range spec.Providers(pool.GetSpec()) {
 		part := *q
-		part.whole, part.pool, part.planned = pool, state.At(pool, name), q.change
+		part.wholePool = pool
+		part.pool = state.At(pool, name)
+		part.planned = q.change
 		part.change = &provisionrv1.Change{Kind: q.change.Kind, Name: q.change.Name, Action: q.change.Action}
 		parts = append(parts, &part)
 	}
 	return parts
 }
 
-// report adds what one provider has said of a pool to the pool's change.
-func (q *inquiry) report() {
+// mergeIntoPlan adds the findings from one provider to the pool's entry in the plan.
+func (q *objectCheck) mergeIntoPlan() {
 	prefix := ""
-	if len(q.whole.GetSpec().GetProviders()) > 1 {
+	if len(q.wholePool.GetSpec().GetProviders()) > 1 {
 		prefix = state.ProviderName(q.pool) + ": "
 	}
 	for _, line := range q.change.Provider {
@@ -42,7 +45,7 @@ func (q *inquiry) report() {
 	q.planned.Errors = append(q.planned.Errors, q.change.Errors...)
 }
 
-// shareOf returns how many of a pool's machines a provider may have to supply.
+// shareOf returns how many of a pool's machines a provider may have to supply. With providerPolicy: fallback, that is all of them.
 func shareOf(pool *provisionrv1.Pool, provider string) (n uint32) {
 	for index := range state.FinalNumbers(pool) {
 		if state.FallsBack(pool) || state.ProviderFor(pool, index) == provider {

@@ -12,17 +12,18 @@ import (
 	"github.com/provisionr/provisionr/server/state/keptdisk"
 )
 
-// Remains are the cluster's resources at a provider that has no machines.
+// Remains lists the resources that the cluster still has at a provider without machines. They would be orphaned if the provider were
+// deleted or pointed at another account.
 type Remains struct {
 	instances, disks, images []string
 	// Groups are the pools that have a firewall group.
 	Groups []string
 }
 
-// Describe names the remains, or returns "". unknown is why they could not be listed, or nil.
-func (r Remains) Describe(unknown error) string {
-	if unknown != nil {
-		return "whatever is left there, which cannot be listed: " + unknown.Error()
+// Describe returns a phrase that lists the resources, or "" if there are none. listErr is the error from [Checker.RemainsAt], if any.
+func (r Remains) Describe(listErr error) string {
+	if listErr != nil {
+		return "whatever is left there, which cannot be listed: " + listErr.Error()
 	}
 	var parts []string
 	add := func(what string, names []string) {
@@ -37,8 +38,8 @@ func (r Remains) Describe(unknown error) string {
 	return strings.Join(parts, "; ")
 }
 
-// RemainsAt lists what the cluster has at a provider. It omits what belongs to another provider that shares the account.
-func (d *Desk) RemainsAt(ctx context.Context, snapshot *state.Snapshot, name string) (r Remains, err error) {
+// RemainsAt lists the cluster's resources at a provider. It omits resources that belong to another provider in the same account.
+func (d *Checker) RemainsAt(ctx context.Context, snapshot *state.Snapshot, name string) (r Remains, err error) {
 	p, err := d.Provider(ctx, snapshot, name)
 	if err != nil {
 		return r, err
@@ -70,6 +71,7 @@ func (d *Desk) RemainsAt(ctx context.Context, snapshot *state.Snapshot, name str
 	if groups, ok := p.(provider.FirewallGroups); ok {
 		r.Groups, err = groups.Firewalls(ctx)
 	}
+	// Omit the group of a pool that uses another provider which shares, or may share, this account.
 	r.Groups = slices.DeleteFunc(r.Groups, func(pool string) bool {
 		return snapshot.Pool(pool) != nil && slices.ContainsFunc(snapshot.Places(snapshot.Pool(pool)), func(at state.Place) bool {
 			unknown := snapshot.Provider(at.Provider).GetStatus().GetAccount() == ""
@@ -79,10 +81,10 @@ func (d *Desk) RemainsAt(ctx context.Context, snapshot *state.Snapshot, name str
 	return r, err
 }
 
-// Remedy says how to be rid of the remains. unknown is as for [Remains.Describe].
-func (r Remains) Remedy(unknown error) string {
+// Remedy returns a hint on how to remove the resources. listErr is as for [Remains.Describe].
+func (r Remains) Remedy(listErr error) string {
 	switch {
-	case unknown != nil:
+	case listErr != nil:
 		return "try again when the provider answers for its account"
 	case len(r.disks) > 0:
 		return "delete each disk with `provisionr delete disk`"

@@ -14,23 +14,23 @@ import (
 
 // Placeholders with the real lengths of a machine id and a token (32 bytes in unpadded base64url).
 const (
-	anyMachine = "m-aaaaaaaaaaaaaaaa"
-	tokenBytes = 43
+	placeholderMachineID = "m-aaaaaaaaaaaaaaaa"
+	tokenBytes           = 43
 )
 
-// userData checks that the pool's user-data names a reachable server and fits the provider's limit. Only ids, names and tokens differ
+// checkUserData checks that the pool's user-data names a reachable server and fits the provider's limit. Only ids, names and tokens differ
 // between machines, so it checks the one with the longest name.
-func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilities) {
+func (q *objectCheck) checkUserData(network *provisionrv1.Network, c provider.Capabilities) {
 	if !q.grows {
 		return
 	}
-	seed, err := q.desk.Seed(q.snapshot, network)
+	seed, err := q.checker.Seed(q.snapshot, network)
 	if err != nil {
 		q.warn("the user-data is unknown: %s", err)
 		return
 	}
-	if stranded := state.Stranded(network.GetMetadata().GetName(), seed); stranded != nil && !c.HostBound {
-		q.fail(errs.Invalid, "%s", state.Sentence(stranded))
+	if unreachable := state.Stranded(network.GetMetadata().GetName(), seed); unreachable != nil && !c.HostBound {
+		q.fail(errs.Invalid, "%s", state.Sentence(unreachable))
 		return
 	}
 	// Adopted machines, and those on a server's host, need not have the default architecture.
@@ -40,7 +40,7 @@ func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilitie
 	if c.Adopted || c.UserDataLimit == 0 {
 		return
 	}
-	longest := seedOf(seed, q.snapshot, q.pool)
+	longest := longestSeed(seed, q.snapshot, q.pool)
 	longest.ProviderKind = spec.ProviderKind(q.after.Provider(state.ProviderName(q.pool)))
 	data, err := cloudinit.Render(longest)
 	switch {
@@ -51,13 +51,14 @@ func (q *inquiry) userData(network *provisionrv1.Network, c provider.Capabilitie
 	}
 }
 
-func seedOf(seed *provisionrv1.Seed, snapshot *state.Snapshot, pool *provisionrv1.Pool) cloudinit.Seed {
+// longestSeed returns the cloud-init parameters for the pool's machine with the longest name, with placeholders for its ID and tokens.
+func longestSeed(seed *provisionrv1.Seed, snapshot *state.Snapshot, pool *provisionrv1.Pool) cloudinit.Seed {
 	domain := snapshot.Zone(snapshot.ZoneName(pool)).GetSpec().GetDomain()
 	if domain == "" {
 		domain = "provisionr.internal" // The zone is not applied yet, and a few bytes do not matter.
 	}
 	return cloudinit.Seed{
-		ClusterID: snapshot.Cluster().GetId(), MachineID: anyMachine, Attempt: 1,
+		ClusterID: snapshot.Cluster().GetId(), MachineID: placeholderMachineID, Attempt: 1,
 		JoinToken: strings.Repeat("j", tokenBytes), BeaconToken: strings.Repeat("b", tokenBytes),
 		FQDN:   fmt.Sprintf("%s-%d.%s", pool.GetMetadata().GetName(), max(1, pool.GetSpec().GetSize()), domain),
 		CAPins: seed.GetCaPins(), APIEndpoints: seed.GetApiEndpoints(), AgentEndpoints: seed.GetAgentEndpoints(),

@@ -10,24 +10,27 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// history returns the machine's events in log order, with the steps from other records inserted by their time.
+// history returns a machine's timeline. It starts with the events that explain why the slot's previous machine was removed, followed by
+// the machine's own events in log order. The pool's generations, the launch and workflow steps are inserted by log index, or else by
+// time.
 func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
-	var own, previous, requests []*provisionrv1.Event
+	var own, predecessorEvents, poolEvents []*provisionrv1.Event
 	for e := range s.Events(0) {
 		switch reason := e.GetReason(); {
 		case e.GetMachine() == m.GetMetadata().GetName():
 			own = append(own, e)
 		case e.GetPool() != m.GetSpec().GetPool():
 		case reason == "PoolCreated" && len(own) == 0:
-			previous, requests = nil, []*provisionrv1.Event{e} // Earlier events concern another pool of this name.
+			predecessorEvents, poolEvents = nil, []*provisionrv1.Event{e} // Earlier events concern another pool of this name.
 		case reason == "PoolChanged", reason == "PoolScaled":
-			requests = append(requests, e)
+			poolEvents = append(poolEvents, e)
 		case len(own) == 0 && e.GetSlot() == m.GetSpec().GetSlot() && explainsDeparture(reason):
-			previous = append(slices.DeleteFunc(previous, func(p *provisionrv1.Event) bool { return p.GetMachine() != e.GetMachine() }), e)
+			// Keep only the events of the most recent predecessor.
+			predecessorEvents = append(slices.DeleteFunc(predecessorEvents, func(p *provisionrv1.Event) bool { return p.GetMachine() != e.GetMachine() }), e)
 		}
 	}
 	var steps []*step
-	for _, e := range previous {
+	for _, e := range predecessorEvents {
 		steps = append(steps, eventStep(e, "request", "previous machine "+e.GetMachine()+": "+e.GetMessage()))
 	}
 	if len(own) == 0 || own[0].GetReason() != "MachineCreated" {
@@ -37,7 +40,7 @@ func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	for _, e := range own {
 		steps = append(steps, eventStep(e, stageOf(e.GetReason()), eventText(e)))
 	}
-	for _, more := range slices.Concat(generations(s, m, requests), launch(m), tasks(s, m)) {
+	for _, more := range slices.Concat(generationSteps(s, m, poolEvents), launchSteps(m), workflowSteps(s, m)) {
 		at := slices.IndexFunc(steps, func(other *step) bool {
 			if other.Index != 0 && more.Index != 0 {
 				return other.Index > more.Index
@@ -66,6 +69,7 @@ func eventText(e *provisionrv1.Event) string {
 	return e.GetMessage()
 }
 
+// explainsDeparture reports whether an event with this reason explains why a machine was removed.
 func explainsDeparture(reason string) bool {
 	return slices.Contains([]string{"MachineDeleting", "ReplacementAsked", "MachineNotice", "MachineFailed", "MachineDraining", "MachineTerminating"}, reason)
 }
@@ -88,20 +92,20 @@ func stageOf(reason string) string {
 }
 
 func eventStep(e *provisionrv1.Event, stage, text string) *step {
-	return &step{Stage: stage, Text: text, Time: e.GetTime(), Index: e.GetVersion().GetIndex(), By: user(e.GetCaller()), Warning: e.GetWarning()}
+	return &step{Stage: stage, Text: text, Time: e.GetTime(), Index: e.GetVersion().GetIndex(), By: userName(e.GetCaller()), Warning: e.GetWarning()}
 }
 
-// user returns the name of a caller, or "" for a server or an agent.
-func user(c *provisionrv1.Caller) string {
+// userName returns the name of a caller, or "" for a server or an agent.
+func userName(c *provisionrv1.Caller) string {
 	if c.GetKind() != "user" {
 		return ""
 	}
 	return c.GetName()
 }
 
-// generations describes the generation that the machine was created for, and the later ones up to the one that it should run.
+// generationSteps describes the generation that the machine was created for, and the later ones up to the one that it should run.
 // A revision stores no log index, so that comes from the event with the same commit time.
-func generations(s *state.Snapshot, m *provisionrv1.Machine, requests []*provisionrv1.Event) []*step {
+func generationSteps(s *state.Snapshot, m *provisionrv1.Machine, poolEvents []*provisionrv1.Event) []*step {
 	pool, first := m.GetSpec().GetPool(), m.GetSpec().GetPoolGeneration()
 	last := m.GetStatus().GetAgent().GetPoolGeneration()
 	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
@@ -112,12 +116,12 @@ func generations(s *state.Snapshot, m *provisionrv1.Machine, requests []*provisi
 		if r.GetGeneration() < first || r.GetGeneration() > max(first, last) {
 			continue
 		}
-		next := &step{Stage: "change", Time: r.GetAt(), By: user(r.GetCaller()), Text: "pool " + pool + " was applied"}
+		next := &step{Stage: "change", Time: r.GetAt(), By: userName(r.GetCaller()), Text: "pool " + pool + " was applied"}
 		if r.GetGeneration() == first {
 			next.Stage = "request"
 		}
-		if i := slices.IndexFunc(requests, func(e *provisionrv1.Event) bool { return e.GetTime().AsTime().Equal(r.GetAt().AsTime()) }); i >= 0 {
-			next.Text, next.Index = requests[i].GetMessage(), requests[i].GetVersion().GetIndex()
+		if i := slices.IndexFunc(poolEvents, func(e *provisionrv1.Event) bool { return e.GetTime().AsTime().Equal(r.GetAt().AsTime()) }); i >= 0 {
+			next.Text, next.Index = poolEvents[i].GetMessage(), poolEvents[i].GetVersion().GetIndex()
 		}
 		next.Text += fmt.Sprintf(" (generation %d, size %d)", r.GetGeneration(), r.GetSpec().GetSize())
 		steps = append(steps, next)
@@ -125,8 +129,8 @@ func generations(s *state.Snapshot, m *provisionrv1.Machine, requests []*provisi
 	return steps
 }
 
-// launch describes the latest request to the provider, if there was one.
-func launch(m *provisionrv1.Machine) []*step {
+// launchSteps describes the latest request to the provider, if there was one.
+func launchSteps(m *provisionrv1.Machine) []*step {
 	status := m.GetStatus()
 	if status.GetLaunch() == nil {
 		return nil
@@ -145,15 +149,15 @@ func launch(m *provisionrv1.Machine) []*step {
 	return []*step{{Stage: "launch", Time: status.GetLaunchedAt(), Text: strings.Join(parts, ", ")}}
 }
 
-// tasks describes the workflow steps that started on the machine.
-func tasks(s *state.Snapshot, m *provisionrv1.Machine) []*step {
+// workflowSteps describes the workflow steps that started on the machine.
+func workflowSteps(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	var steps []*step
 	for run := range s.Runs() {
 		for _, begun := range run.GetSteps() {
 			for _, task := range begun.GetMachines() {
 				if task.GetId() == m.GetMetadata().GetName() && task.GetStarted() != nil {
 					steps = append(steps, &step{
-						Stage: "task", Time: task.GetStarted(), By: user(run.GetStarter()), Warning: task.GetState() == "failed" || task.GetState() == "unknown",
+						Stage: "task", Time: task.GetStarted(), By: userName(run.GetStarter()), Warning: task.GetState() == "failed" || task.GetState() == "unknown",
 						Text: fmt.Sprintf("workflow run %s, step %s: %s", run.GetMetadata().GetName(), begun.GetName(), task.GetState()),
 					})
 				}

@@ -11,23 +11,23 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// Replacing says what comes of a user's request to replace a machine.
+// Replacing returns the message for a user who asks to replace a machine: when it will be replaced, and which data is lost.
 func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	slot, r := m.GetSpec().GetSlot(), replace.Of(snapshot, m, time.Time{})
 	switch {
 	case r.Recovers:
-		return fmt.Sprintf("%s is replaced now, and %s", slot, insteadOfRecovery(snapshot, m))
+		return fmt.Sprintf("%s is replaced now, and %s", slot, abandonRecoveryEffect(snapshot, m))
 	case r.Block != nil:
 		return fmt.Sprintf("%s will be replaced, losing %s, but not yet: %s", slot, r.Loss(), r.Block)
 	}
 	return fmt.Sprintf("%s will be replaced as soon as its pool can spare it, losing %s%s", slot, r.Loss(), r.Surprises())
 }
 
-// replacingCosts is the effect of `machine replace` as a remedy.
-func replacingCosts(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
+// replaceEffect describes the effect of `provisionr machine replace`, for use where that command is suggested as a remedy.
+func replaceEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	r := replace.Of(snapshot, m, time.Time{})
 	if r.Recovers {
-		return "replaces it, and " + insteadOfRecovery(snapshot, m)
+		return "replaces it, and " + abandonRecoveryEffect(snapshot, m)
 	}
 	if r.Adopted {
 		return "frees its name for another machine; " + findings.KeepsRunning
@@ -35,45 +35,50 @@ func replacingCosts(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	return "replaces it; its data is lost, except on kept disks" + r.Surprises()
 }
 
-// insteadOfRecovery says what a slot does if the machine that recovers its data is given up.
-func insteadOfRecovery(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
+// abandonRecoveryEffect describes what happens to a slot's data if its recovery machine is replaced. A recovery machine is launched where
+// the slot's data is, so that the data can be copied from there to the slot's new provider.
+func abandonRecoveryEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	if before := replace.MovedFrom(snapshot, m); before != nil {
 		return fmt.Sprintf("returns to the old disks at %s, without what was written since", state.PlaceOf(before))
 	}
 	return "leaves the data behind"
 }
 
-// addMove makes a machine's line in a rollout say what the move of its slot waits for, if it moves.
-func addMove(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, r replace.Decision) {
+// addMoveProgress adds the progress of a slot's move to another provider or network, if there is one, to the machine's entry in a rollout's
+// status.
+func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, decision replace.Decision) {
 	holder, replacement := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
 	switch {
-	case r.Recovers && r.Block.Ambiguous():
-		line.Reason += "; " + r.Block.String()
-	case r.Recovers:
+	case decision.Recovers && decision.Block.Ambiguous():
+		line.Reason += "; " + decision.Block.String()
+	case decision.Recovers:
 		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",
-			state.PlaceOf(holder), slot.Name, insteadOfRecovery(snapshot, holder))
-		// It has the disks of its time, and may well fail with the pool's spec. Only the move counts, which halts if it fails.
-		if line.State == machineFailing && !slot.Silent && holder.GetStatus().GetEvidence() == nil && p.GetRollout().GetHalted() == "" {
+			state.PlaceOf(holder), slot.Name, abandonRecoveryEffect(snapshot, holder))
+		// A recovery machine has the slot's old disks, so it may not satisfy the pool's current spec. Do not show it as failing, because
+		// only the move matters, and a failed move halts the rollout.
+		responsive := !slot.Silent && holder.GetStatus().GetEvidence() == nil
+		if line.State == machineFailing && responsive && p.GetRollout().GetHalted() == "" {
 			line.State = machineChanging
 		}
 	}
-	if replacement == nil || !r.Moves {
+	if replacement == nil || !decision.Moves {
 		return
 	}
 	status, wait := replacement.GetStatus(), p.GetRollout().GetWait()
-	doing := fmt.Sprintf("its replacement at %s is %s", state.PlaceOf(replacement), state.PhaseName(status.GetPhase()))
+	progress := fmt.Sprintf("its replacement at %s is %s", state.PlaceOf(replacement), state.PhaseName(status.GetPhase()))
 	prepared := status.GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && status.GetDeadline() == nil && status.GetFailure() == nil
 	switch {
 	case status.GetFailure() != nil:
-		doing += ": " + findings.Line(status.GetFailure())
+		progress += ": " + findings.Line(status.GetFailure())
 	case prepared && wait.GetSlot() == slot.Name:
-		doing = wait.GetMessage()
+		progress = wait.GetMessage()
 	case prepared:
-		doing = fmt.Sprintf("its replacement at %s is prepared", state.PlaceOf(replacement))
+		progress = fmt.Sprintf("its replacement at %s is prepared", state.PlaceOf(replacement))
 	}
 	if line.State == machineWaiting && !prepared {
-		line.State, line.Reason, line.Since, line.Failure = machineChanging, doing, status.GetSince(), status.GetFailure()
+		line.State, line.Reason = machineChanging, progress
+		line.Since, line.Failure = status.GetSince(), status.GetFailure()
 		return
 	}
-	line.Reason += "; " + doing
+	line.Reason += "; " + progress
 }

@@ -30,11 +30,11 @@ const (
 
 // States of a machine in a rollout.
 const (
-	machineProven   = "proven"
-	machineTurn     = "turn"
-	machineWaiting  = "waiting"
-	machineChanging = "changing"
-	machineHeld     = "held"
+	machineProven   = "proven"   // has the change and has passed its proofs
+	machineTurn     = "turn"     // currently has permission to interrupt its services
+	machineWaiting  = "waiting"  // waits for its turn, or is in audit mode
+	machineChanging = "changing" // is starting, draining or applying the change
+	machineHeld     = "held"     // is on an operator's hold, or the rollout has not reached it
 	machineFailing  = "failing"
 )
 
@@ -56,7 +56,8 @@ func RolloutsOfSecret(snapshot *state.Snapshot, name string, now time.Time) []*p
 	})
 }
 
-// HaltedOrUnapproved returns the rollouts that may need a decision. It looks at no machine of the other pools.
+// HaltedOrUnapproved returns the rollouts that may need an operator's decision. It is cheaper than [Rollouts], because it does not
+// examine the machines of other pools.
 func HaltedOrUnapproved(snapshot *state.Snapshot, now time.Time) []*provisionrv1.RolloutStatus {
 	return rolloutsOf(snapshot, now, func(p *provisionrv1.Pool) bool { return p.GetRollout().GetHalted() != "" || unapproved(p) })
 }
@@ -74,28 +75,32 @@ func rolloutsOf(snapshot *state.Snapshot, now time.Time, wanted func(*provisionr
 
 func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[string]rolloutHistory, now time.Time) *provisionrv1.RolloutStatus {
 	name, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
-	present := snapshot.Revision(name, generation)
+	revision := snapshot.Revision(name, generation)
 	out := &provisionrv1.RolloutStatus{
-		Pool: name, Generation: generation, Since: present.GetAt(), Caller: present.GetCaller(),
+		Pool: name, Generation: generation, Since: revision.GetAt(), Caller: revision.GetCaller(),
 		Settled: state.Wanted(p, nil), Size: p.GetSpec().GetSize(), Version: snapshot.Version(),
-		Proven: snapshot.LastProven(name, 0).GetGeneration(), Outcome: poolview.Outcome(snapshot, p, generation), Undo: present.GetUndo(),
+		Proven: snapshot.LastProven(name, 0).GetGeneration(), Outcome: poolview.Outcome(snapshot, p, generation), Undo: revision.GetUndo(),
 	}
 	out.Changes = changesBetween(baseline(snapshot, snapshot.CurrentRevision(p)), snapshot.CurrentRevision(p))
 	view, failing := poolview.Of(snapshot, p), map[string]*provisionrv1.RolloutMachine{}
-	out.Available, out.Failure, out.Move = uint32(view.Available), out.Outcome.GetFailure(), poolview.Move(snapshot, p)
+	out.Available = uint32(view.Available)
+	out.Failure = out.Outcome.GetFailure()
+	out.Move = poolview.Move(snapshot, p)
 	for slot := range view.Slots() {
 		if slot.Holder == nil {
 			continue
 		}
 		next := replace.Of(snapshot, slot.Holder, now)
-		line := machineInRollout(snapshot, p, slot, interruption(slot.Holder, next), now)
-		if line.State == machineChanging && slot.Turn == nil && slot.StartsUntil(p, now) != nil && slot.Proven != 0 {
-			// The time counts from the wave, not from the first failure. If it has passed, the leader has allowed more, as after a hold.
+		line := machineInRollout(snapshot, p, slot, turnReason(slot.Holder, next), now)
+		changesWithoutTurn := line.State == machineChanging && slot.Turn == nil
+		if changesWithoutTurn && slot.StartsUntil(p, now) != nil && slot.Proven != 0 {
+			// The deadline is measured from the start of the wave, not from the first failure. If that deadline has already passed, the
+			// leader has extended it, for example after a hold.
 			if end := history[name].waveDeadline(p); end.After(now) && end.Before(line.Deadline.AsTime()) {
 				line.Deadline = timestamppb.New(end)
 			}
 		}
-		addMove(line, snapshot, p, slot, next)
+		addMoveProgress(line, snapshot, p, slot, next)
 		out.Machines = append(out.Machines, line)
 		if line.State == machineProven && state.Stays(p, slot.Index) {
 			out.Done++
@@ -104,11 +109,11 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 			failing[slot.Name] = line
 		}
 	}
-	e := explainer{RolloutStatus: out, snapshot: snapshot, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], all: history[""]}
+	e := explainer{RolloutStatus: out, snapshot: snapshot, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], clusterHistory: history[""]}
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
 			out.Failure = cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
-			e.replacing, e.brokenServes = replacingCosts(snapshot, slot.Holder), slot.Mismatched
+			e.replaceEffect, e.brokenServes = replaceEffect(snapshot, slot.Holder), slot.Mismatched
 			break
 		}
 	}
@@ -117,41 +122,41 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 			e.held = slot
 		}
 	}
-	if p.GetRollout().GetHalted() != "" && !present.GetProven() {
-		e.back = snapshot.RollbackTarget(p).GetGeneration()
+	if p.GetRollout().GetHalted() != "" && !revision.GetProven() {
+		e.rollbackTo = snapshot.RollbackTarget(p).GetGeneration()
 	}
 	e.explain(view.Conditions(now))
-	addRuns(out, snapshot, now)
+	addWaitingRuns(out, snapshot, now)
 	if i := slices.IndexFunc(out.Machines, needsHelp); i >= 0 {
-		e.remedy("ends the wait of "+out.Machines[i].GetMachine(), "%s", out.Machines[i].GetFailure().GetCommand())
+		e.addRemedy("ends the wait of "+out.Machines[i].GetMachine(), "%s", out.Machines[i].GetFailure().GetCommand())
 	}
-	for _, secret := range slices.Sorted(maps.Keys(present.GetSecrets())) {
-		e.remedy(fmt.Sprintf("rolls out a value; until then the pool keeps revision %d of it", present.GetSecrets()[secret]), "provisionr secret set %s", secret)
+	for _, secret := range slices.Sorted(maps.Keys(revision.GetSecrets())) {
+		e.addRemedy(fmt.Sprintf("rolls out a value; until then the pool keeps revision %d of it", revision.GetSecrets()[secret]), "provisionr secret set %s", secret)
 	}
-	if present.GetNetwork() != nil {
-		e.remedy("rolls out the network's settings; until then the pool keeps earlier ones", "provisionr apply -f NETWORK.yaml")
+	if revision.GetNetwork() != nil {
+		e.addRemedy("rolls out the network's settings; until then the pool keeps earlier ones", "provisionr apply -f NETWORK.yaml")
 	}
 	return out
 }
 
-// needsHelp reports whether a machine waits for something outside it that a command brings about.
+// needsHelp reports whether a machine is blocked by an external cause that the operator can fix with a command.
 func needsHelp(m *provisionrv1.RolloutMachine) bool {
 	return m.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED && m.GetFailure().GetCommand() != ""
 }
 
-// baseline returns what a pool's current revision is a change from: the last earlier one that was proven, or else the oldest.
+// baseline returns the revision that the current one is compared with: the latest earlier revision that was proven, or else the first.
 func baseline(snapshot *state.Snapshot, current *provisionrv1.Revision) *provisionrv1.Revision {
 	return cmp.Or(snapshot.LastProven(current.GetPool(), current.GetGeneration()), snapshot.Revision(current.GetPool(), 1), current)
 }
 
-// machineInRollout returns one machine's state in a rollout.
+// machineInRollout returns one machine's state in a rollout. interrupts is the reason why the machine needs a turn, or "".
 func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, interrupts string, now time.Time) *provisionrv1.RolloutMachine {
 	m, s, generation := slot.Holder, slot.Holder.GetStatus(), p.GetMetadata().GetGeneration()
 	out := &provisionrv1.RolloutMachine{
 		Machine: slot.Name, Id: m.GetMetadata().GetName(), Wanted: slot.Wanted, Proven: s.GetProvenGeneration(), Since: s.GetSince(),
 		Failure: slot.Failure, Deadline: poolview.TurnDeadline(p, slot.Turn),
 	}
-	said := cmp.Or(findings.Line(slot.Failure), s.GetAgent().GetMessage())
+	message := cmp.Or(findings.Line(slot.Failure), s.GetAgent().GetMessage())
 	starting := slot.StartsUntil(p, now)
 	switch {
 	case slot.HeldByHand() && slot.UpToDate && interrupts == "":
@@ -168,17 +173,19 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		// A drain stops services on purpose, and may keep the agent from starting them again.
 		out.State, out.Reason = machineChanging, "it is draining: "+cmp.Or(poolview.LastBackupHint(snapshot, m), snapshot.DrainHint(m), s.GetReason())
 	case s.GetAgent().GetFailed(), poolview.SeverityOf(slot.Failure) == poolview.Final:
-		out.State, out.Reason, out.Since = machineFailing, said, slot.Failure.GetSince()
+		out.State, out.Reason, out.Since = machineFailing, message, slot.Failure.GetSince()
 	case slot.Turn != nil:
 		out.State, out.Reason, out.Since = machineTurn, slot.Turn.GetReason(), slot.Turn.GetSince()
 	case starting != nil:
-		out.State, out.Reason, out.Since, out.Deadline = machineChanging, said, slot.Failure.GetSince(), starting
+		out.State, out.Reason, out.Since, out.Deadline = machineChanging, message, slot.Failure.GetSince(), starting
 	case s.GetReboot() != nil:
-		out.State, out.Reason, out.Since, out.Deadline = machineTurn, "rebooting: "+s.GetReboot().GetReason(), s.GetReboot().GetSince(), s.GetReboot().GetDeadline()
+		reboot := s.GetReboot()
+		out.State, out.Reason = machineTurn, "rebooting: "+reboot.GetReason()
+		out.Since, out.Deadline = reboot.GetSince(), reboot.GetDeadline()
 	case !slot.Ready:
 		out.State, out.Reason, out.Deadline = machineChanging, "it is "+state.PhaseName(s.GetPhase()), s.GetDeadline()
-		if said := cmp.Or(poolview.LastBackupHint(snapshot, m), snapshot.DrainHint(m), said, s.GetReason()); said != "" {
-			out.Reason += ": " + said
+		if detail := cmp.Or(poolview.LastBackupHint(snapshot, m), snapshot.DrainHint(m), message, s.GetReason()); detail != "" {
+			out.Reason += ": " + detail
 		}
 	case interrupts != "":
 		out.State, out.Reason, out.Since = machineWaiting, interrupts, nil
@@ -187,7 +194,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 	case slot.Unbalanced != nil:
 		out.State, out.Reason, out.Since = machineChanging, "it is ready", slot.Unbalanced.GetSince()
 	case !slot.UpToDate:
-		out.State, out.Reason, out.Since = machineChanging, cmp.Or(said, "it is applying and checking the change"), p.GetRollout().GetSince()
+		out.State, out.Reason, out.Since = machineChanging, cmp.Or(message, "it is applying and checking the change"), p.GetRollout().GetSince()
 	default:
 		out.State, out.Since = machineProven, s.GetProvenAt()
 	}
@@ -197,8 +204,8 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 	return out
 }
 
-// interruption returns why a machine needs a turn, or "".
-func interruption(m *provisionrv1.Machine, r replace.Decision) string {
+// turnReason returns why a machine needs a turn, or "".
+func turnReason(m *provisionrv1.Machine, r replace.Decision) string {
 	if r.Cause != replace.None {
 		return "replacement: " + r.Why
 	}
@@ -213,32 +220,33 @@ type explainer struct {
 	*provisionrv1.RolloutStatus
 	snapshot *state.Snapshot
 	pool     *provisionrv1.Pool
-	// back is the generation to which a halted rollout can be rolled back, or 0.
-	back uint64
-	// broken is the machine that fails worst, or nil.
+	// rollbackTo is the generation to which a halted rollout can be rolled back, or 0.
+	rollbackTo uint64
+	// broken is the machine with the most severe failure, or nil.
 	broken *provisionrv1.RolloutMachine
-	// replacing is what its replacement would cost.
-	replacing string
-	// brokenServes is set if it serves despite its failure. Replacing it is then no remedy, because the cause may lie outside it.
+	// replaceEffect describes the effect of replacing the broken machine.
+	replaceEffect string
+	// brokenServes is true if the broken machine is still in service. Replacing it is then not suggested, because the cause may be
+	// external.
 	brokenServes bool
 	// held is a slot whose machine a person holds, or the zero Slot.
 	held poolview.Slot
 	// paused is the reason of the cluster-wide pause, if any.
 	paused string
-	// history summarizes the events about this pool; all summarizes those about all pools.
-	history, all rolloutHistory
+	// history summarizes this pool's events, and clusterHistory the cluster-wide events.
+	history, clusterHistory rolloutHistory
 }
 
-func (e *explainer) remedy(effect, command string, args ...any) {
+func (e *explainer) addRemedy(effect, command string, args ...any) {
 	e.Remedies = append(e.Remedies, &provisionrv1.Remedy{Command: fmt.Sprintf(command, args...), Effect: effect})
 }
 
-func (e *explainer) is(state, reason string, since *timestamppb.Timestamp) {
+func (e *explainer) setState(state, reason string, since *timestamppb.Timestamp) {
 	e.State, e.Reason, e.StateSince = state, reason, since
 }
 
-// in counts the machines that are in a state, and names the first.
-func (e *explainer) in(state string) (n int, first *provisionrv1.RolloutMachine) {
+// machinesIn returns the number of machines in a state, and the first of them.
+func (e *explainer) machinesIn(state string) (n int, first *provisionrv1.RolloutMachine) {
 	for _, m := range e.Machines {
 		if m.GetState() == state {
 			if n++; first == nil {
@@ -251,102 +259,104 @@ func (e *explainer) in(state string) (n int, first *provisionrv1.RolloutMachine)
 
 const untilResumed = "nothing until it is resumed, except that failed machines are repaired"
 
+// explain sets the rollout's state, reason, next step and remedies. The cases are in order of priority.
 func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 	r, wait := e.pool.GetRollout(), e.pool.GetRollout().GetWait()
-	_, turn := e.in(machineTurn)
-	_, one := e.in(machineChanging)
+	_, turn := e.machinesIn(machineTurn)
+	_, changing := e.machinesIn(machineChanging)
 	broken := e.broken
-	waiting, waiter := e.in(machineWaiting)
-	held, _ := e.in(machineHeld)
+	waiting, waiter := e.machinesIn(machineWaiting)
+	held, _ := e.machinesIn(machineHeld)
 	settled, stalled := findings.Condition(conditions, poolview.Settled), findings.Condition(conditions, poolview.Stalled)
-	// The rollout of a settled pool goes on for the machines that minSize excuses.
-	whole := settled.GetStatus() && e.Done == e.Size
+	// A pool can be settled while some machines are not ready, if it reaches minSize. The rollout continues for those machines.
+	complete := settled.GetStatus() && e.Done == e.Size
 	lockFailure := e.snapshot.CurrentRevision(e.pool).GetLockFailure()
 	switch {
 	case r.GetHalted() != "":
-		e.halted()
+		e.explainHalt()
 	case r.GetPaused() != "":
-		e.is(RolloutPaused, r.GetPaused(), e.history.paused)
+		e.setState(RolloutPaused, r.GetPaused(), e.history.paused)
 		e.Next = untilResumed
-		e.remedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
-	case e.snapshot.Recovering() && !whole:
-		e.is(RolloutPaused, state.RecoveryWait, e.snapshot.Cluster().GetRecovery().GetStarted())
-		e.remedy("shows what differs from the snapshot, and asks", "provisionr cluster resume")
+		e.addRemedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
+	case e.snapshot.Recovering() && !complete:
+		e.setState(RolloutPaused, state.RecoveryWait, e.snapshot.Cluster().GetRecovery().GetStarted())
+		e.addRemedy("shows what differs from the snapshot, and asks", "provisionr cluster resume")
 	case e.paused != "":
-		e.is(RolloutPaused, "cluster-wide pause: "+e.paused, e.all.paused)
+		e.setState(RolloutPaused, "cluster-wide pause: "+e.paused, e.clusterHistory.paused)
 		e.Next = untilResumed
-		e.remedy("ends the cluster-wide pause", "provisionr rollout resume --all")
-	case whole:
-		e.is(RolloutDone, "every machine has the latest change and has passed its proofs", nil)
+		e.addRemedy("ends the cluster-wide pause", "provisionr rollout resume --all")
+	case complete:
+		e.setState(RolloutDone, "every machine has the latest change and has passed its proofs", nil)
 	case stalled.GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_LOSS_REFUSED:
-		e.is(RolloutWaiting, stalled.GetMessage(), wait.GetSince())
+		e.setState(RolloutWaiting, stalled.GetMessage(), wait.GetSince())
 		e.Next = "nothing is deleted until you act"
-		e.remedy("allows the deletion", "%s", stalled.GetCommand())
+		e.addRemedy("allows the deletion", "%s", stalled.GetCommand())
 	case e.snapshot.LockPending(e.pool) && lockFailure != "":
-		e.is(RolloutWaiting, "the packages cannot be resolved: "+lockFailure, wait.GetSince())
+		e.setState(RolloutWaiting, "the packages cannot be resolved: "+lockFailure, wait.GetSince())
 		e.Next = "the servers keep trying, and no machine's packages change until they succeed"
-		e.remedy("rolls out a corrected manifest", "provisionr apply -f FILE")
+		e.addRemedy("rolls out a corrected manifest", "provisionr apply -f FILE")
 		if e.Proven != 0 {
-			e.remedy("withdraws the change", "provisionr rollout undo %s", e.Pool)
+			e.addRemedy("withdraws the change", "provisionr rollout undo %s", e.Pool)
 		}
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_WATCH && broken == nil:
 		state := RolloutWaiting
 		if wait.GetSlot() != "" {
 			state = RolloutProgressing // It is part of proving the machine.
 		}
-		e.waits(state, wait)
+		e.explainWait(state, wait)
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_CHECKS && broken == nil:
-		e.waits(RolloutWaiting, wait)
+		e.explainWait(RolloutWaiting, wait)
 	case turn != nil:
-		e.is(RolloutProgressing, fmt.Sprintf("%s is being interrupted: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
-		e.Next = "once it passes its proofs again, " + following(waiting+held)
-		e.remedy("keeps further machines from being interrupted", "provisionr rollout pause %s", e.Pool)
+		e.setState(RolloutProgressing, fmt.Sprintf("%s is being interrupted: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
+		e.Next = "once it passes its proofs again, " + formatRemaining(waiting+held)
+		e.addRemedy("keeps further machines from being interrupted", "provisionr rollout pause %s", e.Pool)
 	case broken != nil:
-		e.is(RolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
-		e.Next = "the machine is repaired or replaced; then " + following(waiting+held)
-		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
+		e.setState(RolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
+		e.Next = "the machine is repaired or replaced; then " + formatRemaining(waiting+held)
+		e.addRemedy("shows the details of the failing machine", "provisionr describe machine %s", broken.GetMachine())
 		if broken.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT {
-			e.Next = fmt.Sprintf("once the agent of %s is back or the machine is replaced, %s", broken.GetMachine(), following(waiting+held))
+			e.Next = fmt.Sprintf("once the agent of %s is back or the machine is replaced, %s", broken.GetMachine(), formatRemaining(waiting+held))
 		} else if e.brokenServes {
-			e.Next = fmt.Sprintf("%s keeps serving; once its proofs pass, %s", broken.GetMachine(), following(waiting+held))
+			e.Next = fmt.Sprintf("%s keeps serving; once its proofs pass, %s", broken.GetMachine(), formatRemaining(waiting+held))
 		} else {
-			e.remedy(e.replacing, "provisionr machine replace %s", broken.GetMachine())
+			e.addRemedy(e.replaceEffect, "provisionr machine replace %s", broken.GetMachine())
 		}
 	case AwaitsApproval(e.pool, e.RolloutStatus):
-		e.is(RolloutWaiting, fmt.Sprintf("the change works on %s and is waiting for approval", text.Count(int(e.Done), "machine")), e.provenLast())
+		e.setState(RolloutWaiting, fmt.Sprintf("the change works on %s and is waiting for approval", text.Count(int(e.Done), "machine")), e.lastProvenAt())
 		e.Asks = true
 		e.Next = "nothing until you act"
-		e.remedy("approves it for the remaining machines", "provisionr rollout resume %s", e.Pool)
-		e.remedy("leaves the remaining machines unchanged", "provisionr rollout abort %s", e.Pool)
-	case one != nil:
-		e.is(RolloutProgressing, fmt.Sprintf("%s: %s", one.GetMachine(), one.GetReason()), one.GetSince())
-		e.Next = "once it passes its proofs, " + following(waiting+held)
-		if m := e.snapshot.Machine(one.GetId()); findings.Leaves(m) {
+		e.addRemedy("approves it for the remaining machines", "provisionr rollout resume %s", e.Pool)
+		e.addRemedy("leaves the remaining machines unchanged", "provisionr rollout abort %s", e.Pool)
+	case changing != nil:
+		e.setState(RolloutProgressing, fmt.Sprintf("%s: %s", changing.GetMachine(), changing.GetReason()), changing.GetSince())
+		e.Next = "once it passes its proofs, " + formatRemaining(waiting+held)
+		if m := e.snapshot.Machine(changing.GetId()); findings.Leaves(m) {
 			e.Next = afterLeaving(e.pool, m)
 		}
-	case e.held.Hold != nil && (wait.GetSlot() == e.held.Name || wait == nil && !e.held.UpToDate):
-		e.is(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
+	case e.held.Hold != nil && (wait.GetSlot() == e.held.Name || (wait == nil && !e.held.UpToDate)):
+		e.setState(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
 		e.Next = "the rollout continues when the hold ends"
 		e.Remedies = append(e.Remedies, findings.HoldRemedy(e.held.Name, e.held.Hold))
 	case wait != nil:
-		e.waits(RolloutWaiting, wait)
+		e.explainWait(RolloutWaiting, wait)
 	case findings.Audits(waiter.GetFailure()):
-		e.is(RolloutWaiting, waiter.GetMachine()+": "+waiter.GetReason()+"; meanwhile, apply with --no-wait", waiter.GetSince())
+		e.setState(RolloutWaiting, waiter.GetMachine()+": "+waiter.GetReason()+"; meanwhile, apply with --no-wait", waiter.GetSince())
 		e.Next = "nothing until you act"
 		e.Remedies = append(e.Remedies, findings.AuditRemedies(waiter.GetMachine())...)
 	case waiter != nil:
-		e.is(RolloutProgressing, fmt.Sprintf("%s waits until it may be interrupted: %s", waiter.GetMachine(), waiter.GetReason()), nil)
+		e.setState(RolloutProgressing, fmt.Sprintf("%s waits until it may be interrupted: %s", waiter.GetMachine(), waiter.GetReason()), nil)
 		e.Next = "that happens as soon as the pool's safety, checks and windows allow"
 	case e.Done == e.Size:
-		e.is(RolloutProgressing, settled.GetMessage(), nil)
+		e.setState(RolloutProgressing, settled.GetMessage(), nil)
 		e.Next = "the rollout ends once that has changed"
 	default:
-		e.is(RolloutProgressing, fmt.Sprintf("%d of %d machines have the change", e.Done, e.Size), nil)
+		e.setState(RolloutProgressing, fmt.Sprintf("%d of %d machines have the change", e.Done, e.Size), nil)
 		e.Next = "the next machine follows in a moment"
 	}
 }
 
-// AwaitsApproval reports whether the rollout is waiting for approval: the first wave is proven, or no machine has served that could be one.
+// AwaitsApproval reports whether a rollout with rollout.pause is waiting for approval. It is once the first wave is proven, or
+// immediately if there can be no first wave because no machine has ever been proven.
 func AwaitsApproval(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) bool {
 	if !unapproved(p) {
 		return false
@@ -366,17 +376,17 @@ func unapproved(p *provisionrv1.Pool) bool {
 	return p.GetSpec().GetRollout().GetPause() && state.Wanted(p, nil) != generation && p.GetRollout().GetApproved() != generation
 }
 
-// waits explains a rollout by the reason that the leader has published.
-func (e *explainer) waits(is string, wait *provisionrv1.RolloutWait) {
-	e.is(is, wait.GetMessage(), wait.GetSince())
+// explainWait explains a rollout by the reason that the leader has published.
+func (e *explainer) explainWait(rolloutState string, wait *provisionrv1.RolloutWait) {
+	e.setState(rolloutState, wait.GetMessage(), wait.GetSince())
 	e.Next = "the rollout continues automatically"
 	if wait.GetUntil() != nil {
 		e.Next += " at " + state.Moment(wait.GetUntil().AsTime())
 	}
 }
 
-// provenLast returns when the current generation was last proven on a machine.
-func (e *explainer) provenLast() *timestamppb.Timestamp {
+// lastProvenAt returns when the current generation was last proven on a machine.
+func (e *explainer) lastProvenAt() *timestamppb.Timestamp {
 	var last *timestamppb.Timestamp
 	for _, m := range e.Machines {
 		if m.GetState() == machineProven && (last == nil || m.GetSince().AsTime().After(last.AsTime())) {
@@ -398,7 +408,7 @@ func afterLeaving(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	return next
 }
 
-func following(n int) string {
+func formatRemaining(n int) string {
 	if n == 0 {
 		return "the rollout is done"
 	}
@@ -408,9 +418,9 @@ func following(n int) string {
 	return fmt.Sprintf("%d more machines follow, as many at a time as the pool's safety allows", n)
 }
 
-// halted explains a halted rollout.
-func (e *explainer) halted() {
-	e.is(RolloutHalted, e.pool.GetRollout().GetHalted(), e.history.halted)
+// explainHalt explains a halted rollout.
+func (e *explainer) explainHalt() {
+	e.setState(RolloutHalted, e.pool.GetRollout().GetHalted(), e.history.halted)
 	e.Next = untilResumed
 	var others []string
 	for _, m := range e.Machines {
@@ -421,15 +431,15 @@ func (e *explainer) halted() {
 	if others != nil {
 		e.Next = "nothing until you act: " + text.Few(others) + " will stay unchanged"
 	}
-	if e.back != 0 {
-		e.remedy(fmt.Sprintf("rolls back to the last configuration that worked (generation %d)", e.back), "provisionr rollout undo %s", e.Pool)
+	if e.rollbackTo != 0 {
+		e.addRemedy(fmt.Sprintf("rolls back to the last configuration that worked (generation %d)", e.rollbackTo), "provisionr rollout undo %s", e.Pool)
 	}
-	e.remedy("applies a corrected manifest, failing machines first", "provisionr apply -f FILE")
+	e.addRemedy("applies a corrected manifest, failing machines first", "provisionr apply -f FILE")
 	if e.paused != "" {
-		e.remedy("ends the cluster-wide pause, which also holds repairs back", "provisionr rollout resume --all")
+		e.addRemedy("ends the cluster-wide pause, which also holds repairs back", "provisionr rollout resume --all")
 	}
-	e.remedy("tries the same change again", "provisionr rollout resume %s", e.Pool)
+	e.addRemedy("tries the same change again", "provisionr rollout resume %s", e.Pool)
 	if e.broken != nil {
-		e.remedy("shows the details of the failing machine", "provisionr describe machine %s", e.broken.GetMachine())
+		e.addRemedy("shows the details of the failing machine", "provisionr describe machine %s", e.broken.GetMachine())
 	}
 }

@@ -17,11 +17,11 @@ type rolloutHistory struct {
 	paused, halted *timestamppb.Timestamp
 	// released is when the latest wave began.
 	released *timestamppb.Timestamp
-	// turns holds the durations of the latest turns.
+	// turns are the durations of the latest turns. A turn is the period in which a machine may interrupt its services.
 	turns []time.Duration
 }
 
-// maxTurns bounds the turns that are remembered of a pool.
+// maxTurns limits the number of turn durations per pool.
 const maxTurns = 100
 
 // Turns returns the durations of the latest turns, by pool.
@@ -37,14 +37,14 @@ func Turns(snapshot *state.Snapshot) map[string][]time.Duration {
 func rolloutHistories(snapshot *state.Snapshot) map[string]rolloutHistory {
 	out, begun := map[string]rolloutHistory{}, map[string]time.Time{}
 	for e := range snapshot.Events(0) {
-		t := out[e.GetPool()]
+		history := out[e.GetPool()]
 		switch e.GetReason() {
 		case "RolloutPaused":
-			t.paused = e.GetTime()
+			history.paused = e.GetTime()
 		case "RolloutHalted":
-			t.halted = e.GetTime()
+			history.halted = e.GetTime()
 		case "GenerationReleased", "GenerationSettled":
-			t.released = e.GetTime()
+			history.released = e.GetTime()
 		case "ResourceFailed":
 			delete(begun, e.GetMachine()) // A failed turn does not predict the duration of the next.
 			continue
@@ -57,16 +57,18 @@ func rolloutHistories(snapshot *state.Snapshot) map[string]rolloutHistory {
 				continue
 			}
 			delete(begun, e.GetMachine())
-			t.turns = append(t.turns[max(0, len(t.turns)-maxTurns+1):len(t.turns):len(t.turns)], e.GetTime().AsTime().Sub(at))
+			recent := slices.Clip(history.turns[max(0, len(history.turns)-maxTurns+1):])
+			history.turns = append(recent, e.GetTime().AsTime().Sub(at))
 		default:
 			continue
 		}
-		out[e.GetPool()] = t
+		out[e.GetPool()] = history
 	}
 	return out
 }
 
-// waveDeadline returns when the rollout halts for a machine of the latest wave that needs no turn and has not proven the change.
+// waveDeadline returns the time by which the machines of the latest wave must have proven the change, or else the rollout halts. It
+// applies to machines that need no turn.
 func (h rolloutHistory) waveDeadline(p *provisionrv1.Pool) time.Time {
 	began := p.GetRollout().GetSince().AsTime()
 	if h.released.AsTime().After(began) {
@@ -77,17 +79,17 @@ func (h rolloutHistory) waveDeadline(p *provisionrv1.Pool) time.Time {
 
 // Revisions describes the stored generations of a pool, newest first.
 func Revisions(snapshot *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.RevisionInfo {
-	have := map[uint64]uint32{}
+	machineCounts := map[uint64]uint32{}
 	for m := range snapshot.MachinesOf(p.GetMetadata().GetName()) {
 		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			have[state.Wanted(p, m)]++
+			machineCounts[state.Wanted(p, m)]++
 		}
 	}
 	var out []*provisionrv1.RevisionInfo
 	all := snapshot.RevisionsOf(p)
 	for i, r := range all {
 		info := &provisionrv1.RevisionInfo{
-			Generation: r.GetGeneration(), At: r.GetAt(), Caller: r.GetCaller(), Proven: r.GetProven(), Machines: have[r.GetGeneration()],
+			Generation: r.GetGeneration(), At: r.GetAt(), Caller: r.GetCaller(), Proven: r.GetProven(), Machines: machineCounts[r.GetGeneration()],
 			Undo: r.GetUndo(), PackageLock: r.GetPackageLock(),
 		}
 		if i > 0 {
@@ -110,7 +112,7 @@ func changesBetween(from, to *provisionrv1.Revision) (changes []string) {
 	was, is := from.GetSpec().ProtoReflect(), to.GetSpec().ProtoReflect()
 	fields := is.Descriptor().Fields()
 	for i := range fields.Len() {
-		if f := fields.Get(i); was.Has(f) != is.Has(f) || is.Has(f) && !was.Get(f).Equal(is.Get(f)) {
+		if f := fields.Get(i); was.Has(f) != is.Has(f) || (is.Has(f) && !was.Get(f).Equal(is.Get(f))) {
 			changes = append(changes, f.JSONName())
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// The rollout starts at 10 s, the wave at 20 s, and the machine's failure at 35 s. The default deadline of 600 s is measured from the
+// wave.
 func TestDeadlineCountsFromTheWave(t *testing.T) {
 	tx := state.New().Begin()
 	defer tx.Abort()
@@ -14,14 +16,14 @@ func TestDeadlineCountsFromTheWave(t *testing.T) {
 		Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2}, Spec: &provisionrv1.PoolSpec{Size: 1},
 		Rollout: &provisionrv1.Rollout{Settled: 2, Members: 1, Since: at(10)},
 	}
-	m := degraded()
+	m := degradedMachine()
 	m.Spec.Index, m.Status.ProvenGeneration = 1, 1
 	m.Status.Failure = &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Since: at(35)}
 	tx.Put(p)
 	tx.Put(m)
 	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: p.Spec})
 	tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-1"}, Pool: "web", Index: 1, Holder: "m-new", Served: true})
-	record(tx, 20, "GenerationSettled", "", nil)
+	recordEvent(tx, 20, "GenerationSettled", "", nil)
 	if got := Rollout(&tx.Snapshot, p, at(40).AsTime()).Machines[0]; got.GetDeadline().GetSeconds() != 620 {
 		t.Errorf("got %v, want a deadline ten minutes after the wave began", got)
 	}

@@ -14,10 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// maxCause bounds the cause in [TurnWait.String], in bytes, so that the command still fits the reason that a run stores.
+// maxCause limits the length of the cause in [TurnWait.String], in bytes, so that the suggested command is not cut off when a run
+// stores the text.
 const maxCause = 130
 
-// TurnWait is what keeps a run from a machine's turn. The zero value means that nothing lasting does.
+// TurnWait explains why a workflow run is waiting for a turn, which is the permission to interrupt a machine's services. Remedy, if
+// set, is a command that helps. The zero value means that there is no lasting obstacle.
 type TurnWait struct {
 	Cause  string
 	Remedy *provisionrv1.Remedy
@@ -34,14 +36,14 @@ func turnWait(cause, command, effect string) TurnWait {
 	return TurnWait{cause, &provisionrv1.Remedy{Command: "provisionr " + command, Effect: effect}}
 }
 
-// TurnWaits explains the waits of runs at one moment. It looks at the slots of each pool once.
+// TurnWaits computes [TurnWait] values for one snapshot and time. It caches the causes that apply to a whole pool.
 type TurnWaits struct {
 	Snapshot *state.Snapshot
 	Now      time.Time
 	pools    map[string]TurnWait
 }
 
-// Of returns what keeps a run with these steps from the turn of a machine.
+// Of returns the reason why a run that would execute steps on m cannot get m's turn.
 func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) TurnWait {
 	s, slot, name := t.Snapshot, findings.Name(m), m.GetSpec().GetPool()
 	pool, status := s.Pool(name), m.GetStatus()
@@ -79,7 +81,7 @@ func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineSte
 	return t.pools[name]
 }
 
-// ofPool returns what keeps all working machines of a pool from a turn.
+// ofPool returns the reason why none of a pool's ready machines can get a turn.
 func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 	edit, wait := "edit pool "+pool.GetMetadata().GetName(), pool.GetRollout().GetWait()
 	view := poolview.Of(t.Snapshot, pool)
@@ -112,7 +114,8 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 	return TurnWait{}
 }
 
-// describe returns a sentence on a run that waits for a machine's turn, or "", and adds the command that ends the wait to remedies.
+// describe returns a sentence that explains why w's run is waiting for a machine's turn, or "" if it is not. It also appends the
+// suggested command to remedies.
 func (t *TurnWaits) describe(w state.Work, remedies *[]*provisionrv1.Remedy) string {
 	if w.Run == nil || w.Settles {
 		return ""
@@ -128,16 +131,19 @@ func (t *TurnWaits) describe(w state.Work, remedies *[]*provisionrv1.Remedy) str
 	return fmt.Sprintf("run %s waits until it may interrupt %s: %s", w.Run.GetMetadata().GetName(), w.Machine.GetName(), wait.Cause)
 }
 
-// addRuns adds each run that waits for a turn to the status of a rollout, with the first machine that it waits for.
-func addRuns(out *provisionrv1.RolloutStatus, s *state.Snapshot, now time.Time) {
-	works, waits, told := s.Works(), TurnWaits{Snapshot: s, Now: now}, map[*provisionrv1.WorkflowRun]bool{}
+// addWaitingRuns adds each run that waits for a turn to the status of a rollout, with the first machine that it waits for.
+func addWaitingRuns(out *provisionrv1.RolloutStatus, s *state.Snapshot, now time.Time) {
+	works := s.Works()
+	waits := TurnWaits{Snapshot: s, Now: now}
+	reported := map[*provisionrv1.WorkflowRun]bool{}
 	for _, m := range out.GetMachines() {
 		w := works[m.GetId()]
-		if told[w.Run] {
+		if reported[w.Run] {
 			continue
 		}
 		if line := waits.describe(w, &out.Remedies); line != "" {
-			out.Next, told[w.Run] = strings.TrimPrefix(out.Next+"; "+line, "; "), true
+			out.Next = strings.TrimPrefix(out.Next+"; "+line, "; ")
+			reported[w.Run] = true
 		}
 	}
 }

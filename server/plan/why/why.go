@@ -22,10 +22,10 @@ const (
 	firstSteps = 30
 )
 
-// Machine explains a machine of the snapshot.
+// Machine explains a machine's current state, with a summary, a timeline, and commands that may help.
 func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisionrv1.MachineExplanation {
 	m = s.WithHold(m)
-	steps := slices.Concat(history(s, m), proofs(s, m), failures(m))
+	steps := slices.Concat(history(s, m), proofSteps(s, m), failureSteps(m))
 	if extra := len(steps) - maxSteps; extra > 0 {
 		steps = slices.Replace(steps, firstSteps, firstSteps+extra+1, &step{
 			Stage: "event", Text: fmt.Sprintf("%d steps are left out: see `provisionr events --machine %s`", extra+1, m.GetMetadata().GetName()),
@@ -94,8 +94,9 @@ func withReason(text, reason string) string {
 	return text + ": " + reason
 }
 
-// proofs returns one step for all assumptions that hold, and one for each proof that does not.
-func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
+// proofSteps returns one step that lists all proven assumptions, followed by steps for the proofs that failed, are inconclusive or are
+// missing.
+func proofSteps(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	var steps []*step
 	var proven []string
 	failed := map[string]bool{}
@@ -104,7 +105,8 @@ func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 		if why := p.GetMissing(); why != nil {
 			if !missing[why.GetReason()] {
 				text := fmt.Sprintf("proofs are missing: %s, and last reported at %s", why.GetReason(), state.Moment(why.GetObserved().AsTime()))
-				steps, missing[why.GetReason()] = append(steps, &step{Stage: "proof", Text: text, Time: why.GetObserved(), Warning: true}), true
+				steps = append(steps, &step{Stage: "proof", Text: text, Time: why.GetObserved(), Warning: true})
+				missing[why.GetReason()] = true
 			}
 			continue
 		}
@@ -119,7 +121,7 @@ func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 			failed[p.GetAssumption()] = true
 			text := fmt.Sprintf("%s fails: expected %s, found %s", name, p.GetExpected(), p.GetFound())
 			if findings.Audits(m.GetStatus().GetFailure()) {
-				text = name + " does not hold yet" // What it found is a diff.
+				text = name + " does not hold yet" // In audit mode, Found is a diff, which explanations omit.
 			} else if p.GetRemedy() != "" {
 				text += "; " + p.GetRemedy()
 			}
@@ -135,8 +137,8 @@ func proofs(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	return steps
 }
 
-// failures returns the evidence of what is wrong with a machine now, what happens next, and its warnings.
-func failures(m *provisionrv1.Machine) (steps []*step) {
+// failureSteps returns the evidence of what is wrong with a machine now, what happens next, and its warnings.
+func failureSteps(m *provisionrv1.Machine) (steps []*step) {
 	f := m.GetStatus().GetFailure()
 	for _, line := range f.GetEvidence() {
 		steps = append(steps, &step{Stage: "failure", Text: line, Time: f.GetSince()})
@@ -150,7 +152,8 @@ func failures(m *provisionrv1.Machine) (steps []*step) {
 	return steps
 }
 
-// remedies name the machine by its ID, because its slot may belong to another machine when the command runs.
+// remedies returns the commands that may help with a machine's current state. They name the machine by its ID, because its slot may
+// belong to another machine by the time the command runs.
 func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy {
 	id, pool, status := m.GetMetadata().GetName(), m.GetSpec().GetPool(), m.GetStatus()
 	remedy := func(command, effect string) *provisionrv1.Remedy {
@@ -160,7 +163,7 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		console = remedy("console "+id, "shows its boot console")
 		logs    = remedy("logs "+id, "shows its agent's log")
 		rollout = remedy("rollout status "+pool, "shows what the pool is waiting for")
-		replace = remedy("machine replace "+id, replacingCosts(s, m))
+		replace = remedy("machine replace "+id, replaceEffect(s, m))
 		audit   = remedy("audit cloud "+m.GetSpec().GetProvider(), "shows what the provider reports")
 	)
 	refusal := slices.IndexFunc(status.GetWarnings(), loss.IsRefusal)
@@ -202,7 +205,7 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 			if state.Protected(s.Pool(pool)) {
 				effect += "; first run `provisionr unprotect " + pool + "`"
 			}
-			// A request to replace it would wait for its agent.
+			// Suggest deleting the machine, because `machine replace` would wait for the unreachable agent.
 			all = append(all, audit, remedy("delete machine "+id, effect))
 		}
 		return all

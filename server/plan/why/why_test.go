@@ -16,7 +16,7 @@ import (
 
 func at(second int64) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: second} }
 
-func degraded() *provisionrv1.Machine {
+func degradedMachine() *provisionrv1.Machine {
 	return &provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{Name: "m-new", Created: at(4)},
 		Spec: &provisionrv1.MachineSpec{
@@ -29,21 +29,21 @@ func degraded() *provisionrv1.Machine {
 	}
 }
 
-// record adds an event whose time, in seconds, is its log index.
-func record(tx *state.Tx, index int64, reason, machine string, by *provisionrv1.Caller) {
+// recordEvent adds an event whose time, in seconds, is its log index.
+func recordEvent(tx *state.Tx, index int64, reason, machine string, by *provisionrv1.Caller) {
 	e := &provisionrv1.Event{Time: at(index), Reason: reason, Message: reason, Pool: "web", Slot: "web-1", Machine: machine, Caller: by}
 	tx.AddEvent(e, &provisionrv1.Version{Incarnation: 1, Index: uint64(index)})
 }
 
-func TestWholeChain(t *testing.T) {
+func TestExplanationMergesAllSourcesInOrder(t *testing.T) {
 	ann, bob := &provisionrv1.Caller{Kind: "user", Name: "ann"}, &provisionrv1.Caller{Kind: "user", Name: "bob"}
 	tx := state.New().Begin()
 	defer tx.Abort()
-	record(tx, 1, "PoolCreated", "", ann)
-	record(tx, 2, "MachineFailed", "m-oldest", nil)
-	record(tx, 3, "ReplacementAsked", "m-old", bob)
-	record(tx, 4, "MachineCreated", "m-new", &provisionrv1.Caller{Kind: "server", Name: "s1"})
-	record(tx, 6, "MachineJoined", "m-new", nil)
+	recordEvent(tx, 1, "PoolCreated", "", ann)
+	recordEvent(tx, 2, "MachineFailed", "m-oldest", nil)
+	recordEvent(tx, 3, "ReplacementAsked", "m-old", bob)
+	recordEvent(tx, 4, "MachineCreated", "m-new", &provisionrv1.Caller{Kind: "server", Name: "s1"})
+	recordEvent(tx, 6, "MachineJoined", "m-new", nil)
 	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, At: at(1), Caller: ann, Spec: &provisionrv1.PoolSpec{Size: 2}})
 	tx.Put(&provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "patch-1"}, Workflow: "patch", Starter: bob, Steps: []*provisionrv1.StepRun{{
 		Name: "upgrade", Machines: []*provisionrv1.MachineRun{{Id: "m-new", State: "failed", Reason: "private output", Started: at(7)}, {Id: "m-other", Started: at(7)}},
@@ -53,7 +53,7 @@ func TestWholeChain(t *testing.T) {
 	}
 	tx.Put(&provisionrv1.Proof{Machine: "m-new", Observer: "m-peer", Assumption: "dns", State: provisionrv1.ProofState_PROOF_STATE_FAILED, Expected: "A", Found: "B"})
 
-	r := Machine(&tx.Snapshot, degraded(), time.Time{})
+	r := Machine(&tx.Snapshot, degradedMachine(), time.Time{})
 	var got []string
 	for _, s := range r.Steps {
 		got = append(got, fmt.Sprintf("%d %s [%s] %s", s.Index, s.Stage, s.By, s.Text))
@@ -78,17 +78,25 @@ func TestLongHistoryKeepsItsOriginAndEnd(t *testing.T) {
 	tx := state.New().Begin()
 	defer tx.Abort()
 	for i := range int64(500) {
-		record(tx, 10+i, "DriftRepaired", "m-new", nil)
+		recordEvent(tx, 10+i, "DriftRepaired", "m-new", nil)
 	}
-	steps := Machine(&tx.Snapshot, degraded(), time.Time{}).Steps
-	if len(steps) != maxSteps || !strings.Contains(steps[0].Text, "events have expired") || steps[1].Stage != "launch" ||
-		!strings.HasPrefix(steps[firstSteps].Text, "303 steps are left out") || steps[maxSteps-1].Index != 509 {
-		t.Errorf("%d steps: %v", len(steps), steps)
+	steps := Machine(&tx.Snapshot, degradedMachine(), time.Time{}).Steps
+	if len(steps) != maxSteps {
+		t.Fatalf("got %d steps, want %d", len(steps), maxSteps)
+	}
+	if !strings.Contains(steps[0].Text, "events have expired") || steps[1].Stage != "launch" {
+		t.Errorf("first steps = %v, want the creation and the launch", steps[:2])
+	}
+	if got := steps[firstSteps].Text; !strings.HasPrefix(got, "303 steps are left out") {
+		t.Errorf("step %d = %q, want a note that 303 steps are left out", firstSteps, got)
+	}
+	if got := steps[maxSteps-1].Index; got != 509 {
+		t.Errorf("index of the last step = %d, want 509", got)
 	}
 }
 
-func TestSilentMachineIsToBeMendedOrHeldFirst(t *testing.T) {
-	m := degraded()
+func TestRemediesForUnreachableMachineListDeletionLast(t *testing.T) {
+	m := degradedMachine()
 	m.Status.Phase, m.Status.Deadline = provisionrv1.Phase_PHASE_UNREACHABLE, at(9)
 	var got []string
 	for _, r := range Machine(state.New().Read(), m, time.Time{}).Remedies {
@@ -131,7 +139,7 @@ func TestAMachineWhoseDrainStopsItsServicesIsNotFailing(t *testing.T) {
 }
 
 func TestRolloutExpectsNoProofsFromADrainingMachine(t *testing.T) {
-	tx, m := state.New().Begin(), degraded()
+	tx, m := state.New().Begin(), degradedMachine()
 	defer tx.Abort()
 	m.Spec.Index, m.Status.Phase = 1, provisionrv1.Phase_PHASE_DRAINING
 	tx.Put(m)
@@ -148,10 +156,10 @@ func TestRolloutExpectsNoProofsFromADrainingMachine(t *testing.T) {
 }
 
 func TestReadyMachineWithAFailureIsNotCalledProven(t *testing.T) {
-	m := degraded()
+	m := degradedMachine()
 	m.Status.Phase, m.Status.Reason = provisionrv1.Phase_PHASE_READY, "every assumption is proven"
 	m.Status.Failure = &provisionrv1.Failure{Cause: "nothing listens"}
 	if got := summary(state.New().Read(), m); strings.Contains(got, "proven") || !strings.Contains(got, "nothing listens") {
-		t.Error(got)
+		t.Errorf("summary = %q, want the failure and no claim that the machine is proven", got)
 	}
 }
