@@ -12,17 +12,18 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// agents models agent/task for the machines of a world. A command takes two seconds, or as long as "sleep DURATION" says, and prints
-// its arguments with environment variables expanded. Each collected file has 1 MiB. The `last` command succeeds on web-1.
-type agents struct {
+// fakeAgents is a fake of the machines' agents, embedded in the test environment. A command takes two seconds, or as long as "sleep
+// DURATION" says, and prints its arguments with environment variables expanded. Each collected file has 1 MiB. The `last` command
+// succeeds on web-1.
+type fakeAgents struct {
 	tasks []*task
 	// failing lists the commands that exit with 3, as "SLOT COMMAND".
 	failing []string
 	// askError replaces the answers about tasks if it is set. The requests still arrive.
 	askError error
-	// prints has the results of commands that print something else than their arguments, by program. kept has "ID OUTPUT" of each log.
-	prints map[string]*agentv1.TaskResult
-	kept   []string
+	// prints overrides the results of commands, by program name. savedLogs has an entry "ID OUTPUT" for each log that was saved.
+	prints    map[string]*agentv1.TaskResult
+	savedLogs []string
 }
 
 type task struct {
@@ -34,9 +35,9 @@ type task struct {
 	result     *agentv1.TaskResult
 }
 
-func (w *world) fail(commands ...string) { w.locked(func() { w.failing = commands }) }
+func (w *testEnv) failCommands(commands ...string) { w.locked(func() { w.failing = commands }) }
 
-func (w *world) commands() (all []string) {
+func (w *testEnv) commands() (all []string) {
 	w.locked(func() {
 		for _, t := range w.tasks {
 			all = append(all, t.command)
@@ -45,45 +46,47 @@ func (w *world) commands() (all []string) {
 	return all
 }
 
-// killAgent loses the commands that are running on a machine. The agent reconnects within a second.
-func (w *world) killAgent(slot string) {
+// killAgent simulates a crash of a machine's agent, which loses the results of its running commands. The agent reconnects within a
+// second.
+func (w *testEnv) killAgent(slot string) {
 	w.locked(func() {
 		for _, t := range w.tasks {
-			if t.machine == w.id(slot) && time.Now().Before(t.end) {
+			if t.machine == w.machineID(slot) && time.Now().Before(t.end) {
 				t.end, t.result = time.Now(), &agentv1.TaskResult{State: "unknown", Error: "the agent restarted"}
 			}
 		}
 	})
-	w.Connect(w.id(slot), false)
+	w.Connect(w.machineID(slot), false)
 }
 
-func (w *world) HasSession(id string) bool {
+func (w *testEnv) HasSession(id string) bool {
 	connected, _ := w.Connected()
 	return connected[id]
 }
 
-func (w *world) Verify(ctx context.Context, id string) error {
+func (w *testEnv) Verify(ctx context.Context, id string) error {
 	if !times.Sleep(ctx, w.Tick+time.Millisecond) || !w.HasSession(id) { // Agents report once a tick.
 		return errs.New(errs.Unavailable, "no session")
 	}
 	return nil
 }
 
-func (w *world) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+func (w *testEnv) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	switch {
 	case ctx.Err() != nil || !w.HasSession(id):
 		return nil, errs.New(errs.Unavailable, "no session")
 	case len(ask.GetExamine().GetLast()) > 0:
-		return &agentv1.Answer{Kind: &agentv1.Answer_Examination{Examination: &agentv1.Examination{Last: id == w.id("web-1")}}}, nil
+		return &agentv1.Answer{Kind: &agentv1.Answer_Examination{Examination: &agentv1.Examination{Last: id == w.machineID("web-1")}}}, nil
 	case ask.GetTask() == nil:
 		return w.World.Ask(ctx, id, ask)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: w.do(id, ask.GetTask())}}, w.askError
+	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: w.handleTask(id, ask.GetTask())}}, w.askError
 }
 
-func (w *world) do(machine string, request *agentv1.Task) *agentv1.TaskResult {
+// handleTask starts, polls or cancels a task. Like a real agent, it deduplicates by task ID.
+func (w *testEnv) handleTask(machine string, request *agentv1.Task) *agentv1.TaskResult {
 	killed := &agentv1.TaskResult{State: "ended", Error: "killed"}
 	i := slices.IndexFunc(w.tasks, func(t *task) bool { return t.id == request.GetId() && t.machine == machine })
 	switch {
@@ -100,7 +103,7 @@ func (w *world) do(machine string, request *agentv1.Task) *agentv1.TaskResult {
 	return &agentv1.TaskResult{State: "running"}
 }
 
-func (w *world) newTask(machine string, request *agentv1.Task) *task {
+func (w *testEnv) newTask(machine string, request *agentv1.Task) *task {
 	m, args := w.Read().Machine(machine), strings.Join(request.GetCommand()[1:], " ")
 	takes, err := time.ParseDuration(args)
 	if err != nil {
@@ -124,8 +127,8 @@ func (w *world) newTask(machine string, request *agentv1.Task) *task {
 	return t
 }
 
-// heldBudget checks that every command ran in a turn, and no two at a time.
-func (w *world) heldBudget() {
+// wantOneAtATime checks that every command ran in a turn, and no two at a time.
+func (w *testEnv) wantOneAtATime() {
 	w.t.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -140,6 +143,6 @@ func (w *world) heldBudget() {
 }
 
 // Keep records the output that the leader would copy.
-func (w *world) Keep(_ context.Context, _, id string, result *agentv1.TaskResult) {
-	w.locked(func() { w.kept = append(w.kept, id+" "+string(result.GetOutput())) })
+func (w *testEnv) Keep(_ context.Context, _, id string, result *agentv1.TaskResult) {
+	w.locked(func() { w.savedLogs = append(w.savedLogs, id+" "+string(result.GetOutput())) })
 }

@@ -15,17 +15,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// approved reports whether the current step has passed its approval, and otherwise plans the approval: the step is waiting from the
-// request until enough people have approved. A rejection or the expiry concludes the run.
-func (p *planner) approved(a *provisionrv1.Approval, defaultExpiry time.Duration) bool {
+// advanceApproval advances the current step's approval, and reports whether the step has already passed it. The approval is stored in the
+// step's gate, which contains the request that approvers see and their answers.
+//
+// The step waits until enough users have approved. If the run's plan changes meanwhile, the request is replaced and earlier answers are
+// discarded. A rejection or the expiry of the request ends the run.
+func (p *planner) advanceApproval(a *provisionrv1.Approval, defaultExpiry time.Duration) bool {
 	gate := p.step.GetGate()
 	if gate != nil && p.step.GetState() != runstate.Waiting {
-		own := func(g *provisionrv1.PassedGate) bool { return !g.GetRenewal() }
-		if !gate.GetRenewal() || slices.ContainsFunc(gate.GetEarlier(), own) {
+		isOwnApproval := func(g *provisionrv1.PassedGate) bool { return !g.GetRenewal() }
+		if !gate.GetRenewal() || slices.ContainsFunc(gate.GetEarlier(), isOwnApproval) {
 			return true
 		}
-		gate = nil // It repeated the approval of another step.
+		gate = nil // That gate only renewed another step's approval, so this step still needs its own.
 	}
+	// Drop the approvals of users who have since lost the permission to approve.
 	if valid := p.validAnswers(p.run, a, gate.GetAnswers()); len(valid) < len(gate.GetAnswers()) {
 		s := p.editStep()
 		s.Gate = state.ShallowCopy(gate)
@@ -33,31 +37,31 @@ func (p *planner) approved(a *provisionrv1.Approval, defaultExpiry time.Duration
 		p.event(&provisionrv1.Event{Reason: "WorkflowQuestionChanged", Warning: true, Message: "run " + p.name() + ": " + lapsedApproval})
 		return false
 	}
-	question, err := p.question(a)
+	question, err := p.approvalRequest(a)
 	answers := gate.GetAnswers()
 	rejection := slices.IndexFunc(answers, func(a *provisionrv1.ApprovalAnswer) bool { return !a.GetApproved() })
 	switch {
 	case rejection >= 0:
-		p.refuse(runstate.Rejected, fmt.Sprintf("by %s: %s", answers[rejection].GetCaller().GetName(), answers[rejection].GetComment()))
+		p.endUnapproved(runstate.Rejected, fmt.Sprintf("by %s: %s", answers[rejection].GetCaller().GetName(), answers[rejection].GetComment()))
 	case err != nil:
 		p.failStep(err.Error())
 	case gate != nil && len(answers) < state.Quorum(a) && p.due(gate.GetExpires().AsTime()):
-		p.refuse(runstate.Expired, "not approved by "+gate.GetExpires().AsTime().Format(time.RFC3339))
-	case gate == nil, gate.GetRenewal() && runplan.Shown(gate) == "":
+		p.endUnapproved(runstate.Expired, "not approved by "+gate.GetExpires().AsTime().Format(time.RFC3339))
+	case gate == nil, gate.GetRenewal() && runplan.Shown(gate) == "": // No complete request has been made yet.
 		if question != nil {
 			question.Expires = p.after(orDefault(a.GetExpires(), defaultExpiry))
-			p.ask(question)
+			p.requestApproval(question)
 		}
-	case question != nil && !slices.Equal(question.GetShown(), gate.GetShown()):
+	case question != nil && !slices.Equal(question.GetShown(), gate.GetShown()): // The plan has changed.
 		question.Expires = gate.GetExpires()
-		p.ask(question)
-		p.questionChanged(runplan.Changed(gate.GetPlan(), question.GetPlan()), len(answers) > 0)
+		p.requestApproval(question)
+		p.recordPlanChanged(runplan.Changed(gate.GetPlan(), question.GetPlan()), len(answers) > 0)
 	case question != nil && len(answers) >= state.Quorum(a):
 		s := p.editStep()
 		s.State, s.Deadline = runstate.Running, p.after(timeoutOf(p.spec()))
 		p.setState(runstate.Running, "step "+s.GetName())
 	default:
-		if p.run.GetState() == runstate.Running { // It was resumed.
+		if p.run.GetState() == runstate.Running { // The run was resumed after a pause.
 			p.setState(runstate.Waiting, "for approval: "+gate.GetShown()[0])
 		}
 		p.request(p.id("ask", gate.GetAsked().AsTime().UnixNano()), notify(fmt.Sprintf(
@@ -67,24 +71,26 @@ func (p *planner) approved(a *provisionrv1.Approval, defaultExpiry time.Duration
 	return false
 }
 
-// askAgain stops a step that would do something else than was approved, and asks the same approvers.
+// askAgain requests a new approval from the same approvers, because the step's effects differ from the approved plan.
 func (p *planner) askAgain(r *review) {
-	gate := p.gateFor(r.again, r.plan)
-	gate.Expires = p.after(orDefault(r.again.GetExpires(), approvalTimeout))
-	p.ask(gate)
-	p.questionChanged([]string{p.step.GetName()}, true)
+	gate := p.gateFor(r.repeatApproval, r.plan)
+	gate.Expires = p.after(orDefault(r.repeatApproval.GetExpires(), approvalTimeout))
+	p.requestApproval(gate)
+	p.recordPlanChanged([]string{p.step.GetName()}, true)
 }
 
-// questionChanged names only the steps, because everybody can read events.
-func (p *planner) questionChanged(steps []string, voids bool) {
+// recordPlanChanged records an event saying that the plan to be approved has changed. It names the steps but not their content, because
+// every user can read events. The event is a warning if approvals were discarded.
+func (p *planner) recordPlanChanged(steps []string, approvalsDiscarded bool) {
 	message := "what run " + p.name() + " would do next has changed"
 	if len(steps) > 0 {
-		message += " in step " + abridge(steps)
+		message += " in step " + joinNames(steps)
 	}
-	p.event(&provisionrv1.Event{Reason: "WorkflowQuestionChanged", Warning: voids, Message: message + ": earlier approvals are void"})
+	p.event(&provisionrv1.Event{Reason: "WorkflowQuestionChanged", Warning: approvalsDiscarded, Message: message + ": earlier approvals are void"})
 }
 
-func (p *planner) ask(gate *provisionrv1.Gate) {
+// requestApproval stores gate in the current step, and makes the run wait for approval.
+func (p *planner) requestApproval(gate *provisionrv1.Gate) {
 	gate.Asked, gate.Renewal = p.after(0), p.awaitsRenewal()
 	if p.snapshot.FeatureLevel() >= state.LevelRunRights {
 		gate.Earlier = passedGates(p.step)
@@ -94,13 +100,14 @@ func (p *planner) ask(gate *provisionrv1.Gate) {
 	p.setState(runstate.Waiting, "for approval: "+gate.GetShown()[0])
 }
 
-func (p *planner) refuse(final, reason string) {
-	p.endStep(runstate.Failed, final+": "+reason)
-	p.conclude(final, reason)
+func (p *planner) endUnapproved(finalState, reason string) {
+	p.endStep(runstate.Failed, finalState+": "+reason)
+	p.undoAndEnd(finalState, reason)
 }
 
-// question returns the request that approvers should see now, or nil until the run's plan has been drafted for its present revision.
-func (p *planner) question(a *provisionrv1.Approval) (*provisionrv1.Gate, error) {
+// approvalRequest returns the request that approvers should currently see. It returns nil while the plan for the run's current revision is
+// still being computed.
+func (p *planner) approvalRequest(a *provisionrv1.Approval) (*provisionrv1.Gate, error) {
 	r := p.renderer(nil)
 	if r.message(a.GetMessage()); r.err != nil && approvalOf(p.spec()) != nil && !p.awaitsRenewal() {
 		return nil, r.err
@@ -108,7 +115,7 @@ func (p *planner) question(a *provisionrv1.Approval) (*provisionrv1.Gate, error)
 	gate := p.step.GetGate()
 	answeredBeforeUpgrade := len(gate.GetAnswers()) > 0 && runplan.Shown(gate) == "" && !gate.GetRenewal()
 	if p.snapshot.FeatureLevel() < state.LevelPlans || answeredBeforeUpgrade {
-		return &provisionrv1.Gate{Approval: a, Shown: p.summary(p.message(a))}, nil
+		return &provisionrv1.Gate{Approval: a, Shown: p.withRemainingSteps(p.approvalMessage(a))}, nil
 	}
 	switch out := p.request(p.id("plan", p.run.GetRevision()), watchPlan{}); {
 	case out.problem != "":
@@ -119,28 +126,29 @@ func (p *planner) question(a *provisionrv1.Approval) (*provisionrv1.Gate, error)
 	return nil, nil
 }
 
-// gateFor returns the request to approve a plan. Its lines reach everybody, so they have placeholders for all output.
+// gateFor returns the request to approve a plan. Every user can read its text, so the outputs of steps are replaced by placeholders.
 func (p *planner) gateFor(a *provisionrv1.Approval, plan []*provisionrv1.StepPlan) *provisionrv1.Gate {
-	public := &planner{view: p.view, run: imagine(p.run, 0), step: p.step}
-	return &provisionrv1.Gate{Approval: a, Shown: append(public.lines(a), runplan.Line(plan)), Plan: plan}
+	public := &planner{view: p.view, run: withPlaceholders(p.run, 0), step: p.step}
+	return &provisionrv1.Gate{Approval: a, Shown: append(public.approvalText(a), runplan.Line(plan)), Plan: plan}
 }
 
-// ShownWithOutput returns the lines of a step's gate with the outputs of earlier steps in place of their placeholders. It is for
-// those who may see the plan: clients of 0.2.0 print nothing but these lines.
+// ShownWithOutput returns the text of a step's approval request, with the placeholders replaced by the outputs of earlier steps. Use it
+// only for callers who may see the plan. It exists because clients of release 0.2.0 print only this text.
 func ShownWithOutput(s *state.Snapshot, run *provisionrv1.WorkflowRun, step *provisionrv1.StepRun) []string {
 	gate := step.GetGate()
-	wavesWentOn := len(step.GetMachines()) > 0 && step.GetState() != runstate.Waiting // The lines would name other machines.
-	if runplan.Shown(gate) == "" || wavesWentOn || !anyText(run.GetSpec(), usesOutput.MatchString) {
+	wavesContinued := len(step.GetMachines()) > 0 && step.GetState() != runstate.Waiting // Fresh text would name other machines.
+	if runplan.Shown(gate) == "" || wavesContinued || !anyText(run.GetSpec(), usesOutput.MatchString) {
 		return gate.GetShown()
 	}
-	p := &planner{view: view{snapshot: s}, run: imagine(run, int(step.GetStep())), step: step}
-	return append(p.lines(gate.GetApproval()), gate.Shown[len(gate.Shown)-1])
+	p := &planner{view: view{snapshot: s}, run: withPlaceholders(run, int(step.GetStep())), step: step}
+	return append(p.approvalText(gate.GetApproval()), gate.Shown[len(gate.Shown)-1])
 }
 
-// lines words a request for approval.
-func (p *planner) lines(a *provisionrv1.Approval) []string {
-	lines := p.summary(p.message(a))
-	if p.awaitsRenewal() || p.step.GetGate().GetRenewal() && p.step.GetEnded() != nil {
+// approvalText returns the text that approvers see.
+func (p *planner) approvalText(a *provisionrv1.Approval) []string {
+	lines := p.withRemainingSteps(p.approvalMessage(a))
+	endedAfterRenewal := p.step.GetGate().GetRenewal() && p.step.GetEnded() != nil
+	if p.awaitsRenewal() || endedAfterRenewal {
 		lines[0] += " (asked again: " + lapsedApproval + ")"
 	} else if approvalOf(p.spec()) == nil {
 		lines[0] = fmt.Sprintf("What step %s would do has changed since it was approved. Continue?", p.step.GetName())
@@ -154,20 +162,20 @@ func (p *planner) lines(a *provisionrv1.Approval) []string {
 	return lines
 }
 
-// message renders the question of an approval.
-func (p *planner) message(a *provisionrv1.Approval) string {
+// approvalMessage renders the question of an approval.
+func (p *planner) approvalMessage(a *provisionrv1.Approval) string {
 	r := p.renderer(nil)
 	message := r.message(a.GetMessage())
-	if r.err != nil || p.computesUnknown(a.GetMessage()) {
+	if r.err != nil || p.computesWithPlaceholder(a.GetMessage()) {
 		message = a.GetMessage()
 	}
 	return cmp.Or(clip(strings.TrimSpace(message)), "Continue?")
 }
 
-// summary returns a message, then a line for everything that the run has left to do.
-func (p *planner) summary(message string) []string {
+// withRemainingSteps returns message, followed by one line for each step that the run has yet to finish.
+func (p *planner) withRemainingSteps(message string) []string {
 	lines := []string{message}
-	if pending, _ := remaining(p.step); len(pending) > 0 {
+	if pending, _ := pendingMachines(p.step); len(pending) > 0 {
 		lines = append(lines, clip(fmt.Sprintf("then %s: %s, on the remaining %d: %s",
 			p.step.GetName(), p.describeCommands(p.spec().GetMachines()), len(pending), strings.Join(pending, ", "))))
 	}
@@ -182,7 +190,7 @@ func approvalOf(step *provisionrv1.WorkflowStep) *provisionrv1.Approval {
 	return cmp.Or(step.GetApprove(), step.GetMachines().GetApprove())
 }
 
-// checkApprovers refuses a run with an approval that the existing users cannot pass.
+// checkApprovers rejects a run if one of its approvals needs more approvers than there are eligible users.
 func checkApprovers(s *state.Snapshot, run *provisionrv1.WorkflowRun) error {
 	for _, step := range run.GetSpec().GetSteps() {
 		a := approvalOf(step)

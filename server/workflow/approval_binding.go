@@ -14,39 +14,41 @@ import (
 )
 
 const (
-	// While a run waits, its plan is compared after a pool or workflow has changed, but at most every redraftAtMost, and at least every
-	// redraftAtLeast. Each answer makes it compared at once, so these only decide how soon approvers see a change.
-	redraftAtMost  = 5 * time.Second
-	redraftAtLeast = 5 * time.Minute
+	// While a run waits for approval, its plan is recomputed whenever a pool or workflow changes, within these limits. Each answer also
+	// triggers an immediate recomputation, so the intervals only determine how soon approvers see a change.
+	minReplanInterval = 5 * time.Second
+	maxReplanInterval = 5 * time.Minute
 	// maxWrites bounds the attempts to write objects that keep changing between their check and the write.
 	maxWrites = 8
 )
 
-// review is a plan for which a run needs approval.
+// review is a plan of a run's remaining steps that needs approval.
 type review struct {
 	plan []*provisionrv1.StepPlan
-	// again is set if the plan's first step differs from what these approvers agreed to.
-	again *provisionrv1.Approval
+	// repeatApproval is the approval that must be repeated because the current step differs from its approved plan. It is nil for a first
+	// request.
+	repeatApproval *provisionrv1.Approval
 }
 
-// watchPlan reports the plan of a run that is at a gate, and reports it again whenever it changes.
+// watchPlan is the operation that computes the plan of a run that waits for approval, and reports it again whenever it changes.
 type watchPlan struct{}
 
 func (watchPlan) execute(ctx context.Context, x *executor) outcome {
 	gate := state.CurrentStep(x.run).GetGate()
-	plan, asked := gate.GetPlan(), runplan.Shown(gate) != ""
+	plan, havePlan := gate.GetPlan(), runplan.Shown(gate) != ""
 	for ctx.Err() == nil {
 		changed := x.Store.Watch(state.TablePools, state.TableWorkflows)
-		err := persist(ctx, func() error {
-			if asked {
-				quick, err := newDrafter(ctx, x.Store.Read(), x.Actor, x.run, false).rest(x.run)
+		err := retryWhileUnavailable(ctx, func() error {
+			// A quick plan, which does not query providers or machines, is enough to detect a change.
+			if havePlan {
+				quick, err := newDrafter(ctx, x.Store.Read(), x.Actor, x.run, false).draftRemaining(x.run)
 				if err != nil || runplan.Fingerprint(quick...) == runplan.Fingerprint(plan...) {
 					return err
 				}
 			}
 			whole, err := Plan(ctx, x.Store.Read(), x.Actor, x.run)
 			if err == nil {
-				plan, asked = whole, true
+				plan, havePlan = whole, true
 			}
 			return err
 		})
@@ -54,18 +56,18 @@ func (watchPlan) execute(ctx context.Context, x *executor) outcome {
 			return outcomeOf(err)
 		}
 		x.report(ctx, outcome{review: &review{plan: plan}})
-		times.Sleep(ctx, redraftAtMost)
+		times.Sleep(ctx, minReplanInterval)
 		select {
 		case <-changed:
-		case <-time.After(redraftAtLeast):
+		case <-time.After(maxReplanInterval):
 		case <-ctx.Done():
 		}
 	}
 	return outcome{}
 }
 
-// approvedPlan returns the newest gate that approved the current step of a run, and the step as it was approved. A run that another
-// one started is bound by that run's approval. Both are nil if no plan was approved.
+// approvedPlan returns the newest gate (an approval request with its answers) that approved a run's current step, and the plan of that
+// step as approved. A run started by another run is bound by its parent's approval. Both results are nil if no plan was approved.
 func approvedPlan(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*provisionrv1.Gate, *provisionrv1.StepPlan) {
 	var gate *provisionrv1.Gate
 	for _, step := range run.GetSteps() {
@@ -86,31 +88,35 @@ func approvedPlan(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*provisionr
 	return gate, plan[i]
 }
 
-// writeAsApproved makes the write of an apply, scale or workflow step, unless it would do something else than was approved. The write
-// must fail with kind Conflict or Stale if an object no longer has the version that was checked. If ok is false, out ends the operation.
+// writeAsApproved calls write, which commits the change of an apply, scale or workflow step. If the step's effects differ from the
+// approved plan, it returns a request for a new approval instead.
+//
+// write must fail with kind Conflict or Stale if an object's version differs from the one in seen; the check is then repeated. If ok is
+// false, the caller must end the operation with out.
 func (x *executor) writeAsApproved(ctx context.Context, write func(requestID string, seen Versions) error) (out outcome, ok bool) {
 	gate, approved := approvedPlan(x.Store.Read(), x.run)
 	if approved == nil {
-		err := persist(ctx, func() error { return write(x.key, nil) })
+		err := retryWhileUnavailable(ctx, func() error { return write(x.key, nil) })
 		return outcomeOf(err), err == nil
 	}
 	for attempt := 1; ; attempt++ {
-		var again []*provisionrv1.StepPlan
-		err := persist(ctx, func() (err error) {
+		var newPlan []*provisionrv1.StepPlan
+		err := retryWhileUnavailable(ctx, func() (err error) {
 			d := newDrafter(ctx, x.Store.Read(), x.Actor, x.run, false)
-			now := d.step(x.run, int(approved.GetStep()), 1)
+			current := d.draftStep(x.run, int(approved.GetStep()), 1)
 			switch {
 			case d.err != nil:
 				return d.err
-			case d.departs(x.run, gate, approved, now):
-				again, err = Plan(ctx, d.snapshot, x.Actor, x.run)
+			case d.differsFromApproved(x.run, gate, approved, current):
+				newPlan, err = Plan(ctx, d.snapshot, x.Actor, x.run)
 				return err
 			}
-			// The log remembers a refusal by its id. A new leader tries the same ids, and so finds the write if it was made.
+			// Each attempt needs its own request ID, because the Raft log remembers the refusal of an ID. A new leader generates the
+			// same IDs, and therefore does not repeat a write that succeeded.
 			return write(fmt.Sprint(x.key, ".", gate.GetAsked().AsTime().UnixNano(), ".", attempt), d.seen)
 		})
-		if err == nil && again != nil {
-			return outcome{review: &review{plan: again, again: gate.GetApproval()}}, false
+		if err == nil && newPlan != nil {
+			return outcome{review: &review{plan: newPlan, repeatApproval: gate.GetApproval()}}, false
 		}
 		if raced := errs.Is(err, errs.Conflict) || errs.Is(err, errs.Stale); !raced || attempt == maxWrites {
 			return outcomeOf(err), err == nil
@@ -118,33 +124,35 @@ func (x *executor) writeAsApproved(ctx context.Context, write func(requestID str
 	}
 }
 
-// departs reports whether the step that d has drafted would now do something that was not approved.
-func (d *drafter) departs(run *provisionrv1.WorkflowRun, gate *provisionrv1.Gate, approved, now *provisionrv1.StepPlan) bool {
+// differsFromApproved reports whether a step's current plan has effects that its approved plan did not have.
+func (d *drafter) differsFromApproved(run *provisionrv1.WorkflowRun, gate *provisionrv1.Gate, approved, current *provisionrv1.StepPlan) bool {
 	changed := func(pool string) (byRun, byOthers bool) {
 		return changedSince(d.snapshot, run, pool, gate.GetAsked().AsTime())
 	}
-	switch step := run.GetSpec().GetSteps()[now.GetStep()]; {
+	switch step := run.GetSpec().GetSteps()[current.GetStep()]; {
 	case step.GetWorkflow() != nil:
 		// The called run checks its own apply, scale and workflow steps when they begin.
-		known := machinesOf(approved)
-		foreseen := slices.ContainsFunc(approved.GetActions(), func(a *provisionrv1.PlannedAction) bool {
+		approvedMachines := machinesOf(approved)
+		parametersWereKnown := slices.ContainsFunc(approved.GetActions(), func(a *provisionrv1.PlannedAction) bool {
 			return a.GetKind() == "workflow" && !anyText(a, hasPlaceholder)
 		})
-		for name := range machinesOf(now) {
-			if known[name] {
+		for name := range machinesOf(current) {
+			if approvedMachines[name] {
 				continue
 			}
-			// Only an output or the run's own change explains a machine that approvers did not see.
-			if byRun, byOthers := changed(d.snapshot.MachineNamed(name).GetSpec().GetPool()); byOthers || foreseen && !byRun {
+			// A machine that approvers did not see is acceptable only if it results from a step's output or from the run's own change
+			// to the pool.
+			if byRun, byOthers := changed(d.snapshot.MachineNamed(name).GetSpec().GetPool()); byOthers || (parametersWereKnown && !byRun) {
 				return true
 			}
 		}
-		return now.GetFingerprint() != approved.GetFingerprint()
-	case len(now.GetChanges()) > 0 && len(runplan.Edits(now.GetChanges())) == 0:
+		return current.GetFingerprint() != approved.GetFingerprint()
+	case len(current.GetChanges()) > 0 && len(runplan.Edits(current.GetChanges())) == 0:
 		return false // It is done already, perhaps by the previous leader.
 	case approved.GetFingerprint() != "":
-		return now.GetFingerprint() != approved.GetFingerprint()
+		return current.GetFingerprint() != approved.GetFingerprint()
 	}
+	// The exact effects were unknown at approval, so require only that nobody else has changed the step's pools.
 	for name := range d.seen {
 		if _, byOthers := changed(name.Name); name.Kind == "Pool" && byOthers {
 			return true
@@ -153,6 +161,7 @@ func (d *drafter) departs(run *provisionrv1.WorkflowRun, gate *provisionrv1.Gate
 	return false
 }
 
+// machinesOf returns the set of machines that the workflow called by a step works on.
 func machinesOf(step *provisionrv1.StepPlan) map[string]bool {
 	names := map[string]bool{}
 	for _, s := range runplan.All(step.GetSteps()) {
@@ -165,7 +174,8 @@ func machinesOf(step *provisionrv1.StepPlan) map[string]bool {
 	return names
 }
 
-// changedSince reports who made a pool's revisions after a time. Those of the servers themselves count for neither.
+// changedSince reports whether a pool was changed after since by this run, and whether by anyone else. It ignores the servers'
+// automatic changes.
 func changedSince(s *state.Snapshot, run *provisionrv1.WorkflowRun, pool string, since time.Time) (byRun, byOthers bool) {
 	for r := range s.Revisions(pool) {
 		automatic := r.GetCaller().GetKind() == "" || r.GetCaller().GetKind() == "server"
@@ -183,7 +193,7 @@ func actedAt(s *state.Snapshot, run *provisionrv1.WorkflowRun, who *provisionrv1
 	if who.GetKind() != run.GetStarter().GetKind() || who.GetName() != run.GetStarter().GetName() {
 		return false
 	}
-	for r := range lineage(s, run.GetMetadata().GetName()) {
+	for r := range runAndAncestors(s, run.GetMetadata().GetName()) {
 		for _, step := range r.GetSteps() {
 			during := step.GetEnded() != nil && !at.Before(step.GetStarted().AsTime()) && !at.After(step.GetEnded().AsTime())
 			if during && changesObjects(r.GetSpec().GetSteps()[step.GetStep()]) {

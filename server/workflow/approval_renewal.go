@@ -10,9 +10,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// An approval lapses if its approver loses the permission to give it while the run is in progress. The run then asks for the approval
+// again, which is called a renewal. lapsedApproval is the message that explains this to users.
 const lapsedApproval = "an earlier approval no longer counts, because its user may not give it any more"
 
-// passedGates returns the requests of a step that were approved, oldest first.
+// passedGates returns the gates (approval requests) of a step that were approved, oldest first.
 func passedGates(step *provisionrv1.StepRun) []*provisionrv1.PassedGate {
 	g := step.GetGate()
 	passed := slices.Clone(g.GetEarlier())
@@ -22,7 +24,7 @@ func passedGates(step *provisionrv1.StepRun) []*provisionrv1.PassedGate {
 	return passed
 }
 
-// validAnswers drops the approvals of users who could not give them now. A rejection stands.
+// validAnswers returns the answers without the approvals of users who have lost the permission to approve. Rejections remain valid.
 func (v view) validAnswers(run *provisionrv1.WorkflowRun, a *provisionrv1.Approval, answers []*provisionrv1.ApprovalAnswer,
 ) []*provisionrv1.ApprovalAnswer {
 	return slices.DeleteFunc(slices.Clone(answers), func(answer *provisionrv1.ApprovalAnswer) bool {
@@ -30,22 +32,22 @@ func (v view) validAnswers(run *provisionrv1.WorkflowRun, a *provisionrv1.Approv
 	})
 }
 
-// lapsed returns an approval of the run or of its ancestors that has lost its quorum and was not given again, or nil.
-// Undo steps need none, since they also follow a rejection.
-func (p *planner) lapsed() *provisionrv1.Approval {
+// findLapsedApproval returns an approval of this run or of a parent run that has too few valid answers and has not been renewed, or nil. Undo steps
+// need no approval, because they run even after a rejection.
+func (p *planner) findLapsedApproval() *provisionrv1.Approval {
 	if p.step.GetUndoes() {
 		return nil
 	}
 	var renewed []*provisionrv1.Approval
-	for run := range lineage(p.snapshot, p.name()) {
+	for run := range runAndAncestors(p.snapshot, p.name()) {
 		for _, step := range slices.Backward(run.GetSteps()) {
 			for _, gate := range slices.Backward(passedGates(step)) {
 				a := gate.GetApproval()
-				holds := len(p.validAnswers(run, a, gate.GetAnswers())) >= state.Quorum(a)
-				if holds && gate.GetRenewal() {
+				hasQuorum := len(p.validAnswers(run, a, gate.GetAnswers())) >= state.Quorum(a)
+				if hasQuorum && gate.GetRenewal() {
 					renewed = append(renewed, a)
 				}
-				if !holds && !slices.ContainsFunc(renewed, func(other *provisionrv1.Approval) bool { return proto.Equal(a, other) }) {
+				if !hasQuorum && !slices.ContainsFunc(renewed, func(other *provisionrv1.Approval) bool { return proto.Equal(a, other) }) {
 					return a
 				}
 			}
@@ -54,9 +56,10 @@ func (p *planner) lapsed() *provisionrv1.Approval {
 	return nil
 }
 
-// renewApproval makes the current step wait if an approval has lapsed, and reports whether one has. [planner.approved] adds the plan.
+// renewApproval makes the current step wait for a renewal if an approval has lapsed, and reports whether one has.
+// [planner.advanceApproval] later adds the plan to the request.
 func (p *planner) renewApproval() bool {
-	a := p.lapsed()
+	a := p.findLapsedApproval()
 	switch {
 	case a == nil || p.step.GetState() != runstate.Running:
 		return false
@@ -73,7 +76,8 @@ func (p *planner) renewApproval() bool {
 	return true
 }
 
-// renewBeforeOperation is renewApproval for a step that consists of one operation. Steps on machines ask before each wave.
+// renewBeforeOperation calls renewApproval for a step that consists of a single operation. Steps that run on machines call it before
+// each wave instead.
 func (p *planner) renewBeforeOperation() {
 	if s := p.spec(); s.GetMachines() == nil && s.GetApprove() == nil && s.GetWait().GetFor() == nil {
 		p.renewApproval()

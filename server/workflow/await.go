@@ -21,11 +21,11 @@ import (
 // maxParallel bounds the machines that one operation queries at a time.
 const maxParallel = 64
 
-// target is a pool or, if pool is empty, one machine by id.
+// target is the subject of a wait step: a pool or, if pool is empty, the machine with the given ID.
 type target struct{ pool, machine string }
 
-// ids returns the machines of the target now.
-func (t target) ids(s *state.Snapshot) []string {
+// machineIDs returns the machines of the target now.
+func (t target) machineIDs(s *state.Snapshot) []string {
 	if t.pool == "" {
 		return []string{t.machine}
 	}
@@ -38,8 +38,8 @@ func (t target) ids(s *state.Snapshot) []string {
 	return ids
 }
 
-// unready returns why the target is not ready according to the state, or "". final is set if it is pointless to wait any longer.
-func (t target) unready(x *executor, goal *poolview.Goal) (problem string, final bool) {
+// whyNotReady returns why the target is not ready according to the state, or "". final is set if it is pointless to wait any longer.
+func (t target) whyNotReady(x *executor, goal *poolview.Goal) (problem string, final bool) {
 	s := x.Store.Read()
 	if t.pool == "" {
 		switch status := s.Machine(t.machine).GetStatus(); {
@@ -55,7 +55,8 @@ func (t target) unready(x *executor, goal *poolview.Goal) (problem string, final
 	if verdict.GetResult() == poolview.Reached {
 		return "", false
 	}
-	// This step is also how a run waits for a repair. So it outlasts failing machines, and gives an earlier step's fix time to end a halt.
+	// Runs also use this step to wait for a repair, so failing machines do not end the wait. A halted rollout ends it only after
+	// StallAfter, because a fix from an earlier step may need time to take effect.
 	stall := findings.Condition(verdict.GetConditions(), poolview.Stalled).GetReason()
 	halted := stall == provisionrv1.ConditionReason_CONDITION_REASON_HALTED && time.Since(goal.Started) >= poolview.StallAfter
 	refused := stall == provisionrv1.ConditionReason_CONDITION_REASON_LOSS_REFUSED && verdict.GetResult() == poolview.Halted
@@ -63,8 +64,8 @@ func (t target) unready(x *executor, goal *poolview.Goal) (problem string, final
 	return verdict.GetMessage(), givesUp || verdict.GetResult() == poolview.Deleted
 }
 
-// goal returns the goal that a pool settles with a generation. 0 stands for the current one.
-func (x *executor) goal(s *state.Snapshot, pool string, generation uint64) poolview.Goal {
+// settledGoal returns the condition to wait for: that a pool has finished rolling out a generation. Generation 0 means the current one.
+func (x *executor) settledGoal(s *state.Snapshot, pool string, generation uint64) poolview.Goal {
 	goal := poolview.NewGoal(s, pool, generation, time.Now())
 	goal.Connected = x.Agents.HasSession
 	if x.NewHasher != nil {
@@ -73,8 +74,9 @@ func (x *executor) goal(s *state.Snapshot, pool string, generation uint64) poolv
 	return goal
 }
 
-// drains reports whether a machine of the pool stays until this run, or one that started it, has ended.
-func (x *executor) drains(s *state.Snapshot, pool string) bool {
+// blocksDeletionIn reports whether the deletion of one of the pool's machines is waiting for this run or a parent run. The run must not wait for
+// that pool to settle, because each would wait for the other.
+func (x *executor) blocksDeletionIn(s *state.Snapshot, pool string) bool {
 	root := x.run
 	for root.GetParent() != "" {
 		root = s.Run(root.GetParent())
@@ -87,8 +89,8 @@ func (x *executor) drains(s *state.Snapshot, pool string) bool {
 	return false
 }
 
-// parallel maps items through f concurrently.
-func parallel[T, R any](items []T, f func(T) R) []R {
+// mapParallel maps items through f concurrently.
+func mapParallel[T, R any](items []T, f func(T) R) []R {
 	results := make([]R, len(items))
 	var group errgroup.Group
 	group.SetLimit(maxParallel)
@@ -102,10 +104,11 @@ func parallel[T, R any](items []T, f func(T) R) []R {
 	return results
 }
 
-// await polls until obstacle returns "" or a final problem, and reports what it returns meanwhile. The planner enforces the timeout.
-func (x *executor) await(ctx context.Context, obstacle func() (problem string, final bool)) outcome {
+// await polls check until it returns no problem or a final one. It reports other problems as progress. The planner enforces the
+// timeout.
+func (x *executor) await(ctx context.Context, check func() (problem string, final bool)) outcome {
 	for {
-		problem, final := obstacle()
+		problem, final := check()
 		if problem == "" || final {
 			return outcome{problem: clip(problem)}
 		}
@@ -121,8 +124,8 @@ func (x *executor) awaitGenerations(ctx context.Context, generations map[string]
 	var goals []poolview.Goal
 	for _, pool := range slices.Sorted(maps.Keys(generations)) {
 		s := x.Store.Read()
-		goal := x.goal(s, pool, generations[pool])
-		if x.drains(s, pool) {
+		goal := x.settledGoal(s, pool, generations[pool])
+		if x.blocksDeletionIn(s, pool) {
 			goal.Condition = poolview.UpToDate
 		}
 		goals = append(goals, goal)
@@ -141,7 +144,8 @@ func (x *executor) awaitGenerations(ctx context.Context, generations map[string]
 	})
 }
 
-// awaitReady waits until the target is ready with fresh proofs, stays ready for the soak time, and proves itself again after it.
+// awaitReady is an operation that waits until the target is ready and passes its proofs. If soak is set, the target must then stay
+// ready for that long and pass its proofs again.
 type awaitReady struct {
 	target
 	soak time.Duration
@@ -149,8 +153,8 @@ type awaitReady struct {
 
 func (a awaitReady) execute(ctx context.Context, x *executor) outcome {
 	s := x.Store.Read()
-	goal := x.goal(s, a.pool, 0)
-	if a.pool != "" && (s.Machine(a.machine).GetSpec().GetPool() == a.pool || x.drains(s, a.pool)) {
+	goal := x.settledGoal(s, a.pool, 0)
+	if a.pool != "" && (s.Machine(a.machine).GetSpec().GetPool() == a.pool || x.blocksDeletionIn(s, a.pool)) {
 		goal.Condition = poolview.Available // The pool cannot settle before this run goes on.
 	}
 	return x.await(ctx, func() (string, bool) {
@@ -159,7 +163,7 @@ func (a awaitReady) execute(ctx context.Context, x *executor) outcome {
 		}
 		x.report(ctx, outcome{problem: "must stay ready for " + a.soak.String()})
 		for end := time.Now().Add(a.soak); time.Now().Before(end) && times.Sleep(ctx, retryInterval); {
-			if problem, final := a.unready(x, &goal); problem != "" {
+			if problem, final := a.whyNotReady(x, &goal); problem != "" {
 				return problem, final
 			}
 		}
@@ -167,16 +171,17 @@ func (a awaitReady) execute(ctx context.Context, x *executor) outcome {
 	})
 }
 
+// verify reruns the proofs on the target's machines, and returns the reason why the target is not ready, or "".
 func (a awaitReady) verify(ctx context.Context, x *executor, goal *poolview.Goal) (problem string, final bool) {
-	failures := parallel(a.ids(x.Store.Read()), func(id string) string {
+	failures := mapParallel(a.machineIDs(x.Store.Read()), func(id string) string {
 		if a.pool != "" && !state.Living(x.Store.Read().Machine(id)) {
-			return "" // It has no proofs to repeat. The verdict says whether minSize excuses it.
+			return "" // There are no proofs to rerun. whyNotReady decides whether the pool needs this machine.
 		}
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
-		return cmp.Or(outcomeOf(x.Agents.Verify(ctx, id)).problem, stillHeld(x.Store.Read().Machine(id)))
+		return cmp.Or(outcomeOf(x.Agents.Verify(ctx, id)).problem, whyNotConverged(x.Store.Read().Machine(id)))
 	})
-	if problem, final = a.unready(x, goal); final {
+	if problem, final = a.whyNotReady(x, goal); final {
 		return problem, true
 	}
 	return cmp.Or(cmp.Or(failures...), problem), false
@@ -194,7 +199,7 @@ func (a awaitCheck) execute(ctx context.Context, x *executor) outcome {
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Checks: questions}}}
 	return x.await(ctx, func() (string, bool) {
 		s := x.Store.Read()
-		answers := parallel(a.ids(s), func(id string) *rollout.Answer {
+		answers := mapParallel(a.machineIDs(s), func(id string) *rollout.Answer {
 			answer, _ := x.ask(ctx, id, state.Patience(questions), ask) // A missing answer is judged below.
 			return &rollout.Answer{Machine: s.Machine(id).GetSpec().GetSlot(), Asked: questions, Result: answer.GetExamination()}
 		})
@@ -205,7 +210,8 @@ func (a awaitCheck) execute(ctx context.Context, x *executor) outcome {
 	})
 }
 
-// findLast finds the machines on which a command succeeds. A machine that does not answer is not among them.
+// findLast is an operation that runs a step's "last" command, to find the machines that must be processed last: those on which it
+// succeeds. A machine that does not respond is not included.
 type findLast struct {
 	command []string
 	among   []*provisionrv1.MachineRun
@@ -214,7 +220,7 @@ type findLast struct {
 func (f findLast) execute(ctx context.Context, x *executor) outcome {
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Last: f.command}}}
 	giveUp := time.Now().Add(askTimeout)
-	answers := parallel(f.among, func(m *provisionrv1.MachineRun) bool {
+	answers := mapParallel(f.among, func(m *provisionrv1.MachineRun) bool {
 		for { // Agents take a moment to reconnect after a server has failed.
 			answer, err := x.ask(ctx, m.GetId(), askTimeout, ask)
 			if err == nil || time.Now().After(giveUp) || !times.Sleep(ctx, retryInterval) {

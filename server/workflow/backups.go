@@ -16,21 +16,23 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// backupSlack is added to the agent's own time limit. It covers the slot's delay and the script after.
+// backupSlack is added to the agent's own timeout for a backup. It allows for the delay with which a slot starts, and for the
+// backups.after script.
 const backupSlack = 2 * time.Hour
 
-// tendBackups gives each pool with backups its workflows, and deletes what is no longer needed. It returns when to try again.
-func (t *term) tendBackups(ctx context.Context) (wake time.Time) {
+// syncBackupWorkflows keeps the generated backup workflows (save, restore and drill) in sync with the pools, and deletes the temporary pools of
+// finished drills. It does nothing unless a pool, workflow or run has changed. After a failure, it returns the time at which to retry.
+func (t *leaderTerm) syncBackupWorkflows(ctx context.Context) (wake time.Time) {
 	select {
-	case <-t.tended:
+	case <-t.backupSyncDue:
 	default:
-		if t.tended != nil {
+		if t.backupSyncDue != nil {
 			return wake
 		}
 	}
-	t.tended = t.Store.Watch(state.TablePools, state.TableWorkflows, state.TableRuns)
+	t.backupSyncDue = t.Store.Watch(state.TablePools, state.TableWorkflows, state.TableRuns)
 	var err error
-	for _, c := range backupChores(t.Store.Read()) {
+	for _, c := range backupSyncCommands(t.Store.Read()) {
 		err = errors.Join(err, t.Commit(ctx, c))
 	}
 	if err == nil || ctx.Err() != nil {
@@ -39,11 +41,12 @@ func (t *term) tendBackups(ctx context.Context) (wake time.Time) {
 	t.Logger.Warn("cannot update the workflows of backups", "error", err)
 	later := make(chan struct{})
 	time.AfterFunc(10*retryInterval, func() { close(later) })
-	t.tended = later
+	t.backupSyncDue = later
 	return time.Now().Add(11 * retryInterval)
 }
 
-func backupChores(s *state.Snapshot) (commands []*raftlogv1.Command) {
+// backupSyncCommands returns the commands that create, update and delete backup workflows, and that delete finished drill pools.
+func backupSyncCommands(s *state.Snapshot) (commands []*raftlogv1.Command) {
 	remove := func(kind string, m *provisionrv1.Metadata) {
 		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{
 			DeleteObject: &raftlogv1.DeleteObject{Kind: kind, Name: m.GetName()},
@@ -60,7 +63,9 @@ func backupChores(s *state.Snapshot) (commands []*raftlogv1.Command) {
 		apply := &raftlogv1.ApplyObjects{}
 		for _, o := range backupWorkflows(s, p) {
 			wanted[spec.Name(o)] = true
-			if w := s.Workflow(spec.Name(o)); w == nil || derived(w) && !proto.Equal(w.GetSpec(), o.GetWorkflow().GetSpec()) {
+			w := s.Workflow(spec.Name(o))
+			outdated := isBackupWorkflow(w) && !proto.Equal(w.GetSpec(), o.GetWorkflow().GetSpec())
+			if w == nil || outdated {
 				apply.Objects = append(apply.Objects, o)
 			}
 		}
@@ -69,29 +74,29 @@ func backupChores(s *state.Snapshot) (commands []*raftlogv1.Command) {
 		}
 	}
 	for w := range s.Workflows() {
-		if derived(w) && !wanted[w.GetMetadata().GetName()] {
+		if isBackupWorkflow(w) && !wanted[w.GetMetadata().GetName()] {
 			remove("workflows", w.GetMetadata())
 		}
 	}
 	return commands
 }
 
-// derived reports whether a workflow follows from a pool's backups.
-func derived(w *provisionrv1.Workflow) bool { return plan.BackupOwner(w) != "" }
+// isBackupWorkflow reports whether the servers generated w for a pool's backups.
+func isBackupWorkflow(w *provisionrv1.Workflow) bool { return plan.BackupOwner(w) != "" }
 
-// backupFlows writes the workflows of one pool.
-type backupFlows struct {
+// backupWorkflowBuilder builds the backup workflows of one pool.
+type backupWorkflowBuilder struct {
 	*provisionrv1.Backups
 	pool *provisionrv1.Pool
 	name string
 }
 
 func backupWorkflows(s *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.Object {
-	f := backupFlows{spec.Backups(p.GetSpec()), p, p.GetMetadata().GetName()}
+	f := backupWorkflowBuilder{spec.Backups(p.GetSpec()), p, p.GetMetadata().GetName()}
 	return []*provisionrv1.Object{f.object("save", f.save(s)), f.object("restore", f.restore()), f.object("drill", f.drill())}
 }
 
-func (f backupFlows) object(verb string, definition *provisionrv1.WorkflowSpec) *provisionrv1.Object {
+func (f backupWorkflowBuilder) object(verb string, definition *provisionrv1.WorkflowSpec) *provisionrv1.Object {
 	o := state.ObjectOf(&provisionrv1.Workflow{ApiVersion: f.pool.GetApiVersion(), Kind: "Workflow", Spec: definition, Metadata: &provisionrv1.Metadata{
 		Name: spec.BackupWorkflow(f.name, verb), Annotations: map[string]string{spec.BackupsAnnotation: f.name},
 	}})
@@ -99,19 +104,20 @@ func (f backupFlows) object(verb string, definition *provisionrv1.WorkflowSpec) 
 	return o
 }
 
-func (f backupFlows) run(args ...string) []*provisionrv1.MachineStep {
+// backupStep returns a step that runs the agent's backup command with args.
+func (f backupWorkflowBuilder) backupStep(args ...string) []*provisionrv1.MachineStep {
 	return []*provisionrv1.MachineStep{{Run: spec.BackupCommand(args...), Timeout: durationpb.New(f.Timeout.AsDuration() + backupSlack)}}
 }
 
-func (f backupFlows) triggers(schedule string) []*provisionrv1.WorkflowTrigger {
+func (f backupWorkflowBuilder) triggers(schedule string) []*provisionrv1.WorkflowTrigger {
 	if p := f.pool.GetSpec(); schedule != "" && p.GetSize() > 0 && p.GetMode() != "audit" {
 		return []*provisionrv1.WorkflowTrigger{{Schedule: schedule, Timezone: p.GetTimezone()}}
 	}
 	return nil
 }
 
-func (f backupFlows) save(s *state.Snapshot) *provisionrv1.WorkflowSpec {
-	work := &provisionrv1.MachineWork{Pool: f.name, Steps: f.run("run")}
+func (f backupWorkflowBuilder) save(s *state.Snapshot) *provisionrv1.WorkflowSpec {
+	work := &provisionrv1.MachineWork{Pool: f.name, Steps: f.backupStep("run")}
 	if f.OncePer == "pool" {
 		for first := range poolview.BackedUp(s, f.pool) {
 			work.Pool, work.Names = "", []string{first.GetMetadata().GetName()}
@@ -119,17 +125,21 @@ func (f backupFlows) save(s *state.Snapshot) *provisionrv1.WorkflowSpec {
 	}
 	w := &provisionrv1.WorkflowSpec{Description: "Back up pool " + f.name, Steps: []*provisionrv1.WorkflowStep{{Name: "save", Machines: work}}}
 	if len(f.Stop) > 0 {
-		// One failure must not cost the other slots their backups. The second step needs no turn, and reports it.
-		prune := &provisionrv1.MachineWork{Pool: work.Pool, Names: work.Names, Steps: f.run("prune")}
-		work.Steps, work.Waves, work.MaxFailed = f.run("save"), []string{"100%"}, maxMachines
-		w.Steps, w.Triggers = append(w.Steps, &provisionrv1.WorkflowStep{Name: "finish", Machines: prune}), f.triggers(f.Schedule)
+		// This backup stops services, so it needs waves. A failure on one machine must not prevent the others' backups, so the first
+		// step tolerates all failures. The second step interrupts no service, and reports them.
+		prune := &provisionrv1.MachineWork{Pool: work.Pool, Names: work.Names, Steps: f.backupStep("prune")}
+		work.Steps = f.backupStep("save")
+		work.Waves = []string{"100%"}
+		work.MaxFailed = maxMachines
+		w.Steps = append(w.Steps, &provisionrv1.WorkflowStep{Name: "finish", Machines: prune})
+		w.Triggers = f.triggers(f.Schedule)
 	}
 	return w
 }
 
 const chosenSnapshot = "{{ .Params.snapshot }}"
 
-func (f backupFlows) restore() *provisionrv1.WorkflowSpec {
+func (f backupWorkflowBuilder) restore() *provisionrv1.WorkflowSpec {
 	machine := []string{"{{ .Params.machine }}"}
 	return &provisionrv1.WorkflowSpec{
 		Description: "Replace the data of a machine of pool " + f.name + " with a snapshot",
@@ -137,15 +147,15 @@ func (f backupFlows) restore() *provisionrv1.WorkflowSpec {
 			{Name: "machine", Type: "machine"}, {Name: "snapshot", Description: "An ID from provisionr backup list, or latest"},
 		},
 		Steps: []*provisionrv1.WorkflowStep{
-			{Name: "fetch", Machines: &provisionrv1.MachineWork{Names: machine, Steps: f.run("fetch", chosenSnapshot, f.name), Undo: f.run("discard")}},
+			{Name: "fetch", Machines: &provisionrv1.MachineWork{Names: machine, Steps: f.backupStep("fetch", chosenSnapshot, f.name), Undo: f.backupStep("discard")}},
 			{Name: "restore", Machines: f.replaceData(machine)},
 		},
 	}
 }
 
-func (f backupFlows) drill() *provisionrv1.WorkflowSpec {
-	// Its wave holds the machine, so that the agent leaves the services and the firewall to the drill.
-	work := &provisionrv1.MachineWork{Names: []string{`{{ output "launch.machine" }}`}, Waves: []string{"1"}, Steps: f.run("drill", chosenSnapshot)}
+func (f backupWorkflowBuilder) drill() *provisionrv1.WorkflowSpec {
+	// A step with waves puts the machine on hold, so the agent does not revert the drill's changes to services and the firewall.
+	work := &provisionrv1.MachineWork{Names: []string{`{{ output "launch.machine" }}`}, Waves: []string{"1"}, Steps: f.backupStep("drill", chosenSnapshot)}
 	return &provisionrv1.WorkflowSpec{
 		Description: "Restore a backup of pool " + f.name + " onto a temporary machine, and check it", Triggers: f.triggers(f.Drill.GetSchedule()),
 		Parameters: []*provisionrv1.WorkflowParameter{

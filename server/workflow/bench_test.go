@@ -33,17 +33,17 @@ func fillHistory(t testing.TB, store *state.Store, runs, steps int) {
 
 // BenchmarkStart alternates between starting a run with an empty history and with 1,000 runs of 100 steps, and compares the medians.
 func BenchmarkStart(b *testing.B) {
-	var worlds [2]*world
-	for i := range worlds {
-		worlds[i] = &world{World: reconciletest.New(b, reconciletest.Config{})}
-		if err := worlds[i].apply(nil, manifest("flow", `steps: [{name: a, tell: hello}]`)); err != nil {
+	var envs [2]*testEnv
+	for i := range envs {
+		envs[i] = &testEnv{World: reconciletest.New(b, reconciletest.Config{})}
+		if err := envs[i].apply(nil, manifest("flow", `steps: [{name: a, tell: hello}]`)); err != nil {
 			b.Fatal(err)
 		}
 	}
-	fillHistory(b, worlds[1].Store(), 1000, 100)
+	fillHistory(b, envs[1].Store(), 1000, 100)
 	var times [2][]time.Duration
 	for n := 1; b.Loop(); n++ {
-		for i, w := range worlds {
+		for i, w := range envs {
 			began := time.Now()
 			err := w.start("flow", nil)
 			times[i] = append(times[i], time.Since(began))
@@ -65,11 +65,11 @@ func BenchmarkStart(b *testing.B) {
 	fmt.Printf("RESULT workflow_start_ratio %.2f x goal %.1f %s\n", ratio, goal, verdict)
 }
 
-// TestCostOfOutput counts all that a run commits when its command prints 1 MiB.
+// A command that prints 1 MiB must add at most 2 KiB to the Raft log.
 func TestCostOfOutput(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(w.printsOnWeb(strings.Repeat("x", 1<<20), ""))
-		w.reaches(runstate.Succeeded, "")
+	withWebPool(t, 1, func(w *testEnv) {
+		w.startSteps(w.stepThatPrints(strings.Repeat("x", 1<<20), ""))
+		w.waitForRun(runstate.Succeeded, "")
 		const goal = 2048
 		w.locked(func() {
 			verdict := "ok"

@@ -24,7 +24,7 @@ const (
 	maxResponse = 4 << 20
 )
 
-// httpCall sends an HTTP request. Any method but GET is sent at most once.
+// httpCall is the operation of a call step, which sends an HTTP request. A request with any method but GET is sent at most once.
 type httpCall struct {
 	method, url, body string
 	headers           map[string]string
@@ -47,7 +47,7 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 	if c.body != "" {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	// In a fixed order, so that of two names that differ only in case, the same one always counts.
+	// Sort the headers, so that the result is deterministic if two names differ only in case.
 	for _, name := range slices.Sorted(maps.Keys(c.headers)) {
 		req.Header.Set(name, c.headers[name])
 	}
@@ -77,7 +77,7 @@ func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 }
 
 func (x *executor) confirmLeader(ctx context.Context) error {
-	return persist(ctx, func() error { return x.VerifyLeader(ctx) })
+	return retryWhileUnavailable(ctx, func() error { return x.VerifyLeader(ctx) })
 }
 
 // send returns the body and status of a response; its errors have kind Unavailable. Because requests carry credentials, it follows no

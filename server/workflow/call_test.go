@@ -28,7 +28,7 @@ func (h handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 }
 
 // serve routes the loop's HTTP requests to a handler.
-func (w *world) serve(h http.HandlerFunc) {
+func (w *testEnv) serve(h http.HandlerFunc) {
 	w.addSecret()
 	w.transport = handlerTransport{h}
 	w.failOver()
@@ -38,47 +38,47 @@ func (w *world) serve(h http.HandlerFunc) {
 const post = `{name: call, call: {url: "https://hooks.example/deploy"}}`
 
 func TestCallEscapesValuesAndRedactsItsToken(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
+	withWebPool(t, 0, func(w *testEnv) {
 		w.serve(func(out http.ResponseWriter, r *http.Request) {
 			fmt.Fprintln(out, r.Method, r.URL.RequestURI(), r.Header.Get("Authorization"))
 		})
-		w.launch(`{name: a, tell: "x y/?"}`, `{name: b, call: {url: 'https://hooks.example/{{ output "a" }}', secret: token}}`)
-		w.contains(state.CurrentStep(w.reaches(runstate.Succeeded, "")).GetOutput(), "POST /x%20y%2F%3F Bearer [secret token]")
+		w.startSteps(`{name: a, tell: "x y/?"}`, `{name: b, call: {url: 'https://hooks.example/{{ output "a" }}', secret: token}}`)
+		w.wantContains(state.CurrentStep(w.waitForRun(runstate.Succeeded, "")).GetOutput(), "POST /x%20y%2F%3F Bearer [secret token]")
 	})
 }
 
 func TestCallFailsOnAnErrorStatus(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
+	withWebPool(t, 0, func(w *testEnv) {
 		w.serve(func(out http.ResponseWriter, _ *http.Request) { http.Error(out, "frozen", http.StatusConflict) })
-		w.launch(post)
-		w.reaches(runstate.Failed, "hooks.example answered 409: frozen")
+		w.startSteps(post)
+		w.waitForRun(runstate.Failed, "hooks.example answered 409: frozen")
 	})
 }
 
 func TestCallWarnsOfARedirect(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
+	withWebPool(t, 0, func(w *testEnv) {
 		w.serve(func(out http.ResponseWriter, _ *http.Request) { http.Error(out, "see /login", http.StatusFound) })
-		w.launch(post)
-		w.reaches(runstate.Succeeded, "a redirect is not followed")
+		w.startSteps(post)
+		w.waitForRun(runstate.Succeeded, "a redirect is not followed")
 	})
 }
 
 func TestCallWithoutAResponseIsUnknown(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
+	withWebPool(t, 0, func(w *testEnv) {
 		w.serve(func(http.ResponseWriter, *http.Request) {})
-		w.launch(post)
-		w.reaches(runstate.Paused, "unknown")
-		w.must(w.steer("skip"))
-		w.reaches(runstate.Succeeded, "")
+		w.startSteps(post)
+		w.waitForRun(runstate.Paused, "unknown")
+		w.must(w.controlRun("skip"))
+		w.waitForRun(runstate.Succeeded, "")
 	})
 }
 
 func TestNewLeaderDoesNotRepeatACall(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
+	withWebPool(t, 0, func(w *testEnv) {
 		w.serve(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-		w.launch(post)
+		w.startSteps(post)
 		time.Sleep(time.Second)
 		w.failOver()
-		w.reaches(runstate.Paused, "the previous one may have sent the request")
+		w.waitForRun(runstate.Paused, "the previous one may have sent the request")
 	})
 }

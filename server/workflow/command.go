@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// longPoll is how long an agent holds back its answer while a command runs. askTimeout bounds any request to an agent.
+	// longPoll is how long an agent delays its response while a command is still running. askTimeout limits any request to an agent.
 	longPoll   = 20 * time.Second
 	askTimeout = longPoll + 15*time.Second
 	// resultGrace is how long a machine has to report a command that is overdue or cancelled, before the result counts as unknown.
@@ -34,16 +34,16 @@ type command struct {
 }
 
 func (c command) execute(ctx context.Context, x *executor) outcome {
-	return x.keepLog(ctx, c.machine, c.poll(ctx, x, c.deadline, x.inherited))
+	return x.saveLog(ctx, c.machine, c.poll(ctx, x, c.deadline, x.inherited))
 }
 
 func (c command) abort(ctx context.Context, x *executor) outcome {
-	return x.keepLog(ctx, c.machine, c.poll(ctx, x, time.Now(), true))
+	return x.saveLog(ctx, c.machine, c.poll(ctx, x, time.Now(), true))
 }
 
-// poll sends the task until the agent reports its result. From the deadline on it sends a cancellation instead, which starts nothing
-// and still returns the result of a task that has finished. sent says whether the agent may have the task already.
-func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent bool) outcome {
+// poll sends the task until the agent reports its result. After the deadline it sends a cancellation instead, which starts nothing and
+// still returns the result of a finished task. maybeSent is true if the agent may already have the task.
+func (c command) poll(ctx context.Context, x *executor, deadline time.Time, maybeSent bool) outcome {
 	task := proto.CloneOf(c.task)
 	task.Id, task.Wait = x.key, durationpb.New(longPoll)
 	task.Secrets = c.secrets
@@ -55,7 +55,7 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent
 		value, err := used.open(x, name)
 		// A command must be stopped even if its secret is gone or no longer allowed.
 		if err != nil && time.Now().Before(deadline) {
-			return outcome{problem: err.Error(), unknown: sent}
+			return outcome{problem: err.Error(), unknown: maybeSent}
 		}
 		task.Environment[variable] = value
 	}
@@ -64,10 +64,10 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent
 		overdue := !time.Now().Before(deadline)
 		m := x.Store.Read().Machine(c.machine)
 		switch {
-		case gone(m):
-			return outcome{problem: "the machine was terminated", unknown: sent}
+		case isTerminated(m):
+			return outcome{problem: "the machine was terminated", unknown: maybeSent}
 		case time.Now().After(giveUp):
-			return outcome{problem: "the machine did not report a result in time", unknown: sent}
+			return outcome{problem: "the machine did not report a result in time", unknown: maybeSent}
 		case x.Agents.HasSession(c.machine):
 			request := proto.CloneOf(task)
 			if request.Cancel = overdue; overdue {
@@ -77,16 +77,17 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, sent
 			if err == nil && answer.GetTask().GetState() != runstate.Running {
 				return taskOutcome(answer.GetTask(), used)
 			}
-			if errs.Is(err, errs.Conflict) && !sent { // Refusing a later poll says nothing about the command.
+			if errs.Is(err, errs.Conflict) && !maybeSent { // Refusing a later poll says nothing about the command.
 				return outcomeOf(err)
 			}
-			sent = true
+			maybeSent = true
 		case findings.Stopped(m):
-			// In waves, an earlier command may have switched it off. The run then pauses, which keeps the machine.
-			return outcome{problem: machineStopped, unknown: sent || task.GetHeld()}
-		case findings.Unlisted(m) && sent:
+			// In a step with waves, an earlier command may have powered the machine off. An unknown result pauses the run, which keeps
+			// the machine on hold.
+			return outcome{problem: machineStopped, unknown: maybeSent || task.GetHeld()}
+		case findings.Unlisted(m) && maybeSent:
 			return outcome{problem: "the provider no longer lists the machine", unknown: true}
-		case !sent && (overdue || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE):
+		case !maybeSent && (overdue || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE):
 			return outcome{problem: "unreachable: its agent is not connected"}
 		}
 		times.Sleep(ctx, retryInterval)
@@ -100,6 +101,7 @@ func (x *executor) ask(ctx context.Context, machine string, timeout time.Duratio
 	return x.Agents.Ask(ctx, machine, ask)
 }
 
+// taskOutcome converts an agent's result, redacting the secrets that the task used.
 func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
 	out := outcome{
 		unknown: r.GetState() != "ended", exit: r.GetExit(), problem: clip(used.redact(r.GetError())), output: clip(used.redact(string(r.GetOutput()))),
@@ -107,7 +109,7 @@ func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
 	if killed := !out.unknown && out.problem != "" && r.GetStarted() != nil; killed && !r.GetLogged() {
 		out.problem += "; this machine's old agent may leave child processes running: see `provisionr agents upgrade`"
 	}
-	out.printed = printedBy(r, used)
+	out.printed = outputFields(r, used)
 	for _, f := range r.GetFiles() {
 		data := []byte(used.redact(string(f.GetData())))
 		out.files = append(out.files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Data: data, Error: f.GetError()})
@@ -115,7 +117,7 @@ func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
 	return out
 }
 
-// secrets masks the secrets that an operation uses.
+// secrets is the set of secrets that an operation has used, which must be redacted from its output.
 type secrets mask.Set
 
 // open returns the value of a secret and remembers it for redact.

@@ -18,15 +18,16 @@ func Describe(run *provisionrv1.WorkflowRun) []string {
 	return lines
 }
 
-// preview renders a template, or returns it unchanged if it depends on a machine or on a step that has not run.
-func (p *planner) preview(template string) string {
+// renderIfKnown renders a template, or returns it unchanged if it depends on a machine or on a step that has not run.
+func (p *planner) renderIfKnown(template string) string {
 	r := p.renderer(nil)
-	if out := r.message(template); r.err == nil && !strings.Contains(template, ".Machine") && !p.computesUnknown(template) {
+	if out := r.message(template); r.err == nil && !strings.Contains(template, ".Machine") && !p.computesWithPlaceholder(template) {
 		return out
 	}
 	return template
 }
 
+// describe returns a one-line summary of the step at index.
 func (p *planner) describe(index uint32) string {
 	s := p.run.GetSpec().GetSteps()[index]
 	var what string
@@ -36,26 +37,26 @@ func (p *planner) describe(index uint32) string {
 	case s.GetWait().GetFor() != nil:
 		what = "waits for " + s.GetWait().GetFor().AsDuration().String()
 	case s.GetWait() != nil:
-		what = "waits for pool " + p.preview(s.GetWait().GetPool())
+		what = "waits for pool " + p.renderIfKnown(s.GetWait().GetPool())
 	case s.GetApprove() != nil:
-		what = joinReasons("asks for approval", p.preview(s.GetApprove().GetMessage()))
+		what = joinReasons("asks for approval", p.renderIfKnown(s.GetApprove().GetMessage()))
 	case s.GetTell() != "":
-		what = "notifies: " + p.preview(s.GetTell())
+		what = "notifies: " + p.renderIfKnown(s.GetTell())
 	case s.GetCall() != nil:
 		what = "calls " + s.GetCall().GetUrl()
 	case s.GetScale() != nil:
-		what = fmt.Sprintf("scales pool %s to %s", p.preview(s.GetScale().GetPool()), p.preview(s.GetScale().GetSize()))
+		what = fmt.Sprintf("scales pool %s to %s", p.renderIfKnown(s.GetScale().GetPool()), p.renderIfKnown(s.GetScale().GetSize()))
 	case s.GetApply() != "":
 		what = "applies a manifest"
 	case s.GetWorkflow() != nil:
 		what = "runs workflow " + s.GetWorkflow().GetName()
 	case s.GetDrill() != "":
-		what = "launches a temporary machine for " + p.preview(s.GetDrill())
+		what = "launches a temporary machine for " + p.renderIfKnown(s.GetDrill())
 	case s.GetRundeck() != nil:
 		what = "runs job " + s.GetRundeck().GetJob() + " at " + s.GetRundeck().GetUrl()
 	}
 	if s.GetIf() != "" {
-		what += ", if " + p.preview(s.GetIf())
+		what += ", if " + p.renderIfKnown(s.GetIf())
 	}
 	return s.GetName() + ": " + what
 }
@@ -67,7 +68,7 @@ func (p *planner) describeCommands(work *provisionrv1.MachineWork) string {
 		case len(s.GetRun()) > 0:
 			var words []string
 			for _, word := range s.GetRun() {
-				words = append(words, p.preview(word))
+				words = append(words, p.renderIfKnown(word))
 			}
 			commands = append(commands, shellQuote(words))
 		case s.GetScript() != "":
@@ -82,7 +83,7 @@ func (p *planner) describeCommands(work *provisionrv1.MachineWork) string {
 }
 
 func (p *planner) describeWaves(index uint32, work *provisionrv1.MachineWork) string {
-	names, ok := p.pinned(index)
+	names, ok := p.pinnedMachines(index)
 	switch {
 	case !ok:
 		return "on machines that depend on an earlier step"

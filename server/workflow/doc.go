@@ -1,23 +1,33 @@
 // Package workflow executes workflow runs and fires their triggers. docs/reference/workflows.md describes the behaviour that users see.
 //
-// A run is a record in the replicated state. The planner (plan.go, wave.go, machine.go, approval.go) is a pure function from that
-// record, the state, the time and the outcomes of operations to the next change of the record and the operations that should be in
-// flight. The leader's [Loop] commits the change and executes the operations. A new leader therefore continues at the same step.
+// A run is a record in the replicated state. The planner (plan.go, wave.go, machine.go, approval.go) is a pure function. Its inputs are
+// that record, the state, the time and the results of finished operations. Its outputs are the next update of the record and the
+// operations that should be running. The leader's [Loop] commits the update and executes the operations, so a new leader continues at
+// the same step.
 //
 // [state.MayAnswer] decides who may approve.
 //
 // Invariants:
-//   - An operation is derived from the committed record only, and its id is the same under every leader. Receivers deduplicate by
-//     that id. Where they cannot, or a result is lost, the run pauses instead of repeating the operation.
-//   - A machine in a wave runs a step only while it holds a turn from package rollout, and for one run at a time.
-//   - A plan for approvers (draft.go) is rendered by the functions that later execute it. An approved step that would change other
-//     things than its plan said asks again (approval_binding.go).
-//   - A run changes pools with the lower of two roles: the workflow's and its starter's current one.
-//   - A run whose starter has lost the right to it starts nothing more (starter.go), and an approval counts only while its user could
-//     still give it (approval_renewal.go).
-//   - A run stays within the scopes of its starter and of its workflow (scope.go). What an owner of pools applies always has one.
 //
-// As a room, with the packages below it, it owns workflow runs, their triggers and their output.
+//   - An operation is derived only from the committed record, and has the same ID under every leader. Receivers deduplicate by that ID.
+//     If they cannot, or if a result is lost, the run pauses instead of repeating the operation.
+//
+//   - In a step with waves, a machine executes the step only during its turn (package rollout's permission to interrupt it), and for
+//     one run at a time.
+//
+//   - The preview that approvers see (draft.go) is rendered by the same functions that later execute the steps. If an approved step
+//     would have other effects than its preview showed, it needs a new approval (approval_binding.go).
+//
+//   - A run changes pools with the lower of two roles: the workflow's role and the current role of the user who started the run.
+//
+//   - If that user loses the permission to run the workflow, the run starts no further work (starter.go). An approval is valid only
+//     while the approver is still allowed to give it (approval_renewal.go).
+//
+//   - A run is confined to the scopes (the permitted pools) of its starter and of its workflow (scope.go). A workflow applied by a user
+//     who only owns certain pools always has a scope.
+//
+// This package and its subpackages form a room (a layer of the server), which is responsible for workflow runs, their triggers and
+// their output.
 //
 // May import the rooms: state, pool, plan.
 package workflow

@@ -17,26 +17,28 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxPlan bounds a plan, in bytes, so that it fits a log entry. A plan is never cut: a run with a larger one is refused.
+// maxPlan limits the size of a plan, in bytes, so that it fits in a Raft log entry. A plan is never truncated: a run with a larger one
+// is rejected.
 const maxPlan = 1 << 20
 
-// drafter writes down what the steps of a run will do. It renders them with the planner's own functions, on an imagined run.
+// drafter computes a run's plan: a preview of what its steps will do, for users and approvers. It renders the steps with the same
+// functions that execute them, on a copy of the run in which placeholders stand for outputs that do not exist yet.
 type drafter struct {
 	snapshot *state.Snapshot
-	// preview is nil if apply and scale steps are not to be planned.
+	// preview computes the changes of apply and scale steps. If it is nil, those changes are omitted.
 	preview func(Proposal) (*Preview, error)
-	// applied holds the objects as the steps drafted so far leave them.
+	// applied contains the objects as they will be after the steps drafted so far.
 	applied []*provisionrv1.Object
-	// unsure means that one of those steps changes objects in a way that is not known yet.
-	unsure bool
-	// seen holds the objects that those steps depend on.
+	// hasUnknownChanges means that one of those steps changes objects in a way that is not known yet.
+	hasUnknownChanges bool
+	// seen contains the versions of the objects that those steps depend on.
 	seen Versions
-	size int
-	// err is why the plan is not whole.
+	size int // bytes drafted so far
+	// err is set if the plan is incomplete.
 	err error
 }
 
-// newDrafter returns a drafter whose previews are made in the name of a run. For thorough, see [Proposal].
+// newDrafter returns a drafter that previews changes with the run's permissions. For thorough, see [Proposal].
 func newDrafter(ctx context.Context, s *state.Snapshot, previewer Previewer, run *provisionrv1.WorkflowRun, thorough bool) *drafter {
 	return &drafter{snapshot: s, seen: Versions{}, preview: func(p Proposal) (*Preview, error) {
 		p.Thorough = thorough
@@ -46,7 +48,7 @@ func newDrafter(ctx context.Context, s *state.Snapshot, previewer Previewer, run
 
 // Plan returns exactly what a run has left to do: its current step, the later ones, and the undo steps of the earlier ones.
 func Plan(ctx context.Context, s *state.Snapshot, previewer Previewer, run *provisionrv1.WorkflowRun) ([]*provisionrv1.StepPlan, error) {
-	return newDrafter(ctx, s, previewer, run, true).rest(run)
+	return newDrafter(ctx, s, previewer, run, true).draftRemaining(run)
 }
 
 // checkPlanSize refuses a run whose approvers could not be shown all that it does.
@@ -55,17 +57,17 @@ func checkPlanSize(s *state.Snapshot, run *provisionrv1.WorkflowRun) error {
 	if s.FeatureLevel() < state.LevelPlans || !slices.ContainsFunc(run.GetSpec().GetSteps(), asks) {
 		return nil
 	}
-	_, err := (&drafter{snapshot: s, seen: Versions{}}).rest(run)
+	_, err := (&drafter{snapshot: s, seen: Versions{}}).draftRemaining(run)
 	return err
 }
 
-func (d *drafter) rest(run *provisionrv1.WorkflowRun) (plan []*provisionrv1.StepPlan, err error) {
+func (d *drafter) draftRemaining(run *provisionrv1.WorkflowRun) (plan []*provisionrv1.StepPlan, err error) {
 	current := int(state.CurrentStep(run).GetStep())
 	for i := current; i < len(run.GetSpec().GetSteps()); i++ {
-		plan = append(plan, d.step(run, i, 1))
+		plan = append(plan, d.draftStep(run, i, 1))
 	}
 	for _, done := range slices.Backward(run.GetSteps()[:current]) {
-		if s := d.begin(run, int(done.GetStep()), 1); s.undoOnly(done) {
+		if s := d.newStepDraft(run, int(done.GetStep()), 1); s.draftUndo(done) {
 			plan = append(plan, s.finish())
 		}
 	}
@@ -77,63 +79,63 @@ type stepDraft struct {
 	*drafter
 	*planner
 	out *provisionrv1.StepPlan
-	// real is the step as it has begun, or nil.
-	real *provisionrv1.StepRun
+	// started is the step's record in the run if it has already started, and otherwise nil.
+	started *provisionrv1.StepRun
 	// depth is 1 in the run itself, and one more in each workflow that it calls.
 	depth int
 }
 
-func (d *drafter) begin(run *provisionrv1.WorkflowRun, index, depth int) *stepDraft {
+func (d *drafter) newStepDraft(run *provisionrv1.WorkflowRun, index, depth int) *stepDraft {
 	current := state.CurrentStep(run)
-	p := &planner{view: view{snapshot: d.snapshot}, run: imagine(run, int(current.GetStep()))}
+	p := &planner{view: view{snapshot: d.snapshot}, run: withPlaceholders(run, int(current.GetStep()))}
 	p.step = &provisionrv1.StepRun{Step: uint32(index), Name: run.GetSpec().GetSteps()[index].GetName()}
 	s := &stepDraft{drafter: d, planner: p, depth: depth}
 	s.out = &provisionrv1.StepPlan{Step: uint32(index), Name: p.step.GetName(), Summary: p.describe(uint32(index))}
 	if int(current.GetStep()) == index {
-		s.real = current
+		s.started = current
 	}
 	return s
 }
 
-// step returns the plan of the current step of a run, or of a later one.
-func (d *drafter) step(run *provisionrv1.WorkflowRun, index, depth int) *provisionrv1.StepPlan {
-	s := d.begin(run, index, depth)
-	if !s.enabled() {
+// draftStep returns the plan of the current step of a run, or of a later one.
+func (d *drafter) draftStep(run *provisionrv1.WorkflowRun, index, depth int) *provisionrv1.StepPlan {
+	s := d.newStepDraft(run, index, depth)
+	if !s.mayRun() {
 		return s.finish()
 	}
 	switch step := s.spec(); {
 	case step.GetMachines() != nil:
-		s.machines()
+		s.draftMachines()
 	case step.GetApprove() != nil:
-		s.out.Actions = s.approval(step.GetApprove())
+		s.out.Actions = s.approvalActions(step.GetApprove())
 	case step.GetWait().GetFor() != nil:
 		s.out.Actions = []*provisionrv1.PlannedAction{{Kind: "wait", Text: "for " + spec.FormatDuration(durationOf(step.GetWait()))}}
 	default:
-		s.operation()
+		s.draftOperation()
 	}
 	if onFailure := s.spec().GetOnFailure(); onFailure == "continue" || onFailure == "pause" {
-		s.note("if it fails, the run will %s", onFailure)
+		s.addNote("if it fails, the run will %s", onFailure)
 	}
 	return s.finish()
 }
 
-func (s *stepDraft) note(format string, args ...any) {
+func (s *stepDraft) addNote(format string, args ...any) {
 	if note := fmt.Sprintf(format, args...); !slices.Contains(s.out.Notes, note) {
 		s.out.Notes = append(s.out.Notes, note)
 	}
 }
 
-// finish adds the notes that follow from the step's texts, and counts its size.
+// finish adds notes about placeholders and hidden characters, checks the size limit, and returns the step's plan.
 func (s *stepDraft) finish() *provisionrv1.StepPlan {
 	texts := &provisionrv1.StepPlan{Actions: s.out.Actions, Undo: s.out.Undo}
 	if anyText(texts, hasPlaceholder) {
-		s.note("values in <angle brackets> are not known yet; they are filled in without asking again")
+		s.addNote("values in <angle brackets> are not known yet; they are filled in without asking again")
 	}
 	if anyText(texts, func(text string) bool { return runplan.Visible(text) != text }) {
-		s.note(`it contains hidden characters, which are shown as escapes such as \r or \u202e`)
+		s.addNote(`it contains hidden characters, which are shown as escapes such as \r or \u202e`)
 	}
 	own := state.ShallowCopy(s.out)
-	own.Steps = nil // They have been counted.
+	own.Steps = nil // Nested steps have already added their own size.
 	if s.size += proto.Size(own); s.size > maxPlan && s.err == nil {
 		s.err = errs.New(errs.Exhausted, "cannot show what workflow %s would do: its plan exceeds %d MiB", s.run.GetWorkflow(), maxPlan>>20).
 			WithHint("split the workflow, or install its long scripts as files of the pool")
@@ -141,30 +143,30 @@ func (s *stepDraft) finish() *provisionrv1.StepPlan {
 	return s.out
 }
 
-// enabled notes the step's condition, and reports false if it is known to be false.
-func (s *stepDraft) enabled() bool {
+// mayRun adds a note about the step's "if" condition. It reports false if the condition is known to be false or cannot be evaluated.
+func (s *stepDraft) mayRun() bool {
 	condition := s.spec().GetIf()
 	if condition == "" {
 		return true
 	}
-	if s.computesUnknown(condition) || hasPlaceholder(s.renderer(nil).text(condition)) {
-		s.note("it runs only if this is true, which is not known yet: %s", condition)
-		s.unsure = s.unsure || changesObjects(s.spec())
+	if s.computesWithPlaceholder(condition) || hasPlaceholder(s.renderer(nil).text(condition)) {
+		s.addNote("it runs only if this is true, which is not known yet: %s", condition)
+		s.hasUnknownChanges = s.hasUnknownChanges || changesObjects(s.spec())
 		return true
 	}
 	enabled, err := s.condition()
 	switch {
 	case err != nil:
-		s.note("it will fail: %v", err)
+		s.addNote("it will fail: %v", err)
 	case enabled:
-		s.note("its condition is true: %s", condition)
+		s.addNote("its condition is true: %s", condition)
 	default:
-		s.note("it is skipped, because its condition is false: %s", condition)
+		s.addNote("it is skipped, because its condition is false: %s", condition)
 	}
 	return enabled && err == nil
 }
 
-// asWritten shows a definition in place of what it renders as.
+// asWritten returns an action that shows a definition as YAML, for use when its templates cannot be rendered yet.
 func (s *stepDraft) asWritten(kind string, definition proto.Message) *provisionrv1.PlannedAction {
 	text, err := spec.Marshal(definition)
 	if err != nil {
@@ -173,20 +175,21 @@ func (s *stepDraft) asWritten(kind string, definition proto.Message) *provisionr
 	return &provisionrv1.PlannedAction{Kind: kind, Text: string(text), Settings: "as written, with its templates not rendered"}
 }
 
-// rendered reports whether a definition's rendering is what will run, and otherwise notes why not.
-func (s *stepDraft) rendered(definition proto.Message, err error) bool {
+// checkRendered reports whether the rendered form of a definition is the one that will run. If not, it adds a note with the reason. err is
+// the error from rendering.
+func (s *stepDraft) checkRendered(definition proto.Message, err error) bool {
 	switch {
-	case anyText(definition, s.computesUnknown):
-		s.note("a template computes with the output of a step that has not run")
+	case anyText(definition, s.computesWithPlaceholder):
+		s.addNote("a template computes with the output of a step that has not run")
 	case err != nil:
-		s.note("it cannot be rendered yet, and fails if that remains so: %v", err)
+		s.addNote("it cannot be rendered yet, and fails if that remains so: %v", err)
 	default:
 		return true
 	}
 	return false
 }
 
-func (s *stepDraft) approval(a *provisionrv1.Approval) []*provisionrv1.PlannedAction {
+func (s *stepDraft) approvalActions(a *provisionrv1.Approval) []*provisionrv1.PlannedAction {
 	who := fmt.Sprintf("needs %d with the role %s", state.Quorum(a), state.RoleName(state.RoleOf(a.GetRole())))
 	if len(a.GetUsers()) > 0 {
 		who += ", out of " + strings.Join(a.GetUsers(), ", ")
@@ -194,21 +197,21 @@ func (s *stepDraft) approval(a *provisionrv1.Approval) []*provisionrv1.PlannedAc
 	if a.GetNotStarter() {
 		who += ", not the starter"
 	}
-	return []*provisionrv1.PlannedAction{{Kind: "approve", Text: s.message(a), Settings: who}}
+	return []*provisionrv1.PlannedAction{{Kind: "approve", Text: s.approvalMessage(a), Settings: who}}
 }
 
-// operation drafts a step that consists of one operation.
-func (s *stepDraft) operation() {
+// draftOperation drafts a step that consists of one operation.
+func (s *stepDraft) draftOperation() {
 	step := state.ShallowCopy(s.spec())
 	step.If = ""
 	a, err := s.stepAction()
-	if !s.rendered(step, err) {
+	if !s.checkRendered(step, err) {
 		s.out.Actions = append(s.out.Actions, s.asWritten("step", step))
 		if changesObjects(step) {
-			s.out.User, s.unsure = s.actingUser(), true
+			s.out.User, s.hasUnknownChanges = s.actingUser(), true
 		}
 		if step.GetWorkflow() != nil {
-			s.child(step.GetWorkflow().GetName(), nil, false)
+			s.draftChildWorkflow(step.GetWorkflow().GetName(), nil, false)
 		}
 		return
 	}
@@ -218,23 +221,23 @@ func (s *stepDraft) operation() {
 	known := !anyText(planned, hasPlaceholder)
 	switch a := a.(type) {
 	case applyManifest:
-		s.apply(string(a), known)
+		s.draftApply(string(a), known)
 	case scalePool:
-		s.scale(a, known)
+		s.draftScale(a, known)
 	case childRun:
-		s.child(a.workflow, a.parameters, known)
+		s.draftChildWorkflow(a.workflow, a.parameters, known)
 	}
 }
 
-// plannedAction puts an action into words.
+// plannedAction returns the description of an action for the plan.
 func (s *stepDraft) plannedAction(a action) *provisionrv1.PlannedAction {
 	switch a := a.(type) {
 	case notify:
 		return &provisionrv1.PlannedAction{Kind: "tell", Text: string(a)}
 	case httpCall:
-		lines := append([]string{a.method + " " + a.url}, pairs(a.headers, ": ")...)
+		lines := append([]string{a.method + " " + a.url}, sortedPairs(a.headers, ": ")...)
 		if a.secret != "" {
-			lines = append(lines, "Authorization: Bearer "+secretName(a.secret))
+			lines = append(lines, "Authorization: Bearer "+secretPlaceholder(a.secret))
 		}
 		return &provisionrv1.PlannedAction{Kind: "call", Text: strings.TrimSuffix(strings.Join(lines, "\n")+"\n\n"+a.body, "\n\n")}
 	case scalePool:
@@ -242,12 +245,12 @@ func (s *stepDraft) plannedAction(a action) *provisionrv1.PlannedAction {
 	case applyManifest:
 		return &provisionrv1.PlannedAction{Kind: "apply", Text: string(a)}
 	case childRun:
-		return &provisionrv1.PlannedAction{Kind: "workflow", Text: a.workflow, Environment: pairs(a.parameters, "=")}
+		return &provisionrv1.PlannedAction{Kind: "workflow", Text: a.workflow, Environment: sortedPairs(a.parameters, "=")}
 	case drillMachine:
 		return &provisionrv1.PlannedAction{Kind: "drill", Text: "a temporary machine for " + string(a)}
 	case rundeckJob:
 		return &provisionrv1.PlannedAction{
-			Kind: "rundeck", Text: "job " + a.job + " at " + a.url, Environment: pairs(a.options, "="), Settings: "token " + secretName(a.secret),
+			Kind: "rundeck", Text: "job " + a.job + " at " + a.url, Environment: sortedPairs(a.options, "="), Settings: "token " + secretPlaceholder(a.secret),
 		}
 	case awaitReady:
 		text := "until " + a.target.String() + " is ready"
@@ -270,17 +273,17 @@ func (t target) String() string {
 	return "pool " + t.pool
 }
 
-func secretName(name string) string { return "[secret " + name + "]" }
+func secretPlaceholder(name string) string { return "[secret " + name + "]" }
 
-// pairs returns the entries of a map in the order of their names.
-func pairs(values map[string]string, separator string) (lines []string) {
+// sortedPairs returns the entries of a map in the order of their names.
+func sortedPairs(values map[string]string, separator string) (lines []string) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		lines = append(lines, name+separator+values[name])
 	}
 	return lines
 }
 
-// remaining returns the machines that the current step has yet to work on, and how many have filled its earlier waves.
-func remaining(step *provisionrv1.StepRun) (names []string, finished int) {
+// pendingMachines returns the names of the machines that a step has not started on, and the number that have finished.
+func pendingMachines(step *provisionrv1.StepRun) (names []string, finished int) {
 	return namesOf(inState(step, runstate.Pending)), len(inState(step, runstate.Succeeded, runstate.Failed))
 }

@@ -18,11 +18,11 @@ type Previewer interface {
 	Preview(ctx context.Context, who *provisionrv1.Caller, p Proposal) (*Preview, error)
 }
 
-// Proposal is what a step would apply.
+// Proposal contains the objects that a workflow step would apply.
 type Proposal struct {
-	// Earlier is what earlier steps will have applied by then: Applied of the last preview.
+	// Objects are the step's own. Earlier are the objects that preceding steps will have applied, taken from [Preview.Applied].
 	Earlier, Objects []*provisionrv1.Object
-	// Thorough also asks providers and machines for their forecasts, which takes time.
+	// Thorough makes the preview also query providers and machines, which is slow.
 	Thorough bool
 }
 
@@ -47,11 +47,11 @@ func changesObjects(step *provisionrv1.WorkflowStep) bool {
 	return step.GetApply() != "" || step.GetScale() != nil || step.GetWorkflow() != nil || slices.ContainsFunc(step.GetMachines().GetSteps(), removes)
 }
 
-// actingUser names the caller in whose name the run changes objects, with the role that applies now.
+// actingUser describes the caller on whose behalf the run changes objects, with that caller's current effective role.
 func (s *stepDraft) actingUser() string {
 	who := callerOf(s.run)
-	if limit := s.limit(); limit != nil {
-		return fmt.Sprintf("%s %s, as an owner of %s", who.GetKind(), who.GetName(), abridge(limit.GetPools()))
+	if limit := s.confiningScope(); limit != nil {
+		return fmt.Sprintf("%s %s, as an owner of %s", who.GetKind(), who.GetName(), joinNames(limit.GetPools()))
 	}
 	if user := s.drafter.snapshot.User(who.GetName()); user != nil && who.GetKind() == "user" {
 		who.Role = min(who.GetRole(), user.GetSpec().GetRole())
@@ -59,20 +59,22 @@ func (s *stepDraft) actingUser() string {
 	return fmt.Sprintf("%s %s, with the role %s", who.GetKind(), who.GetName(), state.RoleName(who.GetRole()))
 }
 
-func (s *stepDraft) apply(manifest string, known bool) {
+// draftApply adds the changes of an apply step to its plan. known is false if the manifest contains placeholders for outputs that do not
+// exist yet.
+func (s *stepDraft) draftApply(manifest string, known bool) {
 	s.out.User = s.actingUser()
 	if s.drafter.preview == nil {
 		return
 	}
 	objects, err := spec.ParseAll([]spec.Source{{Name: "manifest", Data: []byte(manifest)}}, spec.Options{})
 	if err != nil {
-		s.unplanned(err)
+		s.recordPreviewError(err)
 		return
 	}
-	s.propose(objects, known)
+	s.draftChanges(objects, known)
 }
 
-func (s *stepDraft) scale(to scalePool, known bool) {
+func (s *stepDraft) draftScale(to scalePool, known bool) {
 	s.out.User = s.actingUser()
 	if s.drafter.preview == nil {
 		return
@@ -82,15 +84,15 @@ func (s *stepDraft) scale(to scalePool, known bool) {
 		pool = s.applied[i].GetPool()
 	}
 	if pool == nil {
-		s.unplanned(errs.New(errs.NotFound, "cannot find pool %q", to.pool))
+		s.recordPreviewError(errs.New(errs.NotFound, "cannot find pool %q", to.pool))
 		return
 	}
-	s.propose([]*provisionrv1.Object{spec.Resized(pool, to.size)}, known)
+	s.draftChanges([]*provisionrv1.Object{spec.Resized(pool, to.size)}, known)
 	if pool.GetSpec().GetScaling() == nil || len(s.out.Changes) == 0 {
 		return
 	}
-	// The plan of such a pool ignores the size.
-	s.note("the pool has %s now, and its automatic scaling continues from the new size", text.Count(int(pool.GetSpec().GetSize()), "machine"))
+	// The preview of an autoscaled pool ignores spec.size, so describe the resize here.
+	s.addNote("the pool has %s now, and its automatic scaling continues from the new size", text.Count(int(pool.GetSpec().GetSize()), "machine"))
 	c := s.out.Changes[0]
 	c.Action = "update"
 	if fewer := int(pool.GetSpec().GetSize()) - int(to.size); fewer > 0 {
@@ -98,50 +100,52 @@ func (s *stepDraft) scale(to scalePool, known bool) {
 	}
 }
 
-// propose drafts the effect of applying objects after the earlier steps. The step gets a fingerprint only if that effect is certain.
-func (s *stepDraft) propose(objects []*provisionrv1.Object, known bool) {
+// draftChanges drafts the effect of applying objects after the earlier steps. The step gets a fingerprint only if that effect is certain.
+func (s *stepDraft) draftChanges(objects []*provisionrv1.Object, known bool) {
 	for _, o := range objects {
 		name := NameOf(o)
 		s.seen[name] = spec.Metadata(s.drafter.snapshot.Object(name.Kind, name.Name)).GetVersion()
 	}
 	preview, err := s.drafter.preview(Proposal{Earlier: s.applied, Objects: objects})
 	if err != nil {
-		s.unplanned(err)
+		s.recordPreviewError(err)
 		return
 	}
 	if len(s.applied) > 0 {
-		s.note("its changes are those that remain after the earlier steps")
+		s.addNote("its changes are those that remain after the earlier steps")
 	}
 	s.out.Changes, s.applied = preview.Changes, preview.Applied
-	if s.unsure = s.unsure || !known; s.unsure {
-		s.note("its changes depend on what is not known yet; the run asks again if somebody else changes one of its pools")
+	if s.hasUnknownChanges = s.hasUnknownChanges || !known; s.hasUnknownChanges {
+		s.addNote("its changes depend on what is not known yet; the run asks again if somebody else changes one of its pools")
 		return
 	}
 	s.out.Fingerprint = runplan.Hash(&provisionrv1.StepPlan{Changes: runplan.Edits(preview.Changes)})
 }
 
-func (s *stepDraft) unplanned(err error) {
-	if transient(err) {
+// recordPreviewError records that the step's changes cannot be previewed. A transient error fails the whole plan, so that it can be retried.
+func (s *stepDraft) recordPreviewError(err error) {
+	if isTransient(err) {
 		s.err = err
 	}
-	s.unsure = true
-	s.note("its changes cannot be planned yet, and it fails if that remains so: %v", err)
+	s.hasUnknownChanges = true
+	s.addNote("its changes cannot be planned yet, and it fails if that remains so: %v", err)
 }
 
-// child drafts the steps of a called workflow. If its parameters are not known, they are shown as written.
-func (s *stepDraft) child(name string, given map[string]string, known bool) {
+// draftChildWorkflow drafts the steps of a called workflow. If its parameters are not known yet, the steps are shown with their templates
+// unrendered.
+func (s *stepDraft) draftChildWorkflow(name string, given map[string]string, known bool) {
 	s.out.User = s.actingUser()
-	w := s.callable(name)
+	w := s.findWorkflow(name)
 	s.seen[ObjectName{"Workflow", name}] = w.GetMetadata().GetVersion()
 	s.out.Fingerprint = runplan.Hash(&provisionrv1.WorkflowSpec{
 		Parameters: w.GetSpec().GetParameters(), Steps: w.GetSpec().GetSteps(), Role: w.GetSpec().GetRole(),
 	})
 	switch {
 	case w == nil:
-		s.note("there is no workflow %s now", name)
+		s.addNote("there is no workflow %s now", name)
 		return
 	case s.depth >= maxNesting:
-		s.note("it will fail: workflows nest at most %d deep", maxNesting)
+		s.addNote("it will fail: workflows nest at most %d deep", maxNesting)
 		return
 	}
 	run := &provisionrv1.WorkflowRun{Workflow: name, Spec: w.GetSpec(), Starter: callerOf(s.run)}
@@ -151,35 +155,37 @@ func (s *stepDraft) child(name string, given map[string]string, known bool) {
 			return
 		}
 		if known {
-			s.out.Steps = append(s.out.Steps, s.drafter.step(run, i, s.depth+1))
+			s.out.Steps = append(s.out.Steps, s.drafter.draftStep(run, i, s.depth+1))
 			continue
 		}
-		inner := s.begin(run, i, s.depth+1)
+		inner := s.newStepDraft(run, i, s.depth+1)
 		inner.out.Actions = []*provisionrv1.PlannedAction{inner.asWritten("step", step)}
-		s.unsure = s.unsure || changesObjects(step)
+		s.hasUnknownChanges = s.hasUnknownChanges || changesObjects(step)
 		if step.GetWorkflow() != nil {
-			inner.child(step.GetWorkflow().GetName(), nil, false)
+			inner.draftChildWorkflow(step.GetWorkflow().GetName(), nil, false)
 		}
 		s.out.Steps = append(s.out.Steps, inner.finish())
 	}
 }
 
-// prepareChild completes the parameters and selects the machines of a called workflow, as its start would now.
+// prepareChild completes the parameters and selects the machines of a called workflow, as if it started immediately. It reports whether
+// that succeeded.
 func (s *stepDraft) prepareChild(run *provisionrv1.WorkflowRun, given map[string]string) bool {
 	var err error
 	if run.Parameters, err = completeParameters(s.drafter.snapshot, run.GetSpec().GetParameters(), given); err == nil {
 		err = (&planner{view: s.view, run: run}).pinMachines()
 	}
 	if err != nil {
-		s.note("it could not start now: %v", err)
+		s.addNote("it could not start now: %v", err)
 		return false
 	}
-	s.note("its machines are selected when it begins; those shown would be selected now")
+	s.addNote("its machines are selected when it begins; those shown would be selected now")
 	return true
 }
 
-// callable returns the workflow that a step would call: as an earlier step applies it, as installed, or as built in.
-func (s *stepDraft) callable(name string) *provisionrv1.Workflow {
+// findWorkflow returns the workflow that a step would call. It looks among the objects that earlier steps apply, then the stored workflows,
+// then the built-in ones. It returns nil if there is none, or if the run's starter may not see it.
+func (s *stepDraft) findWorkflow(name string) *provisionrv1.Workflow {
 	if i := slices.IndexFunc(s.applied, func(o *provisionrv1.Object) bool { return NameOf(o) == ObjectName{"Workflow", name} }); i >= 0 {
 		return s.applied[i].GetWorkflow()
 	}

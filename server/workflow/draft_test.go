@@ -14,10 +14,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-const ask = `{name: ask, approve: {}}`
+const approvalStep = `{name: ask, approve: {}}`
 
-// gate waits until flow-1 asks for approval at a step.
-func (w *world) gate(step string) *provisionrv1.Gate {
+// waitForApprovalRequest waits until the run requests approval at the named step, and returns the request.
+func (w *testEnv) waitForApprovalRequest(step string) *provisionrv1.Gate {
 	w.t.Helper()
 	w.Until("step "+step+" asks", func(*state.Snapshot) bool {
 		current := state.CurrentStep(w.run())
@@ -26,8 +26,8 @@ func (w *world) gate(step string) *provisionrv1.Gate {
 	return state.CurrentStep(w.run()).GetGate()
 }
 
-// texts returns all that a plan shows.
-func texts(plan []*provisionrv1.StepPlan) string {
+// planText returns the notes, commands and environment variables of a plan as one string.
+func planText(plan []*provisionrv1.StepPlan) string {
 	var lines []string
 	for _, s := range runplan.All(plan) {
 		lines = append(lines, s.GetNotes()...)
@@ -38,15 +38,15 @@ func texts(plan []*provisionrv1.StepPlan) string {
 	return strings.Join(lines, "\n")
 }
 
-func (w *world) resize(size uint32) {
+func (w *testEnv) resize(size uint32) {
 	w.must(w.DoAs(admin("eve"), &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: "web", Size: size}}}))
 }
 
 // Safeguard: A run does what the plan showed to its approver.
 func TestWhatIsPlannedRuns(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
-		w.launch(ask, onWeb(`waves: ["1"], steps: [{run: ["stop-{{ .Machine.Name }}"]}, {run: ["mark-{{ .Run }}"]}]`))
-		step := w.gate("ask").GetPlan()[1]
+	withWebPool(t, 3, func(w *testEnv) {
+		w.startSteps(approvalStep, stepOnWeb(`waves: ["1"], steps: [{run: ["stop-{{ .Machine.Name }}"]}, {run: ["mark-{{ .Run }}"]}]`))
+		step := w.waitForApprovalRequest("ask").GetPlan()[1]
 		var planned []string
 		for _, wave := range step.GetWaves() {
 			for _, a := range step.GetActions() {
@@ -56,158 +56,161 @@ func TestWhatIsPlannedRuns(t *testing.T) {
 			}
 		}
 		w.must(w.approve("bob"))
-		w.reaches(runstate.Succeeded, "")
-		w.ran(planned...)
+		w.waitForRun(runstate.Succeeded, "")
+		w.wantCommands(planned...)
 	})
 }
 
 func TestPlanShowsScriptsUndoAndCalledWorkflows(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
+	withWebPool(t, 1, func(w *testEnv) {
 		w.addSecret()
-		w.install("inner", `parameters: [{name: v}], steps: [`+onWeb(`steps: [{script: "deploy $PARAM_v", secrets: {KEY: token}}]`)+`]`)
-		w.launch(onWeb(`steps: [{run: [stop]}], undo: [{run: [start-again]}]`), ask, `{name: call, workflow: {name: inner, parameters: {v: "7"}}}`)
+		w.install("inner", `parameters: [{name: v}], steps: [`+stepOnWeb(`steps: [{script: "deploy $PARAM_v", secrets: {KEY: token}}]`)+`]`)
+		w.startSteps(stepOnWeb(`steps: [{run: [stop]}], undo: [{run: [start-again]}]`), approvalStep, `{name: call, workflow: {name: inner, parameters: {v: "7"}}}`)
 		for _, want := range []string{"deploy $PARAM_v", "PARAM_v=7", "KEY=[secret token]", "start-again"} {
-			w.contains(texts(w.gate("ask").GetPlan()), want)
+			w.wantContains(planText(w.waitForApprovalRequest("ask").GetPlan()), want)
 		}
 	})
 }
 
 func TestUnknownOutputIsNeverShownAsKnown(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(ask, onWeb(`steps: [{run: [build]}]`), `{name: use, machines: {pool: web, steps: [
+	withWebPool(t, 1, func(w *testEnv) {
+		w.startSteps(approvalStep, stepOnWeb(`steps: [{run: [build]}]`), `{name: use, machines: {pool: web, steps: [
 			{run: [install, '{{ output "work.image" }}']}, {script: "echo $OUTPUT_work"}, {run: ['{{ if eq (output "work") "x" }}rm{{ else }}ls{{ end }}']}]}}`)
 		for _, want := range []string{"install '<output of work.image>'", "OUTPUT_work=<output of work>", "}}rm{{ else }}ls{{"} {
-			w.contains(texts(w.gate("ask").GetPlan()), want)
+			w.wantContains(planText(w.waitForApprovalRequest("ask").GetPlan()), want)
 		}
 	})
 }
 
 // Safeguard: A request for approval reveals no command's output to viewers.
 func TestOnlyThePlanHoldsOutput(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(`{name: a, tell: '{{ "confi" }}dential'}`, `{name: ask, approve: {message: 'Use {{ output "a" }}?'}}`,
-			onWeb(`steps: [{run: [use, '{{ output "a" }}']}]`))
-		gate := w.gate("ask")
-		w.contains(texts(gate.GetPlan()), "Use confidential?")
+	withWebPool(t, 1, func(w *testEnv) {
+		// The template splits the word, so that it appears in the step's output but not in the workflow's definition.
+		w.startSteps(`{name: a, tell: '{{ "confi" }}dential'}`, `{name: ask, approve: {message: 'Use {{ output "a" }}?'}}`,
+			stepOnWeb(`steps: [{run: [use, '{{ output "a" }}']}]`))
+		gate := w.waitForApprovalRequest("ask")
+		w.wantContains(planText(gate.GetPlan()), "Use confidential?")
 		shown := strings.Join(ShownWithOutput(w.Read(), w.run(), w.run().GetSteps()[1]), "\n")
-		w.contains(shown, "Use confidential?\nthen work: use confidential, on web-1 at once\n"+gate.GetShown()[2])
-		public := fmt.Sprint(gate.GetShown(), w.run().GetReason(), w.events("WorkflowWaiting"), strings.TrimPrefix(w.notified(), "confidential"))
+		w.wantContains(shown, "Use confidential?\nthen work: use confidential, on web-1 at once\n"+gate.GetShown()[2])
+		public := fmt.Sprint(gate.GetShown(), w.run().GetReason(), w.events("WorkflowWaiting"), strings.TrimPrefix(w.notifications(), "confidential"))
 		if strings.Contains(public, "confidential") {
-			t.Errorf("everybody can read %s", public)
+			t.Errorf("the public texts contain the output, want it omitted: %s", public)
 		}
 	})
 }
 
 func TestEditedWorkflowVoidsAnswers(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.install("inner", `steps: [`+onWeb(`steps: [{script: old}]`)+`]`)
-		w.launch(ask, `{name: call, workflow: {name: inner}}`)
-		w.gate("ask")
-		w.outage()
+	withWebPool(t, 1, func(w *testEnv) {
+		w.install("inner", `steps: [`+stepOnWeb(`steps: [{script: old}]`)+`]`)
+		w.startSteps(approvalStep, `{name: call, workflow: {name: inner}}`)
+		w.waitForApprovalRequest("ask")
+		w.stopLeader()
 		w.must(w.approve("bob"))
-		w.install("inner", `steps: [`+onWeb(`steps: [{script: new}]`)+`]`)
-		w.lead()
-		w.contains(texts(w.gate("ask").GetPlan()), "new")
-		w.contains(fmt.Sprint(w.events("WorkflowQuestionChanged")), "in step call")
-		w.ran()
+		w.install("inner", `steps: [`+stepOnWeb(`steps: [{script: new}]`)+`]`)
+		w.startLeader()
+		w.wantContains(planText(w.waitForApprovalRequest("ask").GetPlan()), "new")
+		w.wantContains(fmt.Sprint(w.events("WorkflowQuestionChanged")), "in step call")
+		w.wantCommands()
 	})
 }
 
 // Safeguard: A step that would differ from the approved plan asks again.
 func TestStepAsksAgainIfItChangedAfterTheApproval(t *testing.T) {
 	for name, test := range map[string]struct {
-		step   string
-		meddle func(*world)
+		step                string
+		changeAfterApproval func(*testEnv)
 	}{
-		"scale":    {`scale: {pool: web, size: "1"}`, func(w *world) { w.resize(3) }},
-		"workflow": {`workflow: {name: inner}`, func(w *world) { w.install("inner", `steps: [{name: a, tell: other}]`) }},
+		"scale":    {`scale: {pool: web, size: "1"}`, func(w *testEnv) { w.resize(3) }},
+		"workflow": {`workflow: {name: inner}`, func(w *testEnv) { w.install("inner", `steps: [{name: a, tell: other}]`) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 2, func(w *world) {
+			withWebPool(t, 2, func(w *testEnv) {
 				w.install("inner", `steps: [{name: a, tell: hello}]`)
-				w.launch(`{name: ask, approve: {notStarter: true}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, `+test.step+`}`)
-				w.gate("ask")
+				w.startSteps(`{name: ask, approve: {notStarter: true}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, `+test.step+`}`)
+				w.waitForApprovalRequest("ask")
 				w.must(w.approve("bob"))
 				time.Sleep(10 * time.Second)
-				test.meddle(w)
-				w.contains(w.gate("act").GetShown()[0], "has changed since it was approved")
-				w.refused(w.approve("ann"), "other than the starter")
+				test.changeAfterApproval(w)
+				w.wantContains(w.waitForApprovalRequest("act").GetShown()[0], "has changed since it was approved")
+				w.wantError(w.approve("ann"), "other than the starter")
 				w.must(w.approve("bob"))
-				w.reaches(runstate.Succeeded, "")
+				w.waitForRun(runstate.Succeeded, "")
 			})
 		})
 	}
 }
 
 func TestCalledWorkflowAsksAgainForMachinesThatWereNotShown(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
+	withWebPool(t, 2, func(w *testEnv) {
 		w.install("wipe", `steps: [{name: a, machines: {names: [web-2], labels: {tier: test}, steps: [{run: [wipe]}]}}]`)
-		w.launch(`{name: ask, approve: {}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, workflow: {name: wipe}}`)
-		w.gate("ask")
+		w.startSteps(`{name: ask, approve: {}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, workflow: {name: wipe}}`)
+		w.waitForApprovalRequest("ask")
 		w.must(w.approve("bob"))
 		time.Sleep(10 * time.Second)
+		// After the approval, label the pool so that the called workflow also selects web-1.
 		pool := w.Read().Pool("web")
 		labelled := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Labels: map[string]string{"tier": "test"}}, Spec: pool.GetSpec()}
 		objects := []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: labelled}}}
 		w.must(w.DoAs(admin("eve"), &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}))
-		w.gate("act")
-		w.ran()
+		w.waitForApprovalRequest("act")
+		w.wantCommands()
 	})
 }
 
 func TestStepWithUnknownValuesAsksAgainOnlyAfterOthersChanges(t *testing.T) {
-	for _, meddle := range []bool{false, true} {
-		inWorld(t, 1, func(w *world) {
-			w.launch(ask, `{name: size, tell: "2"}`, `{name: grow, scale: {pool: web, size: '{{ output "size" }}'}}`,
+	for _, otherUserResizes := range []bool{false, true} {
+		withWebPool(t, 1, func(w *testEnv) {
+			w.startSteps(approvalStep, `{name: size, tell: "2"}`, `{name: grow, scale: {pool: web, size: '{{ output "size" }}'}}`,
 				`{name: rest, wait: {for: 1m}}`, `{name: shrink, scale: {pool: web, size: "1"}}`)
-			w.gate("ask")
+			w.waitForApprovalRequest("ask")
 			w.must(w.approve("bob"))
 			w.Until("the run rests", func(*state.Snapshot) bool { return state.CurrentStep(w.run()).GetName() == "rest" })
-			if meddle {
+			if otherUserResizes {
 				w.resize(3)
-				w.gate("shrink")
+				w.waitForApprovalRequest("shrink")
 				w.must(w.approve("bob"))
 			}
-			w.reaches(runstate.Succeeded, "")
+			w.waitForRun(runstate.Succeeded, "")
 		})
 	}
 }
 
 func TestOwnStepsDoNotAskAgain(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.install("inner", `steps: [{name: grow, scale: {pool: web, size: "3"}}, `+onWeb(`steps: [{run: [x]}]`)+`]`)
-		w.launch(ask, `{name: grow, scale: {pool: web, size: "2"}}`, `{name: call, workflow: {name: inner}}`, `{name: back, scale: {pool: web, size: "1"}}`)
-		w.gate("ask")
+	withWebPool(t, 1, func(w *testEnv) {
+		w.install("inner", `steps: [{name: grow, scale: {pool: web, size: "3"}}, `+stepOnWeb(`steps: [{run: [x]}]`)+`]`)
+		w.startSteps(approvalStep, `{name: grow, scale: {pool: web, size: "2"}}`, `{name: call, workflow: {name: inner}}`, `{name: back, scale: {pool: web, size: "1"}}`)
+		w.waitForApprovalRequest("ask")
 		w.must(w.approve("bob"))
-		w.reaches(runstate.Succeeded, "")
+		w.waitForRun(runstate.Succeeded, "")
 	})
 }
 
 func TestAnswersFromBeforeTheUpgradeCount(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
-		w.launch(`{name: ask, approve: {minimum: 2}}`)
-		old := state.ShallowCopy(w.gate("ask"))
-		w.outage()
+	withWebPool(t, 0, func(w *testEnv) {
+		w.startSteps(`{name: ask, approve: {minimum: 2}}`)
+		old := state.ShallowCopy(w.waitForApprovalRequest("ask"))
+		w.stopLeader()
+		// Rewrite the request as an older release stored it: without a plan.
 		step := state.ShallowCopy(state.CurrentStep(w.run()))
 		step.Gate, old.Plan, old.Shown = old, nil, []string{"Continue?"}
 		advance := &raftlogv1.AdvanceRun{Run: "flow-1", Revision: w.run().GetRevision(), Step: step}
 		w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: advance}}))
 		w.must(w.approve("bob"))
-		w.lead()
+		w.startLeader()
 		time.Sleep(time.Minute)
 		w.must(w.approve("eve"))
-		w.reaches(runstate.Succeeded, "")
+		w.waitForRun(runstate.Succeeded, "")
 	})
 }
 
 func TestPlanThatCannotBeShownWholeIsRefused(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.install("inner", `steps: [`+onWeb(`steps: [{script: `+strings.Repeat("x", 60000)+`}]`)+`]`)
-		steps := []string{ask}
+	withWebPool(t, 1, func(w *testEnv) {
+		w.install("inner", `steps: [`+stepOnWeb(`steps: [{script: `+strings.Repeat("x", 60000)+`}]`)+`]`)
+		steps := []string{approvalStep}
 		for i := range 20 {
 			steps = append(steps, fmt.Sprintf(`{name: call-%d, workflow: {name: inner}}`, i))
 		}
 		w.install("flow", "steps: ["+strings.Join(steps, ", ")+"]")
-		w.refused(w.start("flow", nil), "exceeds 1 MiB")
+		w.wantError(w.start("flow", nil), "exceeds 1 MiB")
 	})
 }

@@ -14,11 +14,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// drillMachine launches the temporary machine for a slot, or for one of a pool, and waits until it is ready. It has a pool of its own.
+// drillMachine is the operation that launches the temporary machine for a drill (a test restore of a backup), and waits until it is
+// ready. The machine gets a temporary pool of its own. The string names the slot whose backup is tested, or a pool, whose slots
+// successive runs test in rotation.
 type drillMachine string
 
 func (d drillMachine) execute(ctx context.Context, x *executor) outcome {
-	pool, err := d.pool(x.Store.Read(), x.run)
+	pool, err := d.temporaryPool(x.Store.Read(), x.run)
 	if err != nil {
 		return outcomeOf(err)
 	}
@@ -32,17 +34,17 @@ func (d drillMachine) execute(ctx context.Context, x *executor) outcome {
 	if s := x.Store.Read(); s.Pool(name) != nil && !s.IsDrill(name) {
 		return outcome{problem: "the drill needs the name of pool " + name}
 	} else if s.Pool(name) == nil {
-		err = persist(ctx, func() error { return x.create(ctx, pool) })
+		err = retryWhileUnavailable(ctx, func() error { return x.createDrillPool(ctx, pool) })
 	}
 	if err != nil {
 		return outcomeOf(err)
 	}
-	machine, goal := state.SlotNamed(name, 1), x.goal(x.Store.Read(), name, 0)
+	machine, goal := state.SlotNamed(name, 1), x.settledGoal(x.Store.Read(), name, 0)
 	out := x.await(ctx, func() (string, bool) {
 		if status := x.Store.Read().MachineNamed(machine).GetStatus(); status.GetPhase() == provisionrv1.Phase_PHASE_FAILED {
 			return joinReasons(machine+" has failed", status.GetReason()), true
 		}
-		return target{pool: name}.unready(x, &goal)
+		return target{pool: name}.whyNotReady(x, &goal)
 	})
 	if out.problem == "" {
 		out.output = "machine=" + machine + "\nslot=" + pool.Spec.Backups.Drill.Of
@@ -50,15 +52,17 @@ func (d drillMachine) execute(ctx context.Context, x *executor) outcome {
 	return out
 }
 
-// source returns the name of the pool whose backup is restored.
-func (d drillMachine) source(s *state.Snapshot) string {
+// sourcePool returns the name of the pool whose backup is restored.
+func (d drillMachine) sourcePool(s *state.Snapshot) string {
 	return cmp.Or(s.Slot(string(d)).GetPool(), string(d))
 }
 
-// create applies a pool, unless one of its name exists.
-func (x *executor) create(ctx context.Context, pool *provisionrv1.Pool) error {
+// createDrillPool creates the drill's temporary pool. It fails if a pool of that name exists.
+func (x *executor) createDrillPool(ctx context.Context, pool *provisionrv1.Pool) error {
 	who := callerOf(x.run)
-	if who.GetScope() != nil { // No grant names the temporary pool. It is one machine, copied from a pool within the scope.
+	if who.GetScope() != nil {
+		// The caller's grants do not cover the temporary pool, so act as the workflow. This is safe because the pool is a single machine
+		// copied from a pool within the caller's scope.
 		who = &provisionrv1.Caller{Name: x.run.GetWorkflow(), Kind: "workflow", Role: provisionrv1.Role_ROLE_OPERATOR}
 	}
 	manifest, err := spec.Marshal(pool)
@@ -68,11 +72,13 @@ func (x *executor) create(ctx context.Context, pool *provisionrv1.Pool) error {
 	return err
 }
 
+// runOfDrill returns the UID of the run that created a drill pool, or "".
 func runOfDrill(p *provisionrv1.Pool) string {
 	return p.GetMetadata().GetAnnotations()[spec.BackupsAnnotation]
 }
 
-// drillIsOver reports whether a pool was made by a run that has ended. A person's copy of one has another name.
+// drillIsOver reports whether p is the temporary pool of a drill whose run has ended. It checks the name too, so that a user's copy of
+// such a pool does not match.
 func drillIsOver(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	m := p.GetMetadata()
 	if runOfDrill(p) == "" || m.GetName() != spec.DrillPool(m.GetLabels()[spec.DrillLabel]) || m.GetDeleted() != nil {
@@ -86,7 +92,8 @@ func drillIsOver(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	return true
 }
 
-func (d drillMachine) pool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*provisionrv1.Pool, error) {
+// temporaryPool returns the definition of the drill's temporary pool.
+func (d drillMachine) temporaryPool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*provisionrv1.Pool, error) {
 	w, slot := s.Workflow(run.GetWorkflow()), s.Slot(string(d))
 	if slots := slices.Collect(poolview.BackedUp(s, s.Pool(string(d)))); slot == nil && slots != nil {
 		slot = slots[(w.GetStatus().GetRuns()-1)%uint64(len(slots))]
@@ -97,7 +104,7 @@ func (d drillMachine) pool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*p
 	switch {
 	case !spec.BackedUp(source.GetSpec()):
 		return nil, errs.New(errs.NotFound, "%q is no slot with backups, and has none", string(d))
-	case derived(w) && run.GetWorkflow() != spec.BackupWorkflow(slot.GetPool(), "drill"):
+	case isBackupWorkflow(w) && run.GetWorkflow() != spec.BackupWorkflow(slot.GetPool(), "drill"):
 		return nil, errs.New(errs.Invalid, "%s belongs to another pool: run `provisionr backup drill %s`", string(d), slot.GetPool())
 	case s.Provider(provider).GetSpec().GetStatic() != nil:
 		return nil, errs.New(errs.Unsupported, "provider %s cannot launch a temporary machine", provider)
@@ -115,8 +122,9 @@ func (d drillMachine) pool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*p
 	}, nil
 }
 
-// drillSpec takes from a pool what makes a machine like its own. It leaves out all that names the machine, connects it, outlasts it or
-// needs its peers. A test has the reason for each field that it leaves out.
+// drillSpec returns the spec of a one-machine pool that is configured like p. It omits the fields that would give the machine p's DNS
+// names, connect it to other systems, keep data after its deletion, or depend on p's other machines. A test lists the reason for each
+// omitted field.
 func drillSpec(p *provisionrv1.PoolSpec, slot string) *provisionrv1.PoolSpec {
 	d := &provisionrv1.PoolSpec{
 		Size: 1, Provider: p.Provider, Network: p.Network, Zone: p.Zone, Placement: p.Placement,

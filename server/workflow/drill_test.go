@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// notDrilled lists, by reason, the fields of a pool that drillSpec does not copy.
+// notDrilled lists the fields of a pool that drillSpec does not copy to the temporary pool of a backup drill, grouped by the reason.
 var notDrilled = map[string][]protoreflect.Name{
 	"a drill has one machine, for as long as its run lasts": {"size", "min_size", "keep_size", "scaling", "spot", "ttl", "machine_ttl", "rollout"},
 	"it is resolved before drillSpec is called":             {"extends", "providers", "provider_policy", "per_provider"},
@@ -46,6 +46,7 @@ func TestDrillSpecCopiesEachFieldOrHasAReason(t *testing.T) {
 	}
 }
 
+// setSample sets a field to an arbitrary non-zero value.
 func setSample(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	switch {
 	case f.IsMap():

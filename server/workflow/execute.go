@@ -20,9 +20,9 @@ import (
 // maxNesting bounds the length of a chain of runs that start each other.
 const maxNesting = 5
 
-// executor is the environment of one operation.
+// executor runs one operation, which is a piece of I/O that a workflow step needs, such as a command or an HTTP request.
 type executor struct {
-	*term
+	*leaderTerm
 	operation
 	// inherited means that an earlier leader may have begun the operation.
 	inherited bool
@@ -42,22 +42,22 @@ func (x *executor) report(ctx context.Context, out outcome) {
 	}
 }
 
-// callerOf returns the starter, limited to the workflow's role: an operator can edit an operator's workflow, and must not gain the rights
-// of an admin who runs it.
+// callerOf returns the identity under which a run acts: the user who started it, limited to the workflow's role. Without that limit, an
+// operator could edit a workflow and gain the rights of an admin who runs it.
 func callerOf(run *provisionrv1.WorkflowRun) *provisionrv1.Caller {
 	c := state.ShallowCopy(run.GetStarter())
 	c.Role = min(c.GetRole(), state.RoleOf(run.GetSpec().GetRole()))
 	return c
 }
 
-// transient reports whether an error only means that the cluster is unavailable.
-func transient(err error) bool { return errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Timeout) }
+// isTransient reports whether an error only means that the cluster is unavailable.
+func isTransient(err error) bool { return errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Timeout) }
 
-// persist repeats an idempotent call for as long as the cluster is unavailable.
-func persist(ctx context.Context, call func() error) error {
+// retryWhileUnavailable repeats an idempotent call for as long as the cluster is unavailable.
+func retryWhileUnavailable(ctx context.Context, call func() error) error {
 	for {
 		err := call()
-		if !transient(err) || !times.Sleep(ctx, retryInterval) {
+		if !isTransient(err) || !times.Sleep(ctx, retryInterval) {
 			return err
 		}
 	}
@@ -107,10 +107,10 @@ func (a applyManifest) execute(ctx context.Context, x *executor) outcome {
 type removeMachine string
 
 func (r removeMachine) execute(ctx context.Context, x *executor) outcome {
-	return outcomeOf(persist(ctx, func() error { return x.Actor.Remove(ctx, callerOf(x.run), x.key, string(r)) }))
+	return outcomeOf(retryWhileUnavailable(ctx, func() error { return x.Actor.Remove(ctx, callerOf(x.run), x.key, string(r)) }))
 }
 
-// childRun runs another workflow to its end. The run has the operation's key, so it starts only once.
+// childRun starts another workflow and waits for it to end. The child run uses the operation's idempotency key, so it starts only once.
 type childRun struct {
 	workflow   string
 	parameters map[string]string
@@ -138,12 +138,12 @@ func (c childRun) start(ctx context.Context, x *executor, seen Versions) error {
 	if s.RunWithKey(c.workflow, x.key) != nil {
 		return nil
 	}
-	// StartRun.generation guards the time from this snapshot on.
+	// This detects changes to the workflow up to this snapshot. StartRun.generation detects later ones.
 	if v, ok := seen[ObjectName{"Workflow", c.workflow}]; ok && !proto.Equal(v, s.Workflow(c.workflow).GetMetadata().GetVersion()) {
 		return errs.New(errs.Conflict, "workflow %s changed while the run was being started", c.workflow)
 	}
 	parent := x.run.GetMetadata().GetName()
-	if len(slices.Collect(lineage(s, parent))) >= maxNesting {
+	if len(slices.Collect(runAndAncestors(s, parent))) >= maxNesting {
 		return errs.New(errs.Exhausted, "cannot run workflow %s: workflows nest at most %d deep", c.workflow, maxNesting)
 	}
 	// A built-in workflow is installed when it is first called.
@@ -186,7 +186,7 @@ func (c childRun) abort(ctx context.Context, x *executor) outcome {
 		return outcome{}
 	}
 	cancel := &raftlogv1.SteerRun{Run: child.GetMetadata().GetName(), Action: "cancel", Reason: "run " + child.GetParent() + " stopped it"}
-	err := persist(ctx, func() error {
+	err := retryWhileUnavailable(ctx, func() error {
 		return x.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: cancel}})
 	})
 	if err != nil && !errs.Is(err, errs.Conflict) { // A conflict means that it has ended.
@@ -196,8 +196,8 @@ func (c childRun) abort(ctx context.Context, x *executor) outcome {
 	return outcome{}
 }
 
-// lineage yields the named run and then its ancestors.
-func lineage(s *state.Snapshot, name string) iter.Seq[*provisionrv1.WorkflowRun] {
+// runAndAncestors yields the named run and then its ancestors.
+func runAndAncestors(s *state.Snapshot, name string) iter.Seq[*provisionrv1.WorkflowRun] {
 	return func(yield func(*provisionrv1.WorkflowRun) bool) {
 		for r, n := s.Run(name), 0; r != nil && n < maxNesting && yield(r); n++ {
 			r = s.Run(r.GetParent())

@@ -12,33 +12,37 @@ import (
 	"github.com/provisionr/provisionr/server/state/feature"
 )
 
-// holds reports whether the machine's commands run under the run's hold: see state.Snapshot.RunHold.
-func (p *machinePlanner) holds() bool { return p.inTurns() && p.snapshot.CanHold(p.record) }
+// usesHold reports whether the run puts the machine on hold while its commands execute. During a hold the agent repairs nothing, so it
+// does not restart a service that a command has stopped. See [state.Snapshot.RunHold].
+func (p *machinePlanner) usesHold() bool { return p.inTurns() && p.snapshot.CanHold(p.record) }
 
-// machineStopped is the reason of a machine that was switched off during its steps.
+// machineStopped is the reason recorded for a machine that was powered off during its steps.
 const machineStopped = "the machine has stopped"
 
-// stoppedInTurn reports whether the machine was switched off while the run waits for it. The run then pauses instead of timing out,
-// which keeps the machine. A command notices a stop by itself, and some providers list a machine as stopped while it reboots.
+// stoppedInTurn reports whether the machine was powered off while the run was waiting for it. The run then pauses instead of timing
+// out, which keeps the machine on hold. Commands are excluded because they detect this themselves. So are reboots that are not overdue,
+// because some providers list a rebooting machine as stopped.
 func (p *machinePlanner) stoppedInTurn() bool {
-	if !findings.Stopped(p.record) || !p.inTurns() || p.stop != "" {
+	if !findings.Stopped(p.record) || !p.inTurns() || p.stopReason != "" {
 		return false
 	}
 	if p.record.GetStatus().GetReboot() != nil && !p.due(p.m.GetDeadline().AsTime()) {
 		return false
 	}
-	return p.m.GetState() == runstate.Settling || p.m.GetState() == runstate.Running && !isCommand(p.current())
+	return p.m.GetState() == runstate.Settling || (p.m.GetState() == runstate.Running && !isCommand(p.current()))
 }
 
-// waitsForHold reports whether a person's hold keeps the machine from starting. Plain commands that a person starts are like exec.
+// waitsForHold reports whether the machine's steps must wait because an operator has put it on hold. Like `provisionr exec`, a step
+// ignores the hold if a user started the run and the step has neither waves nor actions such as reboot.
 func (p *machinePlanner) waitsForHold() bool {
-	acts := slices.ContainsFunc(p.steps, func(s *provisionrv1.MachineStep) bool { return s.GetAction() != "" })
-	return p.record.GetStatus().GetHold() != nil && (p.inTurns() || acts || p.run.GetStarter().GetKind() == "workflow")
+	hasActions := slices.ContainsFunc(p.steps, func(s *provisionrv1.MachineStep) bool { return s.GetAction() != "" })
+	return p.record.GetStatus().GetHold() != nil && (p.inTurns() || hasActions || p.run.GetStarter().GetKind() == "workflow")
 }
 
-// outwaitHolds extends the default timeout of a step while a person holds one of its machines, or one that uses up their budget.
-func (w *wavePlanner) outwaitHolds() {
-	if w.spec().GetTimeout() != nil || w.stop != "" {
+// extendDeadlineForHolds extends a step's default timeout past the end of an operator's hold that blocks it. The hold may be on one of the step's
+// machines, or on another machine that uses up the pool's disruption budget.
+func (w *wavePlanner) extendDeadlineForHolds() {
+	if w.spec().GetTimeout() != nil || w.stopReason != "" {
 		return
 	}
 	for _, m := range inState(w.step, runstate.Waiting) {
@@ -53,9 +57,10 @@ func (w *wavePlanner) outwaitHolds() {
 	}
 }
 
-// undoOf returns a machine's part in an undo. One that was left half done counts as started: it keeps its hold and goes first, since the
-// others may get no turn while it is down.
-func (p *planner) undoOf(m *provisionrv1.MachineRun) *provisionrv1.MachineRun {
+// newUndoRecord returns a machine's initial record in an undo step. A machine that this run still has on hold was left half done, and is
+// marked as started. It thus keeps its hold and is undone first, because the disruption budget may block the other machines while it is
+// down.
+func (p *planner) newUndoRecord(m *provisionrv1.MachineRun) *provisionrv1.MachineRun {
 	part := &provisionrv1.MachineRun{Id: m.GetId(), Name: m.GetName(), State: runstate.Pending, Attempt: 1}
 	if findings.HoldingRun(p.snapshot.RunHold(p.snapshot.Machine(m.GetId()))) == p.name() {
 		part.Started = p.after(0)
@@ -63,15 +68,15 @@ func (p *planner) undoOf(m *provisionrv1.MachineRun) *provisionrv1.MachineRun {
 	return part
 }
 
-// warnOfOldAgent warns once in a step that an agent goes on repairing during its commands.
+// warnOfOldAgent warns, once per step, that an agent is too old for holds and so keeps repairing the machine during the commands.
 func (p *machinePlanner) warnOfOldAgent() {
-	if p.inTurns() && !p.holds() {
+	if p.inTurns() && !p.usesHold() {
 		p.warn(fmt.Sprintf("agents that are too old for holds start a stopped service again at once; run `%s`",
 			feature.UpgradeCommand(p.record.GetSpec().GetPool())))
 	}
 }
 
-// warnOfRepairs warns if an agent has started a service again during a step without waves, which holds no machine.
+// warnOfRepairs warns if an agent repaired a service during a step without waves. Such a step does not put its machines on hold.
 func (w *wavePlanner) warnOfRepairs() {
 	if w.inTurns() {
 		return
@@ -89,9 +94,10 @@ func (w *wavePlanner) warnOfRepairs() {
 	}
 }
 
-// stillHeld returns why a machine in its turn cannot be called ready yet, or "". The end of a hold reaches its agent after a request to
-// verify may have, and its phase follows later still.
-func stillHeld(m *provisionrv1.Machine) string {
+// whyNotConverged returns a reason to keep waiting if a machine's agent has not converged since the run's hold ended, or "". This check is
+// needed because a request to verify can reach the agent before the end of the hold does, and the machine's phase is updated even
+// later.
+func whyNotConverged(m *provisionrv1.Machine) string {
 	if status := m.GetStatus(); status.GetTurn() != nil && !status.GetAgent().GetConverged() && !status.GetAgent().GetFailed() {
 		return joinReasons(findings.Name(m)+" has yet to converge", status.GetAgent().GetMessage())
 	}

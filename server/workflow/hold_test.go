@@ -14,17 +14,18 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// holdsOf follows the run until it has ended, and returns the commands that a machine started, with "held" and "free" at each change.
-func (w *world) holdsOf(slot string) (story []string) {
-	for held, told := false, 0; !runstate.Final(w.run().GetState()); time.Sleep(10 * time.Millisecond) {
+// holdTimeline polls until the run ends. It returns a timeline of the commands that started, with "held" and "free" where the run's hold on
+// the slot's machine began and ended.
+func (w *testEnv) holdTimeline(slot string) (timeline []string) {
+	for held, seen := false, 0; !runstate.Final(w.run().GetState()); time.Sleep(10 * time.Millisecond) {
 		if s := w.Read(); held != (s.RunHold(s.MachineNamed(slot)) != nil) {
 			held = !held
-			story = append(story, map[bool]string{true: "held", false: "free"}[held])
+			timeline = append(timeline, map[bool]string{true: "held", false: "free"}[held])
 		}
 		commands := w.commands()
-		story, told = append(story, commands[told:]...), len(commands)
+		timeline, seen = append(timeline, commands[seen:]...), len(commands)
 	}
-	return story
+	return timeline
 }
 
 // Safeguard: A command in waves starts only once its hold is in force.
@@ -43,10 +44,10 @@ func TestWhenARunHolds(t *testing.T) {
 		"not without waves":              {`steps: [{run: [a]}]`, []string{"web-1 a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 1, func(w *world) {
-				w.fail("web-1 bad")
-				w.launch(onWeb(c.fields))
-				if got := w.holdsOf("web-1"); !slices.Equal(got, c.want) {
+			withWebPool(t, 1, func(w *testEnv) {
+				w.failCommands("web-1 bad")
+				w.startSteps(stepOnWeb(c.fields))
+				if got := w.holdTimeline("web-1"); !slices.Equal(got, c.want) {
 					t.Errorf("got %q, want %q", got, c.want)
 				}
 			})
@@ -55,18 +56,18 @@ func TestWhenARunHolds(t *testing.T) {
 }
 
 func TestHalfDoneMachineIsUndoneFirst(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
-		w.fail("web-2 change")
-		w.launch(onWeb(`waves: ["1"], steps: [{run: [change]}], undo: [{run: [undo]}]`))
-		w.reaches(runstate.Failed, "")
-		w.ran("web-1 change", "web-2 change", "web-2 undo", "web-1 undo")
-		w.heldBudget()
+	withWebPool(t, 2, func(w *testEnv) {
+		w.failCommands("web-2 change")
+		w.startSteps(stepOnWeb(`waves: ["1"], steps: [{run: [change]}], undo: [{run: [undo]}]`))
+		w.waitForRun(runstate.Failed, "")
+		w.wantCommands("web-1 change", "web-2 change", "web-2 undo", "web-1 undo")
+		w.wantOneAtATime()
 	})
 }
 
 // hold holds a machine as ann, or releases it if lasts is 0.
-func (w *world) hold(slot string, lasts time.Duration) error {
-	c := &raftlogv1.HoldMachine{Id: w.id(slot), Reason: "a new disk"}
+func (w *testEnv) hold(slot string, lasts time.Duration) error {
+	c := &raftlogv1.HoldMachine{Id: w.machineID(slot), Reason: "a new disk"}
 	if lasts > 0 {
 		c.Until = timestamppb.New(time.Now().Add(lasts))
 	}
@@ -76,27 +77,27 @@ func (w *world) hold(slot string, lasts time.Duration) error {
 func twoAtATime(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32(2)) }
 
 func TestHoldCountsAgainstTheBudget(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
+	withWebPool(t, 2, func(w *testEnv) {
 		w.must(w.hold("web-2", time.Hour))
-		w.refused(w.hold("web-1", time.Hour), "safety.maxUnavailable (1)")
-		w.launch(onWeb(`waves: ["1"], steps: [{run: [a]}]`))
+		w.wantError(w.hold("web-1", time.Hour), "safety.maxUnavailable (1)")
+		w.startSteps(stepOnWeb(`waves: ["1"], steps: [{run: [a]}]`))
 		time.Sleep(time.Minute)
-		w.ran()
-		w.contains(w.Read().Pool("web").GetRollout().GetWait().GetMessage(), "provisionr machine release web-2")
+		w.wantCommands()
+		w.wantContains(w.Read().Pool("web").GetRollout().GetWait().GetMessage(), "provisionr machine release web-2")
 		w.must(w.hold("web-2", 0))
-		w.reaches(runstate.Succeeded, "")
+		w.waitForRun(runstate.Succeeded, "")
 	})
 }
 
 func TestWavesGoAroundAHeldMachineUntilItsHoldExpires(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
+	withWebPool(t, 2, func(w *testEnv) {
 		w.Pool("web", 2, twoAtATime)
 		w.must(w.hold("web-1", 5*time.Minute))
-		w.launch(onWeb(`waves: ["1"], steps: [{run: [a]}]`))
+		w.startSteps(stepOnWeb(`waves: ["1"], steps: [{run: [a]}]`))
 		time.Sleep(4 * time.Minute)
-		w.ran("web-2 a")
-		w.contains(state.CurrentStep(w.run()).GetMachines()[0].GetReason(), "provisionr machine release web-1")
-		w.reaches(runstate.Succeeded, "")
+		w.wantCommands("web-2 a")
+		w.wantContains(state.CurrentStep(w.run()).GetMachines()[0].GetReason(), "provisionr machine release web-1")
+		w.waitForRun(runstate.Succeeded, "")
 		if got := w.events("HoldExpired"); len(got) != 1 {
 			t.Errorf("got events %q, want one", got)
 		}
@@ -104,7 +105,7 @@ func TestWavesGoAroundAHeldMachineUntilItsHoldExpires(t *testing.T) {
 }
 
 func TestRolloutGoesAroundAHeldMachine(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
+	withWebPool(t, 3, func(w *testEnv) {
 		w.must(w.hold("web-1", time.Hour))
 		w.Pool("web", 3, twoAtATime, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/x"}} })
 		time.Sleep(30 * time.Minute)
@@ -113,7 +114,7 @@ func TestRolloutGoesAroundAHeldMachine(t *testing.T) {
 		if view.UpToDate != 2 || view.Slot(1).Wanted != 1 || pool.GetRollout().GetHalted() != "" {
 			t.Errorf("want all but web-1 up to date:\n%s", w.Describe())
 		}
-		w.contains(view.Status().GetMessage(), "provisionr machine release web-1")
+		w.wantContains(view.Status().GetMessage(), "provisionr machine release web-1")
 		w.must(w.hold("web-1", 0))
 		w.Until("the pool is ready", w.PoolReady("web", 3))
 	})
@@ -121,8 +122,8 @@ func TestRolloutGoesAroundAHeldMachine(t *testing.T) {
 
 // Safeguard: A held machine is not replaced, even if it is off.
 func TestHeldMachineIsKeptWhileItIsOffAndForAWhileAfter(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
-		id := w.id("web-1")
+	withWebPool(t, 2, func(w *testEnv) {
+		id := w.machineID("web-1")
 		w.must(w.hold("web-1", 2*time.Hour))
 		w.destroy("web-1")
 		time.Sleep(time.Hour)
@@ -131,14 +132,14 @@ func TestHeldMachineIsKeptWhileItIsOffAndForAWhileAfter(t *testing.T) {
 		if phase := w.Read().Machine(id).GetStatus().GetPhase(); phase != provisionrv1.Phase_PHASE_UNREACHABLE || w.events("MachineUnreachable") != nil {
 			t.Errorf("got phase %v and events %q, want an unreachable machine and no alarm", phase, w.events("MachineUnreachable"))
 		}
-		w.Until("web-1 is replaced", func(*state.Snapshot) bool { return w.id("web-1") != id })
+		w.Until("web-1 is replaced", func(*state.Snapshot) bool { return w.machineID("web-1") != id })
 	})
 }
 
 // Safeguard: A held machine is not scaled away.
 func TestShrinkingSparesAHeldMachine(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
-		id := w.id("web-2")
+	withWebPool(t, 2, func(w *testEnv) {
+		id := w.machineID("web-2")
 		w.must(w.hold("web-2", time.Hour))
 		for _, size := range []uint32{1, 0} {
 			w.Pool("web", size, oneAtATime)
@@ -148,16 +149,16 @@ func TestShrinkingSparesAHeldMachine(t *testing.T) {
 			}
 		}
 		w.must(w.hold("web-2", 0))
-		w.Until("web-2 is gone", func(s *state.Snapshot) bool { return gone(s.Machine(id)) })
+		w.Until("web-2 is gone", func(s *state.Snapshot) bool { return isTerminated(s.Machine(id)) })
 	})
 }
 
 func TestARunDoesNotWaitForAMachineThatIsGone(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(onWeb(`waves: ["1"], steps: [{run: [sleep, 5h], timeout: 6h}]`))
-		w.untilStarted("web-1 sleep 5h")
+	withWebPool(t, 1, func(w *testEnv) {
+		w.startSteps(stepOnWeb(`waves: ["1"], steps: [{run: [sleep, 5h], timeout: 6h}]`))
+		w.waitForCommand("web-1 sleep 5h")
 		w.destroy("web-1")
-		w.reaches(runstate.Paused, "no longer lists the machine")
+		w.waitForRun(runstate.Paused, "no longer lists the machine")
 	})
 }
 
@@ -165,16 +166,16 @@ func TestARunDoesNotWaitForAMachineThatIsGone(t *testing.T) {
 func TestRunKeepsAMachineThatStops(t *testing.T) {
 	for command, steps := range map[string]string{"sleep 5h": `{run: [sleep, 5h], timeout: 6h}`, "a": `{run: [a]}, {wait: {for: 1h}}`} {
 		t.Run(command, func(t *testing.T) {
-			inWorld(t, 1, func(w *world) {
+			withWebPool(t, 1, func(w *testEnv) {
 				w.Pool("web", 1, oneAtATime, func(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = "replace" })
-				id := w.id("web-1")
-				w.launch(onWeb(`waves: ["1"], steps: [` + steps + `]`))
-				w.untilStarted("web-1 " + command)
+				id := w.machineID("web-1")
+				w.startSteps(stepOnWeb(`waves: ["1"], steps: [` + steps + `]`))
+				w.waitForCommand("web-1 " + command)
 				time.Sleep(10 * time.Second)
 				w.cloud.PowerOff(id)
-				w.reaches(runstate.Paused, "the machine has stopped")
+				w.waitForRun(runstate.Paused, "the machine has stopped")
 				time.Sleep(5 * time.Minute)
-				w.contains(w.Read().Machine(id).GetStatus().GetFailure().GetNext(), "has not finished with it")
+				w.wantContains(w.Read().Machine(id).GetStatus().GetFailure().GetNext(), "has not finished with it")
 			})
 		})
 	}

@@ -22,8 +22,9 @@ const (
 	faultKinds
 )
 
-// TestKills injects each kind of fault at each of a run's first 40 commits, which are more than it needs when undisturbed, and further
-// faults at random. A person approves, and retries whatever pauses the run once the pool is ready.
+// TestKills injects each kind of fault at each of a run's first 40 commits, which is more than an undisturbed run needs, and further
+// faults at random. The test acts as a user who approves the run, and retries it after each pause once the pool is ready.
+//
 // Safeguard: A workflow's command starts at most once per attempt, even across a crash.
 func TestKills(t *testing.T) {
 	stride := 1
@@ -32,18 +33,18 @@ func TestKills(t *testing.T) {
 	}
 	for seed := 0; seed < 40*faultKinds; seed += stride {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inWorld(t, 3, func(w *world) {
-				k := &killer{world: w, seed: seed, random: rand.New(rand.NewPCG(uint64(seed), 0))}
+			withWebPool(t, 3, func(w *testEnv) {
+				k := &faultInjector{testEnv: w, seed: seed, random: rand.New(rand.NewPCG(uint64(seed), 0))}
 				k.runToEnd()
 				k.checkCommands()
-				w.heldBudget()
+				w.wantOneAtATime()
 			})
 		})
 	}
 }
 
-type killer struct {
-	*world
+type faultInjector struct {
+	*testEnv
 	seed, commits int
 	random        *rand.Rand
 	leaderDead    atomic.Bool
@@ -51,7 +52,8 @@ type killer struct {
 	destroyed string
 }
 
-func (k *killer) inject(commit func() error) error {
+// inject wraps each commit. The seed selects one commit and its fault; every other commit gets a random fault one time in ten.
+func (k *faultInjector) inject(commit func() error) error {
 	fault := -1
 	if k.commits == k.seed/faultKinds {
 		fault = k.seed % faultKinds
@@ -72,39 +74,40 @@ func (k *killer) inject(commit func() error) error {
 		k.destroyed = slot
 		fallthrough
 	case agentKilled, machineReset:
-		// It strikes either at the boundary or within the command that follows.
-		time.AfterFunc(time.Duration(k.random.IntN(2))*time.Second, func() { k.strike(fault, slot) })
+		// The fault happens either immediately or during the next command.
+		time.AfterFunc(time.Duration(k.random.IntN(2))*time.Second, func() { k.breakMachine(fault, slot) })
 	}
 	return commit()
 }
 
-func (k *killer) crash() {
+func (k *faultInjector) crash() {
 	k.killLeader()
 	k.leaderDead.Store(true)
 }
 
-func (k *killer) strike(fault int, slot string) {
+func (k *faultInjector) breakMachine(fault int, slot string) {
 	switch k.killAgent(slot); fault {
 	case machineReset:
-		k.Bounce(k.id(slot))
+		k.Bounce(k.machineID(slot))
 	case machineDestroyed:
 		k.destroy(slot)
 	}
 }
 
-func (k *killer) runToEnd() {
+func (k *faultInjector) runToEnd() {
 	k.aroundCommit = k.inject
 	k.failOver()
-	k.launch(`{name: work, onFailure: pause, machines: {pool: web, waves: ["1", "100%"], approve: {}, steps: [{run: [stop]}, {run: [start]}]}}`,
+	k.startSteps(`{name: work, onFailure: pause, machines: {pool: web, waves: ["1", "100%"], approve: {}, steps: [{run: [stop]}, {run: [start]}]}}`,
 		`{name: done, tell: done}`)
 	approvals := 0
 	k.Until("the run ends", func(*state.Snapshot) bool {
 		if k.leaderDead.Swap(false) {
 			k.failOver()
 		}
-		// Retries on a dead machine would bring ever more leader kills, and no leader would live long enough to replace it.
+		// Retry only when the pool is ready. Retries on a dead machine would cause more and more leader crashes, and no leader would
+		// live long enough to replace the machine.
 		if state.Blocked(k.run()) && k.Ready("web", 3)(k.Read()) {
-			k.must(k.steer("retry"))
+			k.must(k.controlRun("retry"))
 		}
 		if k.run().GetState() == runstate.Waiting && k.approve("bob") == nil {
 			approvals++
@@ -114,16 +117,16 @@ func (k *killer) runToEnd() {
 		}
 		return k.run().GetEnded() != nil
 	})
-	k.reaches(runstate.Succeeded, "")
-	k.contains(k.notified(), "done")
-	k.outage()
+	k.waitForRun(runstate.Succeeded, "")
+	k.wantContains(k.notifications(), "done")
+	k.stopLeader()
 	if voided := len(k.events("WorkflowQuestionChanged")); approvals < 1 || approvals > 1+voided {
-		k.t.Errorf("%d approvals were accepted, and %d voided", approvals, voided)
+		k.t.Errorf("%d approvals were accepted, and %d voided; want one, plus at most one for each that was voided", approvals, voided)
 	}
 }
 
 // checkCommands checks that each command completed once on each machine, and that each interrupted one paused the run.
-func (k *killer) checkCommands() {
+func (k *faultInjector) checkCommands() {
 	completed, interrupted := map[string]int{}, 0
 	for _, t := range k.tasks {
 		if t.result.GetState() == "unknown" {
@@ -137,8 +140,8 @@ func (k *killer) checkCommands() {
 	}
 	for _, slot := range []string{"web-1", "web-2", "web-3"} {
 		for _, command := range []string{slot + " stop", slot + " start"} {
-			if n := completed[command]; n > 1 || n == 0 && slot != k.destroyed {
-				k.t.Errorf("%s completed %d times: %q", command, n, k.commands())
+			if n := completed[command]; n > 1 || (n == 0 && slot != k.destroyed) {
+				k.t.Errorf("%s completed %d times, want once: %q", command, n, k.commands())
 			}
 		}
 	}

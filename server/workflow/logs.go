@@ -13,17 +13,18 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// mixedOutput is the warning of a step whose output comes from an agent of 0.2.0.
+// mixedOutput is the warning for a step whose output comes from an agent of release 0.2.0.
 const mixedOutput = "its output includes standard error, because an agent is too old to tell them apart: `provisionr agents upgrade` mends that"
 
 // Logs keeps the output of commands outside the replicated state.
 type Logs interface {
-	// Keep copies the log of a task that has ended, as well as it can in a few seconds. The result is nil if the agent gave none.
+	// Keep copies the log of a finished task from the machine. It is best effort, and takes at most a few seconds. result is nil if the
+	// agent returned none.
 	Keep(ctx context.Context, machineID, id string, result *agentv1.TaskResult)
 }
 
-// RunningCommand returns the ID of the log and the text of the command that a machine of a run's current step is running. Both are
-// empty if it runs none, or if the cluster still records output with the result.
+// RunningCommand returns the log ID and the text of the command that m is executing in the run's current step. Both are empty if m is
+// not executing a command, or if the cluster's feature level is too low for separate logs.
 func RunningCommand(s *state.Snapshot, run *provisionrv1.WorkflowRun, m *provisionrv1.MachineRun) (log, text string) {
 	step := state.CurrentStep(run)
 	w := &wavePlanner{planner: &planner{view: view{snapshot: s}, run: run, step: step}, steps: state.MachineSteps(run, step)}
@@ -39,8 +40,9 @@ func RunningCommand(s *state.Snapshot, run *provisionrv1.WorkflowRun, m *provisi
 
 func isCommand(s *provisionrv1.MachineStep) bool { return s.GetWait() == nil && s.GetAction() == "" }
 
-// keepLog has the log of a command copied before the planner learns of its end, because the next step may remove the machine.
-func (x *executor) keepLog(ctx context.Context, machine string, out outcome) outcome {
+// saveLog copies a command's log from the machine. It runs before the outcome is reported, because the next step may remove the
+// machine.
+func (x *executor) saveLog(ctx context.Context, machine string, out outcome) outcome {
 	if ctx.Err() == nil && x.Store.Read().FeatureLevel() >= state.LevelOutput {
 		x.Logs.Keep(ctx, machine, x.key, out.printed)
 		out.log = x.key
@@ -48,8 +50,9 @@ func (x *executor) keepLog(ctx context.Context, machine string, out outcome) out
 	return out
 }
 
-// printedBy returns what a task's result says about its output, with secrets masked outside Unmasked.
-func printedBy(r *agentv1.TaskResult, used secrets) *agentv1.TaskResult {
+// outputFields returns the output fields of a task's result, with Stdout truncated to its last maxPassed bytes. Secrets are masked in
+// every field except Unmasked.
+func outputFields(r *agentv1.TaskResult, used secrets) *agentv1.TaskResult {
 	p := &agentv1.TaskResult{
 		State: r.GetState(), Logged: r.GetLogged(), Printed: r.GetPrinted(),
 		Output: r.GetOutput(), Stdout: r.GetStdout(), StdoutCut: r.GetStdoutCut(), Unmasked: r.GetUnmasked(),
@@ -67,23 +70,24 @@ func printedBy(r *agentv1.TaskResult, used secrets) *agentv1.TaskResult {
 	return p
 }
 
-// referToLog replaces the output in a result by the ID of its log. Standard output stays only if it is what a later step reads.
-func (p *machinePlanner) referToLog(result *provisionrv1.CommandResult, out outcome) {
+// replaceOutputWithLogID replaces the output in result with the ID of the command's log, to keep the replicated state small. It retains the output
+// only if a later step reads it. Output that contains secrets is then also stored unmasked and encrypted, in SealedOutput.
+func (p *machinePlanner) replaceOutputWithLogID(result *provisionrv1.CommandResult, out outcome) {
 	if out.log == "" {
 		return
 	}
 	result.Output, result.Log, result.Printed = "", out.log, out.printed.GetPrinted()
-	if shown := drill.Parse(out.output); shown.Shown != nil && derived(p.snapshot.Workflow(p.run.GetWorkflow())) {
-		result.Output = shown.String() // The pool's status repeats it.
+	if shown := drill.Parse(out.output); shown.Shown != nil && isBackupWorkflow(p.snapshot.Workflow(p.run.GetWorkflow())) {
+		result.Output = shown.String() // The pool's status shows the result of a backup drill.
 	}
-	if out.exit != 0 || out.problem != "" || !p.passesOn() {
+	if out.exit != 0 || out.problem != "" || !p.outputIsNeeded() {
 		return
 	}
 	printed, unmasked := out.printed, out.printed.GetUnmasked()
-	cut := printed.GetPrinted() > uint64(len(printed.GetOutput()))
-	if p.writtenFor() == meaning.Old {
+	truncated := printed.GetPrinted() > uint64(len(printed.GetOutput()))
+	if p.writtenFor() == meaning.Old { // The workflow was written for release 0.2.0, which passed on both streams.
 		result.Output = out.output
-		if cut {
+		if truncated {
 			p.warn("only the last 16 KiB of its output are passed on, as in 0.2.0")
 		}
 		if unmasked != nil {
@@ -97,30 +101,31 @@ func (p *machinePlanner) referToLog(result *provisionrv1.CommandResult, out outc
 			Stdout: unmasked.Stdout, StdoutCut: unmasked.StdoutCut, Masks: unmasked.Masks,
 		})
 	}
+	// Later steps can also read KEY=VALUE lines from standard error, so retain the combined output if it may have more of them.
 	switch keysOnStderr := strings.Count(out.output, "=") > strings.Count(string(result.Stdout), "="); {
 	case !printed.GetLogged():
 		p.warn(mixedOutput)
-	case keysOnStderr && !cut:
+	case keysOnStderr && !truncated:
 		result.Output = out.output
 	case len(result.Stdout) == 0 && printed.GetPrinted() > 0:
 		p.warn("it printed only on standard error, which later steps do not get: if they need it, add 2>&1, or set writtenFor: 0.2.0")
 	}
 }
 
-// passesOn reports whether a later step reads the output of the current command.
-func (p *machinePlanner) passesOn() bool {
+// outputIsNeeded reports whether a later step reads the output of the current command.
+func (p *machinePlanner) outputIsNeeded() bool {
 	if p.step.GetUndoes() || slices.ContainsFunc(p.steps[p.m.GetStep()+1:], isCommand) {
 		return false
 	}
-	if p.read == nil {
-		p.read = new(outputIsRead(p.snapshot, p.run))
+	if p.cachedOutputIsRead == nil {
+		p.cachedOutputIsRead = new(outputIsRead(p.snapshot, p.run))
 	}
-	return *p.read
+	return *p.cachedOutputIsRead
 }
 
-// passLimit returns Task.passes for the current command.
+// passLimit returns how many bytes of the current command's output the agent should return for later steps, or 0 if none are needed.
 func (p *machinePlanner) passLimit() uint32 {
-	if p.snapshot.FeatureLevel() < state.LevelSealedOutput || !p.passesOn() {
+	if p.snapshot.FeatureLevel() < state.LevelSealedOutput || !p.outputIsNeeded() {
 		return 0
 	}
 	return uint32(min(maxPassed, max(maxOutput, maxPassedByAll/len(p.step.GetMachines()))))

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// passInterval is the least time between two passes over the runs.
+	// passInterval is the minimum time between two passes over the runs.
 	passInterval = 20 * time.Millisecond
-	// retryInterval separates polls, and attempts after a transient error.
+	// retryInterval is the delay between polls, and before a retry after a transient error.
 	retryInterval = time.Second
 )
 
@@ -79,17 +79,17 @@ func New(c Config) *Loop {
 	return &Loop{c}
 }
 
-// term is the state of the loop during one leadership.
-type term struct {
+// leaderTerm is the state of the loop during one period of Raft leadership.
+type leaderTerm struct {
 	Config
 	workers sync.WaitGroup
 	// inFlight cancels operations by id. It is nil until the first pass has dispatched.
 	inFlight map[string]context.CancelFunc
-	// scanned is, by workflow, the log index up to which no event is left for its triggers.
+	// scanned maps each workflow to the log index up to which events have been checked against its triggers.
 	scanned  map[string]uint64
 	statuses poolview.Statuses
-	// tended is closed once pools or workflows have changed since their workflows for backups were in place. It is nil until then.
-	tended <-chan struct{}
+	// backupSyncDue is closed when the backup workflows need to be synced again. It is nil before the first sync.
+	backupSyncDue <-chan struct{}
 
 	mu       sync.Mutex
 	outcomes map[string]outcome
@@ -97,21 +97,24 @@ type term struct {
 	reported chan struct{}
 }
 
-// Run works until ctx ends. Only the leader may call it, with a state that has caught up with the log.
+// Run runs the loop until ctx is done. Only the leader may call it, after its state has caught up with the log.
 func (l *Loop) Run(ctx context.Context) error { return l.config.Store.OutsideRecovery(ctx, l.run) }
 
 func (l *Loop) run(ctx context.Context) error {
-	t := &term{Config: l.config, outcomes: map[string]outcome{}, reported: make(chan struct{}, 1)}
+	t := &leaderTerm{Config: l.config, outcomes: map[string]outcome{}, reported: make(chan struct{}, 1)}
 	defer t.workers.Wait()
 	for {
 		changed := t.Store.Watch(state.TableRuns, state.TableWorkflows, state.TablePools, state.TableEvents, state.TableUsers)
 		machines := t.Store.Watch(state.TableMachines, state.TableSlots)
 		var timeout <-chan time.Time
-		if wake := times.Earliest(t.tendBackups(ctx), times.Earliest(t.advanceRuns(ctx), t.fireTriggers(ctx))); !wake.IsZero() {
+		nextSync := t.syncBackupWorkflows(ctx)
+		nextPass := t.advanceRuns(ctx)
+		nextTrigger := t.fireTriggers(ctx)
+		if wake := times.Earliest(nextSync, times.Earliest(nextPass, nextTrigger)); !wake.IsZero() {
 			timeout = time.After(time.Until(wake))
 		}
 		if !hasActiveRuns(t.Store.Read()) {
-			machines = nil // Triggers follow events and the clock.
+			machines = nil // Only runs depend on machines. Triggers depend on events and the clock.
 		}
 		times.Sleep(ctx, passInterval)
 		select {
@@ -135,7 +138,7 @@ func hasActiveRuns(s *state.Snapshot) bool {
 }
 
 // advanceRuns plans every active run once, and returns when the next pass is due at the latest.
-func (t *term) advanceRuns(ctx context.Context) (wake time.Time) {
+func (t *leaderTerm) advanceRuns(ctx context.Context) (wake time.Time) {
 	// Outcomes are read first, so that the snapshot includes whatever their operations committed.
 	t.mu.Lock()
 	outcomes := maps.Clone(t.outcomes)
@@ -144,7 +147,7 @@ func (t *term) advanceRuns(ctx context.Context) (wake time.Time) {
 	v := view{snapshot: s, now: time.Now(), works: s.Works(), outcomes: outcomes, vault: &vault{t.Seal, t.Secret}}
 	wanted := map[string]operation{}
 	for run := range s.ActiveRuns() {
-		p := next(v, run)
+		p := planRun(v, run)
 		for _, o := range p.operations {
 			wanted[o.id] = o
 		}
@@ -164,10 +167,10 @@ func (t *term) advanceRuns(ctx context.Context) (wake time.Time) {
 }
 
 // dispatch starts the operations that are new, and cancels and forgets those that no plan wants any more.
-func (t *term) dispatch(ctx context.Context, wanted map[string]operation) {
+func (t *leaderTerm) dispatch(ctx context.Context, wanted map[string]operation) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	inherited := t.inFlight == nil
+	inherited := t.inFlight == nil // In the first pass, the previous leader may have started these operations.
 	if inherited {
 		t.inFlight = map[string]context.CancelFunc{}
 	}
@@ -184,7 +187,7 @@ func (t *term) dispatch(ctx context.Context, wanted map[string]operation) {
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		t.inFlight[id] = cancel
-		x := &executor{term: t, operation: o, inherited: inherited}
+		x := &executor{leaderTerm: t, operation: o, inherited: inherited}
 		t.workers.Go(func() {
 			defer cancel()
 			out := o.do(ctx, x)

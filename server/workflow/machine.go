@@ -30,19 +30,22 @@ const (
 	// maxReason and maxCommand bound the recorded reason of a machine and text of a command, in bytes.
 	maxReason  = 256
 	maxCommand = 4096
-	// maxKept bounds the results of one run, in bytes. Further results keep only their exit code.
-	maxKept = 32 << 20
-	// maxChange is the size in bytes at which a change leaves further commands and results to the next, so that it fits a log entry.
+	// maxResultBytes bounds the results of one run, in bytes. Further results keep only their exit code.
+	maxResultBytes = 32 << 20
+	// maxChange limits the size of one update of a run, in bytes, so that it fits in a Raft log entry. Further commands and results are
+	// deferred to the next update.
 	maxChange = 1 << 20
 )
 
-// machinePlanner plans one machine of a step: pending → waiting → running → settling → succeeded.
+// machinePlanner advances one machine through a workflow step: pending → waiting → running → settling → succeeded. In a step with
+// waves, the machine waits for its turn, which is the permission to interrupt its services. After its commands, it is settling until it
+// and its pool are healthy again.
 type machinePlanner struct {
 	*wavePlanner
-	// m is the machine's progress: as committed until edited is set, then as it will be.
+	// m is the machine's progress in the run. It is the committed value until edited is set, and then a copy that will be committed.
 	m      *provisionrv1.MachineRun
 	edited bool
-	// record is nil if the machine no longer exists.
+	// record is the machine in the cluster's state, or nil if it has been deleted.
 	record *provisionrv1.Machine
 }
 
@@ -82,8 +85,8 @@ func (p *machinePlanner) ready() bool {
 }
 func (p *machinePlanner) hasTurn() bool { return p.record.GetStatus().GetTurn() != nil }
 
-// gone reports whether a machine will never run a command again. A draining machine still can.
-func gone(m *provisionrv1.Machine) bool {
+// isTerminated reports whether a machine will never run a command again. A draining machine still can.
+func isTerminated(m *provisionrv1.Machine) bool {
 	phase := m.GetStatus().GetPhase()
 	return m == nil || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE
 }
@@ -139,23 +142,23 @@ func (p *machinePlanner) queue() {
 }
 
 func (p *machinePlanner) advanceIdle() {
-	holder := p.works[p.m.GetId()].Run.GetMetadata().GetName()
+	owningRun := p.works[p.m.GetId()].Run.GetMetadata().GetName()
 	refusal := refuseRemoval(p.snapshot, p.steps, p.record)
 	switch status := p.record.GetStatus(); {
-	case gone(p.record):
+	case isTerminated(p.record):
 		p.end(runstate.Skipped, "the machine no longer exists")
-	case p.m.GetState() == runstate.Pending:
-	case p.stop != "" || p.halted || p.unapproved:
+	case p.m.GetState() == runstate.Pending: // Its wave has not started.
+	case p.stopReason != "" || p.halted || p.unapproved:
 		p.set(runstate.Pending, "")
-	case p.paused() || p.added >= maxChange:
+	case p.paused() || p.addedBytes >= maxChange: // Try again in a later pass.
 	case refusal != nil:
 		p.end(runstate.Failed, state.Sentence(refusal))
 	case p.waitsForHold():
 		p.setReason(findings.HoldLine(findings.Name(p.record), status.GetHold()))
 	case status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
 		p.end(runstate.Failed, joinReasons("unreachable", status.GetReason()))
-	case p.inTurns() && holder != p.name():
-		p.setReason("for run " + holder + " to finish with the machine; `provisionr workflow cancel " + holder + "` ends it")
+	case p.inTurns() && owningRun != p.name():
+		p.setReason("for run " + owningRun + " to finish with the machine; `provisionr workflow cancel " + owningRun + "` ends it")
 	case findings.Leaves(p.record) && !p.due(poolview.DrainedAt(p.snapshot, p.record, status.GetSince().AsTime())):
 		p.setReason("for its load balancers to drain it") // The command may stop its services.
 	case poolview.StaysForLastBackup(p.snapshot, p.record) && len(p.snapshot.BeforeLeaving(p.record.GetSpec().GetPool())) > 0:
@@ -179,20 +182,20 @@ func (p *machinePlanner) start(delay time.Duration) {
 		p.warnOfOldAgent()
 		command := p.commandText()
 		p.started[command] = append(p.started[command], m.GetName())
-		p.added += len(command)
+		p.addedBytes += len(command)
 	}
 }
 
-// succeed moves on from a step that succeeded.
+// succeed advances the machine to its next step after the current one has succeeded.
 func (p *machinePlanner) succeed() {
 	m := p.edit()
 	m.Step, m.Attempt = m.GetStep()+1, 1
 	switch left := len(p.steps) - int(m.GetStep()); {
-	case left == 0 && (!p.inTurns() || p.putsBack()):
+	case left == 0 && (!p.inTurns() || p.undoesRestore()):
 		p.end(runstate.Succeeded, "")
-	case p.stop != "":
-		p.end(runstate.Failed, p.stop)
-	case left < 0:
+	case p.stopReason != "":
+		p.end(runstate.Failed, p.stopReason)
+	case left < 0: // The implicit last step, which repeats the proofs, has succeeded too.
 		p.end(runstate.Settling, "")
 		m.Deadline = p.after(settleTimeout)
 	case left > 0 && p.inTurns() && !state.MayInterrupt(p.record): // A replacement does not inherit the turn.
@@ -205,7 +208,7 @@ func (p *machinePlanner) succeed() {
 // fail retries a step that failed if it has retries left, and otherwise fails the machine.
 func (p *machinePlanner) fail(reason string) {
 	failures := p.m.GetAttempt()
-	if failures > p.current().GetRetries() || p.stop != "" {
+	if failures > p.current().GetRetries() || p.stopReason != "" {
 		p.end(runstate.Failed, reason)
 		return
 	}
@@ -217,32 +220,32 @@ func (p *machinePlanner) fail(reason string) {
 func (p *machinePlanner) advanceRunning() {
 	s := p.current()
 	switch {
-	case p.stop == "" && p.m.GetAttempt() > 1 && !p.due(p.attemptStart()):
+	case p.stopReason == "" && p.m.GetAttempt() > 1 && !p.due(p.attemptStart()): // Back off before a retry.
 	case p.skipsStop():
 		p.succeed()
 	case isCommand(s):
 		p.advanceCommand()
-	case p.stop != "":
-		p.end(runstate.Failed, joinReasons(p.stop, p.m.GetReason()))
+	case p.stopReason != "":
+		p.end(runstate.Failed, joinReasons(p.stopReason, p.m.GetReason()))
 	case s.GetAction() == "replace":
 		p.advanceReplace()
 	case s.GetAction() == "remove":
 		p.advanceRemove()
-	case gone(p.record):
+	case isTerminated(p.record):
 		p.end(runstate.Failed, "the machine was terminated")
 	case s.GetAction() == "reboot" || s.GetAction() == "reboot-if-needed":
 		p.advanceReboot()
 	case s.GetWait().GetFor() != nil:
-		p.until(p.due(p.attemptStart().Add(s.GetWait().GetFor().AsDuration())), "")
-	default: // The action converge is a wait for readiness: that makes the agent converge.
+		p.succeedOrWait(p.due(p.attemptStart().Add(s.GetWait().GetFor().AsDuration())), "")
+	default: // A wait, or the action "converge": waiting for readiness makes the agent converge.
 		p.advanceWait(s.GetWait())
 	}
 }
 
-// until completes the current step if done is set. Otherwise it records what the step is waiting for, and enforces its timeout.
-func (p *machinePlanner) until(done bool, waitingFor string) {
+// succeedOrWait completes the current step if done is set. Otherwise it records what the step is waiting for, and enforces its timeout.
+func (p *machinePlanner) succeedOrWait(done bool, waitingFor string) {
 	switch {
-	case p.added >= maxChange:
+	case p.addedBytes >= maxChange:
 	case done:
 		p.succeed()
 	case p.due(p.m.GetDeadline().AsTime()):
@@ -259,15 +262,15 @@ func (p *machinePlanner) advanceWait(wait *provisionrv1.Wait) {
 		return
 	}
 	out := p.request(p.attemptID(), a)
-	p.until(out.done, out.problem)
+	p.succeedOrWait(out.done, out.problem)
 }
 
-// advanceReboot watches a reboot. The reconciler performs it, as it does a replacement: see [state.Snapshot.Works].
+// advanceReboot waits for a reboot to finish. The pool's reconciler performs reboots and replacements; see [state.Snapshot.Works].
 func (p *machinePlanner) advanceReboot() {
 	status := p.record.GetStatus()
 	rebooted := status.GetAgent().GetBootId() != p.m.GetBootId()
 	if rebooted || status.GetReboot() != nil || state.NeedsReboot(p.current(), p.record) {
-		p.until(rebooted && status.GetReboot() == nil && p.ready(), p.unlessHeld("rebooting"))
+		p.succeedOrWait(rebooted && status.GetReboot() == nil && p.ready(), p.actionStatus("rebooting"))
 		return
 	}
 	// The facts may predate the previous step. Only a fresh report shows that no reboot is needed.
@@ -281,12 +284,13 @@ func (p *machinePlanner) advanceReplace() {
 		p.succeed()
 		return
 	}
-	p.until(false, p.unlessHeld("being replaced"))
+	p.succeedOrWait(false, p.actionStatus("being replaced"))
 }
 
 func removes(s *provisionrv1.MachineStep) bool { return s.GetAction() == "remove" }
 
-// refuseRemoval refuses steps that remove a machine of a protected pool, before the first of them drains it. The machine may be nil.
+// refuseRemoval returns an error if steps would remove a machine from a protected pool. It is checked before the first step, which
+// might already drain the machine. m may be nil.
 func refuseRemoval(s *state.Snapshot, steps []*provisionrv1.MachineStep, m *provisionrv1.Machine) *errs.Error {
 	pool := s.Pool(m.GetSpec().GetPool())
 	if !slices.ContainsFunc(steps, removes) || !state.Stays(pool, m.GetSpec().GetIndex()) {
@@ -303,11 +307,11 @@ func (p *machinePlanner) advanceRemove() {
 			p.fail(out.problem)
 			return
 		}
-	} else if gone(p.record) {
+	} else if isTerminated(p.record) {
 		p.end(runstate.Succeeded, "removed")
 		return
 	}
-	p.until(false, "being removed")
+	p.succeedOrWait(false, "being removed")
 }
 
 // advanceSettling waits for the reconciler to end the machine's turn, which it does once the machine and its pool are healthy.
@@ -316,11 +320,12 @@ func (p *machinePlanner) advanceSettling() {
 	case p.ready() && !p.hasTurn():
 		p.end(runstate.Succeeded, "")
 	case p.ready() && p.halted && len(p.work.GetUndo()) > 0 && !p.step.GetUndoes():
-		p.end(runstate.Succeeded, "") // The pool may not be healthy before the undo of the machine that failed.
-	case gone(p.record):
+		// Do not wait for the pool: it may stay unhealthy until the step is undone on the machine that failed.
+		p.end(runstate.Succeeded, "")
+	case isTerminated(p.record):
 		p.end(runstate.Failed, "the machine was terminated")
-	case p.stop != "":
-		p.end(runstate.Failed, joinReasons(p.stop, p.m.GetReason()))
+	case p.stopReason != "":
+		p.end(runstate.Failed, joinReasons(p.stopReason, p.m.GetReason()))
 	case p.due(p.m.GetDeadline().AsTime()):
 		p.end(runstate.Failed, joinReasons(fmt.Sprintf("not healthy after %s", settleTimeout), p.m.GetReason()))
 	case !p.ready():
@@ -344,15 +349,15 @@ func (p *machinePlanner) advanceCommand() {
 	c.task.Masks, c.task.Passes = listMasks(p.revealed), p.passLimit()
 	p.warnOfOptions(p.current().GetRun(), c.task.GetCommand())
 	var out outcome
-	if p.stop != "" {
+	if p.stopReason != "" {
 		out = p.requestAbort(p.attemptID(), c)
 	} else {
 		out = p.request(p.attemptID(), c)
 	}
-	if !out.done || p.added >= maxChange {
+	if !out.done || p.addedBytes >= maxChange {
 		return
 	}
-	p.keepResult(out)
+	p.recordResult(out)
 	switch {
 	case out.unknown:
 		p.end(runstate.Unknown, out.problem)
@@ -365,15 +370,15 @@ func (p *machinePlanner) advanceCommand() {
 	}
 }
 
-// keepResult records the result of a command, without its output and files if the run has no room for them.
-func (p *machinePlanner) keepResult(out outcome) {
+// recordResult records the result of a command, without its output and files if the run has no room for them.
+func (p *machinePlanner) recordResult(out outcome) {
 	result := &provisionrv1.CommandResult{
 		Command: p.commandText(), Exit: out.exit, Error: out.problem, Output: out.output, Files: out.files,
 		Started: timestamppb.New(p.attemptStart()), Ended: p.after(0),
 	}
-	p.referToLog(result, out)
-	if int(p.run.GetKept())+p.added+proto.Size(result) > maxKept {
-		dropped := fmt.Sprintf("dropped: a run keeps at most %d MiB", maxKept>>20)
+	p.replaceOutputWithLogID(result, out)
+	if int(p.run.GetKept())+p.addedBytes+proto.Size(result) > maxResultBytes {
+		dropped := fmt.Sprintf("dropped: a run keeps at most %d MiB", maxResultBytes>>20)
 		result.Command, result.Output, result.Files = text.Clip(result.Command, maxReason), "["+dropped+"]", nil
 		result.SealedOutput = nil
 		result.Stdout, result.StdoutCut = nil, result.StdoutCut+uint64(len(result.Stdout))
@@ -381,13 +386,13 @@ func (p *machinePlanner) keepResult(out outcome) {
 			result.Files = append(result.Files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Error: dropped})
 		}
 	}
-	p.added += proto.Size(result)
+	p.addedBytes += proto.Size(result)
 	p.edit().Results = []*provisionrv1.CommandResult{result}
 }
 
 // command renders the current step, which is a command or a script.
 func (p *machinePlanner) command() (command, error) {
-	s, r := p.current(), p.revealing(p.record)
+	s, r := p.current(), p.unmaskingRenderer(p.record)
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
 	if lock := p.snapshot.Pool(p.record.GetSpec().GetPool()).GetSpec().GetPackageLock(); lock != "" {
 		env["PACKAGE_LOCK"] = lock
@@ -400,7 +405,7 @@ func (p *machinePlanner) command() (command, error) {
 		}
 		r.passOutputs(script, p.run.GetSteps()[:p.step.GetStep()], env)
 	}
-	task.Held = p.holds()
+	task.Held = p.usesHold()
 	names := p.renderer(p.record)
 	c := command{machine: p.m.GetId(), task: task, secrets: names.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}
 	c.addParameters(p.run)
@@ -419,6 +424,6 @@ func (p *machinePlanner) commandText() string {
 		return text.Clip(shellQuote(shebang.Command(script)), maxCommand)
 	}
 	r := p.renderer(p.record) // advanceCommand reports its error.
-	r.forPeople = true
+	r.forDisplay = true
 	return text.Clip(shellQuote(r.list(p.current().GetRun())), maxCommand)
 }

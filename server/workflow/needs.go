@@ -12,14 +12,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// needs is what a workflow's definition says about the pools and secrets that it uses. It decides who owns a workflow, and refuses a run
-// early. It is not what confines a run: each step checks the run's scope when it begins.
+// needs lists the pools and secrets that a workflow uses, as far as its definition shows. It determines who owns a workflow, and lets a
+// run be rejected before it starts. It is not the security boundary: each step checks the run's scope (its permitted pools and secrets)
+// when it begins.
 type needs struct {
 	pools, secrets []string
-	// open means that it may use others, which only a run finds out.
-	open bool
-	// cluster names a part that no scope allows, if there is one.
-	cluster string
+	// incomplete is true if the workflow may use further pools or secrets that are known only at run time.
+	incomplete bool
+	// clusterWidePart describes a part of the workflow that requires cluster-wide rights, if there is one.
+	clusterWidePart string
 
 	snapshot   *state.Snapshot
 	parameters map[string]string
@@ -33,7 +34,7 @@ func needsOfWorkflow(s *state.Snapshot, w *provisionrv1.Workflow) *needs {
 	for _, t := range w.GetSpec().GetTriggers() {
 		n.addPool(t.GetPool())
 		if t.GetEvent() != "" && t.GetPool() == "" {
-			n.cluster = "an event trigger that names no pool"
+			n.clusterWidePart = "an event trigger that names no pool"
 		}
 	}
 	return n
@@ -52,25 +53,26 @@ func needsOfRun(s *state.Snapshot, w *provisionrv1.Workflow, parameters map[stri
 	for _, step := range w.GetSpec().GetSteps() {
 		work := step.GetMachines()
 		n.addPool(cmp.Or(work.GetPool(), step.GetWait().GetPool(), step.GetScale().GetPool()))
+		selectsAcrossPools := work.GetPool() == "" && (work.GetRole() != "" || len(work.GetLabels()) > 0)
 		switch {
 		case step.GetCall() != nil, step.GetRundeck() != nil:
-			n.cluster = "step " + step.GetName() + ", which sends a request from the servers,"
+			n.clusterWidePart = "step " + step.GetName() + ", which sends a request from the servers,"
 		case step.GetDrill() != "":
-			n.addPool(drillMachine(n.resolve(step.GetDrill())).source(s))
+			n.addPool(drillMachine(n.resolve(step.GetDrill())).sourcePool(s))
 			drillMachines[`{{ output "`+step.GetName()+`.machine" }}`] = true
-		case step.GetApply() != "", step.GetWorkflow() != nil, work.GetPool() == "" && (work.GetRole() != "" || len(work.GetLabels()) > 0):
-			n.open = true
+		case step.GetApply() != "", step.GetWorkflow() != nil, selectsAcrossPools:
+			n.incomplete = true
 		}
 		for _, name := range work.GetNames() {
 			if !drillMachines[name] {
 				m := s.MachineNamed(n.resolve(name))
-				n.open = n.open || m == nil
+				n.incomplete = n.incomplete || m == nil
 				n.addPool(m.GetSpec().GetPool())
 			}
 		}
-		for _, on := range slices.Concat(work.GetSteps(), work.GetUndo()) {
-			n.addPool(on.GetWait().GetPool())
-			for _, secret := range on.GetSecrets() {
+		for _, machineStep := range slices.Concat(work.GetSteps(), work.GetUndo()) {
+			n.addPool(machineStep.GetWait().GetPool())
+			for _, secret := range machineStep.GetSecrets() {
 				n.addSecret(secret)
 			}
 		}
@@ -78,7 +80,8 @@ func needsOfRun(s *state.Snapshot, w *provisionrv1.Workflow, parameters map[stri
 	return n
 }
 
-// resolve returns the value of a template that is plain text or one known parameter. Any other leaves the needs open.
+// resolve returns the value of a template that is plain text or a single known parameter. For any other template, it marks n as
+// incomplete and returns "".
 func (n *needs) resolve(template string) string {
 	if !strings.Contains(template, "{{") {
 		return template
@@ -88,7 +91,7 @@ func (n *needs) resolve(template string) string {
 			return value
 		}
 	}
-	n.open = true
+	n.incomplete = true
 	return ""
 }
 
@@ -110,16 +113,16 @@ func withName(names []string, name string) []string {
 
 // scope returns the smallest scope that is certain to suffice, or nil if there is none.
 func (n *needs) scope() *provisionrv1.WorkflowScope {
-	if n.open || n.cluster != "" || len(n.pools) == 0 {
+	if n.incomplete || n.clusterWidePart != "" || len(n.pools) == 0 {
 		return nil
 	}
 	return &provisionrv1.WorkflowScope{Pools: n.pools, Secrets: n.secrets}
 }
 
-// within refuses needs that are known to exceed a scope.
-func (n *needs) within(scope *provisionrv1.WorkflowScope) error {
-	if n.cluster != "" {
-		return errs.New(errs.Denied, "%s needs the role operator on the whole cluster, and a workflow without spec.scope", n.cluster)
+// checkWithin returns an error if the known needs exceed scope.
+func (n *needs) checkWithin(scope *provisionrv1.WorkflowScope) error {
+	if n.clusterWidePart != "" {
+		return errs.New(errs.Denied, "%s needs the role operator on the whole cluster, and a workflow without spec.scope", n.clusterWidePart)
 	}
 	for _, pool := range n.pools {
 		if !slices.Contains(scope.GetPools(), pool) {

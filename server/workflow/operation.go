@@ -14,7 +14,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// action is the I/O that a plan asks for. It blocks until it has a final outcome or ctx ends; then the outcome is discarded.
+// action is a piece of I/O that a workflow step needs, such as a command or an HTTP request. The planner, which does no I/O itself,
+// requests it, and the loop executes it. execute blocks until it has a final outcome or ctx is done. In the latter case, its result is
+// discarded.
 type action interface {
 	execute(ctx context.Context, x *executor) outcome
 }
@@ -22,13 +24,14 @@ type action interface {
 // abortable is an action that starts something elsewhere, which must be stopped when its step is cancelled or times out.
 type abortable interface {
 	action
-	// abort may be called under another leader than execute, or without it.
+	// abort may run on a different leader than execute did, or without execute having run.
 	abort(ctx context.Context, x *executor) outcome
 }
 
 // operation is one execution of an action on behalf of a run.
 type operation struct {
-	// id identifies the operation within the loop, key towards agents and other systems. An abort has the key of what it aborts.
+	// id identifies the operation within the loop. key is the idempotency key for agents and other systems. An abort has the same key
+	// as the operation that it aborts.
 	id, key string
 	run     *provisionrv1.WorkflowRun
 	do      func(context.Context, *executor) outcome
@@ -42,17 +45,18 @@ type outcome struct {
 	// unknown means that the operation may have taken effect despite the problem.
 	unknown bool
 	output  string
-	// outputProblem is why output is not the whole as it was printed.
+	// outputProblem says why output is truncated or altered, if it is.
 	outputProblem string
-	sealedOutput  []byte
-	// warning is about a success that may be none.
+	sealedOutput  []byte // the output with its secrets unmasked, encrypted
+	// warning is set if the operation succeeded but may have had no effect.
 	warning string
 	// handle names the child run or the Rundeck execution.
 	handle string
 	// exit and files are set by commands.
 	exit  int32
 	files []*provisionrv1.CollectedFile
-	// log is the ID of a command's log if that replaces output in the run's record, and printed is what the agent said of it.
+	// log is the ID of a command's log, if the run stores that ID instead of the output. printed has the output fields of the agent's
+	// result.
 	log     string
 	printed *agentv1.TaskResult
 	// last is set by findLast: the ids of the machines that go last.
@@ -78,18 +82,18 @@ func (p *planner) id(parts ...any) string {
 	return id
 }
 
-// request keeps an action in flight and returns its outcome so far. The loop retains an outcome for as long as plans request it, so
-// a change that fails to commit does not execute the action again.
+// request asks the loop to start an action or keep it running, and returns its outcome so far. The loop retains an outcome for as long
+// as the planner requests it, so a failed commit does not execute the action again.
 func (p *planner) request(id string, a action) outcome {
 	p.operations = append(p.operations, operation{id: id, key: id, run: p.run, do: a.execute})
-	return p.conceal(p.outcomes[id])
+	return p.maskOutcome(p.outcomes[id])
 }
 
 // requestAbort is like request, for aborting the operation with that id.
 func (p *planner) requestAbort(id string, a abortable) outcome {
 	o := operation{id: id + ".abort", key: id, run: p.run, do: a.abort}
 	p.operations = append(p.operations, o)
-	return p.conceal(p.outcomes[o.id])
+	return p.maskOutcome(p.outcomes[o.id])
 }
 
 // stepAction renders the action of a step that consists of one operation.
@@ -102,9 +106,11 @@ func (p *planner) stepAction() (action, error) {
 	case spec.GetTell() != "":
 		a = notify(r.message(spec.GetTell()))
 	case spec.GetCall() != nil:
-		r = p.revealing(nil)
+		r = p.unmaskingRenderer(nil)
 		c := spec.GetCall()
-		a = httpCall{method: cmp.Or(c.GetMethod(), http.MethodPost), url: r.url(c.GetUrl()), body: r.body(c), headers: c.GetHeaders(), secret: c.GetSecret()}
+		a = httpCall{
+			method: cmp.Or(c.GetMethod(), http.MethodPost), url: r.url(c.GetUrl()), body: r.body(c), headers: c.GetHeaders(), secret: c.GetSecret(),
+		}
 	case spec.GetScale() != nil:
 		value := strings.TrimSpace(r.text(spec.GetScale().GetSize()))
 		size, err := strconv.ParseUint(value, 10, 32)
@@ -119,7 +125,7 @@ func (p *planner) stepAction() (action, error) {
 	case spec.GetDrill() != "":
 		a = drillMachine(r.text(spec.GetDrill()))
 	case spec.GetRundeck() != nil:
-		r = p.revealing(nil)
+		r = p.unmaskingRenderer(nil)
 		j := spec.GetRundeck()
 		a = rundeckJob{url: j.GetUrl(), job: j.GetJob(), secret: j.GetToken(), options: r.values(j.GetOptions()), handle: p.step.GetHandle()}
 	default:
@@ -132,7 +138,7 @@ func (p *planner) stepAction() (action, error) {
 func (p *planner) waitAction(wait *provisionrv1.Wait, m *provisionrv1.Machine) (action, error) {
 	r := p.renderer(m)
 	on := target{pool: r.text(wait.GetPool()), machine: m.GetMetadata().GetName()}
-	if r.err == nil && wait.GetPool() != "" && !p.mayTouch(on.pool) {
+	if r.err == nil && wait.GetPool() != "" && !p.mayUsePool(on.pool) {
 		return nil, outOfScope("pool", on.pool)
 	}
 	if r.err == nil && wait.GetPool() != "" && p.snapshot.Pool(on.pool) == nil {
@@ -141,7 +147,7 @@ func (p *planner) waitAction(wait *provisionrv1.Wait, m *provisionrv1.Machine) (
 	if wait.GetCheck() == nil || r.err != nil {
 		return awaitReady{target: on, soak: wait.GetReady().AsDuration()}, r.err
 	}
-	r = p.revealing(m)
+	r = p.unmaskingRenderer(m)
 	check := state.ShallowCopy(wait.GetCheck())
 	check.Command = r.list(check.GetCommand())
 	return awaitCheck{target: on, check: check}, r.err

@@ -22,11 +22,11 @@ import (
 // unreadable replaces the bytes of an output that a template or a variable cannot carry.
 const unreadable = "\uFFFD"
 
-// maxPassed bounds the output that a step passes on, in bytes: Linux allows 128 KiB for an argument or a variable (execve(2)).
-// The machines of a step share maxPassedByAll, but each has at least maxOutput.
+// maxPassed limits the output that a step passes to later steps, in bytes: Linux allows 128 KiB for an argument or a variable
+// (execve(2)). The machines of a step share maxPassedByAll, but each gets at least maxOutput.
 const maxPassed, maxPassedByAll = 120 << 10, 1 << 20
 
-// Why an output cannot be read whole, for StepRun.output_problem.
+// Values of StepRun.output_problem, which says why an output cannot be used in full.
 var (
 	problemCut     = fmt.Sprintf("is too long (%d KiB at most; %d KiB with older agents or many machines)", maxPassed>>10, maxOutput>>10)
 	problemNUL     = "contains a NUL byte"
@@ -36,7 +36,7 @@ var (
 var (
 	// usesOutput matches templates that call the function output.
 	usesOutput = regexp.MustCompile(`\{\{([^}]*[\s(|=])?output\b`)
-	// outputCall matches whatever may be such a call, with the step's name if it is spelt out.
+	// outputCall matches anything that may be such a call, and captures the step's name if it is a literal.
 	outputCall = regexp.MustCompile("\\boutput\\b(?:\\s+[\"`]([\\w-]+)[.\"`])?")
 	// outputVariable matches the variables in which scripts get outputs.
 	outputVariable = regexp.MustCompile(`\bOUTPUT_\w+`)
@@ -44,10 +44,11 @@ var (
 
 func variableOf(step string) string { return "OUTPUT_" + strings.ReplaceAll(step, "-", "_") }
 
-// output resolves STEP to the output of a finished step, and STEP.KEY to the value in its last line of the form KEY=VALUE.
+// output implements the template function output. {{ output "STEP" }} is the output of a finished step, and {{ output "STEP.KEY" }} is
+// the value in its last line of the form KEY=VALUE.
 func (r *renderer) output(reference string) (string, error) {
 	name, key, _ := strings.Cut(reference, ".")
-	if imagined(r.run, name) {
+	if outputIsPlaceholder(r.run, name) {
 		return placeholder(reference), nil
 	}
 	i := slices.IndexFunc(r.run.GetSteps(), func(s *provisionrv1.StepRun) bool { return s.GetName() == name && s.GetEnded() != nil })
@@ -57,26 +58,28 @@ func (r *renderer) output(reference string) (string, error) {
 	return r.read(r.run.GetSteps()[i], key)
 }
 
-// read is valueOf with the secrets that the renderer may have. It refuses a masked value, unless only people will read it.
+// read is like [valueOf], but handles secrets, which are masked in stored output. Text for people keeps the masks. Otherwise read
+// decrypts the real value if the renderer has a vault, and fails if a mask remains, so that a command does not get a mask in place of a
+// password.
 func (r *renderer) read(step *provisionrv1.StepRun, key string) (string, error) {
 	value, err := valueOf(step, key)
 	label, sealed := mask.Label(value), len(step.GetSealedOutput()) > 0
-	if r.forPeople {
+	if r.forDisplay {
 		return value, err
 	}
 	if sealed && r.vault != nil {
 		needed := err != nil || label != ""
-		if printed, failure := r.reveal(step, key, value); failure == nil || needed {
-			value, label, err = printed, mask.Label(printed), failure
+		if revealed, revealErr := r.reveal(step, key, value); revealErr == nil || needed {
+			value, label, err = revealed, mask.Label(revealed), revealErr
 		}
 	}
 	if err != nil || label == "" {
 		return value, err
 	}
-	given := anyText(r.run.GetSpec().GetSteps()[step.GetStep()], func(text string) bool { return text == mask.Name(label) })
+	stepNamesSecret := anyText(r.run.GetSpec().GetSteps()[step.GetStep()], func(text string) bool { return text == mask.Name(label) })
 	remedy := "give it to this step with `secrets`; one of the pool is passed on once the servers and agents are upgraded"
 	switch {
-	case given && r.release == meaning.Old:
+	case stepNamesSecret && r.release == meaning.Old:
 		return value, nil // 0.2.0 masked a step's own secrets too, and passed the masks on.
 	case sealed && r.vault == nil:
 		remedy = "this field would store it unencrypted, so name the secret instead"
@@ -86,7 +89,7 @@ func (r *renderer) read(step *provisionrv1.StepRun, key string) (string, error) 
 	return "", errs.New(errs.Invalid, "the output of step %s contains a secret, which is masked as %s: %s", step.GetName(), label, remedy)
 }
 
-// valueOf returns the value of a key in a step's output, or without a key the whole.
+// valueOf returns the value of a key in a step's output, or the entire output if key is empty.
 func valueOf(step *provisionrv1.StepRun, key string) (string, error) {
 	name, problem := step.GetName(), step.GetOutputProblem()
 	switch {
@@ -122,7 +125,7 @@ func lastValue(output, key string) (value string, found bool) {
 	return "", false
 }
 
-// passOutputs sets the variable of each of the steps whose output a script names.
+// passOutputs adds to env each OUTPUT_<step> variable that script mentions.
 func (r *renderer) passOutputs(script string, steps []*provisionrv1.StepRun, env map[string]string) {
 	named := outputVariable.FindAllString(script, -1)
 	for _, step := range steps {
@@ -133,29 +136,39 @@ func (r *renderer) passOutputs(script string, steps []*provisionrv1.StepRun, env
 	}
 }
 
-// readsOutput reports whether a script or a template reads the output of a step. inDoubt is the answer if the step's name is computed.
-func readsOutput(text, step string, inDoubt bool) bool {
+// readsOutput reports whether a script or template reads the output of a step. If a template computes the step's name, the result is
+// ifUnknown.
+func readsOutput(text, step string, ifUnknown bool) bool {
+	if slices.Contains(outputVariable.FindAllString(text, -1), variableOf(step)) {
+		return true
+	}
 	_, template, _ := strings.Cut(text, "{{")
-	return slices.Contains(outputVariable.FindAllString(text, -1), variableOf(step)) ||
-		slices.ContainsFunc(outputCall.FindAllStringSubmatch(template, -1), func(call []string) bool { return call[1] == step || call[1] == "" && inDoubt })
+	return slices.ContainsFunc(outputCall.FindAllStringSubmatch(template, -1), func(call []string) bool {
+		return call[1] == step || (call[1] == "" && ifUnknown)
+	})
 }
 
 // outputIsRead reports whether another step, or a step of a parent run, may read the output of a run's current step.
 func outputIsRead(s *state.Snapshot, run *provisionrv1.WorkflowRun) bool {
 	step, parent := state.CurrentStep(run), s.Run(run.GetParent())
-	return anyText(run.GetSpec(), func(text string) bool { return readsOutput(text, step.GetName(), true) }) ||
-		parent != nil && int(step.GetStep()) == len(run.GetSpec().GetSteps())-1 && outputIsRead(s, parent)
+	if anyText(run.GetSpec(), func(text string) bool { return readsOutput(text, step.GetName(), true) }) {
+		return true
+	}
+	// The output of a run's last step becomes the output of the parent's step that called it.
+	isLastStep := int(step.GetStep()) == len(run.GetSpec().GetSteps())-1
+	return parent != nil && isLastStep && outputIsRead(s, parent)
 }
 
-// CombinedOutput joins the distinct standard outputs of commands, of which some may be nil. If the result is not the whole as it was
-// printed, problem says why, and the result has the last whole lines.
-// For 0.2.0 it joins the last 16 KiB of both streams, whatever they hold.
+// CombinedOutput joins the distinct standard outputs of results, some of which may be nil. If the output is truncated or altered,
+// problem says why. Truncation keeps the last complete lines.
+//
+// For a workflow written for release 0.2.0, it returns the last 16 KiB of both streams without validating them.
 func CombinedOutput(release meaning.Release, results []*provisionrv1.CommandResult) (output, problem string) {
 	var outputs []string
 	seen := map[string]bool{"": true}
 	for _, result := range results {
 		stdout := result.GetStdout()
-		if result.GetLog() == "" || release == meaning.Old && result.GetOutput() != "" {
+		if result.GetLog() == "" || (release == meaning.Old && result.GetOutput() != "") {
 			stdout = []byte(result.GetOutput())
 		}
 		if result.GetStdoutCut() > 0 {
@@ -169,7 +182,7 @@ func CombinedOutput(release meaning.Release, results []*provisionrv1.CommandResu
 	if release == meaning.Old {
 		return clip(strings.Join(outputs, "\n")), problem
 	}
-	output, fault := readable(strings.Join(outputs, "\n"))
+	output, fault := sanitizeOutput(strings.Join(outputs, "\n"))
 	if len(output) > maxPassed {
 		_, output, _ = strings.Cut(output[len(output)-maxPassed-1:], "\n")
 		problem = problemCut
@@ -177,23 +190,24 @@ func CombinedOutput(release meaning.Release, results []*provisionrv1.CommandResu
 	return output, cmp.Or(problem, fault)
 }
 
-// responseOutput is like CombinedOutput for the body of a response, of which it keeps the first whole lines. A first line
-// that is cut is marked as unreadable.
+// responseOutput is like [CombinedOutput] for an HTTP response body, but truncation keeps the first complete lines. If even the first
+// line is too long, it is cut and marked as unreadable.
 func (x *executor) responseOutput(body string) (output, problem string) {
 	if feature.RunWrittenFor(x.Store.Read(), x.run) == meaning.Old {
 		return clip(body), ""
 	}
 	if len(body) <= maxPassed && outputIsRead(x.Store.Read(), x.run) {
-		return readable(body)
+		return sanitizeOutput(body)
 	}
-	if output, problem = readable(body); len(output) > maxOutput {
+	if output, problem = sanitizeOutput(body); len(output) > maxOutput {
 		lines := output[:strings.LastIndexByte(output[:maxOutput], '\n')+1]
 		return cmp.Or(lines, text.Head(output, maxOutput-len(unreadable))+unreadable), problemCut
 	}
 	return output, problem
 }
 
-func readable(output string) (_, problem string) {
+// sanitizeOutput replaces NUL bytes and invalid UTF-8 in output, and says which of them it found.
+func sanitizeOutput(output string) (_, problem string) {
 	if strings.Contains(output, "\x00") {
 		problem = problemNUL
 	} else if !utf8.ValidString(output) {

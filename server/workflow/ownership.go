@@ -15,18 +15,18 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Owns reports whether rights cover all that a workflow can touch, which changing it requires. The workflow may be nil.
+// Owns reports whether r covers every pool and secret that a workflow can use. That is required to change the workflow. w may be nil.
 func Owns(s *state.Snapshot, r state.Rights, w *provisionrv1.Workflow) bool {
 	switch {
 	case r.OperatesCluster():
 		return true
-	case derived(w):
+	case isBackupWorkflow(w):
 		return r.Owns(plan.BackupOwner(w))
 	}
 	return r.OwnsScope(cmp.Or(w.GetSpec().GetScope(), needsOfWorkflow(s, w).scope()))
 }
 
-// Sees reports whether rights allow reading a workflow, which may be nil. All owners of pools share the built-in ones.
+// Sees reports whether r allows reading a workflow. Every owner of a pool may read the built-in workflows. w may be nil.
 func Sees(s *state.Snapshot, r state.Rights, w *provisionrv1.Workflow) bool {
 	if r.RoleOn("") >= provisionrv1.Role_ROLE_VIEWER || Owns(s, r, w) {
 		return true
@@ -34,27 +34,28 @@ func Sees(s *state.Snapshot, r state.Rights, w *provisionrv1.Workflow) bool {
 	return w != nil && r.Scope() != nil && proto.Equal(w.GetSpec(), builtIn(w.GetMetadata().GetName()).GetSpec())
 }
 
-// Confine prepares a workflow that somebody applies who does not operate the whole cluster. It refuses one that exceeds the rights, and
-// otherwise gives it a scope, so that it gains nothing from a trigger or from a starter with wider rights.
+// Confine checks a workflow applied by a user who is not an operator of the whole cluster, and rejects it if it exceeds the user's
+// rights. Otherwise it fills in spec.scope, the pools and secrets that the workflow may use. The workflow then cannot gain privileges
+// by being started by a trigger or by a more privileged user.
 func Confine(s *state.Snapshot, r state.Rights, w *provisionrv1.Workflow) error {
 	name := w.GetMetadata().GetName()
-	present, original := s.Workflow(name), builtIn(name)
+	stored, builtInVersion := s.Workflow(name), builtIn(name)
 	refuse := func(why any) *errs.Error { return errs.New(errs.Denied, "cannot apply Workflow %q: %v", name, why) }
-	switch known := cmp.Or(present, original); {
+	switch known := cmp.Or(stored, builtInVersion); {
 	case r.Scope() == nil:
 		return refuse("it needs the role operator on the whole cluster, or a grant with owner: true").WithHint(grantsHint)
-	case known != nil && Sees(s, r, known) && proto.Equal(known.GetSpec(), w.GetSpec()) && sameTags(known.GetMetadata(), w.GetMetadata()):
-		return nil
-	case original != nil, strings.HasPrefix(name, "backups-"):
+	case known != nil && Sees(s, r, known) && proto.Equal(known.GetSpec(), w.GetSpec()) && sameLabelsAndAnnotations(known.GetMetadata(), w.GetMetadata()):
+		return nil // The workflow is unchanged.
+	case builtInVersion != nil, strings.HasPrefix(name, "backups-"):
 		return refuse("the name is reserved for a built-in workflow").WithHint("choose another name, or ask an operator of the whole cluster")
-	case present != nil && !Owns(s, r, present):
+	case stored != nil && !Owns(s, r, stored):
 		return refuse("the present workflow of that name reaches beyond your grants").WithHint("choose another name")
 	}
 	needed, limit := needsOfWorkflow(s, w), cmp.Or(w.GetSpec().GetScope(), r.Scope())
 	if !r.OwnsScope(limit) {
 		return refuse("spec.scope reaches beyond your grants").WithHint(grantsHint)
 	}
-	if err := needed.within(limit); err != nil {
+	if err := needed.checkWithin(limit); err != nil {
 		return refuse(err).WithHint(grantsHint)
 	}
 	if w.Spec != nil && w.Spec.Scope == nil {
@@ -63,7 +64,7 @@ func Confine(s *state.Snapshot, r state.Rights, w *provisionrv1.Workflow) error 
 	return nil
 }
 
-func sameTags(a, b *provisionrv1.Metadata) bool {
+func sameLabelsAndAnnotations(a, b *provisionrv1.Metadata) bool {
 	return maps.Equal(a.GetLabels(), b.GetLabels()) && maps.Equal(a.GetAnnotations(), b.GetAnnotations())
 }
 

@@ -22,8 +22,9 @@ const maxParameter, maxSecretParameter = 4096, 64 << 10
 // Sealer encrypts a revision of a secret, and returns the version of the data key.
 type Sealer func(name string, revision uint64, value []byte) (ciphertext []byte, keyVersion uint64, err error)
 
-// SealParameters replaces the values that a caller gave for secret parameters by the names of new secrets, as [Prepare] expects them.
-// An empty value counts as none. A dry run needs no values, and gets no secrets.
+// SealParameters encrypts the values given for secret parameters. It returns the parameters with each such value replaced by the name
+// of a new secret, as [Prepare] expects, and the new secrets. An empty value is treated as missing. A dry run needs no values and
+// creates no secrets.
 func SealParameters(w *provisionrv1.Workflow, req *provisionrv1.RunWorkflowRequest, seal Sealer) (map[string]string, []*provisionrv1.Secret, error) {
 	given := map[string]string{}
 	maps.Copy(given, req.GetParameters())
@@ -98,7 +99,7 @@ func checkParameter(s *state.Snapshot, p *provisionrv1.WorkflowParameter, value 
 	case p.GetType() != "secret" && runSecret != nil:
 		return errors.New("it is given a secret, but its type is not secret")
 	case p.GetType() == "secret" && value != "" && !state.IsRunSecret(value) && s.Secret(value) == nil:
-		// The text may be a password that was taken for a name.
+		// Do not quote the value: it may be a password that was given in place of a secret's name.
 		return errors.New("it names no stored secret: `provisionr get secrets` lists them")
 	case p.GetType() == "pool" && s.Pool(value) == nil, p.GetType() == "machine" && s.MachineNamed(value) == nil:
 		return fmt.Errorf("cannot find %s %q", p.GetType(), value)
@@ -144,7 +145,7 @@ func findSecret(s *state.Snapshot, run, name string) (*provisionrv1.Secret, erro
 		return secret, nil
 	}
 	secret, owner := s.RunSecret(name)
-	for r := range lineage(s, run) {
+	for r := range runAndAncestors(s, run) {
 		if r.GetMetadata().GetName() == owner {
 			if confined && r.GetStarter().GetScope() == nil {
 				return nil, outOfScope("secret", name)

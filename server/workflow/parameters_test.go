@@ -10,9 +10,10 @@ import (
 )
 
 // startWithPassword starts flow as the API does, and returns the name of the secret that holds its parameter password.
-func (w *world) startWithPassword() string {
+func (w *testEnv) startWithPassword() string {
 	seal := func(string, uint64, []byte) ([]byte, uint64, error) { return []byte("sealed"), 1, nil }
-	given, secrets, err := SealParameters(w.Read().Workflow("flow"), &provisionrv1.RunWorkflowRequest{Parameters: map[string]string{"password": "hunter2"}}, seal)
+	req := &provisionrv1.RunWorkflowRequest{Parameters: map[string]string{"password": "hunter2"}}
+	given, secrets, err := SealParameters(w.Read().Workflow("flow"), req, seal)
 	w.must(err)
 	start, err := Prepare(w.Read(), "flow", given, admin("ann"))
 	w.must(err)
@@ -25,46 +26,47 @@ const takesPassword = "parameters: [{name: password, type: secret}], "
 
 // Safeguard: A secret parameter leaves the state when its run ends.
 func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.install("child", takesPassword+"steps: ["+onWeb(`steps: [{run: [echo, $PARAM_password]}]`)+"]")
+	withWebPool(t, 1, func(w *testEnv) {
+		w.install("child", takesPassword+"steps: ["+stepOnWeb(`steps: [{run: [echo, $PARAM_password]}]`)+"]")
 		w.install("flow", takesPassword+`steps: [{name: call, workflow: {name: child, parameters: {password: "{{ .Params.password }}"}}}]`)
 		name := w.startWithPassword()
-		run := w.reaches(runstate.Succeeded, "")
-		w.contains(w.kept[0], "[secret "+name+"]")
+		run := w.waitForRun(runstate.Succeeded, "")
+		w.wantContains(w.savedLogs[0], "[secret "+name+"]")
 		if secret, _ := w.Read().RunSecret(name); secret != nil || strings.Contains(run.String(), "hunter2") {
-			t.Errorf("the value is kept: %v in %v", secret, run)
+			t.Errorf("secret = %v, run = %v; want the password gone from both", secret, run)
 		}
 	})
 }
 
 // Safeguard: Neither an unrelated run nor a pool can read a run's secret parameter.
 func TestOtherRunsCannotReadASecretParameter(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
+	withWebPool(t, 1, func(w *testEnv) {
 		w.install("flow", takesPassword+"steps: [{name: wait, wait: {for: 1h}}]")
 		name := w.startWithPassword()
 		if _, err := findSecret(w.Read(), "flow-1", name); err != nil || w.Read().Secret(name) != nil {
-			t.Errorf("its own run gets %v, and pools get %v", err, w.Read().Secret(name))
+			t.Errorf("error for its own run = %v, secret visible to pools = %v; want both nil", err, w.Read().Secret(name))
 		}
 		_, err := findSecret(w.Read(), "other-1", name)
-		w.refused(err, "cannot find secret")
+		w.wantError(err, "cannot find secret")
 	})
 }
 
 func TestABooleanParameterIsFalseInTemplates(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
+	withWebPool(t, 1, func(w *testEnv) {
 		w.install("flow", "parameters: [{name: force, type: boolean}], steps: ["+
-			onWeb(`steps: [{run: [drop, "{{ if .Params.force }}--force{{ else }}--ask{{ end }}", "{{ .Params.force }}"]}]`)+"]")
-		w.refused(w.start("flow", map[string]string{"force": "maybe"}), "neither true nor false")
+			stepOnWeb(`steps: [{run: [drop, "{{ if .Params.force }}--force{{ else }}--ask{{ end }}", "{{ .Params.force }}"]}]`)+"]")
+		w.wantError(w.start("flow", map[string]string{"force": "maybe"}), "neither true nor false")
 		w.must(w.start("flow", map[string]string{"force": "No"}))
-		w.reaches(runstate.Succeeded, "")
-		w.ran("web-1 drop --ask false")
+		w.waitForRun(runstate.Succeeded, "")
+		w.wantCommands("web-1 drop --ask false")
 	})
 }
 
+// A false condition skips its step, and a true one runs it. Any other value, such as the typo "flase", runs the step with a warning.
 func TestConditions(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(`{name: a, if: "False", tell: a}`, `{name: b, if: "yes", tell: b}`, `{name: c, if: flase, tell: c}`)
-		for i, s := range w.reaches(runstate.Succeeded, "").GetSteps() {
+	withWebPool(t, 1, func(w *testEnv) {
+		w.startSteps(`{name: a, if: "False", tell: a}`, `{name: b, if: "yes", tell: b}`, `{name: c, if: flase, tell: c}`)
+		for i, s := range w.waitForRun(runstate.Succeeded, "").GetSteps() {
 			if skipped, warned := s.GetState() == runstate.Skipped, len(s.GetWarnings()) > 0; skipped != (i == 0) || warned != (i == 2) {
 				t.Errorf("step %s is %s with the warnings %q", s.GetName(), s.GetState(), s.GetWarnings())
 			}

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// What a plan shows in place of values that do not exist yet.
+// The placeholders that the preview of a run shows for values that do not exist yet.
 const (
 	unknownOutput  = "<output of "
 	unknownRun     = "<name of the run>"
@@ -33,8 +33,9 @@ func hasPlaceholder(text string) bool {
 	return strings.Contains(text, unknownOutput) || strings.Contains(text, unknownRun)
 }
 
-// imagine returns a copy of a run in which all but the first steps are pending. The output of a pending step is a placeholder.
-func imagine(run *provisionrv1.WorkflowRun, first int) *provisionrv1.WorkflowRun {
+// withPlaceholders returns a copy of a run for previews. The steps from index first on are marked as pending, with a placeholder as their
+// output.
+func withPlaceholders(run *provisionrv1.WorkflowRun, first int) *provisionrv1.WorkflowRun {
 	run = state.ShallowCopy(run)
 	run.Steps = slices.Clone(run.GetSteps()[:first])
 	for i, s := range run.GetSpec().GetSteps()[first:] {
@@ -48,21 +49,21 @@ func imagine(run *provisionrv1.WorkflowRun, first int) *provisionrv1.WorkflowRun
 	return run
 }
 
-// imagined reports whether a step of a run is pending, which only imagine makes it.
-func imagined(run *provisionrv1.WorkflowRun, step string) bool {
+// outputIsPlaceholder reports whether the named step's output is a placeholder. Only [withPlaceholders] creates pending steps.
+func outputIsPlaceholder(run *provisionrv1.WorkflowRun, step string) bool {
 	return slices.ContainsFunc(run.GetSteps(), func(s *provisionrv1.StepRun) bool {
 		return s.GetName() == step && s.GetState() == runstate.Pending
 	})
 }
 
-// computesUnknown reports whether a template may do more with a placeholder than print it. Its result would then look known, and be
-// wrong: a comparison with a placeholder takes some branch, but not necessarily the one that will run.
-func (p *planner) computesUnknown(template string) bool {
+// computesWithPlaceholder reports whether a template may use a placeholder for more than printing it. Rendering it would then be misleading.
+// For example, {{ if eq (output "check") "ok" }} would compare the placeholder with "ok", and might show the branch that will not run.
+func (p *planner) computesWithPlaceholder(template string) bool {
 	if state.CurrentStep(p.run).GetState() != runstate.Pending {
 		return false
 	}
 	rest := namedOutput.ReplaceAllStringFunc(plainOutput.ReplaceAllString(template, ""), func(call string) string {
-		if imagined(p.run, namedOutput.FindStringSubmatch(call)[1]) {
+		if outputIsPlaceholder(p.run, namedOutput.FindStringSubmatch(call)[1]) {
 			return call
 		}
 		return `""`
@@ -70,7 +71,7 @@ func (p *planner) computesUnknown(template string) bool {
 	return usesOutput.MatchString(rest)
 }
 
-// anyText reports whether a string anywhere in a message has a property.
+// anyText reports whether has is true for any string in m, including nested messages.
 func anyText(m proto.Message, has func(string) bool) (found bool) {
 	_ = protorange.Range(m.ProtoReflect(), func(v protopath.Values) error { // The function does not fail.
 		if text, ok := v.Index(-1).Value.Interface().(string); ok && has(text) {

@@ -26,47 +26,48 @@ const (
 	actionTimeout   = 20 * time.Minute
 )
 
-// view is everything besides the run that a plan depends on.
+// view contains the planner's inputs, other than the run itself.
 type view struct {
 	snapshot *state.Snapshot
 	now      time.Time
-	// works is snapshot.Works(), computed once for all runs.
+	// works maps machine IDs to the run that is working on them. It caches snapshot.Works() for all runs.
 	works map[string]state.Work
 	// outcomes are keyed by operation id.
 	outcomes map[string]outcome
-	// vault is nil outside the loop.
+	// vault encrypts and decrypts outputs that contain secrets. It is nil for previews.
 	vault *vault
 }
 
 // decision is what to do next for one run.
 type decision struct {
-	// change is the command to commit, or nil. Operations that it leads to appear in the following plan.
+	// change is the update of the run to commit, or nil. The operations that it leads to are requested in the next pass.
 	change *raftlogv1.AdvanceRun
-	// operations are all that should be in flight. The loop cancels any other.
+	// operations lists every operation that should be running. The loop cancels all others.
 	operations []operation
-	// wake is when the plan changes through time alone; zero means never.
+	// wake is when the run must be planned again even if nothing changes. Zero means never.
 	wake time.Time
 }
 
+// planner computes the next [decision] for one workflow run.
 type planner struct {
 	view
 	decision
 	run *provisionrv1.WorkflowRun
 	// step is the current step as committed, or nil before the first.
 	step *provisionrv1.StepRun
-	// stop is why the current step must end early; empty if it may continue.
-	stop string
-	// knownMeaning is set by writtenFor.
-	knownMeaning *meaning.Release
+	// stopReason is why the current step must end early; empty if it may continue.
+	stopReason string
+	// cachedRelease caches the result of writtenFor.
+	cachedRelease *meaning.Release
 	// revealed has the secrets that were rendered into the operations of this plan.
 	revealed mask.Set
 }
 
-// next plans an active run. It does no I/O, and the same arguments give the same plan, but for the nonces of what it seals.
-func next(v view, run *provisionrv1.WorkflowRun) decision {
+// planRun decides what an active run does next. It does no I/O and is deterministic, except for the nonces of encrypted outputs.
+func planRun(v view, run *provisionrv1.WorkflowRun) decision {
 	p := &planner{view: v, run: run, step: state.CurrentStep(run)}
 	switch {
-	case run.GetRestoredState() != "": // Unlike in other pauses, not even the current step goes on.
+	case run.GetRestoredState() != "": // Paused by a restore of the cluster, which also suspends the current step.
 	case v.snapshot.StarterLostRight(run):
 		p.stopForLostRight()
 	case p.step.GetState() == runstate.Running || p.step.GetState() == runstate.Waiting:
@@ -124,7 +125,7 @@ func (p *planner) event(e *provisionrv1.Event) {
 	c.Events = append(c.Events, e)
 }
 
-// setState changes the state of the run. Only a person ends a pause.
+// setState changes the state of the run. A paused run stays paused, because only a user may resume it.
 func (p *planner) setState(to, reason string) {
 	if p.paused() {
 		if to == runstate.Running || to == runstate.Waiting {
@@ -173,9 +174,9 @@ func (p *planner) beginStep() {
 
 // condition evaluates the field "if" of the current step.
 func (p *planner) condition() (bool, error) {
-	r := p.revealing(nil)
+	r := p.unmaskingRenderer(nil)
 	value, known, err := r.reader().Condition(p.spec().GetIf())
-	r.keep(p.spec().GetIf(), err)
+	r.recordError(p.spec().GetIf(), err)
 	if !known {
 		// The value may be an output, which not everybody who sees the warning may read.
 		p.warn(fmt.Sprintf("its condition %s is neither true nor false, so the step runs; compare the value with eq", p.spec().GetIf()))
@@ -200,7 +201,7 @@ func (p *planner) beginUndo() {
 		var touched []*provisionrv1.MachineRun
 		for _, m := range s.GetMachines() {
 			if p.needsUndo(s, m) {
-				touched = append(touched, p.undoOf(m))
+				touched = append(touched, p.newUndoRecord(m))
 			}
 		}
 		if len(touched) > 0 {
@@ -209,7 +210,7 @@ func (p *planner) beginUndo() {
 			return
 		}
 	}
-	p.setState(p.run.GetOutcome(), reason+p.fateOfData())
+	p.setState(p.run.GetOutcome(), reason+p.restoredDataClause())
 }
 
 // advanceStep plans the current step, which has not ended.
@@ -217,24 +218,24 @@ func (p *planner) advanceStep() {
 	spec := p.spec()
 	switch {
 	case p.run.GetOutcome() != "" && !p.step.GetUndoes():
-		p.stop = "cancelled"
+		p.stopReason = "cancelled"
 	case p.step.GetDeadline() == nil: // A person restarted the step.
 		p.editStep().Deadline = p.after(timeoutOf(spec))
 		p.renewBeforeOperation()
 		return
 	case spec.GetApprove() != nil || p.step.GetState() == runstate.Waiting: // An approval has its own expiry.
 	case p.due(p.step.GetDeadline().AsTime()):
-		p.stop = fmt.Sprintf("timed out after %s", timeoutOf(spec))
+		p.stopReason = fmt.Sprintf("timed out after %s", timeoutOf(spec))
 	}
 	switch {
-	case p.stop == "" && p.awaitsRenewal():
-		p.approved(p.step.GetGate().GetApproval(), approvalTimeout)
+	case p.stopReason == "" && p.awaitsRenewal():
+		p.advanceApproval(p.step.GetGate().GetApproval(), approvalTimeout)
 	case spec.GetMachines() != nil:
 		p.advanceMachines()
-	case p.stop != "":
+	case p.stopReason != "":
 		p.stopStep()
 	case spec.GetApprove() != nil:
-		if p.approved(spec.GetApprove(), orDefault(spec.GetTimeout(), approvalTimeout)) {
+		if p.advanceApproval(spec.GetApprove(), orDefault(spec.GetTimeout(), approvalTimeout)) {
 			p.endStep(runstate.Succeeded, "")
 		}
 	case spec.GetWait().GetFor() != nil:
@@ -248,7 +249,7 @@ func (p *planner) advanceStep() {
 
 // advanceOperation plans a step that consists of one operation.
 func (p *planner) advanceOperation() {
-	if gate := p.step.GetGate(); gate != nil && !gate.GetRenewal() && !p.approved(gate.GetApproval(), approvalTimeout) {
+	if gate := p.step.GetGate(); gate != nil && !gate.GetRenewal() && !p.advanceApproval(gate.GetApproval(), approvalTimeout) {
 		return
 	}
 	a, err := p.stepAction()
@@ -263,7 +264,7 @@ func (p *planner) advanceOperation() {
 	if out.handle != "" && out.handle != p.step.GetHandle() {
 		p.editStep().Handle = out.handle
 	}
-	if out.output != "" || out.done && out.problem == "" {
+	if out.output != "" || (out.done && out.problem == "") {
 		p.setOutput(out.output, out.outputProblem, out.sealedOutput)
 	}
 	switch {
@@ -274,7 +275,7 @@ func (p *planner) advanceOperation() {
 	case out.review != nil:
 		p.askAgain(out.review)
 	case out.unknown:
-		p.loseStep(out.problem)
+		p.endStepAsUnknown(out.problem)
 	case out.problem != "":
 		p.failStep(out.problem)
 	default:
@@ -294,9 +295,9 @@ func (p *planner) abortStep() (reason string, done bool) {
 	a, err := p.stepAction()
 	if a, ok := a.(abortable); ok && err == nil {
 		out := p.requestAbort(p.id(), a)
-		return joinReasons(p.stop, out.problem), out.done
+		return joinReasons(p.stopReason, out.problem), out.done
 	}
-	return joinReasons(p.stop, p.step.GetReason()), true
+	return joinReasons(p.stopReason, p.step.GetReason()), true
 }
 
 func (p *planner) endStep(to, reason string) {
@@ -315,12 +316,12 @@ func (p *planner) failStep(cause string) {
 	case onFailure == "pause":
 		p.setState(runstate.Paused, reason)
 	default:
-		p.conclude(runstate.Failed, reason)
+		p.undoAndEnd(runstate.Failed, reason)
 	}
 }
 
-// loseStep ends the current step with an unknown result, and pauses the run so that a person decides.
-func (p *planner) loseStep(cause string) {
+// endStepAsUnknown ends the current step with an unknown result, and pauses the run so that a person decides.
+func (p *planner) endStepAsUnknown(cause string) {
 	if p.step.GetUndoes() {
 		p.failStep("the result is unknown: " + cause)
 		return
@@ -329,8 +330,8 @@ func (p *planner) loseStep(cause string) {
 	p.setState(runstate.Paused, fmt.Sprintf("the result of step %s is unknown: %s", p.step.GetName(), cause))
 }
 
-// conclude decides the state that the run ends in once its steps are undone.
-func (p *planner) conclude(final, reason string) {
+// undoAndEnd starts undoing the run's steps, and records the state in which the run ends afterwards.
+func (p *planner) undoAndEnd(final, reason string) {
 	p.editRun().Outcome = final
 	p.setState(runstate.Undoing, reason)
 }

@@ -9,56 +9,62 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// levelPutBack is the level from which agents know the verbs stop and put-back.
+// levelPutBack is the agent feature level that introduced the backup commands stop and put-back.
 const levelPutBack = 8
 
-// The positions of the commands in [backupFlows.replaceData].
+// The positions of the commands in [backupWorkflowBuilder.replaceData].
 const (
-	stopsServices = iota
-	replacesData
+	stopCommandIndex = iota
+	restoreCommandIndex
 )
 
 const thisRun = "{{ .Run }}"
 
-// replaceData returns the work of a restore that needs the machine's turn. A command goes on while its agent is down, and then hears of no
-// cancellation. So the slow part is a command of its own, after which the servers decide once more.
-func (f backupFlows) replaceData(machine []string) *provisionrv1.MachineWork {
+// replaceData returns the disruptive step of restoring a backup: it stops the machine's services and replaces its data. Its undo
+// command, put-back, reinstates the previous data.
+//
+// Stopping is slow, so it is a separate command. A command keeps running while its agent is down, and cannot be cancelled then. The
+// split lets the servers check for a cancellation before any data is replaced.
+func (f backupWorkflowBuilder) replaceData(machine []string) *provisionrv1.MachineWork {
 	return &provisionrv1.MachineWork{
 		Names: machine, Waves: []string{"1"},
-		Steps: append(f.run("stop", chosenSnapshot), f.run("restore", chosenSnapshot, thisRun)...),
-		Undo:  f.run("put-back", thisRun),
+		Steps: append(f.backupStep("stop", chosenSnapshot), f.backupStep("restore", chosenSnapshot, thisRun)...),
+		Undo:  f.backupStep("put-back", thisRun),
 	}
 }
 
-// isRestore reports whether a step does or undoes the work of [backupFlows.replaceData].
+// isRestore reports whether a step does or undoes the work of [backupWorkflowBuilder.replaceData].
 func (p *planner) isRestore(s *provisionrv1.StepRun) bool {
 	undo := p.run.GetSpec().GetSteps()[s.GetStep()].GetMachines().GetUndo()
 	return len(undo) == 1 && slices.Equal(undo[0].GetRun(), spec.BackupCommand("put-back", thisRun))
 }
 
-// needsUndo reports whether a machine takes part in the undo of a step. Only a cancellation takes a restore back: a run that fails because
-// the pool stays unhealthy leaves the data that was asked for.
+// needsUndo reports whether a machine takes part in the undo of a step. A restore is undone only if the run was cancelled. If the run
+// fails, for example because the pool stays unhealthy, the restored data remains.
 func (p *planner) needsUndo(s *provisionrv1.StepRun, m *provisionrv1.MachineRun) bool {
 	if p.isRestore(s) {
-		return p.run.GetOutcome() == runstate.Cancelled && m.GetStep() >= replacesData && knowsPutBack(p.snapshot.Machine(m.GetId()))
+		return p.run.GetOutcome() == runstate.Cancelled && m.GetStep() >= restoreCommandIndex && supportsPutBack(p.snapshot.Machine(m.GetId()))
 	}
 	return m.GetStarted() != nil
 }
 
-func knowsPutBack(m *provisionrv1.Machine) bool {
+func supportsPutBack(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetAgent().GetLevel() >= levelPutBack
 }
 
-// skipsStop reports whether the current command is a stop that the agent is too old for. Its restore stops the services too.
+// skipsStop reports whether the current command is a restore's stop command, and the agent is too old for it. Such an agent stops the
+// services as part of its restore command.
 func (p *machinePlanner) skipsStop() bool {
-	return p.isRestore(p.step) && !p.step.GetUndoes() && p.m.GetStep() == stopsServices && !knowsPutBack(p.record)
+	return p.isRestore(p.step) && !p.step.GetUndoes() && p.m.GetStep() == stopCommandIndex && !supportsPutBack(p.record)
 }
 
-// putsBack reports whether a restore is being undone. That waits for no health, since the earlier data is often damaged.
-func (p *machinePlanner) putsBack() bool { return p.step.GetUndoes() && p.isRestore(p.step) }
+// undoesRestore reports whether a restore is being undone. That undo does not wait for the machine to become healthy, because the previous
+// data is often damaged.
+func (p *machinePlanner) undoesRestore() bool { return p.step.GetUndoes() && p.isRestore(p.step) }
 
-// fateOfData returns what a restore that ends without success adds to its reason, and "" for other runs.
-func (p *planner) fateOfData() (fate string) {
+// restoredDataClause returns a clause for the final message of an unsuccessful restore, saying whether the data was replaced. It returns "" for
+// other runs.
+func (p *planner) restoredDataClause() (clause string) {
 	for _, s := range p.run.GetSteps() {
 		if !p.isRestore(s) {
 			continue
@@ -67,16 +73,16 @@ func (p *planner) fateOfData() (fate string) {
 			switch {
 			case s.GetUndoes():
 				if m.GetState() == runstate.Succeeded {
-					fate = fmt.Sprintf("; %s has its earlier data", m.GetName())
+					clause = fmt.Sprintf("; %s has its earlier data", m.GetName())
 				}
-			case m.GetStep() < replacesData:
-				fate = fmt.Sprintf("; the data of %s was not replaced", m.GetName())
-			case m.GetStep() > replacesData:
-				fate = fmt.Sprintf("; the data of %s was replaced: see `provisionr workflow logs %s`", m.GetName(), p.name())
-			case p.run.GetOutcome() == runstate.Cancelled: // A command that has failed says itself what it has left.
-				fate = fmt.Sprintf("; the data of %s may have been replaced: see `provisionr workflow logs %s`", m.GetName(), p.name())
+			case m.GetStep() < restoreCommandIndex:
+				clause = fmt.Sprintf("; the data of %s was not replaced", m.GetName())
+			case m.GetStep() > restoreCommandIndex:
+				clause = fmt.Sprintf("; the data of %s was replaced: see `provisionr workflow logs %s`", m.GetName(), p.name())
+			case p.run.GetOutcome() == runstate.Cancelled: // A failed command reports the state of the data itself.
+				clause = fmt.Sprintf("; the data of %s may have been replaced: see `provisionr workflow logs %s`", m.GetName(), p.name())
 			}
 		}
 	}
-	return fate
+	return clause
 }

@@ -11,33 +11,43 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// When the restore of a backup is cancelled or fails, the run's final message says what happened to the machine's data.
 func TestRestoreSaysWhatBecameOfTheData(t *testing.T) {
 	const run = "backups-web-restore-1"
-	agent := "web-1 " + strings.Join(spec.BackupCommand(), " ") + " "
-	for name, c := range map[string]struct{ cancelAt, failing, verbs, reason string }{
-		"cancelled early": {"stop latest", "", "fetch stop discard", "was not replaced"},
-		"cancelled late":  {"restore latest " + run, "", "fetch stop restore put-back discard", "has its earlier data"},
-		"not put back":    {"restore latest " + run, "put-back " + run, "fetch stop restore put-back discard", "may have been replaced"},
-		"failed":          {"", "restore latest " + run, "fetch stop restore discard", "exit 3"},
+	commandPrefix := "web-1 " + strings.Join(spec.BackupCommand(), " ") + " "
+	for name, c := range map[string]struct {
+		cancelAt, failing     string // the backup command during which the run is cancelled, and the one that fails
+		wantVerbs, wantReason string
+	}{
+		"cancelled early": {cancelAt: "stop latest", wantVerbs: "fetch stop discard", wantReason: "was not replaced"},
+		"cancelled late": {
+			cancelAt:  "restore latest " + run,
+			wantVerbs: "fetch stop restore put-back discard", wantReason: "has its earlier data",
+		},
+		"not put back": {
+			cancelAt: "restore latest " + run, failing: "put-back " + run,
+			wantVerbs: "fetch stop restore put-back discard", wantReason: "may have been replaced",
+		},
+		"failed": {failing: "restore latest " + run, wantVerbs: "fetch stop restore discard", wantReason: "exit 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 2, func(w *world) {
-				w.backUp(&provisionrv1.Backups{Paths: []string{"/srv"}})
+			withWebPool(t, 2, func(w *testEnv) {
+				w.setBackups(&provisionrv1.Backups{Paths: []string{"/srv"}})
 				w.Until("the workflow exists", func(s *state.Snapshot) bool { return s.Workflow("backups-web-restore") != nil })
-				w.fail(agent + c.failing)
+				w.failCommands(commandPrefix + c.failing)
 				w.must(w.start("backups-web-restore", map[string]string{"machine": "web-1", "snapshot": "latest"}))
 				if c.cancelAt != "" {
-					w.untilStarted(agent + c.cancelAt)
+					w.waitForCommand(commandPrefix + c.cancelAt)
 					cancel := &raftlogv1.SteerRun{Run: run, Action: "cancel"}
 					w.must(w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: cancel}}))
 				}
 				w.Until("the run has ended", func(s *state.Snapshot) bool { return runstate.Final(s.Run(run).GetState()) })
 				var verbs []string
 				for _, command := range w.commands() {
-					verbs = append(verbs, strings.Fields(strings.TrimPrefix(command, agent))[0])
+					verbs = append(verbs, strings.Fields(strings.TrimPrefix(command, commandPrefix))[0])
 				}
-				w.contains(strings.Join(verbs, " "), c.verbs)
-				w.contains(w.Read().Run(run).GetReason(), c.reason)
+				w.wantContains(strings.Join(verbs, " "), c.wantVerbs)
+				w.wantContains(w.Read().Run(run).GetReason(), c.wantReason)
 			})
 		})
 	}

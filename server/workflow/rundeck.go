@@ -28,15 +28,15 @@ const (
 	rundeckLogLines = 50
 	// rundeckInFlight is how long an abandoned start request may still take to create its execution.
 	rundeckInFlight = 10 * time.Second
-	// rundeckPatience is how long a lookup or an abort is retried while Rundeck is unavailable.
-	rundeckPatience = 2 * time.Minute
+	// rundeckRetryPeriod is how long a lookup or an abort is retried while Rundeck is unavailable.
+	rundeckRetryPeriod = 2 * time.Minute
 	// rundeckKeyOption is the job option that carries the operation's key. Rundeck has no idempotency keys of its own.
 	rundeckKeyOption = "provisionr"
 	// rundeckDataPrefix marks KEY=VALUE lines for Rundeck's log filter "Key Value Data".
 	rundeckDataPrefix = "RUNDECK:DATA:"
 )
 
-// rundeckJob runs a Rundeck job to its end.
+// rundeckJob is the operation that starts a job in Rundeck, an external job runner, and waits for it to end.
 type rundeckJob struct {
 	url, job string
 	// secret names the API token.
@@ -69,7 +69,7 @@ func (e *execution) active() bool {
 func (e *execution) String() string {
 	s := fmt.Sprintf("execution %d has status %s", e.ID, cmp.Or(e.CustomStatus, e.Status))
 	if len(e.FailedNodes) > 0 {
-		s += ", failed on " + abridge(e.FailedNodes)
+		s += ", failed on " + joinNames(e.FailedNodes)
 	}
 	return clip(joinReasons(s, e.Permalink))
 }
@@ -101,7 +101,7 @@ func (j rundeckJob) execute(ctx context.Context, x *executor) outcome {
 	}
 	if c.id == 0 {
 		err := c.start(ctx)
-		if errs.Is(err, errs.Unavailable) && c.find(ctx) != nil { // Only the response may have been lost.
+		if errs.Is(err, errs.Unavailable) && c.find(ctx) != nil { // The job may have started although the response was lost.
 			return outcome{problem: err.Error(), unknown: true}
 		}
 		if c.id == 0 {
@@ -114,7 +114,7 @@ func (j rundeckJob) execute(ctx context.Context, x *executor) outcome {
 func (j rundeckJob) abort(ctx context.Context, x *executor) outcome {
 	c, err := j.connect(ctx, x, true)
 	if err == nil && c.id != 0 {
-		err = patiently(ctx, func() error { return c.kill(ctx) })
+		err = retryRundeck(ctx, func() error { return c.kill(ctx) })
 	}
 	if err != nil {
 		return outcomeOf(fmt.Errorf("the job may still be running: %w", err))
@@ -122,11 +122,11 @@ func (j rundeckJob) abort(ctx context.Context, x *executor) outcome {
 	return outcome{}
 }
 
-// patiently repeats a call for rundeckPatience while Rundeck is unavailable.
-func patiently(ctx context.Context, call func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, rundeckPatience)
+// retryRundeck repeats a call for rundeckRetryPeriod while Rundeck is unavailable.
+func retryRundeck(ctx context.Context, call func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, rundeckRetryPeriod)
 	defer cancel()
-	return persist(ctx, call)
+	return retryWhileUnavailable(ctx, call)
 }
 
 func (c *rundeckClient) start(ctx context.Context) error {
@@ -153,7 +153,7 @@ func (c *rundeckClient) find(ctx context.Context) error {
 	// Whether running executions sort first or last in the full list depends on Rundeck's database.
 	for _, query := range []string{"status=running&max=200", "max=200"} {
 		var list struct{ Executions []execution }
-		if err := patiently(ctx, func() error { return c.call(ctx, http.MethodGet, "job/"+c.job+"/executions?"+query, nil, &list) }); err != nil {
+		if err := retryRundeck(ctx, func() error { return c.call(ctx, http.MethodGet, "job/"+c.job+"/executions?"+query, nil, &list) }); err != nil {
 			return err
 		}
 		for _, e := range list.Executions {
@@ -166,7 +166,7 @@ func (c *rundeckClient) find(ctx context.Context) error {
 	return nil
 }
 
-// pollExecution reports the status and log of the execution until it ends. It outlasts an outage of Rundeck.
+// pollExecution reports the status and log of the execution until it ends. It keeps polling while Rundeck is unavailable.
 func (c *rundeckClient) pollExecution(ctx context.Context) outcome {
 	var out outcome
 	var logged time.Time
@@ -194,7 +194,7 @@ func (c *rundeckClient) pollExecution(ctx context.Context) outcome {
 // result returns the outcome of a finished execution. Later steps depend on the log, so a success without it is unknown.
 func (c *rundeckClient) result(ctx context.Context, e *execution) outcome {
 	out := outcome{handle: strconv.Itoa(c.id)}
-	err := patiently(ctx, func() (err error) {
+	err := retryRundeck(ctx, func() (err error) {
 		out.output, err = c.log(ctx)
 		return err
 	})

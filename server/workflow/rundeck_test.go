@@ -21,7 +21,7 @@ const (
 	history = 300
 )
 
-// rundeckFaults are what goes wrong at a fakeRundeck.
+// rundeckFaults configures the failures of a fakeRundeck.
 type rundeckFaults struct {
 	// slow delays the response to a start, and lost drops it.
 	slow time.Duration
@@ -46,7 +46,7 @@ type fakeExecution struct {
 	status string
 }
 
-func (w *world) serveRundeck(faults rundeckFaults) *fakeRundeck {
+func (w *testEnv) serveRundeck(faults rundeckFaults) *fakeRundeck {
 	f := &fakeRundeck{rundeckFaults: faults, executions: slices.Repeat([]*fakeExecution{{status: "succeeded"}}, history)}
 	mux := http.NewServeMux()
 	for pattern, handle := range map[string]func(*http.Request, int) any{
@@ -57,12 +57,13 @@ func (w *world) serveRundeck(faults rundeckFaults) *fakeRundeck {
 		"POST /api/21/execution/{id}/abort": f.abort,
 	} {
 		mux.HandleFunc(pattern, func(out http.ResponseWriter, r *http.Request) {
-			w.contains(r.Header.Get("X-Rundeck-Auth-Token"), "hunter2")
+			w.wantContains(r.Header.Get("X-Rundeck-Auth-Token"), "hunter2")
 			id, _ := strconv.Atoi(r.PathValue("id"))
 			f.mu.Lock()
 			body := handle(r, id)
 			f.mu.Unlock()
-			if strings.HasSuffix(pattern, "/run") && (!times.Sleep(r.Context(), f.slow) || f.lost) || body == nil {
+			responseLost := strings.HasSuffix(pattern, "/run") && (!times.Sleep(r.Context(), f.slow) || f.lost)
+			if responseLost || body == nil {
 				return
 			}
 			_ = json.NewEncoder(out).Encode(body)
@@ -136,18 +137,18 @@ func TestRundeckJobStartsOnce(t *testing.T) {
 		"the log is pending at first":         {logPending: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 0, func(w *world) {
+			withWebPool(t, 0, func(w *testEnv) {
 				f := w.serveRundeck(faults)
-				w.launch(build, `{name: use, tell: '{{ output "build.image" }}'}`)
+				w.startSteps(build, `{name: use, tell: '{{ output "build.image" }}'}`)
 				for range 2 {
 					time.Sleep(20 * time.Second)
 					w.failOver()
 				}
-				w.contains(state.CurrentStep(w.run()).GetOutput(), "building")
-				w.reaches(runstate.Succeeded, "")
-				w.contains(w.notified(), "app-7")
+				w.wantContains(state.CurrentStep(w.run()).GetOutput(), "building")
+				w.waitForRun(runstate.Succeeded, "")
+				w.wantContains(w.notifications(), "app-7")
 				if n := len(f.executions) - history - faults.retries; n != 1 {
-					t.Errorf("the job was started %d times", n)
+					t.Errorf("the job was started %d times, want once", n)
 				}
 			})
 		})
@@ -156,14 +157,14 @@ func TestRundeckJobStartsOnce(t *testing.T) {
 
 func TestCancelAbortsTheRundeckJob(t *testing.T) {
 	for _, slow := range []time.Duration{0, 5 * time.Second} {
-		inWorld(t, 0, func(w *world) {
+		withWebPool(t, 0, func(w *testEnv) {
 			f := w.serveRundeck(rundeckFaults{slow: slow})
-			w.launch(build)
+			w.startSteps(build)
 			time.Sleep(time.Second)
-			w.must(w.steer("cancel"))
-			w.reaches(runstate.Cancelled, "")
+			w.must(w.controlRun("cancel"))
+			w.waitForRun(runstate.Cancelled, "")
 			if status := f.info(history + 1)["status"]; status != "aborted" {
-				t.Errorf("with a start of %s the execution is %s", slow, status)
+				t.Errorf("with a response delayed by %s the execution is %s, want aborted", slow, status)
 			}
 		})
 	}

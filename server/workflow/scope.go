@@ -16,7 +16,9 @@ func outOfScope(kind, name string) error {
 	return errs.New(errs.Denied, "%s %q is outside the grants or the workflow's spec.scope", kind, name).WithHint(grantsHint)
 }
 
-// setScope records who may control a new run, and confines it if its workflow or its starter has a scope.
+// setScope sets the scopes of a new run. A scope is a set of pools and secrets. run.Scope determines which users may control the run.
+// If the workflow or the user who starts it has a scope, the run is also confined: its starter's role is replaced by a scope, and
+// setScope fails if the workflow is known to need more.
 func setScope(s *state.Snapshot, w *provisionrv1.Workflow, run *provisionrv1.WorkflowRun) error {
 	needed, limit := needsOfRun(s, w, run.GetParameters()), cmp.Or(w.GetSpec().GetScope(), run.GetStarter().GetScope())
 	if s.FeatureLevel() >= state.LevelRunRights {
@@ -27,17 +29,17 @@ func setScope(s *state.Snapshot, w *provisionrv1.Workflow, run *provisionrv1.Wor
 	}
 	run.Starter = state.ShallowCopy(run.Starter)
 	run.Starter.Role, run.Starter.Scope = provisionrv1.Role_ROLE_UNSPECIFIED, cmp.Or(run.Scope, limit)
-	return needed.within(limit)
+	return needed.checkWithin(limit)
 }
 
-// limit returns the scope that confines the run, or nil.
-func (p *planner) limit() *provisionrv1.WorkflowScope {
+// confiningScope returns the scope that confines the run, or nil.
+func (p *planner) confiningScope() *provisionrv1.WorkflowScope {
 	return cmp.Or(p.run.GetStarter().GetScope(), p.run.GetSpec().GetScope())
 }
 
-// mayTouch reports whether the run may use a pool. That includes the temporary pool of its own drill.
-func (p *planner) mayTouch(pool string) bool {
-	if p.limit() == nil || slices.Contains(p.limit().GetPools(), pool) {
+// mayUsePool reports whether the run may use a pool. That includes the temporary pool that the run created for a backup drill.
+func (p *planner) mayUsePool(pool string) bool {
+	if p.confiningScope() == nil || slices.Contains(p.confiningScope().GetPools(), pool) {
 		return true
 	}
 	uid := p.run.GetMetadata().GetUid()
@@ -47,33 +49,36 @@ func (p *planner) mayTouch(pool string) bool {
 // selectPools is [state.Snapshot.SelectPools] among the pools that the run may use.
 func (p *planner) selectPools(name, role string, labels map[string]string) ([]*provisionrv1.Pool, error) {
 	pools, err := p.snapshot.SelectPools(name, role, labels)
-	pools = slices.DeleteFunc(pools, func(pool *provisionrv1.Pool) bool { return !p.mayTouch(pool.GetMetadata().GetName()) })
-	if len(pools) == 0 && p.limit() != nil {
-		return nil, errs.New(errs.NotFound, "the step selects none of the pools that the run may use: %s", abridge(p.limit().GetPools()))
+	pools = slices.DeleteFunc(pools, func(pool *provisionrv1.Pool) bool { return !p.mayUsePool(pool.GetMetadata().GetName()) })
+	if len(pools) == 0 && p.confiningScope() != nil {
+		return nil, errs.New(errs.NotFound, "the step selects none of the pools that the run may use: %s", joinNames(p.confiningScope().GetPools()))
 	}
 	return pools, err
 }
 
 // checkScope refuses to scale or drill a pool outside the run's scope. The API checks manifests, and [Prepare] checks called workflows.
 func (p *planner) checkScope(a action) error {
-	if p.limit() == nil {
+	if p.confiningScope() == nil {
 		return nil
 	}
 	switch a := a.(type) {
 	case scalePool:
-		if !slices.Contains(p.limit().GetPools(), a.pool) {
+		if !slices.Contains(p.confiningScope().GetPools(), a.pool) {
 			return outOfScope("pool", a.pool)
 		}
 	case drillMachine:
-		if !p.mayTouch(a.source(p.snapshot)) {
+		if !p.mayUsePool(a.sourcePool(p.snapshot)) {
 			return outOfScope("pool or slot", string(a))
 		}
 	}
 	return nil
 }
 
-// RightsOfRun returns what a run may do now in the name of a caller. With a scope, that is the part of the present grants that lies within
-// it: the user's own or, for a trigger or an operator of the cluster, those of the pools' owners, who may have written the workflow.
+// RightsOfRun returns the current rights of a run that acts on behalf of who. If who has a scope, they are the grants that lie within
+// it.
+//
+// For an owner of pools, those are the user's own grants. For a trigger or an operator of the whole cluster, they are the grants of the
+// pools' owners, because an owner may have written the workflow and must not gain rights through it.
 func RightsOfRun(s *state.Snapshot, who *provisionrv1.Caller) state.Rights {
 	own, scope := state.NewRights(state.RoleOf(who.GetRole())), who.GetScope()
 	if who.GetKind() == "user" {
@@ -95,8 +100,9 @@ func RightsOfRun(s *state.Snapshot, who *provisionrv1.Caller) state.Rights {
 	return state.NewRights(provisionrv1.Role_ROLE_UNSPECIFIED, grants...)
 }
 
-// grantWithin returns the grant of the pool's owner with the lowest ceiling, with the secrets of the scope that any owner may use.
-// If the pool has no owner, only the scope counts, so that its schedules go on when the last owner leaves.
+// grantWithin returns a run's grant on one pool: the grant of the owner with the lowest maxMachines, with those secrets of the scope
+// that any owner may use. If the pool has no owner, the grant is derived from the scope alone, so that scheduled runs continue after
+// the last owner leaves.
 func grantWithin(scope *provisionrv1.WorkflowScope, pool string, candidates []state.Rights) *provisionrv1.Grant {
 	var grants []*provisionrv1.Grant
 	var secrets []string

@@ -11,18 +11,20 @@ import (
 
 // Safeguard: A workflow with a scope touches nothing outside it, even when an admin starts it.
 func TestScopeHoldsForValuesThatOnlyTheRunKnows(t *testing.T) {
-	const late = `"{{ output \"say\" }}"`
+	// The scope allows only pool web. Each step gets its forbidden target from an earlier step's output, so it can be rejected only at
+	// run time.
+	const fromOutput = `"{{ output \"say\" }}"`
 	for name, test := range map[string]struct{ value, step, want string }{
-		"pool":    {"db", `machines: {pool: ` + late + `, steps: [{run: [x]}]}`, `pool "db" is outside`},
-		"machine": {"db-1", `machines: {names: [` + late + `], steps: [{run: [x]}]}`, `cannot find machine "db-1"`},
-		"secret":  {"token", `machines: {pool: web, steps: [{run: [x], secrets: {A: ` + late + `}}]}`, `secret "token" is outside`},
-		"check":   {"db", `wait: {pool: ` + late + `, check: {name: c, command: [x]}}`, `pool "db" is outside`},
-		"scale":   {"db", `scale: {pool: ` + late + `, size: "0"}`, `pool "db" is outside`},
-		"drill":   {"db-1", `drill: ` + late, `"db-1" is outside`},
-		"called":  {"db", `workflow: {name: support-bundle, parameters: {pool: ` + late + `}}`, `pool "db" is outside`},
+		"pool":    {"db", `machines: {pool: ` + fromOutput + `, steps: [{run: [x]}]}`, `pool "db" is outside`},
+		"machine": {"db-1", `machines: {names: [` + fromOutput + `], steps: [{run: [x]}]}`, `cannot find machine "db-1"`},
+		"secret":  {"token", `machines: {pool: web, steps: [{run: [x], secrets: {A: ` + fromOutput + `}}]}`, `secret "token" is outside`},
+		"check":   {"db", `wait: {pool: ` + fromOutput + `, check: {name: c, command: [x]}}`, `pool "db" is outside`},
+		"scale":   {"db", `scale: {pool: ` + fromOutput + `, size: "0"}`, `pool "db" is outside`},
+		"drill":   {"db-1", `drill: ` + fromOutput, `"db-1" is outside`},
+		"called":  {"db", `workflow: {name: support-bundle, parameters: {pool: ` + fromOutput + `}}`, `pool "db" is outside`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, 1, func(w *world) {
+			withWebPool(t, 1, func(w *testEnv) {
 				w.Pool("db", 1, oneAtATime)
 				w.untilReady("db-1")
 				w.addSecret()
@@ -30,27 +32,27 @@ func TestScopeHoldsForValuesThatOnlyTheRunKnows(t *testing.T) {
 				w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: apply}}))
 				w.install("flow", `scope: {pools: [web]}, steps: [{name: say, tell: `+test.value+`}, {name: act, `+test.step+`}]`)
 				w.must(w.start("flow", nil))
-				w.reaches(runstate.Failed, test.want)
-				w.ran()
+				w.waitForRun(runstate.Failed, test.want)
+				w.wantCommands()
 			})
 		})
 	}
 }
 
 func TestScopeNarrowsASelectionByRole(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
+	withWebPool(t, 0, func(w *testEnv) {
 		for _, name := range []string{"mine", "theirs"} {
 			w.Pool(name, 1, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"app"} })
 			w.untilReady(name + "-1")
 		}
 		w.install("flow", `scope: {pools: [mine]}, steps: [{name: a, machines: {role: app, steps: [{run: [x]}]}}]`)
 		w.must(w.start("flow", nil))
-		w.reaches(runstate.Succeeded, "")
-		w.ran("mine-1 x")
+		w.waitForRun(runstate.Succeeded, "")
+		w.wantCommands("mine-1 x")
 	})
 }
 
-func (w *world) untilReady(slot string) {
+func (w *testEnv) untilReady(slot string) {
 	w.t.Helper()
 	w.Until(slot+" is ready", func(s *state.Snapshot) bool {
 		return s.MachineNamed(slot).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY

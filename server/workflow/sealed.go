@@ -17,14 +17,14 @@ import (
 // sealedName is the name under which outputs are encrypted. No secret can have it.
 const sealedName = "output of a step"
 
-// vault encrypts outputs that contain secrets. A run records such an output twice: masked for people, and sealed for later steps.
-// Only the leader's loop has a vault, so plans and descriptions cannot reveal anything.
+// vault encrypts ("seals") step outputs that contain secrets. A run stores such an output twice: masked for display, and sealed for use
+// by later steps. Only the leader's loop has a vault, so previews and descriptions cannot reveal secrets.
 type vault struct {
 	encrypt Sealer
 	decrypt func(*provisionrv1.Secret) ([]byte, error)
 }
 
-// seal returns nil if it fails. A step that needs the secret then fails, and others are not held up.
+// seal encrypts output. It returns nil on failure, so that only the steps that need the secret fail.
 func (v *vault) seal(output *agentv1.UnmaskedOutput) []byte {
 	plain, err := proto.Marshal(output)
 	if err != nil {
@@ -43,7 +43,8 @@ func (v *vault) open(sealed []byte) (*agentv1.UnmaskedOutput, error) {
 	return output, proto.Unmarshal(plain, output)
 }
 
-// sealCombined is CombinedOutput with the secrets, sealed. It is nil if there are none.
+// sealCombined combines the unmasked outputs of results as [CombinedOutput] does, and encrypts the result. It returns nil if they
+// contain no secrets.
 func (p *planner) sealCombined(results []*provisionrv1.CommandResult) []byte {
 	results = slices.Clone(results)
 	found := mask.Set{}
@@ -51,12 +52,12 @@ func (p *planner) sealCombined(results []*provisionrv1.CommandResult) []byte {
 		if len(result.GetSealedOutput()) == 0 {
 			continue
 		}
-		one, err := p.vault.open(result.GetSealedOutput())
+		unmasked, err := p.vault.open(result.GetSealedOutput())
 		if err != nil {
 			return nil
 		}
-		results[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Output: string(one.Output), Stdout: one.Stdout, StdoutCut: one.StdoutCut}
-		for _, m := range one.Masks {
+		results[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Output: string(unmasked.Output), Stdout: unmasked.Stdout, StdoutCut: unmasked.StdoutCut}
+		for _, m := range unmasked.Masks {
 			found[string(m.Text)] = m.Label
 		}
 	}
@@ -74,11 +75,12 @@ func listMasks(set mask.Set) (list []*agentv1.Mask) {
 	return list
 }
 
-// revealing returns a renderer for texts that are used but not recorded, which therefore get outputs with their secrets.
-func (p *planner) revealing(m *provisionrv1.Machine) *renderer {
+// unmaskingRenderer returns a renderer that inserts outputs with their secrets unmasked. Use it only for text that is executed or sent, but not
+// stored. Without a vault, the secrets stay masked.
+func (p *planner) unmaskingRenderer(m *provisionrv1.Machine) *renderer {
 	r := p.renderer(m)
 	if p.vault == nil {
-		r.forPeople = true
+		r.forDisplay = true
 		return r
 	}
 	if p.revealed == nil {
@@ -88,7 +90,8 @@ func (p *planner) revealing(m *provisionrv1.Machine) *renderer {
 	return r
 }
 
-// reveal reads a step's sealed output, and notes what must be masked from now on. masked is the value that people see.
+// reveal decrypts a step's output and returns the value of key. It adds the secrets in that value to r.revealed, so that they are
+// masked in later output. masked is the same value as users see it.
 func (r *renderer) reveal(step *provisionrv1.StepRun, key, masked string) (string, error) {
 	output, err := r.vault.open(step.GetSealedOutput())
 	if err != nil {
@@ -98,14 +101,14 @@ func (r *renderer) reveal(step *provisionrv1.StepRun, key, masked string) (strin
 	if err != nil {
 		return "", err
 	}
-	whole := false
+	containsWholeSecret := false
 	for _, m := range output.Masks {
 		if strings.Contains(value, string(m.Text)) {
 			r.revealed.Add(mask.Name(m.Label), string(m.Text))
-			whole = true
+			containsWholeSecret = true
 		}
 	}
-	if !whole && value != masked { // The line KEY=VALUE was the secret.
+	if !containsWholeSecret && value != masked { // The secret was the entire line KEY=VALUE, so mask VALUE by itself too.
 		r.revealed.Add(step.GetName(), value)
 	}
 	return value, nil
@@ -114,8 +117,8 @@ func (r *renderer) reveal(step *provisionrv1.StepRun, key, masked string) (strin
 // errAfterSecret replaces the error of a template that may quote a secret.
 var errAfterSecret = errors.New("it fails with an output that contains a secret, so the error is not shown")
 
-// conceal masks the secrets that an operation was given in what it reports.
-func (p *planner) conceal(out outcome) outcome {
+// maskOutcome masks the revealed secrets in an operation's output and error message.
+func (p *planner) maskOutcome(out outcome) outcome {
 	if len(p.revealed) > 0 && out.problem+out.output != "" {
 		out.problem, out.output = p.revealed.ReplaceClipped(out.problem), p.revealed.ReplaceClipped(out.output)
 	}

@@ -12,14 +12,15 @@ import (
 // maxMachines bounds the machines of one step.
 const maxMachines = 10000
 
-// pinMachines records in a new run which machines its steps select. A selection that depends on an earlier step, through its output
-// or a pool or machine that it may create, is left until its own step begins.
+// pinMachines resolves the machine selectors of a new run's steps, and records the results in the run. A selector is instead resolved
+// when its step begins if it uses an earlier step's output, or names a pool or machine that an earlier step may create.
 func (p *planner) pinMachines() error {
 	mayCreate := false
 	for i, s := range p.run.GetSpec().GetSteps() {
 		mayCreate = mayCreate || s.GetApply() != "" || s.GetScale() != nil || s.GetWorkflow() != nil
 		work := s.GetMachines()
-		if work == nil || slices.ContainsFunc(append([]string{work.GetPool(), work.GetRole()}, work.GetNames()...), usesOutput.MatchString) {
+		selectors := append([]string{work.GetPool(), work.GetRole()}, work.GetNames()...)
+		if work == nil || slices.ContainsFunc(selectors, usesOutput.MatchString) {
 			continue
 		}
 		switch names, err := p.selectMachines(work); {
@@ -32,8 +33,8 @@ func (p *planner) pinMachines() error {
 	return nil
 }
 
-// pinned returns the machines that pinMachines recorded for a step.
-func (p *planner) pinned(step uint32) (names []string, ok bool) {
+// pinnedMachines returns the machines that pinMachines recorded for a step.
+func (p *planner) pinnedMachines(step uint32) (names []string, ok bool) {
 	for _, s := range p.run.GetSelected() {
 		if s.GetStep() == step {
 			return s.GetNames(), true
@@ -44,7 +45,7 @@ func (p *planner) pinned(step uint32) (names []string, ok bool) {
 
 // stepMachines returns the machines of the step that is beginning.
 func (p *planner) stepMachines() (machines []*provisionrv1.MachineRun, err error) {
-	names, ok := p.pinned(p.step.GetStep())
+	names, ok := p.pinnedMachines(p.step.GetStep())
 	if !ok {
 		names, err = p.selectMachines(p.spec().GetMachines())
 	}
@@ -61,25 +62,27 @@ func (p *planner) stepMachines() (machines []*provisionrv1.MachineRun, err error
 	return machines, err
 }
 
-// warnOfLeftOut names the members of a step's pools that are not among its machines, unless the step asks for a state.
+// warnOfLeftOut warns about slots of a step's pools that were not selected because they were out of service. It does not warn if the
+// step filters machines by state.
 func (p *planner) warnOfLeftOut(work *provisionrv1.MachineWork, names []string) {
 	r := p.renderer(nil)
 	name, role := r.text(work.GetPool()), r.text(work.GetRole())
-	if work.GetState() != "" || name == "" && role == "" && len(work.GetLabels()) == 0 {
+	selectsPools := name != "" || role != "" || len(work.GetLabels()) > 0
+	if work.GetState() != "" || !selectsPools {
 		return
 	}
-	pools, _ := p.selectPools(name, role, work.GetLabels()) // See checkEmpty.
+	pools, _ := p.selectPools(name, role, work.GetLabels()) // checkEmpty reports this error.
 	names = slices.Sorted(slices.Values(names))
-	var left []string
+	var omitted []string
 	for _, pool := range pools {
 		for slot := range p.snapshot.SlotsOf(pool.GetMetadata().GetName()) {
 			if _, selected := slices.BinarySearch(names, slot.GetMetadata().GetName()); !selected && state.Stays(pool, slot.GetIndex()) {
-				left = append(left, slot.GetMetadata().GetName())
+				omitted = append(omitted, slot.GetMetadata().GetName())
 			}
 		}
 	}
-	if len(left) > 0 {
-		p.warn("left out, because not in service when the run selected its machines: " + abridge(left))
+	if len(omitted) > 0 {
+		p.warn("left out, because not in service when the run selected its machines: " + joinNames(omitted))
 	}
 }
 
@@ -90,7 +93,7 @@ func (p *planner) selectMachines(work *provisionrv1.MachineWork) ([]string, erro
 	switch {
 	case r.err != nil:
 		return nil, r.err
-	case work.GetPool() != "" && !p.mayTouch(pool):
+	case work.GetPool() != "" && !p.mayUsePool(pool):
 		return nil, outOfScope("pool", pool)
 	case work.GetPool() != "" && p.snapshot.Pool(pool) == nil:
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", pool)
@@ -100,13 +103,13 @@ func (p *planner) selectMachines(work *provisionrv1.MachineWork) ([]string, erro
 	var machines []*provisionrv1.Machine
 	for _, name := range named {
 		m := p.snapshot.MachineNamed(name)
-		if m == nil || !p.mayTouch(m.GetSpec().GetPool()) {
+		if m == nil || !p.mayUsePool(m.GetSpec().GetPool()) {
 			return nil, errs.New(errs.NotFound, "cannot find machine %q", name)
 		}
 		machines = append(machines, m)
 	}
 	if pool != "" || role != "" || len(work.GetLabels()) > 0 {
-		pools, _ := p.selectPools(pool, role, work.GetLabels()) // See checkEmpty.
+		pools, _ := p.selectPools(pool, role, work.GetLabels()) // checkEmpty reports this error.
 		machines = append(machines, membersOf(p.snapshot, pools)...)
 	}
 	var names []string
@@ -123,8 +126,8 @@ func (p *planner) selectMachines(work *provisionrv1.MachineWork) ([]string, erro
 	return names, nil
 }
 
-// checkEmpty returns an error unless a step has no machines by its author's choice: its pools have size 0, or a list of names, a
-// state or a parameter leaves none.
+// checkEmpty rejects an empty selection of machines, unless the step's pools have size 0 or a filter explains it. The filter can be a
+// list of names, a state, or a pool that is given as a parameter.
 func (p *planner) checkEmpty(work *provisionrv1.MachineWork) error {
 	r := p.renderer(nil)
 	name, role, labels := r.text(work.GetPool()), r.text(work.GetRole()), work.GetLabels()
@@ -133,7 +136,8 @@ func (p *planner) checkEmpty(work *provisionrv1.MachineWork) error {
 	}
 	pools, err := p.selectPools(name, role, labels)
 	if name != work.GetPool() {
-		_, err = p.snapshot.SelectPools("", role, labels) // The step is meant for some of the pools that it may be given.
+		// The pool is a template, so the role and labels act as a filter on it. It is enough that they match some pool.
+		_, err = p.snapshot.SelectPools("", role, labels)
 	}
 	if err != nil || work.GetState() != "" {
 		return err

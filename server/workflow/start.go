@@ -9,8 +9,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Prepare returns the command that starts a workflow, with its parameters completed and its machines selected. It checks the
-// starter's role, the parameters, and that every approval can be passed. A secret parameter is given as the name of a secret.
+// Prepare returns the command that starts a run of a workflow, with default parameters filled in and machines selected. It checks the
+// role of starter (the caller), the parameters, and that every approval has enough eligible approvers. The value of a secret parameter
+// must be the name of a secret.
 func Prepare(s *state.Snapshot, name string, given map[string]string, starter *provisionrv1.Caller) (*raftlogv1.StartRun, error) {
 	w, rights := s.Workflow(name), state.RightsOfCaller(starter)
 	if w == nil || !Sees(s, rights, w) {
@@ -23,7 +24,9 @@ func Prepare(s *state.Snapshot, name string, given map[string]string, starter *p
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot run workflow %s: %w", name, err).WithHint("%s", listParameters(w))
 	}
-	run := &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: name}, Workflow: name, Spec: w.GetSpec(), Parameters: parameters, Starter: starter}
+	run := &provisionrv1.WorkflowRun{
+		Metadata: &provisionrv1.Metadata{Name: name}, Workflow: name, Spec: w.GetSpec(), Parameters: parameters, Starter: starter,
+	}
 	if err := setScope(s, w, run); err != nil {
 		return nil, errs.New(errs.Denied, "cannot run workflow %s: %w", name, err).WithHint(grantsHint)
 	}

@@ -9,27 +9,28 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// stopForLostRight plans a run whose starter has lost the right to it. It stops what is under way and starts nothing, not even an undo.
-// The run stays paused, so that somebody else can finish or undo it. A paused run holds no machine, so agents start stopped services again.
+// stopForLostRight pauses a run because the user who started it has lost the permission to run it. It stops the work in progress and
+// starts nothing new, not even an undo. Another user can then take the run over, and finish or undo it. The pause ends the run's holds
+// on machines, so their agents restart any services that it stopped.
 func (p *planner) stopForLostRight() {
-	p.stop = "its starter has lost the right to run it"
+	p.stopReason = "its starter has lost the right to run it"
 	switch {
 	case p.step.GetState() != runstate.Running:
 	case p.spec().GetMachines() != nil:
 		p.interruptMachines()
-	case p.spec().GetCall() != nil, p.spec().GetRundeck() != nil: // The other steps can safely be picked up again.
+	case p.spec().GetCall() != nil, p.spec().GetRundeck() != nil: // Other kinds of steps are safe to resume.
 		if reason, done := p.abortStep(); done {
 			p.endStep(runstate.Unknown, reason)
 		}
 	}
 	note := state.TakeOverNote(p.run)
-	earlier, noted := strings.CutSuffix(p.run.GetReason(), note)
+	earlierReason, hasNote := strings.CutSuffix(p.run.GetReason(), note)
 	switch stopped := p.change == nil && len(p.operations) == 0; {
-	case stopped && p.run.GetOutcome() != "" && p.snapshot.FeatureLevel() < state.LevelRunRights: // Nobody could take it over.
+	case stopped && p.run.GetOutcome() != "" && p.snapshot.FeatureLevel() < state.LevelRunRights: // Older servers support no takeover.
 		c := p.editRun()
-		c.State, c.Reason = p.run.GetOutcome(), earlier+"; no further undo steps ran, because "+p.stop
-	case !noted || !p.paused():
-		p.setState(runstate.Paused, text.Clip(cmp.Or(earlier, "before its first step"), maxReason)+note)
+		c.State, c.Reason = p.run.GetOutcome(), earlierReason+"; no further undo steps ran, because "+p.stopReason
+	case !hasNote || !p.paused():
+		p.setState(runstate.Paused, text.Clip(cmp.Or(earlierReason, "before its first step"), maxReason)+note)
 	case stopped:
 		p.request(p.id("starter", p.run.GetSince().AsTime().UnixNano()), notify("run "+p.name()+" is paused: "+p.run.GetReason()))
 	}
@@ -44,14 +45,14 @@ func (p *planner) interruptMachines() {
 		machine.advance()
 		switch {
 		case machine.m.GetState() != runstate.Failed:
-		case p.step.GetUndoes(): // Nobody can retry an undo, so it goes on from here when the run does.
-			machine.set(runstate.Pending, p.stop)
+		case p.step.GetUndoes(): // Users cannot retry an undo, so it must continue when the run is resumed.
+			machine.set(runstate.Pending, p.stopReason)
 			machine.m.Attempt, machine.m.Ended = machine.m.GetAttempt()+1, nil
 		default:
-			machine.set(runstate.Unknown, p.stop)
+			machine.set(runstate.Unknown, p.stopReason)
 		}
 	}
 	if len(busy) == 0 && len(inState(p.step, runstate.Unknown)) > 0 && p.run.GetOutcome() == "" {
-		p.endStep(runstate.Unknown, p.stop+w.progress())
+		p.endStep(runstate.Unknown, p.stopReason+w.progress())
 	}
 }

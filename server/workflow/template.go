@@ -13,7 +13,8 @@ import (
 // maxOutput bounds the output of a step or a command, in bytes.
 const maxOutput = 16 << 10
 
-// maxOperations is the budget of one step's templates. It is small because the leader renders them for every machine.
+// maxOperations limits the template operations that rendering one step may execute. It is small because the leader renders the
+// templates for every machine.
 const maxOperations = 1_000_000
 
 func clip(s string) string { return text.Clip(s, maxOutput) }
@@ -25,9 +26,9 @@ type renderer struct {
 	machine tmpl.RunMachine
 	budget  tmpl.Budget
 	err     error
-	// forPeople is set for messages.
-	forPeople bool
-	// vault is set if outputs have their secrets, which are then added to revealed.
+	// forDisplay is true while rendering text for display, in which masked secrets are acceptable.
+	forDisplay bool
+	// vault, if set, decrypts the secrets in steps' outputs. Each secret that is rendered is added to revealed.
 	vault    *vault
 	revealed mask.Set
 }
@@ -39,15 +40,16 @@ func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
 	}}
 }
 
-// writtenFor returns the meaning of the run. Finding it can take a pass over all events.
+// writtenFor returns the release that the workflow was written for, which determines how its templates and scripts are interpreted. The
+// result is cached, because finding it may scan all events.
 func (p *planner) writtenFor() meaning.Release {
-	if p.snapshot == nil { // The planner only words a summary.
+	if p.snapshot == nil { // Describe uses a planner without a snapshot.
 		return meaning.Release(p.run.GetWrittenFor())
 	}
-	if p.knownMeaning == nil {
-		p.knownMeaning = new(feature.RunWrittenFor(p.snapshot, p.run))
+	if p.cachedRelease == nil {
+		p.cachedRelease = new(feature.RunWrittenFor(p.snapshot, p.run))
 	}
-	return *p.knownMeaning
+	return *p.cachedRelease
 }
 
 func (r *renderer) reader() meaning.Reader {
@@ -56,32 +58,32 @@ func (r *renderer) reader() meaning.Reader {
 
 func (r *renderer) text(template string) string {
 	out, err := r.reader().Text(template)
-	r.keep(template, err)
+	r.recordError(template, err)
 	return out
 }
 
 // message renders a text that only people read.
 func (r *renderer) message(template string) string {
-	r.forPeople = true
-	defer func() { r.forPeople = false }()
+	r.forDisplay = true
+	defer func() { r.forDisplay = false }()
 	return r.text(template)
 }
 
 func (r *renderer) url(template string) string {
 	out, err := r.reader().URL(template)
-	r.keep(template, err)
+	r.recordError(template, err)
 	return out
 }
 
 func (r *renderer) body(c *provisionrv1.HttpCall) string {
 	out, err := r.reader().Body(c)
-	r.keep(c.GetBody(), err)
+	r.recordError(c.GetBody(), err)
 	return out
 }
 
 func (r *renderer) manifest(template string) string {
 	out, err := r.reader().Manifest(template)
-	r.keep(template, err)
+	r.recordError(template, err)
 	return out
 }
 
@@ -114,8 +116,8 @@ func (r *renderer) data() tmpl.Run {
 	return data
 }
 
-// keep records the first failure.
-func (r *renderer) keep(template string, err error) {
+// recordError stores err in r.err if it is the first error. It hides the error's text if that could contain a secret.
+func (r *renderer) recordError(template string, err error) {
 	if err != nil && len(r.revealed) > 0 {
 		err = errAfterSecret
 	}

@@ -27,7 +27,7 @@ func schedules(snapshot *state.Snapshot, w *provisionrv1.Workflow) iter.Seq2[int
 	return func(yield func(int, meaning.Schedule) bool) {
 		for i, t := range w.GetSpec().GetTriggers() {
 			s, err := meaning.Unknown.Schedule(t)
-			if len(s) > 1 { // Only then is the meaning worth finding.
+			if len(s) > 1 { // Releases interpret this schedule differently, so look up which one the workflow was written for.
 				s, err = feature.WrittenFor(snapshot, w).Schedule(t)
 			}
 			// Manifests are validated, so only event triggers fail to parse.
@@ -46,8 +46,9 @@ func NextRun(snapshot *state.Snapshot, w *provisionrv1.Workflow, after time.Time
 	return next
 }
 
-// nextPass returns when a workflow's cursor has to move next: for a scheduled time, or to end a suspension. Zero means never.
-func nextPass(s *state.Snapshot, w *provisionrv1.Workflow) time.Time {
+// nextTriggerCheck returns when a workflow's triggers must next be checked: at its next scheduled time, or when its suspension ends. Zero means
+// never.
+func nextTriggerCheck(s *state.Snapshot, w *provisionrv1.Workflow) time.Time {
 	if until := w.GetStatus().GetSuspension().GetUntil(); until != nil {
 		return until.AsTime()
 	}
@@ -58,13 +59,14 @@ func nextPass(s *state.Snapshot, w *provisionrv1.Workflow) time.Time {
 type firing struct {
 	trigger    int
 	parameters map[string]string
-	// key is derived from the event or the time, so a leader that fails before it has moved the cursor causes no second run.
+	// key deduplicates runs. It is derived from the event or the scheduled time, so a new leader does not start the same run again.
 	key, cause string
 }
 
-// fireTriggers starts the runs that are due, and returns when the next pass is due at the latest. A start that fails to commit, as
-// at the limit of active runs, leaves the workflow's cursor in place and is tried again.
-func (t *term) fireTriggers(ctx context.Context) (wake time.Time) {
+// fireTriggers starts the runs whose events or schedules are due, and returns when it must next be called. Each workflow has a stored
+// cursor: the last event and time that have been handled. If a start cannot be committed, for example because too many runs are active,
+// the cursor does not advance, and the start is retried.
+func (t *leaderTerm) fireTriggers(ctx context.Context) (wake time.Time) {
 	s, now := t.Store.Read(), time.Now()
 	scanned := map[string]uint64{}
 	for w := range s.Workflows() {
@@ -76,9 +78,10 @@ func (t *term) fireTriggers(ctx context.Context) (wake time.Time) {
 		} else {
 			scanned[name] = index
 		}
-		if next := nextPass(s, w); !next.IsZero() && !next.After(now) {
+		if next := nextTriggerCheck(s, w); !next.IsZero() && !next.After(now) {
 			due, missed := scheduleFirings(s, w, now)
-			firings, cursor.Missed, cursor.Time = append(firings, due...), missed, timestamppb.New(now)
+			firings = append(firings, due...)
+			cursor.Missed, cursor.Time = missed, timestamppb.New(now)
 		} else if len(firings) == 0 {
 			wake = times.Earliest(wake, next)
 			continue
@@ -93,7 +96,7 @@ func (t *term) fireTriggers(ctx context.Context) (wake time.Time) {
 }
 
 // fire starts runs and then commits the cursor, together with the reasons why any of them cannot start.
-func (t *term) fire(ctx context.Context, s *state.Snapshot, w *provisionrv1.Workflow, firings []firing, cursor *raftlogv1.SeeTriggers) error {
+func (t *leaderTerm) fire(ctx context.Context, s *state.Snapshot, w *provisionrv1.Workflow, firings []firing, cursor *raftlogv1.SeeTriggers) error {
 	name := w.GetMetadata().GetName()
 	starter := &provisionrv1.Caller{Name: name, Kind: "workflow", Role: state.RoleOf(w.GetSpec().GetRole())}
 	for _, f := range firings {
@@ -105,7 +108,7 @@ func (t *term) fire(ctx context.Context, s *state.Snapshot, w *provisionrv1.Work
 			cursor.Missed = append(cursor.Missed, fmt.Sprintf("%s: %v", f.cause, err))
 			continue
 		}
-		if t.Store.Read().RunLimitReached() { // Asking first keeps refused commands out of the log.
+		if t.Store.Read().RunLimitReached() { // Checking first keeps refused commands out of the log.
 			return errs.New(errs.Exhausted, "%d runs are active", state.MaxActiveRuns)
 		}
 		start.Run.Key, start.Run.Cause, start.Trigger = f.key, f.cause, new(uint32(f.trigger))
@@ -116,8 +119,8 @@ func (t *term) fire(ctx context.Context, s *state.Snapshot, w *provisionrv1.Work
 	return t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SeeTriggers{SeeTriggers: cursor}})
 }
 
-// eventFirings returns the firings of the first log entry after an index that has any, and the index up to which it looked. One
-// entry can hold many events.
+// eventFirings finds the first log entry after the index after whose events trigger w. It returns one firing for each such event of
+// that entry, and the last index that it examined.
 func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (firings []firing, index uint64) {
 	index = after
 	triggers := w.GetSpec().GetTriggers()
@@ -146,7 +149,7 @@ func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (fi
 
 // causedBy reports whether an event is about a run of w or a descendant of one. It must not trigger w again.
 func causedBy(s *state.Snapshot, e *provisionrv1.Event, w *provisionrv1.Workflow) bool {
-	for r := range lineage(s, e.GetRun()) {
+	for r := range runAndAncestors(s, e.GetRun()) {
 		if r.GetWorkflow() == w.GetMetadata().GetName() {
 			return true
 		}
@@ -182,6 +185,7 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 		if at.IsZero() || at.After(now) {
 			continue
 		}
+		// Releases disagree on whether the schedule includes this time, and it is unknown which one the workflow was written for.
 		if times.Disputed(at) {
 			missed = append(missed, fmt.Sprintf("%s: %v", cause, meaning.ErrUnknown))
 			continue

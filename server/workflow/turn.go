@@ -8,9 +8,11 @@ import (
 	"github.com/provisionr/provisionr/server/pool/rollout"
 )
 
+// forTurn is the reason shown for a machine that is waiting for its turn: the permission to interrupt its services, which a pool gives
+// to only a few machines at a time.
 const forTurn = "for its turn"
 
-// turnWait names what keeps the machine from its turn and the command that ends it, or returns "".
+// turnWait returns the reason why the machine cannot get its turn, with a command that would help, or "".
 func (p *machinePlanner) turnWait() string {
 	if wait := p.waits.Of(p.record, p.steps); wait.Cause != "" {
 		return forTurn + ": " + wait.String()
@@ -18,30 +20,31 @@ func (p *machinePlanner) turnWait() string {
 	return ""
 }
 
-// unlessHeld returns doing, unless the machine's action still waits for a turn, which it needs even in a step without waves.
-func (p *machinePlanner) unlessHeld(doing string) string {
+// actionStatus returns the status text for a reboot or replacement: the reason why it is still waiting for a turn, or else activity.
+// These actions need a turn even in a step without waves.
+func (p *machinePlanner) actionStatus(activity string) string {
 	if p.record.GetStatus().GetAgent().GetBootId() != p.m.GetBootId() {
-		return doing
+		return activity
 	}
-	return cmp.Or(p.turnWait(), doing)
+	return cmp.Or(p.turnWait(), activity)
 }
 
-// inOrder sorts machines so that waves get as far as they can. Those that fail in a halted rollout go first, because they use up the
-// budget of the others. Those that a person or a halt holds go last.
-func (w *wavePlanner) inOrder(machines []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
-	var failing, free, held []*provisionrv1.MachineRun
+// orderForWaves orders machines so that the step makes as much progress as possible. Machines that are failing in a halted rollout go first,
+// because they use up the pool's disruption budget. Machines that are blocked by an operator's hold or by a halted rollout go last.
+func (w *wavePlanner) orderForWaves(machines []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
+	var failing, free, blocked []*provisionrv1.MachineRun
 	for _, m := range machines {
 		record := w.snapshot.Machine(m.GetId())
-		status, brakes := record.GetStatus(), w.snapshot.Pool(record.GetSpec().GetPool()).GetRollout()
-		fails := brakes.GetFailed() == m.GetName() || status.GetTurn() != nil || status.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
+		status, poolRollout := record.GetStatus(), w.snapshot.Pool(record.GetSpec().GetPool()).GetRollout()
+		fails := poolRollout.GetFailed() == m.GetName() || status.GetTurn() != nil || status.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
 		switch {
 		case status.GetHold() != nil, rollout.HaltKeeps(w.snapshot, record, w.steps):
-			held = append(held, m)
-		case brakes.GetHalted() != "" && fails:
+			blocked = append(blocked, m)
+		case poolRollout.GetHalted() != "" && fails:
 			failing = append(failing, m)
 		default:
 			free = append(free, m)
 		}
 	}
-	return slices.Concat(failing, free, held)
+	return slices.Concat(failing, free, blocked)
 }

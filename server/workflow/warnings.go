@@ -21,7 +21,8 @@ func (p *planner) warn(warning string) {
 	}
 }
 
-// warnOfMissingValues warns, as a step begins, of values that it will not get. A condition may well ask whether a step had output.
+// warnOfMissingValues warns if the step that is beginning reads the empty output of a step that did not succeed, or has a template in
+// an HTTP header. It ignores the step's condition, which may deliberately test for empty output.
 func (p *planner) warnOfMissingValues() {
 	step := state.ShallowCopy(p.spec())
 	step.If = ""
@@ -38,7 +39,7 @@ func (p *planner) warnOfMissingValues() {
 	}
 }
 
-// mentionWarnings returns the reason of a run that has succeeded.
+// mentionWarnings returns the final message of a successful run: its first warning, or "".
 func mentionWarnings(run *provisionrv1.WorkflowRun) string {
 	for _, s := range run.GetSteps() {
 		if len(s.GetWarnings()) > 0 {
@@ -48,14 +49,14 @@ func mentionWarnings(run *provisionrv1.WorkflowRun) string {
 	return ""
 }
 
-// warnOfOptions warns of a value that the program will take for an option, although the author wrote an operand: a word that
-// begins with a parameter or an output, renders with a leading dash, and follows no --.
+// warnOfOptions warns if a program may mistake a parameter or an output for an option. An example is [rm, "{{ .Params.file }}"] with
+// the value "-rf". templates are the command's arguments as written, and words as rendered. Arguments after "--" are safe.
 func (p *planner) warnOfOptions(templates, words []string) {
 	for i := 1; i < len(templates) && !slices.Contains(templates[:i], "--"); i++ {
 		isValue := strings.HasPrefix(templates[i], "{{") && (strings.Contains(templates[i], ".Params") || usesOutput.MatchString(templates[i]))
 		// In {{ if .Params.force }}--force{{ end }}, the dash is the author's.
-		meant := strings.Contains(templates[i], "}}-") || strings.Contains(templates[i], `"-`)
-		if isValue && !meant && strings.HasPrefix(words[i], "-") {
+		dashIsIntended := strings.Contains(templates[i], "}}-") || strings.Contains(templates[i], `"-`)
+		if isValue && !dashIsIntended && strings.HasPrefix(words[i], "-") {
 			p.warn(fmt.Sprintf("%s begins with a dash, so %s may take it for an option; put the word -- before it", templates[i], templates[0]))
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // maxNamed bounds the machines that a reason or an event lists by name.
 const maxNamed = 20
 
-// wavePlanner plans a step that works on machines.
+// wavePlanner plans a workflow step that runs on machines. It processes them in batches, called waves.
 type wavePlanner struct {
 	*planner
 	work *provisionrv1.MachineWork
@@ -24,17 +24,18 @@ type wavePlanner struct {
 	steps []*provisionrv1.MachineStep
 	// halted means that failures or an unknown result keep further machines from starting.
 	halted bool
-	// unapproved means that an approval has lapsed, which also keeps them from starting.
+	// unapproved means that an earlier approval has become invalid, which also keeps further machines from starting.
 	unapproved bool
 	// started maps each command that this plan starts to the names of its machines.
 	started map[string][]string
-	// added counts the bytes of commands and results in this plan's change.
-	added int
-	// read caches outputIsRead.
-	read  *bool
-	waits why.TurnWaits
+	// addedBytes counts the bytes of commands and results in this plan's change.
+	addedBytes int
+	// cachedOutputIsRead caches outputIsRead.
+	cachedOutputIsRead *bool
+	waits              why.TurnWaits
 }
 
+// inTurns reports whether each machine must wait for its turn, the permission to interrupt its services, before it runs the step.
 func (w *wavePlanner) inTurns() bool { return state.InTurns(w.run, w.step) }
 
 // advanceMachines advances the machines of the current wave. Once all have finished, it ends the step or begins the next wave.
@@ -43,22 +44,22 @@ func (p *planner) advanceMachines() {
 	w.waits = why.TurnWaits{Snapshot: p.snapshot, Now: p.now}
 	failed, unknown := inState(p.step, runstate.Failed), inState(p.step, runstate.Unknown)
 	w.halted = len(unknown) > 0 || len(failed) > int(w.work.GetMaxFailed())
-	w.unapproved = p.lapsed() != nil
+	w.unapproved = p.findLapsedApproval() != nil
 	for _, m := range p.step.GetMachines() {
 		w.machine(m).advance()
 	}
-	w.audit()
-	w.outwaitHolds()
+	w.auditCommands()
+	w.extendDeadlineForHolds()
 
 	pending := inState(p.step, runstate.Pending)
 	switch {
-	case p.change != nil, len(inState(p.step, runstate.Waiting, runstate.Running, runstate.Settling)) > 0:
+	case p.change != nil, len(inState(p.step, runstate.Waiting, runstate.Running, runstate.Settling)) > 0: // The wave is still in progress.
 	case len(unknown) > 0 && p.run.GetOutcome() == "":
-		p.loseStep(summarize(unknown))
-	case p.stop != "":
-		p.failStep(p.stop + w.progress())
+		p.endStepAsUnknown(summarizeReasons(unknown))
+	case p.stopReason != "":
+		p.failStep(p.stopReason + w.progress())
 	case w.halted:
-		p.failStep(summarize(append(failed, unknown...)))
+		p.failStep(summarizeReasons(append(failed, unknown...)))
 	case len(pending) == 0:
 		result := runstate.Succeeded
 		if len(inState(p.step, runstate.Succeeded)) == 0 && !p.step.GetUndoes() {
@@ -70,7 +71,7 @@ func (p *planner) advanceMachines() {
 		results := lastResults(inState(p.step, runstate.Succeeded))
 		output, problem := CombinedOutput(p.writtenFor(), results)
 		p.setOutput(output, problem, p.sealCombined(results))
-		p.endStep(result, summarize(inState(p.step, runstate.Failed, runstate.Skipped)))
+		p.endStep(result, summarizeReasons(inState(p.step, runstate.Failed, runstate.Skipped)))
 	case !p.paused() && !p.renewApproval():
 		w.beginWave(pending)
 	}
@@ -81,17 +82,18 @@ func (p *planner) advanceMachines() {
 
 // beginWave queues the machines of the next wave, unless that has to wait for an approval or for their order.
 func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
-	// Skipped machines fill no wave: the canary must be a machine that did the work.
+	// Skipped machines do not count towards a wave, because the first wave (the canary) must really have run the step.
 	finished := len(inState(w.step, runstate.Succeeded, runstate.Failed))
-	// Machines that a person retries, or that wait half done for their undo, complete their own wave first.
+	// Machines that have started before form a wave of their own: those that a user retries, and those left half done before an undo.
 	wave := filter(pending, func(m *provisionrv1.MachineRun) bool { return m.GetStarted() != nil })
 	if len(wave) == 0 {
 		if finished > 0 && !w.canaryApproved() {
 			return
 		}
-		wave = w.inOrder(w.withoutLast(pending))
+		wave = w.orderForWaves(w.withoutLast(pending))
 	}
-	// The half-done machines of an undo have their turns already, and the pool may not be healthy while any of them waits.
+	// Limit the wave's size, except for half-done machines in an undo. They already have their turns, and the pool may stay unhealthy
+	// until all of them are undone.
 	if halfDone := w.step.GetUndoes() && len(wave) > 0 && wave[0].GetStarted() != nil; w.inTurns() && !halfDone {
 		size := waveplan.UpTo(w.work.GetWaves(), finished+len(pending), finished) - finished
 		wave = wave[:min(size, len(wave))]
@@ -105,11 +107,11 @@ func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
 }
 
 func (w *wavePlanner) canaryApproved() bool {
-	return w.work.GetApprove() == nil || w.step.GetUndoes() || w.approved(w.work.GetApprove(), approvalTimeout)
+	return w.work.GetApprove() == nil || w.step.GetUndoes() || w.advanceApproval(w.work.GetApprove(), approvalTimeout)
 }
 
-// withoutLast drops the machines that go last, unless only those remain. It returns nil until the machines have answered. They are
-// asked before every wave because leadership moves.
+// withoutLast omits the machines on which the step's "last" command succeeds, unless only those remain. It returns nil until the
+// machines have responded. The command runs before every wave, because it typically detects an application's leader, which can change.
 func (w *wavePlanner) withoutLast(pending []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
 	if len(w.work.GetLast()) == 0 || len(pending) == 1 {
 		return pending
@@ -124,10 +126,10 @@ func (w *wavePlanner) withoutLast(pending []*provisionrv1.MachineRun) []*provisi
 	return pending
 }
 
-// audit records the commands that this plan starts, in the commit that precedes them.
-func (w *wavePlanner) audit() {
+// auditCommands adds an audit event for each command that is about to start. The events are committed before the commands run.
+func (w *wavePlanner) auditCommands() {
 	for _, command := range slices.Sorted(maps.Keys(w.started)) {
-		w.event(&provisionrv1.Event{Reason: "WorkflowCommand", Message: abridge(w.started[command]) + ": " + command, Caller: w.run.GetStarter()})
+		w.event(&provisionrv1.Event{Reason: "WorkflowCommand", Message: joinNames(w.started[command]) + ": " + command, Caller: w.run.GetStarter()})
 	}
 }
 
@@ -138,7 +140,7 @@ func (w *wavePlanner) progress() string {
 		return m.GetStarted() != nil && m.GetState() != runstate.Succeeded
 	})
 	if len(partial) > 0 {
-		s += "; left half done: " + abridge(namesOf(partial))
+		s += "; left half done: " + joinNames(namesOf(partial))
 	}
 	return s
 }
@@ -159,21 +161,21 @@ func namesOf(machines []*provisionrv1.MachineRun) []string {
 	return names
 }
 
-func abridge(names []string) string {
+func joinNames(names []string) string {
 	if len(names) > maxNamed {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
 	}
 	return strings.Join(names, ", ")
 }
 
-// summarize gives the reason of the first machine and the names of the others.
-func summarize(machines []*provisionrv1.MachineRun) string {
+// summarizeReasons gives the reason of the first machine and the names of the others.
+func summarizeReasons(machines []*provisionrv1.MachineRun) string {
 	if len(machines) == 0 {
 		return ""
 	}
 	s := machines[0].GetName() + ": " + machines[0].GetReason()
 	if len(machines) > 1 {
-		s += "; see also " + abridge(namesOf(machines[1:]))
+		s += "; see also " + joinNames(namesOf(machines[1:]))
 	}
 	return s
 }

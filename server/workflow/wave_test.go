@@ -13,98 +13,99 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// The fake agents let the "last" command succeed only on web-1, so that machine is processed last.
 func TestLeaderGoesLast(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
-		w.launch(onWeb(`waves: ["1", "100%"], last: [is-leader], steps: [{run: [restart, "{{ .Machine.Name }}"]}]`))
-		w.reaches(runstate.Succeeded, "")
-		w.ran("web-2 restart web-2", "web-3 restart web-3", "web-1 restart web-1")
-		w.heldBudget()
-		w.contains(w.events("WorkflowCommand")[0], "web-2: restart web-2")
+	withWebPool(t, 3, func(w *testEnv) {
+		w.startSteps(stepOnWeb(`waves: ["1", "100%"], last: [is-leader], steps: [{run: [restart, "{{ .Machine.Name }}"]}]`))
+		w.waitForRun(runstate.Succeeded, "")
+		w.wantCommands("web-2 restart web-2", "web-3 restart web-3", "web-1 restart web-1")
+		w.wantOneAtATime()
+		w.wantContains(w.events("WorkflowCommand")[0], "web-2: restart web-2")
 	})
 }
 
 // Safeguard: By default, a step in waves stops at its first failure.
 func TestFailureStopsTheRestOfItsWave(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
-		w.fail("web-1 change")
-		w.launch(onWeb(`waves: ["100%"], steps: [{run: [change]}], undo: [{run: [undo]}]`))
-		w.reaches(runstate.Failed, "web-1: exit 3")
-		w.ran("web-1 change", "web-1 undo")
+	withWebPool(t, 3, func(w *testEnv) {
+		w.failCommands("web-1 change")
+		w.startSteps(stepOnWeb(`waves: ["100%"], steps: [{run: [change]}], undo: [{run: [undo]}]`))
+		w.waitForRun(runstate.Failed, "web-1: exit 3")
+		w.wantCommands("web-1 change", "web-1 undo")
 	})
 }
 
 func TestFailuresAreCountedAcrossWaves(t *testing.T) {
-	inWorld(t, 4, func(w *world) {
-		w.fail("web-1 change", "web-3 change")
-		w.launch(onWeb(`waves: ["1"], maxFailed: 1, steps: [{run: [change]}]`))
-		w.reaches(runstate.Failed, "see also web-3")
-		w.ran("web-1 change", "web-2 change", "web-3 change")
+	withWebPool(t, 4, func(w *testEnv) {
+		w.failCommands("web-1 change", "web-3 change")
+		w.startSteps(stepOnWeb(`waves: ["1"], maxFailed: 1, steps: [{run: [change]}]`))
+		w.waitForRun(runstate.Failed, "see also web-3")
+		w.wantCommands("web-1 change", "web-2 change", "web-3 change")
 	})
 }
 
 func TestUnreachableMachineFails(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
+	withWebPool(t, 1, func(w *testEnv) {
 		w.Break(func(string) bool { return true })
 		time.Sleep(2 * time.Second)
-		w.launch(onWeb(`steps: [{run: [change], timeout: 5s}]`))
-		w.reaches(runstate.Failed, "web-1: unreachable")
+		w.startSteps(stepOnWeb(`steps: [{run: [change], timeout: 5s}]`))
+		w.waitForRun(runstate.Failed, "web-1: unreachable")
 	})
 }
 
 func TestTwoRunsShareTheBudgetAndNeverAMachine(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
-		w.launch(onWeb(`waves: ["100%"], steps: [{run: [stop]}, {run: [start]}]`))
+	withWebPool(t, 2, func(w *testEnv) {
+		w.startSteps(stepOnWeb(`waves: ["100%"], steps: [{run: [stop]}, {run: [start]}]`))
 		w.must(w.start("flow", nil))
-		w.reaches(runstate.Succeeded, "")
+		w.waitForRun(runstate.Succeeded, "")
 		w.Until("the second run succeeds", func(s *state.Snapshot) bool { return s.Run("flow-2").GetState() == runstate.Succeeded })
-		w.heldBudget()
+		w.wantOneAtATime()
 	})
 }
 
 func TestRunAndRolloutShareTheBudget(t *testing.T) {
-	inWorld(t, 3, func(w *world) {
+	withWebPool(t, 3, func(w *testEnv) {
 		w.Check = func(*reconciletest.World) {
 			if away := poolview.Of(w.Read(), w.Read().Pool("web")).Budget.Out; away > 1 {
-				t.Fatalf("%d machines are away", away)
+				t.Fatalf("%d machines are out of service, want at most 1", away)
 			}
 		}
-		w.launch(onWeb(`waves: ["100%"], last: [is-leader], steps: [{run: [sleep, 10s]}]`))
+		w.startSteps(stepOnWeb(`waves: ["100%"], last: [is-leader], steps: [{run: [sleep, 10s]}]`))
 		w.Pool("web", 3, oneAtATime, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/new"}} })
 		w.Until("both are done", func(*state.Snapshot) bool {
 			return w.run().GetState() == runstate.Succeeded && len(w.events("RolloutDone")) == 2
 		})
-		w.heldBudget()
+		w.wantOneAtATime()
 	})
 }
 
 func TestTurnCannotEndUnderACommand(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(onWeb(`waves: ["1"], steps: [{run: [sleep, 10s]}]`))
-		w.untilStarted("web-1 sleep 10s")
-		end := &raftlogv1.EndTurn{Id: w.id("web-1"), Since: w.Read().MachineNamed("web-1").GetStatus().GetTurn().GetSince()}
-		w.refused(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: end}}), "run flow-1")
+	withWebPool(t, 1, func(w *testEnv) {
+		w.startSteps(stepOnWeb(`waves: ["1"], steps: [{run: [sleep, 10s]}]`))
+		w.waitForCommand("web-1 sleep 10s")
+		end := &raftlogv1.EndTurn{Id: w.machineID("web-1"), Since: w.Read().MachineNamed("web-1").GetStatus().GetTurn().GetSince()}
+		w.wantError(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: end}}), "run flow-1")
 	})
 }
 
 func TestRunKeepsItsDefinitionAndMachines(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(`{name: grow, scale: {pool: web, size: "2"}}`, onWeb(`steps: [{run: [old]}]`))
-		w.install("flow", "steps: ["+onWeb(`steps: [{run: [new]}]`)+"]")
-		w.reaches(runstate.Succeeded, "")
-		w.ran("web-1 old")
+	withWebPool(t, 1, func(w *testEnv) {
+		w.startSteps(`{name: grow, scale: {pool: web, size: "2"}}`, stepOnWeb(`steps: [{run: [old]}]`))
+		w.install("flow", "steps: ["+stepOnWeb(`steps: [{run: [new]}]`)+"]")
+		w.waitForRun(runstate.Succeeded, "")
+		w.wantCommands("web-1 old")
 	})
 }
 
 func TestStepCanSelectWhatAnEarlierStepCreates(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(`{name: grow, scale: {pool: web, size: "2"}}`, `{name: seed, machines: {names: [web-2], steps: [{run: [seed]}]}}`)
-		w.reaches(runstate.Succeeded, "")
-		w.ran("web-2 seed")
+	withWebPool(t, 1, func(w *testEnv) {
+		w.startSteps(`{name: grow, scale: {pool: web, size: "2"}}`, `{name: seed, machines: {names: [web-2], steps: [{run: [seed]}]}}`)
+		w.waitForRun(runstate.Succeeded, "")
+		w.wantCommands("web-2 seed")
 	})
 }
 
 func TestSelection(t *testing.T) {
-	inWorld(t, 2, func(w *world) {
+	withWebPool(t, 2, func(w *testEnv) {
 		w.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"store"} })
 		w.Until("db is ready", w.PoolReady("db", 1))
 		for selector, want := range map[string]string{
@@ -118,11 +119,12 @@ func TestSelection(t *testing.T) {
 			w.install("flow", "steps: [{name: a, machines: {"+selector+", steps: [{run: [x]}]}}]")
 			start, err := Prepare(w.Read(), "flow", nil, admin("ann"))
 			w.must(err)
-			w.contains(Describe(start.GetRun())[0], want)
+			w.wantContains(Describe(start.GetRun())[0], want)
 		}
 	})
 }
 
+// A step that selects no machine fails if its selector looks like a mistake. Otherwise (the cases with "") it is skipped.
 func TestStepWithoutMachinesDoesNotSucceed(t *testing.T) {
 	for step, failure := range map[string]string{
 		"machines: {role: databse":                       "no pool has the role databse (did you mean database?)",
@@ -133,29 +135,29 @@ func TestStepWithoutMachinesDoesNotSucceed(t *testing.T) {
 		"machines: {pool: web, state: degraded":          "",
 		`if: "false", machines: {role: databse`:          "",
 	} {
-		inWorld(t, 1, func(w *world) {
+		withWebPool(t, 1, func(w *testEnv) {
 			w.Pool("db", 0, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"database"} })
-			w.launch("{name: a, " + step + ", steps: [{run: [x]}]}}")
+			w.startSteps("{name: a, " + step + ", steps: [{run: [x]}]}}")
 			if failure != "" {
-				w.reaches(runstate.Failed, failure)
+				w.waitForRun(runstate.Failed, failure)
 			} else {
-				w.contains(state.CurrentStep(w.reaches(runstate.Succeeded, "")).GetState(), runstate.Skipped)
+				w.wantContains(state.CurrentStep(w.waitForRun(runstate.Succeeded, "")).GetState(), runstate.Skipped)
 			}
 		})
 	}
 }
 
 func TestStepFailsIfItsPoolComesTooLate(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
-		w.launch(`{name: rest, wait: {for: 2m}}`, `{name: a, machines: {role: store, steps: [{run: [x]}]}}`)
+	withWebPool(t, 0, func(w *testEnv) {
+		w.startSteps(`{name: rest, wait: {for: 2m}}`, `{name: a, machines: {role: store, steps: [{run: [x]}]}}`)
 		time.Sleep(time.Second)
 		w.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"store"} })
-		w.reaches(runstate.Failed, "pool db did not exist")
+		w.waitForRun(runstate.Failed, "pool db did not exist")
 	})
 }
 
 func TestStartIsRefused(t *testing.T) {
-	inWorld(t, 0, func(w *world) {
+	withWebPool(t, 0, func(w *testEnv) {
 		w.install("flow", `parameters: [{name: pool, default: web}, {name: count, type: number, default: "1"}, {name: mode, choices: [a], default: a}],
 			steps: [{name: a, machines: {pool: "{{ .Params.pool }}", steps: [{run: [x]}]}}]`)
 		for want, parameters := range map[string]map[string]string{
@@ -166,7 +168,7 @@ func TestStartIsRefused(t *testing.T) {
 			"is not one of a":       {"mode": "b"},
 			"longer than":           {"pool": strings.Repeat("x", maxParameter+1)},
 		} {
-			w.refused(w.start("flow", parameters), want)
+			w.wantError(w.start("flow", parameters), want)
 		}
 	})
 }

@@ -24,9 +24,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// world runs the real loop, reconciler and state machine over the simulated cloud, in virtual time. It has the admins ann, bob and
+// testEnv runs the real loop, reconciler and state machine over the simulated cloud, in virtual time. It has the admins ann, bob and
 // eve, and the pool web, of which one machine may be unavailable. Most helpers work on flow-1, the first run of the workflow flow.
-type world struct {
+type testEnv struct {
 	*reconciletest.World
 	t     *testing.T
 	ctx   context.Context
@@ -39,19 +39,20 @@ type world struct {
 	aroundCommit func(commit func() error) error
 
 	mu sync.Mutex
-	agents
+	fakeAgents
 	notices []string
 	// committed counts the bytes of the commands of the loop.
 	committed int
 }
 
-func inWorld(t *testing.T, size uint32, test func(w *world)) {
+// withWebPool runs test in a new environment, once the pool web has size ready machines.
+func withWebPool(t *testing.T, size uint32, test func(w *testEnv)) {
 	t.Helper()
 	cloud, err := sim.New(sim.Config{ClusterID: reconciletest.ClusterID})
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &world{t: t, cloud: cloud.Cloud(), aroundCommit: func(commit func() error) error { return commit() }}
+	w := &testEnv{t: t, cloud: cloud.Cloud(), aroundCommit: func(commit func() error) error { return commit() }}
 	reconciletest.Run(t, reconciletest.Config{
 		Providers: map[string]provider.Provider{"sim": cloud}, Tick: time.Second, Crashes: map[int]time.Duration{2: time.Second},
 		Instances: func() (all []reconciletest.Instance) {
@@ -68,8 +69,8 @@ func inWorld(t *testing.T, size uint32, test func(w *world)) {
 		}
 		w.SetReboots(reconciletest.Reboots{Takes: 5 * time.Second})
 		w.Pool("web", size, oneAtATime)
-		w.lead()
-		defer w.outage()
+		w.startLeader()
+		defer w.stopLeader()
 		w.Until("the pool is ready", w.Ready("web", int(size)))
 		time.Sleep(5 * time.Second)
 		test(w)
@@ -78,8 +79,8 @@ func inWorld(t *testing.T, size uint32, test func(w *world)) {
 
 func oneAtATime(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32(1)) }
 
-// lead starts a leader.
-func (w *world) lead() {
+// startLeader starts the reconciler and the workflow loop, as a new leader does.
+func (w *testEnv) startLeader() {
 	ctx, kill := context.WithCancel(w.ctx)
 	w.killLeader = kill
 	server, around := w.Start(ctx, nil), w.aroundCommit
@@ -115,18 +116,18 @@ func (w *world) lead() {
 	})
 }
 
-// outage leaves the cluster without a leader.
-func (w *world) outage() {
+// stopLeader leaves the cluster without a leader.
+func (w *testEnv) stopLeader() {
 	w.killLeader()
 	w.leader.Wait()
 }
 
-func (w *world) failOver() {
-	w.outage()
-	w.lead()
+func (w *testEnv) failOver() {
+	w.stopLeader()
+	w.startLeader()
 }
 
-func (w *world) locked(f func()) {
+func (w *testEnv) locked(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
@@ -136,7 +137,7 @@ func admin(name string) *provisionrv1.Caller {
 	return &provisionrv1.Caller{Name: name, Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN}
 }
 
-func (w *world) apply(who *provisionrv1.Caller, manifest string) error {
+func (w *testEnv) apply(who *provisionrv1.Caller, manifest string) error {
 	objects, err := spec.Parse("test.yaml", []byte("apiVersion: provisionr/v1\n"+manifest))
 	if err != nil {
 		return err
@@ -149,12 +150,12 @@ func manifest(name, fields string) string {
 	return "kind: Workflow\nmetadata: {name: " + name + "}\nspec: {" + strings.Join(strings.Fields(fields), " ") + "}"
 }
 
-func (w *world) install(name, fields string) {
+func (w *testEnv) install(name, fields string) {
 	w.t.Helper()
 	w.must(w.apply(admin("ann"), manifest(name, fields)))
 }
 
-func (w *world) start(name string, parameters map[string]string) error {
+func (w *testEnv) start(name string, parameters map[string]string) error {
 	start, err := Prepare(w.Read(), name, parameters, admin("ann"))
 	if err != nil {
 		return err
@@ -162,42 +163,42 @@ func (w *world) start(name string, parameters map[string]string) error {
 	return w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
 }
 
-// launch installs the workflow flow with these steps, and starts it as ann.
-func (w *world) launch(steps ...string) {
+// startSteps installs the workflow flow with these steps, and starts it as ann.
+func (w *testEnv) startSteps(steps ...string) {
 	w.t.Helper()
 	w.install("flow", "steps: ["+strings.Join(steps, ", ")+"]")
 	w.must(w.start("flow", nil))
 }
 
-// onWeb returns a step named work on the machines of the pool web.
-func onWeb(fields string) string { return "{name: work, machines: {pool: web, " + fields + "}}" }
+// stepOnWeb returns a step named work on the machines of the pool web.
+func stepOnWeb(fields string) string { return "{name: work, machines: {pool: web, " + fields + "}}" }
 
 // addSecret adds the secret token. Its value is hunter2.
-func (w *world) addSecret() {
+func (w *testEnv) addSecret() {
 	secret := &provisionrv1.Secret{Metadata: &provisionrv1.Metadata{Name: "token"}, Revision: 1, Ciphertext: []byte("sealed"), KeyVersion: 1}
 	w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: secret, Uid: "token"}}}))
 }
 
-func (w *world) steer(action string) error {
+func (w *testEnv) controlRun(action string) error {
 	return w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{Run: "flow-1", Action: action}}})
 }
 
-func (w *world) answer(who *provisionrv1.Caller, approved bool, comment string, shown ...string) error {
+func (w *testEnv) answer(who *provisionrv1.Caller, approved bool, comment string, shown ...string) error {
 	return w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
 		Run: "flow-1", Shown: shown, Answer: &provisionrv1.ApprovalAnswer{Approved: approved, Comment: comment},
 	}}})
 }
 
-func (w *world) approve(name string) error      { return w.answer(admin(name), true, "") }
-func (w *world) run() *provisionrv1.WorkflowRun { return w.Read().Run("flow-1") }
-func (w *world) id(slot string) string          { return w.Read().Slot(slot).GetHolder() }
+func (w *testEnv) approve(name string) error      { return w.answer(admin(name), true, "") }
+func (w *testEnv) run() *provisionrv1.WorkflowRun { return w.Read().Run("flow-1") }
+func (w *testEnv) machineID(slot string) string   { return w.Read().Slot(slot).GetHolder() }
 
-// destroy ends a machine behind the cluster's back.
-func (w *world) destroy(slot string) {
-	w.cloud.Change(w.id(slot), func(*sim.Instance) bool { return true })
+// destroy deletes a machine in the simulated cloud, without informing the cluster.
+func (w *testEnv) destroy(slot string) {
+	w.cloud.Change(w.machineID(slot), func(*sim.Instance) bool { return true })
 }
 
-func (w *world) events(reason string) (messages []string) {
+func (w *testEnv) events(reason string) (messages []string) {
 	for e := range w.Read().Events(0) {
 		if e.GetReason() == reason {
 			messages = append(messages, e.GetMessage())
@@ -206,60 +207,60 @@ func (w *world) events(reason string) (messages []string) {
 	return messages
 }
 
-// reaches waits until flow-1 has a state, and checks that its reason contains a text.
-func (w *world) reaches(want, reason string) *provisionrv1.WorkflowRun {
+// waitForRun waits until flow-1 has a state, and checks that its reason contains a text.
+func (w *testEnv) waitForRun(want, reason string) *provisionrv1.WorkflowRun {
 	w.t.Helper()
 	for end := time.Now().Add(time.Hour); w.run().GetState() != want; time.Sleep(100 * time.Millisecond) {
 		if is := w.run().GetState(); is != want && (runstate.Final(is) || time.Now().After(end)) {
 			w.t.Fatalf("the run is %s (%s), want %s\n%v\n%s", w.run().GetState(), w.run().GetReason(), want, state.CurrentStep(w.run()), w.Describe())
 		}
 	}
-	w.contains(w.run().GetReason(), reason)
+	w.wantContains(w.run().GetReason(), reason)
 	return w.run()
 }
 
-// ran checks all the commands that machines have started, in order.
-func (w *world) ran(want ...string) {
+// wantCommands checks all the commands that machines have started, in order.
+func (w *testEnv) wantCommands(want ...string) {
 	w.t.Helper()
 	if got := w.commands(); !slices.Equal(got, want) {
 		w.t.Errorf("ran %q, want %q", got, want)
 	}
 }
 
-func (w *world) untilStarted(command string) {
+func (w *testEnv) waitForCommand(command string) {
 	w.t.Helper()
 	w.Until(command+" has started", func(*state.Snapshot) bool { return slices.Contains(w.commands(), command) })
 }
 
-func (w *world) notified() (text string) {
+func (w *testEnv) notifications() (text string) {
 	time.Sleep(time.Second)
 	w.locked(func() { text = strings.Join(w.notices, "\n") })
 	return text
 }
 
-func (w *world) must(err error) {
+func (w *testEnv) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *world) refused(err error, want string) {
+func (w *testEnv) wantError(err error, want string) {
 	w.t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
 		w.t.Errorf("got %v, want an error with %q", err, want)
 	}
 }
 
-func (w *world) contains(got, want string) {
+func (w *testEnv) wantContains(got, want string) {
 	w.t.Helper()
 	if !strings.Contains(got, want) {
 		w.t.Errorf("got %q, want it to contain %q", got, want)
 	}
 }
 
-// actor commits what the API would.
-type actor struct{ w *world }
+// actor is a fake [Actor] that commits commands directly, instead of going through the API.
+type actor struct{ w *testEnv }
 
 func (a actor) Scale(_ context.Context, who *provisionrv1.Caller, _, pool string, size uint32, _ Versions) error {
 	return a.w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: pool, Size: size}}})

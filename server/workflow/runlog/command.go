@@ -25,20 +25,21 @@ type command struct {
 	result *provisionrv1.CommandResult
 }
 
-// position is the n-th command, from 0, of a machine in a step, both by their index in the run's record.
+// position locates a command in a workflow run's record: it is command number n of run.Steps[step].Machines[machine], counting from 0.
 type position struct{ step, machine, n int }
 
-// in returns nil for what a run does not have: it may have left the history, or a restored snapshot may have shortened it.
-func (at position) in(run *provisionrv1.WorkflowRun) (*provisionrv1.StepRun, *provisionrv1.MachineRun) {
+// lookUp returns the step and the machine at this position. Both are nil if the run does not have them, which happens if the run has been
+// deleted or an older snapshot has been restored.
+func (at position) lookUp(run *provisionrv1.WorkflowRun) (*provisionrv1.StepRun, *provisionrv1.MachineRun) {
 	if at.step >= len(run.GetSteps()) || at.machine >= len(run.GetSteps()[at.step].GetMachines()) {
 		return nil, nil
 	}
 	return run.GetSteps()[at.step], run.GetSteps()[at.step].GetMachines()[at.machine]
 }
 
-// result returns the command's result if it has one, and whether it has one or may be running.
+// result returns the command's result, or nil if it has not ended. exists is true if the command has ended or may be running.
 func (at position) result(run *provisionrv1.WorkflowRun) (result *provisionrv1.CommandResult, exists bool) {
-	_, m := at.in(run)
+	_, m := at.lookUp(run)
 	if at.n < len(m.GetResults()) {
 		return m.GetResults()[at.n], true
 	}
@@ -48,7 +49,7 @@ func (at position) result(run *provisionrv1.WorkflowRun) (result *provisionrv1.C
 // command returns the command, if it has begun.
 func (at position) command(s *state.Snapshot, run *provisionrv1.WorkflowRun) (c command, ok bool) {
 	c.at = at
-	c.step, c.machine = at.in(run)
+	c.step, c.machine = at.lookUp(run)
 	if c.result, ok = at.result(run); c.result != nil {
 		c.text = c.result.GetCommand()
 		c.log = cmp.Or(c.result.GetLog(), fmt.Sprintf("%s%d.%d.%d", runstate.StoredLog, at.step, at.machine, at.n))
@@ -58,13 +59,14 @@ func (at position) command(s *state.Snapshot, run *provisionrv1.WorkflowRun) (c 
 	return c, c.log != ""
 }
 
-func (c command) piece(offset uint64) *provisionrv1.WorkflowOutput {
+// newPiece returns an empty message of the output stream for this command.
+func (c command) newPiece(offset uint64) *provisionrv1.WorkflowOutput {
 	return &provisionrv1.WorkflowOutput{
 		Step: c.step.GetName(), Undoes: c.step.GetUndoes(), Machine: c.machine.GetName(), Log: c.log, Offset: offset,
 	}
 }
 
-// batch is what one read adds to a command's output.
+// batch is the output from one read of a command's log. next is the offset at which to continue.
 type batch struct {
 	pieces []*provisionrv1.WorkflowOutput
 	next   uint64
@@ -76,7 +78,7 @@ func (b *batch) add(c command, part *agentv1.OutputPart) {
 	b.next, b.complete = max(b.next, part.GetOffset()), part.GetComplete()
 	for _, chunk := range part.GetChunks() {
 		b.next += tasklog.Size(chunk)
-		p := c.piece(b.next)
+		p := c.newPiece(b.next)
 		p.Data, p.Stderr = chunk.GetData(), chunk.GetStderr()
 		if n := chunk.GetDropped(); n > 0 {
 			p.Missing = fmt.Sprintf("%d bytes were not kept", n)
@@ -87,7 +89,8 @@ func (b *batch) add(c command, part *agentv1.OutputPart) {
 	}
 }
 
-// readBatch reads on from an offset. With a tail, it returns at most that many of the last bytes, beginning with a line if it can.
+// readBatch reads a command's log from offset. If tail is not 0, it returns at most the last tail bytes, starting at a line boundary if
+// possible.
 func (l *Logs) readBatch(ctx context.Context, c command, offset, tail uint64) (batch, error) {
 	b := batch{next: offset}
 	part, err := l.read(ctx, c, offset, tail)
@@ -109,7 +112,7 @@ func (l *Logs) readBatch(ctx context.Context, c command, offset, tail uint64) (b
 	return b, nil
 }
 
-// keepLast drops all but the last n bytes, and announces that if it drops any or if some were skipped before.
+// keepLast drops all but the last n bytes. It adds a notice if it drops any, or if skipped says that the reader already did.
 func (b *batch) keepLast(n uint64, skipped bool) {
 	for i, p := range slices.Backward(b.pieces) {
 		if size := uint64(len(p.Data)); size <= n {
@@ -127,9 +130,10 @@ func (b *batch) keepLast(n uint64, skipped bool) {
 	}
 }
 
-// remains returns what can be said of a command whose log cannot be read: the reason, and the log's end if only that was copied.
-func (l *Logs) remains(ctx context.Context, c command, offset uint64, reason error) *provisionrv1.WorkflowOutput {
-	p := c.piece(offset)
+// fallbackPiece returns the message to send if a command's log cannot be read. It contains the end of the log if that was saved, and
+// otherwise the reason.
+func (l *Logs) fallbackPiece(ctx context.Context, c command, offset uint64, reason error) *provisionrv1.WorkflowOutput {
+	p := c.newPiece(offset)
 	p.Missing = reason.Error()
 	if part, _ := l.readCopy(ctx, &agentv1.ReadOutput{Task: c.log + tailSuffix}); len(part.GetChunks()) > 0 {
 		end := part.GetChunks()[0]

@@ -20,11 +20,12 @@ const (
 	// maxAge and maxBytes bound a server's copies. The oldest are deleted first.
 	maxAge   = 30 * 24 * time.Hour
 	maxBytes = 1 << 30
-	// minFile is what the smallest file takes on a disk, in bytes.
+	// minFile is the disk space, in bytes, that even the smallest file occupies.
 	minFile = 4 << 10
 )
 
-// Copies is the directory of a server's copies. Each is a file that has the ID of its log, which begins with the run's UID and a dot.
+// Copies is the path of the directory in which a server stores its copies of command logs. Each file is named after its log's ID, which
+// begins with the run's UID and a dot.
 type Copies string
 
 var validID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,220}$`)
@@ -45,7 +46,7 @@ func (c Copies) Read(req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 	return tasklog.Read(path, req)
 }
 
-// write stores what fill writes, unless it fails, and returns the size on disk.
+// write atomically creates the copy of a log with the content that fill writes, and returns its size on disk.
 func (c Copies) write(id string, fill func(io.Writer) error) (size int64, err error) {
 	path, err := c.path(id)
 	if err != nil {
@@ -67,7 +68,8 @@ func (c Copies) write(id string, fill func(io.Writer) error) (size int64, err er
 	return max(size, minFile), os.Rename(f.Name(), path)
 }
 
-// prune deletes the copies of runs that no longer exist, those older than maxAge, and the oldest beyond room bytes.
+// prune deletes the copies of deleted runs and copies older than maxAge. It then deletes the oldest copies until the rest fit in room
+// bytes.
 func (c Copies) prune(exists func(runUID string) bool, room int64) error {
 	entries, err := os.ReadDir(string(c))
 	if errors.Is(err, fs.ErrNotExist) {

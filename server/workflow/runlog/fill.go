@@ -16,14 +16,15 @@ import (
 )
 
 const (
-	// fillTail bounds the output that Fill gives one command and maxFilled all of them, in bytes.
+	// fillTail limits the output that Fill adds for one command, and maxFilled the total for a run, in bytes.
 	fillTail  = 16 << 10
 	maxFilled = 32 << 20
 	// fillTimeout bounds the reading from other servers and from agents.
 	fillTimeout = 5 * time.Second
 )
 
-// Fill sets the outputs of a run's commands and steps to the ends of their logs. The run's steps, machines and results must be copies.
+// Fill sets the Output fields of a run's commands and steps, which the stored run omits, to the ends of their logs. It modifies the
+// run's steps, machines and results, so the caller must pass copies.
 func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 	ctx, cancel := context.WithTimeout(ctx, fillTimeout)
 	defer cancel()
@@ -32,8 +33,8 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 	for _, step := range run.GetSteps() {
 		var group errgroup.Group
 		group.SetLimit(maxReaders)
-		// passed has the results that make up the output of the step.
-		passed := make([]*provisionrv1.CommandResult, len(step.GetMachines()))
+		// The step's output combines the last results of its successful machines.
+		lastResults := make([]*provisionrv1.CommandResult, len(step.GetMachines()))
 		for i, m := range step.GetMachines() {
 			for n, result := range m.GetResults() {
 				size := min(result.GetPrinted(), fillTail)
@@ -45,9 +46,9 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 				}
 				room -= size
 				group.Go(func() error {
-					stdout := l.fill(ctx, command{step: step, machine: m, log: result.GetLog(), result: result})
+					stdout := l.fillCommand(ctx, command{step: step, machine: m, log: result.GetLog(), result: result})
 					if m.GetState() == runstate.Succeeded && n == len(m.GetResults())-1 {
-						passed[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Output: result.GetOutput(), Stdout: stdout}
+						lastResults[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Output: result.GetOutput(), Stdout: stdout}
 					}
 					return nil
 				})
@@ -57,7 +58,8 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 		if step.GetState() != runstate.Succeeded || step.GetOutput() != "" {
 			continue
 		}
-		step.Output, _ = workflow.CombinedOutput(release, passed)
+		step.Output, _ = workflow.CombinedOutput(release, lastResults)
+		// The output of a step that called a workflow is the output of that run's last step.
 		if child := l.config.State.Read().Run(step.GetHandle()); child != nil && child.GetParent() == run.GetMetadata().GetName() {
 			last := state.ShallowCopy(child)
 			last.Steps = []*provisionrv1.StepRun{proto.CloneOf(state.CurrentStep(child))}
@@ -67,11 +69,11 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 	}
 }
 
-// fill sets the output of a command's result, and returns the standard output in it.
-func (l *Logs) fill(ctx context.Context, c command) (stdout []byte) {
+// fillCommand sets a command's result.Output to the end of its log, and returns the part of it that came from standard output.
+func (l *Logs) fillCommand(ctx context.Context, c command) (stdout []byte) {
 	b, err := l.readBatch(ctx, c, 0, fillTail)
 	if err != nil {
-		b.pieces = append(b.pieces, l.remains(ctx, c, 0, err))
+		b.pieces = append(b.pieces, l.fallbackPiece(ctx, c, 0, err))
 		if len(b.pieces[0].GetData()) == 0 {
 			c.result.Output = "[" + err.Error() + "]"
 			return nil

@@ -17,7 +17,7 @@ const (
 	// keepWithin is how long a run waits for a copy. A slower one goes on in the background, for at most copyTimeout.
 	keepWithin  = 10 * time.Second
 	copyTimeout = 2 * time.Minute
-	// copiers bounds the copies that are made at a time, and maxQueued those that wait. Further logs stay on their machines.
+	// copiers limits the concurrent copies, and maxQueued the waiting ones. If the queue is full, a log remains only on its machine.
 	copiers   = 8
 	maxQueued = 10000
 	// maxCopy bounds a copy, in bytes. An agent keeps less.
@@ -25,7 +25,8 @@ const (
 	// Copies are pruned every pruneInterval, and whenever pruneAfter bytes have been added.
 	pruneInterval = 10 * time.Minute
 	pruneAfter    = 64 << 20
-	// tailSuffix turns a log's ID into that of its end, which is stored if the whole cannot be copied. It has offsets of its own.
+	// tailSuffix is appended to a log's ID to name a file with only the log's end, which is stored if the full log cannot be copied.
+	// Its offsets do not match those of the full log.
 	tailSuffix = ".tail"
 )
 
@@ -35,7 +36,8 @@ type copyJob struct {
 	done        chan struct{}
 }
 
-// Keep copies the log of a task that has ended. The result is nil if the agent gave none. Secrets must be masked in its output.
+// Keep copies the log of a finished task from its machine to this server, waiting at most keepWithin. result is nil if the agent
+// returned none. The caller must already have masked the secrets in result.
 func (l *Logs) Keep(ctx context.Context, machineID, id string, result *agentv1.TaskResult) {
 	job := copyJob{machine: machineID, id: id, result: result, done: make(chan struct{})}
 	select {
@@ -84,9 +86,9 @@ func (l *Logs) copy(ctx context.Context, job copyJob) {
 	}
 	var err error
 	switch {
-	case job.result != nil && !job.result.GetLogged() && len(tail) > 0:
+	case job.result != nil && !job.result.GetLogged() && len(tail) > 0: // An old agent has no log, only the output in its result.
 		err = l.store(job.id, writeTail)
-	case job.result.GetState() == "ended" && job.result.GetPrinted() == 0:
+	case job.result.GetState() == "ended" && job.result.GetPrinted() == 0: // There is nothing to copy.
 	default:
 		err = l.store(job.id, func(w io.Writer) error { return l.fetch(ctx, job, w) })
 		if err != nil && len(tail) > 0 {
@@ -106,7 +108,7 @@ func (l *Logs) store(id string, fill func(io.Writer) error) error {
 	return err
 }
 
-// fetch writes all that the agent has of a log.
+// fetch downloads a log from the agent into w.
 func (l *Logs) fetch(ctx context.Context, job copyJob, w io.Writer) error {
 	for offset := uint64(0); offset <= maxCopy; {
 		part, err := l.readAgent(ctx, job.machine, &agentv1.ReadOutput{Task: job.id, Offset: offset})

@@ -21,8 +21,8 @@ type State interface {
 // Fleet reaches agents and the other servers.
 type Fleet interface {
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
-	// ReadCopy returns a part of a log from another server that has a copy. Without one the part is absent, and an error names the
-	// servers that did not answer.
+	// ReadCopy returns a part of a log from another server that has a copy. If none has, the part is marked as absent. The error names
+	// any servers that did not respond.
 	ReadCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error)
 }
 
@@ -34,7 +34,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Logs is the output of all runs, as one server reaches it.
+// Logs stores and reads the output of workflow commands. It reads from this server's copies, from other servers and from agents.
 type Logs struct {
 	config Config
 	queue  chan copyJob
@@ -42,14 +42,14 @@ type Logs struct {
 	written atomic.Int64
 	pruning sync.Mutex
 
-	// polls lets followers of the same log share one request.
+	// polls lets clients that follow the same log share one request to the agent.
 	polls singleflight.Group
 	mu    sync.Mutex
-	// places has an entry for each machine that is being asked.
-	places map[string]*places
+	// limiters has an entry for each machine with requests in flight.
+	limiters map[string]*agentLimiter
 }
 
 // New returns Logs, which make copies only during [Logs.Run].
 func New(c Config) *Logs {
-	return &Logs{config: c, queue: make(chan copyJob, maxQueued), places: map[string]*places{}}
+	return &Logs{config: c, queue: make(chan copyJob, maxQueued), limiters: map[string]*agentLimiter{}}
 }

@@ -26,11 +26,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// task is the ID of the command in a scene.
+// task is the ID of the fixture's command, and of its log.
 const task = "r-1.0.1.m-1.0.1"
 
-// scene is a server, in virtual time, at which the run flow-1 has begun the command make on web-1.
-type scene struct {
+// fixture is a server, in virtual time, at which the run flow-1 has begun the command make on web-1.
+type fixture struct {
 	*Logs
 	t     *testing.T
 	store *state.Store
@@ -44,9 +44,9 @@ type scene struct {
 	open, mostOpen int
 }
 
-func inScene(t *testing.T, test func(*scene)) {
+func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &scene{t: t, store: state.New(), agent: Copies(t.TempDir()), other: Copies(t.TempDir())}
+		s := &fixture{t: t, store: state.New(), agent: Copies(t.TempDir()), other: Copies(t.TempDir())}
 		s.Logs = New(Config{Copies: Copies(t.TempDir()), State: s.store, Fleet: s, Logger: slog.New(slog.DiscardHandler)})
 		work := &provisionrv1.MachineWork{Steps: []*provisionrv1.MachineStep{{Run: []string{"make"}}}}
 		s.run = &provisionrv1.WorkflowRun{
@@ -64,14 +64,14 @@ func inScene(t *testing.T, test func(*scene)) {
 	})
 }
 
-func (s *scene) must(err error) {
+func (s *fixture) must(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *scene) put(row proto.Message) {
+func (s *fixture) put(row proto.Message) {
 	tx := s.store.Begin()
 	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelOutput})
 	tx.Put(row)
@@ -79,14 +79,14 @@ func (s *scene) put(row proto.Message) {
 	s.store.Publish()
 }
 
-func (s *scene) setMachine(phase provisionrv1.Phase, level uint32) {
+func (s *fixture) setMachine(phase provisionrv1.Phase, level uint32) {
 	s.put(&provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: "web-1"},
 		Status: &provisionrv1.MachineStatus{Phase: phase, Agent: &provisionrv1.AgentStatus{Level: level}},
 	})
 }
 
-func (s *scene) print(chunks ...*agentv1.OutputChunk) {
+func (s *fixture) print(chunks ...*agentv1.OutputChunk) {
 	f, err := os.OpenFile(filepath.Join(string(s.agent), task), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	s.must(err)
 	defer f.Close()
@@ -98,13 +98,13 @@ func (s *scene) print(chunks ...*agentv1.OutputChunk) {
 func out(text string) *agentv1.OutputChunk { return &agentv1.OutputChunk{Data: []byte(text)} }
 
 // end ends the command and the run as the leader does.
-func (s *scene) end(result *agentv1.TaskResult) {
+func (s *fixture) end(result *agentv1.TaskResult) {
 	s.print(&agentv1.OutputChunk{End: true})
 	s.Keep(s.t.Context(), "m-1", task, result)
 	s.record(&provisionrv1.CommandResult{Command: "make", Log: task, Printed: max(1, result.GetPrinted()), Ended: timestamppb.Now()})
 }
 
-func (s *scene) record(result *provisionrv1.CommandResult) {
+func (s *fixture) record(result *provisionrv1.CommandResult) {
 	s.run = proto.CloneOf(s.run)
 	step := s.run.Steps[0]
 	s.run.Ended, step.State = timestamppb.Now(), runstate.Succeeded
@@ -114,7 +114,7 @@ func (s *scene) record(result *provisionrv1.CommandResult) {
 
 var logged = &agentv1.TaskResult{State: "ended", Logged: true, Printed: 100, Output: []byte("the end")}
 
-func (s *scene) Ask(ctx context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+func (s *fixture) Ask(ctx context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	s.mu.Lock()
 	s.open++
 	s.mostOpen = max(s.mostOpen, s.open)
@@ -134,7 +134,7 @@ func (s *scene) Ask(ctx context.Context, _ string, ask *agentv1.Ask) (*agentv1.A
 	return nil, errs.New(errs.Timeout, "no answer")
 }
 
-func (s *scene) ReadCopy(_ context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
+func (s *fixture) ReadCopy(_ context.Context, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 	return s.other.Read(req)
 }
 
@@ -145,7 +145,7 @@ type transcript struct {
 	offset uint64
 }
 
-func (s *scene) stream(req *provisionrv1.GetWorkflowOutputRequest, to *transcript) {
+func (s *fixture) stream(req *provisionrv1.GetWorkflowOutputRequest, to *transcript) {
 	req.Name = "flow-1"
 	err := s.Stream(s.t.Context(), s.store.Read().Run("flow-1"), req, func(p *provisionrv1.WorkflowOutput) error {
 		to.mu.Lock()
@@ -168,7 +168,7 @@ func (s *scene) stream(req *provisionrv1.GetWorkflowOutputRequest, to *transcrip
 	}
 }
 
-func (s *scene) has(got *transcript, want string) {
+func (s *fixture) wantTranscript(got *transcript, want string) {
 	s.t.Helper()
 	got.mu.Lock()
 	defer got.mu.Unlock()
@@ -177,16 +177,16 @@ func (s *scene) has(got *transcript, want string) {
 	}
 }
 
-func (s *scene) reads(req *provisionrv1.GetWorkflowOutputRequest, want string) *transcript {
+func (s *fixture) wantStream(req *provisionrv1.GetWorkflowOutputRequest, want string) *transcript {
 	s.t.Helper()
 	got := &transcript{}
 	s.stream(cmp.Or(req, &provisionrv1.GetWorkflowOutputRequest{}), got)
-	s.has(got, want)
+	s.wantTranscript(got, want)
 	return got
 }
 
-func TestManyFollowersSeeOutputAtOnceAndLeaveTheAgentRoom(t *testing.T) {
-	inScene(t, func(s *scene) {
+func TestManyFollowersGetOutputPromptlyWithFewAgentRequests(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		followers := make([]transcript, 20)
 		for i := range followers {
 			go s.stream(&provisionrv1.GetWorkflowOutputRequest{Follow: true}, &followers[i])
@@ -195,12 +195,12 @@ func TestManyFollowersSeeOutputAtOnceAndLeaveTheAgentRoom(t *testing.T) {
 		s.print(out("a"), &agentv1.OutputChunk{Data: []byte("b"), Stderr: true})
 		time.Sleep(900 * time.Millisecond)
 		for i := range followers {
-			s.has(&followers[i], "$make a!b")
+			s.wantTranscript(&followers[i], "$make a!b")
 		}
 		s.print(out("c"))
 		s.end(logged)
 		time.Sleep(900 * time.Millisecond)
-		s.has(&followers[0], "$make a!bc.")
+		s.wantTranscript(&followers[0], "$make a!bc.")
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		if s.mostOpen > maxPolls+1 {
@@ -211,9 +211,9 @@ func TestManyFollowersSeeOutputAtOnceAndLeaveTheAgentRoom(t *testing.T) {
 
 // Safeguard: A command's output outlives its machine, and reading resumes in another server's copy.
 func TestOutputOutlivesItsMachineAndResumesInAnotherServersCopy(t *testing.T) {
-	inScene(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.print(out("first"))
-		offset := s.reads(nil, "$make first").offset
+		offset := s.wantStream(nil, "$make first").offset
 		large := strings.Repeat("x", tasklog.MaxChunk)
 		for range 20 {
 			s.print(out(large))
@@ -222,61 +222,61 @@ func TestOutputOutlivesItsMachineAndResumesInAnotherServersCopy(t *testing.T) {
 		s.setMachine(provisionrv1.Phase_PHASE_GONE, state.LevelOutput)
 		s.must(os.Rename(filepath.Join(string(s.config.Copies), task), filepath.Join(string(s.other), task)))
 		offsets := map[string]uint64{task: offset, "../other": 1}
-		s.reads(&provisionrv1.GetWorkflowOutputRequest{Offsets: offsets}, "$make "+strings.Repeat(large, 20)+".")
+		s.wantStream(&provisionrv1.GetWorkflowOutputRequest{Offsets: offsets}, "$make "+strings.Repeat(large, 20)+".")
 	})
 }
 
 func TestATailBeginsWithALine(t *testing.T) {
-	inScene(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.print(out("one\n"), out("two\nthree\nfour\n"))
-		s.reads(&provisionrv1.GetWorkflowOutputRequest{Tail: 8}, "$make [earlier output is not shown]four\n")
+		s.wantStream(&provisionrv1.GetWorkflowOutputRequest{Tail: 8}, "$make [earlier output is not shown]four\n")
 	})
 }
 
-func TestACopyThatFailsKeepsTheEndAndDoesNotHoldTheRun(t *testing.T) {
-	inScene(t, func(s *scene) {
+func TestFailedCopySavesTheTailAndDoesNotBlockTheRun(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		s.hangs = true
 		began := time.Now()
 		if s.end(logged); time.Since(began) > keepWithin {
-			t.Errorf("the run waited for %s", time.Since(began))
+			t.Errorf("the run waited for %s, want at most %s", time.Since(began), keepWithin)
 		}
 		time.Sleep(copyTimeout)
-		s.reads(nil, "$make [only the end of the output could be copied from the machine]the end.")
+		s.wantStream(nil, "$make [only the end of the output could be copied from the machine]the end.")
 	})
 }
 
 func TestLostOutputIsExplained(t *testing.T) {
-	inScene(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.record(&provisionrv1.CommandResult{Command: "make", Log: task, Printed: 1})
 		s.setMachine(provisionrv1.Phase_PHASE_GONE, state.LevelOutput)
-		s.reads(nil, "$make [no copy of the output was found (each server keeps 30 days and 1 GiB), and the machine no longer exists].")
+		s.wantStream(nil, "$make [no copy of the output was found (each server keeps 30 days and 1 GiB), and the machine no longer exists].")
 	})
 }
 
 func TestAnOldAgentsTailBecomesTheLog(t *testing.T) {
-	inScene(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.setMachine(provisionrv1.Phase_PHASE_READY, 0)
-		s.reads(nil, "$make ["+errOldAgent.Error()+"]")
+		s.wantStream(nil, "$make ["+errOldAgent.Error()+"]")
 		s.end(&agentv1.TaskResult{State: "ended", Output: []byte("done"), Printed: 4})
-		s.reads(nil, "$make done.")
+		s.wantStream(nil, "$make done.")
 	})
 }
 
 func TestOlderRunsKeepTheirOutput(t *testing.T) {
-	inScene(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.record(&provisionrv1.CommandResult{Command: "make", Output: "stored"})
-		s.reads(nil, "$make stored.")
+		s.wantStream(nil, "$make stored.")
 	})
 }
 
 func TestFillRestoresTheOutputOfResultsAndSteps(t *testing.T) {
-	inScene(t, func(s *scene) {
+	withFixture(t, func(s *fixture) {
 		s.print(&agentv1.OutputChunk{Data: []byte("warning\n"), Stderr: true}, out("gr\xfcn\n"))
 		s.end(logged)
 		run := proto.CloneOf(s.run)
 		s.Fill(s.t.Context(), run)
 		if step := run.Steps[0]; step.Output != "gr\uFFFDn" || step.Machines[0].Results[0].Output != "warning\ngr?n\n" {
-			t.Errorf("got %v", step)
+			t.Errorf("got %v, want standard output in the step and both streams in the result", step)
 		}
 	})
 }

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// askTimeout bounds a request for a part, and longPoll is how long an agent holds back its answer while nothing is printed.
+	// askTimeout limits a request for a part of a log. longPoll is how long an agent delays its response while there is no new output.
 	askTimeout = 10 * time.Second
 	longPoll   = 10 * time.Second
 	// maxPolls bounds this server's long polls of one agent. Followers of further logs ask every pollInterval instead.
@@ -30,26 +30,26 @@ var (
 		"`provisionr agents upgrade` mends that")
 )
 
-// places are the requests that this server's readers may have open with one agent.
-type places struct {
+// agentLimiter limits this server's concurrent requests to one agent. polls and reads are semaphores, and users is a reference count.
+type agentLimiter struct {
 	polls, reads chan struct{}
 	users        int
 }
 
-// placesOf returns the places of a machine, which exist until every caller has called leave.
-func (l *Logs) placesOf(machine string) (p *places, leave func()) {
+// limiterFor returns the limiter for a machine. It is deleted once every caller has called release.
+func (l *Logs) limiterFor(machine string) (p *agentLimiter, release func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p = l.places[machine]; p == nil {
-		p = &places{polls: make(chan struct{}, maxPolls), reads: make(chan struct{}, 1)}
-		l.places[machine] = p
+	if p = l.limiters[machine]; p == nil {
+		p = &agentLimiter{polls: make(chan struct{}, maxPolls), reads: make(chan struct{}, 1)}
+		l.limiters[machine] = p
 	}
 	p.users++
 	return p, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if p.users--; p.users == 0 {
-			delete(l.places, machine)
+			delete(l.limiters, machine)
 		}
 	}
 }
@@ -69,8 +69,8 @@ func (l *Logs) ask(ctx context.Context, machine string, req *agentv1.ReadOutput)
 func (l *Logs) readAgent(ctx context.Context, machine string, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	p, leave := l.placesOf(machine)
-	defer leave()
+	p, release := l.limiterFor(machine)
+	defer release()
 	select {
 	case p.reads <- struct{}{}:
 		defer func() { <-p.reads }()
@@ -80,15 +80,15 @@ func (l *Logs) readAgent(ctx context.Context, machine string, req *agentv1.ReadO
 	}
 }
 
-// poll returns a channel that receives when it is worth reading a log again from an offset. It asks only for the last chunk, so that
-// a thousand waiting followers hold little memory.
+// poll returns a channel that receives when a log may have new data after offset. It requests only the last chunk, so that a thousand
+// waiting clients use little memory.
 func (l *Logs) poll(ctx context.Context, machine, id string, offset uint64) <-chan singleflight.Result {
 	return l.polls.DoChan(fmt.Sprint(id, " ", offset), func() (any, error) {
-		// The agent keeps the request open even if the follower leaves, so it keeps its place too.
+		// The agent keeps the request open even if the client disconnects, so ignore cancellation and keep the semaphore.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), longPoll+askTimeout)
 		defer cancel()
-		p, leave := l.placesOf(machine)
-		defer leave()
+		p, release := l.limiterFor(machine)
+		defer release()
 		select {
 		case p.polls <- struct{}{}:
 			part, _ := l.ask(ctx, machine, &agentv1.ReadOutput{Task: id, Offset: offset, Tail: 1, Wait: durationpb.New(longPoll)})
@@ -111,8 +111,8 @@ func (l *Logs) readCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.
 	return l.config.Fleet.ReadCopy(ctx, req)
 }
 
-// read returns a part of a command's log from wherever it is. If the command has ended and no part can be had, the error says why; it
-// has kind Unavailable if that may pass.
+// read returns a part of a command's log from the run's record, a server's copy or the agent. If the command has ended and no source
+// has the log, the error says why. It has kind Unavailable if the problem may be temporary.
 func (l *Logs) read(ctx context.Context, c command, offset, tail uint64) (*agentv1.OutputPart, error) {
 	req := &agentv1.ReadOutput{Task: c.log, Offset: offset, Tail: tail}
 	switch {
@@ -135,7 +135,9 @@ func (l *Logs) read(ctx context.Context, c command, offset, tail uint64) (*agent
 	if errAgent == nil && (!part.GetAbsent() || c.result.GetPrinted() == 0) {
 		return part, nil
 	}
-	kind, servers, machine := errs.NotFound, fmt.Sprintf("each server keeps %d days and %d GiB", maxAge/(24*time.Hour), maxBytes>>30), ""
+	kind := errs.NotFound
+	servers := fmt.Sprintf("each server keeps %d days and %d GiB", maxAge/(24*time.Hour), maxBytes>>30)
+	var machine string
 	if errCopy != nil {
 		kind, servers = errs.Unavailable, errCopy.Error()
 	}

@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	// maxReaders bounds the parts that one stream has in memory or on their way.
+	// maxReaders limits the parts of logs that one stream has in memory or in flight.
 	maxReaders = 32
-	// patience is how long a follower waits for a source of recent output, because agents reconnect after a server has failed. Output
-	// is recent for as long as a client tries to reach a server.
-	patience = 20 * time.Second
-	recent   = 5 * time.Minute
+	// A stream in follow mode retries an unavailable log for retryFor, because agents need time to reconnect after a server fails. It
+	// does so only if the command ended within recentWindow, which is how long a client keeps trying to reach a server.
+	retryFor     = 20 * time.Second
+	recentWindow = 5 * time.Minute
 )
 
 // stream is one call of [Logs.Stream].
@@ -34,7 +34,8 @@ type stream struct {
 	send    func(*provisionrv1.WorkflowOutput) error
 }
 
-// Stream sends the output of a run. All pieces of a step precede those of the next. Unless it follows, it sends machine after machine.
+// Stream sends the output of a run's commands, step by step. With req.Follow, it waits for new output and interleaves the machines of a
+// step. Otherwise it sends one machine after another.
 func (l *Logs) Stream(ctx context.Context, run *provisionrv1.WorkflowRun, req *provisionrv1.GetWorkflowOutputRequest,
 	send func(*provisionrv1.WorkflowOutput) error,
 ) error {
@@ -46,9 +47,10 @@ func (l *Logs) Stream(ctx context.Context, run *provisionrv1.WorkflowRun, req *p
 	s := &stream{Logs: l, req: req, first: run, readers: make(chan struct{}, maxReaders), send: send}
 	found := req.GetMachine() == ""
 	for i := 0; ; i++ {
-		// A step whose selection failed begins again when it is retried.
+		// A step whose selection of machines failed has attempt 0. It has not begun, because a retry selects its machines again.
 		begun := func(r *provisionrv1.WorkflowRun) bool {
-			return i < len(r.GetSteps())-1 || i < len(r.GetSteps()) && r.GetSteps()[i].GetAttempt() > 0
+			current := len(r.GetSteps()) - 1
+			return i < current || (i == current && r.GetSteps()[i].GetAttempt() > 0)
 		}
 		if run = s.await(ctx, begun); i >= len(run.GetSteps()) || ctx.Err() != nil {
 			break
@@ -59,7 +61,7 @@ func (l *Logs) Stream(ctx context.Context, run *provisionrv1.WorkflowRun, req *p
 		}
 		for j, m := range run.GetSteps()[i].GetMachines() {
 			found = found || m.GetName() == req.GetMachine()
-			if selects(req.GetStep(), run.GetSteps()[i].GetName()) && selects(req.GetMachine(), m.GetName()) {
+			if matchesFilter(req.GetStep(), run.GetSteps()[i].GetName()) && matchesFilter(req.GetMachine(), m.GetName()) {
 				group.Go(func() error { return s.sendMachine(ctx, i, j) })
 			}
 		}
@@ -73,7 +75,7 @@ func (l *Logs) Stream(ctx context.Context, run *provisionrv1.WorkflowRun, req *p
 	return ctx.Err()
 }
 
-func selects(wanted, name string) bool { return wanted == "" || wanted == name }
+func matchesFilter(wanted, name string) bool { return wanted == "" || wanted == name }
 
 // current returns the run, or nil if it has left the history.
 func (s *stream) current() *provisionrv1.WorkflowRun {
@@ -102,7 +104,8 @@ func (s *stream) await(ctx context.Context, met func(*provisionrv1.WorkflowRun) 
 	}
 }
 
-// sendMachine sends the commands of a machine in a step, until the next step begins: before that, a person may retry them.
+// sendMachine sends the output of one machine's commands in a step. In follow mode it continues until the next step begins, because a
+// user may retry the commands until then.
 func (s *stream) sendMachine(ctx context.Context, step, machine int) error {
 	for at := (position{step: step, machine: machine}); ctx.Err() == nil; at.n++ {
 		var c command
@@ -136,61 +139,61 @@ func (s *stream) emit(pieces ...*provisionrv1.WorkflowOutput) error {
 	return nil
 }
 
-// pass reads a batch and sends it. It returns the errors of reading and of sending apart.
-func (s *stream) pass(ctx context.Context, c command, offset, tail uint64) (b batch, unread, unsent error) {
+// sendBatch reads one batch of a command's log and sends it.
+func (s *stream) sendBatch(ctx context.Context, c command, offset, tail uint64) (b batch, readErr, sendErr error) {
 	s.readers <- struct{}{}
 	defer func() { <-s.readers }()
-	b, unread = s.readBatch(ctx, c, offset, tail)
-	unsent = s.emit(b.pieces...)
+	b, readErr = s.readBatch(ctx, c, offset, tail)
+	sendErr = s.emit(b.pieces...)
 	b.pieces = nil
-	return b, unread, unsent
+	return b, readErr, sendErr
 }
 
-// sendCommand sends a command's output to its end or, unless the stream follows, as far as it has been printed.
+// sendCommand sends a command's output. In follow mode it continues until the command ends. Otherwise it sends only the output so far.
 func (s *stream) sendCommand(ctx context.Context, c command, tail uint64) error {
 	offset := s.req.GetOffsets()[c.log]
-	header := c.piece(offset)
+	header := c.newPiece(offset)
 	header.Command = c.text
 	if err := s.emit(header); err != nil {
 		return err
 	}
 	var failingSince time.Time
-	for told := false; ctx.Err() == nil; {
-		b, unread, err := s.pass(ctx, c, offset, tail)
+	for errorReported := false; ctx.Err() == nil; {
+		b, readErr, err := s.sendBatch(ctx, c, offset, tail)
 		if err != nil {
 			return err
 		}
-		last := c.piece(b.next)
+		last := c.newPiece(b.next)
 		switch {
-		case b.next > offset && !b.complete:
+		case b.next > offset && !b.complete: // There may be more to read.
 			offset, tail, failingSince = b.next, 0, time.Time{}
 			continue
-		case b.complete, c.result != nil && unread == nil:
-		case c.result != nil:
+		case b.complete, c.result != nil && readErr == nil: // Everything has been sent.
+		case c.result != nil: // The command has ended, but its log cannot be read.
 			if failingSince.IsZero() {
 				failingSince = time.Now()
 			}
-			mayPass := errs.Is(unread, errs.Unavailable) && time.Since(c.result.GetEnded().AsTime()) < recent
-			if s.req.GetFollow() && mayPass && time.Since(failingSince) < patience && times.Sleep(ctx, pollInterval) {
+			temporary := errs.Is(readErr, errs.Unavailable) && time.Since(c.result.GetEnded().AsTime()) < recentWindow
+			if s.req.GetFollow() && temporary && time.Since(failingSince) < retryFor && times.Sleep(ctx, pollInterval) {
 				continue
 			}
-			last = s.remains(ctx, c, offset, unread)
-		default:
-			if unread != nil && !told && (unread == errOldAgent || !s.req.GetFollow()) {
-				last.Missing, told = unread.Error(), true
+			last = s.fallbackPiece(ctx, c, offset, readErr)
+		default: // The command is still running.
+			if readErr != nil && !errorReported && (readErr == errOldAgent || !s.req.GetFollow()) {
+				last.Missing, errorReported = readErr.Error(), true
 				err = s.emit(last)
 			}
 			if err != nil || !s.req.GetFollow() {
 				return err
 			}
-			if unread == nil {
+			if readErr == nil {
 				tail = 0
 			}
 			var exists bool
 			if c.result, exists = s.awaitMore(ctx, c, offset); exists {
 				continue
 			}
-			last = c.piece(offset)
+			last = c.newPiece(offset)
 		}
 		last.Ended = true
 		return s.emit(last)
