@@ -33,8 +33,8 @@ type bakery struct {
 	t      *testing.T
 	cloud  *sim.Cloud
 	config bake.Config
-	// lose, if set, is asked at each commit whether the leader dies just before it.
-	lose func() bool
+	// leaderDies, if set, is called before each commit. If it returns true, the leader dies without committing.
+	leaderDies func() bool
 }
 
 type tokens struct{ *reconciletest.Server }
@@ -46,7 +46,7 @@ func (k tokens) CheckMachineToken(id string, attempt uint32, token string) error
 	return nil
 }
 
-func run(t *testing.T, test func(*bakery)) {
+func withBakery(t *testing.T, test func(*bakery)) {
 	providers := map[string]provider.Provider{}
 	objects := []*provisionrv1.Object{reconciletest.ProviderObject("sim"), reconciletest.NetworkObject("sim", "sim", "10.88.0.0/16", true)}
 	config := reconciletest.Config{Providers: providers, Objects: objects, Tick: 5 * time.Second, Patience: 3 * time.Hour}
@@ -72,14 +72,16 @@ func run(t *testing.T, test func(*bakery)) {
 	})
 }
 
-// lead runs one leader after another.
+// lead runs the bake loop, and restarts it as a new leader whenever the leader dies.
 func (b *bakery) lead(ctx context.Context) {
 	for ctx.Err() == nil {
 		term, end := context.WithCancel(ctx)
 		loop := bake.Loop{Config: b.config}
 		loop.Commit = func(ctx context.Context, c *raftlogv1.Command) error {
-			// The permit to delete the baking machine changes no record, so it is repeated before each try and cannot count as progress.
-			if ctx.Err() != nil || b.lose != nil && c.GetDeleteInstance() == nil && b.lose() {
+			// The leader never dies at DeleteInstance. That command changes no record and is repeated before each attempt to delete
+			// the baking machine, so a leader that committed nothing else would make no progress.
+			mayDie := b.leaderDies != nil && c.GetDeleteInstance() == nil
+			if ctx.Err() != nil || (mayDie && b.leaderDies()) {
 				end()
 				return context.Canceled
 			}
@@ -90,8 +92,10 @@ func (b *bakery) lead(ctx context.Context) {
 	}
 }
 
-func baked(s *provisionrv1.PoolSpec) {
-	s.Bake, s.RebakeAfter, s.Packages = new(true), durationpb.New(time.Hour), []*provisionrv1.Package{{Name: "nginx"}}
+func withBaking(s *provisionrv1.PoolSpec) {
+	s.Bake = new(true)
+	s.RebakeAfter = durationpb.New(time.Hour)
+	s.Packages = []*provisionrv1.Package{{Name: "nginx"}}
 }
 
 // await returns the latest bake once it meets a condition.
@@ -107,28 +111,29 @@ func (b *bakery) await(what string, meets func(*raftlogv1.Bake) bool) (latest *r
 	return latest
 }
 
-func (b *bakery) installing() *raftlogv1.Bake {
+func (b *bakery) awaitInstalling() *raftlogv1.Bake {
 	b.t.Helper()
 	return b.await("a machine bakes", func(r *raftlogv1.Bake) bool {
 		return r.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING && r.GetProviderId() != ""
 	})
 }
 
-func (b *bakery) post(id, token, failure string) int {
+func (b *bakery) postResult(id, token, failure string) int {
 	body, _ := proto.Marshal(&agentv1.BakeResult{Error: failure})
-	request, answer := httptest.NewRequest(http.MethodPost, cloudinit.BakePath+id, bytes.NewReader(body)), httptest.NewRecorder()
+	request, response := httptest.NewRequest(http.MethodPost, cloudinit.BakePath+id, bytes.NewReader(body)), httptest.NewRecorder()
 	request.Header.Set(cloudinit.TokenHeader, token)
-	bake.Handler{Config: b.config}.ServeHTTP(answer, request)
-	return answer.Code
+	bake.Handler{Config: b.config}.ServeHTTP(response, request)
+	return response.Code
 }
 
-// finish has the next baking machine report, and returns its bake once the machine is gone.
+// finish waits for the next baking machine and reports its result, which is success if failure is "". It returns the bake once the
+// machine is deleted.
 func (b *bakery) finish(failure string) *raftlogv1.Bake {
 	b.t.Helper()
-	id := b.installing().GetId()
+	id := b.awaitInstalling().GetId()
 	token, _ := b.config.Tokens.MachineToken(id, 1)
-	if code := b.post(id, token, failure); code != http.StatusOK {
-		b.t.Fatalf("the report got status %d", code)
+	if code := b.postResult(id, token, failure); code != http.StatusOK {
+		b.t.Fatalf("the report got status %d, want 200", code)
 	}
 	b.cloud.PowerOff(id)
 	return b.await("the baking machine is gone", func(r *raftlogv1.Bake) bool { return r.GetLaunch() == nil })
@@ -137,12 +142,12 @@ func (b *bakery) finish(failure string) *raftlogv1.Bake {
 // imageOfNext grows a pool to a size, and returns the image of its last machine.
 func (b *bakery) imageOfNext(pool string, size uint32) string {
 	b.t.Helper()
-	b.Pool(pool, size, baked)
+	b.Pool(pool, size, withBaking)
 	b.Until("the pool is ready", b.PoolReady(pool, int(size)))
 	return b.Machines(pool)[size-1].GetStatus().GetLaunch().GetChoice().GetImage()
 }
 
-func (b *bakery) awaitNothing() {
+func (b *bakery) awaitAllDeleted() {
 	b.t.Helper()
 	b.Until("nothing is left", func(s *state.Snapshot) bool {
 		live := slices.ContainsFunc(b.cloud.Instances(), func(i sim.Instance) bool { return i.State != provider.Gone })
@@ -152,9 +157,9 @@ func (b *bakery) awaitNothing() {
 
 // Safeguard: A baked image stays while a pool uses it.
 func TestPoolsShareAnImageUntilTheLastIsDeleted(t *testing.T) {
-	run(t, func(b *bakery) {
-		b.Pool("web", 1, baked)
-		b.installing()
+	withBakery(t, func(b *bakery) {
+		b.Pool("web", 1, withBaking)
+		b.awaitInstalling()
 		if !b.Ready("web", 1)(b.Read()) {
 			t.Error("the bake began before the pool was ready")
 		}
@@ -168,49 +173,50 @@ func TestPoolsShareAnImageUntilTheLastIsDeleted(t *testing.T) {
 			t.Errorf("api-2 has image %q, want %q", got, made.GetImage())
 		}
 		b.Remove("pools", "api")
-		b.awaitNothing()
+		b.awaitAllDeleted()
 	})
 }
 
+// A baking machine has no Machine record, but must not be treated as an orphaned instance, even if it never reports.
 func TestBakingMachineIsNoMemberAndNoOrphan(t *testing.T) {
-	run(t, func(b *bakery) {
-		b.Pool("web", 1, baked)
-		id := b.installing().GetId()
-		if code := b.post(id, "another-machine's-token", ""); code != http.StatusForbidden {
-			t.Errorf("a wrong token got status %d", code)
+	withBakery(t, func(b *bakery) {
+		b.Pool("web", 1, withBaking)
+		id := b.awaitInstalling().GetId()
+		if code := b.postResult(id, "another-machine's-token", ""); code != http.StatusForbidden {
+			t.Errorf("a wrong token got status %d, want 403", code)
 		}
 		failed := b.await("the deadline passes", (*raftlogv1.Bake).GetFailed)
 		if !strings.Contains(failed.GetReason(), "did not report within an hour") {
-			t.Errorf("the reason is %q", failed.GetReason())
+			t.Errorf("reason = %q, want a timeout of the report", failed.GetReason())
 		}
 		for e := range b.Read().Events(0) {
 			if strings.HasPrefix(e.GetReason(), "Orphan") {
-				t.Errorf("there is the event %v", e)
+				t.Errorf("got event %v, want no event about orphans", e)
 			}
 		}
 		b.Remove("pools", "web")
-		b.awaitNothing()
+		b.awaitAllDeleted()
 	})
 }
 
 func TestFailedBakesBackOff(t *testing.T) {
-	run(t, func(b *bakery) {
-		b.Pool("web", 1, baked)
+	withBakery(t, func(b *bakery) {
+		b.Pool("web", 1, withBaking)
 		for _, want := range []time.Duration{10 * time.Minute, 20 * time.Minute} {
 			failed := b.finish("no such package")
-			if got := b.installing().GetCreated().AsTime().Sub(failed.GetSince().AsTime()); got < want || got > want+time.Minute {
+			if got := b.awaitInstalling().GetCreated().AsTime().Sub(failed.GetSince().AsTime()); got < want || got > want+time.Minute {
 				t.Errorf("the next bake began after %s, want %s", got, want)
 			}
 		}
 	})
 }
 
-func TestMachineThatFailsGivesUpTheImage(t *testing.T) {
-	run(t, func(b *bakery) {
+func TestImageIsDiscardedWhenAMachineFailsOnIt(t *testing.T) {
+	withBakery(t, func(b *bakery) {
 		base := b.imageOfNext("web", 1)
 		b.finish("")
 		b.Break(func(slot string) bool { return slot == "web-2" })
-		b.Pool("web", 2, baked)
+		b.Pool("web", 2, withBaking)
 		b.await("the image is discarded", (*raftlogv1.Bake).GetFailed)
 		b.Break(func(string) bool { return false })
 		if got := b.imageOfNext("web", 2); got != base {
@@ -221,11 +227,11 @@ func TestMachineThatFailsGivesUpTheImage(t *testing.T) {
 
 // Safeguard: A baked image stays until its successor is ready.
 func TestOldImageServesUntilItsSuccessorIsReady(t *testing.T) {
-	run(t, func(b *bakery) {
-		b.Pool("web", 1, baked)
+	withBakery(t, func(b *bakery) {
+		b.Pool("web", 1, withBaking)
 		old := b.finish("")
-		if age := b.installing().GetCreated().AsTime().Sub(old.GetCreated().AsTime()); age < time.Hour {
-			t.Errorf("it was baked again after %s", age)
+		if age := b.awaitInstalling().GetCreated().AsTime().Sub(old.GetCreated().AsTime()); age < time.Hour {
+			t.Errorf("the image was baked again after %s, want at least an hour", age)
 		}
 		if got := b.imageOfNext("web", 2); got != old.GetImage() {
 			t.Errorf("web-2 has image %q, want %q", got, old.GetImage())
@@ -239,25 +245,25 @@ func TestOldImageServesUntilItsSuccessorIsReady(t *testing.T) {
 }
 
 func TestLeaderDiesBeforeEachCommit(t *testing.T) {
-	run(t, func(b *bakery) {
+	withBakery(t, func(b *bakery) {
 		commits := 0
-		b.lose = func() bool {
+		b.leaderDies = func() bool {
 			commits++
 			return commits%2 == 1
 		}
-		b.Pool("web", 1, baked)
+		b.Pool("web", 1, withBaking)
 		made := b.finish("")
 		if launched, images := b.cloud.Launched(made.GetId()), b.cloud.Images(); launched != 1 || len(images) != 1 {
 			t.Errorf("there were %d machines and the images %v, want one of each", launched, images)
 		}
 		b.Remove("pools", "web")
-		b.awaitNothing()
+		b.awaitAllDeleted()
 	})
 }
 
 func TestStuckMachineDelaysABakeOnlyForAWhile(t *testing.T) {
-	run(t, func(b *bakery) {
-		waits := func(pool, want string) {
+	withBakery(t, func(b *bakery) {
+		wantWaitReason := func(pool, want string) {
 			t.Helper()
 			b.Until("the pool is ready", b.PoolReady(pool, 1))
 			time.Sleep(2 * time.Minute)
@@ -272,11 +278,11 @@ func TestStuckMachineDelaysABakeOnlyForAWhile(t *testing.T) {
 			return nil
 		})
 		b.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Safety.BootDeadline = durationpb.New(time.Hour) })
-		b.Pool("web", 1, baked)
-		waits("web", "the bake waits, because db-1 is")
-		id := b.installing().GetId()
-		b.Pool("api", 1, baked, func(s *provisionrv1.PoolSpec) { s.Packages[0].Name = "curl" })
-		waits("api", id+" of pool web still exists")
+		b.Pool("web", 1, withBaking)
+		wantWaitReason("web", "the bake waits, because db-1 is")
+		id := b.awaitInstalling().GetId()
+		b.Pool("api", 1, withBaking, func(s *provisionrv1.PoolSpec) { s.Packages[0].Name = "curl" })
+		wantWaitReason("api", id+" of pool web still exists")
 		if phase := b.Machines("db")[0].GetStatus().GetPhase(); phase > provisionrv1.Phase_PHASE_LAUNCHING {
 			t.Errorf("db-1 is %v, want it still to wait for its launch", phase)
 		}

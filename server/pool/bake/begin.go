@@ -22,77 +22,84 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// beginNext records a bake for the first image that is missing or old, if the provider has room for it now.
-func (t *site) beginNext(ctx context.Context, s *state.Snapshot, needs map[string]*recipe.Need) error {
+// beginNext starts a bake (the building of an image on a temporary machine) for the first needed image that is missing or too old. If
+// the provider has no capacity for that machine yet, beginNext schedules another pass.
+func (t *providerWorker) beginNext(ctx context.Context, s *state.Snapshot, needs map[string]*recipe.Need) error {
 	for _, key := range slices.Sorted(maps.Keys(needs)) {
 		switch need := needs[key]; {
-		case need.Recipe == nil, !t.due(recipe.DueAt(s, t.name, key, need.RebakeAfter)):
-		case recipe.Obstacle(s, need.Recipe, t.name, time.Now()) != "":
-			t.again(poll)
+		case need.Recipe == nil, !t.dueOrSchedule(recipe.DueAt(s, t.providerName, key, need.RebakeAfter)):
+		case recipe.Obstacle(s, need.Recipe, t.providerName, time.Now()) != "":
+			t.schedulePass(pollInterval)
 		default:
-			latest, _ := s.BakesOf(t.name, key)
+			latest, _ := s.BakesOf(t.providerName, key)
 			return t.begin(ctx, s, need.Recipe, latest)
 		}
 	}
 	return nil
 }
 
-// displaced reports whether a pool's machine has waited so long for its launch that it may need the room of a baking machine.
-func (t *site) displaced(s *state.Snapshot) bool {
-	m := recipe.Starting(s, t.name, provisionrv1.Phase_PHASE_LAUNCHING, time.Now())
-	return m != nil && time.Since(m.GetMetadata().GetCreated().AsTime()) > patience
+// poolMachineNeedsCapacity reports whether a pool's machine has waited so long for its launch that it may need the capacity that the
+// baking machine uses.
+func (t *providerWorker) poolMachineNeedsCapacity(s *state.Snapshot) bool {
+	m := recipe.Starting(s, t.providerName, provisionrv1.Phase_PHASE_LAUNCHING, time.Now())
+	return m != nil && time.Since(m.GetMetadata().GetCreated().AsTime()) > maxLaunchWait
 }
 
-// anyMachine reports whether a machine of the provider that is not gone meets a condition.
-func (t *site) anyMachine(s *state.Snapshot, meets func(*provisionrv1.Machine) bool) bool {
+// anyMachine reports whether any machine at this provider matches. Machines in phase GONE are ignored.
+func (t *providerWorker) anyMachine(s *state.Snapshot, matches func(*provisionrv1.Machine) bool) bool {
 	for m := range s.Machines() {
-		if m.GetSpec().GetProvider() == t.name && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && meets(m) {
+		if m.GetSpec().GetProvider() == t.providerName && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && matches(m) {
 			return true
 		}
 	}
 	return false
 }
 
-// begin commits a bake, whose launch request so far only claims an address.
-func (t *site) begin(ctx context.Context, s *state.Snapshot, r *recipe.Recipe, previous *raftlogv1.Bake) (err error) {
-	id, network := state.BakePrefix+strings.ToLower(rand.Text()[:16]), s.NetworkOf(r.Pool)
+// begin commits a new bake. Its launch request only reserves an address; completeLaunchRequest fills in the rest. previous is the last
+// bake of the same image, or nil.
+func (t *providerWorker) begin(ctx context.Context, s *state.Snapshot, r *recipe.Recipe, previous *raftlogv1.Bake) (err error) {
+	id := state.BakePrefix + strings.ToLower(rand.Text()[:16])
+	network := s.NetworkOf(r.Pool)
 	b := &raftlogv1.Bake{
-		Id: id, Provider: t.name, Key: r.Key, Pool: r.Pool.GetMetadata().GetName(), Phase: raftlogv1.Bake_PHASE_INSTALLING,
+		Id: id, Provider: t.providerName, Key: r.Key, Pool: r.Pool.GetMetadata().GetName(), Phase: raftlogv1.Bake_PHASE_INSTALLING,
 		Launch: &provisionrv1.LaunchRequest{MachineId: id, Network: network.GetMetadata().GetName()},
 	}
 	if previous.GetFailed() {
 		b.Failures = previous.GetFailures()
 	}
 	install, settings := proto.CloneOf(r.Install), network.GetSpec()
-	install.Machine.HttpProxy, install.Machine.NoProxy, install.Machine.Cidr = settings.GetHttpProxy(), settings.GetNoProxy(), settings.GetCidr()
+	install.Machine.HttpProxy = settings.GetHttpProxy()
+	install.Machine.NoProxy = settings.GetNoProxy()
+	install.Machine.Cidr = settings.GetCidr()
 	if b.Recipe, err = proto.Marshal(install); err != nil {
 		return err
 	}
 	return t.record(ctx, &raftlogv1.RecordBake{Bake: b})
 }
 
-// resolve creates the machine's firewall group, which an offer names, and commits the complete launch request.
-func (t *site) resolve(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, r *recipe.Recipe) error {
+// completeLaunchRequest gets an offer for the baking machine from the provider, and commits the complete launch request. It first
+// creates the machine's firewall group, because the offer refers to that group.
+func (t *providerWorker) completeLaunchRequest(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, r *recipe.Recipe) error {
 	p, err := t.provider(ctx)
 	if err != nil {
 		return err
 	}
-	// Without the permission to list it, the image could never be deleted.
+	// Fail early if the credentials cannot list images, because the new image could then never be deleted.
 	if _, err := p.Images(ctx); err != nil {
 		return err
 	}
 	network := s.Network(b.GetLaunch().GetNetwork())
 	if groups, ok := p.(provider.FirewallGroups); ok {
-		closed := provider.Firewall{
+		denyAll := provider.Firewall{
 			ClusterID: s.Cluster().GetId(), ClusterName: s.Cluster().GetName(), Pool: b.GetId(), Network: network,
-			Labels: s.Provider(t.name).GetSpec().GetTags(),
+			Labels: s.Provider(t.providerName).GetSpec().GetTags(),
 		}
-		if err := groups.EnsureFirewall(ctx, closed); err != nil {
+		if err := groups.EnsureFirewall(ctx, denyAll); err != nil {
 			return err
 		}
 	}
 	m := bakingMachine(b, r.Pool.GetSpec())
-	choice, err := choose(ctx, p, wishOf(s, m.GetSpec(), r.Base), b.GetFailures())
+	choice, err := chooseOffer(ctx, p, launchRequirements(s, m.GetSpec(), r.Base), b.GetFailures())
 	if err != nil {
 		return err
 	}
@@ -107,10 +114,10 @@ func (t *site) resolve(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake
 	return t.update(ctx, b, func(b *raftlogv1.Bake) { b.Launch = request })
 }
 
-// bakingMachine describes a machine that has the hardware of a pool, and of its placement only what it needs to reach the servers and
-// the archives. Its id stands for pool and slot.
+// bakingMachine returns a description of the temporary machine of a bake. The machine has the pool's hardware, and only the placement
+// settings that it needs to reach the servers and the package archives. The bake's ID serves as its pool name and slot name.
 func bakingMachine(b *raftlogv1.Bake, pool *provisionrv1.PoolSpec) *provisionrv1.Machine {
-	id, hardware, at := b.GetId(), proto.CloneOf(pool.GetHardware()), pool.GetPlacement()
+	id, hardware, placement := b.GetId(), proto.CloneOf(pool.GetHardware()), pool.GetPlacement()
 	if hardware != nil {
 		hardware.Disks = nil
 	}
@@ -122,14 +129,14 @@ func bakingMachine(b *raftlogv1.Bake, pool *provisionrv1.PoolSpec) *provisionrv1
 		Pool: id, Slot: id, Fqdn: id + ".invalid", Provider: b.GetProvider(), Network: b.GetLaunch().GetNetwork(),
 		Os: pool.GetOs(), Hardware: hardware, Image: pool.GetImage(),
 		Placement: &provisionrv1.Placement{
-			Zones: at.GetZones(), PublicAddress: at.GetPublicAddress() || len(at.GetPublicAddresses()) > 0, Ipv6: at.GetIpv6(),
-			PublicNetwork: at.GetPublicNetwork(), FirewallGroups: at.GetFirewallGroups(),
+			Zones: placement.GetZones(), PublicAddress: placement.GetPublicAddress() || len(placement.GetPublicAddresses()) > 0, Ipv6: placement.GetIpv6(),
+			PublicNetwork: placement.GetPublicNetwork(), FirewallGroups: placement.GetFirewallGroups(),
 		},
 	}}
 }
 
-// wishOf returns the requirements of a baking machine. base is the ID of a pinned image, or "".
-func wishOf(s *state.Snapshot, m *provisionrv1.MachineSpec, base string) *provisionrv1.Wish {
+// launchRequirements returns the requirements of a baking machine. base is the ID of a pinned image, or "".
+func launchRequirements(s *state.Snapshot, m *provisionrv1.MachineSpec, base string) *provisionrv1.Wish {
 	wish := &provisionrv1.Wish{
 		ClusterId: s.Cluster().GetId(), Pool: m.GetPool(), Os: m.GetOs(), Hardware: m.GetHardware(), Image: m.GetImage(),
 		Placement: m.GetPlacement(), Network: s.Network(m.GetNetwork()), Count: 1, Bakes: true,
@@ -140,8 +147,9 @@ func wishOf(s *state.Snapshot, m *provisionrv1.MachineSpec, base string) *provis
 	return wish
 }
 
-// choose returns another choice for each attempt, because the first may be sold out.
-func choose(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, attempt uint32) (*provisionrv1.Choice, error) {
+// chooseOffer returns one of the launch options that the provider offers for the requirements in wish. Successive attempts cycle
+// through the options, because the first may be sold out.
+func chooseOffer(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, attempt uint32) (*provisionrv1.Choice, error) {
 	offer, err := p.Resolve(ctx, wish)
 	if err != nil {
 		return nil, err
@@ -152,8 +160,8 @@ func choose(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, a
 	return offer.GetChoices()[int(attempt)%len(offer.GetChoices())], nil
 }
 
-// launch calls the provider with the committed request, and commits its answer.
-func (t *site) launch(ctx context.Context, b *raftlogv1.Bake) error {
+// launch sends the committed launch request to the provider, and commits the ID of the new instance.
+func (t *providerWorker) launch(ctx context.Context, b *raftlogv1.Bake) error {
 	p, err := t.provider(ctx)
 	if err != nil {
 		return err
@@ -170,7 +178,7 @@ func (t *site) launch(ctx context.Context, b *raftlogv1.Bake) error {
 	return t.update(ctx, b, func(b *raftlogv1.Bake) { b.ProviderId = cmp.Or(instance.ProviderID, b.GetId()) })
 }
 
-func (t *site) userData(request *provisionrv1.LaunchRequest) ([]byte, error) {
+func (t *providerWorker) userData(request *provisionrv1.LaunchRequest) ([]byte, error) {
 	token, err := t.Tokens.MachineToken(request.GetMachineId(), request.GetAttempt())
 	if err != nil {
 		return nil, err
@@ -180,6 +188,6 @@ func (t *site) userData(request *provisionrv1.LaunchRequest) ([]byte, error) {
 		return nil, err
 	}
 	seed := boot.Seed(request, token, beacon)
-	seed.Bake, seed.ProviderKind = true, spec.ProviderKind(t.Store.Read().Provider(t.name))
+	seed.Bake, seed.ProviderKind = true, spec.ProviderKind(t.Store.Read().Provider(t.providerName))
 	return cloudinit.Render(seed)
 }

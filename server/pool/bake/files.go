@@ -16,7 +16,8 @@ import (
 // fileTimeout bounds the transfer of one file to a baking machine.
 const fileTimeout = 10 * time.Minute
 
-// serveFile sends a file of the lock in a bake's recipe. Its name is its digest in hex.
+// serveFile sends a file of a package lock to a machine that is baking an image. name is the file's SHA-256 in hexadecimal. Only files
+// of the lock that the bake's recipe refers to are served.
 func (h Handler) serveFile(w http.ResponseWriter, r *http.Request, b *raftlogv1.Bake, name string) {
 	digest, err := hex.DecodeString(name)
 	if err != nil || !recipeHasFile(h.Store.Read(), b, digest) {

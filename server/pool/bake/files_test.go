@@ -35,10 +35,10 @@ func TestBakeReadsOnlyTheFilesOfItsLock(t *testing.T) {
 	store.Publish()
 	handler := Handler{Config{Store: store, Tokens: anyToken{}, OpenFile: func(context.Context, []byte) (*os.File, error) { return os.Open(path) }}}
 	for name, allowed := range map[string]bool{"b-1/01": true, "b-1/02": false, "b-1/zz": false, "b-2/01": false} {
-		answer := httptest.NewRecorder()
-		handler.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, cloudinit.BakePath+name, nil))
-		if (answer.Body.String() == "content") != allowed {
-			t.Errorf("%s: status %d: %s", name, answer.Code, answer.Body)
+		response := httptest.NewRecorder()
+		handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, cloudinit.BakePath+name, nil))
+		if (response.Body.String() == "content") != allowed {
+			t.Errorf("%s: status %d: %s; want allowed = %t", name, response.Code, response.Body, allowed)
 		}
 	}
 }

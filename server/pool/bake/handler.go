@@ -18,8 +18,8 @@ import (
 // maxResult bounds a machine's report in bytes.
 const maxResult = 256 << 10
 
-// Handler serves [cloudinit.BakePath]: a baking machine gets its recipe and the files of its lock, and posts its result.
-// It repeats a request until it succeeds.
+// Handler serves [cloudinit.BakePath] to the temporary machines that bake images. Such a machine downloads its recipe (the description
+// of what to install) and the locked package files, and posts its result. The machine retries each request until it succeeds.
 type Handler struct{ Config }
 
 func (h Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -54,7 +54,7 @@ func (h Handler) serveResult(w http.ResponseWriter, r *http.Request, b *raftlogv
 	}
 }
 
-// finish commits the first result of a bake.
+// finish commits the result that a baking machine has reported. It ignores the result if the bake is past the installing phase.
 func (h Handler) finish(ctx context.Context, b *raftlogv1.Bake, result *agentv1.BakeResult) error {
 	switch {
 	case b.GetPhase() != raftlogv1.Bake_PHASE_INSTALLING:
@@ -64,8 +64,8 @@ func (h Handler) finish(ctx context.Context, b *raftlogv1.Bake, result *agentv1.
 	}
 	b = state.ShallowCopy(b)
 	b.Phase = raftlogv1.Bake_PHASE_CAPTURING
-	if left := result.GetLeftOut(); len(left) > 0 {
-		b.Reason = "each machine still installs " + text.Plain(text.Few(left))
+	if leftOut := result.GetLeftOut(); len(leftOut) > 0 {
+		b.Reason = "each machine still installs " + text.Plain(text.Few(leftOut))
 	}
 	return h.record(ctx, &raftlogv1.RecordBake{Bake: b})
 }

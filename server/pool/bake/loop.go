@@ -16,10 +16,12 @@ import (
 )
 
 const (
-	// rest is the least time between two passes over a provider, and poll the time until a pending step is looked at again.
-	rest, poll = time.Second, 10 * time.Second
-	// retry is the pause after an error.
-	retry = 30 * time.Second
+	// minPassInterval is the minimum time between two passes over a provider's bakes.
+	minPassInterval = time.Second
+	// pollInterval is the time until a pending step is checked again.
+	pollInterval = 10 * time.Second
+	// retryDelay is the pause after an error.
+	retryDelay = 30 * time.Second
 	// sweepEvery is the time between two lists of a provider's images.
 	sweepEvery = 10 * time.Minute
 	// stepTimeout bounds the calls of one step. A launch may have to build or fetch the base image.
@@ -33,7 +35,7 @@ type Tokens interface {
 	CheckMachineToken(machineID string, attempt uint32, token string) error
 }
 
-// Config of a Loop and a Handler. All fields are required.
+// Config configures a Loop or a Handler. All fields are required.
 type Config struct {
 	Store interface {
 		Read() *state.Snapshot
@@ -46,7 +48,7 @@ type Config struct {
 	VerifyLeader func(context.Context) error
 	// Provider looks up a provider by name.
 	Provider func(name string) (provider.Provider, error)
-	// Seed returns what the user-data of machines in a network needs.
+	// Seed returns the settings from which the user-data of a network's machines is rendered.
 	Seed   func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 	Tokens Tokens
 	// OpenFile returns a file of a package lock by its SHA-256.
@@ -65,12 +67,13 @@ func (c Config) update(ctx context.Context, b *raftlogv1.Bake, change func(*raft
 	return c.record(ctx, &raftlogv1.RecordBake{Bake: b})
 }
 
-// discard gives a bake up. A failure is reported, and delays the next attempt.
+// discard abandons a bake. If failed is true, the failure is reported and delays the next attempt.
 func (c Config) discard(ctx context.Context, b *raftlogv1.Bake, failed bool, reason string) error {
 	return c.update(ctx, b, func(b *raftlogv1.Bake) { b.Phase, b.Failed, b.Reason = raftlogv1.Bake_PHASE_DISCARDED, failed, reason })
 }
 
-// Loop keeps the providers' images as the pools need them.
+// Loop bakes the images that pools need, with their packages preinstalled, and deletes obsolete images. It runs one worker per
+// provider.
 type Loop struct{ Config }
 
 // Run works until ctx ends, which must happen when this member stops leading.
@@ -79,21 +82,21 @@ func (l Loop) Run(ctx context.Context) error { return l.Store.OutsideRecovery(ct
 func (l Loop) run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	tended := map[string]context.CancelFunc{}
+	stopWorker := map[string]context.CancelFunc{}
 	for {
 		changed := l.Store.Watch(state.TableProviders)
 		s := l.Store.Read()
 		for p := range s.Providers() {
-			if name := p.GetMetadata().GetName(); tended[name] == nil {
+			if name := p.GetMetadata().GetName(); stopWorker[name] == nil {
 				ctx, stop := context.WithCancel(ctx)
-				tended[name] = stop
-				workers.Go(func() { (&site{Config: l.Config, name: name}).run(ctx) })
+				stopWorker[name] = stop
+				workers.Go(func() { (&providerWorker{Config: l.Config, providerName: name}).run(ctx) })
 			}
 		}
-		for name, stop := range tended {
+		for name, stop := range stopWorker {
 			if s.Provider(name) == nil {
 				stop()
-				delete(tended, name)
+				delete(stopWorker, name)
 			}
 		}
 		select {
@@ -104,31 +107,32 @@ func (l Loop) run(ctx context.Context) error {
 	}
 }
 
-// site does the work at one provider, one step at a time.
-type site struct {
+// providerWorker advances the bakes of one provider, one step at a time.
+type providerWorker struct {
 	Config
-	name string
-	// sweepAt is when the images are listed next. It is zero while nothing is baked here: the credentials may not allow the call.
+	providerName string
+	// sweepAt is when the provider's images are next listed. It is zero while the provider has no bakes, because its credentials may
+	// not allow listing images.
 	sweepAt time.Time
 	// captureAt is when the provider may be asked again for an unfinished image.
 	captureAt time.Time
-	// wake is when the next pass is due, even if nothing changes.
-	wake time.Time
+	// wakeAt is when the next pass is due, even if nothing changes.
+	wakeAt time.Time
 }
 
-func (t *site) run(ctx context.Context) {
+func (t *providerWorker) run(ctx context.Context) {
 	for {
 		changed := t.Store.Watch(state.TablePools, state.TableRevisions, state.TableProviders, state.TableNetworks, state.TableBakes)
 		began, s := time.Now(), t.Store.Read()
 		if s.Recovering() {
 			return // The context is about to end.
 		}
-		needs := recipe.Needs(s, t.name)
-		pause := max(rest, 20*time.Since(began)) // Many pools must not keep a processor busy.
-		t.wake = began.Add(sweepEvery)
+		needs := recipe.Needs(s, t.providerName)
+		pause := max(minPassInterval, 20*time.Since(began)) // Limits the CPU usage when there are many pools.
+		t.wakeAt = began.Add(sweepEvery)
 		if !t.pass(ctx, s, needs) {
-			pause = retry
-			t.wake = began
+			pause = retryDelay
+			t.wakeAt = began
 		}
 		if !times.Sleep(ctx, pause) {
 			return
@@ -137,23 +141,23 @@ func (t *site) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
-		case <-time.After(time.Until(t.wake)):
+		case <-time.After(time.Until(t.wakeAt)):
 		}
 	}
 }
 
 // pass takes the next step of each bake, and reports whether all succeeded.
-func (t *site) pass(ctx context.Context, s *state.Snapshot, needs map[string]*recipe.Need) (ok bool) {
+func (t *providerWorker) pass(ctx context.Context, s *state.Snapshot, needs map[string]*recipe.Need) (ok bool) {
 	ok = true
 	step := func(do func(context.Context) error) {
 		call, cancel := context.WithTimeout(ctx, stepTimeout)
 		defer cancel()
 		if err := do(call); err != nil && ctx.Err() == nil {
-			t.Logger.Warn("cannot advance the baking of images", "provider", t.name, "error", err)
+			t.Logger.Warn("cannot advance the baking of images", "provider", t.providerName, "error", err)
 			ok = false
 		}
 	}
-	bakes := s.BakesAt(t.name)
+	bakes := s.BakesAt(t.providerName)
 	for _, b := range bakes {
 		step(func(ctx context.Context) error { return t.advance(ctx, s, b, needs[b.GetKey()]) })
 	}
@@ -161,8 +165,8 @@ func (t *site) pass(ctx context.Context, s *state.Snapshot, needs map[string]*re
 	if t.sweepAt.IsZero() && len(bakes) > 0 {
 		t.sweepAt = time.Now()
 	}
-	if !t.sweepAt.IsZero() && t.due(t.sweepAt) {
-		// One more sweep follows the last record, for what a late call has left.
+	if !t.sweepAt.IsZero() && t.dueOrSchedule(t.sweepAt) {
+		// After the last record is deleted, sweep once more, in case a delayed call has leaked an image.
 		if t.sweepAt = time.Now().Add(sweepEvery); len(bakes) == 0 {
 			t.sweepAt = time.Time{}
 		}
@@ -171,17 +175,17 @@ func (t *site) pass(ctx context.Context, s *state.Snapshot, needs map[string]*re
 	return ok
 }
 
-// due reports whether a time has come. If not, the next pass is at that time at the latest.
-func (t *site) due(at time.Time) bool {
+// dueOrSchedule reports whether the given time has come. If it has not, it schedules a pass for that time at the latest.
+func (t *providerWorker) dueOrSchedule(at time.Time) bool {
 	if !at.After(time.Now()) {
 		return true
 	}
-	t.wake = times.Earliest(t.wake, at)
+	t.wakeAt = times.Earliest(t.wakeAt, at)
 	return false
 }
 
-// again has the next pass follow after a pause at the latest.
-func (t *site) again(after time.Duration) { t.due(time.Now().Add(after)) }
+// schedulePass makes the next pass start after the given delay at the latest.
+func (t *providerWorker) schedulePass(after time.Duration) { t.dueOrSchedule(time.Now().Add(after)) }
 
 // imager is a provider that can make images.
 type imager interface {
@@ -189,9 +193,10 @@ type imager interface {
 	provider.Imager
 }
 
-// provider returns the provider, once it is known that this member leads and that it reaches the right account.
-func (t *site) provider(ctx context.Context) (imager, error) {
-	p, err := t.Provider(t.name)
+// provider returns the worker's provider, after verifying that its credentials are for the expected account and that this server is
+// still the leader.
+func (t *providerWorker) provider(ctx context.Context) (imager, error) {
+	p, err := t.Provider(t.providerName)
 	if err != nil {
 		return nil, err
 	}
@@ -199,12 +204,12 @@ func (t *site) provider(ctx context.Context) (imager, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := state.WrongAccount(t.Store.Read().Provider(t.name), account); err != nil {
+	if err := state.WrongAccount(t.Store.Read().Provider(t.providerName), account); err != nil {
 		return nil, err
 	}
-	able, ok := p.(imager)
+	imageProvider, ok := p.(imager)
 	if !ok {
-		return nil, provider.Errorf(provider.Invalid, "provider %s cannot make images", t.name)
+		return nil, provider.Errorf(provider.Invalid, "provider %s cannot make images", t.providerName)
 	}
-	return able, t.VerifyLeader(ctx)
+	return imageProvider, t.VerifyLeader(ctx)
 }

@@ -16,54 +16,58 @@ import (
 )
 
 const (
-	// phaseLimit bounds the time to install, and then the time to capture.
-	phaseLimit = time.Hour
-	// patience is how long a pool's machine may wait for the provider before a baking machine makes room for it.
-	patience = time.Minute
+	// phaseTimeout applies separately to the installing phase and to the capturing phase.
+	phaseTimeout = time.Hour
+	// maxLaunchWait is how long a pool's machine may wait for its launch before a bake is discarded to free capacity.
+	maxLaunchWait = time.Minute
 	// listLag is how long a new image may be missing from the provider's list.
 	listLag = 5 * time.Minute
 
-	unneeded = "no kept generation needs it"
+	reasonUnneeded = "no kept generation needs it"
 )
 
-// advance takes the next step of a bake. need is nil if no pool can use its image.
-func (t *site) advance(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need) error {
+// advance takes the next step of a bake, which is the record of building one image on a temporary machine. The phases are, in order:
+// installing, capturing, ready, discarded and cleared. need is nil if no pool can use the image.
+func (t *providerWorker) advance(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need) error {
 	switch phase := b.GetPhase(); {
 	case phase < raftlogv1.Bake_PHASE_READY:
-		return t.make(ctx, s, b, need)
+		return t.build(ctx, s, b, need)
 	case b.GetLaunch() != nil:
 		return t.terminate(ctx, b)
 	case phase == raftlogv1.Bake_PHASE_READY:
-		if why := t.obsolete(s, b, need); why != "" {
+		if why := t.obsoleteReason(s, b, need); why != "" {
 			return t.discard(ctx, b, false, why)
 		}
 	case phase == raftlogv1.Bake_PHASE_DISCARDED:
-		return t.clear(ctx, s, b)
+		return t.cleanUp(ctx, s, b)
 	default:
-		if latest, _ := s.BakesOf(t.name, b.GetKey()); need == nil || latest != b {
+		// A cleared bake is only retained while it is the latest attempt at a needed image, because its failure delays the next
+		// attempt.
+		if latest, _ := s.BakesOf(t.providerName, b.GetKey()); need == nil || latest != b {
 			return t.record(ctx, &raftlogv1.RecordBake{Bake: b, Forget: true})
 		}
 	}
 	return nil
 }
 
-// make takes a bake towards its image. It fails the bake if the provider refuses a step, and leaves other errors to be retried.
-func (t *site) make(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need) (err error) {
+// build takes the next step of a bake whose image is not ready yet. It marks the bake as failed if the provider refuses the step, and
+// returns other errors so that the step is retried.
+func (t *providerWorker) build(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need) (err error) {
 	switch {
 	case need == nil || need.Recipe == nil:
-		return t.discard(ctx, b, false, unneeded)
-	case t.due(b.GetSince().AsTime().Add(phaseLimit)):
-		return t.discard(ctx, b, true, t.overdue(ctx, b))
-	case b.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING && t.displaced(s):
+		return t.discard(ctx, b, false, reasonUnneeded)
+	case t.dueOrSchedule(b.GetSince().AsTime().Add(phaseTimeout)):
+		return t.discard(ctx, b, true, t.timeoutReason(ctx, b))
+	case b.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING && t.poolMachineNeedsCapacity(s):
 		return t.discard(ctx, b, false, "a pool's machine may need its room")
 	case b.GetLaunch().GetChoice() == nil:
-		err = t.resolve(ctx, s, b, need.Recipe)
+		err = t.completeLaunchRequest(ctx, s, b, need.Recipe)
 	case b.GetProviderId() == "":
 		err = t.launch(ctx, b)
-	case b.GetPhase() == raftlogv1.Bake_PHASE_CAPTURING && t.due(t.captureAt):
+	case b.GetPhase() == raftlogv1.Bake_PHASE_CAPTURING && t.dueOrSchedule(t.captureAt):
 		err = t.capture(ctx, s, b)
 	}
-	t.again(poll)
+	t.schedulePass(pollInterval)
 	switch provider.KindOf(err) {
 	case provider.Invalid, provider.NotFound, provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
 		return t.discard(ctx, b, true, "the provider refused to bake: "+err.Error())
@@ -71,8 +75,8 @@ func (t *site) make(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake, n
 	return err
 }
 
-// overdue describes a bake that has run out of time.
-func (t *site) overdue(ctx context.Context, b *raftlogv1.Bake) string {
+// timeoutReason returns the failure message for a bake that has exceeded phaseTimeout.
+func (t *providerWorker) timeoutReason(ctx context.Context, b *raftlogv1.Bake) string {
 	switch {
 	case b.GetProviderId() == "":
 		return "the provider did not launch the baking machine within an hour; the leader's log has its errors"
@@ -80,7 +84,7 @@ func (t *site) overdue(ctx context.Context, b *raftlogv1.Bake) string {
 		return "the provider did not finish the image within an hour"
 	}
 	why := "the baking machine did not report within an hour"
-	if p, err := t.Provider(t.name); err == nil {
+	if p, err := t.Provider(t.providerName); err == nil {
 		if console, err := p.Console(ctx, b.GetId(), b.GetProviderId()); err == nil {
 			why += "; its console ends with: " + text.Clip(text.LastLine(text.Plain(console)), 200)
 		}
@@ -88,19 +92,19 @@ func (t *site) overdue(ctx context.Context, b *raftlogv1.Bake) string {
 	return why
 }
 
-// capture asks for the image, and commits it once it is ready.
-func (t *site) capture(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake) error {
+// capture requests an image of the baking machine from the provider, and commits the image's ID once it is ready.
+func (t *providerWorker) capture(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake) error {
 	p, err := t.provider(ctx)
 	if err != nil {
 		return err
 	}
 	image, err := p.Capture(ctx, provider.Capture{
-		MachineID: b.GetId(), ProviderID: b.GetProviderId(), Key: b.GetKey(), Labels: s.Provider(t.name).GetSpec().GetTags(),
+		MachineID: b.GetId(), ProviderID: b.GetProviderId(), Key: b.GetKey(), Labels: s.Provider(t.providerName).GetSpec().GetTags(),
 	})
 	switch {
 	case provider.KindOf(err) == provider.Held:
-		t.captureAt = time.Now().Add(cmp.Or(provider.AfterOf(err), poll))
-		t.due(t.captureAt)
+		t.captureAt = time.Now().Add(cmp.Or(provider.AfterOf(err), pollInterval))
+		t.dueOrSchedule(t.captureAt)
 		return nil
 	case err != nil:
 		return err
@@ -109,7 +113,7 @@ func (t *site) capture(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake
 }
 
 // terminate deletes the baking machine. The control loop then deletes its firewall group.
-func (t *site) terminate(ctx context.Context, b *raftlogv1.Bake) error {
+func (t *providerWorker) terminate(ctx context.Context, b *raftlogv1.Bake) error {
 	if b.GetLaunch().GetChoice() != nil {
 		p, err := t.provider(ctx)
 		if err == nil && t.Store.Read().FeatureLevel() >= state.LevelLosses {
@@ -120,49 +124,52 @@ func (t *site) terminate(ctx context.Context, b *raftlogv1.Bake) error {
 			err = p.Terminate(ctx, b.GetId(), b.GetProviderId())
 		}
 		if err != nil {
-			return t.unlessHeld(err)
+			return t.retryIfBlocked(err)
 		}
 	}
 	return t.update(ctx, b, func(b *raftlogv1.Bake) { b.Launch = nil })
 }
 
-// unlessHeld returns nil for an error that only asks to wait, and arranges for the next try.
-func (t *site) unlessHeld(err error) error {
+// retryIfBlocked schedules a retry and returns nil if err is of kind [provider.Held], which means that the caller only has to wait. It
+// returns other errors unchanged.
+func (t *providerWorker) retryIfBlocked(err error) error {
 	if provider.KindOf(err) != provider.Held {
 		return err
 	}
-	t.again(max(retry, provider.AfterOf(err)))
+	t.schedulePass(max(retryDelay, provider.AfterOf(err)))
 	return nil
 }
 
-// obsolete returns why a ready image must go, or "". An old one serves until its successor is ready or has failed.
-func (t *site) obsolete(s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need) string {
-	latest, ready := s.BakesOf(t.name, b.GetKey())
+// obsoleteReason returns why a ready image must be discarded, or "". An expired image stays in use until its successor is ready or has
+// failed.
+func (t *providerWorker) obsoleteReason(s *state.Snapshot, b *raftlogv1.Bake, need *recipe.Need) string {
+	latest, ready := s.BakesOf(t.providerName, b.GetKey())
 	switch {
 	case need == nil:
-		return unneeded
+		return reasonUnneeded
 	case ready != b:
 		return "a newer one is ready"
-	case t.due(b.GetCreated().AsTime().Add(need.RebakeAfter)) && (need.Recipe == nil || latest.GetFailed()):
+	case t.dueOrSchedule(b.GetCreated().AsTime().Add(need.RebakeAfter)) && (need.Recipe == nil || latest.GetFailed()):
 		return "it is older than rebakeAfter"
 	}
 	return ""
 }
 
-// clear deletes what exists of a discarded image, once no machine depends on it. On a host, a machine's disk is a layer on its image.
-func (t *site) clear(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake) error {
-	layered := spec.OnHost(s.Provider(t.name))
+// cleanUp deletes the images of a discarded bake once no machine depends on them. A machine depends on its image until it is launched.
+// At a host provider it does so for life, because its disk is a layer on top of the image.
+func (t *providerWorker) cleanUp(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake) error {
+	layered := spec.OnHost(s.Provider(t.providerName))
 	if t.anyMachine(s, func(m *provisionrv1.Machine) bool {
-		launches := m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING
-		return m.GetStatus().GetLaunch().GetBakedFrom() == b.GetId() && (layered || launches)
+		awaitsLaunch := m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING
+		return m.GetStatus().GetLaunch().GetBakedFrom() == b.GetId() && (layered || awaitsLaunch)
 	}) {
-		t.again(retry)
+		t.schedulePass(retryDelay)
 		return nil
 	}
 	// A machine that was never launched was never captured.
 	if b.GetProviderId() != "" {
 		if err := t.deleteImages(ctx, b); err != nil {
-			return t.unlessHeld(err)
+			return t.retryIfBlocked(err)
 		}
 	}
 	if !b.GetFailed() {
@@ -172,7 +179,7 @@ func (t *site) clear(ctx context.Context, s *state.Snapshot, b *raftlogv1.Bake) 
 }
 
 // deleteImages deletes a bake's image, which the provider may not list yet, and any unfinished ones.
-func (t *site) deleteImages(ctx context.Context, b *raftlogv1.Bake) error {
+func (t *providerWorker) deleteImages(ctx context.Context, b *raftlogv1.Bake) error {
 	p, err := t.provider(ctx)
 	if err != nil {
 		return err
@@ -191,8 +198,8 @@ func (t *site) deleteImages(ctx context.Context, b *raftlogv1.Bake) error {
 	return err
 }
 
-// sweep deletes the images that no record explains, and discards the records whose image is gone.
-func (t *site) sweep(ctx context.Context) error {
+// sweep deletes the images that belong to no bake or to a cleared bake, and discards the bakes whose image is gone.
+func (t *providerWorker) sweep(ctx context.Context) error {
 	p, err := t.provider(ctx)
 	if provider.KindOf(err) == provider.Invalid {
 		return nil
@@ -204,9 +211,10 @@ func (t *site) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A record precedes its image, so the state must be newer than the list. It may be that of another provider in the same account.
+	// Read the state after listing the images: a bake is recorded before its image exists, so this snapshot has the bake of every
+	// listed image. That bake may belong to another provider that uses the same account.
 	s := t.Store.Read()
-	for _, b := range s.BakesAt(t.name) {
+	for _, b := range s.BakesAt(t.providerName) {
 		usable := slices.ContainsFunc(images, func(i *provisionrv1.BakedImage) bool { return i.GetId() == b.GetImage() && i.GetReady() })
 		if b.GetPhase() == raftlogv1.Bake_PHASE_READY && !usable && began.Sub(b.GetSince().AsTime()) > listLag {
 			if err := t.discard(ctx, b, true, "image "+b.GetImage()+" is gone, or can no longer be used"); err != nil {
@@ -216,7 +224,7 @@ func (t *site) sweep(ctx context.Context) error {
 	}
 	for _, image := range images {
 		if b := s.Bake(image.GetMachine()); b == nil || b.GetPhase() == raftlogv1.Bake_PHASE_CLEARED {
-			if err := t.unlessHeld(p.DeleteImage(ctx, image.GetId())); err != nil {
+			if err := t.retryIfBlocked(p.DeleteImage(ctx, image.GetId())); err != nil {
 				return err
 			}
 		}

@@ -1,6 +1,8 @@
-// Package recipe derives from the state which baked images pools need, and says so in words. It has no I/O and no clock.
+// Package recipe derives from the state which baked images (images with a pool's packages preinstalled) are needed, and describes their
+// status to users. It does no I/O and does not read the clock.
 //
-// An image is known by its provider and its key, which is the hash of all that decides its content. Pools with the same key share it.
+// An image is identified by its provider and its key, which is a hash of everything that determines its content. Pools with the same
+// key share an image.
 package recipe
 
 import (
@@ -28,10 +30,10 @@ const (
 	firstBackoff, maxBackoff = 10 * time.Minute, 24 * time.Hour
 )
 
-// Recipe is the image of one generation of a pool at one provider.
+// Recipe describes the image for one generation of a pool at one provider.
 type Recipe struct {
 	Key string
-	// Pool is at that generation, as its machines at the provider see it.
+	// Pool is the pool at that generation, with the settings that apply to its machines at the provider.
 	Pool *provisionrv1.Pool
 	// Base is the ID of the pinned image, or "" if the spec alone decides the base.
 	Base    string
@@ -44,7 +46,8 @@ var errUnpinned = errors.New("its base image is not chosen yet")
 // errUnresolved means that the generation's package lock is pending.
 var errUnresolved = errors.New("the packages have yet to be resolved")
 
-// Bakes reports whether a pool's settings ask for an image at a provider. By default only pools that list something to install do.
+// Bakes reports whether an image should be baked for a pool at a provider. The pool's bake setting decides, if it is set. Otherwise
+// only pools with packages or downloads are baked, according to the provider's bake setting, which defaults to true on host providers.
 func Bakes(s *state.Snapshot, p *provisionrv1.Pool, provider string) bool {
 	object, settings := s.Provider(provider), p.GetSpec()
 	switch {
@@ -62,7 +65,7 @@ func Bakes(s *state.Snapshot, p *provisionrv1.Pool, provider string) bool {
 	return spec.OnHost(object)
 }
 
-// Of returns the recipe of a generation of a stored pool, or why there is none.
+// Of returns the recipe of a generation of a stored pool, or an error that says why no image can be baked for it.
 func Of(s *state.Snapshot, p *provisionrv1.Pool, generation uint64, provider string) (*Recipe, error) {
 	r := &Recipe{Pool: state.At(s.PoolAt(p, generation), provider)}
 	settings, traits := r.Pool.GetSpec(), spec.Traits(s.Provider(provider))
@@ -85,12 +88,13 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool, generation uint64, provider str
 	if r.Base != "" {
 		base = &provisionrv1.Image{Id: r.Base}
 	}
-	r.Key, err = hash(base, rootDisk(settings.GetHardware(), traits), r.Install)
+	r.Key, err = hash(base, imageHardware(settings.GetHardware(), traits), r.Install)
 	return r, err
 }
 
-// rootDisk returns the hardware that decides whether an image fits a machine. A type may come with a disk of its own size.
-func rootDisk(h *provisionrv1.Hardware, traits *provisionrv1.ProviderTraits) *provisionrv1.Hardware {
+// imageHardware returns the hardware settings that determine whether an image fits a machine. They include the settings that select an
+// instance type, because the type may fix the size of the root disk.
+func imageHardware(h *provisionrv1.Hardware, traits *provisionrv1.ProviderTraits) *provisionrv1.Hardware {
 	out := &provisionrv1.Hardware{
 		Architecture: cmp.Or(h.GetArchitecture(), "amd64"), DiskGib: h.GetDiskGib(),
 		RootDisk: &provisionrv1.Disk{Encrypted: h.GetRootDisk().GetEncrypted(), Key: h.GetRootDisk().GetKey()},
@@ -101,7 +105,8 @@ func rootDisk(h *provisionrv1.Hardware, traits *provisionrv1.ProviderTraits) *pr
 	return out
 }
 
-// hash returns 32 hexadecimal digits. If a release encodes the parts differently, its images are merely baked again.
+// hash returns a digest of the parts as 32 hexadecimal digits. If a release encodes the parts differently, its images are merely baked
+// again.
 func hash(parts ...proto.Message) (string, error) {
 	var all []byte
 	for _, part := range parts {
@@ -129,11 +134,12 @@ func For(s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.Bake {
 	return ready
 }
 
-// Need is an image that kept generations can use.
+// Need describes an image that a generation in some pool's revision history can use.
 type Need struct {
-	// Pools have such a generation. They are sorted.
+	// Pools are the sorted names of the pools that have such a generation.
 	Pools []string
-	// Recipe is set if it is a pool's current one, and has been proven on the pool's machines, if any. Only such images are baked.
+	// Recipe is set only if the image is for a pool's current generation, and has been proven on the pool's machines, if it has any.
+	// Only such images are baked.
 	Recipe *Recipe
 	// RebakeAfter is the shortest of the pools' settings.
 	RebakeAfter time.Duration
@@ -157,7 +163,8 @@ func Needs(s *state.Snapshot, provider string) map[string]*Need {
 			}
 			need := cmp.Or(needs[r.Key], &Need{RebakeAfter: rebakeAfter(p)})
 			needs[r.Key] = need
-			need.Pools, need.RebakeAfter = slices.Compact(append(need.Pools, name)), min(need.RebakeAfter, rebakeAfter(p))
+			need.Pools = slices.Compact(append(need.Pools, name))
+			need.RebakeAfter = min(need.RebakeAfter, rebakeAfter(p))
 			proven[r.Key] = proven[r.Key] || revision.GetProven() || revision.GetSpec().GetSize() == 0
 			if proven[r.Key] && revision.GetGeneration() == p.GetMetadata().GetGeneration() {
 				need.Recipe = cmp.Or(need.Recipe, r)
@@ -173,5 +180,7 @@ func rebakeAfter(p *provisionrv1.Pool) time.Duration {
 
 // RetryAt returns when a failed bake may be repeated.
 func RetryAt(b *raftlogv1.Bake) time.Time {
-	return b.GetSince().AsTime().Add(min(firstBackoff<<min(max(b.GetFailures(), 1)-1, 16), maxBackoff))
+	doublings := min(max(b.GetFailures(), 1)-1, 16)
+	backoff := min(firstBackoff<<doublings, maxBackoff)
+	return b.GetSince().AsTime().Add(backoff)
 }

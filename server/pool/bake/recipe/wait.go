@@ -10,8 +10,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// startsWithin is how long a new machine goes before a bake. One that takes longer is stuck, and not for want of the bake's room.
-const startsWithin = 10 * time.Minute
+// machinePriorityPeriod is how long a pool's new machine takes priority over the baking of an image. A machine that needs longer to
+// start is stuck for another reason than the capacity that a bake uses.
+const machinePriorityPeriod = 10 * time.Minute
 
 // Obstacle returns why the bake of a recipe cannot begin at a provider now, or "".
 func Obstacle(s *state.Snapshot, r *Recipe, provider string, now time.Time) string {
@@ -25,21 +26,21 @@ func Obstacle(s *state.Snapshot, r *Recipe, provider string, now time.Time) stri
 	}
 	last := provisionrv1.Phase_PHASE_LAUNCHING
 	if spec.OnHost(s.Provider(provider)) {
-		last = provisionrv1.Phase_PHASE_CONVERGING // They would share the host's processors.
+		last = provisionrv1.Phase_PHASE_CONVERGING // A converging machine would compete with the bake for the host's CPUs.
 	}
 	if m := Starting(s, provider, last, now); m != nil {
 		return fmt.Sprintf("%s is %s and goes first, until %s at the latest",
-			m.GetSpec().GetSlot(), state.PhaseName(m.GetStatus().GetPhase()), state.Moment(createdAt(m).Add(startsWithin)))
+			m.GetSpec().GetSlot(), state.PhaseName(m.GetStatus().GetPhase()), state.Moment(createdAt(m).Add(machinePriorityPeriod)))
 	}
 	return ""
 }
 
-// Starting returns the oldest machine at a provider that goes before a bake and has not got beyond a phase, or nil. One that cannot have
-// its slot's data asks nothing of the provider.
+// Starting returns the oldest machine at a provider that takes priority over a bake and has not passed the phase last, or nil. It skips
+// pending machines that are blocked from getting their slot's data, because they make no requests to the provider.
 func Starting(s *state.Snapshot, provider string, last provisionrv1.Phase, now time.Time) (oldest *provisionrv1.Machine) {
 	for m := range s.Machines() {
 		switch phase := m.GetStatus().GetPhase(); {
-		case m.GetSpec().GetProvider() != provider, phase > last, now.Sub(createdAt(m)) >= startsWithin:
+		case m.GetSpec().GetProvider() != provider, phase > last, now.Sub(createdAt(m)) >= machinePriorityPeriod:
 		case oldest != nil && !createdAt(m).Before(createdAt(oldest)):
 		case phase == provisionrv1.Phase_PHASE_PENDING && replace.By(s, m).Block != nil:
 		default:

@@ -12,15 +12,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Describe says, for each provider at which a stored pool bakes, what its new machines boot from and what happens next. Unless now is
-// zero, it adds what a bake waits for.
+// Describe returns a status line for each provider at which images are baked for a stored pool. The line says which image new machines
+// boot from and what happens next. Unless now is zero, it also says what a delayed bake is waiting for.
 func Describe(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) (lines []string) {
 	for _, provider := range spec.Providers(p.GetSpec()) {
 		if !Bakes(s, p, provider) {
 			continue
 		}
 		line := describe(s, p, provider)
-		if why := waitsFor(s, p, provider, now); why != "" {
+		if why := waitReason(s, p, provider, now); why != "" {
 			line += "; the bake waits, because " + why
 		}
 		lines = append(lines, line)
@@ -28,8 +28,8 @@ func Describe(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) (lines []s
 	return lines
 }
 
-// waitsFor returns why a bake that is due does not run, or "".
-func waitsFor(s *state.Snapshot, p *provisionrv1.Pool, provider string, now time.Time) string {
+// waitReason returns why a bake that is due does not run, or "".
+func waitReason(s *state.Snapshot, p *provisionrv1.Pool, provider string, now time.Time) string {
 	if now.IsZero() {
 		return ""
 	}
@@ -54,12 +54,13 @@ func waitsFor(s *state.Snapshot, p *provisionrv1.Pool, provider string, now time
 	return Obstacle(s, need.Recipe, provider, now)
 }
 
-func fromBase(provider string) string {
+func baseImageLine(provider string) string {
 	return "new machines at provider " + provider + " boot from the base image"
 }
 
+// describe returns the status line for one provider, without the reason for a delay.
 func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
-	line := fromBase(provider)
+	line := baseImageLine(provider)
 	r, err := Of(s, p, p.GetMetadata().GetGeneration(), provider)
 	if err != nil && !errors.Is(err, errUnpinned) && !errors.Is(err, errUnresolved) {
 		return line + "; no image is baked, because " + err.Error()
@@ -83,16 +84,17 @@ func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
 	}
 }
 
-// Changes says what a request changes about a pool's images. refused holds the reasons of the providers that cannot bake them.
+// Changes returns lines that describe how a request changes a pool's baked images. refused maps each provider that cannot bake the
+// images to its reason.
 func Changes(before, after *state.Snapshot, pool string, refused map[string]string) []string {
-	was, is := Describe(before, before.Pool(pool), time.Time{}), Describe(after, after.Pool(pool), time.Time{})
-	if len(was) > 0 && len(is) == 0 && after.Pool(pool) != nil {
+	oldLines, newLines := Describe(before, before.Pool(pool), time.Time{}), Describe(after, after.Pool(pool), time.Time{})
+	if len(oldLines) > 0 && len(newLines) == 0 && after.Pool(pool) != nil {
 		return []string{"new machines boot from the base image; baked images that no pool needs any more are deleted"}
 	}
 	for provider, why := range refused {
-		if i := slices.Index(is, describe(after, after.Pool(pool), provider)); i >= 0 {
-			is[i] = fromBase(provider) + "; no image can be baked: " + why
+		if i := slices.Index(newLines, describe(after, after.Pool(pool), provider)); i >= 0 {
+			newLines[i] = baseImageLine(provider) + "; no image can be baked: " + why
 		}
 	}
-	return slices.DeleteFunc(is, func(line string) bool { return slices.Contains(was, line) })
+	return slices.DeleteFunc(newLines, func(line string) bool { return slices.Contains(oldLines, line) })
 }
