@@ -29,7 +29,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// uploads is a machine's view of the servers' files.
+// uploads gives the agent's resolver access to the servers' file store.
 type uploads struct{ directory }
 
 func (u uploads) Get(_ context.Context, digest []byte, w io.Writer) error {
@@ -46,18 +46,19 @@ func (u uploads) Missing(ctx context.Context, digests [][]byte) ([][]byte, error
 	return slices.DeleteFunc(slices.Clone(digests), func(d []byte) bool { return u.Replicate(ctx, [][]byte{d}) == nil }), nil
 }
 
-// aptWorld is a world whose machines resolve with the real apt, in a temporary directory and against a local repository.
-type aptWorld struct {
-	*world
+// aptFixture is a fixture whose machines resolve with the real apt, in a temporary directory and against a local repository. Its pool
+// wants the package "app". Tests write a package as "NAME VERSION [DEPENDS]".
+type aptFixture struct {
+	*fixture
 	t      *testing.T
 	root   string
 	served sync.Map
 }
 
-func newAptWorld(t *testing.T, installed ...string) *aptWorld {
+func newAptFixture(t *testing.T, installed ...string) *aptFixture {
 	need.Program(t, "apt-get")
 	t.Parallel()
-	w := &aptWorld{world: newWorld(t), t: t, root: t.TempDir()}
+	w := &aptFixture{fixture: newFixture(t), t: t, root: t.TempDir()}
 	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		if content, ok := w.served.Load(path.Clean(r.URL.Path)); ok {
 			fmt.Fprint(out, content)
@@ -77,13 +78,13 @@ func newAptWorld(t *testing.T, installed ...string) *aptWorld {
 	return w
 }
 
-func (w *aptWorld) write(name, content string) {
+func (w *aptFixture) write(name, content string) {
 	check(os.MkdirAll(filepath.Dir(filepath.Join(w.root, name)), 0o755))
 	check(os.WriteFile(filepath.Join(w.root, name), []byte(content), 0o644))
 }
 
 // publish replaces the packages of a suite. The suite "./" is flat.
-func (w *aptWorld) publish(suite string, packages ...string) {
+func (w *aptFixture) publish(suite string, packages ...string) {
 	dir, name, list := "/dists/"+suite+"/", "main/binary-"+runtime.GOARCH+"/Packages", listOf(packages...)
 	if suite == "./" {
 		dir, name = "/", "Packages"
@@ -100,8 +101,8 @@ func (w *aptWorld) publish(suite string, packages ...string) {
 	}
 }
 
-// expect resolves, compares the result, and gives it to the pool.
-func (w *aptWorld) expect(upgrade agentv1.ResolvePackages_Upgrade, want string) {
+// expect resolves the pool's packages, compares the resulting lock with want, and makes it the pool's lock.
+func (w *aptFixture) expect(upgrade agentv1.ResolvePackages_Upgrade, want string) {
 	w.t.Helper()
 	lock, err := w.resolve(w.t.Context(), w.pool, &agentv1.ResolvePackages{Upgrade: upgrade}, 0)
 	var got []string
@@ -118,7 +119,7 @@ func (w *aptWorld) expect(upgrade agentv1.ResolvePackages_Upgrade, want string) 
 	if err != nil || strings.Join(got, ", ") != want {
 		w.t.Fatalf("got %q, %v; want %s", got, err, want)
 	}
-	w.use(lock)
+	w.useLock(lock)
 }
 
 const (
@@ -128,21 +129,23 @@ const (
 )
 
 func TestAptKeepsVersionsUntilAnUpdate(t *testing.T) {
-	w := newAptWorld(t, "libc 0", "shell 1")
+	w := newAptFixture(t, "libc 0", "shell 1")
 	w.publish("stable", "app 1 lib (= 1), libc", "lib 1", "libc 1", "shell 2")
 	w.expect(noUpgrades, "app 1, lib 1, libc 1, shell 1 optional")
+	// The repository moves on to version 2. Adding a package keeps the locked versions, and only an upgrade changes them.
 	w.served.Clear()
 	w.publish("stable", "app 2 lib (= 2), libc", "lib 2", "libc 2", "shell 2", "tool 1 lib")
 	w.pool.Spec.Packages = append(w.pool.Spec.Packages, &provisionrv1.Package{Name: "tool"})
 	w.expect(noUpgrades, "app 1, lib 1, libc 1, shell 1 optional, tool 1")
 	w.expect(allUpgrades, "app 2, lib 2, libc 2, shell 2 optional, tool 1")
+	// Removing app from the pool works although the repository is empty.
 	w.served.Clear()
 	w.pool.Spec.Packages = w.pool.Spec.Packages[1:]
 	w.expect(noUpgrades, "app 2 optional, lib 2, libc 2 optional, shell 2 optional, tool 1")
 }
 
 func TestAptPinInAFlatRepositoryBringsItsLibraryAndStays(t *testing.T) {
-	w := newAptWorld(t, "app 2 lib (= 2)", "lib 2")
+	w := newAptFixture(t, "app 2 lib (= 2)", "lib 2")
 	w.pool.Spec.Repositories[0].Suites, w.pool.Spec.Repositories[0].Components = []string{"./"}, nil
 	w.pool.Spec.Packages[0] = &provisionrv1.Package{Name: "app", Version: "1", Repository: "vendor"}
 	w.publish("./", "app 1 lib (= 1)", "lib 1", "app 2 lib (= 2)", "lib 2")
@@ -150,8 +153,8 @@ func TestAptPinInAFlatRepositoryBringsItsLibraryAndStays(t *testing.T) {
 	w.expect(allUpgrades, "app 1, lib 1")
 }
 
-func TestAptSecurityUpdateSparesHeldPackagesAndTheRestOfAnAdoptedMachine(t *testing.T) {
-	w := newAptWorld(t, "app 1 lib, ssl", "lib 1", "ssl 1", "theirs 1")
+func TestAptSecurityUpdateSkipsAptHoldsAndUnmanagedPackages(t *testing.T) {
+	w := newAptFixture(t, "app 1 lib, ssl", "lib 1", "ssl 1", "theirs 1")
 	static := &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Static{Static: &provisionrv1.StaticProvider{}}}
 	w.put(&provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "cloud"}, Spec: static})
 	w.pool.Spec.Repositories[0].Suites, w.pool.Spec.Packages[0].Hold = []string{"stable", "stable-security"}, true
@@ -162,7 +165,7 @@ func TestAptSecurityUpdateSparesHeldPackagesAndTheRestOfAnAdoptedMachine(t *test
 }
 
 func TestAptKeepsADownloadWhoseURLIsGone(t *testing.T) {
-	w := newAptWorld(t)
+	w := newAptFixture(t)
 	w.publish("stable", "app 1")
 	w.served.Store("/tool", "tool")
 	// The machine must fetch these although the servers have them from another pool.
@@ -177,7 +180,7 @@ func TestAptKeepsADownloadWhoseURLIsGone(t *testing.T) {
 }
 
 func TestAptFollowsANewKey(t *testing.T) {
-	w := newAptWorld(t)
+	w := newAptFixture(t)
 	w.publish("stable", "app 1")
 	w.expect(noUpgrades, "app 1")
 	w.vendor = newVendor()
@@ -186,9 +189,10 @@ func TestAptFollowsANewKey(t *testing.T) {
 	w.expect(noUpgrades, "app 1")
 }
 
-// Another cloud's image may have these packages in another version, and could then not install the locked library without them.
-func TestAptLocksWhatOtherImagesTieToItsPackages(t *testing.T) {
-	w := newAptWorld(t)
+// The lock must include packages that depend on a narrow version of a locked library. Another cloud's image may have them preinstalled
+// in another version, and could then not install the library without changing them too.
+func TestAptLocksTightlyVersionedReverseDependencies(t *testing.T) {
+	w := newAptFixture(t)
 	w.publish("stable", "app 1 lib", "lib 1", "other 1", "lib-loose 1 lib (>= 1)", "lib-dev 1 lib (= 1)",
 		"lib-range 1 lib (>= 1), lib (<< 1.1~)", "lib-tool 1 lib (= 1), lib-data (= 1), other", "lib-data 1", "lib-plugin 1 lib-tool (= 1)")
 	w.expect(noUpgrades, "app 1, lib 1, lib-data 1 optional, lib-plugin 1 optional, lib-range 1 optional, lib-tool 1 optional")

@@ -1,10 +1,16 @@
-// Package lock makes the package locks of pools: it has a machine resolve the packages, checks the result, and stores it.
+// Package lock creates package locks, which fix the exact package files that a pool's machines install. A machine of the pool resolves
+// the packages, and this package verifies and stores the result.
 //
-// No machine can supply code to another. A file enters a lock only if its digest is in a list of packages, that list's digest is in a
-// Release file of one of the pool's suites, and that file is signed with a key from the manifest or with one of the distribution's, whose
-// fingerprints are part of this program. The index that machines install from is built from those lists alone. Dates are not checked,
-// because a lock must outlive its evidence; apt checks them on the machine that resolves.
+// The verification prevents one machine from supplying code to another. A file enters a lock only if all of the following are true:
 //
-// Every lock carries all of its evidence, so another cluster can repeat the checks. A lock is committed only once a majority of the
+//   - Its digest is in an apt package list.
+//   - That list's digest is in the Release file of one of the pool's suites.
+//   - That Release file is signed with a key from the manifest, or with a distribution key whose fingerprint is compiled into this
+//     program.
+//
+// These lists, Release files and keys are the lock's "evidence". The index that machines install from is built from those lists alone.
+// Expiry dates are not checked, because a lock must stay usable after its evidence expires; apt checks them on the resolving machine.
+//
+// Every lock includes all of its evidence, so another cluster can repeat the checks. A lock is committed only once a majority of the
 // servers has its files.
 package lock

@@ -22,20 +22,25 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Larger evidence is refused. maxList bounds an unpacked list of packages, maxWindow the memory to unpack it, maxSigned any other file
-// and the stanzas taken from one list, and maxEvidence the number of lists and keys.
-const maxList, maxWindow, maxSigned, maxEvidence = 1 << 30, 32 << 20, 32 << 20, 1024
+// Evidence that exceeds these limits is refused.
+const (
+	maxList     = 1 << 30  // bytes of a decompressed package list
+	maxWindow   = 32 << 20 // bytes of memory to decompress a list
+	maxSigned   = 32 << 20 // bytes of any other file, and of the stanzas taken from one list
+	maxEvidence = 1024     // number of lists and keys
+)
 
-// findings is what the evidence shows about the packages of a lock.
+// findings is the result of checking the packages of a lock against its evidence: the apt package lists, signed Release files and keys
+// that authenticate the packages' files.
 type findings struct {
-	// stanzas has the signed description of each package whose file is vouched for, by name.
+	// stanzas maps the name of each verified package to its entry in a signed list.
 	stanzas map[string][]byte
-	// private has the files of those packages that the distribution does not vouch for.
+	// private has the verified files that are signed by a repository of the manifest, and not by the distribution.
 	private []*provisionrv1.LockedFile
-	// used is the part of the evidence that is needed to show it again.
+	// used is the part of the evidence that is needed to repeat the verification.
 	used *agentv1.PackageEvidence
-	// doubts says why lists were not accepted.
-	doubts []string
+	// rejections says why lists were not accepted.
+	rejections []string
 }
 
 // examiner checks evidence against the inputs of a lock.
@@ -43,8 +48,8 @@ type examiner struct {
 	findings
 	store
 	inputs
-	// open has the packages that nothing has vouched for yet, by name.
-	open map[string]*provisionrv1.LockedPackage
+	// unverified has the packages that have not been found in a signed list yet, by name.
+	unverified map[string]*provisionrv1.LockedPackage
 	// repositoryKeys has the manifest's keys by repository.
 	repositoryKeys map[string]openpgp.EntityList
 	systemKeys     openpgp.EntityList
@@ -57,11 +62,11 @@ func (s store) examine(ctx context.Context, in inputs, packages []*provisionrv1.
 	}
 	e := &examiner{
 		findings: findings{stanzas: map[string][]byte{}, used: &agentv1.PackageEvidence{}}, store: s, inputs: in,
-		open: map[string]*provisionrv1.LockedPackage{}, repositoryKeys: map[string]openpgp.EntityList{},
+		unverified: map[string]*provisionrv1.LockedPackage{}, repositoryKeys: map[string]openpgp.EntityList{},
 	}
 	for _, p := range packages {
 		if p.GetFile() != nil {
-			e.open[p.Name] = p
+			e.unverified[p.Name] = p
 		}
 	}
 	for _, digest := range given.GetKeys() {
@@ -70,7 +75,7 @@ func (s store) examine(ctx context.Context, in inputs, packages []*provisionrv1.
 		}
 	}
 	for _, index := range given.GetIndexes() {
-		if len(e.open) == 0 {
+		if len(e.unverified) == 0 {
 			break
 		}
 		if err := e.addIndex(ctx, index); err != nil {
@@ -80,7 +85,8 @@ func (s store) examine(ctx context.Context, in inputs, packages []*provisionrv1.
 	return e.findings, nil
 }
 
-// addKeys reads a file with keys. The key of a repository is always kept, because machines get it from the servers too.
+// addKeys loads the trusted keys from a key file. A repository's key file always stays in the evidence, because machines download it
+// from the servers too.
 func (e *examiner) addKeys(ctx context.Context, digest []byte) error {
 	if slices.ContainsFunc(e.used.Keys, func(known []byte) bool { return bytes.Equal(known, digest) }) {
 		return nil
@@ -90,9 +96,9 @@ func (e *examiner) addKeys(ctx context.Context, digest []byte) error {
 		return err
 	}
 	keys := readKeys(file)
-	ofSystem := keysOf(e.distribution, keys)
-	e.systemKeys = append(e.systemKeys, ofSystem...)
-	used := len(ofSystem) > 0
+	distributionKeys := keysOf(e.distribution, keys)
+	e.systemKeys = append(e.systemKeys, distributionKeys...)
+	used := len(distributionKeys) > 0
 	for name, r := range e.repositories {
 		if r.key == hex.EncodeToString(digest) {
 			e.repositoryKeys[name], used = keys, true
@@ -104,7 +110,8 @@ func (e *examiner) addKeys(ctx context.Context, digest []byte) error {
 	return nil
 }
 
-// addIndex takes the stanzas of open packages from a list, if one of the pool's sources has signed it.
+// addIndex verifies the unverified packages that a list contains, if the distribution or one of the pool's repositories has signed the
+// list.
 func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) error {
 	file, err := e.read(ctx, index.GetRelease())
 	var signature []byte
@@ -122,9 +129,9 @@ func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) err
 		}
 	}
 	suite := cmp.Or(r.field("Codename"), r.field("Suite"))
-	ofSystem := r.isOfSystem(e.distribution, e.release) && signedBy(e.systemKeys, r.text, r.signature)
-	if len(signers) == 0 && !ofSystem {
-		e.doubts = append(e.doubts, fmt.Sprintf("suite %.64q is not one of the pool's, or is signed with another key", suite))
+	signedByDistribution := r.belongsToRelease(e.distribution, e.release) && signedBy(e.systemKeys, r.text, r.signature)
+	if len(signers) == 0 && !signedByDistribution {
+		e.rejections = append(e.rejections, fmt.Sprintf("suite %.64q is not one of the pool's, or is signed with another key", suite))
 		return nil
 	}
 	list, err := e.Open(ctx, index.GetPackages())
@@ -134,7 +141,7 @@ func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) err
 	defer list.Close()
 	found, err := e.search(list, r)
 	if err != nil {
-		e.doubts = append(e.doubts, fmt.Sprintf("a package list of suite %.64q is not valid: %v", suite, err))
+		e.rejections = append(e.rejections, fmt.Sprintf("a package list of suite %.64q is not valid: %v", suite, err))
 		return nil
 	}
 	maps.DeleteFunc(found, func(name string, _ []byte) bool {
@@ -143,10 +150,10 @@ func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) err
 	})
 	for name, stanza := range found {
 		e.stanzas[name] = stanza
-		if !ofSystem {
-			e.private = append(e.private, e.open[name].File)
+		if !signedByDistribution {
+			e.private = append(e.private, e.unverified[name].File)
 		}
-		delete(e.open, name)
+		delete(e.unverified, name)
 	}
 	if len(found) > 0 {
 		e.used.Indexes = append(e.used.Indexes, index)
@@ -154,7 +161,8 @@ func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) err
 	return nil
 }
 
-// search returns the stanzas that a compressed list has for the open packages. It fails unless the Release file names that list.
+// search returns the stanzas that a compressed list has for the unverified packages. It fails unless the Release file has that list's
+// digest.
 func (e *examiner) search(list io.Reader, r release) (map[string][]byte, error) {
 	text, err := zstd.NewReader(list, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
@@ -167,7 +175,7 @@ func (e *examiner) search(list io.Reader, r release) (map[string][]byte, error) 
 	}
 	found, size := map[string][]byte{}, 0
 	err = debindex.Scan(io.TeeReader(io.LimitReader(text, maxList), sum), func(stanza []byte) {
-		want := e.open[debindex.Field(stanza, "Package")]
+		want := e.unverified[debindex.Field(stanza, "Package")]
 		if want == nil || size > maxSigned {
 			return
 		}
@@ -176,13 +184,13 @@ func (e *examiner) search(list io.Reader, r release) (map[string][]byte, error) 
 			found[want.Name], size = bytes.Clone(stanza), size+len(stanza)
 		}
 	})
-	if err == nil && !r.lists(field, sum.Sum(nil)) {
+	if err == nil && !r.hasPackageList(field, sum.Sum(nil)) {
 		err = errs.New(errs.Invalid, "it is not the one that was signed")
 	}
 	return found, err
 }
 
-// evidenceOf returns the evidence of a lock, which may be nil. The first of its files describes the others.
+// evidenceOf loads the evidence of a lock. The lock may be nil. The first evidence file is an index of the remaining files.
 func (s store) evidenceOf(ctx context.Context, lock *provisionrv1.PackageLock) (*agentv1.PackageEvidence, error) {
 	evidence := &agentv1.PackageEvidence{}
 	if len(lock.GetEvidence()) == 0 {
@@ -198,7 +206,7 @@ func (s store) evidenceOf(ctx context.Context, lock *provisionrv1.PackageLock) (
 	return evidence, nil
 }
 
-// saveEvidence returns the files that evidenceOf reads.
+// saveEvidence stores the index that evidenceOf reads. It returns that file, followed by the files that the index refers to.
 func (s store) saveEvidence(ctx context.Context, evidence *agentv1.PackageEvidence) ([]*provisionrv1.LockedFile, error) {
 	encoded, err := proto.Marshal(evidence)
 	if err != nil {
@@ -216,7 +224,7 @@ func (s store) saveEvidence(ctx context.Context, evidence *agentv1.PackageEviden
 		}
 	}
 	for _, digest := range digests {
-		f, err := s.describe(ctx, digest)
+		f, err := s.stat(ctx, digest)
 		if err != nil {
 			return nil, err
 		}

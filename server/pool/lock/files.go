@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Files keeps files by their SHA-256.
+// Files is the servers' content-addressed storage for locked packages. Files are identified by their SHA-256.
 type Files interface {
 	Open(ctx context.Context, sha256 []byte) (*os.File, error)
 	Put(ctx context.Context, content io.Reader) (sha256 []byte, size int64, err error)
@@ -26,7 +26,7 @@ type Files interface {
 // store reads, checks and writes the files of locks.
 type store struct{ Files }
 
-// read returns a small file. A larger one is cut off, and then fails its check.
+// read returns the content of a file. Content beyond maxSigned bytes is truncated, so that an oversized file fails verification.
 func (s store) read(ctx context.Context, digest []byte) ([]byte, error) {
 	f, err := s.Open(ctx, digest)
 	if err != nil {
@@ -41,8 +41,8 @@ func (s store) write(ctx context.Context, content []byte) (*provisionrv1.LockedF
 	return &provisionrv1.LockedFile{Sha256: digest, Size: size}, err
 }
 
-// describe returns the entry for a file that the servers have.
-func (s store) describe(ctx context.Context, digest []byte) (*provisionrv1.LockedFile, error) {
+// stat returns the digest and size of a stored file.
+func (s store) stat(ctx context.Context, digest []byte) (*provisionrv1.LockedFile, error) {
 	f, err := s.Open(ctx, digest)
 	if err != nil {
 		return nil, err
@@ -52,17 +52,18 @@ func (s store) describe(ctx context.Context, digest []byte) (*provisionrv1.Locke
 	return &provisionrv1.LockedFile{Sha256: digest, Size: size}, err
 }
 
-// hasLost reports whether a file of a lock is on no server, as after a restore of the state alone.
-func (s store) hasLost(ctx context.Context, lock *provisionrv1.PackageLock) bool {
+// hasMissingFile reports whether a file of a lock is on no server, as after a restore of the state alone.
+func (s store) hasMissingFile(ctx context.Context, lock *provisionrv1.PackageLock) bool {
 	for f := range state.LockFiles(lock) {
-		if _, err := s.describe(ctx, f.Sha256); err != nil {
+		if _, err := s.stat(ctx, f.Sha256); err != nil {
 			return errs.Is(err, errs.NotFound)
 		}
 	}
 	return false
 }
 
-// findDownloads returns those of the files that are downloads of the inputs, by the digest that the inputs give.
+// findDownloads returns the files that match a download that the inputs request. The map's keys are the digests in the inputs' form,
+// "sha256:HEX" or "sha512:HEX".
 func (s store) findDownloads(ctx context.Context, in inputs, files []*provisionrv1.LockedFile) (map[string]*provisionrv1.LockedFile, error) {
 	usesSHA512 := slices.ContainsFunc(in.downloads, func(digest string) bool { return strings.HasPrefix(digest, "sha512:") })
 	found := map[string]*provisionrv1.LockedFile{}
@@ -77,7 +78,7 @@ func (s store) findDownloads(ctx context.Context, in inputs, files []*provisionr
 		}
 		for _, name := range slices.DeleteFunc(names, func(name string) bool { return !slices.Contains(in.downloads, name) }) {
 			var err error
-			if found[name], err = s.describe(ctx, f.GetSha256()); err != nil {
+			if found[name], err = s.stat(ctx, f.GetSha256()); err != nil {
 				return nil, err
 			}
 		}

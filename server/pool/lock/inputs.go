@@ -10,7 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// inputs is the parsed form of the lines of state.LockInputs. All checks rest on them, because an imported lock comes without a manifest.
+// inputs describes what a package lock was made for: the operating system, packages, repositories and downloads. It is parsed from the
+// lines of state.LockInputs. All checks use the inputs rather than the manifest, because an imported lock has no manifest.
 type inputs struct {
 	distribution, release string
 	packages              map[string]packageInput
@@ -55,8 +56,10 @@ func parseInputs(lines []string) inputs {
 	return in
 }
 
-// checkChoice returns an error unless the packages are those that the inputs ask for. stanzas describes each one that has a file, by name.
+// checkChoice verifies that a lock's packages satisfy the inputs, and that each package marked Required is requested or is a transitive
+// dependency of a requested package. stanzas has the apt list entry of each package that has a file, by name.
 func (in inputs) checkChoice(packages []*provisionrv1.LockedPackage, stanzas map[string][]byte) error {
+	// providers maps a real or virtual package name to the packages that provide it.
 	providers := map[string][]debindex.Package{}
 	for name, stanza := range stanzas {
 		p := debindex.Parse(stanza)

@@ -32,24 +32,24 @@ var archiveKeys = map[string][]string{
 	},
 }
 
-// readKeys returns the keys in a file, which is binary or has any number of armoured blocks. A key that cannot be read signs nothing.
+// readKeys returns the keys in a file, which is binary or has any number of armoured blocks. Keys that cannot be parsed are left out.
 func readKeys(file []byte) (keys openpgp.EntityList) {
-	for _, block := range packets(file, openpgp.PublicKeyType) {
+	for _, block := range dearmor(file, openpgp.PublicKeyType) {
 		some, _ := openpgp.ReadKeyRing(bytes.NewReader(block))
 		keys = append(keys, some...)
 	}
 	return keys
 }
 
-// keysOf returns those of the keys that belong to a distribution.
+// keysOf filters keys down to the archive keys of a distribution.
 func keysOf(distribution string, keys openpgp.EntityList) openpgp.EntityList {
 	return slices.DeleteFunc(slices.Clone(keys), func(key *openpgp.Entity) bool {
 		return !slices.Contains(archiveKeys[distribution], fmt.Sprintf("%X", key.PrimaryKey.Fingerprint))
 	})
 }
 
-// packets returns the content of each armoured block of a type, or the file itself if it has no such block.
-func packets(file []byte, blockType string) (blocks [][]byte) {
+// dearmor returns the content of each armoured block of a type, or the file itself if it has no such block.
+func dearmor(file []byte, blockType string) (blocks [][]byte) {
 	head := []byte("-----BEGIN " + blockType + "-----")
 	parts := bytes.Split(file, head)
 	if len(parts) == 1 {
@@ -67,9 +67,10 @@ func packets(file []byte, blockType string) (blocks [][]byte) {
 	return blocks
 }
 
-// signedBy reports whether one of the keys has signed a text. The library reports an expiry only for a signature that is otherwise good.
+// signedBy reports whether one of the keys has signed a text. Expired keys and signatures are accepted; the library reports an expiry
+// only for a signature that is otherwise valid.
 func signedBy(keys openpgp.EntityList, text, signature []byte) bool {
-	return slices.ContainsFunc(packets(signature, openpgp.SignatureType), func(block []byte) bool {
+	return slices.ContainsFunc(dearmor(signature, openpgp.SignatureType), func(block []byte) bool {
 		signer, err := openpgp.CheckDetachedSignature(keys, bytes.NewReader(text), bytes.NewReader(block), nil)
 		return signer != nil && (err == nil || errors.Is(err, pgperrors.ErrKeyExpired) || errors.Is(err, pgperrors.ErrSignatureExpired))
 	})

@@ -17,24 +17,26 @@ import (
 )
 
 const (
-	// maxResolving bounds the pools that resolve at once, and maxUpgrading how many may when an automatic upgrade begins. Others wait.
+	// At most maxResolving tasks run at once. An automatic upgrade starts only while fewer than maxUpgrading run. Other tasks wait.
 	maxResolving, maxUpgrading = 16, 4
 	// The pause after a failure doubles from firstRetry to lastRetry.
 	firstRetry, lastRetry = 2 * time.Second, 5 * time.Minute
-	// lookAgain is the time between two passes while a generation is pending, because sessions are not part of the state.
-	lookAgain = 200 * time.Millisecond
-	// idle is the longest time between two passes.
-	idle = 10 * time.Minute
+	// agentPollInterval is the time between two passes while a generation waits for a connected agent to resolve its packages. The loop
+	// has to poll, because agents' sessions are not part of the watched state.
+	agentPollInterval = 200 * time.Millisecond
+	// maxPassInterval is the longest time between two passes.
+	maxPassInterval = 10 * time.Minute
 )
 
-// task is the resolution of a pending generation or, if generation is 0, the automatic upgrade of a pool.
+// task identifies a job of the loop: resolving the package versions of a pending generation, which has no package lock yet, or, if
+// generation is 0, automatically upgrading a pool's packages.
 type task struct {
 	pool, uid  string
 	generation uint64
 }
 
-// progress is what the leader remembers about a task.
-type progress struct {
+// taskState is what the leader remembers about a task.
+type taskState struct {
 	failures  int
 	notBefore time.Time
 	// cancel is set while the task runs.
@@ -49,7 +51,7 @@ type outcome struct {
 // loop is the state of Run.
 type loop struct {
 	*Resolver
-	tasks map[task]*progress
+	tasks map[task]*taskState
 	// busy has the pools for which a task runs.
 	busy     map[string]bool
 	outcomes chan outcome
@@ -61,14 +63,14 @@ type loop struct {
 // Run resolves pending generations, starts automatic upgrades and forgets unused locks. It works until ctx ends, which must happen when
 // this member stops leading.
 func (r *Resolver) Run(ctx context.Context) error {
-	l := &loop{Resolver: r, tasks: map[task]*progress{}, busy: map[string]bool{}, outcomes: make(chan outcome, maxResolving)}
+	l := &loop{Resolver: r, tasks: map[task]*taskState{}, busy: map[string]bool{}, outcomes: make(chan outcome, maxResolving)}
 	defer l.workers.Wait()
 	hourly := time.NewTicker(time.Hour)
 	defer hourly.Stop()
 	for {
 		changed, began := r.Store.Watch(state.TablePools, state.TableRevisions), time.Now()
 		l.pass(ctx, r.Store.Read())
-		times.Sleep(ctx, min(20*time.Since(began), time.Second)) // Many pools must not keep a processor busy.
+		times.Sleep(ctx, min(20*time.Since(began), time.Second)) // Limits the CPU usage when there are many pools.
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -86,7 +88,7 @@ func (r *Resolver) Run(ctx context.Context) error {
 
 // pass starts the tasks that are due, and ends those that are no longer needed.
 func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
-	l.wake = time.Now().Add(idle)
+	l.wake = time.Now().Add(maxPassInterval)
 	connected := sync.OnceValue(func() map[string]bool { machines, _ := l.Agents.Connected(); return machines })
 	needed := map[task]bool{}
 	for p := range s.Pools() {
@@ -94,29 +96,31 @@ func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
 		if p.GetMetadata().GetDeleted() != nil {
 			continue
 		}
-		if upgradesItself(p) && !s.Recovering() {
+		if wantsAutoUpgrades(p) && !s.Recovering() {
 			needed[t] = true
 			if l.isDue(t, maxUpgrading) && mayUpgrade(s, p) && len(candidates(s, p, connected())) > 0 {
 				l.start(ctx, t, func(ctx context.Context) error { return l.upgrade(ctx, p) })
 			}
 		}
-		// New machines get the settled generation, so that one needs its lock too.
+		// New machines get the settled generation (the latest that was released to the whole pool), so it needs its lock too.
 		for _, t.generation = range []uint64{p.GetMetadata().GetGeneration(), p.GetRollout().GetSettled()} {
-			at := s.PoolAt(p, t.generation)
-			if at.GetMetadata().GetGeneration() != t.generation || !s.LockPending(at) {
+			poolAtGeneration := s.PoolAt(p, t.generation)
+			if poolAtGeneration.GetMetadata().GetGeneration() != t.generation || !s.LockPending(poolAtGeneration) {
 				continue
 			}
-			if needed[t] = true; !l.isDue(t, maxResolving) || !s.HasMachines(t.pool) && p.GetSpec().GetSize() == 0 {
+			needed[t] = true
+			isEmpty := !s.HasMachines(t.pool) && p.GetSpec().GetSize() == 0
+			if !l.isDue(t, maxResolving) || isEmpty {
 				continue
 			}
-			if failures := l.tasks[t].failures; len(candidates(s, at, connected())) > 0 {
-				l.start(ctx, t, func(ctx context.Context) error { return l.resolvePending(ctx, at, failures) })
+			if failures := l.tasks[t].failures; len(candidates(s, poolAtGeneration, connected())) > 0 {
+				l.start(ctx, t, func(ctx context.Context) error { return l.resolvePending(ctx, poolAtGeneration, failures) })
 			} else {
-				l.wake = times.Earliest(l.wake, time.Now().Add(lookAgain))
+				l.wake = times.Earliest(l.wake, time.Now().Add(agentPollInterval))
 			}
 		}
 	}
-	maps.DeleteFunc(l.tasks, func(t task, p *progress) bool {
+	maps.DeleteFunc(l.tasks, func(t task, p *taskState) bool {
 		if !needed[t] && p.cancel != nil {
 			p.cancel()
 		}
@@ -124,10 +128,11 @@ func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
 	})
 }
 
-// isDue reports whether a task may start now. If it is too early, the next pass is at its time at the latest.
+// isDue reports whether a task may start now, given a limit on running tasks. If it is too early, isDue schedules a pass for the task's
+// start time.
 func (l *loop) isDue(t task, limit int) bool {
 	if l.tasks[t] == nil {
-		l.tasks[t] = &progress{}
+		l.tasks[t] = &taskState{}
 	}
 	if at := l.tasks[t].notBefore; at.After(time.Now()) {
 		l.wake = times.Earliest(l.wake, at)
@@ -170,17 +175,17 @@ func (r *Resolver) resolvePending(ctx context.Context, p *provisionrv1.Pool, fai
 	if err == nil {
 		err = r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: name, Id: lock.Id}}})
 	}
-	// A recorded failure ends the user's wait, so a session that broke gets a second try first.
+	// Recording a failure ends the user's wait for the pool, so an attempt whose session broke is first retried once.
 	interrupted := failures == 0 && (errs.Is(err, errs.Canceled) || errs.Is(err, errs.Unavailable))
-	if err == nil || ctx.Err() != nil || interrupted || explain(err) == r.Store.Read().CurrentRevision(p).GetLockFailure() {
+	if err == nil || ctx.Err() != nil || interrupted || errorWithHint(err) == r.Store.Read().CurrentRevision(p).GetLockFailure() {
 		return err
 	}
-	record := &raftlogv1.RecordLockFailure{Pool: name, Generation: p.GetMetadata().GetGeneration(), Reason: explain(err)}
+	record := &raftlogv1.RecordLockFailure{Pool: name, Generation: p.GetMetadata().GetGeneration(), Reason: errorWithHint(err)}
 	return errors.Join(err, r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLockFailure{RecordLockFailure: record}}))
 }
 
-// explain returns an error with its remedy, on one line.
-func explain(err error) string {
+// errorWithHint formats an error and its hint on one line.
+func errorWithHint(err error) string {
 	return strings.ReplaceAll(strings.TrimSpace(err.Error()+"\n"+errs.HintOf(err)), "\n", "; ")
 }
 

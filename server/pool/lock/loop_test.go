@@ -13,8 +13,8 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// lead runs the leader's loop for some virtual time, and returns the commands of one kind.
-func lead[C any](t *testing.T, w *world, d time.Duration, kind func(*raftlogv1.Command) *C) (commands []*C) {
+// runLoop runs the resolver's loop for d of virtual time, and returns the committed commands that the getter kind selects.
+func runLoop[C any](t *testing.T, w *fixture, d time.Duration, kind func(*raftlogv1.Command) *C) (commands []*C) {
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
 	_ = w.Run(ctx) // It returns the context's error.
@@ -26,58 +26,63 @@ func lead[C any](t *testing.T, w *world, d time.Duration, kind func(*raftlogv1.C
 
 func TestAnotherMachineResolvesAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.answer = func(machine string, _ *agentv1.ResolvePackages) (*agentv1.Resolution, error) {
 			if machine == "m-1" {
 				return nil, errors.New("the disk is full")
 			}
 			return w.resolution(w.vendor, "stable", "app 1"), nil
 		}
-		if got := lead(t, w, time.Second, (*raftlogv1.Command).GetSetLock); len(got) != 1 {
+		if got := runLoop(t, w, time.Second, (*raftlogv1.Command).GetSetLock); len(got) != 1 {
 			t.Errorf("got %v, want one lock", w.commands)
 		}
 	})
 }
 
-func TestFailuresAreRecordedAndRetriedEverMoreRarely(t *testing.T) {
+func TestFailuresAreRecordedAndRetriedWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.answer = func(string, *agentv1.ResolvePackages) (*agentv1.Resolution, error) {
 			return nil, errors.New("no such package")
 		}
-		if got := lead(t, w, time.Minute, (*raftlogv1.Command).GetRecordLockFailure); len(got) != 5 || got[0].Reason != "no such package" {
+		if got := runLoop(t, w, time.Minute, (*raftlogv1.Command).GetRecordLockFailure); len(got) != 5 || got[0].Reason != "no such package" {
 			t.Errorf("got %v, want failures after 0, 2, 6, 14 and 30 seconds", got)
 		}
 	})
 }
 
 func TestAutomaticUpgradeNeedsAPoolAtRest(t *testing.T) {
-	for name, prepare := range map[string]func(w *world, old, next *provisionrv1.PackageLock){
-		"at rest": func(*world, *provisionrv1.PackageLock, *provisionrv1.PackageLock) {},
-		"paused": func(w *world, _, _ *provisionrv1.PackageLock) {
+	for name, prepare := range map[string]func(w *fixture, old, next *provisionrv1.PackageLock){
+		"at rest": func(*fixture, *provisionrv1.PackageLock, *provisionrv1.PackageLock) {},
+		"paused": func(w *fixture, _, _ *provisionrv1.PackageLock) {
 			w.pool.Rollout = &provisionrv1.Rollout{Paused: "alice"}
 		},
-		"halted": func(w *world, _, _ *provisionrv1.PackageLock) {
+		"halted": func(w *fixture, _, _ *provisionrv1.PackageLock) {
 			w.pool.Rollout = &provisionrv1.Rollout{Halted: "it failed"}
 		},
-		"rolling out":  func(w *world, _, _ *provisionrv1.PackageLock) { w.state.Read().CurrentRevision(w.pool).Proven = false },
-		"names a lock": func(w *world, old, _ *provisionrv1.PackageLock) { w.pool.Spec.PackageLock = old.Id },
-		"undone": func(w *world, old, next *provisionrv1.PackageLock) {
-			w.use(next)
+		"rolling out": func(w *fixture, _, _ *provisionrv1.PackageLock) {
+			w.state.Read().CurrentRevision(w.pool).Proven = false
+		},
+		"names a lock": func(w *fixture, old, _ *provisionrv1.PackageLock) { w.pool.Spec.PackageLock = old.Id },
+		"undone": func(w *fixture, old, next *provisionrv1.PackageLock) {
+			w.useLock(next)
 			w.pool.Metadata.Generation++
-			w.use(old)
+			w.useLock(old)
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t)
+			w := newFixture(t)
 			w.pool.Spec.OsPolicy = &provisionrv1.OsPolicy{UnattendedUpgrades: "security"}
 			w.answerWith(w.resolution(w.vendor, "stable", "app 1"))
-			old := must(w.lock(t))
-			w.use(old)
+			old := must(w.resolveLock(t))
+			w.useLock(old)
 			w.answerWith(w.resolution(w.vendor, "stable", "app 2"))
-			prepare(w, old, must(w.lock(t)))
-			want := map[string]int{"at rest": 1}[name]
-			if got := lead(t, w, 47*time.Hour, (*raftlogv1.Command).GetApplyObjects); len(got) != want {
+			prepare(w, old, must(w.resolveLock(t)))
+			want := 0
+			if name == "at rest" {
+				want = 1
+			}
+			if got := runLoop(t, w, 47*time.Hour, (*raftlogv1.Command).GetApplyObjects); len(got) != want {
 				t.Errorf("%s: got %d upgrades by the end of the second day, want %d", name, len(got), want)
 			}
 		})

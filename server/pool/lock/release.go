@@ -28,27 +28,31 @@ func parseRelease(file, signature []byte) release {
 
 func (r release) field(name string) string { return debindex.Field(r.text, name) }
 
-// lists reports whether a field of checksums, such as SHA256, has a list of ordinary packages with a digest.
-func (r release) lists(field string, digest []byte) bool {
+// hasPackageList reports whether a checksum field, such as SHA256, has an entry with the given digest for a Packages file. The lists of
+// debian-installer are ignored.
+func (r release) hasPackageList(field string, digest []byte) bool {
 	want := hex.EncodeToString(digest)
 	for line := range strings.Lines(r.field(field)) {
-		f := strings.Fields(line)
-		if len(f) == 3 && strings.EqualFold(f[0], want) && strings.HasSuffix(f[2], "Packages") && !strings.Contains(f[2], "debian-installer/") {
+		f := strings.Fields(line) // digest, size, path
+		if len(f) != 3 || !strings.EqualFold(f[0], want) {
+			continue
+		}
+		if path := f[2]; strings.HasSuffix(path, "Packages") && !strings.Contains(path, "debian-installer/") {
 			return true
 		}
 	}
 	return false
 }
 
-// isOfSystem reports whether the suite belongs to a release of a distribution, as bookworm-security does to Debian 12.
-func (r release) isOfSystem(distribution, number string) bool {
+// belongsToRelease reports whether the suite belongs to a release of a distribution, as bookworm-security does to Debian 12.
+func (r release) belongsToRelease(distribution, number string) bool {
 	codename, _, _ := strings.Cut(r.field("Codename"), "-")
 	major, _, _ := strings.Cut(r.field("Version"), ".")
 	return number != "" && slices.Contains([]string{spec.ReleaseNumber(distribution, codename), r.field("Version"), major}, number)
 }
 
-// isSuite reports whether the file can be that of a suite in a manifest. A flat repository's suite is only a directory, and some vendors
-// name just a part of theirs, or nothing.
+// isSuite reports whether the Release file may belong to a suite that a manifest names. The match is loose, because a flat repository's
+// suite is only a directory, and some vendors' Release files give only a part of the suite's name, or no name.
 func (r release) isSuite(suite string) bool {
 	names := strings.Fields(r.field("Suite") + " " + r.field("Codename"))
 	if len(names) == 0 || strings.HasSuffix(suite, "/") {

@@ -14,48 +14,50 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// completeRequest adds the pool to a request, and what can be kept of its previous lock, which may be nil.
+// completeRequest fills in the request with which an agent resolves a pool's package versions. It adds the pool's configuration and the
+// reusable parts of the pool's previous package lock, which may be nil.
 func (s store) completeRequest(
-	ctx context.Context, q *agentv1.ResolvePackages, snapshot *state.Snapshot, p *provisionrv1.Pool, previous *provisionrv1.PackageLock,
+	ctx context.Context, request *agentv1.ResolvePackages, snapshot *state.Snapshot, p *provisionrv1.Pool, previous *provisionrv1.PackageLock,
 ) error {
 	component, err := desired.PoolComponent(snapshot, p)
 	if err != nil {
 		return err
 	}
 	component.Files = nil // They may be large, and have no bearing on the packages.
-	if q.Pool, err = proto.Marshal(component); err != nil {
+	if request.Pool, err = proto.Marshal(component); err != nil {
 		return err
 	}
 	lines := state.LockInputs(p.GetSpec())
 	in := parseInputs(lines)
-	if len(q.Names) == 0 && adopts(snapshot, p) {
-		q.Names = ownPackages(in, previous)
+	if len(request.Names) == 0 && hasAdoptedMachines(snapshot, p) {
+		request.Names = ownPackages(in, previous)
 	}
 	if previous == nil {
 		return nil
 	}
-	kept, err := s.findDownloads(ctx, in, previous.Downloads)
+	stored, err := s.findDownloads(ctx, in, previous.Downloads)
 	if err != nil {
 		return err
 	}
 	for _, d := range p.GetSpec().GetDownloads() {
-		if kept["sha256:"+d.GetSha256()] != nil || kept["sha512:"+d.GetSha512()] != nil {
-			q.StoredDownloads = append(q.StoredDownloads, d.GetPath())
+		if stored["sha256:"+d.GetSha256()] != nil || stored["sha512:"+d.GetSha512()] != nil {
+			request.StoredDownloads = append(request.StoredDownloads, d.GetPath())
 		}
 	}
-	q.Previous = desired.PackageLock(previous)
-	if slices.Equal(aboutRepositories(lines), aboutRepositories(previous.Inputs)) {
+	request.Previous = desired.PackageLock(previous)
+	if slices.Equal(repositoryInputs(lines), repositoryInputs(previous.Inputs)) {
 		return nil
 	}
-	return s.withdrawFiles(ctx, q.Previous, in, previous)
+	return s.clearUntrustedFiles(ctx, request.Previous, in, previous)
 }
 
-func aboutRepositories(lines []string) []string {
+func repositoryInputs(lines []string) []string {
 	return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !strings.Contains(line, "repository") })
 }
 
-// withdrawFiles clears the files of a previous lock whose key or suite the inputs no longer name, so that the machine finds them anew.
-func (s store) withdrawFiles(ctx context.Context, offered *agentv1.PackageLock, in inputs, previous *provisionrv1.PackageLock) error {
+// clearUntrustedFiles removes from offered the digest of each package whose signing key or suite is not among the current inputs, so
+// that the agent looks the package up again.
+func (s store) clearUntrustedFiles(ctx context.Context, offered *agentv1.PackageLock, in inputs, previous *provisionrv1.PackageLock) error {
 	evidence, err := s.evidenceOf(ctx, previous)
 	if err != nil {
 		return err
@@ -69,8 +71,9 @@ func (s store) withdrawFiles(ctx context.Context, offered *agentv1.PackageLock, 
 	return err
 }
 
-// adopts reports whether a pool has adopted machines, whose other packages are not ours to lock or upgrade.
-func adopts(s *state.Snapshot, p *provisionrv1.Pool) bool {
+// hasAdoptedMachines reports whether a pool uses a static provider, whose machines are adopted. On such machines, only the pool's own
+// packages may be locked or upgraded.
+func hasAdoptedMachines(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	for provider := range s.Providers() {
 		if provider.GetSpec().GetStatic() != nil && state.Names(p, provider.GetMetadata().GetName()) {
 			return true

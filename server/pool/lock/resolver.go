@@ -21,13 +21,14 @@ import (
 const (
 	// resolveTimeout bounds one machine's attempt, with its downloads and uploads.
 	resolveTimeout = 30 * time.Minute
-	// maxAsked is the number of machines that are tried before an attempt counts as failed.
-	maxAsked = 2
-	// agentLevel is the feature level from which agents resolve packages.
-	agentLevel = 8
+	// maxMachinesPerAttempt is the number of machines that are tried before an attempt counts as failed.
+	maxMachinesPerAttempt = 2
+	// minAgentLevel is the feature level from which agents resolve packages.
+	minAgentLevel = 8
 )
 
-// Resolver makes locks. Only Run needs the leader. All fields are required.
+// Resolver creates package locks, which fix the package versions and files of a pool. It has one of the pool's agents resolve the
+// packages, and then verifies and stores the result. Only Run must be called on the leader. All fields are required.
 type Resolver struct {
 	Store interface {
 		Read() *state.Snapshot
@@ -84,15 +85,16 @@ func (r *Resolver) save(ctx context.Context, lock *provisionrv1.PackageLock) err
 	return r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}})
 }
 
-// candidates returns the machines that can resolve for a pool at a generation, in the order of their slots.
+// candidates returns the machines that can resolve packages for the generation that p describes, in slot order. They are connected, and
+// have that generation's platform and apt settings.
 func candidates(s *state.Snapshot, p *provisionrv1.Pool, connected map[string]bool) (machines []*provisionrv1.Machine) {
 	name := p.GetMetadata().GetName()
 	for m := range s.MachinesOf(name) {
 		if !connected[m.GetMetadata().GetName()] || !state.SamePlatform(p.GetSpec(), m.GetSpec()) {
 			continue
 		}
-		has := cmp.Or(m.GetStatus().GetAgent().GetPoolGeneration(), state.Wanted(s.Pool(name), m))
-		if state.SameAptSettings(p.GetSpec(), s.PoolAt(s.Pool(name), has).GetSpec()) {
+		machineGeneration := cmp.Or(m.GetStatus().GetAgent().GetPoolGeneration(), state.Wanted(s.Pool(name), m))
+		if state.SameAptSettings(p.GetSpec(), s.PoolAt(s.Pool(name), machineGeneration).GetSpec()) {
 			machines = append(machines, m)
 		}
 	}
@@ -100,7 +102,8 @@ func candidates(s *state.Snapshot, p *provisionrv1.Pool, connected map[string]bo
 	return machines
 }
 
-// resolve makes and stores a lock for a pool at a generation. After earlier failures it begins with other machines.
+// resolve creates and stores a lock for the generation that p describes. failures is the number of earlier failed attempts, and makes
+// each attempt start with different machines.
 func (r *Resolver) resolve(ctx context.Context, p *provisionrv1.Pool, q *agentv1.ResolvePackages, failures int) (*provisionrv1.PackageLock, error) {
 	s, name := r.Store.Read(), p.GetMetadata().GetName()
 	connected, _ := r.Agents.Connected()
@@ -110,35 +113,36 @@ func (r *Resolver) resolve(ctx context.Context, p *provisionrv1.Pool, q *agentv1
 			WithHint("`provisionr status %s` shows its machines", name)
 	}
 	previous := cmp.Or(s.LockOf(p), s.PreviousLock(p))
-	if (store{r.Files}).hasLost(ctx, previous) {
+	if (store{r.Files}).hasMissingFile(ctx, previous) {
 		previous = nil // The machine then keeps its installed versions, and uploads them again.
 	}
 	if err := (store{r.Files}).completeRequest(ctx, q, s, p, previous); err != nil {
 		return nil, err
 	}
-	var failed error
-	for i := range min(maxAsked, len(machines)) {
-		lock, err := r.resolveOn(ctx, machines[(failures*maxAsked+i)%len(machines)], q, state.LockInputs(p.GetSpec()), previous)
+	var firstErr error
+	for i := range min(maxMachinesPerAttempt, len(machines)) {
+		machine := machines[(failures*maxMachinesPerAttempt+i)%len(machines)]
+		lock, err := r.resolveOn(ctx, machine, q, state.LockInputs(p.GetSpec()), previous)
 		switch {
 		case err != nil:
-			failed = cmp.Or(failed, err)
-		case state.LockFits(previous, p.GetSpec()) && !upgrades(previous, lock):
+			firstErr = cmp.Or(firstErr, err)
+		case state.LockFits(previous, p.GetSpec()) && !hasUpgrades(previous, lock):
 			return previous, nil
 		default:
 			return lock, r.save(ctx, lock)
 		}
 	}
-	return nil, failed
+	return nil, firstErr
 }
 
-// resolveOn asks one machine, and returns its verified answer.
+// resolveOn sends the request to one machine, verifies the response, and returns it as a lock.
 func (r *Resolver) resolveOn(
 	ctx context.Context, m *provisionrv1.Machine, q *agentv1.ResolvePackages, inputs []string, previous *provisionrv1.PackageLock,
 ) (*provisionrv1.PackageLock, error) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	answer, err := r.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_ResolvePackages{ResolvePackages: q}})
-	if agent := m.GetStatus().GetAgent(); err != nil && agent != nil && agent.Level < agentLevel {
+	if agent := m.GetStatus().GetAgent(); err != nil && agent != nil && agent.Level < minAgentLevel {
 		return nil, errs.New(errs.Unsupported, "the agent of %s is too old to resolve packages", m.Spec.GetSlot()).
 			WithHint("run `provisionr agents upgrade %s`", m.Spec.GetPool())
 	}
@@ -168,7 +172,8 @@ func (r *Resolver) resolveOn(
 	return draft, files.checkPossession(ctx, m.Spec.GetPool(), private, previous, resolution.GetPossessions())
 }
 
-// fillDraft adds the packages of a resolution to a draft, and all files that may be its downloads.
+// fillDraft copies the resolved packages into an unverified lock. It adds both the previous and the new downloads, from which verify
+// later selects.
 func fillDraft(draft *provisionrv1.PackageLock, resolution *agentv1.Resolution, previous *provisionrv1.PackageLock) {
 	before := byName(previous)
 	for _, p := range resolution.GetPackages() {
@@ -189,8 +194,8 @@ func fillDraft(draft *provisionrv1.PackageLock, resolution *agentv1.Resolution, 
 	}
 }
 
-// upgrades reports whether a lock has a file for a version that the previous one lacks. Other differences change no machine.
-func upgrades(previous, next *provisionrv1.PackageLock) bool {
+// hasUpgrades reports whether next has a file for a package version that previous lacks. Other differences do not affect machines.
+func hasUpgrades(previous, next *provisionrv1.PackageLock) bool {
 	before := byName(previous)
 	return slices.ContainsFunc(next.Packages, func(p *provisionrv1.LockedPackage) bool {
 		return p.File != nil && before[p.Name].GetVersion() != p.Version

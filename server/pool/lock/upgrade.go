@@ -15,43 +15,46 @@ import (
 // upgradeEvery is the time between two automatic upgrades of a pool, and upgradeRetry the pause after one that failed.
 const upgradeEvery, upgradeRetry = 24 * time.Hour, time.Hour
 
-// upgradesItself reports whether a pool asks for automatic upgrades. One that names a lock waits until its manifest names another.
-func upgradesItself(p *provisionrv1.Pool) bool {
+// wantsAutoUpgrades reports whether a pool's locked packages are upgraded automatically. A pool whose manifest names a specific lock is
+// not: it changes only when the manifest names another lock.
+func wantsAutoUpgrades(p *provisionrv1.Pool) bool {
 	policy := p.GetSpec().GetOsPolicy().GetUnattendedUpgrades()
 	return p.GetSpec().GetPackageLock() == spec.AutoLock && (policy == "security" || policy == "all")
 }
 
-// mayUpgrade reports whether a pool is at rest, with a lock that is at least a day old.
+// mayUpgrade reports whether a pool's current generation is proven, its rollout is neither halted nor paused, and its package lock is
+// at least a day old.
 func mayUpgrade(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	atRest := s.CurrentRevision(p).GetProven() && p.GetRollout().GetHalted() == "" && !s.Paused(p)
+	isStable := s.CurrentRevision(p).GetProven() && p.GetRollout().GetHalted() == "" && !s.Paused(p)
 	lock := s.LockOf(p)
-	return atRest && lock != nil && time.Since(lock.GetCreated().AsTime()) >= upgradeEvery
+	return isStable && lock != nil && time.Since(lock.GetCreated().AsTime()) >= upgradeEvery
 }
 
-// upgrade resolves a pool's updates, and makes them its next generation.
+// upgrade resolves newer versions of a pool's packages. It then applies the unchanged pool with the new lock, which creates a new
+// generation.
 func (r *Resolver) upgrade(ctx context.Context, p *provisionrv1.Pool) error {
 	name := p.GetMetadata().GetName()
 	lock, err := r.Update(ctx, p, p.GetSpec().GetOsPolicy().GetUnattendedUpgrades() == "security", nil)
 	if err != nil {
-		event := &provisionrv1.Event{Reason: "LockFailed", Warning: true, Pool: name, Message: "the automatic upgrade failed: " + explain(err)}
+		event := &provisionrv1.Event{Reason: "LockFailed", Warning: true, Pool: name, Message: "the automatic upgrade failed: " + errorWithHint(err)}
 		record := &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: event}}}
 		return errors.Join(err, r.Commit(ctx, record))
 	}
 	s := r.Store.Read()
 	for revision := range s.Revisions(name) {
-		// Either there is nothing new, or the pool had these versions before and went back.
-		if had := s.Lock(revision.GetPackageLock()); had != nil && !upgrades(had, lock) {
+		// If a stored revision already has these versions, either there is nothing new, or the pool was rolled back from them.
+		if revisionLock := s.Lock(revision.GetPackageLock()); revisionLock != nil && !hasUpgrades(revisionLock, lock) {
 			return nil
 		}
 	}
-	now := s.Pool(name)
-	if now.GetMetadata().GetGeneration() != p.GetMetadata().GetGeneration() || !mayUpgrade(s, now) {
+	current := s.Pool(name)
+	if current.GetMetadata().GetGeneration() != p.GetMetadata().GetGeneration() || !mayUpgrade(s, current) {
 		return errs.New(errs.Conflict, "pool %s changed while its upgrade was being resolved", name)
 	}
-	same := &provisionrv1.Pool{ApiVersion: now.ApiVersion, Kind: now.Kind, Spec: now.Spec, Metadata: &provisionrv1.Metadata{
-		Name: name, Labels: now.Metadata.Labels, Annotations: now.Metadata.Annotations, Version: now.Metadata.Version,
+	unchanged := &provisionrv1.Pool{ApiVersion: current.ApiVersion, Kind: current.Kind, Spec: current.Spec, Metadata: &provisionrv1.Metadata{
+		Name: name, Labels: current.Metadata.Labels, Annotations: current.Metadata.Annotations, Version: current.Metadata.Version,
 	}}
 	return r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{
-		Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: same}}}, PackageLocks: map[string]string{name: lock.Id},
+		Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: unchanged}}}, PackageLocks: map[string]string{name: lock.Id},
 	}}})
 }

@@ -15,14 +15,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxPackages bounds a lock, which is one command in the log.
+// maxPackages limits the size of a package lock, because a lock is stored as one command in the Raft log.
 const maxPackages = 6000
 
-// word matches the name, version or architecture of a package.
-var word = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9+.:~_-]{0,199}$`)
+// packageFieldPattern matches the name, version or architecture of a package.
+var packageFieldPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9+.:~_-]{0,199}$`)
 
-// verify checks a draft against evidence, and completes it with its index, evidence, sizes and ID. A package that is not required loses its
-// file if nothing vouches for it, and then counts as a part of the image. It returns the files that may not be public.
+// verify checks a draft package lock against its evidence (apt package lists, signed Release files and keys), and fills in the draft's
+// index, evidence, sizes and ID. If an optional package is in no signed list, its file is dropped and the package is treated as a part
+// of the base image.
+//
+// verify returns the files that may be private: packages that the distribution has not signed, downloads and evidence.
 func (s store) verify(ctx context.Context, draft *provisionrv1.PackageLock, evidence *agentv1.PackageEvidence) ([]*provisionrv1.LockedFile, error) {
 	slices.SortFunc(draft.Packages, func(a, b *provisionrv1.LockedPackage) int { return cmp.Compare(a.Name, b.Name) })
 	if err := checkForm(draft); err != nil {
@@ -40,7 +43,7 @@ func (s store) verify(ctx context.Context, draft *provisionrv1.PackageLock, evid
 			p.File.Size = debindex.Parse(stanza).Size
 			index = append(index, debindex.WithField(stanza, "Filename", fmt.Sprintf("./%x.deb", p.File.Sha256))...)
 		case p.Required:
-			reasons := append([]string{"no signed list of the distribution or of the pool's repositories has its file"}, found.doubts...)
+			reasons := append([]string{"no signed list of the distribution or of the pool's repositories has its file"}, found.rejections...)
 			return nil, errs.New(errs.Invalid, "cannot verify %s %s: %s", p.Name, p.Version, strings.Join(reasons[:min(len(reasons), 3)], "; ")).
 				WithHint("list the repository that it comes from under repositories, with its suite and its key")
 		default:
@@ -58,18 +61,19 @@ func (s store) verify(ctx context.Context, draft *provisionrv1.PackageLock, evid
 	}
 	draft.Id = state.LockID(draft)
 	draft.Index, err = s.write(ctx, index)
-	// The first file of the evidence is the servers' own description of the others.
+	// Skip the first evidence file, which is the index that saveEvidence has just written.
 	return slices.Concat(found.private, draft.Downloads, draft.Evidence[1:]), err
 }
 
-// checkForm checks what no signature covers. The packages must be sorted.
+// checkForm validates the properties of a draft that no signature covers: size, syntax, architectures and unique names. The packages
+// must be sorted.
 func checkForm(draft *provisionrv1.PackageLock) error {
 	if len(draft.Packages) > maxPackages {
 		return errs.New(errs.Exhausted, "the lock has %d packages, and at most %d are allowed", len(draft.Packages), maxPackages)
 	}
 	for i, p := range draft.Packages {
 		switch {
-		case !word.MatchString(p.Name) || !word.MatchString(p.Version) || !word.MatchString(p.Architecture):
+		case !packageFieldPattern.MatchString(p.Name) || !packageFieldPattern.MatchString(p.Version) || !packageFieldPattern.MatchString(p.Architecture):
 			return errs.New(errs.Invalid, "the lock has the invalid package %.64q %.64q", p.Name, p.Version)
 		case p.Architecture != "all" && p.Architecture != draft.Architecture:
 			return errs.New(errs.Invalid, "the lock is for %.16q, but has %s for %s", draft.Architecture, p.Name, p.Architecture)
@@ -80,8 +84,8 @@ func checkForm(draft *provisionrv1.PackageLock) error {
 	return nil
 }
 
-// verifyDownloads returns one of the files for each download of the inputs.
-func (s store) verifyDownloads(ctx context.Context, in inputs, files []*provisionrv1.LockedFile) (kept []*provisionrv1.LockedFile, _ error) {
+// verifyDownloads returns the matching file for each download that the inputs request. It fails if a download has none.
+func (s store) verifyDownloads(ctx context.Context, in inputs, files []*provisionrv1.LockedFile) (matched []*provisionrv1.LockedFile, _ error) {
 	found, err := s.findDownloads(ctx, in, files)
 	if err != nil {
 		return nil, err
@@ -90,7 +94,7 @@ func (s store) verifyDownloads(ctx context.Context, in inputs, files []*provisio
 		if found[digest] == nil {
 			return nil, errs.New(errs.Invalid, "the lock has no file for the download with %s", digest)
 		}
-		kept = append(kept, found[digest])
+		matched = append(matched, found[digest])
 	}
-	return kept, nil
+	return matched, nil
 }

@@ -13,64 +13,67 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Each case tampers with an agent's valid resolution, or makes the pool disagree with it. No lock may be committed.
 func TestUnverifiedAnswerIsRefused(t *testing.T) {
 	type answer = agentv1.Resolution
 	for name, c := range map[string]struct {
-		want  string
-		spoil func(*world, *answer)
+		wantErr string
+		tamper  func(*fixture, *answer)
 	}{
-		"another file":  {"cannot verify app 1", func(w *world, r *answer) { r.Packages[0].Sha256 = w.files.add([]byte("other")) }},
-		"another key":   {"another key", func(w *world, r *answer) { r.Evidence = w.resolution(newVendor(), "stable", "app 1").Evidence }},
-		"not Debian's":  {"another key", func(w *world, r *answer) { r.Evidence = w.resolution(newVendor(), "bookworm", "app 1").Evidence }},
-		"another suite": {"not one of the pool's", func(w *world, r *answer) { r.Evidence = w.resolution(w.vendor, "unstable", "app 1").Evidence }},
-		"another list": {"not the one that was signed", func(w *world, r *answer) {
+		"another file":  {"cannot verify app 1", func(w *fixture, r *answer) { r.Packages[0].Sha256 = w.files.add([]byte("other")) }},
+		"another key":   {"another key", func(w *fixture, r *answer) { r.Evidence = w.resolution(newVendor(), "stable", "app 1").Evidence }},
+		"not Debian's":  {"another key", func(w *fixture, r *answer) { r.Evidence = w.resolution(newVendor(), "bookworm", "app 1").Evidence }},
+		"another suite": {"not one of the pool's", func(w *fixture, r *answer) { r.Evidence = w.resolution(w.vendor, "unstable", "app 1").Evidence }},
+		"another list": {"not the one that was signed", func(w *fixture, r *answer) {
 			r.Evidence.Indexes[0].Packages = w.resolution(w.vendor, "stable", "app 1").Evidence.Indexes[0].Packages
 		}},
-		"ignored pin":      {"pinned version 2", func(w *world, _ *answer) { w.pool.Spec.Packages[0].Version = "2" }},
-		"unneeded package": {"requires tool", func(_ *world, r *answer) { r.Packages[1].Required = true }},
-		"no packages":      {"no signed file of package app", func(_ *world, r *answer) { r.Packages = nil }},
-		"another pool's download": {"has not fetched it", func(w *world, r *answer) {
+		"ignored pin":      {"pinned version 2", func(w *fixture, _ *answer) { w.pool.Spec.Packages[0].Version = "2" }},
+		"unneeded package": {"requires tool", func(_ *fixture, r *answer) { r.Packages[1].Required = true }},
+		"no packages":      {"no signed file of package app", func(_ *fixture, r *answer) { r.Packages = nil }},
+		"another pool's download": {"has not fetched it", func(w *fixture, r *answer) {
 			r.Downloads = map[string][]byte{"/opt/tool": w.files.add([]byte("theirs"))}
 			w.pool.Spec.Downloads = []*provisionrv1.Download{{Path: "/opt/tool", Sha256: hex.EncodeToString(r.Downloads["/opt/tool"])}}
 		}},
-		"another pool's package": {"has not fetched it", func(w *world, r *answer) {
+		"another pool's package": {"has not fetched it", func(w *fixture, r *answer) {
 			ofPackage := must(store{w.files}.possessionOf(t.Context(), "web", r.Packages[0].Sha256))
 			r.Possessions = slices.DeleteFunc(r.Possessions, func(p []byte) bool { return bytes.Equal(p, ofPackage) })
 		}},
-		"no download": {"no file for the download", func(w *world, _ *answer) {
+		"no download": {"no file for the download", func(w *fixture, _ *answer) {
 			w.pool.Spec.Downloads = []*provisionrv1.Download{{Path: "/opt/tool", Sha256: strings.Repeat("0", 64)}}
 		}},
 	} {
-		w := newWorld(t)
+		w := newFixture(t)
 		r := w.resolution(w.vendor, "stable", "app 1", "tool 1")
 		r.Packages[1].Required = false
-		c.spoil(w, r)
+		c.tamper(w, r)
 		w.answerWith(r)
-		if _, err := w.lock(t); err == nil || !strings.Contains(err.Error(), c.want) || len(w.commands) > 0 {
-			t.Errorf("%s: got %v and %d commands, want %q and none", name, err, len(w.commands), c.want)
+		if _, err := w.resolveLock(t); err == nil || !strings.Contains(err.Error(), c.wantErr) || len(w.commands) > 0 {
+			t.Errorf("%s: got %v and %d commands, want %q and none", name, err, len(w.commands), c.wantErr)
 		}
 	}
 }
 
 func TestSimulatedMachinesNeedNoPackages(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	simulated := &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}}
 	w.put(&provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "cloud"}, Spec: simulated})
 	w.answerWith(&agentv1.Resolution{})
-	if lock, err := w.lock(t); err != nil || lock.Id == "" {
-		t.Errorf("got %v, %v", lock, err)
+	if lock, err := w.resolveLock(t); err != nil || lock.Id == "" {
+		t.Errorf("got %v, %v; want a lock with an ID", lock, err)
 	}
 }
 
 func TestKeptPackagesKeepTheirEvidenceForAnImport(t *testing.T) {
-	w := newWorld(t)
+	// The second lock inherits lib from the first, so it depends on the signed lists of both.
+	w := newFixture(t)
 	first, second := w.resolution(w.vendor, "stable", "app 1 lib", "lib 1"), w.resolution(w.vendor, "stable", "app 2 lib")
 	w.answerWith(first)
-	w.use(must(w.lock(t)))
+	w.useLock(must(w.resolveLock(t)))
 	second.Packages = append(second.Packages, first.Packages[1])
 	w.answerWith(second)
 	lock := must(w.Update(t.Context(), w.pool, false, nil))
-	other := newWorld(t)
+	// Another cluster can verify and import that lock, but not after a file is swapped.
+	other := newFixture(t)
 	for f := range state.LockFiles(lock) {
 		other.files.add(must(os.ReadFile(w.files.path(f.Sha256))))
 	}

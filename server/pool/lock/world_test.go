@@ -115,8 +115,9 @@ func listOf(packages ...string) (list string) {
 	return list
 }
 
-// world has a pool of two machines that wants the package app from a vendor. It records commands instead of applying them.
-type world struct {
+// fixture is a Resolver with fake agents, and a pool of two machines that wants the package app from a vendor. It records commands
+// instead of applying them.
+type fixture struct {
 	*Resolver
 	vendor
 	state  *state.Store
@@ -128,8 +129,8 @@ type world struct {
 	commands []*raftlogv1.Command
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{vendor: newVendor(), state: state.New(), files: directory(t.TempDir())}
+func newFixture(t *testing.T) *fixture {
+	w := &fixture{vendor: newVendor(), state: state.New(), files: directory(t.TempDir())}
 	w.Resolver = &Resolver{Store: w.state, Agents: w, Files: w.files, Commit: w.record, Logger: slog.New(slog.DiscardHandler)}
 	system := &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
 	w.pool = &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: 1}, Spec: &provisionrv1.PoolSpec{
@@ -148,41 +149,41 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) put(row proto.Message) {
+func (w *fixture) put(row proto.Message) {
 	tx := w.state.Begin()
 	tx.Put(row)
 	check(tx.Commit())
 	w.state.Publish()
 }
 
-// use gives the pool's generation a lock, as proven.
-func (w *world) use(lock *provisionrv1.PackageLock) {
+// useLock stores a lock and assigns it to the pool's current generation, which it marks as proven.
+func (w *fixture) useLock(lock *provisionrv1.PackageLock) {
 	w.put(lock)
 	w.put(&provisionrv1.Revision{Pool: "web", Generation: w.pool.Metadata.Generation, Spec: w.pool.Spec, PackageLock: lock.Id, Proven: true})
 }
 
-func (w *world) record(_ context.Context, c *raftlogv1.Command) error {
+func (w *fixture) record(_ context.Context, c *raftlogv1.Command) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.commands = append(w.commands, c)
 	return nil
 }
 
-func (w *world) Connected() (map[string]bool, bool) {
+func (w *fixture) Connected() (map[string]bool, bool) {
 	return map[string]bool{"m-1": true, "m-2": true}, true
 }
 
-func (w *world) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+func (w *fixture) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	resolution, err := w.answer(id, ask.GetResolvePackages())
 	return &agentv1.Answer{Kind: &agentv1.Answer_Resolution{Resolution: resolution}}, err
 }
 
-func (w *world) answerWith(r *agentv1.Resolution) {
+func (w *fixture) answerWith(r *agentv1.Resolution) {
 	w.answer = func(string, *agentv1.ResolvePackages) (*agentv1.Resolution, error) { return r, nil }
 }
 
 // resolution returns a machine's answer that requires the packages, from a suite that v has signed.
-func (w *world) resolution(v vendor, suite string, packages ...string) *agentv1.Resolution {
+func (w *fixture) resolution(v vendor, suite string, packages ...string) *agentv1.Resolution {
 	list := listOf(packages...)
 	index := &agentv1.SignedIndex{
 		Release:  w.files.add(v.sign(releaseFile(suite, "Packages", list))),
@@ -200,6 +201,6 @@ func (w *world) resolution(v vendor, suite string, packages ...string) *agentv1.
 	return r
 }
 
-func (w *world) lock(t *testing.T) (*provisionrv1.PackageLock, error) {
+func (w *fixture) resolveLock(t *testing.T) (*provisionrv1.PackageLock, error) {
 	return w.resolve(t.Context(), w.pool, &agentv1.ResolvePackages{}, 0)
 }
