@@ -6,11 +6,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// WithAddedRecords returns a zone as applying it would store it. The records that PutRecord added stay if the zone omits them, and
-// belong to the manifest from then on if it lists them.
+// WithAddedRecords returns the DNS zone that applying wanted would store. "Added" records are those that were created with the
+// PutRecord API instead of a manifest. An added record is preserved if wanted omits it. If wanted lists it, the manifest owns it from
+// then on.
 //
-// A zone with a version is an edit of the stored one. Its author has seen every record, so the omitted ones are deleted, and the others
-// keep their owner.
+// If wanted has a metadata version, it is an edit of the stored zone, whose author has seen every record. Omitted records are then
+// deleted, and listed records keep their owner.
 func (s *Snapshot) WithAddedRecords(wanted *provisionrv1.Zone) *provisionrv1.Zone {
 	name := wanted.GetMetadata().GetName()
 	added := slices.Concat(s.Zone(name).GetAddedRecords(), wanted.GetAddedRecords())

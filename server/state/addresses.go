@@ -47,11 +47,12 @@ func (r Range) Usable(addr netip.Addr) bool {
 	if !addr.IsValid() || !r.Prefix.Contains(addr) || addr == r.Prefix.Addr() || addr == r.Gateway {
 		return false
 	}
-	last := !r.Prefix.Contains(addr.Next())
-	return !(addr.Is4() && last && r.Prefix.Bits() < 31)
+	isLast := !r.Prefix.Contains(addr.Next())
+	isBroadcast := addr.Is4() && isLast && r.Prefix.Bits() < 31
+	return !isBroadcast
 }
 
-// MaxMachines bounds the machine records, gone ones included until they are forgotten.
+// MaxMachines limits the number of machine records, including the records of gone machines that have not been deleted yet.
 const MaxMachines = 100000
 
 // Full returns an error if there are already [MaxMachines] records.
@@ -63,7 +64,8 @@ func (s *Snapshot) Full() *errs.Error {
 		WithHint("wait until machines that are gone are forgotten, which takes an hour")
 }
 
-// Room returns an error of kind Exhausted or Invalid if a pool cannot have another machine now.
+// Room checks that there is room for another machine in a pool: a free record and, in a managed network, a free address. Its error is
+// of kind Exhausted or Invalid.
 func (s *Snapshot) Room(p *provisionrv1.Pool) *errs.Error {
 	if err := s.Full(); err != nil {
 		return err
@@ -76,18 +78,19 @@ func (s *Snapshot) Room(p *provisionrv1.Pool) *errs.Error {
 	return err
 }
 
-// maxHoles bounds the search for a hole between claims.
+// maxHoles bounds the search for an unused address below the highest claimed one.
 const maxHoles = 1 << 20
 
-// FreeAddress returns the next address of a managed network. To delay reuse, that is the lowest unused one, or else the one that has been
-// free the longest. It fails with kind Exhausted if there is none.
+// FreeAddress returns the next address to assign in a managed network. To delay reuse, it prefers the lowest address that was never
+// used, and then the address that has been free the longest. It fails with kind Exhausted if no address is free.
 func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs.Error) {
 	name := network.GetMetadata().GetName()
 	r, err := RangeOf(network)
 	if err != nil {
 		return netip.Addr{}, err
 	}
-	// Claims are kept when released, so that the used addresses are all those up to the highest claim.
+	// A claim records that an address was assigned to a machine. Claims remain after their release, so every address above the highest
+	// claim has never been used.
 	next := r.Prefix.Addr()
 	if last := s.LastClaim(name); last != nil {
 		if addr, err := netip.ParseAddr(last.GetAddress()); err == nil {
@@ -95,11 +98,11 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 		}
 	}
 	for next = next.Next(); r.Prefix.Contains(next); next = next.Next() {
-		if r.Usable(next) && s.HolderElsewhere(name, next.String(), "") == "" && !s.unknownAt(next.String()) {
+		if r.Usable(next) && s.HolderElsewhere(name, next.String(), "") == "" && !s.usedByUnknownInstance(next.String()) {
 			return next, nil
 		}
 	}
-	if free := s.LeastRecentlyReleased(name); free != nil && !s.unknownAt(free.GetAddress()) {
+	if free := s.LeastRecentlyReleased(name); free != nil && !s.usedByUnknownInstance(free.GetAddress()) {
 		if addr, err := netip.ParseAddr(free.GetAddress()); err == nil {
 			return addr, nil
 		}
@@ -113,7 +116,7 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 	}
 	for addr, tries := r.Prefix.Addr(), claims+4; r.Prefix.Contains(addr) && tries > 0; addr, tries = addr.Next(), tries-1 {
 		unclaimed := s.Claim(name, addr.String()).GetMachine() == "" && s.HolderElsewhere(name, addr.String(), "") == ""
-		if r.Usable(addr) && unclaimed && !s.unknownAt(addr.String()) {
+		if r.Usable(addr) && unclaimed && !s.usedByUnknownInstance(addr.String()) {
 			return addr, nil
 		}
 	}
@@ -121,8 +124,9 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 		WithHint("make a larger network, or wait until machines that are going are gone")
 }
 
-// HolderElsewhere returns another machine that has the address in another routing domain, or "". A provider may report an address outside
-// its network's range, but an address can have only one PTR record.
+// HolderElsewhere returns the ID of a machine, other than the given one, that has claimed the address in another network or provider
+// domain, or "". The check is needed because a provider may report an address outside its network's range, and an address can have only
+// one PTR record.
 func (s *Snapshot) HolderElsewhere(network, address, machine string) string {
 	var domains []string
 	for n := range s.Networks() {

@@ -6,7 +6,8 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Attributions yields the records of what a user has made or learned, by kind and name. For "" it yields those of all users.
+// Attributions yields a user's attributions, sorted by kind and name, or those of all users if user is "". An attribution records
+// something that the user has created or seen, such as a token or a secret, and that may outlast the user's access.
 func (s *Snapshot) Attributions(user string) iter.Seq[*raftlogv1.Attribution] {
 	return scan[*raftlogv1.Attribution](s, TableAttributions, idIndex, optionalKey(user))
 }

@@ -7,10 +7,10 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// BakePrefix begins the ID of every baking machine, and of no machine of a pool.
+// BakePrefix is the ID prefix of baking machines, the temporary machines on which images are built. No pool machine's ID has it.
 const BakePrefix = "b-"
 
-// Bake returns the bake whose machine has the id, or nil.
+// Bake returns the bake (the record of one attempt to build an image) whose machine has the given ID, or nil.
 func (s *Snapshot) Bake(id string) *raftlogv1.Bake {
 	return get[*raftlogv1.Bake](s, TableBakes, key(id))
 }
@@ -20,7 +20,7 @@ func (s *Snapshot) Bakes() iter.Seq[*raftlogv1.Bake] {
 	return scan[*raftlogv1.Bake](s, TableBakes, idIndex, nil)
 }
 
-// BakesAt returns the bakes of a provider by key, the oldest of each key first.
+// BakesAt returns a provider's bakes, sorted by image key (the hash of what determines the image's content), and then oldest first.
 func (s *Snapshot) BakesAt(provider string) []*raftlogv1.Bake {
 	return slices.Collect(scan[*raftlogv1.Bake](s, TableBakes, "key", key(provider)))
 }

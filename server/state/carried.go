@@ -10,8 +10,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A Carry extends the proofs of many machines to a generation that has only resized their pool. Their rows are not written, so
-// [Snapshot.Diff] does not name them, but every read returns them with these values. Saved snapshots hold the rows as they are read.
+// A Carry marks many machines at once as proven for a new generation that has only resized their pool. It is an overlay, which avoids
+// rewriting every machine's row: [Snapshot.Diff] does not report those machines, but every read returns them with the values below.
+// Snapshots are saved with the overlay applied.
 type Carry struct {
 	Generation uint64
 	At         *timestamppb.Timestamp
@@ -19,7 +20,7 @@ type Carry struct {
 	Reason     string
 }
 
-// carriedPool holds a pool's latest carry, and at most one machine for each slot, by index. It is immutable.
+// carriedPool contains a pool's latest carry, and the machines that carries apply to, indexed by slot number. It is immutable.
 type carriedPool struct {
 	latest   *Carry
 	machines []*carriedMachine
@@ -29,12 +30,13 @@ type carriedPool struct {
 type carriedMachine struct {
 	stored *provisionrv1.Machine
 	carry  *Carry
-	// derived is made by the first read. All reads return the same pointer, because readers compare rows by their addresses.
-	derived atomic.Pointer[provisionrv1.Machine]
+	// cached is stored with carry applied, and is built by the first read. All reads must return the same pointer, because readers
+	// compare rows by address.
+	cached atomic.Pointer[provisionrv1.Machine]
 }
 
-// LastCarry returns the latest carry of a pool since the state was loaded, or nil. A reader that follows [Snapshot.Diff] and keeps
-// proven generations must read the pool's machines again when this pointer changes.
+// LastCarry returns the latest carry of a pool since the state was loaded, or nil. A reader that caches proven generations and updates
+// them from [Snapshot.Diff] must read the pool's machines again when this pointer changes.
 func (s *Snapshot) LastCarry(pool string) *Carry { return s.meta.carried[pool].latest }
 
 // CarryProofs applies a carry to the chosen machines of a pool.
@@ -42,7 +44,7 @@ func (tx *Tx) CarryProofs(pool string, c *Carry, chosen func(*provisionrv1.Machi
 	machines := make([]*carriedMachine, 0, tx.tally(pool).machines+1)
 	for stored := range scanStored[*provisionrv1.Machine](&tx.Snapshot, TableMachines, "pool", key(pool)) {
 		next := tx.carriedMachine(stored)
-		if chosen(tx.derive(stored)) {
+		if chosen(tx.withCarry(stored)) {
 			next = &carriedMachine{stored: stored, carry: c}
 		}
 		switch index := int(stored.GetSpec().GetIndex()); {
@@ -51,7 +53,7 @@ func (tx *Tx) CarryProofs(pool string, c *Carry, chosen func(*provisionrv1.Machi
 			machines = append(machines, make([]*carriedMachine, index+1-len(machines))...)
 			machines[index] = next
 		default:
-			tx.Put(next.row()) // The slot has a second machine.
+			tx.Put(next.row()) // The overlay has one entry per slot, so a slot's second machine is written normally.
 		}
 	}
 	all := map[string]carriedPool{}
@@ -74,17 +76,18 @@ func (s *Snapshot) carriedMachine(stored *provisionrv1.Machine) *carriedMachine 
 	return nil
 }
 
-// derive returns a stored machine as readers see it.
-func (s *Snapshot) derive(stored *provisionrv1.Machine) *provisionrv1.Machine {
+// withCarry returns a stored machine with its carry, if any, applied.
+func (s *Snapshot) withCarry(stored *provisionrv1.Machine) *provisionrv1.Machine {
 	if c := s.carriedMachine(stored); c != nil {
 		return c.row()
 	}
 	return stored
 }
 
-// derivePool is [Snapshot.derive] for all rows of a pool, by index. It expects each row at the index after that of the one before, which
-// saves reading the stored row: in a large pool, that misses the processor's cache three times.
-func (s *Snapshot) derivePool(pool string, rows iter.Seq[*provisionrv1.Machine]) iter.Seq[*provisionrv1.Machine] {
+// withCarries applies [Snapshot.withCarry] to all machines of a pool, which must be in slot order. It first guesses that each machine
+// is in the slot after the previous machine's, because reading the slot number from the row takes three CPU cache misses in a large
+// pool.
+func (s *Snapshot) withCarries(pool string, rows iter.Seq[*provisionrv1.Machine]) iter.Seq[*provisionrv1.Machine] {
 	carried := s.meta.carried[pool].machines
 	if len(carried) == 0 {
 		return rows
@@ -96,7 +99,7 @@ func (s *Snapshot) derivePool(pool string, rows iter.Seq[*provisionrv1.Machine])
 				return yield(carried[index].row())
 			}
 			index = int(stored.GetSpec().GetIndex())
-			return yield(s.derive(stored))
+			return yield(s.withCarry(stored))
 		})
 	}
 }
@@ -104,17 +107,17 @@ func (s *Snapshot) derivePool(pool string, rows iter.Seq[*provisionrv1.Machine])
 // visible returns a stored row of any table as readers see it.
 func (s *Snapshot) visible(stored any) any {
 	if m, ok := stored.(*provisionrv1.Machine); ok {
-		return s.derive(m)
+		return s.withCarry(m)
 	}
 	return stored
 }
 
 func (c *carriedMachine) row() *provisionrv1.Machine {
-	if c.derived.Load() == nil {
+	if c.cached.Load() == nil {
 		m := EditableStatus(c.stored)
 		m.Metadata.Version = c.carry.Version
 		m.Status.ProvenGeneration, m.Status.ProvenAt, m.Status.Reason = c.carry.Generation, c.carry.At, c.carry.Reason
-		c.derived.CompareAndSwap(nil, m)
+		c.cached.CompareAndSwap(nil, m)
 	}
-	return c.derived.Load()
+	return c.cached.Load()
 }

@@ -13,7 +13,7 @@ import (
 const (
 	// MaxChanges is the maximum number of changed rows.
 	MaxChanges = 8192
-	// MaxChangeSize limits the encoded size of the previous zones and pools among them, in bytes.
+	// MaxChangeSize limits the total encoded size, in bytes, of the zones and pools that the history retains in [Row.Before].
 	MaxChangeSize = 4 << 20
 )
 
@@ -29,17 +29,19 @@ type Row struct {
 	Before any
 }
 
-// changes is the log of recent rows that changed DNS, by publication.
-type changes struct {
+// dnsChangeLog is a bounded log of the recent writes that affect DNS, so that zones can be updated incrementally. Writes are grouped by
+// publication, which is the sequence number of the snapshot that made them visible.
+type dnsChangeLog struct {
 	mu sync.Mutex
 	// rows[i] belongs to publication number[i], in ascending order, and retains sizes[i] bytes. size is their sum.
 	rows   []Row
 	number []uint64
 	sizes  []int
 	size   int
-	// since is the publication after which everything is remembered.
+	// The log is complete for all publications after since.
 	since uint64
-	// pending holds committed rows that are not published yet. lost is set if they exceeded the limits.
+	// pending contains committed rows that are not published yet. lost is set if pending rows were discarded, as when they exceed the
+	// limits.
 	pending     []Row
 	pendingSize int
 	lost        bool
@@ -51,7 +53,7 @@ func (s *Snapshot) Publication() uint64 { return s.publication }
 // Changes returns the rows that changed DNS after a publication and up to a snapshot, oldest first. It reports false if the history is
 // incomplete, as after a restore.
 func (s *Store) Changes(after uint64, until *Snapshot) ([]Row, bool) {
-	c := &s.names
+	c := &s.dnsChanges
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if after < c.since || after > until.publication {
@@ -62,11 +64,12 @@ func (s *Store) Changes(after uint64, until *Snapshot) ([]Row, bool) {
 	return slices.Clone(c.rows[first:last]), true
 }
 
-func (c *changes) add(rows []Row) {
+func (c *dnsChangeLog) add(rows []Row) {
 	for _, row := range rows {
 		c.pendingSize += row.size()
 	}
-	if c.lost = c.lost || len(c.pending)+len(rows) > MaxChanges || c.pendingSize > MaxChangeSize; c.lost {
+	overflows := len(c.pending)+len(rows) > MaxChanges || c.pendingSize > MaxChangeSize
+	if c.lost || overflows {
 		c.forget()
 		return
 	}
@@ -74,9 +77,10 @@ func (c *changes) add(rows []Row) {
 }
 
 // forget discards the history at the next publication.
-func (c *changes) forget() { c.pending, c.pendingSize, c.lost = nil, 0, true }
+func (c *dnsChangeLog) forget() { c.pending, c.pendingSize, c.lost = nil, 0, true }
 
-// size estimates the memory retained by rows that can be large: up to a thousand times the size of others.
+// size estimates the bytes that a row retains. Only zones and pools are counted, because they can be a thousand times larger than other
+// rows.
 func (r Row) size() int {
 	switch before := r.Before.(type) {
 	case *ZoneRow:
@@ -88,27 +92,31 @@ func (r Row) size() int {
 }
 
 // publish assigns the pending rows to a publication, and drops the oldest publications beyond the limits.
-func (c *changes) publish(publication uint64) {
+func (c *dnsChangeLog) publish(publication uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	pending, lost := c.pending, c.lost
 	c.pending, c.pendingSize, c.lost = nil, 0, false
 	if lost {
-		c.rows, c.number, c.sizes, c.size, c.since = nil, nil, nil, 0, publication
+		c.rows, c.number, c.sizes = nil, nil, nil
+		c.size = 0
+		c.since = publication
 		return
 	}
 	old := len(c.rows)
 	for _, row := range pending {
 		size := row.size()
-		c.rows, c.number, c.sizes = append(c.rows, row), append(c.number, publication), append(c.sizes, size)
+		c.rows = append(c.rows, row)
+		c.number = append(c.number, publication)
+		c.sizes = append(c.sizes, size)
 		c.size += size
 	}
 	drop := 0
 	if over := len(c.rows) - MaxChanges; over > 0 {
-		// A quarter more, so that rows are not moved at each publication.
+		// Drop an extra quarter of the limit, so that the slices are not shifted at every publication.
 		drop = min(over+MaxChanges/4, old)
 	}
-	// The new rows alone are within the limit.
+	// This loop cannot reach the new rows, because add has checked that they alone are within the limit.
 	for left := c.size - sum(c.sizes[:drop]); left > MaxChangeSize; drop++ {
 		left -= c.sizes[drop]
 	}
@@ -116,7 +124,9 @@ func (c *changes) publish(publication uint64) {
 		c.since = c.number[drop-1]
 		drop, _ = slices.BinarySearch(c.number, c.since+1)
 		c.size -= sum(c.sizes[:drop])
-		c.rows, c.number, c.sizes = slices.Delete(c.rows, 0, drop), slices.Delete(c.number, 0, drop), slices.Delete(c.sizes, 0, drop)
+		c.rows = slices.Delete(c.rows, 0, drop)
+		c.number = slices.Delete(c.number, 0, drop)
+		c.sizes = slices.Delete(c.sizes, 0, drop)
 	}
 }
 
@@ -127,9 +137,9 @@ func sum(sizes []int) (n int) {
 	return n
 }
 
-// note records the current version of a row about to be replaced or deleted. It stops at one more than MaxChanges, which is enough to
+// recordDNSChange records the current version of a row about to be replaced or deleted. It stops at one more than MaxChanges, which is enough to
 // detect overflow.
-func (tx *Tx) note(t Table, row any) {
+func (tx *Tx) recordDNSChange(t Table, row any) {
 	if t&dnsTables == 0 || len(tx.rows) > MaxChanges {
 		return
 	}

@@ -13,14 +13,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// commitRows commits rows, with a change of names or without, and does not publish them.
-func commitRows(t testing.TB, s *Store, names bool, rows ...any) {
+// commitRows commits rows without publishing them. If changesDNS is true, the transaction is recorded in the DNS change log.
+func commitRows(t testing.TB, s *Store, changesDNS bool, rows ...any) {
 	t.Helper()
 	tx := s.Begin()
 	for _, row := range rows {
 		tx.Put(row)
 	}
-	if names {
+	if changesDNS {
 		tx.PutCluster(&provisionrv1.Cluster{})
 	}
 	if err := tx.Commit(); err != nil {
@@ -28,20 +28,21 @@ func commitRows(t testing.TB, s *Store, names bool, rows ...any) {
 	}
 }
 
-func changesSlot(name, holder string) *provisionrv1.Slot {
+func slotWithMachine(name, holder string) *provisionrv1.Slot {
 	return &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Holder: holder}
 }
 
+// Store.Changes returns the DNS-relevant rows that were published between two snapshots.
 func TestChanges(t *testing.T) {
 	s := New()
 	start := s.Read().Publication()
-	first, second := changesSlot("a-1", "m-1"), changesSlot("a-1", "m-2")
+	first, second := slotWithMachine("a-1", "m-1"), slotWithMachine("a-1", "m-2")
 	machine := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: "m-1"}}
 	claim := &provisionrv1.AddressClaim{Network: "n", Address: "10.0.0.1"}
 	commitRows(t, s, true, first, machine)
 	commitRows(t, s, false, &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "quiet"}})
 	if rows, ok := s.Changes(start, s.Read()); !ok || len(rows) != 0 {
-		t.Errorf("before they are published: %v, %v", rows, ok)
+		t.Errorf("Changes before Publish = %v, %v; want no rows, true", rows, ok)
 	}
 	s.Publish()
 	middle := s.Read()
@@ -55,8 +56,10 @@ func TestChanges(t *testing.T) {
 		until *Snapshot
 		want  []Row
 	}{
-		{start, s.Read(), slices.Concat(earlier, later)}, {start, middle, earlier}, {middle.Publication(), s.Read(), later},
-		{middle.Publication(), middle, nil},
+		{after: start, until: s.Read(), want: slices.Concat(earlier, later)},
+		{after: start, until: middle, want: earlier},
+		{after: middle.Publication(), until: s.Read(), want: later},
+		{after: middle.Publication(), until: middle, want: nil},
 	} {
 		got, ok := s.Changes(tt.after, tt.until)
 		if diff := cmp.Diff(tt.want, got, protocmp.Transform()); !ok || diff != "" && len(tt.want)+len(got) > 0 {
@@ -64,10 +67,10 @@ func TestChanges(t *testing.T) {
 		}
 	}
 	if _, ok := s.Changes(s.Read().Publication(), middle); ok {
-		t.Error("the future is known")
+		t.Error("Changes succeeded for a range that ends before it starts")
 	}
 
-	// A restore is told as what nothing is known of; from there on all is.
+	// A restore discards the history. Later changes are recorded again.
 	var saved bytes.Buffer
 	if err := s.Read().Save(&saved); err != nil {
 		t.Fatal(err)
@@ -76,17 +79,17 @@ func TestChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, ok := s.Changes(middle.Publication(), s.Read()); ok {
-		t.Error("what a restore changed is known")
+		t.Error("Changes succeeded across a restore")
 	}
 	restored := s.Read().Publication()
 	commitRows(t, s, true, first)
 	s.Publish()
 	if rows, ok := s.Changes(restored, s.Read()); !ok || len(rows) != 1 {
-		t.Errorf("after a restore: %v, %v", rows, ok)
+		t.Errorf("after a restore: %v, %v; want one row, true", rows, ok)
 	}
 }
 
-// TestChangesAreBounded: the newest publications are known, the oldest are not, and none is known in part.
+// When the log exceeds MaxChanges, it drops the oldest publications, and never a part of a publication.
 func TestChangesAreBounded(t *testing.T) {
 	s := New()
 	size := func(publication int) int { return publication % 97 }
@@ -94,13 +97,13 @@ func TestChangesAreBounded(t *testing.T) {
 	for i := 1; i <= publications; i++ {
 		var rows []any
 		for n := range size(i) {
-			rows = append(rows, changesSlot(fmt.Sprintf("s-%d", n), fmt.Sprint(i)))
+			rows = append(rows, slotWithMachine(fmt.Sprintf("s-%d", n), fmt.Sprint(i)))
 		}
 		commitRows(t, s, true, rows[:len(rows)/2]...)
 		commitRows(t, s, true, rows[len(rows)/2:]...)
 		s.Publish()
-		if len(s.names.rows) > MaxChanges {
-			t.Fatalf("%d rows are remembered", len(s.names.rows))
+		if len(s.dnsChanges.rows) > MaxChanges {
+			t.Fatalf("%d rows are remembered, want at most MaxChanges", len(s.dnsChanges.rows))
 		}
 	}
 	known := 0
@@ -114,48 +117,48 @@ func TestChangesAreBounded(t *testing.T) {
 		}
 	}
 	if known < MaxChanges/2 || known > MaxChanges {
-		t.Errorf("%d rows are known", known)
+		t.Errorf("%d rows are known, want between MaxChanges/2 and MaxChanges", known)
 	}
 	before := s.Read().Publication()
 	tx := s.Begin()
 	for n := range MaxChanges + 1 {
-		tx.Put(changesSlot(fmt.Sprintf("s-%d", n), "x"))
+		tx.Put(slotWithMachine(fmt.Sprintf("s-%d", n), "x"))
 	}
 	tx.PutCluster(&provisionrv1.Cluster{})
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
 	s.Publish()
-	if _, ok := s.Changes(before, s.Read()); ok || len(s.names.rows) != 0 {
-		t.Errorf("a change of too many rows is known: %d", len(s.names.rows))
+	if _, ok := s.Changes(before, s.Read()); ok || len(s.dnsChanges.rows) != 0 {
+		t.Errorf("after an oversized change the log has %d rows, want it empty and incomplete", len(s.dnsChanges.rows))
 	}
 }
 
-// TestChangesAreBoundedByOctets: what zones and pools were before is kept up to a size, publications whole.
+// The log retains previous zones only up to MaxChangeSize bytes. Each change here retains just over 1 MiB, so three fit.
 func TestChangesAreBoundedByOctets(t *testing.T) {
 	s := New()
 	change := func(i int) {
-		commitRows(t, s, true, changesSlot("s", fmt.Sprint(i)),
+		commitRows(t, s, true, slotWithMachine("s", fmt.Sprint(i)),
 			&provisionrv1.Zone{Metadata: &provisionrv1.Metadata{Name: "z"}, Spec: &provisionrv1.ZoneSpec{Domain: strings.Repeat("x", 1<<20)}})
 	}
 	for i := range 10 {
 		change(i)
 		s.Publish()
-		if s.names.size != sum(s.names.sizes) || s.names.size > MaxChangeSize || len(s.names.rows) != len(s.names.sizes) {
-			t.Fatalf("%d octets are remembered, rows of %v", s.names.size, s.names.sizes)
+		if s.dnsChanges.size != sum(s.dnsChanges.sizes) || s.dnsChanges.size > MaxChangeSize || len(s.dnsChanges.rows) != len(s.dnsChanges.sizes) {
+			t.Fatalf("size = %d, want the sum of %v and at most MaxChangeSize", s.dnsChanges.size, s.dnsChanges.sizes)
 		}
 	}
 	last := s.Read().Publication()
 	for before, known := range []bool{true, true, true, true, false} {
 		if rows, ok := s.Changes(last-uint64(before), s.Read()); ok != known || ok && len(rows) != 2*before {
-			t.Errorf("after %d publications before: %d rows, %v", before, len(rows), ok)
+			t.Errorf("last %d publications: %d rows, ok = %v; want two rows each, ok = %v", before, len(rows), ok, known)
 		}
 	}
 	for i := range 6 {
 		change(i)
 	}
 	s.Publish()
-	if _, ok := s.Changes(last, s.Read()); ok || s.names.size != 0 {
-		t.Errorf("a change of too many octets is known: %d", s.names.size)
+	if _, ok := s.Changes(last, s.Read()); ok || s.dnsChanges.size != 0 {
+		t.Errorf("after an oversized change the log has %d bytes, want it empty and incomplete", s.dnsChanges.size)
 	}
 }

@@ -19,8 +19,9 @@ func IsCheck(assumption string) bool { return strings.HasPrefix(assumption, chec
 // CheckAssumption returns the assumption name under which a check's result is stored.
 func CheckAssumption(c *provisionrv1.Check) string { return checkPrefix + c.GetName() }
 
-// ChecksOf returns the checks that a machine must pass to serve: those of its last proven generation. A newer generation's checks may
-// depend on its other changes, so they only decide whether that generation is proven.
+// ChecksOf returns the health checks that a machine must pass to stay in service. For a machine that has served, these are the checks
+// of its last proven generation. A newer generation's checks may depend on changes that the machine does not have yet, so they only
+// decide whether that generation becomes proven.
 func (s *Snapshot) ChecksOf(p *provisionrv1.Pool, m *provisionrv1.Machine) []*provisionrv1.Check {
 	if Served(m) {
 		p = s.PoolAt(p, m.GetStatus().GetProvenGeneration())

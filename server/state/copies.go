@@ -9,13 +9,16 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// MaxDiskHomes bounds the slots whose kept disks are on record. When it is reached, further slots with kept disks wait.
+// MaxDiskHomes limits the number of DiskHome records, each of which says where one slot's kept disks are. At the limit, further slots
+// with kept disks wait.
 const MaxDiskHomes = 100_000
 
-// SkipsCopy reports whether a pool's machines start with empty disks at another provider.
+// SkipsCopy reports whether a pool's machines start with empty disks, instead of a copy of their data, when they move to another
+// provider.
 func SkipsCopy(p *provisionrv1.Pool) bool { return p.GetSpec().GetRollout().GetMoveData() == "drain" }
 
-// FinalPass identifies the final pass of the copy from a holder. It is 0 while the holder may run its services.
+// FinalPass returns the ID of the final pass of copying kept disks from holder, the machine that has the data, to its replacement. The
+// ID is the time at which holder was put on standby. It is 0 while holder may still run its services.
 func FinalPass(holder *provisionrv1.Machine) int64 {
 	if since := holder.GetStatus().GetStandby(); since != nil {
 		return since.AsTime().UnixNano()
@@ -23,7 +26,7 @@ func FinalPass(holder *provisionrv1.Machine) int64 {
 	return 0
 }
 
-// CopyProgress returns what a replacement has reported of the pass that is due, or nil.
+// CopyProgress returns the progress that a replacement has reported for the current pass of the copy from holder, or nil.
 func CopyProgress(holder, replacement *provisionrv1.Machine) *provisionrv1.CopyProgress {
 	if c := replacement.GetStatus().GetAgent().GetCopy(); c.GetFinal() == FinalPass(holder) {
 		return c
@@ -31,7 +34,8 @@ func CopyProgress(holder, replacement *provisionrv1.Machine) *provisionrv1.CopyP
 	return nil
 }
 
-// DiskHome returns the record of a slot's kept disks, or nil. It is first written when they lose their machine, or when a replacement takes over.
+// DiskHome returns the record of where a slot's kept disks are, or nil. The record is first written when the disks lose their machine,
+// or when a replacement takes over.
 func (s *Snapshot) DiskHome(slot string) *raftlogv1.DiskHome {
 	return get[*raftlogv1.DiskHome](s, TableDiskHomes, key(slot))
 }
@@ -41,7 +45,7 @@ func (s *Snapshot) DiskHomes() iter.Seq[*raftlogv1.DiskHome] {
 	return scan[*raftlogv1.DiskHome](s, TableDiskHomes, idIndex, nil)
 }
 
-// NumbersWithDisks returns, sorted, those of a pool's present and former slots whose kept disks are on record.
+// NumbersWithDisks returns the sorted numbers of a pool's current and former slots that have a DiskHome record.
 func (s *Snapshot) NumbersWithDisks(pool string) (numbers []uint32) {
 	for home := range scan[*raftlogv1.DiskHome](s, TableDiskHomes, idIndex, []byte(pool+"-")) {
 		if n, err := strconv.ParseUint(home.GetSlot()[len(pool)+1:], 10, 32); err == nil {

@@ -14,19 +14,25 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// afterEachWrite draws transactions of one write each, of which some are aborted or followed by a restore, and checks each state.
-// A write returns the same change for the test's model.
+// afterEachWrite runs a random number of transactions and calls check after each. Some are aborted, and some are followed by a save and
+// restore. write makes one change, and returns a function that applies the same change to the test's model.
 func afterEachWrite(t *rapid.T, write func(*Tx) (model func()), check func(*Snapshot)) {
 	s := New()
 	for range rapid.IntRange(1, 30).Draw(t, "writes") {
 		tx := s.Begin()
-		model, end := write(tx), rapid.IntRange(0, 9).Draw(t, "end")
-		if end == 8 {
+		const abort, restore = 8, 9
+		updateModel := write(tx)
+		end := rapid.IntRange(0, 9).Draw(t, "end")
+		if end == abort {
 			tx.Abort()
-		} else if model(); tx.Commit() != nil {
-			t.Fatal("cannot commit")
+		} else {
+			updateModel()
+			if err := tx.Commit(); err != nil {
+				t.Fatal(err)
+			}
 		}
-		if s.Publish(); end == 9 {
+		s.Publish()
+		if end == restore {
 			var saved bytes.Buffer
 			if err := cmp.Or(s.Read().Save(&saved), s.Restore(&saved)); err != nil {
 				t.Fatal(err)
@@ -80,7 +86,7 @@ func TestProofsAreASetByMachineAssumptionAndObserver(t *testing.T) {
 	})
 }
 
-func TestVpnAllocatorGivesWhatNobodyUses(t *testing.T) {
+func TestVpnAllocatorReturnsExactlyTheUnusedAddresses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		afterEachWrite(t, func(tx *Tx) func() {
 			name, vpn := fmt.Sprint("n-", rapid.IntRange(1, 8).Draw(t, "name")), rapid.SampledFrom([]string{"a", "a", "b"}).Draw(t, "vpn")
@@ -89,7 +95,7 @@ func TestVpnAllocatorGivesWhatNobodyUses(t *testing.T) {
 			case write == 2:
 				tx.Put(vpnMachine(name, "", "", ""))
 			case write == 3:
-				tx.Put(&provisionrv1.VpnPeer{Metadata: titled(name), Spec: &provisionrv1.VpnPeerSpec{Vpn: vpn}, Address: address})
+				tx.Put(&provisionrv1.VpnPeer{Metadata: metadataFor(name), Spec: &provisionrv1.VpnPeerSpec{Vpn: vpn}, Address: address})
 			case write == 4 && tx.VpnPeer(name) != nil:
 				tx.Delete(tx.VpnPeer(name))
 			default:
@@ -103,8 +109,8 @@ func TestVpnAllocatorGivesWhatNobodyUses(t *testing.T) {
 					want = append(want, address)
 				}
 			}
-			room, _ := s.VpnAllocator(&provisionrv1.Vpn{Metadata: titled("a"), Spec: &provisionrv1.VpnSpec{Cidr: "10.90.0.0/29"}})
-			for address, err := room.Allocate(); err == nil; address, err = room.Allocate() {
+			allocator, _ := s.VpnAllocator(&provisionrv1.Vpn{Metadata: metadataFor("a"), Spec: &provisionrv1.VpnSpec{Cidr: "10.90.0.0/29"}})
+			for address, err := allocator.Allocate(); err == nil; address, err = allocator.Allocate() {
 				got = append(got, address)
 			}
 			if !slices.Equal(got, want) {

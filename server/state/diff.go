@@ -5,19 +5,20 @@ import (
 	"sync/atomic"
 )
 
-// keptWrites is the length of a stretch in the chain of writes, of which the newest and the one before it are kept. A reader that falls
-// further behind must make a complete pass.
-const keptWrites = 16384
+// writeSegmentLength is the number of entries in a segment of the write log. Only the newest two segments are retained, so a reader
+// that falls further behind must read the whole state.
+const writeSegmentLength = 16384
 
-// undiffed are the tables that [Snapshot.Diff] leaves out, because few follow them.
+// undiffed are the tables that [Snapshot.Diff] leaves out, because few readers track their changes.
 const undiffed = TableProofs | TableBakes | TableLocks | TableAttributions | tableNames | tableApplied | tableTallies | tableObservations | tableVpnGaps
 
 // Write identifies a row that was written or deleted.
 type Write struct {
 	Table Table
-	// Progress means that a machine differs at most in its agent's status and its proven generation, as after most of its writes.
+	// Progress is true if the row is a machine of which only the agent's status or the proven generation changed. Most writes of
+	// machines are of this kind.
 	Progress bool
-	// Pool is [PoolOf] the row, which a snapshot without the row cannot tell.
+	// Pool is the result of [PoolOf] for the row. It is recorded here because a deleted row cannot be looked up.
 	Pool string
 	key  string
 }
@@ -28,24 +29,24 @@ func (w Write) Name() string { return strings.TrimSuffix(w.key, "\x00") }
 // Row returns the row as it is in a snapshot, or nil.
 func (w Write) Row(s *Snapshot) any { return get[any](s, w.Table, []byte(w.key)) }
 
-// writes is a chain, newest first. Snapshots and forks share the part of their past that they have in common. Its only change is that
-// its old end is cut off.
-type writes struct {
+// writeLog is a linked list of writes, newest first. Snapshots and forks of the store share the entries of their common history. The
+// list is immutable, except that its oldest segment is cut off.
+type writeLog struct {
 	Write
-	earlier atomic.Pointer[writes]
-	// number counts the writes before this one, and first is the oldest of its stretch.
+	earlier atomic.Pointer[writeLog]
+	// number counts the earlier writes, and first is the oldest entry of this entry's segment.
 	number uint64
-	first  *writes
+	first  *writeLog
 }
 
-func (w *writes) with(write Write) *writes {
-	next := &writes{Write: write}
+func (w *writeLog) prepend(write Write) *writeLog {
+	next := &writeLog{Write: write}
 	next.first = next
 	if w == nil {
 		return next
 	}
 	next.earlier.Store(w)
-	if next.number = w.number + 1; next.number%keptWrites == 0 {
+	if next.number = w.number + 1; next.number%writeSegmentLength == 0 {
 		w.first.earlier.Store(nil)
 	} else {
 		next.first = w.first
@@ -53,23 +54,24 @@ func (w *writes) with(write Write) *writes {
 	return next
 }
 
-// Mark stands for a snapshot in [Snapshot.Diff], without keeping its rows in memory.
-type Mark struct{ last, lastProof *writes }
+// Mark identifies a snapshot for [Snapshot.Diff], without keeping the snapshot's rows in memory.
+type Mark struct{ last, lastProof *writeLog }
 
 // Mark returns the snapshot's mark.
 func (s *Snapshot) Mark() Mark { return Mark{s.meta.writes, s.meta.proofWrites} }
 
-// Diff returns the rows that may differ between s and a marked snapshot, once each, without proofs and events. The other snapshot may be
-// older, newer or of a fork. Diff reports false if it cannot tell, as after a restore. It leaves out what a [Carry] changes.
-func (s *Snapshot) Diff(other Mark) ([]Write, bool) { return between(s.meta.writes, other.last) }
+// Diff returns each row that may differ between s and a marked snapshot once. The marked snapshot may be older or newer, or belong to a
+// fork of the store. Diff reports false if the difference is unknown, as after a restore. It omits proofs, events and the changes made
+// by a [Carry].
+func (s *Snapshot) Diff(other Mark) ([]Write, bool) { return diffLogs(s.meta.writes, other.last) }
 
 // DiffProofs is [Snapshot.Diff] for proofs. The name of each write is that of a machine whose proofs may differ.
 func (s *Snapshot) DiffProofs(other Mark) ([]Write, bool) {
-	return between(s.meta.proofWrites, other.lastProof)
+	return diffLogs(s.meta.proofWrites, other.lastProof)
 }
 
-// between returns the writes that only one of two chains has, or false if they have no common past.
-func between(one, other *writes) ([]Write, bool) {
+// diffLogs returns the writes that only one of two logs has, or false if the logs have no entry in common.
+func diffLogs(one, other *writeLog) ([]Write, bool) {
 	var ours, theirs []Write
 	for one != other {
 		switch {
@@ -82,13 +84,13 @@ func between(one, other *writes) ([]Write, bool) {
 		}
 	}
 	var rows []Write
-	places := map[Write]int{}
+	indexOf := map[Write]int{}
 	for _, w := range append(ours, theirs...) {
 		row := Write{Table: w.Table, key: w.key}
-		if at, seen := places[row]; seen {
+		if at, seen := indexOf[row]; seen {
 			rows[at].Progress = rows[at].Progress && w.Progress
 		} else {
-			places[row] = len(rows)
+			indexOf[row] = len(rows)
 			rows = append(rows, w)
 		}
 	}

@@ -39,7 +39,7 @@ func TestDiff(t *testing.T) {
 		"a fork":        {forked, []string{"b", "c", "f"}, true},
 		"another store": {putUsers(t, New(), "a", "b", "c", "b"), nil, false},
 		"an empty one":  {New().Read(), nil, false},
-		"too far away":  {putUsers(t, s, slices.Repeat([]string{"e"}, 2*keptWrites)...), nil, false},
+		"too far away":  {putUsers(t, s, slices.Repeat([]string{"e"}, 2*writeSegmentLength)...), nil, false},
 	} {
 		rows, known := second.Diff(tt.other.Mark())
 		var got []string
@@ -56,7 +56,7 @@ func TestReaderThatKeepsUpAlwaysGetsADiff(t *testing.T) {
 	s := New()
 	before := putUsers(t, s, "a")
 	for _, name := range []string{"b", "c", "d"} {
-		after := putUsers(t, s, slices.Repeat([]string{name}, keptWrites)...)
+		after := putUsers(t, s, slices.Repeat([]string{name}, writeSegmentLength)...)
 		if rows, known := after.Diff(before.Mark()); !known || len(rows) != 1 || rows[0].Name() != name {
 			t.Errorf("got %v, %t, want %s", rows, known, name)
 		}

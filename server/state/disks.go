@@ -6,7 +6,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// KeptDisks returns the numbers in hardware.disks, from 1, of the disks that are kept.
+// KeptDisks returns the 1-based positions in hardware.disks of the kept disks, which outlive their machine.
 func KeptDisks(h *provisionrv1.Hardware) (numbers []uint32) {
 	for n, d := range h.GetDisks() {
 		if d.GetKeep() {
@@ -16,26 +16,28 @@ func KeptDisks(h *provisionrv1.Hardware) (numbers []uint32) {
 	return numbers
 }
 
-// MountsOtherDisks reports whether a pool wants a file system on a disk that a machine lacks, or on another than the kept one that has it.
+// MountsOtherDisks reports whether a pool's file systems do not fit a machine's disks. That is so if the pool puts a file system on a
+// disk that the machine lacks, or moves a file system from one of the machine's kept disks to another disk.
 func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	if len(p.GetSpec().GetFilesystems()) == 0 || s.FeatureLevel() < LevelMounts {
 		return false
 	}
-	made := m.GetSpec().GetHardware()
+	hardware := m.GetSpec().GetHardware()
 	proven := s.Revision(m.GetSpec().GetPool(), m.GetStatus().GetProvenGeneration()).GetSpec()
 	for _, f := range p.GetSpec().GetFilesystems() {
-		lacks := int(f.GetDisk()) > len(made.GetDisks()) && int(f.GetDisk()) <= len(p.GetSpec().GetHardware().GetDisks())
-		onAnother := func(was *provisionrv1.Filesystem) bool {
-			return was.GetPath() == f.GetPath() && was.GetDisk() != f.GetDisk() && slices.Contains(KeptDisks(made), was.GetDisk())
+		lacksDisk := int(f.GetDisk()) > len(hardware.GetDisks()) && int(f.GetDisk()) <= len(p.GetSpec().GetHardware().GetDisks())
+		wasOnOtherKeptDisk := func(was *provisionrv1.Filesystem) bool {
+			return was.GetPath() == f.GetPath() && was.GetDisk() != f.GetDisk() && slices.Contains(KeptDisks(hardware), was.GetDisk())
 		}
-		if lacks || f.GetDisk() != 0 && slices.ContainsFunc(proven.GetFilesystems(), onAnother) {
+		movesOffKeptDisk := f.GetDisk() != 0 && slices.ContainsFunc(proven.GetFilesystems(), wasOnOtherKeptDisk)
+		if lacksDisk || movesOffKeptDisk {
 			return true
 		}
 	}
 	return false
 }
 
-// SizeOf returns the GiB that a machine's data disk is made with, by its position from 1, or 0 if it has none there.
+// SizeOf returns the size in GiB that a machine's spec gives the data disk at a 1-based position, or 0 if there is no such disk.
 func SizeOf(m *provisionrv1.MachineSpec, number uint32) uint32 {
 	if disks := m.GetHardware().GetDisks(); number > 0 && int(number) <= len(disks) {
 		return disks[number-1].GetSizeGib()
@@ -43,8 +45,8 @@ func SizeOf(m *provisionrv1.MachineSpec, number uint32) uint32 {
 	return 0
 }
 
-// DiskGib returns the size on record of a machine's disk, by its position from 1. A kept disk may be larger if it was enlarged by hand,
-// or inherited below [LevelLosses].
+// DiskGib returns the recorded size of a machine's disk at a 1-based position. A kept disk may really be larger, if it was enlarged by
+// hand or was inherited from an earlier machine while the feature level was below [LevelLosses].
 func DiskGib(m *provisionrv1.Machine, number uint32) uint32 {
 	launched := &provisionrv1.MachineSpec{Hardware: m.GetStatus().GetLaunch().GetHardware()}
 	gib := max(SizeOf(m.GetSpec(), number), SizeOf(launched, number))
@@ -54,13 +56,17 @@ func DiskGib(m *provisionrv1.Machine, number uint32) uint32 {
 	return gib
 }
 
-// GrownDisks returns the sizes that a machine's agent must make usable, as in MachineStatus.grown_disks. They are no more than the pool
-// asks for, so that an undo frees a machine that cannot use the space.
+// GrownDisks returns the size in GiB that the agent must make usable on each enlarged disk, by position as in
+// MachineStatus.grown_disks. Other disks have 0 or are omitted at the end. Sizes are capped at the pool's spec, so that undoing the
+// enlargement unblocks a machine that cannot use the space.
 func GrownDisks(p *provisionrv1.Pool, m *provisionrv1.Machine) (sizes []uint32) {
-	made, wanted, grown := m.GetSpec().GetHardware().GetDisks(), p.GetSpec().GetHardware().GetDisks(), m.GetStatus().GetGrownDisks()
-	for i := range min(len(made), len(wanted), len(grown)) {
-		if gib := min(grown[i], wanted[i].GetSizeGib()); gib > made[i].GetSizeGib() {
-			sizes = append(append(sizes, make([]uint32, i-len(sizes))...), gib)
+	original := m.GetSpec().GetHardware().GetDisks()
+	wanted := p.GetSpec().GetHardware().GetDisks()
+	grown := m.GetStatus().GetGrownDisks()
+	for i := range min(len(original), len(wanted), len(grown)) {
+		if gib := min(grown[i], wanted[i].GetSizeGib()); gib > original[i].GetSizeGib() {
+			sizes = append(sizes, make([]uint32, i-len(sizes))...)
+			sizes = append(sizes, gib)
 		}
 	}
 	return sizes

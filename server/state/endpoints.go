@@ -11,25 +11,25 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Endpoints returns host:port of the API and of the agents' port of every member, in order of member, as reachable from
-// the named network ("": from anywhere): a member may have another host there. An address without a port is left out.
+// Endpoints returns the API and agent endpoints (host:port) of every server, in member order, as machines in the named network reach
+// them. A server may have a different host in each network; network "" selects the default hosts. Addresses without a port are omitted.
 func (s *Snapshot) Endpoints(network string) (api, agents []string) {
-	at := func(list []string, address, host string) []string {
-		own, port, err := net.SplitHostPort(address)
+	appendEndpoint := func(list []string, address, host string) []string {
+		defaultHost, port, err := net.SplitHostPort(address)
 		if err != nil {
 			return list
 		}
-		return append(list, net.JoinHostPort(cmp.Or(host, own), port))
+		return append(list, net.JoinHostPort(cmp.Or(host, defaultHost), port))
 	}
 	for m := range s.Members() {
 		host := m.GetNetworkHosts()[network]
-		api, agents = at(api, m.GetApiAddress(), host), at(agents, m.GetAgentAddress(), host)
+		api, agents = appendEndpoint(api, m.GetApiAddress(), host), appendEndpoint(agents, m.GetAgentAddress(), host)
 	}
 	return api, agents
 }
 
-// Stranded returns an error if machines on hosts other than the servers' could never join through the seed's endpoints. Any host name
-// except localhost is assumed to be reachable.
+// Stranded returns an error if a remote machine could never join, because all API endpoints or all agent endpoints in its boot settings
+// (the seed) are local addresses. Any host name except localhost is assumed to be reachable.
 func Stranded(network string, seed *provisionrv1.Seed) *errs.Error {
 	for _, endpoints := range [][]string{seed.GetApiEndpoints(), seed.GetAgentEndpoints()} {
 		if slices.ContainsFunc(endpoints, remotelyReachable) {

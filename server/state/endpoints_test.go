@@ -22,9 +22,9 @@ func TestEndpoints(t *testing.T) {
 	store.Publish()
 	api, agents := store.Read().Endpoints("local")
 	if !slices.Equal(api, []string{"10.88.0.1:7443", "[2001:db8::1]:7443"}) || !slices.Equal(agents, []string{"10.88.0.1:7444"}) {
-		t.Errorf("in the network: %v, %v", api, agents)
+		t.Errorf("in the network: %v, %v; want s1 at 10.88.0.1, and no agent endpoint for s2", api, agents)
 	}
 	if api, _ := store.Read().Endpoints(""); api[0] != "192.0.2.1:7443" {
-		t.Errorf("from anywhere: %v", api)
+		t.Errorf("from anywhere: %v, want 192.0.2.1:7443 first", api)
 	}
 }

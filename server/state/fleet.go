@@ -19,19 +19,22 @@ const (
 	JobUnknown = "unknown"
 )
 
-// MayBeBusy reports whether a machine is running a job, or is in service and cannot tell.
+// MayBeBusy reports whether a machine is running a job, or is ready and has an unknown job state.
 func MayBeBusy(m *provisionrv1.Machine) bool {
 	job := m.GetStatus().GetJob().GetState()
-	return job == JobBusy || job == JobUnknown && m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+	isReady := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+	return job == JobBusy || (job == JobUnknown && isReady)
 }
 
-// SizeAfterApply returns the size of a pool once a spec is applied to it. present is nil for a new pool.
+// SizeAfterApply returns the size that a pool has after the spec wanted is applied. present is the stored pool, or nil for a new pool.
+// An expired pool stays empty unless its TTL changes, and an autoscaled pool keeps its current size within the new bounds.
 func SizeAfterApply(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) uint32 {
 	if present.GetFleet().GetExpired() && proto.Equal(present.GetSpec().GetTtl(), TTL(wanted)) {
 		return 0
 	}
 	size, scaling := wanted.GetSize(), wanted.GetScaling()
-	if wanted.GetKeepSize() || scaling != nil && present != nil {
+	autoscalerOwnsSize := scaling != nil && present != nil
+	if wanted.GetKeepSize() || autoscalerOwnsSize {
 		size = present.GetSpec().GetSize()
 	}
 	if scaling != nil {
@@ -40,11 +43,14 @@ func SizeAfterApply(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) u
 	return size
 }
 
-// Reverted returns an earlier spec with the current size, protection, lifetimes, jobs and scaling. Undoing a rollout must not bring back
-// a ttl or a smaller maximum, or stop protecting jobs or data.
+// Reverted returns the spec that undoing a rollout applies: the earlier spec with the current size, protection, lifetimes, jobs,
+// scaling and bake settings. An undo must not bring back a TTL or a smaller maximum, or stop protecting jobs or data.
 func Reverted(current, earlier *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
-	s, keep := spec.WithProtection(earlier, current.GetSafety().GetProtect()), proto.CloneOf(current)
-	s.Size, s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = keep.Size, keep.Ttl, keep.MachineTtl, keep.Jobs, keep.Scaling
+	s := spec.WithProtection(earlier, current.GetSafety().GetProtect())
+	keep := proto.CloneOf(current)
+	s.Size, s.Scaling = keep.Size, keep.Scaling
+	s.Ttl, s.MachineTtl = keep.Ttl, keep.MachineTtl
+	s.Jobs = keep.Jobs
 	s.Bake, s.RebakeAfter = keep.Bake, keep.RebakeAfter
 	if keep.GetRollout().GetMustDrain() {
 		s.Rollout = cmp.Or(s.Rollout, &provisionrv1.RolloutPolicy{})
@@ -71,7 +77,8 @@ func EndOfLife(p *provisionrv1.Pool, m *provisionrv1.Machine) (end time.Time, ok
 	return m.GetStatus().GetLaunchedAt().AsTime().Add(ttl.AsDuration()), true
 }
 
-// WithSizes returns the objects with the sizes of pools that keep theirs or scale automatically. The other objects are shared.
+// WithSizes returns the objects with each pool's size set to its [SizeAfterApply], and keepSize cleared. Only the pools that change are
+// copied.
 func (s *Snapshot) WithSizes(objects []*provisionrv1.Object) []*provisionrv1.Object {
 	objects = slices.Clone(objects)
 	for i, o := range objects {
@@ -85,7 +92,7 @@ func (s *Snapshot) WithSizes(objects []*provisionrv1.Object) []*provisionrv1.Obj
 	return objects
 }
 
-// Spent reports whether a machine has served its only job.
+// Spent reports whether a single-use machine has finished its job.
 func Spent(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	return len(pool.GetSpec().GetJobs().GetDone()) > 0 && m.GetStatus().GetJob().GetState() == JobDone
 }

@@ -6,13 +6,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// GrantBeyond describes what one grant on a pool allows and another does not, apart from their roles. The other may be nil.
-func GrantBeyond(has, other *provisionrv1.Grant) (rights []string) {
-	if has.GetOwner() && !other.GetOwner() {
+// GrantBeyond lists, for use in messages, the rights on a pool that grant gives a user and other does not. It does not compare the
+// grants' roles. other may be nil.
+func GrantBeyond(grant, other *provisionrv1.Grant) (rights []string) {
+	if grant.GetOwner() && !other.GetOwner() {
 		rights = append(rights, "ownership")
 	}
 	compare := func(noun string, list func(*provisionrv1.Grant) []string) {
-		for _, entry := range list(has) {
+		for _, entry := range list(grant) {
 			if !GrantLists(list(other), entry) {
 				rights = append(rights, "the "+noun+" "+entry)
 			}
@@ -23,11 +24,13 @@ func GrantBeyond(has, other *provisionrv1.Grant) (rights []string) {
 	compare("network", (*provisionrv1.Grant).GetNetworks)
 	compare("name", (*provisionrv1.Grant).GetNames)
 	compare("demand URL", (*provisionrv1.Grant).GetDemandUrls)
-	if len(has.GetProviders()) > 0 && len(has.GetNetworks()) == 0 && len(other.GetNetworks()) > 0 {
+	if len(grant.GetProviders()) > 0 && len(grant.GetNetworks()) == 0 && len(other.GetNetworks()) > 0 {
 		rights = append(rights, "the default networks")
 	}
 	limited := other != nil && other.MaxMachines != nil
-	if limited && has.GetRole() >= provisionrv1.Role_ROLE_OPERATOR && (has.MaxMachines == nil || *has.MaxMachines > *other.MaxMachines) {
+	canResize := grant.GetRole() >= provisionrv1.Role_ROLE_OPERATOR
+	hasHigherLimit := limited && (grant.MaxMachines == nil || *grant.MaxMachines > *other.MaxMachines)
+	if canResize && hasHigherLimit {
 		rights = append(rights, fmt.Sprintf("sizes above %d", *other.MaxMachines))
 	}
 	return rights
@@ -37,7 +40,10 @@ func GrantBeyond(has, other *provisionrv1.Grant) (rights []string) {
 func (s *Snapshot) Ceiling(pool string) (highest *uint32) {
 	for user := range s.Users() {
 		for _, g := range user.GetSpec().GetGrants() {
-			if g.Pool == pool && g.MaxMachines != nil && (highest == nil || *g.MaxMachines > *highest) {
+			if g.Pool != pool || g.MaxMachines == nil {
+				continue
+			}
+			if highest == nil || *g.MaxMachines > *highest {
 				highest = g.MaxMachines
 			}
 		}

@@ -12,7 +12,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Bounds of history: the oldest rows above them are dropped.
+// Limits of the history. When a limit is reached, the oldest row is dropped.
 const (
 	// MaxEvents is how many events are kept.
 	MaxEvents = 10000
@@ -20,8 +20,8 @@ const (
 	MaxApplied = 65536
 )
 
-// history holds the rows that nearly every request adds, oldest first. They are appended and dropped, so the snapshots of a store
-// share one array, of which each sees its own part.
+// history contains the events and the results of applied requests, oldest first. Nearly every request adds such rows. Rows are appended
+// at the end and dropped at the front, so all snapshots of a store can share one backing array.
 type history struct {
 	events  []*provisionrv1.Event
 	applied []*raftlogv1.AppliedRequest
@@ -30,7 +30,7 @@ type history struct {
 // fork returns the same rows for a second writer, whose first append copies them.
 func (h history) fork() history { return history{slices.Clip(h.events), slices.Clip(h.applied)} }
 
-// AddEvent appends an event, whose version is set so that it is unique and ordered: Sub counts the events of one log index.
+// AddEvent appends an event and gives it a unique, increasing version. Version.Sub numbers the events that share a log index.
 func (tx *Tx) AddEvent(e *provisionrv1.Event, at *provisionrv1.Version) {
 	events := tx.meta.events
 	e.Version = &provisionrv1.Version{Incarnation: at.GetIncarnation(), Index: at.GetIndex()}
@@ -44,8 +44,8 @@ func (tx *Tx) AddEvent(e *provisionrv1.Event, at *provisionrv1.Version) {
 	tx.touched |= TableEvents
 }
 
-// UpdateEvent replaces the newest event that update returns another for. It looks no further once update reports stop, and reports
-// whether it replaced one. The event keeps its place and version, so those who follow events do not get it again.
+// UpdateEvent calls update for each event, newest first, until it returns a replacement or stop. It reports whether an event was
+// replaced. The event keeps its position and version, so watchers do not receive it again.
 func (tx *Tx) UpdateEvent(update func(*provisionrv1.Event) (next *provisionrv1.Event, stop bool)) bool {
 	for i, e := range slices.Backward(tx.meta.events) {
 		switch next, stop := update(e); {
@@ -61,8 +61,8 @@ func (tx *Tx) UpdateEvent(update func(*provisionrv1.Event) (next *provisionrv1.E
 	return false
 }
 
-// Events yields the events after a log index, oldest first. After 0 yields all; any other index is one of the present
-// incarnation.
+// Events yields the events after a Raft log index, oldest first, or all events if after is 0. The index refers to the current
+// incarnation of the log; restoring a backup starts a new incarnation.
 func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
 	if after == 0 {
 		return slices.Values(s.meta.events)
@@ -74,12 +74,13 @@ func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
 	return slices.Values(s.meta.events[start:])
 }
 
-// SubjectOf returns the resource of an agent's event, or the workflow whose failure an event ends, as KIND/NAME.
+// SubjectOf returns the subject of an event as KIND/NAME: the resource that an agent reported on, or the workflow that recovered or
+// whose failure was acknowledged.
 func SubjectOf(e *provisionrv1.Event) string {
 	if subject := cmp.Or(e.GetSubject(), e.GetFailure().GetSubject()); subject != "" {
 		return subject
 	}
-	// What was recorded below LevelSubjects has it only in its first words.
+	// Events recorded below feature level LevelSubjects name their subject only at the start of the message.
 	first, rest, _ := strings.Cut(e.GetMessage(), " ")
 	if e.GetReason() == Recovered || e.GetReason() == Acknowledged {
 		name, _, _ := strings.Cut(rest, " ")
@@ -88,7 +89,7 @@ func SubjectOf(e *provisionrv1.Event) string {
 	return first
 }
 
-// RememberRequest keeps the result of a request whose ID is not known yet.
+// RememberRequest stores the result of a request, so that a retry gets the same result. The request's ID must be new.
 func (tx *Tx) RememberRequest(a *raftlogv1.AppliedRequest) {
 	applied := tx.meta.applied
 	if len(applied) >= MaxApplied {

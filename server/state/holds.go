@@ -11,11 +11,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// These bound a run's hold for an agent that hears no server.
+// Time limits of the hold that a workflow run puts on a machine. They end the hold even if the agent cannot reach any server.
 const (
-	// holdSlack follows the deadline of a machine's step. It covers killing a command, collecting its result, and a change of leader.
+	// holdSlack is added to the deadline of a machine's step. It allows for killing a command, collecting its result, and a change of
+	// leader.
 	holdSlack = 5 * time.Minute
-	// undoWithin is how long a machine that has failed waits for its undo.
+	// undoWithin is how long a machine on which a step has failed stays held while it waits for the undo steps.
 	undoWithin = time.Hour
 )
 
@@ -24,7 +25,8 @@ func (s *Snapshot) CanHold(m *provisionrv1.Machine) bool {
 	return s.FeatureLevel() >= LevelHolds && m.GetStatus().GetAgent().GetLevel() >= LevelHolds
 }
 
-// HoldOf returns a person's hold of a machine, or else that of a run or of its last backup, or nil.
+// HoldOf returns the hold on a machine, or nil. While a machine is held, Provisionr does not repair or change it. An operator's hold
+// takes precedence over a workflow run's, and a run's over the hold for the machine's final backup.
 func (s *Snapshot) HoldOf(m *provisionrv1.Machine) *provisionrv1.Hold {
 	if h := m.GetStatus().GetHold(); h != nil {
 		return h
@@ -35,7 +37,7 @@ func (s *Snapshot) HoldOf(m *provisionrv1.Machine) *provisionrv1.Hold {
 	return s.LastBackupHold(m)
 }
 
-// WithHold returns a machine as it is shown: a run's hold, which is not stored, is in its status.
+// WithHold returns the machine with its effective hold in its status. Only an operator's hold is stored; other holds are derived.
 func (s *Snapshot) WithHold(m *provisionrv1.Machine) *provisionrv1.Machine {
 	if h := s.HoldOf(m); h != m.GetStatus().GetHold() {
 		m = ShallowCopy(m)
@@ -45,9 +47,10 @@ func (s *Snapshot) WithHold(m *provisionrv1.Machine) *provisionrv1.Machine {
 	return m
 }
 
-// InMaintenance reports whether a machine is held, or is being brought back by the run that has its turn. It is then down on purpose.
+// InMaintenance reports whether a machine may be down on purpose: it is held, or a workflow run is working on it or waiting for it to
+// recover.
 func (s *Snapshot) InMaintenance(m *provisionrv1.Machine) bool {
-	for _, w := range s.turnWorks(m) {
+	for _, w := range s.worksInTurn(m) {
 		if w.Running() || w.Machine.GetState() == runstate.Settling {
 			return true
 		}
@@ -55,9 +58,9 @@ func (s *Snapshot) InMaintenance(m *provisionrv1.Machine) bool {
 	return s.HoldOf(m) != nil
 }
 
-// RunHold returns the hold of the run that has a machine's turn, or nil.
+// RunHold returns the hold of the workflow run that has the machine's turn (its permission to interrupt services), or nil.
 func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
-	for _, w := range s.turnWorks(m) {
+	for _, w := range s.worksInTurn(m) {
 		if until, ok := w.holdsUntil(m); ok {
 			return &provisionrv1.Hold{
 				By: findings.RunAsHolder(w.Run.GetMetadata().GetName()), Reason: "step " + w.Step.GetName(),
@@ -68,8 +71,9 @@ func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
 	return nil
 }
 
-// turnWorks returns the parts that a machine with a turn has in the current steps of runs in waves, whatever their state.
-func (s *Snapshot) turnWorks(m *provisionrv1.Machine) (works []Work) {
+// worksInTurn returns the machine's work, in any state, in the current step of each active run whose step takes turns. It returns nil
+// unless the machine has a turn and can be held.
+func (s *Snapshot) worksInTurn(m *provisionrv1.Machine) (works []Work) {
 	if m.GetStatus().GetTurn() == nil || !s.CanHold(m) {
 		return nil
 	}
@@ -83,7 +87,7 @@ func (s *Snapshot) turnWorks(m *provisionrv1.Machine) (works []Work) {
 	return works
 }
 
-// holdsUntil reports whether the run holds the machine, and until when at most.
+// holdsUntil returns the latest time at which the run's hold on the machine ends, and whether there is such a hold.
 func (w Work) holdsUntil(m *provisionrv1.Machine) (time.Time, bool) {
 	part := w.Machine
 	switch state := part.GetState(); {
@@ -93,17 +97,19 @@ func (w Work) holdsUntil(m *provisionrv1.Machine) (time.Time, bool) {
 	case state == runstate.Failed:
 		return part.GetEnded().AsTime().Add(undoWithin), w.undoFollows()
 	case state == runstate.Pending, state == runstate.Waiting:
-		// An undo step counts as started from its beginning on the machines that were left half done.
+		// When an undo step begins, it marks the half-finished machines as started, so that they stay held while they wait.
 		return part.GetStarted().AsTime().Add(undoWithin), w.Step.GetUndoes() && w.Step.GetEnded() == nil
 	}
 	return time.Time{}, false
 }
 
-// needsHold reports whether the machine is at a command, or between one and the next step that needs the agent to converge.
+// needsHold reports whether the machine is running a command step, or has run one and has not yet reached a step that needs the agent
+// to converge. For example, in "stop the service, wait 1m, start the service", the hold continues through the wait, or the agent would
+// restart the service.
 func (w Work) needsHold(m *provisionrv1.Machine) bool {
 	steps, at := MachineSteps(w.Run, w.Step), int(w.Machine.GetStep())
 	if at >= len(steps) {
-		return false // The final proof.
+		return false // All steps are done, and the agent must prove the machine again.
 	}
 	for i, step := range slices.Backward(steps[:at+1]) {
 		switch action := step.GetAction(); {

@@ -18,20 +18,22 @@ type imageSettings interface {
 	GetImage() *provisionrv1.Image
 }
 
-// SelectorOf returns what decides the image of a pool or machine at a provider. It returns nil if there is nothing to pin: the image is
-// given by its ID, or comes from a server's own host.
-func (s *Snapshot) SelectorOf(provider string, of imageSettings) *provisionrv1.ImageSelector {
-	if s.FeatureLevel() < LevelImages || of.GetImage().GetId() != "" || spec.OnHost(s.Provider(provider)) {
+// SelectorOf returns the settings that select the image of a pool or machine at a provider. A pool pins the image that a selector
+// resolves to, so that all its machines get the same one. SelectorOf returns nil if there is nothing to pin, because the image is given
+// by ID or comes from a server's own host.
+func (s *Snapshot) SelectorOf(provider string, settings imageSettings) *provisionrv1.ImageSelector {
+	if s.FeatureLevel() < LevelImages || settings.GetImage().GetId() != "" || spec.OnHost(s.Provider(provider)) {
 		return nil
 	}
-	selector := &provisionrv1.ImageSelector{Provider: provider, Os: of.GetOs(), Architecture: cmp.Or(of.GetHardware().GetArchitecture(), "amd64")}
-	if proto.Size(of.GetImage()) > 0 {
-		selector.Image = of.GetImage()
+	selector := &provisionrv1.ImageSelector{Provider: provider, Os: settings.GetOs(), Architecture: cmp.Or(settings.GetHardware().GetArchitecture(), "amd64")}
+	if proto.Size(settings.GetImage()) > 0 {
+		selector.Image = settings.GetImage()
 	}
 	return selector
 }
 
-// WishOf returns a pool's requirements for no machine in particular, so that no quota stands in the way of an offer.
+// WishOf returns the requirements with which to request a provider's offer for a pool. It requests zero machines, so that an exhausted
+// quota does not prevent the offer.
 func (s *Snapshot) WishOf(p *provisionrv1.Pool, network *provisionrv1.Network) *provisionrv1.Wish {
 	spec := p.GetSpec()
 	return &provisionrv1.Wish{
@@ -45,8 +47,8 @@ func StoredImage(p *provisionrv1.Pool, selector *provisionrv1.ImageSelector) int
 	return slices.IndexFunc(p.GetImages(), func(i *provisionrv1.PinnedImage) bool { return proto.Equal(i.GetSelector(), selector) })
 }
 
-// PinnedImage returns the image that a pool's new machines get for a selector, or nil. If none is stored, as after an upgrade, it is
-// that of the latest machine that has served.
+// PinnedImage returns the image that a pool's new machines get for a selector, or nil. If none is stored, as after an upgrade, it
+// returns the image of the most recently launched machine that has been in service.
 func (s *Snapshot) PinnedImage(p *provisionrv1.Pool, selector *provisionrv1.ImageSelector) *provisionrv1.PinnedImage {
 	if selector == nil {
 		return nil
@@ -54,17 +56,20 @@ func (s *Snapshot) PinnedImage(p *provisionrv1.Pool, selector *provisionrv1.Imag
 	if i := StoredImage(p, selector); i >= 0 {
 		return p.GetImages()[i]
 	}
-	// Adopted machines have no image, so none is ever stored, and each launch would search the pool.
+	// Adopted machines have no image, so none is ever stored. Return early, or each launch would scan the whole pool.
 	if spec.Traits(s.Provider(selector.GetProvider())).GetNetworks() == provisionrv1.ProviderTraits_NETWORKS_ADOPTED {
 		return nil
 	}
 	var latest *provisionrv1.MachineStatus
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
 		status := m.GetStatus()
-		// The records of a deleted pool of the same name stay for a while.
+		// Skip the leftover records of a deleted pool that had the same name.
 		own := !m.GetMetadata().GetCreated().AsTime().Before(p.GetMetadata().GetCreated().AsTime())
 		later := latest == nil || status.GetLaunchedAt().AsTime().After(latest.GetLaunchedAt().AsTime())
-		if p != nil && own && later && Served(m) && proto.Equal(s.SelectorOf(m.GetSpec().GetProvider(), m.GetSpec()), selector) {
+		if p == nil || !own || !later {
+			continue
+		}
+		if Served(m) && proto.Equal(s.SelectorOf(m.GetSpec().GetProvider(), m.GetSpec()), selector) {
 			latest = status
 		}
 	}
@@ -79,7 +84,7 @@ func ImageOf(selector *provisionrv1.ImageSelector, choices ...*provisionrv1.Choi
 	return &provisionrv1.PinnedImage{Selector: selector, Id: choices[0].GetImage(), Name: choices[0].GetImageName()}
 }
 
-// WithNewest returns a copy of a pinned image that reports newest if that is another.
+// WithNewest returns a copy of pinned whose NewerId and NewerName describe newest, or are empty if newest is the same image.
 func WithNewest(pinned, newest *provisionrv1.PinnedImage) *provisionrv1.PinnedImage {
 	out := &provisionrv1.PinnedImage{Selector: pinned.GetSelector(), Id: pinned.GetId(), Name: pinned.GetName()}
 	if newest.GetId() != pinned.GetId() {
@@ -88,7 +93,7 @@ func WithNewest(pinned, newest *provisionrv1.PinnedImage) *provisionrv1.PinnedIm
 	return out
 }
 
-// NewerImage tells a pool's operator about a newer image, or returns "".
+// NewerImage returns a notice that a newer image than the pinned one is available, or "".
 func NewerImage(pool string, i *provisionrv1.PinnedImage) string {
 	if i.GetNewerId() == "" {
 		return ""

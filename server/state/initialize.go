@@ -13,8 +13,9 @@ func Initialization(p *provisionrv1.Pool, service string) int {
 	return slices.IndexFunc(p.GetInitializations(), func(i *provisionrv1.Initialization) bool { return i.GetService() == service })
 }
 
-// RefuseInitialization returns why a machine may not initialize a service for its pool, or nil. A service starts only after its
-// initialization was recorded as completed, so an attempt that died with its machine has produced nothing that others depend on.
+// RefuseInitialization returns why a machine may not run a service's once-per-pool initialization, or nil if it may. A completed
+// initialization is repeated only with a higher epoch. An unfinished attempt may be repeated once its machine is gone: a service starts
+// only after its initialization is recorded as completed, so nothing can depend on that attempt.
 func (s *Snapshot) RefuseInitialization(m *provisionrv1.Machine, service string, epoch uint32) *errs.Error {
 	pool := s.Pool(m.GetSpec().GetPool())
 	i := Initialization(pool, service)
@@ -22,7 +23,9 @@ func (s *Snapshot) RefuseInitialization(m *provisionrv1.Machine, service string,
 		return nil
 	}
 	record := pool.Initializations[i]
-	switch other := s.Machine(record.GetMachine()); {
+	initializer := s.Machine(record.GetMachine())
+	initializerExists := initializer != nil && initializer.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE
+	switch {
 	case record.GetCompleted() != nil && epoch <= record.GetEpoch():
 		restore := "restore its data"
 		if pool.GetSpec().GetBackups() != nil {
@@ -30,8 +33,7 @@ func (s *Snapshot) RefuseInitialization(m *provisionrv1.Machine, service string,
 		}
 		return errs.New(errs.Conflict, "%s was already initialized on %s at %s: %s, or set initialize.epoch to %d to start empty",
 			service, record.GetMachine(), record.GetCompleted().AsTime().Format(time.RFC3339), restore, record.GetEpoch()+1)
-	case record.GetCompleted() == nil && record.GetMachine() != m.GetMetadata().GetName() &&
-		other != nil && other.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE:
+	case record.GetCompleted() == nil && record.GetMachine() != m.GetMetadata().GetName() && initializerExists:
 		return errs.New(errs.Conflict, "machine %s is initializing %s", record.GetMachine(), service)
 	}
 	return nil

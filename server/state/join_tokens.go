@@ -11,7 +11,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// LevelJoinTokens is the feature level from which join tokens record who holds them.
+// LevelJoinTokens is the feature level from which join tokens record the users that they were given to.
 const LevelJoinTokens = 8
 
 // NewJoinSalt returns the random part of a new join key or adoption token.
@@ -24,7 +24,7 @@ func NewJoinSalt() []byte {
 // IsMachineToken reports whether a join token is a machine's and not a server's.
 func IsMachineToken(t *raftlogv1.JoinToken) bool { return t.GetAttempt() > 0 }
 
-// MayHoldJoinTokens reports whether all the users are admins now.
+// MayHoldJoinTokens reports whether all the users may have join tokens, which requires being an enabled admin.
 func (s *Snapshot) MayHoldJoinTokens(users ...string) bool {
 	return !slices.ContainsFunc(users, func(name string) bool {
 		user := s.User(name).GetSpec()
@@ -60,7 +60,8 @@ func (s *Snapshot) UnusedJoinTokens(now time.Time) (unused []*provisionrv1.Unuse
 	return unused
 }
 
-// EndJoinToken makes a token invalid. A machine's record of it stays, because without one the token from the join key would be valid.
+// EndJoinToken revokes a token. A machine's token is marked as revoked instead of being deleted, because a machine without a record can
+// join with the token that is derived from the cluster's join key.
 func (tx *Tx) EndJoinToken(t *raftlogv1.JoinToken) {
 	if IsMachineToken(t) {
 		tx.Put(&raftlogv1.JoinToken{Id: t.GetId(), Attempt: t.GetAttempt(), Salt: t.GetSalt(), Revoked: true})
@@ -69,16 +70,16 @@ func (tx *Tx) EndJoinToken(t *raftlogv1.JoinToken) {
 	}
 }
 
-// ReplaceJoinKey changes the token of every machine, except where a launch is under way. Such a machine has its token already, and
-// providers refuse a repeated launch whose user data differs.
+// ReplaceJoinKey rotates the key from which machines' join tokens are derived. Machines that are being launched keep their tokens,
+// because they already have them, and because providers refuse a repeated launch whose user data differs.
 func (tx *Tx) ReplaceJoinKey(salt []byte) {
-	kept := tx.tokensOfLaunches()
+	preserved := tx.tokensOfLaunches()
 	for _, t := range slices.Collect(tx.JoinTokens()) {
 		if IsMachineToken(t) {
 			tx.Delete(t)
 		}
 	}
-	for _, t := range kept {
+	for _, t := range preserved {
 		tx.Put(t)
 	}
 	key := proto.CloneOf(tx.SealedKey())

@@ -10,9 +10,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LabelsOf returns the labels of a machine: those that its pool has now, so that selecting machines by label is selecting their pools.
+// LabelsOf returns the labels of a machine, which are the current labels of its pool.
 //
-// The record keeps those of its creation, which tag its instance in the cloud. They count only once the pool is gone.
+// The machine's own record has the labels from the time of its creation, with which its cloud instance is tagged. They are returned
+// only once the pool is gone.
 func (s *Snapshot) LabelsOf(m *provisionrv1.Machine) map[string]string {
 	if pool := s.Pool(m.GetSpec().GetPool()); pool != nil {
 		return pool.GetMetadata().GetLabels()
@@ -20,7 +21,7 @@ func (s *Snapshot) LabelsOf(m *provisionrv1.Machine) map[string]string {
 	return m.GetMetadata().GetLabels()
 }
 
-// WithLabels returns a machine with [Snapshot.LabelsOf] it.
+// WithLabels returns the machine with its labels replaced by the result of [Snapshot.LabelsOf].
 func (s *Snapshot) WithLabels(m *provisionrv1.Machine) *provisionrv1.Machine {
 	if labels := s.LabelsOf(m); !maps.Equal(labels, m.GetMetadata().GetLabels()) {
 		m = ShallowCopy(m)
@@ -30,12 +31,13 @@ func (s *Snapshot) WithLabels(m *provisionrv1.Machine) *provisionrv1.Machine {
 	return m
 }
 
-// Shown returns a machine as the API shows it, with what is not stored in its record.
+// Shown returns a machine as the API shows it, with the labels and hold that are derived instead of stored.
 func (s *Snapshot) Shown(m *provisionrv1.Machine) *provisionrv1.Machine {
 	return s.WithLabels(s.WithHold(m))
 }
 
-// SelectPools returns the pools with a name, a role and labels, or an error if there are none. What is empty matches every pool.
+// SelectPools returns the pools that match a name, a role and labels, or an error if no pool does. An empty criterion matches every
+// pool.
 func (s *Snapshot) SelectPools(name, role string, labels map[string]string) (pools []*provisionrv1.Pool, err error) {
 	var roles, wanted []string
 	for pool := range s.Pools() {

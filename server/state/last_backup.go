@@ -5,11 +5,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// levelLastBackup is the feature level from which machines are backed up before they leave.
+// levelLastBackup is the feature level from which a machine gets a "last backup": a final backup just before it is deleted.
 const levelLastBackup = 8
 
-// CanMakeLastBackup reports whether a machine's agent makes backups and can be asked for a last one. Simulated machines and those of
-// drills report no backups.
+// CanMakeLastBackup reports whether a machine's agent makes backups and supports the request for a last backup. Simulated machines and
+// the temporary machines of restore drills report no backups.
 func (s *Snapshot) CanMakeLastBackup(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	return status.GetFacts().GetBackup() != nil && min(s.FeatureLevel(), status.GetAgent().GetLevel()) >= levelLastBackup
@@ -21,8 +21,8 @@ func LastBackupRuns(m *provisionrv1.Machine) bool {
 	return attempt.GetStarted() != nil && attempt.GetEnded() == nil && m.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_DRAINING
 }
 
-// LastBackupHold returns the hold of a machine whose last backup stops services, or nil. Without it, the agent would start them again,
-// and the servers would take the machine for broken.
+// LastBackupHold returns a hold (a suspension of repairs) for a machine whose running last backup stops services, or nil. Without the
+// hold, the agent would restart the services, and the servers would consider the machine broken.
 func (s *Snapshot) LastBackupHold(m *provisionrv1.Machine) *provisionrv1.Hold {
 	if !LastBackupRuns(m) || len(s.PoolOf(m).GetSpec().GetBackups().GetStop()) == 0 {
 		return nil

@@ -7,7 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LastRestore returns what the cluster remembers of the latest restore of its state, or nil.
+// LastRestore returns the record of the last time that the cluster's state was restored from a snapshot, or nil. A restored state may
+// be out of date, so the record tracks its comparison with the real machines and instances.
 func (s *Snapshot) LastRestore() *provisionrv1.LastRestore { return s.Cluster().GetLastRestore() }
 
 // RestoreID identifies the latest restore. It is 0 if there has been none.
@@ -23,13 +24,14 @@ func (s *Snapshot) Compared(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetComparison().GetRestore() == s.RestoreID()
 }
 
-// Ahead reports whether a machine has a configuration that the restored state lacks, and no person has decided to replace that.
+// Ahead reports whether a machine has a configuration that the restored state lacks, and no operator has decided to overwrite it.
 func (s *Snapshot) Ahead(m *provisionrv1.Machine) bool {
 	c := m.GetStatus().GetComparison()
 	return len(c.GetDiffers()) > 0 && !c.GetOverruled() && s.Compared(m)
 }
 
-// KeepsConfiguration reports whether a machine must get no desired state, because that could be older than the one that it has.
+// KeepsConfiguration reports whether a machine must not be sent a desired state, because the restored desired state could be older than
+// the machine's configuration.
 func (s *Snapshot) KeepsConfiguration(m *provisionrv1.Machine) bool {
 	return !s.Compared(m) || s.Ahead(m)
 }
@@ -41,8 +43,11 @@ func (s *Snapshot) Unaccounted(id string) bool {
 		return false
 	}
 	status := s.Machine(id).GetStatus()
-	permitted := status.GetLost() || status.GetDeletedBy() != provisionrv1.Permission_PERMISSION_UNSPECIFIED
-	return status == nil || status.GetPhase() == provisionrv1.Phase_PHASE_GONE && !permitted
+	if status == nil {
+		return true
+	}
+	deletionIntended := status.GetLost() || status.GetDeletedBy() != provisionrv1.Permission_PERMISSION_UNSPECIFIED
+	return status.GetPhase() == provisionrv1.Phase_PHASE_GONE && !deletionIntended
 }
 
 // UnknownInstance returns the entry of an instance that the restored state lacks, or nil.
@@ -59,14 +64,14 @@ func (s *Snapshot) KeepsInstance(id string) bool {
 	return s.Unaccounted(id) && !s.UnknownInstance(id).GetDeleted()
 }
 
-// UnknownInSlot reports whether an unknown instance runs under a slot's name, so that a new machine would double it.
+// UnknownInSlot reports whether an unknown instance runs under a slot's name, so that a new machine would duplicate it.
 func (s *Snapshot) UnknownInSlot(slot string) bool {
 	return slices.ContainsFunc(s.LastRestore().GetUnknown(), func(u *provisionrv1.UnknownInstance) bool {
 		return u.GetSlot() == slot && !u.GetDeleted()
 	})
 }
 
-// unknownAt reports whether an unknown instance has an address.
-func (s *Snapshot) unknownAt(address string) bool {
+// usedByUnknownInstance reports whether an unknown instance has an address.
+func (s *Snapshot) usedByUnknownInstance(address string) bool {
 	return slices.ContainsFunc(s.LastRestore().GetUnknown(), func(u *provisionrv1.UnknownInstance) bool { return u.GetAddress() == address })
 }

@@ -30,19 +30,23 @@ const (
 	LevelWholeRequest = 5
 	// LevelRevocations revokes the key and the join token of a removed server.
 	LevelRevocations = 5
-	// LevelLostMachines lets a provider move while its only machines were never launched.
+	// LevelLostMachines lets a provider's location change if none of its machines was ever launched.
 	LevelLostMachines = 5
-	// LevelAuthorities merges concurrent changes of an authority, and keeps its private key decryptable.
+	// LevelAuthorities merges concurrent changes of a certificate authority, and keeps its private key decryptable.
 	LevelAuthorities = 5
 	// LevelConditions is the feature level from which a command can carry a precondition and a fingerprint.
 	LevelConditions = 5
-	// LevelFailures stores failures as values and counts their repetitions, and makes the state machine's guard count as the leader does.
+	// LevelFailures stores failures as structured values and counts their repetitions. It also makes the state machine's safety check
+	// count machines in the same way as the leader.
 	LevelFailures = 6
 	// LevelTriggerFailures records the failures of triggered runs with their workflow, and keeps its last success in the history.
 	LevelTriggerFailures = 6
-	// LevelBrakes makes a secret's new value, or a network's new settings, a generation of the pools that use them, lets neither a
-	// resize nor an earlier spec get past a halt, a pause or an approval, keeps resizes from displacing changes in a pool's history, and
-	// moves machines between VPNs in waves.
+	// LevelBrakes subjects more changes to the safeguards of rollouts:
+	//
+	//   - A secret's new value, or a network's new settings, creates a generation of each pool that uses it.
+	//   - Neither a resize nor an earlier spec bypasses a halt, a pause or an approval.
+	//   - Resizes do not push other changes out of a pool's history.
+	//   - Machines move between VPNs in waves.
 	LevelBrakes = 6
 	// LevelAgents stores the level of each agent, and ends a reboot only after the first proofs of the new boot.
 	LevelAgents = 6
@@ -54,7 +58,7 @@ const (
 	LevelRunDetails = 6
 	// LevelProvenTogether records a proven generation for many machines in one command.
 	LevelProvenTogether = 6
-	// LevelMembers leaves out of a desired state's hash the members that the machine does not read.
+	// LevelMembers excludes other machines from the hash of a machine's desired state, unless the machine depends on them.
 	LevelMembers = 6
 	// LevelMetadata names the cloud's metadata service in the desired state of spot machines and of those with egress rules.
 	LevelMetadata = 6
@@ -82,23 +86,23 @@ const (
 	LevelSecretTimes = 6
 	// LevelServices is the feature level from which there are authorities for services.
 	LevelServices = 6
-	// LevelMeanings stores with workflows and runs whether they have the meaning of 0.2.0.
+	// LevelMeanings records in each workflow and run whether it has the semantics of release 0.2.0.
 	LevelMeanings = 7
-	// LevelSealedOutput passes on long outputs, and those with secrets. Agents of this level report them.
+	// LevelSealedOutput lets a workflow's steps pass on outputs that are long or contain secrets. Agents of this level report them.
 	LevelSealedOutput = 7
-	// LevelPauses keeps a VPN's new settings, and new zones, from the machines of a paused pool.
+	// LevelPauses defers a VPN's new settings, and new zones, for the machines of a paused pool.
 	LevelPauses = 7
-	// LevelWatched puts all that restartOn, reloadOn and runOn cover into desired states.
+	// LevelWatched lists in desired states every resource that restartOn, reloadOn and runOn cover.
 	LevelWatched = 7
 	// LevelSubjects stores in an event which resource or workflow it concerns.
 	LevelSubjects = 7
-	// LevelMounts records what each kept disk holds, and refuses changes that would part a file system from its data.
+	// LevelMounts records what each kept disk contains, and refuses changes that would separate a file system from its data.
 	LevelMounts = 7
-	// LevelPremises is the feature level from which the state machine checks what an approved plan rests on.
+	// LevelPremises makes the state machine check that the objects that an approved plan was based on have not changed.
 	LevelPremises = 7
-	// levelRetries is the feature level from which agents take rejected files back, and try them again only when asked to.
+	// levelRetries is the feature level from which agents roll rejected files back, and retry them only on request.
 	levelRetries = 7
-	// LevelUndone is the feature level from which a pool's history keeps what a second undo goes back to.
+	// LevelUndone makes a pool's history retain the revision that a second undo would return to.
 	LevelUndone = 7
 	// LevelServing keeps a degraded machine in service unless its proofs show that it does not serve.
 	LevelServing = 8
@@ -110,19 +114,19 @@ const (
 	LevelLosses = 8
 	// LevelDefaultRepository is the level from which the cluster remembers where deleted pools kept their backups.
 	LevelDefaultRepository = 8
-	// LevelSSHRevocations revokes SSH certificates together with the rights and tokens that they rest on.
+	// LevelSSHRevocations revokes SSH certificates when the permissions or tokens that they were issued for are revoked.
 	LevelSSHRevocations = 8
-	// LevelLeaving records who made what, and ends what a user has lost the right to.
+	// LevelLeaving records what each user has created, and revokes it when the user loses the necessary permission.
 	LevelLeaving = 8
-	// LevelCarried records a resize as proven on all machines that it does not affect in one step: see [Carry].
+	// LevelCarried marks all machines that a resize does not affect as proven in one step: see [Carry].
 	LevelCarried = 8
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].
 func (s *Snapshot) FeatureLevel() uint32 { return max(BaseLevel, s.Cluster().GetFeatureLevel()) }
 
-// Lower clears the fields of m, at any depth outside maps, whose since_level is above a level. It reports whether there were any. It
-// is for details that a command can do without while older servers remain.
+// Lower clears the fields of m, at any depth outside maps, whose since_level is above level, and reports whether it cleared any. Use it
+// to drop optional details from a command while the cluster still has older servers.
 func Lower(m proto.Message, level uint32) (cleared bool) {
 	r := m.ProtoReflect()
 	for f, v := range r.Range {

@@ -13,7 +13,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LockInputs returns what a package lock is resolved from, as sorted lines:
+// LockInputs returns the parts of a pool's spec from which its locked package versions are resolved, as sorted lines:
 //
 //	architecture amd64
 //	download sha256:HEX
@@ -21,7 +21,7 @@ import (
 //	package NAME [absent] [version=VERSION] [repository=NAME]
 //	repository NAME uris=A,B suites=A,B components=A,B key=HEX
 //
-// A key is the SHA-256 of signedBy, or signedBySha256. The lines hold no credentials, and nothing that differs between staging and
+// A key is the SHA-256 of signedBy, or signedBySha256. The lines contain no credentials, and nothing that differs between staging and
 // production or between providers. The state machine compares them, so a change to them needs a feature level.
 func LockInputs(spec *provisionrv1.PoolSpec) []string {
 	lines := []string{"architecture " + architectureOf(spec), "os " + spec.GetOs().GetDistribution() + " " + spec.GetOs().GetRelease()}
@@ -81,8 +81,11 @@ func repositoryInput(r *provisionrv1.Repository) string {
 		r.GetName(), strings.Join(uris, ","), strings.Join(r.GetSuites(), ","), strings.Join(r.GetComponents(), ","), signingKey)
 }
 
-// impliedPackages returns the packages that a spec needs on a machine with its own kernel, which include those that a container needs.
-// It compiles only what package implied reads. A test in package desired compares the result with that of a whole desired state.
+// impliedPackages returns the packages that a spec's other settings require, such as nftables for the firewall. It assumes a machine
+// with its own kernel, which needs a superset of a container's packages.
+//
+// It builds only the fields of the desired state that [implied.Packages] reads. A test in package desired checks that a complete
+// desired state gives the same result.
 func impliedPackages(spec *provisionrv1.PoolSpec) []string {
 	pool := &agentv1.PoolComponent{
 		Firewall: &agentv1.Firewall{Enabled: !spec.GetFirewall().GetDisabled()},

@@ -17,11 +17,11 @@ import (
 const (
 	// MaxLocks bounds the stored package locks. Further ones are refused.
 	MaxLocks = 2000
-	// KeepUnusedLocks is how long after it was stored a lock stays although no generation uses it.
+	// KeepUnusedLocks is the minimum time for which a lock is stored, even if no generation uses it.
 	KeepUnusedLocks = 7 * 24 * time.Hour
 )
 
-// Lock returns the package lock with an ID, or nil.
+// Lock returns the package lock with an ID, or nil. A package lock fixes the package versions and files that a pool's machines install.
 func (s *Snapshot) Lock(id string) *provisionrv1.PackageLock {
 	return get[*provisionrv1.PackageLock](s, TableLocks, key(id))
 }
@@ -87,8 +87,8 @@ func (s *Snapshot) ExpiredLocks(now time.Time) (ids []string) {
 	return ids
 }
 
-// LockID returns the ID that a lock must have. It covers what machines get, but not when or from which indexes that was resolved.
-// Manifests name locks by it, so the way it is computed must never change.
+// LockID computes the ID of a lock. The ID covers the inputs, packages and downloads, but not when or from which apt indexes they were
+// resolved. Manifests refer to locks by ID, so the computation must never change.
 func LockID(lock *provisionrv1.PackageLock) string {
 	lines := slices.Clone(lock.GetInputs())
 	for _, p := range lock.GetPackages() {
@@ -115,7 +115,8 @@ func LockFiles(lock *provisionrv1.PackageLock) iter.Seq[*provisionrv1.LockedFile
 	seen := map[string]bool{}
 	for _, f := range files {
 		if digest := string(f.GetSha256()); digest != "" && !seen[digest] {
-			distinct, seen[digest] = append(distinct, f), true
+			seen[digest] = true
+			distinct = append(distinct, f)
 		}
 	}
 	return slices.Values(distinct)

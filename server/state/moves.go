@@ -7,7 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// String names a place for people.
+// String describes a place (a provider and one of its networks) for messages.
 func (at Place) String() string {
 	if at.Network == "" || at.Network == at.Provider {
 		return "provider " + at.Provider
@@ -15,7 +15,7 @@ func (at Place) String() string {
 	return "network " + at.Network + " of provider " + at.Provider
 }
 
-// Misplaced returns why a machine must move to match its pool, or "".
+// Misplaced returns why a machine must move to another provider or network to match its pool, or "".
 func (s *Snapshot) Misplaced(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	at := PlaceOf(m)
 	if !Names(p, at.Provider) {
@@ -24,48 +24,53 @@ func (s *Snapshot) Misplaced(p *provisionrv1.Pool, m *provisionrv1.Machine) stri
 	if Destination(p, m) != at.Provider {
 		return "the pool spreads its slot to another provider"
 	}
-	there := At(p, at.Provider)
-	if named := there.GetSpec().GetNetwork(); named != at.Network && (named != "" || s.leftForDefault(there, at)) {
+	poolAtProvider := At(p, at.Provider)
+	network := poolAtProvider.GetSpec().GetNetwork()
+	if network == at.Network {
+		return ""
+	}
+	if network != "" || s.switchedToDefaultNetwork(poolAtProvider, at) {
 		return "the pool has another network"
 	}
 	return ""
 }
 
-// leftForDefault reports whether a pool that names no network has given up a place's for its provider's default. A new Network may
-// become that default, which must move nothing.
-func (s *Snapshot) leftForDefault(p *provisionrv1.Pool, at Place) bool {
-	standard := s.NetworkOf(p).GetMetadata()
-	if standard.GetName() == at.Network || at.Network == "" {
+// switchedToDefaultNetwork reports whether a pool that names no network has deliberately left the network of at for its provider's
+// default network. That is so if an earlier revision named the old network, and the default network already existed when the name was
+// removed. A network that is created later may become the default, but must not cause any machine to move.
+func (s *Snapshot) switchedToDefaultNetwork(p *provisionrv1.Pool, at Place) bool {
+	defaultNetwork := s.NetworkOf(p).GetMetadata()
+	if defaultNetwork.GetName() == at.Network || at.Network == "" {
 		return false
 	}
 	var next *provisionrv1.Revision
 	for _, r := range slices.Backward(slices.Collect(s.Revisions(p.GetMetadata().GetName()))) {
 		if spec.At(r.GetSpec(), at.Provider).GetNetwork() == at.Network {
-			return next == nil || !standard.GetCreated().AsTime().After(next.GetAt().AsTime())
+			return next == nil || !defaultNetwork.GetCreated().AsTime().After(next.GetAt().AsTime())
 		}
 		next = r
 	}
 	return false
 }
 
-// GenerationOn returns the generation whose spec a machine gets. wanted is its pool at its target generation. A machine that waits
-// to be replaced keeps the one that it has proven, if the new spec is written for another place or other disks, or is locked to
-// the packages of another platform.
+// GenerationOn returns the generation whose spec is sent to a machine. wanted is the pool at the machine's target generation, which is
+// normally the result. But if that spec is written for another place or other disks, or is locked to another platform's packages, the
+// machine stays on its proven generation until it is replaced.
 func (s *Snapshot) GenerationOn(wanted *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	generation, proven := wanted.GetMetadata().GetGeneration(), m.GetStatus().GetProvenGeneration()
 	if proven == 0 || proven == generation || s.FeatureLevel() < LevelMoves {
 		return generation
 	}
-	suits := s.Misplaced(wanted, m) == "" && !s.MountsOtherDisks(wanted, m)
-	suits = suits && (!Locked(wanted.GetSpec()) || SamePlatform(wanted.GetSpec(), m.GetSpec()))
+	packagesFit := !Locked(wanted.GetSpec()) || SamePlatform(wanted.GetSpec(), m.GetSpec())
+	suits := s.Misplaced(wanted, m) == "" && !s.MountsOtherDisks(wanted, m) && packagesFit
 	if suits || s.Revision(m.GetSpec().GetPool(), proven) == nil {
 		return generation
 	}
 	return proven
 }
 
-// Needs returns the places that must not be deleted for a pool's sake: its [Snapshot.Places], and those that the undo of an unfinished
-// rollout returns to.
+// Needs returns the providers and networks that must not be deleted because a pool depends on them: its [Snapshot.Places], and the
+// places that undoing an unfinished rollout would return to.
 func (s *Snapshot) Needs(p *provisionrv1.Pool) []Place {
 	if s.FeatureLevel() < LevelMoves {
 		return s.NamedPlaces(p)
@@ -82,8 +87,8 @@ func (s *Snapshot) NeedsProvider(p *provisionrv1.Pool, provider string) bool {
 	return slices.ContainsFunc(s.Needs(p), func(at Place) bool { return at.Provider == provider })
 }
 
-// SettingsIn returns the [Settings] of a pool's machines in a network. Earlier ones that its generation keeps are those of its own
-// network, not of one that it moves from.
+// SettingsIn returns the network [Settings] for a pool's machines in network n. A generation may have saved earlier settings. They
+// apply only to the generation's own network, not to a network that the pool is moving away from.
 func (s *Snapshot) SettingsIn(p *provisionrv1.Pool, n *provisionrv1.Network) *provisionrv1.NetworkSpec {
 	if r := s.CurrentRevision(p); r.GetNetwork() != nil && s.NetworkOf(p) == n {
 		return Settings(r, n)

@@ -9,8 +9,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// WithProviderValues returns the network to store: the user's spec plus the values that the provider added earlier, so machines keep them until
-// the provider completes the spec again. A network with Written set is already complete.
+// WithProviderValues returns the network to store when wanted is applied over present. A stored network has two specs: Written, as the
+// user wrote it, and Spec, which the provider has completed with values such as the gateway. The result keeps the provider's earlier
+// values, so that machines do not lose them until the provider completes the spec again. If wanted has Written set, it is already
+// complete.
 func WithProviderValues(present, wanted *provisionrv1.Network) *provisionrv1.Network {
 	out := proto.CloneOf(wanted)
 	switch {
@@ -18,45 +20,50 @@ func WithProviderValues(present, wanted *provisionrv1.Network) *provisionrv1.Net
 		out.Written = nil
 	case out.GetWritten() == nil:
 		out.Written = proto.CloneOf(out.GetSpec())
-		carryOver(present, out.GetSpec())
+		copyProviderValues(present, out.GetSpec())
 	}
 	return out
 }
 
-// carryOver copies the values that the provider added to the same network, except those derived from a range or gateway that changed.
-func carryOver(present *provisionrv1.Network, is *provisionrv1.NetworkSpec) {
-	was, wrote := present.GetSpec(), present.GetWritten()
-	if is.GetProvider() == "" || was.GetProvider() != is.GetProvider() || was.GetId() != is.GetId() || !slices.Equal(was.GetSubnets(), is.GetSubnets()) {
+// copyProviderValues copies the values that the provider added to present into newSpec, if both describe the same network. It skips
+// values that were derived from a range or gateway that has changed.
+func copyProviderValues(present *provisionrv1.Network, newSpec *provisionrv1.NetworkSpec) {
+	oldSpec, written := present.GetSpec(), present.GetWritten()
+	sameProvider := newSpec.GetProvider() != "" && oldSpec.GetProvider() == newSpec.GetProvider()
+	sameNetwork := oldSpec.GetId() == newSpec.GetId() && slices.Equal(oldSpec.GetSubnets(), newSpec.GetSubnets())
+	if !sameProvider || !sameNetwork {
 		return
 	}
-	if is.GetCidr() == "" && wrote.GetCidr() == "" && !is.GetManaged() && !was.GetManaged() {
-		is.Cidr = was.GetCidr()
+	unmanaged := !newSpec.GetManaged() && !oldSpec.GetManaged()
+	if newSpec.GetCidr() == "" && written.GetCidr() == "" && unmanaged {
+		newSpec.Cidr = oldSpec.GetCidr()
 	}
-	if wrote == nil || is.GetCidr() != was.GetCidr() {
+	if written == nil || newSpec.GetCidr() != oldSpec.GetCidr() {
 		return
 	}
-	if !wrote.GetManaged() {
-		is.Managed = is.GetManaged() || was.GetManaged()
+	if !written.GetManaged() {
+		newSpec.Managed = newSpec.GetManaged() || oldSpec.GetManaged()
 	}
-	if is.GetGateway() == "" && wrote.GetGateway() == "" {
-		is.Gateway = was.GetGateway()
+	if newSpec.GetGateway() == "" && written.GetGateway() == "" {
+		newSpec.Gateway = oldSpec.GetGateway()
 	}
-	if is.GetGateway() != was.GetGateway() {
+	if newSpec.GetGateway() != oldSpec.GetGateway() {
 		return
 	}
-	if len(is.GetNtpServers()) == 0 && len(wrote.GetNtpServers()) == 0 {
-		is.NtpServers = slices.Clone(was.GetNtpServers())
+	if len(newSpec.GetNtpServers()) == 0 && len(written.GetNtpServers()) == 0 {
+		newSpec.NtpServers = slices.Clone(oldSpec.GetNtpServers())
 	}
-	if len(is.GetDnsServers()) == 0 && len(wrote.GetDnsServers()) == 0 {
-		is.DnsServers = slices.Clone(was.GetDnsServers())
+	if len(newSpec.GetDnsServers()) == 0 && len(written.GetDnsServers()) == 0 {
+		newSpec.DnsServers = slices.Clone(oldSpec.GetDnsServers())
 	}
-	if is.GetHttpProxy() == "" && wrote.GetHttpProxy() == "" {
-		is.HttpProxy = was.GetHttpProxy()
+	if newSpec.GetHttpProxy() == "" && written.GetHttpProxy() == "" {
+		newSpec.HttpProxy = oldSpec.GetHttpProxy()
 	}
 }
 
-// HostRoutes returns Network.host_routes for a network that is applied. present is nil if it is new. Older networks stay as they are until
-// their user asks, because their machines may rely on being apart, or on seeing each other as the gateway.
+// HostRoutes returns Network.host_routes for a network that is being applied: whether its host routes between it and the host's other
+// networks. present is nil for a new network. An existing network without routing gets it only when the user sets routedTo, because its
+// machines may rely on being isolated, or on seeing each other under the gateway's address.
 func (s *Snapshot) HostRoutes(present, wanted *provisionrv1.Network) bool {
 	asked := present == nil || present.GetHostRoutes() || len(wanted.GetSpec().GetRoutedTo()) > 0
 	return asked && s.FeatureLevel() >= LevelPaths && spec.OnHost(s.Provider(wanted.GetSpec().GetProvider()))

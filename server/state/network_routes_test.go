@@ -6,7 +6,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func TestOlderNetworksStayApartUntilTheyAsk(t *testing.T) {
+// A host routes between new networks by default. A network that predates this feature stays isolated until its spec sets routedTo.
+func TestOlderNetworksStayIsolatedUntilRoutedToIsSet(t *testing.T) {
 	network := func(routes bool, routedTo ...string) *provisionrv1.Network {
 		return &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Provider: "vms", RoutedTo: routedTo}, HostRoutes: routes}
 	}
@@ -16,11 +17,11 @@ func TestOlderNetworksStayApartUntilTheyAsk(t *testing.T) {
 		present, wanted *provisionrv1.Network
 		want            bool
 	}{
-		{"a new one", LevelPaths, nil, network(false), true},
-		{"a new one in an older log", LevelPaths - 1, nil, network(false), false},
-		{"an older one", LevelPaths, network(false), network(false), false},
-		{"an older one with routedTo", LevelPaths, network(false), network(false, "other"), true},
-		{"one that is applied again", LevelPaths, network(true), network(false), true},
+		{"new network", LevelPaths, nil, network(false), true},
+		{"new network below the feature level", LevelPaths - 1, nil, network(false), false},
+		{"isolated network", LevelPaths, network(false), network(false), false},
+		{"isolated network that gains routedTo", LevelPaths, network(false), network(false, "other"), true},
+		{"routed network that is applied again", LevelPaths, network(true), network(false), true},
 	} {
 		tx := New().Begin()
 		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: c.level})

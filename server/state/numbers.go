@@ -17,47 +17,50 @@ func Members(p *provisionrv1.Pool) uint32 {
 	return p.GetRollout().GetMembers()
 }
 
-// IsMember reports whether a machine number is among the pool's current [Members].
+// IsMember reports whether a machine number (the 3 in web-3) is among the pool's current [Members].
 func IsMember(p *provisionrv1.Pool, number uint32) bool {
-	return among(p.GetRollout(), number, Members(p))
+	return isAmongFirst(p.GetRollout(), number, Members(p))
 }
 
 // Stays reports whether a machine number is part of the pool at its final size.
 func Stays(p *provisionrv1.Pool, number uint32) bool {
-	return among(p.GetRollout(), number, p.GetSpec().GetSize())
+	return isAmongFirst(p.GetRollout(), number, p.GetSpec().GetSize())
 }
 
 // Numbers yields the machine numbers of the pool's current [Members], in ascending order.
-func Numbers(p *provisionrv1.Pool) iter.Seq[uint32] { return lowest(p.GetRollout(), Members(p)) }
+func Numbers(p *provisionrv1.Pool) iter.Seq[uint32] { return firstNumbers(p.GetRollout(), Members(p)) }
 
 // FinalNumbers yields the machine numbers of the pool at its final size, in ascending order.
 func FinalNumbers(p *provisionrv1.Pool) iter.Seq[uint32] {
-	return lowest(p.GetRollout(), p.GetSpec().GetSize())
+	return firstNumbers(p.GetRollout(), p.GetSpec().GetSize())
 }
 
-// among reports whether number is among the first count machine numbers. Numbers are assigned in ascending order, except that those in
-// r.Away come after all others up to r.Top.
-func among(r *provisionrv1.Rollout, number, count uint32) bool {
+// isAmongFirst reports whether number is among the first count machine numbers. Numbers are assigned in ascending order, except that
+// the numbers in r.Away, which were removed from the middle of the pool, come after all other numbers up to r.Top.
+//
+// For example, with Away = [2] and Top = 4, the order is 1, 3, 4, 2, 5, 6, so a pool of size 3 has the numbers 1, 3 and 4.
+func isAmongFirst(r *provisionrv1.Rollout, number, count uint32) bool {
 	away, top := r.GetAway(), r.GetTop()
 	if number == 0 || number > top {
 		return number != 0 && number <= count
 	}
-	lower := uint32(0)
+	awayBelow := uint32(0)
 	for i, other := range away {
 		if other == number {
 			return top-uint32(len(away))+uint32(i) < count
 		}
 		if other < number {
-			lower++
+			awayBelow++
 		}
 	}
-	return number-lower <= count
+	return number-awayBelow <= count
 }
 
-func lowest(r *provisionrv1.Rollout, count uint32) iter.Seq[uint32] {
+// firstNumbers yields the first count machine numbers, as isAmongFirst defines them, in ascending order.
+func firstNumbers(r *provisionrv1.Rollout, count uint32) iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
 		for number, left := uint32(1), count; left > 0; number++ {
-			if !among(r, number, count) {
+			if !isAmongFirst(r, number, count) {
 				continue
 			}
 			if left--; !yield(number) {
@@ -67,11 +70,12 @@ func lowest(r *provisionrv1.Rollout, count uint32) iter.Seq[uint32] {
 	}
 }
 
-// Leave returns Rollout.Away and Rollout.Top for a pool that gives up the numbers in leaving, last one first. Numbers that are already
-// beyond its size go before them. atOnce is set if the resize is not stepwise.
+// Leave returns the new Rollout.Away and Rollout.Top for a pool that shrinks by removing the numbers in leaving. Numbers that are
+// already beyond the pool's size are removed first, and then those in leaving, from last to first. atOnce is set if the resize is not
+// stepwise.
 func Leave(p *provisionrv1.Pool, leaving []uint32, atOnce bool) (away []uint32, top uint32) {
 	r, size := p.GetRollout(), p.GetSpec().GetSize()
-	have := slices.Collect(lowest(r, max(size, Members(p))))
+	have := slices.Collect(firstNumbers(r, max(size, Members(p))))
 	top = r.GetTop()
 	if n := len(have); n > 0 {
 		top = max(top, have[n-1])

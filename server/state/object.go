@@ -12,7 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ObjectOf wraps a row as an object. It returns nil for a nil row, and if no object can hold it.
+// ObjectOf wraps a row in the Object union. It returns nil if the row is nil or Object has no field of its type.
 func ObjectOf(row proto.Message) *provisionrv1.Object {
 	o, m := &provisionrv1.Object{}, row.ProtoReflect()
 	fields := o.ProtoReflect().Descriptor().Fields()
@@ -25,7 +25,7 @@ func ObjectOf(row proto.Message) *provisionrv1.Object {
 	return nil
 }
 
-// The kinds of name owners.
+// The kinds of object that can own a DNS name in the name registry, which keeps the names in a zone unique.
 const (
 	OwnerPool   = "pool"
 	OwnerSlot   = "slot"
@@ -33,7 +33,7 @@ const (
 	OwnerMember = "server"
 )
 
-// PoolNames yields a pool's name and those of its aliases, endpoints and records. It omits its slots.
+// PoolNames yields the registry entries for a pool's DNS names: its own name, aliases, endpoints and records, but not its slots.
 func (s *Snapshot) PoolNames(p *provisionrv1.Pool) iter.Seq[NameOwner] {
 	zone, pool := s.ZoneName(p), p.GetMetadata().GetName()
 	names := slices.Concat([]string{pool}, p.GetSpec().GetAliases())
@@ -62,7 +62,7 @@ func (s *Snapshot) SlotName(p *provisionrv1.Pool, slot string) NameOwner {
 	return NameOwner{Zone: s.ZoneName(p), Name: slot, Kind: OwnerSlot, Owner: p.GetMetadata().GetName()}
 }
 
-// ZoneNames yields the names of a whole zone's static records.
+// ZoneNames yields the registry entries for a zone's static records. z must include its records, as [Snapshot.WholeZone] returns it.
 func ZoneNames(z *provisionrv1.Zone) iter.Seq[NameOwner] {
 	zone := z.GetMetadata().GetName()
 	return func(yield func(NameOwner) bool) {
@@ -74,7 +74,7 @@ func ZoneNames(z *provisionrv1.Zone) iter.Seq[NameOwner] {
 	}
 }
 
-// NameServer returns the name, within each zone, of a member as a name server.
+// NameServer returns the relative DNS name under which a server appears as a name server in each zone.
 func NameServer(m *provisionrv1.Member) string {
 	if name := m.GetNameServer(); name != "" {
 		return name
@@ -90,8 +90,8 @@ func MemberName(zone string, m *provisionrv1.Member) NameOwner {
 // rebuildNames derives the name registry from the other tables. Static records need no entries, because they are looked up in their zone.
 func (tx *Tx) rebuildNames() error {
 	claim := func(n NameOwner) error {
-		if held := tx.ClaimName(n); held != nil {
-			return fmt.Errorf("%w: the name %s of zone %s has two owners, %s and %s", ErrTorn, n.Name, n.Zone, held.Owner, n.Owner)
+		if existing := tx.ClaimName(n); existing != nil {
+			return fmt.Errorf("%w: the name %s of zone %s has two owners, %s and %s", ErrTorn, n.Name, n.Zone, existing.Owner, n.Owner)
 		}
 		return nil
 	}

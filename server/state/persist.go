@@ -27,7 +27,7 @@ const maxRecord = 64 << 20
 // states give equal bytes.
 func (s *Snapshot) Save(w io.Writer) error {
 	buffered := bufio.NewWriterSize(w, 1<<16)
-	// Records are framed as protodelim does, which would allocate a buffer for each.
+	// The framing is that of protodelim, which is not used here because it allocates a buffer for each record.
 	var frame, body []byte
 	for r := range s.records {
 		var err error
@@ -51,7 +51,7 @@ func (s *Snapshot) Save(w io.Writer) error {
 // ErrTorn means that a stored snapshot ends early or is damaged.
 var ErrTorn = errors.New("the snapshot is torn or damaged")
 
-// Restore replaces the whole state by what Save wrote and publishes it. After an error the state is as it was.
+// Restore replaces the whole state with a snapshot that Save wrote, and publishes it. If it fails, the state is unchanged.
 func (s *Store) Restore(r io.Reader) error {
 	fresh := New()
 	tx := fresh.Begin()
@@ -66,7 +66,7 @@ func (s *Store) Restore(r io.Reader) error {
 	defer s.writer.Unlock()
 	s.head = fresh.head
 	s.pending = 0
-	s.names.forget()
+	s.dnsChanges.forget()
 	s.removals.reset(fresh.head.Version().GetIndex())
 	s.publish(^Table(0))
 	return nil
@@ -173,7 +173,7 @@ func (s *Snapshot) records(yield func(*raftlogv1.SnapshotRecord) bool) {
 		slices.Values(single),
 		all(TableAuthorities), all(TableJoinTokens), all(TableRevocations), all(TableDiskHomes), all(TableBakes), all(TableLocks),
 		all(TableMembers), all(TableUsers), all(TableTokens), all(TableAttributions),
-		all(TableProviders), all(TableNetworks), messages(s.zonesAs((*ZoneRow).written)), all(TableVpns), all(TableVpnPeers),
+		all(TableProviders), all(TableNetworks), messages(s.zonesAs((*ZoneRow).forEncoding)), all(TableVpns), all(TableVpnPeers),
 		messages(s.Secrets()), messages(s.DeletedSecrets()), all(TableZoneKeys),
 		all(TablePools), all(TableRevisions), all(TableSlots), all(TableClaims), all(TableMachines),
 		messages(s.Events(0)), all(TableWorkflows), messages(s.Runs()),

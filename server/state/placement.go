@@ -22,7 +22,8 @@ func PublicAddress(p *provisionrv1.Placement, index uint32) string {
 	return ""
 }
 
-// InTurn orders choices for a machine index, counted from 1. It keeps the order of types and rotates the zones within each type.
+// InTurn orders a provider's launch options so that consecutive machines prefer different availability zones. It keeps the order of
+// instance types, and rotates the zones within each type by the 1-based machine index. With zones a, b and c, machine 2 tries b, c, a.
 func InTurn(choices []*provisionrv1.Choice, index uint32) []*provisionrv1.Choice {
 	var zones []string
 	for _, c := range choices {
@@ -33,9 +34,9 @@ func InTurn(choices []*provisionrv1.Choice, index uint32) []*provisionrv1.Choice
 	if len(zones) < 2 || index == 0 {
 		return choices
 	}
-	turn := int(index-1) % len(zones)
+	firstZone := int(index-1) % len(zones)
 	distance := func(c *provisionrv1.Choice) int {
-		return (slices.Index(zones, c.GetZone()) - turn + len(zones)) % len(zones)
+		return (slices.Index(zones, c.GetZone()) - firstZone + len(zones)) % len(zones)
 	}
 	sameType := func(a, b *provisionrv1.Choice) bool { return a.GetType() == b.GetType() && a.GetSpot() == b.GetSpot() }
 	choices = slices.Clone(choices)

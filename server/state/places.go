@@ -19,14 +19,14 @@ func PlaceOf(m *provisionrv1.Machine) Place {
 
 func placeKey(pool string, at Place) []byte { return key(pool, at.Provider, at.Network) }
 
-// At returns a pool as its machines at one provider see it: with the spec of [spec.At].
+// At returns the pool with the settings that apply at one of its providers: see [spec.At].
 func At(p *provisionrv1.Pool, provider string) *provisionrv1.Pool {
-	there := spec.At(p.GetSpec(), provider)
-	if there == p.GetSpec() {
+	providerSpec := spec.At(p.GetSpec(), provider)
+	if providerSpec == p.GetSpec() {
 		return p
 	}
 	return &provisionrv1.Pool{
-		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Metadata: p.GetMetadata(), Spec: there, Initializations: p.GetInitializations(),
+		ApiVersion: p.GetApiVersion(), Kind: p.GetKind(), Metadata: p.GetMetadata(), Spec: providerSpec, Initializations: p.GetInitializations(),
 		Status: p.GetStatus(), Rollout: p.GetRollout(), Fleet: p.GetFleet(), Images: p.GetImages(),
 	}
 }
@@ -39,8 +39,9 @@ func (s *Snapshot) NamedPlaces(p *provisionrv1.Pool) (places []Place) {
 	return places
 }
 
-// Places returns, sorted, where a pool has or may get machines: the places that its spec and its settled generation name, and those of its
-// machines that are not gone. The pool need not be stored. It takes the same time at any size.
+// Places returns the sorted places where a pool has or may get machines: the places named by its spec and by its settled generation
+// (the one that new machines get), and the places of its machines that are not gone. The pool need not be stored. Places does not scan
+// the machines, so it is cheap for a pool of any size.
 func (s *Snapshot) Places(p *provisionrv1.Pool) []Place {
 	places := s.NamedPlaces(p)
 	if settled := s.PoolAt(p, Wanted(p, nil)); settled != p {
@@ -63,6 +64,7 @@ func (s *Snapshot) OccupiedPlaces(pool string) (places []Place) {
 			return places
 		}
 		places = append(places, PlaceOf(next))
+		// Seek past all other machines in this place.
 		from = append(placeKey(pool, PlaceOf(next)), 0xff)
 	}
 }

@@ -7,8 +7,11 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// PremiseOf returns what a command relies on of an object, given the object before and after it. Either may be nil. The state machine
-// compares the result, so changing it needs a feature level.
+// PremiseOf returns the facts about an object on which an approved plan depends: the object's metadata, without its version, and for a
+// pool the numbers of the machines to be removed. before and after are the object before and after the planned command, and either may
+// be nil.
+//
+// The state machine recomputes the premise and refuses the command if it differs, so a change to this function needs a feature level.
 func PremiseOf(kind, name string, before, after *provisionrv1.Object) *raftlogv1.Premise {
 	p := &raftlogv1.Premise{Kind: kind, Name: name}
 	if m := spec.Metadata(before); m != nil {
@@ -25,7 +28,7 @@ func PremiseOf(kind, name string, before, after *provisionrv1.Object) *raftlogv1
 	return p
 }
 
-// StalePlan refuses a request that may no longer do what was approved.
+// StalePlan returns the error for a request whose effects may differ from the approved plan.
 func StalePlan(why string) *errs.Error {
 	return errs.New(errs.Stale, "the plan has changed since it was shown: %s; nothing was changed", why).
 		WithHint("plan again, and review what would happen now")

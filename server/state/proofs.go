@@ -9,8 +9,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// proofRow holds all proofs about one machine, by assumption and then observer. They are the most numerous rows and are read together,
-// and the keys of one row for each would be larger than the proofs.
+// proofRow contains all proofs about one machine, sorted by assumption and then by observer. A proof is the result of checking an
+// assumption, such as "nginx is running", and the observer is whoever checked it.
+//
+// A machine's proofs share a row because they are numerous and are read together, and separate index keys would be larger than the
+// proofs themselves.
 type proofRow struct {
 	machine string
 	proofs  []*provisionrv1.Proof
@@ -81,7 +84,7 @@ func observedBy(observer string) func(*provisionrv1.Proof) bool {
 }
 
 func (tx *Tx) putProof(p *provisionrv1.Proof) {
-	// Most of these are the same for all proofs of a report, or for all machines, but each was decoded on its own.
+	// Intern these strings. Most are the same in all proofs of a report, or on all machines, but each was decoded separately.
 	for _, text := range []*string{&p.Machine, &p.Assumption, &p.Observer, &p.Expected, &p.Found, &p.DesiredHash} {
 		*text = unique.Make(*text).Value()
 	}

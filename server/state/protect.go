@@ -7,10 +7,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Protected reports whether a pool has safety.protect. Pass the stored pool, not an earlier generation: the setting waits for no rollout.
+// Protected reports whether a pool has safety.protect. Pass the stored pool, not an earlier generation, because the setting takes
+// effect immediately, without a rollout.
 func Protected(p *provisionrv1.Pool) bool { return p.GetSpec().GetSafety().GetProtect() }
 
-// RefuseIfProtected returns the refusal of an action, such as "delete machine db-1", if the pool is protected.
+// RefuseIfProtected returns an error if the pool is protected. action describes the refused action, such as "delete machine db-1".
 func RefuseIfProtected(p *provisionrv1.Pool, action string) *errs.Error {
 	if !Protected(p) {
 		return nil

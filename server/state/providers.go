@@ -41,14 +41,14 @@ func MachinesAt(s *Snapshot, provider string) (n int) {
 	return n
 }
 
-// SameSettings reports whether two versions of a provider have the same kind and settings of that kind. If not, it may reach another
-// account.
+// SameSettings reports whether two versions of a provider have the same kind and the same kind-specific settings. If they do not, the
+// new version may access a different account.
 func SameSettings(before, after *provisionrv1.Provider) bool {
 	return proto.Equal(&provisionrv1.ProviderSpec{Type: before.GetSpec().GetType()}, &provisionrv1.ProviderSpec{Type: after.GetSpec().GetType()})
 }
 
-// FindsMachines reports whether a listing has most of a provider's launched machines. That shows it to be of their account under any
-// name, for example after an endpoint has been renamed.
+// FindsMachines reports whether listed, which is keyed by machine ID, contains more than half of a provider's launched machines. If so,
+// the list comes from their account, even if the account's name has changed, for example because an endpoint was renamed.
 func FindsMachines[T any](s *Snapshot, provider string, listed map[string]T) bool {
 	launched, found := 0, 0
 	for m := range s.Machines() {
@@ -63,8 +63,8 @@ func FindsMachines[T any](s *Snapshot, provider string, listed map[string]T) boo
 	return 2*found > launched
 }
 
-// StatusAfter returns a provider's status after the leader has listed an account. An account is recorded only with machines in it, so
-// credentials can be corrected freely until the first launch.
+// StatusAfter returns a provider's new status after the leader has listed the instances of the account reached. The account is recorded
+// as the provider's own only if it has machines, so credentials can be corrected freely until the first launch.
 func StatusAfter(p *provisionrv1.Provider, reached string, hasMachines bool) *provisionrv1.ProviderStatus {
 	switch recorded := p.GetStatus().GetAccount(); {
 	case hasMachines, reached == recorded:
@@ -76,7 +76,8 @@ func StatusAfter(p *provisionrv1.Provider, reached string, hasMachines bool) *pr
 	}
 }
 
-// WrongAccount returns an error if reached is not the provider's recorded account. It returns nil if either is empty.
+// WrongAccount returns an error if reached, the account that the credentials give access to, is not the provider's recorded account. It
+// returns nil if either is empty.
 func WrongAccount(p *provisionrv1.Provider, reached string) error {
 	if recorded := p.GetStatus().GetAccount(); recorded == "" || reached == "" || reached == recorded {
 		return nil
@@ -88,10 +89,12 @@ func WrongAccount(p *provisionrv1.Provider, reached string) error {
 func (s *Snapshot) SameAccount(a, b string) bool {
 	one, other := s.Provider(a), s.Provider(b)
 	account := one.GetStatus().GetAccount()
-	return a == b || account != "" && account == other.GetStatus().GetAccount() && spec.ProviderKind(one) == spec.ProviderKind(other)
+	sameID := account != "" && account == other.GetStatus().GetAccount()
+	return a == b || (sameID && spec.ProviderKind(one) == spec.ProviderKind(other))
 }
 
-// AccountFault says that the leader reaches another account than the provider's, and what mends that. Otherwise it returns "".
+// AccountFault returns a message with a remedy if the leader's credentials are for a different account than the provider's recorded
+// one, and "" otherwise.
 func AccountFault(p *provisionrv1.Provider) string {
 	if other := p.GetStatus().GetOtherAccount(); other != "" {
 		return Sentence(findings.WrongAccount(p, other))

@@ -15,7 +15,8 @@ const endpointPrefix = "endpoint."
 // IsEndpoint reports whether an assumption is about a published port.
 func IsEndpoint(assumption string) bool { return strings.HasPrefix(assumption, endpointPrefix) }
 
-// EndpointAssumption returns the name of an endpoint's proof. It contains the port, so that a result for one never counts for another.
+// EndpointAssumption returns the name under which agents report their check of a pool's endpoint, such as "endpoint.53.udp". The name
+// includes the port, so that an old result is not reused after the port changes.
 func EndpointAssumption(e *provisionrv1.PoolEndpoint) string {
 	name := fmt.Sprint(endpointPrefix, e.GetPort())
 	if e.GetProtocol() == "udp" {
@@ -24,7 +25,7 @@ func EndpointAssumption(e *provisionrv1.PoolEndpoint) string {
 	return name
 }
 
-// Publishes reports whether a pool has an endpoint with this proof.
+// Publishes reports whether a pool has an endpoint whose [EndpointAssumption] is the given name.
 func Publishes(spec *provisionrv1.PoolSpec, assumption string) bool {
 	return slices.ContainsFunc(spec.GetEndpoints(), func(e *provisionrv1.PoolEndpoint) bool { return EndpointAssumption(e) == assumption })
 }

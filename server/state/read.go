@@ -9,14 +9,14 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Snapshot is the state at one version. It is immutable and safe for concurrent use; so are its rows, which nobody may
-// change.
+// Snapshot is the cluster's state at one version. It is immutable and safe for concurrent use. Callers must not modify the rows that it
+// returns.
 type Snapshot struct {
-	// indexes lists those of each table by its [Table.number], the primary one first.
+	// indexes lists the indexes of each table, by [Table.number], with the primary index first.
 	indexes *[32][]tableIndex
 	trees   []tree
 	meta    meta
-	// publication counts the publications of the store: see [Store.Changes].
+	// publication is the snapshot's sequence number in its store: see [Store.Changes].
 	publication uint64
 }
 
@@ -58,7 +58,7 @@ func (s *Snapshot) Machine(id string) *provisionrv1.Machine {
 	return get[*provisionrv1.Machine](s, TableMachines, key(id))
 }
 
-// MachineNamed returns the machine by its id, or the holder of the slot by its name or FQDN, or nil.
+// MachineNamed returns the machine with the given ID, or the current machine of the slot with the given name or FQDN, or nil.
 func (s *Snapshot) MachineNamed(name string) *provisionrv1.Machine {
 	if m := s.Machine(name); m != nil {
 		return m
@@ -73,7 +73,7 @@ func (s *Snapshot) MachineNamed(name string) *provisionrv1.Machine {
 	return s.Machine(slot.GetHolder())
 }
 
-// NameOf returns what people call a machine: its slot, or its id if there is no record of it.
+// NameOf returns a machine's display name: its slot, such as web-1, or its ID if the machine is unknown.
 func (s *Snapshot) NameOf(id string) string { return cmp.Or(s.Machine(id).GetSpec().GetSlot(), id) }
 
 // Machines yields all machines by id, gone ones included.
@@ -81,7 +81,7 @@ func (s *Snapshot) Machines() iter.Seq[*provisionrv1.Machine] {
 	return scan[*provisionrv1.Machine](s, TableMachines, idIndex, nil)
 }
 
-// MachinesFrom is [Snapshot.Machines] without those whose id is less than the given one.
+// MachinesFrom is like [Snapshot.Machines], but starts at the given ID.
 func (s *Snapshot) MachinesFrom(id string) iter.Seq[*provisionrv1.Machine] {
 	return func(yield func(*provisionrv1.Machine) bool) {
 		rows := s.tree(TableMachines, idIndex).share()
@@ -91,7 +91,7 @@ func (s *Snapshot) MachinesFrom(id string) iter.Seq[*provisionrv1.Machine] {
 
 // MachinesOf yields the machines of a pool by slot index, gone ones included.
 func (s *Snapshot) MachinesOf(pool string) iter.Seq[*provisionrv1.Machine] {
-	return s.derivePool(pool, scanStored[*provisionrv1.Machine](s, TableMachines, "pool", key(pool)))
+	return s.withCarries(pool, scanStored[*provisionrv1.Machine](s, TableMachines, "pool", key(pool)))
 }
 
 // MachinesAt yields the machines that one slot of a pool has or had.
@@ -99,7 +99,7 @@ func (s *Snapshot) MachinesAt(pool string, index uint32) iter.Seq[*provisionrv1.
 	return scan[*provisionrv1.Machine](s, TableMachines, "pool", appendUint(key(pool), uint64(index)))
 }
 
-// Slot returns the slot, or nil. A pool has a slot for every index up to its size, held or not.
+// Slot returns the slot, or nil. A pool has a slot for every index up to its size, whether or not a machine occupies it.
 func (s *Snapshot) Slot(name string) *provisionrv1.Slot {
 	return get[*provisionrv1.Slot](s, TableSlots, key(name))
 }
@@ -114,7 +114,8 @@ func (s *Snapshot) SlotsOf(pool string) iter.Seq[*provisionrv1.Slot] {
 	return scan[*provisionrv1.Slot](s, TableSlots, "pool", key(pool))
 }
 
-// Claim returns the claim of an address of a network, or nil.
+// Claim returns the claim of an address in a network, or nil. A claim records which machine has the address, and remains after the
+// address is released.
 func (s *Snapshot) Claim(network, address string) *provisionrv1.AddressClaim {
 	return get[*provisionrv1.AddressClaim](s, TableClaims, claimKey(network, address))
 }
@@ -137,7 +138,7 @@ func (s *Snapshot) ClaimsIn(network string, in netip.Prefix) iter.Seq[*provision
 	}
 }
 
-// ClaimsOf yields the claims that a machine holds.
+// ClaimsOf yields the claims of a machine's addresses.
 func (s *Snapshot) ClaimsOf(machineID string) iter.Seq[*provisionrv1.AddressClaim] {
 	return scan[*provisionrv1.AddressClaim](s, TableClaims, "machine", key(machineID))
 }

@@ -8,7 +8,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// DefaultZone, DefaultProvider are the objects that a pool uses where it names none.
+// DefaultZone and DefaultProvider are used by pools that name no zone or provider.
 const (
 	DefaultZone     = "default"
 	DefaultProvider = "local"
@@ -59,7 +59,7 @@ func (s *Snapshot) TokensOf(user string) iter.Seq[*provisionrv1.Token] {
 	return scan[*provisionrv1.Token](s, TableTokens, "user", key(user))
 }
 
-// Member returns the member, or nil.
+// Member returns the record of a server of the cluster, or nil.
 func (s *Snapshot) Member(name string) *provisionrv1.Member {
 	return get[*provisionrv1.Member](s, TableMembers, key(name))
 }

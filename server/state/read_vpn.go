@@ -17,8 +17,9 @@ func (s *Snapshot) Vpn(name string) *provisionrv1.Vpn {
 	return get[*provisionrv1.Vpn](s, TableVpns, key(name))
 }
 
-// VpnInForce returns a VPN with the spec that its machines have, or nil. One pool's pause holds it for all, because both ends of a tunnel
-// must agree. It does not hold what new machines need to be reached: the range, added networks and a higher mesh limit.
+// VpnInForce returns a VPN with the spec that its machines currently use, or nil. While any pool in the VPN is paused, changes are
+// deferred for all pools, because both ends of a tunnel must agree; Vpn.Held then has the old spec. The changes that new machines need
+// in order to be reachable are not deferred: the range, added networks and a higher mesh limit.
 func (s *Snapshot) VpnInForce(name string) *provisionrv1.Vpn {
 	vpn := s.Vpn(name)
 	if vpn.GetHeld() == nil {
@@ -85,7 +86,8 @@ const (
 	DefaultVpnMTU       = 1420
 )
 
-// VpnOf names the VPN that a machine of a pool belongs in, which is that of its target generation. A nil machine stands for a new one.
+// VpnOf returns the name of the VPN that a machine belongs in, according to its target generation. If m is nil, it returns the VPN for
+// a new machine.
 func (s *Snapshot) VpnOf(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	if s.FeatureLevel() >= LevelBrakes {
 		p = s.PoolAt(p, Wanted(p, m))

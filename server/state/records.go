@@ -14,8 +14,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Records holds a zone's static records. They are packed without pointers, because a cluster has many and reads few. Records is immutable,
-// and nil is empty.
+// Records contains a DNS zone's static records. They stay encoded, without pointers, because a cluster has many and reads few. Records
+// is immutable, and nil is empty.
 type Records struct {
 	// wire is an encoded ZoneSpec that holds only the records, in their original order.
 	wire []byte
@@ -23,7 +23,7 @@ type Records struct {
 	sorted []uint32
 }
 
-// The fields of messages that are read without decoding them.
+// Protobuf field numbers of ZoneSpec and StaticRecord, for reading fields without decoding the message.
 const (
 	zoneSpecRecords = 3
 
@@ -35,13 +35,13 @@ func PackRecords(records []*provisionrv1.StaticRecord) (*Records, error) {
 	if len(records) == 0 {
 		return nil, nil
 	}
-	wire, err := wireOf(records)
+	wire, err := encodeRecords(records)
 	if err != nil {
 		return nil, err
 	}
 	r := &Records{wire: wire, sorted: make([]uint32, 0, len(records))}
-	for place := range r.places() {
-		r.sorted = append(r.sorted, place)
+	for offset := range r.offsets() {
+		r.sorted = append(r.sorted, offset)
 	}
 	slices.SortFunc(r.sorted, func(a, b uint32) int {
 		return cmp.Or(bytes.Compare(r.name(a), r.name(b)), cmp.Compare(a, b))
@@ -49,7 +49,7 @@ func PackRecords(records []*provisionrv1.StaticRecord) (*Records, error) {
 	return r, nil
 }
 
-func wireOf(records []*provisionrv1.StaticRecord) ([]byte, error) {
+func encodeRecords(records []*provisionrv1.StaticRecord) ([]byte, error) {
 	wire, err := proto.MarshalOptions{Deterministic: true}.Marshal(&provisionrv1.ZoneSpec{Records: records})
 	if err != nil {
 		return nil, fmt.Errorf("cannot pack static records: %w", err)
@@ -76,8 +76,8 @@ func (r *Records) Size() int {
 // All yields a copy of each record, in the original order.
 func (r *Records) All() iter.Seq[*provisionrv1.StaticRecord] {
 	return func(yield func(*provisionrv1.StaticRecord) bool) {
-		for place := range r.places() {
-			if !yield(r.decode(place)) {
+		for offset := range r.offsets() {
+			if !yield(r.decode(offset)) {
 				return
 			}
 		}
@@ -86,8 +86,8 @@ func (r *Records) All() iter.Seq[*provisionrv1.StaticRecord] {
 
 // Named returns the record of a name, decoded for the caller, or nil.
 func (r *Records) Named(name string) *provisionrv1.StaticRecord {
-	if place, ok := r.find(name); ok {
-		return r.decode(place)
+	if offset, ok := r.find(name); ok {
+		return r.decode(offset)
 	}
 	return nil
 }
@@ -103,7 +103,7 @@ func (r *Records) Same(records []*provisionrv1.StaticRecord) bool {
 	if r.Len() != len(records) {
 		return false
 	}
-	wire, err := wireOf(records)
+	wire, err := encodeRecords(records)
 	switch {
 	case err != nil || len(wire) != r.Size():
 		return false
@@ -162,8 +162,8 @@ func (r *Records) Changed(after *Records) iter.Seq[string] {
 // Addresses yields each address with its record's offset for [Records.NameAt]. It skips aliases.
 func (r *Records) Addresses() iter.Seq2[uint32, netip.Addr] {
 	return func(yield func(uint32, netip.Addr) bool) {
-		for place := range r.places() {
-			record := r.record(place)
+		for offset := range r.offsets() {
+			record := r.record(offset)
 			if len(field(record, recordCname)) > 0 {
 				continue
 			}
@@ -171,8 +171,8 @@ func (r *Records) Addresses() iter.Seq2[uint32, netip.Addr] {
 				if number != recordAddresses {
 					continue
 				}
-				// Admission has checked the address.
-				if addr, err := netip.ParseAddr(string(text)); err == nil && !yield(place, addr) {
+				// The address was validated before the zone was stored.
+				if addr, err := netip.ParseAddr(string(text)); err == nil && !yield(offset, addr) {
 					return
 				}
 			}
@@ -181,33 +181,33 @@ func (r *Records) Addresses() iter.Seq2[uint32, netip.Addr] {
 }
 
 // NameAt returns the name of the record at an offset.
-func (r *Records) NameAt(place uint32) string { return string(r.name(place)) }
+func (r *Records) NameAt(offset uint32) string { return string(r.name(offset)) }
 
-// places yields the records' offsets.
-func (r *Records) places() iter.Seq[uint32] {
+// offsets yields the records' offsets.
+func (r *Records) offsets() iter.Seq[uint32] {
 	return func(yield func(uint32) bool) {
-		for place := 0; r != nil && place < len(r.wire); {
-			n := protowire.ConsumeFieldValue(zoneSpecRecords, protowire.BytesType, r.wire[place+1:])
-			if n < 0 || !yield(uint32(place)) {
+		for offset := 0; r != nil && offset < len(r.wire); {
+			n := protowire.ConsumeFieldValue(zoneSpecRecords, protowire.BytesType, r.wire[offset+1:])
+			if n < 0 || !yield(uint32(offset)) {
 				return
 			}
-			place += 1 + n
+			offset += 1 + n
 		}
 	}
 }
 
 // record returns the encoded record at an offset, without its one-byte tag and its length.
-func (r *Records) record(place uint32) []byte {
-	record, _ := protowire.ConsumeBytes(r.wire[place+1:])
+func (r *Records) record(offset uint32) []byte {
+	record, _ := protowire.ConsumeBytes(r.wire[offset+1:])
 	return record
 }
 
-func (r *Records) name(place uint32) []byte { return field(r.record(place), recordName) }
+func (r *Records) name(offset uint32) []byte { return field(r.record(offset), recordName) }
 
-func (r *Records) decode(place uint32) *provisionrv1.StaticRecord {
+func (r *Records) decode(offset uint32) *provisionrv1.StaticRecord {
 	record := &provisionrv1.StaticRecord{}
 	// PackRecords encoded it, so decoding cannot fail.
-	_ = proto.Unmarshal(r.record(place), record)
+	_ = proto.Unmarshal(r.record(offset), record)
 	return record
 }
 
@@ -216,9 +216,9 @@ func (r *Records) find(name string) (uint32, bool) {
 	if r == nil {
 		return 0, false
 	}
-	i, found := slices.BinarySearchFunc(r.sorted, name, func(place uint32, name string) int {
+	i, found := slices.BinarySearchFunc(r.sorted, name, func(offset uint32, name string) int {
 		// Neither conversion copies.
-		switch have := r.name(place); {
+		switch have := r.name(offset); {
 		case string(have) < name:
 			return -1
 		case string(have) == name:

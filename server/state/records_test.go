@@ -19,7 +19,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// drawRecords draws records with names of their own in any order.
+// drawRecords draws DNS records with distinct names, in random order.
 func drawRecords(t *rapid.T, label string) []*provisionrv1.StaticRecord {
 	names := rapid.SliceOfNDistinct(rapid.SampledFrom([]string{
 		"@", "a", "a-1", "a.b", "aa", "b", "_ldap._tcp", "www", "z", "a-name-of-more-than-thirty-two-octets.in-two-labels",
@@ -50,7 +50,7 @@ func byNameOf(records []*provisionrv1.StaticRecord) map[string]*provisionrv1.Sta
 	return m
 }
 
-// TestRecords: packed records answer as a list and a map of them do.
+// Packed Records must give the same results as a plain slice and map of the same records.
 func TestRecords(t *testing.T) {
 	pack := func(t *rapid.T, records []*provisionrv1.StaticRecord) *Records {
 		r, err := PackRecords(records)
@@ -79,8 +79,9 @@ func TestRecords(t *testing.T) {
 		if got := slices.Collect(r.Changed(s)); !slices.Equal(got, changed) {
 			t.Fatalf("changed: %q, want %q", got, changed)
 		}
-		if same := slices.EqualFunc(before, after, func(b, a *provisionrv1.StaticRecord) bool { return proto.Equal(b, a) }); r.Same(after) != same || !r.Same(before) {
-			t.Fatalf("the same: %v, want %v", r.Same(after), same)
+		same := slices.EqualFunc(before, after, func(b, a *provisionrv1.StaticRecord) bool { return proto.Equal(b, a) })
+		if r.Same(after) != same || !r.Same(before) {
+			t.Fatalf("Same(after) = %v, Same(before) = %v; want %v, true", r.Same(after), r.Same(before), same)
 		}
 		var want, got []string
 		for _, record := range before {
@@ -97,7 +98,7 @@ func TestRecords(t *testing.T) {
 	})
 }
 
-// TestSameIsEqual: records are the same where messages are equal, also in what this version does not know of.
+// Records.Same must agree with proto.Equal, even for records with unknown fields.
 func TestSameIsEqual(t *testing.T) {
 	with := func(unknown ...byte) []*provisionrv1.StaticRecord {
 		r := &provisionrv1.StaticRecord{Name: "a", Text: []string{"x"}}
@@ -105,7 +106,7 @@ func TestSameIsEqual(t *testing.T) {
 		return []*provisionrv1.StaticRecord{{Name: "b"}, r}
 	}
 	// Fields 100 and 101, which are varints, in one order and the other.
-	before, turned, other := with(0xa0, 6, 1, 0xa8, 6, 2), with(0xa8, 6, 2, 0xa0, 6, 1), with(0xa0, 6, 1, 0xa8, 6, 3)
+	before, reordered, other := with(0xa0, 6, 1, 0xa8, 6, 2), with(0xa8, 6, 2, 0xa0, 6, 1), with(0xa0, 6, 1, 0xa8, 6, 3)
 	r, err := PackRecords(before)
 	if err != nil {
 		t.Fatal(err)
@@ -113,15 +114,15 @@ func TestSameIsEqual(t *testing.T) {
 	for i, test := range []struct {
 		records []*provisionrv1.StaticRecord
 		want    bool
-	}{{before, true}, {turned, true}, {other, false}, {[]*provisionrv1.StaticRecord{before[1], before[0]}, false}} {
+	}{{before, true}, {reordered, true}, {other, false}, {[]*provisionrv1.StaticRecord{before[1], before[0]}, false}} {
 		equal := slices.EqualFunc(before, test.records, func(b, a *provisionrv1.StaticRecord) bool { return proto.Equal(b, a) })
 		if same := r.Same(test.records); same != test.want || equal != test.want {
-			t.Errorf("%d: the same: %v, equal: %v", i, same, equal)
+			t.Errorf("%d: Same = %v, proto.Equal = %v, want both %v", i, same, equal, test.want)
 		}
 	}
 }
 
-// TestZoneRows: a zone is read, saved and restored as it was put, whatever its records; they do not stay decoded.
+// A zone survives Put, Save and Restore unchanged, although its records are stored packed.
 func TestZoneRows(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		zone := &provisionrv1.Zone{
@@ -146,7 +147,7 @@ func TestZoneRows(t *testing.T) {
 			}
 			for _, r := range zone.GetSpec().GetRecords() {
 				if n := s.NameOwner("z", r.GetName()); n == nil || *n != (NameOwner{Zone: "z", Name: r.GetName(), Kind: OwnerZone, Owner: "z"}) {
-					t.Fatalf("%s is of %v", r.GetName(), n)
+					t.Fatalf("owner of %s = %v, want zone z", r.GetName(), n)
 				}
 			}
 			if s.NameOwner("z", "nosuch") != nil || s.NameOwner("y", "a") != nil {
@@ -164,9 +165,9 @@ func TestZoneRows(t *testing.T) {
 		check(s.Read())
 		var again, plain bytes.Buffer
 		if err := s.Read().Save(&again); err != nil || !bytes.Equal(saved.Bytes(), again.Bytes()) {
-			t.Fatalf("a restored state is saved otherwise: %v", err)
+			t.Fatalf("a restored state does not save to the same bytes: %v", err)
 		}
-		// As a server writes it that keeps zones whole.
+		// Restore a snapshot in the encoding of a server that does not pack records.
 		for _, record := range []*raftlogv1.SnapshotRecord{
 			{Row: &raftlogv1.SnapshotRecord_Header{Header: &raftlogv1.SnapshotHeader{Format: snapshotFormat, Version: &provisionrv1.Version{}}}},
 			{Row: &raftlogv1.SnapshotRecord_Object{Object: ObjectOf(zone)}}, {Row: &raftlogv1.SnapshotRecord_End{End: 2}},
@@ -186,45 +187,45 @@ func TestZoneRows(t *testing.T) {
 		}
 		s.Publish()
 		if zone, owner := s.Read().Zone("z"), s.Read().NameOwner("z", "a"); zone != nil || owner != nil {
-			t.Fatalf("after a deletion: %v, %v", zone, owner)
+			t.Fatalf("after a deletion: zone %v, owner %v; want both nil", zone, owner)
 		}
 	})
 }
 
 const manyZones, manyRecords = 4, 10000
 
-// many fills a store with zones of many records, one address each.
-func many(t testing.TB) *Store {
+// storeWithManyRecords fills a store with zones of many records, one address each.
+func storeWithManyRecords(t testing.TB) *Store {
 	s := New()
 	for z := range manyZones {
-		commitRows(t, s, true, manyIn(z))
+		commitRows(t, s, true, zoneWithManyRecords(z))
 	}
 	s.Publish()
 	return s
 }
 
-func manyIn(z int) *provisionrv1.Zone {
+func zoneWithManyRecords(z int) *provisionrv1.Zone {
 	records := make([]*provisionrv1.StaticRecord, manyRecords)
 	for i := range records {
 		records[i] = &provisionrv1.StaticRecord{Name: fmt.Sprintf("host-%06d", i), Addresses: []string{fmt.Sprintf("10.%d.%d.%d", z, i>>8, i&255)}}
 	}
-	return &provisionrv1.Zone{Metadata: meta1(fmt.Sprint("z", z)), Spec: &provisionrv1.ZoneSpec{Domain: fmt.Sprintf("z%d.test", z), Records: records}}
+	return &provisionrv1.Zone{Metadata: metadataNamed(fmt.Sprint("z", z)), Spec: &provisionrv1.ZoneSpec{Domain: fmt.Sprintf("z%d.test", z), Records: records}}
 }
 
-// TestRecordsAreSmall: a static record takes little more than its octets.
+// A stored static record must use little more memory than its encoded size.
 func TestRecordsAreSmall(t *testing.T) {
-	const most = 48
-	alive := func() uint64 {
+	const maxBytes = 48
+	heapBytes := func() uint64 {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	before := alive()
-	s := many(t)
-	each := float64(alive()-before) / (manyZones * manyRecords)
-	if each > most {
-		t.Errorf("a static record takes %.1f octets, want at most %d", each, most)
+	before := heapBytes()
+	s := storeWithManyRecords(t)
+	each := float64(heapBytes()-before) / (manyZones * manyRecords)
+	if each > maxBytes {
+		t.Errorf("a static record takes %.1f octets, want at most %d", each, maxBytes)
 	}
 	t.Logf("a static record takes %.1f octets", each)
 	runtime.KeepAlive(s)
@@ -232,7 +233,7 @@ func TestRecordsAreSmall(t *testing.T) {
 
 // BenchmarkSnapshot measures saving and restoring a state of many static records.
 func BenchmarkSnapshot(b *testing.B) {
-	s := many(b)
+	s := storeWithManyRecords(b)
 	var saved bytes.Buffer
 	b.Run("save", func(b *testing.B) {
 		for b.Loop() {

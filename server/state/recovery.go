@@ -4,13 +4,14 @@ import (
 	"context"
 )
 
-// LevelRecovery is the feature level from which a restored cluster waits before it acts.
+// LevelRecovery is the feature level from which a cluster enters recovery after it is restored from a snapshot. During recovery the
+// cluster does not change any machine, because the snapshot may be out of date.
 const LevelRecovery = 8
 
-// MaxDifferences bounds those that a recovery lists.
+// MaxDifferences limits how many differences between the restored state and the real machines a recovery lists.
 const MaxDifferences = 200
 
-// RecoveryWait says why nothing moves during a recovery, and RecoveryHint what a person can do about it.
+// RecoveryWait is the message for work that is blocked by a recovery, and RecoveryHint is its remedy.
 const (
 	RecoveryWait = "the cluster was restored from a snapshot, and changes no machine until it resumes"
 	RecoveryHint = "`provisionr status` lists what differs from the snapshot, and `provisionr cluster resume` goes on"
@@ -41,10 +42,10 @@ func (s *Store) OutsideRecovery(ctx context.Context, loop func(context.Context) 
 }
 
 // awaitCluster waits for a condition on the cluster's record. It reports false if ctx ends first.
-func (s *Store) awaitCluster(ctx context.Context, holds func(*Snapshot) bool) bool {
+func (s *Store) awaitCluster(ctx context.Context, condition func(*Snapshot) bool) bool {
 	for ctx.Err() == nil {
 		changed := s.Watch(TableCluster)
-		if holds(s.Read()) {
+		if condition(s.Read()) {
 			return true
 		}
 		select {

@@ -7,7 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// MaxRemovals is how many deleted objects a store remembers at least. It keeps at most twice as many.
+// MaxRemovals sizes a store's log of deleted objects. When the log exceeds twice this length, it is trimmed to this length.
 const MaxRemovals = 8192
 
 // Removal records that an object was deleted.
@@ -17,7 +17,8 @@ type Removal struct {
 	index      uint64
 }
 
-// removals lets a watch resume from a log index. It is not stored: each server derives it from the log entries that it applies.
+// removals is a log of recent deletions, which lets a watch resume from a Raft log index. It is not persisted: each server derives it
+// from the entries that it applies.
 type removals struct {
 	mu   sync.Mutex
 	rows []Removal

@@ -6,6 +6,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Once the log of deleted objects has been trimmed, Removals must report that a range which includes trimmed entries is incomplete.
 func TestForgottenRemovalsAreReported(t *testing.T) {
 	s := New()
 	for index := range uint64(3) {
@@ -21,6 +22,6 @@ func TestForgottenRemovalsAreReported(t *testing.T) {
 		t.Error("the removals after index 1 are said to be complete")
 	}
 	if rows, complete := s.Removals(2, s.Read()); !complete || len(rows) != MaxRemovals {
-		t.Errorf("after index 2: %d removals, complete: %v", len(rows), complete)
+		t.Errorf("after index 2: %d removals, complete: %v; want MaxRemovals, true", len(rows), complete)
 	}
 }

@@ -6,18 +6,24 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// OnlyResized reports whether two records of a pool differ at most in the fields that a resize writes. Those include the generation and
-// how far it is released. A record does not show secrets, locks or the network's settings: [SameButForSize] compares those.
-func OnlyResized(was, is *provisionrv1.Pool) bool {
-	return was != nil && is != nil && proto.Equal(withoutSize(was), withoutSize(is))
+// OnlyResized reports whether two versions of a pool differ at most in the fields that a resize writes, which include the generation
+// and the rollout's progress. It cannot detect changes of secrets, package locks or network settings, which are stored in revisions:
+// [SameButForSize] compares those.
+func OnlyResized(before, after *provisionrv1.Pool) bool {
+	return before != nil && after != nil && proto.Equal(withoutResizeFields(before), withoutResizeFields(after))
 }
 
-func withoutSize(pool *provisionrv1.Pool) *provisionrv1.Pool {
-	p := withFieldsOf(pool)
-	p.Metadata, p.Spec, p.Rollout = withFieldsOf(p.Metadata), withFieldsOf(p.Spec), withFieldsOf(p.Rollout)
-	p.Metadata.Generation, p.Metadata.Version, p.Spec.Size, p.Origin, p.Status = 0, nil, 0, nil, nil
+// withoutResizeFields returns a shallow copy of a pool in which the fields that a resize writes are cleared.
+func withoutResizeFields(pool *provisionrv1.Pool) *provisionrv1.Pool {
+	p := shallowCopyFast(pool)
+	p.Metadata, p.Spec, p.Rollout = shallowCopyFast(p.Metadata), shallowCopyFast(p.Spec), shallowCopyFast(p.Rollout)
+	p.Metadata.Generation, p.Metadata.Version = 0, nil
+	p.Spec.Size = 0
+	p.Origin, p.Status = nil, nil
 	p.Fleet = &provisionrv1.FleetStatus{Expired: pool.GetFleet().GetExpired()}
 	r := p.Rollout
-	r.Settled, r.Approved, r.AtOnce, r.Members, r.Away, r.Top, r.Since, r.Wait = 0, 0, 0, 0, nil, 0, nil, nil
+	r.Settled, r.Approved, r.AtOnce = 0, 0, 0 // generation numbers
+	r.Members, r.Away, r.Top = 0, nil, 0      // which slots the pool has
+	r.Since, r.Wait = nil, nil
 	return p
 }

@@ -17,16 +17,16 @@ func (s *Snapshot) Revision(pool string, generation uint64) *provisionrv1.Revisi
 	return get[*provisionrv1.Revision](s, TableRevisions, appendUint(key(pool), generation))
 }
 
-// Revisions yields the revisions of a pool that are kept, oldest first.
+// Revisions yields the stored revisions of a pool, oldest first.
 func (s *Snapshot) Revisions(pool string) iter.Seq[*provisionrv1.Revision] {
 	return scan[*provisionrv1.Revision](s, TableRevisions, idIndex, key(pool))
 }
 
-// LastProven returns the newest revision that was proven on all machines, ignoring the generation beside, or nil.
-func (s *Snapshot) LastProven(pool string, beside uint64) *provisionrv1.Revision {
+// LastProven returns the newest revision that was proven on all machines, or nil. It ignores the generation except, which may be 0.
+func (s *Snapshot) LastProven(pool string, except uint64) *provisionrv1.Revision {
 	var last *provisionrv1.Revision
 	for r := range s.Revisions(pool) {
-		if r.GetProven() && r.GetGeneration() != beside {
+		if r.GetProven() && r.GetGeneration() != except {
 			last = r
 		}
 	}
@@ -42,19 +42,20 @@ func (s *Snapshot) CurrentRevision(p *provisionrv1.Pool) *provisionrv1.Revision 
 	return &provisionrv1.Revision{Pool: name, Generation: generation, Spec: p.GetSpec(), At: p.GetRollout().GetSince()}
 }
 
-// Unproven returns the generations of a pool that bring machines a change which has yet to be proven on all of them. A resize brings
-// none, nor does a return to the last proven generation.
+// Unproven returns the generations of a pool that change its machines and have not been proven on all of them yet. A resize does not
+// change machines, nor does a return to the last proven generation.
 func (s *Snapshot) Unproven(pool string) map[uint64]bool {
 	proven, unproven := s.LastProven(pool, 0), map[uint64]bool{}
 	for r := range s.Revisions(pool) {
-		if proven == nil || r.GetGeneration() > proven.GetGeneration() && !SameOnMachines(r, proven) {
+		if proven == nil || (r.GetGeneration() > proven.GetGeneration() && !SameOnMachines(r, proven)) {
 			unproven[r.GetGeneration()] = true
 		}
 	}
 	return unproven
 }
 
-// Wanted returns a machine's target generation: the settled one, or a newer one from an early wave. A nil machine stands for a new one.
+// Wanted returns a machine's target generation. That is the settled generation (the latest that was released to the whole pool), unless
+// an early wave of a rollout has given the machine a newer one. If m is nil, Wanted returns the generation for a new machine.
 func Wanted(p *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	if p.GetRollout() == nil {
 		return p.GetMetadata().GetGeneration()
@@ -62,13 +63,14 @@ func Wanted(p *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	return max(p.GetRollout().GetSettled(), m.GetStatus().GetRelease())
 }
 
-// AtOnce reports whether a user allowed the machine to apply the current generation without a turn. That ends once it is proven there.
+// AtOnce reports whether a user has allowed the machine to apply the current generation without waiting for its turn to interrupt
+// services. The permission ends once the machine has proven that generation.
 func AtOnce(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	generation := p.GetMetadata().GetGeneration()
 	return generation != 0 && p.GetRollout().GetAtOnce() == generation && m.GetStatus().GetProvenGeneration() != generation
 }
 
-// MayInterrupt reports whether a machine has its turn, and is outside its load balancers for that.
+// MayInterrupt reports whether a machine may interrupt its services: it has its turn, and has been taken out of its load balancers.
 func MayInterrupt(m *provisionrv1.Machine) bool {
 	turn := m.GetStatus().GetTurn()
 	return turn != nil && turn.GetStage() == provisionrv1.Turn_STAGE_UNSPECIFIED
@@ -110,8 +112,8 @@ func (s *Snapshot) SSHPort(m *provisionrv1.Machine) uint16 {
 	return firewall.SSHPortOf(m, func(generation uint64) *provisionrv1.PoolSpec { return s.PoolAt(p, generation).GetSpec() })
 }
 
-// Roles returns those that firewall rules match a pool by. A new role counts at once, because the first wave may need what it opens. A
-// removed one counts until the last wave, because the other machines still do.
+// Roles returns the roles by which firewall rules match a pool. A new role applies immediately, because the first wave of the rollout
+// may need the access that it grants. A removed role applies until the last wave, because the remaining machines still need it.
 func (s *Snapshot) Roles(p *provisionrv1.Pool) []string {
 	roles := slices.Concat(p.GetSpec().GetRoles(), s.PoolAt(p, Wanted(p, nil)).GetSpec().GetRoles())
 	slices.Sort(roles)
@@ -120,7 +122,7 @@ func (s *Snapshot) Roles(p *provisionrv1.Pool) []string {
 
 // SameOnMachines reports whether two revisions give machines the same spec, providers, lock, values of secrets and settings of the network.
 func SameOnMachines(a, b *provisionrv1.Revision) bool {
-	one, other := ofMachines(a.GetSpec()), ofMachines(b.GetSpec())
+	one, other := machineFields(a.GetSpec()), machineFields(b.GetSpec())
 	if a.GetPackageLock() != "" {
 		one.PackageLock = other.PackageLock // Machines cannot tell whether a lock was named or inherited.
 	}
@@ -134,14 +136,14 @@ func SameButForSize(a, b *provisionrv1.Revision) bool {
 	return sameInputs(a, b) && proto.Equal(resized, b.GetSpec())
 }
 
-// sameInputs compares what two revisions hold besides their specs.
+// sameInputs reports whether two revisions have the same secrets, network settings, slot providers and package lock.
 func sameInputs(a, b *provisionrv1.Revision) bool {
 	return maps.Equal(a.GetSecrets(), b.GetSecrets()) && proto.Equal(a.GetNetwork(), b.GetNetwork()) &&
 		slices.Equal(a.GetSlotProviders(), b.GetSlotProviders()) && a.GetPackageLock() == b.GetPackageLock()
 }
 
-// Settings returns the part of a network that machines converge to: time sources, proxy and mirrors. They are those of a revision of a
-// pool, or the current ones if that is nil.
+// Settings returns the network settings that machines apply: time sources, proxy and mirrors. It takes them from the pool revision r if
+// r has saved any, and otherwise from n. r may be nil.
 func Settings(r *provisionrv1.Revision, n *provisionrv1.Network) *provisionrv1.NetworkSpec {
 	s := cmp.Or(r.GetNetwork(), n.GetSpec())
 	return &provisionrv1.NetworkSpec{
@@ -152,12 +154,15 @@ func Settings(r *provisionrv1.Revision, n *provisionrv1.Network) *provisionrv1.N
 
 // SameForMachines reports whether two specs differ at most in fields that do not affect machines, such as the size.
 func SameForMachines(a, b *provisionrv1.PoolSpec) bool {
-	return proto.Equal(ofMachines(a), ofMachines(b))
+	return proto.Equal(machineFields(a), machineFields(b))
 }
 
-func ofMachines(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
+// machineFields returns a shallow copy of a spec without the fields that do not affect machines.
+func machineFields(s *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	s = ShallowCopy(s)
-	s.Size, s.MinSize, s.Safety, s.Rollout, s.Records, s.Endpoints = 0, nil, nil, nil, nil, nil
+	s.Size, s.MinSize = 0, nil
+	s.Safety, s.Rollout = nil, nil
+	s.Records, s.Endpoints = nil, nil
 	s.Ttl, s.MachineTtl, s.Jobs, s.Scaling = nil, nil, nil, nil
 	s.Bake, s.RebakeAfter = nil, nil
 	return s

@@ -9,10 +9,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Rights is what a user or one of its tokens may do. The zero value allows nothing.
+// Rights is the set of permissions of a user or API token: a cluster-wide role, and grants that give a higher role on single pools. The
+// zero value allows nothing.
 type Rights struct {
 	role provisionrv1.Role
-	// grants has the grants whose role exceeds the one on the whole cluster, by pool.
+	// grants has the grants whose role exceeds the cluster-wide role, by pool.
 	grants map[string]*provisionrv1.Grant
 }
 
@@ -33,7 +34,7 @@ func RightsOf(user *provisionrv1.User) Rights {
 	return NewRights(user.GetSpec().GetRole(), user.GetSpec().GetGrants()...)
 }
 
-// add adds a grant. If its role is above the limit, only the lower role remains of it.
+// add adds a grant. A grant whose role exceeds limit is reduced to that role, and loses its other permissions.
 func (r *Rights) add(g *provisionrv1.Grant, limit provisionrv1.Role) {
 	if g.GetRole() > limit {
 		g = &provisionrv1.Grant{Pool: g.Pool, Role: limit}
@@ -47,8 +48,8 @@ func (r *Rights) add(g *provisionrv1.Grant, limit provisionrv1.Role) {
 	r.grants[g.Pool] = g
 }
 
-// Through returns the part of a user's rights that one of its tokens allows, or all of them for a nil token.
-// In a token that is limited to pools, a role on the whole cluster becomes a plain role on those pools, which owns nothing.
+// Through returns the part of a user's rights that one of the user's tokens allows, or all of them for a nil token. If the token is
+// limited to pools, the cluster-wide role becomes a role on those pools only, without ownership.
 func (r Rights) Through(token *provisionrv1.Token) (allowed Rights) {
 	limit, pools := token.GetRole(), token.GetPools()
 	if limit == provisionrv1.Role_ROLE_UNSPECIFIED {
@@ -84,7 +85,7 @@ func (r Rights) Grants() (grants []*provisionrv1.Grant) {
 // OperatesCluster reports whether the role on the whole cluster is operator or admin, which includes all that a grant can give.
 func (r Rights) OperatesCluster() bool { return r.role >= provisionrv1.Role_ROLE_OPERATOR }
 
-// Owns reports whether all daily work on a pool is allowed.
+// Owns reports whether r has an owner's rights on a pool, which allow all routine work on it. Cluster operators own every pool.
 func (r Rights) Owns(pool string) bool { return r.OperatesCluster() || r.grants[pool].GetOwner() }
 
 // MayUseSecret reports whether a secret may be set, deleted and used.
@@ -97,20 +98,21 @@ func (r Rights) MayUseSecret(name string) bool {
 	return r.OperatesCluster()
 }
 
-// GrantLists reports whether one of a grant's lists has a name, or a prefix of it that is followed by *.
+// GrantLists reports whether a list of a grant matches a name, exactly or with a trailing wildcard: "db-*" matches "db-password".
 func GrantLists(list []string, name string) bool {
 	return slices.ContainsFunc(list, func(entry string) bool {
-		prefix, open := strings.CutSuffix(entry, "*")
-		return entry == name || open && strings.HasPrefix(name, prefix)
+		prefix, isWildcard := strings.CutSuffix(entry, "*")
+		return entry == name || (isWildcard && strings.HasPrefix(name, prefix))
 	})
 }
 
-// Covers reports whether r has every role, pool and secret that the other has.
-// It ignores what only limits a change to a pool, since no such request lasts.
+// Covers reports whether r includes every role, pool ownership and secret of other. It ignores the limits that apply only to changing a
+// pool, such as maxMachines, because such requests are not long-lived.
 func (r Rights) Covers(other Rights) bool {
 	lacksSecret := func(name string) bool { return !r.MayUseSecret(name) }
 	for pool, g := range other.grants {
-		if r.RoleOn(pool) < g.Role || g.Owner && !r.Owns(pool) || slices.ContainsFunc(g.Secrets, lacksSecret) {
+		lacksOwnership := g.Owner && !r.Owns(pool)
+		if r.RoleOn(pool) < g.Role || lacksOwnership || slices.ContainsFunc(g.Secrets, lacksSecret) {
 			return false
 		}
 	}

@@ -9,10 +9,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LevelRunRights is the feature level from which runs have a scope, can be taken over, and repeat approvals that no longer count.
+// LevelRunRights is the feature level from which a workflow run has a scope (the pools and secrets that it may use), can be taken over
+// by another user, and requests an approval again if the approver has lost the right to give it.
 const LevelRunRights = 8
 
-// Scope returns the pools that grants give to an owner, with the secrets of all grants. It is nil if there is no such pool.
+// Scope returns the pools that r owns through grants, with the secrets of all its grants. It returns nil if there is no such pool.
 func (r Rights) Scope() *provisionrv1.WorkflowScope {
 	scope := &provisionrv1.WorkflowScope{}
 	for _, g := range r.Grants() {
@@ -31,12 +32,19 @@ func (r Rights) Scope() *provisionrv1.WorkflowScope {
 
 // OwnsScope reports whether r has all pools and secrets of a scope. A scope without pools stands for the whole cluster.
 func (r Rights) OwnsScope(scope *provisionrv1.WorkflowScope) bool {
-	return r.OperatesCluster() || len(scope.GetPools()) > 0 && r.Covers(RightsOfCaller(&provisionrv1.Caller{Scope: scope}))
+	if r.OperatesCluster() {
+		return true
+	}
+	return len(scope.GetPools()) > 0 && r.Covers(RightsOfCaller(&provisionrv1.Caller{Scope: scope}))
 }
 
 // HasRoleIn reports whether r has the role that a workflow or an approval asks for. The owner of a scope is an operator within it.
 func (r Rights) HasRoleIn(role provisionrv1.Role, scope *provisionrv1.WorkflowScope) bool {
-	return r.RoleOn("") >= RoleOf(role) || RoleOf(role) == provisionrv1.Role_ROLE_OPERATOR && r.OwnsScope(scope)
+	required := RoleOf(role)
+	if r.RoleOn("") >= required {
+		return true
+	}
+	return required == provisionrv1.Role_ROLE_OPERATOR && r.OwnsScope(scope)
 }
 
 // SeesRun reports whether r allows reading the progress of a run, which may be nil.
@@ -53,8 +61,9 @@ func RightsOfCaller(c *provisionrv1.Caller) Rights {
 	return NewRights(c.GetRole(), grants...)
 }
 
-// presentRights returns the rights of the user who had a name at a time. A later user of that name is somebody else.
-func (s *Snapshot) presentRights(name string, at *timestamppb.Timestamp) Rights {
+// currentRights returns the current rights of the user who had the given name at the given time. It returns no rights if the present
+// user of that name was created later, because that is a different user.
+func (s *Snapshot) currentRights(name string, at *timestamppb.Timestamp) Rights {
 	user := s.User(name)
 	if user.GetMetadata().GetCreated().AsTime().After(at.AsTime()) {
 		return Rights{}
@@ -68,17 +77,17 @@ func (s *Snapshot) StarterLostRight(r *provisionrv1.WorkflowRun) bool {
 	if r.GetTakenOver() != nil {
 		since = r.GetTakenOver()
 	}
-	return starter.GetKind() == "user" && !s.presentRights(starter.GetName(), since).HasRoleIn(r.GetSpec().GetRole(), starter.GetScope())
+	return starter.GetKind() == "user" && !s.currentRights(starter.GetName(), since).HasRoleIn(r.GetSpec().GetRole(), starter.GetScope())
 }
 
-// TakeOverNote ends the reason of a run whose starter has lost the right to it.
+// TakeOverNote returns the suffix for the status reason of a run whose starter has lost the right to run it.
 func TakeOverNote(r *provisionrv1.WorkflowRun) string {
 	return fmt.Sprintf("; %s has lost the right to run it, so it has stopped without its undo steps; "+
 		"take it over with `provisionr workflow resume %s`, or with retry, skip or cancel", r.GetStarter().GetName(), r.GetMetadata().GetName())
 }
 
-// AnswerCounts reports whether the user who gave an answer could still give it.
+// AnswerCounts reports whether an answer to an approval request is still valid, which requires that its author could still give it.
 func (s *Snapshot) AnswerCounts(r *provisionrv1.WorkflowRun, a *provisionrv1.Approval, answer *provisionrv1.ApprovalAnswer) bool {
 	who := answer.GetCaller()
-	return MayAnswer(r, a, who) == nil && s.presentRights(who.GetName(), answer.GetTime()).HasRoleIn(a.GetRole(), r.GetScope())
+	return MayAnswer(r, a, who) == nil && s.currentRights(who.GetName(), answer.GetTime()).HasRoleIn(a.GetRole(), r.GetScope())
 }

@@ -10,7 +10,7 @@ func MaxUnavailable(p *provisionrv1.Pool) int {
 	return max(1, int(p.GetSpec().GetSize())/4)
 }
 
-// MaxProvenTogether bounds the machines of one RecordProven command, and so the time for which it holds up other writes.
+// MaxProvenTogether bounds the machines of one RecordProven command, and so the time for which it blocks other writes.
 const MaxProvenTogether = 2000
 
 // Served reports whether a machine has been ready, so that something may depend on it.

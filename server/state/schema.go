@@ -66,14 +66,15 @@ type NameOwner struct {
 	Owner string
 }
 
-// meta holds the version, counters, the recent writes and the history, which commit and abort with the tables.
+// meta is the part of the state outside the tables: the version, counters, recent writes and history. It commits and aborts together
+// with the tables.
 type meta struct {
 	version             *provisionrv1.Version
-	cluster             *provisionrv1.Cluster // It repeats the row, which nearly every decision reads for the feature level.
+	cluster             *provisionrv1.Cluster // Cached, because nearly every decision reads the feature level from it.
 	machines            int
-	writes, proofWrites *writes
+	writes, proofWrites *writeLog
 	rowsWritten         uint64
-	// carried holds the carries by pool. Snapshots share it, so it is replaced and never modified.
+	// carried has each pool's [Carry] overlay. Snapshots share the map, so it is replaced and never modified.
 	carried map[string]carriedPool
 	history
 }
@@ -209,8 +210,8 @@ func schema() []tableSchema {
 	}
 }
 
-// key joins parts so that no two lists of parts give the same key and none is a prefix of a longer part. Parts hold no
-// zero byte: the FSM admits only names without one.
+// key builds an index key by ending each part with a zero byte. Different parts therefore give different keys, and key("web") is not a
+// prefix of key("web2"). Parts must not contain a zero byte, which the state machine ensures for names.
 func key(parts ...string) []byte {
 	k := make([]byte, 0, 64) // With a constant size, the key of a lookup stays on the stack.
 	for _, p := range parts {
@@ -232,7 +233,7 @@ func SafeKey(s string) string { return strings.ReplaceAll(s, "\x00", "\uFFFD") }
 
 func appendUint(k []byte, n uint64) []byte { return binary.BigEndian.AppendUint64(k, n) }
 
-// claimKey orders the claims of a network by address, which text does not.
+// claimKey returns the index key for an address in a network. It uses the binary form, so that addresses sort numerically.
 func claimKey(network, address string) []byte {
 	k := key(network)
 	addr, err := netip.ParseAddr(address)

@@ -8,7 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// SecretInfos describes each secret and what uses it, by name. It leaves out those of runs.
+// SecretInfos describes each secret and the objects that use it, sorted by name. It omits the internal secrets of workflow runs.
 func (s *Snapshot) SecretInfos() []*provisionrv1.SecretInfo {
 	var infos []*provisionrv1.SecretInfo
 	byName := map[string]*provisionrv1.SecretInfo{}
@@ -29,44 +29,48 @@ func (s *Snapshot) SecretInfos() []*provisionrv1.SecretInfo {
 		for z := range s.ZonesWithSecret(name) {
 			info.Zones = append(info.Zones, z.GetMetadata().GetName())
 		}
-		infos, byName[name] = append(infos, info), info
+		infos = append(infos, info)
+		byName[name] = info
 	}
 	for p := range s.Pools() {
 		for name, earlier := range s.secretUses(p) {
 			if info := byName[name]; info != nil {
-				info.Pools, info.Earlier = append(info.Pools, p.GetMetadata().GetName()), append(info.Earlier, earlier...)
+				info.Pools = append(info.Pools, p.GetMetadata().GetName())
+				info.Earlier = append(info.Earlier, earlier...)
 			}
 		}
 	}
 	return infos
 }
 
-// secretUses has a key for each secret that a pool needs, with the earlier revisions of it that are in use. It counts the machines that a
-// rollout has not reached yet.
+// secretUses maps the name of each secret that a pool needs to the earlier revisions of that secret that are still in use, if any. It
+// includes the secrets of older generations whose machines a rollout has not reached yet.
 func (s *Snapshot) secretUses(p *provisionrv1.Pool) map[string][]*provisionrv1.EarlierSecretUse {
 	pool, current := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
-	machines := map[uint64]uint32{current: 0}
+	machinesByGeneration := map[uint64]uint32{current: 0}
 	for m := range s.MachinesOf(pool) {
-		n := machines[Wanted(p, m)]
+		n := machinesByGeneration[Wanted(p, m)]
 		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
 			n++
 		}
-		machines[Wanted(p, m)] = n
+		machinesByGeneration[Wanted(p, m)] = n
 	}
 	uses := map[string][]*provisionrv1.EarlierSecretUse{}
-	// The demand's secret is not among SecretsOf, because machines must not get it.
+	// SecretsOf omits the secret with which the autoscaler queries demand, because machines must not get it.
 	if name := p.GetSpec().GetScaling().GetDemand().GetSecret(); name != "" {
 		uses[name] = nil
 	}
-	for _, generation := range slices.Sorted(maps.Keys(machines)) {
+	for _, generation := range slices.Sorted(maps.Keys(machinesByGeneration)) {
 		for _, name := range SecretsOf(s.PoolAt(p, generation)) {
 			earlier := uses[name]
-			if revision := s.Revision(pool, generation).GetSecrets()[name]; revision != 0 && (machines[generation] > 0 || generation == current) {
+			inUse := machinesByGeneration[generation] > 0 || generation == current
+			if revision := s.Revision(pool, generation).GetSecrets()[name]; revision != 0 && inUse {
 				i := slices.IndexFunc(earlier, func(u *provisionrv1.EarlierSecretUse) bool { return u.Revision == revision })
 				if i < 0 {
-					i, earlier = len(earlier), append(earlier, &provisionrv1.EarlierSecretUse{Pool: pool, Revision: revision})
+					i = len(earlier)
+					earlier = append(earlier, &provisionrv1.EarlierSecretUse{Pool: pool, Revision: revision})
 				}
-				earlier[i].Machines += machines[generation]
+				earlier[i].Machines += machinesByGeneration[generation]
 				earlier[i].Stays = generation == current
 			}
 			uses[name] = earlier

@@ -12,7 +12,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Secret returns the secret, whose value is encrypted, or nil. It does not find those of runs.
+// Secret returns the secret, whose value is encrypted, or nil. It hides the internal secrets of workflow runs: see
+// [Snapshot.RunSecret].
 func (s *Snapshot) Secret(name string) *provisionrv1.Secret {
 	if secret := s.LastSecret(name); secret.GetMetadata().GetDeleted() == nil && !IsRunSecret(name) {
 		return secret
@@ -45,7 +46,7 @@ func (s *Snapshot) SecretRevision(r *provisionrv1.Revision, name string) uint64 
 	return cmp.Or(r.GetSecrets()[name], s.Secret(name).GetRevision())
 }
 
-// KeptSecrets returns the earlier revisions of secrets that a revision of a pool uses, as far as their values are still kept.
+// KeptSecrets returns, by name, the earlier secret revisions that a pool revision uses and whose values are still stored.
 func (s *Snapshot) KeptSecrets(r *provisionrv1.Revision) map[string]uint64 {
 	kept := maps.Clone(r.GetSecrets())
 	maps.DeleteFunc(kept, func(name string, revision uint64) bool { return s.SecretAt(name, revision) == nil })
@@ -57,9 +58,9 @@ func ChangedSecrets(a, b *provisionrv1.Revision) []string {
 	if maps.Equal(a.GetSecrets(), b.GetSecrets()) {
 		return nil
 	}
-	both := SecretsIn(a.GetSpec())
+	usedByA := SecretsIn(a.GetSpec())
 	return slices.DeleteFunc(SecretsIn(b.GetSpec()), func(name string) bool {
-		return !slices.Contains(both, name) || a.GetSecrets()[name] == b.GetSecrets()[name]
+		return !slices.Contains(usedByA, name) || a.GetSecrets()[name] == b.GetSecrets()[name]
 	})
 }
 
@@ -96,8 +97,8 @@ func (s *Snapshot) PoolsWithSecret(name string) iter.Seq[*provisionrv1.Pool] {
 // WorkflowUses reports whether a workflow names a secret literally.
 func WorkflowUses(w *provisionrv1.Workflow, secret string) bool {
 	for _, p := range w.GetSpec().GetParameters() {
-		given := func(t *provisionrv1.WorkflowTrigger) bool { return t.GetParameters()[p.GetName()] == secret }
-		if p.GetType() == "secret" && (p.GetDefault() == secret || slices.ContainsFunc(w.GetSpec().GetTriggers(), given)) {
+		passesSecret := func(t *provisionrv1.WorkflowTrigger) bool { return t.GetParameters()[p.GetName()] == secret }
+		if p.GetType() == "secret" && (p.GetDefault() == secret || slices.ContainsFunc(w.GetSpec().GetTriggers(), passesSecret)) {
 			return true
 		}
 	}
@@ -115,13 +116,14 @@ func ShowsSecret(f *provisionrv1.File) bool {
 	return f.GetSecret() != "" || len(tmpl.Secrets(f.GetTemplate())) > 0
 }
 
-// runSecretPrefix begins the names of secrets that hold the value of a run's parameter. Users cannot create or delete such a name.
+// runSecretPrefix is the name prefix of run secrets, which store the value of a workflow run's secret parameter. Users cannot create or
+// delete secrets with this prefix.
 const runSecretPrefix = "given:"
 
-// RunSecretOwner is the annotation of such a secret that names its run.
+// RunSecretOwner is the key of the annotation in which a run secret names its run.
 const RunSecretOwner = "run"
 
-// RunSecretName returns the name of the secret with a parameter's value. The token tells runs apart.
+// RunSecretName returns the name of the run secret for a parameter. token makes the name unique to the run.
 func RunSecretName(parameter, token string) string { return runSecretPrefix + parameter + ":" + token }
 
 // IsRunSecret reports whether a name is one that [RunSecretName] returns.

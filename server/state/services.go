@@ -17,8 +17,8 @@ type ServiceAuthority struct {
 	Root *x509.Certificate
 }
 
-// ServiceAuthorities returns the trusted authorities for services. The first signs: it is the newest of the active ones. An unparsable
-// row is skipped, so that the others stay trusted.
+// ServiceAuthorities returns the trusted certificate authorities for services: the active ones, newest first, and then the prepared
+// ones. The first result signs new certificates. An unparsable row is skipped, so that the other authorities stay trusted.
 func ServiceAuthorities(rows iter.Seq[*raftlogv1.Authority]) []ServiceAuthority {
 	var active, prepared []ServiceAuthority
 	for row := range rows {

@@ -29,17 +29,17 @@ func ShareFields(to, from proto.Message) {
 	})
 }
 
-// The functions below run for each report. They use Go's reflection, because with that of protobuf they cost more than a deep copy.
+// The functions below run for every agent report. They use Go's reflection, because protobuf's would make them slower than a deep copy.
 
 // EditableStatus returns a machine in which the fields of the metadata and of the status may be assigned. All else is shared with m.
 func EditableStatus(m *provisionrv1.Machine) *provisionrv1.Machine {
-	m = withFieldsOf(m)
-	m.Metadata, m.Status = withFieldsOf(m.Metadata), withFieldsOf(m.Status)
+	m = shallowCopyFast(m)
+	m.Metadata, m.Status = shallowCopyFast(m.Metadata), shallowCopyFast(m.Status)
 	return m
 }
 
-// withFieldsOf returns a new message that shares all with another, which may be nil.
-func withFieldsOf[T any, M interface {
+// shallowCopyFast is like [ShallowCopy], but uses Go's reflection. For a nil message it returns an empty one.
+func shallowCopyFast[T any, M interface {
 	*T
 	proto.Message
 }](from M) M {
@@ -57,7 +57,8 @@ func withFieldsOf[T any, M interface {
 	return to
 }
 
-// onlyProgress decides [Write.Progress] for two versions of a row. It is done once, so that no reader has to compare them.
+// onlyProgress reports whether before and after are machines that differ only in their agent's status and proven generation. The result
+// is saved in [Write.Progress], so that readers need not compare the rows.
 func onlyProgress(before, after any) bool {
 	was, _ := before.(*provisionrv1.Machine)
 	is, _ := after.(*provisionrv1.Machine)
@@ -68,7 +69,8 @@ func onlyProgress(before, after any) bool {
 		sharesFields(was.Status, is.Status, "Agent", "ProvenGeneration", "ProvenAt")
 }
 
-// sharesFields reports whether two messages have the very same values, as after [withFieldsOf], in all but the named fields.
+// sharesFields reports whether all fields of two messages, except the named ones, are identical. Pointers, slices and maps are compared
+// by address.
 func sharesFields(a, b proto.Message, except ...string) bool {
 	one, other := reflect.ValueOf(a).Elem(), reflect.ValueOf(b).Elem()
 	for i := range one.NumField() {

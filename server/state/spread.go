@@ -12,7 +12,8 @@ func Names(p *provisionrv1.Pool, provider string) bool {
 	return slices.Contains(spec.Providers(p.GetSpec()), provider)
 }
 
-// FallsBack reports whether a pool uses its next provider only when one has no capacity. Otherwise its slots are spread over them.
+// FallsBack reports whether a pool uses each provider in its list only when the preceding providers have no capacity. The alternative
+// policy spreads its slots over all of them.
 func FallsBack(p *provisionrv1.Pool) bool { return p.GetSpec().GetProviderPolicy() == "fallback" }
 
 // SpreadsOverProviders reports whether a pool divides its slots among several providers.
@@ -32,7 +33,8 @@ func ProviderFor(p *provisionrv1.Pool, index uint32) string {
 	return all[int(index-1)%len(all)]
 }
 
-// Destination returns the provider at which a machine belongs: its own if it may stay there.
+// Destination returns the provider at which a machine should run. Under the fallback policy, a machine may stay at any of the pool's
+// providers.
 func Destination(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	if own := m.GetSpec().GetProvider(); FallsBack(p) && Names(p, own) {
 		return own
@@ -40,8 +42,9 @@ func Destination(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	return ProviderFor(p, m.GetSpec().GetIndex())
 }
 
-// NumberAtProvider counts a slot, from 1, among those that prefer the same provider. Zones take turns by it: with two providers of two
-// zones each, slots 1 and 3 would otherwise share a zone.
+// NumberAtProvider returns a slot's 1-based position among the slots that prefer the same provider. Availability zones are assigned
+// round-robin by this number. If they were assigned by slot number, with two providers of two zones each, slots 1 and 3 would share a
+// zone.
 func NumberAtProvider(p *provisionrv1.Pool, index uint32) uint32 {
 	if !SpreadsOverProviders(p) {
 		return index

@@ -15,8 +15,9 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// SSH certificates are not recorded, so that signing one needs no quorum. Instead, each has among its principals the IDs of the
-// revocations that would end it: the next one of its user, and those of the credential that asked for it.
+// Issued SSH certificates are not recorded, so that signing one needs no Raft quorum. To be revocable anyway, each certificate lists
+// among its principals the IDs of the revocations that would apply to it: its user's next revocation, and the revocations of the
+// credential that requested it. Machines reject a certificate that has a revoked principal.
 const (
 	// MaxSSHTTL is the longest life of an SSH user certificate.
 	MaxSSHTTL = 24 * time.Hour
@@ -31,8 +32,8 @@ func (s *Snapshot) SSHRevocations() iter.Seq[*raftlogv1.Revocation] {
 	return scan[*raftlogv1.Revocation](s, TableRevocations, idIndex, []byte("ssh/"))
 }
 
-// NextSSHRevocation returns the revocation that would end all SSH certificates that a user has now. A user's revocations are numbered,
-// and last is the ID of the one before.
+// NextSSHRevocation returns the revocation that would revoke all of a user's current SSH certificates. A user's revocations are
+// numbered, and last is the ID of the latest existing one, or "".
 func (s *Snapshot) NextSSHRevocation(user *provisionrv1.User) (next *raftlogv1.Revocation, last string) {
 	name := user.GetMetadata().GetName()
 	prefix, highest := "ssh/user/"+name+"/"+user.GetMetadata().GetUid()+"/", 0
@@ -44,7 +45,7 @@ func (s *Snapshot) NextSSHRevocation(user *provisionrv1.User) (next *raftlogv1.R
 	return &raftlogv1.Revocation{Id: prefix + strconv.Itoa(highest+1), Subject: "user/" + name}, last
 }
 
-// SSHRevocationOf returns the revocation that would end the SSH certificates that a token has asked for.
+// SSHRevocationOf returns the revocation that would revoke the SSH certificates that were requested with a token.
 func SSHRevocationOf(token *provisionrv1.Token) *raftlogv1.Revocation {
 	m := token.GetMetadata()
 	return &raftlogv1.Revocation{Id: "ssh/token/" + m.GetName() + "/" + m.GetUid(), Subject: "user/" + token.GetUser()}
@@ -66,10 +67,11 @@ func (r Rights) SSHPrincipals() (principals []string) {
 	return principals
 }
 
-// LosesSSH reports whether somebody may hold an SSH certificate of a user that they could not get after a change. Either user may be nil.
+// LosesSSH reports whether a change of a user takes SSH access away from anyone, so that the user's certificates must be revoked.
+// Either version may be nil.
 func LosesSSH(before, after *provisionrv1.User) bool {
-	had := RightsOf(before).SSHPrincipals()
-	if len(had) == 0 {
+	oldPrincipals := RightsOf(before).SSHPrincipals()
+	if len(oldPrincipals) == 0 {
 		return false
 	}
 	shrinks := func(was, is []string) bool {
@@ -78,7 +80,7 @@ func LosesSSH(before, after *provisionrv1.User) bool {
 	was, is := before.GetSpec().GetOidc(), after.GetSpec().GetOidc()
 	fewerPeople := shrinks(was.GetSubjects(), is.GetSubjects()) || shrinks(was.GetEmails(), is.GetEmails()) || shrinks(was.GetGroups(), is.GetGroups())
 	replaced := before.GetMetadata().GetUid() != after.GetMetadata().GetUid()
-	return replaced || fewerPeople || shrinks(had, RightsOf(after).SSHPrincipals())
+	return replaced || fewerPeople || shrinks(oldPrincipals, RightsOf(after).SSHPrincipals())
 }
 
 // SSHAccess is what machines need to know about SSH user certificates, besides their desired state.
@@ -89,11 +91,12 @@ type SSHAccess struct {
 	owners  map[string]bool
 }
 
-// SSHAccess returns the revocations that matter at a time, and the pools that have owners.
+// SSHAccess returns the revocations that machines must enforce at the given time, and the pools that have owners.
 func (s *Snapshot) SSHAccess(now time.Time) *SSHAccess {
 	a := &SSHAccess{owners: map[string]bool{}}
 	for r := range s.Revocations() {
-		// The key of a removed server is no principal: that server knows the authority's key.
+		// Skip the revoked keys of removed servers. They are not principals, because such a server knows the certificate authority's
+		// key anyway.
 		if until := r.GetTime().AsTime().Add(SSHRevokedFor); until.After(now) && !strings.HasPrefix(r.GetId(), RevokedKey("")) {
 			user := strings.TrimPrefix(r.GetSubject(), "user/")
 			a.revoked = append(a.revoked, &agentv1.SshRevocation{Principal: r.GetId(), User: user, Until: timestamppb.New(until)})

@@ -13,7 +13,7 @@ func PhaseName(p provisionrv1.Phase) string {
 	return strings.ToLower(strings.TrimPrefix(p.String(), "PHASE_"))
 }
 
-// Moment formats a time for a sentence.
+// Moment formats a time in UTC for use in a message.
 func Moment(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 MST") }
 
 // Sentence joins an error's message and hint.
@@ -24,7 +24,8 @@ func Sentence(err *errs.Error) string {
 	return err.Message + ": " + err.Hint
 }
 
-// FailureFromText returns the failure of a step of which an older agent sends only a message. Its first line is the cause.
+// FailureFromText builds a structured failure from the plain error message that older agents send. The message's first line becomes the
+// cause.
 func FailureFromText(subject, message string) *provisionrv1.Failure {
 	lines := strings.Split(strings.TrimSpace(message), "\n")
 	return &provisionrv1.Failure{
@@ -32,12 +33,13 @@ func FailureFromText(subject, message string) *provisionrv1.Failure {
 	}
 }
 
-// Retriable returns the IDs of a pool's machines on which a service fails in a way that makes the agent take its files back.
+// Retriable returns the IDs of a pool's machines on which a systemd unit has failed, and whose agent supports retries. Such an agent
+// rolls the service's files back, and tries them again only on request.
 func (s *Snapshot) Retriable(pool string) (ids []string) {
 	for m := range s.MachinesOf(pool) {
 		agent := m.GetStatus().GetAgent()
-		rejects := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
-		if rejects && min(agent.GetLevel(), s.FeatureLevel()) >= levelRetries {
+		unitFailed := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
+		if unitFailed && min(agent.GetLevel(), s.FeatureLevel()) >= levelRetries {
 			ids = append(ids, m.GetMetadata().GetName())
 		}
 	}

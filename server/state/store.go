@@ -8,24 +8,24 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Store holds the state of one member. Reading is safe from everywhere; writing belongs to the FSM alone.
+// Store is one server's copy of the cluster's state. Any goroutine may read it. Only the Raft state machine may write to it.
 type Store struct {
 	current atomic.Pointer[Snapshot]
 
 	// writer is held during a transaction or a publication.
 	writer sync.Mutex
-	// head is the state that transactions change in place, and undo reverses the writes of the open one.
+	// head is the state that transactions change in place. undo has the entries that reverse the open transaction's writes.
 	head Snapshot
 	undo []undo
 	// pending are the tables that committed transactions touched since the last Publish.
 	pending Table
-	// names is the log of recent changes that affect DNS.
-	names changes
+	// dnsChanges is the log of recent changes that affect DNS.
+	dnsChanges dnsChangeLog
 	// removals is the log of recently deleted objects.
 	removals removals
 
 	mu sync.Mutex
-	// watchers has one channel for each set of tables that somebody watches, so it is bounded by the kinds of callers.
+	// watchers has one channel for each distinct set of watched tables, so its size does not grow with the number of callers.
 	watchers map[Table]chan struct{}
 }
 
@@ -62,7 +62,7 @@ func (s *Store) Watch(tables ...Table) <-chan struct{} {
 	return ch
 }
 
-// Publish makes what was committed since the last call visible.
+// Publish makes the transactions that were committed since the last call visible to readers, and wakes the watchers.
 func (s *Store) Publish() {
 	s.writer.Lock()
 	defer s.writer.Unlock()
@@ -73,7 +73,7 @@ func (s *Store) Publish() {
 func (s *Store) publish(touched Table) {
 	next := s.head.clone()
 	next.publication = s.current.Load().publication + 1
-	s.names.publish(next.publication)
+	s.dnsChanges.publish(next.publication)
 	s.current.Store(&next)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,18 +96,19 @@ type Tx struct {
 	Snapshot
 	store   *Store
 	touched Table
-	// rows are the changed rows of tables that affect DNS. If named is set, Commit adds them to the change log.
-	rows  []Row
-	named bool
-	err   error
+	// rows are the changed rows of tables that affect DNS. If changesDNS is set, Commit adds them to the DNS change log.
+	rows       []Row
+	changesDNS bool
+	err        error
 	// removed are the deleted objects.
 	removed []Removal
-	// proofRows are in the chain of writes already. Dozens of proofs share a row, and would soon fill the chain.
+	// proofRows has the keys of the proof rows that this transaction has already added to the write log. Dozens of proofs share a row,
+	// so logging every write would quickly fill the log.
 	proofRows []string
 	ended     bool
 }
 
-// Abort forgets the transaction.
+// Abort rolls the transaction back. It does nothing if the transaction has ended.
 func (tx *Tx) Abort() {
 	if tx.ended {
 		return
@@ -124,7 +125,7 @@ func (tx *Tx) end() {
 	tx.store.writer.Unlock()
 }
 
-// Commit ends the transaction. An error means a defect, and that nothing was changed.
+// Commit ends the transaction. An error indicates a bug in the caller, and the transaction is then rolled back.
 func (tx *Tx) Commit() error {
 	if tx.err != nil {
 		tx.Abort()
@@ -136,8 +137,8 @@ func (tx *Tx) Commit() error {
 	defer tx.end()
 	tx.store.head.meta = tx.meta
 	tx.store.pending |= tx.touched
-	if tx.named {
-		tx.store.names.add(tx.rows)
+	if tx.changesDNS {
+		tx.store.dnsChanges.add(tx.rows)
 	}
 	return nil
 }
@@ -149,11 +150,11 @@ func (tx *Tx) remove(t Table, row any) { tx.write(t, tx.touch(t, row), nil) }
 // touch records that a row is about to change, and returns its primary key.
 func (tx *Tx) touch(t Table, row any) string {
 	tx.touched |= t
-	tx.note(t, row)
+	tx.recordDNSChange(t, row)
 	return string(tx.indexes[t.number()][0].keyOf(row))
 }
 
-// SetVersion says which log position the state is at.
+// SetVersion records the Raft log position that the state has reached.
 func (tx *Tx) SetVersion(v *provisionrv1.Version) { tx.meta.version = v }
 
 // Fork returns an independent store that starts from this store's published state. Writes to it are private.

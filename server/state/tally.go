@@ -2,16 +2,17 @@ package state
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-// tally counts rows of a pool, so that questions about it take the same time at any size. It is derived from every write and never stored.
+// tally contains counters for one pool, so that queries need not scan its machines. It is updated on every write and is not saved in
+// snapshots.
 type tally struct {
 	pool string
-	// doubts is what [Snapshot.InDoubt] returns. machines counts those that are not gone.
-	doubts, machines int
+	// maybeUnavailable is the result of [Snapshot.InDoubt]. machines counts the machines that are not gone.
+	maybeUnavailable, machines int
 }
 
-// InDoubt counts a pool's free slots, and its machines that are neither gone nor ready and undisturbed. Each slot that is out of
-// service has one of these, so no more than so many are.
-func (s *Snapshot) InDoubt(pool string) int { return s.tally(pool).doubts }
+// InDoubt returns a cheap upper bound on the number of a pool's slots that are out of service. It counts the empty slots, the machines
+// that are neither ready nor gone, and the machines that have a turn to interrupt services, a reboot or an operator's hold.
+func (s *Snapshot) InDoubt(pool string) int { return s.tally(pool).maybeUnavailable }
 
 // HasMachines reports whether a pool has a machine that is not gone.
 func (s *Snapshot) HasMachines(pool string) bool { return s.tally(pool).machines > 0 }
@@ -23,7 +24,7 @@ func shareOf(row any) (share tally) {
 	switch row := row.(type) {
 	case *provisionrv1.Slot:
 		if row.GetHolder() == "" {
-			share = tally{pool: row.GetPool(), doubts: 1}
+			share = tally{pool: row.GetPool(), maybeUnavailable: 1}
 		}
 	case *provisionrv1.Machine:
 		status := row.GetStatus()
@@ -31,15 +32,16 @@ func shareOf(row any) (share tally) {
 			share.machines = 1
 		}
 		disturbed := status.GetTurn() != nil || status.GetReboot() != nil || status.GetHold() != nil
-		if disturbed || share.machines == 1 && status.GetPhase() != provisionrv1.Phase_PHASE_READY {
-			share.doubts = 1
+		notReady := share.machines == 1 && status.GetPhase() != provisionrv1.Phase_PHASE_READY
+		if disturbed || notReady {
+			share.maybeUnavailable = 1
 		}
 		share.pool = row.GetSpec().GetPool()
 	}
 	return share
 }
 
-// recount keeps the tallies true when a row is replaced. Either may be nil.
+// recount updates the tallies when the row before is replaced by after. Either may be nil.
 func (tx *Tx) recount(before, after any) {
 	if was, is := shareOf(before), shareOf(after); was != is {
 		tx.addShare(was, -1)
@@ -48,13 +50,13 @@ func (tx *Tx) recount(before, after any) {
 }
 
 func (tx *Tx) addShare(share tally, sign int) {
-	if share.doubts+share.machines == 0 {
+	if share.maybeUnavailable+share.machines == 0 {
 		return
 	}
 	sum := tx.tally(share.pool)
-	sum = tally{share.pool, sum.doubts + sign*share.doubts, sum.machines + sign*share.machines}
+	sum = tally{share.pool, sum.maybeUnavailable + sign*share.maybeUnavailable, sum.machines + sign*share.machines}
 	var row any
-	if sum.doubts+sum.machines > 0 {
+	if sum.maybeUnavailable+sum.machines > 0 {
 		row = sum
 	}
 	tx.write(tableTallies, string(key(share.pool)), row)

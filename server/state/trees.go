@@ -17,7 +17,8 @@ const degree = 8
 
 // entry is a row under its key in one index.
 type entry struct {
-	// head has the key's first bytes. It decides most comparisons without a read of the key, which in a large state misses the cache.
+	// head contains the key's first 8 bytes. It decides most comparisons without reading the key, which in a large state is a CPU cache
+	// miss.
 	head uint64
 	key  string
 	row  any
@@ -29,7 +30,7 @@ func newEntry(key string, row any) entry {
 	return entry{binary.BigEndian.Uint64(head[:]), key, row}
 }
 
-func (e entry) less(o entry) bool { return e.head < o.head || e.head == o.head && e.key < o.key }
+func (e entry) less(o entry) bool { return e.head < o.head || (e.head == o.head && e.key < o.key) }
 
 // tree holds one index as a copy-on-write B-tree.
 type tree struct {
@@ -88,7 +89,8 @@ func (s *Snapshot) clone() Snapshot {
 	return c
 }
 
-// share returns the current contents, which later writes leave alone. It does not write to the tree of a published snapshot.
+// share returns the current B-tree and marks it as shared, so that the next write copies it. The flag is written only if it is set,
+// because published snapshots are read concurrently.
 func (t *tree) share() *btree.BTreeG[entry] {
 	if t.private {
 		t.private = false
@@ -125,6 +127,7 @@ func last[T any](s *Snapshot, t Table, index string, prefix []byte) (row T) {
 	return row
 }
 
+// takeOne returns a B-tree callback that stops at the first entry, and stores its row if its key has the prefix.
 func takeOne[T any](row *T, prefix string) func(entry) bool {
 	return func(e entry) bool {
 		if strings.HasPrefix(e.key, prefix) {
@@ -169,7 +172,8 @@ type undo struct {
 	entry
 }
 
-// maxProofRows bounds [Tx.proofRows] at what one report may write: a machine's own proofs, and those about its peers.
+// maxProofRows limits [Tx.proofRows] to the rows that one agent report may write: the machine's own proofs, and its proofs about its
+// peers.
 const maxProofRows = 24
 
 // write replaces the row with a primary key in all indexes of a table. A nil row deletes it.
@@ -178,25 +182,31 @@ func (tx *Tx) write(t Table, id string, row any) {
 	indexes := tx.indexes[t.number()]
 	before := tx.set(indexes[0].tree, id, row)
 	if t&undiffed == 0 {
-		tx.meta.writes = tx.meta.writes.with(Write{t, onlyProgress(tx.visible(before), row), cmp.Or(PoolOf(row), PoolOf(before)), id})
+		tx.meta.writes = tx.meta.writes.prepend(Write{
+			Table:    t,
+			Progress: onlyProgress(tx.visible(before), row),
+			Pool:     cmp.Or(PoolOf(row), PoolOf(before)),
+			key:      id,
+		})
 	} else if t == TableProofs && !slices.Contains(tx.proofRows, id) {
 		tx.proofRows = append(tx.proofRows[:min(len(tx.proofRows), maxProofRows)], id)
-		tx.meta.proofWrites = tx.meta.proofWrites.with(Write{Table: t, key: id})
+		tx.meta.proofWrites = tx.meta.proofWrites.prepend(Write{Table: t, key: id})
 	}
 	for _, i := range indexes[1:] {
-		was, is := i.secondaryKey(before, id), i.secondaryKey(row, id)
-		if was != "" && was != is {
-			tx.set(i.tree, was, nil)
+		oldKey, newKey := i.secondaryKey(before, id), i.secondaryKey(row, id)
+		if oldKey != "" && oldKey != newKey {
+			tx.set(i.tree, oldKey, nil)
 		}
-		if is != "" {
-			tx.set(i.tree, is, row)
+		if newKey != "" {
+			tx.set(i.tree, newKey, row)
 		}
 	}
 	tx.recount(before, row)
 	tx.markGaps(before, row)
 }
 
-// secondaryKey ends with the primary key, which makes it unique. It is "" for a row that the index leaves out.
+// secondaryKey returns a row's key in a secondary index, or "" if the index omits the row. The primary key id is appended to make the
+// key unique.
 func (i tableIndex) secondaryKey(row any, id string) string {
 	if row == nil {
 		return ""

@@ -10,7 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestTransactionsMatchAModel uses tokens, which have a secondary index by user. The model maps their names to their users.
+// TestTransactionsMatchAModel runs random commits, aborts and forks, and checks that every published snapshot still equals a plain map
+// from that moment. It uses tokens because they have a secondary index, by user. The map is from token name to user.
 func TestTransactionsMatchAModel(t *testing.T) {
 	users := []string{"a", "ab", "b"}
 	user, name := rapid.SampledFrom(users), rapid.StringMatching("[a-j]{1,2}")
@@ -19,7 +20,7 @@ func TestTransactionsMatchAModel(t *testing.T) {
 		for range 20 {
 			tx, model := s.Begin(), maps.Clone(committed)
 			for n, u := range rapid.MapOf(name, user).Draw(t, "written") {
-				tx.Put(&provisionrv1.Token{Metadata: meta1(n), User: u})
+				tx.Put(&provisionrv1.Token{Metadata: metadataNamed(n), User: u})
 				model[n] = u
 			}
 			if rapid.Bool().Draw(t, "delete while iterating") {
@@ -37,7 +38,7 @@ func TestTransactionsMatchAModel(t *testing.T) {
 			if rapid.Bool().Draw(t, "publish") {
 				s.Publish()
 				published[s.Read()] = committed
-				s.Fork().Begin().Put(&provisionrv1.Token{Metadata: meta1("forked"), User: "a"})
+				s.Fork().Begin().Put(&provisionrv1.Token{Metadata: metadataNamed("forked"), User: "a"})
 			}
 		}
 		for snapshot, want := range published {

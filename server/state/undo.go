@@ -9,9 +9,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// undone returns the generations of a pool that were taken back: those between an undo and its target, and earlier ones that gave
-// machines the same. An undo that was itself taken back does not count.
-func (s *Snapshot) undone(pool string) map[uint64]bool {
+// undoneGenerations returns the generations of a pool that were rolled back: those between an undo and its target, and earlier
+// generations with the same configuration for machines. An undo that was itself rolled back is ignored.
+//
+// An undo creates a new generation. For example, if generation 5 is an undo to generation 2, generations 3 and 4 are undone.
+func (s *Snapshot) undoneGenerations(pool string) map[uint64]bool {
 	undone := map[uint64]bool{}
 	var undo *provisionrv1.Revision
 	var rejected []*provisionrv1.Revision
@@ -31,13 +33,15 @@ func (s *Snapshot) undone(pool string) map[uint64]bool {
 	return undone
 }
 
-// UndoTarget returns the revision that an undo goes back to, or nil: the last proven one before the pool's current configuration that
-// was not itself undone. If that configuration is a return to it, still under way, going back [Snapshot.Differs] in nothing.
+// UndoTarget returns the revision that an undo goes back to, or nil. That is the last proven revision that precedes the pool's current
+// configuration and was not itself undone. If the pool is still in the middle of returning to that revision, the same revision is
+// returned, and [Snapshot.Differs] is false for it.
 func (s *Snapshot) UndoTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
-	return s.undoTarget(p, s.undone(p.GetMetadata().GetName()))
+	return s.undoTarget(p, s.undoneGenerations(p.GetMetadata().GetName()))
 }
 
-// KeptForUndo is [Snapshot.UndoTarget] for the state machine, which must keep the same history as older servers do.
+// KeptForUndo returns the revision that the state machine must retain for an undo. It equals [Snapshot.UndoTarget], except below
+// [LevelUndone], where it must match the choice of older servers.
 func (s *Snapshot) KeptForUndo(p *provisionrv1.Pool) *provisionrv1.Revision {
 	if s.FeatureLevel() < LevelUndone {
 		return s.undoTarget(p, nil)
@@ -47,25 +51,25 @@ func (s *Snapshot) KeptForUndo(p *provisionrv1.Pool) *provisionrv1.Revision {
 
 func (s *Snapshot) undoTarget(p *provisionrv1.Pool, undone map[uint64]bool) *provisionrv1.Revision {
 	current := s.CurrentRevision(p)
-	proven, changedSince := false, false
+	currentIsProven, changedSince := false, false
 	for _, r := range slices.Backward(slices.Collect(s.Revisions(current.GetPool()))) {
 		differs := s.Differs(current, r)
 		changedSince = changedSince || differs
 		switch {
 		case !r.GetProven(), undone[r.GetGeneration()]:
 		case !changedSince:
-			proven = true
-		case differs || !proven:
+			currentIsProven = true
+		case differs || !currentIsProven:
 			return r
 		}
 	}
 	return nil
 }
 
-// RollbackTarget returns the revision to go back to when a pool's current generation fails. It is nil if that generation brought no
-// change to blame, or is an undo: only a person goes further back.
+// RollbackTarget returns the revision to roll back to automatically when a pool's current generation fails. It returns nil if that
+// generation changed nothing that a rollback would revert, or is itself an undo, because only an operator may go further back.
 func (s *Snapshot) RollbackTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
-	current, undone := s.CurrentRevision(p), s.undone(p.GetMetadata().GetName())
+	current, undone := s.CurrentRevision(p), s.undoneGenerations(p.GetMetadata().GetName())
 	var last *provisionrv1.Revision
 	for r := range s.Revisions(current.GetPool()) {
 		if r.GetProven() && !undone[r.GetGeneration()] && r.GetGeneration() != current.GetGeneration() {
@@ -80,6 +84,8 @@ func (s *Snapshot) RollbackTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
 
 // Differs reports whether going back from the current revision to an earlier one would change the pool.
 func (s *Snapshot) Differs(current, earlier *provisionrv1.Revision) bool {
-	return !maps.Equal(current.GetSecrets(), s.KeptSecrets(earlier)) || !proto.Equal(current.GetNetwork(), earlier.GetNetwork()) ||
-		current.GetPackageLock() != earlier.GetPackageLock() || !proto.Equal(Reverted(current.GetSpec(), earlier.GetSpec()), current.GetSpec())
+	return !maps.Equal(current.GetSecrets(), s.KeptSecrets(earlier)) ||
+		!proto.Equal(current.GetNetwork(), earlier.GetNetwork()) ||
+		current.GetPackageLock() != earlier.GetPackageLock() ||
+		!proto.Equal(Reverted(current.GetSpec(), earlier.GetSpec()), current.GetSpec())
 }

@@ -55,7 +55,7 @@ func Admits(user *provisionrv1.User, claim string) bool {
 	return false
 }
 
-// lowerASCII avoids Unicode case folding, under which different addresses are equal: the Kelvin sign folds to k.
+// lowerASCII lowercases only ASCII letters. Unicode case folding would make different addresses equal: the Kelvin sign folds to k.
 func lowerASCII(s string) string {
 	return strings.Map(func(r rune) rune {
 		if 'A' <= r && r <= 'Z' {

@@ -7,8 +7,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// vpnAddress is an address of a VPN. The table tableVpnGaps holds the free ones that follow one in use, so that finding the next free
-// address takes no pass over the machines. It is derived from every write and never stored.
+// vpnAddress is an address in a VPN. tableVpnGaps contains each free address that directly follows a used address, so that the next
+// free address can be found without scanning the machines. If .1, .2 and .5 are in use, the table has .3 and .6. It is updated on every
+// write and is not saved in snapshots.
 type vpnAddress struct {
 	vpn  string
 	addr netip.Addr
@@ -21,7 +22,7 @@ func (a vpnAddress) key() []byte {
 
 func (a vpnAddress) next() vpnAddress { return vpnAddress{a.vpn, a.addr.Next()} }
 
-// vpnAddressOf returns the address that a row uses, or one that is not valid.
+// vpnAddressOf returns the VPN address of a machine or peer. The result's addr is invalid if the row has none.
 func vpnAddressOf(row any) (a vpnAddress) {
 	var text string
 	switch row := row.(type) {
@@ -41,7 +42,7 @@ func (s *Snapshot) inUse(a vpnAddress) bool {
 	return a.addr.IsValid() && (first[any](s, TableMachines, "vpn", k) != nil || first[any](s, TableVpnPeers, "vpn", k) != nil)
 }
 
-// markGaps keeps tableVpnGaps true once a row has been replaced. Either may be nil.
+// markGaps updates tableVpnGaps after the row before was replaced by after. Either may be nil.
 func (tx *Tx) markGaps(before, after any) {
 	was, is := vpnAddressOf(before), vpnAddressOf(after)
 	if was == is {

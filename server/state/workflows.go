@@ -14,8 +14,8 @@ import (
 
 // Limits of workflow runs.
 const (
-	// MaxActiveRuns bounds the active runs that have no parent. A child takes its parent's place: if it had to wait for one of its
-	// own, a full set of parents would deadlock.
+	// MaxActiveRuns limits the active runs that have no parent. Child runs are exempt, because parents that had reached the limit would
+	// otherwise deadlock waiting for their children.
 	MaxActiveRuns = 200
 	// MaxEndedRuns and MaxEndedRunBytes bound the history.
 	MaxEndedRuns     = 1000
@@ -77,10 +77,13 @@ func Blocked(r *provisionrv1.WorkflowRun) bool {
 	if r.GetState() != runstate.Paused || r.GetOutcome() != "" {
 		return false
 	}
-	return s.GetState() == runstate.Unknown || s.GetState() == runstate.Failed && r.GetSpec().GetSteps()[s.GetStep()].GetOnFailure() == "pause"
+	if s.GetState() == runstate.Failed {
+		return r.GetSpec().GetSteps()[s.GetStep()].GetOnFailure() == "pause"
+	}
+	return s.GetState() == runstate.Unknown
 }
 
-// MachineSteps returns what each machine of a step does.
+// MachineSteps returns the sub-steps that each machine executes for a step of a run, or for its undo.
 func MachineSteps(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) []*provisionrv1.MachineStep {
 	work := r.GetSpec().GetSteps()[s.GetStep()].GetMachines()
 	if s.GetUndoes() {
@@ -89,17 +92,19 @@ func MachineSteps(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) []*provi
 	return work.GetSteps()
 }
 
-// InTurns reports whether the machines of a step need a turn from their pool's disruption budget.
+// InTurns reports whether a step runs in waves, so that each machine needs a turn: the permission, within its pool's disruption budget,
+// to interrupt its services.
 func InTurns(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) bool {
 	return len(r.GetSpec().GetSteps()[s.GetStep()].GetMachines().GetWaves()) > 0
 }
 
 // NeedsReboot reports whether a step asks for a reboot of m.
 func NeedsReboot(s *provisionrv1.MachineStep, m *provisionrv1.Machine) bool {
-	return s.GetAction() == "reboot" || s.GetAction() == "reboot-if-needed" && m.GetStatus().GetFacts().GetRebootRequired() != ""
+	rebootRequired := m.GetStatus().GetFacts().GetRebootRequired() != ""
+	return s.GetAction() == "reboot" || (s.GetAction() == "reboot-if-needed" && rebootRequired)
 }
 
-// Work is a run's claim on a machine, for which the reconciler grants a turn.
+// Work is the part of a workflow run's current step that concerns one machine. The reconciler grants the machine a turn for it.
 type Work struct {
 	Run     *provisionrv1.WorkflowRun
 	Step    *provisionrv1.StepRun
@@ -113,8 +118,8 @@ type Work struct {
 // Running reports whether the run is executing a step on the machine.
 func (w Work) Running() bool { return w.Machine.GetState() == runstate.Running }
 
-// Works returns the claims of active runs by machine id. If several want a machine, the one that has started on it keeps it;
-// otherwise the first by name gets it.
+// Works returns the work that needs a turn or an action from the reconciler, by machine ID. If several runs want a machine, a run that
+// has started on it takes precedence, and otherwise the first run by name.
 func (s *Snapshot) Works() map[string]Work {
 	works := map[string]Work{}
 	for r := range s.ActiveRuns() {
@@ -129,7 +134,8 @@ func (s *Snapshot) Works() map[string]Work {
 				continue
 			}
 			other, taken := works[m.GetId()]
-			if !taken || !waits && other.Machine.GetState() == runstate.Waiting {
+			takesPrecedence := !waits && other.Machine.GetState() == runstate.Waiting
+			if !taken || takesPrecedence {
 				works[m.GetId()] = w
 			}
 		}
@@ -163,9 +169,10 @@ func (s *Snapshot) disruption(w Work) string {
 
 // Reasons of events that are special to triggers.
 const (
-	// Draining means that a machine begins to leave. It stays until the runs that this triggers have succeeded or its time is up.
+	// Draining means that a machine is about to be removed. The removal waits until the triggered runs have succeeded or a timeout
+	// expires.
 	Draining = "MachineDraining"
-	// TriggerMissed means that a trigger started no run. It triggers nothing itself, which could loop.
+	// TriggerMissed means that a trigger did not start its run. This event never fires a trigger, because that could loop.
 	TriggerMissed = "TriggerMissed"
 	// Recovered and Acknowledged end the failure of a workflow. Their messages begin with "workflow NAME ".
 	Recovered, Acknowledged = "WorkflowRecovered", "WorkflowAcknowledged"
@@ -173,13 +180,15 @@ const (
 
 // Triggers reports whether t fires for an event with this reason and pool. PoolReady is the triggers' name for RolloutDone.
 func Triggers(t *provisionrv1.WorkflowTrigger, reason, pool string) bool {
-	if t.GetEvent() == "" || reason == TriggerMissed || t.GetPool() != "" && t.GetPool() != pool {
+	isOtherPool := t.GetPool() != "" && t.GetPool() != pool
+	if t.GetEvent() == "" || reason == TriggerMissed || isOtherPool {
 		return false
 	}
-	return t.GetEvent() == reason || t.GetEvent() == "PoolReady" && reason == "RolloutDone"
+	return t.GetEvent() == reason || (t.GetEvent() == "PoolReady" && reason == "RolloutDone")
 }
 
-// IsDrill reports whether a pool has the temporary machine of a drill, which triggers no workflow.
+// IsDrill reports whether a pool exists only for a drill, which tests restoring a backup on a temporary machine. Such a pool triggers
+// no workflow.
 func (s *Snapshot) IsDrill(pool string) bool {
 	return s.Pool(pool).GetSpec().GetBackups().GetDrill().GetOf() != ""
 }
@@ -208,7 +217,7 @@ func (s *Snapshot) PendingDrain(m *provisionrv1.Machine) (workflow string, run *
 	return "", nil
 }
 
-// DrainHint explains why rollout.mustDrain keeps a machine and what an operator can do, or returns "" if it does not keep it.
+// DrainHint explains why rollout.mustDrain blocks a machine's removal and what an operator can do, or returns "" if it is not blocked.
 func (s *Snapshot) DrainHint(m *provisionrv1.Machine) string {
 	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_DRAINING || !s.Pool(m.GetSpec().GetPool()).GetSpec().GetRollout().GetMustDrain() {
 		return ""

@@ -116,24 +116,24 @@ func tableOf(row any) (Table, bool) {
 	return 0, false
 }
 
-// PutCluster replaces the cluster record, which holds the index of the last DNS change. It also makes the transaction's rows available to
-// [Store.Changes].
+// PutCluster replaces the cluster record. Because that record contains the log index of the last DNS change, PutCluster also marks the
+// transaction as changing DNS, so that [Store.Changes] reports its rows.
 func (tx *Tx) PutCluster(c *provisionrv1.Cluster) {
-	tx.named, tx.meta.cluster = true, c
+	tx.changesDNS, tx.meta.cluster = true, c
 	tx.insert(TableCluster, singleton{"cluster", c})
 }
 
 // PutSealedKey replaces the cluster's sealed key.
 func (tx *Tx) PutSealedKey(k *raftlogv1.SealedKey) { tx.insert(TableCluster, singleton{"sealed", k}) }
 
-// ClaimName registers a name. It returns the conflicting owner, or nil if the name was free or already belonged to this owner. A static
+// ClaimName registers a DNS name. It returns the conflicting owner, or nil if the name was free or already belonged to this owner. A static
 // record's name is only checked: storing its zone's row registers it.
 func (tx *Tx) ClaimName(n NameOwner) *NameOwner {
-	if held := tx.NameOwner(n.Zone, n.Name); held != nil {
-		if *held == n {
+	if owner := tx.NameOwner(n.Zone, n.Name); owner != nil {
+		if *owner == n {
 			return nil
 		}
-		return held
+		return owner
 	}
 	if n.Kind != OwnerZone {
 		tx.insert(tableNames, &n)
@@ -141,9 +141,9 @@ func (tx *Tx) ClaimName(n NameOwner) *NameOwner {
 	return nil
 }
 
-// ReleaseName frees a name if this owner holds it. A static record's name is freed by deleting the record.
+// ReleaseName frees a name if it belongs to this owner. A static record's name is freed by deleting the record.
 func (tx *Tx) ReleaseName(n NameOwner) {
-	if held := tx.claimedName(n.Zone, n.Name); held != nil && *held == n {
-		tx.remove(tableNames, held)
+	if owner := tx.claimedName(n.Zone, n.Name); owner != nil && *owner == n {
+		tx.remove(tableNames, owner)
 	}
 }

@@ -45,9 +45,9 @@ func (r *ZoneRow) whole() *provisionrv1.Zone {
 	return z
 }
 
-// written returns a message that encodes like the whole zone, apart from field order. The records are attached as unknown fields, so it is
+// forEncoding returns a message that encodes like the whole zone, apart from field order. The records are attached as unknown fields, so it is
 // only good for encoding.
-func (r *ZoneRow) written() *provisionrv1.Zone {
+func (r *ZoneRow) forEncoding() *provisionrv1.Zone {
 	if r.Records == nil {
 		return r.Zone
 	}

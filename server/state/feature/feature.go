@@ -1,7 +1,9 @@
-// Package feature says which feature level a request needs of the servers, and which a pool's spec needs of its agents. It is pure.
+// Package feature computes the feature level that a request requires of the servers, and that a pool's spec requires of its agents. A
+// feature level is a number that grows with releases, and keeps new features away from older programs during an upgrade. The package
+// does no I/O.
 //
-// A field states its level in the proto option since_level. New values of older fields are listed in values.go. What a release accepted
-// never needs a higher level than that release has.
+// A field declares its level with the proto option since_level. New values of older fields are listed in values.go. Input that a
+// release accepted never requires a higher level than that release has.
 package feature
 
 import (
@@ -17,7 +19,7 @@ func ServerLevel(c *raftlogv1.Command) uint32 {
 	level := sinceLevel(c.ProtoReflect())
 	for _, o := range c.GetApplyObjects().GetObjects() {
 		pool := o.GetPool().GetSpec()
-		if newForMachines(pool) || endsAtMidnight(pool) || newInWorkflow(o.GetWorkflow().GetSpec()) {
+		if usesNewAgentValues(pool) || endsAtMidnight(pool) || workflowUsesNewValues(o.GetWorkflow().GetSpec()) {
 			level = max(level, valuesLevel)
 		}
 		if anyTemplate(o.GetWorkflow().GetSpec(), tmpl.Marked) {
@@ -27,11 +29,12 @@ func ServerLevel(c *raftlogv1.Command) uint32 {
 	return level
 }
 
-// AgentLevel returns the level that an agent must state to be given a spec. It is 0 for what 0.2.0 accepted, whose agents state none.
+// AgentLevel returns the level that an agent must report in order to receive a spec. It is 0 for specs that release 0.2.0 accepted,
+// because its agents report no level.
 func AgentLevel(spec *provisionrv1.PoolSpec) uint32 {
 	spec = forAgents(spec)
 	level := sinceLevel(spec.ProtoReflect())
-	if newForMachines(spec) {
+	if usesNewAgentValues(spec) {
 		level = max(level, valuesLevel)
 	}
 	if level < state.LevelAgents {
@@ -42,12 +45,18 @@ func AgentLevel(spec *provisionrv1.PoolSpec) uint32 {
 
 // forAgents returns a spec without the newer fields that only servers read.
 func forAgents(p *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
-	if p == nil || p.Bake == nil && p.RebakeAfter == nil && p.Safety == nil && !spec.Balanced(p) {
+	if p == nil {
+		return nil
+	}
+	hasServerFields := p.Bake != nil || p.RebakeAfter != nil || p.Safety != nil || spec.Balanced(p)
+	if !hasServerFields {
 		return p
 	}
 	out := state.ShallowCopy(p)
 	out.Safety = nil
-	out.Bake, out.RebakeAfter, out.LoadBalancers, out.PerProvider = nil, nil, nil, map[string]*provisionrv1.ProviderSettings{}
+	out.Bake, out.RebakeAfter = nil, nil
+	out.LoadBalancers = nil
+	out.PerProvider = map[string]*provisionrv1.ProviderSettings{}
 	for name, own := range p.GetPerProvider() {
 		out.PerProvider[name] = state.ShallowCopy(own)
 		out.PerProvider[name].LoadBalancers = nil

@@ -12,8 +12,8 @@ import (
 // Safeguard: A spec that uses a newer feature requires that feature's level of servers and agents.
 func TestLevels(t *testing.T) {
 	for _, c := range []struct {
-		kind, spec      string
-		servers, agents uint32
+		kind, spec                      string
+		wantServerLevel, wantAgentLevel uint32
 	}{
 		{"pool", `files {owner: "www" template: "{{ upper .Machine.Name }}"} firewall {rules {protocol: "udp"} rules {}}`, 0, 0},
 		{"pool", `files {content: "{{ add 1 2 }}"} services {content: "{{ add 1 2 }}"}`, 0, 0},
@@ -44,8 +44,8 @@ func TestLevels(t *testing.T) {
 		}
 		apply := &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{o}}}
 		servers, agents := ServerLevel(&raftlogv1.Command{Kind: apply}), AgentLevel(o.GetPool().GetSpec())
-		if servers != c.servers || agents != c.agents {
-			t.Errorf("%s: got levels %d for servers and %d for agents, want %d and %d", c.spec, servers, agents, c.servers, c.agents)
+		if servers != c.wantServerLevel || agents != c.wantAgentLevel {
+			t.Errorf("%s: got levels %d for servers and %d for agents, want %d and %d", c.spec, servers, agents, c.wantServerLevel, c.wantAgentLevel)
 		}
 	}
 }

@@ -9,7 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// sinceLevel returns the highest since_level option among the fields set in m, at any depth.
+// sinceLevel returns the feature level that is needed to understand m: the highest since_level option among its set fields, at any
+// depth.
 func sinceLevel(m protoreflect.Message) (level uint32) {
 	gates := gatesOf(m.Descriptor())
 	if len(gates) == 0 {
@@ -38,7 +39,8 @@ func sinceLevel(m protoreflect.Message) (level uint32) {
 // gateCache holds the results of gatesOf. Reading options is slow, and every write needs them.
 var gateCache sync.Map
 
-// gatesOf returns the since_level of those fields of a message type that have one or can contain one.
+// gatesOf maps the number of each gated field of a message type (see isGated) to its since_level. The level is 0 for a field that only
+// contains gated fields.
 func gatesOf(d protoreflect.MessageDescriptor) map[protoreflect.FieldNumber]uint32 {
 	if gates, ok := gateCache.Load(d); ok {
 		return gates.(map[protoreflect.FieldNumber]uint32)

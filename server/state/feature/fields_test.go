@@ -12,7 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestSinceLevel: a field that is marked and set demands its level, wherever it is in a message.
+// A message requires the since_level of any field that is set, however deeply the field is nested.
 func TestSinceLevel(t *testing.T) {
 	since := &descriptorpb.FieldOptions{}
 	proto.SetExtension(since, provisionrv1.E_SinceLevel, uint32(7))
@@ -36,17 +36,17 @@ func TestSinceLevel(t *testing.T) {
 		m.Set(kind.Fields().ByName(field), v)
 		return m
 	}
-	fresh := with("new", protoreflect.ValueOfString("x"))
+	withNewField := with("new", protoreflect.ValueOfString("x"))
 	list := dynamicpb.NewMessage(kind)
-	list.Mutable(kind.Fields().ByName("many")).List().Append(protoreflect.ValueOfMessage(fresh))
+	list.Mutable(kind.Fields().ByName("many")).List().Append(protoreflect.ValueOfMessage(withNewField))
 	for _, c := range []struct {
 		name string
 		m    *dynamicpb.Message
 		want uint32
 	}{
-		{"known to all", with("old", protoreflect.ValueOfString("x")), 0},
-		{"itself", fresh, 7},
-		{"in a field", with("one", protoreflect.ValueOfMessage(fresh)), 7},
+		{"no gated field", with("old", protoreflect.ValueOfString("x")), 0},
+		{"at the top level", withNewField, 7},
+		{"in a field", with("one", protoreflect.ValueOfMessage(withNewField)), 7},
 		{"in a list", list, 7},
 	} {
 		if level := sinceLevel(c.m); level != c.want {

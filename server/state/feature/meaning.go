@@ -10,16 +10,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// WrittenFor returns the meaning of a stored workflow.
+// WrittenFor returns the release whose semantics a stored workflow was written for. Some templates are interpreted differently by 0.2.0
+// and by later releases, and a workflow must keep its behaviour across an upgrade. A workflow that uses features unknown to 0.2.0
+// cannot have been written for it.
 func WrittenFor(s *state.Snapshot, w *provisionrv1.Workflow) meaning.Release {
 	release := meaning.Of(w, s.FeatureLevel(), s.Workflows(), s.Events(0))
-	if release == meaning.Unknown && s.FeatureLevel() < state.LevelMeanings && newInWorkflow(w.GetSpec()) {
+	if release == meaning.Unknown && s.FeatureLevel() < state.LevelMeanings && workflowUsesNewValues(w.GetSpec()) {
 		return meaning.Current
 	}
 	return release
 }
 
-// RunWrittenFor returns the meaning of a run.
+// RunWrittenFor is like [WrittenFor], for one run of a workflow. From [state.LevelMeanings] on, a run records the result. Below that
+// level it is inferred from the workflow, if that has not changed since the run started.
 func RunWrittenFor(s *state.Snapshot, run *provisionrv1.WorkflowRun) meaning.Release {
 	w := s.Workflow(run.GetWorkflow())
 	switch {
@@ -33,7 +36,7 @@ func RunWrittenFor(s *state.Snapshot, run *provisionrv1.WorkflowRun) meaning.Rel
 	release := WrittenFor(s, w)
 	hasPlan := func(step *provisionrv1.StepRun) bool { return len(step.GetGate().GetPlan()) > 0 }
 	if release == meaning.Old && slices.ContainsFunc(run.GetSteps(), hasPlan) {
-		return meaning.Unknown // 0.3.0 may have shown its own meaning to the approvers.
+		return meaning.Unknown // The approvers may have seen a plan with the semantics of 0.3.0.
 	}
 	return release
 }

@@ -12,20 +12,21 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// valuesLevel is the level of the values in this file, which 0.2.0 refuses in fields that it has.
+// valuesLevel is the feature level that the values detected in this file require. They are new values of fields that already existed in
+// release 0.2.0, which rejects them, so the since_level option of a field cannot describe them.
 const valuesLevel = 6
 
 // maxOperations bounds the rendering of one workflow's manifests.
 const maxOperations = 100_000
 
-// newForMachines reports whether a pool has such a value in a field that reaches its agents. A certificate's directory in restartOn
-// needs no rule, because the certificate has a level of its own.
-func newForMachines(spec *provisionrv1.PoolSpec) bool {
+// usesNewAgentValues reports whether a pool has a new value in a field that is sent to agents. A certificate's directory in restartOn
+// needs no rule here, because the certificate field has its own level.
+func usesNewAgentValues(spec *provisionrv1.PoolSpec) bool {
 	return distro.Enterprise(spec.GetOs().GetDistribution()) ||
 		slices.ContainsFunc(spec.GetFiles(), numericOwner) ||
 		slices.ContainsFunc(spec.GetDownloads(), numericOwner) ||
-		slices.ContainsFunc(spec.GetFirewall().GetRules(), otherProtocol) ||
-		slices.ContainsFunc(spec.GetFirewall().GetEgress(), otherProtocol) ||
+		slices.ContainsFunc(spec.GetFirewall().GetRules(), usesNewProtocol) ||
+		slices.ContainsFunc(spec.GetFirewall().GetEgress(), usesNewProtocol) ||
 		slices.ContainsFunc(sites.Templates(spec), func(s sites.Site) bool { return tmpl.Newer(s.Text) })
 }
 
@@ -39,7 +40,7 @@ func numericOwner[T owned](entry T) bool {
 	return numeric(entry.GetOwner()) || numeric(entry.GetGroup())
 }
 
-func otherProtocol[T interface{ GetProtocol() string }](rule T) bool {
+func usesNewProtocol[T interface{ GetProtocol() string }](rule T) bool {
 	return !slices.Contains([]string{"", "tcp", "udp"}, rule.GetProtocol())
 }
 
@@ -52,8 +53,8 @@ func endsAtMidnight(spec *provisionrv1.PoolSpec) bool {
 	return slices.ContainsFunc(windows, func(w *provisionrv1.Window) bool { return w.GetTo() == "24:00" })
 }
 
-// newInWorkflow reports whether a parameter, a schedule or a template of a workflow uses something new.
-func newInWorkflow(spec *provisionrv1.WorkflowSpec) bool {
+// workflowUsesNewValues reports whether a parameter, schedule or template of a workflow has a value that 0.2.0 rejects.
+func workflowUsesNewValues(spec *provisionrv1.WorkflowSpec) bool {
 	newType := func(p *provisionrv1.WorkflowParameter) bool {
 		return p.GetType() == "boolean" || p.GetType() == "secret"
 	}
@@ -61,16 +62,17 @@ func newInWorkflow(spec *provisionrv1.WorkflowSpec) bool {
 	if slices.ContainsFunc(spec.GetParameters(), newType) || slices.ContainsFunc(spec.GetTriggers(), newSchedule) {
 		return true
 	}
-	return leavesActions(spec) || anyTemplate(spec, tmpl.Newer)
+	return defersTemplateActions(spec) || anyTemplate(spec, tmpl.Newer)
 }
 
 func anyTemplate(spec *provisionrv1.WorkflowSpec, has func(string) bool) bool {
 	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool { return slices.ContainsFunc(templatesOf(s), has) })
 }
 
-// leavesActions reports whether an apply step is valid only because actions are left for the pool. It repeats the check of 0.2.0, which
-// executed them all. That accepted .Machine.Name, so such a step needs no level, although a leader of 0.2.0 renders it as nothing.
-func leavesActions(spec *provisionrv1.WorkflowSpec) bool {
+// defersTemplateActions reports whether the manifest of an apply step is valid only because some template actions, such as {{
+// .Vars.port }}, are left unexpanded for the pool's own templates. It repeats the validation of 0.2.0, which executed all actions. That
+// validation accepted .Machine.Name, so such a step needs no level, although a 0.2.0 leader renders it as an empty string.
+func defersTemplateActions(spec *provisionrv1.WorkflowSpec) bool {
 	sample := tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}
 	for _, p := range spec.GetParameters() {
 		sample.Params[p.GetName()] = "1"

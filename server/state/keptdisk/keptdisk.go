@@ -1,5 +1,9 @@
-// Package keptdisk compares the kept disks that a provider lists with the cluster's records. It says what each disk holds, and whether
-// its slot still needs it. Listings, plans and the state machine all use these answers, so a change to them needs a feature level.
+// Package keptdisk compares the kept disks that a provider lists with the cluster's records. A kept disk belongs to a slot, such as
+// db-1, and outlives its machines. It is identified by its slot, its number in the pool's hardware, and its set; a move copies the
+// slot's data to a new set of disks.
+//
+// The package determines which data each disk contains, and whether its slot still needs it. Listings, plans and the state machine all
+// use the results, so a change to them needs a feature level.
 package keptdisk
 
 import (
@@ -17,7 +21,8 @@ import (
 type Disk struct {
 	*provisionrv1.KeptDisk
 	Provider string
-	// HasTwin is true if another disk has the same slot, set and number, as a restored snapshot does. The records cannot tell them apart.
+	// HasTwin is true if another disk has the same slot, set and number, for example a disk restored from a snapshot of this one. The
+	// records cannot distinguish them.
 	HasTwin bool
 }
 
@@ -46,7 +51,7 @@ func (d Disk) Describe() string {
 	return fmt.Sprintf("disk %d, %d GiB", d.GetNumber(), d.GetSizeGib())
 }
 
-// Content says what a disk holds, in the words that listings show.
+// Content classifies the data on a disk. Its values appear in listings.
 type Content string
 
 // The contents of disks.
@@ -57,7 +62,7 @@ const (
 	NotCopied  Content = "not copied"            // It is old, and may be the only disk with its data.
 )
 
-// Content returns what the disk holds.
+// Content classifies the data on the disk.
 func (d Disk) Content(s *state.Snapshot) Content {
 	data := replace.Data(s, d.GetSlot())
 	unrecorded := data == nil || d.GetNumber() == 0
@@ -90,15 +95,15 @@ func (d Disk) inSet(s *state.Snapshot, provider string, set uint32) bool {
 	return d.GetSet() == set && s.SameAccount(d.Provider, provider)
 }
 
-// isFor reports whether a machine gets the disk when it is launched with a set.
-func (d Disk) isFor(s *state.Snapshot, m *provisionrv1.MachineSpec, set uint32) bool {
+// wouldAttachTo reports whether a machine gets the disk when it is launched with a set.
+func (d Disk) wouldAttachTo(s *state.Snapshot, m *provisionrv1.MachineSpec, set uint32) bool {
 	return d.inSet(s, m.GetProvider(), set) && slices.Contains(state.KeptDisks(m.GetHardware()), d.GetNumber())
 }
 
 // launchedWith reports whether a machine, which may be nil, was launched with the disk.
 func (d Disk) launchedWith(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	disks := state.DisksOf(m)
-	return disks != nil && d.isFor(s, m.GetSpec(), disks.GetSet())
+	return disks != nil && d.wouldAttachTo(s, m.GetSpec(), disks.GetSet())
 }
 
 // CheckUnused returns an error if a machine has the disk, if the slot's next machine needs it, or if a move does.
@@ -127,13 +132,14 @@ func (d Disk) CheckUnused(s *state.Snapshot) *errs.Error {
 	moving := func(why string) *errs.Error {
 		return inUse(why).WithHint("wait until the move is done or undone: `provisionr rollout status %s`", poolName)
 	}
-	current, awaited := d.Content(s) == Current, d.isFor(s, next.To, next.Set)
+	hasCurrentData := d.Content(s) == Current
+	forNextMachine := d.wouldAttachTo(s, next.To, next.Set)
 	switch {
-	case current && Blocked(s, slot):
+	case hasCurrentData && Blocked(s, slot):
 		return inUse("it has the current data, for which the slot is waiting").WithHint("%s", next.Block.Remedy)
-	case current, awaited && replace.Data(s, slot) == nil:
+	case hasCurrentData, forNextMachine && replace.Data(s, slot) == nil:
 		return inUse("the slot is between two machines, and this disk has its current data")
-	case awaited && next.Copies:
+	case forNextMachine && next.Copies:
 		return moving("a move is copying the slot's data onto it")
 	case d.launchedWith(s, replace.MovedFrom(s, &provisionrv1.Machine{Spec: s.Slot(slot).GetDisksWith()})):
 		return moving("the slot has not yet been ready on the copy, and may have to return to this disk")
@@ -147,11 +153,13 @@ func Blocked(s *state.Snapshot, slot string) bool {
 	return next.Block != nil && (next.Block.Obstacle == replace.DataElsewhere || next.Block.Obstacle == replace.Renumbered)
 }
 
-// nextMachine decides on a slot's next launch. It returns false if the slot has left its pool, or the pool is deleted.
+// nextMachine returns where and with which disks a slot's next machine will be launched. It returns false if the slot has left its
+// pool, or the pool is deleted.
 func nextMachine(s *state.Snapshot, slot string) (replace.Decision, bool) {
 	name, index := state.SplitSlot(slot)
 	pool, row := s.Pool(name), s.Slot(slot)
-	if pool == nil || pool.GetMetadata().GetDeleted() != nil || row == nil && !state.Stays(pool, index) {
+	poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil
+	if poolDeleted || (row == nil && !state.Stays(pool, index)) {
 		return replace.Decision{}, false
 	}
 	holder := s.Machine(row.GetHolder())

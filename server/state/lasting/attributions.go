@@ -9,8 +9,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Identity returns a value that changes when the thing that an attribution names is deleted or replaced. It is empty for what a person
-// has learned, since the cluster cannot tell when that stops being useful.
+// Identity returns a value that changes when the object of an attribution is deleted or replaced. An attribution records that a user
+// has created or seen something, such as a token or a password. Identity is empty for information that the user has only seen, because
+// the cluster cannot know when that stops being useful.
 func Identity(s *state.Snapshot, a *raftlogv1.Attribution) string {
 	switch a.Kind {
 	case Token:
@@ -31,7 +32,8 @@ func Identity(s *state.Snapshot, a *raftlogv1.Attribution) string {
 
 // InForce reports whether the thing that an attribution names still exists and works.
 func InForce(s *state.Snapshot, a *raftlogv1.Attribution, now time.Time) bool {
-	if a.Expires != nil && !now.Before(a.Expires.AsTime()) || a.Identity != Identity(s, a) {
+	expired := a.Expires != nil && !now.Before(a.Expires.AsTime())
+	if expired || a.Identity != Identity(s, a) {
 		return false
 	}
 	switch a.Kind {
@@ -48,7 +50,7 @@ func InForce(s *state.Snapshot, a *raftlogv1.Attribution, now time.Time) bool {
 	return true
 }
 
-// Shrinks reports whether a change to a user takes a right or a way to sign in away. A user who does not exist is nil.
+// Shrinks reports whether a change to a user removes a permission or a way to sign in. Pass nil for a user who does not exist.
 func Shrinks(before, after *provisionrv1.User) bool {
 	removed := func(claim string) bool { return !state.Admits(after, claim) }
 	return !state.RightsOf(after).Covers(state.RightsOf(before)) || slices.ContainsFunc(state.SignInClaims(before), removed)

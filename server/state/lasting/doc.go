@@ -1,7 +1,8 @@
-// Package lasting lists everything that a user can hold, start or create that outlives a request, and finds what stays when a user leaves.
+// Package lasting supports offboarding users. It lists everything that a user can obtain, start or create that outlives a request, such
+// as tokens, secrets and workflows, and finds the "leftovers" that remain after the user is removed.
 //
-// What acts as the user ends with the user's rights. What others may depend on stays, and is named together with the way to end it. Tests
-// compare the list with the API's methods and responses, and with the manual.
+// Anything that acts as the user ends with the user's rights. Anything that other people may depend on remains, and is reported
+// together with the way to remove it. Tests compare the list with the API's methods and responses, and with the manual.
 //
 // The state machine calls [Identity], [InForce] and [Shrinks], so a change to their results needs a feature level.
 package lasting

@@ -1,6 +1,6 @@
 package lasting
 
-// The kinds of attributions. These names are stored, and the API returns them.
+// The kinds of attributions, which record what a user has created or seen. These names are stored, and the API returns them.
 const (
 	Token       = "token"
 	Certificate = "certificate"
@@ -16,168 +16,170 @@ const (
 	Changes     = "changes"
 )
 
-// kind is one sort of thing that outlives a request. It has either ends, or name, stays and remedy.
+// kind is a category of things that a user obtains or creates and that outlive the request. If they end together with the user's
+// rights, only howItEnds is set. If they remain as "leftovers", name, description and remedy are set instead.
 type kind struct {
-	// what is its title in the manual.
-	what string
-	// methods are the calls that make it, and fields are the parts of responses that hand it out. Both are separated by spaces.
+	// title is the category's title in the manual.
+	title string
+	// methods are the API methods that create such things, and fields are the response fields that return them. Both lists are
+	// separated by spaces.
 	methods, fields string
-	// ends says what happens to it when the user loses the right to it.
-	ends string
+	// howItEnds says what happens when the user loses the necessary right.
+	howItEnds string
 
 	name string
-	// stays describes one that is left, and remedy says how to end it. NAME and SUBJECT stand for those of its attribution, and USER
-	// for the user who leaves.
-	stays, remedy string
-	// find returns the names of those that the state connects with a user without an attribution. It may be nil.
+	// description describes one leftover, and remedy says how to remove it. NAME and SUBJECT are placeholders for those fields of its
+	// attribution, and USER is a placeholder for the departing user.
+	description, remedy string
+	// find returns the names of further leftovers, which have no attribution but can be found in the state. It may be nil.
 	find finder
 }
 
-// kinds is the list of all that outlives a request. Of what stays, that which gives most access comes first.
+// kinds lists all categories. The categories of leftovers are ordered by how much access they give, most first.
 var kinds = []kind{
 	{
-		what:    "The user's own tokens, including those that webhooks use",
+		title:   "The user's own tokens, including those that webhooks use",
 		methods: "CreateToken", fields: "CreateTokenResponse.secret",
-		ends: "They allow no more than the user may do now, and are deleted with the user",
+		howItEnds: "They allow no more than the user may do now, and are deleted with the user",
 	},
 	{
-		what:    "Sessions and sign-in links",
+		title:   "Sessions and sign-in links",
 		methods: "BeginSignIn FinishSignIn CreateSignInLink", fields: "NewSession.secret CreateSignInLinkResponse.path",
-		ends: "They allow no more than the user may do now, and are deleted with the user",
+		howItEnds: "They allow no more than the user may do now, and are deleted with the user",
 	},
 	{
-		what:    "The user's own client certificates",
+		title:   "The user's own client certificates",
 		methods: "IssueCertificate", fields: "IssueCertificateResponse.certificate",
-		ends: "They allow no more than the user may do now, and never work for a new user of the same name",
+		howItEnds: "They allow no more than the user may do now, and never work for a new user of the same name",
 	},
 	{
-		what:    "Open calls, such as `exec`, `cp`, `logs`, watches and commands in the web console",
-		methods: "Exec Watch WatchEvents GetWorkflowOutput GetWorkflowFiles UpgradeAgents ExportLock SaveLockFiles ExportAuditTrail CaptureProfile",
-		ends:    "They are ended at once",
+		title:     "Open calls, such as `exec`, `cp`, `logs`, watches and commands in the web console",
+		methods:   "Exec Watch WatchEvents GetWorkflowOutput GetWorkflowFiles UpgradeAgents ExportLock SaveLockFiles ExportAuditTrail CaptureProfile",
+		howItEnds: "They are ended at once",
 	},
 	{
-		what:    "SSH certificates",
+		title:   "SSH certificates",
 		methods: "SignSshKey", fields: "SignSshKeyResponse.certificate",
-		ends: "They are revoked on connected machines within seconds, and on the others when they return",
+		howItEnds: "They are revoked on connected machines within seconds, and on the others when they return",
 	},
 	{
-		what:    "Unused join tokens of servers and adopted machines",
-		methods: "CreateJoinToken AdoptMachine GetUserData",
-		fields:  "CreateJoinTokenResponse.token AdoptMachineResponse.command GetUserDataResponse.user_data",
-		ends:    "They are revoked",
+		title:     "Unused join tokens of servers and adopted machines",
+		methods:   "CreateJoinToken AdoptMachine GetUserData",
+		fields:    "CreateJoinTokenResponse.token AdoptMachineResponse.command GetUserDataResponse.user_data",
+		howItEnds: "They are revoked",
 	},
 	{
-		what:    "Runs that the user started, including detached ones",
-		methods: "RunWorkflow SteerWorkflowRun",
-		ends:    "They are paused, and their commands are killed",
+		title:     "Runs that the user started, including detached ones",
+		methods:   "RunWorkflow SteerWorkflowRun",
+		howItEnds: "They are paused, and their commands are killed",
 	},
 	{
-		what:    "Approvals in unfinished runs",
-		methods: "AnswerApproval",
-		ends:    "They no longer count, and the run asks again",
+		title:     "Approvals in unfinished runs",
+		methods:   "AnswerApproval",
+		howItEnds: "They no longer count, and the run asks again",
 	},
 	{
-		what: "Servers that joined with the user's join token", name: Server,
-		methods: "CreateJoinToken",
-		stays:   "server NAME, which joined with a token of USER",
-		remedy:  "take away the person's login on its host, or run `provisionr cluster remove NAME`",
+		title: "Servers that joined with the user's join token", name: Server,
+		methods:     "CreateJoinToken",
+		description: "server NAME, which joined with a token of USER",
+		remedy:      "take away the person's login on its host, or run `provisionr cluster remove NAME`",
 	},
 	{
-		what: "Tokens made for other users", name: Token,
+		title: "Tokens made for other users", name: Token,
 		methods: "CreateToken", fields: "CreateTokenResponse.secret",
-		stays:  "token NAME, which USER made for user SUBJECT",
-		remedy: "`provisionr token delete NAME` ends it",
+		description: "token NAME, which USER made for user SUBJECT",
+		remedy:      "`provisionr token delete NAME` ends it",
 	},
 	{
-		what: "Client certificates issued for other users", name: Certificate,
+		title: "Client certificates issued for other users", name: Certificate,
 		methods: "IssueCertificate", fields: "IssueCertificateResponse.certificate",
-		stays:  "certificate NAME, which USER issued for user SUBJECT",
-		remedy: "`provisionr user revoke-cert NAME` ends it",
+		description: "certificate NAME, which USER issued for user SUBJECT",
+		remedy:      "`provisionr user revoke-cert NAME` ends it",
 	},
 	{
-		what: "Users who were created or given more rights", name: User,
-		methods: "Apply",
-		stays:   "user NAME, whom USER created or gave more rights",
-		remedy:  "`provisionr delete user NAME` deletes that user",
+		title: "Users who were created or given more rights", name: User,
+		methods:     "Apply",
+		description: "user NAME, whom USER created or gave more rights",
+		remedy:      "`provisionr delete user NAME` deletes that user",
 	},
 	{
-		what: "Entries in other users' `spec.oidc` that the user added or also had", name: SignIn,
-		methods: "Apply",
-		stays:   "the sign-in of NAME as user SUBJECT",
-		remedy:  "remove the entry with `provisionr edit user SUBJECT`",
+		title: "Entries in other users' `spec.oidc` that the user added or also had", name: SignIn,
+		methods:     "Apply",
+		description: "the sign-in of NAME as user SUBJECT",
+		remedy:      "remove the entry with `provisionr edit user SUBJECT`",
 	},
 	{
-		what: "VPN devices that the user added, or that are named after the user", name: VpnPeer, find: devicesNamedAfter,
+		title: "VPN devices that the user added, or that are named after the user", name: VpnPeer, find: devicesNamedAfter,
 		methods: "Apply GetVpnPeerConfig", fields: "GetVpnPeerConfigResponse.config",
-		stays:  "VPN device NAME, whose key USER may have",
-		remedy: "`provisionr vpn delete-peer NAME` removes it",
+		description: "VPN device NAME, whose key USER may have",
+		remedy:      "`provisionr vpn delete-peer NAME` removes it",
 	},
 	{
-		what: "Accounts on machines with the user's name and SSH keys of their own", name: "account", find: poolsWithAccount,
-		methods: "Apply",
-		stays:   "the account USER in pool NAME, with its SSH keys",
-		remedy:  "remove the account with `provisionr edit pool NAME`",
+		title: "Accounts on machines with the user's name and SSH keys of their own", name: "account", find: poolsWithAccount,
+		methods:     "Apply",
+		description: "the account USER in pool NAME, with its SSH keys",
+		remedy:      "remove the account with `provisionr edit pool NAME`",
 	},
 	{
-		what: "Secrets whose value the user set, including TSIG keys", name: Secret,
-		methods: "PutSecret",
-		stays:   "secret NAME, whose value USER set (SUBJECT)",
-		remedy:  "give it a new value with `provisionr secret set NAME`",
+		title: "Secrets whose value the user set, including TSIG keys", name: Secret,
+		methods:     "PutSecret",
+		description: "secret NAME, whose value USER set (SUBJECT)",
+		remedy:      "give it a new value with `provisionr secret set NAME`",
 	},
 	{
-		what: "Passwords of backup repositories that the user read", name: Repository,
+		title: "Passwords of backup repositories that the user read", name: Repository,
 		methods: "RevealRepository", fields: "RevealRepositoryResponse.environment",
-		stays:  "the password and storage credentials for the backups of pool NAME, which USER read",
-		remedy: "replace the credentials at the storage, and store the new ones with `provisionr secret set`",
+		description: "the password and storage credentials for the backups of pool NAME, which USER read",
+		remedy:      "replace the credentials at the storage, and store the new ones with `provisionr secret set`",
 	},
 	{
-		what: "Saved snapshots of the cluster", name: Snapshot,
+		title: "Saved snapshots of the cluster", name: Snapshot,
 		methods: "SaveSnapshot", fields: "SnapshotChunk.data",
-		stays:  "a snapshot of the cluster that USER saved, in which secrets are encrypted",
-		remedy: "change the passwords that are written inline in manifests",
+		description: "a snapshot of the cluster that USER saved, in which secrets are encrypted",
+		remedy:      "change the passwords that are written inline in manifests",
 	},
 	{
-		what: "Workflows that the user wrote or changed, with their schedules and other triggers", name: Workflow,
-		methods: "Apply",
-		stays:   "workflow NAME, which USER wrote or changed",
-		remedy:  "`provisionr workflow delete NAME` removes it",
+		title: "Workflows that the user wrote or changed, with their schedules and other triggers", name: Workflow,
+		methods:     "Apply",
+		description: "workflow NAME, which USER wrote or changed",
+		remedy:      "`provisionr workflow delete NAME` removes it",
 	},
 	{
-		what: "The unfinished work of the user's runs", name: "run", find: runsStartedBy,
-		methods: "RunWorkflow",
-		stays:   "run NAME, which USER started and which has not finished",
-		remedy:  "`provisionr workflow cancel NAME` ends it, and `provisionr workflow resume NAME` takes it over",
+		title: "The unfinished work of the user's runs", name: "run", find: runsStartedBy,
+		methods:     "RunWorkflow",
+		description: "run NAME, which USER started and which has not finished",
+		remedy:      "`provisionr workflow cancel NAME` ends it, and `provisionr workflow resume NAME` takes it over",
 	},
 	{
-		what: "Suspended schedules", name: "suspension", find: workflowsSuspendedBy,
-		methods: "SteerWorkflow",
-		stays:   "the suspension of workflow NAME",
-		remedy:  "`provisionr workflow unsuspend NAME` ends it",
+		title: "Suspended schedules", name: "suspension", find: workflowsSuspendedBy,
+		methods:     "SteerWorkflow",
+		description: "the suspension of workflow NAME",
+		remedy:      "`provisionr workflow unsuspend NAME` ends it",
 	},
 	{
-		what: "Holds", name: "hold", find: machinesHeldBy,
-		methods: "HoldMachine",
-		stays:   "the hold of machine NAME",
-		remedy:  "`provisionr machine release NAME` ends it",
+		title: "Holds", name: "hold", find: machinesHeldBy,
+		methods:     "HoldMachine",
+		description: "the hold of machine NAME",
+		remedy:      "`provisionr machine release NAME` ends it",
 	},
 	{
-		what: "What the user read or left on machines as root, including open SSH logins and background processes", name: Root,
+		title: "What the user read or left on machines as root, including open SSH logins and background processes", name: Root,
 		methods: "Exec SignSshKey", fields: "ExecResponse.stdout ExecResponse.stderr",
-		stays:  "whatever USER read or left as root on the machines of NAME, including open SSH logins",
-		remedy: "`provisionr ssh status USER` shows how to end the logins; if you distrust the person, replace the machines and their secrets",
+		description: "whatever USER read or left as root on the machines of NAME, including open SSH logins",
+		remedy:      "`provisionr ssh status USER` shows how to end the logins; if you distrust the person, replace the machines and their secrets",
 	},
 	{
-		what: "All other changes, such as pools, adopted machines, DNS records, providers and paused rollouts", name: Changes,
+		title: "All other changes, such as pools, adopted machines, DNS records, providers and paused rollouts", name: Changes,
 		methods: `Apply ScalePool PauseRollout ResumeRollout AbortRollout UndoRollout AdoptImage UpdateLock ImportLock EnforceMachine
 			LeaveMachine RebootMachine ReplaceMachine RemoveMachine LoseProvider PutRecord RollZoneKey ActivateZoneKey SetDefaultRepository
 			TransferLeadership RotateAuthority RestoreSnapshot ResumeCluster RestoreLockFiles SetLogLevel`,
-		stays:  "all other changes that USER made",
-		remedy: "review them with `provisionr audit trail --user USER`",
+		description: "all other changes that USER made",
+		remedy:      "review them with `provisionr audit trail --user USER`",
 	},
 	{
-		what: "Tokens and VPN devices whose maker is not recorded", name: "unattributed", find: unattributed,
-		methods: "CreateToken Apply",
-		stays:   "NAME, whose maker is not recorded",
-		remedy:  "if the person has it, remove it with `provisionr delete`",
+		title: "Tokens and VPN devices whose maker is not recorded", name: "unattributed", find: unattributed,
+		methods:     "CreateToken Apply",
+		description: "NAME, whose maker is not recorded",
+		remedy:      "if the person has it, remove it with `provisionr delete`",
 	},
 }

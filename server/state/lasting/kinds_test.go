@@ -17,16 +17,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// leaveNothing has the methods that need no entry in kinds, by reason.
-var leaveNothing = map[string]string{
+// exemptMethods lists, by reason, the API methods that give a user nothing that outlives the request, and so need no entry in kinds.
+var exemptMethods = map[string]string{
 	"it only ends something": `DeletePool DeleteMachine DeleteInfra DeleteRecord DeleteVpn DeleteSecret DeleteWorkflow DeleteUser DeleteToken
 		DeleteJoinToken RemoveMember RevokeCertificate RevokeSshCertificates EndSession`,
 	"it stores nothing for the caller, and returns no credential": `Plan PlanMachines VerifyPool CheckProvider SendTestNotice ListSnapshots
 		GetConsole ListAuditRecords ListUsers ListTokens ListJoinTokens ListLeftovers GetSshStatus`,
 }
 
-// giveNoAccess has the fields of responses that only look like credentials, by reason.
-var giveNoAccess = map[string]string{
+// exemptFields has the fields of responses that only look like credentials, by reason.
+var exemptFields = map[string]string{
 	"it is the name of something": `SessionOrigin.token AuditRecord.credential GetSessionResponse.credential File.secret Backups.secret
 		DefaultRepository.secret Demand.secret VsphereProvider.credentials HetznerProvider.credentials TransferKey.secret Secondary.key
 		Event.notice_key BakedImage.key Disk.key Placement.key_pair MachineStep.secrets HttpCall.secret RundeckJob.token WorkflowRun.key
@@ -52,7 +52,8 @@ func apiMethods() (all []protoreflect.MethodDescriptor) {
 	return all
 }
 
-// checkListed compares the API's names, of which some need an entry, with those in kinds and in the exemptions.
+// checkListed checks that each name for which needsEntry is true appears in kinds or in exempt, and that all listed names exist in the
+// API.
 func checkListed(t *testing.T, needsEntry map[string]bool, exempt map[string]string, namesOf func(kind) string) {
 	t.Helper()
 	listed := strings.Fields(strings.Join(slices.Collect(maps.Values(exempt)), " "))
@@ -78,7 +79,7 @@ func TestEveryWriteStreamAndPrivilegedReadIsListed(t *testing.T) {
 		privileged := proto.GetExtension(m.Options(), provisionrv1.E_RequiredRole) != provisionrv1.Role_ROLE_VIEWER
 		needsEntry[string(m.Name())] = writes || privileged || m.IsStreamingServer()
 	}
-	checkListed(t, needsEntry, leaveNothing, func(k kind) string { return k.methods })
+	checkListed(t, needsEntry, exemptMethods, func(k kind) string { return k.methods })
 }
 
 func TestEveryResponseFieldThatLooksLikeACredentialIsListed(t *testing.T) {
@@ -95,7 +96,7 @@ func TestEveryResponseFieldThatLooksLikeACredentialIsListed(t *testing.T) {
 			if field.IsMap() {
 				field = field.MapValue()
 			}
-			suspect := field.Kind() == protoreflect.BytesKind || field.Kind() == protoreflect.StringKind && sensitive.MatchString(name)
+			suspect := field.Kind() == protoreflect.BytesKind || (field.Kind() == protoreflect.StringKind && sensitive.MatchString(name))
 			needsEntry[path] = suspect && !public.MatchString(name)
 			if field.Message() != nil {
 				visit(field.Message())
@@ -105,7 +106,7 @@ func TestEveryResponseFieldThatLooksLikeACredentialIsListed(t *testing.T) {
 	for _, m := range apiMethods() {
 		visit(m.Output())
 	}
-	checkListed(t, needsEntry, giveNoAccess, func(k kind) string { return k.fields })
+	checkListed(t, needsEntry, exemptFields, func(k kind) string { return k.fields })
 }
 
 func TestManualHasTheList(t *testing.T) {
@@ -115,11 +116,11 @@ func TestManualHasTheList(t *testing.T) {
 	}
 	ends, stays := "|---|---|\n", "|---|---|\n"
 	for _, k := range kinds {
-		if k.ends != "" {
-			ends += fmt.Sprintf("| %s | %s |\n", k.what, k.ends)
+		if k.howItEnds != "" {
+			ends += fmt.Sprintf("| %s | %s |\n", k.title, k.howItEnds)
 		} else {
 			remedy := strings.ReplaceAll(k.remedy, "SUBJECT", "NAME")
-			stays += fmt.Sprintf("| %s | %s |\n", k.what, strings.ToUpper(remedy[:1])+remedy[1:])
+			stays += fmt.Sprintf("| %s | %s |\n", k.title, strings.ToUpper(remedy[:1])+remedy[1:])
 		}
 	}
 	for _, table := range []string{ends, stays} {

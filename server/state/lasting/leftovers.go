@@ -11,17 +11,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Leftovers returns what stays in force without a user, who need not exist any more.
+// Leftovers returns the things that a user has created or seen and that remain effective after the user is removed, such as tokens made
+// for other users. Most come from attributions, the stored records of who did what. The user need not exist any more.
 func Leftovers(s *state.Snapshot, user string, now time.Time) (all []*provisionrv1.Leftover) {
 	recorded := map[string][]*raftlogv1.Attribution{}
 	for a := range s.Attributions(user) {
 		// A credential for the user's own use ends with the user.
-		if a.Subject != user && InForce(s, a, now) && (a.Kind != Secret || secretInUse(s, a)) {
+		if a.Subject == user || !InForce(s, a, now) {
+			continue
+		}
+		if a.Kind != Secret || secretInUse(s, a) {
 			recorded[a.Kind] = append(recorded[a.Kind], a)
 		}
 	}
 	for _, k := range kinds {
-		if k.ends != "" {
+		if k.howItEnds != "" {
 			continue
 		}
 		for _, a := range recorded[k.name] {
@@ -59,7 +63,7 @@ func Known(s *state.Snapshot, user string, now time.Time) bool {
 
 func (k kind) leftover(a *raftlogv1.Attribution) *provisionrv1.Leftover {
 	fill := strings.NewReplacer("NAME", a.Name, "SUBJECT", a.Subject, "USER", a.User).Replace
-	return &provisionrv1.Leftover{Kind: k.name, Name: a.Name, Description: fill(k.stays), Remedy: fill(k.remedy), Time: a.Time}
+	return &provisionrv1.Leftover{Kind: k.name, Name: a.Name, Description: fill(k.description), Remedy: fill(k.remedy), Time: a.Time}
 }
 
 // maxNamed is how many leftovers of one kind a summary names. It counts the others.
@@ -136,7 +140,7 @@ func machinesHeldBy(s *state.Snapshot, user string, _ time.Time) (slots []string
 	return slots
 }
 
-// unattributed finds, as KIND/NAME, the credentials that anybody may have made, such as those from before an upgrade.
+// unattributed finds, as KIND/NAME, the credentials whose creator is not recorded, such as those from before an upgrade.
 func unattributed(s *state.Snapshot, user string, now time.Time) (names []string) {
 	for token := range s.Tokens() {
 		valid := token.Expires == nil || now.Before(token.Expires.AsTime())

@@ -14,7 +14,8 @@ import (
 
 const revisionPrefix = "revision "
 
-// SecretValue returns the attribution of a secret's current value. Each revision has its own.
+// SecretValue returns an attribution (a record of which user did something) for setting a secret's current value. Each revision of a
+// secret has its own attribution.
 func SecretValue(secret *provisionrv1.Secret) *raftlogv1.Attribution {
 	return &raftlogv1.Attribution{Kind: Secret, Name: secret.GetMetadata().GetName(), Subject: fmt.Sprint(revisionPrefix, secret.GetRevision())}
 }
@@ -45,16 +46,18 @@ func secretInUse(s *state.Snapshot, a *raftlogv1.Attribution) bool {
 	return false
 }
 
-// SecretsOfLeavers warns of the values in a pool's revision that were set by users who have since lost access to them.
-func SecretsOfLeavers(s *state.Snapshot, to *provisionrv1.Revision, now time.Time) (warnings []string) {
-	names := state.SecretsIn(to.GetSpec())
+// SecretsOfLeavers returns a warning for each secret value in a pool's revision that was set by a user who has since lost access to the
+// secret.
+func SecretsOfLeavers(s *state.Snapshot, revision *provisionrv1.Revision, now time.Time) (warnings []string) {
+	names := state.SecretsIn(revision.GetSpec())
 	for a := range s.Attributions("") {
-		if a.Kind != Secret || !slices.Contains(names, a.Name) || s.SecretRevision(to, a.Name) != revisionOf(a) || !InForce(s, a, now) {
+		usedByRevision := a.Kind == Secret && slices.Contains(names, a.Name) && s.SecretRevision(revision, a.Name) == revisionOf(a)
+		if !usedByRevision || !InForce(s, a, now) {
 			continue
 		}
 		user := s.User(a.User)
-		namesake := user.GetMetadata().GetCreated().AsTime().After(a.Time.AsTime())
-		if namesake || !state.RightsOf(user).MayUseSecret(a.Name) {
+		userWasRecreated := user.GetMetadata().GetCreated().AsTime().After(a.Time.AsTime())
+		if userWasRecreated || !state.RightsOf(user).MayUseSecret(a.Name) {
 			warnings = append(warnings, fmt.Sprintf("the pool gets %s of secret %s, which was set by %s, who has lost access to it; "+
 				"`provisionr secret set %[2]s` gives it a new value", a.Subject, a.Name, a.User))
 		}

@@ -6,7 +6,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Kind is what a change of a pool does to a slot.
+// Kind is a way in which a change of a pool loses data: by removing a slot, replacing its machine, or leaving a disk behind.
 type Kind = provisionrv1.Consent_Kind
 
 // Short names of the kinds.
@@ -16,25 +16,27 @@ const (
 	LeaveDisk = provisionrv1.Consent_KIND_LEAVE_DISK
 )
 
-// Allow adds the consent to a kind of loss in one slot, given for a generation.
-func Allow(to *provisionrv1.Consents, kind Kind, permission provisionrv1.Permission, generation uint64, slot uint32) {
-	i := slices.IndexFunc(to.Given, func(c *provisionrv1.Consent) bool {
+// Allow records a consent: a stored approval that a generation may cause one kind of loss in one slot.
+func Allow(consents *provisionrv1.Consents, kind Kind, permission provisionrv1.Permission, generation uint64, slot uint32) {
+	i := slices.IndexFunc(consents.Given, func(c *provisionrv1.Consent) bool {
 		return c.Kind == kind && c.Permission == permission && c.Generation == generation
 	})
 	if i < 0 {
-		i, to.Given = len(to.Given), append(to.Given, &provisionrv1.Consent{Kind: kind, Permission: permission, Generation: generation})
+		i = len(consents.Given)
+		consents.Given = append(consents.Given, &provisionrv1.Consent{Kind: kind, Permission: permission, Generation: generation})
 	}
-	if at, found := slices.BinarySearch(to.Given[i].Slots, slot); !found {
-		to.Given[i].Slots = slices.Insert(to.Given[i].Slots, at, slot)
+	if at, found := slices.BinarySearch(consents.Given[i].Slots, slot); !found {
+		consents.Given[i].Slots = slices.Insert(consents.Given[i].Slots, at, slot)
 	}
 }
 
-// consentIn returns the permission that a revision has for a kind of loss of a machine, or [None].
+// consentIn returns the permission with which a revision's consents approve a kind of loss for a machine, or [None]. Except for Remove,
+// a consent covers only machines that were created before its generation.
 func consentIn(r *provisionrv1.Revision, kind Kind, m *provisionrv1.Machine) provisionrv1.Permission {
-	// A machine that was taken back after a restore may differ from a generation without any change having been accepted.
+	// A machine that was readopted after a restore of the cluster may differ from its generation although nobody has approved a change.
 	takenBack := m.GetStatus().GetComparison() != nil && m.GetSpec().GetPoolGeneration() >= r.GetGeneration()
 	if r.GetConsents() == nil && (kind == Remove || !takenBack) {
-		return provisionrv1.Permission_PERMISSION_PLAN // An earlier release accepted the change, which must go on after the upgrade.
+		return provisionrv1.Permission_PERMISSION_PLAN // The change predates consents, and must continue after an upgrade.
 	}
 	for _, c := range r.GetConsents().GetGiven() {
 		_, named := slices.BinarySearch(c.GetSlots(), m.GetSpec().GetIndex())

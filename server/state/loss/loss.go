@@ -11,7 +11,7 @@ import (
 
 // Loss is the deletion of one machine, kept disk or instance.
 type Loss struct {
-	// Pool is empty for an instance that belongs to none. Name is that of the slot, or the ID of such an instance.
+	// Pool is empty for an instance that belongs to no pool. Name is the slot's name, or the ID of such an instance.
 	Pool, Name string
 	// Disk is set for a kept disk.
 	Disk string
@@ -28,7 +28,7 @@ func Of(pool *provisionrv1.Pool, m *provisionrv1.Machine, decision replace.Decis
 	return Loss{Pool: m.GetSpec().GetPool(), Name: m.GetSpec().GetSlot(), Machine: m, Decision: decision, Surplus: surplus}
 }
 
-// Recorded returns the loss of a machine with the generation that it is to have now.
+// Recorded returns the loss of a machine according to the stored pool and the machine's current target generation.
 func Recorded(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) Loss {
 	return Of(s.Pool(m.GetSpec().GetPool()), m, replace.Of(s, m, now))
 }
@@ -36,7 +36,8 @@ func Recorded(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) Loss {
 // OfDisk returns the loss of a slot's kept disk.
 func OfDisk(pool, slot, disk string) Loss { return Loss{Pool: pool, Name: slot, Disk: disk} }
 
-// Kinds returns the consents that a change of the pool needs in order to take the machine. It is empty if the pool wants it as it is.
+// Kinds returns the kinds of loss that a user must have approved before a change of the pool may delete the machine. It is empty if the
+// machine matches its pool.
 func (l Loss) Kinds() []Kind {
 	switch {
 	case l.Surplus:
@@ -49,7 +50,7 @@ func (l Loss) Kinds() []Kind {
 	return []Kind{Replace}
 }
 
-// String words the loss of a machine.
+// String describes the loss of a machine for a user.
 func (l Loss) String() string {
 	if l.Surplus || l.Decision.Differs == "" {
 		return fmt.Sprintf("machine %s is deleted, and %s", l.Name, l.Decision.Lost())

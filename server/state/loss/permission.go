@@ -15,8 +15,8 @@ import (
 // None is the lack of a permission.
 const None = provisionrv1.Permission_PERMISSION_UNSPECIFIED
 
-// Permission returns what allows the deletion of a machine according to the records, or [None]. What a person has decided comes first,
-// so that it is not reported as an automatic deletion.
+// Permission returns the reason for which a machine may be deleted, or [None]. A user's decision takes precedence over the pool's
+// settings, so that it is not reported as an automatic deletion.
 func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permission {
 	pool, status := s.Pool(l.Pool), l.Machine.GetStatus()
 	switch poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil; {
@@ -30,11 +30,11 @@ func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permissi
 	if permission := l.consent(s, pool); permission != None {
 		return permission
 	}
-	return l.standingPermission(s, pool, now)
+	return l.automaticPermission(s, pool, now)
 }
 
-// consent returns the permission under which all kinds of the loss were agreed to, or [None]. Two generations count: the newest, and
-// the one that the rollout has brought to the machine so far.
+// consent returns the permission under which a change of the pool approved every kind of this loss, or [None]. It accepts approvals
+// from the newest generation and from the machine's target generation.
 func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission provisionrv1.Permission) {
 	newest, reached := s.CurrentRevision(pool), s.CurrentRevision(s.PoolAt(pool, state.Wanted(pool, l.Machine)))
 	if l.Surplus {
@@ -51,8 +51,8 @@ func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission pr
 	return permission
 }
 
-// standingPermission returns the setting or workflow that lets Provisionr delete the machine by itself now, or [None].
-func (l Loss) standingPermission(s *state.Snapshot, pool *provisionrv1.Pool, now time.Time) provisionrv1.Permission {
+// automaticPermission returns the setting or workflow that lets Provisionr delete the machine without an operator, or [None].
+func (l Loss) automaticPermission(s *state.Snapshot, pool *provisionrv1.Pool, now time.Time) provisionrv1.Permission {
 	status, safety := l.Machine.GetStatus(), pool.GetSpec().GetSafety()
 	repairIsDue := status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && !status.GetDeadline().AsTime().After(now)
 	switch end := PlannedEnd(pool, l.Machine, status.GetFailure().GetInstanceState(), now); {
@@ -74,22 +74,24 @@ func (l Loss) standingPermission(s *state.Snapshot, pool *provisionrv1.Pool, now
 	return None
 }
 
-// PlannedEnd returns why a machine's end was to be expected, or [None]: its provider has taken it away, or it exists for only one job.
-// No pause keeps such a machine. instanceState is what its provider says, and is empty if it runs.
+// PlannedEnd returns the permission to delete a machine that has stopped for an expected reason, or [None]: its provider has reclaimed
+// it, or it exists for only one job. Pausing the pool does not prevent such a deletion. instanceState is the state that the provider
+// reports, or "" if the instance is running.
 func PlannedEnd(pool *provisionrv1.Pool, m *provisionrv1.Machine, instanceState string, now time.Time) provisionrv1.Permission {
 	switch notice := m.GetStatus().GetNotice(); {
 	case instanceState == "":
 	case provider.TakesAway(notice) && !notice.GetAt().AsTime().After(now):
 		return provisionrv1.Permission_PERMISSION_NOTICE
 	case m.GetStatus().GetLaunch().GetChoice().GetSpot() && instanceState == findings.InstanceUnlisted:
-		return provisionrv1.Permission_PERMISSION_NOTICE // A notice can be missed.
+		return provisionrv1.Permission_PERMISSION_NOTICE // A spot instance has vanished, and its notice may have been missed.
 	case len(pool.GetSpec().GetJobs().GetDone()) > 0 && pool.GetSpec().GetSafety().GetWhenStopped() != "start":
 		return provisionrv1.Permission_PERMISSION_JOB
 	}
 	return None
 }
 
-// Wait returns the refusal that keeps a machine which its pool no longer wants, or nil if it is wanted or may go.
+// Wait returns why a machine that its pool would remove or replace must wait for approval. It returns nil if the machine is still
+// wanted, or may be deleted.
 func (l Loss) Wait(s *state.Snapshot, now time.Time) *provisionrv1.Failure {
 	if len(l.Kinds()) == 0 || findings.Leaves(l.Machine) {
 		return nil
@@ -97,7 +99,7 @@ func (l Loss) Wait(s *state.Snapshot, now time.Time) *provisionrv1.Failure {
 	return l.Refusal(s, l.Permission(s, now))
 }
 
-// AwaitsRemoval reports whether a machine was scaled away, and stays for want of a permission.
+// AwaitsRemoval reports whether a machine is beyond its pool's size, but remains because its deletion is not permitted.
 func AwaitsRemoval(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) bool {
 	l := Recorded(s, m, now)
 	return l.Surplus && l.Wait(s, now) != nil
@@ -108,10 +110,12 @@ const refusalSubject = "deletion"
 // IsRefusal reports whether a machine's warning comes from [Loss.Refusal].
 func IsRefusal(warning *provisionrv1.Failure) bool { return warning.GetSubject() == refusalSubject }
 
-// Refusal says why a loss must wait, and which command lets it go on. It returns nil if the permission suffices.
+// Refusal returns why a deletion is blocked, and the command that unblocks it. It returns nil if the permission suffices.
 func (l Loss) Refusal(s *state.Snapshot, permission provisionrv1.Permission) *provisionrv1.Failure {
 	protected := state.Protected(s.Pool(l.Pool))
-	if s.FeatureLevel() < state.LevelLosses || permission != None && !(protected && l.Disk != "") {
+	isProtectedDisk := protected && l.Disk != ""
+	permitted := permission != None && !isProtectedDisk
+	if s.FeatureLevel() < state.LevelLosses || permitted {
 		return nil
 	}
 	f := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: refusalSubject}
@@ -124,9 +128,11 @@ func (l Loss) Refusal(s *state.Snapshot, permission provisionrv1.Permission) *pr
 		f.Cause += "; to keep it, scale the pool up again"
 		f.Command = "provisionr unprotect " + l.Pool
 	case l.Surplus:
-		f.Cause, f.Command = "nobody has approved that "+l.String(), "provisionr machine remove "+l.Name
+		f.Cause = "nobody has approved that " + l.String()
+		f.Command = "provisionr machine remove " + l.Name
 	default:
-		f.Cause, f.Command = "nobody has approved that "+l.String()+l.Decision.Surprises(), "provisionr machine replace "+l.Name
+		f.Cause = "nobody has approved that " + l.String() + l.Decision.Surprises()
+		f.Command = "provisionr machine replace " + l.Name
 	}
 	f.Next = "it stays until you run `" + f.Command + "`"
 	return f

@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// The subjects of a [BackupWarning]. The first also names the proof.
+// The subjects of a [BackupWarning]. BackupOverdue is also the name of the proof that a machine has a recent backup.
 const (
 	BackupOverdue = "backup"
 	BackupFailed  = "job/backup"
@@ -30,19 +30,23 @@ const (
 // maxBackupNotes is the number of notes after which a pool's status leaves out those of further slots.
 const maxBackupNotes = 6
 
-// BackedUp yields the slots of a pool that are to be backed up.
+// BackedUp yields the slots of a pool that are backed up: all slots within its size, or only the first if backups.oncePer is "pool".
 func BackedUp(s *state.Snapshot, p *provisionrv1.Pool) iter.Seq[*provisionrv1.Slot] {
 	return func(yield func(*provisionrv1.Slot) bool) {
 		for slot := range s.SlotsOf(p.GetMetadata().GetName()) {
-			if state.Stays(p, slot.GetIndex()) && (!yield(slot) || p.GetSpec().GetBackups().GetOncePer() == "pool") {
+			if !state.Stays(p, slot.GetIndex()) {
+				continue
+			}
+			if !yield(slot) || p.GetSpec().GetBackups().GetOncePer() == "pool" {
 				return
 			}
 		}
 	}
 }
 
-// savedBy returns the slot whose backups have the data of another, or nil if the pool has none.
-func savedBy(s *state.Snapshot, p *provisionrv1.Pool, slot string) *provisionrv1.Slot {
+// backupSlotFor returns the slot whose backups cover the named slot: the slot itself, or the first slot if the pool is backed up only
+// once. It returns nil if the pool has no backups.
+func backupSlotFor(s *state.Snapshot, p *provisionrv1.Pool, slot string) *provisionrv1.Slot {
 	if !spec.BackedUp(p.GetSpec()) {
 		return nil
 	}
@@ -56,7 +60,7 @@ func savedBy(s *state.Snapshot, p *provisionrv1.Pool, slot string) *provisionrv1
 
 // BackupWarning returns what is wrong with a machine's backups, or nil. due reports whether a time has come.
 func BackupWarning(s *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Machine, due func(time.Time) bool) *provisionrv1.Failure {
-	slot := savedBy(s, p, m.GetSpec().GetSlot())
+	slot := backupSlotFor(s, p, m.GetSpec().GetSlot())
 	last := slot.GetBackup()
 	if last == nil || slot.GetHolder() != m.GetMetadata().GetName() {
 		return nil
@@ -65,8 +69,11 @@ func BackupWarning(s *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Mach
 		Kind: provisionrv1.FailureKind_FAILURE_KIND_JOB, Subject: BackupFailed, Cause: m.GetStatus().GetFacts().GetBackup().GetError(),
 		Next: "the next backup is tried at its time", Command: "provisionr backup run " + slot.GetPool(),
 	}
-	if maxAge := spec.Backups(p.GetSpec()).MaxAge.AsDuration(); due(cmp.Or(last.Time, last.Since).AsTime().Add(maxAge)) {
-		w.Subject, w.Cause = BackupOverdue, strings.TrimSuffix("none is younger than "+spec.FormatDuration(maxAge)+": "+w.Cause, ": ")
+	maxAge := spec.Backups(p.GetSpec()).MaxAge.AsDuration()
+	overdueAt := cmp.Or(last.Time, last.Since).AsTime().Add(maxAge)
+	if due(overdueAt) {
+		w.Subject = BackupOverdue
+		w.Cause = strings.TrimSuffix("none is younger than "+spec.FormatDuration(maxAge)+": "+w.Cause, ": ")
 	}
 	if w.Cause == "" {
 		w.Subject, w.Cause = BackupSuspect, m.GetStatus().GetFacts().GetBackup().GetSuspect()
@@ -83,11 +90,12 @@ func Overdue(m *provisionrv1.Machine) bool {
 	return !findings.Leaves(m) && slices.ContainsFunc(m.GetStatus().GetWarnings(), func(w *provisionrv1.Failure) bool { return w.Subject == BackupOverdue })
 }
 
-// backupProof returns the proof of a machine's backups, or nil. It is not stored: the leader has the clock, and keeps the warning current
-// while the agent is connected.
+// backupProof returns the proof that a machine has a recent backup, or nil if its pool has no backups. The proof is not stored. It is
+// derived from the overdue warning, which the leader keeps up to date while the agent is connected, so that no clock is needed here.
+// absent is as in [Proofs].
 func backupProof(s *state.Snapshot, m *provisionrv1.Machine, absent func(*provisionrv1.Machine) string) *provisionrv1.Proof {
 	id, p := m.GetMetadata().GetName(), s.Pool(m.GetSpec().GetPool())
-	slot := savedBy(s, p, m.GetSpec().GetSlot())
+	slot := backupSlotFor(s, p, m.GetSpec().GetSlot())
 	if slot == nil {
 		return nil
 	}
@@ -103,8 +111,8 @@ func backupProof(s *state.Snapshot, m *provisionrv1.Machine, absent func(*provis
 	switch {
 	case Overdue(saver):
 		proof.State = provisionrv1.ProofState_PROOF_STATE_FAILED
-	case last.GetTime() == nil || !state.Served(saver) || gapOf(saver, absent) != nil:
-		// What only others cannot prove is no failure of the machine.
+	case last.GetTime() == nil || !state.Served(saver) || observerAbsence(saver, absent) != nil:
+		// Name the servers as the observer, so that the unprovable result is not treated as a failure of this machine.
 		proof.State, proof.Observer = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE, "servers"
 	default:
 		proof.State, proof.Remedy = provisionrv1.ProofState_PROOF_STATE_PROVEN, ""
@@ -144,12 +152,14 @@ func backupNotes(s *state.Snapshot, p *provisionrv1.Pool) (all []string) {
 	return all
 }
 
-// addDrills reads the drills of a pool's latest snapshots from the history, which keeps the last success of each workflow.
+// addDrills adds the results of drills (test restores) of a pool's latest backups to status. It reads them from the history of workflow
+// runs, which retains the last success of each workflow.
 func addDrills(status *provisionrv1.BackupStatus, s *state.Snapshot, p *provisionrv1.Pool) {
 	drill, failed := spec.BackupWorkflow(p.GetMetadata().GetName(), "drill"), map[string]string{}
 	skipped := func(step *provisionrv1.StepRun) bool { return step.State != runstate.Succeeded }
 	for r := range s.Runs() {
-		if r.Workflow != drill || r.Steps == nil || r.Parameters["snapshot"] != "latest" || r.Started.AsTime().Before(p.Metadata.Created.AsTime()) {
+		isDrillOfLatest := r.Workflow == drill && r.Steps != nil && r.Parameters["snapshot"] == "latest"
+		if !isDrillOfLatest || r.Started.AsTime().Before(p.Metadata.Created.AsTime()) {
 			continue
 		}
 		switch _, slot, _ := strings.Cut(r.Steps[0].Output, "slot="); {
@@ -166,26 +176,27 @@ func addDrills(status *provisionrv1.BackupStatus, s *state.Snapshot, p *provisio
 	}
 }
 
-// BackupAges says how old the backups are of slots that are about to lose data. It says nothing of a pool without backups.
+// BackupAges returns lines that give the age of the backups of slots that are about to lose data. It returns nil for a pool without
+// backups.
 func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ...string) (lines []string) {
 	if spec.BackedUp(p.GetSpec()) && OnOwnDisk(s, p) {
 		const format = "there is no backup of %s that is known to outlast the machine: the repository is its directory %s"
 		return []string{fmt.Sprintf(format, text.Few(slots), spec.Backups(p.GetSpec()).Repository)}
 	}
-	var with, without []string
+	var backedUp, notBackedUp []string
 	var oldest time.Duration
 	for _, name := range slots {
-		if slot := savedBy(s, p, name); slot.GetBackup().GetTime() != nil {
-			with, oldest = append(with, name), max(oldest, now.Sub(slot.Backup.Time.AsTime()))
+		if slot := backupSlotFor(s, p, name); slot.GetBackup().GetTime() != nil {
+			backedUp, oldest = append(backedUp, name), max(oldest, now.Sub(slot.Backup.Time.AsTime()))
 		} else if slot != nil {
-			without = append(without, name)
+			notBackedUp = append(notBackedUp, name)
 		}
 	}
-	if without != nil {
-		lines = append(lines, fmt.Sprintf("there is no backup of %s: `provisionr backup run %s` makes one", text.Few(without), p.GetMetadata().GetName()))
+	if notBackedUp != nil {
+		lines = append(lines, fmt.Sprintf("there is no backup of %s: `provisionr backup run %s` makes one", text.Few(notBackedUp), p.GetMetadata().GetName()))
 	}
-	if with != nil {
-		lines = append(lines, fmt.Sprintf("the last backup of %s is %s old", text.Few(with), findings.Span(oldest)))
+	if backedUp != nil {
+		lines = append(lines, fmt.Sprintf("the last backup of %s is %s old", text.Few(backedUp), findings.Span(oldest)))
 	}
 	return lines
 }
@@ -196,10 +207,10 @@ func LastSafeBackup(s *state.Snapshot, slot string) *timestamppb.Timestamp {
 	if OnOwnDisk(s, p) {
 		return nil
 	}
-	return savedBy(s, p, slot).GetBackup().GetTime()
+	return backupSlotFor(s, p, slot).GetBackup().GetTime()
 }
 
-// OnOwnDisk reports whether a pool's repository is a directory that is not known to be outside its machines.
+// OnOwnDisk reports whether a pool's backup repository is a directory that may be on the backed-up machines' own disks.
 func OnOwnDisk(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	dir := repository.Backups(s, p).GetRepository()
 	elsewhere := func(provider string) bool { return s.Provider(provider).GetSpec().GetLocal() == nil }

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Short names of the states of a membership.
+// Short names for the states of a machine in a load balancer's target group.
 const (
 	healthy     = provisionrv1.Membership_STATE_HEALTHY
 	unhealthy   = provisionrv1.Membership_STATE_UNHEALTHY
@@ -20,7 +20,8 @@ const (
 	noGroup     = provisionrv1.Membership_STATE_NO_GROUP
 )
 
-// readBalancers sets what a ready machine's load balancers hold back. A group that does not exist holds back nothing.
+// readBalancers sets Unbalanced and CannotDrain from the working machine's seats, which are its memberships in load balancers' target
+// groups. It ignores groups that do not exist or that the spec does not name.
 func (s *Slot) readBalancers(snapshot *state.Snapshot) {
 	for _, seat := range seatsOf(snapshot, s.Holder) {
 		switch {
@@ -33,7 +34,8 @@ func (s *Slot) readBalancers(snapshot *state.Snapshot) {
 	}
 }
 
-// failure describes a seat that is not known to be healthy. Its kind is a check only if that is the balancer's verdict on the machine.
+// failure describes a seat that is not known to be healthy. The failure's kind is CHECK only if it comes from the load balancer's
+// health check of the machine.
 func (s Seat) failure() *provisionrv1.Failure {
 	m := s.Machine.GetSpec()
 	f := &provisionrv1.Failure{
@@ -68,7 +70,7 @@ func BalancerWarnings(m *provisionrv1.Machine) (warnings []*provisionrv1.Failure
 // BalancerWait says which load balancer a machine waits for, or returns "".
 func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
-		name, words := record.GetGroup().GetName(), findings.Membership(record)
+		name, description := record.GetGroup().GetName(), findings.Membership(record)
 		switch {
 		case record.GetState() == healthy && !overlapsUntil(s, m).IsZero():
 			return fmt.Sprintf("it stays in load balancer %s until its replacement is healthy, for %s at most", name, overlap)
@@ -77,7 +79,7 @@ func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 		case Withdrawn(m) && !Drained(record):
 			return strings.TrimSuffix(fmt.Sprintf("it leaves load balancer %s: %s", name, cmp.Or(record.GetError(), record.GetDetail())), ": ")
 		case !Withdrawn(m) && Serves(m) && record.GetState() != healthy && record.GetState() != noGroup:
-			return fmt.Sprintf("it waits for load balancer %s: %s", name, words)
+			return fmt.Sprintf("it waits for load balancer %s: %s", name, description)
 		}
 	}
 	return ""
@@ -92,8 +94,10 @@ func balancerProof(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Pro
 	}
 	var found []string
 	for _, seat := range seatsOf(s, m) {
-		found, proof.At = append(found, seat.Group.GetName()+": "+findings.Membership(seat.Membership)), cmp.Or(seat.Since, proof.At)
-		if seat.Error != "" || belongs && seat.Named && seat.State != healthy {
+		found = append(found, seat.Group.GetName()+": "+findings.Membership(seat.Membership))
+		proof.At = cmp.Or(seat.Since, proof.At)
+		shouldBeHealthy := belongs && seat.Named
+		if seat.Error != "" || (shouldBeHealthy && seat.State != healthy) {
 			proof.State, proof.Remedy = provisionrv1.ProofState_PROOF_STATE_FAILED, seat.failure().GetNext()
 		}
 	}

@@ -1,12 +1,13 @@
 package poolview
 
-// Budget limits how much of a pool Provisionr takes away. Rollouts, reboots, workflows, hand-overs and repairs all spend from it.
+// Budget is a pool's disruption budget, which limits how many of its machines Provisionr takes out of service. It covers rollouts,
+// reboots, workflows, hand-overs to a replacement, and repairs. A machine's permission to interrupt its services is called its turn.
 //
-// There is one rule: a machine that works is interrupted only while fewer than Max slots are out of service, whatever the reason
-// that they are. Mending a slot that is out already costs nothing more, so it does not wait for that: otherwise an outage would block
-// its own repair. But a mend can go wrong, so only Max of them run at a time.
+// A working machine is interrupted only while fewer than Max slots are out of service, for whatever reason. Repairing a slot that is
+// already out of service is exempt, because an outage would otherwise block its own repair. But a repair can go wrong, so at most Max
+// repairs run at a time.
 //
-// Example 1: a rollout beside a failure. Eight machines, so Max is 2.
+// Example 1: a rollout during a failure. Eight machines, so Max is 2.
 //
 //	web-1  has its turn          out
 //	web-2  fails its check       out
@@ -30,45 +31,45 @@ type Budget struct {
 	Out int
 	// Repairing counts the machines that do not work and have a turn, and Replacing the slots whose machine is being exchanged.
 	Repairing, Replacing int
-	// Unbalanced counts the slots that are out only in the eyes of a load balancer.
+	// Unbalanced counts the slots that are out of service only because a load balancer does not consider them healthy.
 	Unbalanced int
 }
 
 // Add counts a slot.
 func (b *Budget) Add(s Slot) { b.count(s, 1) }
 
-// Remove takes back what Add counted.
+// Remove reverses Add.
 func (b *Budget) Remove(s Slot) { b.count(s, -1) }
 
 func (b *Budget) count(s Slot, n int) {
-	b.Out += when(s.OutOfService(), n)
-	b.Repairing += when(s.repairing(), n)
-	b.Replacing += when(s.Member && s.Replacing, n)
-	b.Unbalanced += when(s.Member && s.Unbalanced != nil && !s.disturbed(), n)
+	b.Out += countIf(s.OutOfService(), n)
+	b.Repairing += countIf(s.repairing(), n)
+	b.Replacing += countIf(s.Member && s.Replacing, n)
+	b.Unbalanced += countIf(s.Member && s.Unbalanced != nil && !s.disturbed(), n)
 }
 
-func when(condition bool, n int) int {
+func countIf(condition bool, n int) int {
 	if condition {
 		return n
 	}
 	return 0
 }
 
-// For returns the budget that applies to interrupting a slot. A machine that a load balancer rejects does not wait for others like it,
-// or a wrong health check could never be corrected.
+// For returns the budget that applies to interrupting a slot. If a load balancer rejects the slot's machine, other rejected machines
+// are not counted, because a wrong health check could otherwise never be corrected.
 func (b Budget) For(s Slot) Budget {
-	b.Out -= when(s.Unbalanced != nil, b.Unbalanced)
+	b.Out -= countIf(s.Unbalanced != nil, b.Unbalanced)
 	return b
 }
 
 // MayInterrupt reports whether one more machine that works may be interrupted.
 func (b Budget) MayInterrupt() bool { return b.Out < b.Max }
 
-// MayHandOver reports whether a replacement may take over from a machine that works. The slot is out only until the name is
-// proven, so this is allowed even if Max is 0.
+// MayHandOver reports whether a replacement may take over the slot of a working machine. The slot is out of service only until the
+// replacement has proven its new name, so this is allowed even if Max is 0.
 func (b Budget) MayHandOver() bool { return b.Out < max(1, b.Max) }
 
-// MayRepair reports whether one more machine that does not work may have a turn. One always may.
+// MayRepair reports whether one more broken machine may have a turn. One repair at a time is allowed even if Max is 0.
 func (b Budget) MayRepair() bool { return b.Repairing < max(1, b.Max) }
 
 // MayReplace reports whether one more lost machine may be deleted.

@@ -43,7 +43,7 @@ type obstacle struct {
 	failure          *provisionrv1.SlotFailure
 }
 
-func because(reason provisionrv1.ConditionReason, format string, args ...any) *obstacle {
+func newObstacle(reason provisionrv1.ConditionReason, format string, args ...any) *obstacle {
 	return &obstacle{reason: reason, message: fmt.Sprintf(format, args...)}
 }
 
@@ -53,13 +53,17 @@ func (v *Pool) Conditions(now time.Time) []*provisionrv1.Condition {
 	return conditions
 }
 
-// conditions is the one place that decides whether a pool is done. It also returns the failure that holds the pool up, if there is one.
+// conditions computes the four conditions, and is the only place that decides whether a pool is done. It also returns the failure that
+// blocks the pool, if any.
+//
+// Each helper method below returns an obstacle or nil, and the first obstacle in each list explains that condition.
 func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisionrv1.SlotFailure) {
 	deleting, halt, refusal := s.deletion(), s.halt(), s.refusedLoss(now)
 	unavailable := cmp.Or(deleting, s.shortage(), s.failingCheck)
 	outdated := cmp.Or(deleting, s.recovery(), halt, s.failingLock(), s.unfinishedRollout(), s.restart, s.failingCheck)
-	if outdated == nil || s.goal.Condition == Available && unavailable == nil {
-		silence := s.silence() // It is asked last, because listing the connected agents is expensive.
+	goalLooksAvailable := s.goal.Condition == Available && unavailable == nil
+	if outdated == nil || goalLooksAvailable {
+		silence := s.disconnectedAgent() // Checked last, because listing the connected agents is expensive.
 		outdated = cmp.Or(outdated, silence)
 		if s.goal.Condition == Available {
 			unavailable = cmp.Or(unavailable, silence)
@@ -67,7 +71,7 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 	}
 	unsettled := cmp.Or(outdated, refusal, s.leftover, s.unfinishedGrowth(), s.unrecordedProof(now))
 	if unsettled == nil {
-		unsettled = s.unprovenDeparture(now) // It is asked last, because it compiles desired states.
+		unsettled = s.unprovenDeparture(now) // Checked last, because it compiles desired states.
 	}
 	var stall *obstacle
 	if unsettled != nil && deleting == nil {
@@ -87,7 +91,7 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 	return conditions, s.firstFailure()
 }
 
-// condition builds a condition that an obstacle explains, or else the given message.
+// condition builds a condition. Its reason and message come from o, or from message if o is nil.
 func (s *survey) condition(kind provisionrv1.ConditionType, status bool, o *obstacle, message string) *provisionrv1.Condition {
 	o = cmp.Or(o, &obstacle{reason: asExpected, message: message})
 	return &provisionrv1.Condition{
@@ -99,10 +103,11 @@ func (s *survey) deletion() *obstacle {
 	if s.pool.GetMetadata().GetDeleted() == nil && !s.pool.GetFleet().GetExpired() {
 		return nil
 	}
-	return because(poolDeleting, "the pool is being deleted")
+	return newObstacle(poolDeleting, "the pool is being deleted")
 }
 
-// recovery holds up every pool after a restore, because its records may not describe its machines.
+// recovery returns an obstacle while the cluster is recovering from a restored snapshot, because the records may not describe the real
+// machines.
 func (s *survey) recovery() *obstacle {
 	if !s.view.snapshot.Recovering() {
 		return nil
@@ -115,7 +120,7 @@ func (s *survey) halt() *obstacle {
 	if r.GetHalted() == "" {
 		return nil
 	}
-	o := because(rolloutHalted, "generation %d of pool %s is halted: %s", meta.GetGeneration(), meta.GetName(), r.GetHalted())
+	o := newObstacle(rolloutHalted, "generation %d of pool %s is halted: %s", meta.GetGeneration(), meta.GetName(), r.GetHalted())
 	o.command, o.failure = "provisionr rollout status "+meta.GetName(), findings.OnSlot(r.GetFailed(), r.GetFailure())
 	return o
 }
@@ -125,16 +130,16 @@ func (s *survey) readyCount() string {
 }
 
 func (s *survey) shortage() *obstacle {
-	if s.ready >= s.least {
+	if s.ready >= s.minReady {
 		return nil
 	}
-	return because(tooFewMachines, "%s", join(s.readyCount(), cmp.Or(s.census.down, s.census.delay)))
+	return newObstacle(tooFewMachines, "%s", join(s.readyCount(), cmp.Or(s.census.down, s.census.delay)))
 }
 
 // unfinishedRollout returns nil once enough machines have proven the generation, and none is behind.
 func (s *survey) unfinishedRollout() *obstacle {
 	behind := s.behind > 0 || state.Wanted(s.pool, nil) < s.goal.Generation
-	if !behind && s.enough() && !s.awaitsLock() {
+	if !behind && s.enoughProven() && !s.awaitsLock() {
 		return nil
 	}
 	r, resume := s.pool.GetRollout(), "provisionr rollout resume "
@@ -142,10 +147,10 @@ func (s *survey) unfinishedRollout() *obstacle {
 	if r.GetWait().GetKind() == provisionrv1.WaitKind_WAIT_KIND_WINDOW || len(s.census.holds) > 0 {
 		delay = cmp.Or(r.GetWait().GetMessage(), delay) // An agent knows only that it waits for its turn. The leader knows why.
 	}
-	o := because(machinesBehind, "%s", join(progress, cmp.Or(s.census.down, delay, r.GetWait().GetMessage())))
+	o := newObstacle(machinesBehind, "%s", join(progress, cmp.Or(s.census.down, delay, r.GetWait().GetMessage())))
 	switch {
 	case s.awaitsLock() && !(behind && s.view.snapshot.Paused(s.pool)):
-		o = because(lockPending, "%s", join(progress, cmp.Or(s.census.down, delay, "the packages have yet to be resolved")))
+		o = newObstacle(lockPending, "%s", join(progress, cmp.Or(s.census.down, delay, "the packages have yet to be resolved")))
 	case !behind:
 		o.reason = tooFewMachines
 	case s.view.snapshot.Cluster().GetPaused() != "":
@@ -158,29 +163,30 @@ func (s *survey) unfinishedRollout() *obstacle {
 	return o
 }
 
-// unfinishedGrowth reports a pool that grows in steps and is between two of them.
+// unfinishedGrowth returns an obstacle if a pool grows in steps and is between two steps.
 func (s *survey) unfinishedGrowth() *obstacle {
 	if members := int(state.Members(s.pool)); members < s.size && s.proven >= members {
-		return because(machinesBehind, "the pool has grown to %d of %d machines", members, s.size)
+		return newObstacle(machinesBehind, "the pool has grown to %d of %d machines", members, s.size)
 	}
 	return nil
 }
 
-// unrecordedProof keeps a wait from ending just before the leader records that the generation is proven. If the caller's next change came
-// first, the generation would count as superseded: PoolReady would not fire, and an undo would skip it. The leader needs a moment at
-// which no agent is at work, so this gives up after [StallAfter].
+// unrecordedProof returns an obstacle between the moment when all machines have a generation and the moment when the leader records it
+// as proven. If a wait ended in between, the caller's next change could supersede the generation: PoolReady would not fire, and an undo
+// would skip it. The leader needs a moment at which no agent is busy, so the obstacle expires after [StallAfter].
 func (s *survey) unrecordedProof(now time.Time) *obstacle {
 	current := s.view.snapshot.Revision(s.pool.GetMetadata().GetName(), s.pool.GetMetadata().GetGeneration())
-	justFinished := len(s.census.records) == 0 && s.census.cameToRestLately(now)
-	if s.goal.Started.IsZero() || !justFinished || current.GetGeneration() != s.goal.Generation || current.GetProven() {
+	justFinished := len(s.census.records) == 0 && s.census.settledRecently(now)
+	awaitsRecord := current.GetGeneration() == s.goal.Generation && !current.GetProven()
+	if s.goal.Started.IsZero() || !justFinished || !awaitsRecord {
 		return nil
 	}
-	return because(machinesBehind, "all machines have the change, and the servers are about to record that")
+	return newObstacle(machinesBehind, "all machines have the change, and the servers are about to record that")
 }
 
-// silence reports a machine that counts as ready although its agent is gone. It will either return or be marked unreachable soon, and no
-// wait may succeed before that.
-func (s *survey) silence() *obstacle {
+// disconnectedAgent returns an obstacle if a machine is recorded as ready although its agent is not connected. The agent will soon
+// either reconnect or be marked unreachable, and no wait may succeed before that.
+func (s *survey) disconnectedAgent() *obstacle {
 	if s.goal.Connected == nil {
 		return nil
 	}
@@ -190,7 +196,7 @@ func (s *survey) silence() *obstacle {
 		}
 		mayHaveFinishedJob := len(s.pool.GetSpec().GetJobs().GetDone()) > 0 && s.provedDuringWait(m)
 		if !mayHaveFinishedJob {
-			return because(agentSilent, "%s", NotConnected(m))
+			return newObstacle(agentSilent, "%s", NotConnected(m))
 		}
 	}
 	return nil

@@ -9,6 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A turn is the period in which a machine may interrupt its services. If a rollout is undone after a turn's deadline has passed, the
+// turn gets the default 10 minutes again.
 func TestLateUndoRenewsTheDeadlineOfATurn(t *testing.T) {
 	undone := time.Unix(1e9, 0)
 	p := &provisionrv1.Pool{Rollout: &provisionrv1.Rollout{Since: timestamppb.New(undone)}}

@@ -1,19 +1,20 @@
-// Package poolview is the one view of a pool: what is true of each slot, and how much more of the pool may be taken out of service.
+// Package poolview computes the status of a pool: the state of each slot, and the disruption budget, which says how many more machines
+// may be taken out of service.
 //
-// The control loop, the state machine's guard, DNS and the API all read it, and the CLI, console and metrics show what it says. So
-// they cannot disagree. It is pure: a function of one snapshot, without a clock.
+// The control loop, the state machine's budget check, DNS and the API all use this view, and the CLI, console and metrics display it,
+// so they cannot disagree. A view is a pure function of one snapshot, and does not read the clock.
 //
-// A [Slot] depends only on its own records, its pool's and the run that has its turn,
-// and a [Pool] only sums its slots. When one machine changes, [SlotOf] and
-// [Pool.Set] bring a view up to date without looking at the others.
+// A [Slot] depends only on its own records, its pool's, and the workflow run that is working on it. A [Pool] only sums its slots. When
+// one machine changes, [SlotOf] and [Pool.Set] therefore update a view without reading the other machines.
 //
 // Invariants, each with a test:
-//   - [Slot.OutOfService] alone says whether a slot counts against the [Budget].
-//   - A view that was updated slot by slot equals one that is made anew.
-//   - [Statuses] gives the status of a view that is made anew.
-//   - Whether a pool is done is decided only by its [Pool.Conditions], and every wait ends by [Statuses.Verdict].
-//   - A proof whose observer is silent is missing, not proven: see [Proofs].
-//   - Nothing is decided by the text of a message.
 //
-// The state machine's guard reads the budget, so a change to what counts needs a feature level.
+//   - [Slot.OutOfService] alone decides whether a slot counts against the [Budget].
+//   - A view that was updated slot by slot equals a view that is computed from scratch.
+//   - The [Statuses] cache returns the same status as a view that is computed from scratch.
+//   - Only [Pool.Conditions] decides whether a pool is done, and every wait for a pool uses [Statuses.Verdict].
+//   - A proof from an unreachable observer is treated as missing: see [Proofs].
+//   - No decision depends on the text of a message.
+//
+// The state machine enforces the budget, so a change to the way it is counted needs a feature level.
 package poolview

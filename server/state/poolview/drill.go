@@ -5,7 +5,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// drillResult returns what the run of a successful drill has shown, and what it has not.
+// drillResult returns what a successful drill (a test restore of a backup) has verified, and what it has not. It parses the output of
+// the run's last command.
 func drillResult(run *provisionrv1.WorkflowRun) (shown, notShown []string) {
 	var last drill.Result
 	for _, m := range run.Steps[len(run.Steps)-1].GetMachines() {

@@ -9,15 +9,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Severity says how likely a failure is to pass by itself, which decides how long a rollout bears with it.
+// Severity classifies a failure by how likely it is to clear without help. It decides how long a rollout tolerates the failure.
 type Severity int
 
 const (
-	// Starting is what any service shows before it is up. It has until the deadline.
+	// Starting failures are normal while a service starts, and are tolerated until the deadline.
 	Starting Severity = iota
-	// Uncertain may be a hiccup, and counts if it lasts.
+	// Uncertain failures may be transient, and are tolerated unless they persist.
 	Uncertain
-	// Final counts at once.
+	// Final failures are not tolerated.
 	Final
 )
 
@@ -32,7 +32,7 @@ func SeverityOf(f *provisionrv1.Failure) Severity {
 	return Uncertain
 }
 
-// causesFirst lists kinds so that one that can cause another comes before it.
+// causesFirst orders the kinds of failure so that causes come before their effects.
 var causesFirst = []provisionrv1.FailureKind{
 	provisionrv1.FailureKind_FAILURE_KIND_CONTESTED, provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, provisionrv1.FailureKind_FAILURE_KIND_UNIT,
 	provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_STARTING, provisionrv1.FailureKind_FAILURE_KIND_PROOF,
@@ -41,13 +41,17 @@ var causesFirst = []provisionrv1.FailureKind{
 
 // Root returns the one of two failures that is more likely the cause of the other, or else the first. Either may be nil.
 func Root(a, b *provisionrv1.Failure) *provisionrv1.Failure {
-	if a == nil || b != nil && slices.Index(causesFirst, b.GetKind()) < slices.Index(causesFirst, a.GetKind()) {
+	if a == nil {
+		return b
+	}
+	if b != nil && slices.Index(causesFirst, b.GetKind()) < slices.Index(causesFirst, a.GetKind()) {
 		return b
 	}
 	return a
 }
 
-// A file system is low below a tenth of its space or inodes. A tenth of a large disk is plenty, hence lowBytes.
+// A file system gets a warning when less than 1/lowShare of its space or inodes is free. For space, less than lowBytes must be free
+// too, because a tenth of a large disk is plenty.
 const (
 	lowShare = 10
 	lowBytes = 5 << 30

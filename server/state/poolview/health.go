@@ -10,35 +10,35 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// CheckFault describes the failure of a pool-wide check that passes on holds machines. It returns "" if the check is satisfied or is a
-// per-machine check.
-func CheckFault(name, on string, holds int) string {
+// CheckFault describes the failure of a pool-wide check, given its scope (on) and the number of machines on which it passes. It returns
+// "" if the check is satisfied or is a per-machine check.
+func CheckFault(name, on string, passing int) string {
 	switch {
-	case on == "any" && holds == 0:
+	case on == "any" && passing == 0:
 		return fmt.Sprintf("check %s holds on 0 machines, wanted at least one", name)
-	case on == "one" && holds != 1:
-		return fmt.Sprintf("check %s holds on %d machines, wanted exactly one", name, holds)
+	case on == "one" && passing != 1:
+		return fmt.Sprintf("check %s holds on %d machines, wanted exactly one", name, passing)
 	}
 	return ""
 }
 
-// Health describes a failing pool-wide check in one sentence, or returns "". Such a check must pass on any machine or on exactly
-// one, so its failure is no single machine's fault. Results come from the working machines' latest proofs. A check is ignored until all
-// of them have it.
+// Health describes a failing pool-wide check in one sentence, or returns "". Such a check must pass on at least one machine, or on
+// exactly one, so no single machine is at fault. The results come from the working machines' latest proofs. A check is ignored until it
+// has been rolled out to all working machines.
 func (v *Pool) Health() string {
 	s, p := v.snapshot, v.record
 	for _, c := range poolWideChecks(s, p) {
-		holds, asked := 0, true
+		passing, allHaveCheck := 0, true
 		for _, slot := range v.slots {
 			if !slot.Works() {
 				continue
 			}
-			asked = asked && slices.ContainsFunc(s.ChecksOf(p, slot.Holder), func(o *provisionrv1.Check) bool { return proto.Equal(o, c) })
+			allHaveCheck = allHaveCheck && slices.ContainsFunc(s.ChecksOf(p, slot.Holder), func(o *provisionrv1.Check) bool { return proto.Equal(o, c) })
 			if id := slot.Holder.GetMetadata().GetName(); passes(s.Proof(id, state.CheckAssumption(c), id)) {
-				holds++
+				passing++
 			}
 		}
-		if why := CheckFault(c.GetName(), c.GetOn(), holds); asked && why != "" {
+		if why := CheckFault(c.GetName(), c.GetOn(), passing); allHaveCheck && why != "" {
 			return why
 		}
 	}

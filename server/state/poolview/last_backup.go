@@ -13,27 +13,32 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// GetsLastBackup reports whether a machine is backed up before a planned replacement, move or deletion. m may be nil.
+// GetsLastBackup reports whether a machine gets a "last backup": a final backup before its planned replacement, move or deletion. m may
+// be nil.
 func GetsLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
-	able := s.CanMakeLastBackup(m) && (Works(m) || s.LastBackupHold(m) != nil)
+	canBackUp := s.CanMakeLastBackup(m) && (Works(m) || s.LastBackupHold(m) != nil)
 	if status.GetPhase() == draining {
-		able = status.GetLastBackup().GetDraining() // This records that it was able when it began to drain.
+		canBackUp = status.GetLastBackup().GetDraining() // Set if the machine could make a backup when it began to drain.
 	}
-	if !able || m.GetMetadata().GetDeleted() != nil || status.GetStandby() != nil || status.GetQuarantined() != "" || replace.Reclaimed(s, m) {
+	deletedByUser := m.GetMetadata().GetDeleted() != nil
+	suspended := status.GetStandby() != nil || status.GetQuarantined() != ""
+	if !canBackUp || deletedByUser || suspended || replace.Reclaimed(s, m) {
 		return false
 	}
 	newest, applied := s.Pool(m.GetSpec().GetPool()), s.PoolOf(m)
-	return spec.BackedUp(newest.GetSpec()) && spec.BackedUp(applied.GetSpec()) && applied.GetSpec().GetMode() != "audit" && !OnOwnDisk(s, applied)
+	hasBackups := spec.BackedUp(newest.GetSpec()) && spec.BackedUp(applied.GetSpec())
+	return hasBackups && applied.GetSpec().GetMode() != "audit" && !OnOwnDisk(s, applied)
 }
 
 // DataOutlives reports whether the data that a machine backs up still exists once the machine is gone: on replicas, on kept disks, or
 // because no provider can delete the machine.
 func DataOutlives(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	pool, backups := s.Pool(m.GetSpec().GetPool()), s.PoolOf(m).GetSpec().GetBackups()
-	others := int(pool.GetSpec().GetSize()) - when(state.Stays(pool, m.GetSpec().GetIndex()), 1)
+	others := int(pool.GetSpec().GetSize()) - countIf(state.Stays(pool, m.GetSpec().GetIndex()), 1)
 	decision := replace.Of(s, m, time.Time{})
-	if decision.Adopted || backups.GetOncePer() == "pool" && others > 0 && pool.GetMetadata().GetDeleted() == nil {
+	hasReplicas := backups.GetOncePer() == "pool" && others > 0 && pool.GetMetadata().GetDeleted() == nil
+	if decision.Adopted || hasReplicas {
 		return true
 	}
 	kept := append(decision.With(replace.Reattached), decision.With(replace.Copied)...)
@@ -45,7 +50,8 @@ func DataOutlives(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return len(backups.GetPaths()) > 0
 }
 
-// LastBackupSuffices reports whether a machine's latest attempt lets it go: it has succeeded, or its failure costs no data.
+// LastBackupSuffices reports whether the latest attempt at a last backup allows deleting the machine: it has succeeded, or it has
+// failed but the data survives elsewhere.
 func LastBackupSuffices(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	attempt := m.GetStatus().GetLastBackup()
 	return attempt.GetEnded() != nil && (attempt.GetError() == "" || DataOutlives(s, m))
@@ -64,15 +70,15 @@ func StaysForLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return deleted != nil && (started.AsTime().Before(deleted.AsTime()) || !LastBackupSuffices(s, m))
 }
 
-// passesDataOn reports whether the successor of a draining machine gets the data without a backup. The machine was backed up before its
-// turn, and another backup would only keep its slot out of service for longer.
+// passesDataOn reports whether the successor of a draining machine gets the data without a backup. The machine was already backed up
+// before it was interrupted, and another backup would only keep its slot out of service for longer.
 func passesDataOn(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	if !hasSuccessor(pool, m) || s.Slot(m.GetSpec().GetSlot()).GetHolder() != m.GetMetadata().GetName() {
 		return false
 	}
-	// A dump without paths does not say where its data is. If a move copies disks, it is taken to be on those.
+	// A backup with only a dump command does not say where its data is. If a move copies disks, assume that the data is on them.
 	dumpOnly := len(s.PoolOf(m).GetSpec().GetBackups().GetPaths()) == 0
-	return DataOutlives(s, m) || dumpOnly && replace.Of(s, m, time.Time{}).Copies
+	return DataOutlives(s, m) || (dumpOnly && replace.Of(s, m, time.Time{}).Copies)
 }
 
 func hasSuccessor(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
@@ -94,7 +100,7 @@ func LastBackupHint(s *state.Snapshot, m *provisionrv1.Machine) string {
 	return slot + " is about to make its last backup"
 }
 
-// LastBackupAdvice says what follows a failed last backup that keeps its machine.
+// LastBackupAdvice returns the advice for a machine whose deletion is blocked by a failed last backup.
 func LastBackupAdvice(m *provisionrv1.Machine) string {
 	return fmt.Sprintf("the servers keep trying, and `provisionr delete machine %s` goes on without the backup", m.GetMetadata().GetName())
 }
@@ -104,7 +110,8 @@ func RestoresEarly(pool *provisionrv1.Pool, d replace.Decision) bool {
 	return pool.GetSpec().GetBackups().GetStartFrom() != "" && (d.Order == replace.RenameThenDrain || d.Order == replace.DrainThenRename)
 }
 
-// LastBackups says which of the slots' machines are backed up before they go, and what their successors lack all the same.
+// LastBackups returns lines that say which of the slots get a last backup, and which successors will nevertheless miss the latest
+// writes.
 func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
 	var saved, overlapping []string
 	for _, slot := range slots {

@@ -5,7 +5,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// lockStatus returns nil if the pool has no package lock.
+// lockStatus returns the status of a pool's package lock (its fixed package versions), or nil if the pool has none.
 func lockStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.PackageLockStatus {
 	if !state.Locked(p.GetSpec()) {
 		return nil
@@ -15,17 +15,17 @@ func lockStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.PackageLo
 }
 
 // awaitsLock reports whether the packages of the awaited generation have yet to be resolved. An empty pool does not wait for that,
-// because it takes a machine.
+// because resolving requires a machine.
 func (s *survey) awaitsLock() bool {
 	snapshot := s.view.snapshot
 	return s.size > 0 && snapshot.LockPending(s.pool) && snapshot.LockPending(snapshot.PoolAt(s.pool, s.goal.Generation))
 }
 
-// failingLock reports that the pool waits for packages that cannot be resolved.
+// failingLock returns an obstacle if the pool waits for packages that cannot be resolved, and nil otherwise.
 func (s *survey) failingLock() *obstacle {
 	why := lockStatus(s.view.snapshot, s.pool).GetFailure()
 	if why == "" || !s.awaitsLock() {
 		return nil
 	}
-	return because(lockFailing, "the packages cannot be resolved: %s", why)
+	return newObstacle(lockFailing, "the packages cannot be resolved: %s", why)
 }

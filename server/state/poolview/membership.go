@@ -15,62 +15,72 @@ import (
 )
 
 const (
-	// BalanceTimeout bounds one round of calls for a pool's groups. The next goes on where they ended. Azure's health calls are slow.
+	// BalanceTimeout limits one round of provider calls for a pool's load balancer groups. The next round continues where it stopped.
+	// The timeout is long because Azure's health calls are slow.
 	BalanceTimeout = 2 * time.Minute
-	// answerWithin is how soon a withdrawn machine is recorded as draining, or with an error: after the round under way, and another.
+	// answerWithin is the longest time until a withdrawn machine is recorded as draining or as failing to: the current round plus one
+	// more.
 	answerWithin = 2 * BalanceTimeout
-	// leaveSlack is how long the calls that take a machine out of a group may fail before its drainTimeout counts anyway.
+	// leaveSlack is how long the calls that remove a machine from a group may fail before the group's drainTimeout starts anyway.
 	leaveSlack = 30 * time.Second
 	// overlap is how long a replaced machine may stay in its groups for its replacement to get healthy there.
 	overlap = 5 * time.Minute
 )
 
-// Seat is a machine's place in a group of a load balancer.
+// Seat is a machine's actual or intended membership in one target group of a load balancer.
 type Seat struct {
 	Machine *provisionrv1.Machine
-	// Membership is a copy of the record, or a new one.
+	// Membership is a copy of the stored record, or a new record if none is stored.
 	*provisionrv1.Membership
-	// Named is set if the machine's spec has the group, and Wanted if the machine belongs there now.
+	// Named is true if the machine's spec lists the group. Wanted is true if the machine should be in the group at present.
 	Named, Wanted bool
-	// Returns is set for a group that the pool is exchanging, which a machine that is out for now may need again.
+	// Returns is true if the pool is switching from this group to others, and the machine is temporarily out of service and may need to
+	// rejoin it.
 	Returns bool
 }
 
-// Recorded reports whether the machine's status keeps the seat.
+// Recorded reports whether the seat must be stored in the machine's status.
 func (s Seat) Recorded() bool {
-	return s.Named || !Drained(s.Membership) || s.State == leftOut && (s.Wanted || s.Returns)
+	mayRejoin := s.State == leftOut && (s.Wanted || s.Returns)
+	return s.Named || !Drained(s.Membership) || mayRejoin
 }
 
-// Seats returns the places that a pool's machines have in load balancers, or should have. The pool may have been deleted.
+// Seats returns the load balancer memberships that a pool's machines have or should have. The pool may have been deleted.
 //
-// The members are the machines that serve and are not [Withdrawn]. So that a group is not emptied, three more kinds stay:
-//   - all of a provider's machines while none of them serves: a proof that fails everywhere says less than the balancer's own check;
-//   - a machine whose replacement has its name, until that is healthy;
-//   - a machine in a group that its pool has given up for others, until it is healthy in those. Only maxUnavailable leave at a time,
-//     because two names may stand for one group.
+// A machine belongs in its groups if it serves and is not [Withdrawn]. To avoid emptying a group, these machines stay too:
+//
+//   - All of a provider's machines while none of them serves, because the load balancer's own health check is more informative than a
+//     proof that fails everywhere.
+//   - A machine whose replacement has taken over its slot, until the replacement is healthy.
+//   - A machine in an old group that the pool has replaced with new groups, until it is healthy in the new groups. Only maxUnavailable
+//     machines leave at a time, because the old and the new name may refer to the same group.
 func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
-	serving, room := map[string]bool{}, max(1, state.MaxUnavailable(s.Pool(pool)))
+	serving, departuresLeft := map[string]bool{}, max(1, state.MaxUnavailable(s.Pool(pool)))
 	for m := range s.MachinesOf(pool) {
 		if Serves(m) {
 			serving[m.GetSpec().GetProvider()] = true
-			room -= when(slices.ContainsFunc(seatsOf(s, m), Seat.inPassage), 1)
+			departuresLeft -= countIf(slices.ContainsFunc(seatsOf(s, m), Seat.inTransition), 1)
 		}
 	}
 	for m := range s.MachinesOf(pool) {
 		own := seatsOf(s, m)
-		wanted := !Withdrawn(m) && (Serves(m) || state.Served(m) && !serving[m.GetSpec().GetProvider()])
-		switches := slices.ContainsFunc(own, func(seat Seat) bool { return seat.Named })
+		isLastResort := state.Served(m) && !serving[m.GetSpec().GetProvider()]
+		wanted := !Withdrawn(m) && (Serves(m) || isLastResort)
+		hasNamedGroups := slices.ContainsFunc(own, func(seat Seat) bool { return seat.Named })
 		for _, seat := range own {
 			switch {
 			case seat.Named:
-				seat.Wanted = wanted || seat.State == healthy && now.Before(overlapsUntil(s, m)) && !admitted(s, successor(s, m))
-			case !wanted, !switches:
-				seat.Returns = switches
-			case !admitted(s, m):
+				seat.Wanted = wanted
+				if !wanted && seat.State == healthy {
+					seat.Wanted = now.Before(overlapsUntil(s, m)) && !healthyInAllGroups(s, successor(s, m))
+				}
+			case !wanted, !hasNamedGroups:
+				seat.Returns = hasNamedGroups
+			case !healthyInAllGroups(s, m):
 				seat.Wanted = seat.State != drainingOut
 			case provider.InGroup(seat.Membership):
-				seat.Wanted = room <= 0
-				room--
+				seat.Wanted = departuresLeft <= 0
+				departuresLeft--
 			}
 			if seat.Since == nil && !seat.Wanted {
 				continue
@@ -84,8 +94,8 @@ func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
 	return seats
 }
 
-// inPassage reports whether the machine has yet to arrive in a named group, or is leaving another.
-func (s Seat) inPassage() bool { return s.Named && s.State != healthy || s.State == drainingOut }
+// inTransition reports whether the machine has yet to arrive in a named group, or is leaving another.
+func (s Seat) inTransition() bool { return (s.Named && s.State != healthy) || s.State == drainingOut }
 
 // seatsOf returns a machine's seats in the groups of its spec, and then in the others that it has a record of.
 func seatsOf(s *state.Snapshot, m *provisionrv1.Machine) (seats []Seat) {
@@ -107,8 +117,8 @@ func seatsOf(s *state.Snapshot, m *provisionrv1.Machine) (seats []Seat) {
 	return seats
 }
 
-// admitted reports whether a machine is ready, and healthy in all groups of its spec.
-func admitted(s *state.Snapshot, m *provisionrv1.Machine) bool {
+// healthyInAllGroups reports whether a machine is ready, and healthy in all groups of its spec.
+func healthyInAllGroups(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return Serves(m) && !slices.ContainsFunc(seatsOf(s, m), func(seat Seat) bool { return seat.Named && seat.State != healthy })
 }
 
@@ -129,7 +139,8 @@ func successor(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Machine
 	return nil
 }
 
-// overlapsUntil returns until when a replaced machine may stay in its groups, or zero. One with a notice has no time for that.
+// overlapsUntil returns until when a replaced machine may stay in its groups, or zero if it may not. A machine with a notice from its
+// provider has no time to stay.
 func overlapsUntil(s *state.Snapshot, m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
 	if status.GetPhase() != draining || status.GetNotice() != nil || status.GetStandby() != nil || successor(s, m) == nil {
@@ -159,7 +170,8 @@ func LeaveLimit(m *provisionrv1.Machine) time.Duration {
 	return answerWithin + DrainLimit(m)
 }
 
-// DrainedAt returns when a machine that was withdrawn at since had left its load balancers, or else when that is no longer waited for.
+// DrainedAt returns when a machine that was withdrawn at the time since finished leaving all its load balancers. For a group that it
+// has not left yet, the drain deadline is used instead.
 func DrainedAt(s *state.Snapshot, m *provisionrv1.Machine, since time.Time) (at time.Time) {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
 		left := record.GetSince().AsTime()
@@ -173,7 +185,8 @@ func DrainedAt(s *state.Snapshot, m *provisionrv1.Machine, since time.Time) (at 
 	return at
 }
 
-// drainDeadline returns until when a machine may drain. A reclaimed one keeps half of its notice for beforeLeaving.
+// drainDeadline returns until when a machine may drain from a group. A spot machine that is being reclaimed drains for at most half of
+// its notice period, to leave time for its beforeLeaving task.
 func drainDeadline(s *state.Snapshot, m *provisionrv1.Machine, record *provisionrv1.Membership, since time.Time) time.Time {
 	if notice := m.GetStatus().GetNotice(); provider.Reclaims(notice) {
 		return since.Add(min(DrainLimit(m), notice.GetAt().AsTime().Sub(since)/2))

@@ -8,44 +8,46 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Outcome returns what has become of a generation of a pool. Later generations that change nothing on machines continue it.
+// Outcome returns what has become of a generation of a pool: it is pending, proven, halted, rolled back or superseded. If the next
+// generation changes nothing on machines, as a resize does, that generation's outcome applies.
 func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provisionrv1.GenerationOutcome {
 	name, current := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
 	out := &provisionrv1.GenerationOutcome{Generation: generation}
-	is := func(state provisionrv1.OutcomeState, format string, args ...any) *provisionrv1.GenerationOutcome {
+	result := func(state provisionrv1.OutcomeState, format string, args ...any) *provisionrv1.GenerationOutcome {
 		out.State, out.Message = state, fmt.Sprintf("generation %d of pool %s ", generation, name)+fmt.Sprintf(format, args...)
 		return out
 	}
-	var this *provisionrv1.Revision
+	// One revision may also cover the resizes that followed it.
+	var revision *provisionrv1.Revision
 	for r := range s.Revisions(name) {
 		if r.GetGeneration() <= generation && generation <= r.GetGeneration()+r.GetResizes() {
-			this = r
+			revision = r
 		}
 	}
 	for g := generation; ; g++ {
-		proven := this.GetProven() && this.GetGeneration() == g
-		g = max(g, this.GetGeneration()+this.GetResizes())
+		proven := revision.GetProven() && revision.GetGeneration() == g
+		g = max(g, revision.GetGeneration()+revision.GetResizes())
 		next, halted := s.Revision(name, g+1), p.GetRollout().GetHalted()
 		switch {
 		case proven:
-			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN, "was proven on all machines")
+			return result(provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN, "was proven on all machines")
 		case g >= current && halted != "":
 			out.Failure = findings.OnSlot(p.GetRollout().GetFailed(), p.GetRollout().GetFailure())
-			return is(provisionrv1.OutcomeState_OUTCOME_STATE_HALTED, "is halted: %s", halted)
+			return result(provisionrv1.OutcomeState_OUTCOME_STATE_HALTED, "is halted: %s", halted)
 		case g >= current:
-			return is(provisionrv1.OutcomeState_OUTCOME_STATE_PENDING, "is being rolled out")
+			return result(provisionrv1.OutcomeState_OUTCOME_STATE_PENDING, "is being rolled out")
 		case next.GetUndo() != nil:
 			undo := next.GetUndo()
 			out.EndedBy, out.Failure = g+1, findings.OnSlot(undo.GetSlot(), undo.GetFailure())
-			return is(provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, "was rolled back to generation %d: %s", undo.GetTo(), undo.GetReason())
-		case this == nil || next == nil:
+			return result(provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, "was rolled back to generation %d: %s", undo.GetTo(), undo.GetReason())
+		case revision == nil || next == nil:
 			out.EndedBy = g + 1
-			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED, "was superseded, and its history is no longer kept")
-		case !state.SameOnMachines(this, next):
+			return result(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED, "was superseded, and its history is no longer kept")
+		case !state.SameOnMachines(revision, next):
 			out.EndedBy = g + 1
-			return is(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
+			return result(provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
 				"was superseded by generation %d, from %s, before it was proven on all machines", g+1, next.GetCaller().GetName())
 		}
-		this = next
+		revision = next
 	}
 }

@@ -13,7 +13,7 @@ import (
 // maxJobLines bounds the machines that an outlook names.
 const maxJobLines = 5
 
-// outlook describes what a pool's lifetimes, jobs and scaling are doing and will do next.
+// outlook returns lines for a pool's status that describe what its providers, lifetimes, scaling and jobs are doing and will do next.
 func outlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
 	if p.GetMetadata().GetDeleted() != nil {
 		return nil
@@ -38,15 +38,15 @@ func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 	if state.Protected(p) && (p.GetSpec().GetTtl() != nil || p.GetSpec().GetMachineTtl() != nil) {
 		return []string{"neither the pool nor its machines expire while safety.protect is set"}
 	}
-	held := ""
+	pausedSuffix := ""
 	if s.Paused(p) {
-		held = ", but not while rollouts are paused"
+		pausedSuffix = ", but not while rollouts are paused"
 	}
 	switch f := p.GetFleet(); {
 	case f.GetExpired():
-		lines = append(lines, fmt.Sprintf("the pool expired at %s and is deleted when its jobs have finished%s", state.Moment(f.GetExpires().AsTime()), held))
+		lines = append(lines, fmt.Sprintf("the pool expired at %s and is deleted when its jobs have finished%s", state.Moment(f.GetExpires().AsTime()), pausedSuffix))
 	case f.GetExpires() != nil:
-		lines = append(lines, fmt.Sprintf("the pool is deleted at %s%s; to keep it, change or remove spec.ttl", state.Moment(f.GetExpires().AsTime()), held))
+		lines = append(lines, fmt.Sprintf("the pool is deleted at %s%s; to keep it, change or remove spec.ttl", state.Moment(f.GetExpires().AsTime()), pausedSuffix))
 		if p.GetSpec().GetSafety().GetKeepAtLeast() > 0 {
 			lines = append(lines, "safety.keepAtLeast does not prevent that, but safety.protect does")
 		}
@@ -62,7 +62,7 @@ func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 		}
 	}
 	if oldest != "" {
-		lines = append(lines, fmt.Sprintf("the oldest machine, %s, is due to be replaced after %s%s", oldest, state.Moment(first), held))
+		lines = append(lines, fmt.Sprintf("the oldest machine, %s, is due to be replaced after %s%s", oldest, state.Moment(first), pausedSuffix))
 	}
 	return lines
 }
@@ -121,7 +121,7 @@ func jobsOutlook(s *state.Snapshot, p *provisionrv1.Pool) []string {
 			if d := jobs.GetFinishWithin(); d != nil {
 				limit = ", or at " + state.Moment(status.GetSince().AsTime().Add(d.AsDuration()))
 			}
-			// By ID, because its replacement may have the name already.
+			// The suggested command uses the machine's ID, because its replacement may already have the slot's name.
 			lines = append(lines, fmt.Sprintf("%s is deleted when its job ends%s; `provisionr delete machine %s` does not wait", slot, limit, m.GetMetadata().GetName()))
 		}
 	}

@@ -12,8 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// places divides a pool's machines among its places. The first gets the rest, so that the usual pool is not counted again.
-func places(s *state.Snapshot, p *provisionrv1.Pool, machines uint32) (out []*provisionrv1.PoolPlace) {
+// machinesPerPlace counts a pool's machines in each of its places (pairs of provider and network). machines is the total. The first
+// place's count is found by subtraction, so a pool with one place needs no scan.
+func machinesPerPlace(s *state.Snapshot, p *provisionrv1.Pool, machines uint32) (out []*provisionrv1.PoolPlace) {
 	for i, at := range s.Places(p) {
 		out = append(out, &provisionrv1.PoolPlace{Provider: at.Provider, Network: at.Network})
 		if i == 0 {
@@ -44,12 +45,13 @@ func newerImages(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 	return lines
 }
 
-// Move says how far a pool has moved, or returns "" if it has no machine in a place that it has left. Only then it looks at them all.
+// Move describes the progress of a pool's move to other providers or networks. It returns "" if no machine still has to move, which it
+// can usually determine without scanning all machines.
 func Move(s *state.Snapshot, p *provisionrv1.Pool) string {
 	name := p.GetMetadata().GetName()
-	// One machine speaks for its place, unless slots may be spread anew.
+	// Checking one machine in each place is enough, unless the slots may be being redistributed among providers.
 	respread := len(p.GetSpec().GetProviders()) > 1 && !state.FallsBack(p) && !s.CurrentRevision(p).GetProven()
-	left := slices.DeleteFunc(s.OccupiedPlaces(name), func(at state.Place) bool {
+	placesToLeave := slices.DeleteFunc(s.OccupiedPlaces(name), func(at state.Place) bool {
 		for m := range s.MachinesIn(name, at) {
 			if stays := s.Misplaced(p, m) == ""; !stays || !respread {
 				return stays
@@ -57,21 +59,21 @@ func Move(s *state.Snapshot, p *provisionrv1.Pool) string {
 		}
 		return true
 	})
-	if len(left) == 0 {
+	if len(placesToLeave) == 0 {
 		return ""
 	}
 	arrived, remaining := 0, 0
 	for m := range s.MachinesOf(name) {
 		switch {
 		case m.GetStatus().GetPhase() == gone:
-		case slices.Contains(left, state.PlaceOf(m)) && (!respread || s.Misplaced(p, m) != ""):
+		case slices.Contains(placesToLeave, state.PlaceOf(m)) && (!respread || s.Misplaced(p, m) != ""):
 			remaining++
 		case s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName():
 			arrived++
 		}
 	}
 	return fmt.Sprintf("the pool is moving to %s; it has %d of %s in place, and %d must still leave %s",
-		placeList(s.NamedPlaces(p)), arrived, text.Count(int(p.GetSpec().GetSize()), "machine"), remaining, placeList(left))
+		placeList(s.NamedPlaces(p)), arrived, text.Count(int(p.GetSpec().GetSize()), "machine"), remaining, placeList(placesToLeave))
 }
 
 // placeList names places as in "providers a, b and c".

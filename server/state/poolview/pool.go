@@ -11,10 +11,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Pool is the view of a pool: its slots and their sums.
+// Pool is the computed state of a pool: the state of each slot, and totals over them, including the disruption budget.
 type Pool struct {
 	Budget Budget
-	// Available counts the members that are ready. OnGeneration and UpToDate count those with the [Slot] condition of that name.
+	// Available counts the slots within the pool's size that are ready. OnGeneration and UpToDate count those for which the [Slot]
+	// field of that name is true.
 	Available, OnGeneration, UpToDate int
 
 	snapshot *state.Snapshot
@@ -35,8 +36,8 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) *Pool {
 	return v
 }
 
-// Spares reports, without looking at its slots, that a pool's budget surely allows one more interruption or repair. If it reports
-// false, only the view can tell. This keeps a turn in a large pool as cheap as in a small one.
+// Spares reports whether a pool's disruption budget certainly allows one more interruption or repair. It is a fast path that does not
+// read the slots. If it returns false, the caller must compute the full view with [Of] to find out.
 func Spares(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	return !spec.Balanced(p.GetSpec()) && s.InDoubt(p.GetMetadata().GetName()) < state.MaxUnavailable(p)
 }
@@ -58,7 +59,7 @@ func (v *Pool) Slots() iter.Seq[Slot] { return slices.Values(v.slots) }
 
 // WorstFirst returns all slots: those that are down and serve nobody, then the others, each by index.
 func (v *Pool) WorstFirst() []Slot {
-	rank := func(s Slot) int { return when(!s.worst(), 1) }
+	rank := func(s Slot) int { return countIf(!s.downAndNotServing(), 1) }
 	return slices.SortedStableFunc(v.Slots(), func(a, b Slot) int { return cmp.Compare(rank(a), rank(b)) })
 }
 
@@ -82,20 +83,22 @@ func (v *Pool) Remove(index uint32) {
 	}
 }
 
-// SetRecord takes a later record of the pool. The caller sets the slots that differ.
+// SetRecord updates the view to a newer version of the pool. The caller must call Set for the slots that have changed.
 func (v *Pool) SetRecord(p *provisionrv1.Pool) { v.record, v.Budget.Max = p, state.MaxUnavailable(p) }
 
-// Advance moves the view to a later snapshot with the same record of the pool. The caller sets the slots that differ.
+// Advance updates the view to a newer snapshot in which the pool's record is unchanged. The caller must call Set for the slots that
+// have changed.
 func (v *Pool) Advance(s *state.Snapshot) { v.snapshot = s }
 
 func (v *Pool) count(s Slot, n int) {
 	v.Budget.count(s, n)
-	v.Available += when(s.Member && s.Ready, n)
-	v.OnGeneration += when(s.Member && s.OnGeneration, n)
-	v.UpToDate += when(s.Member && s.UpToDate, n)
+	v.Available += countIf(s.Member && s.Ready, n)
+	v.OnGeneration += countIf(s.Member && s.OnGeneration, n)
+	v.UpToDate += countIf(s.Member && s.UpToDate, n)
 }
 
-// RefuseInterruption returns why a machine may not be interrupted now, or nil. One that does not work, or has its turn, always may.
+// RefuseInterruption returns why the budget does not allow interrupting a machine, or nil. A machine that is broken, or already has its
+// turn, may always be interrupted.
 func (v *Pool) RefuseInterruption(m *provisionrv1.Machine) *errs.Error {
 	if !Works(m) || m.GetStatus().GetTurn() != nil {
 		return nil

@@ -27,33 +27,33 @@ const (
 
 type status = provisionrv1.MachineStatus
 
-// scene is a store with the pool web, at generation 1.
-type scene struct {
+// fixture is a store with the pool web, at generation 1.
+type fixture struct {
 	*state.Store
 	pool *provisionrv1.Pool
 }
 
-// newScene gives the pool a slot for each status. Those beyond booting have served.
-func newScene(spec *provisionrv1.PoolSpec, machines ...*status) *scene {
-	s := &scene{state.New(), &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: 1}, Spec: spec}}
+// newFixture creates the pool with one slot and machine for each status. Machines past the booting phase are marked as having served.
+func newFixture(spec *provisionrv1.PoolSpec, machines ...*status) *fixture {
+	s := &fixture{state.New(), &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: 1}, Spec: spec}}
 	spec.Size = uint32(len(machines))
 	tx := s.Begin()
 	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelFailures})
 	s.commit(tx)
 	for i, st := range machines {
-		s.machine(i+1, st)
+		s.setMachine(i+1, st)
 	}
 	return s
 }
 
-func (s *scene) commit(tx *state.Tx) {
+func (s *fixture) commit(tx *state.Tx) {
 	if err := tx.Commit(); err != nil {
 		panic(err)
 	}
 	s.Publish()
 }
 
-func (s *scene) put(rows ...any) {
+func (s *fixture) put(rows ...any) {
 	tx := s.Begin()
 	for _, row := range rows {
 		tx.Put(row)
@@ -61,7 +61,8 @@ func (s *scene) put(rows ...any) {
 	s.commit(tx)
 }
 
-func (s *scene) machine(n int, st *status) {
+// setMachine stores slot web-N and its machine m-N with the given status.
+func (s *fixture) setMachine(n int, st *status) {
 	id, name := fmt.Sprint("m-", n), fmt.Sprint("web-", n)
 	if st.GetPhase() > booting {
 		st.ProvenGeneration = 1
@@ -71,9 +72,9 @@ func (s *scene) machine(n int, st *status) {
 			Spec: &provisionrv1.MachineSpec{Provider: "local", Pool: "web", Slot: name, Index: uint32(n)}})
 }
 
-func (s *scene) view() *poolview.Pool { return poolview.Of(s.Read(), s.pool) }
+func (s *fixture) view() *poolview.Pool { return poolview.Of(s.Read(), s.pool) }
 
-func TestConditions(t *testing.T) {
+func TestSlotOutOfServiceAndServing(t *testing.T) {
 	quorum := &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
 	for name, tt := range map[string]struct {
 		status       *status
@@ -90,7 +91,7 @@ func TestConditions(t *testing.T) {
 		"new":                      {status: &status{Phase: booting}},
 		"a new member of a quorum": {status: &status{Phase: booting}, policy: quorum, out: true},
 	} {
-		slot := newScene(&provisionrv1.PoolSpec{Rollout: tt.policy}, tt.status).view().Slot(1)
+		slot := newFixture(&provisionrv1.PoolSpec{Rollout: tt.policy}, tt.status).view().Slot(1)
 		if slot.OutOfService() != tt.out || slot.Serving != tt.serving {
 			t.Errorf("%s: got out of service %v, serving %v, want %v, %v", name, slot.OutOfService(), slot.Serving, tt.out, tt.serving)
 		}
@@ -100,20 +101,20 @@ func TestConditions(t *testing.T) {
 // TestBudgetExamples follows the examples in the comment of Budget.
 func TestBudgetExamples(t *testing.T) {
 	up, turn := func() *status { return &status{Phase: ready} }, &provisionrv1.Turn{}
-	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready, Turn: turn}, &status{Phase: degraded}, up(), up(), up(), up(), up(), up())
+	s := newFixture(&provisionrv1.PoolSpec{}, &status{Phase: ready, Turn: turn}, &status{Phase: degraded}, up(), up(), up(), up(), up(), up())
 	if got := s.view().Budget; got.Max != 2 || got.Out != 2 || s.view().RefuseInterruption(s.Read().Machine("m-3")) == nil {
 		t.Errorf("beside a turn and a failure: got %+v, want web-3 refused", got)
 	}
-	s.machine(1, up())
+	s.setMachine(1, up())
 	if err := s.view().RefuseInterruption(s.Read().Machine("m-3")); err != nil {
 		t.Errorf("after the turn: %v", err)
 	}
 
-	s = newScene(&provisionrv1.PoolSpec{}, &status{Phase: degraded}, &status{Phase: degraded}, up(), &status{Phase: booting}, &status{Phase: booting})
+	s = newFixture(&provisionrv1.PoolSpec{}, &status{Phase: degraded}, &status{Phase: degraded}, up(), &status{Phase: booting}, &status{Phase: booting})
 	if got := s.view().Budget; got.Out != 2 || got.MayInterrupt() || !got.MayRepair() {
 		t.Errorf("with two crash loops: got %+v, want 2 out and only a repair allowed", got)
 	}
-	s.machine(1, &status{Phase: degraded, Turn: turn})
+	s.setMachine(1, &status{Phase: degraded, Turn: turn})
 	if got := s.view().Budget; got.MayRepair() {
 		t.Errorf("during a repair: got %+v, want no second one", got)
 	}
@@ -128,14 +129,14 @@ func TestZeroBudgetDeletesAndInterruptsNothing(t *testing.T) {
 
 func TestViewIsUpdatedSlotBySlot(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := newScene(&provisionrv1.PoolSpec{}, &status{}, &status{}, &status{})
+		s := newFixture(&provisionrv1.PoolSpec{}, &status{}, &status{}, &status{})
 		view := s.view()
 		for range 10 {
 			n, st := rapid.IntRange(1, 4).Draw(t, "slot"), &status{Phase: provisionrv1.Phase(rapid.Int32Range(1, 12).Draw(t, "phase"))}
 			if rapid.Bool().Draw(t, "turn") {
 				st.Turn = &provisionrv1.Turn{}
 			}
-			s.machine(n, st)
+			s.setMachine(n, st)
 			view.Set(poolview.SlotOf(s.Read(), s.pool, s.Read().Slot(fmt.Sprint("web-", n))))
 			sum := func(v *poolview.Pool) []any {
 				return []any{v.Budget, v.Available, v.UpToDate, slices.Collect(v.Slots())}
@@ -148,15 +149,15 @@ func TestViewIsUpdatedSlotBySlot(t *testing.T) {
 }
 
 func TestReadyAndUpToDateAreTwoFigures(t *testing.T) {
-	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready}, &status{Phase: ready}, &status{Phase: booting})
+	s := newFixture(&provisionrv1.PoolSpec{}, &status{Phase: ready}, &status{Phase: ready}, &status{Phase: booting})
 	s.pool.Metadata.Generation = 2
 	if got := s.view().Status(); got.GetAvailable() != 2 || got.GetUpToDate() != 0 || got.GetReady() != 0 || got.GetBehind() != 2 {
 		t.Errorf("got %v, want 2 available and behind, none up to date", got)
 	}
 }
 
-func TestStatusLeadsWithWhatServesNobody(t *testing.T) {
-	s := newScene(&provisionrv1.PoolSpec{},
+func TestStatusMessagePrefersAMachineThatDoesNotServe(t *testing.T) {
+	s := newFixture(&provisionrv1.PoolSpec{},
 		&status{Phase: unreachable, StillServes: true, Reason: "it answers"}, &status{Phase: unreachable, Reason: "it does not"})
 	if got, want := s.view().Status().GetMessage(), "web-2: it does not"; got != want {
 		t.Errorf("got %q, want %q", got, want)
@@ -164,7 +165,7 @@ func TestStatusLeadsWithWhatServesNobody(t *testing.T) {
 }
 
 func TestReplacementsCountAsMachinesOnly(t *testing.T) {
-	s := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready})
+	s := newFixture(&provisionrv1.PoolSpec{}, &status{Phase: ready})
 	blocked := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Cause: "quota"}
 	s.put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-1"}, Pool: "web", Index: 1, Holder: "m-1", Heir: "m-2"},
 		&provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: "m-2"},
@@ -179,6 +180,8 @@ func TestReplacementsCountAsMachinesOnly(t *testing.T) {
 	}
 }
 
+// A pool-wide check must pass on exactly one machine or on any. The Holds field decides, whatever the text; only for older agents is
+// the text parsed.
 func TestHealth(t *testing.T) {
 	yes, no := &provisionrv1.Proof{Holds: new(true), Found: "no doubt"}, &provisionrv1.Proof{Holds: new(false), Found: "yes: it does not"}
 	for _, tt := range []struct {
@@ -194,20 +197,20 @@ func TestHealth(t *testing.T) {
 		{"any", []*provisionrv1.Proof{no, {}}, "check leader holds on 0 machines, wanted at least one"},
 		{"", []*provisionrv1.Proof{no, no}, ""},
 	} {
-		s := newScene(&provisionrv1.PoolSpec{Checks: []*provisionrv1.Check{{Name: "leader", On: tt.on}}}, &status{Phase: ready}, &status{Phase: ready})
+		s := newFixture(&provisionrv1.PoolSpec{Checks: []*provisionrv1.Check{{Name: "leader", On: tt.on}}}, &status{Phase: ready}, &status{Phase: ready})
 		for i, p := range tt.proofs {
 			id := fmt.Sprint("m-", i+1)
 			s.put(&provisionrv1.Proof{Machine: id, Observer: id, Assumption: "check.leader", Found: p.GetFound(), Holds: p.Holds})
 		}
-		if got, is := s.view().Health(), s.view().Status().GetState(); got != tt.want || (is == poolview.StateReady) != (tt.want == "") {
-			t.Errorf("on %s with %v: got %q and a pool that is %s, want %q", tt.on, tt.proofs, got, is, tt.want)
+		if got, poolState := s.view().Health(), s.view().Status().GetState(); got != tt.want || (poolState == poolview.StateReady) != (tt.want == "") {
+			t.Errorf("on %s with %v: got %q and a pool that is %s, want %q", tt.on, tt.proofs, got, poolState, tt.want)
 		}
 	}
 }
 
 func TestProofsOfASilentObserverAreMissing(t *testing.T) {
 	reported := timestamppb.New(time.Unix(1000, 0))
-	s := newScene(&provisionrv1.PoolSpec{},
+	s := newFixture(&provisionrv1.PoolSpec{},
 		&status{Phase: unreachable, Agent: &provisionrv1.AgentStatus{Reported: reported}}, &status{Phase: ready}, &status{Phase: ready})
 	own := &provisionrv1.Proof{Machine: "m-1", Observer: "m-1", Assumption: "services", State: proven}
 	byLivePeer := &provisionrv1.Proof{Machine: "m-2", Observer: "m-3", Assumption: "peer.dns", State: proven}
@@ -255,7 +258,7 @@ func TestDiskWarning(t *testing.T) {
 }
 
 func TestOutcome(t *testing.T) {
-	s := newScene(&provisionrv1.PoolSpec{})
+	s := newFixture(&provisionrv1.PoolSpec{})
 	revision := func(generation uint64, version string, size uint32) *provisionrv1.Revision {
 		spec := &provisionrv1.PoolSpec{Size: size, Variables: map[string]string{"version": version}}
 		return &provisionrv1.Revision{Pool: "web", Generation: generation, Spec: spec, Caller: &provisionrv1.Caller{Name: "ann"}}
@@ -290,15 +293,15 @@ func TestState(t *testing.T) {
 		"one is down, but spare":  {new(uint32(1)), degraded, poolview.StateReady},
 		"the minimum is too high": {new(uint32(9)), ready, poolview.StateReady},
 	} {
-		s := newScene(&provisionrv1.PoolSpec{MinSize: tt.minSize}, &status{Phase: ready}, &status{Phase: tt.second})
+		s := newFixture(&provisionrv1.PoolSpec{MinSize: tt.minSize}, &status{Phase: ready}, &status{Phase: tt.second})
 		if got := s.view().Status().GetState(); got != tt.want {
 			t.Errorf("%s: got %s, want %s", name, got, tt.want)
 		}
 	}
 }
 
-func TestPoolOnTrialIsNotReady(t *testing.T) {
-	s := newScene(&provisionrv1.PoolSpec{MinSize: new(uint32(1))}, &status{Phase: ready}, &status{Phase: ready})
+func TestPoolInItsEarlyWavesIsNotReady(t *testing.T) {
+	s := newFixture(&provisionrv1.PoolSpec{MinSize: new(uint32(1))}, &status{Phase: ready}, &status{Phase: ready})
 	s.pool.Rollout = &provisionrv1.Rollout{Members: 2}
 	if got := s.view().Status(); got.GetState() != poolview.StateProgressing {
 		t.Errorf("got %v, want a pool that is progressing until its generation is released to all machines", got)

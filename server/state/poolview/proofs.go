@@ -11,8 +11,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Objection returns why a proof keeps its machine from being ready, or nil: it holds, is allowed to be unprovable, or is only a
-// [Warning]. The caller may change the result.
+// Objection returns the failure with which a proof (the result of checking an assumption) keeps its machine from being ready. It
+// returns nil if the proof succeeded, is only a [Warning], or could not be checked and is listed in unprovable. The caller may modify
+// the result.
 func Objection(proof *provisionrv1.Proof, unprovable []string) *provisionrv1.Failure {
 	cause := ""
 	switch state := proof.GetState(); {
@@ -42,8 +43,10 @@ func Warning(proof *provisionrv1.Proof) bool {
 	return kind == provisionrv1.FailureKind_FAILURE_KIND_JOB || kind == provisionrv1.FailureKind_FAILURE_KIND_ENDPOINT
 }
 
-// Proofs returns the proofs about a machine as they stand now. Those of an observer that cannot repeat them are missing, unless
-// another observer proves the same. absent returns why an observer cannot, or ""; one that is recorded as silent never can.
+// Proofs returns the current proofs about a machine. If the machine that observed a proof is absent, the proof is stale, and is marked
+// as missing, or dropped if another observer has a current proof of the same assumption.
+//
+// The callback absent returns why an observer is absent, or "". An observer in phase UNREACHABLE is always absent.
 func Proofs(s *state.Snapshot, machineID string, absent func(observer *provisionrv1.Machine) string) []*provisionrv1.Proof {
 	all := slices.Collect(s.Proofs(machineID))
 	// Many proofs share few observers. An entry is nil if the observer can repeat its proofs.
@@ -52,7 +55,7 @@ func Proofs(s *state.Snapshot, machineID string, absent func(observer *provision
 	for i, proof := range all {
 		gap, known := gaps[proof.GetObserver()]
 		if !known {
-			gap = gapOf(s.Machine(proof.GetObserver()), absent)
+			gap = observerAbsence(s.Machine(proof.GetObserver()), absent)
 			gaps[proof.GetObserver()] = gap
 		}
 		if gap != nil {
@@ -79,8 +82,8 @@ func Proofs(s *state.Snapshot, machineID string, absent func(observer *provision
 	return slices.DeleteFunc(all, func(p *provisionrv1.Proof) bool { return p.GetMissing() != nil && current[p.GetAssumption()] })
 }
 
-// gapOf returns why an observer cannot repeat its proofs and when it last reported, or nil if it can.
-func gapOf(observer *provisionrv1.Machine, absent func(*provisionrv1.Machine) string) *provisionrv1.MissingProof {
+// observerAbsence returns why an observer cannot repeat its proofs and when it last reported, or nil if it can.
+func observerAbsence(observer *provisionrv1.Machine, absent func(*provisionrv1.Machine) string) *provisionrv1.MissingProof {
 	why := absent(observer)
 	if why == "" && observer.GetStatus().GetPhase() == unreachable {
 		why = NotConnected(observer)
@@ -91,7 +94,8 @@ func gapOf(observer *provisionrv1.Machine, absent func(*provisionrv1.Machine) st
 	return &provisionrv1.MissingProof{Reason: why, Observed: observer.GetStatus().GetAgent().GetReported()}
 }
 
-// WithoutSession returns the absent of [Proofs] for the agents that are connected. While that list is not complete, none is absent.
+// WithoutSession returns an absent callback for [Proofs] that reports the agents that are not in connected. If that set is not
+// complete, no agent is reported as absent.
 func WithoutSession(connected map[string]bool, complete bool) func(*provisionrv1.Machine) string {
 	return func(observer *provisionrv1.Machine) string {
 		if complete && !connected[observer.GetMetadata().GetName()] {

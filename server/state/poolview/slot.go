@@ -20,31 +20,31 @@ const (
 	failed      = provisionrv1.Phase_PHASE_FAILED
 )
 
-// Slot holds the conditions of one place in a pool, with or without a machine.
+// Slot is the computed state of one slot, which is a stable identity in a pool, such as web-1. A slot may be without a machine.
 type Slot struct {
 	Name  string
 	Index uint32
-	// Holder is the machine that has the slot's name, or nil.
+	// Holder is the machine that currently occupies the slot, or nil.
 	Holder *provisionrv1.Machine
 	// Member is false once the slot has been scaled away.
 	Member bool
 	// Served is set if the slot has had a ready machine, so that clients may depend on it.
 	Served bool
-	// Needed is set if the pool misses the slot while it has no ready machine: it has served, or the pool resizes with membersAtOnce,
-	// where a new member counts towards the quorum as soon as the others know of it.
+	// Needed is set if the slot is out of service whenever it has no working machine. That is so if it has served, or if the pool
+	// resizes with membersAtOnce, where a new member counts towards the quorum as soon as the other members know of it.
 	Needed bool
 
 	// Ready is set if every assumption is proven on the machine, whichever generation it runs.
 	Ready bool
 	// Mismatched is set if the machine fails a proof and serves all the same: see [Mismatched].
 	Mismatched bool
-	// Serving is set if the machine is in the pool's shared names: see [Serves].
+	// Serving is set if the machine is in the DNS names that the whole pool shares: see [Serves].
 	Serving bool
-	// Silent is set if its agent has been gone for long enough to say so.
+	// Silent is set if the agent has been disconnected for so long that the machine is marked unreachable.
 	Silent bool
 	// Down is set if the machine should be ready and is not: it is degraded, silent, or did not come up.
 	Down bool
-	// Failure says why it is down or cannot take a change. It may be nil even then, below [state.LevelFailures].
+	// Failure says why the machine is down or cannot apply a change. Below [state.LevelFailures] it may be nil even then.
 	Failure *provisionrv1.Failure
 	// Unbalanced says why a ready machine gets no requests from one of its load balancers, and CannotDrain why it could not leave one.
 	Unbalanced, CannotDrain *provisionrv1.Failure
@@ -61,14 +61,14 @@ type Slot struct {
 
 	// Turn is the machine's permission to interrupt its service, or nil.
 	Turn *provisionrv1.Turn
-	// Hold is the hold of a person, or of the run that has the turn, or nil.
+	// Hold is the hold that suspends repairs and changes, or nil: see [state.Snapshot.HoldOf].
 	Hold *provisionrv1.Hold
-	// Interrupting is set if the machine may stop serving at any moment without a turn: it has been asked to reboot. The leader also
-	// sets it for what only it knows, such as a turn whose end has not reached the agent.
+	// Interrupting is set if the machine may stop serving at any moment without a turn, because a reboot was requested. The leader also
+	// sets it for reasons that are not in the state, such as a turn whose end has not reached the agent.
 	Interrupting bool
 	// Leaving is set while the machine drains or is being deleted.
 	Leaving bool
-	// Replacing is set from then until the slot's next machine has come up.
+	// Replacing is set from the time that a machine starts leaving until the slot's next machine has come up.
 	Replacing bool
 }
 
@@ -82,10 +82,21 @@ func slotWith(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot, 
 	status, phase := m.GetStatus(), m.GetStatus().GetPhase()
 	recordsProofs := s.FeatureLevel() >= state.LevelProven
 	out := Slot{
-		Name: slot.GetMetadata().GetName(), Index: slot.GetIndex(), Holder: m, Member: state.IsMember(p, slot.GetIndex()),
-		Ready: phase == ready, Mismatched: Mismatched(m), Serving: Serves(m), Silent: phase == unreachable, Failure: status.GetFailure(),
-		Wanted: state.Wanted(p, m), Proven: status.GetProvenGeneration(), ProvenAt: status.GetProvenAt().AsTime(),
-		Turn: status.GetTurn(), Interrupting: status.GetReboot() != nil, Leaving: phase == draining || phase == terminating,
+		Name:         slot.GetMetadata().GetName(),
+		Index:        slot.GetIndex(),
+		Holder:       m,
+		Member:       state.IsMember(p, slot.GetIndex()),
+		Ready:        phase == ready,
+		Mismatched:   Mismatched(m),
+		Serving:      Serves(m),
+		Silent:       phase == unreachable,
+		Failure:      status.GetFailure(),
+		Wanted:       state.Wanted(p, m),
+		Proven:       status.GetProvenGeneration(),
+		ProvenAt:     status.GetProvenAt().AsTime(),
+		Turn:         status.GetTurn(),
+		Interrupting: status.GetReboot() != nil,
+		Leaving:      phase == draining || phase == terminating,
 	}
 	out.Hold = s.HoldOf(m)
 	out.Served = slot.GetServed() || out.Ready || !recordsProofs
@@ -97,20 +108,23 @@ func slotWith(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot, 
 	if out.Works() && spec.Balanced(p.GetSpec()) {
 		out.readBalancers(s)
 	}
-	// A machine that has recovered its slot's data at another provider has yet to move.
-	out.OnGeneration = out.Ready && out.Proven == p.GetMetadata().GetGeneration() && !awaitsMove(p, m) && out.Unbalanced == nil
+	provedCurrent := out.Ready && out.Proven == p.GetMetadata().GetGeneration()
+	out.OnGeneration = provedCurrent && !awaitsMove(p, m) && out.Unbalanced == nil
 	out.Unapplied = findings.Unapplied(status.GetAgent(), out.Hold)
 	out.UpToDate = out.OnGeneration && out.Unapplied == ""
-	out.Replacing = out.Leaving || !out.Ready && !out.Down && hadAnother(s, slot)
+	comingUp := !out.Ready && !out.Down
+	out.Replacing = out.Leaving || (comingUp && hadEarlierMachine(s, slot))
 	return out
 }
 
+// awaitsMove reports whether a machine with kept disks is at the wrong provider, as when it was launched there to recover its slot's
+// data.
 func awaitsMove(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	return len(m.GetStatus().GetLaunch().GetKeptDisks()) > 0 && state.Destination(p, m) != m.GetSpec().GetProvider()
 }
 
-// hadAnother reports whether a slot has had a machine before its present holder and replacement.
-func hadAnother(s *state.Snapshot, slot *provisionrv1.Slot) bool {
+// hadEarlierMachine reports whether a slot has had a machine before its present holder and replacement.
+func hadEarlierMachine(s *state.Snapshot, slot *provisionrv1.Slot) bool {
 	for m := range s.MachinesAt(slot.GetPool(), slot.GetIndex()) {
 		if id := m.GetMetadata().GetName(); id != slot.GetHolder() && id != slot.GetHeir() {
 			return true
@@ -136,19 +150,20 @@ func (s Slot) OutOfService() bool {
 
 func (s Slot) disturbed() bool { return s.Turn != nil || s.Interrupting || s.Hold != nil }
 
-// repairing reports whether a machine that does not serve has a turn to be mended.
+// repairing reports whether a machine that does not serve has a turn for its repair.
 func (s Slot) repairing() bool {
 	return s.Member && s.Turn != nil && !s.Works() && !s.Leaving && !s.HeldByHand()
 }
 
-// worst reports whether the machine is down and serves nobody.
-func (s Slot) worst() bool { return s.Down && !s.Serving }
+// downAndNotServing reports whether the machine is down and serves nobody.
+func (s Slot) downAndNotServing() bool { return s.Down && !s.Serving }
 
 // HeldByHand reports whether a person holds the machine.
 func (s Slot) HeldByHand() bool { return s.Holder.GetStatus().GetHold() != nil }
 
-// Mismatched reports whether a machine differs from its manifest although its services run and its checks pass. An expired key of a
-// repository is an example. One that has failed to reboot is not mismatched even if it serves, because it may go down at any moment.
+// Mismatched reports whether a machine differs from its manifest although its services run and its checks pass, for example because a
+// repository's key has expired. A machine that has failed to reboot is not mismatched even if it serves, because it may go down at any
+// moment.
 func Mismatched(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	failedToReboot := status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BOOT
@@ -159,7 +174,7 @@ func Mismatched(m *provisionrv1.Machine) bool {
 // interrupted only in a turn, within the [Budget].
 func Works(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() == ready || Mismatched(m) }
 
-// Serves reports whether a machine belongs in its pool's shared names: it is ready, or nothing shows that it has stopped serving. A
+// Serves reports whether a machine belongs in its pool's shared DNS names: it is ready, or nothing shows that it has stopped serving. A
 // machine that is about to reboot does not. m may be nil.
 func Serves(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
@@ -167,5 +182,6 @@ func Serves(m *provisionrv1.Machine) bool {
 		return false
 	}
 	phase := status.GetPhase()
-	return phase == ready || (phase == degraded || phase == unreachable) && status.GetStillServes()
+	isImpaired := phase == degraded || phase == unreachable
+	return phase == ready || (isImpaired && status.GetStillServes())
 }

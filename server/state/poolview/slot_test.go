@@ -22,7 +22,7 @@ func TestMachineWithAnUnappliedChangeIsNotUpToDate(t *testing.T) {
 		"is applying a change":          {agent: &agent{Message: "changing firewall"}, upToDate: true},
 		"is repeating its proofs":       {agent: &agent{Converged: true, DesiredHash: "new", ProvenHash: new("old")}, upToDate: true},
 	} {
-		view := newScene(&provisionrv1.PoolSpec{}, &status{Phase: ready, Agent: tt.agent, Hold: tt.hold}).view()
+		view := newFixture(&provisionrv1.PoolSpec{}, &status{Phase: ready, Agent: tt.agent, Hold: tt.hold}).view()
 		slot, pool := view.Slot(1), view.Status()
 		if slot.UpToDate != tt.upToDate || (pool.GetState() == poolview.StateReady) != tt.upToDate {
 			t.Errorf("%s: got up to date %t in a pool that is %s, want %t", name, slot.UpToDate, pool.GetState(), tt.upToDate)
@@ -35,7 +35,7 @@ func TestMachineWithAnUnappliedChangeIsNotUpToDate(t *testing.T) {
 
 func TestUnappliedChangeDoesNotHideAFailingCheck(t *testing.T) {
 	spec := &provisionrv1.PoolSpec{Checks: []*provisionrv1.Check{{Name: "leader", On: "one"}}}
-	s := newScene(spec, &status{Phase: ready, Agent: &provisionrv1.AgentStatus{Interrupts: []string{"restart web.service"}}})
+	s := newFixture(spec, &status{Phase: ready, Agent: &provisionrv1.AgentStatus{Interrupts: []string{"restart web.service"}}})
 	if got := s.view().Status(); got.GetState() != poolview.StateDegraded {
 		t.Errorf("got %v, want the pool degraded because it has no leader", got)
 	}

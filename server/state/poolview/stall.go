@@ -13,13 +13,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
-// StallAfter is how long machines may fail without any progress before their pool is stalled. It allows for failures that pass.
+// StallAfter is how long machines may fail without any progress before their pool's Stalled condition becomes true. The delay allows
+// for transient failures.
 const StallAfter = time.Minute
 
-// refusedLoss reports the first machine that waits for a person to allow its deletion.
+// refusedLoss returns an obstacle for the first machine whose deletion waits for an operator's approval, or nil.
 func (s *survey) refusedLoss(now time.Time) *obstacle {
 	for _, m := range s.refused {
-		// The warning outlives the approval by a moment, which must not fail a wait that follows the approval.
+		// Check again instead of trusting the machine's warning, which remains for a moment after the approval and would fail a wait
+		// that starts then.
 		if f := loss.Recorded(s.view.snapshot, m, now).Wait(s.view.snapshot, now); f != nil {
 			return &obstacle{lossRefused, f.GetCause(), f.GetCommand(), findings.OnSlot(m.GetSpec().GetSlot(), f)}
 		}
@@ -27,9 +29,9 @@ func (s *survey) refusedLoss(now time.Time) *obstacle {
 	return nil
 }
 
-// inTheWay returns the slots that keep the pool from being settled.
-func (s *survey) inTheWay() []*slotRecord {
-	if s.enough() {
+// blockingSlots returns the slots that keep the pool from being settled.
+func (s *survey) blockingSlots() []*slotRecord {
+	if s.enoughProven() {
 		return s.awaited
 	}
 	return slices.Concat(s.awaited, s.excused)
@@ -37,7 +39,7 @@ func (s *survey) inTheWay() []*slotRecord {
 
 // firstFailure returns the failure of the first slot that keeps the pool from being settled, or nil.
 func (s *survey) firstFailure() *provisionrv1.SlotFailure {
-	for _, r := range s.inTheWay() {
+	for _, r := range s.blockingSlots() {
 		if r.Failure != nil {
 			return findings.OnSlot(r.Name, r.Failure)
 		}
@@ -45,54 +47,58 @@ func (s *survey) firstFailure() *provisionrv1.SlotFailure {
 	return nil
 }
 
-// lastingFailure reports a failing machine that the pool waits for, once nothing has progressed for [StallAfter] and no machine is
-// within a deadline.
+// lastingFailure returns an obstacle for a failing machine that the pool waits for, but only if nothing has progressed for [StallAfter]
+// and no machine is still within a deadline. Otherwise it returns nil.
 func (s *survey) lastingFailure(now time.Time) *obstacle {
 	fails := func(r *slotRecord) bool {
 		if r.idle || !r.Fails() {
 			return false
 		}
-		// A machine that only recovers its slot's data for a move may well fail with the pool's spec.
+		// Ignore a new machine that was launched only to recover its slot's data for a move, because the pool's spec is not written for
+		// it.
 		return state.Served(r.Holder) || r.Silent || r.Holder.GetStatus().GetEvidence() != nil || !awaitsMove(s.pool, r.Holder)
 	}
-	slots, rollout := s.inTheWay(), s.pool.GetRollout()
+	slots, rollout := s.blockingSlots(), s.pool.GetRollout()
 	first := slices.IndexFunc(slots, fails)
 	if first < 0 || recent(now, rollout.GetSince()) {
 		return nil
 	}
 	watched := s.census.records
-	neverRests := renews(s.pool) || autoscales(s.pool)
-	if neverRests && !slices.ContainsFunc(slots, func(r *slotRecord) bool { return !fails(r) }) {
-		watched = slots // What the other machines do is no progress.
-	} else if s.census.cameToRestLately(now) {
+	churnsConstantly := replacesRoutinely(s.pool) || autoscales(s.pool)
+	if churnsConstantly && !slices.ContainsFunc(slots, func(r *slotRecord) bool { return !fails(r) }) {
+		watched = slots // Routine activity in other slots is not progress.
+	} else if s.census.settledRecently(now) {
 		return nil
 	}
 	if slices.ContainsFunc(watched, func(r *slotRecord) bool { return r.progresses(s.pool, now) }) {
 		return nil
 	}
 	r, status := slots[first], slots[first].Holder.GetStatus()
-	o := because(machinesFailing, "%s fails: %s", r.Name, cmp.Or(findings.Line(r.Failure), status.GetAgent().GetMessage(), status.GetReason()))
+	o := newObstacle(machinesFailing, "%s fails: %s", r.Name, cmp.Or(findings.Line(r.Failure), status.GetAgent().GetMessage(), status.GetReason()))
 	o.command, o.failure = "provisionr describe machine "+r.Name, findings.OnSlot(r.Name, r.Failure)
 	return o
 }
 
 // progresses reports whether something has happened in a slot lately, or one of its machines still has time for what it is doing.
 func (r *slotRecord) progresses(p *provisionrv1.Pool, now time.Time) bool {
-	ahead := func(deadline *timestamppb.Timestamp) bool { return deadline.AsTime().After(now) }
+	inFuture := func(deadline *timestamppb.Timestamp) bool { return deadline.AsTime().After(now) }
 	// An agent's failure is in its report a moment before the leader records it for the machine.
 	agent := r.Holder.GetStatus().GetAgent()
 	justFailed := recent(now, cmp.Or(r.Failure.GetSince(), agent.GetFailure().GetSince(), agent.GetReported()))
-	if r.StartsUntil(p, now) != nil || r.Fails() && justFailed {
+	if r.StartsUntil(p, now) != nil || (r.Fails() && justFailed) {
 		return true
 	}
 	return slices.ContainsFunc(r.machines, func(m *provisionrv1.Machine) bool {
 		status := m.GetStatus()
-		hasTime := ahead(status.GetDeadline()) || ahead(TurnDeadline(p, status.GetTurn())) || ahead(status.GetReboot().GetDeadline())
-		return recent(now, status.GetSince()) || recent(now, status.GetProvenAt()) || hasTime && !(m == r.Holder && r.Fails())
+		hasTime := inFuture(status.GetDeadline()) || inFuture(TurnDeadline(p, status.GetTurn())) || inFuture(status.GetReboot().GetDeadline())
+		changedRecently := recent(now, status.GetSince()) || recent(now, status.GetProvenAt())
+		isFailing := m == r.Holder && r.Fails()
+		return changedRecently || (hasTime && !isFailing)
 	})
 }
 
-func (c *counts) cameToRestLately(now time.Time) bool {
+// settledRecently reports whether any slot became up to date and idle within the last [StallAfter].
+func (c *counts) settledRecently(now time.Time) bool {
 	return now.Sub(time.Unix(c.restingSince, 0)) < StallAfter
 }
 
@@ -112,7 +118,8 @@ func Deadline(policy *provisionrv1.RolloutPolicy) time.Duration {
 	return 10 * time.Minute
 }
 
-// TurnEnds returns when a turn is overdue. An undo, a retry or a new generation renews the rollout, and gives a turn its full time again.
+// TurnEnds returns the deadline of a turn, the period in which a machine may interrupt its services. renewed is when an undo, a retry
+// or a new generation last restarted the rollout, which gives the turn its full time again.
 func TurnEnds(turn *provisionrv1.Turn, policy *provisionrv1.RolloutPolicy, renewed time.Time) time.Time {
 	if again := renewed.Add(Deadline(policy)); again.After(turn.GetDeadline().AsTime()) {
 		return again
@@ -128,7 +135,8 @@ func TurnDeadline(p *provisionrv1.Pool, turn *provisionrv1.Turn) *timestamppb.Ti
 	return timestamppb.New(TurnEnds(turn, p.GetSpec().GetRollout(), p.GetRollout().GetSince().AsTime()))
 }
 
-// StartsUntil returns until when a machine may take to come up with a change, or nil if that is not what it is doing.
+// StartsUntil returns the deadline for a machine whose services are still starting after a change. It returns nil if they are not
+// starting, or if the deadline has passed.
 func (s Slot) StartsUntil(p *provisionrv1.Pool, now time.Time) *timestamppb.Timestamp {
 	r, since := p.GetRollout(), s.Failure.GetSince().AsTime()
 	if s.Failure == nil || SeverityOf(s.Failure) != Starting || !s.Served || r.GetHalted() != "" {

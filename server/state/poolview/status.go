@@ -24,22 +24,28 @@ const (
 // maxFailures bounds the failures in a pool's status.
 const maxFailures = 10
 
-// Status sums a pool up for people. Replacements count as machines, but do not affect the pool's state because they are not in service yet.
-// It leaves out the [Pool.Conditions], which depend on the time.
+// Status summarises a pool for display. Replacements count as machines, but do not affect the pool's state because they are not in
+// service yet. The result omits the [Pool.Conditions], which depend on the time.
 func (v *Pool) Status() *provisionrv1.PoolStatus { return v.status(v.survey(v.fullCensus(), Goal{})) }
 
 func (v *Pool) status(s *survey) *provisionrv1.PoolStatus {
 	p, c := v.record, s.census
 	status := &provisionrv1.PoolStatus{
-		Machines: uint32(c.machines), Available: uint32(v.Available), UpToDate: uint32(v.UpToDate), Ready: uint32(v.UpToDate),
-		Behind: uint32(v.Available - v.UpToDate), Outlook: outlook(v.snapshot, p), Places: places(v.snapshot, p, uint32(c.machines)),
-		Backups: backupStatus(v.snapshot, p), PackageLock: lockStatus(v.snapshot, p),
+		Machines:    uint32(c.machines),
+		Available:   uint32(v.Available),
+		UpToDate:    uint32(v.UpToDate),
+		Ready:       uint32(v.UpToDate),
+		Behind:      uint32(v.Available - v.UpToDate),
+		Outlook:     outlook(v.snapshot, p),
+		Places:      machinesPerPlace(v.snapshot, p, uint32(c.machines)),
+		Backups:     backupStatus(v.snapshot, p),
+		PackageLock: lockStatus(v.snapshot, p),
 	}
 	if s.deletion() != nil {
 		status.State, status.Message = StateDeleting, join(fmt.Sprintf("%d machines left to delete", c.machines), cmp.Or(c.delay, c.unconfirmed))
 		return status
 	}
-	// The message has room for one thing that the pool waits for.
+	// The message names only one cause of delay, so any other holds are listed in the outlook.
 	status.Outlook = append(status.Outlook, slices.DeleteFunc(c.holds, func(line string) bool { return line == c.delay })...)
 	status.Failures = slices.Concat(c.failures, c.warnings)
 	status.Failures = status.Failures[:min(len(status.Failures), maxFailures)]
@@ -55,7 +61,7 @@ func (v *Pool) status(s *survey) *provisionrv1.PoolStatus {
 	case unfinished:
 		status.State, status.Message = StateProgressing, join(v.progress(c), c.delay)
 	default:
-		status.State, status.Message = StateReady, cmp.Or(c.down, cmp.Or(accountFaults(v.snapshot, p)...), c.remark(p))
+		status.State, status.Message = StateReady, cmp.Or(c.down, cmp.Or(accountFaults(v.snapshot, p)...), c.readyMessage(p))
 		if s.failingCheck != nil {
 			status.State, status.Message = StateDegraded, s.failingCheck.message
 		}
@@ -70,11 +76,11 @@ func (v *Pool) progress(c census) string {
 		return fmt.Sprintf("%d of %d machines are ready", v.Available, size)
 	}
 	text := fmt.Sprintf("%d of %d machines are up to date", v.UpToDate, size)
-	if n := v.Available - v.UpToDate - c.held; n > 0 {
+	if n := v.Available - v.UpToDate - c.deferred; n > 0 {
 		text += fmt.Sprintf("; the change is under way on %d", n)
 	}
-	if c.held > 0 {
-		text += fmt.Sprintf("; %d will get the change later", c.held)
+	if c.deferred > 0 {
+		text += fmt.Sprintf("; %d will get the change later", c.deferred)
 	}
 	return text
 }
@@ -101,7 +107,7 @@ func (v *Pool) lackOfRoom(c census) string {
 	return ""
 }
 
-// census holds what a pool's status says beside the view's sums.
+// census contains the counts and messages that are collected from a pool's slots and machines in order to build its status.
 type census struct {
 	counts
 	failures, warnings []*provisionrv1.SlotFailure
@@ -113,14 +119,14 @@ type census struct {
 	unconfirmed string
 	// noRoom says why the free slots cannot get machines.
 	noRoom string
-	// records holds the slots that are not resting, by index.
+	// records contains the slots that are not resting (see counts.resting), sorted by index.
 	records []*slotRecord
 }
 
-// counts are the numbers of a census. held counts the ready machines whose change waits for a later wave or a hold, and free the
-// slots that need a machine.
+// counts are the numbers of a census. deferred counts the ready machines whose change waits for a later wave or for the end of a hold.
+// free counts the slots that need a machine.
 type counts struct {
-	machines, replacements, held, free int
+	machines, replacements, deferred, free int
 	// resting counts the slots that are up to date and have nothing to do. restingSince is the Unix time when the last one became so.
 	resting      int
 	restingSince int64
@@ -129,7 +135,7 @@ type counts struct {
 func (c *counts) add(o *counts) {
 	c.machines += o.machines
 	c.replacements += o.replacements
-	c.held += o.held
+	c.deferred += o.deferred
 	c.free += o.free
 	c.resting += o.resting
 	c.restingSince = max(c.restingSince, o.restingSince)
@@ -138,10 +144,13 @@ func (c *counts) add(o *counts) {
 // fullCensus reads all machines of the pool.
 func (v *Pool) fullCensus() census {
 	machines := slices.Collect(v.snapshot.MachinesOf(v.record.GetMetadata().GetName()))
-	c, byIndex, top := v.census(slices.Values(machines)), map[uint32][]*provisionrv1.Machine{}, uint32(0)
+	c := v.census(slices.Values(machines))
+	byIndex := map[uint32][]*provisionrv1.Machine{}
+	top := uint32(0)
 	for _, m := range machines {
 		index := m.GetSpec().GetIndex()
-		byIndex[index], top = append(byIndex[index], m), max(top, index)
+		byIndex[index] = append(byIndex[index], m)
+		top = max(top, index)
 	}
 	if len(v.slots) > 0 {
 		top = max(top, v.slots[len(v.slots)-1].Index)
@@ -152,7 +161,8 @@ func (v *Pool) fullCensus() census {
 	return c
 }
 
-// census counts the machines and the view's slots. Replacements and former holders can be blocked too, so the slots are not enough.
+// census counts the given machines and the view's slots. The slots alone are not enough, because replacements and a slot's former
+// machines can be blocked too.
 func (v *Pool) census(machines iter.Seq[*provisionrv1.Machine]) (c census) {
 	for m := range machines {
 		c.countMachine(v.snapshot, v.snapshot.Slot(m.GetSpec().GetSlot()), m)
@@ -169,7 +179,7 @@ func (c *census) countMachine(s *state.Snapshot, row *provisionrv1.Slot, m *prov
 		return
 	}
 	c.machines++
-	c.replacements += when(row.GetHeir() == m.GetMetadata().GetName(), 1)
+	c.replacements += countIf(row.GetHeir() == m.GetMetadata().GetName(), 1)
 	switch f := status.GetFailure(); f.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		c.delay = cmp.Or(c.delay, slot+" is "+findings.Line(f))
@@ -183,16 +193,16 @@ func (c *census) countMachine(s *state.Snapshot, row *provisionrv1.Slot, m *prov
 }
 
 func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
-	c.free += when(slot.Holder == nil && state.Stays(p, slot.Index), 1)
+	c.free += countIf(slot.Holder == nil && state.Stays(p, slot.Index), 1)
 	generation := p.GetMetadata().GetGeneration()
 	status := slot.Holder.GetStatus()
 	if slot.Hold != nil {
-		// It is down or behind on purpose, which does not make its pool degraded.
+		// A held machine may be down or out of date on purpose, so it does not make its pool degraded.
 		if len(c.holds) < maxFailures {
 			c.holds = append(c.holds, findings.HoldLine(slot.Name, slot.Hold))
 		}
 		c.delay = cmp.Or(c.delay, c.holds[0])
-		c.held += when(slot.Ready && slot.Member && !slot.UpToDate, 1)
+		c.deferred += countIf(slot.Ready && slot.Member && !slot.UpToDate, 1)
 		return
 	}
 	if slot.Failure != nil && len(c.failures) < maxFailures {
@@ -206,7 +216,7 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 		c.down = slot.Name + ": " + status.GetReason() + findings.Countdown(slot.Failure)
 	case !slot.Ready || !slot.Member || slot.UpToDate:
 	case slot.Wanted != generation:
-		c.held++
+		c.deferred++
 	case c.delay == "" && slot.Unbalanced != nil && !Withdrawn(slot.Holder):
 		c.delay = findings.Headline(slot.Name, slot.Unbalanced)
 	case c.delay == "" && !agent.GetConverged() && agent.GetMessage() != "":
@@ -214,8 +224,8 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 	}
 }
 
-// remark returns what is worth saying about a pool that is ready, or "".
-func (c census) remark(p *provisionrv1.Pool) string {
+// readyMessage returns the status message of a pool that is ready, or "".
+func (c census) readyMessage(p *provisionrv1.Pool) string {
 	if why := p.GetFleet().GetScaling().GetError(); why != "" {
 		return "the demand is unknown: " + why
 	}

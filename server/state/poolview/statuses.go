@@ -10,19 +10,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Statuses answers repeated questions for the status of pools. It reads again only the slots that were written in between, and the few
-// that the status quotes. It reads all of a pool after its spec was changed or a row was deleted, and if the pool has a pool-wide
-// check. It keeps about 120 bytes for each idle slot, and no snapshot. The zero value is ready, and safe for concurrent use.
+// Statuses is an incremental cache for the status of pools. Each call rereads only the slots that were written since the previous call,
+// and the few slots that the status mentions. It rereads a whole pool after its spec has changed or a row was deleted, and always if
+// the pool has a pool-wide check.
+//
+// It uses about 120 bytes for each idle slot, and retains no snapshot. The zero value is ready for use, and is safe for concurrent use.
 type Statuses struct {
 	mu sync.Mutex
-	// mark and level are those of the snapshot that was asked about last.
+	// mark and level are the position and feature level of the snapshot of the previous call.
 	mark  state.Mark
 	level uint32
-	pools map[string]*ledger
+	pools map[string]*poolCache
 }
 
-// ledger holds what each slot adds to the status of a pool, by index.
-type ledger struct {
+// poolCache contains each slot's contribution to the status of one pool, indexed by slot number.
+type poolCache struct {
 	record  *provisionrv1.Pool
 	carry   *state.Carry
 	entries []entry
@@ -37,16 +39,17 @@ type entry struct {
 	records []*slotRecord
 	counts
 	available, upToDate int
-	says                topics
-	// stale is set if a row of the slot was written since. readsRuns is set if a run can hold the machine, or keep it draining.
+	messages            messageKinds
+	// stale is set if a row of the slot was written since the entry was computed. readsRuns is set if the entry depends on workflow
+	// runs, because a run can hold the machine or keep it draining.
 	stale, readsRuns bool
-	// rested is set if the slot has been resting with nothing to say, and none of its rows was written since.
+	// rested is set if the slot was once up to date, idle and without messages, and none of its rows was written since.
 	rested bool
 }
 
-// topics says which texts of a census a slot has something for, and whether it comes first in [Pool.WorstFirst]. A census takes at
-// most maxFailures texts of a kind, so of the slots with the same topics no more than the first maxFailures matter.
-type topics struct{ blocked, unconfirmed, delay, down, hold, failure, warning, worst bool }
+// messageKinds records which kinds of status message a slot has, and whether the slot sorts first in [Pool.WorstFirst]. A status
+// includes at most maxFailures messages of a kind, so among slots with equal messageKinds only the first maxFailures need to be read.
+type messageKinds struct{ blocked, unconfirmed, delay, down, hold, failure, warning, worst bool }
 
 // Of returns the same as Of(s, p).Status(), with the [Pool.Conditions].
 func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) *provisionrv1.PoolStatus {
@@ -60,29 +63,29 @@ func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) *
 // view returns a pool's census, and a view with all sums and at least the slots that a status may quote.
 func (st *Statuses) view(s *state.Snapshot, p *provisionrv1.Pool) (*Pool, census) {
 	if len(poolWideChecks(s, p)) > 0 {
-		v := Of(s, p) // Their results are proofs, whose writes cannot be followed.
+		v := Of(s, p) // The checks' results are proofs, whose writes Snapshot.Diff does not report.
 		return v, v.fullCensus()
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	st.follow(s)
+	st.invalidateChanged(s)
 	name := p.GetMetadata().GetName()
 	l := st.pools[name]
 	if l == nil {
-		l = newLedger(s, name)
+		l = newPoolCache(s, name)
 		st.pools[name] = l
 	}
 	if l.record != p || l.carry != s.LastCarry(name) {
-		l.takeRecord(s, p)
+		l.setPool(s, p)
 	}
 	return l.view(s)
 }
 
-// follow marks what differs between the previous snapshot and s, which may be the older one.
-func (st *Statuses) follow(s *state.Snapshot) {
+// invalidateChanged marks the entries that differ between the previous snapshot and s as stale. s may be the older snapshot.
+func (st *Statuses) invalidateChanged(s *state.Snapshot) {
 	writes, known := s.Diff(st.mark)
 	if !known || st.level != s.FeatureLevel() {
-		st.pools = map[string]*ledger{}
+		st.pools = map[string]*poolCache{}
 	}
 	st.mark, st.level = s.Mark(), s.FeatureLevel()
 	for _, w := range writes {
@@ -98,46 +101,48 @@ func (st *Statuses) follow(s *state.Snapshot) {
 		case state.TableMachines, state.TableSlots:
 			switch row := w.Row(s).(type) {
 			case *provisionrv1.Machine:
-				st.pools[row.GetSpec().GetPool()].mark(row.GetSpec().GetIndex(), nil)
+				st.pools[row.GetSpec().GetPool()].markStale(row.GetSpec().GetIndex(), nil)
 			case *provisionrv1.Slot:
-				st.pools[row.GetPool()].mark(row.GetIndex(), row)
+				st.pools[row.GetPool()].markStale(row.GetIndex(), row)
 			default:
-				delete(st.pools, w.Pool) // Nothing says any more at which index the row was.
+				delete(st.pools, w.Pool) // The row was deleted, so its slot number is unknown.
 			}
 		}
 	}
 }
 
-// newLedger returns a ledger that has yet to take its pool's record.
-func newLedger(s *state.Snapshot, pool string) *ledger {
-	l := &ledger{}
+// newPoolCache returns a cache in which every entry is stale. The caller must call setPool.
+func newPoolCache(s *state.Snapshot, pool string) *poolCache {
+	l := &poolCache{}
 	for m := range s.MachinesOf(pool) {
-		l.mark(m.GetSpec().GetIndex(), nil)
+		l.markStale(m.GetSpec().GetIndex(), nil)
 	}
 	for row := range s.SlotsOf(pool) {
-		l.mark(row.GetIndex(), row)
+		l.markStale(row.GetIndex(), row)
 	}
 	return l
 }
 
-// takeRecord moves the ledger to another record or carry of its pool, in one pass over the machines.
-func (l *ledger) takeRecord(s *state.Snapshot, p *provisionrv1.Pool) {
+// setPool updates the cache for a new version of its pool or a new [state.Carry], in one pass over the machines.
+func (l *poolCache) setPool(s *state.Snapshot, p *provisionrv1.Pool) {
 	name, onlyResized := p.GetMetadata().GetName(), state.OnlyResized(l.record, p)
 	l.record, l.carry = p, s.LastCarry(name)
-	rest := slices.AppendSeq(make([]*provisionrv1.Machine, 0, len(l.entries)), s.MachinesOf(name))
+	remaining := slices.AppendSeq(make([]*provisionrv1.Machine, 0, len(l.entries)), s.MachinesOf(name))
 	for index := range uint32(len(l.entries)) {
 		e, n := &l.entries[index], 0
-		for n < len(rest) && rest[n].GetSpec().GetIndex() == index {
+		for n < len(remaining) && remaining[n].GetSpec().GetIndex() == index {
 			n++
 		}
-		if e.rested = e.rested && onlyResized; !e.rested || !e.restAgain(p, rest[:n]) {
-			l.read(s, e, slices.Clone(rest[:n]))
+		e.rested = e.rested && onlyResized
+		if !e.rested || !e.restAgain(p, remaining[:n]) {
+			l.recompute(s, e, slices.Clone(remaining[:n]))
 		}
-		rest = rest[n:]
+		remaining = remaining[n:]
 	}
 }
 
-// restAgain counts a slot that has rested as resting, if it stays and has proven the pool's generation. It reports whether it did.
+// restAgain is the fast path for an idle slot after a resize. If the slot remains in the pool and has proven the new generation,
+// restAgain marks the entry as up to date and returns true.
 func (e *entry) restAgain(p *provisionrv1.Pool, machines []*provisionrv1.Machine) bool {
 	for _, m := range machines {
 		status, index := m.GetStatus(), m.GetSpec().GetIndex()
@@ -151,8 +156,8 @@ func (e *entry) restAgain(p *provisionrv1.Pool, machines []*provisionrv1.Machine
 	return false
 }
 
-// mark makes an entry stale, and gives it another row unless that is nil. l may be nil.
-func (l *ledger) mark(index uint32, row *provisionrv1.Slot) {
+// markStale invalidates a slot's entry, and replaces its row unless row is nil. l may be nil.
+func (l *poolCache) markStale(index uint32, row *provisionrv1.Slot) {
 	if l == nil {
 		return
 	}
@@ -162,28 +167,29 @@ func (l *ledger) mark(index uint32, row *provisionrv1.Slot) {
 	l.entries[index] = entry{row: cmp.Or(row, l.entries[index].row), stale: true}
 }
 
-// view takes its texts from the slots that may be quoted, and its numbers from the entries.
-func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
+// view refreshes the stale entries and returns a partial view of the pool. Its numbers are sums over all entries, but it contains only
+// the slots whose messages a status may include.
+func (l *poolCache) view(s *state.Snapshot) (*Pool, census) {
 	var (
 		sum      counts
 		machines []*provisionrv1.Machine
 		records  []*slotRecord
 	)
-	v, quoted := &Pool{snapshot: s, record: l.record}, map[topics]int{}
+	v, quoted := &Pool{snapshot: s, record: l.record}, map[messageKinds]int{}
 	for i := range l.entries {
 		e := &l.entries[i]
-		if e.stale || e.readsRuns && l.runsChanged {
-			l.read(s, e, slices.Collect(s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i))))
+		if e.stale || (e.readsRuns && l.runsChanged) {
+			l.recompute(s, e, slices.Collect(s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i))))
 		}
 		sum.add(&e.counts)
 		if e.records != nil {
 			records = append(records, e.records...)
 		}
 		v.Available, v.UpToDate = v.Available+e.available, v.UpToDate+e.upToDate
-		if e.says == (topics{}) || quoted[e.says] == maxFailures {
+		if e.messages == (messageKinds{}) || quoted[e.messages] == maxFailures {
 			continue
 		}
-		quoted[e.says]++
+		quoted[e.messages]++
 		machines = slices.AppendSeq(machines, s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i)))
 		if e.row != nil {
 			v.slots = append(v.slots, SlotOf(s, l.record, e.row))
@@ -195,8 +201,8 @@ func (l *ledger) view(s *state.Snapshot) (*Pool, census) {
 	return v, c
 }
 
-// read takes the census of one slot.
-func (l *ledger) read(s *state.Snapshot, e *entry, machines []*provisionrv1.Machine) {
+// recompute rebuilds the entry of one slot from its machines.
+func (l *poolCache) recompute(s *state.Snapshot, e *entry, machines []*provisionrv1.Machine) {
 	var c census
 	var holder *provisionrv1.Machine
 	*e = entry{row: e.row, rested: e.rested}
@@ -207,18 +213,25 @@ func (l *ledger) read(s *state.Snapshot, e *entry, machines []*provisionrv1.Mach
 		c.countMachine(s, e.row, m)
 		e.readsRuns = e.readsRuns || m.GetStatus().GetTurn() != nil || m.GetStatus().GetPhase() == draining
 	}
-	e.says.blocked, e.says.unconfirmed, c.delay = c.delay != "", c.unconfirmed != "", ""
+	e.messages.blocked = c.delay != ""
+	e.messages.unconfirmed = c.unconfirmed != ""
+	c.delay = ""
 	var slot Slot
 	if e.row != nil {
 		var sums Pool
 		slot = slotWith(s, l.record, e.row, holder)
 		c.countSlot(l.record, slot)
 		sums.count(slot, 1)
-		e.available, e.upToDate, e.says.worst = sums.Available, sums.UpToDate, slot.worst()
+		e.available, e.upToDate = sums.Available, sums.UpToDate
+		e.messages.worst = slot.downAndNotServing()
 	}
 	c.addRecord(l.record, slot, machines)
 	e.counts, e.records = c.counts, c.records
-	e.says.delay, e.says.down, e.says.hold = c.delay != "", c.down != "", len(c.holds) > 0
-	e.says.failure, e.says.warning = len(c.failures) > 0, len(c.warnings) > 0
-	e.rested = e.rested || e.resting == 1 && e.says == topics{}
+	e.messages.delay = c.delay != ""
+	e.messages.down = c.down != ""
+	e.messages.hold = len(c.holds) > 0
+	e.messages.failure = len(c.failures) > 0
+	e.messages.warning = len(c.warnings) > 0
+	restsQuietly := e.resting == 1 && e.messages == messageKinds{}
+	e.rested = e.rested || restsQuietly
 }

@@ -12,17 +12,17 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-func readyScene(size int) *scene {
+func readyFixture(size int) *fixture {
 	var machines []*status
 	for range size {
 		machines = append(machines, &status{Phase: ready})
 	}
-	return newScene(&provisionrv1.PoolSpec{Rollout: &provisionrv1.RolloutPolicy{MustDrain: true}}, machines...)
+	return newFixture(&provisionrv1.PoolSpec{Rollout: &provisionrv1.RolloutPolicy{MustDrain: true}}, machines...)
 }
 
-// randomStatus has each trouble once in so many times.
-func randomStatus(random *rand.Rand, times int) *status {
-	text, troubled := fmt.Sprint("text ", random.Int()), func() bool { return random.IntN(times) == 0 }
+// randomStatus returns a machine status in which each kind of problem occurs with a probability of at most 1/oneIn.
+func randomStatus(random *rand.Rand, oneIn int) *status {
+	text, troubled := fmt.Sprint("text ", random.Int()), func() bool { return random.IntN(oneIn) == 0 }
 	st := &status{Phase: ready, Reason: text, StillServes: troubled(), Release: random.Uint64N(3)}
 	if troubled() {
 		st.Phase = provisionrv1.Phase(1 + random.IntN(12))
@@ -42,8 +42,8 @@ func randomStatus(random *rand.Rand, times int) *status {
 	return st
 }
 
-// disturb makes one random write.
-func (s *scene) disturb(random *rand.Rand, times int) {
+// randomWrite makes one random write.
+func (s *fixture) randomWrite(random *rand.Rand, oneIn int) {
 	n := 1 + random.IntN(60)
 	name, other := fmt.Sprint("web-", n), fmt.Sprint("other-", n)
 	remove := func(row any) {
@@ -68,25 +68,27 @@ func (s *scene) disturb(random *rand.Rand, times int) {
 	case kind < 9:
 		s.put(&provisionrv1.Machine{
 			Metadata: &provisionrv1.Metadata{Name: other}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: name, Index: uint32(n)},
-			Status: randomStatus(random, times),
+			Status: randomStatus(random, oneIn),
 		})
 	case kind < 12:
 		triggers := []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}[:random.IntN(2)]
 		s.put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "drain"}, Spec: &provisionrv1.WorkflowSpec{Triggers: triggers}})
 	default:
-		s.machine(n, randomStatus(random, times))
+		s.setMachine(n, randomStatus(random, oneIn))
 	}
 }
 
+// After random writes, the incremental Statuses cache must return the same status as a view computed from scratch, even for an older
+// snapshot.
 func TestFollowedStatusEqualsAFreshOne(t *testing.T) {
-	for _, times := range []int{1, 2, 4, 10, 30} {
-		random, s := rand.New(rand.NewPCG(uint64(times), 0)), readyScene(60)
+	for _, oneIn := range []int{1, 2, 4, 10, 30} {
+		random, s := rand.New(rand.NewPCG(uint64(oneIn), 0)), readyFixture(60)
 		s.put(s.pool)
 		var statuses poolview.Statuses
 		for step := range 150 {
 			earlier := s.Read()
 			for range random.IntN(5) {
-				s.disturb(random, times)
+				s.randomWrite(random, oneIn)
 			}
 			for _, snapshot := range []*state.Snapshot{s.Read(), earlier}[:1+step%2] {
 				p := snapshot.Pool("web")
@@ -94,32 +96,32 @@ func TestFollowedStatusEqualsAFreshOne(t *testing.T) {
 				want := fresh.Status()
 				want.Conditions = fresh.Conditions(noon)
 				if got := statuses.Of(snapshot, p, noon); !proto.Equal(got, want) {
-					t.Fatalf("trouble 1 in %d, step %d:\ngot  %v\nwant %v", times, step, got, want)
+					t.Fatalf("trouble 1 in %d, step %d:\ngot  %v\nwant %v", oneIn, step, got, want)
 				}
 			}
 		}
 	}
 }
 
-// reportAndAsk returns a function that writes one machine and asks for the pool's status.
-func reportAndAsk(size int) func() {
-	s, statuses := readyScene(size), new(poolview.Statuses)
+// writeAndGetStatus returns a function that writes one machine and asks for the pool's status.
+func writeAndGetStatus(size int) func() {
+	s, statuses := readyFixture(size), new(poolview.Statuses)
 	statuses.Of(s.Read(), s.pool, noon)
 	return func() {
-		s.machine(1, &status{Phase: degraded})
+		s.setMachine(1, &status{Phase: degraded})
 		statuses.Of(s.Read(), s.pool, noon)
 	}
 }
 
 func TestStatusCostsTheSameInALargerPool(t *testing.T) {
-	if small, large := testing.AllocsPerRun(5, reportAndAsk(20)), testing.AllocsPerRun(5, reportAndAsk(500)); large > 2*small {
+	if small, large := testing.AllocsPerRun(5, writeAndGetStatus(20)), testing.AllocsPerRun(5, writeAndGetStatus(500)); large > 2*small {
 		t.Errorf("%v allocations among 500, want about the %v among 20", large, small)
 	}
 }
 
 func TestForgettingAMachineCostsOtherPoolsNothing(t *testing.T) {
 	cost := func(size int) float64 {
-		s, statuses := readyScene(size), new(poolview.Statuses)
+		s, statuses := readyFixture(size), new(poolview.Statuses)
 		m := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: "old"}, Spec: &provisionrv1.MachineSpec{Pool: "db", Index: 1}}
 		return testing.AllocsPerRun(5, func() {
 			s.put(m)
@@ -135,7 +137,7 @@ func TestForgettingAMachineCostsOtherPoolsNothing(t *testing.T) {
 }
 
 func BenchmarkStatusAfterAReport(b *testing.B) {
-	ask := reportAndAsk(10_000)
+	ask := writeAndGetStatus(10_000)
 	for b.Loop() {
 		ask()
 	}

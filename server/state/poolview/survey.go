@@ -13,10 +13,10 @@ import (
 
 // A slotRecord is a slot with all of its machines, including replacements and those that are gone.
 type slotRecord struct {
-	// stays is false if the pool's size leaves no room for the slot.
+	// stays is false if the slot is beyond the pool's size.
 	stays bool
-	// idle is set if the slot stays with a single machine, which is ready and has at most a generation left to prove. That holds for most
-	// slots during a rollout, and a survey need not read their machines.
+	// idle is set if the slot stays and has a single machine, which is ready and has nothing to do except perhaps prove a generation.
+	// Most slots are idle during a rollout, and a survey need not read their machines.
 	idle bool
 	Slot
 	machines []*provisionrv1.Machine
@@ -26,7 +26,7 @@ type slotRecord struct {
 func (c *census) addRecord(p *provisionrv1.Pool, slot Slot, machines []*provisionrv1.Machine) {
 	stays, agent := slot.Member && state.Stays(p, slot.Index), slot.Holder.GetStatus().GetAgent()
 	alone := !slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool { return m != slot.Holder && m.GetStatus().GetPhase() != gone })
-	busy := slot.disturbed() || len(agent.GetInterrupts()) > 0 || dismissed(slot.Holder) || hasRefusal(slot.Holder)
+	busy := slot.disturbed() || len(agent.GetInterrupts()) > 0 || removalRequested(slot.Holder) || hasRefusal(slot.Holder)
 	idle := stays && slot.Ready && alone && !busy && !slot.Fails()
 	switch {
 	case idle && slot.UpToDate:
@@ -37,8 +37,8 @@ func (c *census) addRecord(p *provisionrv1.Pool, slot Slot, machines []*provisio
 	}
 }
 
-// dismissed reports whether somebody has asked to replace or delete a machine.
-func dismissed(m *provisionrv1.Machine) bool {
+// removalRequested reports whether somebody has asked to replace or delete a machine.
+func removalRequested(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetReplace() != "" || m.GetMetadata().GetDeleted() != nil
 }
 
@@ -46,15 +46,19 @@ func hasRefusal(m *provisionrv1.Machine) bool {
 	return slices.ContainsFunc(m.GetStatus().GetWarnings(), loss.IsRefusal)
 }
 
-// A survey measures all slots of a pool against one generation.
+// A survey compares all slots of a pool with a goal: the generation that a caller waits for. It counts the machines that have reached
+// the goal and collects the obstacles, from which the pool's conditions are computed. A pool is "settled" when it is up to date and no
+// work remains.
 type survey struct {
 	view   *Pool
 	pool   *provisionrv1.Pool
 	census census
 	goal   Goal
-	// size is the pool's size without what an autoscaler added after the goal. least is how many of these machines must be ready.
-	size, least int
-	// change returns the revision that introduced what the goal gives to machines. Those in between only resized the pool, for example.
+	// size is the pool's size, excluding machines that an autoscaler added after the goal's generation. minReady is how many of them
+	// must be ready.
+	size, minReady int
+	// change returns the revision that introduced the goal's machine configuration. It is older than the goal if, for example, the
+	// later generations only resized the pool.
 	change func() *provisionrv1.Revision
 
 	// ready counts the machines that are ready and not rebooting, and proven the ready ones that have the generation. renewing counts the
@@ -62,7 +66,8 @@ type survey struct {
 	ready, proven, renewing, behind int
 	// Each of these is the first obstacle of its kind. A leftover only keeps the pool from being settled.
 	restart, leftover, failingCheck *obstacle
-	// awaited are the slots that keep the pool from being settled. excused are those that do so only if too few machines are ready.
+	// awaited are the slots that keep the pool from being settled. excused are slots that are not ready, but block the pool only if too
+	// few machines are ready.
 	awaited, excused []*slotRecord
 	// refused are the machines with a warning that they may not be deleted.
 	refused []*provisionrv1.Machine
@@ -83,16 +88,16 @@ func (v *Pool) survey(c census, goal Goal) *survey {
 	if autoscales(p) {
 		s.size = min(s.size, int(v.snapshot.PoolAt(p, goal.Generation).GetSpec().GetSize()))
 	}
-	s.least = s.size
+	s.minReady = s.size
 	if p.GetSpec().MinSize != nil {
-		s.least = min(s.size, int(p.GetSpec().GetMinSize()))
+		s.minReady = min(s.size, int(p.GetSpec().GetMinSize()))
 	}
 	s.ready, s.proven = c.resting, c.resting
 	for _, r := range c.records {
 		s.addSlot(r)
 	}
 	if why := v.Health(); why != "" && v.Available > 0 {
-		s.failingCheck = because(checksFailing, "%s", why)
+		s.failingCheck = newObstacle(checksFailing, "%s", why)
 	}
 	return s
 }
@@ -113,11 +118,13 @@ func firstWithSameContent(s *state.Snapshot, p *provisionrv1.Pool, generation ui
 	return first
 }
 
-// enough reports whether minSize machines have proven the generation.
-func (s *survey) enough() bool { return s.proven+s.renewing >= s.least && s.proven >= min(1, s.least) }
+// enoughProven reports whether minSize machines have proven the generation.
+func (s *survey) enoughProven() bool {
+	return s.proven+s.renewing >= s.minReady && s.proven >= min(1, s.minReady)
+}
 
 func (s *survey) addSlot(r *slotRecord) {
-	s.ready += when(r.Member && r.Ready && !r.Interrupting, 1)
+	s.ready += countIf(r.Member && r.Ready && !r.Interrupting, 1)
 	if !r.idle {
 		s.addLeftovers(r)
 	}
@@ -137,23 +144,23 @@ func (s *survey) addSlot(r *slotRecord) {
 	}
 }
 
-// addLeftovers notes the machines of a slot that must go, or may not.
+// addLeftovers records the machines of a slot that have yet to be deleted, and those whose deletion was refused.
 func (s *survey) addLeftovers(r *slotRecord) {
 	for _, m := range r.machines {
 		if hasRefusal(m) {
 			s.refused = append(s.refused, m)
 		}
 		if s.leftover == nil && s.mustGo(r, m) {
-			s.leftover = because(oldMachinesRemain, "%s", join("the old machine of "+m.GetSpec().GetSlot()+" is not gone yet", s.census.delay))
+			s.leftover = newObstacle(oldMachinesRemain, "%s", join("the old machine of "+m.GetSpec().GetSlot()+" is not gone yet", s.census.delay))
 		}
 	}
 }
 
 // addMachine counts a slot whose machine is or was in service, and reports whether the pool waits for it.
 func (s *survey) addMachine(r *slotRecord) bool {
-	provedEarlier := r.Proven >= s.goal.Generation && r.Proven < s.pool.GetMetadata().GetGeneration()
+	provedGoal := r.Ready && r.Proven >= s.goal.Generation && r.Proven < s.pool.GetMetadata().GetGeneration()
 	switch {
-	case r.UpToDate, r.Ready && provedEarlier && r.Unbalanced == nil && !awaitsMove(s.pool, r.Holder):
+	case r.UpToDate, provedGoal && r.Unbalanced == nil && !awaitsMove(s.pool, r.Holder):
 		s.proven++
 	case r.Ready, r.Proven < s.change().GetGeneration():
 		s.behind++
@@ -161,39 +168,39 @@ func (s *survey) addMachine(r *slotRecord) bool {
 	}
 	switch {
 	case r.Interrupting:
-		note(&s.restart, machinesRestarting, r.Name, "is rebooting")
+		setFirstObstacle(&s.restart, machinesRestarting, r.Name, "is rebooting")
 	case r.Turn != nil:
-		note(&s.restart, machinesRestarting, r.Name, "is being interrupted: "+r.Turn.GetReason())
+		setFirstObstacle(&s.restart, machinesRestarting, r.Name, "is being interrupted: "+r.Turn.GetReason())
 	case r.Ready && len(r.Holder.GetStatus().GetAgent().GetInterrupts()) > 0:
-		note(&s.leftover, machinesRestarting, r.Name, "waits until it may restart a service")
+		setFirstObstacle(&s.leftover, machinesRestarting, r.Name, "waits until it may restart a service")
 	default:
 		return false
 	}
 	return true
 }
 
-// note records an obstacle in a slot, unless an earlier slot has one.
-func note(first **obstacle, reason provisionrv1.ConditionReason, slot, what string) {
+// setFirstObstacle stores an obstacle about a slot in first, unless first is already set.
+func setFirstObstacle(first **obstacle, reason provisionrv1.ConditionReason, slot, what string) {
 	if *first == nil {
-		*first = because(reason, "%s %s", slot, what)
+		*first = newObstacle(reason, "%s %s", slot, what)
 	}
 }
 
 // addVacancy counts a slot whose next machine has yet to come up, and reports whether the pool waits for it.
 func (s *survey) addVacancy(r *slotRecord) bool {
 	last := r.lastInService()
-	overtaken := autoscales(s.pool) && s.goal.Generation < s.pool.GetMetadata().GetGeneration()
+	autoscaledSinceGoal := autoscales(s.pool) && s.goal.Generation < s.pool.GetMetadata().GetGeneration()
 	switch {
 	case last != nil && s.leftWithoutChange(last):
 		s.behind++ // The change may yet fail on the next machine.
 		return true
-	case last != nil && s.routine(last):
-		s.renewing += when(s.provedDuringWait(last) && !r.Fails() && !r.launchFailed(), 1)
+	case last != nil && s.isRoutineReplacement(last):
+		s.renewing += countIf(s.provedDuringWait(last) && !r.Fails() && !r.launchFailed(), 1)
 	case r.launchFailed(), r.Holder == nil && s.census.noRoom != "":
-	case overtaken && (r.Holder == nil || r.Holder.GetSpec().GetPoolGeneration() > s.goal.Generation):
-		// A later generation asks for this machine.
+	case autoscaledSinceGoal && (r.Holder == nil || r.Holder.GetSpec().GetPoolGeneration() > s.goal.Generation):
+		// The autoscaler added this slot after the goal's generation.
 	default:
-		note(&s.leftover, machinesBehind, r.Name, "is not ready yet")
+		setFirstObstacle(&s.leftover, machinesBehind, r.Name, "is not ready yet")
 		return true
 	}
 	return false
@@ -219,7 +226,8 @@ func (r *slotRecord) launchFailed() bool {
 	return refused || status.GetPhase() == failed
 }
 
-// leftWithoutChange reports whether a machine left during the rollout without having proven the change, and not at its provider's will.
+// leftWithoutChange reports whether a machine left during the rollout before it had proven the change, other than because of a notice
+// from its provider.
 func (s *survey) leftWithoutChange(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	goneBefore := status.GetPhase() == gone && status.GetSince().AsTime().Before(s.change().GetAt().AsTime())
@@ -231,14 +239,15 @@ func (s *survey) provedDuringWait(m *provisionrv1.Machine) bool {
 	return !started.IsZero() && status.GetProvenGeneration() >= s.goal.Generation && status.GetProvenAt().AsTime().After(started)
 }
 
-// renews reports whether a pool replaces machines although nothing has changed or failed. It may never be without such a replacement.
-func renews(p *provisionrv1.Pool) bool {
+// replacesRoutinely reports whether a pool replaces machines although nothing has changed or failed. Such a pool may always have a
+// replacement in progress.
+func replacesRoutinely(p *provisionrv1.Pool) bool {
 	return state.MachineTTL(p.GetSpec()) != nil || len(p.GetSpec().GetJobs().GetDone()) > 0 || p.GetSpec().GetSpot() != nil
 }
 
-// routine reports whether replacing a machine is part of the pool's normal work, and neither a change nor a person has asked for it.
-func (s *survey) routine(m *provisionrv1.Machine) bool {
-	return renews(s.pool) && !dismissed(m) && m.GetStatus().GetProvenGeneration() >= s.change().GetGeneration()
+// isRoutineReplacement reports whether replacing a machine is part of the pool's normal work, and neither a change nor a person has asked for it.
+func (s *survey) isRoutineReplacement(m *provisionrv1.Machine) bool {
+	return replacesRoutinely(s.pool) && !removalRequested(m) && m.GetStatus().GetProvenGeneration() >= s.change().GetGeneration()
 }
 
 // mustGo reports whether a machine must be gone before the pool is settled.
@@ -247,12 +256,12 @@ func (s *survey) mustGo(r *slotRecord, m *provisionrv1.Machine) bool {
 	case m.GetStatus().GetPhase() == gone:
 		return false
 	case r.stays && m == r.Holder && !r.Leaving:
-		return dismissed(m)
+		return removalRequested(m)
 	case m.GetSpec().GetPoolGeneration() != s.pool.GetMetadata().GetGeneration() && s.view.snapshot.Misplaced(s.pool, m) != "":
 		return true
 	case !r.stays:
 		// An autoscaler may always have a machine draining. Only those beyond its maximum are part of a change.
-		return dismissed(m) || m.GetSpec().GetIndex() > s.pool.GetSpec().GetScaling().GetMax()
+		return removalRequested(m) || m.GetSpec().GetIndex() > s.pool.GetSpec().GetScaling().GetMax()
 	}
-	return state.Served(m) && !s.routine(m)
+	return state.Served(m) && !s.isRoutineReplacement(m)
 }

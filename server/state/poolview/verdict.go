@@ -19,14 +19,15 @@ const (
 	RolledBack = provisionrv1.WaitResult_WAIT_RESULT_ROLLED_BACK
 	Superseded = provisionrv1.WaitResult_WAIT_RESULT_SUPERSEDED
 	Deleted    = provisionrv1.WaitResult_WAIT_RESULT_DELETED
-	// Undecided is what a caller gets whose time runs out now.
+	// Undecided means that the wait should continue. If the caller's timeout has expired, it is the final result.
 	Undecided = provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT
 )
 
-// resumesWithin is how long a wait gives a restored cluster to resume by itself. The caller's change may have removed the last difference.
+// resumesWithin is how long a wait gives a cluster that was restored from a snapshot to resume by itself. The caller's change may have
+// removed the last difference between the snapshot and the machines.
 const resumesWithin = 10 * time.Second
 
-// Goal is what somebody waits for.
+// Goal describes what a caller waits for: that a pool meets a condition at a generation.
 type Goal struct {
 	Pool, UID  string
 	Generation uint64
@@ -40,22 +41,23 @@ type Goal struct {
 	DesiredHash func(s *state.Snapshot, machineID string) string
 }
 
-// NewGoal returns the goal that the pool which has this name now settles with a generation. 0 stands for the current one.
+// NewGoal returns the goal that the named pool becomes Settled at a generation, or at its current generation if that is 0. The goal
+// includes the pool's UID, so a later pool of the same name does not meet it.
 func NewGoal(s *state.Snapshot, pool string, generation uint64, now time.Time) Goal {
 	meta := s.Pool(pool).GetMetadata()
 	return Goal{Pool: pool, UID: meta.GetUid(), Generation: cmp.Or(generation, meta.GetGeneration()), Condition: Settled, Started: now}
 }
 
-// Verdict returns how a wait ends if it ends now.
+// Verdict evaluates a goal and returns the current result of waiting for it, which is [Undecided] if the wait should continue.
 func (st *Statuses) Verdict(s *state.Snapshot, goal Goal, now time.Time) *provisionrv1.WaitResponse {
 	out := &provisionrv1.WaitResponse{Uid: goal.UID, Generation: goal.Generation, Started: timestamppb.New(goal.Started)}
-	is := func(result provisionrv1.WaitResult, format string, args ...any) *provisionrv1.WaitResponse {
+	respond := func(result provisionrv1.WaitResult, format string, args ...any) *provisionrv1.WaitResponse {
 		out.Result, out.Message = result, fmt.Sprintf(format, args...)
 		return out
 	}
 	p := s.Pool(goal.Pool)
 	if p == nil || p.GetMetadata().GetUid() != goal.UID {
-		return is(Deleted, "pool %s has been deleted", goal.Pool)
+		return respond(Deleted, "pool %s has been deleted", goal.Pool)
 	}
 	view, census := st.view(s, p)
 	out.Conditions, out.Failure = view.survey(census, goal).conditions(now)
@@ -63,28 +65,28 @@ func (st *Statuses) Verdict(s *state.Snapshot, goal Goal, now time.Time) *provis
 
 	switch outcome := Outcome(s, p, goal.Generation); {
 	case wanted.GetReason() == poolDeleting:
-		return is(Deleted, "pool %s has been deleted", goal.Pool)
+		return respond(Deleted, "pool %s has been deleted", goal.Pool)
 	case outcome.GetEndedBy() != 0 && goal.Condition != Available: // A pool is available with any generation.
 		out.EndedBy, out.Failure = outcome.GetEndedBy(), outcome.GetFailure()
 		if outcome.GetState() == provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK {
-			return is(RolledBack, "%s", outcome.GetMessage())
+			return respond(RolledBack, "%s", outcome.GetMessage())
 		}
-		return is(Superseded, "%s", outcome.GetMessage())
+		return respond(Superseded, "%s", outcome.GetMessage())
 	case wanted.GetStatus():
 		out.Failure = nil
-		return is(Reached, "pool %s is ready: %s", goal.Pool, wanted.GetMessage())
+		return respond(Reached, "pool %s is ready: %s", goal.Pool, wanted.GetMessage())
 	case s.Recovering():
 		result := Undecided
 		if s.Cluster().GetRecovery().GetCompared() && now.Sub(goal.Started) >= resumesWithin {
 			result = Halted
 		}
-		return is(result, "pool %s waits: %s", goal.Pool, state.RecoveryWait)
+		return respond(result, "pool %s waits: %s", goal.Pool, state.RecoveryWait)
 	case stalled.GetReason() == rolloutHalted:
-		return is(Halted, "%s", stalled.GetMessage())
+		return respond(Halted, "%s", stalled.GetMessage())
 	case stalled.GetReason() == lossRefused:
-		return is(Halted, "pool %s waits for `%s`: %s", goal.Pool, stalled.GetCommand(), stalled.GetMessage())
-	case stalled.GetStatus() && now.Sub(goal.Started) >= StallAfter: // The caller may have mended the cause just before the wait.
-		return is(Halted, "pool %s is not becoming ready; the servers keep retrying: %s", goal.Pool, stalled.GetMessage())
+		return respond(Halted, "pool %s waits for `%s`: %s", goal.Pool, stalled.GetCommand(), stalled.GetMessage())
+	case stalled.GetStatus() && now.Sub(goal.Started) >= StallAfter: // The caller may have fixed the cause just before the wait.
+		return respond(Halted, "pool %s is not becoming ready; the servers keep retrying: %s", goal.Pool, stalled.GetMessage())
 	}
-	return is(Undecided, "pool %s is not ready yet: %s", goal.Pool, wanted.GetMessage())
+	return respond(Undecided, "pool %s is not ready yet: %s", goal.Pool, wanted.GetMessage())
 }

@@ -20,19 +20,19 @@ var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
 func ago(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(noon.Add(-d)) }
 
-// waiting is a pool of three with a minSize of 1, and a wait for its generation 2 that began ten minutes ago.
-type waiting struct {
-	*scene
+// waitFixture is a pool of three machines with a minSize of 1, and a wait for its generation 2 that began ten minutes ago.
+type waitFixture struct {
+	*fixture
 	goal poolview.Goal
 }
 
-// newWaiting returns a pool in which the first two machines have proven the generation.
-func newWaiting(third *status) *waiting {
-	w := &waiting{scene: newScene(&provisionrv1.PoolSpec{MinSize: new(uint32(1))}, &status{}, &status{}, &status{})}
+// newWaitFixture returns a pool in which the first two machines have proven the generation.
+func newWaitFixture(third *status) *waitFixture {
+	w := &waitFixture{fixture: newFixture(&provisionrv1.PoolSpec{MinSize: new(uint32(1))}, &status{}, &status{}, &status{})}
 	w.put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: w.pool.Spec, Proven: true})
 	w.apply(func(s *provisionrv1.PoolSpec) { s.Provider, s.Variables = "local", map[string]string{"colour": "red"} })
 	for i, st := range []*status{{Phase: ready, ProvenGeneration: 2}, {Phase: ready, ProvenGeneration: 2}, third} {
-		w.machine(i+1, &status{Phase: st.Phase})
+		w.setMachine(i+1, &status{Phase: st.Phase})
 		m := proto.CloneOf(w.Read().Machine(fmt.Sprint("m-", i+1)))
 		m.Status = st
 		w.put(m)
@@ -42,7 +42,7 @@ func newWaiting(third *status) *waiting {
 }
 
 // apply starts a generation that is released to all machines.
-func (w *waiting) apply(change func(*provisionrv1.PoolSpec)) {
+func (w *waitFixture) apply(change func(*provisionrv1.PoolSpec)) {
 	w.pool = proto.CloneOf(w.pool)
 	change(w.pool.Spec)
 	w.pool.Metadata.Generation++
@@ -50,20 +50,22 @@ func (w *waiting) apply(change func(*provisionrv1.PoolSpec)) {
 	w.put(w.pool, &provisionrv1.Revision{Pool: "web", Generation: w.pool.Metadata.Generation, Spec: w.pool.Spec, At: ago(time.Hour)})
 }
 
+// TestVerdict checks the result of waiting for generation 2. Two machines have proven it. Each case sets the third machine's status,
+// and may change the fixture further.
 func TestVerdict(t *testing.T) {
 	const draining, pending = provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_PENDING
 	const reached, behind = "REACHED AS_EXPECTED", "TIMED_OUT MACHINES_BEHIND"
 	done, leaving := &status{Phase: ready, ProvenGeneration: 2}, &status{Phase: draining, ProvenGeneration: 2}
 	broken := &status{Phase: degraded, ProvenGeneration: 1}
 	refused := &status{Phase: ready, ProvenGeneration: 2, Warnings: []*provisionrv1.Failure{{Subject: "deletion"}}}
-	shrink := func(w *waiting) { w.pool.Spec.Size, w.pool.Rollout.Members = 2, 2 }
-	renew := func(w *waiting) { w.pool.Spec.MachineTtl, w.pool.Spec.MinSize = durationpb.New(time.Hour), nil }
-	grow := func(w *waiting) {
+	shrink := func(w *waitFixture) { w.pool.Spec.Size, w.pool.Rollout.Members = 2, 2 }
+	renew := func(w *waitFixture) { w.pool.Spec.MachineTtl, w.pool.Spec.MinSize = durationpb.New(time.Hour), nil }
+	grow := func(w *waitFixture) {
 		w.pool.Spec.MinSize = nil
 		w.apply(func(s *provisionrv1.PoolSpec) { s.Size = 4 })
 		w.put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-4"}, Pool: "web", Index: 4})
 	}
-	protect := func(w *waiting) {
+	protect := func(w *waitFixture) {
 		shrink(w)
 		w.pool.Spec.Safety = &provisionrv1.Safety{Protect: true}
 		tx := w.Begin()
@@ -71,10 +73,10 @@ func TestVerdict(t *testing.T) {
 		w.commit(tx)
 	}
 	for _, tt := range []struct {
-		name  string
-		third *status
-		then  func(*waiting)
-		// want is the result, and the reason of Stalled if that holds, or else of Settled.
+		name   string
+		third  *status
+		modify func(*waitFixture)
+		// want is the wait's result, followed by the reason of the Stalled condition if that is true, or else of the Settled condition.
 		want string
 	}{
 		{"all are proven", done, nil, reached},
@@ -86,11 +88,11 @@ func TestVerdict(t *testing.T) {
 		{"the last one is being replaced", &status{Phase: draining, ProvenGeneration: 1}, nil, behind},
 		{"a turn", &status{Phase: ready, ProvenGeneration: 2, Turn: &provisionrv1.Turn{}}, nil, "TIMED_OUT MACHINES_RESTARTING"},
 		{"a reboot", &status{Phase: ready, ProvenGeneration: 2, Reboot: &provisionrv1.Reboot{}}, nil, "TIMED_OUT MACHINES_RESTARTING"},
-		{"an agent is gone", done, func(w *waiting) { w.goal.Connected = func(id string) bool { return id != "m-3" } }, "TIMED_OUT AGENT_SILENT"},
-		{"a halt in the last wave", done, func(w *waiting) { w.pool.Rollout.Halted = "it fails" }, "HALTED HALTED"},
-		{"a pause", &status{Phase: ready, ProvenGeneration: 1}, func(w *waiting) { w.pool.Rollout.Paused = "ann" }, "TIMED_OUT PAUSED"},
+		{"an agent is gone", done, func(w *waitFixture) { w.goal.Connected = func(id string) bool { return id != "m-3" } }, "TIMED_OUT AGENT_SILENT"},
+		{"a halt in the last wave", done, func(w *waitFixture) { w.pool.Rollout.Halted = "it fails" }, "HALTED HALTED"},
+		{"a pause", &status{Phase: ready, ProvenGeneration: 1}, func(w *waitFixture) { w.pool.Rollout.Paused = "ann" }, "TIMED_OUT PAUSED"},
 		{"a lasting failure", broken, nil, "HALTED MACHINES_FAILING"},
-		{"a lasting failure and a new wait", broken, func(w *waiting) { w.goal.Started = noon }, "TIMED_OUT MACHINES_FAILING"},
+		{"a lasting failure and a new wait", broken, func(w *waitFixture) { w.goal.Started = noon }, "TIMED_OUT MACHINES_FAILING"},
 		{"a new failure", &status{Phase: degraded, ProvenGeneration: 1, Since: ago(time.Second)}, nil, behind},
 		{"a failure that only the agent has reported so far", &status{
 			Phase: ready, ProvenGeneration: 1, Agent: &provisionrv1.AgentStatus{Failed: true, Reported: ago(time.Second)},
@@ -98,17 +100,17 @@ func TestVerdict(t *testing.T) {
 		{"a slow start", &status{Phase: degraded, ProvenGeneration: 1, Failure: &provisionrv1.Failure{
 			Kind: provisionrv1.FailureKind_FAILURE_KIND_STARTING, Since: ago(5 * time.Minute),
 		}}, nil, behind},
-		{"available despite a failure", broken, func(w *waiting) { w.goal.Condition = poolview.Available }, "REACHED MACHINES_FAILING"},
+		{"available despite a failure", broken, func(w *waitFixture) { w.goal.Condition = poolview.Available }, "REACHED MACHINES_FAILING"},
 		{"a shrink", leaving, shrink, "TIMED_OUT OLD_MACHINES_REMAIN"},
 		{"a finished shrink", &status{Phase: provisionrv1.Phase_PHASE_GONE}, shrink, reached},
 		{"a shrink of a protected pool", refused, protect, "HALTED LOSS_REFUSED"},
-		{"just after unprotect", refused, func(w *waiting) { protect(w); w.pool.Spec.Safety = nil }, "TIMED_OUT OLD_MACHINES_REMAIN"},
-		{"the autoscaler shrinks", leaving, func(w *waiting) { shrink(w); w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5} }, reached},
-		{"the autoscaler grows the pool", done, func(w *waiting) { w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5}; grow(w) }, reached},
+		{"just after unprotect", refused, func(w *waitFixture) { protect(w); w.pool.Spec.Safety = nil }, "TIMED_OUT OLD_MACHINES_REMAIN"},
+		{"the autoscaler shrinks", leaving, func(w *waitFixture) { shrink(w); w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5} }, reached},
+		{"the autoscaler grows the pool", done, func(w *waitFixture) { w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5}; grow(w) }, reached},
 		{"a person grows the pool", done, grow, behind},
-		{"the pool has settled with a person's size", done, func(w *waiting) {
+		{"the pool has settled with a person's size", done, func(w *waitFixture) {
 			grow(w)
-			w.machine(4, &status{Phase: ready})
+			w.setMachine(4, &status{Phase: ready})
 			for m := range w.Read().MachinesOf("web") {
 				m = proto.CloneOf(m)
 				m.Status.ProvenGeneration = 3
@@ -117,20 +119,20 @@ func TestVerdict(t *testing.T) {
 		}, reached},
 		{"an aged machine was proven during the wait", &status{Phase: draining, ProvenGeneration: 2, ProvenAt: ago(time.Minute)}, renew, reached},
 		{"an aged machine was proven before the wait", leaving, renew, "TIMED_OUT TOO_FEW_MACHINES"},
-		{"another change", done, func(w *waiting) { w.apply(func(s *provisionrv1.PoolSpec) { s.Variables = nil }) }, "SUPERSEDED AS_EXPECTED"},
-		{"a deletion", done, func(w *waiting) { w.pool.Metadata.Deleted = ago(0) }, "DELETED DELETING"},
-		{"another pool has the name", done, func(w *waiting) { w.goal.UID = "earlier" }, "DELETED UNSPECIFIED"},
+		{"another change", done, func(w *waitFixture) { w.apply(func(s *provisionrv1.PoolSpec) { s.Variables = nil }) }, "SUPERSEDED AS_EXPECTED"},
+		{"a deletion", done, func(w *waitFixture) { w.pool.Metadata.Deleted = ago(0) }, "DELETED DELETING"},
+		{"another pool has the name", done, func(w *waitFixture) { w.goal.UID = "earlier" }, "DELETED UNSPECIFIED"},
 	} {
-		w := newWaiting(tt.third)
-		if tt.then != nil {
-			tt.then(w)
+		w := newWaitFixture(tt.third)
+		if tt.modify != nil {
+			tt.modify(w)
 		}
 		verdict := new(poolview.Statuses).Verdict(w.Read(), w.goal, noon)
-		telling := findings.Condition(verdict.Conditions, poolview.Stalled)
-		if !telling.GetStatus() {
-			telling = findings.Condition(verdict.Conditions, poolview.Settled)
+		condition := findings.Condition(verdict.Conditions, poolview.Stalled)
+		if !condition.GetStatus() {
+			condition = findings.Condition(verdict.Conditions, poolview.Settled)
 		}
-		got := verdict.Result.String()[len("WAIT_RESULT_"):] + " " + telling.GetReason().String()[len("CONDITION_REASON_"):]
+		got := verdict.Result.String()[len("WAIT_RESULT_"):] + " " + condition.GetReason().String()[len("CONDITION_REASON_"):]
 		if got != tt.want {
 			t.Errorf("%s: got %s (%s), want %s", tt.name, got, verdict.Message, tt.want)
 		}
@@ -138,7 +140,7 @@ func TestVerdict(t *testing.T) {
 }
 
 func TestPoolWithAMachineBehindIsNotReady(t *testing.T) {
-	if got := newWaiting(&status{Phase: ready, ProvenGeneration: 1}).view().Status(); got.GetState() != poolview.StateProgressing {
+	if got := newWaitFixture(&status{Phase: ready, ProvenGeneration: 1}).view().Status(); got.GetState() != poolview.StateProgressing {
 		t.Errorf("got %v, want a pool that is progressing although minSize machines are up to date", got)
 	}
 }
@@ -147,8 +149,8 @@ func TestVerdictSaysWhyAMachineGetsNoTurn(t *testing.T) {
 	for kind, hold := range map[provisionrv1.WaitKind]*provisionrv1.Hold{
 		provisionrv1.WaitKind_WAIT_KIND_WINDOW: nil, provisionrv1.WaitKind_WAIT_KIND_MACHINE: {Until: ago(-time.Hour)},
 	} {
-		w := newWaiting(&status{Phase: ready, ProvenGeneration: 1, Hold: hold})
-		w.machine(1, &status{Phase: ready, Agent: &provisionrv1.AgentStatus{Message: "waits for its turn"}})
+		w := newWaitFixture(&status{Phase: ready, ProvenGeneration: 1, Hold: hold})
+		w.setMachine(1, &status{Phase: ready, Agent: &provisionrv1.AgentStatus{Message: "waits for its turn"}})
 		w.pool.Rollout.Wait = &provisionrv1.RolloutWait{Kind: kind, Message: "the leader's reason"}
 		if got := new(poolview.Statuses).Verdict(w.Read(), w.goal, noon).Message; !strings.HasSuffix(got, "the leader's reason") {
 			t.Errorf("%v: got %q, want the leader's reason", kind, got)
@@ -156,9 +158,9 @@ func TestVerdictSaysWhyAMachineGetsNoTurn(t *testing.T) {
 	}
 }
 
-func TestShrinkWaitsForWhatTheDepartureChanges(t *testing.T) {
+func TestShrinkWaitsUntilRemainingMachinesProveTheNewMembership(t *testing.T) {
 	for hash, want := range map[string]provisionrv1.WaitResult{"three members": poolview.Undecided, "two members": poolview.Reached} {
-		w := newWaiting(&status{Phase: provisionrv1.Phase_PHASE_GONE, Since: ago(time.Second)})
+		w := newWaitFixture(&status{Phase: provisionrv1.Phase_PHASE_GONE, Since: ago(time.Second)})
 		w.pool.Spec.Size, w.pool.Rollout.Members = 2, 2
 		w.goal.DesiredHash = func(*state.Snapshot, string) string { return "two members" }
 		for id, hash := range map[string]string{"m-1": hash, "m-2": "two members"} {

@@ -11,17 +11,17 @@ import (
 // Obstacle is a kind of [Block].
 type Obstacle int
 
-// Obstacles. The first two hold up a copy, and the others a launch.
+// The obstacles. The first two block copying a slot's data, and the rest block launching its next machine.
 const (
 	Unlisted      Obstacle = iota // a disk has no file system that could be copied
 	Remounted                     // its mount point changes together with its provider
 	Renumbered                    // its file system is wanted on another disk of the same provider
-	DataElsewhere                 // no machine can be had where the data is
+	DataElsewhere                 // no machine can be launched where the data is
 	InUse                         // an earlier machine still has the disks
 	Unsupported                   // the cluster cannot keep further disks
 )
 
-// Block is why a slot's next machine cannot have its data.
+// Block describes why the next machine of a slot cannot get the data on the slot's kept disks, which outlive each machine.
 type Block struct {
 	Obstacle Obstacle
 	// Remedy is "" if the block ends by itself.
@@ -30,7 +30,7 @@ type Block struct {
 	User *provisionrv1.Machine
 }
 
-// StopsLaunch reports whether there is a block with which no machine may be launched.
+// StopsLaunch reports whether b prevents launching the machine. b may be nil.
 func (b *Block) StopsLaunch() bool {
 	return b != nil && b.Obstacle != Unlisted && b.Obstacle != Remounted
 }
@@ -48,32 +48,32 @@ func (b *Block) String() string {
 	return b.Why + ": " + b.Remedy
 }
 
-func (d *decision) unlisted(disk Disk) *Block {
+func (d *decision) unlistedBlock(disk Disk) *Block {
 	why := fmt.Sprintf("%s cannot take kept %s to another provider, because only file systems are copied", d.name, disk)
 	remedy := fmt.Sprintf("first list its file system under filesystems, with `disk: %d`, and let that roll out; then move "+
 		"the pool. To start with empty disks instead, set rollout.moveData to drain", disk.Number)
 	return &Block{Obstacle: Unlisted, Why: why, Remedy: remedy}
 }
 
-func (d *decision) remounted(disk Disk, path string) *Block {
+func (d *decision) remountedBlock(disk Disk, path string) *Block {
 	why := fmt.Sprintf("%s cannot copy kept %s to another provider and mount it at %s in one step", d.name, disk, path)
 	remedy := fmt.Sprintf("first move the pool with the path %s, and let that roll out; then change the path, "+
 		"with `label: %s`", disk.Path, disk.Label)
 	return &Block{Obstacle: Remounted, Why: why, Remedy: remedy}
 }
 
-func (d *decision) renumbered(disk Disk, onto uint32) *Block {
+func (d *decision) renumberedBlock(disk Disk, onto uint32) *Block {
 	why := fmt.Sprintf("the data of %s in %s is on kept disk %d, and the pool would mount disk %d there", d.name, disk.Path, disk.Number, onto)
-	empty := "first apply the pool without that file system and without keep on its disk, and let that roll out; then apply this"
+	howToStartEmpty := "first apply the pool without that file system and without keep on its disk, and let that roll out; then apply this"
 	if !d.handsOver() {
-		empty = d.giveUp()
+		howToStartEmpty = d.abandonHint()
 	}
 	remedy := fmt.Sprintf("leave it at position %d of hardware.disks, and add new disks at the end. "+
-		"To start with an empty %s instead, %s", disk.Number, disk.Path, empty)
+		"To start with an empty %s instead, %s", disk.Number, disk.Path, howToStartEmpty)
 	return &Block{Obstacle: Renumbered, Why: why, Remedy: remedy}
 }
 
-func (d *decision) giveUp() string {
+func (d *decision) abandonHint() string {
 	return fmt.Sprintf("give the data up with `provisionr delete disk %s/%s --abandon`", d.From, d.name)
 }
 
@@ -89,7 +89,7 @@ func (d *decision) launchBlock(data *raftlogv1.DiskHome) *Block {
 	case elsewhere && !d.Copies && !state.SkipsCopy(d.newest):
 		d.From = data.GetProvider()
 		why := fmt.Sprintf("the data of %s is on kept disks at provider %s, and no machine is there to copy it from", d.name, d.From)
-		return &Block{Obstacle: DataElsewhere, Why: why, Remedy: "apply the pool with that provider and move it once it is ready, or " + d.giveUp()}
+		return &Block{Obstacle: DataElsewhere, Why: why, Remedy: "apply the pool with that provider and move it once it is ready, or " + d.abandonHint()}
 	case user != nil:
 		phase := state.PhaseName(user.GetStatus().GetPhase())
 		why := fmt.Sprintf("the disks of %s are with machine %s, which is %s", d.name, user.GetMetadata().GetName(), phase)

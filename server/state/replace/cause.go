@@ -16,26 +16,28 @@ import (
 // Cause is why a machine is replaced.
 type Cause int
 
-// Causes, of which the first that applies counts.
+// The causes, in order of precedence.
 const (
 	None    Cause = iota
-	Asked         // by a user
-	Aged          // its pool's machineTtl is over
-	Moved         // its pool has another place
-	Changed       // its pool has changed in a way that no agent can follow
+	Asked         // a user has requested it
+	Aged          // the machine is older than its pool's machineTtl
+	Moved         // its pool has moved to another provider or network
+	Changed       // its pool has changed in a way that cannot be applied to an existing machine
 )
 
+// decideCause sets Cause and Why for the slot's existing machine, d.Old. If the machine matches its pool, it sets Growths instead.
 func (d *decision) decideCause() {
-	// A machine that was taken back after a restore was made for a generation that is lost, whatever number its record has.
+	// A machine that was readopted after a restore of the cluster was created for a generation that the restore lost, so it must be
+	// compared even if its generation number matches. RestoreID is the time of the restore.
 	mayBeTakenBack := d.s.RestoreID() != 0 && state.Served(d.Old) && d.Old.GetMetadata().GetCreated().AsTime().UnixNano() < d.s.RestoreID()
 	if mayBeTakenBack || d.Old.GetSpec().GetPoolGeneration() != d.Pool.GetMetadata().GetGeneration() {
-		d.compare()
+		d.compareWithPool()
 	}
-	end, mortal := state.EndOfLife(d.newest, d.Old)
+	end, hasLifetime := state.EndOfLife(d.newest, d.Old)
 	switch asked := d.Old.GetStatus().GetReplace(); {
 	case asked != "":
 		d.Cause, d.Why = Asked, asked
-	case mortal && !d.s.Paused(d.newest) && d.due(end):
+	case hasLifetime && !d.s.Paused(d.newest) && d.due(end):
 		d.Cause, d.Why = Aged, "it is older than machineTtl"
 	case d.Recovers:
 	case d.Misplaced:
@@ -47,7 +49,7 @@ func (d *decision) decideCause() {
 	}
 }
 
-// due reports whether a time has come, and otherwise notes it.
+// due reports whether the time t has come. If not, it lowers d.Until to t, because the decision may change then.
 func (d *decision) due(t time.Time) bool {
 	if t.After(d.Now) {
 		d.Until = times.Earliest(d.Until, t)
@@ -55,43 +57,45 @@ func (d *decision) due(t time.Time) bool {
 	return !t.After(d.Now)
 }
 
-// compare sets Differs, Misplaced and Recovers.
-func (d *decision) compare() {
+// compareWithPool sets Differs, Misplaced and Recovers.
+func (d *decision) compareWithPool() {
 	d.Differs = d.s.Misplaced(d.Pool, d.Old)
-	if d.Misplaced = d.Differs != ""; !d.Misplaced {
-		d.Differs = d.otherSpec()
+	d.Misplaced = d.Differs != ""
+	if !d.Misplaced {
+		d.Differs = d.specMismatch()
 		return
 	}
-	made := d.Old.GetSpec()
-	atTheData := d.isHolder() && d.row.GetDisksWith().GetProvider() == made.GetProvider()
-	d.Recovers = atTheData && !state.Served(d.Old) && leavesDisks(made, d.nextSpec()) && !d.keepsOtherDisks() && !d.madeRenumbered()
+	oldSpec := d.Old.GetSpec()
+	isWhereDataIs := d.isHolder() && d.row.GetDisksWith().GetProvider() == oldSpec.GetProvider()
+	startsWithData := isWhereDataIs && !state.Served(d.Old) && leavesDisks(oldSpec, d.nextSpec())
+	d.Recovers = startsWithData && !d.keepsOtherDisks() && !d.blockedByOwnGeneration()
 }
 
-// madeRenumbered reports whether a machine has not been launched, and its own generation wants the slot's data on other disks. A move must
-// not lift that block.
-func (d *decision) madeRenumbered() bool {
+// blockedByOwnGeneration reports whether the machine has not been launched, and the generation that it was created for expects the
+// slot's data on other disks. A move must not lift that block.
+func (d *decision) blockedByOwnGeneration() bool {
 	if d.Old.GetStatus().GetLaunch() != nil || d.Old.GetSpec().GetPoolGeneration() == d.row.GetDisksWith().GetPoolGeneration() {
 		return false
 	}
 	return Decide(d.s, Slot{Pool: d.s.PoolAt(d.newest, d.Old.GetSpec().GetPoolGeneration()), Index: d.Index, New: d.Old}).Block.Ambiguous()
 }
 
-// otherSpec returns why a machine in the right place does not match its pool, or "". Settings left to the provider match every machine,
+// specMismatch returns why a machine in the right place does not match its pool, or "". Settings left to the provider match every machine,
 // so removing hardware or an image from a manifest replaces nothing.
-func (d *decision) otherSpec() string {
-	made := d.Old.GetSpec()
-	switch spec := state.At(d.Pool, made.GetProvider()).GetSpec(); {
-	case !proto.Equal(spec.GetOs(), made.GetOs()):
+func (d *decision) specMismatch() string {
+	oldSpec := d.Old.GetSpec()
+	switch spec := state.At(d.Pool, oldSpec.GetProvider()).GetSpec(); {
+	case !proto.Equal(spec.GetOs(), oldSpec.GetOs()):
 		return "the pool has another operating system"
 	case !hasHardware(d.resizedHardware(), spec.GetHardware()):
 		return "the pool has other hardware"
-	case proto.Size(spec.GetImage()) > 0 && !proto.Equal(spec.GetImage(), made.GetImage()):
+	case proto.Size(spec.GetImage()) > 0 && !proto.Equal(spec.GetImage(), oldSpec.GetImage()):
 		return "the pool has another image"
-	case !isPlaced(made.GetPlacement(), spec.GetPlacement(), made.GetIndex()):
+	case !hasPlacement(oldSpec.GetPlacement(), spec.GetPlacement(), oldSpec.GetIndex()):
 		return "the pool has another placement"
-	case !sameSpot(made.GetSpot(), spec.GetSpot()):
+	case !sameSpot(oldSpec.GetSpot(), spec.GetSpot()):
 		return "the pool's spot settings have changed"
-	case spec.GetZone() != "" && spec.GetZone() != made.GetZone():
+	case spec.GetZone() != "" && spec.GetZone() != oldSpec.GetZone():
 		return "the pool has another zone"
 	case d.s.MountsOtherDisks(d.Pool, d.Old):
 		return "the pool mounts other disks"
@@ -101,28 +105,29 @@ func (d *decision) otherSpec() string {
 	return ""
 }
 
-// keepsOtherDisks reports whether a change of keep has overtaken a machine that has yet to serve, so that it would start without data
-// that its pool keeps.
+// keepsOtherDisks reports whether the pool's set of kept disks (disks that outlive their machine) changed after the machine was created
+// and before it first served, so that it would start without data that the pool keeps.
 func (d *decision) keepsOtherDisks() bool {
-	made, wanted := d.Old.GetSpec(), state.KeptDisks(d.Pool.GetSpec().GetHardware())
+	oldSpec, wanted := d.Old.GetSpec(), state.KeptDisks(d.Pool.GetSpec().GetHardware())
 	switch {
 	case state.Served(d.Old):
 		return false
 	case !d.isHolder():
-		return !slices.Equal(state.KeptDisks(made.GetHardware()), wanted)
-	case made.GetPoolGeneration() == d.row.GetDisksWith().GetPoolGeneration():
-		return false // The next one would be the same.
+		return !slices.Equal(state.KeptDisks(oldSpec.GetHardware()), wanted)
+	case oldSpec.GetPoolGeneration() == d.row.GetDisksWith().GetPoolGeneration():
+		return false // A replacement would have the same disks.
 	}
 	all := d.s.DiskHome(d.name).GetDisks()
 	return slices.ContainsFunc(all, func(disk *raftlogv1.Mount) bool {
-		entry, displaced := entryFor(d.Pool, disk, all)
+		entry, displaced := filesystemFor(d.Pool, disk, all)
 		stillKept := !displaced && slices.Contains(wanted, cmp.Or(entry.GetDisk(), disk.GetNumber()))
-		return !disk.GetLeft() && stillKept && !keeps(made, disk.GetNumber())
+		return !disk.GetLeft() && stillKept && !keeps(oldSpec, disk.GetNumber())
 	})
 }
 
-// Superseded reports whether a machine that has not been launched should be made again for a pool. That costs nothing, so any change of
-// place, hardware, image or placement counts: it may be what makes the launch possible.
+// Superseded reports whether a machine that has not been launched yet should be recreated from the pool's current spec. Recreating it
+// loses nothing, so any change of provider, network, hardware, image or placement is enough: the change may be what makes the launch
+// possible.
 func Superseded(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	made := m.GetSpec()
 	wanted := state.At(pool, made.GetProvider()).GetSpec()
@@ -132,16 +137,23 @@ func Superseded(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Mach
 }
 
 // hasHardware reports whether a machine has the wanted hardware. Extra disks are not a mismatch.
-func hasHardware(made, wanted *provisionrv1.Hardware) bool {
-	if cmp.Or(made.GetArchitecture(), "amd64") != cmp.Or(wanted.GetArchitecture(), "amd64") {
+func hasHardware(actual, wanted *provisionrv1.Hardware) bool {
+	if cmp.Or(actual.GetArchitecture(), "amd64") != cmp.Or(wanted.GetArchitecture(), "amd64") {
 		return false
 	}
-	has := func(made, wanted uint32) bool { return wanted == 0 || made == wanted }
-	disks := made.GetDisks()
-	return has(made.GetCpus(), wanted.GetCpus()) && has(made.GetMemoryMib(), wanted.GetMemoryMib()) && has(made.GetDiskGib(), wanted.GetDiskGib()) &&
-		(len(wanted.GetTypes()) == 0 || slices.Equal(made.GetTypes(), wanted.GetTypes())) &&
-		(proto.Size(wanted.GetRootDisk()) == 0 || proto.Equal(made.GetRootDisk(), wanted.GetRootDisk())) &&
-		slices.EqualFunc(disks[:min(len(disks), len(wanted.GetDisks()))], wanted.GetDisks(), sameDisk)
+	has := func(got, want uint32) bool { return want == 0 || got == want }
+	sizesMatch := has(actual.GetCpus(), wanted.GetCpus()) &&
+		has(actual.GetMemoryMib(), wanted.GetMemoryMib()) &&
+		has(actual.GetDiskGib(), wanted.GetDiskGib())
+	typesMatch := len(wanted.GetTypes()) == 0 || slices.Equal(actual.GetTypes(), wanted.GetTypes())
+	if !sizesMatch || !typesMatch {
+		return false
+	}
+	if proto.Size(wanted.GetRootDisk()) > 0 && !proto.Equal(actual.GetRootDisk(), wanted.GetRootDisk()) {
+		return false
+	}
+	disks := actual.GetDisks()
+	return slices.EqualFunc(disks[:min(len(disks), len(wanted.GetDisks()))], wanted.GetDisks(), sameDisk)
 }
 
 // sameDisk compares disks ignoring Keep: turning it on must not replace the disk and lose its data.
@@ -151,18 +163,23 @@ func sameDisk(made, wanted *provisionrv1.Disk) bool {
 	return proto.Equal(made, wanted)
 }
 
-// isPlaced reports whether a machine has the wanted placement. An unwanted extra, such as a public address, is a mismatch.
-func isPlaced(made, wanted *provisionrv1.Placement, index uint32) bool {
+// hasPlacement reports whether a machine has the wanted placement. An unwanted extra, such as a public address, is a mismatch.
+func hasPlacement(made, wanted *provisionrv1.Placement, index uint32) bool {
 	has := func(made, wanted string) bool { return wanted == "" || made == wanted }
-	return (len(wanted.GetZones()) == 0 || slices.Equal(made.GetZones(), wanted.GetZones())) &&
-		has(made.GetGroup(), wanted.GetGroup()) && has(made.GetPublicNetwork(), wanted.GetPublicNetwork()) &&
-		made.GetPublicAddress() == wanted.GetPublicAddress() && made.GetIpv6() == wanted.GetIpv6() &&
-		made.GetKeyPair() == wanted.GetKeyPair() && made.GetIdentity() == wanted.GetIdentity() &&
+	zonesMatch := len(wanted.GetZones()) == 0 || slices.Equal(made.GetZones(), wanted.GetZones())
+	return zonesMatch &&
+		has(made.GetGroup(), wanted.GetGroup()) &&
+		has(made.GetPublicNetwork(), wanted.GetPublicNetwork()) &&
+		made.GetPublicAddress() == wanted.GetPublicAddress() &&
+		made.GetIpv6() == wanted.GetIpv6() &&
+		made.GetKeyPair() == wanted.GetKeyPair() &&
+		made.GetIdentity() == wanted.GetIdentity() &&
 		made.GetMetadataHops() == wanted.GetMetadataHops() &&
-		slices.Equal(made.GetFirewallGroups(), wanted.GetFirewallGroups()) && state.PublicAddress(made, index) == state.PublicAddress(wanted, index)
+		slices.Equal(made.GetFirewallGroups(), wanted.GetFirewallGroups()) &&
+		state.PublicAddress(made, index) == state.PublicAddress(wanted, index)
 }
 
-// sameSpot ignores ReturnAfter, which has no part in a launch.
+// sameSpot compares spot settings. It ignores ReturnAfter, which does not affect the launch.
 func sameSpot(made, wanted *provisionrv1.Spot) bool {
 	if wanted != nil {
 		wanted = proto.CloneOf(wanted)

@@ -12,10 +12,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// setsPerIncarnation keeps the sets that are begun after a restore apart from those that the snapshot does not know of.
+// setsPerIncarnation is the range of disk set numbers for each incarnation of the cluster. A restore starts a new incarnation, so new
+// sets cannot collide with sets that were created after the restored snapshot.
 const setsPerIncarnation = 1000
 
-// Data returns the kept disks that hold a slot's current data, or nil if none are known.
+// Data returns the location of the kept disks that contain a slot's current data, or nil if none are known.
+//
+// Kept disks outlive their machine and pass to the slot's next machine. A slot's kept disks form a numbered "set" at one provider, and
+// a move to another provider starts a new set.
 func Data(s *state.Snapshot, slot string) *raftlogv1.DiskHome {
 	if holder := s.Machine(s.Slot(slot).GetHolder()); state.Served(holder) {
 		return DataWith(s, holder)
@@ -23,45 +27,49 @@ func Data(s *state.Snapshot, slot string) *raftlogv1.DiskHome {
 	return s.DiskHome(slot)
 }
 
-// DataWith returns the [Data] of a slot once a machine has it.
+// DataWith returns what [Data] would return once m serves in its slot.
 func DataWith(s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.DiskHome {
 	return dataAfter(s, s.DiskHome(m.GetSpec().GetSlot()), m)
 }
 
-func dataAfter(s *state.Snapshot, was *raftlogv1.DiskHome, m *provisionrv1.Machine) *raftlogv1.DiskHome {
-	is := state.DisksOf(m)
+// dataAfter returns the record of a slot's kept disks after machine m has taken over the slot. Disks of the same set that m does not
+// have are marked as Left.
+func dataAfter(s *state.Snapshot, before *raftlogv1.DiskHome, m *provisionrv1.Machine) *raftlogv1.DiskHome {
+	after := state.DisksOf(m)
 	switch {
 	case s.FeatureLevel() < state.LevelMounts:
-		return cmp.Or(is, was)
-	case is != nil:
-		is.Disks, is.Machine, is.PoolUid = mountsOf(s, m), m.GetSpec(), s.Pool(m.GetSpec().GetPool()).GetMetadata().GetUid()
-	case was == nil, !state.Served(m):
-		return was
+		return cmp.Or(after, before)
+	case after != nil:
+		after.Disks = mountsOf(s, m)
+		after.Machine = m.GetSpec()
+		after.PoolUid = s.Pool(m.GetSpec().GetPool()).GetMetadata().GetUid()
+	case before == nil, !state.Served(m):
+		return before
 	default:
-		is = &raftlogv1.DiskHome{Slot: was.GetSlot(), Provider: was.GetProvider(), Set: was.GetSet(), Released: true}
+		after = &raftlogv1.DiskHome{Slot: before.GetSlot(), Provider: before.GetProvider(), Set: before.GetSet(), Released: true}
 	}
-	is.Begun = was.GetBegun()
-	if sameSet(was, is) && !was.GetReleased() {
-		is.Copied = was.GetCopied()
+	after.Begun = before.GetBegun()
+	if sameSet(before, after) && !before.GetReleased() {
+		after.Copied = before.GetCopied()
 	}
 	if s.FeatureLevel() >= state.LevelLosses {
-		for _, mount := range is.Disks {
+		for _, mount := range after.Disks {
 			mount.SizeGib = state.DiskGib(m, mount.GetNumber())
 		}
 	}
-	for _, mount := range was.GetDisks() {
-		if sameSet(was, is) && numbered(is.Disks, mount.GetNumber()) == nil {
-			is.Disks = append(is.Disks, &raftlogv1.Mount{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Left: true})
+	for _, mount := range before.GetDisks() {
+		if sameSet(before, after) && mountByNumber(after.Disks, mount.GetNumber()) == nil {
+			after.Disks = append(after.Disks, &raftlogv1.Mount{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Left: true})
 		}
 	}
-	return is
+	return after
 }
 
 func sameSet(a, b *raftlogv1.DiskHome) bool {
 	return a.GetProvider() == b.GetProvider() && a.GetSet() == b.GetSet()
 }
 
-func numbered(all []*raftlogv1.Mount, number uint32) *raftlogv1.Mount {
+func mountByNumber(all []*raftlogv1.Mount, number uint32) *raftlogv1.Mount {
 	if i := slices.IndexFunc(all, func(m *raftlogv1.Mount) bool { return m.GetNumber() == number }); i >= 0 {
 		return all[i]
 	}
@@ -79,49 +87,50 @@ func mounts(m *provisionrv1.MachineSpec, pool *provisionrv1.Pool) (all []*raftlo
 		all = append(all, &raftlogv1.Mount{Number: number})
 	}
 	for _, f := range pool.GetSpec().GetFilesystems() {
-		if mount := numbered(all, f.GetDisk()); mount != nil {
+		if mount := mountByNumber(all, f.GetDisk()); mount != nil {
 			mount.Path, mount.Label = f.GetPath(), LabelOf(f)
 		}
 	}
 	return all
 }
 
-// mountsOf returns what a machine's kept disks hold. The generation that it has proven says so, unless that was written for the disks of
-// another place. Otherwise they hold what they did before the machine got them.
+// mountsOf returns the file systems on a machine's kept disks. They come from the generation that the machine has proven. If it has not
+// served yet, or that generation was written for another provider, inherited disks keep the file systems that are recorded for them.
 func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
-	made := m.GetSpec()
-	if !keepsAny(made.GetHardware()) {
+	machineSpec := m.GetSpec()
+	if !keepsAny(machineSpec.GetHardware()) {
 		return nil
 	}
-	pool := s.Pool(made.GetPool())
-	runs := s.PoolAt(pool, cmp.Or(m.GetStatus().GetProvenGeneration(), state.Wanted(pool, m)))
-	if state.Destination(runs, m) != made.GetProvider() {
-		runs = s.PoolAt(pool, made.GetPoolGeneration())
+	pool := s.Pool(machineSpec.GetPool())
+	appliedPool := s.PoolAt(pool, cmp.Or(m.GetStatus().GetProvenGeneration(), state.Wanted(pool, m)))
+	if state.Destination(appliedPool, m) != machineSpec.GetProvider() {
+		appliedPool = s.PoolAt(pool, machineSpec.GetPoolGeneration())
 	} else if state.Served(m) {
-		all, first := mounts(made, runs), mounts(made, s.PoolAt(pool, made.GetPoolGeneration()))
+		all, first := mounts(machineSpec, appliedPool), mounts(machineSpec, s.PoolAt(pool, machineSpec.GetPoolGeneration()))
 		for i, mount := range all {
 			mount.Label = cmp.Or(mount.Label, first[i].Label) // The agent still finds a file system that is no longer listed.
 		}
 		return all
 	}
-	all, home := mounts(made, runs), s.DiskHome(made.GetSlot())
+	all, home := mounts(machineSpec, appliedPool), s.DiskHome(machineSpec.GetSlot())
 	inherits := state.DisksOf(m) == nil || sameSet(home, state.DisksOf(m))
 	for _, mount := range all {
-		if known := numbered(home.GetDisks(), mount.Number); known != nil && inherits {
+		if known := mountByNumber(home.GetDisks(), mount.Number); known != nil && inherits {
 			mount.Path, mount.Label = known.GetPath(), known.GetLabel()
 		}
 	}
 	return all
 }
 
-// decideSet chooses the next machine's set of kept disks. At another provider that is a new one, so that no disk which ever held the
-// slot's data is overwritten or mistaken for it. An unfinished set is resumed only for the purpose that it was begun for.
+// decideSet chooses the next machine's set of kept disks. At another provider it chooses a new set, so that no disk with an earlier
+// copy of the slot's data is overwritten or mistaken for current. An unfinished set is reused only for the same disks and copied paths.
 func (d *decision) decideSet(data *raftlogv1.DiskHome) {
 	if (data == nil || data.GetProvider() == d.To.GetProvider()) && !d.Copies {
 		d.Set = data.GetSet()
 		return
 	}
-	used := max(data.GetSet(), uint32(max(d.s.Cluster().GetIncarnation(), 1)-1)*setsPerIncarnation)
+	restores := uint32(max(d.s.Cluster().GetIncarnation(), 1) - 1)
+	used := max(data.GetSet(), restores*setsPerIncarnation)
 	d.Begun = &raftlogv1.BegunSet{Set: data.GetBegun().GetSet(), Copied: d.CopiedPaths(), Disks: mounts(d.To, d.Pool)}
 	if resumes := d.Begun.Set > used && proto.Equal(d.Begun, data.GetBegun()); !resumes {
 		d.Begun.Set = setAfter(max(used, d.Begun.Set), d.Copies)
@@ -129,7 +138,8 @@ func (d *decision) decideSet(data *raftlogv1.DiskHome) {
 	d.Set = d.Begun.Set
 }
 
-// setAfter numbers a new set as 0.3.0 did, which recorded no unfinished sets: half a copy of that time may lie under the next odd number.
+// setAfter returns the next set number after used: odd if the data is copied, and even if the disks start empty. Release 0.3.0 numbered
+// sets in this way and did not record unfinished sets, so the next odd number may contain a partial copy from that release.
 func setAfter(used uint32, copied bool) uint32 {
 	if nextIsOdd := used%2 == 0; nextIsOdd == copied {
 		return used + 1
@@ -137,7 +147,8 @@ func setAfter(used uint32, copied bool) uint32 {
 	return used + 2
 }
 
-// MovedFrom returns the machine that last served a machine's slot, if its data was copied from there and has not served since.
+// MovedFrom returns the machine at another provider from which the data of m's slot was copied, as long as no machine has served from
+// the copy yet. Otherwise it returns nil.
 func MovedFrom(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Machine {
 	if s.Slot(m.GetSpec().GetSlot()).GetDisksWith().GetProvider() != m.GetSpec().GetProvider() {
 		return nil

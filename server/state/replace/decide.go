@@ -9,54 +9,58 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Slot is what [Decide] is asked about.
+// Slot is the input of [Decide]: one slot of a pool (a stable identity, such as db-1), and its machines.
 type Slot struct {
-	// Pool is at the generation that the slot is to have.
+	// Pool is the pool at the slot's target generation.
 	Pool  *provisionrv1.Pool
 	Index uint32
-	// Old is the machine that would go, and New the one that was made to follow it. Either may be nil.
+	// Old is the machine that would be replaced, and New is its replacement, if that has been created. Either may be nil.
 	Old, New *provisionrv1.Machine
-	// Now may be zero, and then nothing is due.
+	// Now is the current time. If it is zero, no deadline has passed.
 	Now time.Time
 }
 
-// Decision is what becomes of a slot. Without a cause, it says what would happen if the machine died or a user replaced it.
+// Decision says whether and how a slot's machine is replaced, and what happens to its disks. If Cause is None, it describes what would
+// happen if the machine died or a user replaced it.
 type Decision struct {
-	// Cause is the first reason to replace the machine in its turn, and Why has it in words.
+	// Cause is the first reason to replace the machine, and Why describes it for users.
 	Cause Cause
 	Why   string
-	// Differs says how the machine differs from its pool, whatever the cause is. Misplaced means that it does by its place.
+	// Differs says how the machine differs from its pool, regardless of Cause. Misplaced is true if it is at the wrong provider or
+	// network.
 	Differs   string
 	Misplaced bool
-	// Recovers means that a misplaced machine is coming up where the slot's data is. It moves once it has been ready.
+	// Recovers is true for a misplaced machine that is starting at the provider that has the slot's data. It moves once it has been
+	// ready.
 	Recovers bool
-	// Announced is the provider's notice, if the next machine is to start before the provider takes this one.
+	// Announced describes the provider's notice that it will terminate the machine, if the replacement should start before then.
 	Announced string
-	// BackToSpot means that the machine may give way to a spot machine, if there is one.
+	// BackToSpot is true if an on-demand machine may be replaced by a spot machine, should there be spot capacity.
 	BackToSpot bool
-	// Until is when the answer changes by itself, or zero.
+	// Until is when the passing of time changes the decision, or zero.
 	Until time.Time
 
-	// To is the machine that the slot gets. Via, if set, comes first: a machine where the data is, to copy it from.
+	// To is the spec of the slot's next machine. Via, if set, is a temporary machine that must first be launched at the provider that
+	// has the data, so that To can copy from it.
 	To, Via *provisionrv1.MachineSpec
 	Order   Order
-	// Moves means that the machine stays until one in another place takes over.
+	// Moves is true if the machine stays until a machine at another provider or network takes over.
 	Moves bool
-	// Surge is how many extra machines the pool may have for this one's sake.
+	// Surge is how many extra machines the pool may have in order to replace this machine.
 	Surge int
 	// Exclusive means that the next machine needs this one's kept disks, their data, or its reserved address.
 	Exclusive bool
 
 	// Adopted means that no provider can delete the machine or its disks.
 	Adopted bool
-	// Disks are all that the slot has, and From is the provider of the kept ones.
+	// Disks lists all of the slot's disks. From is the provider of its kept disks, which outlive their machine.
 	Disks []Disk
 	From  string
 	// Empty are the mount points of the next machine's kept disks that begin without data.
 	Empty []string
-	// Copies is [Copies] for the two machines.
+	// Copies is true if the next machine must copy the kept disks from another provider: see [Copies].
 	Copies bool
-	// Set is the next machine's set of kept disks. Begun describes it, if it is not the present one.
+	// Set is the number of the next machine's set of kept disks. Begun describes that set if it is not the slot's current set.
 	Set   uint32
 	Begun *raftlogv1.BegunSet
 	// Growths are the disks that are enlarged in place.
@@ -70,13 +74,14 @@ type decision struct {
 	Slot
 	Decision
 	s *state.Snapshot
-	// newest is the pool as last applied, whose policies hold at once. row is nil for a slot that is yet to be made.
+	// newest is the pool as last applied, whose policies take effect without a rollout. name and row are the slot's name and record;
+	// row is nil if the slot does not exist yet.
 	newest *provisionrv1.Pool
 	name   string
 	row    *provisionrv1.Slot
 }
 
-// Decide returns what becomes of a slot.
+// Decide returns whether and how a slot's machine is replaced.
 func Decide(s *state.Snapshot, slot Slot) Decision {
 	pool := slot.Pool.GetMetadata().GetName()
 	d := decision{Slot: slot, s: s, newest: cmp.Or(s.Pool(pool), slot.Pool), name: state.SlotNamed(pool, slot.Index)}
@@ -95,7 +100,7 @@ func Decide(s *state.Snapshot, slot Slot) Decision {
 	return d.Decision
 }
 
-// Of decides on a machine, with the generation that it is to have and with its replacement if it has one.
+// Of returns the decision on replacing m, at its target generation and with its replacement, if that exists.
 func Of(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) Decision {
 	pool := s.Pool(m.GetSpec().GetPool())
 	slot := Slot{Pool: s.PoolAt(pool, state.Wanted(pool, m)), Index: m.GetSpec().GetIndex(), Old: m, Now: now}
@@ -105,7 +110,7 @@ func Of(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) Decision {
 	return Decide(s, slot)
 }
 
-// By decides on the slot of a machine, with that machine as the new one.
+// By returns the decision for m's slot, with m as the new machine.
 func By(s *state.Snapshot, m *provisionrv1.Machine) Decision {
 	slot := Slot{Pool: s.PoolOf(m), Index: m.GetSpec().GetIndex(), New: m}
 	if row := s.Slot(m.GetSpec().GetSlot()); row.GetHeir() == m.GetMetadata().GetName() {
@@ -114,7 +119,7 @@ func By(s *state.Snapshot, m *provisionrv1.Machine) Decision {
 	return Decide(s, slot)
 }
 
-// isHolder reports whether the old machine has the slot's name.
+// isHolder reports whether the old machine currently occupies the slot.
 func (d *decision) isHolder() bool {
 	return d.Old != nil && d.row.GetHolder() == d.Old.GetMetadata().GetName()
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Fate is what becomes of a disk.
+// Fate is what happens to a disk when its machine is replaced. A "kept" disk belongs to the slot instead of the machine, and is never
+// Deleted.
 type Fate int
 
 // Fates. Only Deleted destroys a disk.
@@ -21,12 +22,13 @@ const (
 	Reattached             // to the next machine
 	Copied                 // to a new disk, and then left behind
 	LeftBehind             // the slot goes on without its data
-	Returns                // it was left behind or given up, and is attached again with the data of that time
+	Returns                // it was left behind or given up, and is attached again with its outdated data
 )
 
 // Disk is one of a slot's disks.
 type Disk struct {
-	// Number is its position in hardware.disks, from 1, or 0 for the root disk. Onto is that of the disk to which it is copied.
+	// Number is the disk's 1-based position in hardware.disks, or 0 for the root disk. Onto is the position of the disk to which it is
+	// copied.
 	Number, Onto uint32
 	// Path and Label are those of a kept disk's file system, if the pool lists one.
 	Path, Label string
@@ -41,7 +43,7 @@ func (d Disk) String() string {
 	return fmt.Sprintf("disk %d (%s)", d.Number, d.Path)
 }
 
-// With returns the data disks that have a fate.
+// With returns the disks with the given fate, except for the root disk.
 func (r Decision) With(fate Fate) []Disk {
 	return slices.DeleteFunc(slices.Clone(r.Disks), func(d Disk) bool { return d.Fate != fate || d.Number == 0 })
 }
@@ -55,7 +57,7 @@ func (r Decision) CopiedPaths() (paths []string) {
 	return paths
 }
 
-func (r Decision) sparesAny() bool {
+func (r Decision) anyDiskSurvives() bool {
 	return slices.ContainsFunc(r.Disks, func(d Disk) bool { return d.Fate != Deleted && d.Fate != Returns })
 }
 
@@ -64,7 +66,7 @@ func (r Decision) Loss() string {
 	if r.Adopted {
 		return "none of its disks (" + findings.KeepsRunning + ")"
 	}
-	if r.sparesAny() {
+	if r.anyDiskSurvives() {
 		return "all but its kept disks"
 	}
 	return "its disks"
@@ -75,35 +77,36 @@ func (r Decision) Lost() string {
 	if r.Adopted {
 		return "none of its disks is lost (" + findings.KeepsRunning + ")"
 	}
-	var spared []string
+	var surviving []string
 	for _, d := range r.Disks {
 		switch {
 		case d.Fate == Deleted, d.Fate == Returns:
 		case d.Number == 0:
-			spared = append(spared, "the kept root disk")
+			surviving = append(surviving, "the kept root disk")
 		default:
-			spared = append(spared, cmp.Or(d.Path, "kept "+d.String()))
+			surviving = append(surviving, cmp.Or(d.Path, "kept "+d.String()))
 		}
 	}
-	if len(spared) == 0 {
+	if len(surviving) == 0 {
 		return "everything on it is lost"
 	}
-	lost := "everything on it outside " + strings.Join(spared, " and ") + " is lost"
+	lost := "everything on it outside " + strings.Join(surviving, " and ") + " is lost"
 	for _, d := range r.With(Deleted) {
 		lost += ", as is all of " + d.String() // It may be mounted below a kept one.
 	}
 	return lost
 }
 
-// Exceptions continues the statement that the machine's data is lost.
+// Exceptions returns the clauses to append to a message that says that the machine's data is lost.
 func (r Decision) Exceptions() string {
-	if r.sparesAny() {
+	if r.anyDiskSurvives() {
 		return ", except on kept disks" + r.Surprises()
 	}
 	return r.Surprises()
 }
 
-// Surprises says of which kept disks the next machine lacks the data, or has outdated data, as further clauses of a sentence.
+// Surprises returns clauses, to append to a message, about the kept disks that the next machine does not get, or gets with outdated
+// data.
 func (r Decision) Surprises() (clauses string) {
 	for _, d := range r.With(LeftBehind) {
 		clauses += fmt.Sprintf("; its next machine starts without the data on kept %s, which stays at %s", d, r.From)
@@ -122,34 +125,36 @@ func keeps(m *provisionrv1.MachineSpec, number uint32) bool {
 	return slices.Contains(state.KeptDisks(m.GetHardware()), number)
 }
 
-// leavesDisks reports whether a slot's next machine keeps disks too, but cannot attach those of the one before.
+// leavesDisks reports whether both machines have kept disks but are at different providers, so that the disks cannot be reattached.
 func leavesDisks(from, to *provisionrv1.MachineSpec) bool {
 	return from.GetProvider() != to.GetProvider() && keepsAny(from.GetHardware()) && keepsAny(to.GetHardware())
 }
 
-// Copies reports whether a slot's next machine must not take over before it has copied the kept disks of the one before.
+// Copies reports whether the machine to must copy the kept disks of the machine from before it takes over the slot.
 func Copies(s *state.Snapshot, from, to *provisionrv1.MachineSpec) bool {
 	return leavesDisks(from, to) && !state.SkipsCopy(s.Pool(from.GetPool()))
 }
 
+// decideDisks determines the fate of each of the slot's disks, and whether anything blocks the next machine from getting its data.
 func (d *decision) decideDisks() {
-	made, data := d.Old.GetSpec(), Data(d.s, d.name)
-	d.Adopted = d.s.Provider(made.GetProvider()).GetSpec().GetStatic() != nil
-	if isForeseen(d.Old) {
+	oldSpec, data := d.Old.GetSpec(), Data(d.s, d.name)
+	d.Adopted = d.s.Provider(oldSpec.GetProvider()).GetSpec().GetStatic() != nil
+	if isPredicted(d.Old) {
 		data = dataAfter(d.s, data, d.Old)
 	}
 	if d.New == nil && !d.handsOver() {
 		d.Via = d.via()
 	}
-	d.Copies = d.Via != nil || d.handsOver() && Copies(d.s, made, d.To)
+	d.Copies = d.Via != nil || (d.handsOver() && Copies(d.s, oldSpec, d.To))
 	d.listOwnDisks()
 
-	// A machine that has never come up may not even be where the data is.
+	// Find the slot's kept disks. If the old machine has never come up, prefer the slot's record, because that machine may not even be
+	// at the provider that has the data.
 	var kept []*raftlogv1.Mount
 	onRecord := data != nil && !data.GetReleased()
 	switch launched := d.Old.GetStatus().GetLaunch() != nil; {
 	case d.handsOver(), launched && (!onRecord || !d.isHolder()):
-		d.From, kept = made.GetProvider(), mountsOf(d.s, d.Old)
+		d.From, kept = oldSpec.GetProvider(), mountsOf(d.s, d.Old)
 	case onRecord:
 		d.From, kept = data.GetProvider(), slices.DeleteFunc(slices.Clone(data.GetDisks()), (*raftlogv1.Mount).GetLeft)
 	}
@@ -182,14 +187,15 @@ func (d *decision) listOwnDisks() {
 	}
 }
 
-// listOtherDisks finds what is on the next machine's kept disks that get none of the slot's current data.
+// listOtherDisks handles the next machine's kept disks that get none of the slot's current data. Each either returns with outdated
+// data, or is added to d.Empty.
 func (d *decision) listOtherDisks(data *raftlogv1.DiskHome) {
 	sameSet := data.GetProvider() == d.To.GetProvider() && data.GetSet() == d.Set
 	for _, mount := range mounts(d.To, d.Pool) {
 		filled := func(disk Disk) bool {
-			return disk.Onto == mount.Number || disk.Fate == Reattached && disk.Number == mount.Number
+			return disk.Onto == mount.Number || (disk.Fate == Reattached && disk.Number == mount.Number)
 		}
-		switch earlier := numbered(data.GetDisks(), mount.Number); {
+		switch earlier := mountByNumber(data.GetDisks(), mount.Number); {
 		case slices.ContainsFunc(d.Disks, filled):
 		case sameSet && earlier != nil && (earlier.GetLeft() || data.GetReleased()):
 			d.Disks = append(d.Disks, Disk{Number: mount.Number, Path: earlier.GetPath(), Fate: Returns})
@@ -199,21 +205,21 @@ func (d *decision) listOtherDisks(data *raftlogv1.DiskHome) {
 	}
 }
 
-// fateOf decides on one of the kept disks, and sets Block if it cannot tell where the data is wanted.
+// fateOf returns the fate of one kept disk. It sets d.Block if the pool's spec is ambiguous about where the disk's data belongs.
 func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk {
 	disk := Disk{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Fate: LeftBehind}
-	entry, displaced := entryFor(d.Pool, mount, kept)
+	entry, displaced := filesystemFor(d.Pool, mount, kept)
 	onto := cmp.Or(entry.GetDisk(), disk.Number)
 	if d.From == d.To.GetProvider() {
-		// A machine that recovers data has the disks of its time, whatever the pool lists now.
+		// A machine that is launched only to recover data uses the old disk layout, whatever the pool lists.
 		recovers := d.New != nil && state.Destination(d.Pool, d.New) != d.From
-		// A file system that has left the list may begin anew on a new disk.
-		anew := disk.Path == "" && numbered(kept, onto) == nil
-		renumbered := onto != disk.Number && !recovers && !anew && d.s.FeatureLevel() >= state.LevelMounts
+		// A file system that was once removed from the spec may start empty on a new disk.
+		startsEmpty := disk.Path == "" && mountByNumber(kept, onto) == nil
+		renumbered := onto != disk.Number && !recovers && !startsEmpty && d.s.FeatureLevel() >= state.LevelMounts
 		switch {
 		case renumbered && (keeps(d.To, onto) || keeps(d.To, disk.Number)):
 			disk.Path = cmp.Or(disk.Path, entry.GetPath())
-			d.Block = d.renumbered(disk, onto)
+			d.Block = d.renumberedBlock(disk, onto)
 		case keeps(d.To, disk.Number):
 			disk.Fate = Reattached
 		}
@@ -222,24 +228,26 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	switch {
 	case !d.Copies, !keeps(d.To, onto), displaced:
 	case entry.GetDisk() == 0:
-		d.Block = d.unlisted(disk)
+		d.Block = d.unlistedBlock(disk)
 	case d.canSend(entry.GetPath(), mount, kept):
 		disk.Fate, disk.Path, disk.Onto = Copied, entry.GetPath(), onto
 	case disk.Path == "":
-		d.Block = d.unlisted(disk)
+		d.Block = d.unlistedBlock(disk)
 	default:
-		d.Block = d.remounted(disk, entry.GetPath())
+		d.Block = d.remountedBlock(disk, entry.GetPath())
 	}
 	return disk
 }
 
-// entryFor returns a pool's entry for the file system on a kept disk: that with its path, its label or its position, or nil.
-// displaced means that the position has gone to the file system of another kept disk.
-func entryFor(pool *provisionrv1.Pool, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) (entry *provisionrv1.Filesystem, displaced bool) {
+// filesystemFor returns the entry of a pool's filesystems that describes a kept disk, or nil. It matches by path, then by label, then
+// by position. displaced is true if the spec gives the disk's position to the file system of another kept disk.
+func filesystemFor(pool *provisionrv1.Pool, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) (entry *provisionrv1.Filesystem, displaced bool) {
 	for _, f := range pool.GetSpec().GetFilesystems() {
 		owner := slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool { return m.GetPath() == f.GetPath() })
 		if owner < 0 {
-			owner = slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool { return m.GetLabel() == LabelOf(f) && !lists(pool, m.GetPath()) })
+			owner = slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool {
+				return m.GetLabel() == LabelOf(f) && !hasFilesystemAt(pool, m.GetPath())
+			})
 		}
 		switch {
 		case owner >= 0 && kept[owner] == mount:
@@ -254,21 +262,22 @@ func entryFor(pool *provisionrv1.Pool, mount *raftlogv1.Mount, kept []*raftlogv1
 	return entry, displaced
 }
 
-func lists(pool *provisionrv1.Pool, path string) bool {
+func hasFilesystemAt(pool *provisionrv1.Pool, path string) bool {
 	return slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path })
 }
 
-// canSend reports whether the machine that is copied from has a disk at a path. While it waits, it keeps the generation that it has proven.
+// canSend reports whether the source machine of a copy has the disk mounted at path. That depends on its proven generation, on which it
+// stays while it waits to be replaced.
 func (d *decision) canSend(path string, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) bool {
 	generation := d.Old.GetStatus().GetProvenGeneration()
 	switch {
 	case d.Old == nil && d.row == nil:
 		return true
 	case d.Via != nil, generation == 0:
-		generation = state.Wanted(d.newest, d.Old) // It may prove that before a later one reaches it.
+		generation = state.Wanted(d.newest, d.Old) // It has proven nothing yet, and may prove this generation before a later one.
 	}
 	proven := d.s.PoolAt(d.newest, generation)
-	entry, _ := entryFor(proven, mount, kept)
+	entry, _ := filesystemFor(proven, mount, kept)
 	byDevice := func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path && f.GetDevice() != "" }
 	return entry.GetPath() == path || slices.ContainsFunc(proven.GetSpec().GetFilesystems(), byDevice)
 }

@@ -1,8 +1,8 @@
 // Package replace decides whether a slot's machine is replaced, by what, in which order, and what becomes of each of its disks.
 //
-// [Decide] is the only place where that is decided. The planner times its answer, plan and why word it, desired tells the agents what to
-// copy, and the state machine guards it. It is pure: a function of one snapshot and a given time. Only the leader knows that a machine has
-// died; the answer says what follows then, too.
+// [Decide] is the only place where that is decided. The planner schedules the decision, packages plan and why explain it to users,
+// package desired tells the agents what to copy, and the state machine enforces it. The decision is a pure function of one snapshot and
+// a given time. Only the leader knows whether a machine has died, so the decision also covers a machine that needs no replacement yet.
 //
 // The examples begin with db-1 at east, whose disk 1 is kept and mounted at /data. TestExamples has each of them.
 //
@@ -17,8 +17,9 @@
 //	/data on kept disk 2              Changed                  blocked, Renumbered: a provider attaches by position
 //	west, and disk 1 at /srv/data     Moved                    blocked, Remounted: the old machine has no such path to send
 //
-// If db-1 has died or was scaled away before the move reached it, the answer has a Via: a machine at east that gets the disks, Recovers
-// them, and then moves like any other. If its pool was deleted meanwhile, the launch at west is blocked with DataElsewhere.
+// If db-1 has died or was scaled away before the move reached it, no machine is left to copy the data from. [Decision.Via] then describes
+// a temporary machine at east that attaches the disks, and then moves like any other machine. If the pool was deleted in the meantime, the
+// launch at west is blocked with DataElsewhere.
 //
-// The state machine reads the decision, so a change to anything but its words needs a feature level.
+// The state machine uses the decision, so a change to anything but its messages needs a feature level.
 package replace

@@ -16,10 +16,13 @@ type Growth struct {
 	Disk, Gib uint32
 }
 
-// resized returns the kept disks to which the pool gives another size than the machine was made with, if that needs no new machine.
+// resized returns the kept disks (disks that outlive their machine) whose size in the pool differs from the size in the machine's spec,
+// and for which that is no reason to replace the machine: the size was lowered, or the provider can enlarge disks.
 func (d *decision) resized() (all []Growth) {
 	m := d.Old
-	made, wanted, launch := m.GetSpec().GetHardware().GetDisks(), d.Pool.GetSpec().GetHardware().GetDisks(), m.GetStatus().GetLaunch()
+	made := m.GetSpec().GetHardware().GetDisks()
+	wanted := d.Pool.GetSpec().GetHardware().GetDisks()
+	launch := m.GetStatus().GetLaunch()
 	for i, disk := range made[:min(len(made), len(wanted))] {
 		number, gib := uint32(i+1), wanted[i].GetSizeGib()
 		switch {
@@ -32,8 +35,8 @@ func (d *decision) resized() (all []Growth) {
 	return all
 }
 
-// resizedHardware returns the machine's hardware with the pool's sizes for its resized disks: a larger one is reached in place, and a
-// smaller one not by a new machine either.
+// resizedHardware returns the machine's hardware with the pool's sizes for its resized disks, so that they are not seen as a mismatch.
+// A disk is enlarged in place, and replacing the machine would not shrink it.
 func (d *decision) resizedHardware() *provisionrv1.Hardware {
 	hardware, all := d.Old.GetSpec().GetHardware(), d.resized()
 	if len(all) > 0 {

@@ -8,57 +8,62 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// NoticeAhead is how long before its announced end a machine gets a replacement.
+// NoticeAhead is how long before a termination that its provider has announced a machine gets a replacement.
 const NoticeAhead = 10 * time.Minute
 
-// Order is how a slot passes from one machine to the next.
+// Order is the sequence in which a slot's name, such as web-1, passes from an old machine to its replacement.
 type Order int
 
 const (
 	// DeleteFirst launches the new machine when the old one is gone.
 	DeleteFirst Order = iota
-	// RenameThenDrain has it serve beside the old one and get the name. Then the old one drains.
+	// RenameThenDrain starts the new machine beside the old one and gives it the name. Then the old machine drains.
 	RenameThenDrain
-	// DrainThenRename has it serve beside the old one, which drains under its name first, because a workflow may need its peers to know it.
+	// DrainThenRename starts the new machine beside the old one, but drains the old machine before the name passes, because a drain
+	// workflow may need the peers to know the old machine by that name.
 	DrainThenRename
-	// StopThenRename has it stand by until the old one has drained and stopped its services.
+	// StopThenRename keeps the new machine on standby until the old machine has drained and stopped its services.
 	StopThenRename
 )
 
 func (d *decision) decideOrder() {
-	made := d.Old.GetSpec()
-	elsewhere := made.GetProvider() != d.To.GetProvider() || made.GetNetwork() != d.To.GetNetwork()
-	d.Exclusive = exclusive(state.At(d.Pool, d.To.GetProvider()), made)
+	oldSpec := d.Old.GetSpec()
+	elsewhere := oldSpec.GetProvider() != d.To.GetProvider() || oldSpec.GetNetwork() != d.To.GetNetwork()
+	d.Exclusive = needsSameResources(state.At(d.Pool, d.To.GetProvider()), oldSpec)
 	d.Surge = d.surge()
-	d.Moves = d.Misplaced && d.Surge > 0 || d.New != nil && elsewhere
+	d.Moves = (d.Misplaced && d.Surge > 0) || (d.New != nil && elsewhere)
 	d.Announced = d.announced()
 	if from, fellBack := ReturnsToSpot(d.newest, d.Old); fellBack && d.Cause == None && d.Announced == "" {
 		d.BackToSpot = d.due(from)
 	}
-	besideOld := d.New != nil || d.Announced != "" || d.BackToSpot || d.Surge > 0 && d.handsOver()
+	startsEarly := d.Announced != "" || d.BackToSpot
+	canSurge := d.Surge > 0 && d.handsOver()
+	besideOld := d.New != nil || startsEarly || canSurge
 	othersServe := state.Members(d.newest) > 1 && state.MaxUnavailable(d.newest) > 0
 	switch {
 	case !besideOld:
 		d.Order = DeleteFirst
 	case elsewhere && d.standsBy():
 		d.Order = StopThenRename
-	case elsewhere && othersServe && len(d.s.BeforeLeaving(made.GetPool())) > 0:
+	case elsewhere && othersServe && len(d.s.BeforeLeaving(oldSpec.GetPool())) > 0:
 		d.Order = DrainThenRename
 	default:
 		d.Order = RenameThenDrain
 	}
 }
 
-// exclusive reports whether a pool's next machine needs the kept disks or the reserved address of one that was made.
-func exclusive(pool *provisionrv1.Pool, made *provisionrv1.MachineSpec) bool {
-	address := state.PublicAddress(pool.GetSpec().GetPlacement(), made.GetIndex())
-	if address != "" && address == state.PublicAddress(made.GetPlacement(), made.GetIndex()) {
+// needsSameResources reports whether a slot's next machine needs the old machine's kept disks or reserved address, which only one
+// machine can have at a time.
+func needsSameResources(pool *provisionrv1.Pool, oldSpec *provisionrv1.MachineSpec) bool {
+	address := state.PublicAddress(pool.GetSpec().GetPlacement(), oldSpec.GetIndex())
+	if address != "" && address == state.PublicAddress(oldSpec.GetPlacement(), oldSpec.GetIndex()) {
 		return true
 	}
-	return keepsAny(pool.GetSpec().GetHardware()) && keepsAny(made.GetHardware())
+	return keepsAny(pool.GetSpec().GetHardware()) && keepsAny(oldSpec.GetHardware())
 }
 
-// surge has a default only for moves, because the new place may not work at all.
+// surge returns how many extra machines the pool may have during this replacement. safety.maxSurge defaults to 0, except for a move,
+// because the new provider or network may not work at all.
 func (d *decision) surge() int {
 	surge := int(d.newest.GetSpec().GetSafety().GetMaxSurge())
 	if safety := d.newest.GetSpec().GetSafety(); d.Misplaced && (safety == nil || safety.MaxSurge == nil) {
@@ -75,7 +80,8 @@ func (d *decision) surge() int {
 	return surge
 }
 
-// announced returns the notice for which the machine gets a replacement, or "". A copy that has begun goes on as it would without one.
+// announced describes the provider's notice because of which the machine must be replaced, or returns "". A notice does not affect a
+// copy that has already begun.
 func (d *decision) announced() string {
 	notice := d.Old.GetStatus().GetNotice()
 	switch {
@@ -92,8 +98,8 @@ func Reclaimed(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return provider.Reclaims(m.GetStatus().GetNotice()) && s.FeatureLevel() >= state.LevelReclaims
 }
 
-// standsBy reports whether a machine in another place must not run its services beside the old one: it has yet to get the data, or the
-// other members know a machine by its name or number, as in a quorum or among replicas that must drain.
+// standsBy reports whether a replacement at another provider or network must not run its services beside the old machine. That is so if
+// it has yet to get the data, or if peers identify a machine by its name or number, as in a quorum or among replicas that must drain.
 func (d *decision) standsBy() bool {
 	if d.New != nil && d.row.GetHeir() == d.New.GetMetadata().GetName() {
 		return d.New.GetStatus().GetStandby() != nil // It was decided when the machine was made.
@@ -102,13 +108,14 @@ func (d *decision) standsBy() bool {
 	return policy.GetMembersAtOnce() > 0 || policy.GetMustDrain() || leavesDisks(d.Old.GetSpec(), d.To)
 }
 
-// ReturnsToSpot returns from when on a machine that fell back to on-demand capacity is replaced by a spot machine. An exclusive one never
-// is: it would have to go before anybody knows that there is spot capacity.
+// ReturnsToSpot returns the time from which a machine that fell back to on-demand capacity may be replaced by a spot machine. ok is
+// false if the replacement needs its kept disks or reserved address, because it would have to be deleted before spot capacity is known
+// to exist.
 func ReturnsToSpot(pool *provisionrv1.Pool, m *provisionrv1.Machine) (from time.Time, ok bool) {
 	if m.GetSpec().GetSpot() == nil || !state.Served(m) || state.IsSpot(m) {
 		return time.Time{}, false
 	}
 	pool = state.At(pool, m.GetSpec().GetProvider())
 	after := pool.GetSpec().GetSpot().GetReturnAfter()
-	return m.GetStatus().GetLaunchedAt().AsTime().Add(after.AsDuration()), after != nil && !exclusive(pool, m.GetSpec())
+	return m.GetStatus().GetLaunchedAt().AsTime().Add(after.AsDuration()), after != nil && !needsSameResources(pool, m.GetSpec())
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// PackagesToCheck returns the packages that a machine's successor in the given generation of its pool must get from the repositories. It
-// returns none if the servers keep them, or if the machine cannot speak for its successor because that has another system or other sources.
+// PackagesToCheck returns the packages whose availability a machine should check before it is replaced, because its successor will have
+// to install them. pool is at the successor's generation. The result is nil if the servers store the packages in a lock, or if the
+// check would be meaningless because the successor has another system or other package sources.
 func PackagesToCheck(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) []*provisionrv1.Package {
 	next := pool.GetSpec()
 	if len(next.GetPackages()) == 0 || next.GetPackageLock() != "" || next.GetMode() == "audit" {
@@ -24,14 +25,14 @@ func PackagesToCheck(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1
 		return nil
 	}
 	d := Decide(s, Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m})
-	if d.Adopted || !proto.Equal(system(m.GetSpec()), system(d.To)) {
+	if d.Adopted || !proto.Equal(baseSystem(m.GetSpec()), baseSystem(d.To)) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(next.GetPackages()), (*provisionrv1.Package).GetAbsent)
 }
 
-// system returns the settings of a machine that decide which packages it has at first, and which mirrors it reads.
-func system(m *provisionrv1.MachineSpec) *provisionrv1.MachineSpec {
+// baseSystem returns the settings of a machine that decide which packages it has at first, and which mirrors it reads.
+func baseSystem(m *provisionrv1.MachineSpec) *provisionrv1.MachineSpec {
 	return &provisionrv1.MachineSpec{
 		Provider: m.GetProvider(), Network: m.GetNetwork(), Os: m.GetOs(), Image: m.GetImage(),
 		Hardware: &provisionrv1.Hardware{Architecture: cmp.Or(m.GetHardware().GetArchitecture(), "amd64")},
@@ -53,7 +54,7 @@ func packageSources(p *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 // InstallSubject is the subject of an [InstallWarning].
 const InstallSubject = "replacement"
 
-// InstallWarning returns the warning of a machine that stays because of an obstacle to the installation of its successor.
+// InstallWarning returns the warning for a machine that is not replaced because its successor could not install the pool's packages.
 func InstallWarning(m *provisionrv1.Machine, obstacle string) *provisionrv1.Failure {
 	return &provisionrv1.Failure{
 		Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: InstallSubject, Command: "provisionr apply -f POOL.yaml",

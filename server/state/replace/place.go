@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// nextSpec returns the machine that the pool wants in the slot.
+// nextSpec returns the spec of the machine that the pool wants in the slot.
 func (d *decision) nextSpec() *provisionrv1.MachineSpec {
 	provider := d.nextProvider()
 	pool := state.At(d.Pool, provider)
@@ -22,15 +22,15 @@ func (d *decision) nextSpec() *provisionrv1.MachineSpec {
 	}
 }
 
-// nextProvider returns one that the pool names. With a fallback, that of the holder comes before the first, because a replacement
-// elsewhere is a move.
+// nextProvider chooses one of the pool's providers for the slot's next machine. Under the fallback policy it prefers the provider that
+// the slot already uses to the pool's first choice, because a replacement elsewhere would be a move.
 func (d *decision) nextProvider() string {
-	if isForeseen(d.Old) {
-		return state.Destination(d.Pool, d.Old) // The slot's records are still those of the machine before it.
+	if isPredicted(d.Old) {
+		return state.Destination(d.Pool, d.Old) // The slot's records describe the real machine, not this predicted one.
 	}
 	if state.FallsBack(d.Pool) {
 		holder := d.s.Machine(d.row.GetHolder()).GetSpec()
-		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider(), d.begunAt()} {
+		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider(), d.providerOfUnreadyMachine()} {
 			if state.Names(d.Pool, provider) {
 				return provider
 			}
@@ -39,9 +39,9 @@ func (d *decision) nextProvider() string {
 	return state.ProviderFor(d.Pool, d.Index)
 }
 
-// begunAt returns the provider of the slot's last machine that came up, if it had kept disks and was never ready. Its services may have
+// providerOfUnreadyMachine returns the provider of the slot's last machine that came up, if it had kept disks and was never ready. Its services may have
 // written to them, although nothing ties the slot there yet.
-func (d *decision) begunAt() string {
+func (d *decision) providerOfUnreadyMachine() string {
 	cameUp := func(m *provisionrv1.Machine) bool { return m.GetStatus().GetAgent() != nil }
 	last := latest(d.s.MachinesAt(d.Pool.GetMetadata().GetName(), d.Index), cameUp)
 	if state.Served(last) || d.s.FeatureLevel() < state.LevelMounts {
@@ -60,7 +60,8 @@ func latest(machines iter.Seq[*provisionrv1.Machine], matches func(*provisionrv1
 	return last
 }
 
-// TiedTo returns the provider at which a slot's kept disks hold it, or "" if it has none at one that the pool names.
+// TiedTo returns the provider that has a slot's kept disks (the disks that outlive its machines), or "" if none of the pool's providers
+// has them.
 func TiedTo(s *state.Snapshot, pool *provisionrv1.Pool, slot string) string {
 	if at := s.Slot(slot).GetDisksWith().GetProvider(); state.Names(pool, at) {
 		return at
@@ -71,7 +72,8 @@ func TiedTo(s *state.Snapshot, pool *provisionrv1.Pool, slot string) string {
 	return ""
 }
 
-// via returns the last machine that had the slot's data, if one like it must come first: To would start with empty disks.
+// via returns the spec of a temporary machine that must attach the slot's kept disks so that d.To can copy them, or nil if none is
+// needed or possible. It is the spec of the last machine that had the disks.
 func (d *decision) via() *provisionrv1.MachineSpec {
 	last := d.row.GetDisksWith()
 	switch {
@@ -89,8 +91,8 @@ func (d *decision) via() *provisionrv1.MachineSpec {
 	return last
 }
 
-// LastMachine returns the machine with which a slot that was scaled away left its data, or nil. That of a deleted pool does not count:
-// nobody has asked for a machine like it.
+// LastMachine returns the spec of the machine that last had the data of a slot that was scaled away, or nil. It ignores a machine of a
+// deleted pool of the same name, because the current pool never requested such a machine.
 func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provisionrv1.MachineSpec {
 	home := s.DiskHome(slot)
 	if home.GetMachine() == nil || home.GetReleased() || home.GetPoolUid() != pool.GetMetadata().GetUid() {
@@ -102,27 +104,35 @@ func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provi
 	return last
 }
 
-// NeedsNewest reports whether an empty slot must get its pool's newest generation ahead of the waves, whatever brakes them. With the
-// settled one it would start without data that the pool keeps, or put its data where the newest cannot follow.
+// NeedsNewest reports whether an empty slot must get its pool's newest generation immediately, even if the rollout is paused or halted.
+// New machines normally get the settled generation, the latest that was released to the whole pool. The exception applies if the slot
+// would then start without data that the pool keeps, or would put its data where the newest generation cannot use it.
 func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index uint32) bool {
 	if !keepsAny(newest.GetSpec().GetHardware()) {
 		return false
 	}
-	direct, first := Decide(s, Slot{Pool: newest, Index: index}), Decide(s, Slot{Pool: settled, Index: index})
-	then := Decide(s, Slot{Pool: newest, Index: index, Old: foreseen(first.To, first.Set, first.To.GetPoolGeneration())})
-	return len(direct.With(LeftBehind)) < len(first.With(LeftBehind)) || direct.Block == nil && then.Block.Ambiguous()
+	withNewest := Decide(s, Slot{Pool: newest, Index: index})
+	withSettled := Decide(s, Slot{Pool: settled, Index: index})
+	settledMachine := predictedMachine(withSettled.To, withSettled.Set, withSettled.To.GetPoolGeneration())
+	laterUpgrade := Decide(s, Slot{Pool: newest, Index: index, Old: settledMachine})
+
+	settledLeavesMoreData := len(withNewest.With(LeftBehind)) < len(withSettled.With(LeftBehind))
+	settledBlocksUpgrade := withNewest.Block == nil && laterUpgrade.Block.Ambiguous()
+	return settledLeavesMoreData || settledBlocksUpgrade
 }
 
-// Interim returns the [Successor] that a slot may get before the waves bring it the pool's newest generation, or nil.
+// Interim predicts the machine that a slot may get before the rollout brings it the pool's newest generation, or returns nil. See
+// [Successor].
 func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
 	slot := state.SlotNamed(pool.GetMetadata().GetName(), index)
 	holder := s.Machine(s.Slot(slot).GetHolder())
 	starts := holder.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(holder)
 	if starts && state.DisksOf(holder) == nil && s.DiskHome(slot) != nil {
-		return foreseen(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its services may have outdated the kept disks.
+		return predictedMachine(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its services may have outdated the kept disks.
 	}
-	braked := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
-	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || !braked && !s.HasMachines(pool.GetMetadata().GetName()) {
+	rolloutMayWait := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
+	settlesImmediately := !rolloutMayWait && !s.HasMachines(pool.GetMetadata().GetName())
+	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || settlesImmediately {
 		return nil
 	}
 	if holder == nil && NeedsNewest(s, pool, s.PoolAt(pool, state.Wanted(pool, nil)), index) {
@@ -130,43 +140,45 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	}
 	next := Successor(s, pool, index)
 	if made := holder.GetSpec(); next == nil && keepsAny(made.GetHardware()) && holder.GetStatus().GetLaunch() == nil {
-		return foreseen(made, By(s, holder).Set, state.Wanted(pool, holder)) // It has no disks yet, but does not wait for the waves.
+		return predictedMachine(made, By(s, holder).Set, state.Wanted(pool, holder)) // It has no disks yet, but does not wait for the waves.
 	}
 	return next
 }
 
-// SetBack returns, as if it served already, the machine that a slot gets if it loses its own before the pool's rollout has ended. That
-// machine is made from the settled generation, even if the slot had got further. It returns nil if no rollout is under way.
+// SetBack predicts the machine that a slot gets if its current machine is lost during a rollout. That machine is created from the
+// settled generation, even if the slot already had a newer one. SetBack returns nil if no rollout is under way.
 func SetBack(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
 	settled := state.Wanted(pool, nil)
 	if settled == pool.GetMetadata().GetGeneration() {
 		return nil
 	}
 	r := Decide(s, Slot{Pool: s.PoolAt(pool, settled), Index: index})
-	return foreseen(r.To, r.Set, settled)
+	return predictedMachine(r.To, r.Set, settled)
 }
 
-// Successor returns, as if it served already, the machine that a slot is about to get with the generation that it has now, or nil.
+// Successor predicts the machine that a slot is about to get at its current target generation, or returns nil.
 func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
 	holder := s.Machine(s.Slot(state.SlotNamed(pool.GetMetadata().GetName(), index)).GetHolder())
 	generation := state.Wanted(pool, holder)
 	r := Decide(s, Slot{Pool: s.PoolAt(pool, generation), Index: index, Old: holder})
 	stays := holder != nil && holder.GetStatus().GetPhase() < provisionrv1.Phase_PHASE_DRAINING && r.Differs == ""
-	// After keep was removed, a repair alone gives the slot a machine on which a new size is no change in place.
+	// If keep was removed from a disk, even a repair gives the slot a machine whose disk cannot be resized in place. So if the disk's
+	// size changes too, predict that machine although the current one stays.
 	newest := &provisionrv1.MachineSpec{Hardware: pool.GetSpec().GetHardware()}
 	resized := func(d Disk) bool { return state.SizeOf(r.To, d.Number) != state.SizeOf(newest, d.Number) }
-	if stays && !slices.ContainsFunc(r.With(LeftBehind), resized) || r.Block.Ambiguous() {
+	needsNoSuccessor := stays && !slices.ContainsFunc(r.With(LeftBehind), resized)
+	if needsNoSuccessor || r.Block.Ambiguous() {
 		return nil
 	}
-	return foreseen(r.To, r.Set, generation)
+	return predictedMachine(r.To, r.Set, generation)
 }
 
-// foreseen returns a machine as it will be once it serves. It has no record, and so no metadata.
-func foreseen(spec *provisionrv1.MachineSpec, set uint32, generation uint64) *provisionrv1.Machine {
+// predictedMachine returns a hypothetical machine as it will be once it serves. It is recognised by its lack of metadata.
+func predictedMachine(spec *provisionrv1.MachineSpec, set uint32, generation uint64) *provisionrv1.Machine {
 	return &provisionrv1.Machine{Spec: spec, Status: &provisionrv1.MachineStatus{
 		Phase: provisionrv1.Phase_PHASE_READY, ProvenGeneration: generation, Release: generation,
 		Launch: &provisionrv1.LaunchRequest{KeptDisks: state.KeptDisks(spec.GetHardware()), DiskSet: set},
 	}}
 }
 
-func isForeseen(m *provisionrv1.Machine) bool { return m != nil && m.Metadata == nil }
+func isPredicted(m *provisionrv1.Machine) bool { return m != nil && m.Metadata == nil }

@@ -10,11 +10,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// YAML fragments of a pool's spec. A kept disk outlives its machine.
 const (
-	east, west = "provider: east, ", "provider: west, "
-	oneKept    = "hardware: {disks: [{sizeGib: 10, keep: true}]}, "
-	onFirst    = "filesystems: [{path: /data, disk: 1}], "
-	onSecond   = "hardware: {disks: [{sizeGib: 5}, {sizeGib: 10, keep: true}]}, filesystems: [{path: /data, disk: 2}], "
+	east, west  = "provider: east, ", "provider: west, "
+	oneKept     = "hardware: {disks: [{sizeGib: 10, keep: true}]}, "
+	dataOnDisk1 = "filesystems: [{path: /data, disk: 1}], "
+	dataOnDisk2 = "hardware: {disks: [{sizeGib: 5}, {sizeGib: 10, keep: true}]}, filesystems: [{path: /data, disk: 2}], "
 )
 
 func pool(t *testing.T, generation uint64, fields string) *provisionrv1.Pool {
@@ -28,32 +29,35 @@ func pool(t *testing.T, generation uint64, fields string) *provisionrv1.Pool {
 	return objects[0].GetPool()
 }
 
-// after decides on db-1, which has served at east with /data on its kept disk, once the pool has other fields. With a home, it is gone.
-func after(t *testing.T, fields string, home func(*raftlogv1.DiskHome)) Decision {
+// decideAfterChange returns the decision for slot db-1 after its pool's spec changes to fields. The slot has served at provider east
+// with /data on kept disk 1. If editDisks is not nil, the machine is gone and only the record of its disks remains, which editDisks may
+// modify.
+func decideAfterChange(t *testing.T, fields string, editDisks func(*raftlogv1.DiskHome)) Decision {
 	t.Helper()
-	was, is, tx := pool(t, 1, east+oneKept+onFirst), pool(t, 2, fields), state.New().Begin()
+	oldPool, newPool, tx := pool(t, 1, east+oneKept+dataOnDisk1), pool(t, 2, fields), state.New().Begin()
 	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelMounts})
 	tx.Put(&provisionrv1.Provider{
 		Metadata: &provisionrv1.Metadata{Name: "east"},
 		Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}},
 	})
-	tx.Put(is)
-	tx.Put(&provisionrv1.Revision{Pool: "db", Generation: 1, Spec: was.GetSpec()})
+	tx.Put(newPool)
+	tx.Put(&provisionrv1.Revision{Pool: "db", Generation: 1, Spec: oldPool.GetSpec()})
 	m := &provisionrv1.Machine{
-		Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: Decide(&tx.Snapshot, Slot{Pool: was, Index: 1}).To,
+		Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: Decide(&tx.Snapshot, Slot{Pool: oldPool, Index: 1}).To,
 		Status: &provisionrv1.MachineStatus{ProvenGeneration: 1, Launch: &provisionrv1.LaunchRequest{KeptDisks: []uint32{1}}},
 	}
-	if home != nil {
+	if editDisks != nil {
 		data := DataWith(&tx.Snapshot, m)
-		home(data)
+		editDisks(data)
 		tx.Put(data)
-		return Decide(&tx.Snapshot, Slot{Pool: is, Index: 1})
+		return Decide(&tx.Snapshot, Slot{Pool: newPool, Index: 1})
 	}
 	tx.Put(m)
 	tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "db-1"}, Pool: "db", Index: 1, Holder: "m-1"})
-	return Decide(&tx.Snapshot, Slot{Pool: is, Index: 1, Old: m})
+	return Decide(&tx.Snapshot, Slot{Pool: newPool, Index: 1, Old: m})
 }
 
+// TestExamples checks the table of examples in the package comment.
 func TestExamples(t *testing.T) {
 	type result struct {
 		cause   Cause
@@ -63,69 +67,69 @@ func TestExamples(t *testing.T) {
 	}
 	const moreCPUs = "safety: {maxSurge: 1}, hardware: {cpus: 4, disks: [{sizeGib: 10, keep: true}]}, "
 	for fields, want := range map[string]result{
-		east + oneKept + onFirst + "files: [{path: /etc/a, content: a}], ":  {None, DeleteFirst, Reattached, 0},
-		east + onFirst + "hardware: {disks: [{sizeGib: 20, keep: true}]}, ": {None, DeleteFirst, Reattached, 1},
-		east + onFirst + moreCPUs:                                 {Changed, DeleteFirst, Reattached, 0},
-		east + onFirst + "hardware: {disks: [{sizeGib: 10}]}, ":   {None, DeleteFirst, LeftBehind, 0},
-		west + oneKept + onFirst:                                  {Moved, StopThenRename, Copied, 0},
-		west + onSecond:                                           {Moved, StopThenRename, Copied, 0},
-		west + oneKept + onFirst + "rollout: {moveData: drain}, ": {Moved, StopThenRename, LeftBehind, 0},
+		east + oneKept + dataOnDisk1 + "files: [{path: /etc/a, content: a}], ":  {None, DeleteFirst, Reattached, 0},
+		east + dataOnDisk1 + "hardware: {disks: [{sizeGib: 20, keep: true}]}, ": {None, DeleteFirst, Reattached, 1},
+		east + dataOnDisk1 + moreCPUs:                                           {Changed, DeleteFirst, Reattached, 0},
+		east + dataOnDisk1 + "hardware: {disks: [{sizeGib: 10}]}, ":             {None, DeleteFirst, LeftBehind, 0},
+		west + oneKept + dataOnDisk1:                                            {Moved, StopThenRename, Copied, 0},
+		west + dataOnDisk2:                                                      {Moved, StopThenRename, Copied, 0},
+		west + oneKept + dataOnDisk1 + "rollout: {moveData: drain}, ":           {Moved, StopThenRename, LeftBehind, 0},
 	} {
-		r := after(t, fields, nil)
+		r := decideAfterChange(t, fields, nil)
 		if got := (result{r.Cause, r.Order, r.Disks[1].Fate, len(r.Growths)}); got != want || r.Block != nil {
 			t.Errorf("%s: got %+v and the block %v, want %+v", fields, got, r.Block, want)
 		}
 	}
 	for fields, want := range map[string]Obstacle{
-		east + onSecond: Renumbered,
+		east + dataOnDisk2: Renumbered,
 		west + oneKept + "filesystems: [{path: /srv/data, disk: 1}], ": Remounted,
 		west + oneKept: Unlisted,
 	} {
-		if got := after(t, fields, nil).Block; got == nil || got.Obstacle != want {
+		if got := decideAfterChange(t, fields, nil).Block; got == nil || got.Obstacle != want {
 			t.Errorf("%s: got the block %v, want kind %d", fields, got, want)
 		}
 	}
 }
 
 func TestDataWithoutAMachineIsFetchedOnlyForItsOwnPool(t *testing.T) {
-	if r := after(t, west+oneKept+onFirst, func(*raftlogv1.DiskHome) {}); r.Via.GetProvider() != "east" || r.Block != nil {
+	if r := decideAfterChange(t, west+oneKept+dataOnDisk1, func(*raftlogv1.DiskHome) {}); r.Via.GetProvider() != "east" || r.Block != nil {
 		t.Errorf("got %+v, want a machine at east first", r)
 	}
-	r := after(t, west+oneKept+onFirst, func(h *raftlogv1.DiskHome) { h.PoolUid = "deleted" })
+	r := decideAfterChange(t, west+oneKept+dataOnDisk1, func(h *raftlogv1.DiskHome) { h.PoolUid = "deleted" })
 	if r.Via != nil || r.Block == nil || r.Block.Obstacle != DataElsewhere {
 		t.Errorf("got %+v, want a block", r)
 	}
 }
 
 func TestDiskThatWasLeftBehindIsKnownToBeOutdated(t *testing.T) {
-	r := after(t, east+oneKept+onFirst, func(h *raftlogv1.DiskHome) { h.Disks[0].Left = true })
+	r := decideAfterChange(t, east+oneKept+dataOnDisk1, func(h *raftlogv1.DiskHome) { h.Disks[0].Left = true })
 	if got := r.With(Returns); len(got) != 1 || len(r.Disks) != 1 {
 		t.Errorf("got %v, want one disk that returns", r.Disks)
 	}
 }
 
 func TestUnfinishedSetIsResumedOnlyForTheSameCopy(t *testing.T) {
-	begun := after(t, west+oneKept+onFirst, nil).Begun
+	begun := decideAfterChange(t, west+oneKept+dataOnDisk1, nil).Begun
 	for fields, resumes := range map[string]bool{
-		west + oneKept + onFirst: true,
-		west + onSecond:          false,
-		west + oneKept + onFirst + "rollout: {moveData: drain}, ": false,
+		west + oneKept + dataOnDisk1: true,
+		west + dataOnDisk2:           false,
+		west + oneKept + dataOnDisk1 + "rollout: {moveData: drain}, ": false,
 	} {
-		if set := after(t, fields, func(h *raftlogv1.DiskHome) { h.Begun = begun }).Set; (set == begun.GetSet()) != resumes {
-			t.Errorf("%s: got set %d after %v", fields, set, begun)
+		if set := decideAfterChange(t, fields, func(h *raftlogv1.DiskHome) { h.Begun = begun }).Set; (set == begun.GetSet()) != resumes {
+			t.Errorf("%s: got set %d after %v, want resumed = %t", fields, set, begun, resumes)
 		}
 	}
 }
 
 func TestSlotThatMissedANewPathIsFoundByItsLabel(t *testing.T) {
-	r := after(t, west+onSecond, func(h *raftlogv1.DiskHome) { h.Disks[0].Path = "/earlier" })
+	r := decideAfterChange(t, west+dataOnDisk2, func(h *raftlogv1.DiskHome) { h.Disks[0].Path = "/earlier" })
 	if got := r.With(Copied); len(got) != 1 || got[0].Onto != 2 || got[0].Path != "/data" {
 		t.Errorf("got %+v, want /data copied onto disk 2", r.Disks)
 	}
 }
 
 func TestDataThatWasGivenUpIsNoLoss(t *testing.T) {
-	if r := after(t, west+oneKept+onFirst, func(h *raftlogv1.DiskHome) { h.Released = true }); len(r.Disks) > 0 || r.Block != nil {
+	if r := decideAfterChange(t, west+oneKept+dataOnDisk1, func(h *raftlogv1.DiskHome) { h.Released = true }); len(r.Disks) > 0 || r.Block != nil {
 		t.Errorf("got %+v, want an empty start", r)
 	}
 }

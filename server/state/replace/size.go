@@ -5,8 +5,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// RealGib returns the size of one of a slot's current kept disks, which exceeds the manifest's after sizeGib was lowered. old is the slot's
-// machine, or nil. listed is what the disk's provider lists; it is nil if the provider does not answer, and then the records decide.
+// RealGib returns the actual size of one of a slot's current kept disks. Disks do not shrink, so it exceeds the manifest's size after
+// sizeGib was lowered. old is the slot's machine, or nil. listed is the provider's list of disks. It is nil if the provider did not
+// respond, and then only the stored sizes are used.
 func (r Decision) RealGib(s *state.Snapshot, old *provisionrv1.Machine, number uint32, listed []*provisionrv1.KeptDisk) uint32 {
 	gib, data := state.DiskGib(old, number), Data(s, r.To.GetSlot())
 	if data.GetProvider() != r.From {
@@ -17,7 +18,7 @@ func (r Decision) RealGib(s *state.Snapshot, old *provisionrv1.Machine, number u
 			gib = max(gib, d.GetSizeGib())
 		}
 	}
-	return max(gib, numbered(data.GetDisks(), number).GetSizeGib())
+	return max(gib, mountByNumber(data.GetDisks(), number).GetSizeGib())
 }
 
 // CopyGib returns the size of the disk onto which a disk of realGib is copied. The copy is smaller than the original only if the change
@@ -27,7 +28,8 @@ func (r Decision) CopyGib(s *state.Snapshot, old *provisionrv1.Machine, disk Dis
 	proven := s.PoolAt(s.Pool(r.To.GetPool()), old.GetStatus().GetProvenGeneration())
 	predatesMove := state.Served(old) && state.Destination(proven, old) == r.From
 	lowered := wanted < state.SizeOf(&provisionrv1.MachineSpec{Hardware: proven.GetSpec().GetHardware()}, disk.Number)
-	if predatesMove && lowered || s.FeatureLevel() < state.LevelLosses {
+	shrinkRequested := predatesMove && lowered
+	if shrinkRequested || s.FeatureLevel() < state.LevelLosses {
 		return wanted
 	}
 	return max(wanted, realGib)

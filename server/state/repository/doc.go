@@ -1,5 +1,6 @@
-// Package repository says where a pool keeps its backups, and with which password.
+// Package repository determines the restic repository in which a pool stores its backups, and the repository's password.
 //
-// A pool that names no repository stores a copy of the cluster's default when it gets its backups. A later default therefore separates
-// no pool from its snapshots. Machines get passwords that are derived for their pool, and never the secret from which those come.
+// A pool that names no repository saves a copy of the cluster's default when its backups are first enabled, so changing the default
+// later does not separate the pool from its backups. Each pool's password is derived from the default's secret. Machines get only
+// derived passwords, never that secret.
 package repository

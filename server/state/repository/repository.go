@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Derived is one pool's repository below a default.
+// Derived is a pool's restic backup repository whose URL and password are derived from the cluster's default repository.
 type Derived struct {
 	Default *provisionrv1.DefaultRepository
 	Pool    string
@@ -36,7 +36,7 @@ func (d *Derived) Password(key []byte) []byte {
 	return hex.AppendEncode(nil, mac.Sum(nil))
 }
 
-// Pool returns the pool with a name, or else what is remembered of a deleted one, or nil.
+// Pool returns the named pool, or the cluster's record of a deleted pool of that name, or nil.
 func Pool(s *state.Snapshot, name string) *provisionrv1.Pool {
 	if p := s.Pool(name); p != nil {
 		return p
@@ -49,7 +49,8 @@ func Pool(s *state.Snapshot, name string) *provisionrv1.Pool {
 	return nil
 }
 
-// Own returns the repository of a pool at any of its generations, or nil if that is not below a default. A drill has that of its source.
+// Own returns a pool's derived repository, or nil if the pool does not use a default repository. p may be at any generation. The
+// temporary pool of a drill (a test restore) uses the repository of the pool that it tests.
 func Own(s *state.Snapshot, p *provisionrv1.Pool) *Derived {
 	if !spec.TakesDefaultRepository(p.GetSpec()) {
 		return nil
@@ -73,7 +74,7 @@ func Start(s *state.Snapshot, p *provisionrv1.Pool) *Derived {
 	return &Derived{cmp.Or(Pool(s, from).GetDefaultRepository(), own.Default), from}
 }
 
-// Readable returns the repositories below a default whose passwords the machines of a pool get.
+// Readable returns the derived repositories whose passwords a pool's machines get.
 func Readable(s *state.Snapshot, p *provisionrv1.Pool) (all []*Derived) {
 	for _, d := range []*Derived{Own(s, p), Start(s, p)} {
 		if d != nil {
@@ -83,7 +84,7 @@ func Readable(s *state.Snapshot, p *provisionrv1.Pool) (all []*Derived) {
 	return all
 }
 
-// Inherited returns the URL of a default, and the part of its environment that a pool does not replace with its own.
+// Inherited returns the URL of a default repository, and those of its environment variables that the pool does not override.
 func Inherited(d *provisionrv1.DefaultRepository, p *provisionrv1.Pool) *provisionrv1.DefaultRepository {
 	environment := maps.Clone(d.GetEnvironment())
 	for name := range p.GetSpec().GetBackups().GetEnvironment() {

@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The names of the parts of a configuration. People read them, and receipts store them, so they cannot be reworded.
+// The names of the parts of a machine's configuration, which are compared after the cluster is restored from a snapshot. They appear in
+// messages, and are also stored in the signed receipts that machines keep, so they cannot be reworded.
 const (
 	PartSpec     = "its spec"
 	PartSettings = "its network settings or certificate authorities"
@@ -19,8 +20,9 @@ const (
 	PartHold     = "its maintenance hold"
 )
 
-// SkipsToNewest reports whether a machine that differs in these parts must get its pool's newest generation without waiting for its wave.
-// A machine that has left the snapshot's generation must not return to it on its way to one that a person has applied since the restore.
+// SkipsToNewest reports whether a machine whose configuration differs from the restored state in the given parts must get its pool's
+// newest generation without waiting for its wave. That is so if an operator has applied the newest generation since the restore. The
+// machine would otherwise first be reverted to the snapshot's older generation.
 func SkipsToNewest(s *state.Snapshot, m *provisionrv1.Machine, differs []string) bool {
 	pool := s.Pool(m.GetSpec().GetPool())
 	if pool == nil || state.Wanted(pool, m) == pool.GetMetadata().GetGeneration() {

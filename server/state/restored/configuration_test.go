@@ -5,11 +5,13 @@ import (
 	"testing"
 )
 
+// After a restore, a machine whose spec differs gets the advice to apply the manifests again. If only its list of peers differs, other
+// machines are the cause.
 func TestAdviceFitsThePartsThatDiffer(t *testing.T) {
 	if got := describeParts([]string{PartMembers}); strings.Contains(got, "manifests") || !strings.Contains(got, "other differences") {
-		t.Errorf("only the members differ: %s", got)
+		t.Errorf("only the members differ: got %q, want advice about other differences and not about manifests", got)
 	}
 	if got := describeParts([]string{PartSpec, PartMembers}); !strings.Contains(got, "manifests") {
-		t.Errorf("the spec differs too: %s", got)
+		t.Errorf("the spec differs too: got %q, want advice about manifests", got)
 	}
 }

@@ -30,17 +30,17 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 	for m := range s.Machines() {
 		if s.Ahead(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
 			message := describeParts(m.GetStatus().GetComparison().GetDiffers())
-			all = append(all, ofMachine(m, message, "it gets the configuration that the servers have, which may restart its services"))
+			all = append(all, machineDifference(m, message, "it gets the configuration that the servers have, which may restart its services"))
 		}
 	}
 	if !s.Recovering() {
 		return all, true
 	}
-	silent := unanswered(s)
+	silent := notYetReported(s)
 	return slices.Concat(unconfirmedMoves(s), pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
 }
 
-func ofMachine(m *provisionrv1.Machine, message, onResume string) *difference {
+func machineDifference(m *provisionrv1.Machine, message, onResume string) *difference {
 	return &difference{Kind: "machine", Name: m.GetSpec().GetSlot(), Pool: m.GetSpec().GetPool(), Message: message, OnResume: onResume}
 }
 
@@ -54,8 +54,8 @@ func unknownInstance(u *provisionrv1.UnknownInstance) *difference {
 	return &difference{Kind: "instance", Name: u.GetId(), Pool: pool, Message: message, OnResume: "it is kept"}
 }
 
-// unanswered returns the providers and agents that have not been heard since the restore.
-func unanswered(s *state.Snapshot) (all []*difference) {
+// notYetReported returns the providers and agents that have not been heard since the restore.
+func notYetReported(s *state.Snapshot) (all []*difference) {
 	for p := range s.Providers() {
 		if name := p.GetMetadata().GetName(); CanList(s, name) && !s.ListedSinceRestore(name) {
 			all = append(all, &difference{
@@ -66,7 +66,7 @@ func unanswered(s *state.Snapshot) (all []*difference) {
 	}
 	for m := range s.Machines() {
 		if m.GetStatus().GetSessionSeen() && !findings.Leaves(m) && !s.Compared(m) {
-			all = append(all, ofMachine(m, "its agent has not connected yet",
+			all = append(all, machineDifference(m, "its agent has not connected yet",
 				"it keeps any newer configuration; if it stays silent, it is repaired or replaced as its pool's safety settings say"))
 		}
 	}
@@ -106,13 +106,14 @@ func pendingDeletions(s *state.Snapshot) (all []*difference) {
 		var d *difference
 		switch {
 		case findings.Leaves(m), m.GetMetadata().GetDeleted() != nil, pool.GetMetadata().GetDeleted() != nil, l.Surplus:
-			d = ofMachine(m, "it is due to be deleted", l.String())
+			d = machineDifference(m, "it is due to be deleted", l.String())
 		case l.Decision.Cause != replace.None:
-			d = ofMachine(m, "it is due to be replaced: "+l.Decision.Why, l.String())
+			d = machineDifference(m, "it is due to be replaced: "+l.Decision.Why, l.String())
 		default:
 			continue
 		}
-		if d.Loss = l.Wait(s, restoredAt) == nil; !d.Loss {
+		d.Loss = l.Wait(s, restoredAt) == nil
+		if !d.Loss {
 			d.OnResume = "it stays until you approve its loss"
 		}
 		all = append(all, d)

@@ -8,29 +8,31 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// unconfirmedMoves returns the slots whose data may have moved to other kept disks since the snapshot. Only the receipt of the newer machine
-// shows that a move has finished. Without it, the slot goes on with the disks that the snapshot names.
+// unconfirmedMoves returns a difference for each slot whose data may have been moved to other kept disks after the restored snapshot
+// was taken. Only the new machine's receipt (a signed copy of its record, which its agent presents) shows that a move has finished.
+// Without a receipt, the slot continues with the disks that the snapshot names.
 func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	canMove := len(slices.Collect(s.Providers())) > 1
 	for home := range s.DiskHomes() {
 		name := home.GetSlot()
 		holder := s.Machine(s.Slot(name).GetHolder())
-		if s.Slot(name) == nil || home.GetReleased() || state.Served(holder) && s.Compared(holder) {
+		confirmed := state.Served(holder) && s.Compared(holder)
+		if s.Slot(name) == nil || home.GetReleased() || confirmed {
 			continue
 		}
-		var sign string
+		var suspicion string
 		switch {
 		case home.GetBegun().GetSet() > home.GetSet():
-			sign = "a move of its data had begun before the snapshot, and no agent has shown how it ended"
+			suspicion = "a move of its data had begun before the snapshot, and no agent has shown how it ended"
 		case canMove && holder.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING:
-			sign = "its machine is gone, and no agent has shown whether its data has moved to another provider"
+			suspicion = "its machine is gone, and no agent has shown whether its data has moved to another provider"
 		default:
 			continue
 		}
 		pool, _ := state.SplitSlot(name)
 		all = append(all, &difference{
 			Kind: "slot", Name: name, Pool: pool, Loss: true,
-			Message: sign + "; if its newest machine has stopped, start it at its provider before you resume",
+			Message: suspicion + "; if its newest machine has stopped, start it at its provider before you resume",
 			OnResume: fmt.Sprintf("if %s has moved, it returns to the old disks at provider %s, without what was written since the move",
 				name, home.GetProvider()),
 		})

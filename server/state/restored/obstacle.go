@@ -9,14 +9,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Newer reports whether a receipt may tell of changes that the latest restore has lost.
+// Newer reports whether a receipt may describe changes that were lost when the cluster was last restored from a snapshot. A receipt is
+// a copy of a machine's record that the servers have signed. Its agent keeps it, and presents it after a restore.
 func Newer(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	last := s.LastRestore()
 	inSnapshot := r.GetRestore() == last.GetPrevious() && r.GetIndex() <= last.GetIndex()
 	return r != nil && last != nil && r.GetRestore() != last.GetId() && !inSnapshot
 }
 
-// Returns reports whether a receipt shows a machine that the restored state lacks, or knows only from before it began to serve.
+// Returns reports whether the machine of a receipt should be taken back into its slot, because the restored state lacks it, or knows it
+// only from before it began to serve.
 func Returns(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	id := r.GetMachine().GetMetadata().GetName()
 	if r == nil || r.GetRestore() == s.RestoreID() {
@@ -24,10 +26,16 @@ func Returns(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	}
 	if s.KeepsInstance(id) {
 		// A receipt outlives its machine, so the provider must confirm that the machine exists, if it can.
-		return s.UnknownInstance(id) != nil || !CanList(s, r.GetMachine().GetSpec().GetProvider()) && Newer(s, r)
+		if s.UnknownInstance(id) != nil {
+			return true
+		}
+		return !CanList(s, r.GetMachine().GetSpec().GetProvider()) && Newer(s, r)
 	}
 	m := s.Machine(id)
-	if m == nil || s.Compared(m) || state.Served(m) || findings.Leaves(m) || m.GetStatus().GetQuarantined() != "" || !Newer(s, r) {
+	if m == nil || s.Compared(m) || state.Served(m) {
+		return false
+	}
+	if findings.Leaves(m) || m.GetStatus().GetQuarantined() != "" || !Newer(s, r) {
 		return false
 	}
 	tookOver := r.GetHolder() && s.Slot(m.GetSpec().GetSlot()).GetHolder() != id
@@ -35,7 +43,8 @@ func Returns(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	return (state.Served(r.GetMachine()) || tookOver || joined) && Obstacle(s, r) == ""
 }
 
-// CanList reports whether a provider's list says which machines exist. That of adopted machines only repeats the records.
+// CanList reports whether a provider can list the machines that really exist. The static provider of adopted machines only repeats the
+// stored records.
 func CanList(s *state.Snapshot, provider string) bool {
 	p := s.Provider(provider)
 	return p != nil && p.GetSpec().GetStatic() == nil
@@ -43,21 +52,21 @@ func CanList(s *state.Snapshot, provider string) bool {
 
 // Obstacle returns why the machine of a receipt cannot be taken back into its slot now, or "". The state machine stores the text.
 func Obstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
-	made, vpn := r.GetMachine().GetSpec(), r.GetMachine().GetStatus().GetVpn()
+	machineSpec, vpn := r.GetMachine().GetSpec(), r.GetMachine().GetStatus().GetVpn()
 	missing := func(kind, name string) string {
 		return fmt.Sprintf("%s %s is missing, so apply its manifest", kind, name)
 	}
-	switch pool := s.Pool(made.GetPool()); {
-	case s.Provider(made.GetProvider()) == nil:
-		return missing("provider", made.GetProvider())
-	case made.GetNetwork() != "" && s.Network(made.GetNetwork()) == nil:
-		return missing("network", made.GetNetwork())
+	switch pool := s.Pool(machineSpec.GetPool()); {
+	case s.Provider(machineSpec.GetProvider()) == nil:
+		return missing("provider", machineSpec.GetProvider())
+	case machineSpec.GetNetwork() != "" && s.Network(machineSpec.GetNetwork()) == nil:
+		return missing("network", machineSpec.GetNetwork())
 	case vpn != "" && s.Vpn(vpn) == nil:
 		return missing("vpn", vpn)
 	case pool == nil:
-		return missing("pool", made.GetPool())
+		return missing("pool", machineSpec.GetPool())
 	case pool.GetMetadata().GetDeleted() != nil:
-		return fmt.Sprintf("pool %s is being deleted", made.GetPool())
+		return fmt.Sprintf("pool %s is being deleted", machineSpec.GetPool())
 	}
 	return cmp.Or(slotObstacle(s, r), addressObstacle(s, r))
 }

@@ -1,4 +1,4 @@
-// Package seal keeps the cluster's secrets unreadable outside its members.
+// Package seal encrypts the cluster's secrets so that only its servers (members) can read them.
 //
 // Secrets in the state (signing keys, the key of join tokens) are encrypted with the cluster's data key, AES-256-GCM
 // with a random nonce. The data key itself is in the state once per member, wrapped by HPKE (RFC 9180, base mode,

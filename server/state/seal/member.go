@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// MemberKey is one member's sealing key, X25519.
+// MemberKey is one server's private X25519 "sealing key", with which it decrypts its copy of the cluster's data keys.
 type MemberKey struct {
 	private hpke.PrivateKey
 }
@@ -30,7 +30,7 @@ func NewMemberKey() (*MemberKey, error) {
 	return &MemberKey{private: private}, nil
 }
 
-// OpenMemberKey reads the key from a file of 32 bytes with mode 0600, which is made where missing.
+// OpenMemberKey reads the key from a file of 32 bytes. If the file is missing, it creates one with a new key and mode 0600.
 func OpenMemberKey(path string) (*MemberKey, error) {
 	data, err := pki.LoadOrCreate(path, func() ([]byte, error) {
 		k, err := NewMemberKey()
@@ -53,7 +53,8 @@ func OpenMemberKey(path string) (*MemberKey, error) {
 // Public returns the public key, for the member's record.
 func (k *MemberKey) Public() []byte { return k.private.PublicKey().Bytes() }
 
-// Wrap encrypts the ring for the member with the public sealing key, for use in the cluster only.
+// Wrap encrypts the ring for the server that has the given public sealing key. The result can only be unwrapped with the same cluster
+// ID.
 func (r *Ring) Wrap(public []byte, cluster string) ([]byte, error) {
 	pub, err := kem().NewPublicKey(public)
 	if err != nil {

@@ -24,7 +24,7 @@ type dataKey struct {
 	key     [keySize]byte
 }
 
-// Ring holds the cluster's unencrypted data keys, newest first. It is immutable.
+// Ring contains the plaintext data keys with which the cluster encrypts its secrets, newest first. It is immutable.
 type Ring struct {
 	keys []dataKey
 }
@@ -45,13 +45,13 @@ func newKey(version uint64) dataKey {
 	return k
 }
 
-// Version is that of the newest key.
+// Version returns the version of the newest key.
 func (r *Ring) Version() uint64 { return r.keys[0].version }
 
-// Oldest is the version of the oldest key: nothing that was sealed with one before it can be opened.
+// Oldest returns the version of the oldest key. Data that was sealed with an earlier key cannot be opened.
 func (r *Ring) Oldest() uint64 { return r.keys[len(r.keys)-1].version }
 
-// Rotated returns a ring with a fresh key before all others. A ring of eight keys is full: errs.Exhausted.
+// Rotated returns a ring with a new key in front of the existing keys. It fails with errs.Exhausted if the ring already has eight keys.
 func (r *Ring) Rotated() (*Ring, error) {
 	if len(r.keys) == maxKeys {
 		return nil, errs.New(errs.Exhausted, "cannot rotate data key: %d rotations before it were never completed", maxKeys-1).
@@ -78,7 +78,7 @@ func (r *Ring) Seal(purpose string, plain []byte) ([]byte, error) {
 	return aead.Seal(out, out[8:], plain, []byte(purpose)), nil
 }
 
-// KeyVersion returns the version of the data key that sealed a ciphertext, or 0 if it is none.
+// KeyVersion returns the version of the data key that sealed a ciphertext, or 0 if the input is too short.
 func KeyVersion(sealed []byte) uint64 {
 	if len(sealed) < overhead {
 		return 0
@@ -86,7 +86,8 @@ func KeyVersion(sealed []byte) uint64 {
 	return binary.BigEndian.Uint64(sealed)
 }
 
-// Open decrypts what Seal made for the same purpose. The error is of kind errs.Internal: the state and the key do not fit.
+// Open decrypts a ciphertext that Seal returned for the same purpose. Its errors are of kind errs.Internal, because they mean that the
+// state does not match the keys.
 func (r *Ring) Open(purpose string, sealed []byte) ([]byte, error) {
 	if len(sealed) < overhead {
 		return nil, errs.New(errs.Internal, "cannot open sealed %s: too short", purpose)

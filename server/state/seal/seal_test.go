@@ -44,7 +44,7 @@ func TestRotation(t *testing.T) {
 	}
 	both := rotated(t, old)
 	if both.Settled() || both.Version() != 2 {
-		t.Fatalf("rotated ring: settled %v, version %d", both.Settled(), both.Version())
+		t.Fatalf("rotated ring: settled %v, version %d; want false, 2", both.Settled(), both.Version())
 	}
 	if got, err := both.Open("p", sealed); err != nil || string(got) != "secret" {
 		t.Fatalf("Open during rotation = %q, %v", got, err)
@@ -71,7 +71,7 @@ func TestRingIsBounded(t *testing.T) {
 		ring = rotated(t, ring)
 	}
 	if _, err := ring.Rotated(); !errs.Is(err, errs.Exhausted) {
-		t.Fatalf("Rotated of a full ring: %v", err)
+		t.Fatalf("Rotated of a full ring: %v, want Exhausted", err)
 	}
 	if got, err := decodeRing(ring.encode()); err != nil || got.Version() != maxKeys {
 		t.Fatalf("a full ring does not survive encoding: %v", err)
@@ -94,7 +94,7 @@ func TestWrap(t *testing.T) {
 		t.Fatal(err)
 	}
 	if fi, err := os.Stat(path); err != nil || fi.Mode().Perm() != 0o600 {
-		t.Fatalf("key file: %v, %v", fi.Mode(), err)
+		t.Fatalf("key file: %v, %v; want mode 0600", fi.Mode(), err)
 	}
 	other, err := NewMemberKey()
 	if err != nil {
