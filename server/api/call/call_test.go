@@ -25,7 +25,7 @@ func TestCommandsNameWhatTheyChange(t *testing.T) {
 			t.Errorf("%s: got %q %q, want %q", text, kind, name, want)
 		}
 	}
-	// An option that names a missing field panics.
+	// Try every kind of command, because changedBy panics if a command's "changes" option refers to a field that does not exist.
 	kinds := new(raftlogv1.Command).ProtoReflect().Descriptor().Oneofs().ByName("kind").Fields()
 	for i := range kinds.Len() {
 		cmd := &raftlogv1.Command{}

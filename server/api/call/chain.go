@@ -19,19 +19,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Chain holds the interceptors of every call. In order, they recover from panics, authorise the caller and validate the request.
+// Chain provides the interceptors of every call. In order, they recover from panics, authorise the caller and validate the request.
 // All fields are required.
 type Chain struct {
-	Door   *auth.Door
-	Filter *visible.Filter
-	// Read returns a snapshot that is as fresh as asked.
+	Door   *auth.Door      // authorises and audits calls
+	Filter *visible.Filter // removes data that the caller may not see
+	// Read returns a snapshot of the state with the requested consistency.
 	Read func(context.Context, provisionrv1.Consistency) (*state.Snapshot, error)
 	// Observe is called when a call begins. It returns the call's context, and a function that gets its result.
 	Observe func(ctx context.Context, method string) (context.Context, func(error))
 	Logger  *slog.Logger
 }
 
-// Unary intercepts calls of one request and one answer.
+// Unary is the [grpc.UnaryServerInterceptor] of the API.
 func (c *Chain) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (resp any, err error) {
 	ctx, done := c.Observe(ctx, info.FullMethod)
 	defer func() {
@@ -45,16 +45,16 @@ func (c *Chain) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		if err := validate(ctx, req); err != nil {
 			return nil, err
 		}
-		return c.conditionally(ctx, info.FullMethod, req, handler)
+		return c.handleWithConditions(ctx, info.FullMethod, req, handler)
 	})
 	if err == nil {
 		resp = c.Filter.Answer(ctx, info.FullMethod, resp.(proto.Message))
 		err = applyQuery(req, resp)
 	}
-	return resp, c.Filter.Error(ctx, req, c.kinded(ctx, info.FullMethod, err))
+	return resp, c.Filter.Error(ctx, req, c.classifyError(ctx, info.FullMethod, err))
 }
 
-// Stream intercepts streams.
+// Stream is the [grpc.StreamServerInterceptor] of the API.
 func (c *Chain) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 	ctx, done := c.Observe(ss.Context(), info.FullMethod)
 	defer func() {
@@ -63,39 +63,39 @@ func (c *Chain) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 		}
 		done(err)
 	}()
-	err = c.Door.Stream(srv, observed{ss, ctx}, info, func(srv any, ss grpc.ServerStream) error {
-		return handler(srv, &checked{ServerStream: ss, method: info.FullMethod, filter: c.Filter})
+	err = c.Door.Stream(srv, observedStream{ss, ctx}, info, func(srv any, ss grpc.ServerStream) error {
+		return handler(srv, &checkedStream{ServerStream: ss, method: info.FullMethod, filter: c.Filter})
 	})
-	return c.kinded(ss.Context(), info.FullMethod, err)
+	return c.classifyError(ss.Context(), info.FullMethod, err)
 }
 
-// observed is a stream with the context that Observe returned.
-type observed struct {
+// observedStream is a stream with the context that Observe returned.
+type observedStream struct {
 	grpc.ServerStream
 	ctx context.Context
 }
 
-func (s observed) Context() context.Context { return s.ctx }
+func (s observedStream) Context() context.Context { return s.ctx }
 
-// checked is a stream whose requests are validated, and whose answers are filtered.
-type checked struct {
+// checkedStream is a stream whose requests are validated, and whose answers are filtered.
+type checkedStream struct {
 	grpc.ServerStream
 	method string
 	filter *visible.Filter
 }
 
-func (s *checked) SendMsg(m any) error {
+func (s *checkedStream) SendMsg(m any) error {
 	if shown := s.filter.Message(s.Context(), s.method, m.(proto.Message)); shown != nil {
 		return s.ServerStream.SendMsg(shown)
 	}
 	return nil
 }
 
-func (s *checked) RecvMsg(m any) error {
+func (s *checkedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	// No stream takes conditions, so this only refuses them.
+	// Streaming methods support no conditional headers such as If-Match, so this call only serves to reject them.
 	if _, err := readConditions(s.Context(), s.method, m); err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func validate(ctx context.Context, req any) error {
 	}
 	err := protovalidate.Validate(m)
 	if invalid, ok := errors.AsType[*protovalidate.ValidationError](err); ok {
-		return errs.New(errs.Invalid, "cannot accept request: %s", violations(invalid))
+		return errs.New(errs.Invalid, "cannot accept request: %s", formatViolations(invalid))
 	}
 	if err != nil {
 		return errs.New(errs.Internal, "cannot validate request: %w", err)
@@ -127,10 +127,10 @@ func validate(ctx context.Context, req any) error {
 	return nil
 }
 
-// maxViolations bounds how many are named in one error.
+// maxViolations bounds the validation failures that one error lists.
 const maxViolations = 10
 
-func violations(e *protovalidate.ValidationError) string {
+func formatViolations(e *protovalidate.ValidationError) string {
 	var text string
 	for i, v := range e.Violations {
 		if i > 0 {
@@ -147,9 +147,10 @@ func violations(e *protovalidate.ValidationError) string {
 	return text
 }
 
-// kinded gives an error a kind. An internal error is logged and its text hidden from the caller.
-func (c *Chain) kinded(ctx context.Context, method string, err error) error {
-	if _, own := errors.AsType[*errs.Error](err); err == nil || own {
+// classifyError converts err to an *errs.Error, whose kind determines the status code. An internal error is logged, and its text is
+// hidden from the caller.
+func (c *Chain) classifyError(ctx context.Context, method string, err error) error {
+	if _, classified := errors.AsType[*errs.Error](err); err == nil || classified {
 		return err
 	}
 	if _, ok := status.FromError(err); ok {

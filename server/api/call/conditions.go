@@ -31,14 +31,14 @@ const (
 // maxTags bounds the entity tags in If-Match.
 const maxTags = 16
 
-// conditions are what a call's headers require of its write. They enter the log with the command, so that checking and writing
-// are one step.
+// conditions contains the precondition and idempotency key from a call's headers. They are written to the Raft log together with the
+// command, so that the check and the write are atomic.
 type conditions struct {
-	// precondition does not name its object yet. It is nil for an unconditional write.
+	// precondition is nil for an unconditional write. AttachConditions fills in the object that it applies to.
 	precondition *raftlogv1.Precondition
-	key          string
-	fingerprint  []byte
-	// replayable says that the response is only a version, which the log remembers for each key.
+	key          string // the Idempotency-Key
+	fingerprint  []byte // a hash of the request, which detects a key that is reused for a different request
+	// replayable is true if the response is only a version. The state stores that for each key, so a retry needs no handler.
 	replayable bool
 }
 
@@ -54,8 +54,8 @@ func WithoutConditions(ctx context.Context) context.Context {
 	return context.WithValue(ctx, conditionsKey{}, nil)
 }
 
-// conditionally calls a handler under the conditions in the call's headers.
-func (chain *Chain) conditionally(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
+// handleWithConditions calls handler with the conditions from the call's headers in its context, or replays a retry's first result.
+func (chain *Chain) handleWithConditions(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
 	c, err := readConditions(ctx, method, req)
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (chain *Chain) conditionally(ctx context.Context, method string, req any, h
 		if err != nil {
 			return nil, err
 		}
-		// The handler must not run again: it might miss the machine that it deleted, or reboot one a second time.
+		// The handler must not run again for a retry: it might fail to find the machine that it deleted, or reboot a machine twice.
 		switch version, err := FirstResult(ctx, snapshot, c.key); {
 		case err != nil:
 			return nil, err
@@ -80,7 +80,7 @@ func (chain *Chain) conditionally(ctx context.Context, method string, req any, h
 	return handler(ctx, req)
 }
 
-// FirstResult returns the result of the caller's earlier request with an ID. Both are nil if there was none.
+// FirstResult returns the stored result of the caller's earlier request with the same ID, or nil, nil if there was no such request.
 func FirstResult(ctx context.Context, snapshot *state.Snapshot, requestID string) (*provisionrv1.Version, error) {
 	first := snapshot.AppliedRequest(CallersID(auth.CallerOf(ctx), requestID))
 	var hash []byte
@@ -93,12 +93,12 @@ func FirstResult(ctx context.Context, snapshot *state.Snapshot, requestID string
 	return first.GetVersion(), nil
 }
 
-// readConditions returns nil if a call has no conditions or only reads. It refuses conditions that the method cannot keep, and
-// copies an idempotency key into the request.
+// readConditions parses the conditional headers, and copies an idempotency key into the request. It returns nil if there are no such
+// headers or the method only reads, and an error if the method cannot honour them.
 func readConditions(ctx context.Context, fullMethod string, req any) (*conditions, error) {
-	match, none := metadata.ValueFromIncomingContext(ctx, IfMatch), metadata.ValueFromIncomingContext(ctx, IfNoneMatch)
+	match, noneMatch := metadata.ValueFromIncomingContext(ctx, IfMatch), metadata.ValueFromIncomingContext(ctx, IfNoneMatch)
 	keys := metadata.ValueFromIncomingContext(ctx, IdempotencyKey)
-	if len(match)+len(none)+len(keys) == 0 {
+	if len(match)+len(noneMatch)+len(keys) == 0 {
 		return nil, nil
 	}
 	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(fullMethod[1:], "/", ".")))
@@ -107,13 +107,13 @@ func readConditions(ctx context.Context, fullMethod string, req any) (*condition
 		return nil, err
 	}
 	c := &conditions{}
-	if len(match)+len(none) > 0 {
+	if len(match)+len(noneMatch) > 0 {
 		// A disk has no version.
 		infra, _ := req.(*provisionrv1.DeleteInfraRequest)
 		if method.Input().Fields().ByName("request_id") == nil || infra.GetKind() == "disks" {
-			return nil, unconditional()
+			return nil, errPreconditionUnsupported()
 		}
-		if c.precondition, err = parsePrecondition(match, none); err != nil {
+		if c.precondition, err = parsePrecondition(match, noneMatch); err != nil {
 			return nil, err
 		}
 	}
@@ -128,14 +128,14 @@ func onlyReads(method protoreflect.MethodDescriptor) bool {
 	return route.GetGet() != "" || proto.GetExtension(method.Options(), provisionrv1.E_RequiredRole) == provisionrv1.Role_ROLE_VIEWER
 }
 
-func unconditional() error {
+func errPreconditionUnsupported() error {
 	return errs.New(errs.Invalid, "cannot use If-Match or If-None-Match: the call does not change exactly one versioned object").
 		WithHint("leave the header out; to apply several objects conditionally, set metadata.version in each")
 }
 
 // parsePrecondition reads If-Match and If-None-Match (RFC 9110 section 13.1).
-func parsePrecondition(match, none []string) (*raftlogv1.Precondition, error) {
-	p, tags := &raftlogv1.Precondition{Absent: len(none) > 0}, strings.Join(append(match, none...), ",")
+func parsePrecondition(match, noneMatch []string) (*raftlogv1.Precondition, error) {
+	p, tags := &raftlogv1.Precondition{Absent: len(noneMatch) > 0}, strings.Join(append(match, noneMatch...), ",")
 	switch {
 	case tags == "*":
 		return p, nil
@@ -155,6 +155,7 @@ func parsePrecondition(match, none []string) (*raftlogv1.Precondition, error) {
 	return p, nil
 }
 
+// useKey validates an idempotency key, stores it in req and c, and computes the request's fingerprint.
 func (c *conditions) useKey(method protoreflect.MethodDescriptor, req proto.Message, key string) error {
 	m, field := req.ProtoReflect(), provisionrv1.IdempotencyField(method.Input())
 	switch {
@@ -181,7 +182,9 @@ func (c *conditions) useKey(method protoreflect.MethodDescriptor, req proto.Mess
 		return errs.New(errs.Invalid, "cannot accept request: %w", err)
 	}
 	sum := sha256.Sum256(data)
-	c.key, c.fingerprint, c.replayable = key, sum[:16], method.Output().Name() == "WriteResponse"
+	c.key = key
+	c.fingerprint = sum[:16]
+	c.replayable = method.Output().Name() == "WriteResponse"
 	return nil
 }
 
@@ -191,13 +194,13 @@ func AttachConditions(ctx context.Context, snapshot *state.Snapshot, cmd *raftlo
 	if !ok {
 		return nil
 	}
-	// During an upgrade, keys work without the check for reuse.
+	// Until all servers support fingerprints, keys still work, but their reuse for a different request is not detected.
 	if snapshot.FeatureLevel() >= state.LevelConditions {
 		cmd.Fingerprint = c.fingerprint
 	}
 	if p := proto.CloneOf(c.precondition); p != nil {
 		if p.Kind, p.Name = changedBy(cmd); p.Name == "" {
-			return unconditional()
+			return errPreconditionUnsupported()
 		}
 		cmd.Precondition = p
 	}
@@ -209,6 +212,7 @@ func changedBy(cmd *raftlogv1.Command) (kind, name string) {
 	if objects := cmd.GetApplyObjects().GetObjects(); len(objects) == 1 {
 		return strings.ToLower(strings.Replace(spec.KindOf(objects[0]), "VpnPeer", "vpn-peer", 1)) + "s", spec.Name(objects[0])
 	}
+	// Other commands declare their object in the proto option "changes", as a KIND/NAME template over their fields.
 	for field, value := range cmd.ProtoReflect().Range {
 		if object := proto.GetExtension(field.Options(), raftlogv1.E_Changes).(string); object != "" {
 			kind, name, _ = strings.Cut(spec.Fill(object, value), "/")
@@ -220,7 +224,7 @@ func changedBy(cmd *raftlogv1.Command) (kind, name string) {
 // MaxRequestID bounds the ids that clients choose, in bytes.
 const MaxRequestID = 64
 
-// CallersID is a client's request id as the log knows it, apart from those of other callers.
+// CallersID returns a request ID as it is stored: prefixed with the caller's identity, so that different callers' IDs cannot collide.
 func CallersID(caller *provisionrv1.Caller, requestID string) string {
 	return caller.GetKind() + "/" + caller.GetName() + "/" + requestID
 }

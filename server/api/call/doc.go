@@ -1,5 +1,5 @@
-// Package call is what every call of the API passes, whichever service answers it and whether it came over gRPC, REST or the console.
+// Package call implements the interceptors that every API call passes through, whether it came over gRPC, REST or the web console.
 //
-// Before the handler, the caller is authorised, the request validated, and a repeated write answered with its first result. After
-// it, what the caller may not see is removed, a list is selected, sorted and paged, and an error gets its kind.
+// Before the handler runs, they authorise the caller, validate the request, and answer a retried write with its first result.
+// Afterwards, they remove data that the caller may not see, filter, sort and page lists, and classify errors with an errs.Kind.
 package call

@@ -16,8 +16,8 @@ type ListRequest interface {
 	GetPageToken() string
 }
 
-// QueryOf returns what a request asks of its list, and whether it asks anything.
-func QueryOf(req any) (q query.Query, asked bool) {
+// QueryOf returns a list request's selectors, order and paging, and reports whether any of them is set.
+func QueryOf(req any) (q query.Query, isSet bool) {
 	if r, ok := req.(ListRequest); ok {
 		q = query.Query{Fields: r.GetFieldSelector(), OrderBy: r.GetOrderBy(), PageSize: r.GetPageSize(), PageToken: r.GetPageToken()}
 		if r, ok := req.(interface{ GetLabelSelector() string }); ok {
@@ -27,11 +27,11 @@ func QueryOf(req any) (q query.Query, asked bool) {
 	return q, q != query.Query{}
 }
 
-// applyQuery reduces a handler's list to what the request asks for. It runs after access control, so neither a page's
-// size nor its token reveals an item that the caller may not see.
+// applyQuery filters, sorts and pages the list in resp as req specifies. It runs after access control, so neither a page's size nor its
+// token reveals an item that the caller may not see.
 func applyQuery(req, resp any) error {
-	q, asked := QueryOf(req)
-	if !asked {
+	q, isSet := QueryOf(req)
+	if !isSet {
 		return nil
 	}
 	m := resp.(proto.Message).ProtoReflect()
@@ -56,10 +56,11 @@ func applyQuery(req, resp any) error {
 	return nil
 }
 
-// SelectorOf returns a request's field selector for items like example. A history applies it itself, before its limit.
+// SelectorOf returns a request's field selector for items of example's type. Handlers that return only the newest items, such as events
+// and runs, use it to filter before they apply their limit.
 func SelectorOf(req ListRequest, example proto.Message) (query.Selector, error) {
 	return query.NewSelector(example.ProtoReflect().Descriptor(), "", req.GetFieldSelector())
 }
 
-// Paged reports whether a request asks for pages, which lifts the default limit of a history.
+// Paged reports whether a request uses paging. Lists of events and runs then do not apply their default limit.
 func Paged(req ListRequest) bool { return req.GetPageSize() > 0 || req.GetPageToken() != "" }

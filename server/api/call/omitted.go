@@ -9,7 +9,8 @@ import (
 
 type omittedListsKey struct{}
 
-// withOmittedLists remembers which lists the pools of an Apply leave empty, before defaults fill them.
+// withOmittedLists stores in the context which lists each pool of an Apply request leaves empty, before defaults fill them. The handler
+// needs this to detect a restriction, such as sshFrom, that is lifted by omission.
 func withOmittedLists(ctx context.Context, req any) context.Context {
 	apply, ok := req.(*provisionrv1.ApplyRequest)
 	if !ok {
@@ -24,7 +25,7 @@ func withOmittedLists(ctx context.Context, req any) context.Context {
 	return context.WithValue(ctx, omittedListsKey{}, byPool)
 }
 
-// OmittedLists returns [spec.OmittedLists] of a pool as the caller of Apply sent it. In other calls it returns nothing.
+// OmittedLists returns the lists that the Apply request left empty in a pool; see [spec.OmittedLists]. In other calls it returns nil.
 func OmittedLists(ctx context.Context, pool string) []string {
 	byPool, _ := ctx.Value(omittedListsKey{}).(map[string][]string)
 	return byPool[pool]
