@@ -1,7 +1,7 @@
 // Package differences finds where the machines of a pool differ in their packages or running kernels.
 //
-// The state holds only a digest of each machine's versions. If a pool has several digests, one machine for each is asked for the versions
-// behind it, and the answer is kept in memory. No agent of a pool with one digest is asked.
+// The state stores only a digest of each machine's package versions. If a pool has several digests, one machine per digest is queried
+// for its full list, which is cached in memory. If all machines have the same digest, no agent is queried.
 package differences
 
 import (
@@ -17,13 +17,15 @@ import (
 )
 
 const (
-	// maxDetails bounds the lines of a difference, maxVersions the versions in a line, and namedRanges the machines after a version.
+	// maxDetails bounds the lines that describe a difference, maxVersions the versions in a line, and namedRanges the ranges of machine
+	// names, such as web-[2-3], that are listed for a version.
 	maxDetails  = 20
 	maxVersions = 4
 	namedRanges = 3
 )
 
-// In compares the ready machines of a pool, which must have its status. It returns nothing while a change is on its way through the pool.
+// In returns the differences between the ready machines of a pool, ignoring machines on hold. pool.Status must be set. In returns nil
+// while the pool is changing, or a machine is being interrupted or rebooted, because differences are expected then.
 func (f *Finder) In(ctx context.Context, snapshot *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.VersionDifference {
 	if s := pool.GetStatus(); s.GetBehind() > 0 || s.GetState() == "progressing" || s.GetState() == "deleting" {
 		return nil
@@ -37,7 +39,7 @@ func (f *Finder) In(ctx context.Context, snapshot *state.Snapshot, pool *provisi
 			ready = append(ready, m)
 		}
 	}
-	return append(f.inPackages(ctx, pool, ready), inKernels(snapshot, pool.GetMetadata().GetName(), ready)...)
+	return append(f.packageDifferences(ctx, pool, ready), kernelDifferences(snapshot, pool.GetMetadata().GetName(), ready)...)
 }
 
 // groupBy groups machines in the order of their keys, and leaves out those whose key is empty.
@@ -62,20 +64,20 @@ func namesOf(machines []*provisionrv1.Machine) string {
 	return fold.Brief(names, namedRanges)
 }
 
-// whoHas returns a text such as "1.0 on web-1, 2.0 on web-[2-3]".
-func whoHas(machines []*provisionrv1.Machine, version func(*provisionrv1.Machine) string) string {
+// describeVersions returns a text such as "1.0 on web-1, 2.0 on web-[2-3]".
+func describeVersions(machines []*provisionrv1.Machine, version func(*provisionrv1.Machine) string) string {
 	var parts []string
 	for _, group := range groupBy(machines, version) {
 		parts = append(parts, version(group[0])+" on "+namesOf(group))
 	}
-	return strings.Join(shortened(parts, maxVersions), ", ")
+	return strings.Join(truncateList(parts, maxVersions), ", ")
 }
 
-func shortened(list []string, most int) []string {
-	if len(list) <= most {
+func truncateList(list []string, limit int) []string {
+	if len(list) <= limit {
 		return list
 	}
-	return append(list[:most], fmt.Sprintf("and %d more", len(list)-most))
+	return append(list[:limit], fmt.Sprintf("and %d more", len(list)-limit))
 }
 
 // workflowCommand returns the command that runs a built-in workflow on a pool.

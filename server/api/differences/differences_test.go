@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fleet is the pool web with its agents. An agent without a list is silent.
+// fleet is the pool web with fake agents. An agent that has no version list never responds.
 type fleet struct {
 	finder   *Finder
 	pool     *provisionrv1.Pool
@@ -62,7 +62,7 @@ func (f *fleet) expect(t *testing.T, want string) {
 	for _, d := range f.finder.In(t.Context(), &tx.Snapshot, f.pool) {
 		got += fmt.Sprintf("%s|%s|%s|expected=%t", d.Summary, strings.Join(d.Details, "|"), d.Command, d.Expected)
 	}
-	if !strings.Contains(got, want) || want == "" && got != "" {
+	if unexpected := want == "" && got != ""; unexpected || !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -73,11 +73,11 @@ func TestOneMachineForEachDigestIsAskedOnce(t *testing.T) {
 	f.expect(t, "differ in 2 packages|shop: 10 on web-4, 9 on web-[1-3]|lib: 2 on web-[1-3], 2~rc1 on web-4|")
 	f.expect(t, "run level-packages -p pool=web -p packages=shop=10,lib=2|")
 	if n := f.asked.Load(); n != 2 {
-		t.Errorf("%d agents were asked", n)
+		t.Errorf("%d agents were queried, want 2", n)
 	}
 }
 
-func TestWhatIsNoDifferenceAsksNobody(t *testing.T) {
+func TestNoAgentIsQueriedIfMachinesAreEqualOrNotComparable(t *testing.T) {
 	for name, change := range map[string]func(*fleet){
 		"equal":        func(f *fleet) { f.machines[0].Status = f.machines[1].Status },
 		"rollout":      func(f *fleet) { f.pool.Status = &provisionrv1.PoolStatus{Behind: 1} },
@@ -89,8 +89,9 @@ func TestWhatIsNoDifferenceAsksNobody(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFleet(versions{"shop": "1"}, versions{"shop": "2"})
 			change(f)
-			if f.expect(t, ""); f.asked.Load() > 0 {
-				t.Error("an agent was asked")
+			f.expect(t, "")
+			if f.asked.Load() > 0 {
+				t.Error("an agent was queried, want none")
 			}
 		})
 	}
@@ -100,6 +101,8 @@ func TestAlternativeDependenciesAreNoDifference(t *testing.T) {
 	newFleet(versions{"shop": "1", "mawk": "1"}, versions{"shop": "1", "gawk": "5"}).expect(t, "")
 }
 
+// If an agent's list is malformed, missing or does not match its digest, the difference is still reported, with unknown versions. The
+// query is repeated only after retryAfter.
 func TestUnusableAnswersHideNoDifference(t *testing.T) {
 	const unknown = "differ in their packages|the versions on web-2 are not known"
 	newFleet(versions{"shop": "1"}, versions{"shop": "2,other=3"}).expect(t, unknown)
@@ -110,12 +113,13 @@ func TestUnusableAnswersHideNoDifference(t *testing.T) {
 			f.expect(t, unknown)
 			f.lists["web-2"] = versions{"shop": "2"}
 			f.expect(t, unknown)
-			time.Sleep(askAgainAfter)
+			time.Sleep(retryAfter)
 			f.expect(t, "shop: 1 on web-1, 2 on web-2")
 		})
 	}
 }
 
+// web-1 runs 6.1.0-9-amd64 at east. Another kernel on web-2 is expected if its provider or flavour differs.
 func TestKernels(t *testing.T) {
 	for _, c := range []struct{ provider, kernel, want string }{
 		{"west", "6.1.0-9-amd64", ""},

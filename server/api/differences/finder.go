@@ -18,19 +18,20 @@ import (
 const (
 	// maxDigests bounds the lists that are compared in a pool. The versions of the machines with the rarest digests stay unknown.
 	maxDigests = 32
-	// maxKept bounds the lists in memory. Beyond it an arbitrary one is dropped.
-	maxKept = 1024
+	// maxCachedLists bounds the cache of version lists. When it is full, an arbitrary entry is evicted.
+	maxCachedLists = 1024
 	// maxListBytes bounds one list, at about 3,000 packages. A longer one stays unknown.
 	maxListBytes = 128 << 10
-	askTimeout   = 2 * time.Second
-	// askAgainAfter keeps a silent agent from slowing every read of its pool.
-	askAgainAfter = 15 * time.Second
+	queryTimeout = 2 * time.Second
+	// retryAfter is how long a failed query is cached, so that an unresponsive agent does not slow down every read of its pool.
+	retryAfter = 15 * time.Second
 )
 
-// packageWord matches a name or version. They come from machines, and end up in a command that a person runs.
+// packageWord matches a valid package name or version. These are validated because they come from machines, and end up in a command
+// that a person runs.
 var packageWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._+:~^-]{0,199}$`)
 
-// versions holds the version of each package by its name.
+// versions maps package names to their versions.
 type versions map[string]string
 
 // Agents reaches the agent of a machine.
@@ -38,7 +39,8 @@ type Agents interface {
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
-// A Finder compares machines. It is safe for concurrent use.
+// A Finder compares the package versions of a pool's machines. Machines report only a digest of their versions, so the Finder fetches
+// the full list for each digest from an agent, and caches it. It is safe for concurrent use.
 type Finder struct {
 	agents Agents
 
@@ -48,7 +50,7 @@ type Finder struct {
 
 type listKey struct{ pool, digest string }
 
-// A request is one question to an agent, which all readers share.
+// A request is a query to an agent, in progress or finished. All callers that need the same list share it.
 type request struct {
 	began time.Time
 	done  chan struct{}
@@ -61,12 +63,12 @@ func NewFinder(agents Agents) *Finder {
 	return &Finder{agents: agents, requests: map[listKey]*request{}}
 }
 
-// listsOf takes machines that are grouped by digest, and returns the versions behind each digest as far as it can learn them.
+// listsOf returns the version list for each digest, given machines that are grouped by digest. A list that is unavailable is nil.
 func (f *Finder) listsOf(ctx context.Context, groups [][]*provisionrv1.Machine) map[string]versions {
 	slices.SortStableFunc(groups, func(a, b []*provisionrv1.Machine) int { return len(b) - len(a) })
 	requests := map[string]*request{}
 	for _, group := range groups[:min(len(groups), maxDigests)] {
-		m := group[rand.IntN(len(group))] // A second attempt should not depend on the same machine.
+		m := group[rand.IntN(len(group))] // Choose at random, so that a retry can reach another machine.
 		requests[digestOf(m)] = f.requestFor(ctx, m)
 	}
 	lists := map[string]versions{}
@@ -77,16 +79,16 @@ func (f *Finder) listsOf(ctx context.Context, groups [][]*provisionrv1.Machine) 
 	return lists
 }
 
-// requestFor returns the request for a machine's digest, and starts it if necessary. It ends within askTimeout.
+// requestFor returns the request for a machine's digest, and starts it if necessary. The request finishes within queryTimeout.
 func (f *Finder) requestFor(ctx context.Context, m *provisionrv1.Machine) *request {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	key := listKey{m.GetSpec().GetPool(), digestOf(m)}
-	if r := f.requests[key]; r != nil && !r.dueAgain() {
+	if r := f.requests[key]; r != nil && !r.shouldRetry() {
 		return r
 	}
 	for other := range f.requests {
-		if len(f.requests) < maxKept {
+		if len(f.requests) < maxCachedLists {
 			break
 		}
 		delete(f.requests, other)
@@ -95,23 +97,24 @@ func (f *Finder) requestFor(ctx context.Context, m *provisionrv1.Machine) *reque
 	f.requests[key] = r
 	go func() {
 		defer close(r.done)
-		r.list = f.ask(context.WithoutCancel(ctx), m)
+		r.list = f.fetchVersions(context.WithoutCancel(ctx), m)
 	}()
 	return r
 }
 
-func (r *request) dueAgain() bool {
+func (r *request) shouldRetry() bool {
 	select {
 	case <-r.done:
-		return r.list == nil && time.Since(r.began) >= askAgainAfter
+		return r.list == nil && time.Since(r.began) >= retryAfter
 	default:
 		return false
 	}
 }
 
-// ask returns a machine's versions, or nil. They must match its digest, because they stand for all machines with that digest.
-func (f *Finder) ask(ctx context.Context, m *provisionrv1.Machine) versions {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// fetchVersions queries a machine for its versions, and returns nil on failure. The list must match the machine's digest, because it is
+// used for all machines with that digest.
+func (f *Finder) fetchVersions(ctx context.Context, m *provisionrv1.Machine) versions {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	answer, err := f.agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_ListVersions{ListVersions: &agentv1.ListVersions{}}})
 	list := answer.GetVersions().GetVersions()

@@ -15,15 +15,18 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxParameter is the most that a workflow's parameter may hold, in bytes. Packages beyond it are left for a second run.
+// maxParameter is the maximum size of a workflow's parameter, in bytes. Packages that do not fit are left for a second run.
 const maxParameter = 4096
 
 func digestOf(m *provisionrv1.Machine) string { return m.GetStatus().GetFacts().GetPackagesDigest() }
 
-// inPackages returns at most one difference. Architectures are compared apart, because a package may be rebuilt for only one of them.
-func (f *Finder) inPackages(ctx context.Context, pool *provisionrv1.Pool, machines []*provisionrv1.Machine) []*provisionrv1.VersionDifference {
-	for _, alike := range groupBy(machines, func(m *provisionrv1.Machine) string { return m.GetStatus().GetFacts().GetArchitecture() }) {
-		if groups := groupBy(alike, digestOf); len(groups) > 1 {
+// packageDifferences returns one difference if the machines have different package versions, and otherwise nil. Each architecture is
+// compared separately, because a package may be rebuilt for only one of them.
+func (f *Finder) packageDifferences(
+	ctx context.Context, pool *provisionrv1.Pool, machines []*provisionrv1.Machine,
+) []*provisionrv1.VersionDifference {
+	for _, sameArch := range groupBy(machines, func(m *provisionrv1.Machine) string { return m.GetStatus().GetFacts().GetArchitecture() }) {
+		if groups := groupBy(sameArch, digestOf); len(groups) > 1 {
 			if d := comparePackages(pool, slices.Concat(groups...), f.listsOf(ctx, groups)); d != nil {
 				return []*provisionrv1.VersionDifference{d}
 			}
@@ -32,10 +35,11 @@ func (f *Finder) inPackages(ctx context.Context, pool *provisionrv1.Pool, machin
 	return nil
 }
 
-// comparePackages takes the known lists by digest. It returns nil if the machines only meet a dependency with different packages.
+// comparePackages describes how the machines' packages differ, given the known version lists by digest. It returns nil if all lists are
+// known and no package has two versions, as when machines satisfy a dependency with different packages.
 func comparePackages(pool *provisionrv1.Pool, machines []*provisionrv1.Machine, lists map[string]versions) *provisionrv1.VersionDifference {
 	poolName := pool.GetMetadata().GetName()
-	names, newest := differing(pool.GetSpec(), lists)
+	names, newest := differingPackages(pool.GetSpec(), lists)
 	unknown := slices.DeleteFunc(slices.Clone(machines), func(m *provisionrv1.Machine) bool { return lists[digestOf(m)] != nil })
 	d := &provisionrv1.VersionDifference{Subject: "packages"}
 	switch {
@@ -48,7 +52,7 @@ func comparePackages(pool *provisionrv1.Pool, machines []*provisionrv1.Machine, 
 		return nil
 	}
 	for _, name := range names[:min(len(names), maxDetails)] {
-		d.Details = append(d.Details, name+": "+whoHas(machines, func(m *provisionrv1.Machine) string { return lists[digestOf(m)][name] }))
+		d.Details = append(d.Details, name+": "+describeVersions(machines, func(m *provisionrv1.Machine) string { return lists[digestOf(m)][name] }))
 	}
 	if len(names) > maxDetails {
 		d.Details = append(d.Details, fmt.Sprintf("and %d more", len(names)-maxDetails))
@@ -59,8 +63,9 @@ func comparePackages(pool *provisionrv1.Pool, machines []*provisionrv1.Machine, 
 	return d
 }
 
-// differing returns the packages that have several versions, the listed ones first, and the newest version of every package.
-func differing(spec *provisionrv1.PoolSpec, lists map[string]versions) (names []string, newest versions) {
+// differingPackages returns the packages that have several versions, with those that the spec lists first, and the newest version of
+// every package.
+func differingPackages(spec *provisionrv1.PoolSpec, lists map[string]versions) (names []string, newest versions) {
 	newest, differs := versions{}, map[string]bool{}
 	for _, list := range lists {
 		for name, version := range list {
@@ -89,6 +94,7 @@ func isNewer(distribution, a, b string) bool {
 	return debindex.Compare(a, b) > 0
 }
 
+// levelCommand returns the CLI command that brings the named packages to their newest version on all machines of a pool.
 func levelCommand(pool string, names []string, newest versions) string {
 	var targets []string
 	size := 0
