@@ -17,27 +17,30 @@ import (
 )
 
 const (
-	// leftOutHeader names the selected slots in which a call reaches no machine. A message would count as a failure with older clients.
+	// leftOutHeader is the response header that lists the selected slots in which the call reaches no machine. It is a header because
+	// older clients would treat an extra stream message as a failure.
 	leftOutHeader = "provisionr-left-out"
-	// maxLeftOut bounds the names in it. More are folded into one value.
+	// maxLeftOut bounds the names in that header. A longer list is abbreviated to a single value.
 	maxLeftOut = 50
 )
 
-// Targets are the machines that a call reaches, each once, and the slots that it selects in vain.
+// Targets contains the machines that a call acts on, without duplicates, and the selected slots that were left out because they have no
+// suitable machine. A slot is a stable name such as web-1. During a replacement, it has two machines.
 type Targets struct {
 	snapshot *state.Snapshot
 	Machines []*provisionrv1.Machine
 	leftOut  map[string]bool
-	// perSlot counts the machines.
+	// perSlot is the number of selected machines in each slot.
 	perSlot map[string]int
 }
 
-// HasName reports whether a machine is the one that its slot's name stands for.
+// HasName reports whether m is the machine that its slot's name currently refers to, as opposed to, say, its future replacement.
 func HasName(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
 }
 
-// NameOf labels a machine's results, so that those of two machines of one slot never mix.
+// NameOf returns the label for a machine's results. That is its slot's name, unless two machines of the slot are selected, in which
+// case a machine that does not have the name is labelled with its ID.
 func (t *Targets) NameOf(m *provisionrv1.Machine) string {
 	if HasName(t.snapshot, m) || t.perSlot[m.GetSpec().GetSlot()] == 1 {
 		return m.GetSpec().GetSlot()
@@ -45,7 +48,7 @@ func (t *Targets) NameOf(m *provisionrv1.Machine) string {
 	return m.GetMetadata().GetName()
 }
 
-// Header tells the client which slots are left out.
+// Header returns the response metadata that lists the slots that were left out, or nil.
 func (t *Targets) Header() metadata.MD {
 	if len(t.leftOut) == 0 {
 		return nil
@@ -57,12 +60,13 @@ func (t *Targets) Header() metadata.MD {
 	return metadata.MD{leftOutHeader: names}
 }
 
-// Select returns the machines that selectors name, or an error if there are none. A pool stands for those of
-// its running machines that are wanted.
+// Select returns the machines that selectors name, or an error if there are none. "all" and "pool/NAME" select the running machines for
+// which wanted returns true. A machine that is named individually is always selected.
 func Select(snapshot *state.Snapshot, selectors []string, wanted func(*state.Snapshot, *provisionrv1.Machine) bool) (*Targets, error) {
-	t, seen := &Targets{snapshot: snapshot, leftOut: map[string]bool{}, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
-	for _, one := range slices.Compact(slices.SortedFunc(slices.Values(selectors), fold.Compare)) {
-		machines, single, err := selectMachines(snapshot, one)
+	t := &Targets{snapshot: snapshot, leftOut: map[string]bool{}, perSlot: map[string]int{}}
+	seen := map[*provisionrv1.Machine]bool{}
+	for _, selector := range slices.Compact(slices.SortedFunc(slices.Values(selectors), fold.Compare)) {
+		machines, single, err := selectMachines(snapshot, selector)
 		if err != nil {
 			return nil, err
 		}
@@ -70,7 +74,8 @@ func Select(snapshot *state.Snapshot, selectors []string, wanted func(*state.Sna
 			switch {
 			case seen[m]:
 			case single, state.Living(m) && wanted(snapshot, m):
-				seen[m], t.Machines = true, append(t.Machines, m)
+				seen[m] = true
+				t.Machines = append(t.Machines, m)
 				t.perSlot[m.GetSpec().GetSlot()]++
 			case m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE:
 				t.leftOut[m.GetSpec().GetSlot()] = true
@@ -109,22 +114,25 @@ func SelectVisible(ctx context.Context, snapshot *state.Snapshot, selectors []st
 	if len(selectors) == 0 {
 		selectors = []string{"all"}
 	}
-	t, seen := &Targets{snapshot: snapshot, perSlot: map[string]int{}}, map[*provisionrv1.Machine]bool{}
-	for _, one := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
-		pool, isPool := strings.CutPrefix(one, "pool/")
+	t := &Targets{snapshot: snapshot, perSlot: map[string]int{}}
+	seen := map[*provisionrv1.Machine]bool{}
+	for _, selector := range slices.Compact(slices.Sorted(slices.Values(selectors))) {
+		pool, isPool := strings.CutPrefix(selector, "pool/")
 		if !isPool {
-			pool = snapshot.MachineNamed(one).GetSpec().GetPool()
+			pool = snapshot.MachineNamed(selector).GetSpec().GetPool()
 		}
-		if one != "all" && !auth.Sees(ctx, pool) {
-			return nil, errs.New(errs.Denied, "cannot ask %.128q: it is outside the caller's pools", one).WithHint("`provisionr whoami` lists them")
+		if selector != "all" && !auth.Sees(ctx, pool) {
+			return nil, errs.New(errs.Denied, "cannot ask %.128q: it is outside the caller's pools", selector).WithHint("`provisionr whoami` lists them")
 		}
-		machines, single, err := selectMachines(snapshot, one)
+		machines, single, err := selectMachines(snapshot, selector)
 		if err != nil {
 			return nil, err
 		}
 		for m := range machines {
-			if !seen[m] && (single || state.Living(m)) && auth.Sees(ctx, m.GetSpec().GetPool()) {
-				seen[m], t.Machines = true, append(t.Machines, m)
+			eligible := single || state.Living(m)
+			if eligible && !seen[m] && auth.Sees(ctx, m.GetSpec().GetPool()) {
+				seen[m] = true
+				t.Machines = append(t.Machines, m)
 				t.perSlot[m.GetSpec().GetSlot()]++
 			}
 		}
