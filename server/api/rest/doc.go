@@ -1,7 +1,7 @@
-// Package rest serves the API over plain HTTP: the routes under /v1/ with their server-sent events, the documents that describe
-// them, and the node source for Rundeck.
+// Package rest serves the REST API: the routes under /v1/ with their server-sent events, the OpenAPI documents that describe them, and
+// the node source for Rundeck.
 //
-// The gateway decides nothing. It turns a request into a call on the [Loopback], so that it meets the same authorisation, validation
-// and audit as one over gRPC. What it adds is what JSON and HTTP need: YAML manifests, the difference between absent and empty, ETags,
-// and errors as problem documents.
+// The gateway has no business logic. It turns a request into an in-process gRPC call on the [Loopback], so that the request is
+// authorised, validated and audited like any other. It adds only features of HTTP and JSON: YAML manifests, the distinction between
+// absent and empty fields, ETags, and errors as problem documents (application/problem+json).
 package rest

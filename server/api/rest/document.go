@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// document holds the parts of an OpenAPI document that the page shows.
+// document contains the parts of an OpenAPI document that the API reference page at /docs shows. The page's template calls its methods.
 type document struct {
 	Info       struct{ Title, Description string }
 	Tags       []struct{ Name, Description string }
@@ -56,7 +56,7 @@ type schema struct {
 	Properties                   map[string]*schema
 }
 
-// Operations returns the operations with a tag, by path.
+// Operations returns the operations that have a tag, sorted by path and method.
 func (d *document) Operations(tag string) (list []operation) {
 	for route, methods := range d.Paths {
 		for method, op := range methods {
@@ -87,7 +87,7 @@ func (d *document) Example(id string) (string, error) {
 	return string(body), err
 }
 
-// TypeName describes a plain value, leaving out that it may be null.
+// TypeName returns the name under which the page shows a schema's type. For a nullable type, it omits "null".
 func (s *schema) TypeName() string {
 	name := s.Type
 	if names, ok := name.([]any); ok {
@@ -98,7 +98,7 @@ func (s *schema) TypeName() string {
 		return "map"
 	case name != "string":
 		return fmt.Sprint(name)
-	case strings.HasSuffix(s.Pattern, ")?s$"):
+	case strings.HasSuffix(s.Pattern, ")?s$"): // the end of the pattern for durations such as "1.5s"
 		return "duration"
 	}
 	return cmp.Or(s.Format, s.Encoding, "string")

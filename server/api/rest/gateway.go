@@ -26,7 +26,7 @@ type Config struct {
 	// Door authenticates each request, and Services answers it.
 	Door     *auth.Door
 	Services *Loopback
-	// Headers are the only ones that reach the services, as metadata.
+	// Headers lists the HTTP headers that are passed to the services as gRPC metadata. All others are dropped.
 	Headers []string
 	// MaxRequest bounds a request's body, in bytes. MaxEvents is the most events that one call may list.
 	MaxRequest int64
@@ -38,15 +38,15 @@ func NewGateway(c Config) (http.Handler, error) {
 	local := c.Services
 	mux := runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.JSONPb{
-			// Lists that are empty are written as [], so that a script need not treat them apart.
+			// Empty lists are written as [], so that scripts need no special case for them.
 			MarshalOptions: protojson.MarshalOptions{EmitDefaultValues: true},
 		}),
 		runtime.WithErrorHandler(func(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
 			auth.WriteError(w, errs.FromRPC(err))
 		}),
 		runtime.WithRoutingErrorHandler(routingError),
-		runtime.WithForwardResponseOption(completeResponse),
-		// No header becomes metadata, except in withMetadata, and no form overrides the method.
+		runtime.WithForwardResponseOption(setResponseHeaders),
+		// Only withMetadata converts headers to metadata, and a request cannot override its HTTP method.
 		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }),
 		runtime.WithOutgoingHeaderMatcher(func(name string) (string, bool) { return name, strings.HasPrefix(name, "provisionr-") }),
 		runtime.WithDisablePathLengthFallback(),
@@ -74,15 +74,16 @@ func NewGateway(c Config) (http.Handler, error) {
 	}
 	gateway := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, c.MaxRequest)
-		r.URL.RawQuery = longConsistency(r.URL.RawQuery)
+		r.URL.RawQuery = expandConsistency(r.URL.RawQuery)
 		if err := c.serve(mux, w, withMetadata(r, c.Headers)); err != nil {
 			auth.WriteError(w, err)
 		}
 	})
-	return negotiateProblems(c.Door.Handler(notCrossOrigin(gateway))), nil
+	return negotiateProblems(c.Door.Handler(rejectCrossOrigin(gateway))), nil
 }
 
-// serve handles what the generated gateway cannot. If it returns an error, nothing has been written.
+// serve handles the cases that the generated gateway cannot, such as server-sent events and YAML, and passes the rest to gateway. If it
+// returns an error, nothing has been written.
 func (c Config) serve(gateway http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
 	local := c.Services
 	switch route := r.Method + " " + r.URL.Path; {
@@ -128,8 +129,8 @@ func withMetadata(r *http.Request, headers []string) *http.Request {
 	return r.WithContext(metadata.NewIncomingContext(r.Context(), md))
 }
 
-// completeResponse adds what only REST responses have.
-func completeResponse(_ context.Context, w http.ResponseWriter, resp proto.Message) error {
+// setResponseHeaders sets the HTTP headers of a successful response, including the ETag of a versioned object.
+func setResponseHeaders(_ context.Context, w http.ResponseWriter, resp proto.Message) error {
 	w.Header().Set("Cache-Control", "no-store")
 	switch resp := resp.(type) {
 	case nil:
@@ -168,8 +169,8 @@ func routingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w
 	}
 }
 
-// longConsistency lets people write consistency=stale for what the .proto files call CONSISTENCY_STALE.
-func longConsistency(query string) string {
+// expandConsistency rewrites short values in a query, such as consistency=stale, to their enum names, such as CONSISTENCY_STALE.
+func expandConsistency(query string) string {
 	values, err := url.ParseQuery(query)
 	if err != nil || !values.Has("consistency") {
 		return query
@@ -181,8 +182,8 @@ func longConsistency(query string) string {
 	return values.Encode()
 }
 
-// notCrossOrigin keeps other sites' pages from acting with the client certificate of the browser that shows them.
-func notCrossOrigin(next http.Handler) http.Handler {
+// rejectCrossOrigin protects against CSRF: a page of another site must not be able to act with the browser's client certificate.
+func rejectCrossOrigin(next http.Handler) http.Handler {
 	p := http.NewCrossOriginProtection()
 	p.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		auth.WriteError(w, errs.New(errs.Denied, "cannot accept a cross-origin request"))

@@ -53,14 +53,14 @@ func (l *Loopback) Invoke(ctx context.Context, name string, args, reply any, _ .
 	if !ok {
 		return errs.New(errs.Unsupported, "cannot call %s: no such method", name)
 	}
-	resp, err := m.desc.Handler(m.impl, ctx, func(into any) error { return pass(into, args) }, l.unary)
+	resp, err := m.desc.Handler(m.impl, ctx, func(into any) error { return shareMessage(into, args) }, l.unary)
 	if err != nil {
 		return err
 	}
-	return pass(reply, resp)
+	return shareMessage(reply, resp)
 }
 
-// NewStream calls a method that answers with a stream; streams from the client have no REST form.
+// NewStream calls a server-streaming method. Client-streaming methods are not supported, because they have no REST route.
 func (l *Loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, name string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 	s, ok := l.streams[name]
 	if !ok || s.desc.ClientStreams {
@@ -71,7 +71,7 @@ func (l *Loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, name strin
 		begun: make(chan struct{}), done: make(chan struct{}),
 	}
 	info := &grpc.StreamServerInfo{FullMethod: name, IsServerStream: true}
-	// The goroutine ends with the handler, which the gateway's cancelled context ends at the latest.
+	// The goroutine ends when the handler returns, at the latest when the gateway cancels ctx.
 	go func() {
 		defer close(p.done)
 		p.err = l.stream(s.impl, &pipeServer{p}, info, s.desc.Handler)
@@ -79,8 +79,8 @@ func (l *Loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, name strin
 	return p, nil
 }
 
-// pass hands a message from one end of a call to the other without a deep copy. Both ends only read it afterwards.
-func pass(to, from any) error {
+// shareMessage makes to a shallow copy of from. Both ends of the call must only read the message afterwards.
+func shareMessage(to, from any) error {
 	dst, okTo := to.(proto.Message)
 	src, okFrom := from.(proto.Message)
 	if !okTo || !okFrom || dst.ProtoReflect().Descriptor() != src.ProtoReflect().Descriptor() {
@@ -139,7 +139,7 @@ func (p *pipe) SendMsg(m any) error {
 func (p *pipe) RecvMsg(m any) error {
 	select {
 	case got := <-p.messages:
-		return pass(m, got)
+		return shareMessage(m, got)
 	case <-p.done:
 		if p.err == nil {
 			return io.EOF
@@ -172,7 +172,7 @@ func (s *pipeServer) RecvMsg(m any) error {
 		if !ok {
 			return io.EOF
 		}
-		return pass(m, got)
+		return shareMessage(m, got)
 	case <-s.p.ctx.Done():
 		return s.p.ctx.Err()
 	}

@@ -28,8 +28,8 @@ type manifestRequest interface {
 	GetObjects() []*provisionrv1.Object
 }
 
-// readManifest decodes a REST request to plan or apply into req, and hands that to the gateway as the new body. The gateway alone
-// reads neither YAML nor ?wait=, and cannot tell an absent field from an empty one.
+// readManifest decodes a REST request to plan or apply into req, and replaces the request's body with req as JSON. This is needed
+// because the generated gateway reads neither YAML nor ?wait=, and cannot distinguish an absent field from an empty one.
 func readManifest(local *Loopback, r *http.Request, req manifestRequest) error {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -75,12 +75,14 @@ func decodeYAML(ctx context.Context, body []byte, req manifestRequest) error {
 	return err
 }
 
+// decodeJSON decodes body into req. It also decodes each pool as plain JSON to see which fields were present, so that an absent size
+// keeps the pool's size, and an empty list that would lift a restriction is refused.
 func decodeJSON(ctx context.Context, pools provisionrv1.PoolServiceClient, body []byte, req manifestRequest) error {
-	var written struct{ Objects []struct{ Pool any } }
-	if err := cmp.Or(protojson.Unmarshal(body, req), json.Unmarshal(body, &written)); err != nil {
+	var raw struct{ Objects []struct{ Pool any } }
+	if err := cmp.Or(protojson.Unmarshal(body, req), json.Unmarshal(body, &raw)); err != nil {
 		return errs.New(errs.Invalid, "cannot read the request: %w", err)
 	}
-	visible := sync.OnceValues(func() (map[string]*provisionrv1.Pool, error) {
+	currentPools := sync.OnceValues(func() (map[string]*provisionrv1.Pool, error) {
 		list, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
 		byName := map[string]*provisionrv1.Pool{}
 		for _, p := range list.GetPools() {
@@ -89,7 +91,7 @@ func decodeJSON(ctx context.Context, pools provisionrv1.PoolServiceClient, body 
 		return byName, errs.FromRPC(err)
 	})
 	for i, o := range req.GetObjects() {
-		if err := spec.CompleteFromJSON(o, written.Objects[i].Pool, visible); err != nil {
+		if err := spec.CompleteFromJSON(o, raw.Objects[i].Pool, currentPools); err != nil {
 			return err
 		}
 	}

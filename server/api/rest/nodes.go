@@ -21,8 +21,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Nodes serves the machines of the state that it reads as a Rundeck node source of type url. Rundeck treats any response with status 200
-// as the complete inventory, so every failure must have another status. It chooses its parser by the Content-Type alone.
+// Nodes is an http.Handler that serves the machines as a Rundeck node source of type url. The function supplies the state.
+//
+// Rundeck treats any response with status 200 as the complete inventory, so every failure must have another status. Rundeck chooses its
+// parser by the Content-Type alone.
 type Nodes func(context.Context, provisionrv1.Consistency) (*state.Snapshot, error)
 
 func (read Nodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -42,16 +44,16 @@ func (read Nodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	list := nodesOf(snapshot, pool)
 	var body []byte
-	kind := "application/json"
+	contentType := "application/json"
 	switch format := r.URL.Query().Get("format"); format {
 	case "", "json":
 		body, err = json.Marshal(list)
 	case "yaml":
 		// JSON is valid YAML, and its quotes keep names from being parsed as numbers.
-		kind = "application/yaml"
+		contentType = "application/yaml"
 		body, err = json.Marshal(list)
 	case "xml":
-		kind = "application/xml"
+		contentType = "application/xml"
 		body, err = nodesXML(list)
 	default:
 		err = errs.New(errs.Invalid, "unknown format %q", format).WithHint("formats are json, yaml and xml")
@@ -68,12 +70,12 @@ func (read Nodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
-	w.Header().Set("Content-Type", kind)
+	w.Header().Set("Content-Type", contentType)
 	// A failure to write means that the client is gone.
 	_, _ = w.Write(body)
 }
 
-// node holds the Rundeck attributes of a machine.
+// node contains the Rundeck attributes of a machine.
 type node map[string]string
 
 // nodesOf returns the machines that should be running, by their names.
@@ -83,9 +85,9 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 		p := s.Pool(m.GetSpec().GetPool())
 		status := m.GetStatus()
 		selected := p != nil && (pool == "" || pool == m.GetSpec().GetPool())
-		hasName := s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
+		isCurrentInSlot := s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
 		running := status.GetPhase() >= provisionrv1.Phase_PHASE_CONVERGING && status.GetPhase() <= provisionrv1.Phase_PHASE_UNREACHABLE
-		if !selected || !hasName || !running || status.GetAddress() == "" {
+		if !selected || !isCurrentInSlot || !running || status.GetAddress() == "" {
 			continue
 		}
 		name := m.GetSpec().GetSlot()
@@ -94,14 +96,24 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 			tags = append(tags, "held")
 		}
 		n := node{
-			"nodename": name, "hostname": status.GetAddress(), "username": account(p), "description": "machine of pool " + p.GetMetadata().GetName(),
-			"tags": strings.Join(tags, ", "), "osFamily": "unix", "osName": p.GetSpec().GetOs().GetDistribution(), "osVersion": p.GetSpec().GetOs().GetRelease(),
-			"osArch":          status.GetFacts().GetArchitecture(),
-			"provisionr:pool": p.GetMetadata().GetName(), "provisionr:phase": state.PhaseName(status.GetPhase()), "provisionr:id": m.GetMetadata().GetName(),
-			"provisionr:fqdn": m.GetSpec().GetFqdn(), "provisionr:roles": strings.Join(p.GetSpec().GetRoles(), ", "),
-			"provisionr:generation": strconv.FormatUint(status.GetProvenGeneration(), 10), "provisionr:host-keys": strings.Join(status.GetFacts().GetSshHostKeys(), "\n"),
+			"nodename":              name,
+			"hostname":              status.GetAddress(),
+			"username":              loginName(p),
+			"description":           "machine of pool " + p.GetMetadata().GetName(),
+			"tags":                  strings.Join(tags, ", "),
+			"osFamily":              "unix",
+			"osName":                p.GetSpec().GetOs().GetDistribution(),
+			"osVersion":             p.GetSpec().GetOs().GetRelease(),
+			"osArch":                status.GetFacts().GetArchitecture(),
+			"provisionr:pool":       p.GetMetadata().GetName(),
+			"provisionr:phase":      state.PhaseName(status.GetPhase()),
+			"provisionr:id":         m.GetMetadata().GetName(),
+			"provisionr:fqdn":       m.GetSpec().GetFqdn(),
+			"provisionr:roles":      strings.Join(p.GetSpec().GetRoles(), ", "),
+			"provisionr:generation": strconv.FormatUint(status.GetProvenGeneration(), 10),
+			"provisionr:host-keys":  strings.Join(status.GetFacts().GetSshHostKeys(), "\n"),
+			"provisionr:hold":       findings.Held(status.GetHold()),
 		}
-		n["provisionr:hold"] = findings.Held(status.GetHold())
 		if number := s.SSHPort(m); number != port.SSH {
 			n["hostname"] = net.JoinHostPort(status.GetAddress(), strconv.Itoa(int(number)))
 		}
@@ -114,8 +126,8 @@ func nodesOf(s *state.Snapshot, pool string) map[string]node {
 	return all
 }
 
-// account returns the login name for a pool's machines: its first admin, else its first user, else root.
-func account(p *provisionrv1.Pool) string {
+// loginName returns the login name for a pool's machines: its first admin, else its first user, else root.
+func loginName(p *provisionrv1.Pool) string {
 	name := "root"
 	for _, u := range p.GetSpec().GetUsers() {
 		switch {

@@ -11,8 +11,8 @@ func accepts(r *http.Request, media string) bool {
 	return strings.Contains(strings.Join(r.Header.Values("Accept"), ","), media)
 }
 
-// negotiateProblems labels errors as application/json for clients that accept only that, such as those generated from the
-// Swagger 2 document. The body is the same.
+// negotiateProblems changes the Content-Type of errors from application/problem+json to application/json for clients that accept only
+// the latter, such as those generated from the Swagger 2 document. The body is the same.
 func negotiateProblems(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if accepts(r, "application/json") && !accepts(r, auth.ProblemJSON) {

@@ -24,7 +24,7 @@ var (
 )
 
 // RegisterReference adds the OpenAPI 3.1 document, which tools/protogen generates, the Swagger 2 document and a reference page to mux.
-// None needs a caller: they say nothing about the cluster. The page has no scripts, and loads only the console's styles and logo.
+// They are public, as they reveal nothing about the cluster. The page has no scripts, and loads only the console's styles and logo.
 func RegisterReference(mux *http.ServeMux) {
 	mux.HandleFunc("GET /openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -34,7 +34,7 @@ func RegisterReference(mux *http.ServeMux) {
 		w.Header().Set("Content-Type", "application/yaml")
 		_, _ = w.Write(openAPI) // A failure means that the client is gone.
 	})
-	page := sync.OnceValues(render)
+	page := sync.OnceValues(renderReferencePage)
 	mux.HandleFunc("GET /docs", func(w http.ResponseWriter, _ *http.Request) {
 		html, err := page()
 		if err != nil {
@@ -47,7 +47,7 @@ func RegisterReference(mux *http.ServeMux) {
 	})
 }
 
-func render() ([]byte, error) {
+func renderReferencePage() ([]byte, error) {
 	var doc document
 	if err := yaml.Unmarshal(openAPI, &doc); err != nil {
 		return nil, err

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
+// The API reference page describes and indexes every operation of the OpenAPI document, and has no broken or external links.
 func TestPageIsCompleteAndLinksOnlyToItsServer(t *testing.T) {
-	page, err := render()
+	page, err := renderReferencePage()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +28,7 @@ func TestPageIsCompleteAndLinksOnlyToItsServer(t *testing.T) {
 	}
 	for _, id := range append(find(`operationId: (\w+)`, openAPI), "problem-not_found") {
 		if ids[id] != 1 {
-			t.Errorf("the page describes %s %d times", id, ids[id])
+			t.Errorf("the page describes %s %d times, want once", id, ids[id])
 		}
 	}
 	indexed := find(`<li><a href="#(\w+)"`, page)
@@ -37,8 +38,10 @@ func TestPageIsCompleteAndLinksOnlyToItsServer(t *testing.T) {
 		}
 	}
 	for _, link := range find(` (?:href|src)="([^"]+)"`, page) {
-		if ids[strings.TrimPrefix(link, "#")] == 0 && link != "/" && link != "/openapi.yaml" && !strings.HasPrefix(link, "/assets/") {
-			t.Errorf("the link %s leads nowhere, or elsewhere", link)
+		isAnchor := ids[strings.TrimPrefix(link, "#")] > 0
+		isOwnPath := link == "/" || link == "/openapi.yaml" || strings.HasPrefix(link, "/assets/")
+		if !isAnchor && !isOwnPath {
+			t.Errorf("the link %s is broken or external", link)
 		}
 	}
 }

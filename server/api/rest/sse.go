@@ -28,7 +28,8 @@ const (
 	keepAliveEvery = 15 * time.Second
 )
 
-// watchSSE serves Watch as server-sent events. Only bookmarks advance the ID, so a client that reconnects repeats an unfinished batch.
+// watchSSE serves Watch as server-sent events. A watch sends batches of changes, each followed by a bookmark from which it can resume.
+// Only bookmarks advance the event ID, so a client that reconnects receives an unfinished batch again.
 func watchSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) error {
 	req := &provisionrv1.WatchRequest{}
 	last, err := readSSERequest(r, req)
@@ -42,7 +43,7 @@ func watchSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 	if err != nil {
 		return err
 	}
-	listing := req.Index == 0
+	inInitialList := req.Index == 0
 	return serveSSE(w, stream, func() (string, error) {
 		m, err := stream.Recv()
 		switch {
@@ -51,11 +52,11 @@ func watchSSE(local grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 		case m.GetRelist():
 			// With this ID, a browser that reconnects starts again with all objects.
 			return sseMessage(&provisionrv1.Version{}, m)
-		case listing && m.GetBookmark() == nil:
+		case inInitialList && m.GetBookmark() == nil:
 			// No watch can resume from this ID, so a client that has only a part of the initial list is told to relist.
 			return sseMessage(&provisionrv1.Version{Index: math.MaxUint64}, m)
 		}
-		listing = false
+		inInitialList = false
 		return sseMessage(m.GetBookmark(), m)
 	})
 }
@@ -77,8 +78,12 @@ func eventsSSE(local grpc.ClientConnInterface, maxEvents uint32, w http.Response
 	}
 	return serveSSE(w, stream, func() (string, error) {
 		e, err := stream.Recv()
-		if v := e.GetVersion(); err != nil || v.GetIndex() == last.GetIndex() && v.GetSub() <= last.GetSub() {
+		if err != nil {
 			return "", err
+		}
+		v := e.GetVersion()
+		if alreadySent := v.GetIndex() == last.GetIndex() && v.GetSub() <= last.GetSub(); alreadySent {
+			return "", nil
 		}
 		return sseMessage(e.GetVersion(), e)
 	})
@@ -108,7 +113,8 @@ func sseMessage(id *provisionrv1.Version, m proto.Message) (string, error) {
 	return fmt.Sprintf("id: %s\ndata: %s\n\n", etag.Text(id), data), err
 }
 
-// serveSSE writes what next returns until it fails. It returns an error only if the stream was refused before it began.
+// serveSSE writes the events that next returns, and keep-alives between them, until next fails or the client disconnects. It returns an
+// error only if the stream was refused before it began.
 func serveSSE(w http.ResponseWriter, stream grpc.ClientStream, next func() (string, error)) error {
 	if _, err := stream.Header(); err != nil {
 		return err
