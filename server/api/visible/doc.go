@@ -1,6 +1,6 @@
-// Package visible removes from the API's answers what their caller may not see. Nobody learns from a list, a watch, an event, a stored
-// plan or an error what a direct read would refuse them.
+// Package visible filters API responses by the caller's permissions, so that lists, watches, events, stored plans and errors do not
+// reveal data that the caller could not read directly.
 //
-// Only admins see users and their credentials. A caller who has only grants sees nothing of other pools. Answers share their parts with
-// the state, so a message is copied before it is changed.
+// Only admins see users and their credentials. A caller who has only grants (roles on specific pools) sees nothing of other pools.
+// Responses share memory with the state, so a message is copied before it is changed.
 package visible

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	// mention matches the way in which messages name a pool or a workflow.
+	// mention matches a reference to a pool or workflow in an error message, such as `pool web` or `workflow "deploy"`.
 	mention = regexp.MustCompile(`\b([Pp]ool|[Ww]orkflow) ("[-a-z0-9]+"|[-a-z0-9]+)`)
 	word    = regexp.MustCompile(`[-a-z0-9]+`)
 )
@@ -24,8 +24,8 @@ func splitMention(text string) (kind, name string) {
 	return strings.ToLower(kind), strings.Trim(name, `"`)
 }
 
-// hides reports whether a mention is of something that exists and that the caller may not see.
-func (r reader) hides(text string) bool {
+// mustHide reports whether a mention refers to a pool or workflow that exists and that the caller may not see.
+func (r callerView) mustHide(text string) bool {
 	kind, name := splitMention(text)
 	if kind == "pool" {
 		return r.snapshot.Pool(name) != nil && !r.sees(name)
@@ -34,22 +34,24 @@ func (r reader) hides(text string) bool {
 	return w != nil && !workflow.Sees(r.snapshot, r.rights, w)
 }
 
-// Error returns an error without the names of pools and workflows that the caller may not see. The state machine, which words a
-// conflict between two pools, does not know who will read it. Names from the request stay: replacing one would show that it exists.
+// Error redacts the names of pools and workflows that the caller may not see from an error: "pool payroll" becomes "another pool". This
+// is needed because the state machine does not know who will read its errors, such as a conflict between two pools.
+//
+// Names that occur in the request are not redacted, because that would reveal that they exist.
 func (f *Filter) Error(ctx context.Context, req any, err error) error {
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok {
 		return err
 	}
-	r := readerOf(ctx, f.read())
-	if r.sees("") {
+	r := newCallerView(ctx, f.read())
+	if r.sees("") { // The caller has a cluster-wide role.
 		return err
 	}
-	given := sync.OnceValue(func() []string { return word.FindAllString(fmt.Sprint(req), -1) })
+	requestWords := sync.OnceValue(func() []string { return word.FindAllString(fmt.Sprint(req), -1) })
 	var hidden []string
 	hide := func(text string) string {
 		kind, name := splitMention(text)
-		if !r.hides(text) || slices.Contains(given(), name) {
+		if !r.mustHide(text) || slices.Contains(requestWords(), name) {
 			return text
 		}
 		hidden = append(hidden, name)

@@ -9,15 +9,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// paths remembers, for each type of message, the fields that lead to a redactable one. A long list of machines then costs nothing.
-type paths struct{ byType sync.Map }
+// redactablePaths caches, for each message type, the fields that can contain a message that may need redacting. rewrite skips all other
+// fields, so it does not traverse a long list of machines, for example.
+type redactablePaths struct{ byType sync.Map }
 
-func (p *paths) from(d protoreflect.MessageDescriptor) (fields []protoreflect.FieldDescriptor) {
+func (p *redactablePaths) fieldsOf(d protoreflect.MessageDescriptor) (fields []protoreflect.FieldDescriptor) {
 	if known, ok := p.byType.Load(d); ok {
 		return known.([]protoreflect.FieldDescriptor)
 	}
 	for i := range d.Fields().Len() {
-		if f := d.Fields().Get(i); holdsRedactable(f.Message(), map[protoreflect.FullName]bool{}) {
+		if f := d.Fields().Get(i); canContainRedactable(f.Message(), map[protoreflect.FullName]bool{}) {
 			fields = append(fields, f)
 		}
 	}
@@ -25,13 +26,14 @@ func (p *paths) from(d protoreflect.MessageDescriptor) (fields []protoreflect.Fi
 	return fields
 }
 
-func holdsRedactable(d protoreflect.MessageDescriptor, visited map[protoreflect.FullName]bool) bool {
+// canContainRedactable reports whether the type d is redactable, or has a field of such a type at any depth.
+func canContainRedactable(d protoreflect.MessageDescriptor, visited map[protoreflect.FullName]bool) bool {
 	if d == nil || visited[d.FullName()] {
 		return false
 	}
 	visited[d.FullName()] = true
 	for i := range d.Fields().Len() {
-		if holdsRedactable(d.Fields().Get(i).Message(), visited) {
+		if canContainRedactable(d.Fields().Get(i).Message(), visited) {
 			return true
 		}
 	}
@@ -39,13 +41,13 @@ func holdsRedactable(d protoreflect.MessageDescriptor, visited map[protoreflect.
 }
 
 // rewrite returns a message in which every redactable part, at any depth, has passed through change. It does not modify m.
-func (p *paths) rewrite(m proto.Message, change func(proto.Message) proto.Message) proto.Message {
+func (p *redactablePaths) rewrite(m proto.Message, change func(proto.Message) proto.Message) proto.Message {
 	m = change(m)
-	part := func(v protoreflect.Value) protoreflect.Value {
+	rewriteValue := func(v protoreflect.Value) protoreflect.Value {
 		return protoreflect.ValueOfMessage(p.rewrite(v.Message().Interface(), change).ProtoReflect())
 	}
 	original := m.ProtoReflect()
-	for _, field := range p.from(original.Descriptor()) {
+	for _, field := range p.fieldsOf(original.Descriptor()) {
 		if !original.Has(field) {
 			continue
 		}
@@ -53,14 +55,14 @@ func (p *paths) rewrite(m proto.Message, change func(proto.Message) proto.Messag
 		switch {
 		case field.IsList():
 			for i := range old.List().Len() {
-				value.List().Append(part(old.List().Get(i)))
+				value.List().Append(rewriteValue(old.List().Get(i)))
 			}
 		case field.IsMap():
 			for key, v := range old.Map().Range {
-				value.Map().Set(key, part(v))
+				value.Map().Set(key, rewriteValue(v))
 			}
 		default:
-			value = part(old)
+			value = rewriteValue(old)
 		}
 		m = state.ShallowCopy(m)
 		m.ProtoReflect().Set(field, value)

@@ -11,35 +11,43 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// withoutHiddenRows returns a copy of an answer whose lists have only the rows that the caller may see.
-func (r reader) withoutHiddenRows(answer proto.Message) proto.Message {
-	m := state.ShallowCopy(answer).ProtoReflect()
-	for field, value := range answer.ProtoReflect().Range {
+// withoutHiddenRows returns a copy of a response whose lists have only the rows that the caller may see.
+func (r callerView) withoutHiddenRows(resp proto.Message) proto.Message {
+	m := state.ShallowCopy(resp).ProtoReflect()
+	for field, value := range resp.ProtoReflect().Range {
 		if !field.IsList() {
 			continue
 		}
-		all, kept := value.List(), m.NewField(field)
+		all, filtered := value.List(), m.NewField(field)
 		for i := range all.Len() {
 			if field.Message() != nil && r.seesRow(all.Get(i).Message().Interface()) {
-				kept.List().Append(all.Get(i))
+				filtered.List().Append(all.Get(i))
 			}
 		}
-		m.Set(field, kept)
+		m.Set(field, filtered)
 	}
 	return m.Interface()
 }
 
-// seesRow reports whether a caller who is no admin may see a row of a list or a message of a stream.
+// seesRow reports whether a caller who is not an admin may see a row of a list or a message of a stream.
 // A row of an unknown type needs a role on the whole cluster.
-func (r reader) seesRow(row any) bool {
+func (r callerView) seesRow(row any) bool {
 	switch row := row.(type) {
 	case *provisionrv1.WatchResponse:
+		// A put is a oneof, so this loop visits at most one object.
 		for _, object := range row.GetPut().ProtoReflect().Range {
 			return r.seesRow(object.Message().Interface())
 		}
 		return row.GetBookmark() != nil || row.GetRelist() || r.seesRow(row.GetRemoved())
 	case *provisionrv1.Event:
-		return !aboutAccess(row) && (r.sees(row.GetPool()) || row.GetPool() == "" && r.rights.SeesRun(r.snapshot.Run(row.GetRun())))
+		if aboutAccess(row) {
+			return false
+		}
+		if r.sees(row.GetPool()) {
+			return true
+		}
+		// An event without a pool is also visible to those who may see its workflow run.
+		return row.GetPool() == "" && r.rights.SeesRun(r.snapshot.Run(row.GetRun()))
 	case *provisionrv1.Pool:
 		return r.sees(row.GetMetadata().GetName())
 	case *provisionrv1.Machine:
@@ -56,7 +64,7 @@ func (r reader) seesRow(row any) bool {
 
 // Event reports whether the caller may see an event.
 func Event(ctx context.Context, snapshot *state.Snapshot, e *provisionrv1.Event) bool {
-	return Users(ctx) || readerOf(ctx, snapshot).seesRow(e)
+	return Users(ctx) || newCallerView(ctx, snapshot).seesRow(e)
 }
 
 var accessReason = regexp.MustCompile(`^(User|Token|JoinToken|Session|SshCertificate|CertificateIssued|CertificateRevoked)`)
@@ -72,7 +80,7 @@ func aboutAccess(e *provisionrv1.Event) bool {
 }
 
 // poolOfRecord returns the pool that owns a DNS record's name, or the name that a PTR record points to. It returns "" if no pool does.
-func (r reader) poolOfRecord(record *provisionrv1.Record) string {
+func (r callerView) poolOfRecord(record *provisionrv1.Record) string {
 	full := record.GetName()
 	if record.GetType() == "PTR" {
 		full = record.GetData()
