@@ -28,15 +28,16 @@ type watchedKind struct {
 	selector query.Selector
 	// rows is nil for events, which are appended and never change.
 	rows func(*state.Snapshot) iter.Seq[Row]
-	// byName is set if rows yields the stored rows in order of name, and they are listed without anything else of the snapshot.
-	// Only the written ones are compared then.
-	byName bool
+	// incremental is true if it is enough to compare the rows that were written, instead of scanning the table. That requires that rows
+	// yields the stored rows in order of name, and that their listed form does not depend on the rest of the snapshot.
+	incremental bool
 }
 
+// kindIn returns the watchedKind for a table whose rows all yields.
 func kindIn[T Row](table state.Table, all func(*state.Snapshot) iter.Seq[T]) watchedKind {
 	var example T
-	byName := table&(state.TablePools|state.TableZones|state.TableRuns) == 0
-	return watchedKind{table: table, example: example, byName: byName, rows: func(s *state.Snapshot) iter.Seq[Row] {
+	incremental := table&(state.TablePools|state.TableZones|state.TableRuns) == 0
+	return watchedKind{table: table, example: example, incremental: incremental, rows: func(s *state.Snapshot) iter.Seq[Row] {
 		return func(yield func(Row) bool) { all(s)(func(row T) bool { return yield(row) }) }
 	}}
 }

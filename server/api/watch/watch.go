@@ -14,7 +14,7 @@ import (
 
 // seenObject is an object as of the previous comparison.
 type seenObject struct {
-	// Rows never change, so the same pointer means the same content. It is nil if the client's copy is out of date.
+	// row is nil if the client's copy is out of date. Rows are immutable, so the same pointer means the same content.
 	row    Row
 	status *provisionrv1.PoolStatus
 	pool   string
@@ -22,30 +22,32 @@ type seenObject struct {
 	sent bool
 }
 
-// History holds the rows that were removed lately.
+// History provides the recently removed rows, which a watch needs in order to resume.
 type History interface {
 	Removals(after uint64, until *state.Snapshot) ([]state.Removal, bool)
 }
 
-// Watcher tracks what has been sent on one stream.
+// Watcher tracks the objects that have been sent on one stream, and sends the changes to them. Each batch of changes ends with a
+// bookmark: the state's version, from which a later watch can resume.
 type Watcher struct {
 	req    *provisionrv1.WatchRequest
 	kinds  []watchedKind
 	listed func(*state.Snapshot, Row) Row
 	emit   func(*provisionrv1.WatchResponse) error
-	// seen holds the objects by kind and name. mark is the snapshot that they are from.
+	// seen contains the objects by kind and name. mark identifies the snapshot that they are from.
 	seen map[string]map[string]seenObject
 	mark state.Mark
-	// labels holds those of each pool, as its machines were sent with them.
+	// labels contains each pool's labels as of the last batch. Machines are sent with their pool's labels.
 	labels map[string]map[string]string
-	// carries holds the latest carry of each pool, as its machines were sent with it.
+	// carries contains each pool's latest carry as of the last batch. After a resize, a carry marks machines as proven for the pool's
+	// new generation without writing their rows.
 	carries map[string]*state.Carry
-	// events is the index until which events were sent, and version the position of the last bookmark.
+	// events is the log index up to which events have been sent, and version is the last bookmark.
 	events  uint64
 	version *provisionrv1.Version
 }
 
-// New returns the watcher of a request. It sends its messages to emit, and each row as listed returns it.
+// New returns a Watcher for a request. listed converts a stored row to the form that clients see, and emit sends a message.
 func New(req *provisionrv1.WatchRequest, listed func(*state.Snapshot, Row) Row, emit func(*provisionrv1.WatchResponse) error) (*Watcher, error) {
 	kinds, err := watchedKinds(req)
 	if err != nil {
@@ -58,18 +60,19 @@ func New(req *provisionrv1.WatchRequest, listed func(*state.Snapshot, Row) Row, 
 	return &Watcher{req: req, kinds: kinds, listed: listed, emit: emit, seen: seen}, nil
 }
 
-// Advance brings the client to a snapshot. After a restore, or if it cannot start at the requested index, it says relist instead, and
-// the watch is over.
+// Advance sends the changes that bring the client up to date with snapshot. After a restore, or if the watch cannot resume at the
+// requested index, it instead sends a relist message, which tells the client to start again, and reports that the watch is over.
 func (w *Watcher) Advance(history History, snapshot *state.Snapshot) (over bool, err error) {
 	restored := w.version != nil && snapshot.Version().GetIncarnation() != w.version.GetIncarnation()
 	resuming := w.version == nil && w.req.Index > 0
-	if restored || resuming && !w.resume(history, snapshot, w.req) {
+	resumeFailed := resuming && !w.resume(history, snapshot, w.req)
+	if restored || resumeFailed {
 		return true, w.emit(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Relist{Relist: true}})
 	}
 	return false, w.send(snapshot)
 }
 
-// Tables returns those whose changes can concern the client.
+// Tables returns the state tables whose changes can affect this watch.
 func (w *Watcher) Tables() (tables state.Table) {
 	for _, k := range w.kinds {
 		tables |= k.table
@@ -83,15 +86,16 @@ func (w *Watcher) Tables() (tables state.Table) {
 	return tables
 }
 
-// visible reports whether the watch covers the objects of a pool or, for "", those of none.
-func (w *Watcher) visible(pool string) bool {
+// coversPool reports whether the watch includes the objects of a pool. "" means objects that belong to no pool.
+func (w *Watcher) coversPool(pool string) bool {
 	return w.req.Pool == "" || pool == "" || pool == w.req.Pool
 }
 
 // resume reconstructs what a client knew at the request's index. It reports false if the history since then is incomplete.
 func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provisionrv1.WatchRequest) bool {
 	removals, complete := store.Removals(req.Index, snapshot)
-	if !complete || req.Incarnation != 0 && req.Incarnation != snapshot.Version().GetIncarnation() {
+	restoredSince := req.Incarnation != 0 && req.Incarnation != snapshot.Version().GetIncarnation()
+	if !complete || restoredSince {
 		return false
 	}
 	w.events = req.Index
@@ -101,7 +105,7 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 			continue
 		}
 		for _, r := range removals {
-			if r.Table == k.table && w.visible(r.Pool) {
+			if r.Table == k.table && w.coversPool(r.Pool) {
 				w.seen[k.name][r.Name] = seenObject{pool: r.Pool, sent: true}
 			}
 		}
@@ -116,7 +120,7 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 			if versioned && written <= req.Index {
 				o.row, o.sent = row, k.selector.Matches(w.listed(snapshot, row))
 			}
-			if w.visible(o.pool) {
+			if w.coversPool(o.pool) {
 				w.seen[k.name][row.GetMetadata().GetName()] = o
 			}
 		}
@@ -126,7 +130,7 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 
 // send streams the difference between what was sent and the snapshot, then a bookmark.
 func (w *Watcher) send(snapshot *state.Snapshot) error {
-	writes, known := snapshot.Diff(w.mark)
+	writes, diffKnown := snapshot.Diff(w.mark)
 	var absent []*provisionrv1.Removed
 	for _, k := range w.kinds {
 		if k.rows == nil {
@@ -135,18 +139,21 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 			}
 			continue
 		}
-		rows, missing := k.rows(snapshot), map[string]bool{}
-		relabelled := k.table == state.TableMachines && w.relabel(snapshot)
-		carried := k.table == state.TableMachines && w.followCarries(snapshot)
-		if known && w.version != nil && k.byName && !relabelled && !carried {
-			rows = written(snapshot, k.table, writes, missing)
+		rows := k.rows(snapshot)
+		missing := map[string]bool{} // A name that is still here after the loop over rows has been removed.
+		relabelled := k.table == state.TableMachines && w.updateLabels(snapshot)
+		carried := k.table == state.TableMachines && w.updateCarries(snapshot)
+		haveWrites := diffKnown && w.version != nil
+		changedWithoutWrite := relabelled || carried
+		if haveWrites && k.incremental && !changedWithoutWrite {
+			rows = writtenRows(snapshot, k.table, writes, missing)
 		} else {
 			for name := range w.seen[k.name] {
 				missing[name] = true
 			}
 		}
 		for row := range rows {
-			if !w.visible(state.PoolOf(row)) {
+			if !w.coversPool(state.PoolOf(row)) {
 				continue
 			}
 			delete(missing, row.GetMetadata().GetName())
@@ -170,8 +177,8 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 	return w.emit(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Bookmark{Bookmark: w.version}})
 }
 
-// relabel marks the machines of pools whose labels have changed as out of date, and reports whether there are such pools.
-func (w *Watcher) relabel(snapshot *state.Snapshot) (changed bool) {
+// updateLabels marks the machines of pools whose labels have changed as out of date, and reports whether there are such pools.
+func (w *Watcher) updateLabels(snapshot *state.Snapshot) (changed bool) {
 	now := map[string]map[string]string{}
 	for p := range snapshot.Pools() {
 		name := p.GetMetadata().GetName()
@@ -191,20 +198,22 @@ func (w *Watcher) relabel(snapshot *state.Snapshot) (changed bool) {
 	return changed
 }
 
-// followCarries reports whether the proven generation of machines may have risen without a write to their rows.
-func (w *Watcher) followCarries(snapshot *state.Snapshot) (changed bool) {
+// updateCarries records each pool's latest carry, and reports whether any has changed. If so, the proven generation of machines may
+// have risen without a write to their rows.
+func (w *Watcher) updateCarries(snapshot *state.Snapshot) (changed bool) {
 	before := w.carries
 	w.carries = map[string]*state.Carry{}
 	for p := range snapshot.Pools() {
-		if name := p.GetMetadata().GetName(); w.visible(name) && snapshot.LastCarry(name) != nil {
+		if name := p.GetMetadata().GetName(); w.coversPool(name) && snapshot.LastCarry(name) != nil {
 			w.carries[name] = snapshot.LastCarry(name)
 		}
 	}
 	return !maps.Equal(before, w.carries)
 }
 
-// written returns the rows of a table that were written, in order of name. It adds their names and those of deleted ones to names.
-func written(snapshot *state.Snapshot, table state.Table, writes []state.Write, names map[string]bool) iter.Seq[Row] {
+// writtenRows returns the rows of a table that were written, in order of name. It adds their names, and those of deleted rows, to
+// names.
+func writtenRows(snapshot *state.Snapshot, table state.Table, writes []state.Write, names map[string]bool) iter.Seq[Row] {
 	var rows []Row
 	for _, write := range writes {
 		if write.Table != table {
@@ -219,7 +228,7 @@ func written(snapshot *state.Snapshot, table state.Table, writes []state.Write, 
 	return slices.Values(rows)
 }
 
-// sendChange puts a row that has changed, or removes it if it is no longer selected.
+// sendChange sends a row if it has changed, or sends its removal if it has stopped matching the selector.
 func (w *Watcher) sendChange(snapshot *state.Snapshot, k watchedKind, row Row) error {
 	name := row.GetMetadata().GetName()
 	before, now := w.seen[k.name][name], seenObject{row: row, pool: state.PoolOf(row)}
@@ -246,7 +255,8 @@ func (w *Watcher) sendChange(snapshot *state.Snapshot, k watchedKind, row Row) e
 // sendEvents sends the events that have not been sent yet.
 func (w *Watcher) sendEvents(snapshot *state.Snapshot, k watchedKind) error {
 	for e := range snapshot.Events(w.events) {
-		if w.req.Pool != "" && e.GetPool() == "" || !w.visible(e.GetPool()) || !k.selector.Matches(e) {
+		inWatchedPool := w.req.Pool == "" || e.GetPool() == w.req.Pool
+		if !inWatchedPool || !k.selector.Matches(e) {
 			continue
 		}
 		if err := w.put(e); err != nil {

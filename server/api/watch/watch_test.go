@@ -28,8 +28,9 @@ func machine(number int, pool, color string) *provisionrv1.Machine {
 	}
 }
 
-// client returns a function that advances a watch of machines and returns its messages. A complete one compares all rows each time.
-func client(t *testing.T, store *state.Store, complete bool) func() []string {
+// watchRedMachines returns a function that advances a watch of pool web's red machines, and returns its puts ("+name") and removals
+// ("-pool/name"). With fullScan, the watch compares all rows each time instead of only the written rows.
+func watchRedMachines(t *testing.T, store *state.Store, fullScan bool) func() []string {
 	var puts, removals []string
 	req := &provisionrv1.WatchRequest{Kinds: []string{"machines"}, Pool: "web", LabelSelector: "color=red"}
 	w, err := New(req, func(_ *state.Snapshot, row Row) Row { return row }, func(r *provisionrv1.WatchResponse) error {
@@ -43,20 +44,20 @@ func client(t *testing.T, store *state.Store, complete bool) func() []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.kinds[0].byName = !complete
+	w.kinds[0].incremental = !fullScan
 	return func() []string {
 		puts, removals = nil, nil
 		if over, err := w.Advance(store, store.Read()); over || err != nil {
-			t.Fatalf("over: %t, %v", over, err)
+			t.Fatalf("Advance = %t, %v, want false, nil", over, err)
 		}
 		slices.Sort(removals)
 		return append(puts, removals...)
 	}
 }
 
-func TestWrittenRowsGiveWhatAllRowsGive(t *testing.T) {
+func TestIncrementalWatchMatchesFullScan(t *testing.T) {
 	store, random := state.New(), rand.New(rand.NewPCG(1, 0))
-	quick, complete := client(t, store, false), client(t, store, true)
+	incremental, fullScan := watchRedMachines(t, store, false), watchRedMachines(t, store, true)
 	for step := range 1000 {
 		write(t, store, func(tx *state.Tx) {
 			for range random.IntN(5) {
@@ -66,7 +67,7 @@ func TestWrittenRowsGiveWhatAllRowsGive(t *testing.T) {
 				}
 			}
 		})
-		if got, want := quick(), complete(); !slices.Equal(got, want) {
+		if got, want := incremental(), fullScan(); !slices.Equal(got, want) {
 			t.Fatalf("step %d: got %v, want %v", step, got, want)
 		}
 	}
@@ -88,7 +89,8 @@ func TestChangeReadsNoOtherRows(t *testing.T) {
 	if _, err := w.Advance(store, store.Read()); err != nil {
 		t.Fatal(err)
 	}
-	puts, w.kinds[0].rows = 0, func(*state.Snapshot) iter.Seq[Row] {
+	puts = 0
+	w.kinds[0].rows = func(*state.Snapshot) iter.Seq[Row] {
 		return func(func(Row) bool) { t.Error("the table was scanned") }
 	}
 	write(t, store, func(tx *state.Tx) { tx.Put(machine(7, "web", "blue")) })
@@ -97,6 +99,7 @@ func TestChangeReadsNoOtherRows(t *testing.T) {
 	}
 }
 
+// CarryProofs raises the proven generation of machines without writing their rows. The watch must still send those machines.
 func TestWatchSendsMachinesWhoseProofsWereCarried(t *testing.T) {
 	store := state.New()
 	write(t, store, func(tx *state.Tx) {
@@ -105,7 +108,7 @@ func TestWatchSendsMachinesWhoseProofsWereCarried(t *testing.T) {
 			tx.Put(machine(i, "web", "red"))
 		}
 	})
-	next, woken := client(t, store, false), store.Watch(state.TableMachines)
+	next, woken := watchRedMachines(t, store, false), store.Watch(state.TableMachines)
 	next()
 	write(t, store, func(tx *state.Tx) {
 		tx.CarryProofs("web", &state.Carry{Generation: 2}, func(m *provisionrv1.Machine) bool { return m.GetMetadata().GetName() == "m-1" })
