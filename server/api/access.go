@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
+// accessService implements the RPCs that manage users and their credentials.
 type accessService struct {
 	provisionrv1.UnimplementedAccessServiceServer
 	*base
@@ -39,7 +40,7 @@ func (s *accessService) ListUsers(ctx context.Context, _ *provisionrv1.ListUsers
 }
 
 func (s *accessService) DeleteUser(ctx context.Context, req *provisionrv1.DeleteUserRequest) (*provisionrv1.WriteResponse, error) {
-	resp, err := s.writtenAsApproved(ctx, req, deleteObject("users", req.Name))
+	resp, err := s.writeAsApprovedAndRespond(ctx, req, deleteObject("users", req.Name))
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +49,7 @@ func (s *accessService) DeleteUser(ctx context.Context, req *provisionrv1.Delete
 }
 
 func (s *accessService) IssueCertificate(ctx context.Context, req *provisionrv1.IssueCertificateRequest) (*provisionrv1.IssueCertificateResponse, error) {
-	ttl, err := bounded("ttl", req.Ttl, pki.UserTTL, pki.MaxUserTTL)
+	ttl, err := boundedDuration("ttl", req.Ttl, pki.UserTTL, pki.MaxUserTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +88,7 @@ func (s *accessService) recordIssued(ctx context.Context, user string, chain []b
 			row.Authority = pki.CertFingerprint(root)
 		}
 	}
-	if err := s.attribute(ctx, row); err != nil {
+	if err := s.recordAttribution(ctx, row); err != nil {
 		return err
 	}
 	message := fmt.Sprintf("user %s has certificate %s until %s", user, pki.Serial(leaf), leaf.NotAfter.UTC().Format(time.RFC3339))
@@ -96,7 +97,7 @@ func (s *accessService) recordIssued(ctx context.Context, user string, chain []b
 }
 
 func (s *accessService) RevokeCertificate(ctx context.Context, req *provisionrv1.RevokeCertificateRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{
+	return s.writeAndRespond(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{
 		Revocation: &raftlogv1.Revocation{Id: state.RevokedSerial(req.Serial)},
 	}}})
 }
@@ -121,7 +122,8 @@ func withoutHash(t *provisionrv1.Token) *provisionrv1.Token {
 	}
 }
 
-// tokenRole returns the role of a new token, and checks that the user can use the token's pools.
+// tokenRole returns the role of a new token, by default the user's highest role. If the token is restricted to pools, the user must
+// have access to each of them, and the role is at most operator.
 func tokenRole(user *provisionrv1.User, req *provisionrv1.CreateTokenRequest) (provisionrv1.Role, error) {
 	role := cmp.Or(req.Role, state.HighestRole(user))
 	if len(req.Pools) == 0 {
@@ -140,7 +142,7 @@ func tokenRole(user *provisionrv1.User, req *provisionrv1.CreateTokenRequest) (p
 }
 
 func (s *accessService) CreateToken(ctx context.Context, req *provisionrv1.CreateTokenRequest) (*provisionrv1.CreateTokenResponse, error) {
-	ttl, err := bounded("ttl", req.Ttl, defaultTokenTTL, maxTokenTTL)
+	ttl, err := boundedDuration("ttl", req.Ttl, defaultTokenTTL, maxTokenTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -175,5 +177,5 @@ func (s *accessService) CreateToken(ctx context.Context, req *provisionrv1.Creat
 }
 
 func (s *accessService) DeleteToken(ctx context.Context, req *provisionrv1.DeleteTokenRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, deleteObject("tokens", req.Name))
+	return s.writeAndRespond(ctx, req.RequestId, deleteObject("tokens", req.Name))
 }

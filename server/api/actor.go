@@ -17,14 +17,17 @@ import (
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
-// Actor makes the changes of workflow runs through the API's own methods, with their validation and role checks.
+// Actor makes changes on behalf of workflow runs. It calls the API's own methods, so their validation and role checks apply.
+//
+// In its methods, who is the user who started the run, and id identifies the operation, so that a retry is idempotent. seen contains
+// the object versions that the run expects: a write fails if its object has changed since.
 type Actor struct{ base *base }
 
 // Actor returns the actor of this API.
 func (a *API) Actor() *Actor { return &Actor{newBase(a.config)} }
 
-// as returns the context of a call by who, limited to the rights that the user has now.
-func (a *Actor) as(ctx context.Context, who *provisionrv1.Caller) (context.Context, error) {
+// callerContext returns a context that is authenticated as who, limited to the rights that the user currently has.
+func (a *Actor) callerContext(ctx context.Context, who *provisionrv1.Caller) (context.Context, error) {
 	rights := workflow.RightsOfRun(a.base.State.Read(), who)
 	if !rights.OwnsScope(who.GetScope()) {
 		return nil, errs.New(errs.Denied, "%s, who started the run, has lost the right to run it", who.GetName())
@@ -32,14 +35,14 @@ func (a *Actor) as(ctx context.Context, who *provisionrv1.Caller) (context.Conte
 	return auth.NewContext(ctx, auth.RunSession(who, rights)), nil
 }
 
-// requestID hashes an operation id, which may be longer than the API accepts.
+// requestID derives a request ID from an operation ID. It hashes the ID, which may be longer than the API accepts.
 func requestID(id string) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(id)))
 }
 
 // Scale changes the size of a pool.
 func (a *Actor) Scale(ctx context.Context, who *provisionrv1.Caller, id, pool string, size uint32, seen workflow.Versions) error {
-	ctx, err := a.as(ctx, who)
+	ctx, err := a.callerContext(ctx, who)
 	if err != nil {
 		return err
 	}
@@ -52,7 +55,7 @@ func (a *Actor) Scale(ctx context.Context, who *provisionrv1.Caller, id, pool st
 
 // Apply applies a manifest and returns the generation of each of its pools.
 func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifest string, seen workflow.Versions) (map[string]uint64, error) {
-	ctx, err := a.as(ctx, who)
+	ctx, err := a.callerContext(ctx, who)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +83,7 @@ func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifes
 
 // Remove takes a machine out of its pool and shrinks the pool by one.
 func (a *Actor) Remove(ctx context.Context, who *provisionrv1.Caller, id, machine string) error {
-	ctx, err := a.as(ctx, who)
+	ctx, err := a.callerContext(ctx, who)
 	if err != nil {
 		return err
 	}
@@ -90,36 +93,38 @@ func (a *Actor) Remove(ctx context.Context, who *provisionrv1.Caller, id, machin
 
 // Preview plans what a step of a run would apply, on the state that the run's earlier steps will leave.
 func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflow.Proposal) (*workflow.Preview, error) {
-	ctx, err := a.as(ctx, who)
+	ctx, err := a.callerContext(ctx, who)
 	if err != nil {
 		return nil, err
 	}
-	s, caller, now := &manifestService{base: a.base}, auth.CallerOf(ctx), a.base.State.Read()
-	if err := cmp.Or(call.PrepareObjects(ctx, p.Objects), mayApply(caller, p.Objects)); err != nil {
+	s := &manifestService{base: a.base}
+	caller := auth.CallerOf(ctx)
+	current := a.base.State.Read()
+	if err := cmp.Or(call.PrepareObjects(ctx, p.Objects), checkMayApply(caller, p.Objects)); err != nil {
 		return nil, err
 	}
-	before := now
+	before := current
 	if len(p.Earlier) > 0 {
-		if before, err = s.request(ctx, now, plan.Request{}).Try(p.Earlier); err != nil {
+		if before, err = s.planRequest(ctx, current, plan.Request{}).Try(p.Earlier); err != nil {
 			return nil, err
 		}
 	}
-	if err := withinGrants(ctx, before, p.Objects); err != nil {
+	if err := checkWithinGrants(ctx, before, p.Objects); err != nil {
 		return nil, err
 	}
 	r := plan.Request{Apply: p.Objects}
-	if p.Thorough && len(p.Earlier) == 0 { // Providers and machines can only speak of the present.
-		r.Ask = s.askProvidersAndMachines
+	if p.Thorough && len(p.Earlier) == 0 { // Providers and machines can only check a plan against the current state.
+		r.Ask = s.checkWithProvidersAndMachines
 	}
-	planned, err := s.feasible(ctx, before, r)
+	planned, err := s.feasiblePlan(ctx, before, r)
 	if err != nil {
 		return nil, err
 	}
 	if r.Ask != nil {
-		s.interrupts(ctx, planned)
+		s.addInterruptions(ctx, planned)
 	}
 	for _, c := range planned.Changes {
-		state.Lower(c, now.FeatureLevel()) // A request for approval stores them.
+		state.Lower(c, current.FeatureLevel()) // An approval request stores the changes, so all servers must know their fields.
 	}
 	applied := slices.DeleteFunc(slices.Clone(p.Earlier), func(earlier *provisionrv1.Object) bool {
 		return slices.ContainsFunc(p.Objects, func(o *provisionrv1.Object) bool { return workflow.NameOf(o) == workflow.NameOf(earlier) })

@@ -15,25 +15,26 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Adoption holds what an existing machine needs to download its join script.
+// Adoption contains the data that an existing machine needs to download its join script, which installs the agent.
 type Adoption struct {
-	// URL of the script at this server, as the machine's network reaches it.
+	// URL is the script's location on this server, at an address that the machine's network can reach.
 	URL string
 	// Pin is the base64 SHA-256 of the server's public key (RFC 7469 section 2.4).
 	Pin string
 	// Token is the machine's one-time join token.
 	Token string
-	// Seed is what the script, or user-data in its place, is made from.
+	// Seed is the input from which the script, or the equivalent cloud-init user-data, is rendered.
 	Seed cloudinit.Seed
 }
 
+// AdoptMachine returns a shell command that makes an existing machine join a pool, in the slot that the request names.
 func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.AdoptMachineRequest) (*provisionrv1.AdoptMachineResponse, error) {
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {
 		return nil, err
 	}
 	snapshot := s.State.Read()
-	if err := adoptable(snapshot, m); err != nil {
+	if err := checkAdoptable(snapshot, m); err != nil {
 		return nil, err
 	}
 	if req.Address == "" && m.GetStatus().GetAddress() == "" {
@@ -41,7 +42,7 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 			WithHint("pass the machine's address in network %s, for example --address 192.0.2.7", m.GetSpec().GetNetwork())
 	}
 	if req.Address != "" {
-		if m, err = s.assign(ctx, snapshot, m, req); err != nil {
+		if m, err = s.assignAddress(ctx, snapshot, m, req); err != nil {
 			return nil, err
 		}
 	}
@@ -59,8 +60,8 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 	return &provisionrv1.AdoptMachineResponse{Command: command, Machine: m, Audit: req.Audit}, nil
 }
 
-// adoptable returns an error unless the machine is a static one that is waiting to join.
-func adoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
+// checkAdoptable returns an error unless the machine belongs to a static provider and is waiting to join.
+func checkAdoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 	slot, status := m.GetSpec().GetSlot(), m.GetStatus()
 	if kind := spec.ProviderKind(snapshot.Provider(m.GetSpec().GetProvider())); kind != "static" {
 		return errs.New(errs.Unsupported, "cannot adopt %s: its provider %s is of kind %s", slot, m.GetSpec().GetProvider(), kind).
@@ -82,8 +83,10 @@ func adoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 		WithHint("`provisionr describe machine %s` shows its state", slot)
 }
 
-// assign commits the machine's address.
-func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m *provisionrv1.Machine, req *provisionrv1.AdoptMachineRequest) (*provisionrv1.Machine, error) {
+// assignAddress validates and commits the requested address, and returns the updated machine.
+func (s *machineService) assignAddress(
+	ctx context.Context, snapshot *state.Snapshot, m *provisionrv1.Machine, req *provisionrv1.AdoptMachineRequest,
+) (*provisionrv1.Machine, error) {
 	id, network := m.GetMetadata().GetName(), m.GetSpec().GetNetwork()
 	address, err := netip.ParseAddr(req.Address)
 	if err != nil {
@@ -109,8 +112,9 @@ func (s *machineService) assign(ctx context.Context, snapshot *state.Snapshot, m
 	return m, nil
 }
 
-// command returns a shell command. The pinned key authenticates the server; -k only skips the name and CA checks, which a new
-// machine cannot make. A pipeline has the status of its last command, so curl's failure reaches sh as a script, like the server's refusal.
+// command returns a shell command that downloads the join script and runs it as root. The pinned key authenticates the server; -k only
+// skips the name and CA checks, which a new machine cannot make. Because a pipeline has the exit status of its last command, a failure
+// of curl is passed to sh as the script "exit 1". The server also sends its refusals as scripts.
 func (a Adoption) command() string {
 	return strings.Join([]string{
 		"(curl -sSk --pinnedpubkey", text.ShellQuote("sha256//" + a.Pin),
@@ -119,16 +123,22 @@ func (a Adoption) command() string {
 	}, " ")
 }
 
-// usableAddress reports whether a machine can use the address: it is in range, and neither the gateway nor either end.
+// usableAddress reports whether a machine can use the address: it is in the network's range, and is not the network address, the
+// gateway or the IPv4 broadcast address.
 func usableAddress(n *provisionrv1.NetworkSpec, a netip.Addr) bool {
 	cidr, err := netip.ParsePrefix(n.GetCidr())
-	if err != nil || !cidr.Contains(a) || a == cidr.Masked().Addr() || a.String() == n.GetGateway() {
+	if err != nil || !cidr.Contains(a) {
 		return false
 	}
-	return !a.Is4() || cidr.Contains(a.Next()) || cidr.Bits() > 30
+	if a == cidr.Masked().Addr() || a.String() == n.GetGateway() {
+		return false
+	}
+	isBroadcast := a.Is4() && !cidr.Contains(a.Next()) && cidr.Bits() <= 30
+	return !isBroadcast
 }
 
-// GetUserData reveals real tokens only where AdoptMachine would.
+// GetUserData returns a machine's cloud-init user-data. Its tokens are redacted, unless the machine is waiting to be adopted, in which
+// case AdoptMachine would reveal them too.
 func (s *machineService) GetUserData(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.GetUserDataResponse, error) {
 	m, err := s.find(ctx, req.Consistency, req.Name)
 	if err != nil {
@@ -141,7 +151,7 @@ func (s *machineService) GetUserData(ctx context.Context, req *provisionrv1.GetM
 	}
 	snapshot := s.State.Read()
 	adoption := Adoption{Seed: boot.Seed(launch, "REDACTED-JOIN-TOKEN", "REDACTED-BEACON-TOKEN")}
-	redacted := adoptable(snapshot, m) != nil || m.GetStatus().GetAddress() == ""
+	redacted := checkAdoptable(snapshot, m) != nil || m.GetStatus().GetAddress() == ""
 	if !redacted {
 		if adoption, err = s.issueAdoption(ctx, m); err != nil {
 			return nil, err

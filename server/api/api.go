@@ -34,7 +34,7 @@ import (
 const (
 	// MaxRequest bounds one request, in bytes.
 	MaxRequest = 8 << 20
-	// MaxConnections bounds the open connections of one server. Further ones wait.
+	// MaxConnections bounds the open connections of one server. Further connections wait.
 	MaxConnections = 32768
 	// MaxWatches bounds the watches that run at a time on one server. One user may have half of them.
 	MaxWatches = 2000
@@ -42,18 +42,18 @@ const (
 	MaxWait = 60 * time.Second
 )
 
-// Proposer commits a command, waits until the local state has it and returns the command's own error.
-// The same request id again changes nothing.
+// Proposer commits a command to the Raft log, waits until it is applied to the local state, and returns the command's own error. Do is
+// idempotent for a given request ID.
 type Proposer interface {
 	Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error)
 }
 
-// Syncer brings the local state up to a consistency.
+// Syncer waits until the local state is recent enough for a read with the given consistency level.
 type Syncer interface {
 	Sync(ctx context.Context, c provisionrv1.Consistency) error
 }
 
-// Snapshots is the local state.
+// Snapshots provides immutable snapshots of the local state, and notifications of its changes.
 type Snapshots interface {
 	Read() *state.Snapshot
 	Watch(tables ...state.Table) <-chan struct{}
@@ -66,9 +66,9 @@ type Raft interface {
 	Leader() string
 	// Members returns this server's current view of every member.
 	Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error)
-	// RemoveMember takes a member out of the Raft configuration; one that is not in it is no error.
+	// RemoveMember removes a member from the Raft configuration. It succeeds if the member is already absent.
 	RemoveMember(ctx context.Context, name string) error
-	// Transfer moves leadership to a member, or to any for an empty name, and returns the new leader.
+	// Transfer moves leadership to the named member, or to any member if the name is empty, and returns the new leader.
 	Transfer(ctx context.Context, to string) (leader string, err error)
 }
 
@@ -84,10 +84,10 @@ type Agents interface {
 	Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error
 	// Verify returns when the machine has proven its assumptions again and the proofs are committed.
 	Verify(ctx context.Context, machineID string) error
-	// Ask returns the agent's answer. A refusal has the kind Conflict. Canceled means that the session ended first, which a reboot or an
-	// upgrade can cause.
+	// Ask sends a request to the agent and returns its response. If the agent refuses, the error has the kind Conflict. The kind
+	// Canceled means that the session ended before the response, which a reboot or an upgrade can cause.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
-	// Connected returns the machines whose agents have a session; it is not complete while a server cannot be asked.
+	// Connected returns the machines whose agents have a session. complete is false while any server cannot be queried.
 	Connected() (machines map[string]bool, complete bool)
 }
 
@@ -112,7 +112,7 @@ type Authority interface {
 	NewServerToken() (ca.ServerToken, error)
 	Admit(member string, sealingKey []byte) (*raftlogv1.Command, error)
 	Evict(member string) ([]*raftlogv1.Command, error)
-	// SealSecret encrypts a revision of a secret and says with which data key.
+	// SealSecret encrypts a revision of a secret, and returns the version of the data key that it used.
 	SealSecret(name string, revision uint64, value []byte) (ciphertext []byte, keyVersion uint64, err error)
 	OpenSecret(s *provisionrv1.Secret) ([]byte, error)
 	// SignUser certifies a public key for ssh logins as any of the principals.
@@ -121,12 +121,12 @@ type Authority interface {
 	SSHAuthorities() []string
 }
 
-// Config of an API. All fields but those with a default are required.
+// Config contains the dependencies of an API. A field is required unless its comment gives a default.
 type Config struct {
 	Proposer  Proposer
 	Syncer    Syncer
 	State     Snapshots
-	Door      *auth.Door
+	Door      *auth.Door // authenticates, authorises and audits requests
 	Authority Authority
 	Raft      Raft
 	Archive   Archive
@@ -139,19 +139,20 @@ type Config struct {
 	Seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 	// Adoption returns the location of a static machine's join script.
 	Adoption func(*state.Snapshot, *provisionrv1.Machine) (Adoption, error)
-	// Future is the state as it would be after the caller's command. An error says why the command would be refused.
+	// Future dry-runs the caller's command and returns the resulting state, or the error with which the command would be refused.
 	Future func(from *state.Snapshot, caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error)
-	// Preview is the desired state of a machine at a snapshot.
+	// Preview returns the desired state of a machine at a snapshot.
 	Preview func(s *state.Snapshot, machineID string) (*agentv1.Preview, error)
-	// NewHasher returns the function that hashes desired states for one wait. If it is nil, waits compare only generations.
+	// NewHasher returns a function that hashes desired states, for use by one call that waits for a pool. If NewHasher is nil, such
+	// calls compare only generations.
 	NewHasher func() func(s *state.Snapshot, machineID string) string
-	// AgentProgram is the SHA-256 of the agent that the servers hold for a GOARCH, or nil.
+	// AgentProgram returns the SHA-256 of the agent binary that the servers have for a GOARCH, or nil.
 	AgentProgram func(goarch string) []byte
 	// LocalBackups is the directory in which local providers keep their pools' repositories. Default: the working directory.
 	LocalBackups string
 	// ZoneKeys has the DNSSEC keys of zones. Default: there are none.
 	ZoneKeys ZoneKeys
-	// Fault returns what keeps this server from writing, or nil. Default: nothing does.
+	// Fault returns the error that prevents this server from writing, or nil. Default: always nil.
 	Fault func() error
 	// SignIn signs people in. Default: the service is not offered.
 	SignIn provisionrv1.SignInServiceServer
@@ -180,10 +181,10 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// JoinMethod needs no caller: a new server has a token instead.
+// JoinMethod is the RPC with which a new server joins. It needs no authenticated caller, because the request contains a join token.
 const JoinMethod = memberv1.JoinService_Join_FullMethodName
 
-// API serves port 7443.
+// API serves gRPC, REST and the web console on one port, 7443 by default.
 type API struct {
 	config  Config
 	handler http.Handler
@@ -191,9 +192,9 @@ type API struct {
 	grpc, direct *grpc.Server
 }
 
-// New returns an API. The door must let [JoinMethod] through, or new servers cannot join.
+// New returns an API. c.Door must admit unauthenticated calls of [JoinMethod], or new servers cannot join.
 func New(c Config) (*API, error) {
-	if missing := c.missing(); len(missing) > 0 {
+	if missing := c.missingFields(); len(missing) > 0 {
 		return nil, errs.New(errs.Internal, "cannot create the API: its Config lacks %v", missing)
 	}
 	c.setDefaults()
@@ -224,8 +225,8 @@ func New(c Config) (*API, error) {
 	return a, nil
 }
 
-// missing returns the names of the required fields that are not set.
-func (c *Config) missing() []string {
+// missingFields returns the names of the required fields that are not set.
+func (c *Config) missingFields() []string {
 	unset := map[string]bool{
 		"Proposer": c.Proposer == nil, "Syncer": c.Syncer == nil, "State": c.State == nil, "Door": c.Door == nil,
 		"Authority": c.Authority == nil, "Raft": c.Raft == nil, "Archive": c.Archive == nil, "Agents": c.Agents == nil,

@@ -14,8 +14,12 @@ import (
 
 const emptyHint = "set size, or keep_size to leave it as it is; if you mean 0, use client.AllowEmpty in Go or the metadata allow-empty: true"
 
-// checkEmptiedPools guards against a size that was omitted over gRPC, where it reads as 0. The metadata allow-empty says whether the
-// caller means it. A program that predates that key may mean it too, so it only gets a warning in the plan's changes.
+// checkEmptiedPools guards against a gRPC client that empties a pool by accident: over gRPC, an omitted size reads as 0. If a pool
+// would shrink to 0, the result depends on the gRPC metadata allow-empty:
+//
+//   - "true": the change is accepted.
+//   - any other value: the request is rejected.
+//   - absent: a warning is added to the plan, because a client that predates the key may intend the change.
 func checkEmptiedPools(ctx context.Context, p *plan.Plan) error {
 	allowed := metadata.ValueFromIncomingContext(ctx, "allow-empty")
 	if !overGRPC(ctx) || slices.Contains(allowed, "true") {
@@ -23,7 +27,8 @@ func checkEmptiedPools(ctx context.Context, p *plan.Plan) error {
 	}
 	for i, o := range p.Apply {
 		wanted, change := o.GetPool().GetSpec(), p.Changes[i]
-		if wanted == nil || wanted.GetSize() > 0 || wanted.GetKeepSize() || wanted.GetScaling() != nil {
+		keepsMachines := wanted.GetSize() > 0 || wanted.GetKeepSize() || wanted.GetScaling() != nil
+		if wanted == nil || keepsMachines {
 			continue
 		}
 		size := p.Before.Pool(change.Name).GetSpec().GetSize()

@@ -16,7 +16,9 @@ import (
 const unrestrictedHint = "fill the list (sshFrom accepts `any`); if you mean to lift the restriction, " +
 	"use client.AllowUnrestricted in Go or the metadata allow-unrestricted: true"
 
-// checkLiftedRestrictions is like [checkEmptiedPools], for lists such as sshFrom that allow everything when they are empty.
+// checkLiftedRestrictions guards against a gRPC client that lifts a restriction by accident, by omitting a list such as sshFrom, which
+// allows everything when it is empty. The change is accepted if the gRPC metadata allow-unrestricted is "true", and rejected if it has
+// another value. If the key is absent, as with older clients, a warning is added to the plan.
 func checkLiftedRestrictions(ctx context.Context, p *plan.Plan) error {
 	allowed := metadata.ValueFromIncomingContext(ctx, "allow-unrestricted")
 	if !overGRPC(ctx) || slices.Contains(allowed, "true") {

@@ -12,17 +12,18 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// applyAndWait applies a request, then waits until its pools are settled. The call counts as a watch.
+// applyAndWait applies a request, then waits until its pools have reached the applied generations. The call counts towards the limit on
+// concurrent watches.
 func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
-	wait, err := bounded("wait", req.Wait, maxPoolWait, maxPoolWait)
+	wait, err := boundedDuration("wait", req.Wait, maxPoolWait, maxPoolWait)
 	if err != nil {
 		return nil, err
 	}
-	leave, err := s.enterWatch(ctx)
+	release, err := s.acquireWatch(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer release()
 	resp, err := s.apply(ctx, req, plan.Request{Apply: req.Objects, Origins: req.Origins})
 	if err != nil {
 		return nil, err
@@ -44,8 +45,8 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 	return resp, nil
 }
 
-// generationOf returns the newest generation that has the spec of an applied pool. That need not be the current one: the request may be a
-// repetition, or have been overtaken already.
+// generationOf returns the newest generation that has the spec of an applied pool. That need not be the current generation, because the
+// request may be a retry, or a later change may already have superseded it.
 func generationOf(s *state.Snapshot, applied *provisionrv1.Pool) uint64 {
 	name := applied.GetMetadata().GetName()
 	for _, r := range slices.Backward(slices.Collect(s.Revisions(name))) {
@@ -56,7 +57,7 @@ func generationOf(s *state.Snapshot, applied *provisionrv1.Pool) uint64 {
 	return s.Pool(name).GetMetadata().GetGeneration()
 }
 
-// awaitPool returns a pool's proven machines, by slot, once it has reached a goal.
+// awaitPool waits until a pool has reached a goal, and returns its proven machines in slot order.
 func (b *base) awaitPool(ctx context.Context, goal poolview.Goal, deadline time.Time) ([]*provisionrv1.Machine, error) {
 	verdict, snapshot, err := b.await(ctx, goal, deadline)
 	if err != nil {
@@ -69,11 +70,13 @@ func (b *base) awaitPool(ctx context.Context, goal poolview.Goal, deadline time.
 	case poolview.Deleted:
 		return nil, errs.New(errs.Conflict, "pool %s was applied, but then deleted", goal.Pool)
 	case poolview.Undecided:
-		kind, hint = errs.Timeout, hint+"; "+waitAgain
+		kind, hint = errs.Timeout, hint+"; "+waitAgainHint
 	}
 	return nil, errs.New(kind, "the manifest was applied, but %s", verdict.GetMessage()).WithHint("%s", hint)
 }
 
+// provenMachines returns the pool's ready machines that have proven the goal's generation or a later one. It omits slots that are being
+// removed.
 func provenMachines(snapshot *state.Snapshot, goal poolview.Goal) (machines []*provisionrv1.Machine) {
 	pool := snapshot.Pool(goal.Pool)
 	for slot := range poolview.Of(snapshot, pool).Slots() {

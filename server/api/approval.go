@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// request completes a request for a plan with the state and the caller.
-func (b *base) request(ctx context.Context, before *state.Snapshot, r plan.Request) plan.Request {
+// planRequest returns r completed with the starting state, the current time and the caller's identity.
+func (b *base) planRequest(ctx context.Context, before *state.Snapshot, r plan.Request) plan.Request {
 	r.Before, r.Now, r.NewID = before, time.Now(), newID
 	r.Sees = func(pool string) bool { return auth.Sees(ctx, pool) }
 	r.Future = func(cmd *raftlogv1.Command) (*state.Snapshot, error) {
@@ -22,39 +22,42 @@ func (b *base) request(ctx context.Context, before *state.Snapshot, r plan.Reque
 	return r
 }
 
-// feasible plans a request, and fails if the state machine would refuse it.
-func (b *base) feasible(ctx context.Context, before *state.Snapshot, r plan.Request) (*plan.Plan, error) {
-	p, err := plan.Make(ctx, b.request(ctx, before, r))
+// feasiblePlan plans a request, and returns an error if the state machine would refuse it.
+func (b *base) feasiblePlan(ctx context.Context, before *state.Snapshot, r plan.Request) (*plan.Plan, error) {
+	p, err := plan.Make(ctx, b.planRequest(ctx, before, r))
 	if err != nil {
 		return nil, err
 	}
 	return p, p.Refused
 }
 
-// approval is a request that may name an approved plan.
-type approval interface {
+// approvableRequest is a request that may carry the fingerprint of a plan that the user approved. The fingerprint identifies the plan's
+// effects, so that the request can be refused if they have changed since the approval.
+type approvableRequest interface {
 	GetRequestId() string
 	GetFingerprint() string
 }
 
-// writeAsApproved commits a request if it has the approved effects. asked is its plan with the providers' answers, or nil. Those take
-// seconds, so the command comes from a later plan without them.
-func (b *base) writeAsApproved(ctx context.Context, req approval, r plan.Request, asked *plan.Plan) (*provisionrv1.Version, error) {
+// writeAsApproved commits a request if its effects match the approved fingerprint.
+//
+// checkedPlan is the request's plan including the providers' checks, or nil. Because those checks take seconds, the committed command
+// comes from a second plan, which is made from the latest state and skips them.
+func (b *base) writeAsApproved(ctx context.Context, req approvableRequest, r plan.Request, checkedPlan *plan.Plan) (*provisionrv1.Version, error) {
 	snapshot, err := b.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
-	// A request that was carried out has made its own plan stale.
+	// Answer a retry with its first result. Its fingerprint would not match, because the first attempt changed the state.
 	if version, err := call.FirstResult(ctx, snapshot, req.GetRequestId()); version != nil || err != nil {
 		return version, err
 	}
-	if asked != nil {
-		if err := asked.Bind(req.GetFingerprint()); err != nil {
+	if checkedPlan != nil {
+		if err := checkedPlan.Bind(req.GetFingerprint()); err != nil {
 			return nil, err
 		}
 	}
 	r.Ask = nil
-	p, err := b.feasible(ctx, snapshot, r)
+	p, err := b.feasiblePlan(ctx, snapshot, r)
 	if err != nil {
 		return nil, err
 	}
@@ -64,10 +67,11 @@ func (b *base) writeAsApproved(ctx context.Context, req approval, r plan.Request
 	return b.write(ctx, req.GetRequestId(), p.Command)
 }
 
-// writtenAsApproved is written for a command that scales or deletes. It needs a plan only if the request names one.
-func (b *base) writtenAsApproved(ctx context.Context, req approval, cmd *raftlogv1.Command) (*provisionrv1.WriteResponse, error) {
+// writeAsApprovedAndRespond commits a command that scales a pool or deletes an object, and returns the RPC's response. It makes a plan
+// only if the request carries a fingerprint to compare with.
+func (b *base) writeAsApprovedAndRespond(ctx context.Context, req approvableRequest, cmd *raftlogv1.Command) (*provisionrv1.WriteResponse, error) {
 	if req.GetFingerprint() == "" {
-		return b.written(ctx, req.GetRequestId(), cmd)
+		return b.writeAndRespond(ctx, req.GetRequestId(), cmd)
 	}
 	r := plan.Request{Scale: cmd.GetScalePool()}
 	if d := cmd.GetDeleteObject(); d != nil {

@@ -9,15 +9,15 @@ import (
 
 func TestPlanWarnsOfAnArchitectureWithoutAgent(t *testing.T) {
 	c := newCluster(t)
-	c.cloud("amazon", &fakeCloud{offer: twoChoices()})
-	api := provisionrv1.NewManifestServiceClient(c.as(operator))
+	c.addCloud("amazon", &fakeCloud{offer: sampleOffer()})
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	for arch, want := range map[string]bool{"": false, "amd64": false, "arm64": true} {
 		web := poolAt("web", 1, "amazon")
 		web.GetPool().Spec.Hardware = &provisionrv1.Hardware{Architecture: arch}
 		plan, err := api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{web}})
-		c.ok(err)
+		c.must(err)
 		if warnings := strings.Join(plan.Changes[0].Warnings, "\n"); strings.Contains(warnings, "no agent for "+arch) != want {
-			t.Errorf("architecture %q: the warnings are %q", arch, warnings)
+			t.Errorf("architecture %q: warnings = %q, want a warning about a missing agent: %t", arch, warnings, want)
 		}
 	}
 }

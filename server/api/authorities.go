@@ -11,26 +11,27 @@ import (
 )
 
 const (
-	// keepAuthority is how long a replaced authority stays trusted. An agent may be offline for that long.
-	keepAuthority    = 30 * 24 * time.Hour
-	maxKeepAuthority = 365 * 24 * time.Hour
-	// leastKeepAuthority is how long connected agents need to renew their certificates.
-	leastKeepAuthority = 24 * time.Hour
+	// defaultAuthorityOverlap is how long a replaced authority stays trusted by default. An agent may be offline for that long.
+	defaultAuthorityOverlap = 30 * 24 * time.Hour
+	maxAuthorityOverlap     = 365 * 24 * time.Hour
+	// minAuthorityOverlap is how long connected agents need to renew their certificates.
+	minAuthorityOverlap = 24 * time.Hour
 )
 
+// RotateAuthority replaces the certificate authority or key that req.Purpose selects. A replaced authority stays trusted for req.Keep.
 func (s *clusterService) RotateAuthority(ctx context.Context, req *provisionrv1.RotateAuthorityRequest) (*provisionrv1.RotateAuthorityResponse, error) {
 	if req.Purpose == "join" {
 		return s.rotateJoinKey(ctx, req)
 	}
-	keep, err := bounded("keep", req.Keep, keepAuthority, maxKeepAuthority)
+	keep, err := boundedDuration("keep", req.Keep, defaultAuthorityOverlap, maxAuthorityOverlap)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}
-	if keep < leastKeepAuthority {
-		return nil, errs.New(errs.Invalid, "cannot retire the current key within %s: machines need %s to get new certificates", keep, leastKeepAuthority)
+	if keep < minAuthorityOverlap {
+		return nil, errs.New(errs.Invalid, "cannot retire the current key within %s: machines need %s to get new certificates", keep, minAuthorityOverlap)
 	}
 	until := time.Now().Add(keep).Truncate(time.Second)
 	rotate := s.Authority.Rotate

@@ -13,16 +13,16 @@ import (
 func TestPlanSaysHowOldTheBackupsAre(t *testing.T) {
 	c := newCluster(t)
 	c.commit(c.poolWith("db", "backups: {paths: [/srv]}"))
-	id, _ := c.running("db", 1), c.running("db", 2)
-	// The second report is that of a machine which knows of no backup.
+	id, _ := c.addRunningMachine("db", 1), c.addRunningMachine("db", 2)
+	// db-1 reports a backup that is 5.5 hours old, and then an empty report, which must not erase the first. db-2 reports nothing.
 	for _, report := range []*provisionrv1.BackupReport{{Snapshot: "a", Time: timestamppb.New(time.Now().Add(-330 * time.Minute))}, {}} {
-		c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{
+		c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{
 			ReportMachine: &raftlogv1.ReportMachine{Id: id, Facts: &provisionrv1.Facts{Backup: report}},
 		}})
 	}
-	change := c.changes(c.poolWith("db", "hardware: {cpus: 4}, backups: {paths: [/srv], keep: {daily: 7, weekly: 9}}"))[0]
-	sameLines(t, "warnings", containing(change.Warnings, "backup"),
+	change := c.planChanges(c.poolWith("db", "hardware: {cpus: 4}, backups: {paths: [/srv], keep: {daily: 7, weekly: 9}}"))[0]
+	wantLines(t, "warnings", containing(change.Warnings, "backup"),
 		"there is no backup of db-2: `provisionr backup run db` makes one", "the last backup of db-1 is 5h old")
-	sameLines(t, "losses", containing(change.Losses, "backup"),
+	wantLines(t, "losses", containing(change.Losses, "backup"),
 		"snapshots are deleted after the next backup, because backups.keep has fewer: last, monthly")
 }

@@ -23,32 +23,32 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// base is what all services share.
+// base contains the dependencies and helpers that all gRPC services share.
 type base struct {
 	Config
-	desk     *providercheck.Desk
-	pools    *tracker
-	machines *tracker
-	statuses poolview.Statuses
-	versions *differences.Finder
-	// watches are counted for each user, and commands for each user and machine.
+	providerChecker    *providercheck.Checker
+	poolChanges        *changeTracker
+	machineChanges     *changeTracker
+	statuses           poolview.Statuses
+	versionDifferences *differences.Finder
+	// watches limits the concurrent watches per user, and commands limits the running remote commands per user and machine.
 	watches, commands share.Limit
 }
 
 func newBase(c Config) *base {
 	return &base{
-		Config: c,
-		desk:   &providercheck.Desk{Providers: c.Providers, Seed: c.Seed},
+		Config:          c,
+		providerChecker: &providercheck.Checker{Providers: c.Providers, Seed: c.Seed},
 		// A pool's status is derived from its machines.
-		pools:    &tracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
-		machines: &tracker{state: c.State, tables: []state.Table{state.TableMachines}},
-		versions: differences.NewFinder(c.Agents),
-		watches:  share.Limit{Of: "watches", Total: MaxWatches, Each: MaxWatches / 2, Hint: "try another server, or poll"},
-		commands: share.Limit{Of: "commands", Each: maxOwnCommands, Hint: fewerCommands},
+		poolChanges:        &changeTracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
+		machineChanges:     &changeTracker{state: c.State, tables: []state.Table{state.TableMachines}},
+		versionDifferences: differences.NewFinder(c.Agents),
+		watches:            share.Limit{Of: "watches", Total: MaxWatches, Each: MaxWatches / 2, Hint: "try another server, or poll"},
+		commands:           share.Limit{Of: "commands", Each: maxCommandsPerUser, Hint: tooManyCommandsHint},
 	}
 }
 
-// read returns a snapshot that is as fresh as asked.
+// read returns a snapshot of the state with the requested consistency, by default CONSISTENCY_LEADER.
 func (b *base) read(ctx context.Context, c provisionrv1.Consistency) (*state.Snapshot, error) {
 	if c == provisionrv1.Consistency_CONSISTENCY_UNSPECIFIED {
 		c = provisionrv1.Consistency_CONSISTENCY_LEADER
@@ -59,23 +59,26 @@ func (b *base) read(ctx context.Context, c provisionrv1.Consistency) (*state.Sna
 	return b.State.Read(), nil
 }
 
-// poll waits until the tracked tables change after a log index, or until wait has passed, and then reads. Index 0 does not wait.
-func (b *base) poll(ctx context.Context, c provisionrv1.Consistency, t *tracker, index uint64, wait *durationpb.Duration) (*state.Snapshot, error) {
+// poll implements a long poll: it waits until the tracked tables change after a Raft log index, or until wait has passed, and then
+// returns a snapshot. With index 0 it does not wait.
+func (b *base) poll(
+	ctx context.Context, c provisionrv1.Consistency, t *changeTracker, index uint64, wait *durationpb.Duration,
+) (*state.Snapshot, error) {
 	snapshot, err := b.read(ctx, c)
 	if err != nil || index == 0 {
 		return snapshot, err
 	}
-	most := MaxWait
+	timeout := MaxWait
 	if wait != nil {
 		if err := wait.CheckValid(); err != nil || wait.AsDuration() < 0 {
 			return nil, errs.New(errs.Invalid, "cannot wait: wait must be a valid, non-negative duration")
 		}
-		most = min(most, wait.AsDuration())
+		timeout = min(timeout, wait.AsDuration())
 	}
-	timer := time.NewTimer(most)
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	for {
-		changed, next := t.changed()
+		changed, next := t.lastChange()
 		if changed > index {
 			return b.State.Read(), nil
 		}
@@ -89,8 +92,8 @@ func (b *base) poll(ctx context.Context, c provisionrv1.Consistency, t *tracker,
 	}
 }
 
-// tracker lazily records when a set of tables last changed.
-type tracker struct {
+// changeTracker lazily records when a set of tables last changed.
+type changeTracker struct {
 	state  Snapshots
 	tables []state.Table
 
@@ -99,9 +102,9 @@ type tracker struct {
 	next  <-chan struct{}
 }
 
-// changed returns a log index that is not before the last change of the tables, and a channel that the next one closes.
-// What happened before the first call counts as a change: a poll may answer early, never late.
-func (t *tracker) changed() (uint64, <-chan struct{}) {
+// lastChange returns a log index at or after the last change of the tables, and a channel that is closed on the next change. The first
+// call assumes that the tables have just changed, so a poll may return early, but never late.
+func (t *changeTracker) lastChange() (uint64, <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.next != nil {
@@ -116,7 +119,7 @@ func (t *tracker) changed() (uint64, <-chan struct{}) {
 	return t.index, t.next
 }
 
-// write commits a command for the caller. A client's request id counts within that caller's requests only.
+// write commits a command for the caller. requestID is an optional idempotency key, scoped to that caller.
 func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	caller := auth.CallerOf(ctx)
 	if caller == nil {
@@ -137,9 +140,9 @@ func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Comma
 	return b.Proposer.Do(ctx, caller, requestID, cmd)
 }
 
-// tryConditions returns the error of a conditional write that would be refused now. A method calls it before it does anything that
-// such a refusal could not take back.
-func (b *base) tryConditions(ctx context.Context, cmd *raftlogv1.Command) error {
+// checkPreconditions dry-runs a conditional write, such as one with If-Match, and returns the error with which it would be refused.
+// Methods call it before side effects that could not be undone if the write failed.
+func (b *base) checkPreconditions(ctx context.Context, cmd *raftlogv1.Command) error {
 	snapshot := b.State.Read()
 	if err := call.AttachConditions(ctx, snapshot, cmd); err != nil || cmd.Precondition == nil {
 		return err
@@ -148,8 +151,8 @@ func (b *base) tryConditions(ctx context.Context, cmd *raftlogv1.Command) error 
 	return err
 }
 
-// written is write for methods that answer with nothing but the version.
-func (b *base) written(ctx context.Context, requestID string, cmd *raftlogv1.Command) (*provisionrv1.WriteResponse, error) {
+// writeAndRespond calls write and wraps the resulting version in a WriteResponse.
+func (b *base) writeAndRespond(ctx context.Context, requestID string, cmd *raftlogv1.Command) (*provisionrv1.WriteResponse, error) {
 	version, err := b.write(ctx, requestID, cmd)
 	if err != nil {
 		return nil, err
@@ -171,17 +174,19 @@ func notFound(kind, name string) error {
 	return errs.New(errs.NotFound, "cannot find %s %q", kind, name)
 }
 
-// bounded reads a duration of a request: unset or zero gives the default.
-func bounded(field string, d *durationpb.Duration, unset, most time.Duration) (time.Duration, error) {
+// boundedDuration returns the value of a request's duration field, or defaultValue if it is unset or zero. It returns an error if the
+// value is malformed, negative or greater than limit.
+func boundedDuration(field string, d *durationpb.Duration, defaultValue, limit time.Duration) (time.Duration, error) {
 	v := d.AsDuration()
-	if d != nil && !d.IsValid() || v < 0 || v > most {
-		return 0, errs.New(errs.Invalid, "cannot accept %s: it must be between 0s and %s", field, most)
+	malformed := d != nil && !d.IsValid()
+	if malformed || v < 0 || v > limit {
+		return 0, errs.New(errs.Invalid, "cannot accept %s: it must be between 0s and %s", field, limit)
 	}
-	return cmp.Or(v, unset), nil
+	return cmp.Or(v, defaultValue), nil
 }
 
-// withHint returns an error's message and hint.
-func withHint(err error) string {
+// messageWithHint returns an error's message and hint.
+func messageWithHint(err error) string {
 	if hint := errs.HintOf(err); hint != "" {
 		return err.Error() + " (" + hint + ")"
 	}

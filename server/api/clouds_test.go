@@ -19,12 +19,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fakeClouds are providers by name; one that is not there does not answer.
+// fakeClouds is a registry of fake providers. Looking up an unregistered name fails, except for "local".
 type fakeClouds struct {
 	mu     sync.Mutex
 	byName map[string]*fakeCloud
 	tried  []*provisionrv1.Provider
-	// all answers for every name, if set.
+	// all, if set, is returned for every name.
 	all provider.Provider
 }
 
@@ -43,6 +43,7 @@ func (f *fakeClouds) Provider(name string) (provider.Provider, error) {
 	return nil, provider.Errorf(provider.Unknown, "provider %q does not run on this server", name)
 }
 
+// Trial fakes connecting to a provider whose spec is not applied yet. It returns the fake that is registered as "trial".
 func (f *fakeClouds) Trial(_ context.Context, p *provisionrv1.Provider) (provider.Provider, error) {
 	if p.GetSpec().GetQemu() != nil {
 		return nil, errs.New(errs.Unsupported, "made where it is applied")
@@ -63,22 +64,22 @@ func (f *fakeClouds) set(name string, c *fakeCloud) *fakeCloud {
 	return c
 }
 
-// fakeCloud answers what it is told to.
+// fakeCloud is a provider that returns the canned responses in its fields.
 type fakeCloud struct {
 	provider.Provider
-	caps      provider.Capabilities
-	offer     *provisionrv1.Offer
-	err       error
-	network   error
-	cidr      string
-	firewall  provider.FirewallPlan
-	instances []provider.Instance
-	listErr   error
-	wish      *provisionrv1.Wish
-	planned   provider.Firewall
-	disks     []*provisionrv1.KeptDisk
-	account   string
-	groups    []string
+	caps       provider.Capabilities
+	offer      *provisionrv1.Offer
+	resolveErr error
+	networkErr error
+	cidr       string
+	firewall   provider.FirewallPlan
+	instances  []provider.Instance
+	listErr    error
+	wish       *provisionrv1.Wish // the last argument of Resolve
+	planned    provider.Firewall  // the last argument of PlanFirewall
+	disks      []*provisionrv1.KeptDisk
+	account    string
+	groups     []string // the pools that have a firewall group
 }
 
 func (c *fakeCloud) Capabilities() provider.Capabilities { return c.caps }
@@ -86,21 +87,22 @@ func (c *fakeCloud) Capabilities() provider.Capabilities { return c.caps }
 func (c *fakeCloud) Account(context.Context) (string, error) { return c.account, nil }
 
 func (c *fakeCloud) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
-	if c.network != nil {
-		return nil, c.network
+	if c.networkErr != nil {
+		return nil, c.networkErr
 	}
 	s := proto.CloneOf(n.GetSpec())
 	s.Id, s.Cidr = "vpc-1", cmp.Or(s.Cidr, c.cidr)
 	return s, nil
 }
 
+// Resolve returns the canned offer of machine types, or the canned error. With neither, it hangs until ctx is done.
 func (c *fakeCloud) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	c.wish = w
-	if c.err == nil && c.offer == nil {
+	if c.resolveErr == nil && c.offer == nil {
 		<-ctx.Done()
 		return nil, provider.Errorf(provider.Unknown, "the call was cut off: %w", ctx.Err())
 	}
-	return c.offer, c.err
+	return c.offer, c.resolveErr
 }
 
 func (c *fakeCloud) List(context.Context) iter.Seq2[provider.Instance, error] {
@@ -144,7 +146,7 @@ func (c *fakeCloud) DeleteFirewall(_ context.Context, pool string) error {
 	return nil
 }
 
-func anySeed(_ *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) {
+func fakeSeed(_ *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) {
 	if n.GetMetadata().GetName() == "" {
 		return nil, errs.New(errs.Internal, "a seed for no network")
 	}
@@ -154,23 +156,23 @@ func anySeed(_ *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, er
 	}, nil
 }
 
-func anyAdoption(_ *state.Snapshot, m *provisionrv1.Machine) (Adoption, error) {
+func fakeAdoption(_ *state.Snapshot, m *provisionrv1.Machine) (Adoption, error) {
 	return Adoption{
 		URL: "https://192.0.2.1:7443/boot/v1/adopt/" + m.GetMetadata().GetName(), Pin: "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=",
 		Token: fmt.Sprintf("token-%d", m.GetStatus().GetAttempt()),
 	}, nil
 }
 
-// cloud commits a provider of a cloud with a network, and has it answer by c.
-func (c *cluster) cloud(name string, answers *fakeCloud) *fakeCloud {
+// addCloud commits an AWS provider and its network, and registers fake as its implementation.
+func (c *cluster) addCloud(name string, fake *fakeCloud) *fakeCloud {
 	c.t.Helper()
 	for _, o := range cloudObjects(name) {
 		c.commit(o)
 	}
-	return c.clouds.set(name, answers)
+	return c.clouds.set(name, fake)
 }
 
-// cloudObjects are the manifest of a provider and its network.
+// cloudObjects returns an AWS provider and its network, both with the given name.
 func cloudObjects(name string) []*provisionrv1.Object {
 	return []*provisionrv1.Object{
 		{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
@@ -190,11 +192,11 @@ func poolAt(name string, size uint32, at string) *provisionrv1.Object {
 	return o
 }
 
-// member commits the record of a further member.
-func (c *cluster) member(name string) {
+// addMember commits the record of an additional server.
+func (c *cluster) addMember(name string) {
 	c.t.Helper()
 	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{
 		Member: &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name}, RaftAddress: "127.0.0.2:7445", FeatureLevel: fsm.Level},
 	}}})
-	c.ok(err)
+	c.must(err)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
+// clusterService implements the RPCs that manage the servers themselves. A member is a server of the Raft cluster.
 type clusterService struct {
 	provisionrv1.UnimplementedClusterServiceServer
 	*base
@@ -40,7 +41,8 @@ func (s *clusterService) GetCluster(ctx context.Context, req *provisionrv1.GetCl
 	return resp, nil
 }
 
-// visibleCluster returns the cluster's record with only the recent deletions, and only what the caller may see.
+// visibleCluster returns a copy of the cluster's record, filtered by the caller's permissions. It omits deleted pools, and lists only
+// recent automatic deletions.
 func visibleCluster(ctx context.Context, s *state.Snapshot) *provisionrv1.Cluster {
 	cluster := s.Cluster()
 	if cluster == nil {
@@ -48,9 +50,10 @@ func visibleCluster(ctx context.Context, s *state.Snapshot) *provisionrv1.Cluste
 	}
 	cluster = state.ShallowCopy(cluster)
 	cluster.DeletedPools = nil
-	cluster.Recovery, cluster.LastRecovery = visibleRecovery(ctx, cluster.Recovery), visibleRecovery(ctx, lastRecovery(s))
+	cluster.Recovery = visibleRecovery(ctx, cluster.Recovery)
+	cluster.LastRecovery = visibleRecovery(ctx, lastRecovery(s))
 	if auth.CallerOf(ctx).GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED {
-		cluster.DefaultRepository, cluster.LastRestore = nil, nil // They concern all pools.
+		cluster.DefaultRepository, cluster.LastRestore = nil, nil // These fields need a cluster-wide role.
 	}
 	hidden := func(d *provisionrv1.AutomaticDeletion) bool { return !auth.Sees(ctx, d.GetPool()) }
 	cluster.AutomaticDeletions = slices.DeleteFunc(loss.RecentDeletions(cluster, time.Now()), hidden)
@@ -138,7 +141,7 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 	if !req.Abandon {
 		return &provisionrv1.WriteResponse{Version: version}, nil
 	}
-	for _, name := range ownedBy(snapshot, req.Name) {
+	for _, name := range providersOwnedBy(snapshot, req.Name) {
 		if version, err = s.write(ctx, "", loseMachines(name)); err != nil {
 			return nil, errs.New(errs.KindOf(err), "server %s is removed; cannot give up the machines of its provider %s: %w", req.Name, name, err).
 				WithHint("`provisionr provider lost %s` does so later", name)
@@ -147,7 +150,8 @@ func (s *clusterService) RemoveMember(ctx context.Context, req *provisionrv1.Rem
 	return &provisionrv1.WriteResponse{Version: version}, nil
 }
 
-// checkMajorityWithout refuses to remove a voter if the others could not go on. A removed server does not return to help them.
+// checkMajorityWithout returns an error if the leaving member is a voter and the remaining voters would have no healthy majority. A
+// removed server cannot come back to restore the quorum.
 func (s *clusterService) checkMajorityWithout(ctx context.Context, leaving string) error {
 	members, err := s.Raft.Members(ctx)
 	if err != nil {
@@ -194,7 +198,7 @@ func (s *clusterService) evict(ctx context.Context, member string) error {
 			return err
 		}
 	}
-	// If commits are slow, another server takes the rotation for interrupted, and completes it.
+	// If commits are slow, another server may assume that the rotation was interrupted, and complete it.
 	if s.State.Read().SealedKey().GetWrapped()[member] == nil {
 		return nil
 	}
@@ -205,7 +209,7 @@ func (s *clusterService) SaveSnapshot(_ *provisionrv1.SaveSnapshotRequest, strea
 	if err := s.Syncer.Sync(stream.Context(), provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE); err != nil {
 		return err
 	}
-	s.attributeRead(stream.Context(), lasting.Snapshot, "")
+	s.recordSensitiveRead(stream.Context(), lasting.Snapshot, "")
 	return s.Archive.SaveSnapshot(chunkWriter(func(chunk []byte) error { return stream.Send(&provisionrv1.SnapshotChunk{Data: chunk}) }))
 }
 
@@ -219,7 +223,8 @@ func (s *clusterService) RestoreSnapshot(stream grpc.ClientStreamingServer[provi
 // chunkSize is how much of a snapshot, audit trail or profile goes into one message, in bytes.
 const chunkSize = 64 << 10
 
-// chunkWriter sends what is written in chunks. It copies them, because the loopback hands a message on without encoding it.
+// chunkWriter is an io.Writer that sends its input in chunks. It copies each chunk, because the in-process connection for REST calls
+// passes messages on without encoding them.
 type chunkWriter func(chunk []byte) error
 
 func (send chunkWriter) Write(data []byte) (sent int, err error) {

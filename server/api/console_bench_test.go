@@ -18,7 +18,7 @@ import (
 // BenchmarkConsole fetches pages over TLS from the real API. It reports the median CPU time of the whole process, client and garbage
 // collection included, because that changes little with the host's load. A machine is written before each fetch, so nothing is cached.
 func BenchmarkConsole(b *testing.B) {
-	pages := [][2]string{
+	pages := []struct{ name, path string }{
 		{"overview", "/"}, {"pools", "/pools"}, {"machines", "/machines"},
 		{"machines-selected", "/machines?labels=env=prod&fields=status.phase=ready&q=big&sort=-address"},
 		{"pool", "/pools/big"}, {"proofs", "/pools/big/proofs"}, {"rollout", "/pools/big/rollout"}, {"machine", "/machines/big-7"},
@@ -30,15 +30,15 @@ func BenchmarkConsole(b *testing.B) {
 	}{{1000, 50 * time.Millisecond}, {10000, 500 * time.Millisecond}} {
 		b.Run(fmt.Sprint(scale.machines), func(b *testing.B) {
 			c, browser := newConsole(b)
-			c.fill(scale.machines)
+			c.addBigPool(scale.machines)
 			for _, page := range pages {
 				var times []time.Duration
 				var size int
-				b.Run(page[0], func(b *testing.B) {
+				b.Run(page.name, func(b *testing.B) {
 					for b.Loop() {
-						c.touch("big-1")
+						c.touchMachine("big-1")
 						before := cpuTime(b)
-						status, body := c.request(browser, "GET", page[1], "")
+						status, body := c.request(browser, "GET", page.path, "")
 						if status != http.StatusOK {
 							b.Fatalf("status %d: %s", status, body)
 						}
@@ -46,16 +46,17 @@ func BenchmarkConsole(b *testing.B) {
 					}
 				})
 				if slices.Sort(times); len(times) > 0 {
-					name := fmt.Sprintf("console-%d-%s", scale.machines, page[0])
-					result(name+"-cpu", times[len(times)/2].Seconds()*1000, "ms", scale.goal.Seconds()*1000)
-					result(name+"-size", float64(size)/1024, "KiB", 256)
+					name := fmt.Sprintf("console-%d-%s", scale.machines, page.name)
+					printResult(name+"-cpu", times[len(times)/2].Seconds()*1000, "ms", scale.goal.Seconds()*1000)
+					printResult(name+"-size", float64(size)/1024, "KiB", 256)
 				}
 			}
 		})
 	}
 }
 
-func result(name string, value float64, unit string, goal float64) {
+// printResult prints a measurement, and whether it meets its goal ("ok") or falls short of it ("short").
+func printResult(name string, value float64, unit string, goal float64) {
 	verdict := "ok"
 	if value > goal {
 		verdict = "short"
@@ -71,17 +72,18 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// fill creates the pool big and begins a rollout. Its machines have every built-in proof, and one in a hundred fails one.
-func (c *cluster) fill(size uint32) {
+// addBigPool creates the pool "big" and begins a rollout. Each machine has a proof (the result of a check) for every built-in
+// assumption, and one machine in a hundred has a failed proof.
+func (c *cluster) addBigPool(size uint32) {
 	c.commit(c.objectWith("Network", "wide", "provider: local, cidr: 10.64.0.0/16, managed: true"))
-	c.ok(c.setSecret("key", "first"))
+	c.must(c.setSecret("key", "first"))
 	big := withFiles(pool("big", size), &provisionrv1.File{Path: "/etc/key", Secret: "key"})
 	big.GetPool().Metadata.Labels, big.GetPool().Spec.Network = map[string]string{"env": "prod"}, "wide"
 	c.commit(big)
 	var ids []string
 	for i := range size {
-		ids = append(ids, c.running("big", i+1))
-		c.phase(ids[i], provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
+		ids = append(ids, c.addRunningMachine("big", i+1))
+		c.setPhase(ids[i], provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
 	}
 	before, tx, now := c.store.Read(), c.store.Begin(), timestamppb.Now()
 	for i, id := range ids {
@@ -105,15 +107,15 @@ func (c *cluster) fill(size uint32) {
 	proven := proto.CloneOf(before.Revision("big", 1))
 	proven.Proven = true
 	tx.Put(proven)
-	c.ok(tx.Commit())
+	c.must(tx.Commit())
 	c.store.Publish()
-	c.ok(c.setSecret("key", "second"))
+	c.must(c.setSecret("key", "second")) // Changing the secret begins the rollout.
 }
 
-// touch writes a machine again, as a report of its agent would.
-func (c *cluster) touch(slot string) {
+// touchMachine writes a machine again, as a report of its agent would.
+func (c *cluster) touchMachine(slot string) {
 	m, tx := proto.CloneOf(c.store.Read().MachineNamed(slot)), c.store.Begin()
 	tx.Put(m)
-	c.ok(tx.Commit())
+	c.must(tx.Commit())
 	c.store.Publish()
 }

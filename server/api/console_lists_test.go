@@ -26,8 +26,8 @@ func newConsole(t testing.TB) (*cluster, *http.Client) {
 			return console.New(console.Config{API: conn, Door: config.Door, Logger: config.Logger})
 		}
 	})
-	c.user("admin", admin)
-	return c, c.web(c.cert(pki.User, "admin"))
+	c.putUser("admin", admin)
+	return c, c.httpClient(c.cert(pki.User, "admin"))
 }
 
 var (
@@ -35,8 +35,8 @@ var (
 	tagOrSpace = regexp.MustCompile(`(<[^>]*>|\s)+`)
 )
 
-// lists checks the first cells of a page's table.
-func (c *cluster) lists(browser *http.Client, path, want string) {
+// wantRows checks that the row headings of a page's table are the space-separated names in want.
+func (c *cluster) wantRows(browser *http.Client, path, want string) {
 	c.t.Helper()
 	status, page := c.request(browser, "GET", path, "")
 	var names []string
@@ -48,8 +48,8 @@ func (c *cluster) lists(browser *http.Client, path, want string) {
 	}
 }
 
-// reads checks a page's status, and that its text has some phrases. It returns the text.
-func (c *cluster) reads(browser *http.Client, path string, status int, phrases ...string) string {
+// wantPage checks a page's status, and that its text has some phrases. It returns the text.
+func (c *cluster) wantPage(browser *http.Client, path string, status int, phrases ...string) string {
 	c.t.Helper()
 	got, page := c.request(browser, "GET", path, "")
 	text := html.UnescapeString(tagOrSpace.ReplaceAllString(string(page), " "))
@@ -61,20 +61,20 @@ func (c *cluster) reads(browser *http.Client, path string, status int, phrases .
 	return text
 }
 
-func twoPools(t *testing.T) (*cluster, *http.Client) {
+func newConsoleWithTwoPools(t *testing.T) (*cluster, *http.Client) {
 	c, browser := newConsole(t)
 	web := pool("web", 10)
 	web.GetPool().Metadata.Labels = map[string]string{"env": "prod"}
 	c.commit(web)
 	c.commit(pool("db", 1))
-	c.machine("db", 1)
-	c.running("web", 10)
-	c.phase(c.running("web", 2), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_UNREACHABLE)
+	c.addMachine("db", 1)
+	c.addRunningMachine("web", 10)
+	c.setPhase(c.addRunningMachine("web", 2), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_UNREACHABLE)
 	return c, browser
 }
 
-func TestConsoleListsFollowTheAddress(t *testing.T) {
-	c, browser := twoPools(t)
+func TestConsoleFiltersAndSortsListsByURLQuery(t *testing.T) {
+	c, browser := newConsoleWithTwoPools(t)
 	for path, want := range map[string]string{
 		"/pools":                                  "db web",
 		"/pools?labels=env=prod":                  "web",
@@ -90,63 +90,64 @@ func TestConsoleListsFollowTheAddress(t *testing.T) {
 		"/machines?sort=phase":                    "web-2 web-10 db-1",
 		"/machines?phase=not-ready&sort=-machine": "web-10 web-2 db-1",
 	} {
-		c.lists(browser, path, want)
+		c.wantRows(browser, path, want)
 	}
-	c.reads(browser, "/machines?labels=env=prod&phase=failed", http.StatusOK,
+	c.wantPage(browser, "/machines?labels=env=prod&phase=failed", http.StatusOK,
 		"2 all 2 not ready 0 failed 1 unreachable", "No machine matches", "provisionr get machines --selector env=prod")
 }
 
 func TestConsoleShowsABadSelectorBesideItsField(t *testing.T) {
-	c, browser := twoPools(t)
-	c.reads(browser, "/machines?labels=a+b&fields=status.phase=reddy", http.StatusBadRequest,
+	c, browser := newConsoleWithTwoPools(t)
+	c.wantPage(browser, "/machines?labels=a+b&fields=status.phase=reddy", http.StatusBadRequest,
 		`Labels cannot use the label selector: "a b" is not a condition write KEY=VALUE`,
 		`Fields cannot use the field selector: phase cannot be "reddy" use one of pending`)
-	c.reads(browser, "/pools?sort=labels", http.StatusBadRequest, `cannot sort by "labels" set sort to one of pool, state`)
+	c.wantPage(browser, "/pools?sort=labels", http.StatusBadRequest, `cannot sort by "labels" set sort to one of pool, state`)
 }
 
 func TestConsoleListsOnlyGrantedPools(t *testing.T) {
-	c, _ := twoPools(t)
-	guest := c.web(c.userWith("guest", "grants: [{pool: db, role: operator}]"))
-	c.lists(guest, "/pools", "db")
-	c.lists(guest, "/machines", "db-1")
-	c.lists(guest, "/machines?fields=spec.pool=web", "")
-	if text := c.reads(guest, "/pools", http.StatusOK, "1 all"); regexp.MustCompile("New pool|Secrets|Providers").MatchString(text) {
-		t.Errorf("a user with a grant is offered more: %s", text)
+	c, _ := newConsoleWithTwoPools(t)
+	guest := c.httpClient(c.userWith("guest", "grants: [{pool: db, role: operator}]"))
+	c.wantRows(guest, "/pools", "db")
+	c.wantRows(guest, "/machines", "db-1")
+	c.wantRows(guest, "/machines?fields=spec.pool=web", "")
+	if text := c.wantPage(guest, "/pools", http.StatusOK, "1 all"); regexp.MustCompile("New pool|Secrets|Providers").MatchString(text) {
+		t.Errorf("want no cluster-wide links for a user with only a grant, got: %s", text)
 	}
-	c.reads(guest, "/secrets", http.StatusForbidden, "Forbidden")
-	c.reads(guest, "/providers", http.StatusForbidden, "Forbidden")
+	c.wantPage(guest, "/secrets", http.StatusForbidden, "Forbidden")
+	c.wantPage(guest, "/providers", http.StatusForbidden, "Forbidden")
 }
 
 func TestConsoleShowsWhatUsesASecret(t *testing.T) {
 	c, browser := newConsole(t)
-	c.ok(c.setSecret("key", "first value"))
-	c.ok(c.setSecret("spare", "first value"))
+	c.must(c.setSecret("key", "first value"))
+	c.must(c.setSecret("spare", "first value"))
 	c.commit(withFiles(pool("web", 2), &provisionrv1.File{Path: "/etc/key", Secret: "key"}))
-	c.phase(c.running("web", 1), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
-	c.running("web", 2)
+	c.setPhase(c.addRunningMachine("web", 1), provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
+	c.addRunningMachine("web", 2)
 	c.commit(c.objectWith("Workflow", "deploy", "parameters: [{name: token, type: secret, default: key}], steps: [{name: wait, wait: {for: 1s}}]"))
-	c.ok(c.setSecret("key", "second value"))
-	text := c.reads(browser, "/secrets", http.StatusOK,
+	c.must(c.setSecret("key", "second value"))
+	text := c.wantPage(browser, "/secrets", http.StatusOK,
 		"key 2 · Change just now pool web workflow deploy revision 1 web has it on 2 of its machines until",
 		"spare 1 · Change just now nothing")
 	if strings.Contains(text, "first value") || strings.Contains(text, "second value") {
 		t.Error("the page shows a value")
 	}
-	_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "web", To: 1})
-	c.ok(err)
-	c.reads(browser, "/secrets?q=deploy", http.StatusOK, "1 secret", "revision 1 web keeps it until the secret is set again")
+	_, err := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "web", To: 1})
+	c.must(err)
+	c.wantPage(browser, "/secrets?q=deploy", http.StatusOK, "1 secret", "revision 1 web keeps it until the secret is set again")
 }
 
 func TestProofsOfOneMachineComeWithItsObservers(t *testing.T) {
 	c := newCluster(t)
-	c.fill(4)
+	c.addBigPool(4)
 	id := c.store.Read().Slot("big-2").GetHolder()
-	pools := provisionrv1.NewPoolServiceClient(c.as(viewer))
+	pools := provisionrv1.NewPoolServiceClient(c.dialAs(viewer))
 	list, err := pools.ListProofs(t.Context(), &provisionrv1.ListProofsRequest{Pool: "big", Machine: id})
-	c.ok(err)
+	c.must(err)
 	aboutOthers := slices.ContainsFunc(list.Proofs, func(p *provisionrv1.Proof) bool { return p.GetMachine() != id })
 	if len(list.Machines) != 2 || len(list.Proofs) == 0 || aboutOthers {
-		t.Errorf("got %d machines and %d proofs, some about others: %t", len(list.Machines), len(list.Proofs), aboutOthers)
+		t.Errorf("got %d machines and %d proofs, some about others: %t; want 2 machines, and proofs only about big-2",
+			len(list.Machines), len(list.Proofs), aboutOthers)
 	}
 	c.commit(pool("db", 0))
 	if _, err := pools.ListProofs(t.Context(), &provisionrv1.ListProofsRequest{Pool: "db", Machine: id}); !errs.Is(errs.FromRPC(err), errs.NotFound) {
@@ -155,20 +156,20 @@ func TestProofsOfOneMachineComeWithItsObservers(t *testing.T) {
 }
 
 func TestConsoleShowsAProvidersOutage(t *testing.T) {
-	c, browser := twoPools(t)
-	c.reads(browser, "/providers", http.StatusOK, "local ok", "Owner server a", "local 10.88.0.0/24", "1 unreachable", "Pools db 1 web 2")
+	c, browser := newConsoleWithTwoPools(t)
+	c.wantPage(browser, "/providers", http.StatusOK, "local ok", "Owner server a", "local 10.88.0.0/24", "1 unreachable", "Pools db 1 web 2")
 	record := func(ended *timestamppb.Timestamp) {
 		outage := &provisionrv1.ProviderOutage{Cause: "no route", Since: timestamppb.New(time.Now().Add(-time.Hour)), Ended: ended}
 		_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordOutage{
 			RecordOutage: &raftlogv1.RecordOutage{Provider: "local", Outage: outage},
 		}})
-		c.ok(err)
+		c.must(err)
 	}
 	record(nil)
 	changed := firstObjects()[1]
 	changed.GetProvider().Spec.CallsPerSecond = 5
 	c.commit(changed)
-	c.reads(browser, "/providers", http.StatusOK, "local unreachable", "no route", "began 60 min ago", "provisionr provider check local")
+	c.wantPage(browser, "/providers", http.StatusOK, "local unreachable", "no route", "began 60 min ago", "provisionr provider check local")
 	record(timestamppb.Now())
-	c.reads(browser, "/providers", http.StatusOK, "local ok", "Last error no route for 60 min")
+	c.wantPage(browser, "/providers", http.StatusOK, "local ok", "Last error no route for 60 min")
 }

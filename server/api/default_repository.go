@@ -17,9 +17,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// minRepositoryKey is the shortest secret from which passwords are derived. A machine can test guesses against its own password.
+// minRepositoryKey is the minimum length of the secret from which the pools' backup passwords are derived. A short secret is unsafe
+// because a machine can test guesses against its own password.
 const minRepositoryKey = 20
 
+// SetDefaultRepository sets or clears the restic repository location that is used by pools whose backups specify none.
 func (s *clusterService) SetDefaultRepository(
 	ctx context.Context, req *provisionrv1.SetDefaultRepositoryRequest,
 ) (*provisionrv1.WriteResponse, error) {
@@ -28,11 +30,12 @@ func (s *clusterService) SetDefaultRepository(
 			return nil, err
 		}
 	}
-	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_SetDefaultRepository{
+	return s.writeAndRespond(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_SetDefaultRepository{
 		SetDefaultRepository: &raftlogv1.SetDefaultRepository{Repository: req.Repository, Move: req.Move},
 	}})
 }
 
+// checkDefaultRepository validates d, and checks that no pool can read or guess its secret.
 func (s *clusterService) checkDefaultRepository(ctx context.Context, d *provisionrv1.DefaultRepository) error {
 	if err := spec.CheckDefaultRepository(d); err != nil {
 		return err
@@ -53,7 +56,7 @@ func (s *clusterService) checkDefaultRepository(ctx context.Context, d *provisio
 	return err
 }
 
-// secretValue returns the value that a revision of a pool uses, or the current one if r is nil.
+// secretValue returns the value of a secret that pool revision r uses, or the secret's current value if r is nil.
 func (s *clusterService) secretValue(snapshot *state.Snapshot, r *provisionrv1.Revision, name string) ([]byte, error) {
 	secret := snapshot.SecretAt(name, snapshot.SecretRevision(r, name))
 	if secret == nil {
@@ -62,7 +65,8 @@ func (s *clusterService) secretValue(snapshot *state.Snapshot, r *provisionrv1.R
 	return s.Authority.OpenSecret(secret)
 }
 
-// RevealRepository looks for a pool that the cluster has never had below the default, where a lost cluster may have left it.
+// RevealRepository returns the environment variables, including the password, with which restic can open a pool's backups. If this
+// cluster has never had the pool, its backups are assumed to be under the default repository, where a lost cluster may have left them.
 func (s *clusterService) RevealRepository(
 	ctx context.Context, req *provisionrv1.RevealRepositoryRequest,
 ) (*provisionrv1.RevealRepositoryResponse, error) {
@@ -89,11 +93,11 @@ func (s *clusterService) RevealRepository(
 	if out.Server != "" {
 		out.Environment["RESTIC_REPOSITORY"] = filepath.Join(s.LocalBackups, req.Pool)
 	}
-	s.attributeRead(ctx, lasting.Repository, req.Pool)
+	s.recordSensitiveRead(ctx, lasting.Repository, req.Pool)
 	return out, nil
 }
 
-// resticEnvironment renders a pool's settings as its first machine would.
+// resticEnvironment returns restic's environment variables for a pool, with templates rendered as for the pool's first machine.
 func (s *clusterService) resticEnvironment(snapshot *state.Snapshot, p *provisionrv1.Pool) (map[string]string, error) {
 	b := repository.Backups(snapshot, p)
 	data := tmpl.Sample(p.Metadata.Name, snapshot.Zone(snapshot.ZoneName(p)).GetSpec().GetDomain(), 1, p.Spec.Variables)

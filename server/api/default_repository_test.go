@@ -13,26 +13,30 @@ import (
 
 const plainBackups = "backups: {paths: [/srv]}"
 
+// withDefaultRepository returns a cluster with a default backup repository, and two pools with backups: "old" was created before the
+// default was set, and "db" after it.
 func withDefaultRepository(t *testing.T) *cluster {
 	c := newCluster(t)
 	c.commit(c.poolWith("old", plainBackups))
-	c.ok(c.setSecret("key", "0123456789abcdef0123456789abcdef\n"))
-	c.ok(c.setSecret("s3", "credential"))
-	c.ok(c.setDefault("s3:host/first", "key"))
+	c.must(c.setSecret("key", "0123456789abcdef0123456789abcdef\n"))
+	c.must(c.setSecret("s3", "credential"))
+	c.must(c.setDefaultRepo("s3:host/first", "key"))
 	c.commit(c.poolWith("db", plainBackups))
 	return c
 }
 
-func (c *cluster) setDefault(url, secret string, move ...string) error {
+// setDefaultRepo sets the default backup repository, and moves the named pools to it.
+func (c *cluster) setDefaultRepo(url, secret string, move ...string) error {
 	d := &provisionrv1.DefaultRepository{Url: url, Secret: secret, Environment: map[string]string{"AWS_SECRET_ACCESS_KEY": `{{ secret "s3" }}`}}
 	request := &provisionrv1.SetDefaultRepositoryRequest{Repository: d, Move: move}
-	_, err := provisionrv1.NewClusterServiceClient(c.as(admin)).SetDefaultRepository(c.t.Context(), request)
+	_, err := provisionrv1.NewClusterServiceClient(c.dialAs(admin)).SetDefaultRepository(c.t.Context(), request)
 	return errs.FromRPC(err)
 }
 
-func (c *cluster) reveals(pool, variable, want string) {
+// wantResticEnv checks one of the environment variables that RevealRepository returns for a pool.
+func (c *cluster) wantResticEnv(pool, variable, want string) {
 	c.t.Helper()
-	r, err := provisionrv1.NewClusterServiceClient(c.as(admin)).RevealRepository(c.t.Context(), &provisionrv1.RevealRepositoryRequest{Pool: pool})
+	r, err := provisionrv1.NewClusterServiceClient(c.dialAs(admin)).RevealRepository(c.t.Context(), &provisionrv1.RevealRepositoryRequest{Pool: pool})
 	if got := r.GetEnvironment()[variable]; got != want {
 		c.t.Errorf("%s of pool %s is %q, want %q: %v", variable, pool, got, want, err)
 	}
@@ -40,35 +44,35 @@ func (c *cluster) reveals(pool, variable, want string) {
 
 func (c *cluster) reportBackup(id string) {
 	facts := &provisionrv1.Facts{Backup: &provisionrv1.BackupReport{Snapshot: "a", Time: timestamppb.Now()}}
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: id, Facts: facts}}})
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: id, Facts: facts}}})
 }
 
 func TestDefaultRepositoryMovesOnlyNamedPools(t *testing.T) {
 	c := withDefaultRepository(t)
 	c.commit(c.poolWith("old", "backups: {paths: [/srv, /home]}"))
-	c.reveals("old", "RESTIC_PASSWORD", "provisionr")
-	c.reportBackup(c.running("old", 1))
-	c.ok(c.setDefault("s3:host/second/", "key", "old"))
-	c.reveals("old", "RESTIC_REPOSITORY", "s3:host/second/old")
-	c.reveals("db", "RESTIC_REPOSITORY", "s3:host/first/db")
+	c.wantResticEnv("old", "RESTIC_PASSWORD", "provisionr")
+	c.reportBackup(c.addRunningMachine("old", 1))
+	c.must(c.setDefaultRepo("s3:host/second/", "key", "old"))
+	c.wantResticEnv("old", "RESTIC_REPOSITORY", "s3:host/second/old")
+	c.wantResticEnv("db", "RESTIC_REPOSITORY", "s3:host/first/db")
 	if last := c.store.Read().Slot("old-1").GetBackup(); last.Time != nil {
-		t.Errorf("a backup in the earlier repository still counts: %v", last)
+		t.Errorf("last backup = %v, want none after the move to another repository", last)
 	}
 }
 
 func TestDefaultRepositoryHasThePasswordsOfTheManual(t *testing.T) {
 	c := withDefaultRepository(t)
 	// The values come from the manual's openssl command.
-	c.reveals("db", "RESTIC_PASSWORD", "55ff1e54b4b35747ec68b616db1ba238b7dd2c0bfab8a15f8eeae25427be9788")
-	c.reveals("lost", "RESTIC_PASSWORD", "e162d7e0dd0f12c81d6f1aef5f0b827853ab984a97c136d8aaca20abf6fcb85d")
-	c.reveals("db", "AWS_SECRET_ACCESS_KEY", "credential")
+	c.wantResticEnv("db", "RESTIC_PASSWORD", "55ff1e54b4b35747ec68b616db1ba238b7dd2c0bfab8a15f8eeae25427be9788")
+	c.wantResticEnv("lost", "RESTIC_PASSWORD", "e162d7e0dd0f12c81d6f1aef5f0b827853ab984a97c136d8aaca20abf6fcb85d")
+	c.wantResticEnv("db", "AWS_SECRET_ACCESS_KEY", "credential")
 }
 
 func TestDefaultRepositoryKeepsItsKeyFromMachines(t *testing.T) {
 	c := withDefaultRepository(t)
-	id := c.running("db", 1)
+	id := c.addRunningMachine("db", 1)
 	compiled, err := (&desired.Compiler{}).Compile(c.store.Read(), id)
-	c.ok(err)
+	c.must(err)
 	if secrets, err := compiled.Secrets(); len(secrets) != 2 || secrets["s3"] != 1 || secrets["key"] != 0 {
 		t.Errorf("got %v, want only the credential and a derived password: %v", secrets, err)
 	}
@@ -76,38 +80,38 @@ func TestDefaultRepositoryKeepsItsKeyFromMachines(t *testing.T) {
 
 func TestPoolWithItsOwnCredentialDoesNotGetTheSharedOne(t *testing.T) {
 	c := withDefaultRepository(t)
-	c.ok(c.setSecret("own", "credential"))
+	c.must(c.setSecret("own", "credential"))
 	c.commit(c.poolWith("web", `backups: {paths: [/srv], environment: {AWS_SECRET_ACCESS_KEY: '{{ secret "own" }}'}}`))
-	id := c.running("web", 1)
+	id := c.addRunningMachine("web", 1)
 	compiled, err := (&desired.Compiler{}).Compile(c.store.Read(), id)
-	c.ok(err)
+	c.must(err)
 	if secrets, err := compiled.Secrets(); secrets["own"] != 1 || secrets["s3"] != 0 {
-		t.Errorf("got %v, %v", secrets, err)
+		t.Errorf("secrets = %v, %v, want own and not s3", secrets, err)
 	}
 }
 
 func TestRepositoryOfADeletedPoolIsRemembered(t *testing.T) {
 	c := withDefaultRepository(t)
 	c.commit(c.poolWith("own", "backups: {paths: [/srv], repository: 's3:other/{{ .Pool.Name }}', secret: s3}"))
-	c.do(deleteObject("pools", "db"))
-	c.do(deleteObject("pools", "own"))
-	c.ok(c.setDefault("s3:host/second", "key"))
-	c.reveals("own", "RESTIC_REPOSITORY", "s3:other/own")
+	c.mustDo(deleteObject("pools", "db"))
+	c.mustDo(deleteObject("pools", "own"))
+	c.must(c.setDefaultRepo("s3:host/second", "key"))
+	c.wantResticEnv("own", "RESTIC_REPOSITORY", "s3:other/own")
 	c.commit(c.poolWith("db", plainBackups))
-	c.reveals("db", "RESTIC_REPOSITORY", "s3:host/first/db")
+	c.wantResticEnv("db", "RESTIC_REPOSITORY", "s3:host/first/db")
 }
 
 func TestDefaultRepositoryRefusesMistakes(t *testing.T) {
 	c := withDefaultRepository(t)
-	c.ok(c.setSecret("short", "guess"))
+	c.must(c.setSecret("short", "guess"))
 	_, deletion := c.Do(t.Context(), nil, newID(), deleteObject("secrets", "s3"))
 	for mistake, err := range map[string]error{
-		"a directory":             c.setDefault("/mnt/backups", "key"),
-		"a visible password":      c.setDefault("rest:https://me:password@host", "key"),
-		"a template":              c.setDefault("s3:host/{{.Pool.Name}}", "key"),
-		"a short key":             c.setDefault("s3:host/first", "short"),
-		"a missing key":           c.setDefault("s3:host/first", "missing"),
-		"a key that machines get": c.setDefault(`rest:https://me:{{ secret "key" }}@host`, "key"),
+		"a directory":             c.setDefaultRepo("/mnt/backups", "key"),
+		"a visible password":      c.setDefaultRepo("rest:https://me:password@host", "key"),
+		"a template":              c.setDefaultRepo("s3:host/{{.Pool.Name}}", "key"),
+		"a short key":             c.setDefaultRepo("s3:host/first", "short"),
+		"a missing key":           c.setDefaultRepo("s3:host/first", "missing"),
+		"a key that machines get": c.setDefaultRepo(`rest:https://me:{{ secret "key" }}@host`, "key"),
 		"a new value of the key":  c.setSecret("key", "another"),
 		"deleting the credential": deletion,
 	} {
@@ -117,10 +121,10 @@ func TestDefaultRepositoryRefusesMistakes(t *testing.T) {
 	}
 }
 
-func TestPlanCountsNoBackupOnTheOwnDisk(t *testing.T) {
+func TestPlanWarnsOfBackupsOnTheMachinesOwnDisk(t *testing.T) {
 	c := newCluster(t)
 	c.commit(c.poolWith("db", "backups: {paths: [/srv], repository: /backups, secret: key}"))
-	c.reportBackup(c.running("db", 1))
-	sameLines(t, "warnings", containing(c.planned(deleting("Pool", "db")).Warnings, "backup"),
+	c.reportBackup(c.addRunningMachine("db", 1))
+	wantLines(t, "warnings", containing(c.planOne(deletePlanReq("Pool", "db")).Warnings, "backup"),
 		"there is no backup of db-1 that is known to outlast the machine: the repository is its directory /backups")
 }

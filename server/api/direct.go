@@ -16,8 +16,9 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
-// directOptions configure the server of [pki.DirectGRPC] connections, with the same bounds as the HTTP server. It uses gRPC's own
-// HTTP/2 transport, which needs far fewer goroutines and writes per call. See docs/adr/0014-direct-grpc.md.
+// directOptions returns the options of the gRPC server for [pki.DirectGRPC] connections, which bypass net/http. That server has the
+// same limits as the HTTP server, but uses gRPC's own HTTP/2 transport, which needs far fewer goroutines and writes per call. See
+// docs/adr/0014-direct-grpc.md.
 func (a *API) directOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(transport.Credentials()), grpc.InTapHandle(a.admitDirect),
@@ -31,7 +32,8 @@ func (a *API) directOptions() []grpc.ServerOption {
 	}
 }
 
-// admitDirect authenticates a call before its body is read, as the HTTP request that it is.
+// admitDirect authenticates a call before its body is read. It converts the call to an http.Request, so that all calls are
+// authenticated by the same code.
 func (a *API) admitDirect(ctx context.Context, call *tap.Info) (context.Context, error) {
 	from, _ := peer.FromContext(ctx)
 	r := (&http.Request{
@@ -44,7 +46,8 @@ func (a *API) admitDirect(ctx context.Context, call *tap.Info) (context.Context,
 	return a.config.Door.Admit(a.withRequestContext(r))
 }
 
-// serveDirect returns a handler for http.Server.TLSNextProto. The HTTP server closes a connection when its handler returns.
+// serveDirect returns a handler for http.Server.TLSNextProto that passes connections to the gRPC server through queue. The handler
+// blocks until gRPC is done with the connection, because the HTTP server closes it when the handler returns.
 func serveDirect(queue *transport.Queue) func(*http.Server, *tls.Conn, http.Handler) {
 	return func(_ *http.Server, conn *tls.Conn, _ http.Handler) {
 		released := make(chan struct{})
@@ -53,7 +56,7 @@ func serveDirect(queue *transport.Queue) func(*http.Server, *tls.Conn, http.Hand
 	}
 }
 
-// borrowedConn is a connection whose owner closes it on release.
+// borrowedConn is a connection that the HTTP server owns. Close only calls release, after which the HTTP server closes it.
 type borrowedConn struct {
 	*tls.Conn
 	release func()

@@ -22,26 +22,27 @@ const diskTimeout = time.Minute
 // diskSizeTimeout bounds how long a plan waits for the real sizes of disks.
 const diskSizeTimeout = 5 * time.Second
 
-// diskLister returns a function for [plan.Request.KeptDisks] that asks each provider at most once.
+// diskLister returns a function for [plan.Request.KeptDisks] that lists a provider's kept disks. It caches each provider's response.
 func (b *base) diskLister(ctx context.Context, s *state.Snapshot, timeout time.Duration) plan.DiskLister {
-	answers := map[string]func() ([]*provisionrv1.KeptDisk, error){}
+	cache := map[string]func() ([]*provisionrv1.KeptDisk, error){}
 	return func(name string) ([]*provisionrv1.KeptDisk, error) {
-		if answers[name] == nil {
-			answers[name] = sync.OnceValues(func() (disks []*provisionrv1.KeptDisk, err error) {
+		if cache[name] == nil {
+			cache[name] = sync.OnceValues(func() (disks []*provisionrv1.KeptDisk, err error) {
 				ctx, cancel := context.WithTimeout(ctx, timeout)
 				defer cancel()
-				p, err := b.desk.Provider(ctx, s, name)
+				p, err := b.providerChecker.Provider(ctx, s, name)
 				if err == nil {
 					disks, err = provider.KeptDisks(ctx, p, "")
 				}
 				return disks, diskError("list the kept disks at "+name, err)
 			})
 		}
-		return answers[name]()
+		return cache[name]()
 	}
 }
 
-// deleteDisk commits the deletion of a kept disk, has the provider carry it out, and records an event.
+// deleteDisk deletes a kept disk, which is a disk that belongs to a slot and outlives its machine. It commits the deletion, has the
+// provider carry it out, and records an event.
 func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -57,7 +58,7 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 		return s.abandonDisks(ctx, snapshot, req)
 	}
 	list := s.diskLister(ctx, snapshot, diskTimeout)
-	p, err := s.feasible(ctx, snapshot, plan.Request{Delete: &provisionrv1.Deletion{Kind: plan.DiskKind, Name: req.Name}, KeptDisks: list})
+	p, err := s.feasiblePlan(ctx, snapshot, plan.Request{Delete: &provisionrv1.Deletion{Kind: plan.DiskKind, Name: req.Name}, KeptDisks: list})
 	if err == nil && req.Fingerprint != "" {
 		err = p.Bind(req.Fingerprint)
 	}
@@ -67,40 +68,42 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 	if p.Command.GetReleaseDisks() != nil {
 		return s.abandonDisks(ctx, snapshot, req)
 	}
-	at, disk := p.Command.GetDeleteDisk().GetProvider(), p.Command.GetDeleteDisk().GetDisk()
-	listed, _ := list(at) // The plan has had this answer.
-	last := isLastDisk(snapshot, at, disk, listed)
+	providerName, disk := p.Command.GetDeleteDisk().GetProvider(), p.Command.GetDeleteDisk().GetDisk()
+	listed, _ := list(providerName) // Planning already fetched and cached this list.
+	last := isLastDisk(snapshot, providerName, disk, listed)
 
-	// This write does not get the request's ID, so that a retry after the provider's failure is judged again.
+	// This write does not use the request's ID, so that a retry after a failure at the provider is validated again.
 	if snapshot.FeatureLevel() >= state.LevelLosses {
 		if _, err := s.write(ctx, "", p.Command); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.deleteAtProvider(ctx, snapshot, at, disk.GetId()); err != nil {
+	if err := s.deleteAtProvider(ctx, snapshot, providerName, disk.GetId()); err != nil {
 		return nil, diskError("delete disk "+req.Name, err)
 	}
 	if last {
-		if _, err := s.write(ctx, "", plan.ReleaseDisks(disk.GetSlot(), at)); err != nil {
+		if _, err := s.write(ctx, "", plan.ReleaseDisks(disk.GetSlot(), providerName)); err != nil {
 			return nil, err
 		}
 	}
 	message := fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, disk.GetSlot())
-	return s.written(ctx, req.RequestId, recordEvent(&provisionrv1.Event{Reason: "DiskDeleted", Slot: disk.GetSlot(), Message: message}))
+	return s.writeAndRespond(ctx, req.RequestId, recordEvent(&provisionrv1.Event{Reason: "DiskDeleted", Slot: disk.GetSlot(), Message: message}))
 }
 
-// isLastDisk reports whether a slot's data is on record at a provider, and no other disk of that set is listed there.
-func isLastDisk(s *state.Snapshot, at string, disk *provisionrv1.KeptDisk, listed []*provisionrv1.KeptDisk) bool {
+// isLastDisk reports whether disk is the last of its slot's data disks: the state locates the slot's data at this provider, and the
+// provider lists no other data disk of the recorded set.
+func isLastDisk(s *state.Snapshot, providerName string, disk *provisionrv1.KeptDisk, listed []*provisionrv1.KeptDisk) bool {
 	home := s.DiskHome(disk.GetSlot())
-	return home.GetProvider() == at && !slices.ContainsFunc(listed, func(d *provisionrv1.KeptDisk) bool {
-		return d.GetId() != disk.GetId() && d.GetSlot() == disk.GetSlot() && d.GetSet() == home.GetSet() && d.GetNumber() > 0
+	return home.GetProvider() == providerName && !slices.ContainsFunc(listed, func(d *provisionrv1.KeptDisk) bool {
+		sameSet := d.GetSlot() == disk.GetSlot() && d.GetSet() == home.GetSet()
+		return sameSet && d.GetId() != disk.GetId() && d.GetNumber() > 0
 	})
 }
 
 func (s *infraService) deleteAtProvider(ctx context.Context, snapshot *state.Snapshot, name, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
-	p, err := s.desk.Provider(ctx, snapshot, name)
+	p, err := s.providerChecker.Provider(ctx, snapshot, name)
 	if err != nil {
 		return err
 	}
@@ -111,30 +114,31 @@ func (s *infraService) deleteAtProvider(ctx context.Context, snapshot *state.Sna
 	return keeper.DeleteKeptDisk(ctx, id)
 }
 
-// abandonDisks gives up the data of PROVIDER/SLOT. It deletes nothing, so the provider need not answer or even exist.
+// abandonDisks makes the cluster forget the data of the slot that req.Name gives as PROVIDER/SLOT. It deletes no disks, so the provider
+// need not respond or even exist.
 func (s *infraService) abandonDisks(
 	ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.DeleteInfraRequest,
 ) (*provisionrv1.WriteResponse, error) {
-	at, slot, _ := strings.Cut(req.Name, "/")
-	if holder := snapshot.Machine(snapshot.Slot(slot).GetHolder()); state.Served(holder) && state.DisksOf(holder).GetProvider() == at {
+	providerName, slot, _ := strings.Cut(req.Name, "/")
+	if holder := snapshot.Machine(snapshot.Slot(slot).GetHolder()); state.Served(holder) && state.DisksOf(holder).GetProvider() == providerName {
 		return nil, errs.New(errs.Conflict, "cannot abandon the disks of %s: machine %s has them", slot, holder.GetMetadata().GetName()).
 			WithHint("first take the slot out of its pool with `provisionr machine remove %s`", slot)
 	}
-	if home := snapshot.DiskHome(slot); home == nil || home.GetProvider() != at {
-		return nil, errs.New(errs.NotFound, "no slot %q has its data at provider %q", slot, at).
+	if home := snapshot.DiskHome(slot); home == nil || home.GetProvider() != providerName {
+		return nil, errs.New(errs.NotFound, "no slot %q has its data at provider %q", slot, providerName).
 			WithHint("--abandon takes PROVIDER/SLOT, such as east/db-1; `provisionr get disks` shows both")
 	}
-	version, err := s.write(ctx, req.RequestId, plan.ReleaseDisks(slot, at))
+	version, err := s.write(ctx, req.RequestId, plan.ReleaseDisks(slot, providerName))
 	if err != nil {
 		return nil, err
 	}
-	return &provisionrv1.WriteResponse{Version: version, Note: plan.DisksGivenUp(slot, at)}, nil
+	return &provisionrv1.WriteResponse{Version: version, Note: plan.DisksGivenUp(slot, providerName)}, nil
 }
 
 // diskError turns a provider's error, which may be nil, into one for the caller.
 func diskError(action string, err error) error {
 	if err == nil || errs.Is(err, errs.Conflict) {
-		return err // A conflict names the wrong account and the remedy.
+		return err // A Conflict error already says that the account is wrong, and how to fix it.
 	}
 	switch provider.KindOf(err) {
 	case provider.Held:

@@ -16,7 +16,7 @@
 // A request is limited to [MaxRequest] bytes, and a server to [MaxWatches] watches. Exec and verify contact at most
 // [fanout.Limit] machines at a time, except that verify contacts a tenth of a large pool.
 //
-// As a room, with the packages below it, it owns the services that clients call, over gRPC and REST, and their watches.
+// This package and its subpackages form one layer ("room") of the server, which owns the client-facing services and their watches.
 //
 // May import the rooms: provider, state, network, machine, cluster, pool, plan, workflow, access.
 package api

@@ -18,8 +18,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// foreign makes a certificate of another cluster's authority.
-func foreign(t *testing.T, cluster, name string) *tls.Certificate {
+// foreignCert returns a user certificate that is signed by an authority that the cluster does not trust.
+func foreignCert(t *testing.T, cluster, name string) *tls.Certificate {
 	t.Helper()
 	a, err := pki.NewAuthority(cluster, time.Now())
 	if err != nil {
@@ -40,34 +40,34 @@ func foreign(t *testing.T, cluster, name string) *tls.Certificate {
 	return c
 }
 
-// Each caller is tried over gRPC and over REST: there is one door.
-func TestDoor(t *testing.T) {
+// Each credential is authenticated and authorised in the same way over gRPC and REST.
+func TestAuthIsTheSameOverGRPCAndREST(t *testing.T) {
 	c := newCluster(t)
 	for name, role := range map[string]provisionrv1.Role{"viewer": viewer, "operator": operator, "admin2": admin} {
-		c.user(name, role)
+		c.putUser(name, role)
 	}
-	admins := provisionrv1.NewAccessServiceClient(c.as(admin))
+	admins := provisionrv1.NewAccessServiceClient(c.dialAs(admin))
 	token := func(user string, role provisionrv1.Role) string {
 		resp, err := admins.CreateToken(t.Context(), &provisionrv1.CreateTokenRequest{User: user, Role: role})
-		c.ok(err)
+		c.must(err)
 		return resp.Secret
 	}
 	c.commit(pool("web", 1))
-	gone := token("operator", 0)
-	name := strings.Split(gone, "_")[1]
+	deletedToken := token("operator", 0)
+	name := strings.Split(deletedToken, "_")[1]
 	_, err := admins.DeleteToken(t.Context(), &provisionrv1.DeleteTokenRequest{Name: name})
-	c.ok(err)
+	c.must(err)
 
-	const broken = errs.Kind("connection refused by TLS")
+	const tlsFailure = errs.Kind("connection refused by TLS")
 	tests := []struct {
 		name        string
 		cert        *tls.Certificate
 		token       string
-		read, write errs.Kind
+		read, write errs.Kind // the expected errors of a read and a write; "" means success
 	}{
 		{"nobody", nil, "", errs.Unauthenticated, errs.Unauthenticated},
-		{"foreign certificate", foreign(t, "c-other", "admin"), "", broken, broken},
-		{"foreign authority, our name", foreign(t, c.id, "admin"), "", broken, broken},
+		{"foreign certificate", foreignCert(t, "c-other", "admin"), "", tlsFailure, tlsFailure},
+		{"foreign authority, our name", foreignCert(t, c.id, "admin"), "", tlsFailure, tlsFailure},
 		{"agent", c.cert(pki.Agent, "m-1"), "", errs.Denied, errs.Denied},
 		{"unknown user", c.cert(pki.User, "nobody"), "", errs.Denied, errs.Denied},
 		{"server that is no member", c.cert(pki.Server, "z"), "", errs.Denied, errs.Denied},
@@ -76,7 +76,7 @@ func TestDoor(t *testing.T) {
 		{"operator", c.cert(pki.User, "operator"), "", "", ""},
 		{"operator's viewer token", nil, token("operator", viewer), "", errs.Denied},
 		{"operator's token", nil, token("operator", 0), "", ""},
-		{"deleted token", nil, gone, errs.Unauthenticated, errs.Unauthenticated},
+		{"deleted token", nil, deletedToken, errs.Unauthenticated, errs.Unauthenticated},
 		{"broken token beside a good certificate", c.cert(pki.User, "operator"), "pvr_x_y", errs.Unauthenticated, errs.Unauthenticated},
 		{"weak token beside a strong certificate", c.cert(pki.User, "operator"), token("viewer", 0), "", errs.Denied},
 	}
@@ -89,16 +89,16 @@ func TestDoor(t *testing.T) {
 			for _, protocol := range []string{"h2", pki.DirectGRPC} {
 				pools := provisionrv1.NewPoolServiceClient(c.dial(tt.cert, protocol))
 				_, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
-				checkRPC(t, protocol+" read", err, tt.read, broken)
+				checkRPC(t, protocol+" read", err, tt.read, tlsFailure)
 				_, err = pools.ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: "web", Size: 1})
-				checkRPC(t, protocol+" write", err, tt.write, broken)
+				checkRPC(t, protocol+" write", err, tt.write, tlsFailure)
 			}
 
-			client := c.web(tt.cert)
-			if tt.read == broken {
+			client := c.httpClient(tt.cert)
+			if tt.read == tlsFailure {
 				if resp, err := client.Get(c.url + "/v1/pools"); err == nil {
 					resp.Body.Close()
-					t.Errorf("REST: %s", resp.Status)
+					t.Errorf("REST: got %s, want a TLS failure", resp.Status)
 				}
 				return
 			}
@@ -116,17 +116,17 @@ func TestDoor(t *testing.T) {
 			t.Errorf("the audit log lacks %q", want)
 		}
 	}
-	if strings.Contains(log, strings.SplitN(gone, "_", 3)[2]) {
+	if strings.Contains(log, strings.SplitN(deletedToken, "_", 3)[2]) {
 		t.Error("the audit log has a secret")
 	}
 }
 
-func checkRPC(t *testing.T, what string, err error, want, broken errs.Kind) {
+func checkRPC(t *testing.T, what string, err error, want, tlsFailure errs.Kind) {
 	t.Helper()
 	got := errs.KindOf(errs.FromRPC(err))
-	if want == broken {
+	if want == tlsFailure {
 		if err == nil {
-			t.Errorf("gRPC %s: let in", what)
+			t.Errorf("gRPC %s: succeeded, want a TLS failure", what)
 		}
 		return
 	}
@@ -143,20 +143,20 @@ func checkREST(c *cluster, what string, want errs.Kind) func(int, []byte) {
 		c.t.Helper()
 		if want == "" {
 			if code != http.StatusOK {
-				c.t.Errorf("REST %s: %d %s", what, code, data)
+				c.t.Errorf("REST %s: %d %s, want 200", what, code, data)
 			}
 			return
 		}
-		if b := c.failure(data); b.Kind != want || b.Code != code || code != want.HTTPStatus() || b.Message == "" {
+		if b := c.errorBody(data); b.Kind != want || b.Code != code || code != want.HTTPStatus() || b.Message == "" {
 			c.t.Errorf("REST %s: %d %s, want %s", what, code, data, want)
 		}
 	}
 }
 
-// What serves members must not be reachable here, and neither may a stream of a method without REST form.
+// The API's port serves neither the internal server-to-server service nor unknown methods and routes.
 func TestOnlyThePublicAPI(t *testing.T) {
 	c := newCluster(t)
-	conn := c.as(admin)
+	conn := c.dialAs(admin)
 	if _, err := memberv1.NewMemberServiceClient(conn).Propose(t.Context(), &memberv1.ProposeRequest{}); err == nil {
 		t.Error("MemberService answers on the API's port")
 	}
@@ -168,29 +168,29 @@ func TestOnlyThePublicAPI(t *testing.T) {
 	if err == nil {
 		t.Error("an unknown method answers")
 	}
-	client := c.web(c.cert(pki.User, "admin"))
+	client := c.httpClient(c.cert(pki.User, "admin"))
 	if code, _ := c.request(client, http.MethodPost, "/v1/pools", "{}"); code != http.StatusNotImplemented {
-		t.Errorf("POST /v1/pools: %d", code)
+		t.Errorf("POST /v1/pools: status %d, want 501", code)
 	}
-	if code, data := c.request(client, http.MethodGet, "/v1/nothing", ""); code != http.StatusNotFound || c.failure(data).Kind != errs.NotFound {
-		t.Errorf("GET /v1/nothing: %d %s", code, data)
+	if code, data := c.request(client, http.MethodGet, "/v1/nothing", ""); code != http.StatusNotFound || c.errorBody(data).Kind != errs.NotFound {
+		t.Errorf("GET /v1/nothing: %d %s, want 404", code, data)
 	}
 }
 
 func TestCrossOriginWritesAreRefused(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 1))
-	client := c.web(c.cert(pki.User, "admin"))
+	client := c.httpClient(c.cert(pki.User, "admin"))
 	code, data := c.request(client, http.MethodPost, "/v1/pools/web:scale", `{"size":9}`, "Origin", "https://elsewhere.example", "Sec-Fetch-Site", "cross-site")
 	if code != http.StatusForbidden {
-		t.Errorf("%d %s", code, data)
+		t.Errorf("got %d %s, want 403", code, data)
 	}
 	if size := c.store.Read().Pool("web").GetSpec().GetSize(); size != 1 {
-		t.Errorf("scaled to %d", size)
+		t.Errorf("size = %d, want 1", size)
 	}
 }
 
-// Noise on the port harms nobody.
+// The server stays healthy after it has received garbage on its port.
 func TestRandomBytes(t *testing.T) {
 	c := newCluster(t)
 	noise := make([]byte, 4096)
@@ -199,10 +199,10 @@ func TestRandomBytes(t *testing.T) {
 	}
 	for _, data := range [][]byte{noise, noise[:5], []byte("GET / HTTP/1.1\r\n\r\n"), []byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), {0x16, 3, 1, 0xff, 0xff}, nil} {
 		conn, err := net.Dial("tcp", c.addr)
-		c.ok(err)
-		c.ok(conn.SetDeadline(time.Now().Add(5 * time.Second)))
+		c.must(err)
+		c.must(conn.SetDeadline(time.Now().Add(5 * time.Second)))
 		_, err = conn.Write(data)
-		c.ok(err)
+		c.must(err)
 		_ = conn.(*net.TCPConn).CloseWrite() // The server may have hung up by then.
 		for buf := make([]byte, 4096); err == nil; {
 			_, err = conn.Read(buf)
@@ -212,58 +212,59 @@ func TestRandomBytes(t *testing.T) {
 	// The same within TLS, past the handshake.
 	for _, protocol := range Protocols() {
 		conn, err := tls.Dial("tcp", c.addr, c.clientTLS(nil, protocol))
-		c.ok(err)
-		c.ok(conn.SetDeadline(time.Now().Add(5 * time.Second)))
+		c.must(err)
+		c.must(conn.SetDeadline(time.Now().Add(5 * time.Second)))
 		_, _ = conn.Write(noise) // The server may have hung up by then.
 		for buf := make([]byte, 4096); err == nil; {
 			_, err = conn.Read(buf)
 		}
 		_ = conn.Close()
 	}
-	if code, data := c.request(c.web(nil), http.MethodGet, "/healthz", ""); code != http.StatusOK {
-		t.Errorf("afterwards: %d %s", code, data)
+	if code, data := c.request(c.httpClient(nil), http.MethodGet, "/healthz", ""); code != http.StatusOK {
+		t.Errorf("/healthz afterwards: %d %s, want 200", code, data)
 	}
 }
 
-func TestPagesWithoutCaller(t *testing.T) {
+func TestPublicPagesNeedNoAuthentication(t *testing.T) {
 	c := newCluster(t)
-	client := c.web(nil)
+	client := c.httpClient(nil)
 	for path, want := range map[string]string{"/healthz": "ok", "/openapi.json": `"swagger"`,
 		"/openapi.yaml": "openapi: 3.1", "/docs": "ScalePool"} {
 		if code, data := c.request(client, http.MethodGet, path, ""); code != http.StatusOK || !strings.Contains(string(data), want) {
-			t.Errorf("%s: %d %.80s", path, code, data)
+			t.Errorf("%s: %d %.80s, want 200 with %q", path, code, data, want)
 		}
 	}
 	if code, _ := c.request(client, http.MethodGet, "/boot/v1/agent/amd64", ""); code != http.StatusNotFound {
-		t.Errorf("/boot/ without a handler: %d", code)
+		t.Errorf("/boot/ without a handler: status %d, want 404", code)
 	}
 }
 
-// TestHealthTellsAFault: what sends callers to healthy servers sends none to one whose disk is full.
-func TestHealthTellsAFault(t *testing.T) {
+// A server whose disk is full fails its health check, so that load balancers stop sending it requests.
+func TestHealthCheckReportsAFault(t *testing.T) {
 	c := newCluster(t)
-	client := c.web(nil)
+	client := c.httpClient(nil)
 	if code, data := c.request(client, http.MethodGet, "/healthz", ""); code != http.StatusOK {
-		t.Errorf("%d %s", code, data)
+		t.Errorf("without a fault: got %d %s, want 200", code, data)
 	}
 	c.fault = errs.New(errs.Exhausted, "the disk is full").WithHint("free space")
-	if code, data := c.request(client, http.MethodGet, "/healthz", ""); code != http.StatusServiceUnavailable || c.failure(data).Hint != "free space" {
-		t.Errorf("%d %s", code, data)
+	if code, data := c.request(client, http.MethodGet, "/healthz", ""); code != http.StatusServiceUnavailable ||
+		c.errorBody(data).Hint != "free space" {
+		t.Errorf("with a fault: got %d %s, want 503 with the fault's hint", code, data)
 	}
 }
 
 func TestWatchEndsWithItsCaller(t *testing.T) {
 	c := newCluster(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	stream, err := provisionrv1.NewWatchServiceClient(c.as(viewer)).Watch(ctx, &provisionrv1.WatchRequest{})
-	c.ok(err)
+	stream, err := provisionrv1.NewWatchServiceClient(c.dialAs(viewer)).Watch(ctx, &provisionrv1.WatchRequest{})
+	c.must(err)
 	_, err = stream.Recv()
-	c.ok(err)
+	c.must(err)
 	cancel()
 	for err == nil {
 		_, err = stream.Recv()
 	}
 	if !errs.Is(errs.FromRPC(err), errs.Canceled) {
-		t.Errorf("ended with %v", err)
+		t.Errorf("the watch ended with %v, want Canceled", err)
 	}
 }

@@ -21,28 +21,29 @@ import (
 )
 
 const (
-	// lossesTimeout limits the wait for machines to say what enforcing costs them.
+	// lossesTimeout limits the wait for machines to report their losses: the ports and logins that leaving audit mode would cut off.
 	lossesTimeout = 20 * time.Second
-	// maxSentences bounds the losses or notes of one machine, and maxSentence each in bytes.
-	maxSentences = 256
-	maxSentence  = 1024
-	// maxEnforcingLosses bounds those of one pool. Further ones are only counted.
+	// maxAgentMessages bounds the number of losses or notes from one machine, and maxAgentMessageBytes the length of each.
+	maxAgentMessages     = 256
+	maxAgentMessageBytes = 1024
+	// maxEnforcingLosses bounds the losses that are listed for one pool. Further losses are only counted.
 	maxEnforcingLosses = 1000
-	// levelAdoption is that of the first agents that tell their losses, and can leave.
+	// levelAdoption is the feature level from which agents can report their losses and leave a pool.
 	levelAdoption = 7
 )
 
-// sentences bounds what a machine says.
-func sentences(said []string) (out []string) {
-	for _, s := range said[:min(len(said), maxSentences)] {
-		out = append(out, text.Head(s, maxSentence))
+// truncateAgentMessages limits the number and length of the messages that an agent sent.
+func truncateAgentMessages(messages []string) (out []string) {
+	for _, s := range messages[:min(len(messages), maxAgentMessages)] {
+		out = append(out, text.Head(s, maxAgentMessageBytes))
 	}
 	return out
 }
 
-// EnforceMachine ends the audit mode that a machine was adopted in. The agent holds that mode, so the state does not change.
+// EnforceMachine ends the audit mode that a machine was adopted in, in which its agent reports differences but does not fix them. The
+// agent stores that mode, so the cluster's state does not change.
 func (s *machineService) EnforceMachine(ctx context.Context, req *provisionrv1.EnforceMachineRequest) (*provisionrv1.EnforceMachineResponse, error) {
-	m, err := s.adopted(ctx, req.Name)
+	m, err := s.findAdopted(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -62,13 +63,13 @@ func (s *machineService) EnforceMachine(ctx context.Context, req *provisionrv1.E
 	if err != nil {
 		return nil, errs.New(errs.KindOf(err), "cannot enforce %s: %w", slot, err).WithHint("`provisionr machine enforce %s` asks the machine again", slot)
 	}
-	return &provisionrv1.EnforceMachineResponse{Losses: sentences(answer.GetPreview().GetLosses())}, nil
+	return &provisionrv1.EnforceMachineResponse{Losses: truncateAgentMessages(answer.GetPreview().GetLosses())}, nil
 }
 
-// askProvidersAndMachines is plan.Request.Ask. It includes what adopted machines lose when their pool leaves audit mode, so an
-// approval covers exactly that.
-func (s *manifestService) askProvidersAndMachines(ctx context.Context, p *plan.Plan) error {
-	rejected := s.desk.Check(ctx, p)
+// checkWithProvidersAndMachines implements plan.Request.Ask. It has the providers check the plan. For each pool that leaves audit mode,
+// it also adds the losses of the adopted machines to the plan, so that an approval covers exactly those losses.
+func (s *manifestService) checkWithProvidersAndMachines(ctx context.Context, p *plan.Plan) error {
+	rejected := s.providerChecker.Check(ctx, p)
 	ctx, cancel := context.WithTimeout(ctx, lossesTimeout)
 	defer cancel()
 	for _, c := range p.Changes {
@@ -79,14 +80,15 @@ func (s *manifestService) askProvidersAndMachines(ctx context.Context, p *plan.P
 	return rejected
 }
 
-// enforcingLosses asks all adopted machines of a pool, not a sample: each has a history of its own.
+// enforcingLosses returns one line for each loss that leaving audit mode causes in a pool, with the machines that it affects. It
+// queries all adopted machines, not a sample, because each may have been configured differently before its adoption.
 func (s *manifestService) enforcingLosses(ctx context.Context, after *state.Snapshot, pool string) (lines []string) {
 	machines := slices.DeleteFunc(plan.Machines(after, after.Pool(pool)), func(p *provisionrv1.MachinePlan) bool {
 		m := after.Machine(p.Id)
 		return !isStatic(after, m) || !m.GetStatus().GetSessionSeen() || !state.Living(m)
 	})
-	var room atomic.Int64
-	room.Store(maxPreviews)
+	var bytesLeft atomic.Int64
+	bytesLeft.Store(maxPreviewBytes)
 	fanout.Each(machines, func(p *provisionrv1.MachinePlan) {
 		const unknown = "ports and logins may be cut off; which ones is unknown, because "
 		switch {
@@ -94,31 +96,32 @@ func (s *manifestService) enforcingLosses(ctx context.Context, after *state.Snap
 			p.Losses = []string{unknown + "asking needs the role operator"}
 		case predatesAdoption(after.Machine(p.Id)):
 			p.Losses = []string{unknown + "the agent is too old: run `" + feature.UpgradeCommand(pool) + "`"}
-		case p.Error == "": // Otherwise it is deleted or replaced.
-			if s.preview(ctx, after, p, &room, false); p.Error != "" {
+		case p.Error == "": // An error means that the plan deletes or replaces the machine.
+			if s.previewMachine(ctx, after, p, &bytesLeft, false); p.Error != "" {
 				p.Losses = []string{unknown + "the agent does not answer"}
 			}
 		}
 	})
 	var order []string
-	slots := map[string][]string{}
+	slotsByLoss := map[string][]string{}
 	for _, p := range machines {
 		for _, loss := range p.Losses {
-			if slots[loss] == nil {
+			if slotsByLoss[loss] == nil {
 				order = append(order, loss)
 			}
-			slots[loss] = append(slots[loss], p.Machine)
+			slotsByLoss[loss] = append(slotsByLoss[loss], p.Machine)
 		}
 	}
 	for i, loss := range order {
 		if i == maxEnforcingLosses {
 			return append(lines, fmt.Sprintf("%d more losses: see `provisionr plan --machines`", len(order)-i))
 		}
-		lines = append(lines, "on "+fold.Names(slots[loss])+", "+loss)
+		lines = append(lines, "on "+fold.Names(slotsByLoss[loss])+", "+loss)
 	}
 	return lines
 }
 
+// predatesAdoption reports whether the machine's agent is known to be older than levelAdoption.
 func predatesAdoption(m *provisionrv1.Machine) bool {
 	reported := m.GetStatus().GetAgent()
 	return reported != nil && reported.GetLevel() < levelAdoption

@@ -27,15 +27,15 @@ func (s *eventService) ListEvents(ctx context.Context, req *provisionrv1.ListEve
 	if err != nil {
 		return nil, err
 	}
-	events, err := newest(ctx, snapshot, req)
+	events, err := newestEvents(ctx, snapshot, req)
 	if err != nil {
 		return nil, err
 	}
 	return &provisionrv1.ListEventsResponse{Events: events, Version: snapshot.Version()}, nil
 }
 
-// newest returns the newest matching events, oldest first.
-func newest(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*provisionrv1.Event, error) {
+// newestEvents returns the newest matching events, oldest first.
+func newestEvents(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*provisionrv1.Event, error) {
 	limit := int(req.Limit)
 	switch {
 	case limit == 0 && call.Paged(req):
@@ -52,16 +52,17 @@ func newest(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.Lis
 	var events []*provisionrv1.Event
 	for e := range snapshot.Events(req.After) {
 		// Hidden events must not count towards the limit.
-		if matches(e, req) && selector.Matches(e) && visible.Event(ctx, snapshot, e) {
+		if matchesPoolAndMachine(e, req) && selector.Matches(e) && visible.Event(ctx, snapshot, e) {
 			events = append(events, e)
 		}
 	}
 	return events[max(0, len(events)-limit):], nil
 }
 
-func matches(e *provisionrv1.Event, req *provisionrv1.ListEventsRequest) bool {
-	return (req.Pool == "" || e.GetPool() == req.Pool) &&
-		(req.Machine == "" || e.GetMachine() == req.Machine || e.GetSlot() == req.Machine)
+func matchesPoolAndMachine(e *provisionrv1.Event, req *provisionrv1.ListEventsRequest) bool {
+	poolMatches := req.Pool == "" || e.GetPool() == req.Pool
+	machineMatches := req.Machine == "" || e.GetMachine() == req.Machine || e.GetSlot() == req.Machine
+	return poolMatches && machineMatches
 }
 
 // WatchEvents sends the result of ListEvents and then each new event. It fails after a restore, which replaces the history.
@@ -77,14 +78,14 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 	if _, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return err
 	}
-	leave, err := s.enterWatch(ctx)
+	release, err := s.acquireWatch(ctx)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer release()
 	changed := s.State.Watch(state.TableEvents)
 	snapshot := s.State.Read()
-	first, err := newest(ctx, snapshot, req)
+	first, err := newestEvents(ctx, snapshot, req)
 	if err != nil {
 		return err
 	}
@@ -96,8 +97,8 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 			return err
 		}
 	}
-	began := snapshot.Version()
-	seen := max(began.GetIndex(), req.After)
+	startVersion := snapshot.Version()
+	lastIndex := max(startVersion.GetIndex(), req.After)
 	for {
 		select {
 		case <-changed:
@@ -106,17 +107,17 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 		}
 		changed = s.State.Watch(state.TableEvents)
 		snapshot = s.State.Read()
-		if snapshot.Version().GetIncarnation() != began.GetIncarnation() {
+		if snapshot.Version().GetIncarnation() != startVersion.GetIncarnation() {
 			return errs.New(errs.Conflict, "cannot follow events further: the state was restored from a snapshot").
 				WithHint("list the events again")
 		}
-		for e := range snapshot.Events(seen) {
-			if matches(e, req) && selector.Matches(e) {
+		for e := range snapshot.Events(lastIndex) {
+			if matchesPoolAndMachine(e, req) && selector.Matches(e) {
 				if err := stream.Send(e); err != nil {
 					return err
 				}
 			}
 		}
-		seen = max(seen, snapshot.Version().GetIndex())
+		lastIndex = max(lastIndex, snapshot.Version().GetIndex())
 	}
 }

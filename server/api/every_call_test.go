@@ -29,14 +29,15 @@ import (
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
-// rehearsal stops committing once it is switched on, so that every call meets the same state. The state machine still judges each command.
-type rehearsal struct {
+// freezableCluster is a cluster for tests that make every API call as several users. Once frozen, it commits nothing, so that every
+// call sees the same state. The state machine still validates each command.
+type freezableCluster struct {
 	*cluster
-	on atomic.Bool
+	frozen atomic.Bool
 }
 
-func (r *rehearsal) Do(ctx context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
-	if !r.on.Load() {
+func (r *freezableCluster) Do(ctx context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+	if !r.frozen.Load() {
 		return r.cluster.Do(ctx, caller, id, cmd)
 	}
 	_, err := r.future(r.store.Read(), caller, cmd)
@@ -56,10 +57,13 @@ var teamUsers = map[string]string{
 // lastEvent is the message of each pool's last event, at which a watch of events stops.
 const lastEvent = "the last event"
 
-// twoTeams returns a cluster with the pools web and payroll. Each has a machine, backups, and a secret and a workflow of its own name,
-// whose run waits for approval. The words payroll and salaries mark what the team of web must not learn, and sleeper what only admins may.
-func twoTeams(t *testing.T) *rehearsal {
-	r := &rehearsal{}
+// twoTeams returns a cluster with the pools web and payroll. Each has a machine, backups, a secret and a workflow that are named after
+// it, and a run of that workflow that waits for approval.
+//
+// Marker words let tests detect leaks: "payroll" and "salaries" appear in data that web's team must not see, and "sleeper" in data that
+// only admins may see.
+func twoTeams(t *testing.T) *freezableCluster {
+	r := &freezableCluster{}
 	c := newCluster(t, func(config *Config) {
 		config.Proposer = r
 		config.Console = func(conn grpc.ClientConnInterface) (http.Handler, error) {
@@ -67,43 +71,43 @@ func twoTeams(t *testing.T) *rehearsal {
 		}
 	})
 	r.cluster = c
-	silent := errs.New(errs.Unavailable, "the agent does not answer")
-	c.agents.exec = func(context.Context, string, func(*provisionrv1.ExecResponse) error) error { return silent }
-	c.agents.verify = func(context.Context, string) error { return silent }
-	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) { return nil, silent }
+	errNoResponse := errs.New(errs.Unavailable, "the agent does not answer")
+	c.agents.exec = func(context.Context, string, func(*provisionrv1.ExecResponse) error) error { return errNoResponse }
+	c.agents.verify = func(context.Context, string) error { return errNoResponse }
+	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) { return nil, errNoResponse }
 	for name, fields := range teamUsers {
 		c.commit(c.objectWith("User", name, fields))
 	}
-	root := c.as(admin)
-	must := func(method, request, pool string) {
+	root := c.dialAs(admin)
+	mustCall := func(method, request, pool string) {
 		t.Helper()
-		c.ok(c.try(root, apiCall{method: methodNamed(method), request: request}, pool).err)
+		c.must(c.invoke(root, apiCall{method: methodNamed(method), request: request}, pool).err)
 	}
-	must("CreateToken", `{"name": "sleeper-token", "user": "ann"}`, "")
-	must("CreateToken", `{"name": "sleeper-old", "user": "ann"}`, "")
-	must("DeleteToken", `{"name": "sleeper-old"}`, "")
-	c.issue("sleeper")
-	must("DeleteUser", `{"name": "sleeper"}`, "")
+	mustCall("CreateToken", `{"name": "sleeper-token", "user": "ann"}`, "")
+	mustCall("CreateToken", `{"name": "sleeper-old", "user": "ann"}`, "")
+	mustCall("DeleteToken", `{"name": "sleeper-old"}`, "")
+	c.issueCert("sleeper")
+	mustCall("DeleteUser", `{"name": "sleeper"}`, "")
 	for _, secret := range []string{"web", "payroll", "web-shared"} {
-		must("PutSecret", requests["PutSecret"], secret)
+		mustCall("PutSecret", sampleRequests["PutSecret"], secret)
 	}
 	for _, pool := range []string{"web", "payroll"} {
-		must("Apply", `{"objects": [`+teamPool+`}}}, `+teamWorkflow+`]}`, pool)
-		c.running(pool, 1)
+		mustCall("Apply", `{"objects": [`+teamPool+`}}}, `+teamWorkflow+`]}`, pool)
+		c.addRunningMachine(pool, 1)
 	}
 	c.deriveBackupWorkflows()
 	for _, pool := range []string{"web", "payroll"} {
-		must("RunWorkflow", `{"name": "POOL"}`, pool)
+		mustCall("RunWorkflow", `{"name": "POOL"}`, pool)
 		c.askForApproval(pool + "-1")
 	}
-	must("Apply", `{"objects": [`+teamPool+`, "aliases": ["shared"], "files": [{"path": "/etc/salaries", "secret": "web-shared"}],
+	mustCall("Apply", `{"objects": [`+teamPool+`, "aliases": ["shared"], "files": [{"path": "/etc/salaries", "secret": "web-shared"}],
 		"firewall": {"rules": [{"name": "salaries", "ports": ["5432"], "from": ["pool:web"]}]}}}}]}`, "payroll")
 	for _, e := range []*provisionrv1.Event{
 		{Reason: "TokenExpiring", Message: "token sleeper-token of user ann expires"},
 		{Reason: "SnapshotRestored", Message: "server a restored a snapshot; tokens that remain deleted: sleeper-old"},
 		{Reason: "NoRoom", Pool: "payroll", Message: lastEvent}, {Reason: "NoRoom", Pool: "web", Message: lastEvent},
 	} {
-		c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
+		c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
 	}
 	return r
 }
@@ -131,7 +135,7 @@ func (c *cluster) askForApproval(run string) {
 		Plan: []*provisionrv1.StepPlan{{Steps: []*provisionrv1.StepPlan{{Changes: changes}}}},
 	}}
 	advance := &raftlogv1.AdvanceRun{Run: run, Revision: 1, Begins: true, Step: step, State: runstate.Waiting}
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: advance}})
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: advance}})
 }
 
 // In these objects and requests, POOL stands for a pool's name.
@@ -147,8 +151,9 @@ const (
 	zoneManifest     = `{"objects": [{"zone": {"metadata": {"name": "shop"}, "spec": {"domain": "shop.example"}}}]}`
 )
 
-// requests has those that need more than the name of a pool or its machine. A key with a comma is a further case of the same method.
-var requests = map[string]string{
+// sampleRequests contains, by method name, the requests that need more than the name of a pool or its machine. A key of the form
+// "Method, description" is an additional case for that method.
+var sampleRequests = map[string]string{
 	"Plan": poolManifest, "Plan, a Workflow": workflowManifest, "Plan, a User": userManifest, "Plan, a Zone": zoneManifest,
 	"Apply": poolManifest, "Apply, a Workflow": workflowManifest, "Apply, a User": userManifest, "Apply, a Zone": zoneManifest,
 	"PlanMachines, with a Pool": poolManifest, "PlanMachines, with a User": userManifest,
@@ -175,7 +180,7 @@ var requests = map[string]string{
 	"SignSshKey":                `{"publicKey": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}`,
 }
 
-// apiCall is a method with a request in JSON. Without one, the request only names the pool or its machine.
+// apiCall is a method with a request in JSON. If request is empty, a request that only names the pool or its machine is used.
 type apiCall struct {
 	method         protoreflect.MethodDescriptor
 	label, request string
@@ -192,20 +197,20 @@ func methodNamed(name string) protoreflect.MethodDescriptor {
 
 // everyCall returns a call of each method of the API, followed by its further cases.
 func everyCall() (calls []apiCall) {
-	keys := slices.Sorted(maps.Keys(requests))
+	keys := slices.Sorted(maps.Keys(sampleRequests))
 	for m := range everyMethod {
 		name := string(m.Name())
-		calls = append(calls, apiCall{m, "`" + name + "`", requests[name]})
+		calls = append(calls, apiCall{m, "`" + name + "`", sampleRequests[name]})
 		for _, key := range keys {
 			if rest, ok := strings.CutPrefix(key, name+","); ok {
-				calls = append(calls, apiCall{m, "`" + name + "`," + rest, requests[key]})
+				calls = append(calls, apiCall{m, "`" + name + "`," + rest, sampleRequests[key]})
 			}
 		}
 	}
 	return calls
 }
 
-// callResult holds the text of all answers to a call, and its error.
+// callResult contains the text of all responses to a call, and its error.
 type callResult struct {
 	text string
 	err  error
@@ -213,12 +218,12 @@ type callResult struct {
 
 func (c *cluster) emptyMessage(d protoreflect.MessageDescriptor) proto.Message {
 	kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
-	c.ok(err)
+	c.must(err)
 	return kind.New().Interface()
 }
 
-// try makes a call about a pool. It reads a watch until that has caught up.
-func (c *cluster) try(conn *grpc.ClientConn, call apiCall, pool string) (result callResult) {
+// invoke makes a call about a pool. For a watch, it returns once the stream has caught up with the current state.
+func (c *cluster) invoke(conn *grpc.ClientConn, call apiCall, pool string) (result callResult) {
 	m := call.method
 	req := c.emptyMessage(m.Input())
 	if call.request == "" {
@@ -229,7 +234,7 @@ func (c *cluster) try(conn *grpc.ClientConn, call apiCall, pool string) (result 
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()
 	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()))
-	c.ok(err)
+	c.must(err)
 	_ = stream.SendMsg(req) // RecvMsg reports the reason.
 	for {
 		answer := c.emptyMessage(m.Output())

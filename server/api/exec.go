@@ -21,27 +21,28 @@ const (
 	maxExecTimeout     = time.Hour
 	// execGrace is the extra time that a machine has to report a command's timeout.
 	execGrace = 15 * time.Second
-	// maxOwnCommands bounds one user's commands on a machine. It is half of what an agent runs at a time.
-	maxOwnCommands = 8
-	fewerCommands  = "close Logs pages of the console, end `provisionr logs --follow`, or wait for your other commands"
+	// maxCommandsPerUser bounds one user's concurrent commands on a machine. It is half of the agent's own limit.
+	maxCommandsPerUser  = 8
+	tooManyCommandsHint = "close Logs pages of the console, end `provisionr logs --follow`, or wait for your other commands"
 )
 
-// Exec streams the interleaved output of all machines, labelled by machine. A failure on one machine is a message, not an error of the
-// call.
+// Exec runs a command on the selected machines and streams their interleaved output, labelled by machine. A failure on one machine is
+// sent as a message on the stream, and does not fail the call.
 func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
-	timeout, err := bounded("timeout", req.Timeout, defaultExecTimeout, maxExecTimeout)
+	timeout, err := boundedDuration("timeout", req.Timeout, defaultExecTimeout, maxExecTimeout)
 	if err != nil {
 		return err
 	}
-	chosen, err := s.selected(stream.Context(), req.Selector, req.Selectors, fanout.HasName)
+	chosen, err := s.selectMachines(stream.Context(), req.Selector, req.Selectors, fanout.HasName)
 	if err != nil {
 		return err
 	}
 	if err := stream.SendHeader(chosen.Header()); err != nil {
 		return err
 	}
-	// Other servers run it on the machine that comes with it, but older ones insist on a selector.
-	order := &provisionrv1.ExecRequest{
+	// The request may be forwarded to the server that an agent is connected to, together with the target machine's ID. The selector is
+	// unused there, but older servers require one, so "several" is a placeholder.
+	forwarded := &provisionrv1.ExecRequest{
 		Selector: cmp.Or(req.Selector, "several"), Command: req.Command, Stdin: req.Stdin, Timeout: durationpb.New(timeout),
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -49,7 +50,7 @@ func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerS
 	out := &sender[provisionrv1.ExecResponse]{stream: stream, fail: cancel}
 	fanout.Each(chosen.Machines, func(m *provisionrv1.Machine) {
 		if ctx.Err() == nil {
-			s.execOn(ctx, m.GetMetadata().GetName(), chosen.NameOf(m), order, timeout+execGrace, out)
+			s.execOn(ctx, m.GetMetadata().GetName(), chosen.NameOf(m), forwarded, timeout+execGrace, out)
 		}
 	})
 	return context.Cause(ctx)
@@ -57,9 +58,9 @@ func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerS
 
 // execOn runs the command on one machine and sends what it prints.
 func (s *machineService) execOn(
-	ctx context.Context, id, name string, req *provisionrv1.ExecRequest, most time.Duration, out *sender[provisionrv1.ExecResponse],
+	ctx context.Context, id, name string, req *provisionrv1.ExecRequest, timeout time.Duration, out *sender[provisionrv1.ExecResponse],
 ) {
-	ctx, cancel := context.WithTimeout(ctx, most)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	send := func(r *provisionrv1.ExecResponse) error {
 		r.Machine = name
@@ -74,7 +75,7 @@ func (s *machineService) execOn(
 		return
 	}
 	// The sender handles stream errors.
-	_ = send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: withHint(err)}})
+	_ = send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: messageWithHint(err)}})
 }
 
 // sender serializes sends on one stream. A failed send means that the client is gone, and cancels the call.
@@ -94,10 +95,10 @@ func (s *sender[T]) send(r *T) error {
 	return err
 }
 
-// validTail returns the last bytes of a text, as UTF-8, which a protobuf string must be.
-func validTail(s string, most int) string {
-	if len(s) > most {
-		s = s[len(s)-most:]
+// validTail returns the last maxBytes bytes of s, converted to valid UTF-8 because protobuf strings require it.
+func validTail(s string, maxBytes int) string {
+	if len(s) > maxBytes {
+		s = s[len(s)-maxBytes:]
 		for len(s) > 0 && !utf8.RuneStart(s[0]) {
 			s = s[1:]
 		}

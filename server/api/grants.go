@@ -12,8 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
-// withinGrants refuses objects by which the operator of single pools would gain access to anything else.
-func withinGrants(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
+// checkWithinGrants restricts callers who are operators only through grants, which give a role on specific pools rather than on the
+// whole cluster. It returns an error if an object would give such a caller access to anything outside those pools.
+func checkWithinGrants(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	session := auth.FromContext(ctx)
 	if session.RoleOn("") >= provisionrv1.Role_ROLE_OPERATOR {
 		return nil
@@ -30,8 +31,8 @@ func withinGrants(ctx context.Context, snapshot *state.Snapshot, objects []*prov
 	return nil
 }
 
-// withinCeilings refuses a request that grows a pool beyond the maxMachines of the caller's grant.
-func withinCeilings(ctx context.Context, snapshot *state.Snapshot, r plan.Request) error {
+// checkMaxMachines refuses a request that grows a pool beyond the maxMachines of the caller's grant.
+func checkMaxMachines(ctx context.Context, snapshot *state.Snapshot, r plan.Request) error {
 	rights := auth.FromContext(ctx).Rights()
 	if r.Scale != nil {
 		return rights.CheckGrowth(r.Scale.Name, snapshot.Pool(r.Scale.Name).GetSpec().GetSize(), r.Scale.Size)
@@ -44,7 +45,7 @@ func withinCeilings(ctx context.Context, snapshot *state.Snapshot, r plan.Reques
 	return nil
 }
 
-// checkScale is withinCeilings for a resize. It asks the leader for the present size only if the new one is above the ceiling.
+// checkScale is checkMaxMachines for a resize. It queries the leader for the current size only if the new size is above the limit.
 func (b *base) checkScale(ctx context.Context, scale *raftlogv1.ScalePool) error {
 	if auth.FromContext(ctx).Rights().CheckGrowth(scale.Name, 0, scale.Size) == nil {
 		return nil
@@ -53,5 +54,5 @@ func (b *base) checkScale(ctx context.Context, scale *raftlogv1.ScalePool) error
 	if err != nil {
 		return err
 	}
-	return withinCeilings(ctx, snapshot, plan.Request{Scale: scale})
+	return checkMaxMachines(ctx, snapshot, plan.Request{Scale: scale})
 }

@@ -17,10 +17,11 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// withGroups returns a cluster whose provider amazon is a simulated cloud, with the pools and their firewall groups.
-func withGroups(t *testing.T, pools ...*provisionrv1.Object) (*cluster, *sim.Cloud) {
+// newClusterWithFirewallGroups returns a cluster whose provider amazon is a simulated cloud. It creates the given pools, and a firewall
+// group (security group) for each of them in that cloud.
+func newClusterWithFirewallGroups(t *testing.T, pools ...*provisionrv1.Object) (*cluster, *sim.Cloud) {
 	c, cloud := newCluster(t), &sim.Cloud{}
-	c.cloud("amazon", nil)
+	c.addCloud("amazon", nil)
 	p := cloud.Provider(c.id)
 	c.clouds.all = p
 	for _, o := range pools {
@@ -29,19 +30,21 @@ func withGroups(t *testing.T, pools ...*provisionrv1.Object) (*cluster, *sim.Clo
 	}
 	s := c.store.Read()
 	for pool := range s.Pools() {
-		c.ok(p.EnsureFirewall(t.Context(), planner.FirewallOf(s, pool, pool.GetSpec().GetProvider(), s.NetworkOf(pool))))
+		c.must(p.EnsureFirewall(t.Context(), planner.FirewallOf(s, pool, pool.GetSpec().GetProvider(), s.NetworkOf(pool))))
 	}
 	return c, cloud
 }
 
-func (c *cluster) changes(objects ...*provisionrv1.Object) []*provisionrv1.Change {
+// planChanges plans the objects as an operator, and returns the plan's changes.
+func (c *cluster) planChanges(objects ...*provisionrv1.Object) []*provisionrv1.Change {
 	c.t.Helper()
-	r, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Plan(c.t.Context(), &provisionrv1.PlanRequest{Objects: objects})
-	c.ok(err)
+	r, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Plan(c.t.Context(), &provisionrv1.PlanRequest{Objects: objects})
+	c.must(err)
 	return r.Changes
 }
 
-func admitting(name, port, from string) *provisionrv1.Object {
+// poolAllowing returns a pool whose firewall allows one port from one source.
+func poolAllowing(name, port, from string) *provisionrv1.Object {
 	o := poolAt(name, 1, "amazon")
 	o.GetPool().Spec.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "service", Ports: []string{port}, From: []string{from}}}}
 	return o
@@ -56,18 +59,18 @@ var remoteDesktop = provider.FirewallRule{Protocol: "tcp", First: 3389, Last: 33
 
 // Safeguard: A rule that was added to a firewall group by hand is shown before it is removed.
 func TestHandMadeRuleShowsInPlanAndAudit(t *testing.T) {
-	c, cloud := withGroups(t, admitting("web", "80", "10.0.0.0/8"))
-	if got := c.changes(admitting("web", "80", "10.0.0.0/8"))[0]; len(got.Provider)+len(got.Warnings) > 0 {
-		t.Errorf("a group that matches is planned as %v", got)
+	c, cloud := newClusterWithFirewallGroups(t, poolAllowing("web", "80", "10.0.0.0/8"))
+	if got := c.planChanges(poolAllowing("web", "80", "10.0.0.0/8"))[0]; len(got.Provider)+len(got.Warnings) > 0 {
+		t.Errorf("plan for a matching group = %v, want no provider changes and no warnings", got)
 	}
 	cloud.AddRule(c.id, "web", remoteDesktop)
 
-	same := c.changes(admitting("web", "80", "10.0.0.0/8"))[0]
+	same := c.planChanges(poolAllowing("web", "80", "10.0.0.0/8"))[0]
 	if want := []string{"firewall: - allow tcp 3389 from 0.0.0.0/0"}; !slices.Equal(same.Provider, want) || len(same.Warnings) != 1 || len(same.Losses) > 0 {
 		t.Errorf("the unchanged pool is planned as %v, want %q and a warning", same, want)
 	}
 
-	changed := c.changes(admitting("web", "81", "10.0.0.0/8"))[0]
+	changed := c.planChanges(poolAllowing("web", "81", "10.0.0.0/8"))[0]
 	want := []string{"firewall: - allow tcp 3389 from 0.0.0.0/0", "firewall: - allow tcp 80 from 10.0.0.0/8"}
 	if diff := cmp.Diff(want, containing(changed.Provider, "firewall: -")); diff != "" {
 		t.Errorf("removals (-want +got):\n%s", diff)
@@ -77,62 +80,66 @@ func TestHandMadeRuleShowsInPlanAndAudit(t *testing.T) {
 		t.Errorf("losses (-want +got):\n%s", diff)
 	}
 
-	r, err := provisionrv1.NewInfraServiceClient(c.as(viewer)).AuditProvider(t.Context(), &provisionrv1.AuditProviderRequest{Name: "amazon"})
-	c.ok(err)
+	r, err := provisionrv1.NewInfraServiceClient(c.dialAs(viewer)).AuditProvider(t.Context(), &provisionrv1.AuditProviderRequest{Name: "amazon"})
+	c.must(err)
 	entry := &provisionrv1.AuditEntry{ProviderId: "firewall/web", State: "extra: allow tcp 3389 from 0.0.0.0/0", Verdict: "altered"}
 	if len(r.Entries) != 1 || !proto.Equal(r.Entries[0], entry) {
 		t.Errorf("the audit has %v, want %v", r.Entries, entry)
 	}
 }
 
+// Firewall groups are planned from the state after the change: a new pool with the role "client" adds a rule to each pool that allows
+// that role, whether or not that pool is in the manifest.
 func TestGroupsArePlannedFromTheStateAfter(t *testing.T) {
 	withRole := func(name string) *provisionrv1.Object {
 		o := poolAt(name, 1, "amazon")
 		o.GetPool().Spec.Roles = []string{"client"}
 		return o
 	}
-	c, cloud := withGroups(t, withRole("old"), admitting("db", "5432", "role:client"))
+	c, cloud := newClusterWithFirewallGroups(t, withRole("old"), poolAllowing("db", "5432", "role:client"))
 	cloud.AddRule(c.id, "db", remoteDesktop)
 	const rule = "firewall: + allow tcp 5432 from pool app"
 	for name, tt := range map[string]struct {
 		db   *provisionrv1.Object
 		want string
 	}{
-		"new beside it":       {admitting("db2", "5432", "role:client"), rule},
-		"unchanged beside it": {admitting("db", "5432", "role:client"), rule},
-		"not in the manifest": {nil, "pool db: " + rule},
+		"new pool in the manifest":       {poolAllowing("db2", "5432", "role:client"), rule},
+		"unchanged pool in the manifest": {poolAllowing("db", "5432", "role:client"), rule},
+		"not in the manifest":            {nil, "pool db: " + rule},
 	} {
 		objects := []*provisionrv1.Object{withRole("app")}
 		if tt.db != nil {
 			objects = append(objects, tt.db)
 		}
-		if got := c.changes(objects...)[len(objects)-1]; !slices.Contains(got.Provider, tt.want) {
+		if got := c.planChanges(objects...)[len(objects)-1]; !slices.Contains(got.Provider, tt.want) {
 			t.Errorf("%s: got %q, want %q", name, got.Provider, tt.want)
 		}
 	}
-	if got := c.changes(withRole("app"))[0].Losses; len(containing(got, `pool db: "allow tcp 3389`)) != 1 {
+	if got := c.planChanges(withRole("app"))[0].Losses; len(containing(got, `pool db: "allow tcp 3389`)) != 1 {
 		t.Errorf("losses %q, want the rule that db's group loses", got)
 	}
 }
 
+// When a pool moves back to a provider, the plan does not list its own outdated rules there as losses, only a rule that was added by
+// hand.
 func TestRulesLeftFromAMoveAreNoLosses(t *testing.T) {
 	const fields = "size: 1, os: {distribution: debian, release: '12'}, firewall: {sshFrom: [network]}, provider: "
 	c, east, _ := twoClouds(t)
 	c.commit(c.objectWith("Pool", "db", fields+"east"))
-	old := c.running("db", 1)
+	old := c.addRunningMachine("db", 1)
 	c.commit(c.objectWith("Pool", "db", fields+"west"))
 	s := c.store.Read()
 	east.firewall.Remove = []string{remoteDesktop.String()}
 	for rule := range planner.FirewallOf(s, s.Pool("db"), "east", s.Network("east")).Texts() {
 		east.firewall.Remove = append(east.firewall.Remove, rule)
 	}
-	c.do(losstest.Replace(old))
-	c.phase(old, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DRAINING)
-	c.phase(old, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING)
-	c.phase(old, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE)
+	c.mustDo(losstest.Replace(old))
+	c.setPhase(old, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DRAINING)
+	c.setPhase(old, provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING)
+	c.setPhase(old, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE)
 	if s = c.store.Read(); len(s.Places(s.Pool("db"))) != 1 {
 		t.Fatal("the move has not ended")
 	}
-	sameLines(t, "losses", containing(c.changes(c.objectWith("Pool", "db", fields+"east"))[0].Losses, "firewall group"),
+	wantLines(t, "losses", containing(c.planChanges(c.objectWith("Pool", "db", fields+"east"))[0].Losses, "firewall group"),
 		`"allow tcp 3389 from 0.0.0.0/0" is removed from its firewall group at east; no manifest had that rule`)
 }

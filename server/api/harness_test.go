@@ -35,7 +35,8 @@ import (
 	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
-// cluster is one server's API over a real state and FSM, with a log that commits at once.
+// cluster is the test harness: one server's API over a real state store and state machine. It fakes Raft by committing commands
+// immediately, and also serves as the Config's Syncer, Archive and Consoles.
 type cluster struct {
 	t     testing.TB
 	store *state.Store
@@ -50,15 +51,16 @@ type cluster struct {
 	root      []*x509.Certificate
 	agents    fakeAgents
 	clouds    fakeClouds
-	removed   []string
-	// seed is what machines are told of the servers.
+	removed   []string // the members removed from Raft, and the first 8 bytes of each restored snapshot
+	// seed implements Config.Seed. A test may replace it.
 	seed   func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 	url    string
 	addr   string
 	config Config
 	stop   func()
-	// fault is what keeps the server from writing, behind what keeps it from knowing the newest state.
-	fault, behind error
+	// fault is returned by Config.Fault, to simulate a server that cannot write. syncErr is returned by Sync, to simulate one that
+	// lags.
+	fault, syncErr error
 }
 
 type lockedBuffer struct {
@@ -100,7 +102,7 @@ func (c *cluster) Do(_ context.Context, caller *provisionrv1.Caller, id string, 
 }
 
 func (c *cluster) Sync(ctx context.Context, _ provisionrv1.Consistency) error {
-	return errors.Join(ctx.Err(), c.behind)
+	return errors.Join(ctx.Err(), c.syncErr)
 }
 func (c *cluster) Leader() string { return "a" }
 func (c *cluster) Members(context.Context) ([]*provisionrv1.MemberStatus, error) {
@@ -132,7 +134,7 @@ type fakeAgents struct {
 	exec   func(ctx context.Context, slot string, send func(*provisionrv1.ExecResponse) error) error
 	verify func(ctx context.Context, machine string) error
 	ask    func(ctx context.Context, machine string, ask *agentv1.Ask) (*agentv1.Answer, error)
-	// connected are the machines with a session; nil says that it is not known of all.
+	// connected contains the machines that have a session. If it is nil, Connected reports that its result is incomplete.
 	connected map[string]bool
 }
 
@@ -147,15 +149,16 @@ func (f *fakeAgents) Exec(ctx context.Context, _, slot string, _ *provisionrv1.E
 }
 func (f *fakeAgents) Verify(ctx context.Context, id string) error { return f.verify(ctx, id) }
 
+// newCluster starts a cluster on a loopback port. Its only server is named "a", and its state contains firstObjects.
 func newCluster(t testing.TB, options ...func(*Config)) *cluster {
 	t.Helper()
-	c := &cluster{t: t, store: state.New(), seed: anySeed}
+	c := &cluster{t: t, store: state.New(), seed: fakeSeed}
 	logger := slog.New(slog.NewTextHandler(&c.log, nil))
 	c.fsm = fsm.New(c.store, fsm.Level, slog.New(slog.DiscardHandler))
 	sealing, err := seal.NewMemberKey()
-	c.ok(err)
+	c.must(err)
 	identity, err := pki.OpenStore(t.TempDir())
-	c.ok(err)
+	c.must(err)
 	m, err := ca.Bootstrap(ca.BootstrapConfig{
 		Cluster: &provisionrv1.Cluster{Name: "test", FeatureLevel: fsm.Level},
 		Objects: firstObjects(),
@@ -164,25 +167,26 @@ func newCluster(t testing.TB, options ...func(*Config)) *cluster {
 		},
 		ServerKey: &identity.Key().PublicKey, Hosts: []string{"127.0.0.1"}, Now: time.Now(),
 	})
-	c.ok(err)
-	c.ok(identity.Put(m.Certificate, m.Roots))
+	c.must(err)
+	c.must(identity.Put(m.Certificate, m.Roots))
 	c.id, c.root = m.ClusterID, identity.Roots()
 	for i, cmd := range m.Commands {
 		_, err := c.Do(t.Context(), nil, "init-"+string(rune('a'+i)), cmd)
-		c.ok(err)
+		c.must(err)
 	}
 	c.authority, err = ca.New(ca.Config{State: func() ca.Records { return c.store.Read() }, Member: "a", Key: sealing})
-	c.ok(err)
+	c.must(err)
 	door, err := auth.New(auth.Config{
 		State: func() auth.Records { return c.store.Read() }, Roots: c.authority.Roots, Public: []string{JoinMethod}, Logger: logger,
 		Changed: func() <-chan struct{} { return c.store.Watch(state.TableUsers, state.TableRevocations) },
 	})
-	c.ok(err)
+	c.must(err)
 	settings := Config{
 		Proposer: c, Syncer: c, State: c.store, Door: door, Authority: c.authority, Raft: c, Archive: c, Agents: &c.agents, Consoles: c,
 		ZoneKeys:  fakeZoneKeys{},
 		Logs:      runlog.New(runlog.Config{State: c.store}),
-		Providers: &c.clouds, Adoption: anyAdoption, Seed: func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
+		Providers: &c.clouds, Adoption: fakeAdoption,
+		Seed:   func(s *state.Snapshot, n *provisionrv1.Network) (*provisionrv1.Seed, error) { return c.seed(s, n) },
 		Future: c.future, Preview: preview, AgentProgram: agentProgram,
 		Fault:   func() error { return c.fault },
 		Version: "v0", Logger: logger,
@@ -191,13 +195,13 @@ func newCluster(t testing.TB, options ...func(*Config)) *cluster {
 		option(&settings)
 	}
 	api, err := New(settings)
-	c.ok(err)
+	c.must(err)
 	config, err := pki.ServerTLS(pki.ServerConfig{
 		Certificate: identity.Certificate, Roots: c.authority.Roots, Cluster: c.id, Optional: true, Protocols: Protocols(),
 	})
-	c.ok(err)
+	c.must(err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	c.ok(err)
+	c.must(err)
 	c.addr, c.config = listener.Addr().String(), api.config
 	c.url = "https://" + c.addr
 	ctx, stop := context.WithCancel(context.Background())
@@ -230,50 +234,52 @@ func firstObjects() []*provisionrv1.Object {
 	}
 }
 
-func (c *cluster) ok(err error) {
+// must fails the test if err is not nil.
+func (c *cluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// user commits a user.
-func (c *cluster) user(name string, role provisionrv1.Role) {
+// putUser commits a user.
+func (c *cluster) putUser(name string, role provisionrv1.Role) {
 	c.t.Helper()
 	c.commit(&provisionrv1.Object{Kind: &provisionrv1.Object_User{User: &provisionrv1.User{
 		ApiVersion: "provisionr/v1", Kind: "User", Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.UserSpec{Role: role},
 	}}})
 }
 
+// commit applies an object directly to the state, bypassing the API.
 func (c *cluster) commit(o *provisionrv1.Object) {
 	c.t.Helper()
 	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{
 		ApplyObjects: &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{o}, Uids: []string{newID()}},
 	}})
-	c.ok(err)
+	c.must(err)
 }
 
-// machine commits a machine for a slot and returns its id.
-func (c *cluster) machine(pool string, index uint32) string {
+// addMachine commits a machine for a slot and returns its id.
+func (c *cluster) addMachine(pool string, index uint32) string {
 	c.t.Helper()
 	id := "m-" + newID()[:16]
 	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
 		Id: id, Pool: pool, Index: index, PoolGeneration: c.store.Read().Pool(pool).GetMetadata().GetGeneration(),
 	}}})
-	c.ok(err)
+	c.must(err)
 	return id
 }
 
-func (c *cluster) phase(id string, from, to provisionrv1.Phase) {
+func (c *cluster) setPhase(id string, from, to provisionrv1.Phase) {
 	c.t.Helper()
 	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id: id, From: []provisionrv1.Phase{from}, To: to,
 	}}})
-	c.ok(err)
+	c.must(err)
 }
 
-// launched commits that the provider is asked for the machine of a slot.
-func (c *cluster) launched(pool string, index uint32) string {
+// beginLaunch records that the launch of a slot's machine has begun, and returns the machine's ID.
+func (c *cluster) beginLaunch(pool string, index uint32) string {
 	c.t.Helper()
 	id := c.store.Read().Slot(fmt.Sprintf("%s-%d", pool, index)).GetHolder()
 	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
@@ -281,16 +287,16 @@ func (c *cluster) launched(pool string, index uint32) string {
 			MachineId: id, Attempt: 1, KeptDisks: state.KeptDisks(c.store.Read().Machine(id).GetSpec().GetHardware()),
 		},
 	}}})
-	c.ok(err)
+	c.must(err)
 	return id
 }
 
-// running commits a machine that has an agent.
-func (c *cluster) running(pool string, index uint32) string {
+// addRunningMachine commits a launched machine in the phase CONVERGING, and returns its ID.
+func (c *cluster) addRunningMachine(pool string, index uint32) string {
 	c.t.Helper()
-	c.machine(pool, index)
-	id := c.launched(pool, index)
-	c.phase(id, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
+	c.addMachine(pool, index)
+	id := c.beginLaunch(pool, index)
+	c.setPhase(id, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
 	return id
 }
 
@@ -298,11 +304,11 @@ func (c *cluster) running(pool string, index uint32) string {
 func (c *cluster) cert(kind pki.Kind, name string) *tls.Certificate {
 	c.t.Helper()
 	key, err := pki.NewKey()
-	c.ok(err)
+	c.must(err)
 	chain, err := c.authority.Issue(pki.ID{Cluster: c.id, Kind: kind, Name: name}, &key.PublicKey, time.Hour)
-	c.ok(err)
+	c.must(err)
 	cert, err := pki.TLSCertificate(chain, key)
-	c.ok(err)
+	c.must(err)
 	return cert
 }
 
@@ -313,7 +319,7 @@ func (c *cluster) clientTLS(cert *tls.Certificate, protocols ...string) *tls.Con
 		config.Certificate = func() (*tls.Certificate, error) { return cert, nil }
 	}
 	out, err := pki.ClientTLS(config)
-	c.ok(err)
+	c.must(err)
 	return out
 }
 
@@ -321,17 +327,17 @@ func (c *cluster) clientTLS(cert *tls.Certificate, protocols ...string) *tls.Con
 func (c *cluster) dial(cert *tls.Certificate, protocols ...string) *grpc.ClientConn {
 	c.t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+c.addr, grpc.WithTransportCredentials(credentials.NewTLS(c.clientTLS(cert, protocols...))))
-	c.ok(err)
+	c.must(err)
 	c.t.Cleanup(func() { conn.Close() })
 	return conn
 }
 
-// as returns a connection of a user with a role, who is made where missing.
-func (c *cluster) as(role provisionrv1.Role) *grpc.ClientConn {
+// dialAs returns a connection as a user who has the role and is named after it. It creates the user if necessary.
+func (c *cluster) dialAs(role provisionrv1.Role) *grpc.ClientConn {
 	c.t.Helper()
 	name := strings.ToLower(strings.TrimPrefix(role.String(), "ROLE_"))
 	if c.store.Read().User(name) == nil {
-		c.user(name, role)
+		c.putUser(name, role)
 	}
 	return c.dial(c.cert(pki.User, name), pki.DirectGRPC)
 }
@@ -342,8 +348,8 @@ const (
 	admin    = provisionrv1.Role_ROLE_ADMIN
 )
 
-// web is a REST client with a certificate or none.
-func (c *cluster) web(cert *tls.Certificate) *http.Client {
+// httpClient returns an HTTP client that presents cert, which may be nil.
+func (c *cluster) httpClient(cert *tls.Certificate) *http.Client {
 	c.t.Helper()
 	transport := &http.Transport{TLSClientConfig: c.clientTLS(cert, "h2", "http/1.1"), ForceAttemptHTTP2: true}
 	c.t.Cleanup(transport.CloseIdleConnections)
@@ -354,20 +360,20 @@ func (c *cluster) web(cert *tls.Certificate) *http.Client {
 func (c *cluster) request(client *http.Client, method, path, body string, header ...string) (int, []byte) {
 	c.t.Helper()
 	r, err := http.NewRequestWithContext(c.t.Context(), method, c.url+path, strings.NewReader(body))
-	c.ok(err)
+	c.must(err)
 	for i := 0; i+1 < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
 	resp, err := client.Do(r)
-	c.ok(err)
+	c.must(err)
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
-	c.ok(err)
+	c.must(err)
 	return resp.StatusCode, data
 }
 
-// failure reads the body of a REST call that failed.
-func (c *cluster) failure(data []byte) auth.Body {
+// errorBody reads the body of a REST call that failed.
+func (c *cluster) errorBody(data []byte) auth.Body {
 	c.t.Helper()
 	var b auth.Body
 	if err := json.Unmarshal(data, &b); err != nil {

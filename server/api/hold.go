@@ -14,18 +14,19 @@ import (
 )
 
 const (
-	defaultHold = time.Hour
-	maxHold     = 7 * 24 * time.Hour
+	defaultHoldDuration = time.Hour
+	maxHoldDuration     = 7 * 24 * time.Hour
 )
 
-// HoldMachine begins, changes or ends a person's hold, and returns the machine as it is then.
+// HoldMachine begins, changes or ends a user's hold on a machine, and returns the updated machine. During a hold, Provisionr does not
+// repair or change the machine. A hold that a workflow run placed cannot be released with this call.
 func (s *machineService) HoldMachine(ctx context.Context, req *provisionrv1.HoldMachineRequest) (*provisionrv1.Machine, error) {
 	// Commit the id, because the name could pass to a replacement in the meantime.
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	lasts, err := bounded("duration", req.Duration, defaultHold, maxHold)
+	duration, err := boundedDuration("duration", req.Duration, defaultHoldDuration, maxHoldDuration)
 	if err != nil {
 		return nil, err
 	}
@@ -34,11 +35,11 @@ func (s *machineService) HoldMachine(ctx context.Context, req *provisionrv1.Hold
 	case req.Release && run != "":
 		return nil, errs.New(errs.Conflict, "cannot release %s: run %s holds it", findings.Name(m), run).
 			WithHint("wait for the run, or end it with `provisionr workflow cancel %s`", run)
-	case req.Release:
+	case req.Release: // A command without Until releases the hold.
 	case hold.Reason == "":
 		return nil, errs.New(errs.Invalid, "a hold needs a reason").WithHint("say what is being done: others will see it")
 	default:
-		hold.Until = timestamppb.New(time.Now().Add(lasts))
+		hold.Until = timestamppb.New(time.Now().Add(duration))
 	}
 	if _, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: hold}}); err != nil {
 		return nil, err

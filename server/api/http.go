@@ -19,6 +19,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
+// routes returns the root HTTP handler. Door.Handler wraps the routes that require an authenticated caller; the REST gateway and the
+// console authenticate their own requests.
 func (a *API) routes(b *base, gateway, console http.Handler) http.Handler {
 	rpc := a.config.Door.Handler(a.grpc)
 	mux := http.NewServeMux()
@@ -27,10 +29,10 @@ func (a *API) routes(b *base, gateway, console http.Handler) http.Handler {
 	for pattern, handler := range a.config.Routes {
 		mux.Handle(pattern, a.config.Door.Handler(handler))
 	}
-	mux.HandleFunc("GET /livez", live)
-	mux.HandleFunc("GET /readyz", a.ready)
+	mux.HandleFunc("GET /livez", serveLiveness)
+	mux.HandleFunc("GET /readyz", a.serveReadiness)
 	mux.Handle("/boot/", a.config.Boot)
-	mux.HandleFunc("GET /healthz", a.health)
+	mux.HandleFunc("GET /healthz", a.serveHealth)
 	rest.RegisterReference(mux)
 	mux.Handle("/", console)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -55,18 +57,22 @@ const (
 	headerTimeout = 10 * time.Second
 	idleTimeout   = 2 * time.Minute
 	// Pings detect a client that disappeared without closing its connection.
-	pingAfter, pingTimeout = 30 * time.Second, 15 * time.Second
-	maxStreams             = 250
+	pingAfter   = 30 * time.Second
+	pingTimeout = 15 * time.Second
+	maxStreams  = 250
 	// maxHeaders and the flow-control window are in bytes.
-	maxHeaders, window = 64 << 10, 1 << 20
-	// When the server stops, calls are cancelled after drain, and connections are closed after shutdownGrace.
-	drain, shutdownGrace = time.Second, 5 * time.Second
+	maxHeaders = 64 << 10
+	window     = 1 << 20
+	// When the server stops, calls are cancelled after callGrace, and connections are closed after shutdownGrace.
+	callGrace     = time.Second
+	shutdownGrace = 5 * time.Second
 )
 
 // Protocols returns the ALPN protocols that the configuration of [API.Run] must offer, in order of preference.
 func Protocols() []string { return []string{pki.DirectGRPC, "h2", "http/1.1"} }
 
-// Run serves until ctx ends. It adds TLS to the listener and closes it.
+// Run serves the API over TLS on listener until ctx is done, and then closes the listener. Connections that negotiate [pki.DirectGRPC]
+// are passed to gRPC's own server, and net/http serves all others.
 func (a *API) Run(ctx context.Context, listener net.Listener, config *tls.Config) error {
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -94,7 +100,7 @@ func (a *API) Run(ctx context.Context, listener net.Listener, config *tls.Config
 	case <-ctx.Done():
 	}
 	background.Go(a.direct.GracefulStop)
-	defer time.AfterFunc(drain, stop).Stop()
+	defer time.AfterFunc(callGrace, stop).Stop()
 	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownGrace)
 	defer cancel()
 	err := server.Shutdown(grace)

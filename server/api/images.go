@@ -15,14 +15,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// AdoptImage pins the newest image of a pool's selector at each of its providers, or the requested one.
+// AdoptImage pins the OS image from which a pool's new machines are launched. At each of the pool's providers, it pins the newest image
+// that matches the pool's image selector, or the image with the requested ID. Existing machines are not replaced.
 func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.AdoptImageRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	// An ID could name any image in the account, such as one that another team has baked.
 	if req.Id != "" && !auth.FromContext(ctx).Rights().OperatesCluster() {
 		return nil, errs.New(errs.Denied, "cannot adopt an image by its ID: that needs the role operator on the whole cluster").
 			WithHint("`provisionr rollout image %s` adopts the newest one", req.Pool)
 	}
-	snapshot, pool, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
+	snapshot, pool, err := s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -34,10 +35,10 @@ func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.Adopt
 	if err != nil {
 		return nil, err
 	}
-	// Every provider is asked before anything changes.
+	// Query every provider first, so that a provider's error changes nothing.
 	var pins []*raftlogv1.PinImage
 	for _, selector := range selectors {
-		image, err := s.desk.Image(ctx, snapshot, pool, selector, req.Id)
+		image, err := s.providerChecker.Image(ctx, snapshot, pool, selector, req.Id)
 		if err != nil {
 			return nil, err
 		}
@@ -58,7 +59,7 @@ func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.Adopt
 		}
 		id := req.RequestId
 		if resp.Changed {
-			id = newID() // An ID stands for one command. A repeated request finds the later pins made.
+			id = newID() // A request ID covers only one command. A retry is still safe, because it skips the pins that exist.
 			// The first pin has changed the version that If-Match names.
 			ctx = call.WithoutConditions(ctx)
 		}
@@ -71,7 +72,7 @@ func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.Adopt
 	return resp, nil
 }
 
-// selectorsFor returns the selectors that a request concerns: one for each of its providers that does not fix the image.
+// selectorsFor returns the image selector for each provider that the request concerns. It skips providers where the image is fixed.
 func selectorsFor(snapshot *state.Snapshot, pool *provisionrv1.Pool, req *provisionrv1.AdoptImageRequest) ([]*provisionrv1.ImageSelector, error) {
 	providers := spec.Providers(pool.GetSpec())
 	switch hint := "give --provider with one of " + strings.Join(providers, ", "); {
@@ -91,17 +92,18 @@ func selectorsFor(snapshot *state.Snapshot, pool *provisionrv1.Pool, req *provis
 	return selectors, nil
 }
 
+// describePin returns a message for the user that describes the effect of a pin, and how to undo it.
 func describePin(pool *provisionrv1.Pool, pin *raftlogv1.PinImage) string {
 	where, flag := "", ""
 	if provider := pin.Image.GetSelector().GetProvider(); len(pool.GetSpec().GetProviders()) > 1 {
 		where, flag = " at "+provider, " --provider "+provider
 	}
-	gets := fmt.Sprintf("new machines of pool %s%s get image %s", pin.Pool, where, state.Named(pin.Image.GetName(), pin.Image.GetId()))
+	message := fmt.Sprintf("new machines of pool %s%s get image %s", pin.Pool, where, state.Named(pin.Image.GetName(), pin.Image.GetId()))
 	switch pin.Replaces {
 	case pin.Image.GetId():
-		return gets + " already"
+		return message + " already"
 	case "":
-		return gets + ", and none is replaced"
+		return message + ", and none is replaced"
 	}
-	return fmt.Sprintf("%s, and none is replaced; to go back: provisionr rollout image %s%s --id %s", gets, pin.Pool, flag, pin.Replaces)
+	return fmt.Sprintf("%s, and none is replaced; to go back: provisionr rollout image %s%s --id %s", message, pin.Pool, flag, pin.Replaces)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// infraService implements the RPCs for DNS zones, networks, providers and kept disks.
 type infraService struct {
 	provisionrv1.UnimplementedInfraServiceServer
 	*base
@@ -41,10 +42,10 @@ func (s *infraService) ListProviders(ctx context.Context, req *provisionrv1.List
 }
 
 func (s *infraService) DeleteInfra(ctx context.Context, req *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
-	// The method must not be a way around those that delete pools, machines and users.
+	// Accept only these kinds, so that this method cannot bypass the checks of the methods that delete pools, machines and users.
 	switch req.Kind {
 	case "zones", "networks":
-		return s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
+		return s.writeAsApprovedAndRespond(ctx, req, deleteObject(req.Kind, req.Name))
 	case "providers":
 		return s.deleteProvider(ctx, req)
 	case "disks":

@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	// inspectTimeout bounds the wait for agents to answer from memory.
+	// inspectTimeout bounds the wait for an agent's response. It is short because agents answer these queries from memory.
 	inspectTimeout = 5 * time.Second
 	// maxClocks bounds the machines whose clocks one call measures.
 	maxClocks = 64
 )
 
+// ListResources queries a machine's agent for the status of the resources that it manages, such as packages, files and services.
 func (s *machineService) ListResources(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.ListResourcesResponse, error) {
 	m, err := s.find(ctx, req.Consistency, req.Name)
 	if err != nil {
@@ -37,7 +38,8 @@ func (s *machineService) ListResources(ctx context.Context, req *provisionrv1.Ge
 	resp := &provisionrv1.ListResourcesResponse{}
 	for _, r := range answer.GetResources().GetResources() {
 		status := &provisionrv1.ResourceStatus{Resource: r.GetResource(), At: r.GetAt(), Drift: r.GetDrift(), Differs: r.GetAudit(), Error: r.GetError()}
-		// A diff shows what a file held before it was managed, which only those who may run commands could otherwise read.
+		// A diff reveals a file's contents from before it was managed. Show it only to operators, who could also read files by running
+		// commands.
 		if auth.FromContext(ctx).RoleOn(m.GetSpec().GetPool()) >= provisionrv1.Role_ROLE_OPERATOR {
 			status.Diff = r.GetDiff()
 		}
@@ -65,7 +67,7 @@ func (s *poolService) MeasureClocks(ctx context.Context, req *provisionrv1.Measu
 	if snapshot.Pool(req.Pool) == nil {
 		return nil, notFound("pool", req.Pool)
 	}
-	machines := livingOf(snapshot, req.Pool)
+	machines := livingMachines(snapshot, req.Pool)
 	machines = machines[:min(len(machines), maxClocks)]
 	ctx, cancel := context.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
@@ -74,15 +76,18 @@ func (s *poolService) MeasureClocks(ctx context.Context, req *provisionrv1.Measu
 	return &provisionrv1.MeasureClocksResponse{Clocks: slices.DeleteFunc(clocks, func(c *provisionrv1.ClockOffset) bool { return c == nil })}, nil
 }
 
-// measureClock compares a machine's time with the middle of the round trip (RFC 5905 section 8). It returns nil without an answer.
+// measureClock compares a machine's time with the middle of the round trip (RFC 5905 section 8). It returns nil if the agent does not
+// report a valid time.
 func (s *poolService) measureClock(ctx context.Context, m *provisionrv1.Machine) *provisionrv1.ClockOffset {
 	sent := time.Now()
 	answer, err := s.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Measure{Measure: &agentv1.Measure{}}})
-	half, theirs := time.Since(sent)/2, answer.GetMeasurement().GetTime()
-	if err != nil || !theirs.IsValid() {
+	halfRoundTrip := time.Since(sent) / 2
+	machineTime := answer.GetMeasurement().GetTime()
+	if err != nil || !machineTime.IsValid() {
 		return nil
 	}
+	offset := machineTime.AsTime().Sub(sent.Add(halfRoundTrip))
 	return &provisionrv1.ClockOffset{
-		Machine: m.GetSpec().GetSlot(), Offset: durationpb.New(theirs.AsTime().Sub(sent.Add(half))), Uncertainty: durationpb.New(half),
+		Machine: m.GetSpec().GetSlot(), Offset: durationpb.New(offset), Uncertainty: durationpb.New(halfRoundTrip),
 	}
 }

@@ -14,10 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// installCheckTimeout limits how long a person waits for a machine to refresh its package lists. The leader checks again, and waits longer.
+// installCheckTimeout limits how long a user's request waits for a machine to refresh its package lists. The leader repeats the check
+// later, with a longer timeout.
 const installCheckTimeout = 10 * time.Second
 
-// installWarning returns a warning if a machine says that its successor could not install a generation's packages, and otherwise "".
+// installWarning has m's agent check whether a replacement machine could install the packages of a pool generation. It returns a
+// warning if not, and "" if the packages are installable or the check fails.
 func installWarning(ctx context.Context, agents installable.Agents, s *state.Snapshot, m *provisionrv1.Machine, generation uint64) string {
 	ctx, cancel := context.WithTimeout(ctx, installCheckTimeout)
 	defer cancel()
@@ -29,7 +31,8 @@ func installWarning(ctx context.Context, agents installable.Agents, s *state.Sna
 	return warning.GetCause() + "; " + warning.GetNext()
 }
 
-// warnOfUninstallable asks one of the working machines that a plan replaces in each pool whether a new one could install the packages.
+// warnOfUninstallable adds a warning to each pool in the plan whose replacement machines could not install their packages. For each
+// pool, the check runs on one working machine that the plan replaces.
 func (s *manifestService) warnOfUninstallable(ctx context.Context, planned *plan.Plan) {
 	fanout.Each(planned.Changes, func(c *provisionrv1.Change) {
 		if c.Kind != "Pool" || c.Action != plan.Update || auth.FromContext(ctx).RoleOn(c.Name) < provisionrv1.Role_ROLE_OPERATOR {

@@ -10,6 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// If the agent reports that a package cannot be installed any more, plans that replace the machine and ReplaceMachine both warn. There
+// is no warning if nothing is replaced, or if the replacement has another OS.
 func TestWarningOfReplacementThatCannotInstall(t *testing.T) {
 	c := newCluster(t)
 	pinned := func() *provisionrv1.Object {
@@ -18,8 +20,8 @@ func TestWarningOfReplacementThatCannotInstall(t *testing.T) {
 		return o
 	}
 	c.commit(pinned())
-	id := c.running("web", 1)
-	c.proves(id, 1)
+	id := c.addRunningMachine("web", 1)
+	c.markProven(id, 1)
 	const obstacle = "app 1 is gone"
 	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
 		return &agentv1.Answer{Kind: &agentv1.Answer_InstallObstacle{InstallObstacle: obstacle}}, nil
@@ -29,14 +31,14 @@ func TestWarningOfReplacementThatCannotInstall(t *testing.T) {
 	otherSystem.GetPool().Spec.Os = &provisionrv1.OperatingSystem{Distribution: "ubuntu", Release: "24.04"}
 	for o, warns := range map[*provisionrv1.Object]bool{larger: true, otherSystem: false, pinned(): false} {
 		request := &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}}
-		planned, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Plan(t.Context(), request)
-		c.ok(err)
+		planned, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Plan(t.Context(), request)
+		c.must(err)
 		if got := fmt.Sprint(planned.Changes[0].Warnings); strings.Contains(got, obstacle) != warns {
-			t.Errorf("the plan of %v warns of %s", o, got)
+			t.Errorf("the plan of %v has the warnings %s, want a warning about the package: %t", o, got, warns)
 		}
 	}
-	answer, err := provisionrv1.NewMachineServiceClient(c.as(operator)).ReplaceMachine(t.Context(), &provisionrv1.ReplaceMachineRequest{Name: id})
+	answer, err := provisionrv1.NewMachineServiceClient(c.dialAs(operator)).ReplaceMachine(t.Context(), &provisionrv1.ReplaceMachineRequest{Name: id})
 	if err != nil || !strings.Contains(answer.Message, obstacle) {
-		t.Errorf("got %v, %v", answer, err)
+		t.Errorf("ReplaceMachine = %v, %v, want a message with %q", answer, err, obstacle)
 	}
 }

@@ -16,13 +16,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// joinService admits new servers as members of the Raft cluster.
 type joinService struct {
 	memberv1.UnimplementedJoinServiceServer
 	*base
 }
 
-// maxAdmits limits the attempts to wrap the data key, which conflict with concurrent joins.
-const maxAdmits = 5
+// maxAdmitAttempts limits the attempts to encrypt the data key for a new member. An attempt can conflict with a concurrent join.
+const maxAdmitAttempts = 5
 
 // Join admits a server that presents a join token. The token is first bound to the member in the log, so an interrupted server can retry
 // with the same name. The leader adds the member to Raft once it has a record and a data key.
@@ -52,7 +53,8 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 		return nil, err
 	}
 	if snapshot.Member(name).GetKeyFingerprint() != fingerprint {
-		// Raft may still count an earlier server of this name. With its vote, an empty log could elect a leader that lacks writes.
+		// The Raft configuration may still contain an earlier server of this name. If the new server inherited that vote with its empty
+		// log, it could help to elect a leader that lacks committed writes.
 		if err := s.Raft.RemoveMember(ctx, name); err != nil {
 			return nil, err
 		}
@@ -101,9 +103,10 @@ func (s *joinService) useToken(ctx context.Context, caller *provisionrv1.Caller,
 	return err
 }
 
-// admit wraps the data key for the member, and retries if the key changes concurrently.
+// admit encrypts the data key, which protects the cluster's secrets, with the member's sealing key and commits the result. It retries
+// if the data key changes concurrently.
 func (s *joinService) admit(ctx context.Context, caller *provisionrv1.Caller, name string, sealingKey []byte) error {
-	for range maxAdmits {
+	for range maxAdmitAttempts {
 		cmd, err := s.Authority.Admit(name, sealingKey)
 		if err != nil {
 			return err
@@ -119,7 +122,7 @@ func (s *joinService) admit(ctx context.Context, caller *provisionrv1.Caller, na
 			return err
 		}
 	}
-	return errs.New(errs.Unavailable, "cannot admit %q: the data key changed %d times meanwhile", name, maxAdmits).WithHint("try again")
+	return errs.New(errs.Unavailable, "cannot admit %q: the data key changed %d times meanwhile", name, maxAdmitAttempts).WithHint("try again")
 }
 
 // hostsOf returns the names and addresses by which callers reach the member, for its certificate.

@@ -21,12 +21,13 @@ func (s *clusterService) ListJoinTokens(ctx context.Context, _ *provisionrv1.Lis
 }
 
 func (s *clusterService) DeleteJoinToken(ctx context.Context, req *provisionrv1.DeleteJoinTokenRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteJoinToken{
+	return s.writeAndRespond(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteJoinToken{
 		DeleteJoinToken: &raftlogv1.DeleteJoinToken{Id: req.Id},
 	}})
 }
 
-// joinTokenHolders returns the calling user, if the cluster can record who holds a token.
+// joinTokenHolders returns the users to record as knowing a new join token: the calling user, or nobody if the caller is not a user or
+// the cluster's feature level is too low to record it.
 func (s *clusterService) joinTokenHolders(ctx context.Context) []string {
 	caller := auth.CallerOf(ctx)
 	if caller.GetKind() != "user" || s.State.Read().FeatureLevel() < state.LevelJoinTokens {
@@ -35,6 +36,7 @@ func (s *clusterService) joinTokenHolders(ctx context.Context) []string {
 	return []string{caller.GetName()}
 }
 
+// rotateJoinKey replaces the key from which machines' join tokens are derived.
 func (s *clusterService) rotateJoinKey(ctx context.Context, req *provisionrv1.RotateAuthorityRequest) (*provisionrv1.RotateAuthorityResponse, error) {
 	if req.Keep != nil {
 		return nil, errs.New(errs.Invalid, "cannot keep the join key for a time: it stays valid only for the launches that are under way").
@@ -47,13 +49,17 @@ func (s *clusterService) rotateJoinKey(ctx context.Context, req *provisionrv1.Ro
 	return &provisionrv1.RotateAuthorityResponse{}, nil
 }
 
-// issueAdoption records that the caller holds a machine's token, and then reveals it.
+// issueAdoption returns the join token and script location for adopting an existing machine. It first records that the caller knows the
+// token, if the cluster's feature level allows that.
 func (s *machineService) issueAdoption(ctx context.Context, m *provisionrv1.Machine) (Adoption, error) {
-	snapshot, caller, id := s.State.Read(), auth.CallerOf(ctx), m.GetMetadata().GetName()
+	snapshot := s.State.Read()
+	caller := auth.CallerOf(ctx)
+	id := m.GetMetadata().GetName()
 	if snapshot.FeatureLevel() < state.LevelJoinTokens || slices.Contains(snapshot.AdoptionToken(id).GetHolders(), caller.GetName()) {
 		return s.Adoption(snapshot, m)
 	}
-	// The request's ID and precondition belong to the change of the address, so this command goes without them.
+	// Bypass s.write, because the request's ID and precondition apply to the command that sets the machine's address, not to this
+	// command.
 	if _, err := s.Proposer.Do(ctx, caller, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_IssueAdoptionToken{
 		IssueAdoptionToken: &raftlogv1.IssueAdoptionToken{Id: id, Salt: state.NewJoinSalt()},
 	}}); err != nil {

@@ -17,21 +17,21 @@ func TestHiddenMachinesDoNotFillAPage(t *testing.T) {
 	c.commit(pool("web", 5))
 	var want, got []string
 	for i := range uint32(5) {
-		c.machine("db", i+1)
-		want = append(want, c.machine("web", i+1))
+		c.addMachine("db", i+1)
+		want = append(want, c.addMachine("web", i+1))
 	}
 	guest := provisionrv1.NewMachineServiceClient(c.dial(c.userWith("guest", "grants: [{pool: web, role: viewer}]")))
 	req := &provisionrv1.ListMachinesRequest{PageSize: 2}
 	for range 3 {
 		page, err := guest.ListMachines(t.Context(), req)
-		c.ok(err)
+		c.must(err)
 		for _, m := range page.Machines {
 			got = append(got, m.GetMetadata().GetName())
 		}
 		req.PageToken = page.GetNextPageToken()
 	}
 	if slices.Sort(want); !slices.Equal(got, want) || req.PageToken != "" {
-		t.Errorf("three pages hold %v and end with token %q, want %v", got, req.PageToken, want)
+		t.Errorf("three pages contain %v and end with token %q, want %v", got, req.PageToken, want)
 	}
 }
 
@@ -46,8 +46,9 @@ func TestVerifyAsksATenthOfALargePoolAtOnce(t *testing.T) {
 			Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY},
 		})
 	}
-	c.ok(tx.Commit())
+	c.must(tx.Commit())
 	c.store.Publish()
+	// Each fake agent blocks until atOnce calls are in progress.
 	var asked atomic.Int32
 	full := make(chan struct{})
 	c.agents.verify = func(ctx context.Context, _ string) error {
@@ -61,6 +62,6 @@ func TestVerifyAsksATenthOfALargePoolAtOnce(t *testing.T) {
 		}
 		return nil
 	}
-	_, err := provisionrv1.NewPoolServiceClient(c.as(operator)).VerifyPool(t.Context(), &provisionrv1.VerifyPoolRequest{Pool: "web"})
-	c.ok(err)
+	_, err := provisionrv1.NewPoolServiceClient(c.dialAs(operator)).VerifyPool(t.Context(), &provisionrv1.VerifyPoolRequest{Pool: "web"})
+	c.must(err)
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/feature"
 )
 
-// leaveTimeout limits the wait for a machine to end its current run and to restore its settings.
+// leaveTimeout limits the wait for an agent to finish its current work and to restore the machine's original settings.
 const leaveTimeout = 5 * time.Minute
 
-// LeaveMachine deletes the machine's record only after the machine has its settings back, because that ends the agent's access.
+// LeaveMachine releases an adopted machine, which existed before it joined its pool, from Provisionr's management. The agent first
+// restores the machine's original settings. Only then is the machine's record deleted, because the deletion ends the agent's access.
 func (s *machineService) LeaveMachine(ctx context.Context, req *provisionrv1.LeaveMachineRequest) (*provisionrv1.LeaveMachineResponse, error) {
-	// By the time of a repeated request, the name may be that of the slot's next machine.
+	// Detect a retry before resolving the name, which by then may refer to the slot's next machine.
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
@@ -26,19 +27,19 @@ func (s *machineService) LeaveMachine(ctx context.Context, req *provisionrv1.Lea
 	if version, err := call.FirstResult(ctx, snapshot, req.RequestId); version != nil || err != nil {
 		return &provisionrv1.LeaveMachineResponse{Version: version}, err
 	}
-	m, err := s.adopted(ctx, req.Name)
+	m, err := s.findAdopted(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
-	// The state machine's refusal would come only after the machine has left.
+	// Check in advance, because the state machine would refuse the deletion only after the machine has left.
 	if err := state.RefuseIfProtected(snapshot.Pool(m.GetSpec().GetPool()), "let machine "+slot+" leave"); err != nil {
 		return nil, err
 	}
-	if err := s.tryConditions(ctx, deleteObject("machines", id)); err != nil {
+	if err := s.checkPreconditions(ctx, deleteObject("machines", id)); err != nil {
 		return nil, err
 	}
-	// The machine goes on even if the caller does not wait.
+	// Ignore the caller's cancellation, because the agent continues to leave regardless.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
 	answer, err := s.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Leave{Leave: &agentv1.Leave{}}})
@@ -50,11 +51,12 @@ func (s *machineService) LeaveMachine(ctx context.Context, req *provisionrv1.Lea
 	if err != nil {
 		return nil, errs.New(errs.KindOf(err), "%s has left, but still has its slot: %w", slot, err).WithHint("run `provisionr delete machine %s`", slot)
 	}
-	return &provisionrv1.LeaveMachineResponse{Notes: sentences(answer.GetLeft().GetNotes()), Version: version}, nil
+	return &provisionrv1.LeaveMachineResponse{Notes: truncateAgentMessages(answer.GetLeft().GetNotes()), Version: version}, nil
 }
 
-// adopted finds a machine that was adopted, and whose agent can be asked to enforce or to leave.
-func (s *machineService) adopted(ctx context.Context, name string) (*provisionrv1.Machine, error) {
+// findAdopted returns the named machine. It fails unless the machine was adopted, has joined, and has an agent that supports the
+// Enforce and Leave requests.
+func (s *machineService) findAdopted(ctx context.Context, name string) (*provisionrv1.Machine, error) {
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, name)
 	switch slot := m.GetSpec().GetSlot(); {
 	case err != nil:

@@ -11,6 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
+// ListLeftovers lists a user's leftovers: the credentials, access and data that the user created or obtained, and that outlast the
+// user's deletion. An admin reviews them when a person leaves.
 func (s *accessService) ListLeftovers(ctx context.Context, req *provisionrv1.ListLeftoversRequest) (*provisionrv1.ListLeftoversResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -27,8 +29,9 @@ func unknownUser(name string) error {
 		WithHint("check the spelling; `provisionr audit trail --method DeleteUser` shows who was deleted")
 }
 
-// attribute records that the caller is given something that the state does not otherwise hold.
-func (b *base) attribute(ctx context.Context, row *raftlogv1.Attribution) error {
+// recordAttribution records that the caller received something, such as a certificate, of which the state has no other record. It does
+// nothing if the cluster's feature level is too low.
+func (b *base) recordAttribution(ctx context.Context, row *raftlogv1.Attribution) error {
 	if b.State.Read().FeatureLevel() < state.LevelLeaving {
 		return nil
 	}
@@ -36,11 +39,12 @@ func (b *base) attribute(ctx context.Context, row *raftlogv1.Attribution) error 
 	return err
 }
 
-// attributeRead records a read that people need to rescue their data. The read goes ahead even if the cluster cannot write.
-func (b *base) attributeRead(ctx context.Context, kind, name string) {
+// recordSensitiveRead records that the caller read a snapshot or the credentials of backups. A failure is only logged, because users
+// need these reads to recover their data even when the cluster cannot write.
+func (b *base) recordSensitiveRead(ctx context.Context, kind, name string) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	if err := b.attribute(ctx, &raftlogv1.Attribution{Kind: kind, Name: name}); err != nil {
+	if err := b.recordAttribution(ctx, &raftlogv1.Attribution{Kind: kind, Name: name}); err != nil {
 		b.Logger.Warn("cannot record a read among the user's leftovers", "kind", kind, "name", name, "error", err)
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/provisionr/provisionr/server/plan"
 )
 
-func TestPlanningEndsWithItsCaller(t *testing.T) {
+func TestPlanningStopsWhenContextIsCancelled(t *testing.T) {
 	c := newCluster(t)
-	gone, cancel := context.WithCancel(t.Context())
+	cancelledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
 	objects := []*provisionrv1.Object{pool("web", 1)}
-	_, planned := plan.Make(gone, plan.Request{Before: c.store.Read(), Apply: objects})
-	for step, err := range map[string]error{"prepare": call.PrepareObjects(gone, objects), "plan": planned} {
+	_, planErr := plan.Make(cancelledCtx, plan.Request{Before: c.store.Read(), Apply: objects})
+	for step, err := range map[string]error{"prepare": call.PrepareObjects(cancelledCtx, objects), "plan": planErr} {
 		if !errs.Is(err, errs.Canceled) {
 			t.Errorf("%s: got %v, want a cancellation", step, err)
 		}

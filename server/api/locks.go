@@ -22,25 +22,29 @@ type Locks interface {
 	Import(ctx context.Context, lock *provisionrv1.PackageLock) error
 }
 
+// lockService implements the RPCs for package locks. A lock pins the exact package versions of one generation of a pool's spec.
 type lockService struct {
 	provisionrv1.UnimplementedLockServiceServer
 	*base
 }
 
 func (s *lockService) GetLock(ctx context.Context, req *provisionrv1.GetLockRequest) (*provisionrv1.PackageLock, error) {
-	// A grant on the pool has admitted the call, so an ID beside it must not reach another pool's lock.
-	if (req.Pool == "") == (req.Id == "") || req.Id != "" && req.Generation != 0 {
+	// The call may have been authorised by a grant on req.Pool alone. Reject an ID together with a pool, because it could name another
+	// pool's lock.
+	byPool := req.Pool != "" && req.Id == ""
+	byID := req.Id != "" && req.Pool == "" && req.Generation == 0
+	if !byPool && !byID {
 		return nil, errs.New(errs.Invalid, "cannot find the lock: give either a pool, with or without a generation, or an ID")
 	}
 	if req.Id != "" {
 		return s.lockWithID(ctx, req)
 	}
-	snapshot, p, err := s.livePool(ctx, req.Consistency, req.Pool, 0)
+	snapshot, p, err := s.readActivePool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
 	all := snapshot.RevisionsOf(p)
-	i, err := revisionAt(all, cmp.Or(req.Generation, p.GetMetadata().GetGeneration()))
+	i, err := revisionIndex(all, cmp.Or(req.Generation, p.GetMetadata().GetGeneration()))
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +63,7 @@ func (s *lockService) lockWithID(ctx context.Context, req *provisionrv1.GetLockR
 	return lock, nil
 }
 
-// lockOfRevision returns a generation's lock, or says why it has none.
+// lockOfRevision returns a generation's lock, or an error that explains why it has none.
 func lockOfRevision(snapshot *state.Snapshot, r *provisionrv1.Revision) (*provisionrv1.PackageLock, error) {
 	if r.GetSpec().GetPackageLock() == "" {
 		return nil, errs.New(errs.NotFound, "generation %d of pool %s has no package lock", r.GetGeneration(), r.GetPool()).
@@ -74,11 +78,11 @@ func lockOfRevision(snapshot *state.Snapshot, r *provisionrv1.Revision) (*provis
 	return lock, nil
 }
 
-// UpdateLock plans or applies the pool's own spec with a new lock.
+// UpdateLock applies the pool's current spec with a new lock, or only plans that for a dry run.
 func (s *lockService) UpdateLock(ctx context.Context, req *provisionrv1.UpdateLockRequest) (*provisionrv1.UpdateLockResponse, error) {
-	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
+	snapshot, p, err := s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
-		// A repeated request has itself ended the generation that it names.
+		// A retry fails the generation check, because its first attempt created the next generation. Return that attempt's result.
 		if first, _ := call.FirstResult(ctx, s.State.Read(), req.RequestId); first != nil && req.Generation != 0 {
 			return &provisionrv1.UpdateLockResponse{Lock: req.Lock, Generation: req.Generation + 1, Version: first}, nil
 		}
@@ -88,14 +92,15 @@ func (s *lockService) UpdateLock(ctx context.Context, req *provisionrv1.UpdateLo
 	if resp.Lock, err = s.nextLock(ctx, snapshot, p, req); err != nil {
 		return nil, err
 	}
-	// Resolving takes a while. Applying the spec from before it would take back a change that somebody made meanwhile.
-	if snapshot, p, err = s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, resp.Generation); err != nil {
+	// Resolving packages takes a while. Check that the generation is unchanged, because applying a stale spec would undo a concurrent
+	// change.
+	if snapshot, p, err = s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, resp.Generation); err != nil {
 		return nil, err
 	}
 	r := plan.Request{Apply: poolWithSpec(p, proto.CloneOf(p.GetSpec())), PackageLocks: map[string]string{req.Pool: resp.Lock}}
 	manifests := &manifestService{base: s.base}
 	if req.DryRun {
-		planned, err := manifests.describe(ctx, snapshot, r)
+		planned, err := manifests.planForDisplay(ctx, snapshot, r)
 		if err != nil {
 			return nil, err
 		}

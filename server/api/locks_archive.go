@@ -20,6 +20,7 @@ import (
 // lockEntry is the first entry in the tar archive of a lock. The lock's files follow, each named by its SHA-256.
 const lockEntry = "lock.json"
 
+// ExportLock streams a package lock, which pins a pool's package versions, and its files as a tar archive for ImportLock.
 func (s *lockService) ExportLock(req *provisionrv1.GetLockRequest, stream grpc.ServerStreamingServer[provisionrv1.LockChunk]) error {
 	lock, err := s.GetLock(stream.Context(), req)
 	if err != nil {
@@ -61,6 +62,7 @@ func archiveEntries(lock *provisionrv1.PackageLock) map[string]*provisionrv1.Loc
 	return files
 }
 
+// ImportLock verifies and stores an archive that ExportLock wrote, usually on another cluster.
 func (s *lockService) ImportLock(stream grpc.ClientStreamingServer[provisionrv1.LockChunk, provisionrv1.PackageLock]) error {
 	ctx := stream.Context()
 	// Without a leader, fail before the upload.

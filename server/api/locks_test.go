@@ -13,7 +13,8 @@ import (
 
 const lockedApp = "packages: [app], packageLock: auto"
 
-// lockedCluster has the pool web, locked at app 1.0, and a client with only a grant on it. It resolves to the version on offer.
+// lockedCluster has the pool web, whose package lock pins the package app at 1.0, and a client with only a grant on that pool. It fakes
+// Locks.Update, which resolves app to the version in offered.
 type lockedCluster struct {
 	*cluster
 	Locks
@@ -28,9 +29,9 @@ func newLockedCluster(t *testing.T) *lockedCluster {
 	c.api = provisionrv1.NewLockServiceClient(c.dial(c.userWith("team", "grants: [{pool: web, role: operator}]")))
 	c.commit(c.poolWith("web", lockedApp))
 	lock, err := c.Update(t.Context(), c.store.Read().Pool("web"), false, nil)
-	c.ok(err)
+	c.must(err)
 	_, err = c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: "web", Id: lock.Id}}})
-	c.ok(err)
+	c.must(err)
 	c.offered = "2.0"
 	return c
 }
@@ -46,7 +47,7 @@ func (c *lockedCluster) Update(ctx context.Context, p *provisionrv1.Pool, _ bool
 func (c *lockedCluster) expectLocked(version string) *provisionrv1.PackageLock {
 	c.t.Helper()
 	lock, err := c.api.GetLock(c.t.Context(), &provisionrv1.GetLockRequest{Pool: "web"})
-	c.ok(err)
+	c.must(err)
 	if got := lock.Packages[0].Version; got != version {
 		c.t.Errorf("the pool is locked at %s, want %s", got, version)
 	}
@@ -56,7 +57,7 @@ func (c *lockedCluster) expectLocked(version string) *provisionrv1.PackageLock {
 func TestLockUpdateInstallsWhatWasApproved(t *testing.T) {
 	c := newLockedCluster(t)
 	plan, err := c.api.UpdateLock(t.Context(), &provisionrv1.UpdateLockRequest{Pool: "web", DryRun: true})
-	c.ok(err)
+	c.must(err)
 	c.offered = "3.0"
 	approved := &provisionrv1.UpdateLockRequest{Pool: "web", Generation: plan.Generation, Fingerprint: plan.Fingerprint, RequestId: newID()}
 	if _, err := c.api.UpdateLock(t.Context(), approved); err == nil {
@@ -66,7 +67,7 @@ func TestLockUpdateInstallsWhatWasApproved(t *testing.T) {
 	approved.Lock = plan.Lock
 	for range 2 { // A client may repeat its request.
 		_, err = c.api.UpdateLock(t.Context(), approved)
-		c.ok(err)
+		c.must(err)
 		c.expectLocked("2.0")
 	}
 }
@@ -87,7 +88,7 @@ func TestLockUpdateRefusesAnUnknownPackage(t *testing.T) {
 	}
 }
 
-func TestGrantReadsNoLockByID(t *testing.T) {
+func TestPoolGrantDoesNotAllowReadingLockByID(t *testing.T) {
 	c := newLockedCluster(t)
 	for _, pool := range []string{"", "web"} {
 		if _, err := c.api.GetLock(t.Context(), &provisionrv1.GetLockRequest{Pool: pool, Id: c.expectLocked("1.0").Id}); err == nil {
@@ -101,15 +102,15 @@ func TestLockFailureIsExplainedAndLeavesNothingBehind(t *testing.T) {
 	c.commit(c.poolWith("web", "packages: [app, typo], packageLock: auto"))
 	failure := &raftlogv1.RecordLockFailure{Pool: "web", Generation: 2, Reason: "typo is in no repository"}
 	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLockFailure{RecordLockFailure: failure}})
-	c.ok(err)
-	rollouts := provisionrv1.NewRolloutServiceClient(c.as(operator))
+	c.must(err)
+	rollouts := provisionrv1.NewRolloutServiceClient(c.dialAs(operator))
 	status, err := rollouts.GetRollout(t.Context(), &provisionrv1.GetRolloutRequest{Pool: "web"})
-	c.ok(err)
+	c.must(err)
 	if !strings.Contains(status.Reason, failure.Reason) || len(status.Remedies) == 0 {
 		t.Errorf("the rollout gives no cause or no remedy: %v", status)
 	}
 	undo, err := rollouts.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "web", To: 1, DryRun: true})
-	c.ok(err)
+	c.must(err)
 	if warnings := containing(undo.Change.Warnings, "typo"); len(warnings) > 0 {
 		t.Errorf("the undo warns of a package that was never installed: %q", warnings)
 	}

@@ -11,32 +11,34 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestPlanLeadsWithLosses: what a manifest takes away by leaving it out is said line by line.
 // Safeguard: The plan lists as losses what a manifest removes by leaving it out.
 func TestPlanLeadsWithLosses(t *testing.T) {
-	const one = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM43Q66yFck4ooM6HG69XtPToNA0ORsGky8x0goRcfQX one"
-	const two = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIDhOZLYmkgyhSaqkPun0nhjNOlKR2tufdWhrhzuJtycv two"
+	const firstKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM43Q66yFck4ooM6HG69XtPToNA0ORsGky8x0goRcfQX one"
+	const secondKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIDhOZLYmkgyhSaqkPun0nhjNOlKR2tufdWhrhzuJtycv two"
 	c := newCluster(t)
 	web := pool("web", 2)
 	web.GetPool().Spec.Aliases = []string{"shop", "old"}
-	web.GetPool().Spec.Users = []*provisionrv1.UserAccount{{Name: "ops", Admin: true, SshKeys: []string{one, two}}, {Name: "gone"}}
+	web.GetPool().Spec.Users = []*provisionrv1.UserAccount{{Name: "ops", Admin: true, SshKeys: []string{firstKey, secondKey}}, {Name: "gone"}}
 	web.GetPool().Spec.Files, web.GetPool().Spec.Timezone = []*provisionrv1.File{{Path: "/etc/motd", Content: proto.String("x")}}, "Europe/Berlin"
 	web.GetPool().Spec.Firewall = &provisionrv1.Firewall{SshFrom: []string{"10.0.0.0/8"}}
 	spec.Default(web)
 	c.commit(web)
-	c.machine("web", 1)
-	c.machine("web", 2)
+	c.addMachine("web", 1)
+	c.addMachine("web", 2)
+	// The new manifest shrinks web, omits most of its settings, and gives one of its aliases to another pool.
 	after, other := proto.CloneOf(web), pool("blue", 0)
 	after.GetPool().Spec.Size = 1
 	after.GetPool().Spec.Files, after.GetPool().Spec.Timezone = nil, ""
 	after.GetPool().Spec.Aliases, after.GetPool().Spec.Firewall = nil, nil
-	after.GetPool().Spec.Users = []*provisionrv1.UserAccount{{Name: "ops", SshKeys: []string{one}}}
+	after.GetPool().Spec.Users = []*provisionrv1.UserAccount{{Name: "ops", SshKeys: []string{firstKey}}}
 	other.GetPool().Spec.Aliases = []string{"shop"}
 
 	changes := func() []*provisionrv1.Change {
 		t.Helper()
-		resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{other, after}})
-		c.ok(err)
+		resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{
+			Objects: []*provisionrv1.Object{other, after},
+		})
+		c.must(err)
 		return resp.Changes
 	}()
 	want := []string{
@@ -55,20 +57,20 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 	}
 }
 
-// TestPlanRefusesWhatApplyRefuses: both say the same.
+// A pool's DNS zone cannot change while it has machines.
 // Safeguard: The plan refuses another zone for a pool that has machines, with the same error as the apply.
 func TestPlanRefusesWhatApplyRefuses(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 1))
-	c.machine("web", 1)
+	c.addMachine("web", 1)
 	c.commit(c.objectWith("Zone", "next", "domain: next.internal"))
 	moved := pool("web", 1)
 	moved.GetPool().Spec.Zone = "next"
-	client := provisionrv1.NewManifestServiceClient(c.as(operator))
+	client := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	_, planned := client.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{moved}})
 	_, applied := client.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{moved}})
 	if p, a := errs.FromRPC(planned), errs.FromRPC(applied); !errs.Is(p, errs.Conflict) || p.Error() != a.Error() || errs.HintOf(p) != errs.HintOf(a) {
-		t.Errorf("plan says %v, apply %v", p, a)
+		t.Errorf("plan error = %v, apply error = %v, want the same Conflict", p, a)
 	}
 }
 
@@ -76,7 +78,7 @@ func TestPlanRefusesWhatApplyRefuses(t *testing.T) {
 func TestPlanNamesNewWaysIn(t *testing.T) {
 	c := newCluster(t)
 	c.commit(c.poolWith("web", "users: [{name: bob, shell: /usr/sbin/nologin}]"))
-	sameLines(t, "losses", c.planned(applying(c.poolWith("web", `users: [{name: bob, group: sudo}], mode: audit, rollout: {waves: ["100%"]},
+	wantLines(t, "losses", c.planOne(applyPlanReq(c.poolWith("web", `users: [{name: bob, group: sudo}], mode: audit, rollout: {waves: ["100%"]},
 		ssh: {settings: {PermitRootLogin: "yes", LogLevel: INFO}}, files: [{path: /root/.ssh/authorized_keys, content: key}]`))).Losses,
 		"account bob joins groups: sudo",
 		"account bob gets a shell to log in with",

@@ -16,22 +16,23 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// answerTimeout limits the check that a provider is really unreachable.
-const answerTimeout = 10 * time.Second
+// reachabilityTimeout limits the check that a provider is really unreachable.
+const reachabilityTimeout = 10 * time.Second
 
-// LoseProvider gives up the machines of a provider that does not answer.
+// LoseProvider declares the machines of an unreachable provider lost, so that the cluster stops assuming that they exist. It fails if
+// the provider still responds.
 func (s *infraService) LoseProvider(ctx context.Context, req *provisionrv1.LoseProviderRequest) (*provisionrv1.LoseProviderResponse, error) {
 	snapshot, err := s.readWithProvider(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	why := s.silent(ctx, snapshot, req.Name)
-	if why == nil {
+	unreachable := s.checkReachable(ctx, snapshot, req.Name)
+	if unreachable == nil {
 		return nil, errs.New(errs.Conflict, "provider %s is responding: its machines are not lost", req.Name).
 			WithHint("use `provisionr delete` to delete its machines or pools")
 	}
-	resp := &provisionrv1.LoseProviderResponse{Machines: machinesAt(snapshot, req.Name), Reason: why.Error(), Version: snapshot.Version()}
-	if slots := disksAt(snapshot, req.Name, resp.Machines); len(slots) > 0 {
+	resp := &provisionrv1.LoseProviderResponse{Machines: machinesAt(snapshot, req.Name), Reason: unreachable.Error(), Version: snapshot.Version()}
+	if slots := slotsWithDisksAt(snapshot, req.Name, resp.Machines); len(slots) > 0 {
 		resp.Reason += "; the kept disks of " + text.Few(slots) + " are there without a machine, and their data is given up too"
 	}
 	if req.DryRun {
@@ -45,19 +46,21 @@ func loseMachines(provider string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: provider}}}
 }
 
-// silent returns an error if a provider does not answer for the account of its machines. One listed machine counts as an answer, because
-// abandoned machines are deleted as soon as the provider lists them.
-func (s *infraService) silent(ctx context.Context, snapshot *state.Snapshot, name string) error {
+// checkReachable returns an error if a provider cannot list its machines, or if its credentials belong to a different account than its
+// machines. A single listed machine makes the provider reachable, because machines that were declared lost are deleted as soon as the
+// provider lists them.
+func (s *infraService) checkReachable(ctx context.Context, snapshot *state.Snapshot, name string) error {
 	p, err := s.Providers.Provider(name)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reachabilityTimeout)
 	defer cancel()
 	for _, err := range p.List(ctx) {
 		return err
 	}
-	// Only the leader's word counts, or one server with wrong credentials could give up machines that the leader still reaches.
+	// The list is empty, possibly because the account is wrong. Rely only on the account that the leader recorded. Otherwise one server
+	// with wrong credentials could declare machines lost that the leader still reaches.
 	object := snapshot.Provider(name)
 	return cmp.Or(ctx.Err(), state.WrongAccount(object, object.GetStatus().GetOtherAccount()))
 }
@@ -74,8 +77,8 @@ func machinesAt(snapshot *state.Snapshot, provider string) []string {
 	return slots
 }
 
-// disksAt returns the slots whose current data is at a provider, other than those of a sorted list.
-func disksAt(snapshot *state.Snapshot, provider string, except []string) (slots []string) {
+// slotsWithDisksAt returns the slots whose current data is at a provider, omitting the slots in except, which must be sorted.
+func slotsWithDisksAt(snapshot *state.Snapshot, provider string, except []string) (slots []string) {
 	for home := range snapshot.DiskHomes() {
 		if _, listed := slices.BinarySearch(except, home.GetSlot()); !listed && home.GetProvider() == provider && !home.GetReleased() {
 			slots = append(slots, home.GetSlot())
@@ -84,8 +87,8 @@ func disksAt(snapshot *state.Snapshot, provider string, except []string) (slots 
 	return slots
 }
 
-// ownedBy are the providers that only one member can reach.
-func ownedBy(snapshot *state.Snapshot, member string) []string {
+// providersOwnedBy returns the names of the providers that only the given server can reach.
+func providersOwnedBy(snapshot *state.Snapshot, member string) []string {
 	var names []string
 	for p := range snapshot.Providers() {
 		if spec.Owner(p) == member {
@@ -98,7 +101,7 @@ func ownedBy(snapshot *state.Snapshot, member string) []string {
 // checkNotOwner refuses to remove a member that owns a provider with machines or pools.
 func checkNotOwner(snapshot *state.Snapshot, member string) error {
 	var lost []string
-	for _, name := range ownedBy(snapshot, member) {
+	for _, name := range providersOwnedBy(snapshot, member) {
 		machines := machinesAt(snapshot, name)
 		var pools []string
 		for p := range snapshot.Pools() {

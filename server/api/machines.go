@@ -19,29 +19,31 @@ type machineService struct {
 }
 
 func (s *machineService) ListMachines(ctx context.Context, req *provisionrv1.ListMachinesRequest) (*provisionrv1.ListMachinesResponse, error) {
-	snapshot, err := s.poll(ctx, req.Consistency, s.machines, req.Index, req.Wait)
+	snapshot, err := s.poll(ctx, req.Consistency, s.machineChanges, req.Index, req.Wait)
 	if err != nil {
 		return nil, err
 	}
 	resp := &provisionrv1.ListMachinesResponse{Version: snapshot.Version()}
 	caller := auth.FromContext(ctx)
 	q, _ := call.QueryOf(req)
-	seek, seeks := q.Seek((*provisionrv1.Machine)(nil).ProtoReflect().Descriptor())
+	// If the query is paged and allows it, start at the page's first machine and stop when the page is full.
+	seek, canSeek := q.Seek((*provisionrv1.Machine)(nil).ProtoReflect().Descriptor())
 	machines := snapshot.Machines()
-	if seeks {
+	if canSeek {
 		machines = snapshot.MachinesFrom(seek.After)
 	} else if req.Pool != "" {
 		machines = snapshot.MachinesOf(req.Pool)
 	}
 	for m := range machines {
-		gone := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE
-		if gone && !req.Gone || req.Pool != "" && m.GetSpec().GetPool() != req.Pool {
+		hiddenAsGone := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE && !req.Gone
+		inOtherPool := req.Pool != "" && m.GetSpec().GetPool() != req.Pool
+		if hiddenAsGone || inOtherPool {
 			continue
 		}
 		m = snapshot.Shown(m)
 		resp.Machines = append(resp.Machines, m)
-		// Access control will remove what the caller may not see, so that does not fill the page.
-		if seeks && caller.RoleOn(m.GetSpec().GetPool()) >= provisionrv1.Role_ROLE_VIEWER && seek.Enough(m.GetMetadata().GetName(), m) {
+		// Machines that the caller may not see are filtered out later, so they do not count towards the page size.
+		if canSeek && caller.RoleOn(m.GetSpec().GetPool()) >= provisionrv1.Role_ROLE_VIEWER && seek.Enough(m.GetMetadata().GetName(), m) {
 			break
 		}
 	}
@@ -70,17 +72,17 @@ func (s *machineService) DeleteMachine(ctx context.Context, req *provisionrv1.De
 		return nil, err
 	}
 	if snapshot.UnknownInstance(req.Name) != nil {
-		return s.written(ctx, req.RequestId, deleteObject("machines", req.Name))
+		return s.writeAndRespond(ctx, req.RequestId, deleteObject("machines", req.Name))
 	}
 	// Commit the id, because the name could pass to a replacement in the meantime.
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	return s.written(ctx, req.RequestId, deleteObject("machines", m.GetMetadata().GetName()))
+	return s.writeAndRespond(ctx, req.RequestId, deleteObject("machines", m.GetMetadata().GetName()))
 }
 
-// maxConsole bounds what GetConsole answers, in bytes.
+// maxConsole bounds the console output that GetConsole returns, in bytes.
 const maxConsole = 64 << 10
 
 func (s *machineService) GetConsole(ctx context.Context, req *provisionrv1.GetConsoleRequest) (*provisionrv1.GetConsoleResponse, error) {
@@ -90,12 +92,12 @@ func (s *machineService) GetConsole(ctx context.Context, req *provisionrv1.GetCo
 	}
 	text, err := s.Consoles.Console(ctx, m)
 	if err != nil {
-		// A machine that could not boot is often gone from its provider, but its evidence was kept.
-		kept := m.GetStatus().GetEvidence().GetConsole()
-		if kept == "" {
+		// A machine that could not boot is often gone from its provider. Fall back to the console output that was saved when it failed.
+		saved := m.GetStatus().GetEvidence().GetConsole()
+		if saved == "" {
 			return nil, err
 		}
-		text = kept
+		text = saved
 	}
 	return &provisionrv1.GetConsoleResponse{Console: validTail(text, maxConsole)}, nil
 }
@@ -112,8 +114,8 @@ func (s *machineService) ExplainMachine(ctx context.Context, req *provisionrv1.G
 	return why.Machine(snapshot, m, time.Now()), nil
 }
 
-// selected is [fanout.Select] for a request, which has either a selector or several.
-func (s *machineService) selected(
+// selectMachines returns the machines that a request selects; see [fanout.Select]. Exactly one of selector and selectors must be set.
+func (s *machineService) selectMachines(
 	ctx context.Context, selector string, selectors []string, wanted func(*state.Snapshot, *provisionrv1.Machine) bool,
 ) (*fanout.Targets, error) {
 	if (selector == "") == (len(selectors) == 0) {

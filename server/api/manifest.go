@@ -14,6 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// manifestService implements the RPCs that plan and apply manifests. A plan previews the effects of a request. Its fingerprint
+// identifies those effects, and an apply that carries the fingerprint is refused if they have changed.
 type manifestService struct {
 	provisionrv1.UnimplementedManifestServiceServer
 	*base
@@ -34,56 +36,58 @@ func (s *manifestService) Plan(ctx context.Context, req *provisionrv1.PlanReques
 	case req.ScaleTo != nil && (len(req.Objects) != 1 || req.Objects[0].GetPool() == nil):
 		return nil, errs.New(errs.Invalid, "cannot plan: scale_to needs exactly one object, the pool")
 	case req.ScaleTo != nil:
-		// The objects only decide who may see this plan.
-		if err := mayPlan(ctx, snapshot, req.Objects); err != nil {
+		// The object names the pool and is checked against the caller's permissions. Its spec is not planned.
+		if err := checkMayPlan(ctx, snapshot, req.Objects); err != nil {
 			return nil, err
 		}
-		return s.describe(ctx, snapshot, plan.Request{Scale: &raftlogv1.ScalePool{Name: spec.Name(req.Objects[0]), Size: *req.ScaleTo}})
+		return s.planForDisplay(ctx, snapshot, plan.Request{Scale: &raftlogv1.ScalePool{Name: spec.Name(req.Objects[0]), Size: *req.ScaleTo}})
 	case len(req.Deletions) > 0:
 		return s.planDeletions(ctx, snapshot, req.Deletions)
 	}
-	resp, err := s.describe(ctx, snapshot, plan.Request{Apply: objects})
+	resp, err := s.planForDisplay(ctx, snapshot, plan.Request{Apply: objects})
 	if err == nil && len(objects) < len(req.Objects) {
 		resp.Changes = withHiddenUsers(resp.Changes, req.Objects)
 	}
 	return resp, err
 }
 
-// mayPlan guards plans, which can describe providers, networks and other pools that not every caller may see.
-func mayPlan(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
+// checkMayPlan returns an error if a caller without a cluster-wide role plans objects that exceed their grants. The check is needed
+// because a plan can describe providers, networks and other pools that such a caller may not see.
+func checkMayPlan(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	if auth.Sees(ctx, "") {
 		return nil
 	}
-	return withinGrants(ctx, snapshot, objects)
+	return checkWithinGrants(ctx, snapshot, objects)
 }
 
-// describe plans a request for a person, with what providers and machines say of it.
-func (s *manifestService) describe(ctx context.Context, snapshot *state.Snapshot, r plan.Request) (*provisionrv1.PlanResponse, error) {
-	if err := mayPlan(ctx, snapshot, r.Apply); err != nil {
+// planForDisplay returns the full plan that a user sees, including the results of checks by providers and machines.
+func (s *manifestService) planForDisplay(ctx context.Context, snapshot *state.Snapshot, r plan.Request) (*provisionrv1.PlanResponse, error) {
+	if err := checkMayPlan(ctx, snapshot, r.Apply); err != nil {
 		return nil, err
 	}
 	previewScopes(ctx, snapshot, r.Apply)
-	if err := withinCeilings(ctx, snapshot, r); err != nil {
+	if err := checkMaxMachines(ctx, snapshot, r); err != nil {
 		return nil, err
 	}
-	r.Ask, r.KeptDisks = s.askProvidersAndMachines, s.diskLister(ctx, snapshot, diskSizeTimeout)
-	p, err := s.feasible(ctx, snapshot, r)
+	r.Ask = s.checkWithProvidersAndMachines
+	r.KeptDisks = s.diskLister(ctx, snapshot, diskSizeTimeout)
+	p, err := s.feasiblePlan(ctx, snapshot, r)
 	if err != nil {
 		return nil, err
 	}
-	s.interrupts(ctx, p)
+	s.addInterruptions(ctx, p)
 	s.warnOfUninstallable(ctx, p)
 	for _, c := range p.Changes {
 		if c.GetKind() == "Pool" {
 			c.Outlook = append(c.Outlook, recipe.Changes(snapshot, p.After, c.GetName(), p.CannotBake[c.GetName()])...)
 		}
 	}
-	resp := planAt(snapshot)
+	resp := newPlanResponse(snapshot)
 	resp.Changes, resp.Fingerprint = p.Changes, p.Fingerprint()
 	return resp, nil
 }
 
-func planAt(snapshot *state.Snapshot) *provisionrv1.PlanResponse {
+func newPlanResponse(snapshot *state.Snapshot) *provisionrv1.PlanResponse {
 	return &provisionrv1.PlanResponse{Version: snapshot.Version(), Binding: snapshot.FeatureLevel() >= state.LevelPremises}
 }
 
@@ -95,19 +99,19 @@ func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequ
 }
 
 // apply commits the objects of r.
-func (s *manifestService) apply(ctx context.Context, req approval, r plan.Request) (*provisionrv1.ApplyResponse, error) {
+func (s *manifestService) apply(ctx context.Context, req approvableRequest, r plan.Request) (*provisionrv1.ApplyResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
-	if err := withinGrants(ctx, snapshot, r.Apply); err != nil {
+	if err := checkWithinGrants(ctx, snapshot, r.Apply); err != nil {
 		return nil, err
 	}
-	if err := mayApply(auth.CallerOf(ctx), r.Apply); err != nil {
+	if err := checkMayApply(auth.CallerOf(ctx), r.Apply); err != nil {
 		return nil, err
 	}
-	r.Ask = s.askProvidersAndMachines
-	p, err := plan.Make(ctx, s.request(ctx, snapshot, r))
+	r.Ask = s.checkWithProvidersAndMachines
+	p, err := plan.Make(ctx, s.planRequest(ctx, snapshot, r))
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +126,7 @@ func (s *manifestService) apply(ctx context.Context, req approval, r plan.Reques
 	case req.GetFingerprint() == "" && p.Rejected != nil:
 		return nil, p.Rejected
 	case req.GetFingerprint() == "":
-		// Propose even what is refused or changes nothing, so that a repeated request gets its original result.
+		// Propose the command even if it will be refused or changes nothing, so that a retry gets its original result.
 		version, err = s.write(ctx, req.GetRequestId(), p.Command)
 	default:
 		version, err = s.writeAsApproved(ctx, req, r, p)
@@ -138,8 +142,9 @@ func (s *manifestService) apply(ctx context.Context, req approval, r plan.Reques
 	return &provisionrv1.ApplyResponse{Changes: p.Changes, Version: version}, nil
 }
 
-// mayApply refuses objects that need a higher role than the method: an operator who could write users would be an admin.
-func mayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) error {
+// checkMayApply returns an error if an object needs the role admin and the caller lacks it. Apply itself needs only the role operator,
+// but an operator who could write users could become an admin.
+func checkMayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) error {
 	if caller.GetRole() >= provisionrv1.Role_ROLE_ADMIN {
 		return nil
 	}
@@ -153,32 +158,34 @@ func mayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) error
 	return nil
 }
 
-// planDeletions describes each deletion as if it were the only one. Their fingerprints hold if they are made in this order.
+// planDeletions plans each deletion as if it were the only one. The fingerprints are valid if the deletions are made in the given
+// order, because each omits the losses of pools that were deleted before it.
 func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Snapshot, deletions []*provisionrv1.Deletion) (*provisionrv1.PlanResponse, error) {
-	resp := planAt(snapshot)
-	gone, disks := map[string]bool{}, s.diskLister(ctx, snapshot, diskTimeout)
+	resp := newPlanResponse(snapshot)
+	deletedPools := map[string]bool{}
+	disks := s.diskLister(ctx, snapshot, diskTimeout)
 	for _, d := range deletions {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		if d.Kind == "Workflow" && !auth.Sees(ctx, "") {
-			if err := mayChangeWorkflow(ctx, snapshot, d.Name); err != nil {
+			if err := checkMayChangeWorkflow(ctx, snapshot, d.Name); err != nil {
 				return nil, err
 			}
 		}
-		p, err := plan.Make(ctx, s.request(ctx, snapshot, plan.Request{Delete: d, Ask: s.planProviderDeletion, KeptDisks: disks}))
+		p, err := plan.Make(ctx, s.planRequest(ctx, snapshot, plan.Request{Delete: d, Ask: s.planProviderDeletion, KeptDisks: disks}))
 		if err != nil {
 			return nil, err
 		}
 		c := p.Changes[0]
 		if p.Refused != nil {
-			c.Errors = []string{withHint(p.Refused)}
+			c.Errors = []string{messageWithHint(p.Refused)}
 		}
-		p.Losses = slices.DeleteFunc(p.Losses, func(loss plan.Loss) bool { return gone[loss.Pool] })
+		p.Losses = slices.DeleteFunc(p.Losses, func(loss plan.Loss) bool { return deletedPools[loss.Pool] })
 		c.Fingerprint = p.Fingerprint()
 		resp.Changes = append(resp.Changes, c)
 		if d.Kind == "Pool" {
-			gone[d.Name] = true
+			deletedPools[d.Name] = true
 		}
 	}
 	return resp, nil

@@ -15,34 +15,35 @@ import (
 	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
-func (c *cluster) planned(req *provisionrv1.PlanRequest) *provisionrv1.Change {
+// planOne plans a request as a viewer, and returns the plan's first change.
+func (c *cluster) planOne(req *provisionrv1.PlanRequest) *provisionrv1.Change {
 	c.t.Helper()
-	resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(c.t.Context(), req)
-	c.ok(err)
+	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(viewer)).Plan(c.t.Context(), req)
+	c.must(err)
 	return resp.Changes[0]
 }
 
-func applying(o ...*provisionrv1.Object) *provisionrv1.PlanRequest {
+func applyPlanReq(o ...*provisionrv1.Object) *provisionrv1.PlanRequest {
 	return &provisionrv1.PlanRequest{Objects: o}
 }
 
-func deleting(kind, name string) *provisionrv1.PlanRequest {
+func deletePlanReq(kind, name string) *provisionrv1.PlanRequest {
 	return &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: kind, Name: name}}}
 }
 
-func sameLines(t *testing.T, what string, got []string, want ...string) {
+func wantLines(t *testing.T, what string, got []string, want ...string) {
 	t.Helper()
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("%s (-want +got):\n%s", what, diff)
 	}
 }
 
-// shop has a pool web with two machines, and the pools lb and db, which refer to it.
-func shop(t *testing.T) *cluster {
+// newShopCluster returns a cluster with a pool web of two machines, and the pools lb and db, which refer to web.
+func newShopCluster(t *testing.T) *cluster {
 	c := newCluster(t)
 	c.commit(c.poolWith("web", "roles: [app]"))
-	c.machine("web", 1)
-	c.machine("web", 2)
+	c.addMachine("web", 1)
+	c.addMachine("web", 2)
 	c.commit(c.poolWith("lb", `files: [{path: /etc/haproxy.cfg, template: '{{ members "web" }}'}],
 		services: [{name: haproxy, restartOn: [/etc/haproxy.cfg]}]`))
 	c.commit(c.poolWith("db", `firewall: {rules: [{name: pg, ports: [5432], from: ["role:app"]}]}`))
@@ -51,44 +52,44 @@ func shop(t *testing.T) *cluster {
 
 // Safeguard: The plan lists newly admitted ports and sources as losses.
 func TestPlanComparesWhatFirewallsAdmit(t *testing.T) {
-	c := shop(t)
+	c := newShopCluster(t)
 	losses := func(rules string) []string {
-		return c.planned(applying(c.poolWith("db", "firewall: {"+rules+"}"))).Losses
+		return c.planOne(applyPlanReq(c.poolWith("db", "firewall: {"+rules+"}"))).Losses
 	}
-	sameLines(t, "from any", losses(`rules: [{name: pg, ports: [5432], from: [any]}]`), "tcp 5432 is opened to everybody")
-	sameLines(t, "renamed", losses(`rules: [{name: sql, ports: [5432], from: ["pool:web"]}]`))
-	sameLines(t, "another port", losses(`rules: [{name: pg, ports: [5433], from: ["role:app"]}]`),
+	wantLines(t, "from any", losses(`rules: [{name: pg, ports: [5432], from: [any]}]`), "tcp 5432 is opened to everybody")
+	wantLines(t, "renamed", losses(`rules: [{name: sql, ports: [5432], from: ["pool:web"]}]`))
+	wantLines(t, "another port", losses(`rules: [{name: pg, ports: [5433], from: ["role:app"]}]`),
 		"tcp 5433 is opened to pool:web", "tcp 5432 is no longer open to pool:web")
 }
 
 // Safeguard: The plan lists what a new role opens in other pools.
 func TestPlanNamesWhatARoleOpensInOtherPools(t *testing.T) {
-	c := shop(t)
-	sameLines(t, "losses", c.planned(applying(c.poolWith("intern", "roles: [app]"))).Losses, "pool db: tcp 5432 is opened to pool:intern")
+	c := newShopCluster(t)
+	wantLines(t, "losses", c.planOne(applyPlanReq(c.poolWith("intern", "roles: [app]"))).Losses, "pool db: tcp 5432 is opened to pool:intern")
 }
 
 // Safeguard: The plan of a move names the ports of other pools that admit only the old network.
 func TestPlanNamesWhatAMoveLeavesBehind(t *testing.T) {
-	c := shop(t)
+	c := newShopCluster(t)
 	c.commit(c.objectWith("Network", "other", "provider: local, cidr: 10.77.0.0/24, managed: true"))
 	c.commit(c.poolWith("db", `firewall: {rules: [{name: pg, ports: [5432], from: [network]}, {name: app, ports: [80], from: ["role:app"]}]}`))
-	losses := c.planned(applying(c.poolWith("web", "roles: [app], network: other"))).Losses
-	sameLines(t, "losses of db", slices.DeleteFunc(losses, func(line string) bool { return !strings.HasPrefix(line, "pool db") }),
+	losses := c.planOne(applyPlanReq(c.poolWith("web", "roles: [app], network: other"))).Losses
+	wantLines(t, "losses of db", slices.DeleteFunc(losses, func(line string) bool { return !strings.HasPrefix(line, "pool db") }),
 		"pool db: tcp 5432 is not open to web in network other; name pool:web in the rule")
 }
 
 func TestPlanNamesEffectsOnOtherPools(t *testing.T) {
-	c := shop(t)
+	c := newShopCluster(t)
 	larger := c.poolWith("web", "roles: [app]")
 	larger.GetPool().Spec.Size++
-	sameLines(t, "a resize", c.planned(applying(larger)).Effects,
+	wantLines(t, "a resize", c.planOne(applyPlanReq(larger)).Effects,
 		"pool lb: file /etc/haproxy.cfg is rendered again, which restarts haproxy", "pool db: firewall rule pg follows these machines")
-	sameLines(t, "a change in place", c.planned(applying(c.poolWith("web", "roles: [app], timezone: UTC"))).Effects)
+	wantLines(t, "a change in place", c.planOne(applyPlanReq(c.poolWith("web", "roles: [app], timezone: UTC"))).Effects)
 }
 
 // Safeguard: The plan of a pool's deletion names what other pools lose.
 func TestPlanOfADeletionNamesWhoRefersToThePool(t *testing.T) {
-	sameLines(t, "losses", shop(t).planned(deleting("Pool", "web")).Losses,
+	wantLines(t, "losses", newShopCluster(t).planOne(deletePlanReq("Pool", "web")).Losses,
 		"machine web-1 is deleted, and everything on it is lost",
 		"machine web-2 is deleted, and everything on it is lost",
 		"name web.provisionr.internal is removed",
@@ -98,17 +99,17 @@ func TestPlanOfADeletionNamesWhoRefersToThePool(t *testing.T) {
 }
 
 func TestPlanOfADeletionThatIsRefused(t *testing.T) {
-	sameLines(t, "errors", shop(t).planned(deleting("Zone", "default")).Errors, "zone default is the cluster's default zone")
+	wantLines(t, "errors", newShopCluster(t).planOne(deletePlanReq("Zone", "default")).Errors, "zone default is the cluster's default zone")
 }
 
 func TestPlanHidesOtherTeamsPools(t *testing.T) {
-	c := shop(t)
+	c := newShopCluster(t)
 	c.commit(c.objectWith("User", "team", "grants: [{pool: web, role: operator}]"))
 	client := provisionrv1.NewManifestServiceClient(c.dial(c.cert(pki.User, "team"), pki.DirectGRPC))
-	resp, err := client.Plan(t.Context(), deleting("Pool", "web"))
-	c.ok(err)
-	sameLines(t, "other pools", resp.Changes[0].Losses[4:], "a pool that you cannot see is affected")
-	for _, req := range []*provisionrv1.PlanRequest{deleting("Pool", "db"), deleting("Zone", "web")} {
+	resp, err := client.Plan(t.Context(), deletePlanReq("Pool", "web"))
+	c.must(err)
+	wantLines(t, "other pools", resp.Changes[0].Losses[4:], "a pool that you cannot see is affected")
+	for _, req := range []*provisionrv1.PlanRequest{deletePlanReq("Pool", "db"), deletePlanReq("Zone", "web")} {
 		if _, err := client.Plan(t.Context(), req); !errs.Is(errs.FromRPC(err), errs.Denied) {
 			t.Errorf("%v: got %v, want a denial", req, err)
 		}
@@ -117,36 +118,38 @@ func TestPlanHidesOtherTeamsPools(t *testing.T) {
 
 func TestPlanListsEveryMachine(t *testing.T) {
 	c := newCluster(t)
-	if got := len(c.planned(applying(pool("web", 180))).Machines); got != 180 {
-		t.Errorf("%d lines for 180 machines", got)
+	if got := len(c.planOne(applyPlanReq(pool("web", 180))).Machines); got != 180 {
+		t.Errorf("the plan lists %d machines, want 180", got)
 	}
 }
 
-// A network's settings change machines, so they take the way of any other change.
+// A network's settings affect machines, so changing them is rolled out, and can be undone, like a change of the pool.
 func TestNetworkSettingsRollOutAndCanBeUndone(t *testing.T) {
 	c := newCluster(t)
 	c.commit(c.poolWith("web", ""))
-	id := c.running("web", 1)
-	c.phase(id, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
+	id := c.addRunningMachine("web", 1)
+	c.setPhase(id, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
 	proxied := c.objectWith("Network", "local", "cidr: 10.88.0.0/24, provider: local, gateway: 10.88.0.1, managed: true, httpProxy: 'http://10.88.0.9:3128'")
 	proxy := func(compiler *desired.Compiler) string {
 		compiled, err := compiler.Preview(c.store.Read(), id)
-		c.ok(err)
+		c.must(err)
 		var machine agentv1.MachineComponent
-		c.ok(proto.Unmarshal(compiled.Components[0].Body, &machine))
+		c.must(proto.Unmarshal(compiled.Components[0].Body, &machine))
 		return machine.GetHttpProxy()
 	}
-	sameLines(t, "effects", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as revision 2")
+	wantLines(t, "effects", c.planOne(applyPlanReq(proxied)).Effects, "pool web: the new settings roll out as revision 2")
 
 	c.commit(proxied)
 	if now, next := proxy(&desired.Compiler{}), proxy(&desired.Compiler{Newest: true}); now != "" || next != "http://10.88.0.9:3128" {
-		t.Errorf("the machine has the proxy %q before its wave and %q in it", now, next)
+		t.Errorf("proxy = %q before the rollout reaches the machine and %q after, want none and then the new proxy", now, next)
 	}
 
-	undone, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "web", To: 1})
-	c.ok(err)
+	undone, err := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{
+		Pool: "web", To: 1,
+	})
+	c.must(err)
 	if got := proxy(&desired.Compiler{Newest: true}); got != "" || undone.Change.Fields[0].Path != "network.httpProxy" {
-		t.Errorf("after the undo %v the proxy is %q", undone.Change, got)
+		t.Errorf("undo = %v, proxy = %q; want a change of network.httpProxy, and no proxy", undone.Change, got)
 	}
-	sameLines(t, "effects of the same network again", c.planned(applying(proxied)).Effects, "pool web: the new settings roll out as revision 4")
+	wantLines(t, "effects of the same network again", c.planOne(applyPlanReq(proxied)).Effects, "pool web: the new settings roll out as revision 4")
 }

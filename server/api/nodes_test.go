@@ -9,21 +9,22 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// While a replacement is being prepared, the Rundeck node list still shows the machine that currently has the slot web-1.
 func TestNodeIsTheHolderOfItsSlot(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 1))
-	holder, replacement := c.running("web", 1), "z-sorts-last"
+	holder, replacement := c.addRunningMachine("web", 1), "z-sorts-last"
 	for _, command := range []*raftlogv1.Command{
 		{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{Id: replacement, Pool: "web", Index: 1, PoolGeneration: 1, Heir: true}}},
 		{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{Launch: &provisionrv1.LaunchRequest{MachineId: replacement, Attempt: 1}}}},
 	} {
 		_, err := c.Do(t.Context(), nil, newID(), command)
-		c.ok(err)
+		c.must(err)
 	}
-	c.phase(replacement, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
-	_, body := c.request(c.web(c.cert(pki.User, "admin")), "GET", "/rundeck/nodes", "")
+	c.setPhase(replacement, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
+	_, body := c.request(c.httpClient(c.cert(pki.User, "admin")), "GET", "/rundeck/nodes", "")
 	var nodes map[string]map[string]string
-	c.ok(json.Unmarshal(body, &nodes))
+	c.must(json.Unmarshal(body, &nodes))
 	if got := nodes["web-1"]["provisionr:id"]; got != holder {
 		t.Errorf("web-1 is %q, want %q", got, holder)
 	}

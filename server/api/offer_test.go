@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-func twoChoices() *provisionrv1.Offer {
+// sampleOffer returns a provider's offer of two machine types as spot instances, with an on-demand fallback.
+func sampleOffer() *provisionrv1.Offer {
 	choice := func(kind, id string, spot bool) *provisionrv1.Choice {
 		c := &provisionrv1.Choice{
 			Image: "ami-1", ImageName: "debian-12-amd64-20261101", Type: id, Cpus: 2, MemoryMib: 8192, Zone: "eu-central-1a",
@@ -28,15 +29,15 @@ func twoChoices() *provisionrv1.Offer {
 	}
 }
 
-func TestPlanTellsWhatTheProviderGives(t *testing.T) {
+func TestPlanShowsTheProvidersOffer(t *testing.T) {
 	c := newCluster(t)
-	cloud := c.cloud("amazon", &fakeCloud{offer: twoChoices(), caps: provider.Capabilities{UserDataLimit: 16384}, firewall: provider.FirewallPlan{
+	cloud := c.addCloud("amazon", &fakeCloud{offer: sampleOffer(), caps: provider.Capabilities{UserDataLimit: 16384}, firewall: provider.FirewallPlan{
 		Add: []string{"allow tcp 22 from 0.0.0.0/0"}, Remove: []string{"allow tcp 80 from 10.0.0.0/8"},
 	}})
-	api := provisionrv1.NewManifestServiceClient(c.as(operator))
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	objects := []*provisionrv1.Object{poolAt("web", 3, "amazon")}
 	plan, err := api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: objects})
-	c.ok(err)
+	c.must(err)
 	want := []string{
 		"image: debian-12-amd64-20261101 (ami-1)",
 		"type: m7i.large: 2 cpus, 8192 MiB, then m6i.large: 2 cpus, 8192 MiB",
@@ -49,101 +50,105 @@ func TestPlanTellsWhatTheProviderGives(t *testing.T) {
 	}
 	change := plan.Changes[0]
 	if diff := cmp.Diff(want, change.Provider); diff != "" || len(change.Errors) > 0 {
-		t.Errorf("%s\n%v", diff, change.Errors)
+		t.Errorf("provider details (-want +got):\n%s\nerrors = %v, want none", diff, change.Errors)
 	}
 	if !strings.Contains(strings.Join(change.Warnings, "\n"), "nearly used") {
-		t.Errorf("warnings: %v", change.Warnings)
+		t.Errorf("warnings = %v, want the provider's quota warning", change.Warnings)
 	}
 	w := cloud.wish
 	if w.GetCount() != 3 || w.GetPool() != "web" || w.GetNetwork().GetSpec().GetId() != "vpc-1" || w.GetClusterId() != c.store.Read().Cluster().GetId() {
-		t.Errorf("asked for %v", w)
+		t.Errorf("request to the provider = %v, want 3 machines for this cluster's pool web in vpc-1", w)
 	}
 	_, err = api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: objects})
-	c.ok(err)
+	c.must(err)
 
-	// What does not change gets no offer.
+	// No offer is requested for an unchanged pool.
 	cloud.wish, cloud.firewall = nil, provider.FirewallPlan{}
 	plan, err = api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: objects})
-	c.ok(err)
+	c.must(err)
 	if cloud.wish != nil || len(plan.Changes[0].Provider) > 0 {
-		t.Errorf("asked about no change: %v", plan.Changes[0])
+		t.Errorf("plan of the unchanged pool = %v, want no offer", plan.Changes[0])
 	}
 }
 
+// A permanent error from the provider refuses the apply. A temporary error is only a warning in the plan.
 func TestApplyRefusesWhatTheProviderCannot(t *testing.T) {
 	c := newCluster(t)
-	cloud := c.cloud("amazon", &fakeCloud{})
-	api := provisionrv1.NewManifestServiceClient(c.as(operator))
+	cloud := c.addCloud("amazon", &fakeCloud{})
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	for _, tt := range []struct {
-		name    string
-		answer  fakeCloud
-		refused errs.Kind
-		says    string
+		name     string
+		cloud    fakeCloud
+		wantKind errs.Kind // "" if the apply succeeds
+		wantText string
 	}{
-		{"unknown type", fakeCloud{err: provider.Errorf(provider.Invalid, "no machine type m7.large; nearest: m7i.large")}, errs.Invalid, "nearest: m7i.large"},
-		{"unknown network", fakeCloud{network: provider.Errorf(provider.NotFound, "no VPC vpc-9")}, errs.Invalid, "vpc-9"},
-		{"no credentials", fakeCloud{err: provider.Errorf(provider.Unauthorized, "aws: no credentials in the default chain")}, errs.Invalid, "default chain"},
-		{"quota", fakeCloud{err: provider.Errorf(provider.QuotaExceeded, "32 cpus allowed, 30 used, 6 needed")}, errs.Exhausted, "32 cpus"},
-		{"large user-data", fakeCloud{offer: twoChoices(), caps: provider.Capabilities{UserDataLimit: 1000}}, errs.Invalid, "the provider's limit is 1000"},
-		{"out of capacity", fakeCloud{err: provider.Errorf(provider.NoCapacity, "none now")}, "", "none now"},
-		{"throttled", fakeCloud{err: provider.Errorf(provider.RateLimited, "too fast")}, "", "too fast"},
-		{"unreachable", fakeCloud{err: provider.Errorf(provider.Unknown, "connection refused")}, "", "cannot be checked: connection refused"},
+		{"unknown type", fakeCloud{resolveErr: provider.Errorf(provider.Invalid, "no machine type m7.large; nearest: m7i.large")}, errs.Invalid,
+			"nearest: m7i.large"},
+		{"unknown network", fakeCloud{networkErr: provider.Errorf(provider.NotFound, "no VPC vpc-9")}, errs.Invalid, "vpc-9"},
+		{"no credentials", fakeCloud{resolveErr: provider.Errorf(provider.Unauthorized, "aws: no credentials in the default chain")},
+			errs.Invalid, "default chain"},
+		{"quota", fakeCloud{resolveErr: provider.Errorf(provider.QuotaExceeded, "32 cpus allowed, 30 used, 6 needed")}, errs.Exhausted, "32 cpus"},
+		{"large user-data", fakeCloud{offer: sampleOffer(), caps: provider.Capabilities{UserDataLimit: 1000}}, errs.Invalid,
+			"the provider's limit is 1000"},
+		{"out of capacity", fakeCloud{resolveErr: provider.Errorf(provider.NoCapacity, "none now")}, "", "none now"},
+		{"throttled", fakeCloud{resolveErr: provider.Errorf(provider.RateLimited, "too fast")}, "", "too fast"},
+		{"unreachable", fakeCloud{resolveErr: provider.Errorf(provider.Unknown, "connection refused")}, "", "cannot be checked: connection refused"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			*cloud = tt.answer
+			*cloud = tt.cloud
 			objects := []*provisionrv1.Object{poolAt("p-"+strings.ReplaceAll(tt.name, " ", "-"), 3, "amazon")}
 			plan, err := api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: objects})
-			c.ok(err)
+			c.must(err)
 			texts := plan.Changes[0].Warnings
-			if tt.refused != "" {
+			if tt.wantKind != "" {
 				texts = plan.Changes[0].Errors
 			}
-			if !strings.Contains(strings.Join(texts, "\n"), tt.says) {
-				t.Errorf("plan: %v", plan.Changes[0])
+			if !strings.Contains(strings.Join(texts, "\n"), tt.wantText) {
+				t.Errorf("plan = %v, want it to mention %q", plan.Changes[0], tt.wantText)
 			}
 			_, err = api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: objects})
 			err = errs.FromRPC(err)
-			if tt.refused == "" {
-				c.ok(err)
-			} else if !errs.Is(err, tt.refused) || !strings.Contains(err.Error(), tt.says) || errs.HintOf(err) == "" {
-				t.Errorf("apply: %v", err)
+			if tt.wantKind == "" {
+				c.must(err)
+			} else if !errs.Is(err, tt.wantKind) || !strings.Contains(err.Error(), tt.wantText) || errs.HintOf(err) == "" {
+				t.Errorf("apply = %v, want kind %s with %q and a hint", err, tt.wantKind, tt.wantText)
 			}
-			if made := c.store.Read().Pool(objects[0].GetPool().Metadata.Name) != nil; made != (tt.refused == "") {
-				t.Errorf("in the state: %v", made)
+			if made := c.store.Read().Pool(objects[0].GetPool().Metadata.Name) != nil; made != (tt.wantKind == "") {
+				t.Errorf("pool exists = %t, want %t", made, !made)
 			}
 		})
 	}
 }
 
-// A pool that is to be smaller needs no quota.
 func TestScalingDownIgnoresTheQuota(t *testing.T) {
 	c := newCluster(t)
-	cloud := c.cloud("amazon", &fakeCloud{offer: twoChoices()})
-	api := provisionrv1.NewManifestServiceClient(c.as(operator))
+	cloud := c.addCloud("amazon", &fakeCloud{offer: sampleOffer()})
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	apply := func(size uint32) error {
 		_, err := api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{poolAt("web", size, "amazon")}})
 		return err
 	}
-	c.ok(apply(2))
-	c.machine("web", 1)
-	c.machine("web", 2)
-	*cloud = fakeCloud{err: provider.Errorf(provider.QuotaExceeded, "all used")}
-	c.ok(apply(1))
+	c.must(apply(2))
+	c.addMachine("web", 1)
+	c.addMachine("web", 2)
+	*cloud = fakeCloud{resolveErr: provider.Errorf(provider.QuotaExceeded, "all used")}
+	c.must(apply(1))
 	if err := errs.FromRPC(apply(3)); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("scaled up: %v", err)
+		t.Errorf("scaling up: got %v, want Exhausted", err)
 	}
 }
 
-// A provider and a network of the same manifest are asked as they will be.
+// A pool is checked against a provider and a network from the same manifest, although they are not applied yet.
 func TestPlanOfNewProvider(t *testing.T) {
 	c := newCluster(t)
-	trial := c.clouds.set("trial", &fakeCloud{offer: twoChoices()})
-	api := provisionrv1.NewManifestServiceClient(c.as(admin))
+	trial := c.clouds.set("trial", &fakeCloud{offer: sampleOffer()})
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(admin))
 	plan, err := api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: append(cloudObjects("new"), poolAt("web", 1, "new"))})
-	c.ok(err)
+	c.must(err)
 	if change := plan.Changes[2]; len(change.Provider) == 0 || trial.wish.GetNetwork().GetMetadata().GetName() != "new" || len(c.clouds.tried) != 1 {
-		t.Errorf("%v", change)
+		t.Errorf("plan = %v, want an offer for the new network from one trial of the new provider", change)
 	}
+	// A qemu provider cannot be tried out before it is applied, so the plan only warns.
 	vms := []*provisionrv1.Object{
 		{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{
 			Metadata: &provisionrv1.Metadata{Name: "vms"}, Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Qemu{Qemu: &provisionrv1.QemuProvider{}}},
@@ -154,8 +159,8 @@ func TestPlanOfNewProvider(t *testing.T) {
 		poolAt("vm", 1, "vms"),
 	}
 	plan, err = api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: vms})
-	c.ok(err)
+	c.must(err)
 	if w := plan.Changes[2].Warnings; len(w) != 1 || !strings.Contains(w[0], "not applied yet") {
-		t.Errorf("%v", plan.Changes[2])
+		t.Errorf("plan = %v, want one warning that the provider is not applied yet", plan.Changes[2])
 	}
 }

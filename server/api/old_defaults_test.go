@@ -7,6 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Older releases wrote default modes, owners and shells into stored specs. Applying a manifest that omits those values is no change for
+// such a pool, but it is a change if the values were set explicitly with this release.
 func TestOldDefaultsAreNoChange(t *testing.T) {
 	c := newCluster(t)
 	manifest := func(name, fileMode, directoryMode, owner, shell string) *provisionrv1.Object {
@@ -19,12 +21,13 @@ func TestOldDefaultsAreNoChange(t *testing.T) {
 		spec.Default(o)
 		return o
 	}
-	client := provisionrv1.NewManifestServiceClient(c.as(operator))
+	client := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	apply := func(o *provisionrv1.Object) *provisionrv1.Change {
 		resp, err := client.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
-		c.ok(err)
+		c.must(err)
 		return resp.Changes[0]
 	}
+	// commit stores a pool as an older release did, whereas apply goes through the current API.
 	c.commit(manifest("old", "0644", "0755", "root", "/bin/bash"))
 	c.commit(manifest("old-with-mode", "0640", "0755", "root", "/bin/bash"))
 	apply(manifest("new", "0644", "0755", "root", "/bin/bash"))
@@ -38,6 +41,6 @@ func TestOldDefaultsAreNoChange(t *testing.T) {
 		}
 	}
 	if got := c.store.Read().Pool("old").GetMetadata().GetGeneration(); got != 1 {
-		t.Errorf("the unchanged pool is at generation %d", got)
+		t.Errorf("the unchanged pool is at generation %d, want 1", got)
 	}
 }

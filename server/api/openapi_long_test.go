@@ -31,20 +31,21 @@ import (
 
 var schemathesisFlags = flag.String("schemathesis", "--max-examples 20 --generation-deterministic", "flags for `schemathesis run`")
 
-// sandbox serves the real API and state machine to programs that send anything. It has no control loop and no workflow engine, and
+// sandbox serves the real API and state machine to fuzzers and generated clients. It has no control loop and no workflow engine, and
 // its providers and agents are fakes, so no request can start a machine, run a command or open a connection.
 type sandbox struct {
 	*cluster
 	tools, dir, address string
 	handler             http.Handler
-	// conditional keeps the headers of conditional writes. Their random values stop most requests before the handler.
+	// conditional lets the headers of conditional writes through. By default they are removed, because the fuzzer's random values would
+	// make most requests fail before they reach a handler.
 	conditional bool
 }
 
-// sandboxToken stands for an admin's token.
+// sandboxToken is a placeholder that ServeHTTP replaces with a real admin token.
 const sandboxToken = "sandbox"
 
-// sandboxObjects have the names that the document gives as examples.
+// sandboxObjects have the names that the OpenAPI document uses in its examples.
 const sandboxObjects = `
 {apiVersion: provisionr/v1, kind: Vpn, metadata: {name: office}, spec: {cidr: 10.99.0.0/24}}
 ---
@@ -60,8 +61,8 @@ func newSandbox(t *testing.T) *sandbox {
 	install.Stderr = os.Stderr
 	tools, err := install.Output()
 	s := &sandbox{cluster: newCluster(t), tools: strings.TrimSpace(string(tools)), dir: t.TempDir()}
-	s.ok(err)
-	s.ok(os.CopyFS(s.dir, os.DirFS("testdata")))
+	s.must(err)
+	s.must(os.CopyFS(s.dir, os.DirFS("testdata")))
 	s.clouds.byName = map[string]*fakeCloud{"trial": {}}
 	s.agents = fakeAgents{
 		exec:   func(context.Context, string, func(*provisionrv1.ExecResponse) error) error { return nil },
@@ -76,7 +77,7 @@ func newSandbox(t *testing.T) *sandbox {
 	s.config.AuditTrail, s.config.LogLevel = trail, new(slog.LevelVar)
 	s.config.SignInLink = signin.New(signin.Config{Door: s.config.Door, Log: s.cluster, State: s.store.Read}).CreateLink
 	api, err := New(s.config)
-	s.ok(err)
+	s.must(err)
 	s.handler = api.handler
 	s.populate()
 	server := httptest.NewServer(s)
@@ -87,18 +88,18 @@ func newSandbox(t *testing.T) *sandbox {
 
 func (s *sandbox) populate() {
 	objects, err := spec.Parse("sandbox", []byte(sandboxObjects))
-	s.ok(err)
+	s.must(err)
 	for _, o := range append(objects, pool("web", 1), pool("web", 2)) {
 		s.commit(o)
 	}
-	s.running("web", 1)
-	s.running("web", 2)
+	s.addRunningMachine("web", 1)
+	s.addRunningMachine("web", 2)
 	ssh, err := s.authority.EnsureSSHAuthority()
-	s.ok(err)
+	s.must(err)
 	_, err = s.Do(s.t.Context(), nil, newID(), ssh)
-	s.ok(err)
-	_, err = provisionrv1.NewWorkflowServiceClient(s.as(admin)).RunWorkflow(s.t.Context(), &provisionrv1.RunWorkflowRequest{Name: "restart"})
-	s.ok(err)
+	s.must(err)
+	_, err = provisionrv1.NewWorkflowServiceClient(s.dialAs(admin)).RunWorkflow(s.t.Context(), &provisionrv1.RunWorkflowRequest{Name: "restart"})
+	s.must(err)
 }
 
 func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -106,7 +107,7 @@ func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Header.Get("Authorization") == "Bearer "+sandboxToken {
 		name := "u-" + newID()
 		secret, sum := auth.NewToken(name)
-		s.user(name, admin)
+		s.putUser(name, admin)
 		s.commit(state.ObjectOf(&provisionrv1.Token{
 			Metadata: &provisionrv1.Metadata{Name: name}, User: name, Role: admin, SecretSha256: sum, Expires: timestamppb.New(time.Now().Add(time.Hour)),
 		}))
@@ -144,11 +145,11 @@ func (s *sandbox) run(command string) {
 	cmd.Dir, cmd.Env = s.dir, []string{"PATH=" + s.tools, "API_URL=" + s.address, "API_TOKEN=" + sandboxToken}
 	out, err := cmd.CombinedOutput()
 	s.t.Logf("$ %s\n%s", command, out)
-	s.ok(err)
+	s.must(err)
 }
 
 func TestOpenAPIDescribesWhatTheServerDoes(t *testing.T) {
-	// Operations are kept apart, so that they do not delete what the others need.
+	// Each group of operations gets its own sandbox, so that it cannot delete objects that another group needs.
 	for name, selection := range map[string]string{
 		"reads":      "--include-method GET",
 		"writes":     "--include-method-regex POST|PUT --exclude-tag Manifest",
@@ -169,8 +170,8 @@ func TestOpenAPIDescribesWhatTheServerDoes(t *testing.T) {
 func TestOpenAPIIsEnoughForAPythonClient(t *testing.T) {
 	s := newSandbox(t)
 	s.conditional = true
-	_, document := s.request(s.web(nil), http.MethodGet, "/openapi.yaml", "")
-	s.ok(os.WriteFile(filepath.Join(s.dir, "openapi.yaml"), document, 0o600))
+	_, document := s.request(s.httpClient(nil), http.MethodGet, "/openapi.yaml", "")
+	s.must(os.WriteFile(filepath.Join(s.dir, "openapi.yaml"), document, 0o600))
 	s.run("openapi-spec-validator openapi.yaml")
 	s.run("ruff check use_client.py")
 	s.run("openapi-python-client generate --path openapi.yaml --meta none")

@@ -8,12 +8,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// ownerOfWeb is the spec of a user whose only rights come from a grant: they own pool web, up to 3 machines, and the secrets web-*.
 const ownerOfWeb = `grants: [{pool: web, role: operator, owner: true, secrets: ["web-*"], maxMachines: 3}]`
 
 func TestGrantReachesOnlyTheSecretsThatItLists(t *testing.T) {
 	c := newTenants(t)
-	_, err := provisionrv1.NewSecretServiceClient(c.as(admin)).PutSecret(t.Context(), &provisionrv1.PutSecretRequest{Name: "pay", Value: []byte("x")})
-	c.ok(err)
+	_, err := provisionrv1.NewSecretServiceClient(c.dialAs(admin)).PutSecret(t.Context(), &provisionrv1.PutSecretRequest{
+		Name: "pay", Value: []byte("x"),
+	})
+	c.must(err)
 	secrets := provisionrv1.NewSecretServiceClient(c.dial(c.userWith("team", ownerOfWeb)))
 	for name, want := range map[string]errs.Kind{"web-old": "", "pay": errs.Denied} {
 		_, put := secrets.PutSecret(t.Context(), &provisionrv1.PutSecretRequest{Name: name, Value: []byte("y")})
@@ -23,7 +26,7 @@ func TestGrantReachesOnlyTheSecretsThatItLists(t *testing.T) {
 		}
 	}
 	_, err = secrets.PutSecret(t.Context(), &provisionrv1.PutSecretRequest{Name: "web-key", Value: []byte("y")})
-	c.ok(err)
+	c.must(err)
 	c.commit(c.poolWith("payroll", "files: [{path: /etc/a, secret: web-key}]"))
 	list, err := secrets.ListSecrets(t.Context(), &provisionrv1.ListSecretsRequest{})
 	if err != nil || len(list.Secrets) != 1 || len(list.Secrets[0].Pools) != 0 {
@@ -31,7 +34,7 @@ func TestGrantReachesOnlyTheSecretsThatItLists(t *testing.T) {
 	}
 }
 
-func TestCeilingRefusesGrowthAndItsPlan(t *testing.T) {
+func TestMaxMachinesOfAGrantLimitsPlanScaleAndApply(t *testing.T) {
 	c := newTenants(t)
 	conn := c.dial(c.userWith("team", "role: viewer, "+ownerOfWeb))
 	manifests := provisionrv1.NewManifestServiceClient(conn)
@@ -50,6 +53,7 @@ func TestCeilingRefusesGrowthAndItsPlan(t *testing.T) {
 	}
 }
 
+// A token owns a pool only if its user has an owner's grant on that pool, and the token has the role operator there.
 func TestTokenOwnsOnlyThroughItsUsersGrant(t *testing.T) {
 	owner := state.NewRights(0, &provisionrv1.Grant{Pool: "web", Role: operator, Owner: true, Secrets: []string{"key"}})
 	forWeb := &provisionrv1.Token{Role: operator, Pools: []string{"web"}}
@@ -60,16 +64,16 @@ func TestTokenOwnsOnlyThroughItsUsersGrant(t *testing.T) {
 		"admin":        state.NewRights(admin).Through(forWeb),
 	} {
 		if want := name == "owner"; rights.Owns("web") != want || rights.MayUseSecret("key") != want {
-			t.Errorf("%s: got %v", name, rights.Grants())
+			t.Errorf("%s: grants = %v, want ownership of web and its secret: %t", name, rights.Grants(), want)
 		}
 	}
 }
 
 func TestPlanNamesChangesWithinAGrant(t *testing.T) {
 	c := newTenants(t)
-	request := applying(c.objectWith("User", "team", "oidc: {groups: [web]}, "+ownerOfWeb))
-	planned, err := provisionrv1.NewManifestServiceClient(c.as(admin)).Plan(t.Context(), request)
-	c.ok(err)
-	sameLines(t, "losses", planned.Changes[0].Losses, "user team loses sizes above 3 in its grant on pool web",
+	request := applyPlanReq(c.objectWith("User", "team", "oidc: {groups: [web]}, "+ownerOfWeb))
+	planned, err := provisionrv1.NewManifestServiceClient(c.dialAs(admin)).Plan(t.Context(), request)
+	c.must(err)
+	wantLines(t, "losses", planned.Changes[0].Losses, "user team loses sizes above 3 in its grant on pool web",
 		"user team gains ownership in its grant on pool web", "user team gains the secret web-* in its grant on pool web")
 }

@@ -19,8 +19,10 @@ func TestPlanNamesLaterDeletions(t *testing.T) {
 	s := after.GetPool().Spec
 	s.Ttl, s.MachineTtl = durationpb.New(8*time.Hour), durationpb.New(time.Hour)
 	s.Jobs, s.Scaling = &provisionrv1.Jobs{Busy: []string{"busy"}, Done: []string{"done"}}, &provisionrv1.Scaling{Max: 5, Spare: 1}
-	resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{after}})
-	c.ok(err)
+	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{
+		Objects: []*provisionrv1.Object{after},
+	})
+	c.must(err)
 	for _, want := range []string{
 		"the pool and its machines are deleted 8h after this is applied",
 		"each machine is replaced 1h after its launch",
@@ -41,10 +43,10 @@ func TestUndoBringsNoTTLBack(t *testing.T) {
 	spec.Default(first)
 	c.commit(first)
 	c.commit(pool("ci", 0))
-	_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "ci", To: 1})
-	c.ok(err)
+	_, err := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "ci", To: 1})
+	c.must(err)
 	if p := c.store.Read().Pool("ci"); p.GetSpec().GetTimezone() != "UTC" || p.GetFleet() != nil {
-		t.Errorf("after the undo: %v", p)
+		t.Errorf("after the undo: %v, want the old time zone but no expiry", p)
 	}
 }
 
@@ -56,16 +58,19 @@ func TestDataProtectionIsNotDroppedSilently(t *testing.T) {
 	s := protected.GetPool().Spec
 	s.Timezone, s.Rollout, s.Safety = "UTC", &provisionrv1.RolloutPolicy{MustDrain: true}, &provisionrv1.Safety{KeepAtLeast: 3}
 	c.commit(protected)
-	resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{pool("db", 3)}})
-	c.ok(err)
+	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{
+		Objects: []*provisionrv1.Object{pool("db", 3)},
+	})
+	c.must(err)
 	for _, want := range []string{"rollout.mustDrain is removed: machines are deleted even if they have not drained", "safety.keepAtLeast falls from 3 to 0"} {
 		if got := resp.Changes[0].Losses; !slices.Contains(got, want) {
 			t.Errorf("losses %q lack %q", got, want)
 		}
 	}
-	_, err = provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "db", To: 1})
-	c.ok(err)
+	// An undo does not remove these settings either.
+	_, err = provisionrv1.NewRolloutServiceClient(c.dialAs(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "db", To: 1})
+	c.must(err)
 	if s := c.store.Read().Pool("db").GetSpec(); s.GetTimezone() != "" || !s.GetRollout().GetMustDrain() || s.GetSafety().GetKeepAtLeast() != 3 {
-		t.Errorf("after the undo: %v", s)
+		t.Errorf("after the undo: %v, want no time zone, with mustDrain and keepAtLeast unchanged", s)
 	}
 }

@@ -23,18 +23,20 @@ import (
 const (
 	defaultPreviewTimeout = 30 * time.Second
 	maxPreviewTimeout     = 10 * time.Minute
-	// interruptTimeout limits how long a plan waits for machines. It is short because a user is waiting.
+	// interruptTimeout limits how long a plan waits for machines to report which services a change would interrupt. It is short because
+	// a user is waiting.
 	interruptTimeout = 5 * time.Second
 	// maxResources limits the resources listed for one machine, and maxDiff each of their texts in bytes.
 	maxResources = 1000
 	maxDiff      = 4 << 10
-	// maxPreviews limits all texts of one response, in bytes. Further resources are only counted.
-	maxPreviews = 16 << 20
+	// maxPreviewBytes limits the total size of the texts in one response. Further resources are only counted.
+	maxPreviewBytes = 16 << 20
 )
 
-// PlanMachines asks machines how they differ from their desired state, either the current one or the one after Apply.
+// PlanMachines has machines report how they differ from their desired state, without changing them. If the request contains objects, it
+// uses the desired state that applying them would produce.
 func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.PlanMachinesRequest) (*provisionrv1.PlanMachinesResponse, error) {
-	timeout, err := bounded("timeout", req.Timeout, defaultPreviewTimeout, maxPreviewTimeout)
+	timeout, err := boundedDuration("timeout", req.Timeout, defaultPreviewTimeout, maxPreviewTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -44,11 +46,11 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 	}
 	after := snapshot
 	if len(req.Objects) > 0 {
-		if after, err = s.future(ctx, snapshot, req.Objects); err != nil {
+		if after, err = s.stateAfterApply(ctx, snapshot, req.Objects); err != nil {
 			return nil, err
 		}
 	}
-	pools, err := previewed(ctx, after, req)
+	pools, err := poolsToPreview(ctx, after, req)
 	if err != nil {
 		return nil, err
 	}
@@ -56,22 +58,22 @@ func (s *manifestService) PlanMachines(ctx context.Context, req *provisionrv1.Pl
 	for _, pool := range pools {
 		resp.Machines = append(resp.Machines, plan.Machines(after, pool)...)
 	}
-	var room atomic.Int64
-	room.Store(maxPreviews)
+	var bytesLeft atomic.Int64
+	bytesLeft.Store(maxPreviewBytes)
 	fanout.Each(resp.Machines, func(p *provisionrv1.MachinePlan) {
 		if p.Error != "" {
 			return
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		s.preview(ctx, after, p, &room, true)
+		s.previewMachine(ctx, after, p, &bytesLeft, true)
 	})
 	return resp, ctx.Err()
 }
 
-// future returns the state after applying the objects. It needs the role operator, because a diff can reveal any file on a machine.
-func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) (*state.Snapshot, error) {
-	if withinGrants(ctx, snapshot, objects) != nil {
+// stateAfterApply returns the state after applying the objects. It needs the role operator, because a diff can reveal any file on a machine.
+func (s *manifestService) stateAfterApply(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv1.Object) (*state.Snapshot, error) {
+	if checkWithinGrants(ctx, snapshot, objects) != nil {
 		return nil, errs.New(errs.Denied, "cannot compare machines with a manifest: it needs the role operator").
 			WithHint("viewers can run it without a manifest, to compare machines with their current desired state")
 	}
@@ -79,15 +81,15 @@ func (s *manifestService) future(ctx context.Context, snapshot *state.Snapshot, 
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.feasible(ctx, snapshot, plan.Request{Apply: objects})
+	p, err := s.feasiblePlan(ctx, snapshot, plan.Request{Apply: objects})
 	if err != nil {
 		return nil, err
 	}
 	return p.After, nil
 }
 
-// previewed returns the pools that a request covers, among those that the caller sees.
-func previewed(ctx context.Context, after *state.Snapshot, req *provisionrv1.PlanMachinesRequest) ([]*provisionrv1.Pool, error) {
+// poolsToPreview returns the pool that the request names, or else the pools in its objects, or else all pools that the caller may see.
+func poolsToPreview(ctx context.Context, after *state.Snapshot, req *provisionrv1.PlanMachinesRequest) ([]*provisionrv1.Pool, error) {
 	if req.Pool != "" {
 		pool := after.Pool(req.Pool)
 		if pool == nil || !auth.Sees(ctx, req.Pool) {
@@ -108,27 +110,30 @@ func previewed(ctx context.Context, after *state.Snapshot, req *provisionrv1.Pla
 	return pools, nil
 }
 
-// interrupts asks connected machines what the changes would interrupt. It samples at most [fanout.Limit] machines of each pool.
-func (s *manifestService) interrupts(ctx context.Context, planned *plan.Plan) {
+// addInterruptions adds to a plan which services its changes would interrupt, as reported by connected machines. It samples at most
+// [fanout.Limit] machines of each pool.
+func (s *manifestService) addInterruptions(ctx context.Context, planned *plan.Plan) {
 	ctx, cancel := context.WithTimeout(ctx, interruptTimeout)
 	defer cancel()
 	connected, _ := s.Agents.Connected()
-	turns := sync.OnceValue(func() map[string][]time.Duration { return why.Turns(planned.Before) })
+	pastTurnDurations := sync.OnceValue(func() map[string][]time.Duration { return why.Turns(planned.Before) })
 	for _, c := range planned.Changes {
 		sample := planned.Sample(c, auth.FromContext(ctx).RoleOn(c.Name), connected, fanout.Limit)
 		if sample == nil {
 			continue
 		}
-		var room atomic.Int64
-		room.Store(maxPreviews)
-		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) { s.preview(ctx, planned.After, p, &room, false) })
-		sample.Describe(c, turns()[c.Name])
+		var bytesLeft atomic.Int64
+		bytesLeft.Store(maxPreviewBytes)
+		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) { s.previewMachine(ctx, planned.After, p, &bytesLeft, false) })
+		sample.Describe(c, pastTurnDurations()[c.Name])
 	}
 }
 
-// preview asks one machine and completes its plan. room is the space left in the response, in bytes. With consequences, the
-// machine also asks its package manager, which takes longer.
-func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p *provisionrv1.MachinePlan, room *atomic.Int64, consequences bool) {
+// previewMachine has one machine compare itself with its desired state in after, and stores the result in p. bytesLeft is the space
+// left in the response. If consequences is true, the machine also queries its package manager, which takes longer.
+func (s *manifestService) previewMachine(
+	ctx context.Context, after *state.Snapshot, p *provisionrv1.MachinePlan, bytesLeft *atomic.Int64, consequences bool,
+) {
 	wanted, err := s.Preview(after, p.Id)
 	var answer *agentv1.Answer
 	if err == nil {
@@ -136,26 +141,28 @@ func (s *manifestService) preview(ctx context.Context, after *state.Snapshot, p 
 		answer, err = s.Agents.Ask(ctx, p.Id, &agentv1.Ask{Kind: &agentv1.Ask_Preview{Preview: wanted}})
 	}
 	if err != nil {
-		p.Error = withHint(err)
+		p.Error = messageWithHint(err)
 		return
 	}
 	p.Checked = answer.GetPreview().GetChecked()
-	p.Losses = sentences(answer.GetPreview().GetLosses())
-	if len(p.Losses) > 0 && room.Add(-int64(len(strings.Join(p.Losses, "")))) < 0 {
+	p.Losses = truncateAgentMessages(answer.GetPreview().GetLosses())
+	if len(p.Losses) > 0 && bytesLeft.Add(-int64(len(strings.Join(p.Losses, "")))) < 0 {
 		p.Losses = []string{fmt.Sprintf("%d ports and logins are cut off: `provisionr-agent check` on the machine names them", len(p.Losses))}
 	}
-	p.Resources = resourcePlans(answer.GetPreview().GetDifferences(), room)
+	p.Resources = resourcePlans(answer.GetPreview().GetDifferences(), bytesLeft)
 }
 
-// resourcePlans converts a machine's differences while there is room. The limit applies as answers arrive, because thousands could exhaust memory.
-func resourcePlans(said []*agentv1.ResourceChange, room *atomic.Int64) (out []*provisionrv1.ResourcePlan) {
-	for i, d := range said {
+// resourcePlans converts the differences that a machine reported, until bytesLeft is used up. The limit is applied as responses arrive,
+// because thousands of them could exhaust memory.
+func resourcePlans(changes []*agentv1.ResourceChange, bytesLeft *atomic.Int64) (out []*provisionrv1.ResourcePlan) {
+	for i, d := range changes {
 		r := &provisionrv1.ResourcePlan{
 			Resource: validTail(d.GetResource(), maxDiff), Diff: text.Head(d.GetDiff(), maxDiff), Error: text.Head(d.GetError(), maxDiff),
 			Interrupts: text.Head(d.GetInterrupts(), maxDiff),
 		}
-		if i == maxResources || room.Add(-int64(len(r.Resource)+len(r.Diff)+len(r.Error)+len(r.Interrupts))) < 0 {
-			return append(out, &provisionrv1.ResourcePlan{Resource: fmt.Sprintf("and %d more: select a single pool to see more", len(said)-i)})
+		size := len(r.Resource) + len(r.Diff) + len(r.Error) + len(r.Interrupts)
+		if i == maxResources || bytesLeft.Add(-int64(size)) < 0 {
+			return append(out, &provisionrv1.ResourcePlan{Resource: fmt.Sprintf("and %d more: select a single pool to see more", len(changes)-i)})
 		}
 		out = append(out, r)
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// future applies objects to a copy.
+// future implements Config.Future: it applies a command to a copy of the state.
 func (c *cluster) future(from *state.Snapshot, caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error) {
 	copied := from.Fork()
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
@@ -44,7 +44,7 @@ func preview(s *state.Snapshot, id string) (*agentv1.Preview, error) {
 	return (&desired.Compiler{Newest: true}).Preview(s, id)
 }
 
-// newAgent is the hash of the agent that the servers hold.
+// newAgent is the hash of the agent binary that the servers offer.
 var newAgent = bytes.Repeat([]byte{7}, 32)
 
 func agentProgram(goarch string) []byte {
@@ -54,7 +54,7 @@ func agentProgram(goarch string) []byte {
 	return newAgent
 }
 
-// poolOf decodes what a preview says of the pool.
+// poolOf returns the pool component of the desired state in a preview request.
 func poolOf(t *testing.T, ask *agentv1.Ask) *agentv1.PoolComponent {
 	t.Helper()
 	for i, ref := range ask.GetPreview().GetDesired().GetComponents() {
@@ -71,8 +71,7 @@ func poolOf(t *testing.T, ask *agentv1.Ask) *agentv1.PoolComponent {
 	return nil
 }
 
-// small is a pool that any provider has room for.
-func small(name string, size uint32, variables map[string]string) *provisionrv1.Object {
+func poolWithVariables(name string, size uint32, variables map[string]string) *provisionrv1.Object {
 	o := pool(name, size)
 	o.GetPool().Spec.Variables = variables
 	return o
@@ -80,12 +79,13 @@ func small(name string, size uint32, variables map[string]string) *provisionrv1.
 
 func TestPlanMachines(t *testing.T) {
 	c := newCluster(t)
-	c.commit(small("web", 3, map[string]string{"v": "1"}))
-	c.commit(small("db", 1, nil))
-	one, two := c.running("web", 1), c.running("web", 2)
-	db := c.running("db", 1)
+	c.commit(poolWithVariables("web", 3, map[string]string{"v": "1"}))
+	c.commit(poolWithVariables("db", 1, nil))
+	web1, web2 := c.addRunningMachine("web", 1), c.addRunningMachine("web", 2)
+	db := c.addRunningMachine("db", 1)
+	// The agent of web-2 is not connected. The other agents report two differences unless the variable v is 1.
 	c.agents.ask = func(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
-		if id == two {
+		if id == web2 {
 			return nil, errs.New(errs.Unavailable, "not connected").WithHint("look at its console")
 		}
 		result := &agentv1.PreviewResult{Checked: 9}
@@ -96,14 +96,14 @@ func TestPlanMachines(t *testing.T) {
 	}
 	plan := func(role provisionrv1.Role, req *provisionrv1.PlanMachinesRequest) (map[string]*provisionrv1.MachinePlan, error) {
 		t.Helper()
-		resp, err := provisionrv1.NewManifestServiceClient(c.as(role)).PlanMachines(t.Context(), req)
+		resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(role)).PlanMachines(t.Context(), req)
 		plans := map[string]*provisionrv1.MachinePlan{}
 		for _, m := range resp.GetMachines() {
 			plans[m.GetMachine()] = m
 		}
 		return plans, errs.FromRPC(err)
 	}
-	errorOf := func(plans map[string]*provisionrv1.MachinePlan, slot, want string) {
+	wantError := func(plans map[string]*provisionrv1.MachinePlan, slot, want string) {
 		t.Helper()
 		if got := plans[slot].GetError(); got != want {
 			t.Errorf("%s: error %q, want %q", slot, got, want)
@@ -112,89 +112,99 @@ func TestPlanMachines(t *testing.T) {
 
 	before := c.store.Read().Version()
 	plans, err := plan(viewer, &provisionrv1.PlanMachinesRequest{Pool: "web"})
-	c.ok(err)
-	if got := plans["web-1"]; len(plans) != 3 || got.GetId() != one || got.GetChecked() != 9 || len(got.GetResources()) != 0 || got.GetError() != "" {
-		t.Errorf("plans %v", plans)
+	c.must(err)
+	if got := plans["web-1"]; len(plans) != 3 || got.GetId() != web1 || got.GetChecked() != 9 || len(got.GetResources()) != 0 || got.GetError() != "" {
+		t.Errorf("plans = %v, want 3, and web-1 with 9 checked resources and no difference", plans)
 	}
-	errorOf(plans, "web-2", "not connected (look at its console)")
-	errorOf(plans, "web-3", "it does not exist yet: it would be created")
+	wantError(plans, "web-2", "not connected (look at its console)")
+	wantError(plans, "web-3", "it does not exist yet: it would be created")
 	if plans, err := plan(viewer, &provisionrv1.PlanMachinesRequest{}); err != nil || len(plans) != 4 {
-		t.Errorf("all pools: %v, error %v", plans, err)
+		t.Errorf("all pools: %v, error %v; want 4 plans", plans, err)
 	}
 
-	// With objects it is about what would be.
-	changed := &provisionrv1.PlanMachinesRequest{Objects: []*provisionrv1.Object{small("web", 1, map[string]string{"v": "2"}), small("new", 1, nil)}}
+	// With objects, machines are compared with the state after applying them.
+	changed := &provisionrv1.PlanMachinesRequest{
+		Objects: []*provisionrv1.Object{poolWithVariables("web", 1, map[string]string{"v": "2"}), poolWithVariables("new", 1, nil)},
+	}
 	if _, err := plan(viewer, changed); !errs.Is(err, errs.Denied) {
-		t.Errorf("a viewer may look at all that a machine has: %v", err)
+		t.Errorf("a viewer's request with objects: got %v, want Denied", err)
 	}
 	plans, err = plan(operator, changed)
-	c.ok(err)
+	c.must(err)
 	got := plans["web-1"].GetResources()
 	if len(got) != 2 || !strings.HasPrefix(got[0].GetDiff(), "-1\n+2x") || len(got[0].GetDiff()) != maxDiff || got[1].GetError() != "locked" {
-		t.Errorf("resources %v", got)
+		t.Errorf("resources = %v, want a truncated diff and the error locked", got)
 	}
-	errorOf(plans, "web-2", "it would be deleted")
-	errorOf(plans, "new-1", "it does not exist yet: it would be created")
+	wantError(plans, "web-2", "it would be deleted")
+	wantError(plans, "new-1", "it does not exist yet: it would be created")
 	if plans["db-1"] != nil || plans["web-3"] != nil {
-		t.Errorf("plans %v", plans)
+		t.Errorf("plans = %v, want neither db-1 nor web-3", plans)
 	}
-	replaced := small("db", 1, nil)
+	replaced := poolWithVariables("db", 1, nil)
 	replaced.GetPool().Spec.Os.Release = "13"
 	plans, err = plan(operator, &provisionrv1.PlanMachinesRequest{Objects: []*provisionrv1.Object{replaced}})
-	c.ok(err)
+	c.must(err)
 	if got := plans["db-1"]; got.GetId() != db || !strings.HasPrefix(got.GetError(), "it would be replaced: ") {
-		t.Errorf("%v", got)
+		t.Errorf("plan = %v, want db-1 to be replaced", got)
 	}
 	for what, req := range map[string]*provisionrv1.PlanMachinesRequest{
-		"no such pool":    {Pool: "none"},
-		"a pool of none":  {Objects: []*provisionrv1.Object{small("web", 1, nil)}, Pool: "none"},
-		"a wrong timeout": {Timeout: durationpb.New(-time.Second)},
+		"no such pool":               {Pool: "none"},
+		"no such pool, with objects": {Objects: []*provisionrv1.Object{poolWithVariables("web", 1, nil)}, Pool: "none"},
+		"negative timeout":           {Timeout: durationpb.New(-time.Second)},
 	} {
 		if _, err := plan(operator, req); err == nil {
 			t.Errorf("%s: no error", what)
 		}
 	}
-	wrong := small("web", 1, nil)
+	wrong := poolWithVariables("web", 1, nil)
 	wrong.GetPool().Spec.Network = "none"
 	if _, err := plan(operator, &provisionrv1.PlanMachinesRequest{Objects: []*provisionrv1.Object{wrong}}); !errs.Is(err, errs.Invalid) {
-		t.Errorf("what cannot be applied: %v", err)
+		t.Errorf("unknown network: got %v, want Invalid", err)
 	}
-	// Users are made by the first calls of each role; pools will stay unchanged.
-	if after := c.store.Read(); after.Pool("new") != nil || after.Pool("web").GetMetadata().GetGeneration() != 1 || after.Version().GetIndex() > before.GetIndex()+2 {
+	// Planning writes nothing. The two allowed log entries are from dialAs, which created the viewer and the operator.
+	after := c.store.Read()
+	poolsChanged := after.Pool("new") != nil || after.Pool("web").GetMetadata().GetGeneration() != 1
+	if poolsChanged || after.Version().GetIndex() > before.GetIndex()+2 {
 		t.Error("a plan has changed something")
 	}
 }
 
 func TestPlansAreBounded(t *testing.T) {
-	var room atomic.Int64
-	room.Store(250)
+	var bytesLeft atomic.Int64
+	bytesLeft.Store(250)
 	long := &agentv1.ResourceChange{Resource: "file//a", Diff: strings.Repeat("x", 100)}
-	first, second := resourcePlans([]*agentv1.ResourceChange{long, long}, &room), resourcePlans([]*agentv1.ResourceChange{long, long}, &room)
-	if len(first) != 2 || len(first[1].Diff) != 100 || len(second) != 1 || second[0].Resource != "and 2 more: select a single pool to see more" || second[0].Diff != "" {
-		t.Errorf("%v, then %v", first, second)
+	first := resourcePlans([]*agentv1.ResourceChange{long, long}, &bytesLeft)
+	if len(first) != 2 || len(first[1].Diff) != 100 {
+		t.Errorf("first machine = %v, want both diffs in full", first)
 	}
-	room.Store(maxPreviews)
-	if many := resourcePlans(make([]*agentv1.ResourceChange, maxResources+7), &room); len(many) != maxResources+1 || !strings.HasPrefix(many[maxResources].Resource, "and 7 more") {
-		t.Errorf("%d resources", len(many))
+	second := resourcePlans([]*agentv1.ResourceChange{long, long}, &bytesLeft)
+	if len(second) != 1 || second[0].Resource != "and 2 more: select a single pool to see more" || second[0].Diff != "" {
+		t.Errorf("second machine = %v, want only a count, because the space is used up", second)
+	}
+	bytesLeft.Store(maxPreviewBytes)
+	many := resourcePlans(make([]*agentv1.ResourceChange, maxResources+7), &bytesLeft)
+	if len(many) != maxResources+1 || !strings.HasPrefix(many[maxResources].Resource, "and 7 more") {
+		t.Errorf("got %d entries, want %d resources and a count of 7 more", len(many), maxResources)
 	}
 }
 
-// report commits what an agent says of itself.
+// report commits an agent's status report.
 func (c *cluster) report(id string, status *provisionrv1.AgentStatus) {
 	c.t.Helper()
 	status.Reported = timestamppb.Now()
 	_, err := c.Do(c.t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{
 		ReportMachine: &raftlogv1.ReportMachine{Id: id, Agent: status},
 	}})
-	c.ok(err)
+	c.must(err)
 }
 
+// upgrade calls UpgradeAgents, and returns one line per machine with its name, its state and the beginning of any error.
 func (c *cluster) upgrade(selector string, timeout time.Duration) (out []string, err error) {
 	c.t.Helper()
-	stream, err := provisionrv1.NewMachineServiceClient(c.as(operator)).UpgradeAgents(c.t.Context(), &provisionrv1.UpgradeAgentsRequest{
+	stream, err := provisionrv1.NewMachineServiceClient(c.dialAs(operator)).UpgradeAgents(c.t.Context(), &provisionrv1.UpgradeAgentsRequest{
 		Selector: selector, Timeout: durationpb.New(timeout),
 	})
-	c.ok(err)
+	c.must(err)
 	for {
 		r, err := stream.Recv()
 		if err != nil {
@@ -208,29 +218,29 @@ func (c *cluster) upgrade(selector string, timeout time.Duration) (out []string,
 // Safeguard: Agents are upgraded one machine of each pool at a time, and no more after a failure.
 func TestUpgradeAgents(t *testing.T) {
 	c := newCluster(t)
-	c.commit(small("web", 4, nil))
+	c.commit(poolWithVariables("web", 4, nil))
 	var ids []string
 	for i := range uint32(4) {
-		ids = append(ids, c.running("web", i+1))
+		ids = append(ids, c.addRunningMachine("web", i+1))
 	}
 	var asked []string
 	c.agents.ask = func(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 		if u := ask.GetUpgrade(); !bytes.Equal(u.GetSha256(), newAgent) || u.GetVersion() != "v0" {
-			t.Errorf("asked for %v", u)
+			t.Errorf("upgrade request = %v, want the new agent's hash and v0", u)
 		}
 		asked = append(asked, c.store.Read().Machine(id).GetSpec().GetSlot())
 		switch id {
 		case ids[2]:
 			return nil, errs.New(errs.Conflict, "no room on its disk")
 		case ids[3]:
-			t.Error("another was begun after one had failed")
+			t.Error("the upgrade of web-4 began after that of web-3 had failed")
 		}
 		go func() {
-			// The old agent says one more thing before it ends.
+			// The old agent reports once more before the new agent does.
 			c.report(id, &provisionrv1.AgentStatus{Version: "v0", Program: "01"})
 			c.report(id, &provisionrv1.AgentStatus{Version: "v0", Program: hex.EncodeToString(newAgent)})
 		}()
-		// The session ends before the answer is there.
+		// The session ends before the agent responds.
 		return nil, errs.New(errs.Canceled, "its session ended")
 	}
 	c.report(ids[0], &provisionrv1.AgentStatus{Version: "v-1", Program: hex.EncodeToString(newAgent)})
@@ -243,57 +253,57 @@ func TestUpgradeAgents(t *testing.T) {
 		t.Errorf("asked %q, want %q", asked, want)
 	}
 	if got, err := c.upgrade("nobody", time.Minute); !errs.Is(err, errs.NotFound) {
-		t.Errorf("%q, error %v", got, err)
+		t.Errorf("unknown machine: got %q, error %v, want NotFound", got, err)
 	}
 }
 
-func TestUpgradeThatDoesNotComeBack(t *testing.T) {
+func TestUpgradeTimeoutVersionFallbackAndMissingBinary(t *testing.T) {
 	c := newCluster(t)
-	c.commit(small("web", 2, nil))
-	one, two := c.running("web", 1), c.running("web", 2)
+	c.commit(poolWithVariables("web", 2, nil))
+	web1, web2 := c.addRunningMachine("web", 1), c.addRunningMachine("web", 2)
 	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) { return &agentv1.Answer{}, nil }
 	if got, _ := c.upgrade("web-1", time.Millisecond); !slices.Equal(got, []string{"web-1 failed the new agent has not connected within 1ms"}) {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want a timeout", got)
 	}
-	// An agent that does not tell its program is known by its version.
-	c.report(one, &provisionrv1.AgentStatus{Version: "v0"})
+	// An agent that reports no hash is identified by its version.
+	c.report(web1, &provisionrv1.AgentStatus{Version: "v0"})
 	if got, _ := c.upgrade("web-1", time.Minute); !slices.Equal(got, []string{"web-1 current"}) {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want web-1 current", got)
 	}
 	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{
-		ReportMachine: &raftlogv1.ReportMachine{Id: two, Facts: &provisionrv1.Facts{Architecture: "aarch64"}},
+		ReportMachine: &raftlogv1.ReportMachine{Id: web2, Facts: &provisionrv1.Facts{Architecture: "aarch64"}},
 	}})
-	c.ok(err)
+	c.must(err)
 	if got, _ := c.upgrade("web-2", time.Minute); len(got) != 1 || !strings.HasPrefix(got[0], "web-2 failed the servers have no agent for arm64") {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want a failure because there is no agent for arm64", got)
 	}
 }
 
-// TestUpgradeThatIsTakenBack ends with what the old agent says, long before the time is up.
-func TestUpgradeThatIsTakenBack(t *testing.T) {
+// An upgrade fails as soon as the old agent reports a rollback, without waiting for the timeout. Earlier rollbacks are ignored.
+func TestUpgradeThatIsRolledBack(t *testing.T) {
 	c := newCluster(t)
-	c.commit(small("web", 1, nil))
-	id := c.running("web", 1)
-	say := func(why string) {
+	c.commit(poolWithVariables("web", 1, nil))
+	id := c.addRunningMachine("web", 1)
+	reportRollback := func(why string) {
 		_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
 			Id: id, Events: []*provisionrv1.Event{{Machine: id, Reason: "ResourceFailed", Failure: &provisionrv1.Failure{Subject: "agent/upgrade", Cause: why}}},
 		}}})
-		c.ok(err)
+		c.must(err)
 	}
-	say("an earlier one")
+	reportRollback("an earlier one")
 	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
-		say("it had no session in time")
+		reportRollback("it had no session in time")
 		return &agentv1.Answer{}, nil
 	}
 	if got, _ := c.upgrade("web-1", time.Hour); !slices.Equal(got, []string{"web-1 failed it had no session in time"}) {
-		t.Errorf("%q", got)
+		t.Errorf("got %q, want the cause of the latest rollback", got)
 	}
 }
 
 func TestRebootMachine(t *testing.T) {
 	c := newCluster(t)
-	c.commit(small("web", 1, nil))
-	id := c.running("web", 1)
+	c.commit(poolWithVariables("web", 1, nil))
+	id := c.addRunningMachine("web", 1)
 	var asked *agentv1.Reboot
 	var refusal error
 	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
@@ -301,45 +311,49 @@ func TestRebootMachine(t *testing.T) {
 		return &agentv1.Answer{}, refusal
 	}
 	reboot := func(reason string) error {
-		_, err := provisionrv1.NewMachineServiceClient(c.as(operator)).RebootMachine(t.Context(), &provisionrv1.RebootMachineRequest{Name: "web-1", Reason: reason})
+		_, err := provisionrv1.NewMachineServiceClient(c.dialAs(operator)).RebootMachine(t.Context(), &provisionrv1.RebootMachineRequest{
+			Name: "web-1", Reason: reason,
+		})
 		return errs.FromRPC(err)
 	}
 	if err := reboot(""); !errs.Is(err, errs.Conflict) || asked != nil {
-		t.Errorf("before its agent has reported: %v", err)
+		t.Errorf("before its agent has reported: got %v, want Conflict", err)
 	}
 	c.report(id, &provisionrv1.AgentStatus{BootId: "b1"})
 	c.agents.connected = map[string]bool{}
 	if err := reboot(""); !errs.Is(err, errs.Unavailable) || asked != nil || c.store.Read().Machine(id).GetStatus().GetReboot() != nil {
-		t.Errorf("a machine that nobody can tell: %v", err)
+		t.Errorf("disconnected agent: got %v, want Unavailable and no recorded reboot", err)
 	}
 	c.agents.connected[id] = true
-	c.ok(reboot(""))
+	c.must(reboot(""))
 	if asked.GetBootId() != "b1" || asked.GetReason() != "asked for by operator" {
-		t.Errorf("asked for %v", asked)
+		t.Errorf("request to the agent = %v, want boot ID b1 and the default reason", asked)
 	}
 	if r := c.store.Read().Machine(id).GetStatus().GetReboot(); r.GetBootId() != "b1" || time.Until(r.GetDeadline().AsTime()) < 9*time.Minute {
-		t.Errorf("recorded %v", r)
+		t.Errorf("recorded reboot = %v, want boot ID b1 and a deadline at least 9 minutes away", r)
 	}
 	if err := reboot(""); !errs.Is(err, errs.Conflict) {
-		t.Errorf("while one is under way: %v", err)
+		t.Errorf("during a reboot: got %v, want Conflict", err)
 	}
 	c.report(id, &provisionrv1.AgentStatus{BootId: "b2"})
 	refusal = errs.New(errs.Unavailable, "not connected")
 	if err := reboot("a new kernel"); !errs.Is(err, errs.Unavailable) || !strings.Contains(errs.HintOf(err), "is retried") {
-		t.Errorf("an agent that is away: %v", err)
+		t.Errorf("undelivered request: got %v, want Unavailable with a hint about retries", err)
 	}
 	if r := c.store.Read().Machine(id).GetStatus().GetReboot(); r.GetReason() != "a new kernel" {
-		t.Errorf("recorded %v", r)
+		t.Errorf("recorded reboot = %v, want the undelivered request", r)
 	}
 }
 
 func TestPlanWarnsOfMustDrainWithoutAWorkflow(t *testing.T) {
 	c, o := newCluster(t), pool("db", 1)
 	o.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true}
-	resp, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
-	c.ok(err)
+	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{
+		Objects: []*provisionrv1.Object{o},
+	})
+	c.must(err)
 	if got := strings.Join(resp.Changes[0].Warnings, "; "); !strings.Contains(got, "mustDrain protects nothing") {
-		t.Errorf("warnings: %s", got)
+		t.Errorf("warnings = %s, want one about mustDrain", got)
 	}
 }
 

@@ -29,7 +29,8 @@ const (
 		firewall: {rules: [{name: http, ports: [80], from: [any]}]}, files: [{path: /etc/motd, content: "Welcome\n"}], services: [{name: nginx}]`
 )
 
-// withReadyPool returns a cluster with a pool whose agents predict an interruption, or none if that is "".
+// withReadyPool returns a cluster with a pool of ready machines. For any change, their agents predict the given interruption of a
+// service, or none if predicted is "".
 func withReadyPool(t *testing.T, name, fields, predicted string) *cluster {
 	c, east, west := twoClouds(t)
 	east.offer.Choices = []*provisionrv1.Choice{{Image: "debian-12-amd64", Type: "s1.large", PriceClass: "on-demand", Zone: "a"}}
@@ -38,9 +39,9 @@ func withReadyPool(t *testing.T, name, fields, predicted string) *cluster {
 	c.commit(pool)
 	c.agents.connected = map[string]bool{}
 	for i := range pool.GetPool().GetSpec().GetSize() {
-		id := c.running(name, i+1)
-		c.says(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true, Level: c.store.Read().FeatureLevel()})
-		c.proves(id, 1)
+		id := c.addRunningMachine(name, i+1)
+		c.setAgentStatus(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true, Level: c.store.Read().FeatureLevel()})
+		c.markProven(id, 1)
 		c.agents.connected[id] = true
 	}
 	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
@@ -59,14 +60,15 @@ func planAsText(changes ...*provisionrv1.Change) (out string) {
 
 var internalWord = regexp.MustCompile(`(?i)\b(slot|turn|converge|generation|holder)`)
 
+// This test compares the text of plans with golden files, and checks that they contain no internal jargon.
 func TestPlansAsPeopleReadThem(t *testing.T) {
 	check := func(c *cluster, name string, changes ...*provisionrv1.Change) {
 		got, path := planAsText(changes...), "testdata/plans/"+name+".txt"
 		if *updatePlans {
-			c.ok(os.WriteFile(path, []byte(got), 0o644))
+			c.must(os.WriteFile(path, []byte(got), 0o644))
 		}
 		want, err := os.ReadFile(path)
-		c.ok(err)
+		c.must(err)
 		if diff := cmp.Diff(string(want), got); diff != "" {
 			t.Errorf("%s (-want +got; -update accepts it):\n%s", path, diff)
 		}
@@ -75,7 +77,7 @@ func TestPlansAsPeopleReadThem(t *testing.T) {
 		}
 	}
 	edit := func(c *cluster, pool, fields string, oldAndNew ...string) *provisionrv1.Change {
-		return c.changes(c.objectWith("Pool", pool, strings.NewReplacer(oldAndNew...).Replace(fields)))[0]
+		return c.planChanges(c.objectWith("Pool", pool, strings.NewReplacer(oldAndNew...).Replace(fields)))[0]
 	}
 	c := withReadyPool(t, "db", databaseSpec, "restart db.service: /etc/db.conf changes")
 	check(c, "new-pool", edit(c, "web", webServerSpec))
@@ -88,7 +90,7 @@ func TestPlansAsPeopleReadThem(t *testing.T) {
 	check(c, "file-without-restart", edit(c, "web", webServerSpec, "Welcome", "Staff only"))
 	check(c, "move-without-data", edit(c, "web", webServerSpec, "east", "west"))
 	check(c, "firewall", edit(c, "web", webServerSpec, "[80]", "[443]"))
-	check(c, "deletion", c.planned(deleting("Pool", "web")))
+	check(c, "deletion", c.planOne(deletePlanReq("Pool", "web")))
 
 	c = withReadyPool(t, "web", webServerSpec, "change packages under nginx.service: nginx 1.22.1-9 to 1.24.0-1")
 	check(c, "package", edit(c, "web", webServerSpec, "1.22.1-9", "1.24.0-1"))
@@ -98,25 +100,25 @@ func TestPlanDoesNotGrowWithThePool(t *testing.T) {
 	words := func(size string) int {
 		fields := strings.Replace(databaseSpec, "size: 6", "size: "+size, 1)
 		c := withReadyPool(t, "db", fields, "")
-		return len(strings.Fields(planAsText(c.changes(c.objectWith("Pool", "db", strings.Replace(fields, "east", "west", 1)))...)))
+		return len(strings.Fields(planAsText(c.planChanges(c.objectWith("Pool", "db", strings.Replace(fields, "east", "west", 1)))...)))
 	}
 	if few, many := words("3"), words("12"); many != few {
 		t.Errorf("the plan has %d words for 3 machines and %d for 12", few, many)
 	}
 }
 
-func TestPlanDeniesNoInterruptionThatItCannotRuleOut(t *testing.T) {
+func TestPlanReportsUnknownInterruptionsForDisconnectedAgents(t *testing.T) {
 	c := withReadyPool(t, "web", webServerSpec, "")
 	c.agents.connected = map[string]bool{}
-	got := c.changes(c.objectWith("Pool", "web", webServerSpec+", timezone: UTC"))[0]
-	sameLines(t, "interruptions", got.Overview.Interruptions,
+	got := c.planChanges(c.objectWith("Pool", "web", webServerSpec+", timezone: UTC"))[0]
+	wantLines(t, "interruptions", got.Overview.Interruptions,
 		"it is not known whether services are interrupted on web-[1-3]: the agent is not connected")
 }
 
-// planSays checks that the plan for pool web contains a text, and returns the plan.
-func (c *cluster) planSays(fields, want string) string {
+// wantPlanText checks that the plan for pool web contains a text, and returns the plan.
+func (c *cluster) wantPlanText(fields, want string) string {
 	c.t.Helper()
-	got := planAsText(c.changes(c.objectWith("Pool", "web", fields))...)
+	got := planAsText(c.planChanges(c.objectWith("Pool", "web", fields))...)
 	if !strings.Contains(got, want) {
 		c.t.Errorf("the plan lacks %q:\n%s", want, got)
 	}
@@ -125,11 +127,11 @@ func (c *cluster) planSays(fields, want string) string {
 
 func TestPlanAsksDegradedMachines(t *testing.T) {
 	c := withReadyPool(t, "web", webServerSpec, "restart nginx.service")
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id:   c.store.Read().Slot("web-1").GetHolder(),
 		From: []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY}, To: provisionrv1.Phase_PHASE_DEGRADED,
 	}}})
-	c.planSays(webServerSpec+", timezone: UTC", "restart nginx.service on 3 machines")
+	c.wantPlanText(webServerSpec+", timezone: UTC", "restart nginx.service on 3 machines")
 }
 
 func TestPlanAdmitsWhatMachinesCouldNotCheck(t *testing.T) {
@@ -138,21 +140,21 @@ func TestPlanAdmitsWhatMachinesCouldNotCheck(t *testing.T) {
 		result := &agentv1.PreviewResult{Differences: []*agentv1.ResourceChange{{Error: "systemd does not answer"}}}
 		return &agentv1.Answer{Kind: &agentv1.Answer_Preview{Preview: result}}, nil
 	}
-	c.planSays(webServerSpec+", timezone: UTC", "It is not known whether services are interrupted on web-[1-3]")
+	c.wantPlanText(webServerSpec+", timezone: UTC", "It is not known whether services are interrupted on web-[1-3]")
 }
 
 func TestPlanCountsAnotherEndpointPortAsALoss(t *testing.T) {
 	c := withReadyPool(t, "web", webServerSpec+", endpoints: [{service: http, port: 80}]", "")
-	c.planSays(webServerSpec+", endpoints: [{service: http, port: 81}]", "! The SRV records of _http._tcp.web.")
-	c.planSays(webServerSpec+", endpoints: [{service: admin, port: 81}, {service: http, port: 80}]", "No service is interrupted")
+	c.wantPlanText(webServerSpec+", endpoints: [{service: http, port: 81}]", "! The SRV records of _http._tcp.web.")
+	c.wantPlanText(webServerSpec+", endpoints: [{service: admin, port: 81}, {service: http, port: 80}]", "No service is interrupted")
 }
 
 func TestPlanNamesARequestedReplacement(t *testing.T) {
 	c := withReadyPool(t, "web", webServerSpec, "")
-	_, err := provisionrv1.NewMachineServiceClient(c.as(operator)).ReplaceMachine(t.Context(), &provisionrv1.ReplaceMachineRequest{Name: "web-1"})
-	c.ok(err)
-	if got := c.planSays(webServerSpec+", timezone: UTC", "request to replace web-1 still stands"); strings.Contains(got, "No service") {
-		t.Errorf("the plan denies the interruption:\n%s", got)
+	_, err := provisionrv1.NewMachineServiceClient(c.dialAs(operator)).ReplaceMachine(t.Context(), &provisionrv1.ReplaceMachineRequest{Name: "web-1"})
+	c.must(err)
+	if got := c.wantPlanText(webServerSpec+", timezone: UTC", "request to replace web-1 still stands"); strings.Contains(got, "No service") {
+		t.Errorf("the plan wrongly says that no service is interrupted:\n%s", got)
 	}
 }
 
@@ -160,24 +162,24 @@ func TestPlanWarnsOfAClosedWindow(t *testing.T) {
 	c := withReadyPool(t, "web", webServerSpec, "")
 	opens := time.Now().UTC().AddDate(0, 0, 3)
 	window := `, rollout: {windows: [{from: "01:00", to: "02:00", days: [` + strings.ToLower(opens.Format("Mon")) + `]}]}`
-	c.planSays(webServerSpec+window, "wait until "+opens.Format(time.DateOnly)+"T01:00:00Z")
+	c.wantPlanText(webServerSpec+window, "wait until "+opens.Format(time.DateOnly)+"T01:00:00Z")
 }
 
 func TestPlanSummarizesEntriesWithoutNames(t *testing.T) {
 	c, _, _ := twoClouds(t)
-	c.planSays(webServerSpec+", endpoints: [{service: http, port: 80}]", "endpoints[0]: service http")
+	c.wantPlanText(webServerSpec+", endpoints: [{service: http, port: 80}]", "endpoints[0]: service http")
 }
 
 func TestGrowingAPoolNamesTheRestartsThatFollow(t *testing.T) {
 	fields := strings.Replace(databaseSpec, `content: "max=100\n"`, `template: "{{len .Pool.Members}}"`, 1)
 	c := withReadyPool(t, "db", fields, "")
-	got := c.changes(c.objectWith("Pool", "db", strings.Replace(fields, "size: 6", "size: 7", 1)))[0]
-	sameLines(t, "interruptions", got.Overview.Interruptions, "file /etc/db.conf is rendered again, which restarts db")
+	got := c.planChanges(c.objectWith("Pool", "db", strings.Replace(fields, "size: 6", "size: 7", 1)))[0]
+	wantLines(t, "interruptions", got.Overview.Interruptions, "file /etc/db.conf is rendered again, which restarts db")
 }
 
 func TestPlanSaysWhatTheBackupsCover(t *testing.T) {
 	c := withReadyPool(t, "db", databaseSpec+", backups: {paths: [/srv/pg], repository: /mnt/backups, secret: restic}", "")
-	got := c.planned(deleting("Pool", "db")).Overview.Backups
+	got := c.planOne(deletePlanReq("Pool", "db")).Overview.Backups
 	if len(containing(got, "there is no backup of db-")) != 1 || !slices.Contains(got, "the pool backs up only /srv/pg") {
 		t.Errorf("got %q, want the age and the paths of the backups", got)
 	}

@@ -9,21 +9,23 @@ import (
 	"github.com/provisionr/provisionr/server/api/visible"
 )
 
-// withoutHiddenUsers returns the objects that the caller may plan. Users are left to admins, because their plan shows roles, sign-in and
-// tokens. The rest of a manifest is still planned, so that a viewer can review a whole repository. A request for users alone is refused.
+// withoutHiddenUsers removes the User objects unless the caller is an admin, because their plan reveals roles, sign-in settings and
+// tokens. The rest of the manifest is still planned, so that a viewer can review a whole repository. It returns an error if a
+// non-admin's request contains only users, or deletes a user.
 func withoutHiddenUsers(ctx context.Context, objects []*provisionrv1.Object, deletions []*provisionrv1.Deletion) ([]*provisionrv1.Object, error) {
 	if visible.Users(ctx) {
 		return objects, nil
 	}
 	rest := slices.DeleteFunc(slices.Clone(objects), func(o *provisionrv1.Object) bool { return o.GetUser() != nil })
 	deletesUser := slices.ContainsFunc(deletions, func(d *provisionrv1.Deletion) bool { return d.GetKind() == "User" })
-	if deletesUser || len(rest) == 0 && len(objects) > 0 {
+	onlyUsers := len(rest) == 0 && len(objects) > 0
+	if deletesUser || onlyUsers {
 		return nil, errs.New(errs.Denied, "cannot plan a change to a User: it needs the role admin").WithHint("ask an admin to plan it")
 	}
 	return rest, nil
 }
 
-// withHiddenUsers adds an entry for each user that was not planned, so that the changes match the objects again.
+// withHiddenUsers inserts a placeholder change for each user that withoutHiddenUsers removed, so that changes[i] describes objects[i].
 func withHiddenUsers(changes []*provisionrv1.Change, objects []*provisionrv1.Object) []*provisionrv1.Change {
 	for i, o := range objects {
 		if user := o.GetUser(); user != nil {

@@ -19,13 +19,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// poolService implements the RPCs that read, resize, delete and verify pools. A proof is an observation that one of a pool's
+// assumptions, such as "nginx is running", is true of a machine. Its observer is the machine that made the observation.
 type poolService struct {
 	provisionrv1.UnimplementedPoolServiceServer
 	*base
 }
 
 func (s *poolService) ListPools(ctx context.Context, req *provisionrv1.ListPoolsRequest) (*provisionrv1.ListPoolsResponse, error) {
-	snapshot, err := s.poll(ctx, req.Consistency, s.pools, req.Index, req.Wait)
+	snapshot, err := s.poll(ctx, req.Consistency, s.poolChanges, req.Index, req.Wait)
 	if err != nil {
 		return nil, err
 	}
@@ -34,14 +36,14 @@ func (s *poolService) ListPools(ctx context.Context, req *provisionrv1.ListPools
 		resp.Pools = append(resp.Pools, s.withStatus(snapshot, p))
 	}
 	fanout.Each(resp.Pools, func(p *provisionrv1.Pool) {
-		p.Status = state.ShallowCopy(p.Status) // The status is cached.
-		p.Status.Differences = s.versions.In(ctx, snapshot, p)
+		p.Status = state.ShallowCopy(p.Status) // The cached status must not be modified.
+		p.Status.Differences = s.versionDifferences.In(ctx, snapshot, p)
 	})
 	return resp, nil
 }
 
 func (s *poolService) GetPool(ctx context.Context, req *provisionrv1.GetPoolRequest) (*provisionrv1.Pool, error) {
-	snapshot, err := s.poll(ctx, req.Consistency, s.pools, req.Index, req.Wait)
+	snapshot, err := s.poll(ctx, req.Consistency, s.poolChanges, req.Index, req.Wait)
 	if err != nil {
 		return nil, err
 	}
@@ -50,12 +52,13 @@ func (s *poolService) GetPool(ctx context.Context, req *provisionrv1.GetPoolRequ
 		return nil, notFound("pool", req.Name)
 	}
 	p = s.withStatus(snapshot, p)
-	p.Status = state.ShallowCopy(p.Status) // The status is cached.
+	p.Status = state.ShallowCopy(p.Status) // The cached status must not be modified.
 	p.Status.Baking = recipe.Describe(snapshot, p, time.Now())
-	p.Status.Differences = s.versions.In(ctx, snapshot, p)
+	p.Status.Differences = s.versionDifferences.In(ctx, snapshot, p)
 	return p, nil
 }
 
+// ListReach lists the network traffic that the pools' firewalls allow.
 func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReachRequest) (*provisionrv1.ListReachResponse, error) {
 	snapshot, err := s.read(ctx, req.Consistency)
 	if err != nil {
@@ -65,7 +68,7 @@ func (s *poolService) ListReach(ctx context.Context, req *provisionrv1.ListReach
 	return &provisionrv1.ListReachResponse{Reaches: reaches, Version: snapshot.Version()}, err
 }
 
-// withStatus returns the pool with its derived status; all else is shared with the row.
+// withStatus returns a shallow copy of the pool with its computed status.
 func (b *base) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.Pool {
 	out := state.ShallowCopy(p)
 	out.Status = b.statuses.Of(snapshot, p, time.Now())
@@ -73,7 +76,7 @@ func (b *base) withStatus(snapshot *state.Snapshot, p *provisionrv1.Pool) *provi
 }
 
 func (s *poolService) DeletePool(ctx context.Context, req *provisionrv1.DeletePoolRequest) (*provisionrv1.WriteResponse, error) {
-	return s.writtenAsApproved(ctx, req, deleteObject("pools", req.Name))
+	return s.writeAsApprovedAndRespond(ctx, req, deleteObject("pools", req.Name))
 }
 
 func (s *poolService) ScalePool(ctx context.Context, req *provisionrv1.ScalePoolRequest) (*provisionrv1.WriteResponse, error) {
@@ -82,18 +85,18 @@ func (s *poolService) ScalePool(ctx context.Context, req *provisionrv1.ScalePool
 		return nil, err
 	}
 	if req.Fingerprint != "" {
-		return s.writtenAsApproved(ctx, req, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: scale}})
+		return s.writeAsApprovedAndRespond(ctx, req, &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: scale}})
 	}
-	// A caller who names no plan approves the one of this moment.
+	// A request without the fingerprint of an approved plan implicitly approves the current plan.
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
-	p, err := plan.Make(ctx, s.request(ctx, snapshot, plan.Request{Scale: scale}))
+	p, err := plan.Make(ctx, s.planRequest(ctx, snapshot, plan.Request{Scale: scale}))
 	if err != nil {
 		return nil, err
 	}
-	return s.written(ctx, req.RequestId, p.Command)
+	return s.writeAndRespond(ctx, req.RequestId, p.Command)
 }
 
 func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProofsRequest) (*provisionrv1.ListProofsResponse, error) {
@@ -105,10 +108,10 @@ func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProo
 	if req.Machine != "" {
 		return machineProofs(snapshot, req.Pool, req.Machine, absent)
 	}
-	return s.proofs(ctx, snapshot, req.Pool, absent)
+	return s.poolProofs(ctx, snapshot, req.Pool, absent)
 }
 
-// machineProofs returns the proofs about one machine of a pool, with the machines of that pool that they name.
+// machineProofs returns the proofs about one machine, together with that machine and the proofs' observers in the same pool.
 func machineProofs(snapshot *state.Snapshot, pool, id string, absent func(*provisionrv1.Machine) string) (*provisionrv1.ListProofsResponse, error) {
 	if m := snapshot.Machine(id); m == nil || m.GetSpec().GetPool() != pool {
 		return nil, errs.New(errs.NotFound, "pool %s has no machine with the ID %q", pool, id)
@@ -127,18 +130,19 @@ func machineProofs(snapshot *state.Snapshot, pool, id string, absent func(*provi
 	return resp, nil
 }
 
-// proofs returns the proofs about a pool's machines. For absent, see [poolview.Proofs].
-func (s *poolService) proofs(
+// poolProofs returns the proofs about a pool's machines. absent returns the reason why an observer's proofs are to be reported as
+// missing, or ""; see [poolview.Proofs].
+func (s *poolService) poolProofs(
 	ctx context.Context, snapshot *state.Snapshot, pool string, absent func(*provisionrv1.Machine) string,
 ) (*provisionrv1.ListProofsResponse, error) {
 	if snapshot.Pool(pool) == nil {
 		return nil, notFound("pool", pool)
 	}
 	resp := &provisionrv1.ListProofsResponse{Version: snapshot.Version()}
-	resp.Differences = s.versions.In(ctx, snapshot, s.withStatus(snapshot, snapshot.Pool(pool)))
+	resp.Differences = s.versionDifferences.In(ctx, snapshot, s.withStatus(snapshot, snapshot.Pool(pool)))
 	for m := range snapshot.MachinesOf(pool) {
 		if phase := m.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
-			continue // Nothing is assumed of it any more.
+			continue // The pool's assumptions do not apply to this machine.
 		}
 		resp.Machines = append(resp.Machines, snapshot.Shown(m))
 		resp.Proofs = append(resp.Proofs, poolview.Proofs(snapshot, m.GetMetadata().GetName(), absent)...)
@@ -149,12 +153,13 @@ func (s *poolService) proofs(
 const (
 	defaultVerifyTimeout = 60 * time.Second
 	maxVerifyTimeout     = 10 * time.Minute
-	// verifyRounds bounds how many machines are verified one after the other, because they share one timeout. Of the largest pool,
-	// 1,000 are asked at a time.
+	// verifyRounds bounds the number of sequential rounds in which a pool is verified, because all machines share one timeout. For
+	// example, a pool of 10,000 machines is verified 1,000 at a time.
 	verifyRounds = 10
 )
 
-// VerifyPool reports a proof as missing unless its observer has repeated it during this call.
+// VerifyPool has a pool's machines prove their assumptions again, and returns the proofs. A proof is reported as missing unless its
+// observer repeated it during this call.
 func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPoolRequest) (*provisionrv1.ListProofsResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -163,7 +168,7 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	if snapshot.Pool(req.Pool) == nil {
 		return nil, notFound("pool", req.Pool)
 	}
-	timeout, err := bounded("timeout", req.Timeout, defaultVerifyTimeout, maxVerifyTimeout)
+	timeout, err := boundedDuration("timeout", req.Timeout, defaultVerifyTimeout, maxVerifyTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -171,8 +176,9 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	defer cancel()
 	var mu sync.Mutex
 	answers := map[string]error{}
-	machines := livingOf(snapshot, req.Pool)
-	fanout.EachBy(max(fanout.Limit, (len(machines)+verifyRounds-1)/verifyRounds), machines, func(m *provisionrv1.Machine) {
+	machines := livingMachines(snapshot, req.Pool)
+	concurrency := max(fanout.Limit, (len(machines)+verifyRounds-1)/verifyRounds)
+	fanout.EachBy(concurrency, machines, func(m *provisionrv1.Machine) {
 		err := s.Agents.Verify(limited, m.GetMetadata().GetName())
 		mu.Lock()
 		defer mu.Unlock()
@@ -181,7 +187,7 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}
-	return s.proofs(ctx, snapshot, req.Pool, func(observer *provisionrv1.Machine) string {
+	return s.poolProofs(ctx, snapshot, req.Pool, func(observer *provisionrv1.Machine) string {
 		slot := observer.GetSpec().GetSlot()
 		switch err, asked := answers[observer.GetMetadata().GetName()]; {
 		case !asked:
@@ -198,7 +204,7 @@ func (s *poolService) VerifyPool(ctx context.Context, req *provisionrv1.VerifyPo
 	})
 }
 
-func livingOf(snapshot *state.Snapshot, pool string) []*provisionrv1.Machine {
+func livingMachines(snapshot *state.Snapshot, pool string) []*provisionrv1.Machine {
 	var machines []*provisionrv1.Machine
 	for m := range snapshot.MachinesOf(pool) {
 		if state.Living(m) {

@@ -15,7 +15,8 @@ import (
 
 const defaultProfileDuration = 30 * time.Second
 
-// CaptureProfile sends nothing until the profile is complete, so that a slow client cannot keep the profiler running.
+// CaptureProfile streams a pprof profile of this server. It buffers the whole profile before sending it, so that a slow client cannot
+// keep the profiler running.
 func (s *clusterService) CaptureProfile(
 	req *provisionrv1.CaptureProfileRequest, stream provisionrv1.ClusterService_CaptureProfileServer,
 ) error {

@@ -28,11 +28,15 @@ func TestProfilesAreBoundedAndForAdmins(t *testing.T) {
 		{operator, "heap", time.Millisecond, errs.Denied},
 	} {
 		request := &provisionrv1.CaptureProfileRequest{Kind: test.kind, Duration: durationpb.New(test.duration)}
-		stream, err := provisionrv1.NewClusterServiceClient(c.as(test.role)).CaptureProfile(t.Context(), request)
-		c.ok(err)
+		stream, err := provisionrv1.NewClusterServiceClient(c.dialAs(test.role)).CaptureProfile(t.Context(), request)
+		c.must(err)
 		chunk, err := stream.Recv()
-		gzipped := bytes.HasPrefix(chunk.GetData(), []byte{0x1f, 0x8b})
-		if test.want == "" && !gzipped || test.want != "" && errs.KindOf(errs.FromRPC(err)) != test.want {
+		ok := errs.KindOf(errs.FromRPC(err)) == test.want
+		if test.want == "" {
+			gzipMagic := []byte{0x1f, 0x8b}
+			ok = bytes.HasPrefix(chunk.GetData(), gzipMagic)
+		}
+		if !ok {
 			t.Errorf("%v asks for %v: got %d bytes and error %v, want %q", test.role, request, len(chunk.GetData()), err, test.want)
 		}
 	}

@@ -24,8 +24,8 @@ func TestLiftingAProtectionNamesWhatResumes(t *testing.T) {
 	c := newCluster(t)
 	c.commit(db(true))
 	request := &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{db(false)}}
-	resp, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(t.Context(), request)
-	c.ok(err)
+	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(viewer)).Plan(t.Context(), request)
+	c.must(err)
 	for _, want := range []string{"safety.protect is lifted", "deleted 8h after", "replaced 1h after", "although safety.keepAtLeast is 2"} {
 		if got := strings.Join(resp.Changes[0].Losses, "\n"); !strings.Contains(got, want) {
 			t.Errorf("the losses lack %q:\n%s", want, got)
@@ -33,6 +33,7 @@ func TestLiftingAProtectionNamesWhatResumes(t *testing.T) {
 	}
 }
 
+// A pool's protection against deletion can be lifted even if its spec refers to another pool that does not exist any more.
 func TestProtectionIsLiftedAlthoughANeighbourIsGone(t *testing.T) {
 	o := pool("db", 1)
 	spec.Default(o)
@@ -41,7 +42,9 @@ func TestProtectionIsLiftedAlthoughANeighbourIsGone(t *testing.T) {
 	c := newCluster(t)
 	c.commit(o)
 	db.Spec = spec.WithProtection(db.Spec, false)
-	_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
+	_, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{
+		Objects: []*provisionrv1.Object{o},
+	})
 	if err != nil || state.Protected(c.store.Read().Pool("db")) {
 		t.Errorf("the pool is still protected: %v", err)
 	}

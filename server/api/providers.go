@@ -24,12 +24,13 @@ func (s *infraService) readWithProvider(ctx context.Context, name string) (*stat
 	return snapshot, err
 }
 
+// AuditProvider compares the resources that exist at a provider with the cluster's records.
 func (s *infraService) AuditProvider(ctx context.Context, req *provisionrv1.AuditProviderRequest) (*provisionrv1.AuditProviderResponse, error) {
 	snapshot, err := s.readWithProvider(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	audit, err := s.desk.Audit(ctx, snapshot, req.Name)
+	audit, err := s.providerChecker.Audit(ctx, snapshot, req.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -45,10 +46,11 @@ func (s *infraService) CheckProvider(ctx context.Context, req *provisionrv1.Chec
 	if err != nil {
 		return nil, err
 	}
-	return s.desk.CheckAccount(ctx, snapshot, req)
+	return s.providerChecker.CheckAccount(ctx, snapshot, req)
 }
 
-// planProviderDeletion adds what a provider's deletion would delete with it, and what stands in its way.
+// planProviderDeletion adds two kinds of losses to the plan of a provider's deletion: the firewall groups that would be deleted, and
+// the other resources that would be abandoned at the provider. It ignores plans for other kinds of object.
 func (b *base) planProviderDeletion(ctx context.Context, p *plan.Plan) error {
 	c := p.Changes[0]
 	if c.Kind != "Provider" {
@@ -56,13 +58,13 @@ func (b *base) planProviderDeletion(ctx context.Context, p *plan.Plan) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, providercheck.Timeout)
 	defer cancel()
-	left, unknown := b.desk.RemainsAt(ctx, p.Before, c.Name)
-	for _, pool := range left.Groups {
+	remains, listErr := b.providerChecker.RemainsAt(ctx, p.Before, c.Name)
+	for _, pool := range remains.Groups {
 		c.Losses = append(c.Losses, "the firewall group of the former pool "+pool+" is deleted")
 	}
-	left.Groups = nil
-	if what := left.Describe(unknown); what != "" {
-		c.Losses = append(c.Losses, "it would abandon "+what)
+	remains.Groups = nil
+	if abandoned := remains.Describe(listErr); abandoned != "" {
+		c.Losses = append(c.Losses, "it would abandon "+abandoned)
 	}
 	return nil
 }
@@ -73,17 +75,18 @@ func (s *infraService) deleteProvider(ctx context.Context, req *provisionrv1.Del
 	if err != nil {
 		return nil, err
 	}
-	// The state machine refuses a provider that is in use, and answers a repeated request.
+	// Leave these cases to the state machine: it refuses to delete a provider that is in use, and answers a retry with its first
+	// result.
 	object := snapshot.Provider(req.Name)
 	if object == nil || providerInUse(snapshot, req.Name) {
-		return s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
+		return s.writeAsApprovedAndRespond(ctx, req, deleteObject(req.Kind, req.Name))
 	}
-	// The firewall groups go before the commit.
-	if err := s.tryConditions(ctx, deleteObject(req.Kind, req.Name)); err != nil {
+	// Check the preconditions first, because the firewall groups are deleted before the commit.
+	if err := s.checkPreconditions(ctx, deleteObject(req.Kind, req.Name)); err != nil {
 		return nil, err
 	}
 	if req.Fingerprint != "" {
-		p, err := s.feasible(ctx, snapshot, plan.Request{Delete: plan.DeletionOf(req.Kind, req.Name), Ask: s.planProviderDeletion})
+		p, err := s.feasiblePlan(ctx, snapshot, plan.Request{Delete: plan.DeletionOf(req.Kind, req.Name), Ask: s.planProviderDeletion})
 		if err == nil {
 			err = p.Bind(req.Fingerprint)
 		}
@@ -91,44 +94,48 @@ func (s *infraService) deleteProvider(ctx context.Context, req *provisionrv1.Del
 			return nil, err
 		}
 	}
-	left, unknown := s.clearProvider(ctx, snapshot, req.Name)
-	// No machine was ever seen through a cloud provider without an account, and nobody can reach one whose owner has left.
-	hopeless := object.GetStatus() == nil && snapshot.Member(spec.Owner(object)) == nil
-	what := left.Describe(unknown)
-	if what != "" && !req.Abandon && (unknown == nil || !hopeless) {
-		return nil, errs.New(errs.Conflict, "cannot delete provider %s: that would abandon %s", req.Name, what).
-			WithHint("%s; `provisionr delete provider %s --abandon` leaves them there", left.Remedy(unknown), req.Name)
+	remains, listErr := s.clearProvider(ctx, snapshot, req.Name)
+	// A failure to list the resources is ignored in two cases: a cloud provider without a recorded account never had a machine, and
+	// a provider is unreachable for good once the server that owns it has left the cluster.
+	mayIgnoreListErr := object.GetStatus() == nil && snapshot.Member(spec.Owner(object)) == nil
+	mayAbandon := req.Abandon || (listErr != nil && mayIgnoreListErr)
+	abandoned := remains.Describe(listErr)
+	if abandoned != "" && !mayAbandon {
+		return nil, errs.New(errs.Conflict, "cannot delete provider %s: that would abandon %s", req.Name, abandoned).
+			WithHint("%s; `provisionr delete provider %s --abandon` leaves them there", remains.Remedy(listErr), req.Name)
 	}
-	written, err := s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
-	if err == nil && what != "" {
-		s.note(ctx, &provisionrv1.Event{Reason: "ProviderAbandoned", Warning: true, Message: "provider " + req.Name + " was deleted, abandoning " + what})
+	resp, err := s.writeAsApprovedAndRespond(ctx, req, deleteObject(req.Kind, req.Name))
+	if err == nil && abandoned != "" {
+		message := "provider " + req.Name + " was deleted, abandoning " + abandoned
+		s.tryRecordEvent(ctx, &provisionrv1.Event{Reason: "ProviderAbandoned", Warning: true, Message: message})
 	}
-	return written, err
+	return resp, err
 }
 
 // clearProvider deletes the firewall groups at an unused provider, and returns what remains.
 func (s *infraService) clearProvider(ctx context.Context, snapshot *state.Snapshot, name string) (providercheck.Remains, error) {
-	asking, cancel := context.WithTimeout(ctx, providercheck.Timeout)
+	providerCtx, cancel := context.WithTimeout(ctx, providercheck.Timeout)
 	defer cancel()
-	left, err := s.desk.RemainsAt(asking, snapshot, name)
-	p, missing := s.Providers.Provider(name)
+	remains, err := s.providerChecker.RemainsAt(providerCtx, snapshot, name)
+	p, lookupErr := s.Providers.Provider(name)
 	groups, ok := p.(provider.FirewallGroups)
 	if err != nil || !ok {
-		return left, cmp.Or(err, missing)
+		return remains, cmp.Or(err, lookupErr)
 	}
-	left.Groups = slices.DeleteFunc(left.Groups, func(pool string) bool {
-		if err := groups.DeleteFirewall(asking, pool); err != nil {
+	remains.Groups = slices.DeleteFunc(remains.Groups, func(pool string) bool {
+		if err := groups.DeleteFirewall(providerCtx, pool); err != nil {
 			s.Logger.WarnContext(ctx, "cannot delete a firewall group", "provider", name, "pool", pool, "error", err)
 			return false
 		}
-		s.note(ctx, &provisionrv1.Event{Reason: "FirewallDeleted", Message: "the firewall group of the former pool " + pool + " at provider " + name + " was deleted"})
+		message := "the firewall group of the former pool " + pool + " at provider " + name + " was deleted"
+		s.tryRecordEvent(ctx, &provisionrv1.Event{Reason: "FirewallDeleted", Message: message})
 		return true
 	})
-	return left, nil
+	return remains, nil
 }
 
-// note records an event about something that has happened already, so a failure is only logged.
-func (s *infraService) note(ctx context.Context, e *provisionrv1.Event) {
+// tryRecordEvent records an event. It only logs a failure, because the action that the event describes has already happened.
+func (s *infraService) tryRecordEvent(ctx context.Context, e *provisionrv1.Event) {
 	if _, err := s.Proposer.Do(ctx, auth.CallerOf(ctx), newID(), recordEvent(e)); err != nil {
 		s.Logger.WarnContext(ctx, "cannot record an event", "message", e.GetMessage(), "error", err)
 	}

@@ -10,43 +10,44 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestEqualRanges: the default networks of two regions have the same range, which only the providers know.
-func TestEqualRanges(t *testing.T) {
+// A network without a CIDR is refused if the range that its provider reports overlaps another network. That happens with the default
+// networks of two regions.
+func TestOverlapWithARangeFromTheProviderIsRefused(t *testing.T) {
 	c := newCluster(t)
-	c.cloud("amazon", &fakeCloud{offer: twoChoices()})
-	c.clouds.set("trial", &fakeCloud{offer: twoChoices(), cidr: "172.31.0.0/16"})
-	api := provisionrv1.NewManifestServiceClient(c.as(admin))
+	c.addCloud("amazon", &fakeCloud{offer: sampleOffer()})
+	c.clouds.set("trial", &fakeCloud{offer: sampleOffer(), cidr: "172.31.0.0/16"})
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(admin))
 	objects := cloudObjects("second")
 	objects[1].GetNetwork().Spec.Cidr = ""
 	for name, more := range map[string][]*provisionrv1.Object{"the network alone": nil, "with a pool": {poolAt("web", 1, "second")}} {
 		_, err := api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: append(objects, more...)})
 		if err = errs.FromRPC(err); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "network second (172.31.0.0/16) overlaps network amazon") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want Invalid because the networks overlap", name, err)
 		}
 	}
-	c.clouds.set("trial", &fakeCloud{offer: twoChoices(), cidr: "172.30.0.0/16"})
+	c.clouds.set("trial", &fakeCloud{offer: sampleOffer(), cidr: "172.30.0.0/16"})
 	_, err := api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: objects})
-	c.ok(err)
+	c.must(err)
 }
 
-// TestNoWayToAServer: a machine that is told of 127.0.0.1 alone would pay for itself and never join.
-func TestNoWayToAServer(t *testing.T) {
+// The plan fails if the servers have only loopback addresses, because a cloud machine would cost money and never join.
+func TestPlanFailsIfMachinesCannotReachAServer(t *testing.T) {
 	c := newCluster(t)
-	cloud := c.cloud("amazon", &fakeCloud{offer: twoChoices()})
+	cloud := c.addCloud("amazon", &fakeCloud{offer: sampleOffer()})
 	c.seed = func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) {
 		return &provisionrv1.Seed{ApiEndpoints: []string{"127.0.0.1:7443"}, AgentEndpoints: []string{"127.0.0.1:7444"}}, nil
 	}
-	api := provisionrv1.NewManifestServiceClient(c.as(operator))
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	plan := func() string {
 		plan, err := api.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{poolAt("web", 1, "amazon")}})
-		c.ok(err)
+		c.must(err)
 		return strings.Join(plan.Changes[0].Errors, "\n")
 	}
 	if got := plan(); !strings.Contains(got, "could never join") || !strings.Contains(got, "--network-host amazon=ADDRESS") {
-		t.Errorf("plan: %q", got)
+		t.Errorf("errors = %q, want one that suggests --network-host", got)
 	}
 	cloud.caps = provider.Capabilities{HostBound: true}
 	if got := plan(); got != "" {
-		t.Errorf("machines on a server's host: %q", got)
+		t.Errorf("machines on a server's host: errors = %q, want none", got)
 	}
 }

@@ -18,7 +18,7 @@ func (s *infraService) DeleteRecord(ctx context.Context, req *provisionrv1.Delet
 	return s.setRecord(ctx, req.RequestId, &raftlogv1.SetRecord{Zone: req.Zone, Name: req.Name})
 }
 
-// setRecord commits a change if the resulting zone would be accepted in a manifest.
+// setRecord sets a DNS record, or deletes it if c.Record is nil. It first validates the resulting zone as it would a manifest.
 func (s *infraService) setRecord(ctx context.Context, requestID string, c *raftlogv1.SetRecord) (*provisionrv1.WriteResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -35,5 +35,5 @@ func (s *infraService) setRecord(ctx context.Context, requestID string, c *raftl
 	if err := spec.ValidateAll([]*provisionrv1.Object{state.ObjectOf(zone)}, spec.Options{}); err != nil {
 		return nil, err
 	}
-	return s.written(ctx, requestID, &raftlogv1.Command{Kind: &raftlogv1.Command_SetRecord{SetRecord: c}})
+	return s.writeAndRespond(ctx, requestID, &raftlogv1.Command{Kind: &raftlogv1.Command_SetRecord{SetRecord: c}})
 }

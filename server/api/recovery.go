@@ -14,6 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
+// ResumeCluster ends a recovery: the period after a restore from a snapshot in which the cluster does not act, because the snapshot may
+// be out of date. The response lists the differences between the snapshot and reality. A dry run only returns that list.
 func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.ResumeClusterRequest) (*provisionrv1.ResumeClusterResponse, error) {
 	snapshot, err := s.readAfterComparison(ctx)
 	if err != nil {
@@ -22,7 +24,8 @@ func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.Re
 	resp := &provisionrv1.ResumeClusterResponse{
 		Recovery: snapshot.Cluster().GetRecovery(), Fingerprint: restored.Fingerprint(snapshot), Version: snapshot.Version(),
 	}
-	if req.DryRun || !snapshot.Recovering() && snapshot.Cluster().GetLastRecovery() == nil {
+	neverRecovered := !snapshot.Recovering() && snapshot.Cluster().GetLastRecovery() == nil
+	if req.DryRun || neverRecovered {
 		return resp, nil
 	}
 	end := &raftlogv1.EndRecovery{Fingerprint: cmp.Or(req.Fingerprint, resp.Fingerprint)}
@@ -35,8 +38,8 @@ func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.Re
 // comparisonTime is how long the servers get to compare machines with a pool's new generation before the cluster can be resumed.
 const comparisonTime = 5 * time.Second
 
-// readAfterComparison reads the state, but first waits if a pool has just changed. A machine that is not yet known to match the change
-// would otherwise be listed and treated as one that differs.
+// readAfterComparison reads the state. In a restored cluster, it first waits until the newest change of any pool is comparisonTime old.
+// Otherwise a machine that has not been compared with the change yet would be treated as differing from it.
 func (s *clusterService) readAfterComparison(ctx context.Context) (*state.Snapshot, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil || snapshot.LastRestore() == nil {
@@ -50,7 +53,8 @@ func (s *clusterService) readAfterComparison(ctx context.Context) (*state.Snapsh
 	return s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 }
 
-// lastRecovery returns the latest recovery that has ended, or nil. Its differences are those that remain: an agent may connect much later.
+// lastRecovery returns the latest recovery that has ended, or nil. It recomputes the remaining differences, because an agent may
+// connect long after the recovery.
 func lastRecovery(s *state.Snapshot) *provisionrv1.Recovery {
 	if s.Cluster().GetLastRecovery() == nil {
 		return nil
@@ -62,7 +66,8 @@ func lastRecovery(s *state.Snapshot) *provisionrv1.Recovery {
 	return last
 }
 
-// visibleRecovery returns what the caller may see of a recovery, which may be nil. Only admins see users, tokens, keys and forgotten runs.
+// visibleRecovery filters a recovery, which may be nil, by the caller's permissions. Only admins see the entries about users, tokens,
+// keys and the workflow runs that the restore lost.
 func visibleRecovery(ctx context.Context, r *provisionrv1.Recovery) *provisionrv1.Recovery {
 	if r == nil || auth.CallerOf(ctx).GetRole() == provisionrv1.Role_ROLE_ADMIN {
 		return r

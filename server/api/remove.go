@@ -20,11 +20,12 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 	if err != nil {
 		return nil, err
 	}
-	slot, pool := m.GetSpec().GetSlot(), s.State.Read().Pool(m.GetSpec().GetPool())
+	slot := m.GetSpec().GetSlot()
+	pool := s.State.Read().Pool(m.GetSpec().GetPool())
 	name, size := pool.GetMetadata().GetName(), pool.GetSpec().GetSize()
-	// A repeated request must get its original result.
-	switch stays := state.Stays(pool, m.GetSpec().GetIndex()); {
-	case stays:
+	// If the slot has already been removed, only a dry run fails here, because a retry must reach the write to get its original result.
+	switch inPool := state.Stays(pool, m.GetSpec().GetIndex()); {
+	case inPool:
 		size--
 	case req.DryRun && !loss.AwaitsRemoval(s.State.Read(), m, time.Now()):
 		return nil, errs.New(errs.Conflict, "machine %s is already being removed", slot)

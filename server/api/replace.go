@@ -12,26 +12,30 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// ReplaceMachine records a request to replace a machine. The leader carries it out in the machine's turn.
+// ReplaceMachine records or cancels a request to replace a machine. The leader replaces the machine when it gets its turn, which is the
+// permission to interrupt its services.
 func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.ReplaceMachineRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	// Commit the id, because the name could pass to a replacement in the meantime.
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	slot, asked, reason := m.GetSpec().GetSlot(), m.GetStatus().GetReplace(), ""
+	slot := m.GetSpec().GetSlot()
+	pendingReason := m.GetStatus().GetReplace()
+	reason := "" // An empty reason cancels the replacement.
 	if !req.Cancel {
 		reason = recordedReason(ctx, req.Reason)
 	}
 	switch {
-	case req.Cancel && asked == "":
+	case req.Cancel && pendingReason == "":
 		return noChangeResponse(s.State.Read(), "there is nothing to cancel: no replacement of %s was requested", slot)
-	case !req.Cancel && asked != "":
-		return noChangeResponse(s.State.Read(), "%s is already scheduled for replacement: %s", slot, asked)
+	case !req.Cancel && pendingReason != "":
+		return noChangeResponse(s.State.Read(), "%s is already scheduled for replacement: %s", slot, pendingReason)
 	}
 	effect := why.Replacing(s.State.Read(), m)
-	if now := s.State.Read(); !req.Cancel {
-		if warning := installWarning(ctx, s.Agents, now, m, state.Wanted(now.Pool(m.GetSpec().GetPool()), m)); warning != "" {
+	if snapshot := s.State.Read(); !req.Cancel {
+		generation := state.Wanted(snapshot.Pool(m.GetSpec().GetPool()), m)
+		if warning := installWarning(ctx, s.Agents, snapshot, m, generation); warning != "" {
 			effect += "; " + warning
 		}
 	}

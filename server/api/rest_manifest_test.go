@@ -42,9 +42,12 @@ func TestEmptyListsAreRefusedOnlyIfTheyLiftARestriction(t *testing.T) {
 		closed = `"firewall": {"sshFrom": ["192.0.2.1"], "egress": [{"name": "dns", "ports": ["53"], "to": ["any"]}]},`
 	)
 	windows := func(list ...string) string { return `"rollout": {"windows": [` + strings.Join(list, ",") + `]},` }
+	// These applies succeed in this order, because none lifts a restriction. The last one restricts SSH, egress and the rollout
+	// windows.
 	for _, fields := range []string{unset, unset, windows(weekly, daily), windows(daily, weekly), closed + windows(weekly)} {
 		c.expect(200, "POST /v1/apply "+fmt.Sprintf(webJSON, fields))
 	}
+	// Each of these empty lists would lift one of those restrictions.
 	for fields, path := range map[string]string{
 		`"firewall": {"sshFrom": []},`:                    "spec.firewall.sshFrom",
 		`"firewall": {"ssh_from": []},`:                   "spec.firewall.sshFrom",
@@ -54,7 +57,7 @@ func TestEmptyListsAreRefusedOnlyIfTheyLiftARestriction(t *testing.T) {
 		`"rollout": {"windows": [{"days": []}]},`:         "spec.rollout.windows[0].days",
 	} {
 		for _, route := range []string{"apply", "plan", "plan:machines"} {
-			got := c.failure(c.expect(400, "POST /v1/"+route+" "+fmt.Sprintf(webJSON, fields))).Detail
+			got := c.errorBody(c.expect(400, "POST /v1/"+route+" "+fmt.Sprintf(webJSON, fields))).Detail
 			if want := path + ": is an empty list"; !strings.Contains(got, want) {
 				t.Errorf("%s %s: got %q, want %q", route, fields, got, want)
 			}
@@ -71,7 +74,7 @@ func TestPoolCanBeSentBackAsItWasRead(t *testing.T) {
 		t.Errorf("got %s, want no change", got)
 	}
 	c.expect(200, "POST /v1/apply "+fmt.Sprintf(webJSON, `"firewall": {"egress": [{"name": "dns", "ports": ["53"], "to": ["any"]}]},`))
-	if got := c.failure(c.expect(400, "POST /v1/apply "+read)).Detail; !strings.Contains(got, "egress: is an empty list") {
+	if got := c.errorBody(c.expect(400, "POST /v1/apply "+read)).Detail; !strings.Contains(got, "egress: is an empty list") {
 		t.Errorf("got %q, want a refusal to lift the egress rules", got)
 	}
 }

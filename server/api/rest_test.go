@@ -22,7 +22,7 @@ type restCaller struct {
 
 func newRESTCaller(t *testing.T) restCaller {
 	c := newCluster(t)
-	return restCaller{c, c.web(c.cert(pki.User, "admin"))}
+	return restCaller{c, c.httpClient(c.cert(pki.User, "admin"))}
 }
 
 // open sends "METHOD PATH [BODY]" with headers written as "Name: value".
@@ -30,18 +30,18 @@ func (c restCaller) open(call string, headers ...string) *http.Response {
 	c.t.Helper()
 	words := append(strings.SplitN(call, " ", 3), "")
 	r, err := http.NewRequestWithContext(c.t.Context(), words[0], c.url+words[1], strings.NewReader(words[2]))
-	c.ok(err)
+	c.must(err)
 	for _, h := range headers {
 		name, value, _ := strings.Cut(h, ": ")
 		r.Header.Set(name, value)
 	}
 	resp, err := c.client.Do(r)
-	c.ok(err)
+	c.must(err)
 	c.t.Cleanup(func() { resp.Body.Close() })
 	return resp
 }
 
-// expect returns the body of a call that must have the status.
+// expect sends a request like open, fails the test unless the response has the given status, and returns its body.
 func (c restCaller) expect(status int, call string, headers ...string) []byte {
 	c.t.Helper()
 	resp := c.open(call, headers...)
@@ -69,8 +69,9 @@ func TestListIsSelectedSortedAndPaged(t *testing.T) {
 		c.commit(poolIn(fmt.Sprint("p", i), env, uint32(i)))
 	}
 	var pages []string
+	const query = "labelSelector=env=prod&fieldSelector=spec.size!=3&orderBy=spec.size+desc&pageSize=2"
 	for page := (&provisionrv1.ListPoolsResponse{}); pages == nil || page.NextPageToken != nil; {
-		c.decode(c.expect(200, "GET /v1/pools?labelSelector=env=prod&fieldSelector=spec.size!=3&orderBy=spec.size+desc&pageSize=2&pageToken="+page.GetNextPageToken()), page)
+		c.decode(c.expect(200, "GET /v1/pools?"+query+"&pageToken="+page.GetNextPageToken()), page)
 		names := ""
 		for _, p := range page.Pools {
 			names += p.Metadata.Name
@@ -88,7 +89,7 @@ func TestEventsAreSelectedBeforeTheLimit(t *testing.T) {
 	c.commit(pool("web", 2))
 	var list provisionrv1.ListEventsResponse
 	if c.decode(c.expect(200, "GET /v1/events?limit=1&fieldSelector=reason=PoolCreated"), &list); len(list.Events) != 1 {
-		t.Errorf("got %v", list.Events)
+		t.Errorf("events = %v, want the one PoolCreated event", list.Events)
 	}
 }
 
@@ -139,7 +140,7 @@ func TestErrorsAreProblemDetails(t *testing.T) {
 	c := newRESTCaller(t)
 	const message = `cannot find pool "web"`
 	want := auth.Body{Type: "/docs#problem-not_found", Title: "Not Found", Status: 404, Detail: message, Code: 404, Kind: errs.NotFound, Message: message}
-	if got := c.failure(c.expect(404, "GET /v1/pools/web")); got != want {
+	if got := c.errorBody(c.expect(404, "GET /v1/pools/web")); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	for accept, want := range map[string]string{"*/*": auth.ProblemJSON, "application/json": "application/json"} {
@@ -166,14 +167,14 @@ func TestOneRecordLeavesTheOthers(t *testing.T) {
 	var zone provisionrv1.Zone
 	c.decode(c.expect(200, "GET /v1/zones/default"), &zone)
 	if r := zone.Spec.Records; len(r) != 1 || r[0].Name != "b" || r[0].Cname != "web" || r[0].Addresses != nil {
-		t.Errorf("got records %v", r)
+		t.Errorf("records = %v, want only b, as a CNAME for web", r)
 	}
 }
 
-func TestApplyThatWaitsInVainSaysWhy(t *testing.T) {
+func TestApplyWaitTimeoutReportsProgress(t *testing.T) {
 	c := newRESTCaller(t)
-	problem := c.failure(c.expect(504, "POST /v1/apply?wait=1ms "+fmt.Sprintf(webYAML, "size: 1"), asYAML))
+	problem := c.errorBody(c.expect(504, "POST /v1/apply?wait=1ms "+fmt.Sprintf(webYAML, "size: 1"), asYAML))
 	if !strings.Contains(problem.Detail, "0 of 1 machines are ready") || c.store.Read().Pool("web") == nil {
-		t.Errorf("got %+v", problem)
+		t.Errorf("got %+v, want the number of ready machines, and the pool to exist", problem)
 	}
 }

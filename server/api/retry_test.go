@@ -8,16 +8,18 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-func TestResumeHasRejectedFilesTriedAgain(t *testing.T) {
-	c, machines := rolling(t, false)
+// Each ResumeRollout makes failing machines retry their configuration. Only the first machine qualifies: the second one's agent is too
+// old to retry (feature level 6), and the third has no failure.
+func TestResumeRetriesFailingMachines(t *testing.T) {
+	c, machines := newClusterInRollout(t, false)
 	rejected := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_UNIT, Cause: "typo"}
-	c.says(machines[0], &provisionrv1.AgentStatus{Level: 7, Failure: rejected})
-	c.says(machines[1], &provisionrv1.AgentStatus{Level: 6, Failure: rejected})
-	c.says(machines[2], &provisionrv1.AgentStatus{Level: 7})
-	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("typo")})
-	for range 2 { // with a halt and without
-		_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).ResumeRollout(t.Context(), &provisionrv1.ResumeRolloutRequest{Pool: "zk"})
-		c.ok(err)
+	c.setAgentStatus(machines[0], &provisionrv1.AgentStatus{Level: 7, Failure: rejected})
+	c.setAgentStatus(machines[1], &provisionrv1.AgentStatus{Level: 6, Failure: rejected})
+	c.setAgentStatus(machines[2], &provisionrv1.AgentStatus{Level: 7})
+	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("typo")})
+	for range 2 { // The first call ends the halt, and the second finds none.
+		_, err := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)).ResumeRollout(t.Context(), &provisionrv1.ResumeRolloutRequest{Pool: "zk"})
+		c.must(err)
 	}
 	var got []uint32
 	for _, id := range machines {

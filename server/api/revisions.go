@@ -17,8 +17,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
+// ListRevisions returns a pool's history. A revision is the stored record of one generation (numbered version) of the pool's spec.
 func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.ListRevisionsRequest) (*provisionrv1.ListRevisionsResponse, error) {
-	snapshot, p, err := s.livePool(ctx, req.Consistency, req.Pool, 0)
+	snapshot, p, err := s.readActivePool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -26,20 +27,20 @@ func (s *rolloutService) ListRevisions(ctx context.Context, req *provisionrv1.Li
 }
 
 func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {
-	snapshot, p, err := s.livePool(ctx, req.Consistency, req.Pool, 0)
+	snapshot, p, err := s.readActivePool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
 	all := snapshot.RevisionsOf(p)
 	to := len(all) - 1
 	if req.To != 0 {
-		if to, err = revisionAt(all, req.To); err != nil {
+		if to, err = revisionIndex(all, req.To); err != nil {
 			return nil, err
 		}
 	}
 	from := to - 1
 	if req.From != 0 {
-		from, err = revisionAt(all, req.From)
+		from, err = revisionIndex(all, req.From)
 	} else if from < 0 {
 		err = errs.New(errs.NotFound, "cannot compare generation %d of pool %s: no earlier generation is stored", all[to].GetGeneration(), req.Pool).
 			WithHint("`provisionr rollout history %s` lists the stored generations", req.Pool)
@@ -52,8 +53,8 @@ func (s *rolloutService) DiffRevisions(ctx context.Context, req *provisionrv1.Di
 	}, nil
 }
 
-// revisionAt finds a generation among those that are kept.
-func revisionAt(all []*provisionrv1.Revision, generation uint64) (int, error) {
+// revisionIndex returns the index of a generation in a pool's stored revisions.
+func revisionIndex(all []*provisionrv1.Revision, generation uint64) (int, error) {
 	i := slices.IndexFunc(all, func(r *provisionrv1.Revision) bool { return r.GetGeneration() == generation })
 	if i < 0 {
 		return 0, errs.New(errs.NotFound, "cannot find generation %d of pool %s: it is not stored, and the current is %d",
@@ -63,11 +64,11 @@ func revisionAt(all []*provisionrv1.Revision, generation uint64) (int, error) {
 	return i, nil
 }
 
-// UndoRollout plans or applies an earlier spec like a manifest.
+// UndoRollout rolls a pool back by applying an earlier spec as if it were a new manifest. A dry run only returns the plan.
 func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.UndoRolloutRequest) (*provisionrv1.UndoRolloutResponse, error) {
-	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
+	snapshot, p, err := s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
-		// A repeated request has itself ended the generation that it names.
+		// A retry fails the generation check, because its first attempt created the next generation. Return that attempt's result.
 		if first, _ := call.FirstResult(ctx, s.State.Read(), req.RequestId); first != nil && req.Fingerprint != "" && req.Generation != 0 {
 			return &provisionrv1.UndoRolloutResponse{To: req.To, Generation: req.Generation + 1, Version: first}, nil
 		}
@@ -85,7 +86,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	resp := &provisionrv1.UndoRolloutResponse{To: to.GetGeneration(), Generation: p.GetMetadata().GetGeneration()}
 	undo := &provisionrv1.Undo{To: to.GetGeneration(), Reason: recordedReason(ctx, "")}
 	if req.DryRun {
-		planned, err := manifests.describe(ctx, snapshot, plan.Request{Apply: objects, Undo: undo})
+		planned, err := manifests.planForDisplay(ctx, snapshot, plan.Request{Apply: objects, Undo: undo})
 		if err != nil {
 			return nil, err
 		}
@@ -102,7 +103,7 @@ func (s *rolloutService) UndoRollout(ctx context.Context, req *provisionrv1.Undo
 	return resp, nil
 }
 
-// poolWithSpec returns the objects that give a pool a spec and keep its size. It takes ownership of wanted.
+// poolWithSpec returns the objects to apply to give p the spec wanted while keeping its size. It modifies and retains wanted.
 func poolWithSpec(p *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) []*provisionrv1.Object {
 	wanted.Size, wanted.KeepSize = 0, true
 	m := p.GetMetadata()
@@ -118,7 +119,7 @@ func undoTarget(snapshot *state.Snapshot, p *provisionrv1.Pool, to uint64) (*pro
 	target := snapshot.UndoTarget(p)
 	if to != 0 {
 		all := snapshot.RevisionsOf(p)
-		i, err := revisionAt(all, to)
+		i, err := revisionIndex(all, to)
 		if err != nil {
 			return nil, err
 		}
@@ -131,7 +132,7 @@ func undoTarget(snapshot *state.Snapshot, p *provisionrv1.Pool, to uint64) (*pro
 		return nil, errs.New(errs.Conflict, "there is nothing to undo: pool %s has not changed since it was created", pool)
 	case !slices.ContainsFunc(snapshot.RevisionsOf(p), differs):
 		return nil, errs.New(errs.Conflict, "there is nothing to undo: %s, and the history of pool %s has no other change", undoLeavesAlone, pool).
-			WithHint(changeDirectly, pool)
+			WithHint(changeDirectlyHint, pool)
 	case target == nil:
 		return nil, errs.New(errs.Conflict, "cannot roll pool %s back: each earlier configuration was undone or never worked on all machines", pool).
 			WithHint("choose a generation with --to; `provisionr rollout history %s` lists them", pool)
@@ -143,18 +144,18 @@ func undoTarget(snapshot *state.Snapshot, p *provisionrv1.Pool, to uint64) (*pro
 
 const (
 	// undoLeavesAlone names the main settings that [state.Reverted] keeps.
-	undoLeavesAlone = "an undo leaves size, protection, lifetimes, scaling, jobs and baking alone"
-	changeDirectly  = "change those with `provisionr scale %[1]s SIZE`, `provisionr unprotect %[1]s` or `provisionr edit pool %[1]s`"
+	undoLeavesAlone    = "an undo leaves size, protection, lifetimes, scaling, jobs and baking alone"
+	changeDirectlyHint = "change those with `provisionr scale %[1]s SIZE`, `provisionr unprotect %[1]s` or `provisionr edit pool %[1]s`"
 )
 
 // nothingToUndo explains why going back to a revision would not change the pool.
-func nothingToUndo(pool string, current, as *provisionrv1.Revision) error {
-	same := fmt.Sprintf("pool %s already has the configuration of generation %d", pool, as.GetGeneration())
-	if !proto.Equal(current.GetSpec(), as.GetSpec()) {
-		return errs.New(errs.Conflict, "there is nothing to undo: %s, and otherwise %s", undoLeavesAlone, same).WithHint(changeDirectly, pool)
+func nothingToUndo(pool string, current, target *provisionrv1.Revision) error {
+	same := fmt.Sprintf("pool %s already has the configuration of generation %d", pool, target.GetGeneration())
+	if !proto.Equal(current.GetSpec(), target.GetSpec()) {
+		return errs.New(errs.Conflict, "there is nothing to undo: %s, and otherwise %s", undoLeavesAlone, same).WithHint(changeDirectlyHint, pool)
 	}
 	err := errs.New(errs.Conflict, "there is nothing to undo: %s", same)
-	if !as.GetProven() {
+	if !target.GetProven() {
 		return err
 	}
 	return err.WithHint("`provisionr rollout status %s` shows its progress; use --to for an older generation", pool)

@@ -26,7 +26,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// What a role on single pools is good for. Every other method, including any new one, must refuse it.
+// These are the methods that a grant (a role on one pool) allows. Every other method, including any new one, must refuse such a caller.
 var (
 	methodsForAnyPool = strings.Fields(`GetCluster GetSession EndSession CreateSignInLink ListPools ListRollouts GetUpdates`)
 	methodsForOwnPool = strings.Fields(`Plan PlanMachines Apply GetPool ScalePool DeletePool ListProofs VerifyPool MeasureClocks Wait
@@ -40,16 +40,17 @@ func newTenants(t *testing.T) *cluster {
 	c := newCluster(t)
 	for _, name := range []string{"web", "payroll"} {
 		c.commit(c.poolWith(name, ""))
-		c.running(name, 1)
+		c.addRunningMachine(name, 1)
 	}
 	c.userWith("team", "grants: [{pool: web, role: operator}], oidc: {groups: [web]}")
 	return c
 }
 
+// objectWith parses an object whose spec has the given fields in YAML flow style, and fills in its defaults.
 func (c *cluster) objectWith(kind, name, fields string) *provisionrv1.Object {
 	c.t.Helper()
 	objects, err := spec.Parse("test", fmt.Appendf(nil, "{apiVersion: provisionr/v1, kind: %s, metadata: {name: %s}, spec: {%s}}", kind, name, fields))
-	c.ok(err)
+	c.must(err)
 	spec.Default(objects[0])
 	return objects[0]
 }
@@ -58,13 +59,14 @@ func (c *cluster) poolWith(name, fields string) *provisionrv1.Object {
 	return c.objectWith("Pool", name, "size: 2, os: {distribution: debian, release: '12'}, "+fields)
 }
 
+// userWith commits a user with the given spec fields, and returns the user's certificate.
 func (c *cluster) userWith(name, fields string) *tls.Certificate {
 	c.commit(c.objectWith("User", name, fields))
 	return c.cert(pki.User, name)
 }
 
-// bearing commits a token and returns a context that sends it.
-func (c *cluster) bearing(token *provisionrv1.Token) context.Context {
+// contextWithToken commits a token and returns a context that sends it.
+func (c *cluster) contextWithToken(token *provisionrv1.Token) context.Context {
 	var secret string
 	token = proto.CloneOf(token)
 	token.Metadata = &provisionrv1.Metadata{Name: newID()}
@@ -86,8 +88,9 @@ func nameInRequest(req protoreflect.Message, m protoreflect.MethodDescriptor, na
 	}
 }
 
-// callAbout calls any method with a request about a pool or its first machine, and returns how access control answered.
-func callAbout(ctx context.Context, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, name string) errs.Kind {
+// accessErrorOf calls a method with a request about a pool or its first machine. It returns Denied or Unauthenticated if access control
+// refuses the call, and otherwise "".
+func accessErrorOf(ctx context.Context, conn *grpc.ClientConn, m protoreflect.MethodDescriptor, name string) errs.Kind {
 	req, fields := dynamicpb.NewMessage(m.Input()), m.Input().Fields()
 	nameInRequest(req, m, name)
 	if f := fields.ByName("objects"); f != nil {
@@ -110,33 +113,36 @@ func callAbout(ctx context.Context, conn *grpc.ClientConn, m protoreflect.Method
 func TestEveryMethodWithEveryCaller(t *testing.T) {
 	c := newTenants(t)
 	// Most handlers stop at their first read, so that allowed calls neither block nor change much.
-	c.behind = errs.New(errs.Unavailable, "no leader")
+	c.syncErr = errs.New(errs.Unavailable, "no leader")
 	past, future := timestamppb.New(time.Now().Add(-time.Hour)), timestamppb.New(time.Now().Add(time.Hour))
 	callers := []struct {
 		name  string
 		cert  *tls.Certificate
 		token *provisionrv1.Token
-		// A caller is always refused, or has these roles.
-		refused      errs.Kind
-		cluster, web provisionrv1.Role
+		// refused, if set, is the expected error of every call. Otherwise the caller is expected to have the following roles.
+		refused              errs.Kind
+		clusterRole, webRole provisionrv1.Role
 	}{
 		{name: "nobody", refused: errs.Unauthenticated},
 		{name: "expired token", token: &provisionrv1.Token{User: "root", Role: admin, Expires: past}, refused: errs.Unauthenticated},
 		{name: "agent", cert: c.cert(pki.Agent, "m-1"), refused: errs.Denied},
 		{name: "former server", cert: c.cert(pki.Server, "z"), refused: errs.Denied},
 		{name: "disabled user", cert: c.userWith("off", "role: admin, disabled: true"), refused: errs.Denied},
-		{name: "pool viewer", cert: c.userWith("guest", "grants: [{pool: web, role: viewer}]"), web: viewer},
-		{name: "pool operator", cert: c.cert(pki.User, "team"), web: operator},
-		{name: "pool operator's viewer token", token: &provisionrv1.Token{User: "team", Role: viewer}, web: viewer},
-		{name: "token for more pools than its user has", token: &provisionrv1.Token{User: "team", Role: operator, Pools: []string{"web", "payroll"}}, web: operator},
-		{name: "OIDC session", token: &provisionrv1.Token{User: "team", Role: operator, Expires: future, Session: &provisionrv1.SessionOrigin{Claim: "group:web"}}, web: operator},
-		{name: "admin's pool token", token: &provisionrv1.Token{User: "root", Role: admin, Pools: []string{"web"}}, web: operator},
-		{name: "admin's viewer token", token: &provisionrv1.Token{User: "root", Role: viewer}, cluster: viewer},
-		{name: "viewer", cert: c.userWith("viewer", "role: viewer"), cluster: viewer},
-		{name: "viewer with a grant", cert: c.userWith("dev", "role: viewer, grants: [{pool: web, role: operator}]"), cluster: viewer, web: operator},
-		{name: "operator", cert: c.userWith("operator", "role: operator"), cluster: operator},
-		{name: "admin", cert: c.userWith("root", "role: admin"), cluster: admin},
-		{name: "server", cert: c.cert(pki.Server, "a"), cluster: admin},
+		{name: "pool viewer", cert: c.userWith("guest", "grants: [{pool: web, role: viewer}]"), webRole: viewer},
+		{name: "pool operator", cert: c.cert(pki.User, "team"), webRole: operator},
+		{name: "pool operator's viewer token", token: &provisionrv1.Token{User: "team", Role: viewer}, webRole: viewer},
+		{name: "token for more pools than its user has",
+			token: &provisionrv1.Token{User: "team", Role: operator, Pools: []string{"web", "payroll"}}, webRole: operator},
+		{name: "OIDC session", token: &provisionrv1.Token{User: "team", Role: operator, Expires: future,
+			Session: &provisionrv1.SessionOrigin{Claim: "group:web"}}, webRole: operator},
+		{name: "admin's pool token", token: &provisionrv1.Token{User: "root", Role: admin, Pools: []string{"web"}}, webRole: operator},
+		{name: "admin's viewer token", token: &provisionrv1.Token{User: "root", Role: viewer}, clusterRole: viewer},
+		{name: "viewer", cert: c.userWith("viewer", "role: viewer"), clusterRole: viewer},
+		{name: "viewer with a grant", cert: c.userWith("dev", "role: viewer, grants: [{pool: web, role: operator}]"), clusterRole: viewer,
+			webRole: operator},
+		{name: "operator", cert: c.userWith("operator", "role: operator"), clusterRole: operator},
+		{name: "admin", cert: c.userWith("root", "role: admin"), clusterRole: admin},
+		{name: "server", cert: c.cert(pki.Server, "a"), clusterRole: admin},
 	}
 	for _, caller := range callers {
 		conn, ctx := c.dial(caller.cert), t.Context()
@@ -144,23 +150,23 @@ func TestEveryMethodWithEveryCaller(t *testing.T) {
 		if caller.refused != "" {
 			targets = targets[:1] // More would reach the rate limit for failed authentications.
 		}
-		if !depth.Full() && caller.web <= caller.cluster {
+		if !depth.Full() && caller.webRole <= caller.clusterRole {
 			targets = targets[:1] // Without a grant, all targets are alike.
 		}
 		for m := range everyMethod {
 			required := proto.GetExtension(m.Options(), provisionrv1.E_RequiredRole).(provisionrv1.Role)
 			for _, target := range targets {
-				role, want := caller.cluster, caller.refused
+				role, want := caller.clusterRole, caller.refused
 				if grantApplies(string(m.Name()), target) {
-					role = max(role, caller.web)
+					role = max(role, caller.webRole)
 				}
 				if want == "" && role < required {
 					want = errs.Denied
 				}
 				if caller.token != nil {
-					ctx = c.bearing(caller.token) // A new one, because EndSession deletes it.
+					ctx = c.contextWithToken(caller.token) // A new one, because EndSession deletes it.
 				}
-				if got := callAbout(ctx, conn, m, target); got != want {
+				if got := accessErrorOf(ctx, conn, m, target); got != want {
 					t.Errorf("%s calls %s about %q: refusal %q, want %q", caller.name, m.Name(), target, got, want)
 				}
 			}
@@ -179,25 +185,31 @@ func everyMethod(yield func(protoreflect.MethodDescriptor) bool) {
 	}
 }
 
+// grantApplies reports whether a grant on the pool web counts for a call about the pool target, or about no pool if target is "".
 func grantApplies(method, target string) bool {
-	return slices.Contains(methodsForAnyPool, method) || target == "web" && slices.Contains(methodsForOwnPool, method) ||
-		target == "" && slices.Contains([]string{"ListMachines", "ListEvents", "WatchEvents", "Watch"}, method)
+	if slices.Contains(methodsForAnyPool, method) {
+		return true
+	}
+	if target == "" {
+		return slices.Contains([]string{"ListMachines", "ListEvents", "WatchEvents", "Watch"}, method)
+	}
+	return target == "web" && slices.Contains(methodsForOwnPool, method)
 }
 
 func TestListsShowOnlyGrantedPools(t *testing.T) {
 	c := newTenants(t)
-	client := c.web(c.cert(pki.User, "team"))
+	client := c.httpClient(c.cert(pki.User, "team"))
 	for _, path := range []string{"/v1/pools", "/v1/pools?pageSize=1", "/v1/machines", "/v1/rollouts", "/v1/events", "/v1/events?limit=1"} {
 		if code, body := c.request(client, http.MethodGet, path, ""); code != http.StatusOK || !strings.Contains(string(body), `"web"`) || strings.Contains(string(body), "payroll") {
-			t.Errorf("%s: %d %s", path, code, body)
+			t.Errorf("%s: got %d %s, want 200 with web but not payroll", path, code, body)
 		}
 	}
 	if code, body := c.request(client, http.MethodGet, "/rundeck/nodes", ""); code != http.StatusForbidden {
-		t.Errorf("Rundeck nodes: %d %s", code, body)
+		t.Errorf("Rundeck nodes: got %d %s, want 403", code, body)
 	}
 	for _, selector := range []string{"all", "payroll-1", "pool/web,payroll", "pool/"} {
 		if code, body := c.request(client, http.MethodPost, "/v1/machines:exec", `{"command": ["id"], "selector": "`+selector+`"}`); code != http.StatusForbidden {
-			t.Errorf("exec on %s: %d %s", selector, code, body)
+			t.Errorf("exec on %s: got %d %s, want 403", selector, code, body)
 		}
 	}
 }
@@ -206,12 +218,12 @@ func TestWatchShowsOnlyGrantedPoolsAndEndsWithTheGrant(t *testing.T) {
 	c := newTenants(t)
 	stream, err := provisionrv1.NewWatchServiceClient(c.dial(c.cert(pki.User, "team"))).Watch(t.Context(),
 		&provisionrv1.WatchRequest{Kinds: []string{"pools", "machines", "slots", "events", "members"}})
-	c.ok(err)
+	c.must(err)
 	rows := 0
 	for r, err := stream.Recv(); r.GetBookmark() == nil; r, err = stream.Recv() {
-		c.ok(err)
+		c.must(err)
 		if rows++; !strings.Contains(r.String(), `"web"`) {
-			t.Errorf("sent %v", r)
+			t.Errorf("the watch sent %v, want only rows of pool web", r)
 		}
 	}
 	c.userWith("team", "grants: [{pool: other, role: operator}]")
@@ -219,7 +231,7 @@ func TestWatchShowsOnlyGrantedPoolsAndEndsWithTheGrant(t *testing.T) {
 		_, err = stream.Recv()
 	}
 	if rows < 4 || !errs.Is(errs.FromRPC(err), errs.Denied) {
-		t.Errorf("%d rows, then %v", rows, err)
+		t.Errorf("got %d rows, then %v; want at least 4, then Denied", rows, err)
 	}
 }
 
@@ -227,8 +239,10 @@ func TestWatchShowsOnlyGrantedPoolsAndEndsWithTheGrant(t *testing.T) {
 func TestGrantDoesNotReachBeyondItsPool(t *testing.T) {
 	c := newTenants(t)
 	for _, name := range []string{"own", "foreign"} {
-		_, err := provisionrv1.NewSecretServiceClient(c.as(admin)).PutSecret(t.Context(), &provisionrv1.PutSecretRequest{Name: name, Value: []byte("x")})
-		c.ok(err)
+		_, err := provisionrv1.NewSecretServiceClient(c.dialAs(admin)).PutSecret(t.Context(), &provisionrv1.PutSecretRequest{
+			Name: name, Value: []byte("x"),
+		})
+		c.must(err)
 	}
 	c.commit(c.poolWith("web", "files: [{path: /etc/a, secret: own}]"))
 	manifests := provisionrv1.NewManifestServiceClient(c.dial(c.userWith("team", "grants: [{pool: web, role: operator}, {pool: new, role: operator}]")))
@@ -246,17 +260,18 @@ func TestGrantDoesNotReachBeyondItsPool(t *testing.T) {
 		_, planned := manifests.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
 		_, applied := manifests.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
 		if !errs.Is(errs.FromRPC(planned), errs.Denied) || !errs.Is(errs.FromRPC(applied), errs.Denied) || !strings.Contains(applied.Error(), want) {
-			t.Errorf("%s: plan: %v; apply: %v", want, planned, applied)
+			t.Errorf("plan: %v; apply: %v; want both denied, with %q", planned, applied, want)
 		}
 	}
 	_, err := manifests.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{c.poolWith("web", "timezone: UTC, files: [{path: /etc/b, secret: own}]")}})
-	c.ok(err)
+	c.must(err)
 }
 
 func TestPlanNamesLostAccess(t *testing.T) {
 	c := newTenants(t)
-	resp, err := provisionrv1.NewManifestServiceClient(c.as(admin)).Plan(t.Context(), applying(c.objectWith("User", "team", "role: viewer")))
-	c.ok(err)
+	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(admin)).Plan(t.Context(), applyPlanReq(c.objectWith("User", "team", "role: viewer")))
+	c.must(err)
 	got := resp.Changes[0].Losses
-	sameLines(t, "losses", got, "user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`, "user team gains the role viewer")
+	wantLines(t, "losses", got, "user team loses the role operator on pool web", `"group:web" can no longer sign in as user team`,
+		"user team gains the role viewer")
 }

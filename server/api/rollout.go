@@ -16,6 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// rolloutService implements the RPCs that inspect and control rollouts. A rollout delivers a generation (numbered version) of a pool's
+// spec to its machines. A machine may interrupt its services only while it has a turn, and a paused pool grants no new turns.
 type rolloutService struct {
 	provisionrv1.UnimplementedRolloutServiceServer
 	*base
@@ -35,7 +37,7 @@ func Rollouts(snapshot *state.Snapshot) []*provisionrv1.RolloutStatus {
 }
 
 func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRolloutRequest) (*provisionrv1.RolloutStatus, error) {
-	snapshot, p, err := s.livePool(ctx, req.Consistency, req.Pool, 0)
+	snapshot, p, err := s.readActivePool(ctx, req.Consistency, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -49,8 +51,10 @@ func (s *rolloutService) GetRollout(ctx context.Context, req *provisionrv1.GetRo
 	return status, nil
 }
 
-// livePool returns a pool that is not being deleted. A nonzero generation must match the current one.
-func (b *base) livePool(ctx context.Context, c provisionrv1.Consistency, name string, generation uint64) (*state.Snapshot, *provisionrv1.Pool, error) {
+// readActivePool returns a pool that is not being deleted. A nonzero generation must match the current one.
+func (b *base) readActivePool(
+	ctx context.Context, c provisionrv1.Consistency, name string, generation uint64,
+) (*state.Snapshot, *provisionrv1.Pool, error) {
 	snapshot, err := b.read(ctx, c)
 	if err != nil {
 		return nil, nil, err
@@ -68,7 +72,7 @@ func (b *base) livePool(ctx context.Context, c provisionrv1.Consistency, name st
 	return snapshot, p, nil
 }
 
-// steer commits a command and responds with the formatted message.
+// steer commits a command that pauses, resumes, halts or approves a rollout, and responds with the formatted message.
 func (s *rolloutService) steer(ctx context.Context, requestID string, c *raftlogv1.SteerRollout, format string, args ...any) (*provisionrv1.SteerRolloutResponse, error) {
 	version, err := s.write(ctx, requestID, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: c}})
 	if err != nil {
@@ -78,7 +82,8 @@ func (s *rolloutService) steer(ctx context.Context, requestID string, c *raftlog
 	if resumes := c.Paused != nil && c.GetPaused() == ""; resumes {
 		snapshot := s.State.Read()
 		for p := range snapshot.Pools() {
-			if (c.Pool == "" || c.Pool == p.GetMetadata().GetName()) && !snapshot.Paused(p) {
+			affected := c.Pool == "" || c.Pool == p.GetMetadata().GetName()
+			if affected && !snapshot.Paused(p) {
 				message += findings.ExpiryClause(p, time.Now())
 			}
 		}
@@ -91,7 +96,7 @@ func noChangeResponse(snapshot *state.Snapshot, format string, args ...any) (*pr
 	return &provisionrv1.SteerRolloutResponse{Message: fmt.Sprintf(format, args...), Version: snapshot.Version()}, nil
 }
 
-// recordedReason returns the reason to record for a request, naming the caller if none was given.
+// recordedReason returns the reason to record for a request: the given reason, if any, and the caller's name.
 func recordedReason(ctx context.Context, reason string) string {
 	by := "asked for by " + auth.CallerOf(ctx).GetName()
 	if reason == "" {
@@ -113,7 +118,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 		return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: &reason},
 			"all pools are paused: no machine gets a new turn; %s%s", findings.DuringPause, pausedPoolsClause(snapshot))
 	}
-	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
+	snapshot, p, err := s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +129,7 @@ func (s *rolloutService) PauseRollout(ctx context.Context, req *provisionrv1.Pau
 		"pool %s is paused: no machine gets a new turn%s; %s", req.Pool, openTurnsClause(snapshot, req.Pool), findings.DuringPause)
 }
 
-// openTurnsClause names the machines that are still finishing a turn.
+// openTurnsClause returns a message suffix that names the machines that are still finishing a turn, or "".
 func openTurnsClause(snapshot *state.Snapshot, pool string) string {
 	var slots []string
 	for m := range snapshot.MachinesOf(pool) {
@@ -138,15 +143,18 @@ func openTurnsClause(snapshot *state.Snapshot, pool string) string {
 	return " once the turn of " + text.Few(slots) + " is over"
 }
 
+// ResumeRollout lets a rollout continue: it ends a pause or a halt, approves the remaining machines, or retries the failing machines,
+// whichever applies. Without a pool, it ends the cluster-wide pause.
 func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	if req.Pool == "" {
 		return s.resumeAll(ctx, req)
 	}
-	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
+	snapshot, p, err := s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, req.Generation)
 	if err != nil {
 		return nil, err
 	}
 	generation, r := p.GetMetadata().GetGeneration(), p.GetRollout()
+	// In the command, a nil Paused or Halted leaves that state unchanged, and an empty string clears it.
 	c := &raftlogv1.SteerRollout{Pool: req.Pool, Generation: generation, AtOnce: req.AtOnce}
 	if r.GetPaused() != "" {
 		c.Paused = new("")
@@ -155,13 +163,13 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	if r.GetHalted() != "" {
 		c.Halted, c.Retry = new(""), retriable
 	}
-	still := ""
+	clusterPauseClause := ""
 	if snapshot.Cluster().GetPaused() != "" {
-		still = "; the cluster-wide pause still applies: end it with `provisionr rollout resume --all`"
+		clusterPauseClause = "; the cluster-wide pause still applies: end it with `provisionr rollout resume --all`"
 	}
 	status := why.Rollout(snapshot, p, time.Now())
 	switch {
-	case req.AtOnce && still != "":
+	case req.AtOnce && clusterPauseClause != "":
 		return nil, errs.New(errs.Conflict, "cannot change all machines of pool %s at once: all pools are paused: %s", req.Pool, snapshot.Cluster().GetPaused()).
 			WithHint("end the pause with `provisionr rollout resume --all`, then repeat the command")
 	case req.AtOnce && r.GetAtOnce() == generation && c.Paused == nil && c.Halted == nil:
@@ -169,17 +177,20 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	case req.AtOnce:
 		return s.steer(ctx, req.RequestId, c, "all machines of pool %s are applying generation %d at once", req.Pool, generation)
 	case c.Halted != nil:
-		return s.steer(ctx, req.RequestId, c, "retrying generation %d of pool %s; it was halted: %s%s", generation, req.Pool, r.GetHalted(), still)
+		return s.steer(ctx, req.RequestId, c, "retrying generation %d of pool %s; it was halted: %s%s",
+			generation, req.Pool, r.GetHalted(), clusterPauseClause)
 	case c.Paused != nil:
-		return s.steer(ctx, req.RequestId, c, "pool %s is resumed; it was paused: %s%s", req.Pool, r.GetPaused(), still)
+		return s.steer(ctx, req.RequestId, c, "pool %s is resumed; it was paused: %s%s", req.Pool, r.GetPaused(), clusterPauseClause)
 	case why.AwaitsApproval(p, status):
 		c.Approved = true
-		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is approved for the remaining machines%s", generation, req.Pool, still)
+		return s.steer(ctx, req.RequestId, c, "generation %d of pool %s is approved for the remaining machines%s",
+			generation, req.Pool, clusterPauseClause)
 	case retriable:
 		c.Retry = true
-		return s.steer(ctx, req.RequestId, c, "the failing machines of pool %s try their files again%s", req.Pool, still)
+		return s.steer(ctx, req.RequestId, c, "the failing machines of pool %s try their files again%s", req.Pool, clusterPauseClause)
 	}
-	return noChangeResponse(snapshot, "there is nothing to resume: pool %s is neither paused nor halted%s; %s", req.Pool, still, status.Reason)
+	return noChangeResponse(snapshot, "there is nothing to resume: pool %s is neither paused nor halted%s; %s",
+		req.Pool, clusterPauseClause, status.Reason)
 }
 
 func (s *rolloutService) resumeAll(ctx context.Context, req *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
@@ -190,15 +201,16 @@ func (s *rolloutService) resumeAll(ctx context.Context, req *provisionrv1.Resume
 	if err != nil {
 		return nil, err
 	}
-	also := pausedPoolsClause(snapshot)
+	pausedPools := pausedPoolsClause(snapshot)
 	paused := snapshot.Cluster().GetPaused()
 	if paused == "" {
-		return noChangeResponse(snapshot, "there is nothing to resume: there is no cluster-wide pause%s", also)
+		return noChangeResponse(snapshot, "there is nothing to resume: there is no cluster-wide pause%s", pausedPools)
 	}
-	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: new("")}, "all pools are resumed; they were paused: %s%s", paused, also)
+	return s.steer(ctx, req.RequestId, &raftlogv1.SteerRollout{Paused: new("")}, "all pools are resumed; they were paused: %s%s", paused, pausedPools)
 }
 
-// pausedPoolsClause names the individually paused pools, which a cluster-wide pause does not affect.
+// pausedPoolsClause returns a message suffix that names the individually paused pools, or "". Their pauses are independent of the
+// cluster-wide pause.
 func pausedPoolsClause(snapshot *state.Snapshot) string {
 	var names []string
 	for p := range snapshot.Pools() {
@@ -213,7 +225,7 @@ func pausedPoolsClause(snapshot *state.Snapshot) string {
 }
 
 func (s *rolloutService) AbortRollout(ctx context.Context, req *provisionrv1.AbortRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
-	snapshot, p, err := s.livePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
+	snapshot, p, err := s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
 	}

@@ -19,33 +19,34 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-func (c *cluster) do(cmd *raftlogv1.Command) {
+func (c *cluster) mustDo(cmd *raftlogv1.Command) {
 	c.t.Helper()
 	_, err := c.Do(c.t.Context(), nil, newID(), cmd)
-	c.ok(err)
+	c.must(err)
 }
 
-// proves commits that a generation is true on a machine.
-func (c *cluster) proves(id string, generation uint64) {
+// markProven makes a machine READY, and records that it has passed the checks of a generation (numbered version) of its pool's spec.
+func (c *cluster) markProven(id string, generation uint64) {
 	c.t.Helper()
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id: id, From: []provisionrv1.Phase{c.store.Read().Machine(id).GetStatus().GetPhase()}, To: provisionrv1.Phase_PHASE_READY,
 		ProvenGeneration: generation,
 	}}})
 }
 
-func (c *cluster) says(id string, agent *provisionrv1.AgentStatus) {
+func (c *cluster) setAgentStatus(id string, agent *provisionrv1.AgentStatus) {
 	c.t.Helper()
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: id, Agent: agent}}})
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{Id: id, Agent: agent}}})
 }
 
-func (c *cluster) steered(s *raftlogv1.SteerRollout) {
+func (c *cluster) steerRollout(s *raftlogv1.SteerRollout) {
 	c.t.Helper()
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: s}})
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: s}})
 }
 
-// respecified is a pool of three machines that say a colour, and may wait for a person after the first.
-func respecified(colour string, pause bool) *provisionrv1.Object {
+// zkPool returns the pool zk of three machines, with the variable colour. If pause is true, its rollouts wait for approval after the
+// first machine.
+func zkPool(colour string, pause bool) *provisionrv1.Object {
 	o := pool("zk", 3)
 	o.GetPool().Spec.Variables = map[string]string{"colour": colour}
 	if pause {
@@ -54,35 +55,36 @@ func respecified(colour string, pause bool) *provisionrv1.Object {
 	return o
 }
 
-// rolling is a cluster whose pool zk has generation 1 proven on three machines, and 2 on trial.
-func rolling(t *testing.T, pause bool) (*cluster, []string) {
+// newClusterInRollout returns a cluster and the IDs of the three machines of its pool zk. Generation 1 (blue) is proven on all of them,
+// and generation 2 (red) has been applied but has reached none.
+func newClusterInRollout(t *testing.T, pause bool) (*cluster, []string) {
 	t.Helper()
 	c := newCluster(t)
-	api := provisionrv1.NewManifestServiceClient(c.as(operator))
+	api := provisionrv1.NewManifestServiceClient(c.dialAs(operator))
 	apply := func(o *provisionrv1.Object) {
 		_, err := api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{o}})
-		c.ok(err)
+		c.must(err)
 	}
-	apply(respecified("blue", pause))
+	apply(zkPool("blue", pause))
 	var machines []string
 	for i := range uint32(3) {
-		machines = append(machines, c.running("zk", i+1))
-		c.proves(machines[i], 1)
+		machines = append(machines, c.addRunningMachine("zk", i+1))
+		c.markProven(machines[i], 1)
 	}
-	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
-	apply(respecified("red", pause))
+	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
+	apply(zkPool("red", pause))
 	return c, machines
 }
 
 func (c *cluster) rollout() *provisionrv1.RolloutStatus {
 	c.t.Helper()
-	r, err := provisionrv1.NewRolloutServiceClient(c.as(viewer)).GetRollout(c.t.Context(), &provisionrv1.GetRolloutRequest{Pool: "zk"})
-	c.ok(err)
+	r, err := provisionrv1.NewRolloutServiceClient(c.dialAs(viewer)).GetRollout(c.t.Context(), &provisionrv1.GetRolloutRequest{Pool: "zk"})
+	c.must(err)
 	return r
 }
 
-// told is what a person reads first: the state, why, and the first command that helps.
-func told(r *provisionrv1.RolloutStatus) string {
+// statusLine formats a rollout's state, its reason and the first suggested command.
+func statusLine(r *provisionrv1.RolloutStatus) string {
 	out := r.State + ": " + r.Reason
 	if len(r.Remedies) > 0 {
 		out += " (" + r.Remedies[0].Command + ")"
@@ -90,17 +92,21 @@ func told(r *provisionrv1.RolloutStatus) string {
 	return out
 }
 
+// TestRolloutStatus takes one rollout through its stages, and checks the status after each. A turn is a machine's permission to
+// interrupt its services.
 func TestRolloutStatus(t *testing.T) {
-	c, machines := rolling(t, true)
+	c, machines := newClusterInRollout(t, true)
 	release := func(ids ...string) {
-		c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "zk", Generation: 2, Machines: ids}}})
+		c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{
+			ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "zk", Generation: 2, Machines: ids},
+		}})
 	}
 	text := func(s string) *string { return &s }
-	waits := func(kind provisionrv1.WaitKind, message string) {
-		c.steered(&raftlogv1.SteerRollout{Pool: "zk", Wait: &provisionrv1.RolloutWait{Kind: kind, Message: message}})
+	setWaitReason := func(kind provisionrv1.WaitKind, message string) {
+		c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Wait: &provisionrv1.RolloutWait{Kind: kind, Message: message}})
 	}
-	degrades := func(kind provisionrv1.FailureKind, cause string) {
-		c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+	degradeFirstMachine := func(kind provisionrv1.FailureKind, cause string) {
+		c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 			Id: machines[0], From: []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED},
 			To: provisionrv1.Phase_PHASE_DEGRADED, Reason: cause, Failure: &provisionrv1.Failure{Kind: kind, Cause: cause},
 		}}})
@@ -111,76 +117,77 @@ func TestRolloutStatus(t *testing.T) {
 		want string
 	}{
 		{"applied", func() {}, "progressing: 0 of 3 machines have the change"},
-		{"one tries it", func() { release(machines[0]) }, "progressing: zk-1: it is applying and checking the change"},
-		{"it needs a turn", func() {
-			c.says(machines[0], &provisionrv1.AgentStatus{Interrupts: []string{"restart zookeeper.service: /etc/zoo.cfg changes"}, TakesTurns: true})
+		{"released to zk-1", func() { release(machines[0]) }, "progressing: zk-1: it is applying and checking the change"},
+		{"zk-1 needs a turn", func() {
+			c.setAgentStatus(machines[0], &provisionrv1.AgentStatus{Interrupts: []string{"restart zookeeper.service: /etc/zoo.cfg changes"},
+				TakesTurns: true})
 		}, "progressing: zk-1 waits until it may be interrupted: restart zookeeper.service: /etc/zoo.cfg changes"},
-		{"the leader says why it gets none", func() { waits(provisionrv1.WaitKind_WAIT_KIND_CHECKS, "check leader holds on 0 machines") },
+		{"a check blocks the turn", func() { setWaitReason(provisionrv1.WaitKind_WAIT_KIND_CHECKS, "check leader holds on 0 machines") },
 			"waiting: check leader holds on 0 machines"},
-		{"it has it", func() {
-			waits(provisionrv1.WaitKind_WAIT_KIND_UNSPECIFIED, "")
-			c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
+		{"zk-1 has its turn", func() {
+			setWaitReason(provisionrv1.WaitKind_WAIT_KIND_UNSPECIFIED, "")
+			c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
 				Id: machines[0], Reason: "restart zookeeper.service", Deadline: timestamppb.New(time.Now().Add(time.Minute)),
 			}}})
 		}, "progressing: zk-1 is being interrupted: restart zookeeper.service (provisionr rollout pause zk)"},
-		{"it fails", func() {
-			c.says(machines[0], &provisionrv1.AgentStatus{Message: "zookeeper.service: bad config", Failed: true, TakesTurns: true})
+		{"zk-1 fails", func() {
+			c.setAgentStatus(machines[0], &provisionrv1.AgentStatus{Message: "zookeeper.service: bad config", Failed: true, TakesTurns: true})
 		}, "waiting: zk-1 fails: zookeeper.service: bad config (provisionr describe machine zk-1)"},
-		{"it starts slowly", func() {
-			c.says(machines[0], &provisionrv1.AgentStatus{TakesTurns: true})
-			degrades(provisionrv1.FailureKind_FAILURE_KIND_CHECK, "nothing listens")
+		{"zk-1 starts slowly", func() {
+			c.setAgentStatus(machines[0], &provisionrv1.AgentStatus{TakesTurns: true})
+			degradeFirstMachine(provisionrv1.FailureKind_FAILURE_KIND_CHECK, "nothing listens")
 		}, "progressing: zk-1 is being interrupted: restart zookeeper.service (provisionr rollout pause zk)"},
-		{"it crashes", func() { degrades(provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, "crash loop") },
+		{"zk-1 crashes", func() { degradeFirstMachine(provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, "crash loop") },
 			"waiting: zk-1 fails: crash loop (provisionr describe machine zk-1)"},
-		{"halted", func() { c.steered(&raftlogv1.SteerRollout{Pool: "zk", Halted: text("zk-1 fails with it")}) },
+		{"halted", func() { c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Halted: text("zk-1 fails with it")}) },
 			"halted: zk-1 fails with it (provisionr rollout undo zk)"},
 		{"proven after all", func() {
-			c.steered(&raftlogv1.SteerRollout{Pool: "zk", Halted: text("")})
-			c.says(machines[0], &provisionrv1.AgentStatus{Converged: true, TakesTurns: true})
-			c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{
+			c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Halted: text("")})
+			c.setAgentStatus(machines[0], &provisionrv1.AgentStatus{Converged: true, TakesTurns: true})
+			c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{
 				Id: machines[0], Since: c.store.Read().Machine(machines[0]).GetStatus().GetTurn().GetSince(),
 			}}})
-			c.proves(machines[0], 2)
+			c.markProven(machines[0], 2)
 		}, "waiting: the change works on 1 machine and is waiting for approval (provisionr rollout resume zk)"},
-		{"paused", func() { c.steered(&raftlogv1.SteerRollout{Pool: "zk", Paused: text("asked for by ann")}) },
+		{"paused", func() { c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Paused: text("asked for by ann")}) },
 			"paused: asked for by ann (provisionr rollout resume zk)"},
 		{"all paused", func() {
-			c.steered(&raftlogv1.SteerRollout{Pool: "zk", Paused: text("")})
-			c.steered(&raftlogv1.SteerRollout{Paused: text("the night of the audit")})
+			c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Paused: text("")})
+			c.steerRollout(&raftlogv1.SteerRollout{Paused: text("the night of the audit")})
 		}, "paused: cluster-wide pause: the night of the audit (provisionr rollout resume --all)"},
 		{"done", func() {
-			c.steered(&raftlogv1.SteerRollout{Paused: text("")})
+			c.steerRollout(&raftlogv1.SteerRollout{Paused: text("")})
 			release()
 			for _, id := range machines {
-				c.proves(id, 2)
+				c.markProven(id, 2)
 			}
 		}, "done: every machine has the latest change and has passed its proofs"},
-		{"another machine takes a place", func() {
+		{"zk-2 is being replaced", func() {
 			_, err := c.Do(t.Context(), nil, newID(), losstest.Replace(machines[1]))
-			c.ok(err)
-			c.phase(machines[1], provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_TERMINATING)
+			c.must(err)
+			c.setPhase(machines[1], provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_TERMINATING)
 		}, "progressing: zk-2: it is terminating"},
 	} {
 		step.do()
-		if got := told(c.rollout()); got != step.want {
+		if got := statusLine(c.rollout()); got != step.want {
 			t.Errorf("%s: %s\nwant %s", step.name, got, step.want)
 		}
 	}
 }
 
 func TestWaitingApplyLearnsOfARollback(t *testing.T) {
-	c, _ := rolling(t, false)
+	c, _ := newClusterInRollout(t, false)
 	failed := make(chan error)
 	go func() {
-		req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{respecified("green", false)}, Wait: durationpb.New(time.Minute)}
-		_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), req)
+		req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{zkPool("green", false)}, Wait: durationpb.New(time.Minute)}
+		_, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(t.Context(), req)
 		failed <- errs.FromRPC(err)
 	}()
 	for changed := c.store.Watch(); c.store.Read().Revision("zk", 3) == nil; changed = c.store.Watch() {
 		<-changed
 	}
-	_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk"})
-	c.ok(err)
+	_, err := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk"})
+	c.must(err)
 	const want = "generation 3 of pool zk was rolled back to generation 1: asked for by operator"
 	if err := <-failed; !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a conflict that says %q", err, want)
@@ -189,74 +196,77 @@ func TestWaitingApplyLearnsOfARollback(t *testing.T) {
 
 // Safeguard: Applying at once affects only the machines that do not have the generation yet.
 func TestSteerRollout(t *testing.T) {
-	c, machines := rolling(t, true)
-	api, ctx := provisionrv1.NewRolloutServiceClient(c.as(operator)), t.Context()
-	answer := func(want string, changed bool) func(*provisionrv1.SteerRolloutResponse, error) {
+	c, machines := newClusterInRollout(t, true)
+	api, ctx := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)), t.Context()
+	// wantResponse returns a function that checks an RPC's message and its Changed flag.
+	wantResponse := func(want string, changed bool) func(*provisionrv1.SteerRolloutResponse, error) {
 		return func(r *provisionrv1.SteerRolloutResponse, err error) {
 			t.Helper()
-			c.ok(err)
+			c.must(err)
 			if !strings.Contains(r.Message, want) || r.Changed != changed {
 				t.Errorf("changed %v: %s; want %v: %s", r.Changed, r.Message, changed, want)
 			}
 		}
 	}
 	resume, pause := &provisionrv1.ResumeRolloutRequest{Pool: "zk"}, &provisionrv1.PauseRolloutRequest{Pool: "zk"}
-	answer("there is nothing to resume: pool zk is neither paused nor halted", false)(api.ResumeRollout(ctx, resume))
-	answer("pool zk is paused", true)(api.PauseRollout(ctx, pause))
-	answer("paused already: asked for by operator", false)(api.PauseRollout(ctx, pause))
-	answer("paused individually: zk", true)(api.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Reason: "an audit"}))
-	answer("the cluster-wide pause still applies", true)(api.ResumeRollout(ctx, resume))
-	answer("they were paused: an audit (asked for by operator)", true)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
-	answer("there is nothing to resume", false)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
-	answer("0 of 3 machines have it, and the rest stay unchanged", true)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
-	answer("is already halted", false)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
-	answer("retrying generation 2 of pool zk; it was halted: asked for by operator", true)(api.ResumeRollout(ctx, resume))
+	wantResponse("there is nothing to resume: pool zk is neither paused nor halted", false)(api.ResumeRollout(ctx, resume))
+	wantResponse("pool zk is paused", true)(api.PauseRollout(ctx, pause))
+	wantResponse("paused already: asked for by operator", false)(api.PauseRollout(ctx, pause))
+	wantResponse("paused individually: zk", true)(api.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Reason: "an audit"}))
+	wantResponse("the cluster-wide pause still applies", true)(api.ResumeRollout(ctx, resume))
+	wantResponse("they were paused: an audit (asked for by operator)", true)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
+	wantResponse("there is nothing to resume", false)(api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{}))
+	wantResponse("0 of 3 machines have it, and the rest stay unchanged", true)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
+	wantResponse("is already halted", false)(api.AbortRollout(ctx, &provisionrv1.AbortRolloutRequest{Pool: "zk"}))
+	wantResponse("retrying generation 2 of pool zk; it was halted: asked for by operator", true)(api.ResumeRollout(ctx, resume))
 
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "zk", Generation: 2, Machines: machines[:1]}}})
-	c.proves(machines[0], 2)
-	answer("generation 2 of pool zk is approved for the remaining machines", true)(api.ResumeRollout(ctx, resume))
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{
+		ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "zk", Generation: 2, Machines: machines[:1]},
+	}})
+	c.markProven(machines[0], 2)
+	wantResponse("generation 2 of pool zk is approved for the remaining machines", true)(api.ResumeRollout(ctx, resume))
 	if r := c.store.Read().Pool("zk").GetRollout(); r.GetApproved() != 2 || r.GetPaused()+r.GetHalted() != "" {
-		t.Errorf("rollout: %v", r)
+		t.Errorf("rollout = %v, want generation 2 approved, and neither paused nor halted", r)
 	}
 
-	waits := func(id string) bool {
+	waitsForTurn := func(id string) bool {
 		compiled, err := new(desired.Compiler).Compile(c.store.Read(), id)
-		c.ok(err)
+		c.must(err)
 		return compiled.Desired().GetWait()
 	}
-	now := &provisionrv1.ResumeRolloutRequest{Pool: "zk", AtOnce: true}
-	answer("all machines of pool zk are applying generation 2 at once", true)(api.ResumeRollout(ctx, now))
-	answer("already applying", false)(api.ResumeRollout(ctx, now))
-	if !waits(machines[0]) || waits(machines[1]) {
-		t.Error("only machines that do not have it yet take it at once")
+	atOnce := &provisionrv1.ResumeRolloutRequest{Pool: "zk", AtOnce: true}
+	wantResponse("all machines of pool zk are applying generation 2 at once", true)(api.ResumeRollout(ctx, atOnce))
+	wantResponse("already applying", false)(api.ResumeRollout(ctx, atOnce))
+	if !waitsForTurn(machines[0]) || waitsForTurn(machines[1]) {
+		t.Error("want zk-1, which has the generation, to wait for turns, and zk-2 not to")
 	}
 
 	_, err := api.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: "zk", Generation: 1})
 	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "is now at generation 2") {
-		t.Errorf("an answer to an older question: %v", err)
+		t.Errorf("resuming an outdated generation: got %v, want Conflict", err)
 	}
-	_, err = provisionrv1.NewRolloutServiceClient(c.as(viewer)).PauseRollout(ctx, pause)
+	_, err = provisionrv1.NewRolloutServiceClient(c.dialAs(viewer)).PauseRollout(ctx, pause)
 	if !errs.Is(errs.FromRPC(err), errs.Denied) {
-		t.Errorf("a viewer pauses: %v", err)
+		t.Errorf("a viewer pauses: got %v, want Denied", err)
 	}
 }
 
 func TestSecondUndoIsNoRedo(t *testing.T) {
-	c, _ := rolling(t, false)
-	api, bad := provisionrv1.NewRolloutServiceClient(c.as(operator)), respecified("red", false)
+	c, _ := newClusterInRollout(t, false)
+	api, bad := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)), zkPool("red", false)
 	bad.GetPool().Spec.Packages = []*provisionrv1.Package{{Name: "patch"}}
 	apply := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{bad}}
-	_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), apply)
-	c.ok(err)
-	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
+	_, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(t.Context(), apply)
+	c.must(err)
+	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
 	for _, dryRun := range []bool{true, false} {
 		undone, err := api.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk", DryRun: dryRun})
-		c.ok(err)
+		c.must(err)
 		if got := strings.Join(undone.GetChange().GetWarnings(), "\n"); !strings.Contains(got, "package patch stays installed") {
-			t.Errorf("dry run %v: got the warnings %q, want one of the package", dryRun, got)
+			t.Errorf("dry run %v: got the warnings %q, want one about the package", dryRun, got)
 		}
 	}
-	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
+	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
 	again, err := api.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk"})
 	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "was undone") {
 		t.Errorf("got generation %d and %v, want a refusal", again.GetTo(), err)
@@ -265,13 +275,13 @@ func TestSecondUndoIsNoRedo(t *testing.T) {
 
 func TestUndoAfterScalingSaysThatItLeavesTheSize(t *testing.T) {
 	c := newCluster(t)
-	pool := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{respecified("blue", false)}}
-	_, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Apply(t.Context(), pool)
-	c.ok(err)
-	_, err = provisionrv1.NewPoolServiceClient(c.as(operator)).ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{Name: "zk", Size: 4})
-	c.ok(err)
+	pool := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{zkPool("blue", false)}}
+	_, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(t.Context(), pool)
+	c.must(err)
+	_, err = provisionrv1.NewPoolServiceClient(c.dialAs(operator)).ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{Name: "zk", Size: 4})
+	c.must(err)
 	for _, to := range []uint64{0, 1} {
-		_, err := provisionrv1.NewRolloutServiceClient(c.as(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk", To: to})
+		_, err := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk", To: to})
 		if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "an undo leaves size, protection") {
 			t.Errorf("to generation %d: got %v, want a refusal that says what an undo leaves alone", to, err)
 		}
@@ -280,110 +290,114 @@ func TestUndoAfterScalingSaysThatItLeavesTheSize(t *testing.T) {
 
 // Safeguard: An undo keeps the pool's size.
 func TestUndoRollout(t *testing.T) {
-	c, _ := rolling(t, false)
-	api, ctx := provisionrv1.NewRolloutServiceClient(c.as(operator)), t.Context()
-	_, err := provisionrv1.NewPoolServiceClient(c.as(operator)).ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: "zk", Size: 2})
-	c.ok(err)
+	c, _ := newClusterInRollout(t, false)
+	api, ctx := provisionrv1.NewRolloutServiceClient(c.dialAs(operator)), t.Context()
+	_, err := provisionrv1.NewPoolServiceClient(c.dialAs(operator)).ScalePool(ctx, &provisionrv1.ScalePoolRequest{Name: "zk", Size: 2})
+	c.must(err)
 
 	plan, err := api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk", DryRun: true})
-	c.ok(err)
+	c.must(err)
 	fields := plan.GetChange().GetFields()
 	if plan.To != 1 || plan.Generation != 3 || len(fields) != 1 || fields[0].GetAfter() != "blue" {
-		t.Errorf("what undo would do: %v", plan)
+		t.Errorf("dry run = %v, want only the colour reverted, from generation 3 to 1", plan)
 	}
 	undone, err := api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk", Generation: plan.Generation})
-	c.ok(err)
+	c.must(err)
 	row := c.store.Read().Pool("zk")
 	if undone.Generation != 4 || row.GetSpec().GetVariables()["colour"] != "blue" || row.GetSpec().GetSize() != 2 {
-		t.Errorf("after undo: %v", row)
+		t.Errorf("after undo: %v, want generation 4, blue and size 2", row)
 	}
-	// Whoever types it twice does not get the bad one back.
+	// A second undo does not bring the bad generation back.
 	_, err = api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk"})
 	if err = errs.FromRPC(err); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "already has the configuration of generation 1") {
-		t.Errorf("undone twice: %v", err)
+		t.Errorf("undone twice: got %v, want Conflict", err)
 	}
 	_, err = api.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{Pool: "zk", To: 9})
 	if !errs.Is(errs.FromRPC(err), errs.NotFound) {
-		t.Errorf("no such generation: %v", err)
+		t.Errorf("no such generation: got %v, want NotFound", err)
 	}
 
 	history, err := api.ListRevisions(ctx, &provisionrv1.ListRevisionsRequest{Pool: "zk"})
-	c.ok(err)
+	c.must(err)
 	var lines []string
 	for _, r := range history.Revisions {
 		lines = append(lines, strings.Join(r.Changes, ","))
 	}
 	if !slices.Equal(lines, []string{"variables", "size", "variables", ""}) || history.Revisions[0].As != 1 || !history.Revisions[3].Proven {
-		t.Errorf("history: %v", history.Revisions)
+		t.Errorf("history = %v, want the undo to 1, the resize, the change and the proven first generation", history.Revisions)
 	}
 	diff, err := api.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: "zk", From: 1, To: 2})
-	c.ok(err)
+	c.must(err)
 	if len(diff.Fields) != 1 || diff.Fields[0].Before != "blue" || diff.Fields[0].After != "red" {
-		t.Errorf("diff: %v", diff)
+		t.Errorf("diff = %v, want blue to red", diff)
 	}
 }
 
 func TestReplaceMachine(t *testing.T) {
-	c, machines := rolling(t, false)
-	api, ctx := provisionrv1.NewMachineServiceClient(c.as(operator)), t.Context()
-	asked := func(r *provisionrv1.ReplaceMachineRequest, changed bool, want string) {
+	c, machines := newClusterInRollout(t, false)
+	api, ctx := provisionrv1.NewMachineServiceClient(c.dialAs(operator)), t.Context()
+	// check sends a request, and checks the response's Changed flag and the recorded reason for replacing zk-2.
+	check := func(r *provisionrv1.ReplaceMachineRequest, changed bool, want string) {
 		t.Helper()
 		got, err := api.ReplaceMachine(ctx, r)
-		c.ok(err)
+		c.must(err)
 		if now := c.store.Read().Machine(machines[1]).GetStatus().GetReplace(); got.Changed != changed || now != want {
-			t.Errorf("%v, %q; want %q", got, now, want)
+			t.Errorf("got %v and the reason %q; want changed %t and %q", got, now, changed, want)
 		}
 	}
-	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Reason: "a bad disk"}, true, "a bad disk (asked for by operator)")
-	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2"}, false, "a bad disk (asked for by operator)")
-	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Cancel: true}, true, "")
-	asked(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Cancel: true}, false, "")
+	check(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Reason: "a bad disk"}, true, "a bad disk (asked for by operator)")
+	check(&provisionrv1.ReplaceMachineRequest{Name: "zk-2"}, false, "a bad disk (asked for by operator)")
+	check(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Cancel: true}, true, "")
+	check(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Cancel: true}, false, "")
 }
 
-// TestRemoveMachine has the machine go that a person names, who is told before what goes with it; and a plan says who is next.
 // Safeguard: Removing a machine takes the one that was named, and first says what is lost with it.
 func TestRemoveMachine(t *testing.T) {
-	c, _ := rolling(t, false)
-	api, ctx := provisionrv1.NewMachineServiceClient(c.as(operator)), t.Context()
+	c, _ := newClusterInRollout(t, false)
+	api, ctx := provisionrv1.NewMachineServiceClient(c.dialAs(operator)), t.Context()
 	plan, err := api.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: "zk-1", DryRun: true})
-	c.ok(err)
+	c.must(err)
 	want := []string{"machine zk-1 is deleted, and everything on it is lost", "name zk-1.provisionr.internal is removed"}
 	if pool := c.store.Read().Pool("zk"); !slices.Equal(plan.Losses, want) || plan.Size != 2 || pool.GetSpec().GetSize() != 3 {
-		t.Errorf("before: %v, and the pool has size %d", plan, pool.GetSpec().GetSize())
+		t.Errorf("dry run = %v, actual size %d; want the losses %q, planned size 2 and actual size 3", plan, pool.GetSpec().GetSize(), want)
 	}
 	done, err := api.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: "zk-1", RequestId: "once"})
-	c.ok(err)
+	c.must(err)
 	again, err := api.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: "zk-1", RequestId: "once"})
-	c.ok(err)
+	c.must(err)
 	pool := c.store.Read().Pool("zk")
 	if left := slices.Collect(state.Numbers(pool)); done.Size != 2 || again.Size != 2 || !slices.Equal(left, []uint32{2, 3}) {
-		t.Errorf("after: %v, %v; %v are left", done, again, left)
+		t.Errorf("removal = %v, retry = %v, slots = %v; want size 2 and slots 2 and 3", done, again, left)
 	}
 	_, err = api.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: "zk-1"})
 	if !errs.Is(errs.FromRPC(err), errs.Conflict) {
-		t.Errorf("removed twice: %v", err)
+		t.Errorf("removed twice: got %v, want Conflict", err)
 	}
 
-	smaller := respecified("red", false)
+	// A later plan starts from the remaining machines, zk-2 and zk-3.
+	smaller := zkPool("red", false)
 	smaller.GetPool().Spec.Size = 1
 	smaller.GetPool().Spec.Firewall = &provisionrv1.Firewall{SshFrom: []string{"machine:zk-2", "machine:zk-9"}}
-	next, err := provisionrv1.NewManifestServiceClient(c.as(viewer)).Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{smaller}})
-	c.ok(err)
+	next, err := provisionrv1.NewManifestServiceClient(c.dialAs(viewer)).Plan(ctx, &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{smaller}})
+	c.must(err)
 	if got := next.Changes[0].Machines; !slices.Contains(got, "delete zk-3") || slices.Contains(got, "delete zk-2") || slices.Contains(got, "create zk-1") {
-		t.Errorf("a plan for one machine: %q", got)
+		t.Errorf("plan for size 1 = %q, want zk-3 deleted and zk-2 retained", got)
 	}
 	if got := strings.Join(next.Changes[0].Warnings, "\n"); !strings.Contains(got, "machine:zk-9") || strings.Contains(got, "machine:zk-2") {
-		t.Errorf("warnings about machines that are not there: %q", got)
+		t.Errorf("warnings = %q, want one about the unknown zk-9 and none about zk-2", got)
 	}
 }
 
-// TestPlanSaysWhatIsInterrupted asks machines, and says what it could not learn.
+// A plan lists the interruptions that the agents predict, and names the machines that could not be queried.
 func TestPlanSaysWhatIsInterrupted(t *testing.T) {
-	c, machines := rolling(t, false)
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{Id: machines[0], Deadline: timestamppb.New(time.Now().Add(time.Minute))}}})
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: machines[0], Since: c.store.Read().Machine(machines[0]).GetStatus().GetTurn().GetSince()}}})
+	c, machines := newClusterInRollout(t, false)
+	// A completed turn lets the plan estimate how long the rollout will take.
+	begin := &raftlogv1.BeginTurn{Id: machines[0], Deadline: timestamppb.New(time.Now().Add(time.Minute))}
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: begin}})
+	end := &raftlogv1.EndTurn{Id: machines[0], Since: c.store.Read().Machine(machines[0]).GetStatus().GetTurn().GetSince()}
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: end}})
 	for _, id := range machines {
-		c.says(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true})
+		c.setAgentStatus(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true})
 	}
 	c.agents.connected = map[string]bool{machines[0]: true, machines[1]: true}
 	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
@@ -394,11 +408,11 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 		return &agentv1.Answer{Kind: &agentv1.Answer_Preview{Preview: result}}, nil
 	}
 	plan := func(role provisionrv1.Role, o *provisionrv1.Object) []string {
-		r, err := provisionrv1.NewManifestServiceClient(c.as(role)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
-		c.ok(err)
+		r, err := provisionrv1.NewManifestServiceClient(c.dialAs(role)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{o}})
+		c.must(err)
 		return r.Changes[0].Interrupts
 	}
-	bigger := respecified("red", false)
+	bigger := zkPool("red", false)
 	bigger.GetPool().Spec.Size = 4
 	for _, tt := range []struct {
 		name string
@@ -406,38 +420,39 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 		o    *provisionrv1.Object
 		want []string
 	}{
-		{"a restart", operator, respecified("green", false), []string{
+		{"a restart", operator, zkPool("green", false), []string{
 			"restart zookeeper.service: /etc/zoo.cfg changes, on 2 machines, one at a time, in 2 waves, taking about 1s",
 			"unknown for zk-3: the agent is not connected",
 		}},
-		{"nothing", operator, respecified("yellow", false), []string{"nothing on 2 machines", "unknown for zk-3: the agent is not connected"}},
+		{"nothing", operator, zkPool("yellow", false), []string{"nothing on 2 machines", "unknown for zk-3: the agent is not connected"}},
 		{"only the size", operator, bigger, nil},
-		{"a viewer", viewer, respecified("green", false), []string{"unknown for zk-1, zk-2, zk-3: previewing a manifest on machines requires the operator role"}},
+		{"a viewer", viewer, zkPool("green", false),
+			[]string{"unknown for zk-1, zk-2, zk-3: previewing a manifest on machines requires the operator role"}},
 	} {
 		if got := plan(tt.role, tt.o); !slices.Equal(got, tt.want) {
-			t.Errorf("%s: %q", tt.name, got)
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
 		}
 	}
 }
 
 // Safeguard: Resuming a rollout at once is refused while all pools are paused, and a later pause makes machines wait again.
-func TestAtOnceGetsPastNoFreeze(t *testing.T) {
-	c, machines := rolling(t, false)
-	api := provisionrv1.NewRolloutServiceClient(c.as(operator))
+func TestAtOnceDoesNotOverrideAClusterWidePause(t *testing.T) {
+	c, machines := newClusterInRollout(t, false)
+	api := provisionrv1.NewRolloutServiceClient(c.dialAs(operator))
 	atOnce := func() error {
 		_, err := api.ResumeRollout(t.Context(), &provisionrv1.ResumeRolloutRequest{Pool: "zk", AtOnce: true})
 		return errs.FromRPC(err)
 	}
-	c.steered(&raftlogv1.SteerRollout{Paused: new("a freeze")})
+	c.steerRollout(&raftlogv1.SteerRollout{Paused: new("a freeze")})
 	if err := atOnce(); !errs.Is(err, errs.Conflict) {
 		t.Errorf("got %v during the freeze, want a conflict", err)
 	}
-	c.steered(&raftlogv1.SteerRollout{Paused: new("")})
-	c.ok(atOnce())
-	c.steered(&raftlogv1.SteerRollout{Paused: new("a freeze")})
+	c.steerRollout(&raftlogv1.SteerRollout{Paused: new("")})
+	c.must(atOnce())
+	c.steerRollout(&raftlogv1.SteerRollout{Paused: new("a freeze")})
 	compiled, err := new(desired.Compiler).Compile(c.store.Read(), machines[0])
-	c.ok(err)
+	c.must(err)
 	if !compiled.Desired().GetWait() {
-		t.Error("a machine that has yet to change needs no turn after a pause")
+		t.Error("Wait = false after the pause, want the machine to wait for its turn again")
 	}
 }

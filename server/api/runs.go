@@ -22,6 +22,7 @@ import (
 
 const defaultRuns = 50
 
+// ListWorkflowRuns returns summaries of runs (executions of workflows), newest first.
 func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv1.ListWorkflowRunsRequest) (*provisionrv1.ListWorkflowRunsResponse, error) {
 	snapshot, err := s.read(ctx, req.Consistency)
 	if err != nil {
@@ -40,7 +41,9 @@ func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv
 		if !auth.FromContext(ctx).Rights().SeesRun(r) {
 			continue
 		}
-		if (req.Workflow == "" || r.GetWorkflow() == req.Workflow) && (!req.Active || r.GetEnded() == nil) {
+		workflowMatches := req.Workflow == "" || r.GetWorkflow() == req.Workflow
+		activityMatches := !req.Active || r.GetEnded() == nil
+		if workflowMatches && activityMatches {
 			if summary := runSummary(r); selector.Matches(summary) {
 				resp.Runs = append(resp.Runs, summary)
 			}
@@ -49,6 +52,7 @@ func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv
 	return resp, nil
 }
 
+// GetWorkflowRun is a long poll: it returns a run once its revision exceeds req.Revision, it has ended, or the wait has timed out.
 func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.GetWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
 	if _, err := s.read(ctx, req.Consistency); err != nil {
 		return nil, err
@@ -98,6 +102,7 @@ func (s *workflowService) GetWorkflowFiles(req *provisionrv1.GetWorkflowFilesReq
 	return nil
 }
 
+// AnswerApproval approves or rejects a run that waits at a gate, which is a step that needs a person's approval.
 func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.AnswerApprovalRequest) (*provisionrv1.WorkflowRun, error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok {
@@ -111,8 +116,9 @@ func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.
 	if !auth.FromContext(ctx).Rights().SeesRun(run) {
 		return nil, runNotFound(req.Name)
 	}
-	ctx = limitedTo(ctx, run.GetScope())
-	// The state machine compares with the stored lines, which have placeholders for output.
+	ctx = withCallerScope(ctx, run.GetScope())
+	// req.Shown is the text that the approver saw. The state machine compares it with the stored text, which has placeholders instead
+	// of the output of steps, so convert it back to that form.
 	shown := req.Shown
 	if step := state.CurrentStep(run); slices.Equal(shown, workflow.ShownWithOutput(snapshot, run, step)) {
 		shown = step.GetGate().GetShown()
@@ -126,6 +132,8 @@ func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.
 	return runSummary(s.State.Read().Run(req.Name)), nil
 }
 
+// SteerWorkflowRun applies an action, such as pause or cancel, to a run. If the user who started the run has lost the right to run it,
+// any action but pause makes the caller take the run over.
 func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv1.SteerWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
 	run, err := s.operableRun(ctx, req.Name)
 	if err != nil {
@@ -140,7 +148,7 @@ func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv
 		}
 		takeOver = false
 	}
-	ctx = limitedTo(ctx, run.GetScope())
+	ctx = withCallerScope(ctx, run.GetScope())
 	_, err = s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{
 		Run: req.Name, Action: req.Action, Reason: req.Reason, TakeOver: takeOver,
 	}}})
@@ -156,10 +164,10 @@ func (s *workflowService) operableRun(ctx context.Context, name string) (*provis
 	if err != nil {
 		return nil, err
 	}
-	return operableIn(ctx, snapshot, name)
+	return operableRunIn(ctx, snapshot, name)
 }
 
-func operableIn(ctx context.Context, snapshot *state.Snapshot, name string) (*provisionrv1.WorkflowRun, error) {
+func operableRunIn(ctx context.Context, snapshot *state.Snapshot, name string) (*provisionrv1.WorkflowRun, error) {
 	run := visibleRun(ctx, snapshot, name)
 	if run == nil && visibleWorkflow(ctx, snapshot, name) != nil {
 		return nil, errs.New(errs.NotFound, "%s is a workflow, not a run", name).
@@ -184,28 +192,29 @@ func runNotFound(name string) error {
 		WithHint("`provisionr workflow runs` lists runs; the history keeps the last %d, up to %d MiB", state.MaxEndedRuns, state.MaxEndedRunBytes>>20)
 }
 
-// outputSync is how long a request for output waits for the leader. It is served without one, because an outage is when people read it.
-const outputSync = 2 * time.Second
+// outputSyncTimeout is how long a request for output waits for the leader. After that it is served from the local state, because users
+// need the output during an outage.
+const outputSyncTimeout = 2 * time.Second
 
 func (s *workflowService) GetWorkflowOutput(req *provisionrv1.GetWorkflowOutputRequest,
 	stream grpc.ServerStreamingServer[provisionrv1.WorkflowOutput],
 ) error {
 	ctx := stream.Context()
-	limited, cancel := context.WithTimeout(ctx, outputSync)
+	limited, cancel := context.WithTimeout(ctx, outputSyncTimeout)
 	defer cancel()
-	_, behind := s.read(limited, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	_, syncErr := s.read(limited, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	snapshot := s.State.Read()
-	if behind != nil && snapshot.Run(req.Name) == nil {
-		return behind
+	if syncErr != nil && snapshot.Run(req.Name) == nil {
+		return syncErr
 	}
-	run, err := operableIn(ctx, snapshot, req.Name)
+	run, err := operableRunIn(ctx, snapshot, req.Name)
 	if err != nil {
 		return err
 	}
 	return s.Logs.Stream(ctx, run, req, stream.Send)
 }
 
-// withOutput returns as much of a run as the caller may see and has asked for.
+// withOutput returns a copy of a run, with the output of its steps if the caller may see it and has requested it.
 func (s *workflowService) withOutput(ctx context.Context, run *provisionrv1.WorkflowRun, req *provisionrv1.GetWorkflowRunRequest,
 ) *provisionrv1.WorkflowRun {
 	operates := mayOperate(ctx, run)
@@ -234,11 +243,12 @@ func hidePlan(step *provisionrv1.StepRun) {
 	}
 }
 
-// withPermittedPlans removes from a copy of a run the plans that the caller may not see, because they can hold the output of steps.
-// Those who may see them get that output in the gates' lines too.
+// withPermittedPlans filters the approval gates of r, which must be a copy. If the caller may neither operate the run nor answer a
+// gate, the gate's plan is removed, because it can contain the output of steps. Otherwise that output is also filled into the gate's
+// text.
 func withPermittedPlans(ctx context.Context, s *state.Snapshot, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
 	stored := s.Run(r.GetMetadata().GetName())
-	ctx = limitedTo(ctx, r.GetScope())
+	ctx = withCallerScope(ctx, r.GetScope())
 	for i, step := range r.Steps {
 		if !mayOperate(ctx, r) && state.MayAnswer(r, step.GetGate().GetApproval(), auth.CallerOf(ctx)) != nil {
 			hidePlan(step)

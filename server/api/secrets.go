@@ -20,7 +20,7 @@ type secretService struct {
 	*base
 }
 
-// secretTries bounds how often a value is resealed because another value, or another data key, was committed meanwhile.
+// secretTries limits the attempts to store a secret. An attempt conflicts if another value or data key was committed in the meantime.
 const secretTries = 4
 
 func (s *secretService) ListSecrets(ctx context.Context, req *provisionrv1.ListSecretsRequest) (*provisionrv1.ListSecretsResponse, error) {
@@ -56,7 +56,8 @@ func visibleSecrets(ctx context.Context, snapshot *state.Snapshot) []*provisionr
 func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecretRequest) (*provisionrv1.WriteResponse, error) {
 	uid := newID()
 	for try := 1; ; try++ {
-		// The command is refused if the local state was outdated, so a try that can be repeated saves the round trip to the leader.
+		// The first attempt uses the local state, which saves a round trip to the leader: if that state is outdated, the command is
+		// refused and retried. A request with an ID cannot be retried, so it always syncs with the leader.
 		consistency := provisionrv1.Consistency_CONSISTENCY_LEADER
 		if try == 1 && req.RequestId == "" {
 			consistency = provisionrv1.Consistency_CONSISTENCY_STALE
@@ -74,21 +75,21 @@ func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecr
 			}
 			return nil, err
 		}
-		resp, err := s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{
+		resp, err := s.writeAndRespond(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{
 			PutSecret: &raftlogv1.PutSecret{Secret: secret, Uid: uid, SameValue: s.hasValue(snapshot, req.Name, req.Value)},
 		}})
 		if err == nil {
 			hidden := func(r *provisionrv1.RolloutStatus) bool { return !auth.Sees(ctx, r.GetPool()) }
 			resp.Rollouts = slices.DeleteFunc(why.RolloutsOfSecret(s.State.Read(), req.Name, time.Now()), hidden)
 		}
-		// A request id keeps its first result.
+		// Do not retry a request with an ID, because the same ID always returns its first result.
 		if !errs.Is(err, errs.Conflict) || req.RequestId != "" || try == secretTries {
 			return resp, err
 		}
 	}
 }
 
-// hasValue reports whether a secret is known to have a value already.
+// hasValue reports whether the secret's current value is known to equal value.
 func (s *secretService) hasValue(snapshot *state.Snapshot, name string, value []byte) bool {
 	secret := snapshot.Secret(name)
 	if secret == nil || snapshot.FeatureLevel() < state.LevelBrakes {
@@ -99,5 +100,5 @@ func (s *secretService) hasValue(snapshot *state.Snapshot, name string, value []
 }
 
 func (s *secretService) DeleteSecret(ctx context.Context, req *provisionrv1.DeleteSecretRequest) (*provisionrv1.WriteResponse, error) {
-	return s.written(ctx, req.RequestId, deleteObject("secrets", req.Name))
+	return s.writeAndRespond(ctx, req.RequestId, deleteObject("secrets", req.Name))
 }

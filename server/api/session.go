@@ -25,7 +25,7 @@ func (s *accessService) EndSession(ctx context.Context, _ *provisionrv1.EndSessi
 		return nil, errs.New(errs.Conflict, "cannot sign out: %s was not created by signing in", session.Credential).
 			WithHint("an admin revokes it with `provisionr token delete` or `provisionr user revoke-cert`")
 	}
-	return s.written(ctx, "", deleteObject("tokens", session.Token.GetMetadata().GetName()))
+	return s.writeAndRespond(ctx, "", deleteObject("tokens", session.Token.GetMetadata().GetName()))
 }
 
 func (s *accessService) CreateSignInLink(

@@ -16,11 +16,12 @@ import (
 
 const (
 	listingTimeout = 2 * time.Minute
-	// maxListing bounds a machine's answer, which has about 100 bytes for each snapshot.
+	// maxListing bounds the size of a machine's response in bytes. Each snapshot takes about 100 bytes.
 	maxListing = 4 << 20
 )
 
-// ListSnapshots asks the machine, since servers need not reach the repository.
+// ListSnapshots lists a machine's restic backups. It runs the listing on the machine, because the servers may have no access to the
+// repository.
 func (s *machineService) ListSnapshots(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.ListSnapshotsResponse, error) {
 	m, err := s.find(ctx, req.Consistency, req.Name)
 	if err != nil {
@@ -37,18 +38,20 @@ func (s *machineService) ListSnapshots(ctx context.Context, req *provisionrv1.Ge
 	defer release()
 	ctx, cancel := context.WithTimeout(ctx, listingTimeout+execGrace)
 	defer cancel()
-	var listing, problem []byte
-	order := &provisionrv1.ExecRequest{Selector: id, Command: spec.BackupCommand("list"), Timeout: durationpb.New(listingTimeout)}
-	err = s.Agents.Exec(ctx, id, slot, order, func(r *provisionrv1.ExecResponse) error {
-		listing, problem = append(listing, r.GetStdout()...), append(append(problem, r.GetStderr()...), r.GetError()...)
-		if len(listing)+len(problem) > maxListing {
+	var listing, errorOutput []byte
+	listCommand := &provisionrv1.ExecRequest{Selector: id, Command: spec.BackupCommand("list"), Timeout: durationpb.New(listingTimeout)}
+	err = s.Agents.Exec(ctx, id, slot, listCommand, func(r *provisionrv1.ExecResponse) error {
+		listing = append(listing, r.GetStdout()...)
+		errorOutput = append(errorOutput, r.GetStderr()...)
+		errorOutput = append(errorOutput, r.GetError()...)
+		if len(listing)+len(errorOutput) > maxListing {
 			return errs.New(errs.Exhausted, "%s has too many snapshots to list", slot).WithHint("use `provisionr backup restic %s -- snapshots`", slot)
 		}
 		return nil
 	})
 	out := &provisionrv1.ListSnapshotsResponse{}
 	if err == nil && (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(listing, out) != nil {
-		err = errs.New(errs.Conflict, "%s: %s", slot, text.LastLine(validTail(string(problem), 4096)))
+		err = errs.New(errs.Conflict, "%s: %s", slot, text.LastLine(validTail(string(errorOutput), 4096)))
 	}
 	return out, err
 }

@@ -22,8 +22,9 @@ const (
 	maxSSHPrincipals = 256
 )
 
+// SignSshKey issues a short-lived OpenSSH user certificate for the caller's public key.
 func (s *accessService) SignSshKey(ctx context.Context, req *provisionrv1.SignSshKeyRequest) (*provisionrv1.SignSshKeyResponse, error) {
-	ttl, err := bounded("ttl", req.Ttl, defaultSSHTTL, state.MaxSSHTTL)
+	ttl, err := boundedDuration("ttl", req.Ttl, defaultSSHTTL, state.MaxSSHTTL)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +43,7 @@ func (s *accessService) SignSshKey(ctx context.Context, req *provisionrv1.SignSs
 	if err != nil {
 		return nil, err
 	}
-	// sshd logs only the serial, so record whose it is.
+	// sshd logs only the certificate's serial number, so log which caller it belongs to.
 	s.Logger.LogAttrs(ctx, slog.LevelInfo, "key certified for ssh", slog.String("caller", caller.GetName()), slog.Uint64("serial", signed.Serial),
 		slog.Any("principals", signed.Principals), slog.Time("expires", signed.Expires))
 	return &provisionrv1.SignSshKeyResponse{
@@ -50,14 +51,16 @@ func (s *accessService) SignSshKey(ctx context.Context, req *provisionrv1.SignSs
 	}, nil
 }
 
-// sshPrincipals returns the principals that a caller logs in with, and all of its certificate, which add those that revoke it.
+// sshPrincipals returns the principals for a caller's certificate. logins are the principals that grant access. all is the full list:
+// it adds revocation IDs, by which machines reject the certificate once the user or the credential is revoked.
 func sshPrincipals(snapshot *state.Snapshot, session *auth.Session) (logins, all []string, err error) {
 	name, rights := session.Caller.GetName(), session.Rights()
 	if logins = rights.SSHPrincipals(); len(logins) == 0 {
 		return nil, nil, errs.New(errs.Denied, "cannot certify a key: %s is neither an operator of the cluster nor the owner of a pool", name).
 			WithHint("ask an admin to set owner in your grant; a pool's operator can also use `provisionr exec`")
 	}
-	// An owner's name is left out, because it would open the accounts of that name in every pool.
+	// Only operators of the whole cluster get their own name as a principal. For the owner of a pool, it would give access to the
+	// accounts of that name in every pool.
 	if rights.OperatesCluster() {
 		logins = slices.Insert(logins, 0, name)
 		for _, p := range logins {
@@ -65,9 +68,11 @@ func sshPrincipals(snapshot *state.Snapshot, session *auth.Session) (logins, all
 		}
 	}
 	if session.Caller.GetKind() == "user" {
-		// If the user has changed since the call was let in, the next revocation is no longer the one that ends the caller's rights.
+		// The certificate is tied to the user's next revocation. If the user has lost rights since the call was authenticated, the
+		// revocation for that loss has already happened, and would miss this certificate.
 		user, claim := snapshot.User(name), session.Token.GetSession().GetClaim()
-		if !state.RightsOf(user).Covers(rights) || claim != "" && !state.Admits(user, claim) {
+		identityUnlinked := claim != "" && !state.Admits(user, claim)
+		if !state.RightsOf(user).Covers(rights) || identityUnlinked {
 			return nil, nil, errs.New(errs.Denied, "cannot certify a key: the rights of %s have just changed", name).WithHint("try again")
 		}
 		next, _ := snapshot.NextSSHRevocation(user)
@@ -81,7 +86,8 @@ func sshPrincipals(snapshot *state.Snapshot, session *auth.Session) (logins, all
 	return logins, all, err
 }
 
-// credentialRevocations returns the IDs of the revocations of the caller's credential, and of those that its session began with.
+// credentialRevocations returns the revocation IDs of the caller's credential, and of the certificate or tokens from which it was
+// derived.
 func credentialRevocations(snapshot *state.Snapshot, session *auth.Session) ([]string, error) {
 	token := session.Token
 	if token == nil {
@@ -111,12 +117,12 @@ func (s *accessService) GetSshAuthorities(ctx context.Context, _ *provisionrv1.G
 		return nil, err
 	}
 	resp := &provisionrv1.GetSshAuthoritiesResponse{PublicKeys: s.Authority.SSHAuthorities()}
-	seen := map[string]bool{}
+	grantedZones := map[string]bool{}
 	for _, grant := range auth.FromContext(ctx).Grants() {
-		seen[snapshot.ZoneName(snapshot.Pool(grant.GetPool()))] = true
+		grantedZones[snapshot.ZoneName(snapshot.Pool(grant.GetPool()))] = true
 	}
 	for z := range snapshot.Zones() {
-		if auth.Sees(ctx, "") || seen[z.GetMetadata().GetName()] {
+		if auth.Sees(ctx, "") || grantedZones[z.GetMetadata().GetName()] {
 			resp.Domains = append(resp.Domains, z.GetSpec().GetDomain())
 		}
 	}

@@ -19,14 +19,16 @@ import (
 )
 
 const (
-	// sshStatusFanOut machines are asked at a time. Those that have not answered within sshStatusTimeout are unconfirmed.
+	// sshStatusFanOut is the number of machines that are queried at a time. A machine that does not respond within sshStatusTimeout is
+	// reported as unconfirmed.
 	sshStatusFanOut  = 1024
 	sshStatusTimeout = 20 * time.Second
-	// maxSSHLogins bounds the logins that are taken from one machine's answer, and maxSSHText each of its texts.
-	maxSSHLogins, maxSSHText = 256, 300
+	// maxSSHLogins bounds the logins that are accepted from one machine's response, and maxSSHText the length of each string in it.
+	maxSSHLogins = 256
+	maxSSHText   = 300
 )
 
-// readForSSHRevocations returns the leader's state, unless the cluster cannot revoke SSH certificates yet.
+// readForSSHRevocations returns the leader's state, or an error if the cluster's feature level is too low to revoke SSH certificates.
 func (s *accessService) readForSSHRevocations(ctx context.Context) (*state.Snapshot, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err == nil && snapshot.FeatureLevel() < state.LevelSSHRevocations {
@@ -36,6 +38,7 @@ func (s *accessService) readForSSHRevocations(ctx context.Context) (*state.Snaps
 	return snapshot, err
 }
 
+// RevokeSshCertificates revokes all SSH certificates that have been issued to a user so far.
 func (s *accessService) RevokeSshCertificates(
 	ctx context.Context, req *provisionrv1.RevokeSshCertificatesRequest,
 ) (*provisionrv1.WriteResponse, error) {
@@ -49,9 +52,11 @@ func (s *accessService) RevokeSshCertificates(
 			WithHint("see `provisionr get users`; deleting a user also revokes that user's certificates")
 	}
 	next, _ := snapshot.NextSSHRevocation(user)
-	return s.written(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: next}}})
+	return s.writeAndRespond(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: next}}})
 }
 
+// GetSshStatus sends the current SSH revocations to all machines. It reports which machines did not confirm them, and which SSH logins
+// are still open.
 func (s *accessService) GetSshStatus(ctx context.Context, req *provisionrv1.GetSshStatusRequest) (*provisionrv1.GetSshStatusResponse, error) {
 	snapshot, err := s.readForSSHRevocations(ctx)
 	if err != nil {
@@ -72,7 +77,7 @@ func (s *accessService) GetSshStatus(ctx context.Context, req *provisionrv1.GetS
 	var mu sync.Mutex
 	resp := &provisionrv1.GetSshStatusResponse{}
 	fanout.EachBy(sshStatusFanOut, machines, func(m *provisionrv1.Machine) {
-		status := s.askForSSHStatus(ctx, m, access)
+		status := s.querySSHStatus(ctx, m, access)
 		name := m.GetSpec().GetSlot()
 		if snapshot.MachineNamed(name) != m {
 			name = m.GetMetadata().GetName()
@@ -81,7 +86,7 @@ func (s *accessService) GetSshStatus(ctx context.Context, req *provisionrv1.GetS
 		defer mu.Unlock()
 		addSSHStatus(resp, name, req.User, status)
 	})
-	// A login can outlast every record of its user.
+	// A user of whom no record remains may still be logged in, so report an unknown user only if there is no such login.
 	loggedIn := slices.ContainsFunc(resp.Logins, func(l *provisionrv1.SshLogin) bool { return l.User == req.User })
 	if req.User != "" && !loggedIn && !lasting.Known(snapshot, req.User, time.Now()) {
 		return nil, unknownUser(req.User)
@@ -91,25 +96,26 @@ func (s *accessService) GetSshStatus(ctx context.Context, req *provisionrv1.GetS
 	return resp, nil
 }
 
-// addSSHStatus adds a machine's answer to the response. A login whose user is unknown may be that of the wanted user, so it is listed.
+// addSSHStatus adds a machine's status to the response. If user is set, it lists only that user's logins, and the logins whose user is
+// unknown, because they might be that user's.
 func addSSHStatus(resp *provisionrv1.GetSshStatusResponse, machine, user string, status *agentv1.SshStatus) {
-	short := func(s string) string { return text.Clip(s, maxSSHText) }
+	clip := func(s string) string { return text.Clip(s, maxSSHText) }
 	if status.Problem == "" {
 		resp.Confirmed++
 	} else {
-		resp.Unconfirmed = append(resp.Unconfirmed, &provisionrv1.UnconfirmedMachine{Machine: machine, Reason: short(status.Problem)})
+		resp.Unconfirmed = append(resp.Unconfirmed, &provisionrv1.UnconfirmedMachine{Machine: machine, Reason: clip(status.Problem)})
 	}
 	for _, l := range status.Logins[:min(len(status.Logins), maxSSHLogins)] {
 		if user == "" || l.User == "" || l.User == user {
 			resp.Logins = append(resp.Logins, &provisionrv1.SshLogin{
-				Machine: machine, User: short(l.User), Account: short(l.Account), From: short(l.From), Pid: l.Pid,
+				Machine: machine, User: clip(l.User), Account: clip(l.Account), From: clip(l.From), Pid: l.Pid,
 			})
 		}
 	}
 }
 
-// askForSSHStatus returns a machine's answer, or a status that says why there is none.
-func (s *accessService) askForSSHStatus(ctx context.Context, m *provisionrv1.Machine, access *state.SSHAccess) *agentv1.SshStatus {
+// querySSHStatus sends the revocations to a machine's agent and returns its status. On failure, the status's Problem explains why.
+func (s *accessService) querySSHStatus(ctx context.Context, m *provisionrv1.Machine, access *state.SSHAccess) *agentv1.SshStatus {
 	if agent := m.GetStatus().GetAgent(); agent != nil && agent.GetLevel() < state.LevelSSHRevocations {
 		return &agentv1.SshStatus{Problem: "its agent is too old to revoke certificates: run `provisionr agents upgrade`"}
 	}

@@ -22,25 +22,27 @@ import (
 func (c *cluster) signedPrincipals(ctx context.Context, conn *grpc.ClientConn) []string {
 	c.t.Helper()
 	made, err := c.authority.EnsureSSHAuthority()
-	if c.ok(err); made != nil {
-		c.do(made)
+	c.must(err)
+	if made != nil {
+		c.mustDo(made)
 	}
 	key, err := ssh.NewPublicKey(make(ed25519.PublicKey, ed25519.PublicKeySize))
-	c.ok(err)
+	c.must(err)
 	req := &provisionrv1.SignSshKeyRequest{PublicKey: string(ssh.MarshalAuthorizedKey(key))}
 	resp, err := provisionrv1.NewAccessServiceClient(conn).SignSshKey(ctx, req)
-	c.ok(err)
+	c.must(err)
 	key, _, _, _, err = ssh.ParseAuthorizedKey([]byte(resp.Certificate))
-	c.ok(err)
+	c.must(err)
 	return key.(*ssh.Certificate).ValidPrincipals
 }
 
+// machinesRefuse reports whether the machines of pool web would reject an SSH certificate because one of its principals is revoked.
 func (c *cluster) machinesRefuse(principals []string) bool {
 	revoked := c.store.Read().SSHAccess(time.Now()).For("web").Revoked
 	return slices.ContainsFunc(revoked, func(r *agentv1.SshRevocation) bool { return slices.Contains(principals, r.Principal) })
 }
 
-func TestSSHCertificateEndsWithItsRight(t *testing.T) {
+func TestSSHCertificateIsRevokedWhenItsUserLosesRights(t *testing.T) {
 	const owner = "grants: [{pool: web, role: operator, owner: true}]"
 	c := newTenants(t)
 	for _, change := range []struct {
@@ -60,27 +62,27 @@ func TestSSHCertificateEndsWithItsRight(t *testing.T) {
 		}
 		c.commit(c.objectWith("User", "ann", change.to))
 		if got := c.machinesRefuse(principals); got != change.revokes {
-			t.Errorf("%+v: got %t", change, got)
+			t.Errorf("%+v: revoked = %t, want %t", change, got, change.revokes)
 		}
 	}
 }
 
 func TestSSHCertificateEndsWithItsCredential(t *testing.T) {
 	c := newTenants(t)
-	access, cert := provisionrv1.NewAccessServiceClient(c.as(admin)), c.userWith("ann", "role: operator")
+	access, cert := provisionrv1.NewAccessServiceClient(c.dialAs(admin)), c.userWith("ann", "role: operator")
 	signWith := func(origin *provisionrv1.SessionOrigin) []string {
 		token := &provisionrv1.Token{User: "ann", Role: operator, Session: origin}
-		return c.signedPrincipals(c.bearing(token), c.dial(nil))
+		return c.signedPrincipals(c.contextWithToken(token), c.dial(nil))
 	}
 	ofToken := signWith(nil)
 	name := slices.Collect(c.store.Read().TokensOf("ann"))[0].Metadata.Name
 	ofSession := signWith(&provisionrv1.SessionOrigin{Token: name})
 	ofCertificate := c.signedPrincipals(t.Context(), c.dial(cert))
-	c.ok(second(access.DeleteToken(t.Context(), &provisionrv1.DeleteTokenRequest{Name: name})))
+	c.must(errOf(access.DeleteToken(t.Context(), &provisionrv1.DeleteTokenRequest{Name: name})))
 	if !c.machinesRefuse(ofToken) || !c.machinesRefuse(ofSession) || c.machinesRefuse(ofCertificate) {
 		t.Error("deleting a token must revoke exactly the certificates of the token and its session")
 	}
-	c.ok(second(access.RevokeCertificate(t.Context(), &provisionrv1.RevokeCertificateRequest{Serial: pki.Serial(cert.Leaf)})))
+	c.must(errOf(access.RevokeCertificate(t.Context(), &provisionrv1.RevokeCertificateRequest{Serial: pki.Serial(cert.Leaf)})))
 	if !c.machinesRefuse(ofCertificate) {
 		t.Error("an ssh certificate outlives the client certificate that asked for it")
 	}
@@ -92,22 +94,24 @@ func TestSSHCertificateOfAnOwnerOpensOnlyOwnedPools(t *testing.T) {
 	logins := slices.DeleteFunc(c.signedPrincipals(t.Context(), conn), func(p string) bool { return strings.Contains(p, "/") })
 	access := c.store.Read().SSHAccess(time.Now())
 	if !slices.Equal(logins, []string{access.For("web").Owners}) || access.For("payroll").Owners != "" {
-		t.Errorf("the certificate has %q, and payroll accepts %v", logins, access.For("payroll"))
+		t.Errorf("the certificate has %q, and payroll accepts %v; want only the principal of web's owners, and none for payroll",
+			logins, access.For("payroll"))
 	}
 }
 
 func TestSSHStatusNamesOldAndSilentAgents(t *testing.T) {
 	c := newTenants(t)
 	c.commit(pool("app", 2))
+	// Agents support revocations from feature level 8 on.
 	for i, level := range []uint32{7, 8} {
-		report := &raftlogv1.ReportMachine{Id: c.running("app", uint32(i+1)), Agent: &provisionrv1.AgentStatus{Level: level}}
-		c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
+		report := &raftlogv1.ReportMachine{Id: c.addRunningMachine("app", uint32(i+1)), Agent: &provisionrv1.AgentStatus{Level: level}}
+		c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
 	}
 	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
 		return nil, errs.New(errs.Unavailable, "away")
 	}
-	resp, err := provisionrv1.NewAccessServiceClient(c.as(operator)).GetSshStatus(t.Context(), &provisionrv1.GetSshStatusRequest{})
-	c.ok(err)
+	resp, err := provisionrv1.NewAccessServiceClient(c.dialAs(operator)).GetSshStatus(t.Context(), &provisionrv1.GetSshStatusRequest{})
+	c.must(err)
 	for i, want := range []string{"app-1: its agent is too old", "app-2: its agent is not connected"} {
 		if m := resp.Unconfirmed[i]; !strings.HasPrefix(m.Machine+": "+m.Reason, want) {
 			t.Errorf("got %v, want %q", m, want)

@@ -22,11 +22,13 @@ import (
 const (
 	// levelUpdates is the feature level from which agents list their updates.
 	levelUpdates = 7
-	// updatesFanOut lets 10,000 machines that need four seconds each answer within updatesTimeout. Later ones are unknown.
+	// updatesFanOut is the number of machines that are queried at a time. It lets 10,000 machines that need four seconds each respond
+	// within updatesTimeout. Machines that respond later are reported as unknown.
 	updatesFanOut  = 1024
 	updatesTimeout = 45 * time.Second
-	// maxUpdateRows bounds the packages of a response, and maxUpdateNames the names of machines in all of them.
-	maxUpdateRows, maxUpdateNames = 20_000, 1_000_000
+	// maxUpdateRows bounds the packages in a response, and maxUpdateNames the total number of machine names listed under them.
+	maxUpdateRows  = 20_000
+	maxUpdateNames = 1_000_000
 )
 
 var (
@@ -34,6 +36,7 @@ var (
 	packageVersion = regexp.MustCompile(`^(\d{1,9}:)?\d[\w.+~^-]{0,127}$`)
 )
 
+// GetUpdates queries the selected machines for their pending OS package updates, and returns them by machine and by package.
 func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUpdatesRequest) (*provisionrv1.GetUpdatesResponse, error) {
 	if err := checkUpdatesRequest(req); err != nil {
 		return nil, err
@@ -42,7 +45,7 @@ func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUp
 	if err != nil {
 		return nil, err
 	}
-	t, err := fanout.SelectVisible(ctx, snapshot, req.Selectors)
+	targets, err := fanout.SelectVisible(ctx, snapshot, req.Selectors)
 	if err != nil {
 		return nil, err
 	}
@@ -50,13 +53,13 @@ func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUp
 	defer cancel()
 	q := &agentv1.ListUpdates{Package: req.Package, OlderThan: req.OlderThan, Security: req.Security}
 	table := updateTable{packages: map[packageKey][]string{}}
-	fanout.EachBy(updatesFanOut, t.Machines, func(m *provisionrv1.Machine) {
-		list, unknown := s.askForUpdates(ctx, m, q)
+	fanout.EachBy(updatesFanOut, targets.Machines, func(m *provisionrv1.Machine) {
+		list, unknown := s.queryUpdates(ctx, m, q)
 		row := &provisionrv1.MachineUpdates{State: updates.Unknown, Unknown: unknown}
 		if list != nil {
 			row = updates.Judge(q, list, m.GetStatus().GetFacts().GetRebootRequired() != "")
 		}
-		row.Machine, row.Pool = t.NameOf(m), m.GetSpec().GetPool()
+		row.Machine, row.Pool = targets.NameOf(m), m.GetSpec().GetPool()
 		row.PackageLock = snapshot.Pool(row.Pool).GetSpec().GetPackageLock()
 		table.add(row, list.GetPackages())
 	})
@@ -75,8 +78,9 @@ func checkUpdatesRequest(req *provisionrv1.GetUpdatesRequest) error {
 	return nil
 }
 
-// askForUpdates returns a machine's answer, or why there is none. The reason does not name the machine, so that equal ones fold.
-func (s *machineService) askForUpdates(ctx context.Context, m *provisionrv1.Machine, q *agentv1.ListUpdates) (*agentv1.UpdateList, string) {
+// queryUpdates returns a machine's list of updates, or the reason why it is unavailable. The reason omits the machine's name, so that
+// machines with the same reason can be grouped.
+func (s *machineService) queryUpdates(ctx context.Context, m *provisionrv1.Machine, q *agentv1.ListUpdates) (*agentv1.UpdateList, string) {
 	if agent := m.GetStatus().GetAgent(); agent != nil && agent.GetLevel() < levelUpdates {
 		return nil, "its agent is too old to tell: see `provisionr agents upgrade`"
 	}
@@ -92,18 +96,18 @@ func (s *machineService) askForUpdates(ctx context.Context, m *provisionrv1.Mach
 	return nil, "its agent did not answer: ask again"
 }
 
-// updateTable merges answers as they arrive, so that a package that many machines have is kept once.
+// updateTable merges the machines' responses as they arrive, so that a package that many machines have is stored once.
 type updateTable struct {
 	mu        sync.Mutex
 	machines  []*provisionrv1.MachineUpdates
-	packages  map[packageKey][]string
-	names     int
+	packages  map[packageKey][]string // the names of the machines that have each package
+	names     int                     // the total number of names in packages
 	truncated bool
 }
 
 type packageKey struct {
 	name, source, installed, available string
-	security, held, older              bool
+	security, aptHold, older           bool
 }
 
 func (t *updateTable) add(m *provisionrv1.MachineUpdates, packages []*agentv1.InstalledPackage) {
@@ -115,7 +119,8 @@ func (t *updateTable) add(m *provisionrv1.MachineUpdates, packages []*agentv1.In
 	clip := func(s string) string { return text.Clip(s, updates.MaxText) }
 	for _, p := range packages {
 		key := packageKey{clip(p.Name), clip(p.Source), clip(p.Installed), clip(p.Available), p.Security, p.Held, p.Older}
-		if t.names == maxUpdateNames || len(t.packages) == maxUpdateRows && t.packages[key] == nil {
+		noRoomForRow := len(t.packages) == maxUpdateRows && t.packages[key] == nil
+		if t.names == maxUpdateNames || noRoomForRow {
 			t.truncated = true
 			continue
 		}
@@ -135,13 +140,14 @@ func (t *updateTable) response() *provisionrv1.GetUpdatesResponse {
 	}
 	for _, k := range slices.SortedFunc(maps.Keys(t.packages), order) {
 		resp.Packages = append(resp.Packages, &provisionrv1.PackageUpdate{
-			Name: k.name, Source: k.source, Installed: k.installed, Available: k.available, Security: k.security, Held: k.held, Older: k.older,
-			Machines: slices.Compact(t.packages[k]), // A machine may have it for two architectures.
+			Name: k.name, Source: k.source, Installed: k.installed, Available: k.available, Security: k.security, Held: k.aptHold, Older: k.older,
+			Machines: slices.Compact(t.packages[k]), // A machine may have the package for two architectures.
 		})
 	}
 	return resp
 }
 
+// rank returns the sort order of a package: first those older than the requested version, then security updates, then the rest.
 func (k packageKey) rank() int {
 	switch {
 	case k.older:

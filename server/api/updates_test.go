@@ -16,6 +16,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// A user with a grant on only pool web sees the package updates of that pool, and is denied any other selector.
 func TestUpdatesHonourGrants(t *testing.T) {
 	c := newTenants(t)
 	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
@@ -26,13 +27,13 @@ func TestUpdatesHonourGrants(t *testing.T) {
 	for _, selectors := range [][]string{nil, {"all"}, {"pool/web", "web-1"}} {
 		resp, err := team.GetUpdates(t.Context(), &provisionrv1.GetUpdatesRequest{Selectors: selectors})
 		if err != nil || len(resp.Machines) != 1 || len(resp.Packages) != 1 || strings.Contains(resp.String(), "payroll") {
-			t.Errorf("%q: %v, %v", selectors, resp, err)
+			t.Errorf("%q: got %v, %v, want only web-1 and its package", selectors, resp, err)
 		}
 	}
 	for _, selector := range []string{"pool/payroll", "payroll-1", "pool/none", "none-1", ""} {
 		_, err := team.GetUpdates(t.Context(), &provisionrv1.GetUpdatesRequest{Selectors: []string{selector}})
 		if !errs.Is(errs.FromRPC(err), errs.Denied) {
-			t.Errorf("%q: %v", selector, err)
+			t.Errorf("%q: got %v, want Denied", selector, err)
 		}
 	}
 }
@@ -41,16 +42,18 @@ func TestUpdatesWithoutAnAnswerAreUnknown(t *testing.T) {
 	c := newCluster(t)
 	c.commit(pool("web", 5))
 	failures := map[string]error{
-		c.running("web", 1): errs.New(errs.Unavailable, "away"),
-		c.running("web", 2): errs.New(errs.Timeout, "slow"),
-		c.running("web", 3): errs.New(errs.Conflict, "web-3: cannot run rpm"),
-		c.running("web", 4): nil,
+		c.addRunningMachine("web", 1): errs.New(errs.Unavailable, "away"),
+		c.addRunningMachine("web", 2): errs.New(errs.Timeout, "slow"),
+		c.addRunningMachine("web", 3): errs.New(errs.Conflict, "web-3: cannot run rpm"),
+		c.addRunningMachine("web", 4): nil,
 	}
-	old := &raftlogv1.ReportMachine{Id: c.running("web", 5), Agent: &provisionrv1.AgentStatus{Level: 6}}
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: old}})
+	old := &raftlogv1.ReportMachine{Id: c.addRunningMachine("web", 5), Agent: &provisionrv1.AgentStatus{Level: 6}}
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: old}})
 	c.agents.ask = func(_ context.Context, id string, _ *agentv1.Ask) (*agentv1.Answer, error) { return nil, failures[id] }
-	resp, err := provisionrv1.NewMachineServiceClient(c.as(viewer)).GetUpdates(t.Context(), &provisionrv1.GetUpdatesRequest{Package: "a", OlderThan: "1"})
-	c.ok(err)
+	resp, err := provisionrv1.NewMachineServiceClient(c.dialAs(viewer)).GetUpdates(t.Context(), &provisionrv1.GetUpdatesRequest{
+		Package: "a", OlderThan: "1",
+	})
+	c.must(err)
 	for i, want := range []string{"not connected", "did not answer", "cannot run rpm", "did not answer", "too old"} {
 		if m := resp.Machines[i]; m.State != updates.Unknown || !strings.Contains(m.Unknown, want) {
 			t.Errorf("got %v, want %q", m, want)
@@ -58,10 +61,10 @@ func TestUpdatesWithoutAnAnswerAreUnknown(t *testing.T) {
 	}
 }
 
-func TestUpdatesRefuseBadQuestions(t *testing.T) {
+func TestUpdatesRefuseInvalidRequests(t *testing.T) {
 	for _, req := range []*provisionrv1.GetUpdatesRequest{{OlderThan: "1"}, {Package: "libssl*"}, {Package: "a", OlderThan: "v3"}} {
 		if err := checkUpdatesRequest(req); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%v: %v", req, err)
+			t.Errorf("%v: got %v, want Invalid", req, err)
 		}
 	}
 }
@@ -77,6 +80,7 @@ func TestUpdatesOfTenThousandMachinesAreBounded(t *testing.T) {
 	}
 	resp := table.response()
 	if size := proto.Size(resp); len(resp.Machines) != 10_000 || len(resp.Packages) != 150 || !resp.Truncated || size > 12<<20 {
-		t.Errorf("%d machines and %d packages in %d bytes, truncated: %t", len(resp.Machines), len(resp.Packages), size, resp.Truncated)
+		t.Errorf("%d machines and %d packages in %d bytes, truncated: %t; want 10000 and 150 in at most 12 MiB, truncated",
+			len(resp.Machines), len(resp.Packages), size, resp.Truncated)
 	}
 }

@@ -29,16 +29,16 @@ const (
 	upgradeFailed  = "failed"
 )
 
-// UpgradeAgents upgrades pools concurrently, one machine of each at a time, and starts no more after a failure. That failure is a message,
-// not an error of the call.
+// UpgradeAgents upgrades the agents of the selected machines. Pools are upgraded concurrently, one machine of each at a time. After a
+// failure, no further upgrade starts. The failure is sent as a message on the stream, and does not fail the call.
 func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, stream grpc.ServerStreamingServer[provisionrv1.UpgradeAgentsResponse]) error {
-	timeout, err := bounded("timeout", req.Timeout, defaultUpgradeTimeout, maxUpgradeTimeout)
+	timeout, err := boundedDuration("timeout", req.Timeout, defaultUpgradeTimeout, maxUpgradeTimeout)
 	if err != nil {
 		return err
 	}
-	// A replacement that was left out would take over with the old agent.
+	// Include replacement machines that have not taken over their slot yet, or they would do so with the old agent.
 	every := func(*state.Snapshot, *provisionrv1.Machine) bool { return true }
-	chosen, err := s.selected(stream.Context(), req.Selector, req.Selectors, every)
+	chosen, err := s.selectMachines(stream.Context(), req.Selector, req.Selectors, every)
 	if err != nil {
 		return err
 	}
@@ -77,44 +77,44 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 	return context.Cause(ctx)
 }
 
-// upgrade upgrades the agent of one machine, and waits for the new one.
+// upgrade upgrades the agent of one machine, and waits until the new agent connects or the upgrade fails.
 func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout time.Duration) *provisionrv1.UpgradeAgentsResponse {
 	r := &provisionrv1.UpgradeAgentsResponse{Machine: slot, State: upgradeFailed}
 	fail := func(err error) *provisionrv1.UpgradeAgentsResponse {
-		r.Version, r.Error = s.State.Read().Machine(id).GetStatus().GetAgent().GetVersion(), withHint(err)
+		r.Version, r.Error = s.State.Read().Machine(id).GetStatus().GetAgent().GetVersion(), messageWithHint(err)
 		return r
 	}
 	m := s.State.Read().Machine(id)
 	arch := state.Architecture(m)
-	program := s.AgentProgram(arch)
-	if program == nil {
+	agentHash := s.AgentProgram(arch)
+	if agentHash == nil {
 		return fail(errs.New(errs.NotFound, "the servers have no agent for %s", arch).WithHint("put provisionr-agent-%s in the --agent-dir of every server", arch))
 	}
-	if runs(m, program, s.Version) {
+	if runsAgent(m, agentHash, s.Version) {
 		r.State, r.Version = upgradeCurrent, m.GetStatus().GetAgent().GetVersion()
 		return r
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	before := lastRollback(s.State.Read(), id)
-	_, err := s.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{Sha256: program, Version: s.Version}}})
+	earlierRollback := lastRollback(s.State.Read(), id)
+	_, err := s.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{Sha256: agentHash, Version: s.Version}}})
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return fail(err)
 	}
 	for {
 		changed := s.State.Watch(state.TableMachines, state.TableEvents)
-		now := s.State.Read()
-		m := now.Machine(id)
-		switch rollback := lastRollback(now, id); {
+		snapshot := s.State.Read()
+		m := snapshot.Machine(id)
+		switch rollback := lastRollback(snapshot, id); {
 		case m == nil || !state.Living(m):
 			return fail(errs.New(errs.Conflict, "the machine was deleted meanwhile"))
-		case runs(m, program, s.Version):
+		case runsAgent(m, agentHash, s.Version):
 			r.State, r.Version = upgraded, m.GetStatus().GetAgent().GetVersion()
 			return r
-		case rollback != nil && rollback != before:
+		case rollback != nil && rollback != earlierRollback:
 			return fail(errs.New(errs.Unavailable, "%s", cmp.Or(rollback.GetFailure().GetCause(), rollback.GetMessage())))
 		}
-		if next(ctx, changed) != nil {
+		if waitForChange(ctx, changed) != nil {
 			return fail(errs.New(errs.Timeout, "the new agent has not connected within %s: the machine rolls back to the old one", timeout).
 				WithHint("`provisionr events` shows the reason once the old agent reconnects"))
 		}
@@ -131,11 +131,11 @@ func lastRollback(s *state.Snapshot, id string) (last *provisionrv1.Event) {
 	return last
 }
 
-// runs reports whether a machine's agent is the given binary. It compares versions if the agent reports no hash.
-func runs(m *provisionrv1.Machine, program []byte, version string) bool {
+// runsAgent reports whether a machine's agent is the given binary. It compares versions if the agent reports no hash.
+func runsAgent(m *provisionrv1.Machine, agentHash []byte, version string) bool {
 	agent := m.GetStatus().GetAgent()
 	if known := agent.GetProgram(); known != "" {
-		return known == hex.EncodeToString(program)
+		return known == hex.EncodeToString(agentHash)
 	}
 	return agent.GetVersion() == version
 }

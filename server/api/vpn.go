@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
+// vpnService implements the RPCs for WireGuard VPNs and their peers, which are devices outside the pools, such as laptops.
 type vpnService struct {
 	provisionrv1.UnimplementedVpnServiceServer
 	*base
@@ -53,7 +54,7 @@ func (s *vpnService) DeleteVpn(ctx context.Context, req *provisionrv1.DeleteInfr
 		// Deleting needs the same role as creating.
 		return nil, errs.New(errs.Denied, "cannot delete vpn %q: it needs the role admin", req.Name)
 	}
-	return s.writtenAsApproved(ctx, req, deleteObject(req.Kind, req.Name))
+	return s.writeAsApprovedAndRespond(ctx, req, deleteObject(req.Kind, req.Name))
 }
 
 func (s *vpnService) GetVpnPeerConfig(ctx context.Context, req *provisionrv1.GetVpnPeerConfigRequest) (*provisionrv1.GetVpnPeerConfigResponse, error) {
@@ -77,14 +78,17 @@ func peerConfig(vpn *provisionrv1.Vpn, peer *provisionrv1.VpnPeer, mtu uint32, n
 	cidr, _ := netip.ParsePrefix(vpn.GetSpec().GetCidr())
 	fmt.Fprintf(&b, "# %s in vpn %s\n[Interface]\nPrivateKey = \nAddress = %s/%d\nMTU = %d\n", peer.GetMetadata().GetName(),
 		vpn.GetMetadata().GetName(), peer.GetAddress(), cidr.Bits(), mtu)
+	ownKey := peer.GetSpec().GetPublicKey()
 	for _, n := range nodes {
-		if n.GetEndpoint() == "" || n.GetVia() != "" || n.GetPublicKey() == peer.GetSpec().GetPublicKey() {
+		dialable := n.GetEndpoint() != "" && n.GetVia() == ""
+		if !dialable || n.GetPublicKey() == ownKey {
 			continue
 		}
-		allowed := ranges(n)
-		for _, behind := range nodes {
-			if n.GetMachineId() != "" && behind.GetVia() == n.GetMachineId() && behind.GetPublicKey() != peer.GetSpec().GetPublicKey() {
-				allowed = append(allowed, ranges(behind)...)
+		allowed := allowedIPs(n)
+		for _, other := range nodes {
+			relayed := n.GetMachineId() != "" && other.GetVia() == n.GetMachineId()
+			if relayed && other.GetPublicKey() != ownKey {
+				allowed = append(allowed, allowedIPs(other)...)
 			}
 		}
 		fmt.Fprintf(&b, "\n# %s\n[Peer]\nPublicKey = %s\nEndpoint = %s\nAllowedIPs = %s\nPersistentKeepalive = %d\n",
@@ -93,8 +97,8 @@ func peerConfig(vpn *provisionrv1.Vpn, peer *provisionrv1.VpnPeer, mtu uint32, n
 	return b.String()
 }
 
-// ranges returns a node's address and routes, for AllowedIPs.
-func ranges(n *agentv1.VpnNode) []string {
+// allowedIPs returns a node's address and routes, for AllowedIPs.
+func allowedIPs(n *agentv1.VpnNode) []string {
 	var all []string
 	if addr, err := netip.ParseAddr(n.GetAddress()); err == nil {
 		all = append(all, netip.PrefixFrom(addr, addr.BitLen()).String())

@@ -33,67 +33,68 @@ func vpnPeer(name, of string, key byte) *provisionrv1.Object {
 
 func TestVpnsAreAppliedAndRead(t *testing.T) {
 	c := newCluster(t)
-	conn := c.as(operator)
+	conn := c.dialAs(operator)
 	manifests, vpns := provisionrv1.NewManifestServiceClient(conn), provisionrv1.NewVpnServiceClient(conn)
 	apply := func(api provisionrv1.ManifestServiceClient, objects ...*provisionrv1.Object) error {
 		_, err := api.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: objects})
 		return errs.FromRPC(err)
 	}
-	// Networks of any kind are an admin's, devices an operator's.
+	// Creating a VPN needs the role admin, like any network. An operator may add peers.
 	if err := apply(manifests, vpn("office", "10.90.0.0/24")); !errs.Is(err, errs.Denied) {
-		t.Fatalf("an operator made a vpn: %v", err)
+		t.Fatalf("an operator creating a vpn: got %v, want Denied", err)
 	}
-	asAdmin := provisionrv1.NewManifestServiceClient(c.as(admin))
-	c.ok(apply(asAdmin, vpn("office", "10.90.0.0/24")))
+	asAdmin := provisionrv1.NewManifestServiceClient(c.dialAs(admin))
+	c.must(apply(asAdmin, vpn("office", "10.90.0.0/24")))
 	if err := apply(asAdmin, vpn("other", "10.90.0.0/25")); !errs.Is(err, errs.Invalid) && !errs.Is(err, errs.Conflict) {
-		t.Errorf("overlapping vpns: %v", err)
+		t.Errorf("overlapping vpns: got %v, want a refusal", err)
 	}
+	// The server assigns a peer's address, and ignores the address in the request.
 	laptop := vpnPeer("laptop", "office", 1)
 	laptop.GetVpnPeer().Address = "10.90.0.77"
-	c.ok(apply(manifests, laptop))
+	c.must(apply(manifests, laptop))
 	list, err := vpns.ListVpnPeers(t.Context(), &provisionrv1.ListVpnPeersRequest{Vpn: "office"})
-	c.ok(err)
+	c.must(err)
 	if len(list.Peers) != 1 || list.Peers[0].GetAddress() != "10.90.0.1" {
-		t.Errorf("peers %v", list.Peers)
+		t.Errorf("peers = %v, want one at 10.90.0.1", list.Peers)
 	}
 	none, err := vpns.ListVpnPeers(t.Context(), &provisionrv1.ListVpnPeersRequest{Vpn: "nothing"})
-	c.ok(err)
+	c.must(err)
 	if len(none.Peers) != 0 {
-		t.Errorf("peers of another vpn: %v", none.Peers)
+		t.Errorf("peers of another vpn: got %v, want none", none.Peers)
 	}
-	// What is there already is no change; another key is one.
+	// Planning the same peer again shows no change, but a different key does.
 	plan, err := manifests.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{vpnPeer("laptop", "office", 1)}})
-	c.ok(err)
+	c.must(err)
 	if plan.Changes[0].Action != "none" {
-		t.Errorf("the same peer again: %v", plan.Changes[0])
+		t.Errorf("the same peer again: got %v, want no change", plan.Changes[0])
 	}
 	plan, err = manifests.Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{vpnPeer("laptop", "office", 2)}})
-	c.ok(err)
+	c.must(err)
 	if ch := plan.Changes[0]; ch.Action != "update" || len(ch.Fields) != 1 || ch.Fields[0].GetPath() != "spec.publicKey" {
-		t.Errorf("another key: %v", ch)
+		t.Errorf("another key: got %v, want an update of spec.publicKey", ch)
 	}
 	all, err := vpns.ListVpns(t.Context(), &provisionrv1.ListInfraRequest{})
-	c.ok(err)
+	c.must(err)
 	if len(all.Vpns) != 1 || all.Vpns[0].GetSpec().GetCidr() != "10.90.0.0/24" {
-		t.Errorf("vpns %v", all.Vpns)
+		t.Errorf("vpns = %v, want one with 10.90.0.0/24", all.Vpns)
 	}
 	for _, tt := range []struct {
 		kind, name string
 		want       errs.Kind
 	}{{"vpns", "office", errs.Denied}, {"pools", "x", errs.Invalid}, {"vpn-peers", "nobody", errs.NotFound}} {
 		if _, err := vpns.DeleteVpn(t.Context(), &provisionrv1.DeleteInfraRequest{Kind: tt.kind, Name: tt.name}); !errs.Is(errs.FromRPC(err), tt.want) {
-			t.Errorf("delete %s %s: %v", tt.kind, tt.name, err)
+			t.Errorf("delete %s %s: got %v, want %s", tt.kind, tt.name, err, tt.want)
 		}
 	}
-	web := c.web(c.cert(pki.User, "admin"))
+	web := c.httpClient(c.cert(pki.User, "admin"))
 	if status, body := c.request(web, http.MethodDelete, "/v1/vpns/office", ""); status != http.StatusConflict {
-		t.Errorf("delete of a vpn with peers: %d %s", status, body)
+		t.Errorf("delete of a vpn with peers: got %d %s, want 409", status, body)
 	}
 	if status, body := c.request(web, http.MethodDelete, "/v1/vpn-peers/laptop", ""); status != http.StatusOK {
-		t.Errorf("delete of a peer: %d %s", status, body)
+		t.Errorf("delete of a peer: got %d %s, want 200", status, body)
 	}
 	if status, body := c.request(web, http.MethodDelete, "/v1/vpns/office", ""); status != http.StatusOK {
-		t.Errorf("delete of a vpn: %d %s", status, body)
+		t.Errorf("delete of a vpn: got %d %s, want 200", status, body)
 	}
 }
 
@@ -131,8 +132,9 @@ PersistentKeepalive = 25
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if six := peerConfig(vpn("v", "fd00:90::/64").GetVpn(), p, 1420, []*agentv1.VpnNode{{PublicKey: "K", Endpoint: "x:1", Address: "fd00:90::2"}}); !strings.Contains(six, "AllowedIPs = fd00:90::2/128\n") {
-		t.Error(six)
+	ipv6Nodes := []*agentv1.VpnNode{{PublicKey: "K", Endpoint: "x:1", Address: "fd00:90::2"}}
+	if got := peerConfig(vpn("v", "fd00:90::/64").GetVpn(), p, 1420, ipv6Nodes); !strings.Contains(got, "AllowedIPs = fd00:90::2/128\n") {
+		t.Errorf("IPv6 config = %q, want a /128 in AllowedIPs", got)
 	}
 }
 
@@ -141,23 +143,23 @@ func TestPeerConfigIsForOperators(t *testing.T) {
 	c.commit(vpn("office", "10.90.0.0/24"))
 	c.commit(vpnPeer("laptop", "office", 1))
 	get := func(role provisionrv1.Role, name string) (*provisionrv1.GetVpnPeerConfigResponse, error) {
-		r, err := provisionrv1.NewVpnServiceClient(c.as(role)).GetVpnPeerConfig(t.Context(), &provisionrv1.GetVpnPeerConfigRequest{Name: name})
+		r, err := provisionrv1.NewVpnServiceClient(c.dialAs(role)).GetVpnPeerConfig(t.Context(), &provisionrv1.GetVpnPeerConfigRequest{Name: name})
 		return r, errs.FromRPC(err)
 	}
 	r, err := get(operator, "laptop")
-	c.ok(err)
+	c.must(err)
 	if !strings.Contains(r.Config, "\nPrivateKey = \nAddress = 10.90.0.1/24\nMTU = 1420\n") {
-		t.Error(r.Config)
+		t.Errorf("config = %q, want an empty private key, the peer's address and the MTU", r.Config)
 	}
 	if _, err := get(operator, "phone"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("no such peer: %v", err)
+		t.Errorf("no such peer: got %v, want NotFound", err)
 	}
 	if _, err := get(viewer, "laptop"); !errs.Is(err, errs.Denied) {
-		t.Errorf("a viewer: %v", err)
+		t.Errorf("a viewer: got %v, want Denied", err)
 	}
 }
 
-// TestPlanWarnsOfAnOutgrownMesh: a Vpn that is to have more machines than its limit, and no relay among them, stays a mesh.
+// The plan warns if a VPN would have more machines than its meshLimit and no relay, because it then remains a full mesh.
 func TestPlanWarnsOfAnOutgrownMesh(t *testing.T) {
 	c := newCluster(t)
 	small := vpn("office", "10.90.0.0/24")
@@ -172,9 +174,14 @@ func TestPlanWarnsOfAnOutgrownMesh(t *testing.T) {
 	for _, test := range []struct {
 		pool *provisionrv1.Object
 		warn bool
-	}{{member("b", 1, false), false}, {member("b", 2, false), true}, {member("b", 2, true), false}, {member("a", 3, false), false}} {
-		if got := c.planned(applying(test.pool)).Warnings; strings.Contains(fmt.Sprint(got), "meshLimit of 3") != test.warn {
-			t.Errorf("%v: %q", test.pool.GetPool().GetSpec(), got)
+	}{
+		{pool: member("b", 1, false), warn: false}, // at the limit
+		{pool: member("b", 2, false), warn: true},  // above the limit
+		{pool: member("b", 2, true), warn: false},  // above the limit, with relays
+		{pool: member("a", 3, false), warn: false}, // the existing pool grows to the limit
+	} {
+		if got := c.planOne(applyPlanReq(test.pool)).Warnings; strings.Contains(fmt.Sprint(got), "meshLimit of 3") != test.warn {
+			t.Errorf("%v: warnings = %q, want one about meshLimit: %t", test.pool.GetPool().GetSpec(), got, test.warn)
 		}
 	}
 }

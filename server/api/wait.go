@@ -17,13 +17,15 @@ import (
 
 const (
 	maxPoolWait = time.Hour
-	// verdictInterval is how often a wait looks at what no write to a pool announces: the time, agents' sessions and pool-wide checks.
-	verdictInterval = time.Second
+	// recheckInterval is how often a wait is evaluated again when the pool's tables have not changed. Its result also depends on the
+	// time, agents' sessions and pool-wide checks, which send no notification.
+	recheckInterval = time.Second
 )
 
-// Wait counts as a watch, unless it returns at once.
+// Wait blocks until a generation of a pool meets a condition, until that has failed, or until the timeout. Unless the timeout is 0, the
+// call counts towards the limit on concurrent watches.
 func (s *poolService) Wait(ctx context.Context, req *provisionrv1.WaitRequest) (*provisionrv1.WaitResponse, error) {
-	timeout, err := bounded("timeout", req.Timeout, 0, maxPoolWait)
+	timeout, err := boundedDuration("timeout", req.Timeout, 0, maxPoolWait)
 	if err != nil {
 		return nil, err
 	}
@@ -36,24 +38,26 @@ func (s *poolService) Wait(ctx context.Context, req *provisionrv1.WaitRequest) (
 		return nil, err
 	}
 	if timeout > 0 {
-		leave, err := s.enterWatch(ctx)
+		release, err := s.acquireWatch(ctx)
 		if err != nil {
 			return nil, err
 		}
-		defer leave()
+		defer release()
 	}
-	verdict, snapshot, err := s.await(ctx, goal, time.Now().Add(timeout))
+	resp, snapshot, err := s.await(ctx, goal, time.Now().Add(timeout))
 	if err != nil {
 		return nil, err
 	}
-	verdict.Remedies = remediesAfter(snapshot, req.Pool, verdict)
-	return verdict, nil
+	resp.Remedies = remediesAfter(snapshot, req.Pool, resp)
+	return resp, nil
 }
 
-// goalOf checks a request and fills in its defaults.
+// goalOf validates a request and returns the goal to wait for, with defaults filled in.
 func goalOf(snapshot *state.Snapshot, req *provisionrv1.WaitRequest) (poolview.Goal, error) {
-	goal, pool := poolview.NewGoal(snapshot, req.Pool, req.Generation, time.Now()), snapshot.Pool(req.Pool).GetMetadata()
-	goal.UID, goal.Condition = cmp.Or(req.Uid, goal.UID), cmp.Or(req.Condition, goal.Condition)
+	pool := snapshot.Pool(req.Pool).GetMetadata()
+	goal := poolview.NewGoal(snapshot, req.Pool, req.Generation, time.Now())
+	goal.UID = cmp.Or(req.Uid, goal.UID)
+	goal.Condition = cmp.Or(req.Condition, goal.Condition)
 	if req.Started != nil {
 		goal.Started = req.Started.AsTime()
 	}
@@ -71,37 +75,37 @@ func goalOf(snapshot *state.Snapshot, req *provisionrv1.WaitRequest) (poolview.G
 	return goal, nil
 }
 
-// await returns the verdict on a goal and the state that it is about, as soon as it is decided or the deadline has passed.
+// await waits until a goal is reached or has failed, or until the deadline. It returns the result and the snapshot that it is based on.
 func (b *base) await(ctx context.Context, goal poolview.Goal, deadline time.Time) (*provisionrv1.WaitResponse, *state.Snapshot, error) {
 	if b.NewHasher != nil {
 		goal.DesiredHash = b.NewHasher()
 	}
 	for {
-		changed := b.State.Watch(b.pools.tables...)
+		changed := b.State.Watch(b.poolChanges.tables...)
 		snapshot, sessions := b.State.Read(), sync.OnceValues(b.Agents.Connected)
 		goal.Connected = func(id string) bool {
 			connected, complete := sessions()
 			return connected[id] || !complete
 		}
-		verdict, left := b.statuses.Verdict(snapshot, goal, time.Now()), time.Until(deadline)
-		if verdict.GetResult() != poolview.Undecided || left <= 0 {
-			return verdict, snapshot, nil
+		resp, timeLeft := b.statuses.Verdict(snapshot, goal, time.Now()), time.Until(deadline)
+		if resp.GetResult() != poolview.Undecided || timeLeft <= 0 {
+			return resp, snapshot, nil
 		}
-		interval, cancel := context.WithTimeout(ctx, min(left, verdictInterval))
-		_ = next(interval, changed) // The end of the interval is a reason to look again, too.
+		interval, cancel := context.WithTimeout(ctx, min(timeLeft, recheckInterval))
+		_ = waitForChange(interval, changed) // Evaluate again after a change or a timeout alike.
 		cancel()
 		if ctx.Err() != nil {
-			// This server is stopping, or the caller has left.
-			return nil, nil, errs.New(errs.Unavailable, "the wait was interrupted, and %s", verdict.GetMessage()).WithHint(waitAgain)
+			// This server is stopping, or the caller has disconnected.
+			return nil, nil, errs.New(errs.Unavailable, "the wait was interrupted, and %s", resp.GetMessage()).WithHint(waitAgainHint)
 		}
 	}
 }
 
-const waitAgain = "repeat the request to wait again"
+const waitAgainHint = "repeat the request to wait again"
 
-// remediesAfter returns the commands that help after a wait has failed.
-func remediesAfter(snapshot *state.Snapshot, pool string, verdict *provisionrv1.WaitResponse) []*provisionrv1.Remedy {
-	switch verdict.GetResult() {
+// remediesAfter returns the CLI commands to suggest to the user after a wait has failed.
+func remediesAfter(snapshot *state.Snapshot, pool string, resp *provisionrv1.WaitResponse) []*provisionrv1.Remedy {
+	switch resp.GetResult() {
 	case poolview.Halted:
 		if snapshot.Recovering() {
 			return []*provisionrv1.Remedy{{Command: "provisionr cluster resume", Effect: "shows what differs from the snapshot, and asks"}}
@@ -109,7 +113,7 @@ func remediesAfter(snapshot *state.Snapshot, pool string, verdict *provisionrv1.
 		details := &provisionrv1.Remedy{Command: "provisionr rollout status " + pool, Effect: "shows the details"}
 		return append(why.Rollout(snapshot, snapshot.Pool(pool), time.Now()).GetRemedies(), details)
 	case poolview.RolledBack:
-		diff := fmt.Sprintf("provisionr diff %s %d %d", pool, verdict.GetEndedBy(), verdict.GetGeneration())
+		diff := fmt.Sprintf("provisionr diff %s %d %d", pool, resp.GetEndedBy(), resp.GetGeneration())
 		return []*provisionrv1.Remedy{{Command: diff, Effect: "shows what was taken back"}}
 	case poolview.Superseded:
 		return []*provisionrv1.Remedy{{Command: "provisionr rollout history " + pool, Effect: "shows who changed what"}}

@@ -12,36 +12,37 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// Without a timeout, Wait returns the current result at once. With one, it blocks until the rollout has reached all machines.
 func TestWaitEndsWithTheLastMachine(t *testing.T) {
-	c, machines := rolling(t, false)
-	api := provisionrv1.NewPoolServiceClient(c.as(viewer))
-	now, err := api.Wait(t.Context(), &provisionrv1.WaitRequest{Pool: "zk"})
-	if err != nil || now.Result != poolview.Undecided || now.Generation != 2 {
-		t.Fatalf("got %v, %v, want generation 2 to be undecided", now, err)
+	c, machines := newClusterInRollout(t, false)
+	api := provisionrv1.NewPoolServiceClient(c.dialAs(viewer))
+	initial, err := api.Wait(t.Context(), &provisionrv1.WaitRequest{Pool: "zk"})
+	if err != nil || initial.Result != poolview.Undecided || initial.Generation != 2 {
+		t.Fatalf("got %v, %v, want generation 2 to be undecided", initial, err)
 	}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		req := &provisionrv1.WaitRequest{Pool: "zk", Uid: now.Uid, Generation: 2, Started: now.Started, Timeout: durationpb.New(time.Minute)}
+		req := &provisionrv1.WaitRequest{Pool: "zk", Uid: initial.Uid, Generation: 2, Started: initial.Started, Timeout: durationpb.New(time.Minute)}
 		if got, err := api.Wait(t.Context(), req); got.GetResult() != poolview.Reached {
 			t.Errorf("got %v, %v, want reached", got, err)
 		}
 	}()
-	c.steered(&raftlogv1.SteerRollout{Pool: "zk", AtOnce: true})
+	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", AtOnce: true})
 	for _, id := range machines {
-		c.proves(id, 2)
+		c.markProven(id, 2)
 	}
-	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
+	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
 	<-ended
 }
 
 func TestWaitNamesTheRemediesOfAHalt(t *testing.T) {
-	c, _ := rolling(t, false)
-	c.steered(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("zk-1 fails"), Failed: "zk-1", Failure: &provisionrv1.Failure{Cause: "a typo"}})
-	got, err := provisionrv1.NewPoolServiceClient(c.as(viewer)).Wait(t.Context(), &provisionrv1.WaitRequest{Pool: "zk"})
-	c.ok(err)
+	c, _ := newClusterInRollout(t, false)
+	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("zk-1 fails"), Failed: "zk-1", Failure: &provisionrv1.Failure{Cause: "a typo"}})
+	got, err := provisionrv1.NewPoolServiceClient(c.dialAs(viewer)).Wait(t.Context(), &provisionrv1.WaitRequest{Pool: "zk"})
+	c.must(err)
 	if got.Result != poolview.Halted || got.Failure.GetSlot() != "zk-1" || got.Remedies[0].Command != "provisionr rollout undo zk" {
-		t.Errorf("got %v, want a halt on zk-1 that an undo mends", got)
+		t.Errorf("got %v, want a halt on zk-1 with an undo as the first remedy", got)
 	}
 }
 

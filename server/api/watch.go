@@ -20,11 +20,12 @@ type watchService struct {
 // watchPause is the minimum time between two batches of a watch.
 const watchPause = 100 * time.Millisecond
 
-// enterWatch counts a watch against the limits of the server and of the user. The caller must call leave.
-func (b *base) enterWatch(ctx context.Context) (leave func(), err error) {
+// acquireWatch counts a watch against the limits of the server and of the user. The caller must call release when the watch ends.
+func (b *base) acquireWatch(ctx context.Context) (release func(), err error) {
 	return b.watches.Take(auth.FromContext(ctx).Who())
 }
 
+// Watch streams the changes to the objects that the request selects.
 func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]) error {
 	w, err := watch.New(req, s.asListed, stream.Send)
 	if err != nil {
@@ -34,27 +35,27 @@ func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerS
 	if _, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return err
 	}
-	leave, err := s.enterWatch(ctx)
+	release, err := s.acquireWatch(ctx)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer release()
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
 	for {
 		changed := s.State.Watch(w.Tables())
-		if over, err := w.Advance(s.State, s.State.Read()); over || err != nil {
+		if done, err := w.Advance(s.State, s.State.Read()); done || err != nil {
 			return err
 		}
-		if err := next(ctx, changed); err != nil {
+		if err := waitForChange(ctx, changed); err != nil {
 			return err
 		}
 	}
 }
 
-// next waits for a change, then pauses to batch further ones.
-func next(ctx context.Context, changed <-chan struct{}) error {
+// waitForChange waits until changed is closed, then pauses so that further changes are batched.
+func waitForChange(ctx context.Context, changed <-chan struct{}) error {
 	select {
 	case <-changed:
 	case <-ctx.Done():
@@ -68,7 +69,7 @@ func next(ctx context.Context, changed <-chan struct{}) error {
 	}
 }
 
-// asListed returns a row as a list shows it.
+// asListed converts a stored row to the form that the List RPCs return, for example by adding a pool's computed status.
 func (s *watchService) asListed(snapshot *state.Snapshot, row watch.Row) watch.Row {
 	switch row := row.(type) {
 	case *provisionrv1.Pool:

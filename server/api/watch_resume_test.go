@@ -21,6 +21,7 @@ type sseReader struct {
 	id    string
 }
 
+// listen opens a stream of server-sent events. If id is set, the stream resumes after that event.
 func (c restCaller) listen(path, id string) *sseReader {
 	resp := c.open("GET "+path, "Accept: "+"text/event-stream", "Last-Event-ID: "+id)
 	return &sseReader{restCaller: c, lines: bufio.NewScanner(resp.Body)}
@@ -40,12 +41,15 @@ func (r *sseReader) read(into proto.Message) {
 	r.t.Fatalf("the stream ended: %v", r.lines.Err())
 }
 
-// batch checks the next changes up to a bookmark or relist, in any order.
-func (r *sseReader) batch(want ...string) {
+// wantBatch reads the next changes up to a bookmark or relist, and compares them with want after sorting them. "+name" is a put,
+// "-name" a removal, and "relist" the server's instruction to start over.
+func (r *sseReader) wantBatch(want ...string) {
 	r.t.Helper()
 	var got []string
-	for m := (&provisionrv1.WatchResponse{}); got == nil || m.GetBookmark() == nil && !m.GetRelist(); {
-		switch r.read(m); {
+	for done := false; !done; {
+		m := &provisionrv1.WatchResponse{}
+		r.read(m)
+		switch {
 		case m.GetPut() != nil:
 			got = append(got, "+"+spec.Name(m.GetPut()))
 		case m.GetRemoved() != nil:
@@ -53,6 +57,8 @@ func (r *sseReader) batch(want ...string) {
 		case m.GetRelist():
 			got = append(got, "relist")
 		}
+		endOfBatch := m.GetBookmark() != nil || m.GetRelist()
+		done = endOfBatch && got != nil
 	}
 	if slices.Sort(got); !slices.Equal(got, want) {
 		r.t.Errorf("got %q, want %q", got, want)
@@ -64,11 +70,11 @@ func TestWatchFollowsItsSelector(t *testing.T) {
 	c.commit(poolIn("a", "prod", 0))
 	c.commit(poolIn("b", "test", 0))
 	watch := c.listen("/v1/watch?kinds=pools&labelSelector=env=prod", "")
-	watch.batch("+a")
+	watch.wantBatch("+a")
 	c.commit(poolIn("b", "prod", 0))
-	watch.batch("+b")
+	watch.wantBatch("+b")
 	c.commit(poolIn("a", "test", 0))
-	watch.batch("-a")
+	watch.wantBatch("-a")
 	c.expect(400, "GET /v1/watch?fieldSelector=nothing", "Accept: "+"text/event-stream")
 }
 
@@ -81,21 +87,22 @@ func TestWatchResumesWithWhatItMissed(t *testing.T) {
 	zone("old")
 	const path = "/v1/watch?kinds=zones"
 	first, index := c.listen(path, ""), c.store.Read().Version().Index
-	first.batch("+default", "+kept", "+old")
+	first.wantBatch("+default", "+kept", "+old")
 	zone("new")
 	c.expect(200, "DELETE /v1/zones/old")
 	c.expect(200, `PUT /v1/zones/default/records/a {"text": ["a"]}`)
-	c.listen(path, first.id).batch("+default", "+new", "-old")
-	c.listen(fmt.Sprint(path, "&index=", index), "").batch("+default", "+new", "-old")
+	c.listen(path, first.id).wantBatch("+default", "+new", "-old")
+	c.listen(fmt.Sprint(path, "&index=", index), "").wantBatch("+default", "+new", "-old")
 }
 
+// A watch cannot resume from a position in the future, or from another incarnation of the state, which a restore creates.
 func TestWatchOfAnotherHistoryStartsOver(t *testing.T) {
 	c := newRESTCaller(t)
 	for _, position := range []string{"index=999", "index=1&incarnation=7"} {
 		path := "/v1/watch?kinds=zones&" + position
 		watch := c.listen(path, "")
-		watch.batch("relist")
-		c.listen(path, watch.id).batch("+default")
+		watch.wantBatch("relist")
+		c.listen(path, watch.id).wantBatch("+default")
 	}
 }
 
@@ -103,15 +110,15 @@ func TestWatchThatBreaksInItsInitialListStartsOver(t *testing.T) {
 	c := newRESTCaller(t)
 	watch := c.listen("/v1/watch?kinds=zones", "")
 	watch.read(&provisionrv1.WatchResponse{})
-	c.listen("/v1/watch?kinds=zones", watch.id).batch("relist")
+	c.listen("/v1/watch?kinds=zones", watch.id).wantBatch("relist")
 }
 
 func TestEventsResumeWithinOneLogEntry(t *testing.T) {
 	c := newRESTCaller(t)
-	_, err := provisionrv1.NewManifestServiceClient(c.as(admin)).Apply(t.Context(), &provisionrv1.ApplyRequest{
+	_, err := provisionrv1.NewManifestServiceClient(c.dialAs(admin)).Apply(t.Context(), &provisionrv1.ApplyRequest{
 		Objects: []*provisionrv1.Object{pool("a", 0), pool("b", 0)},
 	})
-	c.ok(err)
+	c.must(err)
 	id := ""
 	for _, want := range []string{"a", "b"} {
 		var e provisionrv1.Event

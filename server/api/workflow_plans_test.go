@@ -13,9 +13,9 @@ import (
 
 func TestDryRunPlansEachStepAfterTheEarlierOnes(t *testing.T) {
 	c := newCluster(t)
-	c.user("ops", operator)
+	c.putUser("ops", operator)
 	c.commit(pool("web", 1))
-	ops := c.web(c.cert(pki.User, "ops"))
+	ops := c.httpClient(c.cert(pki.User, "ops"))
 	c.request(ops, http.MethodPost, "/v1/apply", `{"objects": [{"workflow": {"metadata": {"name": "surge"}, "spec": {"steps": [
 		{"name": "up", "scale": {"pool": "web", "size": "3"}}, {"name": "down", "scale": {"pool": "web", "size": "1"}}]}}}]}`)
 	_, data := c.request(ops, http.MethodPost, "/v1/workflows/surge:run", `{"dryRun": true}`)
@@ -36,30 +36,32 @@ func TestDryRunPlansEachStepAfterTheEarlierOnes(t *testing.T) {
 // Safeguard: The plan in a request for approval is shown neither to viewers nor in the list of runs.
 func TestViewersDoNotSeePlans(t *testing.T) {
 	c := newCluster(t)
-	c.user("ops", operator)
-	c.user("other", operator)
-	c.user("reader", provisionrv1.Role_ROLE_VIEWER)
+	c.putUser("ops", operator)
+	c.putUser("other", operator)
+	c.putUser("reader", provisionrv1.Role_ROLE_VIEWER)
 	c.commit(pool("web", 0))
-	ops := c.web(c.cert(pki.User, "ops"))
-	c.request(ops, http.MethodPost, "/v1/apply", patching)
+	ops := c.httpClient(c.cert(pki.User, "ops"))
+	c.request(ops, http.MethodPost, "/v1/apply", patchWorkflowJSON)
 	c.request(ops, http.MethodPost, "/v1/workflows/patch:run", "{}")
 	step := &provisionrv1.StepRun{Gate: &provisionrv1.Gate{Plan: []*provisionrv1.StepPlan{{Summary: "confidential"}}}}
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: &raftlogv1.AdvanceRun{Run: "patch-1", Revision: 1, Begins: true, Step: step}}})
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{
+		AdvanceRun: &raftlogv1.AdvanceRun{Run: "patch-1", Revision: 1, Begins: true, Step: step},
+	}})
 	for _, test := range []struct {
 		user, path string
 		sees       bool
 	}{{"reader", "/patch-1", false}, {"other", "", false}, {"other", "/patch-1", true}} {
-		code, data := c.request(c.web(c.cert(pki.User, test.user)), http.MethodGet, "/v1/workflow-runs"+test.path, "")
+		code, data := c.request(c.httpClient(c.cert(pki.User, test.user)), http.MethodGet, "/v1/workflow-runs"+test.path, "")
 		if code != http.StatusOK || strings.Contains(string(data), "confidential") != test.sees {
-			t.Errorf("%+v got %d: %s", test, code, data)
+			t.Errorf("%s at %q: got %d %s, want 200 with the plan visible: %t", test.user, test.path, code, data, test.sees)
 		}
 	}
 }
 
 func TestApplyStepHasTheDefaultsOfApply(t *testing.T) {
 	c := newCluster(t)
-	c.user("ops", operator)
-	ops := c.web(c.cert(pki.User, "ops"))
+	c.putUser("ops", operator)
+	ops := c.httpClient(c.cert(pki.User, "ops"))
 	const spec = `"metadata": {"name": "web"}, "spec": {"size": 0, "os": {"distribution": "debian", "release": "12"}}`
 	manifest := strconv.Quote(`{"apiVersion": "provisionr/v1", "kind": "Pool", ` + spec + `}`)
 	c.request(ops, http.MethodPost, "/v1/apply", `{"objects": [{"pool": {`+spec+`}},

@@ -10,9 +10,10 @@ import (
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
-// limitedTo returns the context in which an owner of pools acts on a run: its caller carries a scope, which the state machine reads.
-// An operator of the whole cluster, and a caller who does not own the scope, stay as they are.
-func limitedTo(ctx context.Context, scope *provisionrv1.WorkflowScope) context.Context {
+// withCallerScope returns a context whose caller carries a workflow scope, which limits the pools that a run may act on. The state
+// machine uses the scope to authorise callers who own specific pools but have no cluster-wide operator role. ctx is returned unchanged
+// if the caller operates the whole cluster, or does not own the scope.
+func withCallerScope(ctx context.Context, scope *provisionrv1.WorkflowScope) context.Context {
 	rights := auth.FromContext(ctx).Rights()
 	if rights.OperatesCluster() || !rights.OwnsScope(scope) {
 		return ctx
@@ -31,8 +32,8 @@ func visibleRun(ctx context.Context, s *state.Snapshot, name string) *provisionr
 	return nil
 }
 
-// visibleWorkflow returns a workflow, or nil if the caller may not see it. One that teams share comes without its status, which is
-// about everybody's runs.
+// visibleWorkflow returns a workflow, or nil if the caller may not see it. If the caller only shares the workflow with other teams, its
+// status is omitted, because it covers the runs of all teams.
 func visibleWorkflow(ctx context.Context, s *state.Snapshot, name string) *provisionrv1.Workflow {
 	w, rights := s.Workflow(name), auth.FromContext(ctx).Rights()
 	if !workflow.Sees(s, rights, w) {
@@ -45,8 +46,8 @@ func visibleWorkflow(ctx context.Context, s *state.Snapshot, name string) *provi
 	return w
 }
 
-// mayChangeWorkflow refuses to delete or steer a workflow that reaches beyond the caller's grants.
-func mayChangeWorkflow(ctx context.Context, s *state.Snapshot, name string) error {
+// checkMayChangeWorkflow returns an error unless the caller may delete or control a workflow, which requires owning all its pools.
+func checkMayChangeWorkflow(ctx context.Context, s *state.Snapshot, name string) error {
 	switch {
 	case workflow.Owns(s, auth.FromContext(ctx).Rights(), s.Workflow(name)):
 		return nil
@@ -62,13 +63,14 @@ func previewScopes(ctx context.Context, s *state.Snapshot, objects []*provisionr
 	rights := auth.FromContext(ctx).Rights()
 	for _, o := range objects {
 		if w := o.GetWorkflow(); w != nil && !rights.OperatesCluster() {
-			_ = workflow.Confine(s, rights, w) // A viewer may plan what only others can apply.
+			_ = workflow.Confine(s, rights, w) // Ignore a refusal: a viewer may plan a workflow without the right to apply it.
 		}
 	}
 }
 
-// answerToStart returns the run that has a request's key. Teams share built-in workflows, so it can be somebody else's.
-func answerToStart(ctx context.Context, run *provisionrv1.WorkflowRun, started bool) (*provisionrv1.RunWorkflowResponse, error) {
+// runWorkflowResponse returns the response for the run that has the request's idempotency key. It fails if the caller may not see that
+// run, which can happen because teams share built-in workflows, and so may choose the same key.
+func runWorkflowResponse(ctx context.Context, run *provisionrv1.WorkflowRun, started bool) (*provisionrv1.RunWorkflowResponse, error) {
 	if !auth.FromContext(ctx).Rights().SeesRun(run) {
 		return nil, errs.New(errs.Conflict, "cannot start the run: one that you may not see has the same key").WithHint("choose another key")
 	}

@@ -41,6 +41,8 @@ func TestOwnerAppliesOnlyWorkflowsWithinItsGrants(t *testing.T) {
 		_, err := ann.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{c.objectWith("Workflow", name, fields)}})
 		return err
 	}
+	// Each key is the workflow's name. The first six workflows exceed ann's grant. The last three have a name that is taken or
+	// reserved.
 	for name, fields := range map[string]string{
 		"pool":                 stepsOn("payroll"),
 		"secret":               "steps: [{name: a, machines: {pool: web, steps: [{run: [x], secrets: {A: payroll-key}}]}}]",
@@ -56,9 +58,9 @@ func TestOwnerAppliesOnlyWorkflowsWithinItsGrants(t *testing.T) {
 			t.Errorf("%s: got %v, want a refusal", name, err)
 		}
 	}
-	c.ok(apply("mine", stepsOn("web")))
+	c.must(apply("mine", stepsOn("web")))
 	list, err := ann.ListWorkflows(t.Context(), &provisionrv1.ListWorkflowsRequest{})
-	c.ok(err)
+	c.must(err)
 	if len(list.Workflows) != 1 || !slices.Equal(list.Workflows[0].GetWorkflow().GetSpec().GetScope().GetPools(), []string{"web"}) {
 		t.Errorf("got %v, want only mine, with its scope", list.Workflows)
 	}
@@ -75,26 +77,26 @@ func TestOwnerSharesBuiltInWorkflowsButNotTheirRuns(t *testing.T) {
 	c := newTenants(t)
 	ann := c.webOwner("ann")
 	manifest, err := workflows.Read("support-bundle")
-	c.ok(err)
+	c.must(err)
 	objects, err := spec.Parse("support-bundle", manifest)
-	c.ok(err)
+	c.must(err)
 	_, err = ann.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: objects})
-	c.ok(err)
+	c.must(err)
 	run := func(client provisionrv1.WorkflowServiceClient, pool string) error {
 		_, err := client.RunWorkflow(t.Context(), &provisionrv1.RunWorkflowRequest{Name: "support-bundle", Parameters: map[string]string{"pool": pool}})
 		return err
 	}
-	c.ok(run(ann, "web"))
-	c.ok(run(provisionrv1.NewWorkflowServiceClient(c.as(operator)), "payroll"))
+	c.must(run(ann, "web"))
+	c.must(run(provisionrv1.NewWorkflowServiceClient(c.dialAs(operator)), "payroll"))
 	if err := run(ann, "payroll"); status.Code(err) != codes.PermissionDenied {
-		t.Errorf("a run on payroll: %v", err)
+		t.Errorf("a run on payroll: got %v, want PermissionDenied", err)
 	}
 	if list, err := ann.ListWorkflowRuns(t.Context(), &provisionrv1.ListWorkflowRunsRequest{}); len(list.GetRuns()) != 1 {
 		t.Errorf("got %v, %v, want one run", list, err)
 	}
 	_, err = ann.SteerWorkflowRun(t.Context(), &provisionrv1.SteerWorkflowRunRequest{Name: "support-bundle-2", Action: "cancel"})
 	if status.Code(err) != codes.NotFound {
-		t.Errorf("cancelling the run on payroll: %v", err)
+		t.Errorf("cancelling the run on payroll: got %v, want NotFound", err)
 	}
 }
 
@@ -103,12 +105,13 @@ func TestOwnerApprovesAndTakesOverAColleaguesRun(t *testing.T) {
 	ann, bob := c.webOwner("ann"), c.webOwner("bob")
 	c.commit(c.objectWith("Workflow", "flow", "scope: {pools: [web]}, steps: [{name: ask, approve: {notStarter: true}}]"))
 	_, err := ann.RunWorkflow(t.Context(), &provisionrv1.RunWorkflowRequest{Name: "flow"})
-	c.ok(err)
-	asks := &provisionrv1.StepRun{State: "waiting", Gate: &provisionrv1.Gate{Expires: timestamppb.New(time.Now().Add(time.Hour))}}
-	advance := &raftlogv1.AdvanceRun{Run: "flow-1", Revision: 1, Begins: true, Step: asks}
-	c.do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: advance}})
+	c.must(err)
+	waitingStep := &provisionrv1.StepRun{State: "waiting", Gate: &provisionrv1.Gate{Expires: timestamppb.New(time.Now().Add(time.Hour))}}
+	advance := &raftlogv1.AdvanceRun{Run: "flow-1", Revision: 1, Begins: true, Step: waitingStep}
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: advance}})
 	_, err = bob.AnswerApproval(t.Context(), &provisionrv1.AnswerApprovalRequest{Name: "flow-1", Approve: true})
-	c.ok(err)
+	c.must(err)
+	// ann loses her ownership, so bob takes the run over when he cancels it.
 	c.userWith("ann", "grants: [{pool: web, role: operator}]")
 	run, err := bob.SteerWorkflowRun(t.Context(), &provisionrv1.SteerWorkflowRunRequest{Name: "flow-1", Action: "cancel"})
 	if run.GetStarter().GetName() != "bob" || run.GetStarter().GetScope() == nil {
@@ -116,21 +119,21 @@ func TestOwnerApprovesAndTakesOverAColleaguesRun(t *testing.T) {
 	}
 }
 
-func TestOwnersLimitsHoldForStepsWhoeverStartsThem(t *testing.T) {
+func TestOwnersLimitsApplyToStepsWhoeverStartsThem(t *testing.T) {
 	c := newTenants(t)
 	c.webOwner("ann")
-	c.user("ops", operator)
+	c.putUser("ops", operator)
 	actor := &Actor{newBase(c.config)}
 	payroll, err := spec.Marshal(c.poolWith("payroll", "").GetPool())
-	c.ok(err)
+	c.must(err)
 	for name, kind := range map[string]string{"ann": "user", "ops": "user", "nightly": "workflow"} {
 		who := &provisionrv1.Caller{Name: name, Kind: kind, Scope: &provisionrv1.WorkflowScope{Pools: []string{"web"}}}
-		c.ok(actor.Scale(t.Context(), who, "within", "web", 3, nil))
+		c.must(actor.Scale(t.Context(), who, "within", "web", 3, nil))
 		if err := actor.Scale(t.Context(), who, "beyond", "web", 4, nil); !errs.Is(err, errs.Denied) {
-			t.Errorf("%s scales beyond the ceiling: %v", name, err)
+			t.Errorf("%s scales beyond maxMachines: got %v, want Denied", name, err)
 		}
 		if _, err := actor.Apply(t.Context(), who, "apply", string(payroll), nil); !errs.Is(err, errs.Denied) {
-			t.Errorf("%s applies payroll: %v", name, err)
+			t.Errorf("%s applies payroll: got %v, want Denied", name, err)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
+// workflowService implements the RPCs for workflows (operations of several steps) and their executions, called runs.
 type workflowService struct {
 	provisionrv1.UnimplementedWorkflowServiceServer
 	*base
@@ -53,27 +54,29 @@ func (s *workflowService) DeleteWorkflow(ctx context.Context, req *provisionrv1.
 	if err != nil {
 		return nil, err
 	}
-	if err := mayChangeWorkflow(ctx, snapshot, req.Name); err != nil {
+	if err := checkMayChangeWorkflow(ctx, snapshot, req.Name); err != nil {
 		return nil, err
 	}
-	return s.writtenAsApproved(ctx, req, deleteObject("workflows", req.Name))
+	return s.writeAsApprovedAndRespond(ctx, req, deleteObject("workflows", req.Name))
 }
 
+// RunWorkflow starts a run, or only plans it for a dry run. req.Key is an idempotency key: if a run with that key exists, it is
+// returned.
 func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.RunWorkflowRequest) (*provisionrv1.RunWorkflowResponse, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
-	// The key is also how this call finds the run that it has started.
+	// Generate a key if the request has none, because the new run is looked up by its key below.
 	key := cmp.Or(req.Key, "call-"+newID())
 	if run := snapshot.RunWithKey(req.Name, key); run != nil && !req.DryRun {
-		return answerToStart(ctx, run, false)
+		return runWorkflowResponse(ctx, run, false)
 	}
 	parameters, secrets, err := workflow.SealParameters(visibleWorkflow(ctx, snapshot, req.Name), req, s.Authority.SealSecret)
 	if err != nil {
 		return nil, err
 	}
-	starter := auth.CallerOf(limitedTo(ctx, auth.FromContext(ctx).Rights().Scope()))
+	starter := auth.CallerOf(withCallerScope(ctx, auth.FromContext(ctx).Rights().Scope()))
 	start, err := workflow.Prepare(snapshot, req.Name, parameters, starter)
 	if err != nil {
 		return nil, err
@@ -86,7 +89,8 @@ func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.Run
 		return &provisionrv1.RunWorkflowResponse{Run: start.Run, Steps: workflow.Describe(start.Run), Plan: plan}, nil
 	}
 	start.Run.Key, start.Secrets = key, secrets
-	if rest.IsWebhook(ctx) { // Nobody watches such a run, so its failure is the workflow's.
+	// No person watches a run that a webhook starts. With a Cause, its failure is reported as a failure of the workflow.
+	if rest.IsWebhook(ctx) {
 		start.Run.Cause = "a webhook of " + start.Run.GetStarter().GetName()
 	}
 	_, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
@@ -97,7 +101,7 @@ func (s *workflowService) RunWorkflow(ctx context.Context, req *provisionrv1.Run
 	if snapshot, err = s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return nil, err
 	}
-	return answerToStart(ctx, snapshot.RunWithKey(req.Name, key), started)
+	return runWorkflowResponse(ctx, snapshot.RunWithKey(req.Name, key), started)
 }
 
 func (s *workflowService) GetWorkflow(ctx context.Context, req *provisionrv1.GetObjectRequest) (*provisionrv1.Workflow, error) {
@@ -106,6 +110,7 @@ func (s *workflowService) GetWorkflow(ctx context.Context, req *provisionrv1.Get
 	})
 }
 
+// SteerWorkflow applies an action, such as suspending its schedules, to a workflow rather than to one of its runs.
 func (s *workflowService) SteerWorkflow(ctx context.Context, req *provisionrv1.SteerWorkflowRequest) (*provisionrv1.Workflow, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
@@ -115,7 +120,7 @@ func (s *workflowService) SteerWorkflow(ctx context.Context, req *provisionrv1.S
 		return nil, errs.New(errs.NotFound, "%s is a run, not a workflow", req.Name).
 			WithHint("its workflow is %s; `provisionr workflow pause` and `resume` act on a run", run.GetWorkflow())
 	}
-	if err := mayChangeWorkflow(ctx, snapshot, req.Name); err != nil {
+	if err := checkMayChangeWorkflow(ctx, snapshot, req.Name); err != nil {
 		return nil, err
 	}
 	steer := &raftlogv1.SteerWorkflow{Workflow: req.Name, Action: req.Action, Reason: req.Reason}

@@ -11,7 +11,7 @@ import (
 
 // ZoneKeys manages DNSSEC keys. Package zonekeys implements it.
 type ZoneKeys interface {
-	// List returns the keys of an origin, or of all for an empty one.
+	// List returns the keys of the zone with the given origin, or of all zones if origin is empty.
 	List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyInfo
 	// Roll returns the command that publishes a new key, and Activate the command that starts signing with it.
 	Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, error)
@@ -48,7 +48,7 @@ func (s *infraService) RollZoneKey(ctx context.Context, req *provisionrv1.RollZo
 	if err != nil {
 		return nil, err
 	}
-	return s.written(ctx, req.RequestId, command)
+	return s.writeAndRespond(ctx, req.RequestId, command)
 }
 
 func (s *infraService) ActivateZoneKey(ctx context.Context, req *provisionrv1.ActivateZoneKeyRequest) (*provisionrv1.WriteResponse, error) {
@@ -60,5 +60,5 @@ func (s *infraService) ActivateZoneKey(ctx context.Context, req *provisionrv1.Ac
 	if err != nil {
 		return nil, err
 	}
-	return s.written(ctx, req.RequestId, command)
+	return s.writeAndRespond(ctx, req.RequestId, command)
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// fakeZoneKeys makes keys without cryptography.
+// fakeZoneKeys creates DNSSEC keys without cryptography. A zone's first key is active at once, and later keys are only published.
 type fakeZoneKeys struct{}
 
 func (fakeZoneKeys) List(s *state.Snapshot, origin string) (out []*provisionrv1.ZoneKeyInfo) {
@@ -32,64 +32,65 @@ func (fakeZoneKeys) Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, 
 	for range s.ZoneKeysOf(origin) {
 		n++
 	}
-	in := state.KeyPublished
+	keyState := state.KeyPublished
 	if n == 1 {
-		in = state.KeyActive
+		keyState = state.KeyActive
 	}
-	return putKey(origin, n, in), nil
+	return putKey(origin, n, keyState), nil
 }
 
 func (fakeZoneKeys) Activate(_ *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error) {
 	return putKey(origin, tag, state.KeyActive), nil
 }
 
-func putKey(origin string, tag uint32, in string) *raftlogv1.Command {
+func putKey(origin string, tag uint32, keyState string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutZoneKey{PutZoneKey: &raftlogv1.PutZoneKey{Key: &provisionrv1.ZoneKey{
-		Metadata: &provisionrv1.Metadata{Name: state.ZoneKeyName(origin, tag)}, Origin: origin, Tag: tag, State: in,
+		Metadata: &provisionrv1.Metadata{Name: state.ZoneKeyName(origin, tag)}, Origin: origin, Tag: tag, State: keyState,
 		PublicKey: make([]byte, 64), Ciphertext: []byte("hidden"), KeyVersion: 1,
 	}}}}
 }
 
-func TestZoneKeys(t *testing.T) {
+func TestRollAndActivateZoneKeys(t *testing.T) {
 	c := newCluster(t)
 	const origin = "provisionr.internal"
-	keys := provisionrv1.NewInfraServiceClient(c.as(admin))
+	keys := provisionrv1.NewInfraServiceClient(c.dialAs(admin))
 	states := func() string {
 		t.Helper()
-		r, err := provisionrv1.NewInfraServiceClient(c.as(viewer)).ListZoneKeys(t.Context(), &provisionrv1.ListZoneKeysRequest{Origin: origin})
-		c.ok(err)
+		r, err := provisionrv1.NewInfraServiceClient(c.dialAs(viewer)).ListZoneKeys(t.Context(), &provisionrv1.ListZoneKeysRequest{Origin: origin})
+		c.must(err)
 		text := ""
 		for _, k := range r.Keys {
 			text += k.State + " "
 		}
 		return text
 	}
-	for _, id := range []string{"first", "second", "second"} { // a request that is repeated has its first result
+	for _, id := range []string{"first", "second", "second"} { // The repeated request ID creates no third key.
 		_, err := keys.RollZoneKey(t.Context(), &provisionrv1.RollZoneKeyRequest{Origin: origin, RequestId: id})
-		c.ok(err)
+		c.must(err)
 	}
 	if got := states(); got != "active published " {
-		t.Fatalf("keys %s", got)
+		t.Fatalf("key states = %q, want active and published", got)
 	}
 	if _, err := keys.RollZoneKey(t.Context(), &provisionrv1.RollZoneKeyRequest{Origin: origin}); !errs.Is(errs.FromRPC(err), errs.Conflict) {
-		t.Errorf("a second published key: %v", err)
+		t.Errorf("a second published key: got %v, want Conflict", err)
 	}
 	_, err := keys.ActivateZoneKey(t.Context(), &provisionrv1.ActivateZoneKeyRequest{Origin: origin, Tag: 2})
-	c.ok(err)
+	c.must(err)
 	if got := states(); got != "retired active " {
-		t.Errorf("keys %s", got)
+		t.Errorf("key states = %q, want retired and active", got)
 	}
 	for _, as := range []provisionrv1.Role{viewer, operator} {
-		if _, err := provisionrv1.NewInfraServiceClient(c.as(as)).RollZoneKey(t.Context(), &provisionrv1.RollZoneKeyRequest{Origin: origin}); !errs.Is(errs.FromRPC(err), errs.Denied) {
-			t.Errorf("%s rolls a key: %v", as, err)
+		_, err := provisionrv1.NewInfraServiceClient(c.dialAs(as)).RollZoneKey(t.Context(), &provisionrv1.RollZoneKeyRequest{Origin: origin})
+		if !errs.Is(errs.FromRPC(err), errs.Denied) {
+			t.Errorf("%s rolls a key: got %v, want Denied", as, err)
 		}
 	}
 }
 
 func TestZoneKeysOverREST(t *testing.T) {
 	c := newCluster(t)
-	c.user("ada", admin)
-	web := c.web(c.cert(pki.User, "ada"))
+	c.putUser("ada", admin)
+	web := c.httpClient(c.cert(pki.User, "ada"))
 	if status, body := c.request(web, http.MethodPost, "/v1/dns/keys/provisionr.internal:roll", "{}"); status != http.StatusOK {
 		t.Fatalf("roll: %d %s", status, body)
 	}
@@ -98,18 +99,18 @@ func TestZoneKeysOverREST(t *testing.T) {
 	}
 	status, body := c.request(web, http.MethodGet, "/v1/dns/keys", "")
 	var r provisionrv1.ListZoneKeysResponse
-	c.ok(protojson.Unmarshal(body, &r))
+	c.must(protojson.Unmarshal(body, &r))
 	if status != http.StatusOK || len(r.Keys) != 1 || r.Keys[0].State != state.KeyActive || strings.Contains(string(body), "iphertext") {
-		t.Errorf("%d %s", status, body)
+		t.Errorf("got %d %s, want 200 and one active key without its ciphertext", status, body)
 	}
 	if _, err := watch.New(&provisionrv1.WatchRequest{Kinds: []string{"zone-keys"}}, nil, nil); !errs.Is(err, errs.Invalid) {
-		t.Errorf("watch of zone keys: %v", err)
+		t.Errorf("watch of zone keys: got %v, want Invalid", err)
 	}
 }
 
 func TestNoZoneKeys(t *testing.T) {
 	if _, err := (noZoneKeys{}).Activate(nil, "x", 1); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("activate: %v", err)
+		t.Errorf("activate: got %v, want Unsupported", err)
 	}
 }
 
@@ -123,12 +124,12 @@ func TestPlanWarnsOfZones(t *testing.T) {
 		}}}
 	}
 	c.commit(zone(&provisionrv1.ZoneSpec{Dnssec: "presigned"}))
-	plan, err := provisionrv1.NewManifestServiceClient(c.as(operator)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{
+	plan, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Plan(t.Context(), &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{
 		zone(&provisionrv1.ZoneSpec{Transfer: &provisionrv1.ZoneTransfer{Keys: []*provisionrv1.TransferKey{{Name: "ns2", Secret: "later"}}}}),
 	}})
-	c.ok(err)
+	c.must(err)
 	warnings := strings.Join(plan.Changes[0].Warnings, "\n")
 	if !strings.Contains(warnings, "not signed any more") || !strings.Contains(warnings, "secret later does not exist yet") {
-		t.Errorf("warnings: %s", warnings)
+		t.Errorf("warnings = %s, want one about signing and one about the missing secret", warnings)
 	}
 }
