@@ -19,21 +19,23 @@ import (
 // Op is what an action does.
 type Op string
 
-// The operations. Each says which fields of Action it uses.
+// The operations. After the colon, each comment lists the fields of Action that the operation uses. A slot's holder is its current
+// machine, and a turn is a machine's permission to interrupt its services.
 const (
 	// Create records a machine for a free slot, or as the replacement of a slot's holder: Pool, Index, Generation, AsReplacement.
 	Create Op = "create"
 	// Ensure makes a network usable: Network, Provider, Generation.
 	Ensure Op = "ensure"
-	// Begin gets an offer and commits a launch request: Machine, Provider, Attempt, Deadline, SpotOnly.
+	// Begin chooses an offer of the provider and commits the launch request: Machine, Provider, Attempt, Deadline, SpotOnly.
 	Begin Op = "begin"
 	// Launch asks the provider for the machine: Machine, Provider, Attempt.
 	Launch Op = "launch"
-	// Move changes a phase: Machine, Phase, EndsLeave.
+	// Move sets a machine's phase and status: Machine, Phase, EndsLeave.
 	Move Op = "move"
 	// RecordProven records a generation as proven on ready machines: Pool, Generation, Machines, Reason, and Index to number the parts.
 	RecordProven Op = "record proven"
-	// CarryProofs records a resize as proven on all ready machines except Machines: Pool, ResizedFrom, Generation, Reason.
+	// CarryProofs records a generation that only resized the pool as proven on all ready machines except Machines: Pool, ResizedFrom,
+	// Generation, Reason.
 	CarryProofs Op = "carry proofs"
 	// Fail moves to failed and keeps the console as evidence: Machine, Provider, ProviderID, Phase.
 	Fail Op = "fail"
@@ -68,14 +70,14 @@ const (
 	EndTurn   Op = "end turn"
 	// StageTurn takes a turn to another stage: Pool, Machine, Since, Stage.
 	StageTurn Op = "stage turn"
-	// EndHold ends a hold that has run out: Machine.
+	// EndHold ends an operator's hold that has expired: Machine.
 	EndHold Op = "end hold"
 	// Steer halts, resumes, resizes or completes a rollout: Pool, Steer.
 	Steer Op = "steer"
-	// Publish stores why a rollout is held back: Pool, Steer.
-	Publish Op = "publish"
-	// Knock tries the ports of a machine whose agent is silent: Machine, Ports.
-	Knock Op = "knock"
+	// PublishWait stores the reason why a rollout is waiting: Pool, Steer.
+	PublishWait Op = "publish"
+	// ProbePorts probes the ports of a machine whose agent is disconnected: Machine, Ports.
+	ProbePorts Op = "knock"
 	// CheckInstall asks a machine whether its successor could install the pool's packages: Machine, Generation. A repeated check also has
 	// Pool, so that the machines of a pool repeat theirs one at a time.
 	CheckInstall Op = "check install"
@@ -83,8 +85,8 @@ const (
 	ProveRoutes Op = "prove routes"
 	// Undo reverts a pool to its last proven generation: Pool, Generation, Undo.
 	Undo Op = "undo"
-	// Examine runs a pool's checks on its machines: Pool.
-	Examine Op = "examine"
+	// RunChecks runs a pool's checks on its machines: Pool.
+	RunChecks Op = "examine"
 	// Survey asks a pool's machines whether they are running jobs: Pool.
 	Survey Op = "survey"
 	// Autoscale reads a pool's demand and sets its size: Pool, History.
@@ -101,11 +103,11 @@ const (
 	Reap Op = "reap"
 	// Forget removes the record of a machine that is gone: Machine.
 	Forget Op = "forget"
-	// Say records an event: Event. Identical events are recorded at most once in ten minutes.
-	Say Op = "say"
+	// RecordEvent records an event: Event. Identical events are recorded at most once in ten minutes.
+	RecordEvent Op = "say"
 )
 
-// Action is one step. Repeating it is harmless, or, for Restart, refused.
+// Action is one step for the control loop to execute. Actions are idempotent, except that a repeated Restart is refused.
 type Action struct {
 	Op         Op
 	Provider   string
@@ -122,7 +124,7 @@ type Action struct {
 	Replacement   string
 	// ResizedFrom is the generation whose proofs CarryProofs extends.
 	ResizedFrom uint64
-	// InTurn makes HandOver fail if the budget has no room.
+	// InTurn makes HandOver fail if it would exceed the pool's disruption budget.
 	InTurn bool
 	// SpotOnly makes Begin give the machine up unless there is spot capacity.
 	SpotOnly bool
@@ -148,14 +150,14 @@ type Action struct {
 	Later bool
 }
 
-// Key is the same for actions that must not run at the same time.
+// Key returns a string that is equal for actions that must not run concurrently.
 func (a Action) Key() string {
 	switch a.Op {
 	case Create, HandOver:
 		return fmt.Sprintf("slot/%s-%d", a.Pool, a.Index)
 	case RecordProven:
 		return fmt.Sprintf("proven/%s/%d/%d", a.Pool, a.Generation, a.Index)
-	case Notice, Identify, Knock, ProveRoutes, Grow, EndHold, BackUp:
+	case Notice, Identify, ProbePorts, ProveRoutes, Grow, EndHold, BackUp:
 		return string(a.Op) + "/" + a.Machine
 	case CheckInstall:
 		return string(a.Op) + "/" + cmp.Or(a.Pool, a.Machine)
@@ -165,9 +167,9 @@ func (a Action) Key() string {
 		return "network/" + a.Network
 	case Release, Steer, Undo:
 		return "rollout/" + a.Pool
-	case Publish, Examine, UpgradeAgent, Survey, Autoscale, Expire, CarryProofs:
+	case PublishWait, RunChecks, UpgradeAgent, Survey, Autoscale, Expire, CarryProofs:
 		return string(a.Op) + "/" + a.Pool
-	case Say:
+	case RecordEvent:
 		return "say/" + a.Event.GetReason() + "/" + a.Event.GetPool() + "/" + a.Event.GetMachine() + "/" + a.Event.GetMessage()
 	}
 	return "machine/" + a.Machine
@@ -194,17 +196,17 @@ func (a Action) String() string {
 		return string(a.Op) + " " + a.Pool
 	case Ensure:
 		return "ensure " + a.Network
-	case Release, Undo, Examine, Survey, Autoscale, Expire:
+	case Release, Undo, RunChecks, Survey, Autoscale, Expire:
 		return strings.TrimSpace(fmt.Sprintf("%s %s %s", a.Op, a.Pool, strings.Join(a.Machines, " ")))
 	case Steer:
 		return fmt.Sprintf("steer %s: %s", a.Pool, describeSteering(a.Steer))
-	case Publish:
+	case PublishWait:
 		return fmt.Sprintf("publish %s: %s", a.Pool, a.Steer.GetWait().GetMessage())
 	case BeginTurn:
 		return fmt.Sprintf("begin turn of %s: %s", a.Machine, a.Reason)
 	case Reboot:
 		return fmt.Sprintf("reboot %s: %s", a.Machine, a.Reason)
-	case Say:
+	case RecordEvent:
 		return fmt.Sprintf("say %s: %s", a.Event.GetReason(), a.Event.GetMessage())
 	case Move, Fail:
 		return fmt.Sprintf("%s %s to %s: %s", a.Op, a.Machine, state.PhaseName(a.Phase.GetTo()), a.Phase.GetReason())

@@ -13,24 +13,24 @@ import (
 // UpgradeGrace is how long an agent may take to upgrade and reconnect.
 const UpgradeGrace = 3 * time.Minute
 
-// upgradeOldAgents upgrades agents that predate turns or the spec that they are to apply, one machine of a pool at a time. If an upgrade
-// does not take effect, it warns and upgrades no others.
+// upgradeOldAgents plans to upgrade agents that lack a feature which the pool needs, one machine of the pool at a time. If an upgrade
+// has not taken effect after UpgradeGrace, it warns and upgrades no further agents.
 func (ps *poolState) upgradeOldAgents(p *planner) {
 	if !p.hasTurns || p.AgentProgram == nil {
 		return
 	}
 	var next *provisionrv1.Machine
-	for _, s := range ps.stale { // A slot with such an agent is restless.
+	for _, s := range ps.stale { // A slot with an old agent always remains in this list of slots to plan.
 		m := s.holder
-		harm := ps.harmOfOldAgent(p, m)
-		if harm == "" {
+		reason := ps.agentUpgradeReason(p, m)
+		if reason == "" {
 			continue
 		}
 		id, pool := m.GetMetadata().GetName(), ps.name
-		if asked := p.recall(id).Upgraded; !asked.IsZero() {
+		if asked := p.memoryOf(id).Upgraded; !asked.IsZero() {
 			if ps.upgrading = !p.due(asked.Add(UpgradeGrace)); !ps.upgrading {
 				p.warn("AgentOutdated", pool, m, fmt.Sprintf("the agent of %s is of an earlier release and could not be upgraded: %s; run `%s`",
-					m.GetSpec().GetSlot(), harm, feature.UpgradeCommand(pool)))
+					m.GetSpec().GetSlot(), reason, feature.UpgradeCommand(pool)))
 			}
 			return
 		}
@@ -44,16 +44,16 @@ func (ps *poolState) upgradeOldAgents(p *planner) {
 	}
 }
 
-// harmOfOldAgent says why a machine's agent must be upgraded, or returns "". m may be nil.
-func (ps *poolState) harmOfOldAgent(p *planner, m *provisionrv1.Machine) string {
+// agentUpgradeReason returns why m's agent must be upgraded, or "". m may be nil.
+func (ps *poolState) agentUpgradeReason(p *planner, m *provisionrv1.Machine) string {
 	switch agent, phase := m.GetStatus().GetAgent(), m.GetStatus().GetPhase(); {
 	case phase >= converging && phase <= degraded && ps.agentTooOld(p, m):
 		return "it gets no changes, because it does not understand the pool's spec"
 	case phase == ready && agent != nil && !agent.GetTakesTurns():
 		return "it restarts services without waiting for a turn"
-	case phase >= converging && phase <= degraded && agent != nil && p.Snapshot.LockPending(ps.pool) && !upToDate(p.Snapshot, agent):
+	case phase >= converging && phase <= degraded && agent != nil && p.Snapshot.LockPending(ps.pool) && !agentUpToDate(p.Snapshot, agent):
 		return "it cannot resolve the packages of the pool's lock"
-	case ps.upgradesFirst(p, m):
+	case ps.stepAwaitsAgentUpgrade(p, m):
 		return "it starts the services again that a run stops"
 	}
 	return ""
@@ -65,7 +65,7 @@ func (ps *poolState) agentTooOld(p *planner, m *provisionrv1.Machine) bool {
 	if agent == nil || agent.GetLevel() >= p.Snapshot.FeatureLevel() {
 		return false
 	}
-	if agent.GetLevel() < state.LevelGrowth && len(p.decided(ps, m).Growths) > 0 {
+	if agent.GetLevel() < state.LevelGrowth && len(p.replaceDecision(ps, m).Growths) > 0 {
 		return true
 	}
 	if _, known := ps.agentLevels[wanted]; !known {
@@ -84,7 +84,7 @@ func oldAgentFailure(pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisio
 	}
 }
 
-// upToDate reports whether an agent is as new as the cluster can tell.
-func upToDate(s *state.Snapshot, agent *provisionrv1.AgentStatus) bool {
+// agentUpToDate reports whether an agent supports all features that are enabled in the cluster.
+func agentUpToDate(s *state.Snapshot, agent *provisionrv1.AgentStatus) bool {
 	return agent.GetTakesTurns() && (s.FeatureLevel() < state.LevelAgents || agent.GetLevel() >= s.FeatureLevel())
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// A restore brings back the status of the agent that was replaced. An upgrade that was still remembered would then look overdue.
+// The leader forgets an upgrade request once the agent is upgraded. Otherwise, restoring a snapshot with the old agent's status would
+// make the upgrade look overdue.
 func TestOnlyAnUnfinishedUpgradeIsRemembered(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	for _, upgraded := range []bool{false, true} {
@@ -28,8 +29,8 @@ func TestOnlyAnUnfinishedUpgradeIsRemembered(t *testing.T) {
 		leader.Machine("m-1").Upgraded = now.Add(-time.Hour)
 		s := store.Read()
 		leader.trackProgress(View{Snapshot: s}, s.Pool("web"), s.Machine("m-1"), now)
-		if forgotten := leader.recall("m-1").Upgraded.IsZero(); forgotten != upgraded {
-			t.Errorf("agent upgraded: %v, request forgotten: %v", upgraded, forgotten)
+		if forgotten := leader.memoryOf("m-1").Upgraded.IsZero(); forgotten != upgraded {
+			t.Errorf("request forgotten = %v, want %v", forgotten, upgraded)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 func TestOldAgentsAreUpgradedOneAtATime(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	for name, tt := range map[string]struct {
+		// owner is the owner of a file in the spec. Old agents do not support a numeric owner.
 		owner string
 		// asked is when the agent of web-2 was told to upgrade. It has not been seen since.
 		asked time.Time

@@ -8,10 +8,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A machine is ready once all that its pool asks for is proven, and not before.
+// A machine becomes ready only when every assumption in its pool's spec is proven: here the time zone and one check.
 func TestMissingProofIsWaitedFor(t *testing.T) {
 	const converging, proven = provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.ProofState_PROOF_STATE_PROVEN
-	made := func(assumptions ...string) []string {
+	planWithProofs := func(assumptions ...string) []string {
 		s := newScene(1, func(p *provisionrv1.Pool) {
 			p.Spec.Timezone, p.Spec.Checks = "UTC", []*provisionrv1.Check{{Name: "quorum"}}
 		}).machine(1, converging, nil).proof(1, 1, proven)
@@ -20,16 +20,16 @@ func TestMissingProofIsWaitedFor(t *testing.T) {
 		}
 		return s.plan(t, epoch.Add(10*time.Minute))
 	}
-	if got := made(); len(got) != 0 {
-		t.Errorf("without the proof: %v", got)
+	if got := planWithProofs(); len(got) != 0 {
+		t.Errorf("with neither proof: got %v, want no actions", got)
 	}
-	if got := made("locale", "check.quorum"); len(got) != 0 {
-		t.Errorf("with others: %v", got)
+	if got := planWithProofs("locale", "check.quorum"); len(got) != 0 {
+		t.Errorf("without the time zone's proof: got %v, want no actions", got)
 	}
-	if got := made("timezone"); len(got) != 0 {
-		t.Errorf("without the check: %v", got)
+	if got := planWithProofs("timezone"); len(got) != 0 {
+		t.Errorf("without the check: got %v, want no actions", got)
 	}
-	if got := made("timezone", "check.quorum"); !slices.Equal(got, []string{"move m-web-1 to ready: every assumption is proven"}) {
-		t.Errorf("with it: %v", got)
+	if got := planWithProofs("timezone", "check.quorum"); !slices.Equal(got, []string{"move m-web-1 to ready: every assumption is proven"}) {
+		t.Errorf("with both proofs: got %v, want a move to ready", got)
 	}
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/provisionr/provisionr/server/pool/scaling"
 )
 
-// Sizing is what a leader remembers of its decisions about a pool's size.
+// Sizing is the leader's memory of its autoscaling decisions for one pool.
 type Sizing struct {
-	// At is the time of the last one.
+	// At is the time of the latest decision.
 	At      time.Time
 	History scaling.History
 }
 
-// planScaling plans the next decision about a pool's size.
+// planScaling plans an Autoscale action if the pool has a scaling policy, has not expired, and the policy's interval has passed.
 func (p *planner) planScaling(pool *provisionrv1.Pool) {
 	name, policy := pool.GetMetadata().GetName(), pool.GetSpec().GetScaling()
 	last := p.Sizings[name]

@@ -13,52 +13,57 @@ import (
 // forgetMemberAfter replaces ForgetAfter for a machine that is gone and could not be taken out of a load balancer yet.
 const forgetMemberAfter = 7 * 24 * time.Hour
 
-// planStages lets the turns begin of machines that have left their load balancers. One that is on its way back leaves again if it needs
-// another interruption, such as the correction of a change that the balancer rejects.
-func (p *planner) planStages(ps *poolState, slots []rollout.Slot) {
+// planTurnStages advances the turns of machines behind load balancers. A turn (a machine's permission to interrupt its services) has three
+// stages: LEAVING the balancers, the interruption itself (UNSPECIFIED), and RETURNING to the balancers.
+//
+// A returning machine leaves again if it needs another interruption, for example to correct a change that the balancer rejects.
+func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 	balanced := spec.Balanced(ps.pool.GetSpec())
 	for _, s := range slots {
 		switch stage := s.Turn.GetStage(); {
 		case p.busy[s.Machine]:
-		case stage == provisionrv1.Turn_STAGE_LEAVING && balanced && s.Works() && getsRequests(s.Holder): // Waiting loses nothing.
+		case stage == provisionrv1.Turn_STAGE_LEAVING && balanced && s.Works() && healthyInBalancer(s.Holder): // It still serves, so wait.
 		case stage == provisionrv1.Turn_STAGE_LEAVING && p.due(poolview.DrainedAt(p.Snapshot, s.Holder, s.Turn.GetSince().AsTime())):
-			p.steerTurn(StageTurn, s.Holder, provisionrv1.Turn_STAGE_UNSPECIFIED)
+			p.addTurnAction(StageTurn, s.Holder, provisionrv1.Turn_STAGE_UNSPECIFIED)
 		case stage == provisionrv1.Turn_STAGE_RETURNING && s.Want.Kind == rollout.InPlace:
-			p.steerTurn(StageTurn, s.Holder, provisionrv1.Turn_STAGE_LEAVING)
+			p.addTurnAction(StageTurn, s.Holder, provisionrv1.Turn_STAGE_LEAVING)
 		}
 	}
 }
 
-// getsRequests reports whether a load balancer has yet to accept that a healthy machine leaves.
-func getsRequests(m *provisionrv1.Machine) bool {
+// healthyInBalancer reports whether any load balancer still lists m as healthy.
+func healthyInBalancer(m *provisionrv1.Machine) bool {
 	return slices.ContainsFunc(m.GetStatus().GetLoadBalancers(), func(r *provisionrv1.Membership) bool {
 		return r.GetState() == provisionrv1.Membership_STATE_HEALTHY
 	})
 }
 
-// endTurn ends the turn of a machine that is at rest, once it is back in its load balancers.
+// endTurn plans to end the turn of a machine that has finished its change. If the machine is not back in its load balancers yet, the
+// turn moves to the RETURNING stage instead.
 func (p *planner) endTurn(ps *poolState, m *provisionrv1.Machine) {
 	switch {
 	case ps.view.Slot(m.GetSpec().GetIndex()).Unbalanced == nil:
-		p.steerTurn(EndTurn, m, provisionrv1.Turn_STAGE_UNSPECIFIED)
+		p.addTurnAction(EndTurn, m, provisionrv1.Turn_STAGE_UNSPECIFIED)
 	case m.GetStatus().GetTurn().GetStage() != provisionrv1.Turn_STAGE_RETURNING:
-		p.steerTurn(StageTurn, m, provisionrv1.Turn_STAGE_RETURNING)
+		p.addTurnAction(StageTurn, m, provisionrv1.Turn_STAGE_RETURNING)
 	}
 }
 
-func (p *planner) steerTurn(op Op, m *provisionrv1.Machine, stage provisionrv1.Turn_Stage) {
+func (p *planner) addTurnAction(op Op, m *provisionrv1.Machine, stage provisionrv1.Turn_Stage) {
 	p.add(Action{Op: op, Machine: m.GetMetadata().GetName(), Pool: m.GetSpec().GetPool(), Since: m.GetStatus().GetTurn().GetSince(), Stage: stage})
 }
 
-// hasRequests reports whether the deletion of a machine waits for its load balancers. It waits for none that does not answer.
-func (p *planner) hasRequests(m *provisionrv1.Machine) bool {
+// awaitsBalancerDrain reports whether deleting m must wait for a load balancer to drain its connections. Balancers that return errors are
+// ignored.
+func (p *planner) awaitsBalancerDrain(m *provisionrv1.Machine) bool {
 	drains := func(r *provisionrv1.Membership) bool { return !poolview.Drained(r) && r.GetError() == "" }
 	return slices.ContainsFunc(m.GetStatus().GetLoadBalancers(), drains) && !p.stopped(m) &&
 		!p.due(poolview.DrainedAt(p.Snapshot, m, m.GetStatus().GetSince().AsTime()))
 }
 
-// drainsFirst reports whether a hand-over would stop the services of a deleted holder that still has requests.
-func (p *planner) drainsFirst(s *slot) bool {
-	justDeleted := poolview.Serves(s.holder) && getsRequests(s.holder)
-	return s.replacement.GetStatus().GetStandby() != nil && s.holder.GetMetadata().GetDeleted() != nil && (justDeleted || p.hasRequests(s.holder))
+// mustDrainBeforeHandOver reports whether handing the slot to its replacement must wait, because that would stop the services of the current
+// machine, which is marked as deleted but still gets requests.
+func (p *planner) mustDrainBeforeHandOver(s *slot) bool {
+	justDeleted := poolview.Serves(s.holder) && healthyInBalancer(s.holder)
+	return s.replacement.GetStatus().GetStandby() != nil && s.holder.GetMetadata().GetDeleted() != nil && (justDeleted || p.awaitsBalancerDrain(s.holder))
 }

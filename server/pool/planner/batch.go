@@ -7,15 +7,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Gather replaces the moves that only record a proven generation by few actions of kind [RecordProven], where the feature level allows it.
-// The actions must have been planned from s. A machine that has another action too keeps its move, so that the two still take turns.
+// Gather batches the Move actions that only record a proven generation into a few [RecordProven] actions, if the feature level allows
+// it. The actions must have been planned from s. A machine that also has another action keeps its own Move, so that the two actions
+// still cannot run concurrently.
 func Gather(s *state.Snapshot, actions []Action) []Action {
 	if s.FeatureLevel() < state.LevelProvenTogether {
 		return actions
 	}
-	planned := map[string]int{}
+	actionsPerMachine := map[string]int{}
 	for _, a := range actions {
-		planned[a.Machine]++
+		actionsPerMachine[a.Machine]++
 	}
 	type target struct {
 		pool       string
@@ -25,7 +26,7 @@ func Gather(s *state.Snapshot, actions []Action) []Action {
 	var targets []target
 	machines := map[target][]string{}
 	for _, a := range actions {
-		if a.Phase.GetProvenGeneration() == 0 || planned[a.Machine] > 1 || !onlyProves(a, s.Machine(a.Machine)) {
+		if a.Phase.GetProvenGeneration() == 0 || actionsPerMachine[a.Machine] > 1 || !onlyProves(a, s.Machine(a.Machine)) {
 			rest = append(rest, a)
 			continue
 		}
@@ -35,7 +36,7 @@ func Gather(s *state.Snapshot, actions []Action) []Action {
 		}
 		machines[t] = append(machines[t], a.Machine)
 	}
-	// These come first, because each stands for many.
+	// The batches come first, because each one advances many machines.
 	var gathered []Action
 	for _, t := range targets {
 		for i, part := range slices.Collect(slices.Chunk(machines[t], state.MaxProvenTogether)) {
@@ -51,5 +52,5 @@ func Gather(s *state.Snapshot, actions []Action) []Action {
 func onlyProves(a Action, m *provisionrv1.Machine) bool {
 	set := a.Phase
 	return m.GetStatus().GetPhase() == ready && set.GetReason() == allProven &&
-		stored(m).equal(diagnosis{set.GetFailure(), set.GetWarnings(), set.GetStillServes()})
+		storedDiagnosis(m).equal(diagnosis{set.GetFailure(), set.GetWarnings(), set.GetStillServes()})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// provingMoves returns a state with so many ready machines, and for each the move that records generation 2.
+// provingMoves returns a state with the given number of ready machines, and for each a Move action that records generation 2 as proven.
 func provingMoves(t *testing.T, level uint32, machines int) (*state.Snapshot, []Action) {
 	store := state.New()
 	tx := store.Begin()
@@ -34,6 +34,7 @@ func provingMoves(t *testing.T, level uint32, machines int) (*state.Snapshot, []
 	return store.Read(), actions
 }
 
+// Gather batches moves by generation, except a move that also changes warnings (m-1) or whose machine has another action (m-3).
 func TestGatherKeepsMovesThatDoMore(t *testing.T) {
 	s, actions := provingMoves(t, state.LevelProvenTogether, 5)
 	actions[1].Phase.Warnings = []*provisionrv1.Failure{{Subject: "disk/root"}}
@@ -51,7 +52,7 @@ func TestGatherKeepsMovesThatDoMore(t *testing.T) {
 	}
 }
 
-func TestGatherFillsCommands(t *testing.T) {
+func TestGatherSplitsLargeBatches(t *testing.T) {
 	got := Gather(provingMoves(t, state.LevelProvenTogether, state.MaxProvenTogether+1))
 	if len(got) != 2 || len(got[0].Machines) != state.MaxProvenTogether || len(got[1].Machines) != 1 || got[0].Key() == got[1].Key() {
 		t.Errorf("got %d actions, want a full one and one for the rest, which can run together", len(got))

@@ -26,7 +26,7 @@ func BenchmarkPlan(b *testing.B) {
 		"changed": func(m *provisionrv1.Machine) { m.Spec.PoolGeneration = 0 },
 	} {
 		b.Run(name, func(b *testing.B) {
-			view, _ := crowd(b, 10, 1000, change)
+			view, _ := largeFleetView(b, 10, 1000, change)
 			now := epoch.Add(time.Hour)
 			for b.Loop() {
 				planner.Plan(view, now)
@@ -35,12 +35,12 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkTracker plans a pool of 10,000 after a write that may have changed any desired hash: to one machine, the same while it
-// alone keeps a rollout from ending, and to the pool.
+// BenchmarkTracker measures an incremental plan of 10,000 machines after one write that may have changed any desired state. The write
+// is to one machine ("machine"), to the last machine that a rollout waits for ("rollout"), or to the pool ("pool").
 func BenchmarkTracker(b *testing.B) {
 	for _, name := range []string{"machine", "rollout", "pool"} {
 		b.Run(name, func(b *testing.B) {
-			view, store := crowd(b, 1, 10000, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = m.Spec.Index != 1 })
+			view, store := largeFleetView(b, 1, 10000, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = m.Spec.Index != 1 })
 			put := func(row any) {
 				tx := store.Begin()
 				tx.Put(row)
@@ -73,8 +73,8 @@ func BenchmarkTracker(b *testing.B) {
 	}
 }
 
-// crowd is a view of pools of machines with the proofs of each about itself and by its peers.
-func crowd(t testing.TB, pools int, size uint32, change func(*provisionrv1.Machine)) (planner.View, *state.Store) {
+// largeFleetView returns a view of pools of ready machines, each with its own proofs and those of four peers. change edits each machine.
+func largeFleetView(t testing.TB, pools int, size uint32, change func(*provisionrv1.Machine)) (planner.View, *state.Store) {
 	t.Helper()
 	store := state.New()
 	tx := store.Begin()

@@ -46,7 +46,9 @@ func TestStoppedRolloutReplacesNoFailingMachine(t *testing.T) {
 	}
 }
 
-func TestBrakesHoldForSlotsThatFailToComeUp(t *testing.T) {
+// Slots whose machines failed to boot are retried with the new generation, but only one before the rollout is approved, and none while
+// it is paused.
+func TestFailedSlotsRespectPauseAndApproval(t *testing.T) {
 	for name, tt := range map[string]struct {
 		edit func(*provisionrv1.Pool)
 		want []uint64
@@ -73,6 +75,7 @@ func TestBrakesHoldForSlotsThatFailToComeUp(t *testing.T) {
 	}
 }
 
+// A peer's failed probe degrades a machine only if both have the same firewall rules.
 func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
 	for name, tt := range map[string]struct {
 		generation uint64
@@ -118,8 +121,8 @@ func TestOverloadedMachineDegradesNoPeer(t *testing.T) {
 	}
 }
 
-// replacements counts the actions that give a reason, in a pool of three machines that have served since the epoch.
-func replacements(t *testing.T, s *scene, reason string) (n int) {
+// countReplacements adds three ready machines to s, plans, and counts the actions that mention reason.
+func countReplacements(t *testing.T, s *scene, reason string) (n int) {
 	t.Helper()
 	for i := range uint32(3) {
 		s.machine(i+1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) {
@@ -138,7 +141,7 @@ func replacements(t *testing.T, s *scene, reason string) (n int) {
 // Safeguard: Replacements take turns even with --at-once.
 func TestAtOnceReplacesInTurns(t *testing.T) {
 	s := changedScene(func(p *provisionrv1.Pool) { p.Rollout.Settled, p.Rollout.AtOnce = 2, 2 })
-	if got := replacements(t, s, "other hardware"); got != 1 {
+	if got := countReplacements(t, s, "other hardware"); got != 1 {
 		t.Errorf("got %d replacements, want 1", got)
 	}
 }
@@ -150,13 +153,13 @@ func TestOldMachinesTakeTurnsAndWaitForAPause(t *testing.T) {
 			p.Spec.MachineTtl, p.Rollout = durationpb.New(time.Minute), &provisionrv1.Rollout{Settled: 1, Members: 3, Paused: paused}
 		})
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelBrakes})
-		if got := replacements(t, s, "it is older than machineTtl"); got != want {
+		if got := countReplacements(t, s, "it is older than machineTtl"); got != want {
 			t.Errorf("paused %q: got %d replacements, want %d", paused, got, want)
 		}
 	}
 }
 
-func TestPauseHoldsTheEndOfAPool(t *testing.T) {
+func TestPausePostponesPoolExpiry(t *testing.T) {
 	for paused, want := range map[string]bool{"": true, "a freeze": false} {
 		s := newScene(0, func(p *provisionrv1.Pool) {
 			p.Fleet = &provisionrv1.FleetStatus{Expires: timestamppb.New(epoch)}

@@ -22,7 +22,8 @@ type diagnosis struct {
 	stillServes bool
 }
 
-// diagnose returns what is wrong with a machine whose agent is connected. objection is that of its proofs, or nil.
+// diagnose returns the failure and the warnings of a machine whose agent is connected. objection is the failure that the machine's
+// proofs show, or nil.
 func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
 	d := diagnosis{warnings: p.warnings(ps, m)}
 	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
@@ -37,17 +38,18 @@ func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, objection *pr
 		return d
 	}
 	d.failure = state.ShallowCopy(f)
-	d.failure.Since, d.failure.Command = p.since(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
-	// A failed proof outlives the report of the generation that corrects it, until the proofs have been repeated.
+	d.failure.Since, d.failure.Command = p.failureStart(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
+	// Attribute the failure to the target generation only if it was observed under that generation. After the agent applies a fix, the
+	// old failed proof remains until the proofs have been repeated, and must not be blamed on the fix.
 	d.failure.Generation = m.GetStatus().GetFailure().GetGeneration()
 	current := f == step || agent == nil || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash()
-	if wanted := state.Wanted(ps.pool, m); current && applied(m, wanted, p.DesiredHash) {
+	if wanted := state.Wanted(ps.pool, m); current && hasAppliedGeneration(m, wanted, p.DesiredHash) {
 		d.failure.Generation = wanted
 	}
 	return d
 }
 
-// stepFailure returns what a machine's agent cannot apply, or nil. Older agents send only a message.
+// stepFailure returns the failure that m's agent reported while applying its desired state, or nil. Older agents send only a message.
 func stepFailure(m *provisionrv1.Machine) *provisionrv1.Failure {
 	agent := m.GetStatus().GetAgent()
 	if agent.GetFailure() == nil && agent.GetFailed() {
@@ -56,12 +58,12 @@ func stepFailure(m *provisionrv1.Machine) *provisionrv1.Failure {
 	return agent.GetFailure()
 }
 
-// since returns when a failure began. One that follows another of the same severity continues it, whatever its words are: otherwise
-// a machine whose symptoms alternate would never have failed for long.
-func (p *planner) since(m *provisionrv1.Machine, f *provisionrv1.Failure) *timestamppb.Timestamp {
+// failureStart returns when failure f began. If the previous failure had the same severity, f inherits its start time even if the message
+// differs. Otherwise a machine whose symptoms alternate would never appear to have failed for long.
+func (p *planner) failureStart(m *provisionrv1.Machine, f *provisionrv1.Failure) *timestamppb.Timestamp {
 	status := m.GetStatus()
 	before := status.GetFailure()
-	switch behind := p.recall(m.GetMetadata().GetName()).BehindSince; {
+	switch behind := p.memoryOf(m.GetMetadata().GetName()).BehindSince; {
 	case before != nil && before.GetKind() != silent && poolview.SeverityOf(before) == poolview.SeverityOf(f):
 		return before.GetSince()
 	case p.storesFailures:
@@ -85,7 +87,7 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 		}
 		all = append(all, w)
 	}
-	if w := p.unapproved(ps, m); w != nil {
+	if w := p.missingApproval(ps, m); w != nil {
 		add(state.ShallowCopy(w), timestamppb.New(p.now))
 	}
 	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder && s.uninstallable != nil {
@@ -94,7 +96,7 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	if status.GetNotice() != nil {
 		add(p.noticeWarning(ps, m), timestamppb.New(p.now))
 	}
-	// A proof can carry a failure without objecting, such as a failed job of a timer or a certificate that is about to expire.
+	// Some failed proofs do not affect readiness, such as a timer's failed job or a certificate that is about to expire.
 	for proof := range p.Snapshot.Proofs(id) {
 		if proof.GetFailure() != nil && proof.GetObserver() == id && poolview.Objection(proof, nil) == nil {
 			if v, _ := p.judgeEndpoint(ps.poolOn(p, m), m, proof); v == proven {
@@ -125,8 +127,8 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	return all
 }
 
-// stored returns the diagnosis in a machine's status.
-func stored(m *provisionrv1.Machine) diagnosis {
+// storedDiagnosis returns the diagnosis in a machine's status.
+func storedDiagnosis(m *provisionrv1.Machine) diagnosis {
 	s := m.GetStatus()
 	return diagnosis{s.GetFailure(), s.GetWarnings(), s.GetStillServes()}
 }
@@ -136,30 +138,30 @@ func (d diagnosis) equal(o diagnosis) bool {
 	return same(d.failure, o.failure) && slices.EqualFunc(d.warnings, o.warnings, same) && d.stillServes == o.stillServes
 }
 
-// in returns a change of phase that stores the diagnosis.
-func (d diagnosis) in(set *raftlogv1.SetPhase) *raftlogv1.SetPhase {
+// attachTo copies the diagnosis into set and returns set.
+func (d diagnosis) attachTo(set *raftlogv1.SetPhase) *raftlogv1.SetPhase {
 	set.Failure, set.Warnings, set.StillServes = d.failure, d.warnings, d.stillServes
 	return set
 }
 
-// moveFor plans a change of phase whose reason is a failure.
-func (p *planner) moveFor(m *provisionrv1.Machine, to provisionrv1.Phase, d diagnosis, deadline time.Time) {
-	p.setPhase(d.in(SetPhase(m, to, findings.Line(d.failure), deadline)))
+// moveWithDiagnosis plans a change of phase whose reason is a failure.
+func (p *planner) moveWithDiagnosis(m *provisionrv1.Machine, to provisionrv1.Phase, d diagnosis, deadline time.Time) {
+	p.setPhase(d.attachTo(SetPhase(m, to, findings.Line(d.failure), deadline)))
 }
 
-// show keeps a machine in its phase, and plans to store a diagnosis if it is news. The rollout reads it in this same plan.
-func (p *planner) show(m *provisionrv1.Machine, d diagnosis) {
-	p.showUntil(m, d, m.GetStatus().GetDeadline())
+// storeDiagnosis plans to store d in m's status if it has changed, without changing the phase. The rollout sees d within the same plan.
+func (p *planner) storeDiagnosis(m *provisionrv1.Machine, d diagnosis) {
+	p.storeDiagnosisAndDeadline(m, d, m.GetStatus().GetDeadline())
 }
 
-// showUntil is show with another deadline, which may be nil.
-func (p *planner) showUntil(m *provisionrv1.Machine, d diagnosis, deadline *timestamppb.Timestamp) {
+// storeDiagnosisAndDeadline is like storeDiagnosis, but also sets the machine's deadline, which may be nil.
+func (p *planner) storeDiagnosisAndDeadline(m *provisionrv1.Machine, d diagnosis, deadline *timestamppb.Timestamp) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	p.failures[id] = d.failure
-	if !p.storesFailures || d.equal(stored(m)) && proto.Equal(deadline, status.GetDeadline()) {
+	if !p.storesFailures || d.equal(storedDiagnosis(m)) && proto.Equal(deadline, status.GetDeadline()) {
 		return
 	}
-	set := d.in(stay(m))
+	set := d.attachTo(keepPhase(m))
 	set.Deadline = deadline
 	if phase := status.GetPhase(); (phase == degraded || phase == unreachable) && d.failure != nil {
 		set.Reason = findings.Line(d.failure)
@@ -167,21 +169,21 @@ func (p *planner) showUntil(m *provisionrv1.Machine, d diagnosis, deadline *time
 	p.setPhase(set)
 }
 
-// stay returns a change of phase that changes nothing.
-func stay(m *provisionrv1.Machine) *raftlogv1.SetPhase {
+// keepPhase returns a SetPhase command that repeats m's current status, for the caller to modify.
+func keepPhase(m *provisionrv1.Machine) *raftlogv1.SetPhase {
 	status := m.GetStatus()
 	set := SetPhase(m, status.GetPhase(), status.GetReason(), time.Time{})
 	set.Deadline = status.GetDeadline()
-	return stored(m).in(set)
+	return storedDiagnosis(m).attachTo(set)
 }
 
-// BlockedPhase returns a change that shows why a machine waits for something outside it, or nil if its status shows that already.
+// BlockedPhase returns a command that records why m is waiting for an external cause, or nil if m's status already shows that reason.
 func BlockedPhase(m *provisionrv1.Machine, why string, now time.Time, storesFailures bool) *raftlogv1.SetPhase {
 	f := Obstacle(m, why, now)
 	if m.GetStatus().GetReason() == findings.Line(f) && (!storesFailures || m.GetStatus().GetFailure() != nil) {
 		return nil
 	}
-	set := stay(m)
+	set := keepPhase(m)
 	set.Reason, set.Failure = findings.Line(f), f
 	return set
 }

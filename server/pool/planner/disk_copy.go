@@ -15,14 +15,17 @@ import (
 const (
 	// copySubject is the subject of a replacement's failure to copy its slot's data.
 	copySubject = "copy"
-	// withoutHolder says what becomes of a slot whose holder dies during the copy.
-	withoutHolder = "unless that returns, a new machine starts on the old disks, and moves later"
-	// strandedAfter is how long a machine that its pool has left may fail before its data is fetched from it as it is.
+	// lostHolderAdvice tells the user what happens if the old machine dies during the copy.
+	lostHolderAdvice = "unless that returns, a new machine starts on the old disks, and moves later"
+	// strandedAfter is how long a machine may fail at a provider that its pool has left before its data is copied from it anyway.
 	strandedAfter = 30 * time.Second
 )
 
-// copyObstacle returns what keeps the data of a slot from being ready for the next step, or "". That step is the holder's turn after the
-// first pass, and the hand-over after the final one. The agents do the work by their desired states.
+// copyObstacle returns why a slot's move must wait for the copy of its disks, or "".
+//
+// The agents copy the data from the old machine (the holder) to its replacement in two passes, driven by their desired states. The
+// first pass runs while the holder serves, and must finish before the holder is interrupted. The final pass runs with the services
+// stopped, and must finish before the replacement takes over the slot.
 func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	if !s.copying() {
 		return ""
@@ -32,7 +35,7 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	case s.holder.GetStatus().GetAgent().GetLevel() < state.LevelMoves:
 		return fmt.Sprintf("its agent is too old to copy its data: `provisionr agents upgrade %s`", name)
 	case s.holder.GetStatus().GetPhase() == unreachable:
-		return "the copy of its data waits for its silent agent; " + withoutHolder
+		return "the copy of its data waits for its silent agent; " + lostHolderAdvice
 	case c.GetError() != "":
 		p.warn("CopyFailing", ps.name, s.replacement, c.GetError())
 		return "the copy of its data fails, and is tried again: " + c.GetError()
@@ -44,7 +47,8 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	return ""
 }
 
-// copyFailure returns why the first pass of a slot's copy fails, or nil. The silence of its holder is not the fault of the move.
+// copyFailure returns why the first pass of a slot's copy fails, or nil. It ignores errors while the holder's agent is disconnected,
+// because the move did not cause them.
 func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 	cause := state.CopyProgress(s.holder, s.replacement).GetError()
 	if !s.copying() || cause == "" || state.FinalPass(s.holder) != 0 || !p.Presence[s.holder.GetMetadata().GetName()].Connected {
@@ -63,7 +67,7 @@ func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 // stranded reports whether a machine has its slot's data at a provider that its pool has left, and does not get ready there. It may have
 // taken writes, so it must not be deleted: it is degraded, and moves like any other.
 func (p *planner) stranded(ps *poolState, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
-	return f != nil && p.decided(ps, m).Recovers &&
+	return f != nil && p.replaceDecision(ps, m).Recovers &&
 		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))
 }
 
@@ -82,11 +86,16 @@ func (s *slot) copyProgress() string {
 	}
 }
 
-// abortsCopy plans to return a holder to service if the final pass of its copy cannot begin or end well, and reports whether it did.
-func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
+// planAbortCopy plans to return a holder to service if the final pass of its copy cannot start, has failed or has timed out. It reports
+// whether it planned that.
+func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
 	since := s.holder.GetStatus().GetStandby()
 	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed && p.Snapshot.FeatureLevel() >= state.LevelMounts
-	if since == nil && !cannotBegin || state.DisksOf(s.holder) == nil || s.replacement != nil && !s.copying() {
+	if since == nil && !cannotBegin {
+		return false
+	}
+	replacedWithoutCopy := s.replacement != nil && !s.copying()
+	if state.DisksOf(s.holder) == nil || replacedWithoutCopy {
 		return false
 	}
 	var why string
@@ -96,7 +105,7 @@ func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
 	case !s.replacementViable() && s.replacement.GetStatus().GetPhase() != unreachable:
 		why = "its replacement was lost"
 	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:
-		why = "its agent fell silent in the final pass; " + withoutHolder
+		why = "its agent fell silent in the final pass; " + lostHolderAdvice
 	case c.GetError() != "":
 		why = c.GetError()
 	case !p.due(since.AsTime().Add(limit)):
@@ -112,7 +121,7 @@ func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
 	return true
 }
 
-// blockFailure returns why a machine that should be replaced stays, or nil. It halts a rollout, and leaves the machine in service.
+// blockFailure returns a failure if m's disks block its replacement, or nil. The failure halts a rollout, but leaves m in service.
 func (p *planner) blockFailure(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
 	s := ps.slots[m.GetSpec().GetIndex()]
 	if m != s.holder || !s.blocked() {

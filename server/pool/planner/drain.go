@@ -19,20 +19,21 @@ const (
 	defaultLeaveWithin = 5 * time.Minute
 )
 
-// exitPhase returns the next phase of a machine that has to go: draining if it serves although it is degraded, or could be running a job
-// or holding data that rollout.mustDrain protects, otherwise terminating.
+// exitPhase returns the next phase of a machine that is being removed. The phase is draining if the machine still serves although it is
+// degraded, could be running a job, or could have data that rollout.mustDrain protects. Otherwise it is terminating.
 func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1.Phase {
 	// The phase counts too, because the previous release recorded no proven generations.
 	phase := m.GetStatus().GetPhase()
-	mayHoldData := state.Served(m) || phase == ready || phase == degraded
-	if poolview.Mismatched(m) || mayRunJob(ps.pool, m) || mayHoldData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns {
+	mayHaveData := state.Served(m) || phase == ready || phase == degraded
+	mustDrainData := mayHaveData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns
+	if poolview.Mismatched(m) || mayRunJob(ps.pool, m) || mustDrainData {
 		return draining
 	}
 	return terminating
 }
 
-// removeMachine plans to remove a machine that was scaled away or whose turn to be replaced has come. One that serves drains first, because
-// clients remember its address: every pool has at least its own shared name.
+// removeMachine plans to remove a machine because the pool has shrunk or the machine is being replaced. A serving machine drains first,
+// because clients may have cached its address: every pool has at least one shared DNS name.
 func (p *planner) removeMachine(ps *poolState, m *provisionrv1.Machine, why string, inTurn bool) {
 	to := p.exitPhase(ps, m)
 	if p.hasTurns && (m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes()) {
@@ -46,9 +47,11 @@ func (p *planner) removeMachine(ps *poolState, m *provisionrv1.Machine, why stri
 // drain terminates a draining machine once neither clients nor other members depend on it.
 func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	switch s := ps.slots[m.GetSpec().GetIndex()]; {
-	case !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()), ps.needsReconfiguration(m) && !ps.allUpToDate(p), !p.jobEnded(ps, m):
+	case !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()): // Wait for the drain.
+	case ps.needsReconfiguration(m) && !ps.allUpToDate(p): // Wait for the remaining members.
+	case !p.jobEnded(ps, m): // Wait for the running job.
 	case s.awaitsReplacement(m) && !p.diedDraining(ps, m):
-		s.drained = !p.abortsCopy(ps, s)
+		s.drained = !p.planAbortCopy(ps, s)
 	default:
 		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
 	}
@@ -64,8 +67,8 @@ func (p *planner) advanceDrain(ps *poolState, m *provisionrv1.Machine, since tim
 	if p.staysForLastBackup(ps, m) && p.due(p.readyToLeave(m, since)) {
 		p.beginLastBackup(ps, m)
 	}
-	done, ask := p.drained(ps, m, since)
-	if ask {
+	done, runCommand := p.drained(ps, m, since)
+	if runCommand {
 		deadline := p.readyToLeave(m, since).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
 		p.add(Action{Op: Leave, Pool: ps.name, Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
 	}
@@ -73,25 +76,27 @@ func (p *planner) advanceDrain(ps *poolState, m *provisionrv1.Machine, since tim
 }
 
 // drained reports whether a machine that began draining at since may stop: it has left its load balancers, its DNS records have
-// expired, and its beforeLeaving command and workflows have finished or timed out. ask is set if the command should run now: after the
-// records have expired, or without that on a reclaimed machine, which may not live that long.
-func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Time) (done, ask bool) {
+// expired, and its beforeLeaving command and workflows have finished or timed out.
+//
+// runCommand is true if beforeLeaving should run now. It normally runs after the DNS records have expired. A spot machine that the
+// provider is reclaiming does not wait for that, because it may not live that long.
+func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Time) (done, runCommand bool) {
 	if !p.due(poolview.DrainedAt(p.Snapshot, m, since)) || p.staysForLastBackup(ps, m) {
 		return false, false
 	}
-	forgotten := p.readyToLeave(m, since)
-	expired := p.due(forgotten)
+	clientsGoneAt := p.readyToLeave(m, since)
+	expired := p.due(clientsGoneAt)
 	if !expired && !p.reclaimed(m) {
 		return false, false
 	}
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
-	ask = len(policy.GetBeforeLeaving()) > 0 && !p.recall(id).Left.After(since) && !p.due(forgotten.Add(leaveWithin(policy)))
-	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(forgotten.Add(leaveWithin(policy)))) {
+	runCommand = len(policy.GetBeforeLeaving()) > 0 && !p.memoryOf(id).Left.After(since) && !p.due(clientsGoneAt.Add(leaveWithin(policy)))
+	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(clientsGoneAt.Add(leaveWithin(policy)))) {
 		if workflow, _ := p.Snapshot.PendingDrain(m); workflow != "" {
-			return false, ask && p.reclaimed(m) // Otherwise the command follows the workflows.
+			return false, runCommand && p.reclaimed(m) // Otherwise the command follows the workflows.
 		}
 	}
-	return expired && !ask, ask
+	return expired && !runCommand, runCommand
 }
 
 // readyToLeave returns when the clients of a machine that began draining at since have left it, or when its last backup ended if that is

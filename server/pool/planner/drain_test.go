@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// newTurnScene is a scene of a cluster whose machines take turns.
+// newTurnScene returns a test scene whose feature level supports turns, the permissions that machines need to interrupt their services.
 func newTurnScene(size uint32, change func(*provisionrv1.PoolSpec)) *scene {
 	s := newScene(size, func(p *provisionrv1.Pool) {
 		p.Rollout = &provisionrv1.Rollout{Settled: 1, Members: size}
@@ -25,7 +25,9 @@ func newTurnScene(size uint32, change func(*provisionrv1.PoolSpec)) *scene {
 	return s
 }
 
-// TestMachinesLeaveTheirWork: what clients may have found by a name, or has a command to run, goes when nobody misses it any more.
+// A machine that is removed drains until DNS caches have expired (30 s) and its draining workflows and beforeLeaving command have ended
+// or timed out (5 minutes).
+//
 // Safeguard: A serving machine leaves the shared names and waits for clients before it is deleted.
 func TestMachinesLeaveTheirWork(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
@@ -45,8 +47,8 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 	}
 	worker := func(s *provisionrv1.PoolSpec) { s.Jobs, s.Roles = &provisionrv1.Jobs{}, []string{"build"} }
 	none := func(*provisionrv1.PoolSpec) {}
-	// before has a workflow run before the machine leaves, whose run has a state.
-	before := func(run string, since time.Duration) *scene {
+	// withWorkflow returns a scene with a draining workflow whose run is in the given state.
+	withWorkflow := func(run string, since time.Duration) *scene {
 		s := newTurnScene(0, none)
 		s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}}})
 		s.tx.Put(&provisionrv1.WorkflowRun{
@@ -64,13 +66,13 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 			[]string{"move m-web-1 to draining: the pool was scaled to 0"}},
 		"a worker has a role": {newTurnScene(0, worker).machine(1, drains, draining(29*time.Second)), []string{"survey web"}},
 		"it serves nobody":    {newTurnScene(0, none).machine(1, provisionrv1.Phase_PHASE_DEGRADED, served), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"clients remember":    {newTurnScene(0, named).machine(1, drains, draining(29*time.Second)), nil},
-		"clients forgot":      {newTurnScene(0, named).machine(1, drains, draining(30*time.Second)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"data are to move":    {before("failed", time.Minute).machine(1, drains, draining(time.Minute)), nil},
-		"data have moved":     {before("succeeded", time.Minute).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
-		"they never do":       {before("failed", 6*time.Minute).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"DNS still cached":    {newTurnScene(0, named).machine(1, drains, draining(29*time.Second)), nil},
+		"DNS caches expired":  {newTurnScene(0, named).machine(1, drains, draining(30*time.Second)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"workflow has failed": {withWorkflow("failed", time.Minute).machine(1, drains, draining(time.Minute)), nil},
+		"workflow succeeded":  {withWorkflow("succeeded", time.Minute).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"workflow timed out":  {withWorkflow("failed", 6*time.Minute).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 		"runs its command":    {newTurnScene(0, command).machine(1, drains, draining(time.Minute)), []string{"leave m-web-1"}},
-		"command is over":     {left(newTurnScene(0, command), now).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"command is over":     {withBeforeLeavingEnded(newTurnScene(0, command), now).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 		"command never ends":  {newTurnScene(0, command).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -108,7 +110,7 @@ func TestMustDrain(t *testing.T) {
 			}
 			message := poolview.Of(s.view.Snapshot, s.view.Snapshot.Pool("web")).Status().GetMessage()
 			if strings.Contains(message, "provisionr workflow show move-1") != (tt.want == "") {
-				t.Errorf("the pool's status is %q", message)
+				t.Errorf("the pool's status is %q, want it to name the run exactly when the machine waits for it", message)
 			}
 		})
 	}
@@ -122,7 +124,7 @@ func TestIdleCountsOnlyAfterBeforeLeaving(t *testing.T) {
 		s := newTurnScene(0, func(s *provisionrv1.PoolSpec) {
 			s.Jobs, s.Rollout = &provisionrv1.Jobs{}, &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"cordon"}}
 		})
-		left(s, cordoned).machine(1, provisionrv1.Phase_PHASE_DRAINING, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 })
+		withBeforeLeavingEnded(s, cordoned).machine(1, provisionrv1.Phase_PHASE_DRAINING, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 })
 		s.view.Surveys["web"] = planner.JobSurvey{Started: cordoned.Add(after), Ended: now, Idle: map[string]bool{"m-web-1": true}}
 		if got := strings.Join(s.plan(t, now), "\n"); strings.Contains(got, "to terminating") != want {
 			t.Errorf("idle %s after the command: planned %q, want a deletion: %t", after, got, want)
@@ -130,12 +132,13 @@ func TestIdleCountsOnlyAfterBeforeLeaving(t *testing.T) {
 	}
 }
 
-func left(s *scene, at time.Time) *scene {
+func withBeforeLeavingEnded(s *scene, at time.Time) *scene {
 	s.view.Machine("m-web-1").Left = at
 	return s
 }
 
-// TestAgentsLearnTurns: agents of releases without turns are upgraded one after the other, and none after one that stays as it was.
+// Old agents that do not support turns are upgraded one at a time.
+//
 // Safeguard: The automatic upgrade of a pool's agents stops at one that does not come back upgraded.
 func TestAgentsLearnTurns(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
@@ -145,9 +148,9 @@ func TestAgentsLearnTurns(t *testing.T) {
 			m.Status.ProvenGeneration, m.Status.Agent.ProvenHash, m.Status.Agent.TakesTurns = 1, &hash, turns
 		}
 	}
-	two := func(upgraded time.Duration) []string {
+	planTwoOldAgents := func(upgraded time.Duration) []string {
 		s := newTurnScene(2, func(*provisionrv1.PoolSpec) {}).machine(1, readyPhase, agent(false)).machine(2, readyPhase, agent(false)).
-			proof(1, 1, holds).proof(2, 2, holds).proof(1, 2, holds).proof(2, 1, holds)
+			proof(1, 1, proofPasses).proof(2, 2, proofPasses).proof(1, 2, proofPasses).proof(2, 1, proofPasses)
 		s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Proven: true})
 		s.view.AgentProgram = func(string) []byte { return []byte{1} }
 		if upgraded > 0 {
@@ -155,14 +158,14 @@ func TestAgentsLearnTurns(t *testing.T) {
 		}
 		return s.plan(t, now)
 	}
-	if got := two(0); !slices.Equal(got, []string{"upgrade agent m-web-1"}) {
-		t.Errorf("at first: %q", got)
+	if got := planTwoOldAgents(0); !slices.Equal(got, []string{"upgrade agent m-web-1"}) {
+		t.Errorf("at first: got %q, want an upgrade of web-1", got)
 	}
-	if got := two(time.Minute); len(got) != 0 {
-		t.Errorf("while it comes back: %q", got)
+	if got := planTwoOldAgents(time.Minute); len(got) != 0 {
+		t.Errorf("a minute after the request: got %q, want no actions", got)
 	}
-	if got := two(4 * time.Minute); len(got) != 1 || got[0][:17] != "say AgentOutdated" {
-		t.Errorf("where it does not: %q", got)
+	if got := planTwoOldAgents(4 * time.Minute); len(got) != 1 || got[0][:17] != "say AgentOutdated" {
+		t.Errorf("after the grace period: got %q, want only the warning AgentOutdated", got)
 	}
 }
 
@@ -172,6 +175,6 @@ func TestReplacementThatDoesNotComeUpHaltsARollout(t *testing.T) {
 		replacement(1, provisionrv1.Phase_PHASE_BOOTING, nil)
 	s.view.Machine("m-web-1-replacement").BehindSince = epoch
 	if got := s.plan(t, epoch.Add(time.Hour)); len(got) != 1 || got[0] != "steer web: halt: web-1 was not proven within 10m0s" {
-		t.Errorf("with a replacement that does not come up: %q", got)
+		t.Errorf("got %q, want a halt because web-1 missed the deadline", got)
 	}
 }

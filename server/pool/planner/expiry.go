@@ -17,7 +17,7 @@ func (p *planner) planExpiry(ps *poolState) {
 	switch end := fleet.GetExpires().AsTime(); {
 	case fleet.GetExpired() && spec.GetJobs() != nil && len(ps.holders)+ps.leaving > 0:
 		// Its machines are finishing their jobs.
-	case p.due(end) && ps.anySlot(poolview.Slot.HeldByHand):
+	case p.due(end) && ps.anySlot(poolview.Slot.HeldByHand): // An operator's hold on a machine postpones the expiry.
 	case p.due(end):
 		p.add(Action{Op: Expire, Pool: name})
 	case p.due(end.Add(-findings.ExpiryWarning(ps.pool))):

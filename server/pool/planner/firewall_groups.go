@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// firewallDrift is the interval at which groups are checked for drift.
-	firewallDrift = 10 * time.Minute
-	// firewallRest batches the changes of a group that other pools' machines cause.
-	firewallRest = 2 * time.Second
+	// firewallCheckInterval is the interval at which groups are checked for drift.
+	firewallCheckInterval = 10 * time.Minute
+	// firewallUpdateInterval is the minimum time between updates of a group that are caused by other pools' machines. It batches those updates.
+	firewallUpdateInterval = 2 * time.Second
 )
 
-// GroupKey names the firewall group of a pool in one place.
+// GroupKey identifies a pool's firewall group (such as an AWS security group) in one place, which is a provider and a network.
 type GroupKey struct {
 	Pool string
 	state.Place
@@ -35,7 +35,7 @@ func (a Action) Group() GroupKey {
 
 // EnsuredFirewall records a firewall group that this leader has set up.
 type EnsuredFirewall struct {
-	// Hash of the compiled firewall, and the pool that it was compiled from.
+	// Hash identifies the compiled firewall. UID and Generation identify the pool that it was compiled from.
 	Hash       string
 	UID        string
 	Generation uint64
@@ -60,14 +60,15 @@ type Groups struct {
 	Pools []string
 }
 
-// firewallPace returns firewallRest and firewallDrift for a provider with so many pools. At three calls each, their changes take a tenth
-// of its budget at most, and their checks a twentieth.
+// firewallPace returns the intervals for updating and checking the groups of a provider with the given number of pools. Assuming three
+// API calls per pool, updates use at most a tenth of the provider's rate limit, and checks a twentieth. For example, 10 pools at 3600
+// calls per hour are updated at most every 5 minutes and checked every 10.
 func firewallPace(c provider.Capabilities, pools int) (rest, drift time.Duration) {
 	if c.CallsPerHour <= 0 {
-		return firewallRest, firewallDrift
+		return firewallUpdateInterval, firewallCheckInterval
 	}
 	cost := time.Duration(3*pools) * time.Hour / time.Duration(c.CallsPerHour)
-	return max(firewallRest, 10*cost), max(firewallDrift, 20*cost)
+	return max(firewallUpdateInterval, 10*cost), max(firewallCheckInterval, 20*cost)
 }
 
 // planFirewalls plans to create or update the firewall group of each pool in each of its places, and to delete unused groups.
@@ -98,10 +99,11 @@ func (p *planner) planFirewalls() {
 	}
 }
 
-// planFirewall plans one group of a provider that has so many.
+// planFirewall plans to set up one group if it is missing, out of date or due for a drift check. groups is the provider's number of
+// groups.
 func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, groups int) {
 	listing, network := p.Listings[c.Provider], p.Snapshot.Network(c.Network)
-	if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.usable(network) {
+	if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.networkUsable(network) {
 		return
 	}
 	name, uid, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetUid(), pool.GetMetadata().GetGeneration()
@@ -112,7 +114,7 @@ func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, gro
 	done, ok := p.Firewalls[GroupKey{name, c.Place}]
 	rest, drift := firewallPace(listing.Capabilities, groups)
 	switch {
-	case !ok || !done.isOf(pool):
+	case !ok || !done.isCurrentFor(pool):
 	case done.Hash != c.hash && p.due(done.At.Add(rest)):
 	case p.due(done.At.Add(drift)):
 	default:
@@ -153,11 +155,11 @@ func OwnsGroup(s *state.Snapshot, providerName, name string) bool {
 // hasGroup reports whether a machine's place has its pool's current group, or needs none.
 func (p *planner) hasGroup(ps *poolState, m *provisionrv1.Machine) bool {
 	done, ok := p.Firewalls[GroupKey{ps.name, state.PlaceOf(m)}]
-	return !p.Listings[m.GetSpec().GetProvider()].Grouped || ok && done.isOf(ps.pool)
+	return !p.Listings[m.GetSpec().GetProvider()].Grouped || ok && done.isCurrentFor(ps.pool)
 }
 
-// isOf reports whether a group was compiled from a pool's current generation.
-func (e EnsuredFirewall) isOf(pool *provisionrv1.Pool) bool {
+// isCurrentFor reports whether a group was compiled from a pool's current generation.
+func (e EnsuredFirewall) isCurrentFor(pool *provisionrv1.Pool) bool {
 	return e.UID == pool.GetMetadata().GetUid() && e.Generation == pool.GetMetadata().GetGeneration()
 }
 

@@ -9,12 +9,13 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 )
 
-// A machine at a provider that its pool has left keeps the group there, and one at the new provider waits for the group at that.
+// The pool is moving from provider "local", where web-1 still runs, to "other", where web-2 is waiting to be launched.
+//
 // Safeguard: A moving pool keeps its old firewall group while a machine is there, and gets the new one before a launch.
 func TestEachPlaceHasItsGroup(t *testing.T) {
 	s := newScene(2, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).machine(1, provisionrv1.Phase_PHASE_READY, nil).
 		machine(2, provisionrv1.Phase_PHASE_PENDING, func(m *provisionrv1.Machine) { m.Spec.Provider, m.Spec.Network = "other", "" }).
-		local(func(l *planner.Listing) { l.Grouped = true })
+		editListing(func(l *planner.Listing) { l.Grouped = true })
 	if err := s.tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -22,6 +23,7 @@ func TestEachPlaceHasItsGroup(t *testing.T) {
 	v, now := s.view, epoch.Add(10*time.Minute)
 	v.Snapshot, v.Listings["other"] = s.store.Read(), planner.Listing{Known: true, Started: epoch, Grouped: true}
 	v.Groups["local"] = planner.Groups{Known: true, Pools: []string{"web"}}
+	// Plan three times, and complete the first action of each plan.
 	for _, want := range [][]string{{"ensure firewall local", "ensure firewall other"}, {"ensure firewall other"}, {"begin other"}} {
 		actions, _ := planner.Plan(v, now)
 		actions = slices.DeleteFunc(actions, func(a planner.Action) bool {

@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// installCheckLasts is how long the result of a CheckInstall counts before the machine is asked again.
-const installCheckLasts = time.Minute
+// installCheckTTL is how long the result of a CheckInstall action is cached.
+const installCheckTTL = time.Minute
 
 // InstallCheck is the result of a CheckInstall.
 type InstallCheck struct {
@@ -20,21 +20,23 @@ type InstallCheck struct {
 	Obstacle string
 }
 
-// awaitsInstallCheck reports whether a machine that is about to be deleted must first say if its successor can install the pool's packages,
-// and plans to ask it. Asking this late keeps the answer fresh, and spares a large pool from refreshing all its package lists at once.
+// awaitsInstallCheck reports whether deleting m must wait until its agent confirms that a new machine could install the pool's
+// packages. It plans that check unless a result is cached. Checking just before the deletion keeps the result fresh, and avoids
+// refreshing the package lists of a whole large pool at once.
 func (p *planner) awaitsInstallCheck(ps *poolState, m *provisionrv1.Machine) bool {
 	if !poolview.Works(m) || len(replace.PackagesToCheck(p.Snapshot, ps.poolFor(p, m), m)) == 0 {
 		return false
 	}
 	id, generation := m.GetMetadata().GetName(), state.Wanted(ps.pool, m)
-	if last := p.recall(id).Install; last.Generation == generation && !p.due(last.At.Add(installCheckLasts)) {
+	if last := p.memoryOf(id).Install; last.Generation == generation && !p.due(last.At.Add(installCheckTTL)) {
 		return last.Obstacle != ""
 	}
 	p.add(Action{Op: CheckInstall, Machine: id, Generation: generation})
 	return true
 }
 
-// installWarning returns why a working machine stays although it is to be replaced, or nil. While it stays, it is asked again and again.
+// installWarning returns a warning if a failed install check blocks the replacement of the slot's working machine, or nil. It plans to
+// repeat the check whenever the result expires.
 func (p *planner) installWarning(ps *poolState, s *slot) *provisionrv1.Failure {
 	m, id := s.holder, s.holder.GetMetadata().GetName()
 	work := p.works[id]
@@ -42,11 +44,11 @@ func (p *planner) installWarning(ps *poolState, s *slot) *provisionrv1.Failure {
 	if !deletedFirst || !poolview.Works(m) {
 		return nil
 	}
-	last := p.recall(id).Install
+	last := p.memoryOf(id).Install
 	if last.Obstacle == "" || last.Generation != state.Wanted(ps.pool, m) {
 		return nil
 	}
-	if p.due(last.At.Add(installCheckLasts)) {
+	if p.due(last.At.Add(installCheckTTL)) {
 		p.add(Action{Op: CheckInstall, Machine: id, Generation: last.Generation, Pool: ps.name})
 	}
 	return replace.InstallWarning(m, last.Obstacle)

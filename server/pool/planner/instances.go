@@ -17,7 +17,7 @@ func (p *planner) duplicated(m *provisionrv1.Machine) bool {
 func (p *planner) prune(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	listing := p.Listings[m.GetSpec().GetProvider()]
-	if !listing.Started.After(p.recall(id).Pruned) {
+	if !listing.Started.After(p.memoryOf(id).Pruned) {
 		return
 	}
 	keep := listing.Duplicates[id][0]
@@ -33,13 +33,13 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	instance, listed := listing.Instances[id]
 	readdressed := instance.Public.Is4() && instance.Public.String() != status.GetPublicAddress() && p.Snapshot.FeatureLevel() >= state.LevelPaths
-	fresh := listing.Known && listing.Started.After(p.recall(id).Pruned)
-	found := listed && live(instance) && instance.ProviderID != ""
+	fresh := listing.Known && listing.Started.After(p.memoryOf(id).Pruned)
+	found := listed && startingOrRunning(instance) && instance.ProviderID != ""
 	differs := instance.ProviderID != status.GetProviderId() || readdressed
 	if !fresh || !found || !differs {
 		return
 	}
-	set := stay(m)
+	set := keepPhase(m)
 	set.ProviderId = instance.ProviderID
 	if readdressed {
 		set.PublicAddress = instance.Public.String()

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// surveyFresh is how long after a survey its idle machines may be interrupted. Later they wait for the next one.
-	surveyFresh = 2 * time.Second
+	// surveyTTL is how long a survey's finding that a machine is idle may be used to interrupt the machine.
+	surveyTTL = 2 * time.Second
 	// minPolling is the shortest pause between two surveys, or two scaling decisions, of a pool.
 	minPolling = time.Second
 )
 
-// JobSurvey is the result of running a pool's jobs commands on all its machines.
+// JobSurvey records which machines of a worker pool, such as CI runners, are idle. It is the result of running the commands of
+// spec.jobs on all the pool's machines.
 type JobSurvey struct {
 	Started, Ended time.Time
 	// Idle marks the machines that were running no job, by id.
@@ -51,7 +52,7 @@ func (p *planner) planSurvey(ps *poolState) {
 // old to decide this.
 func (p *planner) seenIdle(m *provisionrv1.Machine, after time.Time) bool {
 	survey := p.Surveys[m.GetSpec().GetPool()]
-	return survey.Idle[m.GetMetadata().GetName()] && survey.Started.After(after) && p.now.Sub(survey.Ended) < surveyFresh
+	return survey.Idle[m.GetMetadata().GetName()] && survey.Started.After(after) && p.now.Sub(survey.Ended) < surveyTTL
 }
 
 // awaitsSurvey reports whether a restart or reboot must wait until the machine is seen idle. A failing machine does not wait for that,
@@ -64,7 +65,7 @@ func (p *planner) awaitsSurvey(ps *poolState, m *provisionrv1.Machine, kind roll
 // from taking new ones.
 func (p *planner) jobEnded(ps *poolState, m *provisionrv1.Machine) bool {
 	since := m.GetStatus().GetSince().AsTime()
-	if !mayRunJob(ps.pool, m) || p.seenIdle(m, later(since, p.recall(m.GetMetadata().GetName()).Left)) || p.diedDraining(ps, m) {
+	if !mayRunJob(ps.pool, m) || p.seenIdle(m, later(since, p.memoryOf(m.GetMetadata().GetName()).Left)) || p.diedDraining(ps, m) {
 		return true
 	}
 	limit := ps.pool.GetSpec().GetJobs().GetFinishWithin()
@@ -75,16 +76,16 @@ func (p *planner) jobEnded(ps *poolState, m *provisionrv1.Machine) bool {
 	return true
 }
 
-// diedDraining reports whether a draining machine is lost, by the same measures as for a repair. A job can outlive its agent's
-// connection.
+// diedDraining reports whether a draining machine is dead, by the same criteria as for a repair. A disconnected agent is not enough,
+// because the job may still be running.
 func (p *planner) diedDraining(ps *poolState, m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
 	if !known || seen.Connected || !listing.Known || !p.due(seen.SilentSince.Add(ps.safety.silentAfter)) {
 		return false
 	}
-	if p.stopped(m) && p.confirmed(listing, seen.SilentSince.Add(ps.safety.silentAfter)) {
+	if p.stopped(m) && p.dueWithRecentList(listing, seen.SilentSince.Add(ps.safety.silentAfter)) {
 		return true
 	}
-	return !seen.Unsure && p.due(seen.SilentSince.Add(hardSilence*ps.safety.silentAfter)) && p.outageHold(ps, m) == ""
+	return !seen.Unsure && p.due(seen.SilentSince.Add(runningSilenceFactor*ps.safety.silentAfter)) && p.outageWaitReason(ps, m) == ""
 }

@@ -1,8 +1,8 @@
 package planner
 
-// A machine that is replaced is backed up twice. The first backup comes before its turn, so that a failure leaves it in service. The second
-// comes when its clients have left, and has all that they wrote. A machine without a successor makes only the second, and one whose data
-// passes to its successor only the first.
+// A "last backup" is a backup taken before a machine is deleted. A machine that is replaced gets two. The first runs before the machine
+// is taken out of service, so that a failed backup leaves it serving. The second runs after its clients have left, and so contains all
+// their writes. A machine without a successor gets only the second, and a machine whose data passes to its successor only the first.
 
 import (
 	"slices"
@@ -21,8 +21,9 @@ const (
 	restoreWithin = time.Minute
 )
 
-// awaitsBackupBeforeTurn reports whether a machine whose turn to be replaced has come must be backed up first, and plans that. The backup
-// counts for as long as any other does, because it may have used up a maintenance window.
+// awaitsBackupBeforeTurn reports whether a machine that is next to be replaced must be backed up first, and plans the backup. The
+// backup stays valid for backups.maxAge like any other, because it may have used up the maintenance window, so that the replacement
+// comes later.
 func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine) bool {
 	if p.downForBackup(m) {
 		return true
@@ -46,18 +47,19 @@ func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
 	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, restoreWithin) {
 		return false
 	}
-	if len(p.backupsOf(m).GetStop()) > 0 { // The backup interrupts the slot, so it needs the same room as a hand-over.
+	if len(p.backupsOf(m).GetStop()) > 0 { // The backup interrupts the slot, so it needs disruption budget like a hand-over.
 		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(p, s) {
 			return true
 		}
-		ps.change(s.index, func(s *poolview.Slot) { s.Interrupting = true })
+		ps.editSlotView(s.index, func(s *poolview.Slot) { s.Interrupting = true })
 	}
 	p.beginLastBackup(ps, m)
 	return true
 }
 
-// awaitsBackupOfDeletedPool reports whether a machine of a deleted pool stays for a last backup, and plans its own. Replicas stay for the
-// first attempt of the machine that is backed up for them all, because its dump may need a quorum.
+// awaitsBackupOfDeletedPool reports whether a machine of a deleted pool must keep running for a last backup, and plans m's backup if it
+// needs one. With oncePer: pool, one machine is backed up for all. The others keep running during its first attempt, because the dump
+// may need a quorum.
 func (p *planner) awaitsBackupOfDeletedPool(ps *poolState, m *provisionrv1.Machine) bool {
 	if p.staysForLastBackup(ps, m) {
 		p.beginLastBackup(ps, m)
@@ -66,7 +68,7 @@ func (p *planner) awaitsBackupOfDeletedPool(ps *poolState, m *provisionrv1.Machi
 	if ps.pool.GetSpec().GetBackups().GetOncePer() != "pool" || m.GetMetadata().GetDeleted() != nil || !poolview.Works(m) {
 		return false
 	}
-	ps.slots[m.GetSpec().GetIndex()].restless = true
+	ps.slots[m.GetSpec().GetIndex()].staysStale = true
 	return slices.ContainsFunc(ps.ordered, func(s *slot) bool {
 		return p.staysForLastBackup(ps, s.holder) && s.holder.GetStatus().GetLastBackup().GetError() == ""
 	})
@@ -79,7 +81,7 @@ func (p *planner) staysForLastBackup(ps *poolState, m *provisionrv1.Machine) boo
 
 // downForBackup reports whether a machine may be degraded only because its last backup has stopped its services.
 func (p *planner) downForBackup(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetLastBackup() != nil && m.GetStatus().GetPhase() == degraded && !poolview.Works(m) && p.spared(m)
+	return m.GetStatus().GetLastBackup() != nil && m.GetStatus().GetPhase() == degraded && !poolview.Works(m) && p.inMaintenanceOrGrace(m)
 }
 
 func (p *planner) backedUpWithin(m *provisionrv1.Machine, age time.Duration) bool {
@@ -92,7 +94,7 @@ func (p *planner) backupsOf(m *provisionrv1.Machine) *provisionrv1.Backups {
 
 // beginLastBackup plans a new attempt, unless one is under way or has just failed.
 func (p *planner) beginLastBackup(ps *poolState, m *provisionrv1.Machine) {
-	ps.slots[m.GetSpec().GetIndex()].restless = true
+	ps.slots[m.GetSpec().GetIndex()].staysStale = true
 	if !state.LastBackupRuns(m) && (m.GetStatus().GetLastBackup().GetError() == "" || p.due(p.nextBackupAttempt(m))) {
 		p.addBackUp(m, p.now.Add(p.backupsOf(m).GetTimeout().AsDuration()))
 	}
@@ -105,7 +107,8 @@ func (p *planner) followLastBackup(m *provisionrv1.Machine) {
 	}
 }
 
-// addBackUp does not mark the machine as busy, because the rollout would then pass its turn to the next one.
+// addBackUp plans a BackUp action. Unlike add, it does not mark the machine as busy, because the rollout would then skip to the next
+// machine.
 func (p *planner) addBackUp(m *provisionrv1.Machine, deadline time.Time) {
 	p.actions = append(p.actions, Action{
 		Op: BackUp, Machine: m.GetMetadata().GetName(), Since: m.GetStatus().GetLastBackup().GetStarted(), Deadline: deadline,
@@ -121,7 +124,8 @@ func (p *planner) nextBackupAttempt(m *provisionrv1.Machine) time.Time {
 	return ended.Add(backUpAgainAfter)
 }
 
-// lastBackupWarning returns why a machine in service is not replaced, or nil. It ends when the attempts do, as after an undo.
+// lastBackupWarning returns a warning if a failed backup blocks the replacement of a serving machine, or nil. The warning disappears
+// when the backup stops being retried, for example after the change is undone.
 func (p *planner) lastBackupWarning(m *provisionrv1.Machine) *provisionrv1.Failure {
 	cause := m.GetStatus().GetLastBackup().GetError()
 	if cause == "" || !poolview.GetsLastBackup(p.Snapshot, m) || poolview.DataOutlives(p.Snapshot, m) {

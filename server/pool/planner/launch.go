@@ -9,7 +9,7 @@ import (
 
 // beginLaunch plans to commit a launch request once network, firewall group and disks are ready. No deadline runs until then.
 func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
-	if why := p.superseded(ps, m); why != "" {
+	if why := p.supersededReason(ps, m); why != "" {
 		p.move(m, terminating, why, time.Time{})
 		return
 	}
@@ -20,7 +20,8 @@ func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 		return
 	}
 	network := p.Snapshot.Network(m.GetSpec().GetNetwork())
-	if network == nil && m.GetSpec().GetNetwork() != "" || !p.usable(network) {
+	networkMissing := network == nil && m.GetSpec().GetNetwork() != ""
+	if networkMissing || !p.networkUsable(network) {
 		p.showObstacle(m, "network "+m.GetSpec().GetNetwork()+" cannot be used", Action{Op: Ensure, Network: m.GetSpec().GetNetwork()})
 		return
 	}
@@ -37,7 +38,7 @@ func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 	}
 	begin := Action{
 		Op: Begin, Machine: m.GetMetadata().GetName(), Provider: name, Attempt: m.GetStatus().GetAttempt() + 1,
-		Deadline: p.now.Add(ps.safety.bootDeadline), SpotOnly: ps.slots[m.GetSpec().GetIndex()].returns,
+		Deadline: p.now.Add(ps.safety.bootDeadline), SpotOnly: ps.slots[m.GetSpec().GetIndex()].returnsToSpot,
 	}
 	p.showObstacle(m, "cannot get an offer from the provider", begin)
 	p.add(begin)
@@ -47,7 +48,7 @@ func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 // are unlimited, and no deadline runs between them.
 func (p *planner) launch(ps *poolState, m *provisionrv1.Machine) {
 	switch {
-	case p.refused(m):
+	case p.launchRefused(m):
 		p.beginLaunch(ps, m)
 	case !p.passed(m.GetStatus().GetDeadline()):
 		p.add(Action{Op: Launch, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Attempt: m.GetStatus().GetAttempt()})
@@ -56,20 +57,22 @@ func (p *planner) launch(ps *poolState, m *provisionrv1.Machine) {
 	}
 }
 
-// superseded is outdated for a machine that has not been launched.
-func (p *planner) superseded(ps *poolState, m *provisionrv1.Machine) string {
-	why, next := p.outdated(ps, m), ps.successorGeneration(p, m)
+// supersededReason returns why a machine that has not been launched yet should be discarded and created anew, or "".
+func (p *planner) supersededReason(ps *poolState, m *provisionrv1.Machine) string {
+	why, next := p.outdatedReason(ps, m), ps.successorGeneration(p, m)
 	if why == "" && m.GetSpec().GetPoolGeneration() != next && replace.Superseded(p.Snapshot, ps.poolAt(p, next), m) {
 		return "the pool was changed before it was launched"
 	}
 	return why
 }
 
-// refused reports whether the provider refused the current launch attempt and there is no sign of an instance. A refusal alone is not
+// launchRefused reports whether the provider refused the current launch attempt and there is no sign of an instance. A refusal alone is not
 // proof: it may answer the retry of a call that succeeded.
-func (p *planner) refused(m *provisionrv1.Machine) bool {
-	attempt := p.recall(m.GetMetadata().GetName()).Refused
-	return attempt != 0 && attempt == m.GetStatus().GetAttempt() && !HasContacted(m) && !p.Listings[m.GetSpec().GetProvider()].running(m.GetMetadata().GetName())
+func (p *planner) launchRefused(m *provisionrv1.Machine) bool {
+	id := m.GetMetadata().GetName()
+	attempt := p.memoryOf(id).Refused
+	currentAttemptRefused := attempt != 0 && attempt == m.GetStatus().GetAttempt()
+	return currentAttemptRefused && !HasContacted(m) && !p.Listings[m.GetSpec().GetProvider()].running(id)
 }
 
 // HasContacted reports whether a machine has contacted a server during its current launch attempt.
@@ -105,14 +108,14 @@ func (p *planner) showObstacle(m *provisionrv1.Machine, what string, a Action) {
 func (p *planner) planNetworks() {
 	for n := range p.Snapshot.Networks() {
 		name, generation := n.GetMetadata().GetName(), n.GetMetadata().GetGeneration()
-		if p.Listings[n.GetSpec().GetProvider()].Known && !p.usable(n) {
+		if p.Listings[n.GetSpec().GetProvider()].Known && !p.networkUsable(n) {
 			p.add(Action{Op: Ensure, Network: name, Provider: n.GetSpec().GetProvider(), Generation: generation})
 		}
 	}
 }
 
-// usable reports whether the provider has set up the network's current generation. A nil network is usable.
-func (p *planner) usable(n *provisionrv1.Network) bool {
+// networkUsable reports whether the provider has set up the network's current generation. A nil network is usable.
+func (p *planner) networkUsable(n *provisionrv1.Network) bool {
 	if n.GetSpec().GetProvider() == "" {
 		return true
 	}
@@ -123,7 +126,7 @@ func (p *planner) usable(n *provisionrv1.Network) bool {
 // replaceFailed terminates a machine that never came up, once its back-off is over or it is outdated. It served nobody, so it
 // does not count against the budget.
 func (ps *poolState) replaceFailed(p *planner, m *provisionrv1.Machine) {
-	if status := m.GetStatus(); p.outdated(ps, m) != "" || p.due(status.GetSince().AsTime().Add(ps.retryAfter(p, m))) {
+	if status := m.GetStatus(); p.outdatedReason(ps, m) != "" || p.due(status.GetSince().AsTime().Add(ps.retryAfter(p, m))) {
 		p.move(m, terminating, "replaced after a failure: "+status.GetReason(), time.Time{})
 	}
 }
@@ -135,5 +138,5 @@ func (ps *poolState) retryAfter(p *planner, m *provisionrv1.Machine) time.Durati
 	if generation != ps.successorGeneration(p, m) {
 		return 0
 	}
-	return Backoff(ps.slots[index].failures(generation), 10*time.Second, 10*time.Minute)
+	return Backoff(ps.slots[index].failedLaunches(generation), 10*time.Second, 10*time.Minute)
 }

@@ -15,7 +15,7 @@ func TestNoDeadlineWhileTheLockIsPending(t *testing.T) {
 		s := newScene(1, func(p *provisionrv1.Pool) { p.Spec.PackageLock = lock })
 		s.machine(1, provisionrv1.Phase_PHASE_CONVERGING, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(epoch) })
 		if got := strings.Join(s.plan(t, epoch.Add(time.Hour)), "; "); strings.Contains(got, "converge deadline") != fails {
-			t.Errorf("with packageLock %q, the plan is %q", lock, got)
+			t.Errorf("with packageLock %q, the plan is %q, want a missed deadline: %t", lock, got, fails)
 		}
 	}
 }

@@ -12,14 +12,17 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// planMachine plans the next step of one machine.
+// planMachine plans the next step in one machine's life cycle. It first handles machines that are being removed, and then dispatches on
+// the phase: pending, launching, booting, joining, converging, and finally ready, degraded, unreachable or failed.
 func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	switch status.GetPhase() {
 	case gone:
 		// Until the slot serves again, the record says which disks it last served from.
 		needed := state.Served(m) && ps.slots[m.GetSpec().GetIndex()].row.GetDisksWith() != nil
-		needed = needed || len(status.GetLoadBalancers()) > 0 && !p.due(status.GetSince().AsTime().Add(forgetMemberAfter))
+		if !needed && len(status.GetLoadBalancers()) > 0 {
+			needed = !p.due(status.GetSince().AsTime().Add(forgetMemberAfter))
+		}
 		if !needed && p.due(status.GetSince().AsTime().Add(ForgetAfter)) && !p.mayStillExist(m) {
 			p.add(Action{Op: Forget, Machine: m.GetMetadata().GetName()})
 		}
@@ -29,7 +32,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		return
 	}
 	p.followLastBackup(m)
-	if why := deleted(ps, m); why != "" {
+	if why := deletionReason(ps, m); why != "" {
 		if !p.awaitsBackupOfDeletedPool(ps, m) {
 			p.move(m, terminating, why, time.Time{})
 		}
@@ -45,11 +48,11 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		p.recordNotice(m)
 		p.drain(ps, m)
 		return
-	case p.planReclaim(ps, m), p.planAhead(m):
+	case p.planReclaim(ps, m), p.planAheadOfRestore(m):
 		return
 	case status.GetHold() != nil:
-		p.recordNotice(m) // It is not removed, and only its phase is kept true.
-	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && !ps.rejoins(m) && p.unapproved(ps, m) == nil:
+		p.recordNotice(m) // A machine on hold is not removed, but its phase is still updated below.
+	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && !ps.rejoins(m) && p.missingApproval(ps, m) == nil:
 		if !poolview.Works(m) && ps.needsReconfiguration(m) && !ps.allUpToDate(p) {
 			return // The remaining members are reconfigured first.
 		}
@@ -78,10 +81,10 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	case launching:
 		p.launch(ps, m)
 	case booting, joining, converging:
-		p.askReboot(ps, m)
+		p.requestReboot(ps, m)
 		p.planStartup(ps, m)
 	case ready, degraded:
-		p.askReboot(ps, m)
+		p.requestReboot(ps, m)
 		p.planServing(ps, m)
 	case unreachable:
 		p.planUnreachable(ps, m)
@@ -90,8 +93,8 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	}
 }
 
-// deleted returns why the machine must be terminated without draining, or "".
-func deleted(ps *poolState, m *provisionrv1.Machine) string {
+// deletionReason returns why the machine must be terminated without draining, or "".
+func deletionReason(ps *poolState, m *provisionrv1.Machine) string {
 	switch {
 	case ps.pool == nil || ps.pool.GetMetadata().GetDeleted() != nil:
 		return "the pool was deleted"
@@ -101,9 +104,9 @@ func deleted(ps *poolState, m *provisionrv1.Machine) string {
 	return ""
 }
 
-// outdated returns why a machine must be replaced, or "".
-func (p *planner) outdated(ps *poolState, m *provisionrv1.Machine) string {
-	return p.decided(ps, m).Why
+// outdatedReason returns why a machine must be replaced, or "".
+func (p *planner) outdatedReason(ps *poolState, m *provisionrv1.Machine) string {
+	return p.replaceDecision(ps, m).Why
 }
 
 // planStartup moves a launched machine through booting, joining and converging to ready.
@@ -118,7 +121,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		return
 	}
 	// A machine that was ready before may still be serving, so it waits for its turn to be replaced.
-	if why := p.outdated(ps, m); why != "" && !state.Served(m) {
+	if why := p.outdatedReason(ps, m); why != "" && !state.Served(m) {
 		p.move(m, p.exitPhase(ps, m), why, time.Time{})
 		return
 	}
@@ -132,26 +135,26 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		d = p.diagnoseReplacement(ps, m)
 	}
 	if status.GetPhase() == converging && !ps.replacements[id] {
-		v, objection := p.judge(ps.poolOn(p, m), m)
+		v, objection := p.evaluateProofs(ps.poolOn(p, m), m)
 		if v == proven && p.serves(m) {
 			p.markReady(ps, m, allProven)
 			return
 		}
-		if v == refuted && p.stillServes(ps, m) { // It has come back from a silence, and must not wait outside its pool's names.
-			p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
+		if v == refuted && p.stillServes(ps, m) { // Its agent has reconnected. Staying in converging would keep it out of DNS.
+			p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
 			return
 		}
-		// Proofs fail as a matter of course until the agent has converged.
+		// Proofs are expected to fail until the agent has converged.
 		if v != refuted || !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
 			objection = nil
 		}
 		if d = p.diagnose(ps, m, objection); p.stranded(ps, m, d.failure) || d.failure != nil && p.beingRestored(m) {
-			p.moveFor(m, degraded, d, time.Time{})
+			p.moveWithDiagnosis(m, degraded, d, time.Time{})
 			return
 		}
 		// The cause may be outside the machine, such as a time server. Show it as the reason.
 		if objection != nil && status.GetReason() != findings.Line(d.failure) && !p.passed(status.GetDeadline()) {
-			p.moveFor(m, converging, d, status.GetDeadline().AsTime())
+			p.moveWithDiagnosis(m, converging, d, status.GetDeadline().AsTime())
 			return
 		}
 	}
@@ -162,11 +165,11 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 	if p.passed(status.GetDeadline()) && !(status.GetPhase() == converging && p.awaitsLock(ps, m)) {
 		switch {
 		case p.extendAfterRestore(m):
-		case state.Served(m), status.GetPhase() == converging && (p.adopted(m) || p.decided(ps, m).Recovers):
-			// It may hold data, so it is not failed. Replacing it is subject to the budget.
+		case state.Served(m), status.GetPhase() == converging && (p.adopted(m) || p.replaceDecision(ps, m).Recovers):
+			// It may have data, so it is not failed. Replacing it is subject to the budget.
 			d.failure = bootFailure(m, p.missedDeadline(ps, m), p.now)
 			d.failure.Next = "the agent keeps trying"
-			p.moveFor(m, degraded, d, time.Time{})
+			p.moveWithDiagnosis(m, degraded, d, time.Time{})
 		default:
 			p.fail(m, p.missedDeadline(ps, m))
 		}
@@ -177,7 +180,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 	case p.agentMissing(m, ps.safety):
 		p.markUnreachable(ps, m)
 	default:
-		p.show(m, d)
+		p.storeDiagnosis(m, d)
 	}
 }
 
@@ -187,17 +190,18 @@ func (p *planner) stoppedWhileStarting(m *provisionrv1.Machine) bool {
 	if !p.stopped(m) || p.Presence[id].Connected || state.Served(m) || listing.Capabilities.Adopted {
 		return false
 	}
-	since := later(p.recall(id).DownSince, m.GetStatus().GetSince().AsTime())
-	return p.confirmed(listing, since.Add(max(downFor, listing.Capabilities.SettleWindow)))
+	since := later(p.memoryOf(id).DownSince, m.GetStatus().GetSince().AsTime())
+	return p.dueWithRecentList(listing, since.Add(max(downFor, listing.Capabilities.SettleWindow)))
 }
 
-// adopted reports whether a person brought the machine. It does not depend on a listing, which a new leader lacks.
+// adopted reports whether m is an existing machine that an operator added. It does not use the provider's listing, which a new leader
+// lacks.
 func (p *planner) adopted(m *provisionrv1.Machine) bool {
 	return spec.ProviderKind(p.Snapshot.Provider(m.GetSpec().GetProvider())) == "static"
 }
 
-// beingRestored reports whether a person restores a machine's data from a backup. One that fails for lack of that data is then degraded,
-// so that it gets its turn and has no deadline.
+// beingRestored reports whether a workflow is restoring m's data from a backup. If m fails for lack of that data, it is marked
+// degraded, so that it has no deadline and the restore may interrupt it.
 func (p *planner) beingRestored(m *provisionrv1.Machine) bool {
 	for r := range p.Snapshot.ActiveRuns() {
 		parts := state.CurrentStep(r).GetMachines()
@@ -226,7 +230,7 @@ func (p *planner) missedDeadline(ps *poolState, m *provisionrv1.Machine) string 
 	case joining:
 		return fmt.Sprintf("the agent has not connected in time; the last sign of life was %q", m.GetStatus().GetBootStage())
 	}
-	_, objection := p.judge(ps.poolOn(p, m), m)
+	_, objection := p.evaluateProofs(ps.poolOn(p, m), m)
 	why := findings.Line(objection)
 	if message := m.GetStatus().GetAgent().GetMessage(); message != "" && !m.GetStatus().GetAgent().GetConverged() {
 		why = message
@@ -257,20 +261,20 @@ func (p *planner) converged(m *provisionrv1.Machine) bool {
 // serves reports whether a proven machine is in service: it has converged, or was ready before and has put a change off.
 func (p *planner) serves(m *provisionrv1.Machine) bool {
 	agent := m.GetStatus().GetAgent()
-	// The only failure of a unit that leaves fresh proofs whole is that its new files were refused.
+	// If a systemd unit has failed although the current proofs pass, its new files must have been rejected.
 	refused := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT && agent.GetProvenHash() == agent.GetDesiredHash()
 	return p.converged(m) || state.Served(m) && (len(agent.GetInterrupts()) > 0 || refused)
 }
 
-// behind reports whether a machine has yet to prove its target generation, and can do so without being replaced.
-func (p *planner) behind(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.hasTurns && m.GetStatus().GetProvenGeneration() != state.Wanted(ps.pool, m) && p.outdated(ps, m) == ""
+// hasUnprovenGeneration reports whether a machine has yet to prove its target generation, and can do so without being replaced.
+func (p *planner) hasUnprovenGeneration(ps *poolState, m *provisionrv1.Machine) bool {
+	return p.hasTurns && m.GetStatus().GetProvenGeneration() != state.Wanted(ps.pool, m) && p.outdatedReason(ps, m) == ""
 }
 
 // markReady plans to mark a machine ready, and records its target generation as proven if it has converged to it.
 func (p *planner) markReady(ps *poolState, m *provisionrv1.Machine, reason string) {
-	set := p.diagnose(ps, m, nil).in(SetPhase(m, ready, reason, time.Time{}))
-	if v, _ := p.judge(ps.poolOn(p, m), m); v == proven && p.provesGeneration(ps, m) {
+	set := p.diagnose(ps, m, nil).attachTo(SetPhase(m, ready, reason, time.Time{}))
+	if v, _ := p.evaluateProofs(ps.poolOn(p, m), m); v == proven && p.provesGeneration(ps, m) {
 		set.ProvenGeneration = state.Wanted(ps.pool, m)
 	}
 	p.setPhase(set)
@@ -278,7 +282,7 @@ func (p *planner) markReady(ps *poolState, m *provisionrv1.Machine, reason strin
 
 // provesGeneration reports whether a machine whose proofs hold has just proven its target generation.
 func (p *planner) provesGeneration(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.behind(ps, m) && p.converged(m) && !p.awaitsLock(ps, m) && len(p.decided(ps, m).Growths) == 0 && !ps.watching(p, m)
+	return p.hasUnprovenGeneration(ps, m) && p.converged(m) && !p.awaitsLock(ps, m) && len(p.replaceDecision(ps, m).Growths) == 0 && !ps.stillWatched(p, m)
 }
 
 // planServing moves a ready or degraded machine to the phase that its proofs and its session call for.
@@ -287,8 +291,8 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 		p.markUnreachable(ps, m)
 		return
 	}
-	v, objection := p.judge(ps.poolOn(p, m), m)
-	if late := p.overdue(m); late != nil {
+	v, objection := p.evaluateProofs(ps.poolOn(p, m), m)
+	if late := p.overdueRebootFailure(m); late != nil {
 		v, objection = refuted, late
 	}
 	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder {
@@ -296,32 +300,33 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 	}
 	switch phase := m.GetStatus().GetPhase(); {
 	case phase == ready && v == refuted:
-		p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
+		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
 		p.markReady(ps, m, "every assumption is proven again")
 	case phase == ready && v == proven && p.provesGeneration(ps, m):
 		p.markReady(ps, m, allProven)
 	case phase == degraded:
 		if v == proven || v == waiting {
-			objection = recovering(m, objection)
+			objection = recoveringFailure(m, objection)
 		}
 		// Nothing new is known of it while its agent is away.
 		if p.Presence[m.GetMetadata().GetName()].Connected || m.GetStatus().GetFailure() == nil {
-			p.show(m, p.diagnoseDegraded(ps, m, objection))
+			p.storeDiagnosis(m, p.diagnoseDegraded(ps, m, objection))
 		}
 		ps.queueIfOutdated(p, m)
-	case v == unmet && p.settled(m):
-		p.show(m, p.diagnose(ps, m, objection))
+	case v == unmet && p.connectedAndConverged(m):
+		p.storeDiagnosis(m, p.diagnose(ps, m, objection))
 	default:
-		p.show(m, p.diagnose(ps, m, nil))
+		p.storeDiagnosis(m, p.diagnose(ps, m, nil))
 	}
 }
 
-// recovering returns the objection to a degraded machine of which no proof fails any more. lacks is the proof that it waits for, or nil.
-func recovering(m *provisionrv1.Machine, lacks *provisionrv1.Failure) *provisionrv1.Failure {
+// recoveringFailure returns the failure to show for a degraded machine whose proofs have stopped failing. missing is the proof that it still
+// waits for, or nil.
+func recoveringFailure(m *provisionrv1.Machine, missing *provisionrv1.Failure) *provisionrv1.Failure {
 	return &provisionrv1.Failure{
 		Kind:  provisionrv1.FailureKind_FAILURE_KIND_STARTING,
-		Cause: cmp.Or(lacks.GetCause(), m.GetStatus().GetAgent().GetMessage(), "no proof fails any more, but it has yet to be proven again"),
+		Cause: cmp.Or(missing.GetCause(), m.GetStatus().GetAgent().GetMessage(), "no proof fails any more, but it has yet to be proven again"),
 		Next:  "it is ready once its agent has converged and all proofs hold",
 	}
 }
@@ -335,9 +340,9 @@ func (p *planner) planUnreachable(ps *poolState, m *provisionrv1.Machine) {
 	if p.awaitsReportOfBoot(m) {
 		return
 	}
-	switch v, objection := p.judge(ps.poolOn(p, m), m); {
+	switch v, objection := p.evaluateProofs(ps.poolOn(p, m), m); {
 	case v == refuted:
-		p.moveFor(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
+		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
 	case m.GetStatus().GetStillServes(), v == proven && p.serves(m):
 		p.markReady(ps, m, "the agent is back")
 	default:

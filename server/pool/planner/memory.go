@@ -27,14 +27,14 @@ type Memory struct {
 	// Surveys and Sizings hold the latest job survey and scaling decision of each pool.
 	Surveys map[string]JobSurvey
 	Sizings map[string]Sizing
-	// Unexplained is since when complete lists have shown an instance that has no record, by PROVIDER/MACHINE.
+	// Unexplained is when a complete list first showed each instance that has no machine record. Keys have the form PROVIDER/MACHINE.
 	Unexplained map[string]time.Time
 	// Blocked holds the errors that keep machines from launching, by the [Action.Key] of the failing Ensure, EnsureFirewall or Begin.
 	Blocked map[string]string
 	// observed is when Presence was last updated.
 	observed time.Time
-	// around counts silent agents per pool, provider and network. It is built on demand, and dropped when the counts change.
-	around map[failureDomain]*agentCount
+	// agentCounts counts silent agents per pool, provider and network. It is built on demand, and dropped when the counts change.
+	agentCounts map[failureDomain]*agentCount
 }
 
 // MachineMemory is the part of [Memory] that concerns one machine. A zero time means that the event has not happened.
@@ -46,17 +46,17 @@ type MachineMemory struct {
 	// InMaintenance is set while the machine is down on purpose, or may be. Released is when that last ended.
 	InMaintenance bool
 	Released      time.Time
-	// RestartedFor is the newest generation for which the machine has had a turn or started a service.
+	// RestartedFor is the newest generation for which the machine was allowed to interrupt its services, or has started one.
 	RestartedFor uint64
 	// SteadySince is since when it has had its target generation with every service up, until that generation is proven on it.
 	SteadySince time.Time
-	// Knocking is what its ports answered at Knocked, if its agent is silent.
-	Knocking *Knocking
-	Knocked  time.Time
+	// PortProbe is the result of probing the machine's ports while its agent is disconnected, and ProbedAt is the time of that probe.
+	PortProbe *PortProbe
+	ProbedAt  time.Time
 	// RoutesTried is when the routes of a replacement in another place were last tried. RouteFailure is what was wrong then, or nil.
 	RoutesTried  time.Time
 	RouteFailure *provisionrv1.Failure
-	// Install is what the machine last said about the packages of its successor.
+	// Install is the result of the latest check that a replacement could install the pool's packages.
 	Install InstallCheck
 	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
 	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
@@ -68,7 +68,7 @@ type MachineMemory struct {
 	LaunchEnded time.Time
 	// Refused is the launch attempt that the provider refused without creating anything, or 0.
 	Refused uint32
-	// NotGrown is the error of the last Grow, if it was a refusal or one of several.
+	// NotGrown is the error of the last Grow action, if the provider refused it or it has failed repeatedly.
 	NotGrown GrowthError
 	// SoldOut is set if the last Begin found no choice with capacity and quota.
 	SoldOut bool
@@ -93,8 +93,8 @@ func (mem *Memory) Machine(id string) *MachineMemory {
 	return mem.Machines[id]
 }
 
-// recall returns a copy of a machine's entry, or the zero value.
-func (mem *Memory) recall(id string) MachineMemory {
+// memoryOf returns a copy of a machine's entry, or the zero value.
+func (mem *Memory) memoryOf(id string) MachineMemory {
 	if known := mem.Machines[id]; known != nil {
 		return *known
 	}

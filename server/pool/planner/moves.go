@@ -14,11 +14,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// relocation is how far a slot has got in the [replace.Order] of its move.
+// relocation is the progress of a slot's move to another place (provider or network). A replacement is launched and prepared there
+// while the old machine, the holder, still serves. The holder then needs a turn, the rollout's permission to interrupt it, and the
+// replacement takes over in the given [replace.Order].
 type relocation struct {
-	// drained is set if the holder has drained under its name.
+	// drained is set if the holder has finished draining and still has the slot's name.
 	drained bool
-	// cleared is set if nothing but a turn keeps the replacement from its next step. Otherwise doing may say what it has yet to do.
+	// cleared is set if the replacement only waits for the holder's turn. Otherwise doing may describe the remaining work.
 	cleared bool
 	doing   string
 }
@@ -34,7 +36,7 @@ func (p *planner) planArrival(ps *poolState, s *slot) {
 	m := s.replacement
 	if s.prepared = p.prepared(ps, m); !s.prepared {
 		catchesUp := m.GetStatus().GetDeadline() == nil && p.Presence[m.GetMetadata().GetName()].Connected
-		if !catchesUp || p.outdated(ps, m) != "" || p.diagnoseReplacement(ps, m).failure != nil {
+		if !catchesUp || p.outdatedReason(ps, m) != "" || p.diagnoseReplacement(ps, m).failure != nil {
 			p.planStartup(ps, m)
 		}
 		return
@@ -43,20 +45,20 @@ func (p *planner) planArrival(ps *poolState, s *slot) {
 	if d.failure, s.prepared = p.routeObstacle(s); d.failure == nil {
 		d.failure = p.copyFailure(s)
 	}
-	p.showUntil(m, d, nil)
+	p.storeDiagnosisAndDeadline(m, d, nil)
 }
 
-// diagnoseReplacement returns what is wrong with a converging replacement, other than that it lacks the name.
+// diagnoseReplacement returns the diagnosis of a converging replacement, ignoring failures caused by not having the slot's name yet.
 func (p *planner) diagnoseReplacement(ps *poolState, m *provisionrv1.Machine) diagnosis {
 	objection, _ := p.judgeReplacement(ps, m)
 	if !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
-		objection = nil // Proofs fail as a matter of course until then.
+		objection = nil // Proofs are expected to fail until the agent has converged.
 	}
 	return p.diagnose(ps, m, objection)
 }
 
-// servicesStopped reports whether the agent of a holder that stands by has stopped its services. Unless data depends on that, it is
-// waited for no longer than a drain.
+// servicesStopped reports whether a holder in standby has stopped its services. If no data is being copied, it also returns true once
+// rollout.leaveWithin has passed.
 func (p *planner) servicesStopped(ps *poolState, s *slot) bool {
 	status := s.holder.GetStatus()
 	if agent := status.GetAgent(); agent.GetConverged() && agent.GetDesiredHash() == p.DesiredHash(s.holder.GetMetadata().GetName()) {
@@ -65,8 +67,9 @@ func (p *planner) servicesStopped(ps *poolState, s *slot) bool {
 	return !s.copying() && p.due(status.GetStandby().AsTime().Add(leaveWithin(ps.pool.GetSpec().GetRollout())))
 }
 
-// stopsWithoutWaiting reports whether a holder that drains for a move need not wait for DNS caches. If no other machine can be in its shared
-// names before it has stopped, its clients have nowhere to go, and waiting would only leave those names empty for longer.
+// stopsWithoutWaiting reports whether a holder that drains for a move can skip waiting for DNS caches. For example, in a pool of one
+// whose replacement starts only after the holder has stopped, clients have no other address to use, so waiting would only prolong the
+// outage.
 func (p *planner) stopsWithoutWaiting(m *provisionrv1.Machine) bool {
 	if m.GetStatus().GetPhase() != draining {
 		return false
@@ -80,8 +83,8 @@ func (p *planner) stopsWithoutWaiting(m *provisionrv1.Machine) bool {
 	return alone && stopsFirst || m.GetStatus().GetStandby() != nil
 }
 
-// promoteMover plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
-func (ps *poolState) promoteMover(p *planner, s *slot) {
+// advanceMove plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
+func (ps *poolState) advanceMove(p *planner, s *slot) {
 	phase, standsBy := s.holder.GetStatus().GetPhase(), s.holder.GetStatus().GetStandby() != nil
 	if !s.prepared || phase == draining && !s.drained {
 		return
@@ -94,7 +97,7 @@ func (ps *poolState) promoteMover(p *planner, s *slot) {
 		return
 	}
 	if phase == draining && !standsBy && s.Order == replace.StopThenRename {
-		set := stay(s.holder)
+		set := keepPhase(s.holder)
 		set.StandBy = true
 		p.setPhase(set)
 		return
@@ -117,7 +120,7 @@ func (s *slot) moveTurn() rollout.Want {
 // beginMove starts the turn of a holder that awaits a replacement.
 func (p *planner) beginMove(s *slot, step rollout.Step) {
 	if step.Kind == rollout.HandOver {
-		a := handOver(s, step.Reason)
+		a := handOverAction(s, step.Reason)
 		a.InTurn = true
 		p.add(a)
 		return
@@ -127,9 +130,10 @@ func (p *planner) beginMove(s *slot, step rollout.Step) {
 	p.setPhase(set)
 }
 
-// makeMovers plans replacements for slots that move, in the order of their turns, while the pool has fewer than its surge. A holder that is
-// out of service would block the others' turns, so its replacement counts as a repair instead.
-func (ps *poolState) makeMovers(p *planner, slots []*slot, surge int) {
+// createMoveReplacements plans to create replacements for slots that move, in rollout order. surge is the number of extra machines that already
+// exist, and may grow to the slot's limit. Replacing a holder that is out of service is counted as a repair instead, because that
+// holder would block the turns of the others.
+func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int) {
 	r := ps.rollout
 	r.Health = p.Health[ps.name]
 	serves := func(s *slot) bool { return poolview.Works(s.holder) }
@@ -143,14 +147,14 @@ func (ps *poolState) makeMovers(p *planner, slots []*slot, surge int) {
 		for _, s := range slots {
 			wanted := state.Wanted(ps.pool, s.holder)
 			drains := s.holder.GetStatus().GetPhase() == draining
-			braked := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
+			rolloutStopped := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
 			switch {
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
-				if !braked && drains { // The waves wait for a machine that leaves.
+				if !rolloutStopped && drains { // The waves wait for a machine that leaves.
 					p.add(Action{Op: Release, Pool: ps.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
 				}
-			case braked && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
+			case rolloutStopped && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
 			case !serves(s) && !drains && repairs >= max(1, ps.safety.maxUnavailable): // Repairs wait for one that drains.
 			case !ps.hasRoom(p, s, wanted):
 				ps.crowded = cmp.Or(ps.crowded, s)
@@ -188,7 +192,7 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		return
 	}
 	id, status, move := s.replacement.GetMetadata().GetName(), s.replacement.GetStatus(), out.Move
-	move.To, move.Failure, move.Failed = state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failures(s.replacement.GetSpec().GetPoolGeneration())
+	move.To, move.Failure, move.Failed = state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
 	if f, diagnosed := p.failures[id]; diagnosed {
 		move.Failure = f
 	}
@@ -202,7 +206,7 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time {
 	replacement := s.replacement
 	if phase := replacement.GetStatus().GetPhase(); phase == converging || phase == unreachable {
-		since := p.recall(replacement.GetMetadata().GetName()).BehindSince
+		since := p.memoryOf(replacement.GetMetadata().GetName()).BehindSince
 		if f != nil {
 			since = times.Earliest(since, f.GetSince().AsTime())
 		}
@@ -217,9 +221,9 @@ func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time 
 	return since
 }
 
-// blameRoom makes the first slot that can get no replacement for lack of room fail its move. That is not kept with the slot, which is not
-// planned again when there is room.
-func (ps *poolState) blameRoom(p *planner, slots []rollout.Slot) {
+// reportMoveWithoutRoom reports to the rollout that a move is stuck, for the first slot whose destination has no room for a replacement. The result
+// is not cached in the slot, because the slot is not planned again when room becomes available.
+func (ps *poolState) reportMoveWithoutRoom(p *planner, slots []rollout.Slot) {
 	if ps.crowded == nil {
 		return
 	}
@@ -234,7 +238,7 @@ func (ps *poolState) successorGeneration(p *planner, m *provisionrv1.Machine) ui
 	switch s := ps.slots[m.GetSpec().GetIndex()]; {
 	case m == s.replacement && s.Moves:
 		return state.Wanted(ps.pool, s.holder)
-	case p.decided(ps, m).Recovers:
+	case p.replaceDecision(ps, m).Recovers:
 		return m.GetSpec().GetPoolGeneration()
 	}
 	return ps.generationOf(p, m.GetSpec().GetIndex())

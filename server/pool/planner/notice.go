@@ -12,14 +12,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// recordNotice plans to record or clear the provider's notice for a machine.
+// recordNotice plans to record or clear a machine's notice: the provider's announcement of an event such as maintenance or the
+// reclaiming of spot capacity. The empty cases leave the record unchanged.
 func (p *planner) recordNotice(m *provisionrv1.Machine) {
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	instance, listed := listing.Instances[m.GetMetadata().GetName()]
 	switch recorded := m.GetStatus().GetNotice(); {
-	case !listing.Known, !listed, !live(instance), sameNotice(instance.Notice, recorded):
+	case !listing.Known, !listed, !startingOrRunning(instance), sameNotice(instance.Notice, recorded):
 	case recorded.GetFromAgent(): // The list may never show it.
-	case m.GetStatus().GetPhase() == draining && !provider.Reclaims(instance.Notice): // No other changes anything for it.
+	case m.GetStatus().GetPhase() == draining && !provider.Reclaims(instance.Notice): // Only a reclaim affects a draining machine.
 	default:
 		p.add(Action{Op: Notice, Machine: m.GetMetadata().GetName(), Notice: instance.Notice})
 	}
@@ -33,7 +34,7 @@ func sameNotice(listed, recorded *provisionrv1.Notice) bool {
 	return listed.GetKind() == recorded.GetKind() && proto.Equal(listed.GetAt(), recorded.GetAt())
 }
 
-// noticeWarning describes the notice of a machine that stays in service, and what comes of it.
+// noticeWarning returns the warning for a serving machine that has a notice, including what will happen to the machine.
 func (p *planner) noticeWarning(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
 	notice, from := m.GetStatus().GetNotice(), "now"
 	if at := notice.GetAt(); at != nil {
@@ -46,13 +47,13 @@ func (p *planner) noticeWarning(ps *poolState, m *provisionrv1.Machine) *provisi
 		return noticeFailure(m, "the provider takes the machine away, and safety.repairDisabled prevents its replacement")
 	case p.reclaimed(m):
 		return noticeFailure(m, "its pool has no other machine, so it serves until one is ready or it is time to drain; its data is lost")
-	case p.decided(ps, m).Exclusive:
-		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost"+p.decided(ps, m).Exceptions())
+	case p.replaceDecision(ps, m).Exclusive:
+		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost"+p.replaceDecision(ps, m).Exceptions())
 	}
 	return noticeFailure(m, fmt.Sprintf("its replacement starts %s; its data is lost", from))
 }
 
-// noticeFailure describes a machine's notice. next says what comes of it.
+// noticeFailure converts m's notice to a Failure. next describes what will happen to the machine.
 func noticeFailure(m *provisionrv1.Machine, next string) *provisionrv1.Failure {
 	notice := m.GetStatus().GetNotice()
 	cause := "announces " + notice.GetKind()

@@ -11,14 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// sessions are the machines whose agents have a session. complete is false if a member has not told of its own.
+// sessions is the set of machines whose agents are connected. complete is false if some server has not reported its sessions.
 type sessions struct {
 	connected map[string]bool
 	complete  bool
 }
 
-// observe brings the memory up to date before a plan, for the machines of stale slots. Those include all that are silent, except
-// ready ones whose agents are known to back off.
+// observe updates the leader's memory before a plan. It visits only the stale slots, which are those that must be planned again. They
+// include all machines with a disconnected (silent) agent, except ready machines whose agents are known to be in reconnect backoff.
 func (mem *Memory) observe(v View, pools []*poolState, agents sessions, now time.Time) {
 	var silent []*provisionrv1.Machine
 	for _, ps := range pools {
@@ -41,12 +41,13 @@ func (mem *Memory) observe(v View, pools []*poolState, agents sessions, now time
 	mem.forgetDeleted(v.Snapshot)
 }
 
-// trackDown notes since when a complete list shows a machine as not running, and reports whether that is news.
+// trackDown updates DownSince from a complete list of instances, and reports whether DownSince changed.
 func (known *MachineMemory) trackDown(m *provisionrv1.Machine, l Listing) bool {
 	before, id, status := known.DownSince, m.GetMetadata().GetName(), m.GetStatus()
 	_, listed := l.Instances[id]
 	// If lists are rare, one that began before a machine's launch may still be the latest when the machine is ready.
-	early := !listed && (status.GetPhase() < booting || status.GetPhase() <= converging && l.Started.Before(status.GetSince().AsTime()))
+	listPredatesStartup := status.GetPhase() <= converging && l.Started.Before(status.GetSince().AsTime())
+	early := !listed && (status.GetPhase() < booting || listPredatesStartup)
 	if l.running(id) {
 		known.DownSince = time.Time{}
 	} else if before.IsZero() && !early {
@@ -80,8 +81,8 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 	arrived := status.GetAgent().GetConverged() && (status.GetProvenGeneration() == state.Wanted(pool, m) ||
 		s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName())
 	// The wait for an upgrade of the agent, which is long in a large wave, does not count towards the change's deadline.
-	withheld := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
-	if arrived || withheld || s.Ahead(m) {
+	awaitsAgentUpgrade := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
+	if arrived || awaitsAgentUpgrade || s.Ahead(m) {
 		known.BehindSince = time.Time{}
 	} else if known.BehindSince.IsZero() {
 		known.BehindSince = now
@@ -92,24 +93,27 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 	if status.GetReboot() == nil {
 		known.RebootAsked = time.Time{}
 	}
-	if upToDate(s, status.GetAgent()) {
+	if agentUpToDate(s, status.GetAgent()) {
 		known.Upgraded = time.Time{} // A restore can bring back the old agent's status, and that is no failed upgrade.
 	}
 }
 
-// trackServices updates what the watch of a first wave depends on.
+// trackServices records when a machine restarted services for a generation, and since when they have stayed up. A rollout uses both to
+// watch its first wave for crashes.
 func (mem *Memory) trackServices(pool *provisionrv1.Pool, m *provisionrv1.Machine, desiredHash func(machineID string) string, now time.Time) {
 	id, status, agent, wanted := m.GetMetadata().GetName(), m.GetStatus(), m.GetStatus().GetAgent(), state.Wanted(pool, m)
 	known := mem.Machine(id)
 	if status.GetPhase() != unreachable {
-		known.Knocking, known.Knocked = nil, time.Time{}
+		known.PortProbe, known.ProbedAt = nil, time.Time{}
 	}
-	restarts := status.GetTurn() != nil && status.GetProvenGeneration() != wanted || agent.GetPoolGeneration() == wanted && agent.GetStartedServices()
+	hasTurnForGeneration := status.GetTurn() != nil && status.GetProvenGeneration() != wanted
+	startedServices := agent.GetPoolGeneration() == wanted && agent.GetStartedServices()
+	restarts := hasTurnForGeneration || startedServices
 	if restarts && state.Served(m) && m.GetSpec().GetPoolGeneration() != wanted {
 		known.RestartedFor = wanted
 	}
-	watched := known.RestartedFor > status.GetProvenGeneration() && applied(m, wanted, desiredHash)
-	// An agent withdraws its proven hash when a service starts or crashes. A change of membership only moves it on.
+	watched := known.RestartedFor > status.GetProvenGeneration() && hasAppliedGeneration(m, wanted, desiredHash)
+	// An agent clears its proven hash when a service starts or crashes. A change of the pool's members only changes the hash.
 	switch up := watched && status.GetPhase() == ready && agent.GetProvenHash() != "" && !agent.GetFailed(); {
 	case !up:
 		known.SteadySince = time.Time{}
@@ -118,8 +122,9 @@ func (mem *Memory) trackServices(pool *provisionrv1.Pool, m *provisionrv1.Machin
 	}
 }
 
-// applied reports whether a machine's agent has run a generation. It reports nothing for one that leaves its desired state as it is.
-func applied(m *provisionrv1.Machine, generation uint64, desiredHash func(machineID string) string) bool {
+// hasAppliedGeneration reports whether m's agent has applied a generation. It also compares hashes, because an agent does not report a generation
+// that leaves its desired state unchanged.
+func hasAppliedGeneration(m *provisionrv1.Machine, generation uint64, desiredHash func(machineID string) string) bool {
 	agent := m.GetStatus().GetAgent()
 	return agent.GetPoolGeneration() == generation || agent.GetDesiredHash() == desiredHash(m.GetMetadata().GetName())
 }
@@ -144,7 +149,7 @@ func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now t
 	if !m.GetStatus().GetSessionSeen() || phase == gone {
 		if known {
 			delete(mem.Presence, id)
-			mem.around = nil
+			mem.agentCounts = nil
 		}
 		return false
 	}
@@ -167,14 +172,14 @@ func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now t
 		seen.Unsure = !agents.complete
 	}
 	if !known || seen.Connected != before.Connected || !seen.Returned.Equal(before.Returned) {
-		mem.around = nil
+		mem.agentCounts = nil
 	}
 	mem.Presence[id] = seen
 	return !seen.Connected
 }
 
-// trackMassSilence notes that the servers may be what the agents miss: a leader that was frozen or cut off keeps its term, and finds
-// most agents gone.
+// trackMassSilence marks disconnected agents as backing off if they are at least two and more than half of all agents. The fault is
+// then probably the servers': a leader that was frozen or partitioned can keep its Raft term and find most agents gone.
 func (mem *Memory) trackMassSilence(s *state.Snapshot, silent []*provisionrv1.Machine) {
 	undecided := func(m *provisionrv1.Machine) bool {
 		return m.GetStatus().GetPhase() <= degraded && !mem.Presence[m.GetMetadata().GetName()].BacksOff
@@ -205,7 +210,7 @@ func (mem *Memory) forgetMachine(id string, m *provisionrv1.Machine) {
 	}
 }
 
-// forgetMachines is forgetMachine for all.
+// forgetMachines calls forgetMachine for every remembered machine.
 func (mem *Memory) forgetMachines(s *state.Snapshot) {
 	for id := range mem.Machines {
 		mem.forgetMachine(id, s.Machine(id))

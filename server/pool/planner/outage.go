@@ -41,11 +41,11 @@ func countAgents(s *state.Snapshot, presence map[string]Presence) map[failureDom
 		if !known {
 			continue
 		}
-		for _, around := range failureDomainsOf(m) {
-			c := all[around]
+		for _, domain := range failureDomainsOf(m) {
+			c := all[domain]
 			if c == nil {
 				c = &agentCount{}
-				all[around] = c
+				all[domain] = c
 			}
 			c.agents++
 			if stillUnreachable(m, seen) {
@@ -62,15 +62,17 @@ func stillUnreachable(m *provisionrv1.Machine, seen Presence) bool {
 	return m.GetStatus().GetPhase() == unreachable && !seen.Connected
 }
 
-// cutOff reports whether a machine's silence is probably a network outage: more than maxUnavailable machines of its pool are silent,
-// or most of its provider or network.
-func cutOff(s *state.Snapshot, all map[failureDomain]*agentCount, m *provisionrv1.Machine) bool {
-	for _, around := range failureDomainsOf(m) {
-		c := all[around]
+// inOutage reports whether m is probably unreachable because of a network outage: more than maxUnavailable machines of its pool are
+// unreachable, or at least two and more than half of the machines of its provider or network.
+//
+// For example, with maxUnavailable 1, one unreachable machine in a pool of five is repaired, but two are treated as an outage.
+func inOutage(s *state.Snapshot, all map[failureDomain]*agentCount, m *provisionrv1.Machine) bool {
+	for _, domain := range failureDomainsOf(m) {
+		c := all[domain]
 		switch {
-		case c == nil || around.name == "":
-		case around.kind == "pool":
-			if pool := s.Pool(around.name); pool != nil && c.silent > state.MaxUnavailable(pool) {
+		case c == nil || domain.name == "":
+		case domain.kind == "pool":
+			if pool := s.Pool(domain.name); pool != nil && c.silent > state.MaxUnavailable(pool) {
 				return true
 			}
 		case c.silent > 1 && 2*c.silent > c.agents:
@@ -90,22 +92,24 @@ func (mem *Memory) trackOutage(s *state.Snapshot, m *provisionrv1.Machine, now t
 	if seen.cutOff {
 		seen.CutOff += now.Sub(later(mem.observed, seen.SilentSince))
 	}
-	seen.cutOff = cutOff(s, mem.agentsAround(s), m)
+	seen.cutOff = inOutage(s, mem.agentCountsByDomain(s), m)
 	mem.Presence[id] = seen
 }
 
-// agentsAround returns the counts of all failure domains.
-func (mem *Memory) agentsAround(s *state.Snapshot) map[failureDomain]*agentCount {
-	if mem.around == nil {
-		mem.around = countAgents(s, mem.Presence)
+// agentCountsByDomain returns the counts of all failure domains.
+func (mem *Memory) agentCountsByDomain(s *state.Snapshot) map[failureDomain]*agentCount {
+	if mem.agentCounts == nil {
+		mem.agentCounts = countAgents(s, mem.Presence)
 	}
-	return mem.around
+	return mem.agentCounts
 }
 
-// outageHold returns why a silent machine is not repaired yet, or "": an outage is in progress, or machines are returning from
-// one. Each return restarts the grace period of the others, up to ten periods in total.
-func (p *planner) outageHold(ps *poolState, m *provisionrv1.Machine) string {
-	if cutOff(p.Snapshot, p.agentsAround(p.Snapshot), m) {
+// outageWaitReason returns why an outage postpones the repair of an unreachable machine, or "". Either the outage is in progress, or machines
+// are still reconnecting after it. Each reconnection restarts the grace period of the others, up to ten periods in total.
+//
+// For example, with a grace period of 2 minutes, if web-1 reconnects at 12:00 and web-2 at 12:01, web-3 is not repaired before 12:03.
+func (p *planner) outageWaitReason(ps *poolState, m *provisionrv1.Machine) string {
+	if inOutage(p.Snapshot, p.agentCountsByDomain(p.Snapshot), m) {
 		return "many machines are silent at once, so an outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, ps.safety.silentAfter)
@@ -113,14 +117,14 @@ func (p *planner) outageHold(ps *poolState, m *provisionrv1.Machine) string {
 		return ""
 	}
 	var returned time.Time
-	for _, around := range failureDomainsOf(m) {
-		if c := p.around[around]; c != nil { // A draining machine is not counted.
+	for _, domain := range failureDomainsOf(m) {
+		if c := p.agentCounts[domain]; c != nil { // A draining machine is not counted.
 			returned = later(returned, c.returned)
 		}
 	}
-	if last := seen.SilentSince.Add(seen.CutOff + hardSilence*grace); p.due(last) || p.due(returned.Add(grace)) {
+	if last := seen.SilentSince.Add(seen.CutOff + runningSilenceFactor*grace); p.due(last) || p.due(returned.Add(grace)) {
 		return ""
 	}
 	return fmt.Sprintf("machines are returning from an outage: those that stay silent are repaired once none has come back for %s, and after %s at the latest",
-		grace, hardSilence*grace)
+		grace, runningSilenceFactor*grace)
 }

@@ -11,7 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestDeadMachineToReboot: to ask a dead machine to boot again does not put its repair off; one that agreed has its time.
+// Requesting a reboot of a dead machine does not postpone its repair. A machine that disconnects after the request gets time to reboot.
 func TestDeadMachineToReboot(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	for name, tt := range map[string]struct {
@@ -31,7 +31,8 @@ func TestDeadMachineToReboot(t *testing.T) {
 	}
 }
 
-// Most machines of the provider and the network answer, so only the pool's own count can tell.
+// Two of five unreachable machines exceed maxUnavailable, so neither is replaced. They are a minority of the provider and the network,
+// so only the per-pool rule can detect this outage.
 func TestMoreSilenceThanTheBudgetIsAnOutage(t *testing.T) {
 	for silent, want := range map[uint32]bool{1: true, 2: false} {
 		s := newScene(5, nil)

@@ -20,7 +20,7 @@ func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
 	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(readAll(v.Snapshot))
 }
 
-// readAll is [readWhole] for all pools, by name.
+// readAll calls [readWhole] for every pool, and returns the results sorted by name.
 func readAll(s *state.Snapshot) (pools []*poolState) {
 	for _, name := range slices.Sorted(maps.Keys(poolNames(s))) {
 		pools = append(pools, readWhole(s, name))
@@ -28,7 +28,7 @@ func readAll(s *state.Snapshot) (pools []*poolState) {
 	return pools
 }
 
-// readWhole returns a pool that is set up to be planned without any shortcut.
+// readWhole returns the state of a pool in which every slot is to be planned from scratch.
 func readWhole(s *state.Snapshot, name string) *poolState {
 	ps := newPoolState(s, name)
 	ps.needsAll = true
@@ -36,7 +36,7 @@ func readWhole(s *state.Snapshot, name string) *poolState {
 	return ps
 }
 
-// poolNames returns those of all pools, and of the deleted ones that still have machines on record.
+// poolNames returns the names of all pools, including deleted pools that still have machine records.
 func poolNames(s *state.Snapshot) map[string]bool {
 	names := map[string]bool{}
 	for pool := range s.Pools() {
@@ -56,7 +56,7 @@ func newPlanner(v View, now time.Time, firewalls map[string][]*compiledFirewall)
 	}
 }
 
-// plan plans some pools, and all that belongs to none.
+// plan plans the given pools, and also networks, firewall groups and orphaned instances.
 func (p *planner) plan(pools []*poolState) (actions []Action, wake time.Time) {
 	p.planNetworks()
 	p.planFirewalls()
@@ -79,12 +79,12 @@ type planner struct {
 	// hasTurns is set once the cluster's feature level supports proven generations and turns, and storesFailures once it
 	// supports failures as values.
 	hasTurns, storesFailures bool
-	// failures holds what this plan has found wrong with machines, by id. It is ahead of what their status says.
+	// failures contains the failures that this plan has diagnosed, by machine id. They are newer than those in the machines' status.
 	failures map[string]*provisionrv1.Failure
 	// current is the pool that is being planned.
 	current *poolState
-	// opinions is a buffer that judge reuses.
-	opinions []opinion
+	// peerReports is a buffer that evaluateOwnProofs reuses.
+	peerReports []peerReport
 	// required remembers the last result of requiredProofs.
 	required struct {
 		of     *provisionrv1.PoolSpec
@@ -96,7 +96,7 @@ type planner struct {
 	works map[string]state.Work
 	// busy marks the machines for which this plan already has an action.
 	busy map[string]bool
-	// slots counts those that were planned.
+	// slots is the number of slots that were planned.
 	slots int
 }
 
@@ -119,7 +119,7 @@ func (p *planner) due(t time.Time) bool {
 	return false
 }
 
-// passed is due for a timestamp that may be unset.
+// passed is like [planner.due], but takes a timestamp and returns false if it is nil.
 func (p *planner) passed(t *timestamppb.Timestamp) bool { return t != nil && p.due(t.AsTime()) }
 
 // setPhase plans to write a machine's status.
@@ -156,7 +156,7 @@ func timestamp(t time.Time) *timestamppb.Timestamp {
 }
 
 func (p *planner) warn(reason, pool string, m *provisionrv1.Machine, message string) {
-	p.add(Action{Op: Say, Event: &provisionrv1.Event{
+	p.add(Action{Op: RecordEvent, Event: &provisionrv1.Event{
 		Reason: reason, Message: message, Warning: true, Pool: pool, Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
 	}})
 }

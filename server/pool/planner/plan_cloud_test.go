@@ -14,10 +14,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// replacement adds a replacement to the slot of an index, whose holder must have been added: m-web-1-replacement.
+// replacement adds a replacement machine, such as m-web-1-replacement, to a slot that already has a machine.
 func (s *scene) replacement(index uint32, phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *scene {
 	slot := fmt.Sprintf("web-%d", index)
 	id := "m-" + slot + "-replacement"
+	// s.machine overwrites the current machine's instance and presence, so restore them afterwards.
 	instance, listed := s.view.Listings["local"].Instances["m-"+slot]
 	presence, seen := s.view.Presence["m-"+slot]
 	defer func() {
@@ -47,34 +48,36 @@ func (s *scene) replacement(index uint32, phase provisionrv1.Phase, change func(
 	return s
 }
 
-// former adds a machine that handed its slot over.
-func (s *scene) former(index uint32, phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *scene {
+// formerHolder adds a machine that handed its slot over.
+func (s *scene) formerHolder(index uint32, phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *scene {
 	s.replacement(index, phase, change)
 	s.slot(index, fmt.Sprintf("m-web-%d", index), "")
 	return s
 }
 
-// evidence records a proof of the replacement of an index about itself.
-func (s *scene) evidence(index uint32, assumption string, outcome provisionrv1.ProofState) *scene {
+// replacementProof records a proof of the replacement of an index about itself.
+func (s *scene) replacementProof(index uint32, assumption string, outcome provisionrv1.ProofState) *scene {
 	id := fmt.Sprintf("m-web-%d-replacement", index)
 	s.tx.Put(&provisionrv1.Proof{Machine: id, Observer: id, Assumption: assumption, State: outcome, DesiredHash: "h"})
 	return s
 }
 
-// with changes the view.
-func (s *scene) with(change func(*planner.View)) *scene {
+// editView changes the view.
+func (s *scene) editView(change func(*planner.View)) *scene {
 	change(&s.view)
 	return s
 }
 
-// local changes the listing.
-func (s *scene) local(change func(*planner.Listing)) *scene {
+// editListing edits the list of instances of the provider "local".
+func (s *scene) editListing(change func(*planner.Listing)) *scene {
 	l := s.view.Listings["local"]
 	change(&l)
 	s.view.Listings["local"] = l
 	return s
 }
 
+// TestPlanForClouds checks the exact actions planned for refused launches, firewall groups, duplicate instances, providers' notices,
+// and replacements that come up beside the old machine.
 func TestPlanForClouds(t *testing.T) {
 	const (
 		pending     = provisionrv1.Phase_PHASE_PENDING
@@ -96,7 +99,7 @@ func TestPlanForClouds(t *testing.T) {
 	announced := func(n *provisionrv1.Notice) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Notice = n }
 	}
-	// noticed is a machine of which the provider says what the record says.
+	// noticed adds a ready machine whose notice is both listed by the provider and recorded.
 	noticed := func(s *scene, index uint32, n *provisionrv1.Notice) *scene {
 		s.machine(index, ready, announced(n))
 		id := fmt.Sprintf("m-web-%d", index)
@@ -131,52 +134,52 @@ func TestPlanForClouds(t *testing.T) {
 		want  []string
 	}{
 		"refused takes the next choice": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = old }).
-			with(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"begin m-web-1"}},
+			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"begin m-web-1"}},
 		"another attempt was refused": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.Deadline = 2, timestamppb.New(now.Add(1))
-		}).with(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
+		}).editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
 		"refused and outdated": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, launching, nil).
-			with(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"move m-web-1 to terminating: the pool has other hardware"}},
-		"credentials are refused": {newScene(1, nil).machine(1, pending, nil).local(func(l *planner.Listing) { *l = planner.Listing{} }).
-			with(func(v *planner.View) { v.Unauthorized["local"] = "bad key" }), []string{"move m-web-1 to pending: waiting: bad key"}},
+			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"move m-web-1 to terminating: the pool has other hardware"}},
+		"credentials are refused": {newScene(1, nil).machine(1, pending, nil).editListing(func(l *planner.Listing) { *l = planner.Listing{} }).
+			editView(func(v *planner.View) { v.Unauthorized["local"] = "bad key" }), []string{"move m-web-1 to pending: waiting: bad key"}},
 		"credentials are still refused": {newScene(1, nil).machine(1, pending, func(m *provisionrv1.Machine) { m.Status.Reason = "waiting: bad key" }).
-			local(func(l *planner.Listing) { *l = planner.Listing{} }).with(func(v *planner.View) { v.Unauthorized["local"] = "bad key" }), nil},
+			editListing(func(l *planner.Listing) { *l = planner.Listing{} }).editView(func(v *planner.View) { v.Unauthorized["local"] = "bad key" }), nil},
 
-		"firewall first": {newScene(1, nil).machine(1, pending, nil).local(grouped), []string{"ensure firewall web"}},
-		"firewall of an older generation": {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(0, now)),
+		"firewall first": {newScene(1, nil).machine(1, pending, nil).editListing(grouped), []string{"ensure firewall web"}},
+		"firewall of an older generation": {newScene(1, nil).machine(1, pending, nil).editListing(grouped).editView(ensured(0, now)),
 			[]string{"ensure firewall web"}},
-		"firewall rests":   {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(1, now.Add(-time.Second))), []string{"begin m-web-1"}},
-		"firewall follows": {newScene(1, nil).machine(1, pending, nil).local(grouped).with(ensured(1, now.Add(-2*time.Second))), []string{"ensure firewall web", "begin m-web-1"}},
-		"deleted pool keeps its group while it has machines": {newScene(1, deleted).machine(1, terminating, nil).local(grouped).with(groups).
+		"firewall update is batched": {newScene(1, nil).machine(1, pending, nil).editListing(grouped).editView(ensured(1, now.Add(-time.Second))), []string{"begin m-web-1"}},
+		"firewall update is due":     {newScene(1, nil).machine(1, pending, nil).editListing(grouped).editView(ensured(1, now.Add(-2*time.Second))), []string{"ensure firewall web", "begin m-web-1"}},
+		"deleted pool keeps its group while it has machines": {newScene(1, deleted).machine(1, terminating, nil).editListing(grouped).editView(groups).
 			listed(epoch), []string{"terminate m-web-1"}},
-		"group without pool": {newScene(0, nil).local(grouped).with(func(v *planner.View) {
+		"group without pool": {newScene(0, nil).editListing(grouped).editView(func(v *planner.View) {
 			v.Groups["local"] = planner.Groups{Known: true, Pools: []string{"db"}}
 		}), []string{"ensure firewall web", "delete firewall db"}},
-		"group without pool, unknown list": {newScene(0, nil).with(func(v *planner.View) {
+		"group without pool, unknown list": {newScene(0, nil).editView(func(v *planner.View) {
 			v.Groups["local"] = planner.Groups{Pools: []string{"db"}}
 		}), nil},
-		"group of a pool elsewhere": {newScene(0, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).local(grouped).with(groups),
+		"group of a pool elsewhere": {newScene(0, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).editListing(grouped).editView(groups),
 			[]string{"delete firewall web"}},
 		"group of a pool at another provider of the account": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).
-			machine(1, ready, func(m *provisionrv1.Machine) { m.Spec.Provider = "other" }).proof(1, 1, proven).local(grouped).with(groups), nil},
+			machine(1, ready, func(m *provisionrv1.Machine) { m.Spec.Provider = "other" }).proof(1, 1, proven).editListing(grouped).editView(groups), nil},
 		"group of a pool elsewhere whose machine is hardly gone": {newScene(0, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).
 			machine(1, gone, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-time.Second)) }).
-			local(grouped).local(func(l *planner.Listing) { l.Capabilities.SettleWindow = time.Minute }).with(groups), nil},
+			editListing(grouped).editListing(func(l *planner.Listing) { l.Capabilities.SettleWindow = time.Minute }).editView(groups), nil},
 
-		"duplicates are pruned": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven).local(twice("m-web-1", "i-a", "i-web-1")),
+		"duplicates are pruned": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven).editListing(twice("m-web-1", "i-a", "i-web-1")),
 			[]string{"prune m-web-1 to i-web-1"}},
-		"duplicates of an unrecorded instance": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).local(twice("m-web-1", "i-a", "i-b")),
+		"duplicates of an unrecorded instance": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(twice("m-web-1", "i-a", "i-b")),
 			[]string{"prune m-web-1 to i-a"}},
-		"pruned, old list": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven).local(twice("m-web-1", "i-a", "i-web-1")).
-			with(func(v *planner.View) { v.Machine("m-web-1").Pruned = now }), nil},
+		"pruned, old list": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven).editListing(twice("m-web-1", "i-a", "i-web-1")).
+			editView(func(v *planner.View) { v.Machine("m-web-1").Pruned = now }), nil},
 		"duplicates of what is launching": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
-			local(twice("m-web-1", "i-a", "i-b")), []string{"launch m-web-1"}},
+			editListing(twice("m-web-1", "i-a", "i-b")), []string{"launch m-web-1"}},
 
-		"adopted may be absent": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = nil }).down(1).local(adopted), nil},
+		"adopted may be absent": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = nil }).down(1).editListing(adopted), nil},
 		"adopted is not repaired": {newScene(1, nil).machine(1, unreachable, func(m *provisionrv1.Machine) { m.Status.Deadline = old }).silent(1, epoch.Add(-24*time.Hour)).down(1).
-			local(adopted), nil},
+			editListing(adopted), nil},
 
-		"notice is recorded": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).local(func(l *planner.Listing) {
+		"notice is recorded": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", State: provider.Running, Notice: spot}
 		}), []string{"notice m-web-1"}},
 		"notice is withdrawn":      {newScene(1, nil).machine(1, ready, announced(&provisionrv1.Notice{Kind: "maintenance", At: timestamppb.New(now.Add(time.Hour))})).proof(1, 1, proven), []string{"notice m-web-1"}},
@@ -187,17 +190,17 @@ func TestPlanForClouds(t *testing.T) {
 			machine(2, ready, nil), []string{"create replacement of web-1"}},
 		"replacements within the budget": {noticed(noticed(newScene(2, nil), 1, spot), 2, spot), []string{"create replacement of web-1",
 			"say RepairHeld: the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (1): the others wait"}},
-		"no replacement for who does not repair": {noticed(newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.RepairDisabled = true }), 1, spot), nil},
-		"replacement begins":                     {noticed(newScene(1, nil), 1, spot).replacement(1, pending, nil), []string{"begin m-web-1-replacement"}},
-		"replacement is late":                    {noticed(newScene(1, nil), 1, spot).replacement(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-replacement to failed: no sign of life within the boot deadline"}},
+		"no replacement if repair is disabled": {noticed(newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.RepairDisabled = true }), 1, spot), nil},
+		"replacement begins":                   {noticed(newScene(1, nil), 1, spot).replacement(1, pending, nil), []string{"begin m-web-1-replacement"}},
+		"replacement is late":                  {noticed(newScene(1, nil), 1, spot).replacement(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-replacement to failed: no sign of life within the boot deadline"}},
 		"replacement is never ready": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).
-			evidence(1, "clock", proven), nil},
-		"replacement lacks a proof": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).evidence(1, "clock", refuted), nil},
-		"replacement has no proof":  {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).evidence(1, "dns.forward", refuted), nil},
-		"replacement takes over": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).evidence(1, "clock", proven).evidence(1, "dns.forward", refuted),
+			replacementProof(1, "clock", proven), nil},
+		"replacement lacks a proof": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).replacementProof(1, "clock", refuted), nil},
+		"replacement has no proof":  {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).replacementProof(1, "dns.forward", refuted), nil},
+		"replacement takes over": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).replacementProof(1, "clock", proven).replacementProof(1, "dns.forward", refuted),
 			[]string{"hand over web-1 to m-web-1-replacement: the provider announces spot"}},
 		"prepared replacement does not fail": {newScene(2, surge(1)).machine(2, converging, fresh).machine(1, ready, nil).
-			replacement(1, converging, func(m *provisionrv1.Machine) { fresh(m); m.Status.Deadline = old }).evidence(1, "clock", proven), nil},
+			replacement(1, converging, func(m *provisionrv1.Machine) { fresh(m); m.Status.Deadline = old }).replacementProof(1, "clock", proven), nil},
 		"replacement of a lost machine": {noticed(newScene(1, nil), 1, spot).machine(1, failed, announced(spot)).replacement(1, booting, nil),
 			[]string{"notice m-web-1", "move m-web-1 to terminating: replaced after a failure: ", "hand over web-1 to m-web-1-replacement: its machine is failed"}},
 		"replacement of a terminating machine": {newScene(1, nil).machine(1, terminating, nil).replacement(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).listed(epoch),
@@ -208,25 +211,25 @@ func TestPlanForClouds(t *testing.T) {
 			[]string{"move m-web-1-replacement to terminating: this replacement is no longer needed"}},
 		"replacement of a deleted pool": {newScene(1, deleted).machine(1, ready, nil).replacement(1, converging, nil),
 			[]string{"move m-web-1 to terminating: the pool was deleted", "move m-web-1-replacement to terminating: the pool was deleted"}},
-		"silent replacement": {noticed(newScene(1, nil), 1, spot).replacement(1, unreachable, nil).with(func(v *planner.View) {
+		"silent replacement": {noticed(newScene(1, nil), 1, spot).replacement(1, unreachable, nil).editView(func(v *planner.View) {
 			v.Presence["m-web-1-replacement"] = planner.Presence{SilentSince: epoch}
 		}), []string{"move m-web-1-replacement to terminating: the agent of this replacement is silent"}},
 		"replacement is back":           {noticed(newScene(1, nil), 1, spot).replacement(1, unreachable, nil), []string{"move m-web-1-replacement to converging: the agent is back"}},
-		"nobody waits for replacements": {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, terminating, nil).replacement(2, converging, nil).local(func(l *planner.Listing) { *l = planner.Listing{} }), []string{"hand over web-2 to m-web-2-replacement: its machine is terminating", "move m-web-1 to ready: every assumption is proven"}},
-		"former drains":                 {newScene(1, nil).machine(1, ready, nil).former(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-29 * time.Second)) }), nil},
-		"former has drained":            {newScene(1, nil).machine(1, ready, nil).former(1, draining, nil), []string{"move m-web-1-replacement to terminating: "}},
-		"former of a deleted pool":      {newScene(1, deleted).former(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }), []string{"move m-web-1-replacement to terminating: the pool was deleted"}},
+		"nobody waits for replacements": {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, terminating, nil).replacement(2, converging, nil).editListing(func(l *planner.Listing) { *l = planner.Listing{} }), []string{"hand over web-2 to m-web-2-replacement: its machine is terminating", "move m-web-1 to ready: every assumption is proven"}},
+		"former drains":                 {newScene(1, nil).machine(1, ready, nil).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-29 * time.Second)) }), nil},
+		"former has drained":            {newScene(1, nil).machine(1, ready, nil).formerHolder(1, draining, nil), []string{"move m-web-1-replacement to terminating: "}},
+		"former of a deleted pool":      {newScene(1, deleted).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }), []string{"move m-web-1-replacement to terminating: the pool was deleted"}},
 		"has taken over, no deadline": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Deadline = nil }),
 			[]string{"move m-web-1 to converging: "}},
 
 		"surge makes one replacement":  {newScene(3, surge(1)).machine(1, ready, nil).machine(2, ready, nil).machine(3, ready, nil), []string{"create replacement of web-1"}},
 		"surge makes two replacements": {newScene(3, surge(2)).machine(1, ready, nil).machine(2, ready, nil).machine(3, ready, nil), []string{"create replacement of web-1", "create replacement of web-2"}},
-		"surge waits for the last":     {newScene(3, surge(1)).machine(1, ready, fresh).former(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }).machine(2, ready, nil).machine(3, ready, nil), nil},
-		"surge hands over":             {newScene(2, surge(1)).machine(2, ready, nil).machine(1, ready, nil).replacement(1, converging, fresh).evidence(1, "clock", proven), []string{"hand over web-1 to m-web-1-replacement: the pool has other hardware"}},
+		"surge waits for the last":     {newScene(3, surge(1)).machine(1, ready, fresh).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }).machine(2, ready, nil).machine(3, ready, nil), nil},
+		"surge hands over":             {newScene(2, surge(1)).machine(2, ready, nil).machine(1, ready, nil).replacement(1, converging, fresh).replacementProof(1, "clock", proven), []string{"hand over web-1 to m-web-1-replacement: the pool has other hardware"}},
 		"replacement is outdated": {newScene(1, surge(1)).machine(1, ready, nil).replacement(1, booting, nil),
 			[]string{"move m-web-1-replacement to terminating: the pool has other hardware"}},
 		"takes over, one by one": {newScene(8, surge(8)).machine(3, ready, nil).machine(4, ready, nil).machine(5, ready, nil).machine(6, ready, nil).machine(7, ready, nil).machine(8, ready, nil).
-			machine(1, ready, nil).replacement(1, converging, fresh).evidence(1, "clock", proven).machine(2, ready, nil).replacement(2, converging, fresh).evidence(2, "clock", proven),
+			machine(1, ready, nil).replacement(1, converging, fresh).replacementProof(1, "clock", proven).machine(2, ready, nil).replacement(2, converging, fresh).replacementProof(2, "clock", proven),
 			[]string{"hand over web-1 to m-web-1-replacement: the pool has other hardware", "hand over web-2 to m-web-2-replacement: the pool has other hardware",
 				"create replacement of web-3", "create replacement of web-4", "create replacement of web-5", "create replacement of web-6", "create replacement of web-7", "create replacement of web-8"}},
 
@@ -235,36 +238,36 @@ func TestPlanForClouds(t *testing.T) {
 		"replacement of a deleted machine": {newScene(1, nil).machine(1, ready, func(m *provisionrv1.Machine) { m.Metadata.Deleted = timestamppb.New(epoch) }).
 			replacement(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }),
 			[]string{"move m-web-1 to terminating: the machine was deleted", "hand over web-1 to m-web-1-replacement: its machine was deleted"}},
-		"replacements of a storm count with what is being replaced": {noticed(noticed(newScene(8, nil).machine(1, converging, nil).former(1, terminating, nil).machine(2, converging, nil).former(2, terminating, nil), 3, spot), 4, spot).
-			machine(5, ready, nil).machine(6, ready, nil).machine(7, ready, nil).machine(8, ready, nil).local(func(l *planner.Listing) { l.Started = now }).
-			with(func(v *planner.View) {
+		"replacements of a storm count with what is being replaced": {noticed(noticed(newScene(8, nil).machine(1, converging, nil).formerHolder(1, terminating, nil).machine(2, converging, nil).formerHolder(2, terminating, nil), 3, spot), 4, spot).
+			machine(5, ready, nil).machine(6, ready, nil).machine(7, ready, nil).machine(8, ready, nil).editListing(func(l *planner.Listing) { l.Started = now }).
+			editView(func(v *planner.View) {
 				v.Machine("m-web-1-replacement").Terminated, v.Machine("m-web-2-replacement").Terminated = now.Add(time.Second), now.Add(time.Second)
 			}), []string{"create replacement of web-3",
 			"say RepairHeld: the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (2): the others wait"}},
 
-		"refused, and yet there": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
-			with(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }).local(func(l *planner.Listing) {
+		"refused, but the instance is listed": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
+			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-late", State: provider.Running}
 		}), []string{"launch m-web-1"}},
-		"refused, and yet it calls": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
+		"refused, but the machine has contacted a server": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
 			m.Status.Deadline, m.Status.BootStage = timestamppb.New(now.Add(1)), "started"
-		}).with(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
-		"another instance is left": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).local(func(l *planner.Listing) {
+		}).editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
+		"another instance is left": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-kept", State: provider.Running}
 		}), []string{"identify m-web-1 as i-kept"}},
-		"another instance is left, old list": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).local(func(l *planner.Listing) {
+		"another instance is left, old list": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-a", State: provider.Running}
-		}).with(func(v *planner.View) { v.Machine("m-web-1").Pruned = now }), nil},
+		}).editView(func(v *planner.View) { v.Machine("m-web-1").Pruned = now }), nil},
 
 		"attempts of another leader": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 2, timestamppb.New(now.Add(-9*time.Minute))
 		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)), nil},
 		"another leader's launch, too new to be listed": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 1, timestamppb.New(now.Add(-3))
-		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).local(func(l *planner.Listing) { l.Capabilities.SettleWindow = time.Minute }), nil},
+		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).editListing(func(l *planner.Listing) { l.Capabilities.SettleWindow = time.Minute }), nil},
 		"attempts of this leader": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 2, timestamppb.New(now.Add(-9*time.Minute))
-		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).with(func(v *planner.View) {
+		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)).editView(func(v *planner.View) {
 			v.Machine("m-web-1").OwnLaunch, v.Machine("m-web-1").LaunchEnded = true, epoch
 		}),
 			[]string{"move m-web-1 to gone: "}},

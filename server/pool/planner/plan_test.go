@@ -66,7 +66,7 @@ func (s *scene) slot(index uint32, holder, replacement string) {
 	s.tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: "web", Index: index, Holder: holder, Heir: replacement})
 }
 
-// machine adds one in a phase since the epoch, ten minutes before it is planned.
+// machine adds a machine that has been in the given phase since the epoch. change, if not nil, edits it.
 func (s *scene) machine(index uint32, phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *scene {
 	slot := fmt.Sprintf("web-%d", index)
 	m := &provisionrv1.Machine{
@@ -127,7 +127,7 @@ func (s *scene) plan(t *testing.T, now time.Time) []string {
 	return out
 }
 
-// silent makes an agent silent since so long before now.
+// silent marks a machine's agent as disconnected since the given time.
 func (s *scene) silent(index uint32, since time.Time) *scene {
 	s.view.Presence[fmt.Sprintf("m-web-%d", index)] = planner.Presence{SilentSince: since}
 	return s
@@ -175,12 +175,12 @@ func TestPlan(t *testing.T) {
 	deleted := func(p *provisionrv1.Pool) { p.Metadata.Deleted = timestamppb.New(epoch) }
 	unlaunched := func(m *provisionrv1.Machine) { m.Status.Launch = nil; m.Status.ProviderId = "" }
 	unanswered := func(m *provisionrv1.Machine) { m.Status.ProviderId = "" }
-	second := func() *scene {
+	atSecondGeneration := func() *scene {
 		s := newScene(1, func(p *provisionrv1.Pool) { p.Metadata.Generation = 2 })
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelProven})
 		return s
 	}
-	said := func(hash string) func(*provisionrv1.Machine) {
+	withProvenHash := func(hash string) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Agent.ProvenHash = &hash }
 	}
 	for name, test := range map[string]struct {
@@ -188,7 +188,7 @@ func TestPlan(t *testing.T) {
 		want  []string
 	}{
 		"free slots":        {newScene(2, nil).machine(1, ready, nil), []string{"create web-2"}},
-		"held slot":         {newScene(1, nil).machine(1, terminating, unanswered).listed(epoch), []string{"terminate m-web-1"}},
+		"occupied slot":     {newScene(1, nil).machine(1, terminating, unanswered).listed(epoch), []string{"terminate m-web-1"}},
 		"gone frees a slot": {newScene(1, nil).machine(1, gone, nil), []string{"create web-1"}},
 		"gone is forgotten": {newScene(0, nil).machine(1, gone, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(epoch.Add(-time.Hour)) }),
 			[]string{"forget m-web-1"}},
@@ -217,7 +217,7 @@ func TestPlan(t *testing.T) {
 		"not ready unconverged":   {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).proof(1, 1, proven), nil},
 		"not ready unprovable": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, unprovable),
 			[]string{"move m-web-1 to converging: dns: cannot be proven: "}},
-		"said already": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Reason = "dns: cannot be proven: " }).
+		"reason is already stored": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Reason = "dns: cannot be proven: " }).
 			proof(1, 1, unprovable), nil},
 		"ready where unprovable is allowed": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Verify = &provisionrv1.VerifyPolicy{Unprovable: []string{"dns"}} }).
 			machine(1, converging, nil).proof(1, 1, unprovable), []string{"move m-web-1 to ready: every assumption is proven"}},
@@ -232,14 +232,14 @@ func TestPlan(t *testing.T) {
 		"proof is back":                       {newScene(1, nil).machine(1, degraded, nil).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven again"}},
 		"ready stays while it converges anew": {newScene(1, nil).machine(1, ready, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }).proof(1, 1, proven), nil},
 
-		"the generation asks nothing":  {second().machine(1, ready, said("h")).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
-		"the generation is not proven": {second().machine(1, ready, said("before")).proof(1, 1, proven), nil},
-		"the generation is known to be proven": {second().machine(1, ready, func(m *provisionrv1.Machine) {
-			said("h")(m)
+		"the generation changes nothing": {atSecondGeneration().machine(1, ready, withProvenHash("h")).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
+		"the generation is not proven":   {atSecondGeneration().machine(1, ready, withProvenHash("before")).proof(1, 1, proven), nil},
+		"the generation is known to be proven": {atSecondGeneration().machine(1, ready, func(m *provisionrv1.Machine) {
+			withProvenHash("h")(m)
 			m.Status.ProvenGeneration = 2
 		}).proof(1, 1, proven), []string{"steer web: generation 2 is proven"}},
-		"not ready with proofs from before": {second().machine(1, converging, said("before")).proof(1, 1, proven), nil},
-		"an older agent is given time": {second().machine(1, converging, func(m *provisionrv1.Machine) {
+		"not ready with proofs from before": {atSecondGeneration().machine(1, converging, withProvenHash("before")).proof(1, 1, proven), nil},
+		"an older agent is given time": {atSecondGeneration().machine(1, converging, func(m *provisionrv1.Machine) {
 			m.Status.Agent.Reported = timestamppb.New(now.Add(-time.Second))
 		}).proof(1, 1, proven), nil},
 
@@ -263,11 +263,11 @@ func TestPlan(t *testing.T) {
 		"hard deadline": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.SilentAfter = durationpb.New(30 * time.Second) }).
 			machine(1, unreachable, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }).silent(1, now.Add(-5*time.Minute)),
 			[]string{"move m-web-1 to terminating: replaced: the agent has been silent for too long"}},
-		"brake on repair": {newScene(3, nil).machine(1, unreachable, onSpot).silent(1, epoch).down(1).
+		"budget limits repairs": {newScene(3, nil).machine(1, unreachable, onSpot).silent(1, epoch).down(1).
 			machine(2, unreachable, onSpot).silent(2, epoch).down(2).machine(3, ready, nil),
 			[]string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running",
 				"say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
-		"brake while one is replaced": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),
+		"budget is used by a replacement": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),
 			[]string{"move m-web-2 to gone: ", "say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
 
 		"back, and late": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) {
@@ -324,8 +324,10 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestOrphansOfARestore: machines that were made after the snapshot are not lost before a person can restore a newer one.
-// Safeguard: After a restore below feature level 8, an instance without a record outlasts the usual grace period, and an event announces an hour.
+// Machines that were created after the snapshot must survive until an operator can restore a newer snapshot.
+//
+// Safeguard: After a restore below feature level 8, an instance without a record outlasts the usual grace period, and an event
+// announces an hour.
 func TestOrphansOfARestore(t *testing.T) {
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
@@ -334,12 +336,11 @@ func TestOrphansOfARestore(t *testing.T) {
 		s.view.Listings["local"].Instances["m-orphan"] = provider.Instance{MachineID: "m-orphan", State: provider.Running}
 		s.view.Unexplained["local/m-orphan"] = epoch
 		if got := s.plan(t, epoch.Add(planner.OrphanGrace)); !slices.Equal(got, []string{want}) {
-			t.Errorf("incarnation %d: %q", incarnation, got)
+			t.Errorf("incarnation %d: got %q, want %q", incarnation, got, want)
 		}
 	}
 }
 
-// TestDeadlinesOfARestore: what was coming up when the snapshot was taken is not given up for a deadline of then.
 // Safeguard: After a restore, a machine that was starting does not fail for its old deadline.
 func TestDeadlinesOfARestore(t *testing.T) {
 	for _, phase := range []provisionrv1.Phase{provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_CONVERGING} {
@@ -350,7 +351,7 @@ func TestDeadlinesOfARestore(t *testing.T) {
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: 2})
 		want := "move m-web-1 to " + state.PhaseName(phase) + ": its record was restored from a snapshot"
 		if got := s.plan(t, epoch.Add(10*time.Minute)); !slices.Equal(got, []string{want}) {
-			t.Errorf("%s: %q", state.PhaseName(phase), got)
+			t.Errorf("%s: got %q, want %q", state.PhaseName(phase), got, want)
 		}
 	}
 }
@@ -360,7 +361,7 @@ func (s *scene) terminated(index uint32, at time.Time) *scene {
 	return s
 }
 
-// TestPlanProperties checks what must hold of every plan, however odd the view.
+// TestPlanProperties checks the invariants in checkPlan on randomly generated views.
 func TestPlanProperties(t *testing.T) {
 	phases := []provisionrv1.Phase{
 		provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING,
@@ -422,17 +423,19 @@ func TestPlanProperties(t *testing.T) {
 	})
 }
 
+// checkPlan verifies that a plan is deterministic, has no conflicting actions, does not act on a provider whose list is unknown, and
+// removes no more machines than limit (maxUnavailable) allows.
 func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int, phaseOf map[string]provisionrv1.Phase, indexOf map[string]uint32) {
 	actions, _ := planner.Plan(s.view, now)
 	again, _ := planner.Plan(s.view, now)
 	if !slices.EqualFunc(actions, again, func(a, b planner.Action) bool { return a.String() == b.String() }) {
 		t.Fatalf("two plans of one view differ: %v and %v", actions, again)
 	}
-	held := map[uint32]bool{}
+	occupied := map[uint32]bool{}
 	replacing, ready := 0, 0
 	for id, phase := range phaseOf {
 		if phase != provisionrv1.Phase_PHASE_GONE {
-			held[indexOf[id]] = true
+			occupied[indexOf[id]] = true
 		}
 		if int(indexOf[id]) > size {
 			continue
@@ -454,8 +457,8 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 		if !known && (a.Op == planner.Terminate || a.Op == planner.Reap || a.Op == planner.Begin || a.Op == planner.Ensure) {
 			t.Fatalf("%v although the provider is unknown", a)
 		}
-		if a.Op == planner.Create && (held[a.Index] || int(a.Index) > size) {
-			t.Fatalf("%v although the slot is held or not wanted", a)
+		if a.Op == planner.Create && (occupied[a.Index] || int(a.Index) > size) {
+			t.Fatalf("%v although the slot is occupied or not wanted", a)
 		}
 		if a.Op == planner.Reap && now.Sub(s.view.Unexplained["local/m-orphan"]) < planner.OrphanGrace {
 			t.Fatalf("%v within the grace period", a)

@@ -12,9 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// planPool plans one pool: first the machines of its stale slots, then its free slots, then repairs and rollouts.
+// planPool plans one pool: first its machines, then its free slots, then repairs and rollouts. Planning is incremental, so it visits
+// only the machines of stale slots, whose inputs may have changed since the previous plan.
 func (p *planner) planPool(ps *poolState) {
-	others := p.wake
+	outerWake := p.wake
 	p.wake, p.current = time.Time{}, ps
 	p.trackWitnesses(ps)
 	ps.dropEmptySlots()
@@ -24,40 +25,42 @@ func (p *planner) planPool(ps *poolState) {
 	// The highest index goes first when the pool shrinks.
 	for _, s := range slices.Backward(ps.stale) {
 		lost := len(ps.lost)
-		p.planning(s, func() {
+		p.withinSlot(s, func() {
 			for _, m := range s.machines {
 				p.planMachine(ps, m)
 			}
 		})
-		s.restless = s.restless || len(ps.lost) > lost
+		s.staysStale = s.staysStale || len(ps.lost) > lost
 	}
 	if ps.pool != nil && ps.pool.GetMetadata().GetDeleted() == nil {
 		p.planExpiry(ps)
 		p.planSurvey(ps)
 		p.planScaling(ps.pool)
 		p.planFreeSlots(ps)
-		ps.spend(p)
+		ps.spendBudget(p)
 	}
 	p.endRound(ps)
 	ps.active, ps.wake = len(p.actions) > before, p.wake
-	p.wake = times.Earliest(others, times.Earliest(ps.wake, ps.slotsWake))
+	p.wake = times.Earliest(outerWake, times.Earliest(ps.wake, ps.slotsWake))
 }
 
-// planning runs a step that concerns one slot, and credits the slot with its actions and with the times that it waits for.
-func (p *planner) planning(s *slot, step func()) {
-	others, before := p.wake, len(p.actions)
+// withinSlot runs a planning step for slot s. It stores the step's wake-up time in s, and has s planned again next time if the step added
+// actions.
+func (p *planner) withinSlot(s *slot, step func()) {
+	outerWake, before := p.wake, len(p.actions)
 	p.wake = s.wake
 	step()
-	s.wake, p.wake = p.wake, others
-	s.restless = s.restless || len(p.actions) > before
+	s.wake, p.wake = p.wake, outerWake
+	s.staysStale = s.staysStale || len(p.actions) > before
 }
 
-// trackWitnesses counts the live holders, and marks the slots whose verdict may have changed because their peers have.
+// trackWitnesses updates the pool's witnesses, the machines that are expected to probe their peers. When a witness appears, disappears
+// or changes, the slots that it has probed are marked stale, because their readiness may change.
 func (p *planner) trackWitnesses(ps *poolState) {
 	peers := ps.peers
 	for _, s := range ps.stale {
 		var now witness
-		if m := ps.holders[s.row.GetHolder()]; p.live(m) {
+		if m := ps.holders[s.row.GetHolder()]; p.probesPeers(m) {
 			now = witness{id: m.GetMetadata().GetName(), generation: m.GetStatus().GetAgent().GetPoolGeneration()}
 			now.resolves, _ = p.resolvesItself(now.id)
 		}
@@ -73,7 +76,7 @@ func (p *planner) trackWitnesses(ps *poolState) {
 	// A machine without any live peer is proven by itself.
 	if peers != ps.peers && min(peers, ps.peers) <= 1 {
 		for _, s := range ps.ordered {
-			ps.mark(s)
+			ps.markStale(s)
 		}
 	}
 }
@@ -85,32 +88,39 @@ func (p *planner) countWitness(ps *poolState, w witness, n int) {
 	}
 }
 
-// markSubjects makes the slots stale about whose holders a witness has a proof that matters.
+// markSubjects marks a slot stale if w has reported a proof about the slot's machine for which matters returns true.
 func (p *planner) markSubjects(ps *poolState, w witness, matters func(*provisionrv1.Proof) bool) {
 	if len(ps.stale) == len(ps.ordered) {
 		return
 	}
 	for proof := range p.Snapshot.ProofsBy(w.id) {
 		if subject := ps.holders[proof.GetMachine()]; subject != nil && matters(proof) {
-			ps.mark(ps.slots[subject.GetSpec().GetIndex()])
+			ps.markStale(ps.slots[subject.GetSpec().GetIndex()])
 		}
 	}
 }
 
-// beginRound finds what the plan of one machine needs to know of the others.
+// beginRound resets the state that lasts for one plan, and computes the facts about stale slots on which other machines' plans depend.
 func (p *planner) beginRound(ps *poolState) {
 	ps.round = round{considered: ps.ordered, watched: map[string]time.Time{}, room: map[roomKey]bool{}}
 	slices.SortFunc(ps.stale, byIndex)
 	for _, s := range ps.stale {
-		s.Decision, s.outdated, s.prepared, s.restless, s.wake = replace.Decision{}, "", false, false, time.Time{}
-		s.reclaimed, s.returns, s.relocation, s.unapproved, s.uninstallable = p.reclaimed(s.holder), false, relocation{}, nil, nil
+		s.Decision = replace.Decision{}
+		s.outdated = ""
+		s.prepared = false
+		s.staysStale = false
+		s.wake = time.Time{}
+		s.reclaimed = p.reclaimed(s.holder)
+		s.returnsToSpot = false
+		s.relocation = relocation{}
+		s.unapproved, s.uninstallable = nil, nil
 		s.proven = false
 		if !s.member {
 			ps.countLeavers(s)
 			continue
 		}
-		p.planning(s, func() { p.decideSlot(ps, s) })
-		if view := ps.view.Slot(s.index); view.Works() && view.Turn == nil && p.recall(view.Holder.GetMetadata().GetName()).MayInterrupt {
+		p.withinSlot(s, func() { p.decideSlot(ps, s) })
+		if view := ps.view.Slot(s.index); view.Works() && view.Turn == nil && p.memoryOf(view.Holder.GetMetadata().GetName()).MayInterrupt {
 			view.Interrupting = true
 			ps.view.Set(view)
 		}
@@ -149,14 +159,14 @@ func (ps *poolState) rejoins(m *provisionrv1.Machine) bool {
 	return state.Stays(ps.pool, m.GetSpec().GetIndex()) && state.Served(m) && !findings.Leaves(m)
 }
 
-// endRound keeps the slots stale whose plan may change without a change of their own.
+// endRound clears the stale mark of the planned slots, except those whose plan can change even if their own records do not.
 func (p *planner) endRound(ps *poolState) {
 	ps.stale = slices.DeleteFunc(ps.stale, func(s *slot) bool {
-		if s.restless || p.looksAround(ps, s) {
+		if s.staysStale || p.hasUntrackedInputs(ps, s) {
 			p.wake = times.Earliest(p.wake, s.wake)
 			return false
 		}
-		p.planning(s, func() { s.unsettled = s.unsettled && !p.calm(ps, s) })
+		p.withinSlot(s, func() { s.unsettled = s.unsettled && !p.calm(ps, s) })
 		s.stale, s.hash, ps.slotsWake = false, s.desiredHash(p.View), times.Earliest(ps.slotsWake, s.wake)
 		return true
 	})
@@ -181,7 +191,8 @@ type roomKey struct {
 	provider   string
 }
 
-// hasRoom reports whether the place of a slot's next machine can take it, and plans a warning if not. It asks once in a plan.
+// hasRoom reports whether the provider and network of a slot's next machine have room for it, and plans a warning if not. The result is
+// cached for one plan.
 func (ps *poolState) hasRoom(p *planner, s *slot, generation uint64) bool {
 	pool := ps.poolAt(p, generation)
 	key := roomKey{generation, replace.Decide(p.Snapshot, replace.Slot{Pool: pool, Index: s.index}).To.GetProvider()}

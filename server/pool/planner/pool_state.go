@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// poolState is one pool as the planner keeps it, for as long as no more than the pool's size changes. It decides what the
-// pool's [poolview.Budget] is spent on.
+// poolState is the planner's cached state of one pool. It is reused between plans until anything but the pool's size changes. Its
+// methods decide which repairs and changes get the pool's disruption budget ([poolview.Budget]).
 type poolState struct {
 	name string
 	// pool is nil once only the records of its machines are left.
@@ -33,19 +33,20 @@ type poolState struct {
 	ordered []*slot
 	// members counts the slots on record that are members.
 	members int
-	// holders and replacements index the machines by id, and peers counts the live holders.
+	// holders are the slots' current machines and replacements their upcoming ones, by id. peers counts the holders that probe other
+	// machines.
 	holders      map[string]*provisionrv1.Machine
 	replacements map[string]bool
 	peers        int
-	// stale are the slots to be planned, and unsettled those that are not [planner.calm].
+	// stale are the slots that must be planned again. unsettled are the slots that pool-wide decisions cannot skip: see [planner.calm].
 	stale, unsettled []*slot
 	// needsAll is set if the decisions for the whole pool depend on calm slots too, as during a first wave.
 	needsAll bool
-	// ending is set if that is only because the rollout [poolState.mayEnd].
+	// ending is set if needsAll is set only because the rollout may be about to finish: see [poolState.mayEnd].
 	ending bool
 	// active is set if the pool must be planned even if no slot is stale.
 	active bool
-	// wake is when the decisions for the whole pool change by themselves. No slot's plan does before slotsWake.
+	// wake is when a timer next affects the pool-wide decisions. slotsWake is a lower bound of the same time for all slots.
 	wake, slotsWake time.Time
 
 	resizing
@@ -65,16 +66,16 @@ type round struct {
 	firstWave, tried *bool
 	// upgrading is set while old agents are being upgraded, and none has failed to be.
 	upgrading bool
-	// served caches hasServer, and lasting hasLastingServer.
+	// served caches hasServingMachine, and lasting hasLastingServer.
 	served, lasting *bool
 	// room caches hasRoom. crowded is the first slot that cannot move for lack of it.
 	room    map[roomKey]bool
 	crowded *slot
 	// lost holds the machines that are out of service and queued for replacement.
-	lost []candidate
+	lost []lostMachine
 }
 
-type candidate struct {
+type lostMachine struct {
 	machine *provisionrv1.Machine
 	why     string
 	since   time.Time
@@ -89,7 +90,7 @@ func newPoolState(s *state.Snapshot, name string) *poolState {
 		slots: map[uint32]*slot{}, holders: map[string]*provisionrv1.Machine{}, replacements: map[string]bool{},
 	}
 	ps.carry = s.LastCarry(name)
-	ps.needsAll = pool != nil && (underWay(ps.rollout) || pool.GetSpec().GetJobs() != nil)
+	ps.needsAll = pool != nil && (rolloutInProgress(ps.rollout) || pool.GetSpec().GetJobs() != nil)
 	for row := range s.SlotsOf(name) {
 		slot := ps.markIndex(row.GetIndex())
 		if slot.row, slot.readFrom = row, s; slot.member {
@@ -113,17 +114,17 @@ func (ps *poolState) anySlot(meets func(poolview.Slot) bool) bool {
 	return false
 }
 
-// change updates a slot of the view with what the state does not show yet.
-func (ps *poolState) change(index uint32, edit func(*poolview.Slot)) {
+// editSlotView edits a slot of ps.view, so that the rest of this plan sees a decision that is not committed yet.
+func (ps *poolState) editSlotView(index uint32, edit func(*poolview.Slot)) {
 	s := ps.view.Slot(index)
 	edit(&s)
 	ps.view.Set(s)
-	ps.slots[index].restless = true // The next plan takes the edit back.
+	ps.slots[index].staysStale = true // The next plan takes the edit back.
 }
 
 // countReplacement notes that a slot's machine is being exchanged.
 func (ps *poolState) countReplacement(index uint32) {
-	ps.change(index, func(s *poolview.Slot) { s.Replacing = true })
+	ps.editSlotView(index, func(s *poolview.Slot) { s.Replacing = true })
 }
 
 // poolAt returns the pool as it was at a generation.
@@ -152,24 +153,25 @@ func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
 	if s := ps.slots[m.GetSpec().GetIndex()]; !s.member || s.awaitsReplacement(m) || s.mustStay() {
 		return
 	}
-	// A machine that serves is replaced in a turn. A stopped rollout grants none, and a person may be replacing it to mend just that.
+	// A serving machine is normally replaced by the rollout. The exception is a replacement that an operator requested while the
+	// rollout is halted or paused, because it may be meant to fix the cause.
 	stopped := ps.rollout.Halted != "" || ps.rollout.Paused != ""
 	if requested := m.GetStatus().GetReplace() != ""; poolview.Mismatched(m) && !(requested && stopped) {
 		return
 	}
-	if why := p.outdated(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.spared(m) && !p.awaitsInstallCheck(ps, m) {
-		ps.lost = append(ps.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
+	if why := p.outdatedReason(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.inMaintenanceOrGrace(m) && !p.awaitsInstallCheck(ps, m) {
+		ps.lost = append(ps.lost, lostMachine{m, why, m.GetStatus().GetSince().AsTime()})
 	}
 }
 
-// spend plans as many replacements and changes as the budget allows, longest-lost machines first. A machine whose replacement is
+// spendBudget plans as many replacements and changes as the budget allows, longest-lost machines first. A machine whose replacement is
 // already coming up waits for it, unless it is unreachable: then it hands over immediately.
-func (ps *poolState) spend(p *planner) {
-	slices.SortStableFunc(ps.lost, func(x, y candidate) int {
+func (ps *poolState) spendBudget(p *planner) {
+	slices.SortStableFunc(ps.lost, func(x, y lostMachine) int {
 		return cmp.Or(x.since.Compare(y.since), cmp.Compare(x.machine.GetSpec().GetIndex(), y.machine.GetSpec().GetIndex()))
 	})
 	ps.planReplacements(p)
-	held := 0
+	postponed := 0
 	for _, c := range ps.provableFirst(ps.lost) {
 		s := ps.slots[c.machine.GetSpec().GetIndex()]
 		if s.replacement != nil && s.replacementViable() && !s.copying() {
@@ -179,7 +181,7 @@ func (ps *poolState) spend(p *planner) {
 			continue
 		}
 		if !ps.view.Budget.MayReplace() {
-			held++
+			postponed++
 			continue
 		}
 		ps.countReplacement(c.machine.GetSpec().GetIndex())
@@ -189,7 +191,7 @@ func (ps *poolState) spend(p *planner) {
 		}
 		p.move(c.machine, to, "replaced: "+c.why, time.Time{})
 	}
-	if held > 0 {
+	if postponed > 0 {
 		p.warn("RepairHeld", ps.name, nil, fmt.Sprintf(
 			"more machines must be replaced than safety.maxUnavailable (%d) allows at once: the others wait", ps.safety.maxUnavailable))
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// verdict summarizes the proofs about a machine.
+// verdict summarizes a machine's proofs: the results of the checks that its own agent and its peers in the pool have run on it.
 type verdict int
 
 const (
@@ -31,35 +31,39 @@ const (
 	unmet
 )
 
-// opinion is a peer's objection to a machine. bad is nil if it has none.
-type opinion struct {
+// peerReport is the result of one peer's probes of a machine. failure is nil if they all passed.
+type peerReport struct {
 	observer string
-	bad      *provisionrv1.Failure
+	failure  *provisionrv1.Failure
 }
 
-// judge weighs the newest proofs about a machine, and returns the objection unless it is proven. Agents report changes only, so a proof
-// stands until its observer reports another outcome, whatever desired state it was made under.
-func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure) {
-	v, objection, peers := p.judgeOwn(pool, m)
+// evaluateProofs evaluates the newest proofs about m. Unless the verdict is proven, it also returns the failure that explains the verdict,
+// called the objection. The machine's own proofs must pass, and then one peer's confirmation is enough: if web-2 cannot reach web-1 but
+// web-3 can, web-1 is proven.
+//
+// Agents report only changes, so a proof remains valid until its observer reports another outcome, even if the desired state has
+// changed.
+func (p *planner) evaluateProofs(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure) {
+	v, objection, peers := p.evaluateOwnProofs(pool, m)
 	if v != proven {
 		return v, objection
 	}
 	id := m.GetMetadata().GetName()
-	slices.SortFunc(peers, func(a, b opinion) int { return cmp.Compare(a.observer, b.observer) })
+	slices.SortFunc(peers, func(a, b peerReport) int { return cmp.Compare(a.observer, b.observer) })
 	for _, o := range peers {
 		peer := p.current.holders[o.observer]
 		switch {
-		case !p.live(peer):
-		case o.bad == nil:
+		case !p.probesPeers(peer):
+		case o.failure == nil:
 			return proven, nil
 		case m.GetStatus().GetPhase() == ready && p.mayBeOverloaded(o):
-		case objection == nil && !p.missedAgent(id, o.bad) && !p.predatesRules(m, o.bad):
-			objection = o.bad
-			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.bad.GetCause())
+		case objection == nil && !p.missedAgent(id, o.failure) && !p.predatesRules(m, o.failure):
+			objection = o.failure
+			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.failure.GetCause())
 		}
 	}
 	live := p.current.peers
-	if p.live(p.current.holders[id]) {
+	if p.probesPeers(p.current.holders[id]) {
 		live--
 	}
 	switch {
@@ -68,17 +72,17 @@ func (p *planner) judge(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdi
 	case objection != nil:
 		return refuted, objection
 	}
-	return waiting, notYet("no peer has proven it yet")
+	return waiting, missingProofFailure("no peer has proven it yet")
 }
 
-// peerDoubt is how long a peer's objection must last to take a machine out of service. The peer tries several times meanwhile.
-const peerDoubt = 10 * time.Second
+// peerFailureGrace is how long a peer's objection must last to take a machine out of service. The peer tries several times meanwhile.
+const peerFailureGrace = 10 * time.Second
 
-// mayBeOverloaded reports whether an objection may only mean that the peer is too busy to hear answers in time. Under a short load, its
-// next attempts succeed. Under a lasting one, it also misses the answers for its own names.
-func (p *planner) mayBeOverloaded(o opinion) bool {
+// mayBeOverloaded reports whether a peer's failed probe may be a timeout caused by load on the peer itself. After a short spike, the
+// peer's retries succeed within peerFailureGrace. Under lasting load, the peer also fails to resolve its own DNS names.
+func (p *planner) mayBeOverloaded(o peerReport) bool {
 	since, ok := p.resolvesItself(o.observer)
-	return !ok || !p.due(later(since, o.bad.GetSince().AsTime()).Add(peerDoubt))
+	return !ok || !p.due(later(since, o.failure.GetSince().AsTime()).Add(peerFailureGrace))
 }
 
 // resolvesItself reports whether no proof of a machine's own names fails, and since when.
@@ -100,8 +104,8 @@ func (p *planner) missedAgent(id string, objection *provisionrv1.Failure) bool {
 	return known && (!seen.Connected || objection.GetSince().AsTime().Before(seen.Back) && !p.due(seen.Back.Add(peerRetry)))
 }
 
-// expectsOtherRules reports whether a peer's proof holds a machine to a firewall or VPN that only one of the two has so far. That is
-// how every first wave of such a change looks from outside.
+// expectsOtherRules reports whether a peer probed m while the two had different firewall or VPN settings. Such failures are expected
+// during the first wave of any change to those settings.
 func (p *planner) expectsOtherRules(proof *provisionrv1.Proof, m *provisionrv1.Machine) bool {
 	observer := p.Snapshot.Machine(proof.GetObserver())
 	return proof.GetAssumption() != "peer.dns" && observer != nil && p.otherRules(m, observer.GetStatus().GetAgent().GetPoolGeneration())
@@ -124,19 +128,20 @@ func (p *planner) otherRules(m *provisionrv1.Machine, generation uint64) bool {
 // peerRetry exceeds the longest interval at which an agent repeats a proof that fails.
 const peerRetry = 70 * time.Second
 
-// notYet is the objection to a machine of which a proof is missing.
-func notYet(what string) *provisionrv1.Failure {
+// missingProofFailure is the objection to a machine of which a proof is missing.
+func missingProofFailure(what string) *provisionrv1.Failure {
 	return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_PROOF, Cause: what}
 }
 
-// judgeOwn is judge for a machine's own proofs. It also returns its peers' opinions, which are valid until the next call.
-func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure, []opinion) {
+// evaluateOwnProofs is like evaluateProofs, but considers only the machine's own proofs. It also returns the peers' reports, in a buffer that
+// the next call reuses.
+func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure, []peerReport) {
 	id := m.GetMetadata().GetName()
 	allowed := pool.GetSpec().GetVerify().GetUnprovable()
 	own := 0
 	var wrong, lacks *provisionrv1.Failure
 	// A machine has few observers, and there are many machines: a short list is quicker than a map.
-	peers := p.opinions[:0]
+	peers := p.peerReports[:0]
 	for proof := range p.Snapshot.Proofs(id) {
 		bad := poolview.Objection(proof, allowed)
 		switch {
@@ -144,11 +149,11 @@ func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (ve
 			if bad != nil && p.expectsOtherRules(proof, m) {
 				bad = nil
 			}
-			at := slices.IndexFunc(peers, func(o opinion) bool { return o.observer == proof.GetObserver() })
+			at := slices.IndexFunc(peers, func(o peerReport) bool { return o.observer == proof.GetObserver() })
 			if at < 0 {
-				peers = append(peers, opinion{proof.GetObserver(), bad})
-			} else if peers[at].bad == nil {
-				peers[at].bad = bad
+				peers = append(peers, peerReport{proof.GetObserver(), bad})
+			} else if peers[at].failure == nil {
+				peers[at].failure = bad
 			}
 		case state.IsEndpoint(proof.GetAssumption()):
 			if v, f := p.judgeEndpoint(pool, m, proof); v == refuted {
@@ -164,16 +169,16 @@ func (p *planner) judgeOwn(pool *provisionrv1.Pool, m *provisionrv1.Machine) (ve
 			own++
 		}
 	}
-	p.opinions = peers
+	p.peerReports = peers
 	switch {
 	case wrong != nil:
 		return refuted, wrong, peers
 	case own == 0:
-		return waiting, notYet("nothing is proven yet"), peers
+		return waiting, missingProofFailure("nothing is proven yet"), peers
 	}
 	for _, name := range p.requiredProofs(pool.GetSpec()) {
 		if p.Snapshot.Proof(id, name, id) == nil {
-			return waiting, notYet(name + " is not proven yet"), peers
+			return waiting, missingProofFailure(name + " is not proven yet"), peers
 		}
 	}
 	// The check may depend on a change that is waiting for the machine's turn.
@@ -205,8 +210,8 @@ func (p *planner) requiredProofs(pool *provisionrv1.PoolSpec) []string {
 	return p.required.proofs
 }
 
-// live reports whether a holder in the current pool is expected to check its peers. Replacements check them too, but are not waited for.
-func (p *planner) live(m *provisionrv1.Machine) bool {
+// probesPeers reports whether a holder in the current pool is expected to check its peers. Replacements check them too, but are not waited for.
+func (p *planner) probesPeers(m *provisionrv1.Machine) bool {
 	if m == nil || m.GetMetadata().GetDeleted() != nil || !m.GetStatus().GetSessionSeen() || m.GetStatus().GetQuarantined() != "" {
 		return false
 	}
@@ -218,10 +223,10 @@ func (p *planner) live(m *provisionrv1.Machine) bool {
 	return false
 }
 
-// provableFirst puts those lost machines last whose replacements no live peer would probe. Such a one would never be proven, and would
-// take the budget that the repair of its peers needs.
-func (ps *poolState) provableFirst(lost []candidate) []candidate {
-	var first, last []candidate
+// provableFirst reorders lost machines so that those whose replacements no working peer would probe come last. Such a replacement could
+// never become ready, and would use up the disruption budget that is needed to repair its peers.
+func (ps *poolState) provableFirst(lost []lostMachine) []lostMachine {
+	var first, last []lostMachine
 	for _, c := range lost {
 		if ps.isProbed(ps.slots[c.machine.GetSpec().GetIndex()]) {
 			first = append(first, c)

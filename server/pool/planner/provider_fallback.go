@@ -10,15 +10,18 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// roundPause is how long a machine waits at the last of its pool's providers before its slot starts over, for each earlier machine
-// that the slot has on record. With two providers that stay sold out, the second round begins after 5 minutes and the third after
-// another 15. Records last for ForgetAfter, so a slot has about ten at most, and every leader counts the same.
+// roundPause is the unit of backoff when all of a pool's providers are out of capacity. Before a slot starts over at the first
+// provider, its machine waits at the last one for roundPause times the number of the slot's earlier machine records.
+//
+// For example, with two providers the second round begins after 5 minutes, and the third after another 15. Records expire after
+// ForgetAfter, so a slot has about ten at most. They are replicated, so every leader computes the same pause.
 const roundPause = 5 * time.Minute
 
-// fallBack plans to give up a machine that its provider has refused for lack of capacity, so that the slot's next one goes to another,
-// and reports whether it did. That one is created only when this one is gone, which takes a list that shows no instance of it.
+// fallBack plans to abandon a machine for which its provider has no capacity, so that the slot's next machine is launched at another
+// provider. It reports whether it planned that. The next machine is created only after a list of instances confirms that m does not
+// exist.
 func (p *planner) fallBack(ps *poolState, m *provisionrv1.Machine) bool {
-	if !p.recall(m.GetMetadata().GetName()).SoldOut {
+	if !p.memoryOf(m.GetMetadata().GetName()).SoldOut {
 		return false
 	}
 	pool, s := ps.poolFor(p, m), ps.slots[m.GetSpec().GetIndex()]
@@ -27,9 +30,9 @@ func (p *planner) fallBack(ps *poolState, m *provisionrv1.Machine) bool {
 	if !state.FallsBack(pool) || i < 0 || replace.TiedTo(p.Snapshot, pool, m.GetSpec().GetSlot()) != "" {
 		return false
 	}
-	next := p.firstAnswering(all[i+1:])
+	next := p.firstAvailableProvider(all[i+1:])
 	if pause := time.Duration(max(1, len(s.machines)-1)) * roundPause; next == "" && p.due(m.GetMetadata().GetCreated().AsTime().Add(pause)) {
-		next = p.firstAnswering(all[:i])
+		next = p.firstAvailableProvider(all[:i])
 	}
 	if next == "" {
 		return false
@@ -40,8 +43,8 @@ func (p *planner) fallBack(ps *poolState, m *provisionrv1.Machine) bool {
 	return true
 }
 
-// firstAnswering returns the first of some providers that has no outage, or "".
-func (p *planner) firstAnswering(providers []string) string {
+// firstAvailableProvider returns the first of some providers that has no outage, or "".
+func (p *planner) firstAvailableProvider(providers []string) string {
 	for _, name := range providers {
 		if p.Listings[name].Known {
 			return name

@@ -17,18 +17,19 @@ import (
 const (
 	// unansweredFor is how long listing may fail before the machines' status shows it.
 	unansweredFor = 2 * time.Minute
-	// maxWhy limits a provider's error within a reason, in bytes.
-	maxWhy = 512
+	// maxProviderErrorBytes limits a provider's error within a reason, in bytes.
+	maxProviderErrorBytes = 512
 )
 
-// Unanswered holds the beginning and the cause of a series of failed lists.
+// Unanswered records since when, and why, requests to list a provider's instances have been failing.
 type Unanswered struct {
 	Since time.Time
 	Why   string
 }
 
-// Note records a failed list. The first may only have found a provider that was still starting, so the cause is the latest until it is
-// shown. It then stays, because errors differ in ports and IDs, and each new text would be written to every machine.
+// Note records a failed request. The error text is updated only during the first unansweredFor, because the first error may just mean
+// that the provider was still starting. After that it is frozen: errors differ in ports and IDs, and each new text would be written to
+// every machine's status.
 func (u *Unanswered) Note(why string, now time.Time) {
 	if u.Since.IsZero() {
 		u.Since = now
@@ -53,13 +54,13 @@ func (p *planner) providerOutage(name string) string {
 	if !failing || !p.due(u.Since.Add(unansweredFor)) {
 		return ""
 	}
-	return fmt.Sprintf("no answer since %s: %s", u.Since.UTC().Format(time.RFC3339), text.Head(u.Why, maxWhy))
+	return fmt.Sprintf("no answer since %s: %s", u.Since.UTC().Format(time.RFC3339), text.Head(u.Why, maxProviderErrorBytes))
 }
 
 // outageMark separates a machine's own reason from the part that showProviderOutage adds.
 const outageMark = "; waiting: "
 
-// baseReason returns a machine's reason without that part.
+// baseReason returns a machine's reason without the suffix that showProviderOutage adds.
 func baseReason(m *provisionrv1.Machine) string {
 	why, _, _ := strings.Cut(m.GetStatus().GetReason(), outageMark+outagePrefix(m))
 	return why
@@ -71,7 +72,7 @@ func outagePrefix(m *provisionrv1.Machine) string {
 
 // showProviderOutage shows in a machine's status why its provider does not answer, and reports whether the status changes.
 func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
-	name, set := m.GetSpec().GetProvider(), stay(m)
+	name, set := m.GetSpec().GetProvider(), keepPhase(m)
 	set.Reason = baseReason(m)
 	var f *provisionrv1.Failure
 	if why := p.providerOutage(name); why != "" {
@@ -79,7 +80,7 @@ func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
 		set.Reason += outageMark + f.GetCause()
 	}
 	if m.GetStatus().GetPhase() == terminating && p.storesFailures {
-		set.Failure = f // That of an unreachable machine is its silence.
+		set.Failure = f // An unreachable machine keeps its own failure, the disconnected agent.
 	}
 	if set.Reason == m.GetStatus().GetReason() && proto.Equal(set.Failure, m.GetStatus().GetFailure()) {
 		return false

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// abandoned is a scene whose provider runs on a server that was removed.
-func abandoned(phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *scene {
+// sceneWithRemovedOwner is a scene whose provider runs on a server that was removed.
+func sceneWithRemovedOwner(phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *scene {
 	s := newScene(1, nil).machine(1, phase, change).silent(1, epoch)
 	s.tx.Put(&provisionrv1.Provider{
 		Metadata: &provisionrv1.Metadata{Name: "local"},
@@ -24,9 +24,9 @@ func abandoned(phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *sc
 	return s
 }
 
-// TestSeveredProvider: a machine whose provider cannot be reached for good says so, once, and what a person can do.
-func TestSeveredProvider(t *testing.T) {
-	const told = "; waiting: provider local cannot be reached: only server s3 could reach it, which is no longer a member; " +
+// If a provider stays unreachable, its machines' status is updated once with the cause and advice for the operator.
+func TestUnreachableProviderShowsInStatus(t *testing.T) {
+	const advice = "; waiting: provider local cannot be reached: only server s3 could reach it, which is no longer a member; " +
 		"if it is gone for good, `provisionr provider lost local` gives its machines up"
 	why := func(reason string) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Reason = reason }
@@ -37,14 +37,14 @@ func TestSeveredProvider(t *testing.T) {
 		reason string
 		want   []string
 	}{
-		"silent":         {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent", []string{"move m-web-1 to unreachable: the agent is silent" + told}},
-		"silent, told":   {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent" + told, nil},
-		"on its way out": {provisionrv1.Phase_PHASE_TERMINATING, "the pool was deleted", []string{"move m-web-1 to terminating: the pool was deleted" + told}},
+		"silent":         {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent", []string{"move m-web-1 to unreachable: the agent is silent" + advice}},
+		"silent, told":   {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent" + advice, nil},
+		"on its way out": {provisionrv1.Phase_PHASE_TERMINATING, "the pool was deleted", []string{"move m-web-1 to terminating: the pool was deleted" + advice}},
 		"not launched": {provisionrv1.Phase_PHASE_PENDING, "recorded", []string{
 			"move m-web-1 to pending: waiting: provider local runs on server s3, which is no longer a member: apply it with another owner, or move the pool to another provider",
 		}},
 	} {
-		if got := abandoned(tt.phase, why(tt.reason)).plan(t, now); !slices.Equal(got, tt.want) {
+		if got := sceneWithRemovedOwner(tt.phase, why(tt.reason)).plan(t, now); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: %q, want %q", name, got, tt.want)
 		}
 	}
@@ -52,14 +52,14 @@ func TestSeveredProvider(t *testing.T) {
 	s.view.Listings["local"] = planner.Listing{}
 	s.view.Unanswered = map[string]planner.Unanswered{"local": {Since: epoch, Why: "connection refused"}}
 	if got := s.plan(t, epoch.Add(time.Minute)); got != nil {
-		t.Errorf("after a minute without an answer: %q", got)
+		t.Errorf("after a minute without an answer: got %q, want no actions", got)
 	}
 	if got := s.plan(t, now); len(got) != 1 || !strings.Contains(got[0], "no answer since 2026-01-01T00:00:00Z: connection refused") {
-		t.Errorf("after ten: %q", got)
+		t.Errorf("after ten minutes: got %q, want the error in the status", got)
 	}
 }
 
-// TestLostMachineReturns: what was declared lost is deleted as soon as its provider lists it, and remembered until then.
+// A machine that was declared lost is deleted as soon as its provider lists it again. Its record is kept until it is known to be gone.
 func TestLostMachineReturns(t *testing.T) {
 	lost := func(m *provisionrv1.Machine) {
 		m.Status.Lost, m.Status.Since = true, timestamppb.New(epoch.Add(-24*time.Hour))
@@ -69,17 +69,17 @@ func TestLostMachineReturns(t *testing.T) {
 	known := s.view.Listings["local"]
 	s.view.Listings["local"] = planner.Listing{}
 	if got := s.plan(t, epoch); got != nil {
-		t.Errorf("while its provider does not answer: %q", got)
+		t.Errorf("while its provider does not answer: got %q, want no actions", got)
 	}
 	s.view.Listings["local"] = known
 	known.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", State: provider.Running}
 	s.view.Unexplained["local/m-web-1"] = epoch
 	if got := s.plan(t, epoch); !slices.Equal(got, []string{"reap m-web-1"}) {
-		t.Errorf("when it is back: %q", got)
+		t.Errorf("when it is back: got %q, want it reaped", got)
 	}
 	delete(known.Instances, "m-web-1")
 	if got := s.plan(t, epoch); !slices.Equal(got, []string{"forget m-web-1"}) {
-		t.Errorf("when it is known to be gone: %q", got)
+		t.Errorf("when it is known to be gone: got %q, want it forgotten", got)
 	}
 }
 

@@ -7,16 +7,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// judgeEndpoint returns what the proof of a published port means for a machine, with the objection unless that is proven. Any other
-// proof gives proven. A port counts only against a generation that the machine has yet to prove, and whose revision lists the port:
+// judgeEndpoint evaluates the proof that a port in spec.endpoints listens on the right addresses. Unless the verdict is proven, it also
+// returns the failure. Other kinds of proof always yield proven. A port can fail only a generation that m has not proven yet and whose
+// revision lists the port:
 //
-//	it is on wrong addresses, on a new machine           refuted: the machine does not enter service
-//	it was open, and is now on wrong addresses           refuted: the rollout halts, and the machine leaves service
-//	it was not known to be open, and is on wrong ones    unmet: the rollout halts, and the machine stays
-//	it was open, and now nothing listens                 unmet, since it may open later; the rollout halts at its deadline
+//   - A new machine listens on the wrong addresses: refuted. The machine does not enter service.
+//   - A port that was open before the change is on the wrong addresses: refuted. The rollout halts and the machine leaves service.
+//   - A port that was not known to be open is on the wrong addresses: unmet. The rollout halts and the machine stays in service.
+//   - Nothing listens on a port that was open: unmet, because it may open later. The rollout halts at its deadline.
 func (p *planner) judgeEndpoint(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) (verdict, *provisionrv1.Failure) {
-	name, had := proof.GetAssumption(), m.GetStatus().GetProvenGeneration()
-	if !state.IsEndpoint(name) || proof.GetHolds() || had == pool.GetMetadata().GetGeneration() {
+	name, provenGeneration := proof.GetAssumption(), m.GetStatus().GetProvenGeneration()
+	if !state.IsEndpoint(name) || proof.GetHolds() || provenGeneration == pool.GetMetadata().GetGeneration() {
 		return proven, nil
 	}
 	revision := p.Snapshot.CurrentRevision(pool)
@@ -24,7 +25,7 @@ func (p *planner) judgeEndpoint(pool *provisionrv1.Pool, m *provisionrv1.Machine
 	if proof.GetFailure() != nil && slices.Contains(revision.GetEnforcedEndpoints(), name) {
 		f := state.ShallowCopy(proof.GetFailure())
 		f.Kind, f.Since = provisionrv1.FailureKind_FAILURE_KIND_PROOF, proof.GetAt()
-		if !state.Served(m) || wasOpen && state.Publishes(p.Snapshot.Revision(revision.GetPool(), had).GetSpec(), name) {
+		if !state.Served(m) || wasOpen && state.Publishes(p.Snapshot.Revision(revision.GetPool(), provenGeneration).GetSpec(), name) {
 			return refuted, f
 		}
 		return unmet, f

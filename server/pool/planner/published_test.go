@@ -8,11 +8,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// A published port that is closed or on the wrong address fails a machine only while the machine is proving a new generation (here 2).
 func TestClosedPortCountsOnlyAgainstTheChangeThatClosedIt(t *testing.T) {
 	listed := []string{"endpoint.80"}
 	for name, tt := range map[string]struct {
-		had            uint64
-		wrongAddress   bool
+		// provenGeneration is 0 for a new machine.
+		provenGeneration uint64
+		wrongAddress     bool
+		// enforced are the endpoints that generation 2 enforces, and open those that were open before it.
 		enforced, open []string
 		want           string
 	}{
@@ -36,11 +39,11 @@ func TestClosedPortCountsOnlyAgainstTheChangeThatClosedIt(t *testing.T) {
 			s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: spec, Proven: true})
 			s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: spec, EnforcedEndpoints: tt.enforced, OpenEndpoints: tt.open})
 			phase := provisionrv1.Phase_PHASE_READY
-			if tt.had == 0 {
+			if tt.provenGeneration == 0 {
 				phase = provisionrv1.Phase_PHASE_CONVERGING
 			}
 			s.machine(1, phase, func(m *provisionrv1.Machine) {
-				m.Status.ProvenGeneration, m.Status.Agent.PoolGeneration, m.Status.Agent.ProvenHash = tt.had, 2, new("h")
+				m.Status.ProvenGeneration, m.Status.Agent.PoolGeneration, m.Status.Agent.ProvenHash = tt.provenGeneration, 2, new("h")
 			}).proof(1, 1, provisionrv1.ProofState_PROOF_STATE_PROVEN)
 			proof := &provisionrv1.Proof{Machine: "m-web-1", Observer: "m-web-1", Assumption: listed[0]}
 			proof.State = provisionrv1.ProofState_PROOF_STATE_PROVEN

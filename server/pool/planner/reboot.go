@@ -9,12 +9,12 @@ import (
 const (
 	// RebootDeadline is how long a reboot may take.
 	RebootDeadline = 10 * time.Minute
-	// askGrace is how long the member that committed a reboot has to request it. askAgain separates later requests, since shutting down
-	// takes time.
-	askGrace = 15 * time.Second
-	askAgain = 30 * time.Second
-	// rebootRest is the minimum time between a machine's coordinated reboots, which prevents a reboot loop.
-	rebootRest = 24 * time.Hour
+	// firstRebootRequestGrace is how long the server that committed a reboot has to send the request to the agent. After that the
+	// leader repeats the request every rebootRetryInterval, which allows time for shutting down.
+	firstRebootRequestGrace = 15 * time.Second
+	rebootRetryInterval     = 30 * time.Second
+	// minRebootInterval is the minimum time between a machine's coordinated reboots, which prevents a reboot loop.
+	minRebootInterval = 24 * time.Hour
 )
 
 // rebooting reports whether a machine was asked to reboot and the reboot has not timed out.
@@ -29,8 +29,8 @@ func silentBeforeReboot(m *provisionrv1.Machine, seen Presence) bool {
 	return seen.SilentSince.Before(asked) || m.GetStatus().GetPhase() == unreachable && m.GetStatus().GetSince().AsTime().Before(asked)
 }
 
-// askReboot repeats the request for a committed reboot until the boot id changes.
-func (p *planner) askReboot(ps *poolState, m *provisionrv1.Machine) {
+// requestReboot repeats the request for a committed reboot until the boot id changes.
+func (p *planner) requestReboot(ps *poolState, m *provisionrv1.Machine) {
 	id, r := m.GetMetadata().GetName(), m.GetStatus().GetReboot()
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
 		return
@@ -38,14 +38,14 @@ func (p *planner) askReboot(ps *poolState, m *provisionrv1.Machine) {
 	if p.hasTurns && !p.advanceDrain(ps, m, r.GetSince().AsTime()) {
 		return
 	}
-	if p.due(later(r.GetSince().AsTime().Add(askGrace), p.recall(id).RebootAsked.Add(askAgain))) {
+	if p.due(later(r.GetSince().AsTime().Add(firstRebootRequestGrace), p.memoryOf(id).RebootAsked.Add(rebootRetryInterval))) {
 		p.add(Action{Op: Reboot, Machine: id, BootID: r.GetBootId(), Reason: r.GetReason()})
 	}
 }
 
-// overdue returns the failure of a missed reboot deadline, or nil. It applies until the machine reboots or, if no reboot is required, until
-// the record is closed.
-func (p *planner) overdue(m *provisionrv1.Machine) *provisionrv1.Failure {
+// overdueRebootFailure returns the failure of a missed reboot deadline, or nil. It applies until the machine reboots or, if no reboot
+// is required, until the record is closed.
+func (p *planner) overdueRebootFailure(m *provisionrv1.Machine) *provisionrv1.Failure {
 	r, last := m.GetStatus().GetReboot(), m.GetStatus().GetLastReboot()
 	switch {
 	case r != nil && !p.rebooting(m):
@@ -60,21 +60,21 @@ func (p *planner) overdue(m *provisionrv1.Machine) *provisionrv1.Failure {
 	}
 }
 
-// mustReboot returns why a machine needs a coordinated reboot now, or "".
-func (ps *poolState) mustReboot(p *planner, m *provisionrv1.Machine) string {
+// rebootReason returns why a machine needs a coordinated reboot now, or "".
+func (ps *poolState) rebootReason(p *planner, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
 	switch {
 	case why == "" || ps.poolFor(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
-	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.settled(m):
-	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(rebootRest))):
+	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.connectedAndConverged(m):
+	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(minRebootInterval))):
 	default:
 		return why
 	}
 	return ""
 }
 
-// settled reports whether a machine is connected and has converged.
-func (p *planner) settled(m *provisionrv1.Machine) bool {
+// connectedAndConverged reports whether a machine is connected and has converged.
+func (p *planner) connectedAndConverged(m *provisionrv1.Machine) bool {
 	return p.Presence[m.GetMetadata().GetName()].Connected && p.converged(m)
 }

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	readyPhase = provisionrv1.Phase_PHASE_READY
-	holds      = provisionrv1.ProofState_PROOF_STATE_PROVEN
+	readyPhase  = provisionrv1.Phase_PHASE_READY
+	proofPasses = provisionrv1.ProofState_PROOF_STATE_PROVEN
 )
 
-// mustBoot makes a machine say that it must boot again.
-func mustBoot(m *provisionrv1.Machine) {
+// needsReboot makes a machine report that it needs a reboot.
+func needsReboot(m *provisionrv1.Machine) {
 	m.Status.Agent.BootId = "b1"
 	m.Status.Facts = &provisionrv1.Facts{RebootRequired: "a new kernel"}
 }
@@ -26,65 +26,66 @@ func coordinated(p *provisionrv1.Pool) {
 	p.Spec.OsPolicy = &provisionrv1.OsPolicy{Reboot: "coordinated"}
 }
 
-// newRebootScene is a scene of a cluster that knows reboots.
+// newRebootScene returns a test scene at the base feature level, which supports reboots.
 func newRebootScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	s := newScene(size, change)
 	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
 	return s
 }
 
+// With the coordinated policy, machines that need a reboot get it one at a time, within maxUnavailable, and at most once a day.
 func TestPlanReboots(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	booting := func(since, deadline time.Duration) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) {
-			mustBoot(m)
+			needsReboot(m)
 			m.Status.Reboot = &provisionrv1.Reboot{
 				BootId: "b1", Reason: "a new kernel", Since: timestamppb.New(now.Add(since)), Deadline: timestamppb.New(now.Add(deadline)),
 			}
 		}
 	}
-	last := func(boot string, since time.Duration) func(*provisionrv1.Machine) {
+	lastRebooted := func(boot string, since time.Duration) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) {
-			mustBoot(m)
+			needsReboot(m)
 			m.Status.LastReboot = &provisionrv1.Reboot{BootId: boot, Since: timestamppb.New(now.Add(since)), Deadline: timestamppb.New(now.Add(since + 10*time.Minute))}
 		}
 	}
-	two := func(pool func(*provisionrv1.Pool), first, second func(*provisionrv1.Machine)) *scene {
-		return newRebootScene(2, pool).proof(1, 1, holds).proof(2, 2, holds).machine(1, readyPhase, first).machine(2, readyPhase, second)
+	twoMachines := func(pool func(*provisionrv1.Pool), first, second func(*provisionrv1.Machine)) *scene {
+		return newRebootScene(2, pool).proof(1, 1, proofPasses).proof(2, 2, proofPasses).machine(1, readyPhase, first).machine(2, readyPhase, second)
 	}
 	for name, tt := range map[string]struct {
 		scene *scene
 		want  []string
 	}{
-		"not asked for":         {two(nil, mustBoot, mustBoot), nil},
-		"the lowest one first":  {two(coordinated, mustBoot, mustBoot), []string{"reboot m-web-1: a new kernel"}},
-		"the one that needs it": {two(coordinated, nil, mustBoot), []string{"reboot m-web-2: a new kernel"}},
-		"one at a time":         {two(coordinated, booting(-5*time.Second, time.Minute), mustBoot), nil},
-		"asked again":           {two(coordinated, booting(-20*time.Second, time.Minute), mustBoot), []string{"reboot m-web-1: a new kernel"}},
-		"not in time": {two(coordinated, booting(-11*time.Minute, -time.Second), mustBoot), []string{
+		"not asked for":         {twoMachines(nil, needsReboot, needsReboot), nil},
+		"the lowest one first":  {twoMachines(coordinated, needsReboot, needsReboot), []string{"reboot m-web-1: a new kernel"}},
+		"the one that needs it": {twoMachines(coordinated, nil, needsReboot), []string{"reboot m-web-2: a new kernel"}},
+		"one at a time":         {twoMachines(coordinated, booting(-5*time.Second, time.Minute), needsReboot), nil},
+		"asked again":           {twoMachines(coordinated, booting(-20*time.Second, time.Minute), needsReboot), []string{"reboot m-web-1: a new kernel"}},
+		"not in time": {twoMachines(coordinated, booting(-11*time.Minute, -time.Second), needsReboot), []string{
 			"move m-web-1 to degraded: it did not reboot by 2026-01-01T00:09:59Z",
 		}},
 		"an overdue one stays degraded": {
-			newRebootScene(2, coordinated).proof(1, 1, holds).proof(2, 2, holds).
-				machine(1, provisionrv1.Phase_PHASE_DEGRADED, last("b1", -time.Hour)).machine(2, readyPhase, mustBoot),
+			newRebootScene(2, coordinated).proof(1, 1, proofPasses).proof(2, 2, proofPasses).
+				machine(1, provisionrv1.Phase_PHASE_DEGRADED, lastRebooted("b1", -time.Hour)).machine(2, readyPhase, needsReboot),
 			[]string{"say ChangeHeld: a change waits: web-1 does not serve (it did not reboot by 2025-12-31T23:20:00Z), and safety.maxUnavailable is 1"},
 		},
-		"it has booted not long ago":   {two(coordinated, last("b0", -time.Hour), nil), nil},
-		"it has booted the day before": {two(coordinated, last("b0", -25*time.Hour), nil), []string{"reboot m-web-1: a new kernel"}},
+		"it has booted not long ago":   {twoMachines(coordinated, lastRebooted("b0", -time.Hour), nil), nil},
+		"it has booted the day before": {twoMachines(coordinated, lastRebooted("b0", -25*time.Hour), nil), []string{"reboot m-web-1: a new kernel"}},
 		"the budget is used up": {
-			newRebootScene(2, coordinated).proof(1, 1, holds).machine(1, readyPhase, mustBoot).
+			newRebootScene(2, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, needsReboot).
 				machine(2, provisionrv1.Phase_PHASE_CONVERGING, nil), nil,
 		},
-		"another converges": {two(coordinated, mustBoot, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }), nil},
-		"a higher budget": {two(func(p *provisionrv1.Pool) {
+		"another converges": {twoMachines(coordinated, needsReboot, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }), nil},
+		"a higher budget": {twoMachines(func(p *provisionrv1.Pool) {
 			coordinated(p)
 			p.Spec.Safety.MaxUnavailable = new(uint32)
 			*p.Spec.Safety.MaxUnavailable = 2
-		}, mustBoot, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }), []string{"reboot m-web-1: a new kernel"}},
-		"no budget at all": {two(func(p *provisionrv1.Pool) {
+		}, needsReboot, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }), []string{"reboot m-web-1: a new kernel"}},
+		"no budget at all": {twoMachines(func(p *provisionrv1.Pool) {
 			coordinated(p)
 			p.Spec.Safety.MaxUnavailable = new(uint32)
-		}, mustBoot, nil), []string{"say ChangeHeld: a change waits: safety.maxUnavailable is 0: nothing that works is interrupted"}},
+		}, needsReboot, nil), []string{"say ChangeHeld: a change waits: safety.maxUnavailable is 0: nothing that works is interrupted"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := tt.scene.plan(t, now); !slices.Equal(got, tt.want) {
@@ -94,10 +95,10 @@ func TestPlanReboots(t *testing.T) {
 	}
 }
 
-func TestAskedAgainOnlyAfterAWhile(t *testing.T) {
+func TestRebootRequestIsRepeatedAfterAnInterval(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
-	s := newRebootScene(1, coordinated).proof(1, 1, holds).machine(1, readyPhase, func(m *provisionrv1.Machine) {
-		mustBoot(m)
+	s := newRebootScene(1, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, func(m *provisionrv1.Machine) {
+		needsReboot(m)
 		m.Status.Reboot = &provisionrv1.Reboot{BootId: "b1", Since: timestamppb.New(now.Add(-time.Minute)), Deadline: timestamppb.New(now.Add(time.Minute))}
 	})
 	s.view.Machine("m-web-1").RebootAsked = now.Add(-10 * time.Second)
@@ -105,6 +106,6 @@ func TestAskedAgainOnlyAfterAWhile(t *testing.T) {
 		t.Errorf("asked again after ten seconds: %q", got)
 	}
 	if got := s.plan(t, now.Add(25*time.Second)); len(got) != 1 {
-		t.Errorf("after half a minute: %q", got)
+		t.Errorf("after half a minute: got %q, want one repeated request", got)
 	}
 }

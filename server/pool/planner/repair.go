@@ -10,13 +10,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// repair is the next thing that happens to a silent machine if nobody acts. Screens and actions both come from it. With the default
-// safety settings, and an agent that falls silent at 3:00:
+// repair is the next automatic step for a silent machine, one whose agent is disconnected. Both the planned actions and the status
+// shown to users are derived from it. With the default safety settings, and an agent that disconnects at 3:00:
 //
-//	the machine is not listed    3:02 replaced
-//	it is stopped                3:00 started, again and again, and replaced if that still fails at 3:30
-//	it runs                      3:20 restarted, 3:30 replaced
-//	the restart fails            3:20 asked, 3:30 asked again, and so on
+//	the provider does not list the machine    replaced at 3:02
+//	the machine is stopped                    started at 3:00, with retries, and replaced if that still fails at 3:30
+//	the machine is running                    restarted at 3:20, replaced at 3:30
+//	the restart fails                         requested at 3:20, again at 3:30, and so on
 //
 // The zero value means that the machine is never repaired.
 type repair struct {
@@ -25,13 +25,13 @@ type repair struct {
 	// starts is set if the machine is stopped, and is being started until the step is taken.
 	starts bool
 	at     time.Time
-	// held is why the step is not taken, or "".
-	held string
+	// blockedBy is why the step is postponed, or "".
+	blockedBy string
 }
 
 // deadline returns when the step is taken, or zero if that is unknown.
 func (r repair) deadline() time.Time {
-	if r.held != "" {
+	if r.blockedBy != "" {
 		return time.Time{}
 	}
 	return r.at
@@ -45,34 +45,34 @@ func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) 
 	if p.stopped(m) {
 		return p.repairOfStopped(ps, m)
 	}
-	r := repair{at: p.patienceEnds(ps, m)}
+	r := repair{at: p.repairDueAt(ps, m)}
 	if hold := p.Snapshot.HoldOf(m); hold != nil {
-		r.restarts, r.held = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
+		r.restarts, r.blockedBy = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
 		return r
 	}
-	r.restarts, r.held = p.needsRestart(m), p.repairHold(ps, m, serves)
+	r.restarts, r.blockedBy = p.needsRestart(m), p.repairWaitReason(ps, m, serves)
 	switch status := m.GetStatus(); {
-	case status.GetPhase() != unreachable, r.held != "":
+	case status.GetPhase() != unreachable, r.blockedBy != "":
 	case status.GetDeadline() != nil:
 		r.at = later(r.at, status.GetDeadline().AsTime()) // Nothing happens earlier than it was announced.
 	case p.storesFailures:
-		r.at = later(r.at, p.now.Add(p.cacheTime(m))) // A hold has just ended, and the machine has yet to leave its names.
+		r.at = later(r.at, p.now.Add(p.cacheTime(m))) // The repair was just unblocked: allow time to leave DNS.
 	}
 	return r
 }
 
-// patienceEnds returns until when a silent machine may come back by itself.
-func (p *planner) patienceEnds(ps *poolState, m *provisionrv1.Machine) time.Time {
+// repairDueAt returns the time until which a silent machine is left to recover by itself.
+func (p *planner) repairDueAt(ps *poolState, m *provisionrv1.Machine) time.Time {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	seen, notice := p.Presence[id], status.GetNotice()
-	wait := hardSilence * ps.safety.silentAfter
+	wait := runningSilenceFactor * ps.safety.silentAfter
 	switch {
 	case notice != nil && !provider.TakesAway(notice) && p.due(notice.GetAt().AsTime()):
 		wait = max(wait, ps.safety.bootDeadline) // Some clouds list a machine as stopped while they reboot it.
 	case p.stopped(m), ps.replacements[id]:
 		wait = ps.safety.silentAfter
 	}
-	end := later(seen.SilentSince, p.recall(id).Released).Add(wait)
+	end := later(seen.SilentSince, p.memoryOf(id).Released).Add(wait)
 	if restart := status.GetRestart(); restart != nil {
 		end = later(end, restart.GetSince().AsTime().Add(ps.safety.bootDeadline))
 	}
@@ -86,10 +86,10 @@ func (p *planner) patienceEnds(ps *poolState, m *provisionrv1.Machine) time.Time
 }
 
 // needsRestart reports whether a running machine must be restarted before it may be replaced. A restart that failed, or whose outcome
-// no leader has recorded, does not count, unless it failed for a machine that shows no sign of life.
+// was not recorded, must be repeated. The exception is a failed restart of a machine that does not respond on any port.
 func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 	restart := m.GetStatus().GetRestart()
-	lifeless := p.recall(m.GetMetadata().GetName()).Knocking.unanswered() && !m.GetStatus().GetStillServes()
+	lifeless := p.memoryOf(m.GetMetadata().GetName()).PortProbe.unanswered() && !m.GetStatus().GetStillServes()
 	switch {
 	case !p.storesFailures, !state.Served(m), restart.GetAccepted():
 		return false
@@ -99,11 +99,11 @@ func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 	return true
 }
 
-// repairHold returns why a silent machine is left alone, or "".
-func (p *planner) repairHold(ps *poolState, m *provisionrv1.Machine, serves bool) string {
+// repairWaitReason returns why the repair of a silent machine must wait, or "".
+func (p *planner) repairWaitReason(ps *poolState, m *provisionrv1.Machine, serves bool) string {
 	others := ps.view.Budget
 	others.Remove(ps.view.Slot(m.GetSpec().GetIndex()))
-	switch outage := p.outageHold(ps, m); {
+	switch outage := p.outageWaitReason(ps, m); {
 	case p.Snapshot.Recovering():
 		return "the cluster waits after a restore until `provisionr cluster resume`"
 	case p.Snapshot.Cluster().GetPaused() != "":
@@ -131,31 +131,31 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	}
 	switch {
 	// A provider that is down could not confirm a termination, and the machine may return with it.
-	case !known, !listing.Known, r.held != "" && p.Snapshot.HoldOf(m) != nil, r.at.IsZero():
-	case r.held != "":
-		if p.due(p.patienceEnds(ps, m)) {
-			p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.held)
+	case !known, !listing.Known, r.blockedBy != "" && p.Snapshot.HoldOf(m) != nil, r.at.IsZero():
+	case r.blockedBy != "":
+		if p.due(p.repairDueAt(ps, m)) {
+			p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.blockedBy)
 		}
 	case !p.due(r.at):
 	case r.restarts:
 		p.add(Action{Op: Restart, Machine: id, Provider: m.GetSpec().GetProvider(), Since: m.GetStatus().GetRestart().GetSince()})
 	case m.GetStatus().GetRestart().GetAccepted() && !p.stopped(m):
-		ps.lost = append(ps.lost, candidate{m, "the agent is still silent after a restart", seen.SilentSince})
+		ps.lost = append(ps.lost, lostMachine{m, "the agent is still silent after a restart", seen.SilentSince})
 	case !p.stopped(m):
-		ps.lost = append(ps.lost, candidate{m, "the agent has been silent for too long", seen.SilentSince})
-	case !listing.Started.After(m.GetStatus().GetSince().AsTime()), !p.confirmed(listing, r.at), p.awaitsKnock(ps, m):
+		ps.lost = append(ps.lost, lostMachine{m, "the agent has been silent for too long", seen.SilentSince})
+	case !listing.Started.After(m.GetStatus().GetSince().AsTime()), !p.dueWithRecentList(listing, r.at), p.awaitsPortProbe(ps, m):
 	case r.starts:
-		ps.lost = append(ps.lost, candidate{m, "it had stopped and could not be started", seen.SilentSince})
+		ps.lost = append(ps.lost, lostMachine{m, "it had stopped and could not be started", seen.SilentSince})
 	default:
-		ps.lost = append(ps.lost, candidate{m, "the agent is silent and the instance is not running", seen.SilentSince})
+		ps.lost = append(ps.lost, lostMachine{m, "the agent is silent and the instance is not running", seen.SilentSince})
 	}
 }
 
-// describeRepair says when what happens to a silent machine, what is lost, and how to prevent it.
+// describeRepair returns a message that says what will happen to a silent machine and when, which data is lost, and how to prevent it.
 func (p *planner) describeRepair(ps *poolState, m *provisionrv1.Machine, r repair) string {
-	loss := "everything on its disks is lost" + p.decided(ps, m).Exceptions()
+	loss := "everything on its disks is lost" + p.replaceDecision(ps, m).Exceptions()
 	restart, at := m.GetStatus().GetRestart(), state.Moment(r.at)
-	step, hold := "it is restarted at ", fmt.Sprintf("`provisionr rollout pause %s` holds that", m.GetSpec().GetPool())
+	step, pauseHint := "it is restarted at ", fmt.Sprintf("`provisionr rollout pause %s` holds that", m.GetSpec().GetPool())
 	if restart != nil {
 		step = "the provider has not confirmed a restart, so it is kept, and that is tried again at "
 	}
@@ -163,17 +163,17 @@ func (p *planner) describeRepair(ps *poolState, m *provisionrv1.Machine, r repai
 	case r.at.IsZero():
 		return "it stays as it is until its agent is back"
 	case p.stopped(m):
-		return p.describeStopped(ps, m, r, loss, hold)
-	case r.held != "" && r.restarts:
-		return fmt.Sprintf("it is neither restarted nor replaced for now: %s", r.held)
-	case r.held != "":
-		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.held, loss)
+		return p.describeStopped(ps, m, r, loss, pauseHint)
+	case r.blockedBy != "" && r.restarts:
+		return fmt.Sprintf("it is neither restarted nor replaced for now: %s", r.blockedBy)
+	case r.blockedBy != "":
+		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.blockedBy, loss)
 	case r.restarts:
 		return fmt.Sprintf("%s%s; if that does not bring its agent back, it is replaced at %s and %s; %s",
-			step, at, state.Moment(r.at.Add(ps.safety.bootDeadline)), loss, hold)
+			step, at, state.Moment(r.at.Add(ps.safety.bootDeadline)), loss, pauseHint)
 	case restart.GetAccepted():
 		return fmt.Sprintf("it was restarted at %s; unless its agent is back, it is replaced at %s and %s; %s",
-			state.Moment(restart.GetSince().AsTime()), at, loss, hold)
+			state.Moment(restart.GetSince().AsTime()), at, loss, pauseHint)
 	}
-	return fmt.Sprintf("it is replaced at %s and %s; %s", at, loss, hold)
+	return fmt.Sprintf("it is replaced at %s and %s; %s", at, loss, pauseHint)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// web-1 has lost its agent but still serves. It is restarted if web-2 is ready, but not if a degraded web-2 uses up maxUnavailable.
 func TestServingMachineIsRestartedWithinTheBudget(t *testing.T) {
 	now := epoch.Add(time.Hour)
 	for other, want := range map[provisionrv1.Phase]bool{readyPhase: true, provisionrv1.Phase_PHASE_DEGRADED: false} {

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// nameProofs are the assumptions that a replacement cannot prove until it holds the slot's name. Until then DNS gives that name the holder's
-// address, and the replacement's /etc/hosts its own.
+// nameProofs are the assumptions that a replacement cannot prove until it takes over the slot's name from the holder, the slot's
+// current machine. Until then DNS resolves the name to the holder, while the replacement's /etc/hosts resolves it to the replacement.
 var nameProofs = []string{"dns.forward", "dns.reverse", "resolver", "hadoop.address", "hadoop.ptr", "hadoop.getent"}
 
 // replacementViable reports whether the replacement can still become ready.
@@ -26,7 +26,7 @@ func (s *slot) replacementViable() bool {
 	return false
 }
 
-// decideSlot asks what becomes of a slot's holder.
+// decideSlot decides whether and how a slot's holder must be replaced, and stores the result in s.
 func (p *planner) decideSlot(ps *poolState, s *slot) {
 	m := s.holder
 	if m == nil {
@@ -35,32 +35,33 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 	s.Decision = replace.Decide(p.Snapshot, replace.Slot{Pool: ps.poolFor(p, m), Index: s.index, Old: m, New: s.replacement, Now: p.now})
 	p.due(s.Until)
 	// A replacement that is outdated itself will not take over, so what the slot would lose with it needs no approval.
-	if s.Cause != replace.None && (s.replacement == nil || p.outdated(ps, s.replacement) == "") {
+	if s.Cause != replace.None && (s.replacement == nil || p.outdatedReason(ps, s.replacement) == "") {
 		s.unapproved = loss.Of(ps.pool, m, s.Decision).Wait(p.Snapshot, p.now)
 	}
 	s.uninstallable = p.installWarning(ps, s)
 	// A replacement is kept even while its holder is unreachable.
 	phase := m.GetStatus().GetPhase()
-	waits := phase == ready || phase == degraded || phase == draining && s.Moves || s.replacement != nil
+	drainsForMove := phase == draining && s.Moves
+	waits := phase == ready || phase == degraded || drainsForMove || s.replacement != nil
 	if waits && (s.Moves || s.Surge > 0) {
 		s.outdated = s.Why
 		if s.Recovers && (phase != ready || s.replacement != nil) {
 			s.outdated = s.Differs
 		}
 	}
-	s.returns = p.mayReturn(ps, s)
+	s.returnsToSpot = p.mayReturnToSpot(ps, s)
 }
 
-// decided returns what becomes of any machine.
-func (p *planner) decided(ps *poolState, m *provisionrv1.Machine) replace.Decision {
+// replaceDecision returns whether and how m must be replaced. For a slot's holder it returns the result of decideSlot.
+func (p *planner) replaceDecision(ps *poolState, m *provisionrv1.Machine) replace.Decision {
 	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder {
 		return s.Decision
 	}
 	return replace.Of(p.Snapshot, m, p.now)
 }
 
-// unapproved returns why a machine stays although its pool no longer wants it, or nil.
-func (p *planner) unapproved(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
+// missingApproval returns a failure if m should be deleted but the deletion needs an approval, or nil.
+func (p *planner) missingApproval(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
 	switch s := ps.slots[m.GetSpec().GetIndex()]; {
 	case m == s.holder:
 		return s.unapproved
@@ -70,18 +71,20 @@ func (p *planner) unapproved(ps *poolState, m *provisionrv1.Machine) *provisionr
 	return loss.Recorded(p.Snapshot, m, p.now).Wait(p.Snapshot, p.now)
 }
 
-// keepsName reports whether the holder keeps the slot until a replacement is prepared: it is in service, or could recover by itself. A
-// reclaimed one does while it drains, because beforeLeaving may need its peers to know it. So does one that moves.
+// keepsName reports whether the holder keeps the slot until a replacement is prepared, because it is in service or could recover. A
+// draining holder keeps the slot only if it is moving, or is a reclaimed spot machine, whose beforeLeaving command may need its peers
+// to know it.
 func (s *slot) keepsName() bool {
 	phase := s.holder.GetStatus().GetPhase()
-	leaves := phase == failed || phase == terminating || phase == draining && !s.reclaimed && !s.Moves
+	drainsAndLeaves := phase == draining && !s.reclaimed && !s.Moves
+	leaves := phase == failed || phase == terminating || drainsAndLeaves
 	return !leaves && s.holder.GetMetadata().GetDeleted() == nil
 }
 
 // handOver plans that the replacement of a slot becomes its holder.
-func (p *planner) handOver(s *slot, reason string) { p.add(handOver(s, reason)) }
+func (p *planner) handOver(s *slot, reason string) { p.add(handOverAction(s, reason)) }
 
-func handOver(s *slot, reason string) Action {
+func handOverAction(s *slot, reason string) Action {
 	spec := s.holder.GetSpec()
 	return Action{
 		Op: HandOver, Pool: spec.GetPool(), Index: spec.GetIndex(), Machine: s.holder.GetMetadata().GetName(),
@@ -96,7 +99,7 @@ func (p *planner) planReplacement(ps *poolState, s *slot) {
 		p.move(m, p.exitPhase(ps, m), "this replacement is no longer needed", time.Time{})
 		return
 	}
-	if !s.keepsName() && s.replacementViable() && !s.copying() && !p.drainsFirst(s) {
+	if !s.keepsName() && s.replacementViable() && !s.copying() && !p.mustDrainBeforeHandOver(s) {
 		why := "its machine is " + state.PhaseName(s.holder.GetStatus().GetPhase())
 		if s.holder.GetMetadata().GetDeleted() != nil {
 			why = "its machine was deleted"
@@ -123,7 +126,7 @@ func (p *planner) planReplacement(ps *poolState, s *slot) {
 		switch {
 		case seen.Connected:
 			p.move(m, converging, "the agent is back", p.now.Add(ps.safety.convergeDeadline))
-		case known && p.due(seen.SilentSince.Add(ps.safety.silentAfter)) && p.outageHold(ps, m) == "":
+		case known && p.due(seen.SilentSince.Add(ps.safety.silentAfter)) && p.outageWaitReason(ps, m) == "":
 			p.move(m, terminating, "the agent of this replacement is silent", time.Time{})
 		}
 	case failed:
@@ -137,14 +140,14 @@ func (p *planner) planReplacement(ps *poolState, s *slot) {
 // nameProofs.
 func (p *planner) prepared(ps *poolState, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
-	if !p.Presence[id].Connected || p.outdated(ps, m) != "" || p.duplicated(m) || !p.converged(m) || p.awaitsLock(ps, m) {
+	if !p.Presence[id].Connected || p.outdatedReason(ps, m) != "" || p.duplicated(m) || !p.converged(m) || p.awaitsLock(ps, m) {
 		return false
 	}
 	objection, proofs := p.judgeReplacement(ps, m)
 	return objection == nil && proofs > 0
 }
 
-// judgeReplacement returns the objection of a replacement's own proofs except nameProofs, or nil, and how many there are.
+// judgeReplacement evaluates a replacement's own proofs except nameProofs. It returns their failure, or nil, and the number of proofs.
 func (p *planner) judgeReplacement(ps *poolState, m *provisionrv1.Machine) (objection *provisionrv1.Failure, proofs int) {
 	id := m.GetMetadata().GetName()
 	for proof := range p.Snapshot.Proofs(id) {
@@ -172,7 +175,7 @@ func (ps *poolState) planReplacements(p *planner) {
 			surge++
 		}
 	}
-	held := 0
+	postponed := 0
 	var movers []*slot
 	for _, s := range ps.considered {
 		switch {
@@ -180,11 +183,11 @@ func (ps *poolState) planReplacements(p *planner) {
 		case s.holder == nil || !s.keepsName(), s.mustStay():
 		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed:
 		case s.replacement != nil && s.awaitsReplacement(s.holder) && s.Announced == "":
-			ps.promoteMover(p, s)
+			ps.advanceMove(p, s)
 		case s.replacement != nil:
 			ps.promoteReplacement(p, s)
 		case s.Announced != "" && !s.reclaimed && announced > 0 && !ps.view.Budget.MayReplace():
-			held++
+			postponed++
 		case s.Announced != "":
 			announced++
 			ps.countReplacement(s.index)
@@ -197,11 +200,11 @@ func (ps *poolState) planReplacements(p *planner) {
 		}
 	}
 	if len(movers) > 0 {
-		ps.makeMovers(p, movers, surge)
+		ps.createMoveReplacements(p, movers, surge)
 	} else if announced+surge == 0 {
-		ps.planReturn(p)
+		ps.planReturnToSpot(p)
 	}
-	if held > 0 {
+	if postponed > 0 {
 		p.warn("RepairHeld", ps.name, nil, fmt.Sprintf(
 			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", ps.safety.maxUnavailable))
 	}
@@ -230,7 +233,7 @@ func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 	case !poolview.Works(s.holder) && !ps.withholdsReplacement(s.holder):
 		p.handOver(s, s.outdated)
 	case ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() && ps.mayHandOver(p, s):
-		ps.change(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
+		ps.editSlotView(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
 		p.handOver(s, cmp.Or(s.outdated, returnReason))
 	}
 }

@@ -11,13 +11,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// CompareListing returns what a provider's list, which began after the latest restore, adds to the state. It returns nil if that is nothing.
+// CompareListing compares a provider's list of instances with a state that was restored from a snapshot. It returns a command that
+// records the instances that the state does not know and the machines that have disappeared, or nil if there is nothing new to record.
+// The list must have been started after the latest restore.
 func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.RecordListing {
 	if !l.Known || s.LastRestore() == nil || !restored.CanList(s, provider) {
 		return nil
 	}
 	c := &raftlogv1.RecordListing{Restore: s.RestoreID(), Provider: provider, Gone: goneSinceSnapshot(s, provider, l)}
-	news := !s.ListedSinceRestore(provider) || len(c.Gone) > 0
+	changed := !s.ListedSinceRestore(provider) || len(c.Gone) > 0
 	for id, instance := range l.Instances {
 		known := s.UnknownInstance(id)
 		if !s.Unaccounted(id) || known != nil && known.GetProvider() != provider {
@@ -27,13 +29,14 @@ func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.Re
 		if instance.Address.IsValid() {
 			u.Address = instance.Address.Unmap().String()
 		}
-		c.Unknown, news = append(c.Unknown, u), news || known == nil || known.GetAddress() != u.Address
+		c.Unknown = append(c.Unknown, u)
+		changed = changed || known == nil || known.GetAddress() != u.Address
 	}
 	for _, u := range s.LastRestore().GetUnknown() {
 		_, listed := l.Instances[u.GetId()]
-		news = news || u.GetProvider() == provider && !listed
+		changed = changed || u.GetProvider() == provider && !listed
 	}
-	if !news {
+	if !changed {
 		return nil
 	}
 	slices.SortFunc(c.Unknown, func(a, b *provisionrv1.UnknownInstance) int { return cmp.Compare(a.GetId(), b.GetId()) })
@@ -51,7 +54,8 @@ func goneSinceSnapshot(s *state.Snapshot, provider string, l Listing) (ids []str
 			continue
 		}
 		settled := status.GetProviderId() != "" && !l.Started.Before(status.GetLaunchedAt().AsTime().Add(l.Capabilities.SettleWindow))
-		// Its replacement would take over, and only that machine's receipt can show that it has all the data.
+		// If m were recorded as gone, its replacement would take over. Only the replacement's signed receipt can show that it has all
+		// the data.
 		hasReplacement := slot.GetHolder() == id && slot.GetHeir() != ""
 		if settled && !hasReplacement {
 			ids = append(ids, id)
@@ -60,9 +64,9 @@ func goneSinceSnapshot(s *state.Snapshot, provider string, l Listing) (ids []str
 	return ids
 }
 
-// planAhead keeps a machine in service whose agent has returned with a newer configuration than the restored state has, and reports
-// whether it is one. Its proofs are about that configuration, so they cannot be judged by its pool's.
-func (p *planner) planAhead(m *provisionrv1.Machine) bool {
+// planAheadOfRestore reports whether m's agent has reconnected with a newer configuration than the restored state has, and keeps such a machine
+// in service. Its proofs concern the newer configuration, so they cannot be evaluated against the restored pool.
+func (p *planner) planAheadOfRestore(m *provisionrv1.Machine) bool {
 	if !p.Snapshot.Ahead(m) || !p.Presence[m.GetMetadata().GetName()].Connected {
 		return false
 	}

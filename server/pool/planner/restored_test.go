@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
+// An instance without a machine record is not deleted while the cluster is paused, nor after a restore until an operator gives it up.
 func TestOrphanOutlastsAPauseAndARestore(t *testing.T) {
 	givenUp := []*provisionrv1.UnknownInstance{{Id: "m-orphan", Deleted: true}}
 	for cluster, reaped := range map[*provisionrv1.Cluster]bool{
@@ -23,7 +24,7 @@ func TestOrphanOutlastsAPauseAndARestore(t *testing.T) {
 		s.view.Listings["local"].Instances["m-orphan"] = provider.Instance{MachineID: "m-orphan", State: provider.Running}
 		s.view.Unexplained["local/m-orphan"] = epoch
 		if got := s.plan(t, epoch.Add(24*time.Hour)); slices.Contains(got, "reap m-orphan") != reaped {
-			t.Errorf("%v: %q", cluster, got)
+			t.Errorf("%v: planned %q, want the orphan deleted: %t", cluster, got, reaped)
 		}
 	}
 }
@@ -37,14 +38,15 @@ func TestOnlyACompleteListRetiresRestoredRecords(t *testing.T) {
 	list.Add(provider.Instance{MachineID: "m-new", State: provider.Running})
 	got := planner.CompareListing(&s.tx.Snapshot, "local", list)
 	if !slices.Equal(got.GetGone(), []string{"m-web-2"}) || len(got.GetUnknown()) != 1 || got.Unknown[0].GetId() != "m-new" {
-		t.Errorf("a complete list shows %v", got)
+		t.Errorf("a complete list shows %v, want m-web-2 gone and m-new unknown", got)
 	}
 	list.Known = false
 	if got := planner.CompareListing(&s.tx.Snapshot, "local", list); got != nil {
-		t.Errorf("a partial list shows %v", got)
+		t.Errorf("a partial list shows %v, want nil", got)
 	}
 }
 
+// A machine that is taken back after a restore can have proofs but no agent status yet. A failed proof must still degrade it.
 func TestTakenBackMachineFailsAProofBeforeItsAgentReports(t *testing.T) {
 	s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) { m.Status.Agent = nil })
 	s.proof(1, 1, provisionrv1.ProofState_PROOF_STATE_FAILED)

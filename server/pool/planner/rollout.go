@@ -17,14 +17,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// planRollout turns the steps that package rollout plans for the pool into actions.
+// planRollout runs package rollout on the pool and converts its steps to actions. That package decides which machines get the newest
+// generation next, and which machine gets a turn, the permission to interrupt its services.
 func (ps *poolState) planRollout(p *planner) {
 	input := ps.rolloutInput(p)
 	plan := input.Plan(p.now)
 	p.due(plan.Wake)
 	name, generation := ps.name, ps.pool.GetMetadata().GetGeneration()
-	if plan.Held != "" {
-		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Held)
+	if plan.Warning != "" {
+		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Warning)
 	}
 	ps.publishWait(p, plan.Wait)
 	steer := func(s *raftlogv1.SteerRollout) {
@@ -49,24 +50,24 @@ func (ps *poolState) planRollout(p *planner) {
 			steer(&raftlogv1.SteerRollout{Members: &s.Members})
 		case rollout.Done:
 			steer(&raftlogv1.SteerRollout{Done: true})
-		case rollout.Ask:
-			p.add(Action{Op: Examine, Pool: name})
+		case rollout.RunChecks:
+			p.add(Action{Op: RunChecks, Pool: name})
 		}
 	}
-	p.planStages(ps, input.Slots)
+	p.planTurnStages(ps, input.Slots)
 }
 
-// rewordAfter is the least time before a wait is published again only because its words have changed.
-const rewordAfter = 10 * time.Second
+// waitMessageInterval is the minimum interval between updates of a rollout's wait reason if only the message has changed.
+const waitMessageInterval = 10 * time.Second
 
-// publishWait plans to store why the pool's rollout is held back, so that every server can say so. wait may be nil.
+// publishWait plans to store why the pool's rollout is waiting, so that every server can report it. wait may be nil.
 func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 	name, before := ps.name, ps.pool.GetRollout().GetWait()
 	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
-	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(rewordAfter))) {
+	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(waitMessageInterval))) {
 		return
 	}
-	p.add(Action{Op: Publish, Pool: name, Steer: &raftlogv1.SteerRollout{
+	p.add(Action{Op: PublishWait, Pool: name, Steer: &raftlogv1.SteerRollout{
 		Pool: name, Generation: ps.pool.GetMetadata().GetGeneration(), Wait: cmp.Or(wait, &provisionrv1.RolloutWait{}),
 	}})
 }
@@ -104,7 +105,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	c := ps.rollout
 	c.Leaving, c.Health = ps.leaving, p.Health[c.Name]
-	c.Done = c.Done || !p.hasTurns || !ps.needsAll // Some of the slots cannot show that a rollout has ended.
+	c.Done = c.Done || !p.hasTurns || !ps.needsAll // Completion cannot be decided from a subset of the slots.
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
 	c.Slots = slices.Grow(c.Slots[:0], len(ps.considered))
 	for _, s := range ps.considered {
@@ -112,14 +113,14 @@ func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 			continue
 		}
 		if s.stale {
-			p.planning(s, func() {
+			p.withinSlot(s, func() {
 				s.rollout = ps.rolloutSlot(p, ps.view.Slot(s.index), proven)
 				ps.describeMove(p, s, &s.rollout)
 			})
 		}
 		c.Slots = append(c.Slots, s.rollout)
 	}
-	ps.blameRoom(p, c.Slots)
+	ps.reportMoveWithoutRoom(p, c.Slots)
 	ps.rollout.Slots = c.Slots
 	for _, m := range ps.leavers {
 		if done, _ := p.drained(ps, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
@@ -129,12 +130,16 @@ func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	return c
 }
 
-// generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
-// the newest, or failed to come up with the settled one, which the newest may fix. A pause and a missing approval hold that attempt
-// too, unless the settled generation is itself unproven.
+// generationOf returns the generation with which a slot's next machine is created. That is normally the settled generation, which
+// applies to all machines outside the early waves. It is the newest one if the slot's previous machine already had it, or failed to
+// come up with the settled one.
+//
+// For example, while generation 5 is tried on web-1, a lost web-3 is recreated with generation 4. If that machine fails to boot, the
+// next one gets generation 5, which may be the fix. A pause or a missing approval prevents this attempt, unless generation 4 was never
+// proven.
 func (ps *poolState) generationOf(p *planner, index uint32) uint64 {
 	r := ps.rollout
-	fails := func(index uint32) bool { return ps.slots[index].failures(r.Settled) > 0 }
+	fails := func(index uint32) bool { return ps.slots[index].failedLaunches(r.Settled) > 0 }
 	switch {
 	case r.Settled == r.Generation:
 	case replace.NeedsNewest(p.Snapshot, ps.poolAt(p, r.Generation), ps.poolAt(p, r.Settled), index):
@@ -162,7 +167,8 @@ func (ps *poolState) anyTried() bool {
 	return *ps.tried
 }
 
-// withholdsReplacement reports whether a pause or a halt keeps a machine that its pending change would replace, even while it fails.
+// withholdsReplacement reports whether a paused or halted rollout prevents m from being replaced for the pending change, even if m
+// fails.
 func (ps *poolState) withholdsReplacement(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetReplace() == "" && ps.rollout.Withholds(ps.view.Slot(m.GetSpec().GetIndex()))
 }
@@ -181,7 +187,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = ps.generationOf(p, view.Index), 0, nil, nil, false
 		return out
 	}
-	s, known, settled := ps.slots[view.Index], p.recall(id), p.settled(m)
+	s, known, settled := ps.slots[view.Index], p.memoryOf(id), p.connectedAndConverged(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
 	out.Released, out.Unapproved = known.Released, cmp.Or(s.unapproved, s.uninstallable)
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watched[id]
@@ -202,32 +208,32 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
 	var want rollout.Want
 	if out.Ready || status.GetPhase() == degraded {
-		want = ps.want(p, s)
+		want = ps.neededInterruption(p, s)
 	}
 	if !p.busy[id] {
 		out.Want = want
 	}
 	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(ps, m, out.Want.Kind)
-	pending := p.busy[id] || p.behind(ps, m) || out.Want.Kind != rollout.Nothing || status.GetReboot() != nil
+	pending := p.busy[id] || p.hasUnprovenGeneration(ps, m) || out.Want.Kind != rollout.Nothing || status.GetReboot() != nil
 	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
-	// One that serves although it fails with a halted change must not keep the turn from a run for ever.
+	// If a halted change fails on a machine that still serves, its turn must end anyway, or it would block the workflow run for ever.
 	yields := p.works[id].Settles && ps.rollout.Halted != "" && out.Failure != nil
 	out.AtRest = view.Ready && (settled && !pending || yields)
-	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.didWhatItCan(m)
-	if s.outdated != "" && s.failures(out.Wanted) == 0 {
+	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.finishedAttempt(m)
+	if s.outdated != "" && s.failedLaunches(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
-		out.Behind = p.recall(s.replacement.GetMetadata().GetName()).BehindSince
-	} else if !out.AtRest && want.Kind == rollout.Nothing { // Nor is waiting for a turn.
+		out.Behind = p.memoryOf(s.replacement.GetMetadata().GetName()).BehindSince
+	} else if !out.AtRest && want.Kind == rollout.Nothing { // Waiting for a turn is not a failure either.
 		out.Behind = known.BehindSince
 	}
 	return out
 }
 
-// watching reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
+// stillWatched reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
 // to a first wave and has started a service, which may yet crash.
-func (ps *poolState) watching(p *planner, m *provisionrv1.Machine) bool {
+func (ps *poolState) stillWatched(p *planner, m *provisionrv1.Machine) bool {
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
-	known := p.recall(id)
+	known := p.memoryOf(id)
 	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(ps.pool, m) {
 		return false
 	}
@@ -248,18 +254,18 @@ func (ps *poolState) watching(p *planner, m *provisionrv1.Machine) bool {
 	return true
 }
 
-// want returns the interruption that a slot's machine needs, if any.
-func (ps *poolState) want(p *planner, s *slot) rollout.Want {
+// neededInterruption returns the interruption that a slot's machine needs, if any.
+func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	m := s.holder
 	status := m.GetStatus()
 	if s.uninstallable != nil && p.works[m.GetMetadata().GetName()].Action == "replace" {
 		return rollout.Want{}
 	}
-	if status.GetHold() != nil || ps.upgrading && ps.upgradesFirst(p, m) {
+	if status.GetHold() != nil || ps.upgrading && ps.stepAwaitsAgentUpgrade(p, m) {
 		return rollout.Want{}
 	}
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
-		want := wantOf(w, m)
+		want := interruptionForStep(w, m)
 		if want.Kind == rollout.Replace && p.awaitsLock(ps, m) {
 			return rollout.Want{}
 		}
@@ -287,14 +293,14 @@ func (ps *poolState) want(p *planner, s *slot) rollout.Want {
 	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
 		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
 	}
-	if why := ps.mustReboot(p, m); why != "" {
+	if why := ps.rebootReason(p, m); why != "" {
 		return rollout.Want{Kind: rollout.Reboot, Reason: why}
 	}
 	return rollout.Want{}
 }
 
-// wantOf returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.
-func wantOf(w state.Work, m *provisionrv1.Machine) rollout.Want {
+// interruptionForStep returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.
+func interruptionForStep(w state.Work, m *provisionrv1.Machine) rollout.Want {
 	reason := fmt.Sprintf("step %s of run %s", w.Step.GetName(), w.Run.GetMetadata().GetName())
 	switch {
 	case w.Action == "reboot" && w.Machine.GetBootId() == m.GetStatus().GetAgent().GetBootId():

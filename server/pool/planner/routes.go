@@ -10,24 +10,25 @@ import (
 )
 
 const (
-	// A route that works is proven again after routesEvery while the replacement waits, and one that does not after routesAgain.
-	routesEvery = time.Minute
-	routesAgain = 2 * time.Second
+	// While a replacement waits, working routes are probed every routeCheckInterval, and failing routes every routeRetryInterval.
+	routeCheckInterval = time.Minute
+	routeRetryInterval = 2 * time.Second
 )
 
-// RouteSubject is the subject of failures that concern the route between two places.
+// RouteSubject is the subject of failures of the route between two places. A place is a provider and a network.
 const RouteSubject = "path"
 
-// routeObstacle plans to prove that a prepared replacement and the pool's machines in other places reach each other. It reports whether they
-// do, and otherwise why not, if that is known yet. Once the holder drains, stopping would cost more than going on.
+// routeObstacle plans to probe whether a prepared replacement and the pool's machines in other places can reach each other. proven is
+// true if they can; otherwise f is the failure, or nil if there is no result yet. The check is skipped once the old machine is
+// draining, because stopping the move then would do more harm than finishing it.
 func (p *planner) routeObstacle(s *slot) (f *provisionrv1.Failure, proven bool) {
 	if s.holder.GetStatus().GetPhase() == draining {
 		return nil, true
 	}
 	id := s.replacement.GetMetadata().GetName()
-	known, pause := p.recall(id), routesEvery
+	known, pause := p.memoryOf(id), routeCheckInterval
 	if known.RouteFailure != nil {
-		pause = routesAgain
+		pause = routeRetryInterval
 	}
 	if p.due(known.RoutesTried.Add(pause)) {
 		p.add(Action{Op: ProveRoutes, Machine: id})
@@ -58,7 +59,7 @@ func (p *planner) routeWarning(ps *poolState, m *provisionrv1.Machine) (warning 
 	for proof := range p.Snapshot.Proofs(m.GetMetadata().GetName()) {
 		peer := ps.holders[proof.GetObserver()]
 		switch {
-		case proof.GetAssumption() != "peer.firewall", !p.live(peer), state.PlaceOf(peer) == state.PlaceOf(m):
+		case proof.GetAssumption() != "peer.firewall", !p.probesPeers(peer), state.PlaceOf(peer) == state.PlaceOf(m):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN:
 			return nil
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED && warning == nil:

@@ -66,7 +66,9 @@ func (s safety) unreachableAfter() time.Duration {
 const maxUnreachableAfter = 30 * time.Second
 
 // startWithin is how long a stopped machine is kept if it cannot be started. A silent machine that runs is kept just as long.
-func (s safety) startWithin() time.Duration { return hardSilence*s.silentAfter + s.bootDeadline }
+func (s safety) startWithin() time.Duration {
+	return runningSilenceFactor*s.silentAfter + s.bootDeadline
+}
 
 // Backoff doubles from base with each failure after the first, up to the limit.
 func Backoff(failures int, base, limit time.Duration) time.Duration {

@@ -39,7 +39,7 @@ func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) b
 		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
 		case showsService(proof), p.isNewCheck(pool, m, proof):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):
-			// Not knowing takes no machine out of service, and brings none back.
+			// A check that cannot be run neither removes a machine from service nor returns it.
 		default:
 			return false
 		}
@@ -47,7 +47,7 @@ func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) b
 	return true
 }
 
-// showsService reports whether a proof holds, or fails in a way that clients do not notice.
+// showsService reports whether a proof passes, or fails in a way that clients do not notice.
 func showsService(proof *provisionrv1.Proof) bool {
 	return proof.GetStillServes() || poolview.Objection(proof, nil) == nil
 }
@@ -62,9 +62,9 @@ func (p *planner) cutOffFromPeers(ps *poolState, m *provisionrv1.Machine) bool {
 		if !p.isProbeByLivePeer(proof) || proof.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED {
 			continue
 		}
-		ps.slots[m.GetSpec().GetIndex()].restless = true // The answer depends on the proofs about another machine.
-		switch o := (opinion{proof.GetObserver(), poolview.Objection(proof, nil)}); {
-		case p.expectsOtherRules(proof, m), p.predatesRules(m, o.bad), p.missedAgent(id, o.bad):
+		ps.slots[m.GetSpec().GetIndex()].staysStale = true // The answer depends on the proofs about another machine.
+		switch o := (peerReport{proof.GetObserver(), poolview.Objection(proof, nil)}); {
+		case p.expectsOtherRules(proof, m), p.predatesRules(m, o.failure), p.missedAgent(id, o.failure):
 		case poolview.Serves(m) && p.mayBeOverloaded(o):
 		case p.reachedByPeer(o.observer):
 			return true
@@ -83,11 +83,11 @@ func (p *planner) reachedByPeer(id string) bool {
 }
 
 func (p *planner) isProbeByLivePeer(proof *provisionrv1.Proof) bool {
-	return proof.GetAssumption() == "peer.firewall" && p.live(p.current.holders[proof.GetObserver()])
+	return proof.GetAssumption() == "peer.firewall" && p.probesPeers(p.current.holders[proof.GetObserver()])
 }
 
-// didWhatItCan reports whether an agent has run its current desired state and repeated its proofs since, even if a step failed.
-func (p *planner) didWhatItCan(m *provisionrv1.Machine) bool {
+// finishedAttempt reports whether an agent has run its current desired state and repeated its proofs since, even if a step failed.
+func (p *planner) finishedAttempt(m *provisionrv1.Machine) bool {
 	id, agent := m.GetMetadata().GetName(), m.GetStatus().GetAgent()
 	hash := p.DesiredHash(id)
 	return p.Presence[id].Connected && agent.GetDesiredHash() == hash && agent.GetProvenHash() == hash

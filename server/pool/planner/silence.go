@@ -19,17 +19,17 @@ const (
 	silent = provisionrv1.FailureKind_FAILURE_KIND_SILENT
 	// longestBackOff is the longest that an agent waits between two attempts to connect: see agent/link.
 	longestBackOff = time.Minute
-	// goingDown is how long a machine may still answer after its provider has accepted a restart.
-	goingDown = time.Minute
+	// shutdownGrace is how long a machine may still answer after its provider has accepted a restart.
+	shutdownGrace = time.Minute
 )
 
-// service is what is known of a silent machine's service.
-type service int
+// serviceState is the leader's estimate of whether a silent machine, one whose agent is disconnected, still serves clients.
+type serviceState int
 
 const (
-	serviceDown service = iota
-	// serviceDoubtful is that of a machine that is about to be interrupted, or whose ports may only be hidden from those who try them.
-	// It stays in the shared names only if they would be empty without it.
+	serviceDown serviceState = iota
+	// serviceDoubtful means that the machine is about to be interrupted, or that its ports may only be hidden from the probes. The
+	// machine stays in the pool's shared DNS names only if they would be empty without it.
 	serviceDoubtful
 	serviceUp
 )
@@ -55,19 +55,19 @@ func (p *planner) agentMissing(m *provisionrv1.Machine, s safety) bool {
 // stopped reports whether the provider does not list a machine as running. [planner.instanceState] tells whether it lists it at all.
 func (p *planner) stopped(m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
-	return listing.Known && !p.recall(id).DownSince.IsZero() && !listing.running(id)
+	return listing.Known && !p.memoryOf(id).DownSince.IsZero() && !listing.running(id)
 }
 
-// confirmed reports whether the time has come for a step that rests on a list, and that list is not much older. Otherwise the step waits
-// for the next one: a machine may have started since.
-func (p *planner) confirmed(l Listing, at time.Time) bool {
-	return p.due(at) && !l.Started.Before(at.Add(-recentList))
+// dueWithRecentList reports whether a step that is scheduled for at is due, and list l is recent enough to justify it. With an older list the
+// step must wait for the next list, because the machine may have started in the meantime.
+func (p *planner) dueWithRecentList(l Listing, at time.Time) bool {
+	return p.due(at) && !l.Started.Before(at.Add(-maxListAge))
 }
 
 // markUnreachable plans to record that a machine's agent is silent.
 func (p *planner) markUnreachable(ps *poolState, m *provisionrv1.Machine) {
 	d, r := p.diagnoseSilence(ps, m)
-	p.moveFor(m, unreachable, d, r.deadline())
+	p.moveWithDiagnosis(m, unreachable, d, r.deadline())
 }
 
 // planSilence plans the next step of an unreachable machine whose agent is not back.
@@ -77,15 +77,15 @@ func (p *planner) planSilence(ps *poolState, m *provisionrv1.Machine) {
 	}
 	d, r := p.diagnoseSilence(ps, m)
 	p.planRepair(ps, m, r)
-	p.showUntil(m, d, timestamp(r.deadline()))
-	p.planKnock(ps, m)
+	p.storeDiagnosisAndDeadline(m, d, timestamp(r.deadline()))
+	p.planPortProbe(ps, m)
 }
 
-// diagnoseSilence describes a machine whose agent is silent, and returns its repair. One that served stays in its pool's names until
-// something other than the silence shows that it no longer does.
+// diagnoseSilence returns the diagnosis and the next repair step of a silent machine. A machine that was serving stays in its pool's
+// DNS names until there is evidence, other than the disconnected agent, that it has stopped serving.
 func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagnosis, repair) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	s, cause, r := p.assess(ps, m)
+	s, cause, r := p.assessSilentMachine(ps, m)
 	f := &provisionrv1.Failure{
 		Kind: silent, Subject: "agent", Cause: cause, Since: timestamppb.New(p.Presence[id].SilentSince), Next: p.describeRepair(ps, m, r),
 		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent",
@@ -93,7 +93,7 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	if status.GetFailure().GetKind() == silent {
 		f.Since = status.GetFailure().GetSince()
 	}
-	if p.stopped(m) || p.recall(id).Knocking.unanswered() {
+	if p.stopped(m) || p.memoryOf(id).PortProbe.unanswered() {
 		f.Command = "provisionr console " + m.GetSpec().GetSlot()
 	}
 	if refusal := status.GetRestart().GetError(); refusal != "" {
@@ -108,19 +108,19 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	// A repair does not wait for the packages of the next machine.
 	aboutPackages := func(w *provisionrv1.Failure) bool { return w.GetSubject() == replace.InstallSubject }
 	warnings := slices.DeleteFunc(slices.Clone(status.GetWarnings()), aboutPackages)
-	if p.unapproved(ps, m) == nil {
+	if p.missingApproval(ps, m) == nil {
 		warnings = slices.DeleteFunc(warnings, loss.IsRefusal)
 	}
-	return diagnosis{f, warnings, s == serviceUp || s == serviceDoubtful && !ps.hasServer(p)}, r
+	return diagnosis{f, warnings, s == serviceUp || s == serviceDoubtful && !ps.hasServingMachine(p)}, r
 }
 
-// assess returns whether clients can count on a silent machine, what is seen of it, and its repair.
-func (p *planner) assess(ps *poolState, m *provisionrv1.Machine) (service, string, repair) {
+// assessSilentMachine returns the state of a silent machine's service, a description of the evidence, and the next repair step.
+func (p *planner) assessSilentMachine(ps *poolState, m *provisionrv1.Machine) (serviceState, string, repair) {
 	s, cause := p.observeService(ps, m)
 	r, restart := p.repairOf(ps, m, s == serviceUp), m.GetStatus().GetRestart()
 	restarted, failed := restart != nil && restart.GetError() == "", restart.GetError() != ""
 	switch {
-	case restarted && (s == serviceDown || !p.due(restart.GetSince().AsTime().Add(goingDown))):
+	case restarted && (s == serviceDown || !p.due(restart.GetSince().AsTime().Add(shutdownGrace))):
 		s = serviceDoubtful
 	case s != serviceUp, r.deadline().IsZero(), failed: // A restart that has failed will probably fail again.
 	case p.due(r.at.Add(-p.cacheTime(m))):
@@ -130,12 +130,12 @@ func (p *planner) assess(ps *poolState, m *provisionrv1.Machine) (service, strin
 }
 
 // observeService returns what the provider and a silent machine's ports show of its service, and says that in words.
-func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (service, string) {
+func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (serviceState, string) {
 	const cause = "the agent is silent"
-	status, knocking := m.GetStatus(), p.recall(m.GetMetadata().GetName()).Knocking
+	status, probe := m.GetStatus(), p.memoryOf(m.GetMetadata().GetName()).PortProbe
 	switch unlisted := p.instanceState(m) == findings.InstanceUnlisted; {
 	case unlisted && p.portsAnswer(ps, m) && p.mayStillServe(ps, m):
-		s, why := knocking.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
+		s, why := probe.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
 		return s, cause + "; the provider does not list the machine; " + why
 	case unlisted:
 		return serviceDown, cause + "; the provider does not list the machine"
@@ -147,8 +147,8 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 		return serviceDown, cause
 	case p.bootsAfterStart(ps, m):
 		return serviceDown, cause + "; the machine had stopped, and has been started"
-	case knocking != nil && p.mayStillServe(ps, m):
-		s, why := knocking.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
+	case probe != nil && p.mayStillServe(ps, m):
+		s, why := probe.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
 		return s, cause + "; " + why
 	case status.GetStillServes():
 		return serviceUp, cmp.Or(status.GetFailure().GetCause(), cause)
@@ -156,14 +156,14 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	return serviceDown, cmp.Or(status.GetFailure().GetCause(), cause)
 }
 
-// hasServer reports whether the pool's shared names have a machine that is not in doubt.
-func (ps *poolState) hasServer(p *planner) bool {
+// hasServingMachine reports whether the pool's shared names have a machine that is not in doubt.
+func (ps *poolState) hasServingMachine(p *planner) bool {
 	if ps.served == nil {
 		ps.served = new(ps.anySlot(func(slot poolview.Slot) bool {
 			if !slot.Serving || !slot.Silent {
 				return slot.Serving
 			}
-			s, _, _ := p.assess(ps, slot.Holder)
+			s, _, _ := p.assessSilentMachine(ps, slot.Holder)
 			return s == serviceUp
 		}))
 	}
@@ -172,6 +172,6 @@ func (ps *poolState) hasServer(p *planner) bool {
 
 // mayStillServe reports whether a silent machine served, by its own proofs, when it was last heard of.
 func (p *planner) mayStillServe(ps *poolState, m *provisionrv1.Machine) bool {
-	own, _, _ := p.judgeOwn(ps.poolFor(p, m), m)
+	own, _, _ := p.evaluateOwnProofs(ps.poolFor(p, m), m)
 	return state.Served(m) && (own != refuted || p.ownProofsShowService(ps, m))
 }

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// knockEvery is the interval at which a silent machine's ports are tried, and maxKnocked bounds those ports.
-	knockEvery = 10 * time.Second
-	maxKnocked = 16
+	// portProbeInterval is how often a silent machine's ports are probed, and maxProbedPorts limits the number of ports.
+	portProbeInterval = 10 * time.Second
+	maxProbedPorts    = 16
 )
 
-// Knocking is what a machine's ports answered from outside.
-type Knocking struct {
+// PortProbe is the result of probing the TCP ports of a silent machine, one whose agent is disconnected. It shows whether the machine's
+// services have outlived the agent.
+type PortProbe struct {
 	// Open ports took a connection. On Refused ones, the machine answered that nothing listens.
 	Open, Refused []uint32
 	// ByPeer is set if a machine of the same network tried them too. Servers need not be able to reach machines.
@@ -27,51 +28,52 @@ type Knocking struct {
 }
 
 // unanswered reports whether the machine answered neither the leader nor its peers. k may be nil.
-func (k *Knocking) unanswered() bool { return k != nil && k.ByPeer && len(k.Open)+len(k.Refused) == 0 }
+func (k *PortProbe) unanswered() bool { return k != nil && k.ByPeer && len(k.Open)+len(k.Refused) == 0 }
 
-// planKnock plans to try the ports of a silent machine.
-func (p *planner) planKnock(ps *poolState, m *provisionrv1.Machine) {
+// planPortProbe plans to try the ports of a silent machine.
+func (p *planner) planPortProbe(ps *poolState, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
-	if p.knocksOn(ps, m) && p.due(p.recall(id).Knocked.Add(knockEvery)) {
-		p.add(Action{Op: Knock, Machine: id, Ports: PortsOf(p.Snapshot, m)})
+	if p.shouldProbePorts(ps, m) && p.due(p.memoryOf(id).ProbedAt.Add(portProbeInterval)) {
+		p.add(Action{Op: ProbePorts, Machine: id, Ports: PortsOf(p.Snapshot, m)})
 	}
 }
 
-// knocksOn reports whether a silent machine's ports are tried. That includes one that its provider does not list as running, because it
+// shouldProbePorts reports whether a silent machine's ports are tried. That includes one that its provider does not list as running, because it
 // may have been moved to where the provider does not look.
-func (p *planner) knocksOn(ps *poolState, m *provisionrv1.Machine) bool {
+func (p *planner) shouldProbePorts(ps *poolState, m *provisionrv1.Machine) bool {
 	ended := p.stopped(m) && (p.endedAsPlanned(ps, m) || p.simulationEnded(m))
-	return p.MayKnock && p.storesFailures && state.Served(m) && !ended
+	return p.CanProbePorts && p.storesFailures && state.Served(m) && !ended
 }
 
-// knockingSinceStop returns what a machine's ports have answered since its provider last listed it as running, or nil.
-func (p *planner) knockingSinceStop(m *provisionrv1.Machine) *Knocking {
-	if known := p.recall(m.GetMetadata().GetName()); known.Knocked.After(known.DownSince) {
-		return known.Knocking
+// probeSinceStop returns what a machine's ports have answered since its provider last listed it as running, or nil.
+func (p *planner) probeSinceStop(m *provisionrv1.Machine) *PortProbe {
+	if known := p.memoryOf(m.GetMetadata().GetName()); known.ProbedAt.After(known.DownSince) {
+		return known.PortProbe
 	}
 	return nil
 }
 
-// awaitsKnock reports whether the ports of a stopped or unlisted machine have yet to be tried.
-func (p *planner) awaitsKnock(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.knocksOn(ps, m) && p.knockingSinceStop(m) == nil
+// awaitsPortProbe reports whether the ports of a stopped or unlisted machine have yet to be tried.
+func (p *planner) awaitsPortProbe(ps *poolState, m *provisionrv1.Machine) bool {
+	return p.shouldProbePorts(ps, m) && p.probeSinceStop(m) == nil
 }
 
 // portsAnswer reports whether a stopped or unlisted machine still takes or refuses connections.
 func (p *planner) portsAnswer(ps *poolState, m *provisionrv1.Machine) bool {
-	k := p.knockingSinceStop(m)
-	return p.knocksOn(ps, m) && k != nil && len(k.Open)+len(k.Refused) > 0
+	k := p.probeSinceStop(m)
+	return p.shouldProbePorts(ps, m) && k != nil && len(k.Open)+len(k.Refused) > 0
 }
 
 // PortsOf returns the TCP ports on which a machine may answer.
 func PortsOf(s *state.Snapshot, m *provisionrv1.Machine) []uint32 {
 	ports := append([]uint32{port.Greeting, uint32(s.SSHPort(m))}, portsOf(s.PoolOf(m).GetSpec()).all()...)
-	return ports[:min(len(ports), maxKnocked)]
+	return ports[:min(len(ports), maxProbedPorts)]
 }
 
 // servicePorts are the TCP ports of a pool's machines.
 type servicePorts struct {
-	// Clients are sent to endpoints. What a check connects to may listen on loopback only, and nothing need listen on an opened port.
+	// endpoints are the ports published to clients. checked are the ports of TCP checks, which may listen on loopback only. opened are
+	// the ports that the firewall allows, on which nothing has to listen.
 	endpoints, checked, opened []uint32
 }
 
@@ -103,7 +105,7 @@ func portsOf(spec *provisionrv1.PoolSpec) (s servicePorts) {
 }
 
 // verdict reports whether a machine seems to serve, and why. A port that gives no answer at all may be behind the firewall.
-func (k *Knocking) verdict(ports servicePorts) (s service, why string) {
+func (k *PortProbe) verdict(ports servicePorts) (s serviceState, why string) {
 	first := func(among, answered []uint32) uint32 {
 		for _, n := range among {
 			if slices.Contains(answered, n) {

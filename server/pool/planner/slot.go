@@ -13,52 +13,56 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// slot describes the machines at one index of a pool, and what their last plan found.
+// slot is the planner's cached state of one position in a pool, such as web-2: its machines, and the results of its latest plan.
 type slot struct {
-	index  uint32
+	index uint32
+	// member is false if the slot was removed by scaling the pool down.
 	member bool
-	// row may be nil, and machines includes those that are gone. If readFrom is set, the pool's view has just read them there.
+	// row is the slot's stored record, or nil. machines includes the machines that are gone. If readFrom is set, both were just read
+	// from that snapshot and need not be read again.
 	row      *provisionrv1.Slot
 	machines []*provisionrv1.Machine
 	readFrom *state.Snapshot
-	// holder has a member slot's name and replacement will take it over. Either may be nil.
+	// holder is the current machine of a member slot, and replacement the machine that will take over. Either may be nil.
 	holder, replacement *provisionrv1.Machine
 	// leaving counts a member slot's earlier machines that still exist.
 	leaving int
-	// Decision is what was decided for the holder. outdated is its reason, if the holder is in a state to wait for a replacement.
+	// Decision says whether and how the holder must be replaced.
 	replace.Decision
-	// unapproved is set if the pool wants another machine in place of the holder, but nothing permits that loss.
+	// unapproved is set if the holder should be replaced, but its deletion has not been approved.
 	unapproved *provisionrv1.Failure
-	outdated   string
+	// outdated is the reason for the Decision, if the holder can keep running while a replacement comes up.
+	outdated string
 	// uninstallable is set if the holder stays because its successor could not install the pool's packages.
 	uninstallable *provisionrv1.Failure
-	// reclaimed is set if the holder is [replace.Reclaimed], and returns if it [planner.mayReturn].
-	reclaimed, returns bool
+	// reclaimed is set if the provider is reclaiming the holder's spot capacity. returnsToSpot is set if the holder runs on demand and
+	// may be replaced by a spot machine: see [planner.mayReturnToSpot].
+	reclaimed, returnsToSpot bool
 	// prepared is set if the replacement has nothing left to prove but the name.
 	prepared bool
-	// proven is set if the holder is in service and the verdict on its proofs is that they hold.
+	// proven is set if the holder is in service and its proofs pass.
 	proven bool
 	relocation
 
-	// stale is set if the slot is among [poolState.stale], and restless if it stays there after this plan.
-	stale, restless bool
+	// stale is set if the slot must be planned again ([poolState.stale]). staysStale is set if the next plan must visit it too.
+	stale, staysStale bool
 	// unsettled is set if it is among [poolState.unsettled].
 	unsettled bool
-	// witness is what the plans of its peers read of it.
+	// witness contains the facts about the holder on which its peers' plans depend.
 	witness witness
 	// hash is the holder's desired hash, if it has an agent.
 	hash    string
 	rollout rollout.Slot
-	// wake is when its plan changes by itself.
+	// wake is when a timer next changes the slot's plan.
 	wake time.Time
 }
 
-// witness is a live holder, whose proofs about its peers count. The zero value is none.
+// witness describes a holder whose probes of its peers are taken into account. The zero value means that the slot has none.
 type witness struct {
 	id string
 	// generation is the one that its agent runs.
 	generation uint64
-	// resolves is the time of [planner.resolvesItself].
+	// resolves is since when the machine has resolved its own DNS names: see [planner.resolvesItself].
 	resolves time.Time
 }
 
@@ -75,8 +79,8 @@ func (s *slot) blocked() bool {
 	return (s.Cause != replace.None || s.outdated != "") && s.Block.Ambiguous()
 }
 
-// failures counts the slot's machines that failed to come up with a generation.
-func (s *slot) failures(generation uint64) (n int) {
+// failedLaunches counts the slot's machines that failed to come up with a generation.
+func (s *slot) failedLaunches(generation uint64) (n int) {
 	for _, m := range s.machines {
 		if m.GetStatus().GetEvidence() != nil && m.GetSpec().GetPoolGeneration() == generation {
 			n++
@@ -91,8 +95,8 @@ func (s *slot) tried(generation uint64) bool {
 	return s.member && slices.ContainsFunc(s.machines, received)
 }
 
-// mark makes a slot stale.
-func (ps *poolState) mark(s *slot) {
+// markStale makes a slot stale.
+func (ps *poolState) markStale(s *slot) {
 	if !s.stale {
 		s.stale, ps.stale = true, append(ps.stale, s)
 	}
@@ -106,7 +110,7 @@ func (ps *poolState) markIndex(index uint32) *slot {
 		at, _ := slices.BinarySearchFunc(ps.ordered, s, byIndex)
 		ps.slots[index], ps.ordered = s, slices.Insert(ps.ordered, at, s)
 	}
-	ps.mark(s)
+	ps.markStale(s)
 	return s
 }
 

@@ -16,6 +16,7 @@ const (
 	reclaimSlack = 10 * time.Second
 )
 
+// reclaimed reports whether m is a spot machine that its provider has announced it will take back.
 func (p *planner) reclaimed(m *provisionrv1.Machine) bool {
 	return replace.Reclaimed(p.Snapshot, m)
 }
@@ -35,7 +36,7 @@ func (p *planner) planReclaim(ps *poolState, m *provisionrv1.Machine) bool {
 		return false
 	case phase < converging, ps.replacements[m.GetMetadata().GetName()]:
 		p.move(m, p.exitPhase(ps, m), reclaimedReason, time.Time{})
-	case p.servesToTheLast(ps, m):
+	case p.postponesReclaimDrain(ps, m):
 		return false
 	default:
 		set := SetPhase(m, draining, reclaimedReason, time.Time{})
@@ -46,14 +47,15 @@ func (p *planner) planReclaim(ps *poolState, m *provisionrv1.Machine) bool {
 	return true
 }
 
-// servesToTheLast reports whether a reclaimed machine stays in the shared names for now, because they would have no lasting machine
-// without it. It does so only while its drain still fits in before the announced end, and while that delays no replacement.
-func (p *planner) servesToTheLast(ps *poolState, m *provisionrv1.Machine) bool {
+// postponesReclaimDrain reports whether a reclaimed machine should stay in the pool's shared DNS names for the moment, because they contain
+// no machine that is not being reclaimed. It stays only while there is still time to drain before the announced end, and only if that
+// does not delay its replacement.
+func (p *planner) postponesReclaimDrain(ps *poolState, m *provisionrv1.Machine) bool {
 	end, policy := m.GetStatus().GetNotice().GetAt(), ps.pool.GetSpec().GetRollout()
 	switch {
 	case end == nil, !ps.undisturbed(m), p.stopped(m):
 		return false
-	case p.decided(ps, m).Exclusive, ps.pool.GetSpec().GetJobs() != nil, ps.hasLastingServer(p):
+	case p.replaceDecision(ps, m).Exclusive, ps.pool.GetSpec().GetJobs() != nil, ps.hasLastingServer(p):
 		return false
 	}
 	needs := max(p.cacheTime(m), poolview.DrainLimit(m))
@@ -82,11 +84,11 @@ func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	s, since := ps.slots[m.GetSpec().GetIndex()], status.GetSince().AsTime()
 	forNotice := status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_NOTICE
-	kept := forNotice && m == s.holder && !ps.safety.repair
+	notReplaced := forNotice && m == s.holder && !ps.safety.repair
 	switch taken := p.stopped(m) && !p.Presence[id].Connected; {
-	case taken && kept:
+	case taken && notReplaced:
 		if next := p.describeReclaim(ps, m); next != status.GetFailure().GetNext() { // Repair was disabled after the notice.
-			set := stay(m)
+			set := keepPhase(m)
 			set.Failure = noticeFailure(m, next)
 			set.Failure.Since = status.GetFailure().GetSince()
 			p.setPhase(set)
@@ -97,17 +99,17 @@ func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 			p.warn("LeaveFailed", ps.name, m, "the provider took "+m.GetSpec().GetSlot()+" away before beforeLeaving was seen to end")
 		}
 		p.add(Action{Op: Move, Machine: id, Phase: SetPhase(m, terminating, "the provider has reclaimed it", time.Time{}), EndsLeave: true})
-	case kept, forNotice && p.answersToItsName(ps, s, m):
+	case notReplaced, forNotice && p.stillReachedBySlotName(ps, s, m):
 		p.advanceDrain(ps, m, since)
 	default:
 		p.drain(ps, m)
 	}
 }
 
-// answersToItsName reports whether clients of a slot's own name may still come to a reclaimed machine, which keeps nothing from its
-// replacement.
-func (p *planner) answersToItsName(ps *poolState, s *slot, m *provisionrv1.Machine) bool {
-	if s.holder == nil || p.decided(ps, m).Exclusive {
+// stillReachedBySlotName reports whether a reclaimed machine should keep running because clients may still reach it through the slot's DNS
+// name. It returns false if the machine has resources, such as disks, that its replacement needs.
+func (p *planner) stillReachedBySlotName(ps *poolState, s *slot, m *provisionrv1.Machine) bool {
+	if s.holder == nil || p.replaceDecision(ps, m).Exclusive {
 		return false
 	}
 	next := s.holder.GetStatus()
@@ -120,8 +122,8 @@ func (p *planner) describeReclaim(ps *poolState, m *provisionrv1.Machine) string
 	case !ps.safety.repair:
 		return "safety.repairDisabled prevents its replacement, even once the provider has taken it away; " +
 			"`provisionr delete machine " + m.GetMetadata().GetName() + "` replaces it"
-	case p.decided(ps, m).Exclusive:
-		return "it is deleted once it has drained, and then its replacement starts; its data is lost" + p.decided(ps, m).Exceptions()
+	case p.replaceDecision(ps, m).Exclusive:
+		return "it is deleted once it has drained, and then its replacement starts; its data is lost" + p.replaceDecision(ps, m).Exceptions()
 	}
 	return "it is replaced while it drains; its data is lost"
 }

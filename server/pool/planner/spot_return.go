@@ -9,14 +9,14 @@ import (
 
 const (
 	returnReason = "it fell back to on-demand capacity, and there is spot capacity again"
-	// returnAgain is how long a pool waits after a return to spot has come to nothing. It is below ForgetAfter, because the record of
-	// that attempt's replacement is how every leader knows of it.
-	returnAgain = 30 * time.Minute
+	// spotReturnRetryAfter is how long a pool waits after a failed attempt to return to spot capacity. It must be shorter than ForgetAfter,
+	// because a new leader learns of the attempt only from the record of the abandoned machine.
+	spotReturnRetryAfter = 30 * time.Minute
 )
 
-// mayReturn reports whether a slot's holder has run on demand for spot.returnAfter, and nothing else is under way with it. If that ceases
-// to be true, the slot's replacement is given up.
-func (p *planner) mayReturn(ps *poolState, s *slot) bool {
+// mayReturnToSpot reports whether a slot's machine, which fell back to on-demand capacity, may be replaced by a spot machine. It must have
+// run for spot.returnAfter, and no other change may be in progress. If this stops being true, the spot replacement is abandoned.
+func (p *planner) mayReturnToSpot(ps *poolState, s *slot) bool {
 	atRest := ps.rollout.Settled == ps.rollout.Generation && ps.rollout.Halted == "" && !p.Snapshot.Paused(ps.pool)
 	return s.BackToSpot && atRest && s.keepsName() && ps.undisturbed(s.holder)
 }
@@ -24,16 +24,16 @@ func (p *planner) mayReturn(ps *poolState, s *slot) bool {
 // returnsWithReplacement reports whether a slot's replacement is of use for its return: it is a spot machine, or has yet to be launched as
 // one.
 func (s *slot) returnsWithReplacement() bool {
-	return s.returns && (s.replacement.GetStatus().GetLaunch() == nil || state.IsSpot(s.replacement))
+	return s.returnsToSpot && (s.replacement.GetStatus().GetLaunch() == nil || state.IsSpot(s.replacement))
 }
 
-// planReturn plans a spot replacement for the first slot that may return. It is called only while the pool has no replacement and no former
+// planReturnToSpot plans a spot replacement for the first slot that may return. It is called only while the pool has no replacement and no former
 // holder, so machines return one at a time.
-func (ps *poolState) planReturn(p *planner) {
+func (ps *poolState) planReturnToSpot(p *planner) {
 	var first *slot
 	var tried time.Time
 	for _, s := range ps.considered {
-		if !s.returns {
+		if !s.returnsToSpot {
 			continue
 		}
 		if first == nil {
@@ -41,7 +41,7 @@ func (ps *poolState) planReturn(p *planner) {
 		}
 		tried = later(tried, s.lastReplacementEnded())
 	}
-	if first == nil || !p.due(tried.Add(returnAgain)) || !ps.view.Budget.MayHandOver() || !ps.mayHandOver(p, first) {
+	if first == nil || !p.due(tried.Add(spotReturnRetryAfter)) || !ps.view.Budget.MayHandOver() || !ps.mayHandOver(p, first) {
 		return
 	}
 	if open, next := rollout.Within(ps.rollout.Policy.GetWindows(), p.now); !open {

@@ -45,7 +45,7 @@ func (p *planner) simulationEnded(m *provisionrv1.Machine) bool {
 // surelyDown reports whether more than its agent's silence shows that a machine is down, so that a lost server need not delay its repair.
 func (p *planner) surelyDown(m *provisionrv1.Machine) bool {
 	if p.instanceState(m) == findings.InstanceUnlisted {
-		return p.simulationEnded(m) || p.knockingSinceStop(m).unanswered()
+		return p.simulationEnded(m) || p.probeSinceStop(m).unanswered()
 	}
 	return p.stopped(m)
 }
@@ -57,28 +57,28 @@ func (p *planner) awaitsStart(ps *poolState, m *provisionrv1.Machine) bool {
 
 // repairOfStopped returns the repair of a silent machine that its provider does not list as running.
 func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair {
-	r := repair{at: p.patienceEnds(ps, m)}
+	r := repair{at: p.repairDueAt(ps, m)}
 	if hold := m.GetStatus().GetHold(); hold != nil {
-		r.held = findings.HoldLine(m.GetSpec().GetSlot(), hold)
+		r.blockedBy = findings.HoldLine(m.GetSpec().GetSlot(), hold)
 		return r
 	}
 	if p.endedAsPlanned(ps, m) {
 		return r
 	}
-	r.held = p.holdOfStopped(ps, m)
+	r.blockedBy = p.stoppedRepairWaitReason(ps, m)
 	if !p.awaitsStart(ps, m) {
 		r.at = p.withWarningTime(ps, m, r.at)
 		return r
 	}
-	// Starting harms nothing, so an outage does not hold it back: after a power cut, all machines need it.
+	// An outage does not postpone starting, because starting is harmless, and after a power cut all machines need it.
 	r.starts = p.Listings[m.GetSpec().GetProvider()].Capabilities.Start && !p.Snapshot.Paused(ps.pool)
 	r.starts = r.starts && !p.portsAnswer(ps, m) // It may be running on another host, from the same disks.
 	r.at = later(r.at, p.startDeadline(ps, m))
 	return r
 }
 
-// holdOfStopped returns why a stopped or unlisted machine is not replaced, or "".
-func (p *planner) holdOfStopped(ps *poolState, m *provisionrv1.Machine) string {
+// stoppedRepairWaitReason returns why a stopped or unlisted machine is not replaced, or "".
+func (p *planner) stoppedRepairWaitReason(ps *poolState, m *provisionrv1.Machine) string {
 	if run := p.Snapshot.RunWorkingOn(m); run != "" && p.instanceState(m) == findings.InstanceStopped {
 		return fmt.Sprintf("run %s has not finished with it; `provisionr workflow cancel %s` ends that run", run, run)
 	}
@@ -88,11 +88,11 @@ func (p *planner) holdOfStopped(ps *poolState, m *provisionrv1.Machine) string {
 	if p.portsAnswer(ps, m) {
 		return fmt.Sprintf("its address still answers; `provisionr delete machine %s` replaces it anyway", m.GetMetadata().GetName())
 	}
-	return p.repairHold(ps, m, false)
+	return p.repairWaitReason(ps, m, false)
 }
 
-// withWarningTime returns when a machine that is not going to be started is replaced. That is at the given time, unless it has passed
-// without being announced, as during a pause. Then the machine gets another silentAfter.
+// withWarningTime returns when to replace a machine that will not be started. That is normally at. If at has passed without being shown
+// to users, for example during a pause, the machine gets another silentAfter so that they can react.
 func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at time.Time) time.Time {
 	announced, latest := m.GetStatus().GetDeadline(), p.now.Add(ps.safety.silentAfter)
 	switch {
@@ -106,7 +106,8 @@ func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at tim
 	return latest
 }
 
-// startDeadline returns until when a stopped machine may be started. It rests on the machine's record, so it outlasts a leader.
+// startDeadline returns when attempts to start a stopped machine are given up. It is based on the machine's record, so it survives a
+// change of leader.
 func (p *planner) startDeadline(ps *poolState, m *provisionrv1.Machine) time.Time {
 	status, within := m.GetStatus(), ps.safety.startWithin()
 	if status.GetPhase() != unreachable || status.GetDeadline() == nil {
@@ -115,7 +116,7 @@ func (p *planner) startDeadline(ps *poolState, m *provisionrv1.Machine) time.Tim
 	if first := status.GetStart().GetTryingSince(); first != nil {
 		return first.AsTime().Add(within)
 	}
-	return later(status.GetDeadline().AsTime(), p.recall(m.GetMetadata().GetName()).DownSince.Add(within))
+	return later(status.GetDeadline().AsTime(), p.memoryOf(m.GetMetadata().GetName()).DownSince.Add(within))
 }
 
 // planStart plans the next attempt to start a machine if it is due, and reports whether starting has failed for good: an attempt was
@@ -125,7 +126,7 @@ func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (f
 	asked, answered := last.GetSince().AsTime(), last.GetAccepted() || last.GetError() != ""
 	next := asked.Add(Backoff(int(last.GetNumber()), ps.safety.unreachableAfter(), ps.safety.bootDeadline/2))
 	switch {
-	case r.held != "":
+	case r.blockedBy != "":
 	case asked.Before(r.at):
 		next = times.Earliest(next, r.at)
 	case answered:
@@ -163,15 +164,16 @@ func (p *planner) awaitsReportOfBoot(m *provisionrv1.Machine) bool {
 	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].Returned.Add(provingTime))
 }
 
-// describeStopped says what happens to a stopped or unlisted machine. loss says what a replacement costs, and pause how to prevent it.
+// describeStopped returns a message that says what will happen to a stopped or unlisted machine. loss describes the data that a
+// replacement destroys, and pause how to prevent that.
 func (p *planner) describeStopped(ps *poolState, m *provisionrv1.Machine, r repair, loss, pause string) string {
 	switch at := state.Moment(r.at); {
-	case r.held != "" && r.starts:
-		return "it is being started, and is not replaced for now: " + r.held
-	case r.held != "" && p.awaitsStart(ps, m):
-		return "it is neither started nor replaced for now: " + r.held
-	case r.held != "":
-		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.held, loss)
+	case r.blockedBy != "" && r.starts:
+		return "it is being started, and is not replaced for now: " + r.blockedBy
+	case r.blockedBy != "" && p.awaitsStart(ps, m):
+		return "it is neither started nor replaced for now: " + r.blockedBy
+	case r.blockedBy != "":
+		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.blockedBy, loss)
 	case r.starts:
 		return fmt.Sprintf("it is being started; if it still does not start at %s, it is replaced and %s; %s", at, loss, pause)
 	case p.awaitsStart(ps, m):

@@ -11,8 +11,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// terminate repeats the Terminate call until the machine is absent from a complete list. That list must have started after the call,
-// and after the last moment at which a launch could still take effect.
+// terminate repeats the Terminate call until the machine is absent from a complete list of instances, and then marks it gone. The list
+// must have started after the call, and after the last moment at which a launch could still take effect.
+//
+// For example, if a launch call timed out at 3:00 and the provider's lists may lag by a minute, only a list that started at 3:01 or
+// later proves that the call created no instance.
 func (p *planner) terminate(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	if status.GetLaunch() == nil {
@@ -24,16 +27,16 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 		p.showProviderOutage(m)
 		return
 	}
-	if p.hasRequests(m) {
+	if p.awaitsBalancerDrain(m) {
 		return
 	}
-	done := p.recall(id).Terminated
+	terminatedAt := p.memoryOf(id).Terminated
 	_, listed := listing.Instances[id]
-	if done.IsZero() || listed && listing.Started.After(done) {
+	if terminatedAt.IsZero() || listed && listing.Started.After(terminatedAt) {
 		p.add(Action{Op: Terminate, Machine: id, Provider: m.GetSpec().GetProvider(), ProviderID: status.GetProviderId()})
 		return
 	}
-	if listed || !listing.Started.After(done) {
+	if listed || !listing.Started.After(terminatedAt) {
 		return
 	}
 	last := p.lastLaunch(m)
@@ -52,7 +55,7 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 // phase, and none outlasts LaunchTimeout.
 func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
-	known := p.recall(m.GetMetadata().GetName())
+	known := p.memoryOf(m.GetMetadata().GetName())
 	switch answered := status.GetProviderId() != ""; {
 	case answered && known.OwnLaunch:
 		return time.Time{}
@@ -70,9 +73,9 @@ func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 
 // planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
 func (p *planner) planOrphans() {
-	grace, whose := OrphanGrace, "that is not on record"
+	grace, description := OrphanGrace, "that is not on record"
 	if p.Snapshot.Cluster().GetIncarnation() > 1 && p.Snapshot.LastRestore() == nil { // Servers of an earlier release have restored it.
-		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
+		grace, description = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
 		name, id, _ := strings.Cut(key, "/")
@@ -82,13 +85,13 @@ func (p *planner) planOrphans() {
 		}
 		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
 		if p.Snapshot.Cluster().GetPaused() != "" {
-			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is kept while the cluster is paused")
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+description+": it is kept while the cluster is paused")
 			continue
 		}
 		// A machine that was declared lost gets no grace period: its replacement may already be running.
 		givenUp := p.Snapshot.Machine(id).GetStatus().GetLost() || p.Snapshot.UnknownInstance(id).GetDeleted()
 		if !givenUp && !p.due(p.Unexplained[key].Add(grace)) {
-			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+description+": it is terminated after "+grace.String())
 			continue
 		}
 		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})

@@ -13,32 +13,35 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Tracker keeps a leader's [Memory] and makes its plans. Each has all the actions that [Plan] would return, and costs what has changed:
+// Tracker is the incremental version of [Plan]. It owns the leader's [Memory] and caches the result for each slot, so that it returns
+// the same actions as Plan at a cost proportional to the changes:
 //
-//   - A slot is planned if one of its inputs has changed, if it had an action, or if it [planner.looksAround].
-//   - A pool's budget and rollout are planned if one of its slots is, or if they had an action. They rest on the sums of all slots, and
-//     read the results that were kept of those that are not [planner.calm], or of all if [poolState.needsAll] is set.
-//   - A write to a pool drops what was kept of it, unless only its wait was published or it [poolState.keepsConfiguration].
-//   - A resized pool first gets a single [CarryProofs], in place of the moves that [Plan] has for the machines that the resize does not
-//     affect. Its other actions follow when that has ended.
-//   - Anything that is not known to be harmless drops everything.
+//   - A slot is planned again (it is "stale") if one of its inputs has changed, if it had an action, or if it has inputs that the
+//     Tracker does not follow ([planner.hasUntrackedInputs]).
+//   - A pool's budget and rollout are planned again if one of its slots is, or if they had an action. They use totals over all slots,
+//     and the cached results of the slots that are not [planner.calm], or of all slots if [poolState.needsAll] is set.
+//   - A write to a pool invalidates the pool's cache, unless it only changes the rollout's wait reason or the size
+//     ([poolState.keepsConfiguration]).
+//   - A resized pool first gets a single [CarryProofs] action, where [Plan] has a Move for each unaffected machine. The pool's other
+//     actions follow when that action has ended.
+//   - Any change that is not known to be harmless invalidates all caches.
 //
-// It keeps one entry for each slot on record.
+// The cache has one entry for each stored slot.
 type Tracker struct {
 	Memory
 	// Audit, where set, makes each plan be repeated over all machines, and is called with any difference.
 	Audit func(difference string)
 
 	desiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)
-	// snapshot is the one that was planned last, or nil if nothing that was kept is valid.
+	// snapshot is the state that was planned last, or nil if all caches are invalid.
 	snapshot *state.Snapshot
 	agents   sessions
 	// pools has an entry for each of [poolNames], which is nil if the pool must be read anew.
 	pools     map[string]*poolState
 	firewalls map[string][]*compiledFirewall
-	// touched holds the machines with news since the last plan, by id.
+	// touched is the set of IDs of the machines whose inputs have changed since the last plan.
 	touched map[string]bool
-	// lists holds what is kept of the latest complete list of each provider.
+	// lists contains the result of comparing each provider's latest complete list with the records.
 	lists map[string]comparedList
 }
 
@@ -66,7 +69,7 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 		before := t.Memory.clone()
 		defer func() { t.audit(v, before, now, out, func(_, detail string) { t.Audit(detail) }) }()
 	}
-	anyHash := t.follow(v.Snapshot)
+	anyHashMayDiffer := t.markChanges(v.Snapshot)
 	var pools []*poolState
 	var carries []Action
 	for name, ps := range t.pools {
@@ -74,16 +77,16 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 			ps = newPoolState(v.Snapshot, name)
 			t.pools[name] = ps
 		}
-		ps.view.Advance(v.Snapshot) // Also at rest, or each pool would keep another old state in memory.
+		ps.view.Advance(v.Snapshot) // Even for an idle pool, so that it does not keep an old snapshot in memory.
 		ps.markDue(now)
 		if ps.outOfDate(v.Snapshot) {
 			if a, waits := newPlanner(v, now, t.firewalls).planCarry(ps); waits {
 				carries, out.Wake = append(carries, a), times.Earliest(out.Wake, ps.waitsUntil)
 				continue
 			}
-			ps.takeRecord(v.Snapshot)
+			ps.refreshPool(v.Snapshot)
 		}
-		if anyHash {
+		if anyHashMayDiffer {
 			ps.markRehashed(v)
 		}
 		if len(ps.stale) == 0 && !ps.active && (ps.wake.IsZero() || ps.wake.After(now)) {
@@ -111,10 +114,10 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 	return Outcome{Actions: slices.Insert(actions, 0, carries...), Wake: times.Earliest(out.Wake, wake), Pools: len(pools), Slots: p.slots}
 }
 
-// ObserveSessions takes the machines whose agents have a session, and reports whether that is news. complete is false if a member has
-// not told of its own. The map must not change afterwards.
+// ObserveSessions records the set of machines whose agents are connected, and reports whether it has changed. complete is false if some
+// server has not reported its sessions. The caller must not modify the map afterwards.
 func (t *Tracker) ObserveSessions(connected map[string]bool, complete bool) bool {
-	before, news, kept := t.agents, t.agents.complete != complete, 0
+	before, changed, stillConnected := t.agents, t.agents.complete != complete, 0
 	t.agents = sessions{connected, complete}
 	if before.complete != complete {
 		for id, seen := range t.Presence {
@@ -125,13 +128,13 @@ func (t *Tracker) ObserveSessions(connected map[string]bool, complete bool) bool
 	}
 	for id := range connected {
 		if before.connected[id] {
-			kept++
+			stillConnected++
 		} else {
-			t.touched[id], news = true, true
+			t.touched[id], changed = true, true
 		}
 	}
-	if kept == len(before.connected) {
-		return news
+	if stillConnected == len(before.connected) {
+		return changed
 	}
 	for id := range before.connected {
 		if !connected[id] {
@@ -154,12 +157,13 @@ func (t *Tracker) ObserveResult(a Action) {
 	}
 }
 
-// follow marks what has changed since the last plan, and reports whether the desired hash of any other machine may have.
-func (t *Tracker) follow(s *state.Snapshot) (anyHash bool) {
+// markChanges marks as stale the slots that have changed since the last plan. It reports whether the desired state of other machines may
+// have changed too.
+func (t *Tracker) markChanges(s *state.Snapshot) (anyHash bool) {
 	before := t.snapshot
 	t.snapshot = s
 	if before == nil || !t.followWrites(before, s) {
-		t.startOver(s)
+		t.invalidateAll(s)
 	} else if before != s {
 		var machines map[string]bool
 		machines, anyHash = t.desiredChanges(before, s)
@@ -174,19 +178,19 @@ func (t *Tracker) follow(s *state.Snapshot) (anyHash bool) {
 	return anyHash
 }
 
-// startOver drops all that was kept of earlier plans.
-func (t *Tracker) startOver(s *state.Snapshot) {
+// invalidateAll invalidates all caches.
+func (t *Tracker) invalidateAll(s *state.Snapshot) {
 	clear(t.pools)
 	clear(t.lists)
 	for name := range poolNames(s) {
 		t.pools[name] = nil
 	}
 	clear(t.firewalls)
-	t.around = nil
+	t.agentCounts = nil
 	t.forgetMachines(s)
 }
 
-// followWrites marks what was written between two snapshots. It reports false if that may concern everything.
+// followWrites invalidates the cache entries that the writes between two snapshots affect. It returns false if all may be affected.
 func (t *Tracker) followWrites(before, after *state.Snapshot) bool {
 	writes, known := after.Diff(before.Mark())
 	proofs, proofsKnown := after.DiffProofs(before.Mark())
@@ -209,7 +213,7 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys:
 		// No plan reads them.
 	case state.TableZones, state.TableWorkflows, state.TableDiskHomes:
-		// Only restless slots read them.
+		// Only slots that are planned every time read these tables.
 	case state.TableCluster:
 		// The record is also written with each change of DNS.
 		was, is := before.Cluster(), after.Cluster()
@@ -241,8 +245,9 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 	return true
 }
 
-// takeWait takes a pool's new record if that only says something else about why its rollout waits, which no slot reads. ps may be nil.
-func (ps *poolState) takeWait(is *provisionrv1.Pool) bool {
+// updateIfOnlyWaitChanged updates the cached pool if the new record differs only in the rollout's wait reason, which no slot depends on. It reports
+// whether it did. ps may be nil.
+func (ps *poolState) updateIfOnlyWaitChanged(is *provisionrv1.Pool) bool {
 	if ps == nil || proto.Equal(ps.pool.GetRollout().GetWait(), is.GetRollout().GetWait()) {
 		return false
 	}
@@ -256,12 +261,13 @@ func (ps *poolState) takeWait(is *provisionrv1.Pool) bool {
 	return true
 }
 
-// followMachine takes two versions of a row, either of which may be nil. The newer one is among the touched.
+// followMachine invalidates the caches that a change of a machine's record affects. Either version may be nil. The caller has already
+// added the machine to t.touched.
 func (t *Tracker) followMachine(was, is *provisionrv1.Machine) {
 	t.markMachine(was)
 	a, b := was.GetStatus(), is.GetStatus()
 	if a.GetPhase() != b.GetPhase() || failureDomainsOf(was) != failureDomainsOf(is) {
-		t.around = nil
+		t.agentCounts = nil
 	}
 	if a.GetAddress() != b.GetAddress() || a.GetAddress6() != b.GetAddress6() || LiveRecord(was) != LiveRecord(is) {
 		clear(t.firewalls)
@@ -283,7 +289,7 @@ func (t *Tracker) markSlot(pool string, index uint32) {
 	}
 }
 
-// markRehashed makes the slots stale whose desired hash has changed and matters.
+// markRehashed marks a slot stale if the hash of its desired state has changed and pool-wide decisions read the slot.
 func (ps *poolState) markRehashed(v View) {
 	matters := ps.unsettled
 	if ps.needsAll {
@@ -291,12 +297,12 @@ func (ps *poolState) markRehashed(v View) {
 	}
 	for _, s := range matters {
 		if !s.stale && s.hash != s.desiredHash(v) {
-			ps.mark(s)
+			ps.markStale(s)
 		}
 	}
 }
 
-// markDue makes the slots stale whose time has come.
+// markDue marks the slots whose wake-up time has passed as stale.
 func (ps *poolState) markDue(now time.Time) {
 	if ps.slotsWake.IsZero() || ps.slotsWake.After(now) {
 		return
@@ -308,7 +314,7 @@ func (ps *poolState) markDue(now time.Time) {
 		case s.wake.After(now):
 			ps.slotsWake = times.Earliest(ps.slotsWake, s.wake)
 		default:
-			ps.mark(s)
+			ps.markStale(s)
 		}
 	}
 }

@@ -10,17 +10,17 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 )
 
-// clone returns a memory whose entries for machines are its own.
+// clone returns a copy of mem that does not share its per-machine entries.
 func (mem Memory) clone() Memory {
-	mem.Machines, mem.Presence, mem.around = maps.Clone(mem.Machines), maps.Clone(mem.Presence), nil
+	mem.Machines, mem.Presence, mem.agentCounts = maps.Clone(mem.Machines), maps.Clone(mem.Presence), nil
 	for id, known := range mem.Machines {
 		mem.Machines[id] = new(*known)
 	}
 	return mem
 }
 
-// PlanChecked is [Tracker.Plan], compared with a plan over all machines. If they differ, which is a defect, it drops all that was kept,
-// plans again, and names what differed.
+// PlanChecked runs the incremental [Tracker.Plan] and compares the result with a full plan. A difference is a bug in the caching:
+// PlanChecked then invalidates all caches, plans again, and returns the subjects that differed.
 func (t *Tracker) PlanChecked(v View, now time.Time) (out Outcome, differ []string) {
 	before := t.Memory.clone()
 	out = t.Plan(v, now)
@@ -32,7 +32,8 @@ func (t *Tracker) PlanChecked(v View, now time.Time) (out Outcome, differ []stri
 	return out, differ
 }
 
-// audit repeats a plan over all machines, from the memory as it was before, and reports what differs. Only the subject is fit for a log.
+// audit computes a full plan from mem, the memory as it was before the incremental plan, and calls report for each difference from got.
+// Only the subject is suitable for logging.
 func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report func(subject, detail string)) {
 	mem.forgetMachines(v.Snapshot)
 	pools := readAll(v.Snapshot)
@@ -42,7 +43,7 @@ func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report f
 		got.Actions, pools = got.Actions[1:], slices.DeleteFunc(pools, func(ps *poolState) bool { return ps.name == carry.Pool })
 	}
 	actions, wake := t.planAfresh(v, &mem, now, pools)
-	if got, want := spellOut(got.Actions), spellOut(actions); !slices.Equal(got, want) {
+	if got, want := formatActions(got.Actions), formatActions(actions); !slices.Equal(got, want) {
 		report("actions", fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
 	}
 	if !times.Earliest(got.Wake, wake).Equal(got.Wake) {
@@ -52,13 +53,13 @@ func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report f
 		report("presence", fmt.Sprintf("%d machines and %v are known, want %d and %v", len(t.Machines), t.Presence, len(mem.Machines), mem.Presence))
 	}
 	for id, want := range mem.Machines {
-		if got := t.recall(id); got != *want {
+		if got := t.memoryOf(id); got != *want {
 			report("memory of "+id, fmt.Sprintf("the memory of %s is %+v, want %+v", id, got, *want))
 		}
 	}
 }
 
-// planAfresh observes and plans pools without anything that was kept of earlier plans.
+// planAfresh updates mem and plans the pools without using any cache.
 func (t *Tracker) planAfresh(v View, mem *Memory, now time.Time, pools []*poolState) ([]Action, time.Time) {
 	mem.observe(v, pools, t.agents, now)
 	v.Memory = *mem
@@ -81,8 +82,8 @@ func (t *Tracker) auditCarry(v View, mem Memory, now time.Time, carry Action, re
 	}
 }
 
-// spellOut returns all fields of each action.
-func spellOut(actions []Action) (lines []string) {
+// formatActions formats each action with all its fields, for comparison.
+func formatActions(actions []Action) (lines []string) {
 	type fields Action
 	for _, a := range actions {
 		if a.Ensured != nil {

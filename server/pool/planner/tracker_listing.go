@@ -2,14 +2,16 @@ package planner
 
 import "github.com/provisionr/provisionr/server/state"
 
-// comparedList is what remains of comparing a provider's list with the records.
+// comparedList is the result of comparing a provider's list of instances with the machine records. It lets the next comparison skip
+// unchanged machines.
 type comparedList struct {
 	mark state.Mark
-	// open holds the IDs of the machines that did not run, or had several instances, and of the instances that had no record.
-	open map[string]bool
+	// recheck is the set of IDs to compare again: machines that were not running or had several instances, and instances without a record.
+	recheck map[string]bool
 }
 
-// ObserveListing takes the list of a provider that follows another. It reads no record of a machine that runs as it did before.
+// ObserveListing updates the Tracker with l, a provider's new list of instances. before is the previous list. It skips running machines
+// whose instance and record are unchanged.
 func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before, l Listing) {
 	if before.Known != l.Known || before.Capabilities != l.Capabilities {
 		t.snapshot = nil
@@ -18,12 +20,12 @@ func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before,
 	if !l.Known {
 		return
 	}
-	open, orphans := map[string]bool{}, len(t.Unexplained) > 0
+	recheck, orphans := map[string]bool{}, len(t.Unexplained) > 0
 	for id := range t.lists[providerName].toCompare(s, before, l) {
 		m := s.Machine(id)
 		if m.GetSpec().GetProvider() != providerName || m.GetStatus().GetPhase() == gone {
 			if _, listed := l.Instances[id]; listed {
-				open[id], orphans = true, true
+				recheck[id], orphans = true, true
 			}
 			continue
 		}
@@ -33,18 +35,18 @@ func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before,
 			t.touched[id] = true
 		}
 		if !l.running(id) || len(l.Duplicates[id]) > 0 {
-			open[id] = true
+			recheck[id] = true
 		}
 	}
-	t.lists[providerName] = comparedList{s.Mark(), open}
+	t.lists[providerName] = comparedList{s.Mark(), recheck}
 	if orphans {
 		t.trackOrphans(s, providerName, l)
 	}
 }
 
-// toCompare returns the IDs that were left open, and those whose record or instance may have changed since. It uses c up.
+// toCompare returns c.recheck plus the IDs whose record or instance may have changed. It modifies c's map, so c must not be used again.
 func (c comparedList) toCompare(s *state.Snapshot, before, l Listing) map[string]bool {
-	ids := c.open
+	ids := c.recheck
 	writes, known := s.Diff(c.mark)
 	if !known || ids == nil {
 		ids, before = map[string]bool{}, Listing{}

@@ -11,9 +11,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Comparing each list of instances incrementally must find the same stopped machines and orphans as comparing it from scratch.
 func TestFollowingListsFindsWhatComparingAllMachinesDoes(t *testing.T) {
 	f, random := newFleet(t, 4), rand.New(rand.NewPCG(1, 2))
-	followed, whole := planner.NewTracker(nil), planner.NewTracker(nil)
+	incremental, fromScratch := planner.NewTracker(nil), planner.NewTracker(nil)
 	before := planner.Listing{Instances: map[string]provider.Instance{}}
 	for step := range 200 {
 		if step%25 == 0 {
@@ -26,11 +27,11 @@ func TestFollowingListsFindsWhatComparingAllMachinesDoes(t *testing.T) {
 		if is := []provider.State{provider.Running, provider.Stopped, provider.Gone}[random.IntN(3)]; is != provider.Gone {
 			l.Add(provider.Instance{MachineID: id, State: is})
 		}
-		followed.ObserveListing(f.Read(), "local", before, l)
-		whole.ObserveListing(f.Read(), "local", planner.Listing{}, l)
-		sameDown := maps.EqualFunc(followed.Machines, whole.Machines, func(a, b *planner.MachineMemory) bool { return *a == *b })
-		if !sameDown || !maps.Equal(followed.Unexplained, whole.Unexplained) {
-			t.Fatalf("step %d: the same machines are down: %t; the orphans are %v, want %v", step, sameDown, followed.Unexplained, whole.Unexplained)
+		incremental.ObserveListing(f.Read(), "local", before, l)
+		fromScratch.ObserveListing(f.Read(), "local", planner.Listing{}, l)
+		sameDown := maps.EqualFunc(incremental.Machines, fromScratch.Machines, func(a, b *planner.MachineMemory) bool { return *a == *b })
+		if !sameDown || !maps.Equal(incremental.Unexplained, fromScratch.Unexplained) {
+			t.Fatalf("step %d: the same machines are down: %t; the orphans are %v, want %v", step, sameDown, incremental.Unexplained, fromScratch.Unexplained)
 		}
 		before = l
 	}

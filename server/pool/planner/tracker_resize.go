@@ -15,9 +15,13 @@ import (
 // carryWithin bounds how long a resized pool waits for its [CarryProofs]. After that, each of its machines is planned.
 const carryWithin = 5 * time.Second
 
-// resizing is what a [Tracker] needs to keep its plans of a pool through a resize.
+// resizing is the state that lets a [Tracker] keep its cache of a pool through a resize.
+//
+// A resize creates a generation, which every machine must prove. When a pool grows from 1000 to 1001 machines, however, most desired
+// states stay the same. A single "carry" ([CarryProofs]) extends those machines' proofs to the new generation, and only the others are
+// planned again.
 type resizing struct {
-	// rewritten is set if the pool or one of its revisions was written after the poolState took the pool's record.
+	// rewritten is set if the pool or one of its revisions was written after the pool's record was cached.
 	rewritten bool
 	// carry is the pool's [state.Snapshot.LastCarry] as of that record.
 	carry *state.Carry
@@ -27,7 +31,7 @@ type resizing struct {
 	attempted uint64
 }
 
-// followPool takes a write to a pool or to one of its revisions.
+// followPool updates the caches after a write to a pool or to one of its revisions.
 func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
 	row := cmp.Or(w.Row(after), w.Row(before))
 	if row == nil {
@@ -35,7 +39,7 @@ func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
 	}
 	name := state.PoolOf(row)
 	ps := t.pools[name]
-	if is, ok := w.Row(after).(*provisionrv1.Pool); ok && ps.takeWait(is) {
+	if is, ok := w.Row(after).(*provisionrv1.Pool); ok && ps.updateIfOnlyWaitChanged(is) {
 		return
 	}
 	clear(t.firewalls)
@@ -71,8 +75,8 @@ func (ps *poolState) keepsConfiguration(s *state.Snapshot) bool {
 	if ps.pool.GetRollout() == nil || is.GetRollout() == nil || is.GetSpec().GetJobs() != nil || s.FeatureLevel() < state.LevelCarried {
 		return false
 	}
-	rests := func(r rollout.Pool) bool { return !underWay(r) && len(r.Unproven) == 0 && r.Unresolved == nil }
-	return rests(ps.rollout) && state.OnlyResized(ps.pool, is) && rests(rollout.Of(s, is))
+	idle := func(r rollout.Pool) bool { return !rolloutInProgress(r) && len(r.Unproven) == 0 && r.Unresolved == nil }
+	return idle(ps.rollout) && state.OnlyResized(ps.pool, is) && idle(rollout.Of(s, is))
 }
 
 // planCarry returns the action that records a resize as proven on the machines that it does not affect. It reports false if there are
@@ -90,7 +94,7 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	case ps.peers <= 1: // A machine that has proven itself alone needs a peer's proof as soon as there is a peer.
 		return Action{}, false
 	}
-	// A stale slot's machine may have stopped being a witness.
+	// A stale slot's machine may have stopped probing its peers, so the proofs that it reported cannot be carried.
 	inDoubt := map[string]bool{}
 	for _, s := range ps.stale {
 		for proof := range p.Snapshot.ProofsBy(s.witness.id) {
@@ -99,7 +103,7 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	}
 	a, carried := Action{Op: CarryProofs, Pool: ps.name, ResizedFrom: from, Generation: generation, Reason: allProven}, 0
 	for _, s := range ps.ordered {
-		if s.restsIn(pool) && !inDoubt[s.row.GetHolder()] && p.stillProven(pool, s.holder) {
+		if s.idleAndProvenIn(pool) && !inDoubt[s.row.GetHolder()] && p.stillProven(pool, s.holder) {
 			carried++
 			continue
 		}
@@ -112,8 +116,8 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	return a, carried > 0 && len(a.Machines) <= state.MaxProvenTogether
 }
 
-// restsIn reports whether a slot is calm, has a proven machine, and remains a member of a resized pool.
-func (s *slot) restsIn(pool *provisionrv1.Pool) bool {
+// idleAndProvenIn reports whether a slot is calm, has a proven machine, and remains a member of a resized pool.
+func (s *slot) idleAndProvenIn(pool *provisionrv1.Pool) bool {
 	return !s.stale && !s.unsettled && s.holder != nil && s.proven && len(s.Growths) == 0 && state.IsMember(pool, s.index)
 }
 
@@ -128,20 +132,25 @@ func (p *planner) stillProven(pool *provisionrv1.Pool, m *provisionrv1.Machine) 
 	return p.converged(m) && !slices.ContainsFunc(pool.GetSpec().GetEndpoints(), objects)
 }
 
-// takeRecord takes the record of a pool that [poolState.keepsConfiguration]. Slots keep their plans if they are at rest and have
-// proven its generation. All others become stale.
-func (ps *poolState) takeRecord(snapshot *state.Snapshot) {
+// refreshPool refreshes the cached record of a pool for which [poolState.keepsConfiguration] is true. Idle slots that have proven the
+// new generation keep their cached plans. All others become stale.
+func (ps *poolState) refreshPool(snapshot *state.Snapshot) {
 	pool, buffer, carry := snapshot.Pool(ps.name), ps.rollout.Slots, snapshot.LastCarry(ps.name)
 	resized := pool.GetMetadata().GetGeneration() != ps.rollout.Generation || carry != ps.carry
-	ps.pool, ps.safety, ps.rollout, ps.resizing = pool, safetyOf(pool), rollout.Of(snapshot, pool), resizing{carry: carry}
-	ps.rollout.Slots, ps.active, ps.needsAll, ps.ending = buffer, true, false, false
+	ps.pool = pool
+	ps.safety = safetyOf(pool)
+	ps.rollout = rollout.Of(snapshot, pool)
+	ps.rollout.Slots = buffer
+	ps.resizing = resizing{carry: carry}
+	ps.active = true
+	ps.needsAll, ps.ending = false, false
 	ps.view.SetRecord(pool)
 	clear(ps.past)
 	clear(ps.agentLevels)
 	ps.members = 0
 	for _, s := range ps.ordered {
-		if s.unsettled || s.rollout.Restarted || resized && !s.restsIn(pool) {
-			ps.mark(s)
+		if s.unsettled || s.rollout.Restarted || resized && !s.idleAndProvenIn(pool) {
+			ps.markStale(s)
 		}
 		if s.member = state.IsMember(pool, s.index); s.member && s.row != nil {
 			ps.members++
@@ -152,16 +161,16 @@ func (ps *poolState) takeRecord(snapshot *state.Snapshot) {
 	}
 	for m := range snapshot.MachinesOf(ps.name) {
 		if s := ps.slots[m.GetSpec().GetIndex()]; !s.stale && m.GetMetadata().GetName() == s.row.GetHolder() {
-			ps.takeHolder(s, m)
+			ps.refreshHolder(s, m)
 		}
 	}
 }
 
-// takeHolder takes the machine of a slot at rest after a resize. At most its proven generation has changed.
-func (ps *poolState) takeHolder(s *slot, m *provisionrv1.Machine) {
+// refreshHolder refreshes the cached machine of an idle slot after a resize. Only its proven generation can have changed.
+func (ps *poolState) refreshHolder(s *slot, m *provisionrv1.Machine) {
 	generation := ps.rollout.Generation
 	if m.GetStatus().GetProvenGeneration() != generation {
-		ps.mark(s)
+		ps.markStale(s)
 		return
 	}
 	s.machines[slices.Index(s.machines, s.holder)] = m

@@ -31,7 +31,8 @@ type fleet struct {
 	tracker  *planner.Tracker
 	now      time.Time
 	sessions map[string]bool
-	// reports says which agents report their new states. losesCarries drops those actions without a result.
+	// reports selects the agents that report their new states. losesCarries drops all CarryProofs actions, which extend existing proofs
+	// to a resized pool.
 	reports      func(index uint32) bool
 	losesCarries bool
 	// planned counts the plans of slots.
@@ -41,7 +42,7 @@ type fleet struct {
 func everyAgent(uint32) bool { return true }
 func noAgent(uint32) bool    { return false }
 
-// newFleet returns a pool that is proven. In tests, all further plans are audited.
+// newFleet returns a fleet whose pool is fully proven. In tests, every later incremental plan is compared with a full plan.
 func newFleet(t testing.TB, size uint32, changes ...func(*provisionrv1.PoolSpec)) *fleet {
 	f := &fleet{t: t, now: time.Now(), sessions: map[string]bool{}, reports: everyAgent}
 	f.World = reconciletest.New(t, reconciletest.Config{
@@ -225,7 +226,7 @@ func TestNeighboursMustProveAResize(t *testing.T) {
 	if f.run(); f.Read().Revision("web", 2).GetProven() {
 		t.Error("the resize is proven although web-22 has not proven the state with its new peer")
 	}
-	f.scale(27) // The second resize must not count for what the first still lacks.
+	f.scale(27) // The second resize must not hide the proof that is missing from the first.
 	f.run()
 	if got, want := f.behind(), []uint32{22}; !slices.Equal(got, want) {
 		t.Errorf("machines %v are behind, want %v", got, want)

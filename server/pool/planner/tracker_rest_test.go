@@ -13,8 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// While a new leader waits for 50 agents to reconnect, it plans only the slots that each reconnection affects.
 func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
-	view, _ := crowd(t, 1, 50, func(*provisionrv1.Machine) {})
+	view, _ := largeFleetView(t, 1, 50, func(*provisionrv1.Machine) {})
 	tracker := planner.NewTracker(func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false })
 	tracker.Ensured, tracker.Audit = view.Ensured, func(difference string) { t.Error(difference) }
 	now := epoch
@@ -42,7 +43,7 @@ func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
 }
 
 func TestPoolAtRestKeepsNoOldSnapshot(t *testing.T) {
-	view, store := crowd(t, 1, 5, func(*provisionrv1.Machine) {})
+	view, store := largeFleetView(t, 1, 5, func(*provisionrv1.Machine) {})
 	tx := store.Begin()
 	tx.Put(&provisionrv1.Revision{Pool: "p0", Generation: 1, Spec: view.Snapshot.Pool("p0").GetSpec(), Proven: true})
 	if err := tx.Commit(); err != nil {
@@ -76,8 +77,8 @@ func TestRepairBeginsWhereAPeerCanProveIt(t *testing.T) {
 		s.machine(index, provisionrv1.Phase_PHASE_UNREACHABLE, onSpot).silent(index, epoch).down(index)
 	}
 	now := epoch.Add(2 * time.Hour)
-	got := strings.Join(s.local(func(l *planner.Listing) { l.Started = now }).plan(t, now), "\n")
+	got := strings.Join(s.editListing(func(l *planner.Listing) { l.Started = now }).plan(t, now), "\n")
 	if !strings.Contains(got, "m-web-21 to terminating") || strings.Contains(got, "m-web-1 to terminating") {
-		t.Errorf("want web-21 replaced before web-1, which only the dead probe:\n%s", got)
+		t.Errorf("want web-21 replaced before web-1, which only dead machines would probe:\n%s", got)
 	}
 }

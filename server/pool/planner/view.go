@@ -25,8 +25,8 @@ type View struct {
 	AgentProgram func(goarch string) []byte
 	// DesiredHash returns the hash of the desired state that a machine's agent would be given now.
 	DesiredHash func(machineID string) string
-	// MayKnock is set if the ports of silent machines can be tried.
-	MayKnock bool
+	// CanProbePorts is set if the leader can probe the ports of machines whose agents are disconnected.
+	CanProbePorts bool
 }
 
 // Listing is one list of a provider's instances.
@@ -48,7 +48,7 @@ type Listing struct {
 // running reports whether the machine is listed as starting or running.
 func (l Listing) running(machineID string) bool {
 	i, ok := l.Instances[machineID]
-	return ok && live(i)
+	return ok && startingOrRunning(i)
 }
 
 // sameAs reports whether another list says the same of a machine.
@@ -59,7 +59,7 @@ func (l Listing) sameAs(other Listing, machineID string) bool {
 	return a == b && notices && slices.Equal(l.Duplicates[machineID], other.Duplicates[machineID])
 }
 
-func live(i provider.Instance) bool {
+func startingOrRunning(i provider.Instance) bool {
 	return i.State == provider.Starting || i.State == provider.Running
 }
 
@@ -68,9 +68,10 @@ type Presence struct {
 	Connected bool
 	// SilentSince is when this leader first missed the agent; zero while connected.
 	SilentSince time.Time
-	// Unsure is set if the agent might be connected to a member that does not answer, or kept out by one that is behind.
+	// Unsure is set if the agent might be connected to a server that does not respond, or be rejected by a server that lags behind.
 	Unsure bool
-	// BacksOff is set if the servers may be what the agent misses: this leader has not seen it yet, or has lost most agents at once.
+	// BacksOff is set if the agent may be in reconnect backoff after an outage of the servers: this leader has not seen it yet, or has
+	// lost most agents at once.
 	BacksOff bool
 	// Back is when it last connected, and Returned when it last did so after its machine was unreachable.
 	Back, Returned time.Time
@@ -93,10 +94,11 @@ const (
 	ForgetAfter = time.Hour
 	// downFor is how long a booting machine must be down before it counts as lost: lists may lag.
 	downFor = 10 * time.Second
-	// recentList is how long before a machine is given up a list must still have shown it as down.
-	recentList = 30 * time.Second
-	// hardSilence is how many times silent_after an agent may be silent while its machine seems to run.
-	hardSilence = 10
+	// maxListAge is how old a list of instances may be to justify giving up a machine.
+	maxListAge = 30 * time.Second
+	// runningSilenceFactor is the multiple of safety.silentAfter for which a running machine's agent may be disconnected before the machine is
+	// repaired.
+	runningSilenceFactor = 10
 )
 
 // Add adds an instance. Among duplicates, the live instance with the lowest id represents the machine, and all live ones are kept in
@@ -108,10 +110,10 @@ func (l *Listing) Add(i provider.Instance) {
 		return
 	}
 	living := l.Duplicates[i.MachineID]
-	if len(living) == 0 && live(before) {
+	if len(living) == 0 && startingOrRunning(before) {
 		living = []string{before.ProviderID}
 	}
-	if live(i) {
+	if startingOrRunning(i) {
 		living = append(living, i.ProviderID)
 	}
 	if len(living) > 0 {
@@ -121,7 +123,9 @@ func (l *Listing) Add(i provider.Instance) {
 		slices.Sort(living)
 		l.Duplicates[i.MachineID] = living
 	}
-	if live(i) && !live(before) || live(i) == live(before) && i.ProviderID < before.ProviderID {
+	onlyNewIsLive := startingOrRunning(i) && !startingOrRunning(before)
+	winsByID := startingOrRunning(i) == startingOrRunning(before) && i.ProviderID < before.ProviderID
+	if onlyNewIsLive || winsByID {
 		l.Instances[i.MachineID] = i
 	}
 }
