@@ -26,8 +26,9 @@ const (
 	unpagedList = 2000
 )
 
-// account is a term's state for one provider: concurrency limits and the latest lists. Rate limiting is left to the provider.
-type account struct {
+// providerAccount is the leader's state for one provider during one term of leadership: concurrency limits and the latest lists of
+// instances and firewall groups. Rate limiting is left to the provider.
+type providerAccount struct {
 	name string
 	// begins, launches and changes limit the calls in flight. They are separate so that a slow launch does not delay a deletion.
 	begins, launches, changes chan struct{}
@@ -35,10 +36,11 @@ type account struct {
 	pausedUntil time.Time
 	// refused holds the authorization error of each operation that the provider rejects.
 	refused map[planner.Op]string
-	// owner is the member that the provider runs on.
+	// owner is the server that the provider runs on.
 	owner   string
 	listing planner.Listing
-	// failing is set while listing fails, and failedAgain from the second failure on. If lists are rare, one alone is no outage.
+	// failing is set while listing fails, and failedAgain from the second failure on. If lists are rare, a single failure is not an
+	// outage.
 	failing     planner.Unanswered
 	failedAgain bool
 	groups      planner.Groups
@@ -54,8 +56,8 @@ const listOp planner.Op = "list"
 // pace is the normal interval between lists, the minimum rest before a list that was requested early, and the time limit of one.
 type pace struct{ interval, rest, timeout time.Duration }
 
-// listed is the outcome of one list.
-type listed struct {
+// listResult is the outcome of one list.
+type listResult struct {
 	provider string
 	listing  planner.Listing
 }
@@ -71,13 +73,13 @@ func (t *term) paceOf(p population, c provider.Capabilities) pace {
 	if changing {
 		out.interval = max(t.ChangingInterval, pages*changingPage)
 	}
-	return out.within(c, pages, changing)
+	return out.withinRateLimit(c, pages, changing)
 }
 
-// syncAccounts opens and closes accounts to match the Provider objects, and adjusts how often each is listed. It also tells the market what
-// has changed about their capacity.
+// syncAccounts opens and closes accounts to match the Provider objects, and adjusts how often each is listed. It also updates t.market,
+// the record of where capacity is lacking.
 func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
-	all := t.census.at(s, t.market.avoidIfReclaimed)
+	all := t.census.update(s, t.market.avoidIfReclaimed)
 	for p := range s.Providers() {
 		name := p.GetMetadata().GetName()
 		a := t.accounts[name]
@@ -108,7 +110,7 @@ func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 }
 
 // resetAccount drops what was known about a provider that has moved to another server.
-func (t *term) resetAccount(s *state.Snapshot, a *account, owner string) {
+func (t *term) resetAccount(s *state.Snapshot, a *providerAccount, owner string) {
 	a.owner, a.listing = owner, planner.Listing{}
 	maps.DeleteFunc(t.Ensured, func(name string, _ uint64) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
 	maps.DeleteFunc(t.Firewalls, func(g planner.GroupKey, _ planner.EnsuredFirewall) bool { return g.Provider == a.name })
@@ -116,9 +118,9 @@ func (t *term) resetAccount(s *state.Snapshot, a *account, owner string) {
 }
 
 // openAccount creates a provider's account and starts its listers.
-func (t *term) openAccount(ctx context.Context, name string) *account {
+func (t *term) openAccount(ctx context.Context, name string) *providerAccount {
 	ctx, stop := context.WithCancel(ctx)
-	a := &account{
+	a := &providerAccount{
 		name: name, stop: stop, refused: map[planner.Op]string{}, pace: pace{t.ListInterval, listRest, listTimeout},
 		begins: make(chan struct{}, maxBegins), launches: make(chan struct{}, t.Concurrency), changes: make(chan struct{}, t.Concurrency),
 		pacing: make(chan pace, 1), kick: make(chan struct{}, 1), regroup: make(chan struct{}, 1),
@@ -140,26 +142,26 @@ func nudge(kick chan<- struct{}) {
 
 // list lists a provider immediately, then at each interval and on request, until ctx ends.
 func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <-chan struct{}) {
-	now := pace{t.ListInterval, listRest, listTimeout}
+	current := pace{t.ListInterval, listRest, listTimeout}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last time.Time
 	kicked, expected := false, 0
-	outages := outageRecorder{caller: caller{Loop: t.Loop}, name: name}
+	outages := outageRecorder{executor: executor{Loop: t.Loop}, name: name}
 	for {
-		wait := now.interval
+		wait := current.interval
 		select {
 		case <-ctx.Done():
 			return
-		case now = <-pacing:
-			wait = now.interval
+		case current = <-pacing:
+			wait = current.interval
 		case <-kick:
 			kicked = true
 		case <-timer.C:
 			wait = 0
 		}
 		if kicked {
-			wait = min(wait, now.rest)
+			wait = min(wait, current.rest)
 		}
 		if left := time.Until(last.Add(wait)); left > 0 {
 			timer.Reset(left)
@@ -167,16 +169,16 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 		}
 		last, kicked = time.Now(), false
 		restore := t.Store.Read().RestoreID()
-		l, err := t.listOnce(ctx, name, last, now.timeout, expected)
-		caller{Loop: t.Loop}.compareListing(ctx, name, l, restore)
+		l, err := t.listOnce(ctx, name, last, current.timeout, expected)
+		executor{Loop: t.Loop}.compareListing(ctx, name, l, restore)
 		expected = len(l.Instances)
 		select {
-		case t.results <- result{listing: &listed{name, l}, at: last, err: err}:
+		case t.results <- result{listing: &listResult{name, l}, at: last, err: err}:
 		case <-ctx.Done():
 			return
 		}
-		outages.note(ctx, err, time.Now())
-		timer.Reset(max(now.rest, time.Until(last.Add(now.interval))))
+		outages.observe(ctx, err, time.Now())
+		timer.Reset(max(current.rest, time.Until(last.Add(current.interval))))
 	}
 }
 
@@ -192,7 +194,7 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time, tim
 	l := planner.Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped}
 	l.Instances = make(map[string]provider.Instance, expected)
 	unknown := planner.Listing{Capabilities: l.Capabilities, Grouped: isGrouped}
-	account, unidentified := provider.AccountOf(ctx, p)
+	account, accountErr := provider.AccountOf(ctx, p)
 	for instance, err := range p.List(ctx) {
 		if err != nil {
 			return unknown, err
@@ -205,10 +207,10 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time, tim
 	if err := ctx.Err(); err != nil {
 		return unknown, err
 	}
-	if again, err := provider.AccountOf(ctx, p); unidentified == nil && again != account {
-		unidentified = cmp.Or(err, errors.New("the credentials changed during the list"))
+	if again, err := provider.AccountOf(ctx, p); accountErr == nil && again != account {
+		accountErr = cmp.Or(err, errors.New("the credentials changed during the list"))
 	}
-	if err := (caller{Loop: t.Loop}).checkListing(ctx, name, l, account, unidentified); err != nil {
+	if err := (executor{Loop: t.Loop}).checkListing(ctx, name, l, account, accountErr); err != nil {
 		return unknown, err
 	}
 	l.Known = true
@@ -216,7 +218,7 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time, tim
 }
 
 // recordListing stores a provider's latest list.
-func (t *term) recordListing(l *listed, err error) {
+func (t *term) recordListing(l *listResult, err error) {
 	a := t.accounts[l.provider]
 	if a == nil {
 		return
@@ -227,7 +229,7 @@ func (t *term) recordListing(l *listed, err error) {
 	t.trackAuthorization(a, listOp, err)
 	t.ObserveListing(t.Store.Read(), l.provider, a.listing, l.listing)
 	a.listing = l.listing
-	t.sessionsChanged = nil // Lists are the loop's pulse, and the answer of a member expires without a signal.
+	t.sessionsChanged = nil // Reread sessions at every list, because a server's report expires without a signal.
 	a.failedAgain = !l.listing.Known && !a.failing.Since.IsZero()
 	if !l.listing.Known {
 		if err != nil {
@@ -239,7 +241,7 @@ func (t *term) recordListing(l *listed, err error) {
 }
 
 // trackAuthorization tracks which operations the provider rejects as unauthorized, and records one event for each.
-func (t *term) trackAuthorization(a *account, op planner.Op, err error) {
+func (t *term) trackAuthorization(a *providerAccount, op planner.Op, err error) {
 	if provider.KindOf(err) != provider.Unauthorized {
 		if err == nil {
 			delete(a.refused, op)

@@ -11,19 +11,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// checkListing records the account that a complete listing came from, and returns an error unless absence from it means that a machine
-// is gone. unidentified is set if the provider could not name the account.
-func (c caller) checkListing(ctx context.Context, name string, l planner.Listing, account string, unidentified error) error {
+// checkListing records which cloud account a complete listing came from. It returns an error if that may be the wrong account, for
+// example after a change of credentials, because machines missing from such a list must not be considered gone. accountErr is the error
+// from identifying the account, or nil.
+func (c executor) checkListing(ctx context.Context, name string, l planner.Listing, account string, accountErr error) error {
 	s := c.Store.Read()
-	if account == "" && unidentified == nil || s.FeatureLevel() < state.LevelAccounts {
+	hasNoAccounts := account == "" && accountErr == nil
+	if hasNoAccounts || s.FeatureLevel() < state.LevelAccounts {
 		return nil
 	}
 	object, found := s.Provider(name), state.FindsMachines(s, name, l.Instances)
-	if unidentified != nil {
+	if accountErr != nil {
 		if found || object.GetStatus() == nil {
 			return nil
 		}
-		return unidentified
+		return accountErr
 	}
 	if !proto.Equal(state.StatusAfter(object, account, found), object.GetStatus()) {
 		record := &raftlogv1.RecordAccount{Provider: name, Account: account, HasMachines: found}
@@ -34,8 +36,9 @@ func (c caller) checkListing(ctx context.Context, name string, l planner.Listing
 	return state.WrongAccount(c.Store.Read().Provider(name), account)
 }
 
-// provider returns a provider unless it reaches another account than the recorded one. Credentials can change between two lists.
-func (c caller) provider(ctx context.Context, name string) (provider.Provider, error) {
+// provider returns the named provider, or an error if its credentials belong to a different account than the recorded one. This is
+// checked on each call, because credentials can change between two lists.
+func (c executor) provider(ctx context.Context, name string) (provider.Provider, error) {
 	p, err := c.Providers.Provider(name)
 	object := c.Store.Read().Provider(name)
 	if err != nil || object.GetStatus() == nil {

@@ -21,25 +21,25 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// login is an account under a name.
+// login is a fake cloud account, with the name or the error that identifying it returns.
 type login struct {
 	name  string
 	cloud *providertest.Cloud
 	err   error
 }
 
-// credentials is a provider that reaches whichever account its login is for.
+// credentials is a fake provider that forwards calls to the current login, so that a test can switch accounts.
 type credentials struct {
 	*sim.Provider
-	now *atomic.Pointer[login]
+	current *atomic.Pointer[login]
 }
 
 func (c credentials) reached() *sim.Provider {
-	return c.now.Load().cloud.Provider(reconciletest.ClusterID)
+	return c.current.Load().cloud.Provider(reconciletest.ClusterID)
 }
 
 func (c credentials) Account(context.Context) (string, error) {
-	return c.now.Load().name, c.now.Load().err
+	return c.current.Load().name, c.current.Load().err
 }
 
 func (c credentials) List(ctx context.Context) iter.Seq2[provider.Instance, error] {
@@ -106,6 +106,7 @@ func TestAnotherAccountIsUnknown(t *testing.T) {
 	})
 }
 
+// If a list still contains the cluster's machines, the account is accepted even if it was renamed or cannot be identified.
 func TestAccountIsKnownByItsMachines(t *testing.T) {
 	for name, l := range map[string]login{"renamed": {name: "prod@new"}, "nameless": {err: errors.New("no route to STS")}} {
 		t.Run(name, func(t *testing.T) {

@@ -25,18 +25,18 @@ const (
 	askTimeout = 15 * time.Second
 	// maxLeaveOutput bounds the output of a failed command in its event, in bytes.
 	maxLeaveOutput = 255
-	// maxKnocks bounds the machines whose ports are tried at a time.
-	maxKnocks = 32
+	// maxPortProbes limits the number of machines whose ports are probed concurrently.
+	maxPortProbes = 32
 )
 
-// Agents sends requests to agents through the member that has their session.
+// Agents sends a request to an agent through the server that the agent is connected to.
 type Agents interface {
 	// Ask fails with kind Canceled if the session ends before the answer, which a reboot can cause.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
 // reboot commits a reboot if necessary, and then sends the request to the agent.
-func (c caller) reboot(ctx context.Context, a planner.Action) result {
+func (c executor) reboot(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout+askTimeout)
 	defer cancel()
 	if err := c.Leadership.VerifyLeader(ctx); err != nil {
@@ -73,8 +73,9 @@ func (c caller) reboot(ctx context.Context, a planner.Action) result {
 	return result{}
 }
 
-// leave runs the beforeLeaving command and records the outcome as an event. A failure does not keep the machine.
-func (c caller) leave(ctx context.Context, a planner.Action) result {
+// leave runs the pool's beforeLeaving command on a draining machine and records the outcome as an event. The drain continues even if
+// the command fails.
+func (c executor) leave(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	policy, slot := s.Pool(a.Pool).GetSpec().GetRollout(), s.Machine(a.Machine).GetSpec().GetSlot()
 	if len(policy.GetBeforeLeaving()) == 0 {
@@ -92,7 +93,7 @@ func (c caller) leave(ctx context.Context, a planner.Action) result {
 
 // runBeforeLeaving returns why the command failed, or "". It runs as a task of the agent, so a broken session or a new leader neither
 // kills nor repeats it.
-func (c caller) runBeforeLeaving(ctx context.Context, a planner.Action, command []string) (failure string) {
+func (c executor) runBeforeLeaving(ctx context.Context, a planner.Action, command []string) (failure string) {
 	ctx, cancel := context.WithDeadline(ctx, a.Deadline)
 	defer cancel()
 	for {
@@ -113,7 +114,7 @@ func (c caller) runBeforeLeaving(ctx context.Context, a planner.Action, command 
 }
 
 // upgradeAgent asks an agent to upgrade to the servers' agent binary.
-func (c caller) upgradeAgent(ctx context.Context, a planner.Action) result {
+func (c executor) upgradeAgent(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, planner.UpgradeGrace)
 	defer cancel()
 	m := c.Store.Read().Machine(a.Machine)
@@ -126,9 +127,9 @@ func (c caller) upgradeAgent(ctx context.Context, a planner.Action) result {
 	return result{}
 }
 
-// knock tries the ports of a silent machine.
-func (c caller) knock(ctx context.Context, a planner.Action) result {
-	k := &planner.Knocking{}
+// probePorts probes the ports of a machine whose agent is disconnected.
+func (c executor) probePorts(ctx context.Context, a planner.Action) result {
+	k := &planner.PortProbe{}
 	k.Open, k.Refused, k.ByPeer = c.Knock(ctx, a.Machine, a.Ports)
-	return result{knocking: k, err: ctx.Err()}
+	return result{portProbe: k, err: ctx.Err()}
 }

@@ -21,7 +21,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestPlansEqualWholePlans disturbs two pools at random. The world audits every plan.
+// TestPlansEqualWholePlans applies random changes and faults to two pools. The test harness compares every incremental plan with a full
+// plan.
 func TestPlansEqualWholePlans(t *testing.T) {
 	seeds := uint64(60)
 	if !depth.Full() {
@@ -122,8 +123,8 @@ func (w *world) disturb(random *rand.Rand) {
 	}
 }
 
-// A machine waits for a hash of which the loop is never told.
-func TestMissedChangeIsMendedAndCounted(t *testing.T) {
+// A desired hash changes without the loop being notified. The periodic full plan must correct this and report one difference.
+func TestMissedChangeIsCorrectedAndCounted(t *testing.T) {
 	var arrived atomic.Bool
 	var differences atomic.Int32
 	w := &world{cloud: &providertest.Cloud{Capabilities: provider.Capabilities{ManagedAddresses: true}}}

@@ -24,7 +24,7 @@ const (
 )
 
 // autoscale reads a pool's demand, decides its size, and commits the decision if it differs from the last.
-func (c caller) autoscale(ctx context.Context, a planner.Action) result {
+func (c executor) autoscale(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	in := scaling.Input{Policy: pool.GetSpec().GetScaling(), Size: pool.GetSpec().GetSize(), Paused: s.Paused(pool), Protected: state.Protected(pool)}
@@ -60,7 +60,7 @@ func (c caller) autoscale(ctx context.Context, a planner.Action) result {
 	return r
 }
 
-func (c caller) fetchDemand(ctx context.Context, s *state.Snapshot, source *provisionrv1.Demand) (n float64, err error) {
+func (c executor) fetchDemand(ctx context.Context, s *state.Snapshot, source *provisionrv1.Demand) (n float64, err error) {
 	var secret []byte
 	if name := source.GetSecret(); name != "" {
 		if s.Secret(name) == nil || c.OpenSecret == nil {
@@ -76,7 +76,7 @@ func (c caller) fetchDemand(ctx context.Context, s *state.Snapshot, source *prov
 }
 
 // askDemand runs the demand command on a pool's working machines until it succeeds on one.
-func (c caller) askDemand(ctx context.Context, s *state.Snapshot, pool string, command []string) (float64, error) {
+func (c executor) askDemand(ctx context.Context, s *state.Snapshot, pool string, command []string) (float64, error) {
 	failure, tries := fmt.Errorf("pool %s has no ready machine to run the command", pool), 0
 	for m := range s.MachinesOf(pool) {
 		if !poolview.Works(m) {

@@ -18,16 +18,16 @@ import (
 )
 
 const (
-	// A pool's groups are read so often while a machine joins or leaves, while something is wrong, and otherwise.
+	// Polling intervals for a pool's load balancer groups: while a machine joins or leaves, while something fails, and otherwise.
 	balanceChanging, balanceFailing, balanceResting = time.Second, 10 * time.Second, 30 * time.Second
-	// balanceBudgeted is added to those at a provider with a budget of calls.
+	// balanceBudgeted is added to these intervals if the provider has an hourly rate limit.
 	balanceBudgeted = 5 * time.Second
-	// maxBalancerText bounds a provider's words in a record.
+	// maxBalancerText limits the length of a provider's message in a stored membership.
 	maxBalancerText = 512
 )
 
-// balance runs [caller.balancePool] for each pool that has to do with load balancers, until ctx ends. The planner only reads what they
-// record, so a balancer that hangs delays nothing else.
+// balance runs a [executor.balancePool] goroutine for each pool that uses load balancers, until ctx ends. The planner only reads the
+// memberships that these goroutines record, so a balancer that hangs delays nothing else.
 func (t *term) balance(ctx context.Context) {
 	running, ended := map[string]bool{}, make(chan string)
 	start := func(pool string) {
@@ -36,7 +36,7 @@ func (t *term) balance(ctx context.Context) {
 		}
 		running[pool] = true
 		t.workers.Go(func() {
-			caller{Loop: t.Loop}.balancePool(ctx, pool)
+			executor{Loop: t.Loop}.balancePool(ctx, pool)
 			select {
 			case ended <- pool:
 			case <-ctx.Done():
@@ -64,8 +64,9 @@ func (t *term) balance(ctx context.Context) {
 	}
 }
 
-// balancePool keeps a pool's memberships true, until it names no group and has left all.
-func (c caller) balancePool(ctx context.Context, pool string) {
+// balancePool registers and deregisters a pool's machines with their load balancers. It works on seats: a seat is one machine's wanted
+// and actual membership in one group. It returns when the pool names no group and its machines have left all groups.
+func (c executor) balancePool(ctx context.Context, pool string) {
 	var last time.Time
 	for provider.Sleep(ctx, balanceChanging) == nil {
 		changed := c.Store.Watch(state.TablePools, state.TableMachines, state.TableSlots)
@@ -92,8 +93,8 @@ func (c caller) balancePool(ctx context.Context, pool string) {
 	}
 }
 
-// balancePace returns how soon a seat needs the next look.
-func (c caller) balancePace(seat poolview.Seat) (pace time.Duration) {
+// balancePace returns the polling interval that a seat needs.
+func (c executor) balancePace(seat poolview.Seat) (pace time.Duration) {
 	if p, err := c.Providers.Provider(seat.Machine.GetSpec().GetProvider()); err == nil && p.Capabilities().CallsPerHour > 0 {
 		pace = balanceBudgeted
 	}
@@ -108,7 +109,7 @@ func (c caller) balancePace(seat poolview.Seat) (pace time.Duration) {
 }
 
 // balanceGroups takes each group one step further, and brings the seats' memberships up to date.
-func (c caller) balanceGroups(ctx context.Context, seats []poolview.Seat) {
+func (c executor) balanceGroups(ctx context.Context, seats []poolview.Seat) {
 	type key struct{ provider, group string }
 	groups := map[key][]driver.Member{}
 	for _, seat := range seats {
@@ -124,7 +125,7 @@ func (c caller) balanceGroups(ctx context.Context, seats []poolview.Seat) {
 	var calls sync.WaitGroup
 	for k, members := range groups {
 		calls.Go(func() {
-			p, err := c.prepare(ctx, k.provider)
+			p, err := c.providerAsLeader(ctx, k.provider)
 			if err != nil {
 				p = provider.Broken(err, provider.Capabilities{})
 			}
@@ -136,7 +137,7 @@ func (c caller) balanceGroups(ctx context.Context, seats []poolview.Seat) {
 }
 
 // recordSeats commits the memberships that have changed. The seats of a machine are adjacent.
-func (c caller) recordSeats(ctx context.Context, seats []poolview.Seat) {
+func (c executor) recordSeats(ctx context.Context, seats []poolview.Seat) {
 	for len(seats) > 0 {
 		m := seats[0].Machine
 		record := &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName()}

@@ -15,10 +15,11 @@ import (
 
 // Safeguard: During a pause, a correction reaches only the machines that the unfinished rollout broke.
 func TestCorrectionGetsPastAPause(t *testing.T) {
+	// Generation 2 crashes on web-1. After all rollouts are paused, the fix (generation 3) must reach web-1 only.
 	c := reconciletest.Config{Crashes: map[int]time.Duration{2: time.Second}}
 	withPool(t, c, 3, rollout(nil), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
 		apply(2)
-		decided(w)
+		waitForOutcome(w)
 		if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Paused: new("a freeze")}}}); err != nil {
 			t.Fatal(err)
 		}
@@ -34,6 +35,7 @@ func TestCorrectionGetsPastAPause(t *testing.T) {
 	})
 }
 
+// If the spec that an undo returns to fails too, the rollout halts instead of being undone again.
 func TestFailingUndoHalts(t *testing.T) {
 	c := reconciletest.Config{Crashes: map[int]time.Duration{3: time.Second}}
 	policy := rollout(&provisionrv1.RolloutPolicy{OnFailure: "undo"})
@@ -66,7 +68,7 @@ func TestFailingSecretIsUndone(t *testing.T) {
 		}
 		set(1)
 		w.Pool("web", 3, edit)
-		decided(w)
+		waitForOutcome(w)
 		set(2)
 		w.Until("it is undone", func(s *state.Snapshot) bool { return s.Revision("web", 4).GetProven() })
 		s := w.Read()

@@ -7,27 +7,27 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// How the loop spends [provider.Capabilities.CallsPerHour]. Lists take a third while machines change and a sixth at rest, and firewall
-// groups a tenth at most (see planner.firewallPace). Lists of groups and looks for newer images take a few calls an hour, and offers one
-// lookup a minute for each pool that launches. The rest is for launches and deletions. With 2,700 calls and pages of 50:
+// These constants divide a provider's API rate limit, [provider.Capabilities.CallsPerHour]. Listing instances takes a third while
+// machines change and a sixth otherwise. Firewall groups take a tenth at most (see planner.firewallPace). Listing groups and checking
+// for newer images take a few calls an hour, and offers one lookup a minute for each pool that launches. The rest is for launches and
+// deletions. With 2,700 calls an hour and pages of 50:
 //
-//	machines   calls a list   list every: changing   at rest
-//	       5              2                    8 s      16 s
-//	     200              5                   20 s      40 s
-//	   1,000             21                   84 s     168 s
+//	machines   calls per list   interval while changing   interval otherwise
+//	5          2                8 s                       16 s
+//	200        5                20 s                      40 s
+//	1,000      21               84 s                      168 s
 const (
-	// changingLists and steadyLists are the calls of the budget for each call of a list.
+	// Listing may use 1/changingLists of the limit while machines change, and 1/steadyLists otherwise.
 	changingLists, steadyLists = 3, 6
-	// callsPerLaunch and callsPerChange are the calls an hour that allow one more to be in flight. The provider's limiter makes them
-	// wait for each other, and must not do so until they time out and have spent their calls in vain.
+	// One concurrent launch is allowed for every callsPerLaunch calls an hour, and one other change for every callsPerChange. With more
+	// concurrency, operations would queue in the provider's rate limiter until they time out, wasting the calls that they had made.
 	callsPerLaunch, callsPerChange = 300, 600
 	// budgetedAhead replaces aheadPerCall, because a machine's boot deadline runs while it waits.
 	budgetedAhead = 2
 )
 
-// within slows a pace for lists of so many pages down to the provider's budget, if it has one. A list may take one more call than it has
-// pages.
-func (p pace) within(c provider.Capabilities, pages time.Duration, changing bool) pace {
+// withinRateLimit returns p slowed down to fit the provider's rate limit, if it has one. A list may take one call more than it has pages.
+func (p pace) withinRateLimit(c provider.Capabilities, pages time.Duration, changing bool) pace {
 	if c.CallsPerHour <= 0 {
 		return p
 	}
@@ -41,8 +41,8 @@ func (p pace) within(c provider.Capabilities, pages time.Duration, changing bool
 	return p
 }
 
-// affords reports whether the provider's budget allows another action under one of the account's bounds.
-func (a *account) affords(bound chan struct{}) bool {
+// rateLimitAllows reports whether the provider's rate limit allows one more concurrent action under bound, one of the account's semaphores.
+func (a *providerAccount) rateLimitAllows(bound chan struct{}) bool {
 	switch budget := a.listing.Capabilities.CallsPerHour; {
 	case budget <= 0:
 	case bound == a.launches:

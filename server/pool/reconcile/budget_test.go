@@ -10,10 +10,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// rareLists is a budget that allows a list of one page every 6 minutes while machines change, and every 12 at rest.
+// rareLists is an hourly rate limit that allows a one-page list of instances every 6 minutes while machines change, and every 12
+// otherwise.
 const rareLists = 60
 
-// TestOldListFailsNoMachine: the only list in a machine's slow boot is one from before its launch.
+// A slowly booting machine is not failed for being absent from a list that predates its launch.
 func TestOldListFailsNoMachine(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.Capabilities.ListPage, w.cloud.Capabilities.CallsPerHour = 50, rareLists
@@ -27,7 +28,7 @@ func TestOldListFailsNoMachine(t *testing.T) {
 	})
 }
 
-// TestOrphanIsReapedOnce: it stays in the last list for minutes.
+// An orphaned instance is terminated only once, although it remains in the cached list for minutes.
 func TestOrphanIsReapedOnce(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.Capabilities.ListPage, w.cloud.Capabilities.CallsPerHour = 50, rareLists
@@ -40,7 +41,7 @@ func TestOrphanIsReapedOnce(t *testing.T) {
 	})
 }
 
-// TestOneFailedListIsNoOutage: the next list comes later than an outage would show.
+// A provider's outage is reported only after a second failed list, even if lists are minutes apart.
 func TestOneFailedListIsNoOutage(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.Capabilities.ListPage, w.cloud.Capabilities.CallsPerHour = 50, rareLists

@@ -8,19 +8,19 @@ import (
 // population summarizes a provider's machines, to choose how often to list them.
 type population struct {
 	machines int
-	// changing counts those that start or stop, which needs fresh lists.
+	// changing counts the machines that are starting or stopping, which need frequent lists.
 	changing int
 }
 
-// census counts the machines of each provider, at a cost that grows with what is written. The zero value is ready.
+// census counts the machines of each provider incrementally, from the differences between snapshots. The zero value is ready to use.
 type census struct {
 	snapshot    *state.Snapshot
 	populations map[string]population
 }
 
-// at returns the populations in a snapshot, by provider. They are valid until the next call. It shows each machine that may have
-// changed in more than its progress since the last call to written, or nil for one that was removed.
-func (c *census) at(s *state.Snapshot, written func(*provisionrv1.Machine)) map[string]population {
+// update returns the populations in snapshot s, by provider. The map is valid until the next call. It calls onChange for each machine that
+// may have changed since the last call, ignoring progress reports, and with nil for a removed machine.
+func (c *census) update(s *state.Snapshot, onChange func(*provisionrv1.Machine)) map[string]population {
 	before := c.snapshot
 	c.snapshot = s
 	if before != nil {
@@ -29,7 +29,7 @@ func (c *census) at(s *state.Snapshot, written func(*provisionrv1.Machine)) map[
 				if w.Table == state.TableMachines && !w.Progress {
 					c.count(before.Machine(w.Name()), -1)
 					c.count(s.Machine(w.Name()), 1)
-					written(s.Machine(w.Name()))
+					onChange(s.Machine(w.Name()))
 				}
 			}
 			return c.populations
@@ -38,7 +38,7 @@ func (c *census) at(s *state.Snapshot, written func(*provisionrv1.Machine)) map[
 	c.populations = map[string]population{}
 	for m := range s.Machines() {
 		c.count(m, 1)
-		written(m)
+		onChange(m)
 	}
 	return c.populations
 }

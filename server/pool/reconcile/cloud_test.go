@@ -18,22 +18,21 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-func types(names ...string) func(*provisionrv1.PoolSpec) {
+func withTypes(names ...string) func(*provisionrv1.PoolSpec) {
 	return func(s *provisionrv1.PoolSpec) {
 		s.Hardware = &provisionrv1.Hardware{Types: names}
 		s.Placement = &provisionrv1.Placement{Zones: []string{"sim-a"}}
 	}
 }
 
-// TestNextChoice has the first type out of capacity after two machines: the others are of the second, and the first is asked
-// for no more often than launches were under way.
-func TestNextChoice(t *testing.T) {
+// When the first instance type runs out of capacity after two machines, the others promptly get the second type, from a cached offer.
+func TestSoldOutTypeFallsBackToTheNext(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.SetCapacity("sim-a", "s1.small", 2)
 		w.Start(ctx, nil)
-		w.Pool("web", 30, types("s1.small", "s1.medium"))
+		w.Pool("web", 30, withTypes("s1.small", "s1.medium"))
 		if took := w.Until("thirty machines are ready", w.Ready("web", 30)); took > time.Minute {
-			t.Errorf("the next choice took %s", took)
+			t.Errorf("the next choice took %s, want at most 1m", took)
 		}
 		kinds := map[string]int{}
 		for _, i := range w.cloud.Instances() {
@@ -43,23 +42,23 @@ func TestNextChoice(t *testing.T) {
 			}
 		}
 		if kinds["s1.small"] != 2 || kinds["s1.medium"] != 28 {
-			t.Errorf("types %v", kinds)
+			t.Errorf("types %v, want 2 small and 28 medium", kinds)
 		}
 		if n := w.cloud.Calls("resolve"); n > 2 {
-			t.Errorf("%d offers were asked for", n)
+			t.Errorf("%d offers were requested, want at most 2", n)
 		}
 		if n := w.events("LaunchDelayed"); n != 0 {
-			t.Errorf("%d events tell of a delay that there was not", n)
+			t.Errorf("%d LaunchDelayed events, want none", n)
 		}
 	})
 }
 
-// TestNoChoice waits for capacity, says so where people look, and takes it when it is back.
+// Without any capacity, the machine waits, the pool's status shows why, and the launch succeeds when capacity returns.
 func TestNoChoice(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.SetCapacity("", "", 0)
 		w.Start(ctx, nil)
-		w.Pool("web", 1, types("s1.small", "s1.medium"))
+		w.Pool("web", 1, withTypes("s1.small", "s1.medium"))
 		w.Until("the pool says why it waits", func(s *state.Snapshot) bool {
 			return strings.Contains(poolview.Of(s, s.Pool("web")).Status().GetMessage(), "web-1 is waiting: no capacity: none of s1.small in sim-a, s1.medium in sim-a")
 		})
@@ -70,27 +69,28 @@ func TestNoChoice(t *testing.T) {
 		}
 		w.cloud.SetCapacity("", "", -1)
 		if took := w.Until("it is ready", w.Ready("web", 1)); took > 6*time.Minute {
-			t.Errorf("capacity was taken after %s", took)
+			t.Errorf("capacity was taken after %s, want at most 6m", took)
 		}
 	})
 }
 
-// TestChangeWhileRefused changes what is wanted while nothing of it can be had.
+// Changing a pool's zone while its old zone has no capacity takes effect without waiting for the backoff.
 func TestChangeWhileRefused(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.SetCapacity("sim-a", "", 0)
 		w.Start(ctx, nil)
-		w.Pool("web", 2, types("s1.small"))
+		w.Pool("web", 2, withTypes("s1.small"))
 		w.Until("it waits", func(s *state.Snapshot) bool { return w.events("LaunchDelayed") > 0 })
 		w.Pool("web", 2, func(s *provisionrv1.PoolSpec) {
 			s.Placement = &provisionrv1.Placement{Zones: []string{"sim-b"}}
 		})
 		if took := w.Until("the other zone is taken", w.Ready("web", 2)); took > time.Minute {
-			t.Errorf("it took %s", took)
+			t.Errorf("it took %s, want at most 1m", took)
 		}
 	})
 }
 
+// Each kind of error from Resolve produces its event and appears in the pool's status. The pool recovers when the error stops.
 func TestResolveErrors(t *testing.T) {
 	for kind, want := range map[provider.ErrorKind]string{
 		provider.Invalid: "MachineFailed", provider.QuotaExceeded: "LaunchDelayed", provider.Unauthorized: "ProviderUnauthorized",
@@ -110,7 +110,7 @@ func TestResolveErrors(t *testing.T) {
 					t.Errorf("%d events %s:\n%s", w.events(want), want, w.Describe())
 				}
 				if message := poolview.Of(w.Read(), w.Read().Pool("web")).Status().GetMessage(); !strings.Contains(message, "as the test says") {
-					t.Errorf("the pool says %q", message)
+					t.Errorf("the pool says %q, want the provider's error", message)
 				}
 				w.cloud.SetFault(nil)
 				w.Until("it is ready", w.Ready("web", 1))
@@ -119,7 +119,7 @@ func TestResolveErrors(t *testing.T) {
 	}
 }
 
-// TestUnauthorized shows what is wrong once as an event, and on the pool for as long as it lasts.
+// Rejected credentials produce one event, and appear in the pool's status until they work again.
 func TestUnauthorized(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		var off atomic.Bool
@@ -133,17 +133,17 @@ func TestUnauthorized(t *testing.T) {
 		w.Pool("web", 1)
 		time.Sleep(30 * time.Minute)
 		if n := w.events("ProviderUnauthorized"); n != 1 {
-			t.Errorf("%d events", n)
+			t.Errorf("%d ProviderUnauthorized events, want 1", n)
 		}
 		if message := poolview.Of(w.Read(), w.Read().Pool("web")).Status().GetMessage(); !strings.Contains(message, "no credentials in the chain") {
-			t.Errorf("the pool says %q", message)
+			t.Errorf("the pool says %q, want the provider's error", message)
 		}
 		off.Store(true)
 		w.Until("it is ready", w.Ready("web", 1))
 	})
 }
 
-// TestRateLimited holds all changing calls back for as long as the provider asks.
+// After a rate-limit error, no launch is attempted until the provider's retry delay has passed.
 func TestRateLimited(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		var refused atomic.Pointer[time.Time]
@@ -169,14 +169,14 @@ func TestRateLimited(t *testing.T) {
 	})
 }
 
-// TestFirewallGroups follows the groups of two pools through their lives.
+// Each pool's firewall group is created with its rules, repaired after drift, and deleted after the pool's machines.
 func TestFirewallGroups(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
 		w.Pool("web", 2)
 		w.Until("web is ready", w.PoolReady("web", 2))
 		if rules, ok := w.cloudRules("web"); !ok || !slices.Contains(rules, "allow tcp 22 from 0.0.0.0/0") {
-			t.Errorf("rules of web: %v", rules)
+			t.Errorf("rules of web: %v, want SSH open to all", rules)
 		}
 		w.Pool("db", 1, func(s *provisionrv1.PoolSpec) {
 			s.Firewall = &provisionrv1.Firewall{SshFrom: []string{"192.0.2.0/24"}, Rules: []*provisionrv1.FirewallRule{
@@ -187,7 +187,7 @@ func TestFirewallGroups(t *testing.T) {
 		want := []string{"allow icmp from 0.0.0.0/0", "allow icmp6 from ::/0", "allow tcp 22 from 192.0.2.0/24",
 			"allow tcp 5432 from pool web", "allow tcp 5432 from pool db", "allow tcp 7446 from 10.88.0.0/24", "allow tcp 7446-7447 from pool db"}
 		if rules, _ := w.cloudRules("db"); !slices.Equal(slices.Sorted(slices.Values(rules)), slices.Sorted(slices.Values(want))) {
-			t.Errorf("rules of db: %v", rules)
+			t.Errorf("rules of db: %v, want %v", rules, want)
 		}
 		w.cloud.AddRule(reconciletest.ClusterID, "db", provider.FirewallRule{Protocol: "tcp", First: 1, Last: 65535, Pool: "web"})
 		w.Until("drift is repaired", func(*state.Snapshot) bool {
@@ -204,7 +204,7 @@ func TestFirewallGroups(t *testing.T) {
 	})
 }
 
-// TestFirewallFails tells what machines wait for whose group cannot be made.
+// A firewall group that cannot be created produces an event, and the pool comes up once the error stops.
 func TestFirewallFails(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.SetFault(func(op, _ string) error {
@@ -221,7 +221,7 @@ func TestFirewallFails(t *testing.T) {
 	})
 }
 
-// TestOfferOfAnotherAccount changes a provider: what it offered before does not count.
+// Changing a Provider object invalidates its cached offers.
 func TestOfferOfAnotherAccount(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -249,11 +249,12 @@ func (w *world) cloudRules(pool string) (texts []string, ok bool) {
 	return texts, ok
 }
 
-// TestDuplicates makes every machine twice: none is ready before one is left, which is the recorded one.
+// The cloud duplicates every instance, and the loop must prune the duplicates.
+//
 // Safeguard: Of two instances of one machine, the recorded one stays.
 func TestDuplicates(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		w.remade = true
+		w.allowRelaunches = true
 		twice := map[string]bool{}
 		w.Start(ctx, nil)
 		w.Pool("web", 3)
@@ -272,7 +273,7 @@ func TestDuplicates(t *testing.T) {
 			}
 		}
 		if n := w.events("DuplicatePruned"); n < 3 {
-			t.Errorf("%d duplicates were pruned", n)
+			t.Errorf("%d duplicates were pruned, want at least 3", n)
 		}
 	})
 }
@@ -297,19 +298,19 @@ func TestNotice(t *testing.T) {
 			return holder.GetMetadata().GetName() != old
 		})
 		if phase := w.Read().Machine(old).GetStatus().GetPhase(); phase != provisionrv1.Phase_PHASE_DRAINING {
-			t.Errorf("the old machine is %s", phase)
+			t.Errorf("the old machine is %s, want it draining", phase)
 		}
 		w.Until("three machines are ready", w.Ready("web", 3))
 		if time.Now().After(end) {
 			t.Error("the machine was replaced after its end")
 		}
 		if w.events("MachineNotice") != 1 || w.events("SlotHandedOver") != 1 {
-			t.Errorf("%d notices, %d handovers", w.events("MachineNotice"), w.events("SlotHandedOver"))
+			t.Errorf("%d notices, %d handovers; want one each", w.events("MachineNotice"), w.events("SlotHandedOver"))
 		}
 	})
 }
 
-// TestNoticeWithdrawn has no replacement left behind.
+// If the provider withdraws its notice, the replacement is deleted and the old machine stays.
 func TestNoticeWithdrawn(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -330,7 +331,7 @@ func TestNoticeWithdrawn(t *testing.T) {
 	})
 }
 
-// TestFarMaintenance waits until ten minutes before.
+// A machine with scheduled maintenance is replaced only about ten minutes before it.
 func TestFarMaintenance(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -367,8 +368,7 @@ func TestHolderDiesBeforeItsReplacementIsReady(t *testing.T) {
 	})
 }
 
-// TestSurge replaces stale machines by replacements: never more than one beside the size, never fewer ready but for the moment of a
-// handover.
+// With maxSurge 1, replacing three machines never uses more than four instances, or leaves fewer than two ready.
 func TestSurge(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		surge := uint32(1)
@@ -376,12 +376,12 @@ func TestSurge(t *testing.T) {
 		w.Start(ctx, nil)
 		w.Pool("web", 3, safe)
 		w.Until("three machines are ready", w.Ready("web", 3))
-		w.Pool("web", 3, safe, types("s1.large"))
+		w.Pool("web", 3, safe, withTypes("s1.large"))
 		w.Until("three new machines are ready", func(s *state.Snapshot) bool {
-			most, least, fresh := len(w.cloud.Instances()), 0, 0
+			instances, ready, fresh := len(w.cloud.Instances()), 0, 0
 			for slot := range s.SlotsOf("web") {
 				if s.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
-					least++
+					ready++
 				}
 			}
 			for _, i := range w.cloud.Instances() {
@@ -389,13 +389,13 @@ func TestSurge(t *testing.T) {
 					fresh++
 				}
 			}
-			if most > 4 || least < 2 {
-				t.Errorf("%d machines, %d ready:\n%s", most, least, w.Describe())
+			if instances > 4 || ready < 2 {
+				t.Errorf("%d machines, %d ready:\n%s", instances, ready, w.Describe())
 			}
 			return fresh == 3 && w.Ready("web", 3)(s)
 		})
 		if n := w.events("SlotHandedOver"); n != 3 {
-			t.Errorf("%d handovers", n)
+			t.Errorf("%d handovers, want 3", n)
 		}
 	})
 }

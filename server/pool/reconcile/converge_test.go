@@ -15,15 +15,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// disturbance is something that happens to a world.
+// disturbance is a fault or change to inject after a delay. index selects its victim or its value.
 type disturbance struct {
 	kind  string
 	index int
 	after time.Duration
 }
 
-// TestConverges disturbs a world at random; once the disturbances end, it becomes what was asked for last. Some runs are
-// repeated, to show that the seed decides them.
+// TestConverges injects random faults and changes. When they stop, the pool must converge to its latest spec. Every fifth run is
+// repeated, to check that the simulation is deterministic.
 func TestConverges(t *testing.T) {
 	kinds := []string{"scale", "kill", "remove instance", "delete machine", "crash", "lose responses", "no provider", "hardware", "notice", "duplicate",
 		"no capacity", "surge", "depose", "new kernel"}
@@ -37,22 +37,23 @@ func TestConverges(t *testing.T) {
 			})
 		}
 		order := rapid.Uint64Min(1).Draw(rt, "order")
-		// A bubble that fails ends the test at once: there are no smaller cases, and the seed is in this log.
+		// A failure inside synctest ends the test before rapid can shrink the case, so log the inputs here.
 		defer func() {
 			if t.Failed() {
 				t.Logf("it did not converge after %v in order %d", happens, order)
 			}
 		}()
-		history := disturbed(t, order, happens)
+		history := runWithDisturbances(t, order, happens)
 		if runs++; runs%5 == 0 {
-			if diff := cmp.Diff(history, disturbed(t, order, happens)); diff != "" {
+			if diff := cmp.Diff(history, runWithDisturbances(t, order, happens)); diff != "" {
 				t.Fatalf("the same seed gave another run:\n%s", diff)
 			}
 		}
 	})
 }
 
-func disturbed(t *testing.T, order uint64, happens []disturbance) (history []string) {
+// runWithDisturbances runs one simulation and returns its history. order seeds the scheduling of concurrent steps.
+func runWithDisturbances(t *testing.T, order uint64, happens []disturbance) (history []string) {
 	inOrder(t, order, func(ctx context.Context, w *world) {
 		size, cpus, surge := uint32(3), uint32(0), uint32(0)
 		apply := func() {
@@ -66,7 +67,7 @@ func disturbed(t *testing.T, order uint64, happens []disturbance) (history []str
 		for _, d := range happens {
 			time.Sleep(d.after)
 			w.Yield("disturbance")
-			w.holders(t)
+			w.checkOneMachinePerSlot(t)
 			instances := w.cloud.Instances()
 			var victim string
 			if len(instances) > 0 {
@@ -83,7 +84,7 @@ func disturbed(t *testing.T, order uint64, happens []disturbance) (history []str
 				w.cloud.Change(victim, func(i *providertest.Instance) bool { i.State = provider.Stopped; return false })
 			case "remove instance":
 				// A machine that vanishes before its launch is answered is made once more, under the same id.
-				w.remade = true
+				w.allowRelaunches = true
 				w.cloud.Change(victim, func(*providertest.Instance) bool { return true })
 			case "delete machine":
 				if m := w.Read().Machine(victim); m != nil {
@@ -100,7 +101,7 @@ func disturbed(t *testing.T, order uint64, happens []disturbance) (history []str
 			case "notice":
 				w.cloud.Change(victim, func(i *providertest.Instance) bool { i.Notice = &provisionrv1.Notice{Kind: "spot"}; return false })
 			case "duplicate":
-				w.remade = true
+				w.allowRelaunches = true
 				w.cloud.Duplicate(reconciletest.ClusterID, victim)
 			case "no capacity":
 				w.cloud.SetCapacity("sim-a", "", d.index)

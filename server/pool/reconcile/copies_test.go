@@ -18,28 +18,30 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-func (m *mover) first() *provisionrv1.Machine {
+// firstMachine returns the current machine of web-1.
+func (m *moveFixture) firstMachine() *provisionrv1.Machine {
 	s := m.Read()
 	return s.Machine(s.Slot("web-1").GetHolder())
 }
 
-func (m *mover) expectSet(want uint32) {
+// wantDiskSet checks which set of disks web-1 uses. A slot starts with set 0, and gets a new set at each move to another provider.
+func (m *moveFixture) wantDiskSet(want uint32) {
 	m.t.Helper()
-	if got := m.first().GetStatus().GetLaunch().GetDiskSet(); got != want {
+	if got := m.firstMachine().GetStatus().GetLaunch().GetDiskSet(); got != want {
 		m.t.Errorf("web-1 has disk set %d, want %d", got, want)
 	}
 }
 
 // Safeguard: A move copies data only onto new disks, and the old ones stay.
 func TestEachCopyGetsNewDisks(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.to("b")
-		m.arrives("b")
-		m.expectSet(1)
-		m.to("a")
-		m.arrives("a")
-		m.expectSet(3)
-		m.movedTwice()
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("b")
+		m.waitUntilAllAt("b")
+		m.wantDiskSet(1)
+		m.applyAt("a")
+		m.waitUntilAllAt("a")
+		m.wantDiskSet(3)
+		m.wantTwoCleanMoves()
 		disks, err := m.clouds["a"].Provider(reconciletest.ClusterID).KeptDisks(context.Background(), "web-1")
 		if err != nil || !slices.ContainsFunc(disks, func(d *provisionrv1.KeptDisk) bool { return d.GetSet() == 0 }) {
 			t.Errorf("web-1 has the disks %v (%v), want its first among them", disks, err)
@@ -47,24 +49,24 @@ func TestEachCopyGetsNewDisks(t *testing.T) {
 	})
 }
 
-// The part of each machine in a copy follows from the other's record.
+// During a copy, each machine's desired state depends on the other's record. The compiler's cache must not miss that dependency.
 func TestCopyReachesBothMachines(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.to("b")
-		var kept desired.Compiler
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("b")
+		var cached desired.Compiler
 		m.Until("web-1 has moved", func(s *state.Snapshot) bool {
 			for machine := range s.MachinesAt("web", 1) {
-				if id := machine.GetMetadata().GetName(); kept.Hash(s, id) != new(desired.Compiler).Hash(s, id) {
+				if id := machine.GetMetadata().GetName(); cached.Hash(s, id) != new(desired.Compiler).Hash(s, id) {
 					t.Fatalf("the desired state of %s is stale", id)
 				}
 			}
-			return m.first().GetSpec().GetProvider() == "b"
+			return m.firstMachine().GetSpec().GetProvider() == "b"
 		})
 	})
 }
 
 func TestCopyNeedsFileSystem(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		present := m.Read().Pool("web")
 		moved := proto.CloneOf(present)
 		moved.Spec.Provider, moved.Spec.Filesystems = "b", nil
@@ -74,12 +76,13 @@ func TestCopyNeedsFileSystem(t *testing.T) {
 	})
 }
 
+// With moveData: drain, a moving slot gets new disks and no data is copied.
 func TestDrainInsteadOfCopy(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		m.SetCopies(func(*provisionrv1.CopyProgress) { t.Error("data is copied") })
-		m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.MoveData = "drain" })
-		m.arrives("b")
-		m.expectSet(2)
+		m.applyAt("b", func(s *provisionrv1.PoolSpec) { s.Rollout.MoveData = "drain" })
+		m.waitUntilAllAt("b")
+		m.wantDiskSet(2)
 	})
 }
 
@@ -87,17 +90,17 @@ func TestDrainInsteadOfCopy(t *testing.T) {
 func TestFailedFinalPassRestoresService(t *testing.T) {
 	for want, outcome := range map[string]string{"disk error": "disk error", "rollout.deadline": ""} {
 		t.Run(want, func(t *testing.T) {
-			moving(t, withData, nil, func(m *mover) {
-				old := m.first().GetMetadata().GetName()
+			withMovablePool(t, withData, nil, func(m *moveFixture) {
+				old := m.firstMachine().GetMetadata().GetName()
 				m.SetCopies(func(c *provisionrv1.CopyProgress) {
 					if c.Final != 0 {
 						c.Done, c.Error = false, outcome
 					}
 				})
-				m.to("b")
+				m.applyAt("b")
 				m.Until("the rollout halts", func(s *state.Snapshot) bool { return strings.Contains(s.Pool("web").GetRollout().GetHalted(), want) })
 				time.Sleep(5 * time.Minute)
-				if is := m.first(); is.GetMetadata().GetName() != old || is.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
+				if is := m.firstMachine(); is.GetMetadata().GetName() != old || is.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
 					t.Fatalf("web-1 is %v, want %s ready", is, old)
 				}
 				m.SetCopies(nil)
@@ -105,7 +108,7 @@ func TestFailedFinalPassRestoresService(t *testing.T) {
 				if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: resume}}); err != nil {
 					t.Fatal(err)
 				}
-				m.arrives("b")
+				m.waitUntilAllAt("b")
 			})
 		})
 	}
@@ -113,31 +116,31 @@ func TestFailedFinalPassRestoresService(t *testing.T) {
 
 // Safeguard: A slot whose data is at another provider waits if there is no machine to copy from.
 func TestNoEmptyDiskAfterPoolWasDeleted(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.least = 0
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.minReady = 0
 		m.Remove("pools", "web")
 		m.Until("the pool is gone", func(s *state.Snapshot) bool { return s.Pool("web") == nil })
-		m.to("b")
+		m.applyAt("b")
 		m.Until("web-1 waits", func(*state.Snapshot) bool {
-			return strings.Contains(m.first().GetStatus().GetReason(), "provisionr delete disk a/web-1")
+			return strings.Contains(m.firstMachine().GetStatus().GetReason(), "provisionr delete disk a/web-1")
 		})
 		release := &raftlogv1.ReleaseDisks{Slot: "web-1", Provider: "a"}
 		if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseDisks{ReleaseDisks: release}}); err != nil {
 			t.Fatal(err)
 		}
-		m.Until("web-1 starts empty", func(*state.Snapshot) bool { return m.first().GetStatus().GetLaunch() != nil })
+		m.Until("web-1 starts empty", func(*state.Snapshot) bool { return m.firstMachine().GetStatus().GetLaunch() != nil })
 	})
 }
 
 func TestSlotThatMissedAMoveFetchesItsData(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.least = 0
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.minReady = 0
 		for _, at := range []string{"a", "b"} {
-			m.to(at, func(s *provisionrv1.PoolSpec) { s.Size = 2 })
+			m.applyAt(at, func(s *provisionrv1.PoolSpec) { s.Size = 2 })
 			m.Until("two machines are left", m.Ready("web", 2))
-			m.arrives(at)
+			m.waitUntilAllAt(at)
 		}
-		m.to("b")
+		m.applyAt("b")
 		m.Until("all are up to date", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).UpToDate == 3 })
 		if got := m.Read().DiskHome("web-3"); got.GetProvider() != "b" || len(got.GetBegun().GetCopied()) != 1 {
 			t.Errorf("the data of web-3 is at %v, want a copy at b", got)

@@ -13,10 +13,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// passes maps the two passes of a disk copy to whether they are final. The first runs while the old machine serves, and the final one
+// after its services have stopped.
 var passes = map[string]bool{"first pass": false, "final pass": true}
 
-// stall keeps the first or the final pass from ending, with an error or none, and waits until web-1 has reported that.
-func (m *mover) stall(final bool, cause string) {
+// stallCopy keeps the first or the final pass from ending, with an error or none, and waits until web-1 has reported that.
+func (m *moveFixture) stallCopy(final bool, cause string) {
 	m.t.Helper()
 	m.SetCopies(func(c *provisionrv1.CopyProgress) {
 		if (c.Final != 0) == final {
@@ -29,7 +31,7 @@ func (m *mover) stall(final bool, cause string) {
 	})
 }
 
-func (m *mover) halts(want string) time.Duration {
+func (m *moveFixture) waitForHalt(want string) time.Duration {
 	m.t.Helper()
 	return m.Until("the rollout halts with "+want, func(s *state.Snapshot) bool {
 		return strings.Contains(s.Pool("web").GetRollout().GetHalted(), want)
@@ -37,10 +39,12 @@ func (m *mover) halts(want string) time.Duration {
 }
 
 // servesFrom waits until web-1 is ready, and requires the provider and the set of its disks.
-func (m *mover) servesFrom(provider string, set uint32) {
+func (m *moveFixture) servesFrom(provider string, set uint32) {
 	m.t.Helper()
-	m.Until("web-1 is ready", func(*state.Snapshot) bool { return m.first().GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY })
-	if got := state.DisksOf(m.first()); got.GetProvider() != provider || got.GetSet() != set {
+	m.Until("web-1 is ready", func(*state.Snapshot) bool {
+		return m.firstMachine().GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
+	})
+	if got := state.DisksOf(m.firstMachine()); got.GetProvider() != provider || got.GetSet() != set {
 		m.t.Fatalf("web-1 serves from %v, want set %d at %s:\n%s", got, set, provider, m.Describe())
 	}
 }
@@ -50,27 +54,27 @@ func TestCopySurvivesEveryLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var leader atomic.Pointer[reconciletest.Server]
 			var commits atomic.Int32
-			moving(t, withData, func(s *reconciletest.Server, point string) {
-				// The bound lets time pass: each new leader words the wait anew, which is a commit too.
+			withMovablePool(t, withData, func(s *reconciletest.Server, point string) {
+				// Limit the kills so that virtual time can advance: each new leader republishes the wait reason, which is a commit too.
 				if leader.Store(s); strings.HasSuffix(point, ".committed") && commits.Add(1) < 200 {
 					s.Kill()
 				}
-			}, func(m *mover) {
-				old := m.first().GetMetadata().GetName()
+			}, func(m *moveFixture) {
+				old := m.firstMachine().GetMetadata().GetName()
 				commits.Store(0)
-				m.to("b")
-				m.stall(final, "")
+				m.applyAt("b")
+				m.stallCopy(final, "")
 				for range 3 {
 					leader.Load().Kill()
 					time.Sleep(20 * time.Second)
 				}
-				if m.first().GetMetadata().GetName() != old {
+				if m.firstMachine().GetMetadata().GetName() != old {
 					t.Fatalf("half a copy has the name:\n%s", m.Describe())
 				}
 				commits.Store(0)
 				m.SetCopies(nil)
-				m.arrives("b")
-				m.expectSet(1)
+				m.waitUntilAllAt("b")
+				m.wantDiskSet(1)
 				if made, halts := m.events("MachineCreated"), m.events("RolloutHalted"); made != 6 || halts != 0 {
 					t.Errorf("%d machines were made, with %d halts; want 6 and none", made, halts)
 				}
@@ -82,60 +86,61 @@ func TestCopySurvivesEveryLeader(t *testing.T) {
 func TestHolderDiesDuringCopy(t *testing.T) {
 	for name, final := range passes {
 		t.Run(name, func(t *testing.T) {
-			moving(t, withData, nil, func(m *mover) {
-				old := m.first().GetMetadata().GetName()
-				m.to("b")
-				m.stall(final, "")
+			withMovablePool(t, withData, nil, func(m *moveFixture) {
+				old := m.firstMachine().GetMetadata().GetName()
+				m.applyAt("b")
+				m.stallCopy(final, "")
 				m.clouds["a"].Remove(reconciletest.ClusterID, old)
 				time.Sleep(time.Second)
-				m.stall(final, "connection refused")
+				m.stallCopy(final, "connection refused")
 				m.Until("the operator is told", func(*state.Snapshot) bool {
 					return strings.Contains(m.status().String(), "a new machine starts on the old disks")
 				})
-				m.Until("web-1 has another machine", func(*state.Snapshot) bool { return m.first().GetMetadata().GetName() != old })
+				m.Until("web-1 has another machine", func(*state.Snapshot) bool { return m.firstMachine().GetMetadata().GetName() != old })
 				m.SetCopies(nil)
 				m.servesFrom("a", 0)
 				if halted := m.Read().Pool("web").GetRollout().GetHalted(); (halted != "") != final {
 					t.Errorf("the rollout is halted with %q", halted)
 				}
 				m.steer(&raftlogv1.SteerRollout{Halted: new("")})
-				m.arrives("b")
-				m.expectSet(1)
+				m.waitUntilAllAt("b")
+				m.wantDiskSet(1)
 			})
 		})
 	}
 }
 
 func TestFailingFirstPassHalts(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		const want = "web-1 cannot move to provider b: copy: no space left"
-		m.least = 3
-		m.to("b")
-		m.stall(false, "no space left")
-		if took := m.halts(want); took > time.Minute {
-			t.Errorf("it halted after %s", took)
+		m.minReady = 3
+		m.applyAt("b")
+		m.stallCopy(false, "no space left")
+		if took := m.waitForHalt(want); took > time.Minute {
+			t.Errorf("it halted after %s, want at most 1m", took)
 		}
 		m.steer(&raftlogv1.SteerRollout{Halted: new("")})
-		if took := m.halts(want); took < 30*time.Second {
+		if took := m.waitForHalt(want); took < 30*time.Second {
 			t.Errorf("it halted again after %s, before the agent's next try", took)
 		}
-		m.least = 2
+		m.minReady = 2
 		m.steer(&raftlogv1.SteerRollout{Halted: new("")})
 		m.SetCopies(nil)
-		m.arrives("b")
+		m.waitUntilAllAt("b")
 	})
 }
 
+// The data is copied to a provider where the service never starts. Moving the pool back must copy the data back.
 func TestUndoFetchesDataThatNeverServed(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"at once": 0, "after its successor failed too": 30 * time.Minute} {
 		t.Run(name, func(t *testing.T) {
-			moving(t, withData, nil, func(m *mover) {
-				m.to("broken", func(s *provisionrv1.PoolSpec) { s.Rollout.Waves = []string{"100%"} })
-				m.halts("crash loop")
+			withMovablePool(t, withData, nil, func(m *moveFixture) {
+				m.applyAt("broken", func(s *provisionrv1.PoolSpec) { s.Rollout.Waves = []string{"100%"} })
+				m.waitForHalt("crash loop")
 				time.Sleep(wait)
-				m.to("a")
-				m.arrives("a")
-				m.expectSet(3)
+				m.applyAt("a")
+				m.waitUntilAllAt("a")
+				m.wantDiskSet(3)
 				for e := range m.Read().Events(0) {
 					if e.GetReason() == "RolloutHalted" && !strings.HasPrefix(e.GetMessage(), "generation 2 ") {
 						t.Errorf("the undo halted: %s", e.GetMessage())
@@ -147,9 +152,9 @@ func TestUndoFetchesDataThatNeverServed(t *testing.T) {
 }
 
 func TestFirstWaveThatNeverServesReturnsByItself(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.to("broken")
-		m.halts("crash loop")
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("broken")
+		m.waitForHalt("crash loop")
 		time.Sleep(15 * time.Minute)
 		m.servesFrom("a", 3)
 	})
@@ -165,21 +170,21 @@ func TestDataThatNeverServedIsGivenUpForTheOldDisks(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			moving(t, withData, nil, func(m *mover) {
-				m.to("broken")
-				m.halts("crash loop")
-				m.to("a")
-				m.stall(false, "")
+			withMovablePool(t, withData, nil, func(m *moveFixture) {
+				m.applyAt("broken")
+				m.waitForHalt("crash loop")
+				m.applyAt("a")
+				m.stallCopy(false, "")
 				if name == "machine replace" {
 					time.Sleep(planner.ForgetAfter + time.Minute) // The record of the old machine must outlast this.
 				}
 				if status := m.status().String(); !strings.Contains(status, "returns to the old disks at provider a") {
 					t.Errorf("the status does not name the way back: %s", status)
 				}
-				if err := m.Do(command(m.first().GetMetadata().GetName())); err != nil {
+				if err := m.Do(command(m.firstMachine().GetMetadata().GetName())); err != nil {
 					t.Fatal(err)
 				}
-				m.most = 5
+				m.maxInstances = 5
 				m.servesFrom("a", 0)
 			})
 		})
@@ -187,11 +192,11 @@ func TestDataThatNeverServedIsGivenUpForTheOldDisks(t *testing.T) {
 }
 
 func TestHolderServesAgainIfTheCopyFailsWhileItDrains(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.to("b")
-		m.after("MachineDraining", 1)
-		m.stall(false, "no space left")
-		m.halts("no space left")
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("b")
+		m.waitForEvents("MachineDraining", 1)
+		m.stallCopy(false, "no space left")
+		m.waitForHalt("no space left")
 		m.servesFrom("a", 0)
 	})
 }

@@ -15,10 +15,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// cost is what the loop has done. It reads the desired hash of each ready machine that it plans.
+// cost measures the loop's planning work. A machine is counted as planned when the loop reads its desired hash.
 type cost struct {
 	plans int
-	// machines holds those that were planned, and pools counts them.
+	// machines is the set of planned machines, and pools their number in each pool.
 	machines map[string]bool
 	pools    map[string]int
 }

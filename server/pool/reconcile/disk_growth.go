@@ -13,15 +13,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// growTimeout bounds one attempt to enlarge a disk. The next one goes on waiting for what it began.
+// growTimeout limits one attempt to enlarge a disk. The next attempt resumes waiting for the same operation.
 const growTimeout = 2 * time.Minute
 
-// grow enlarges a machine's kept disk and commits its size. It needs no record of the intent, because the pool has that, and a new leader
-// can repeat the call.
-func (c caller) grow(ctx context.Context, a planner.Action) error {
+// grow enlarges a kept disk (one that outlives its machine) and commits the new size. It does not commit its intent first, because the
+// pool's spec already has the wanted size and a new leader can repeat the call.
+func (c executor) grow(ctx context.Context, a planner.Action) error {
 	call, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
-	p, err := c.prepare(call, a.Provider)
+	p, err := c.providerAsLeader(call, a.Provider)
 	if err != nil {
 		return err
 	}
@@ -59,7 +59,7 @@ func (t *term) recordGrowth(a planner.Action, err error) {
 	case err == nil:
 		known.NotGrown = planner.GrowthError{}
 	case errors.Is(err, context.Canceled):
-	case lasting(err), known.NotGrown.Growth != a.Growth && t.retries[retryKey(a)].failures >= showAfterFailures:
+	case isDefiniteError(err), known.NotGrown.Growth != a.Growth && t.retries[retryKey(a)].failures >= showAfterFailures:
 		known.NotGrown = planner.GrowthError{Growth: a.Growth, Why: err.Error()}
 	}
 }

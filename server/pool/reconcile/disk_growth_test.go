@@ -30,7 +30,7 @@ func (w *world) wantDisks(t *testing.T, gib uint32) {
 func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := w.Start(ctx, nil)
-		w.Pool("db", 3, keeping(2))
+		w.Pool("db", 3, withKeptDisk(2))
 		w.Until("it is proven", provenOnAll)
 		w.cloud.SetFault(func(op, _ string) error {
 			if op == "lost-grow-disk" {
@@ -38,7 +38,7 @@ func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 			}
 			return nil
 		})
-		w.Pool("db", 3, keeping(5))
+		w.Pool("db", 3, withKeptDisk(5))
 		w.Until("a disk has grown without a record", func(*state.Snapshot) bool { return w.cloud.Calls("grow-disk") > 0 })
 		s.Kill()
 		w.cloud.SetFault(nil)
@@ -51,7 +51,7 @@ func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 			}
 		}
 		for _, gib := range []uint32{2, 1} {
-			w.Pool("db", 3, keeping(gib))
+			w.Pool("db", 3, withKeptDisk(gib))
 			w.Until("the smaller size is proven", provenOnAll)
 			w.wantDisks(t, 5)
 		}
@@ -62,10 +62,10 @@ func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 }
 
 // Safeguard: If a provider refuses to grow a disk, the rollout halts with the machine in service.
-func TestRefusedGrowthHaltsAndCostsNoMachine(t *testing.T) {
+func TestRefusedGrowthHaltsWithoutReplacingMachines(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
-		w.Pool("db", 3, keeping(2))
+		w.Pool("db", 3, withKeptDisk(2))
 		w.Until("it is proven", provenOnAll)
 		w.cloud.SetFault(func(op, _ string) error {
 			if op == "grow-disk" {
@@ -73,7 +73,7 @@ func TestRefusedGrowthHaltsAndCostsNoMachine(t *testing.T) {
 			}
 			return nil
 		})
-		w.Pool("db", 3, keeping(5))
+		w.Pool("db", 3, withKeptDisk(5))
 		w.Until("the rollout halts with the reason", func(s *state.Snapshot) bool {
 			halted := s.Pool("db").GetRollout().GetHalted()
 			return strings.Contains(halted, "db-1 fails with it: provider/local: disk 2 does not grow to 5 GiB: no more storage")

@@ -14,9 +14,9 @@ import (
 // sourceTimeout bounds the wait for the provider that a slot is leaving.
 const sourceTimeout = 10 * time.Second
 
-// setDiskSizes gives the kept disks of a launch request their real sizes: a disk among existing keeps its own, and the target of a copy
-// gets that of the original.
-func (c caller) setDiskSizes(ctx context.Context, s *state.Snapshot, request *provisionrv1.LaunchRequest, existing []*provisionrv1.KeptDisk) {
+// setDiskSizes raises the sizes of a launch request's kept disks, which outlive machines, to their actual sizes. A disk in existing
+// keeps its current size, and a disk that will receive a copy gets the size of the original.
+func (c executor) setDiskSizes(ctx context.Context, s *state.Snapshot, request *provisionrv1.LaunchRequest, existing []*provisionrv1.KeptDisk) {
 	if len(request.GetKeptDisks()) == 0 || s.FeatureLevel() < state.LevelLosses {
 		return
 	}
@@ -44,7 +44,7 @@ func (c caller) setDiskSizes(ctx context.Context, s *state.Snapshot, request *pr
 	}
 }
 
-func (c caller) sourceDisks(ctx context.Context, providerName, slot string) ([]*provisionrv1.KeptDisk, error) {
+func (c executor) sourceDisks(ctx context.Context, providerName, slot string) ([]*provisionrv1.KeptDisk, error) {
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
 	p, err := c.provider(ctx, providerName)

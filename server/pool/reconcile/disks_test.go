@@ -16,8 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// keeping has the pool's machines keep their second disk.
-func keeping(gib uint32) func(*provisionrv1.PoolSpec) {
+// withKeptDisk gives each machine a second disk of the given size that is kept when the machine is replaced.
+func withKeptDisk(gib uint32) func(*provisionrv1.PoolSpec) {
 	return func(s *provisionrv1.PoolSpec) {
 		s.Hardware = &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1}, {SizeGib: gib, Keep: true}}}
 	}
@@ -40,15 +40,16 @@ func (w *world) disks(t *testing.T) map[string]*provisionrv1.KeptDisk {
 	return disks
 }
 
-// TestKeptDisks replaces machines in all ways there are: whoever has a slot has its disk.
+// Machines are replaced by repair, by a hardware change, and by scaling to zero and back.
+//
 // Safeguard: A kept disk outlives its machine, and the slot's next machine gets it.
 func TestKeptDisks(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := w.Start(ctx, nil)
-		w.Pool("db", 2, keeping(2), replacesStopped)
+		w.Pool("db", 2, withKeptDisk(2), replacesStopped)
 		w.Until("two machines are ready", w.Ready("db", 2))
 		before := w.disks(t)
-		replacements := func(what string) {
+		wantSameDisks := func(what string) {
 			t.Helper()
 			w.Until(what, w.Ready("db", 2))
 			for slot, d := range w.disks(t) {
@@ -59,40 +60,40 @@ func TestKeptDisks(t *testing.T) {
 		}
 		id := w.change("db-1", func(i *providertest.Instance) bool { i.State = provider.Stopped; return false })
 		w.Until("the dead machine is replaced", func(s *state.Snapshot) bool { return s.Slot("db-1").GetHolder() != id && w.Ready("db", 2)(s) })
-		replacements("a machine died")
-		// No replacement is made beside a machine that has the disk, though there may be one.
+		wantSameDisks("a machine died")
+		// Although maxSurge allows it, no replacement may run beside the machine that has the disk.
 		surge := uint32(1)
-		w.Pool("db", 2, keeping(5), func(s *provisionrv1.PoolSpec) { s.Safety.MaxSurge, s.Hardware.Cpus = &surge, 2 })
+		w.Pool("db", 2, withKeptDisk(5), func(s *provisionrv1.PoolSpec) { s.Safety.MaxSurge, s.Hardware.Cpus = &surge, 2 })
 		w.Until("the disks are larger", func(*state.Snapshot) bool {
 			all := w.disks(t)
 			return all["db-1"].GetSizeGib() == 5 && all["db-2"].GetSizeGib() == 5
 		})
-		replacements("a larger disk is wanted")
+		wantSameDisks("a larger disk is wanted")
 		s.Kill()
 		w.Start(ctx, nil)
-		w.Pool("db", 0, keeping(5))
+		w.Pool("db", 0, withKeptDisk(5))
 		w.Until("no machine is left", func(*state.Snapshot) bool { return len(w.cloud.Instances()) == 0 && len(w.Machines("db")) == 0 })
-		w.Pool("db", 2, keeping(5))
-		replacements("the slots come back")
+		w.Pool("db", 2, withKeptDisk(5))
+		wantSameDisks("the slots come back")
 	})
 }
 
-// TestDiskOfAnotherZone waits for the zone that the disk is in, and says so.
+// If a pool's placement excludes the zone of a kept disk, the launch waits and the status explains why.
 func TestDiskOfAnotherZone(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		in := func(zone string) func(*provisionrv1.PoolSpec) {
 			return func(s *provisionrv1.PoolSpec) { s.Placement = &provisionrv1.Placement{Zones: []string{zone}} }
 		}
 		w.Start(ctx, nil)
-		w.Pool("db", 1, keeping(2), in("sim-b"))
+		w.Pool("db", 1, withKeptDisk(2), in("sim-b"))
 		w.Until("it is ready", w.Ready("db", 1))
 		before := w.disks(t)["db-1"]
-		w.Pool("db", 1, keeping(2), in("sim-a"))
+		w.Pool("db", 1, withKeptDisk(2), in("sim-a"))
 		w.Until("the pool says what it waits for", func(s *state.Snapshot) bool {
 			message := poolview.Of(s, s.Pool("db")).Status().GetMessage()
 			return strings.Contains(message, "disk 2 of db-1 ("+before.GetId()+") is in zone sim-b, and machines are offered in sim-a")
 		})
-		w.Pool("db", 1, keeping(2))
+		w.Pool("db", 1, withKeptDisk(2))
 		w.Until("it is ready in the disk's zone", w.Ready("db", 1))
 		if d := w.disks(t)["db-1"]; d.GetId() != before.GetId() || d.GetMachine() != w.Read().Slot("db-1").GetHolder() {
 			t.Errorf("the disk is %v, it was %v", d, before)
@@ -112,14 +113,14 @@ func TestKeptDisksOnAFaultyCloud(t *testing.T) {
 				Seed: seed, Latency: 100 * time.Millisecond, Lag: 2 * time.Second, FaultRate: 0.2,
 				Capabilities: provider.Capabilities{SettleWindow: 5 * time.Second},
 			}
-			w := &world{cloud: cloud, remade: true}
+			w := &world{cloud: cloud, allowRelaunches: true}
 			reconciletest.Run(t, reconciletest.Config{
 				Providers: map[string]provider.Provider{"local": cloud.Provider(reconciletest.ClusterID)},
 				Instances: w.instances, Patience: 6 * time.Hour,
 			}, func(ctx context.Context, inner *reconciletest.World) {
 				w.World = inner
 				s := w.Start(ctx, nil)
-				w.Pool("db", 3, keeping(2), replacesStopped)
+				w.Pool("db", 3, withKeptDisk(2), replacesStopped)
 				w.Until("three machines are ready", w.Ready("db", 3))
 				before := w.disks(t)
 				for i := range 6 {
@@ -136,7 +137,7 @@ func TestKeptDisksOnAFaultyCloud(t *testing.T) {
 					s = w.Start(ctx, nil)
 				}
 				w.Until("three machines are ready again", func(s *state.Snapshot) bool {
-					w.giveUpHeldMachines(s)
+					w.deleteMachinesInOutage(s)
 					return w.Ready("db", 3)(s)
 				})
 				after := w.disks(t)

@@ -8,20 +8,21 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 )
 
-// dispatch starts every action that is not in flight, backing off or over a concurrency limit. Of the last kind it queues those that
-// may wait; the rest are planned again later. It returns wake, or the time of the next retry if that is earlier.
+// dispatch starts every action that is not already running, backing off or over a concurrency limit. An action that is over a limit is
+// queued if [mayWait] allows it, and is otherwise left to a later plan. dispatch returns wake, or the time of the next retry if that is
+// earlier.
 func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time.Time) time.Time {
 	now := time.Now()
 	for _, a := range actions {
 		if a.Op == planner.Launch || a.Op == planner.Begin && t.inFlight[a.Key()].action.Op == planner.Begin {
-			t.queue.countAhead(a)
+			t.queue.markAwaitingLaunch(a)
 		}
 	}
 	planned, queued := make(map[string]bool, len(actions)), map[string]bool{}
 	for _, a := range actions {
 		key := a.Key()
 		planned[retryKey(a)] = true
-		admitted := t.admit(a) // One that backs off keeps its place, so that few machines try what is sold out.
+		admitted := t.admit(a) // Count launches in backoff too, so that only a few machines retry sold-out capacity.
 		if queued[key] {
 			continue
 		}
@@ -40,7 +41,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			t.queue.needsPlan = true
 			continue
 		}
-		if a.Op == planner.Say {
+		if a.Op == planner.RecordEvent {
 			if at, ok := t.recorded[key]; ok && now.Before(at.Add(repeatEventAfter)) {
 				continue
 			}
@@ -49,7 +50,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			}
 			t.recorded[key] = now
 		}
-		bound, pausedUntil := t.boundOf(a)
+		bound, pausedUntil := t.semaphoreFor(a)
 		if pausedUntil.After(now) {
 			wake = times.Earliest(wake, pausedUntil)
 			continue
@@ -71,10 +72,10 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 	return wake
 }
 
-// boundOf returns the semaphore that limits this kind of action, if any, and until when such calls to the provider are paused.
-func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
-	if a.Op == planner.Knock || a.Op == planner.ProveRoutes {
-		return t.knocks, time.Time{}
+// semaphoreFor returns the semaphore that limits this kind of action, if any, and until when such calls to the provider are paused.
+func (t *term) semaphoreFor(a planner.Action) (chan struct{}, time.Time) {
+	if a.Op == planner.ProbePorts || a.Op == planner.ProveRoutes {
+		return t.probes, time.Time{}
 	}
 	if a.Op == planner.BackUp {
 		return t.lastBackups, time.Time{}
@@ -101,7 +102,7 @@ func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
 // start runs an action in a worker. It reports false if bound, which may be nil, has no room.
 func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{}) bool {
 	account := t.accounts[a.Provider]
-	if account != nil && !account.affords(bound) {
+	if account != nil && !account.rateLimitAllows(bound) {
 		return false
 	}
 	if bound != nil {
@@ -117,7 +118,7 @@ func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{})
 	termCtx := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	t.inFlight[a.Key()] = work{action: a, cancel: cancel}
-	call := caller{Loop: t.Loop, market: t.market}
+	call := executor{Loop: t.Loop, market: t.market}
 	if account != nil {
 		call.capabilities = account.listing.Capabilities
 	}

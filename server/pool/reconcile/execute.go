@@ -29,24 +29,26 @@ const (
 	maxConsole = 16 << 10
 )
 
-// errMachineChanged ends an action that the state has overtaken.
+// errMachineChanged aborts an action because the machine's record has changed since the action was planned.
 var errMachineChanged error = errs.New(errs.Canceled, "the machine's record has changed: %w", context.Canceled)
 
-// caller executes one action in a goroutine of its own.
-type caller struct {
+// executor executes one action in a goroutine of its own.
+type executor struct {
 	*Loop
 	market       *market
 	capabilities provider.Capabilities
 }
 
-func (c caller) execute(ctx context.Context, a planner.Action) result {
+// execute performs one planned action. Actions that need a provider or an agent have their own methods; the others only commit a
+// command.
+func (c executor) execute(ctx context.Context, a planner.Action) result {
 	switch a.Op {
 	case planner.Begin:
 		return c.begin(ctx, a)
 	case planner.Launch:
 		return c.launch(ctx, a)
 	case planner.Ensure:
-		return c.ensure(ctx, a)
+		return c.ensureNetwork(ctx, a)
 	case planner.Reboot:
 		return c.reboot(ctx, a)
 	case planner.Terminate, planner.Reap:
@@ -63,8 +65,8 @@ func (c caller) execute(ctx context.Context, a planner.Action) result {
 		return c.ensureFirewall(ctx, a)
 	case planner.DeleteFirewall:
 		return result{err: c.deleteFirewall(ctx, a)}
-	case planner.Examine:
-		return c.examine(ctx, a)
+	case planner.RunChecks:
+		return c.runChecks(ctx, a)
 	case planner.Survey:
 		return c.survey(ctx, a)
 	case planner.Autoscale:
@@ -75,8 +77,8 @@ func (c caller) execute(ctx context.Context, a planner.Action) result {
 		return c.proveRoutes(ctx, a)
 	case planner.CheckInstall:
 		return c.checkInstall(ctx, a)
-	case planner.Knock:
-		return c.knock(ctx, a)
+	case planner.ProbePorts:
+		return c.probePorts(ctx, a)
 	case planner.BackUp:
 		return result{err: c.backUp(ctx, a)}
 	case planner.Leave:
@@ -99,7 +101,7 @@ func (c caller) execute(ctx context.Context, a planner.Action) result {
 }
 
 // command returns the log command for an action that calls no provider or agent.
-func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
+func (c executor) command(a planner.Action) (*raftlogv1.Command, error) {
 	switch a.Op {
 	case planner.Create:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
@@ -137,23 +139,24 @@ func (c caller) command(a planner.Action) (*raftlogv1.Command, error) {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: a.Machine, Since: a.Since}}}, nil
 	case planner.EndHold:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{Id: a.Machine, Expired: true}}}, nil
-	case planner.Steer, planner.Publish:
+	case planner.Steer, planner.PublishWait:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: a.Steer}}, nil
 	case planner.Expire:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ExpirePool{ExpirePool: &raftlogv1.ExpirePool{Pool: a.Pool}}}, nil
 	case planner.Forget:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: a.Machine}}}, nil
-	case planner.Say:
+	case planner.RecordEvent:
 		return eventCommand(a.Event), nil
 	}
 	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
 }
 
 // storesFailures reports whether all servers support failures as values.
-func (c caller) storesFailures() bool { return c.Store.Read().FeatureLevel() >= state.LevelFailures }
+func (c executor) storesFailures() bool { return c.Store.Read().FeatureLevel() >= state.LevelFailures }
 
-// propose commits a command with a new request id. While older servers remain, it leaves out the failures.
-func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
+// propose commits a command with a new request id. If some servers are too old for structured failures, it removes those from the
+// command.
+func (c executor) propose(ctx context.Context, command *raftlogv1.Command) error {
 	if !c.storesFailures() {
 		state.Lower(command, state.LevelFailures-1)
 	}
@@ -163,8 +166,9 @@ func (c caller) propose(ctx context.Context, command *raftlogv1.Command) error {
 	return err
 }
 
-// prepare finds the provider and waits for a quorum to confirm the leadership.
-func (c caller) prepare(ctx context.Context, name string) (provider.Provider, error) {
+// providerAsLeader returns the named provider after a quorum has confirmed that this server still leads. It fails if the cluster is recovering
+// from a restore.
+func (c executor) providerAsLeader(ctx context.Context, name string) (provider.Provider, error) {
 	p, err := c.provider(ctx, name)
 	if err != nil {
 		return nil, err
@@ -187,15 +191,17 @@ func phaseCommand(set *raftlogv1.SetPhase) *raftlogv1.Command {
 }
 
 // terminate deletes a machine or an orphan at the provider, after checking that the current state still calls for it.
-func (c caller) terminate(ctx context.Context, a planner.Action) error {
+func (c executor) terminate(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a.Provider)
+	p, err := c.providerAsLeader(ctx, a.Provider)
 	if err != nil {
 		return err
 	}
 	m := c.Store.Read().Machine(a.Machine)
-	if a.Op == planner.Terminate && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_TERMINATING || a.Op == planner.Reap && planner.LiveRecord(m) {
+	notTerminating := a.Op == planner.Terminate && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_TERMINATING
+	notOrphan := a.Op == planner.Reap && planner.LiveRecord(m)
+	if notTerminating || notOrphan {
 		return errMachineChanged
 	}
 	if a.Op == planner.Reap {
@@ -216,8 +222,9 @@ func (c caller) terminate(ctx context.Context, a planner.Action) error {
 	return err
 }
 
-// commitDeletion takes an instance that is no machine of a pool through the state machine's gate, once all servers have one.
-func (c caller) commitDeletion(ctx context.Context, d *raftlogv1.DeleteInstance) error {
+// commitDeletion asks the state machine to permit the deletion of an orphaned or duplicate instance. It does nothing until all servers
+// support that check.
+func (c executor) commitDeletion(ctx context.Context, d *raftlogv1.DeleteInstance) error {
 	if c.Store.Read().FeatureLevel() < state.LevelLosses {
 		return nil
 	}
@@ -225,10 +232,10 @@ func (c caller) commitDeletion(ctx context.Context, d *raftlogv1.DeleteInstance)
 }
 
 // prune deletes the duplicates of a machine that has been launched.
-func (c caller) prune(ctx context.Context, a planner.Action) error {
+func (c executor) prune(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a.Provider)
+	p, err := c.providerAsLeader(ctx, a.Provider)
 	if err != nil {
 		return err
 	}
@@ -251,7 +258,7 @@ func (c caller) prune(ctx context.Context, a planner.Action) error {
 }
 
 // console returns the end of the machine's console; an error becomes part of the evidence.
-func (c caller) console(ctx context.Context, a planner.Action) string {
+func (c executor) console(ctx context.Context, a planner.Action) string {
 	ctx, cancel := context.WithTimeout(ctx, consoleTimeout)
 	defer cancel()
 	p, err := c.Providers.Provider(a.Provider)
@@ -270,10 +277,10 @@ func newMachineID() string { return "m-" + strings.ToLower(rand.Text()[:16]) }
 
 // restart commits the intent to restart a machine, calls the provider, and commits its answer. Whatever the answer is, the machine
 // then has safety.bootDeadline to come back, so a new leader does not restart it while it boots.
-func (c caller) restart(ctx context.Context, a planner.Action) error {
+func (c executor) restart(ctx context.Context, a planner.Action) error {
 	call, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	p, err := c.prepare(call, a.Provider)
+	p, err := c.providerAsLeader(call, a.Provider)
 	if err != nil {
 		return err
 	}

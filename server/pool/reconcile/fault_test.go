@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestFaultyCloud runs a pool of spot machines through its life on a cloud that fails a fifth of all calls, half of those
-// after they acted, lists late and takes machines back, while leaders change. In the end what is recorded is what there is.
+// TestFaultyCloud creates and deletes a pool of spot machines while leaders change. The fake cloud fails a fifth of all calls (half of
+// them after taking effect), lists with a delay and reclaims machines. No instance or firewall group may leak.
 func TestFaultyCloud(t *testing.T) {
 	seeds := uint64(10)
 	if !depth.Full() {
@@ -27,7 +27,7 @@ func TestFaultyCloud(t *testing.T) {
 				Seed: seed, Latency: 100 * time.Millisecond, Lag: 2 * time.Second, FaultRate: 0.2, ReclaimPerHour: 2,
 				Capabilities: provider.Capabilities{SettleWindow: 5 * time.Second, ListPage: 3},
 			}
-			w := &world{cloud: cloud, remade: true}
+			w := &world{cloud: cloud, allowRelaunches: true}
 			reconciletest.Run(t, reconciletest.Config{
 				Providers: map[string]provider.Provider{"local": cloud.Provider(reconciletest.ClusterID)},
 				Instances: w.instances, Patience: 6 * time.Hour,

@@ -22,8 +22,8 @@ const (
 	groupsRetry    = 30 * time.Second
 )
 
-// grouped is the outcome of one list of groups.
-type grouped struct {
+// groupListResult is the outcome of one list of groups.
+type groupListResult struct {
 	provider string
 	groups   planner.Groups
 }
@@ -46,7 +46,7 @@ func (t *term) listGroups(ctx context.Context, name string, kick <-chan struct{}
 			next = groupsRetry
 		}
 		select {
-		case t.results <- result{groups: &grouped{name, planner.Groups{Known: err == nil, Started: started, Pools: pools}}, at: started, err: err}:
+		case t.results <- result{groups: &groupListResult{name, planner.Groups{Known: err == nil, Started: started, Pools: pools}}, at: started, err: err}:
 		case <-ctx.Done():
 			return
 		}
@@ -66,12 +66,12 @@ func (t *term) groupsOnce(ctx context.Context, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	pools, err := groups.Firewalls(ctx)
-	// The group of a baking machine is in use, although no pool has its name.
+	// A temporary machine that bakes an image has its own group, which must not be deleted although no pool has its name.
 	return slices.DeleteFunc(pools, t.Store.Read().Baking), err
 }
 
 // recordGroups stores a provider's latest list of groups.
-func (t *term) recordGroups(g *grouped, err error) {
+func (t *term) recordGroups(g *groupListResult, err error) {
 	a := t.accounts[g.provider]
 	if a == nil {
 		return
@@ -90,7 +90,8 @@ func (t *term) forgetGroups(pool, providerName string) {
 	})
 }
 
-// forgetLeftGroups drops the groups of the places that their pools have left, and has them listed for deletion.
+// forgetLeftGroups forgets the groups in providers and networks that their pools have left, and requests a new list of groups so that
+// the planner deletes them.
 func (t *term) forgetLeftGroups(s *state.Snapshot) {
 	for g := range t.Firewalls {
 		if pool := s.Pool(g.Pool); pool != nil && slices.Contains(s.Places(pool), g.Place) {
@@ -104,8 +105,8 @@ func (t *term) forgetLeftGroups(s *state.Snapshot) {
 }
 
 // groupsOf finds a provider's firewall groups and waits for a quorum to confirm the leadership.
-func (c caller) groupsOf(ctx context.Context, a planner.Action) (provider.FirewallGroups, error) {
-	p, err := c.prepare(ctx, a.Provider)
+func (c executor) groupsOf(ctx context.Context, a planner.Action) (provider.FirewallGroups, error) {
+	p, err := c.providerAsLeader(ctx, a.Provider)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +118,7 @@ func (c caller) groupsOf(ctx context.Context, a planner.Action) (provider.Firewa
 }
 
 // ensureFirewall creates or updates a pool's group. A failure blocks launches, so it is recorded as an event.
-func (c caller) ensureFirewall(ctx context.Context, a planner.Action) result {
+func (c executor) ensureFirewall(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	groups, err := c.groupsOf(ctx, a)
@@ -130,7 +131,7 @@ func (c caller) ensureFirewall(ctx context.Context, a planner.Action) result {
 	}
 	c.Hook("ensure firewall.before")
 	plan, err := groups.PlanFirewall(ctx, *a.Firewall)
-	if err == nil || provider.KindOf(err) == provider.QuotaExceeded { // what is to be closed needs no quota
+	if err == nil || provider.KindOf(err) == provider.QuotaExceeded { // Rules can be removed even without quota.
 		err = groups.EnsureFirewall(ctx, *a.Firewall)
 	}
 	c.Hook("ensure firewall.called")
@@ -148,8 +149,8 @@ func (c caller) ensureFirewall(ctx context.Context, a planner.Action) result {
 	return result{err: err}
 }
 
-// manualChanges describes the part of a plan that the step from the previous firewall does not explain, or returns "". A new leader knows
-// no previous one, and reports every removal.
+// manualChanges describes the rules in plan that undo edits made outside Provisionr, or returns "". These are removals of rules that
+// previous lacked, and additions of rules that it had. A new leader has no previous firewall, so it reports every removal.
 func manualChanges(plan provider.FirewallPlan, previous *provider.Firewall) string {
 	var undone []string
 	had := cmp.Or(previous, &provider.Firewall{}).Texts()
@@ -167,7 +168,7 @@ func manualChanges(plan provider.FirewallPlan, previous *provider.Firewall) stri
 }
 
 // deleteFirewall deletes a group, unless its pool has been recreated or has come back.
-func (c caller) deleteFirewall(ctx context.Context, a planner.Action) error {
+func (c executor) deleteFirewall(ctx context.Context, a planner.Action) error {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
 	groups, err := c.groupsOf(ctx, a)

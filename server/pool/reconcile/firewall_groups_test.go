@@ -25,7 +25,7 @@ func TestRemovalOfAHandMadeRuleIsAnEvent(t *testing.T) {
 		w.Pool("web", 1, opens("80"))
 		w.Until("it is ready", w.Ready("web", 1))
 		w.cloud.AddRule(reconciletest.ClusterID, "web", provider.FirewallRule{Protocol: "tcp", First: 3389, Last: 3389, From: netip.MustParsePrefix("0.0.0.0/0")})
-		// The rule that the manifest drops is no news.
+		// Port 80 is removed by the manifest, so the event must not mention it.
 		w.Pool("web", 1, opens("8080"))
 		w.Until("there is an event", func(*state.Snapshot) bool { return w.events("FirewallRepaired") > 0 })
 		time.Sleep(time.Hour)

@@ -20,7 +20,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// fleet is a world with a pool named ci, in which the test decides what commands answer.
+// fleet is a test fixture with a worker pool named ci and fake agents. The test sets the exit codes of the commands "busy" and "done",
+// where 0 means yes.
 type fleet struct {
 	*world
 	t      *testing.T
@@ -62,8 +63,8 @@ func (f *fleet) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.An
 	return &agentv1.Answer{Kind: &agentv1.Answer_Examination{Examination: &agentv1.Examination{Outcomes: []*agentv1.CheckOutcome{outcome}}}}, nil
 }
 
-// answer sets the exit code of a command on a slot's machine, and returns the machine's id.
-func (f *fleet) answer(slot, command string, exit int) string {
+// setExitCode sets the exit code of a command on a slot's machine, and returns the machine's id.
+func (f *fleet) setExitCode(slot, command string, exit int) string {
 	id := f.Read().MachineNamed(slot).GetMetadata().GetName()
 	f.exits.Store(id+command, exit)
 	return id
@@ -99,7 +100,7 @@ func TestBusyMachineFinishesItsJob(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, 1, withJobs, func(ctx context.Context, f *fleet) {
-				id := f.answer("ci-1", "busy", 0) // No survey has seen this job yet.
+				id := f.setExitCode("ci-1", "busy", 0) // No survey has seen this job yet.
 				f.Pool("ci", 1, withJobs, change)
 				f.survives(id, "ci-1 is deleted when its job ends")
 				f.leader.Kill()
@@ -120,7 +121,7 @@ func TestJobThatArrivesWhileLeaving(t *testing.T) {
 		s.Jobs.Every, s.Jobs.FinishWithin = durationpb.New(time.Second), durationpb.New(6*time.Minute)
 	}
 	inFleet(t, 1, spec, func(_ context.Context, f *fleet) {
-		id := f.answer("ci-1", "busy", 1)
+		id := f.setExitCode("ci-1", "busy", 1)
 		f.Pool("ci", 0, withJobs, spec)
 		f.survives(id, "when its job ends, or at")
 		f.Until("finishWithin has ended the wait", f.deleted(id))
@@ -132,7 +133,7 @@ func TestJobThatArrivesWhileLeaving(t *testing.T) {
 
 func TestDeadMachineStopsDraining(t *testing.T) {
 	inFleet(t, 1, withJobs, func(_ context.Context, f *fleet) {
-		id := f.answer("ci-1", "busy", 0)
+		id := f.setExitCode("ci-1", "busy", 0)
 		f.Pool("ci", 0, withJobs)
 		f.survives(id, "1 busy")
 		f.cloud.Change(id, func(*providertest.Instance) bool { return true })
@@ -142,14 +143,14 @@ func TestDeadMachineStopsDraining(t *testing.T) {
 
 func TestRestartWaitsForTheJob(t *testing.T) {
 	inFleet(t, 1, withJobs, func(_ context.Context, f *fleet) {
-		id := f.answer("ci-1", "busy", 0)
+		id := f.setExitCode("ci-1", "busy", 0)
 		f.survives(id, "1 busy")
 		f.Pool("ci", 1, withJobs, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/a"}} })
 		f.survives(id, "1 busy")
 		if status := poolview.Of(f.Read(), f.Read().Pool("ci")).Status(); f.events("TurnBegun") > 0 || status.GetBehind() != 1 {
 			t.Errorf("the busy machine did not wait: %v", status)
 		}
-		f.answer("ci-1", "busy", 1)
+		f.setExitCode("ci-1", "busy", 1)
 		f.Until("it has restarted", func(*state.Snapshot) bool { return f.events("TurnEnded") == 1 })
 	})
 }
@@ -158,9 +159,9 @@ func TestRestartWaitsForTheJob(t *testing.T) {
 func TestSpentMachineIsReplaced(t *testing.T) {
 	noTurns := func(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32) }
 	inFleet(t, 2, noTurns, func(_ context.Context, f *fleet) {
-		working := f.answer("ci-1", "busy", 0)
-		f.answer("ci-1", "done", 0)
-		f.Until("the spent machine is deleted", f.deleted(f.answer("ci-2", "done", 0)))
+		working := f.setExitCode("ci-1", "busy", 0)
+		f.setExitCode("ci-1", "done", 0)
+		f.Until("the spent machine is deleted", f.deleted(f.setExitCode("ci-2", "done", 0)))
 		f.survives(working, "1 busy, 1 idle")
 	})
 }
@@ -172,7 +173,7 @@ func TestPoolExpires(t *testing.T) {
 			inFleet(t, 1, jobs, func(_ context.Context, f *fleet) {
 				f.Pool("ci", 1, jobs, func(s *provisionrv1.PoolSpec) { s.Ttl = durationpb.New(4 * time.Minute) })
 				if took := f.Until("the pool is gone", f.Empty("ci")); took.Truncate(time.Minute) != 4*time.Minute || f.events("PoolExpiring") != 1 {
-					t.Errorf("gone after %s and %d warnings", took, f.events("PoolExpiring"))
+					t.Errorf("gone after %s and %d warnings, want 4m and 1", took, f.events("PoolExpiring"))
 				}
 			})
 		})
@@ -189,9 +190,9 @@ func TestSizeFollowsDemand(t *testing.T) {
 	inFleet(t, 1, spec, func(ctx context.Context, f *fleet) {
 		f.exits.Store("queue", "50")
 		f.Until("the pool is at its maximum", f.Ready("ci", 3))
-		working := f.answer("ci-3", "busy", 0)
+		working := f.setExitCode("ci-3", "busy", 0)
 		f.exits.Store("queue", "no connection")
-		f.survives(f.answer("ci-2", "busy", 1), "the demand is unknown since")
+		f.survives(f.setExitCode("ci-2", "busy", 1), "the demand is unknown since")
 		f.leader.Kill()
 		f.exits.Store("queue", "0")
 		f.Start(ctx, nil)

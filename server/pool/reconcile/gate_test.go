@@ -15,8 +15,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
-// applyWithout applies a change as if its plan had overlooked one kind of loss.
-func (m *mover) applyWithout(overlooked loss.Kind, change specChange) {
+// applyWithout applies a change with approval for everything that it destroys except one kind of loss, as if the preview had missed
+// that.
+func (m *moveFixture) applyWithout(overlooked loss.Kind, change specChange) {
 	pool := proto.CloneOf(m.Read().Pool("web"))
 	change(pool.Spec)
 	apply := &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{state.ObjectOf(pool)}}
@@ -43,7 +44,7 @@ func TestUnforeseenLossWaits(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			moving(t, withData, nil, func(m *mover) {
+			withMovablePool(t, withData, nil, func(m *moveFixture) {
 				m.applyWithout(tc.overlooked, tc.change)
 				time.Sleep(10 * time.Minute)
 
@@ -64,7 +65,7 @@ func TestUnforeseenLossWaits(t *testing.T) {
 				if err := m.Do(approval[tc.verb]); err != nil {
 					t.Fatal(err)
 				}
-				m.after("MachineGone", 1)
+				m.waitForEvents("MachineGone", 1)
 			})
 		})
 	}
@@ -74,11 +75,11 @@ func TestUnforeseenLossWaits(t *testing.T) {
 func TestShrinkCanBeTakenBack(t *testing.T) {
 	for name, base := range map[string]specChange{"plain": plain, "quorum": quorum} {
 		t.Run(name, func(t *testing.T) {
-			moving(t, base, nil, func(m *mover) {
-				m.to("a", func(s *provisionrv1.PoolSpec) { s.Size = 2 })
-				m.after("MachineDraining", 1)
-				m.to("a")
-				m.arrives("a")
+			withMovablePool(t, base, nil, func(m *moveFixture) {
+				m.applyAt("a", func(s *provisionrv1.PoolSpec) { s.Size = 2 })
+				m.waitForEvents("MachineDraining", 1)
+				m.applyAt("a")
+				m.waitUntilAllAt("a")
 				if made := m.events("MachineCreated"); made != 3 {
 					t.Errorf("%d machines were made, want only the first three", made)
 				}
@@ -92,11 +93,11 @@ func TestRetiredMachineIsNotCalledBack(t *testing.T) {
 	retires := func(s *provisionrv1.PoolSpec) {
 		s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"retire"}}
 	}
-	moving(t, plain, nil, func(m *mover) {
-		m.to("a", retires, func(s *provisionrv1.PoolSpec) { s.Size = 2 })
-		m.after("MachineDraining", 1)
-		m.to("a")
-		m.arrives("a")
+	withMovablePool(t, plain, nil, func(m *moveFixture) {
+		m.applyAt("a", retires, func(s *provisionrv1.PoolSpec) { s.Size = 2 })
+		m.waitForEvents("MachineDraining", 1)
+		m.applyAt("a")
+		m.waitUntilAllAt("a")
 		if made := m.events("MachineCreated"); made != 4 {
 			t.Errorf("%d machines were made, want a fourth in place of the retired one", made)
 		}

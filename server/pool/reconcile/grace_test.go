@@ -13,12 +13,13 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// A pool whose ttl passes during a pause or a hold is not deleted as soon as that ends. It first gets a warning and a grace period.
 func TestPassedTTLGetsAGrace(t *testing.T) {
 	spec := func(s *provisionrv1.PoolSpec) { s.Jobs, s.Ttl = nil, durationpb.New(4*time.Minute) }
 	for name, pool := range map[string]string{"pause": "ci", "pause of all": "", "hold": ""} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, 1, spec, func(_ context.Context, f *fleet) {
-				keep := func(why string, until *timestamppb.Timestamp) {
+				setPauseOrHold := func(why string, until *timestamppb.Timestamp) {
 					c := &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: pool, Paused: &why}}}
 					if name == "hold" {
 						c.Kind = &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{Id: f.Read().Slot("ci-1").GetHolder(), Until: until}}
@@ -27,13 +28,13 @@ func TestPassedTTLGetsAGrace(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				keep("wait", timestamppb.New(time.Now().Add(time.Hour)))
+				setPauseOrHold("wait", timestamppb.New(time.Now().Add(time.Hour)))
 				time.Sleep(5 * time.Minute)
 				if got := attention.InPool(f.Read().Pool("ci"), nil, nil, time.Now()); len(got) != 1 {
 					t.Errorf("got the concerns %v, want the passed ttl", got)
 				}
 				before := f.events("PoolExpiring")
-				keep("", nil)
+				setPauseOrHold("", nil)
 				if took := f.Until("the pool is gone", f.Empty("ci")); took.Truncate(time.Minute) != time.Minute || f.events("PoolExpiring") != before+1 {
 					t.Errorf("gone after %s and %d warnings, want a minute and one", took, f.events("PoolExpiring")-before)
 				}

@@ -15,28 +15,28 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// sayingNothing fails one method of a provider.
-type sayingNothing struct {
+// failingProvider wraps a provider so that Resolve or EnsureNetwork returns a fixed error.
+type failingProvider struct {
 	provider.Provider
 	resolve, ensure error
 }
 
-func (s sayingNothing) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
+func (s failingProvider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	if s.resolve != nil {
 		return nil, s.resolve
 	}
 	return s.Provider.Resolve(ctx, w)
 }
 
-func (s sayingNothing) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
+func (s failingProvider) EnsureNetwork(ctx context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	if s.ensure != nil {
 		return nil, s.ensure
 	}
 	return s.Provider.EnsureNetwork(ctx, n)
 }
 
-// TestHindered has what keeps a machine from its launch stand on it and on its pool, for as long as it does.
-func TestHindered(t *testing.T) {
+// Whatever blocks a launch appears in the pool's status, and is not committed again on every retry.
+func TestBlockedLaunchShowsInStatus(t *testing.T) {
 	loopback := func(c *reconcile.Config) {
 		c.Seed = func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) {
 			seed := reconciletest.Seed()
@@ -45,14 +45,14 @@ func TestHindered(t *testing.T) {
 		}
 	}
 	for name, test := range map[string]struct {
-		fails sayingNothing
+		fails failingProvider
 		loop  func(*reconcile.Config)
 		want  string
 	}{
-		"the network": {sayingNothing{ensure: provider.Errorf(provider.Invalid, "there is no network lan")}, nil, "network local cannot be used: there is no network lan"},
-		"the offer": {sayingNothing{resolve: provider.Errorf(provider.Unknown, "cannot list images")}, nil,
+		"the network": {failingProvider{ensure: provider.Errorf(provider.Invalid, "there is no network lan")}, nil, "network local cannot be used: there is no network lan"},
+		"the offer": {failingProvider{resolve: provider.Errorf(provider.Unknown, "cannot list images")}, nil,
 			"cannot get an offer from the provider: cannot list images"},
-		"the way to a server": {sayingNothing{}, loopback, "could never join: the servers would be 127.0.0.1:7443 to them"},
+		"the way to a server": {failingProvider{}, loopback, "could never join: the servers would be 127.0.0.1:7443 to them"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			test.fails.Provider = (&providertest.Cloud{Latency: 20 * time.Millisecond}).Provider(reconciletest.ClusterID)
@@ -65,14 +65,14 @@ func TestHindered(t *testing.T) {
 				before := w.Read().Version().GetIndex()
 				time.Sleep(5 * time.Minute)
 				if n := w.Read().Version().GetIndex() - before; n > 2 {
-					t.Errorf("it took %d commands to go on saying so", n)
+					t.Errorf("%d further commands were committed, want at most 2", n)
 				}
 			})
 		})
 	}
 }
 
-// TestRefusedAtOnce replaces a machine whose launch was refused without waiting for what cannot come.
+// A rejected launch cannot have created an instance, so the machine is replaced without waiting for the provider's lists to settle.
 func TestRefusedAtOnce(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.Capabilities.SettleWindow = 10 * time.Minute
@@ -87,7 +87,7 @@ func TestRefusedAtOnce(t *testing.T) {
 		w.Start(ctx, nil)
 		w.Pool("web", 1)
 		if took := w.Until("it is ready", w.Ready("web", 1)); took > 3*time.Minute {
-			t.Errorf("the slot had its next machine after %s", took)
+			t.Errorf("the slot had its next machine after %s, want at most 3m", took)
 		}
 	})
 }

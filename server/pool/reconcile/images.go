@@ -14,12 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The time until a leader first looks for newer images, and between two looks.
+// The delay before a leader first checks for newer images, and the interval between checks.
 const firstImageCheck, imageInterval = time.Minute, time.Hour
 
-// pinnedOffer returns the offer for a machine, with its pool's pinned image. It pins the newest image if the pool has none, or if its
-// own can no longer be used.
-func (c caller) pinnedOffer(ctx context.Context, p provider.Provider, s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) (*provisionrv1.Offer, error) {
+// pinnedOffer returns the provider's offer (the possible instance types and zones) for a machine, using the image to which its pool is
+// pinned so that all machines boot alike. It pins the newest image if the pool has no pin, or if the pinned image is unusable.
+func (c executor) pinnedOffer(ctx context.Context, p provider.Provider, s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) (*provisionrv1.Offer, error) {
 	from, wish := s.Provider(m.GetSpec().GetProvider()), wishOf(s, m)
 	selector := s.SelectorOf(m.GetSpec().GetProvider(), m.GetSpec())
 	pinned := s.PinnedImage(pool, selector)
@@ -36,7 +36,7 @@ func (c caller) pinnedOffer(ctx context.Context, p provider.Provider, s *state.S
 	}
 	pin := &raftlogv1.PinImage{Pool: wish.GetPool(), Image: newest, Replaces: pinned.GetId()}
 	if pinned != nil {
-		// The refusal may be a cached one whose cause has been mended. Only a fresh one shows that the image is at fault.
+		// The error may be a cached one whose cause has been fixed. Repeat the request without the cache before blaming the image.
 		again, err := resolve(ctx, p, s, m.GetSpec().GetProvider(), provider.WithImage(wish, pinned.GetId()))
 		if provider.KindOf(err) != provider.Invalid {
 			return again, err
@@ -46,7 +46,7 @@ func (c caller) pinnedOffer(ctx context.Context, p provider.Provider, s *state.S
 	return offer, c.pin(ctx, pin)
 }
 
-func (c caller) pin(ctx context.Context, pin *raftlogv1.PinImage) error {
+func (c executor) pin(ctx context.Context, pin *raftlogv1.PinImage) error {
 	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_PinImage{PinImage: pin}})
 }
 
@@ -57,15 +57,16 @@ func (t *term) watchImages(ctx context.Context, name string) {
 			if t.Store.Read().Recovering() || !state.Names(pool, name) {
 				continue
 			}
-			if err := (caller{Loop: t.Loop}).checkImage(ctx, pool.GetMetadata().GetName(), name); err != nil && ctx.Err() == nil {
+			if err := (executor{Loop: t.Loop}).checkImage(ctx, pool.GetMetadata().GetName(), name); err != nil && ctx.Err() == nil {
 				t.Logger.Warn("cannot look for a newer image", "pool", pool.GetMetadata().GetName(), "error", err)
 			}
 		}
 	}
 }
 
-// checkImage stores whether a pool's selector has moved on. It also stores the pinned image of a pool that predates pinning.
-func (c caller) checkImage(ctx context.Context, name, providerName string) error {
+// checkImage records whether a newer image than the pinned one matches the pool's spec. It also stores the pin of a pool that predates
+// pinning.
+func (c executor) checkImage(ctx context.Context, name, providerName string) error {
 	s := c.Store.Read()
 	pool := state.At(s.Pool(name), providerName)
 	selector := s.SelectorOf(providerName, pool.GetSpec())
@@ -97,7 +98,7 @@ func (c caller) checkImage(ctx context.Context, name, providerName string) error
 
 // bakedOffer returns the offer for a machine with its pool's baked image, and the id of that bake. If there is no such image, or the
 // provider does not offer it, it returns the base offer and "".
-func (c caller) bakedOffer(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, base *provisionrv1.Offer) (*provisionrv1.Offer, string) {
+func (c executor) bakedOffer(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, base *provisionrv1.Offer) (*provisionrv1.Offer, string) {
 	s := c.Store.Read() // The base image may just have been pinned.
 	b := recipe.For(s, m)
 	if b == nil {

@@ -27,8 +27,8 @@ func withImage(t *testing.T, f func(w *world)) {
 	})
 }
 
-// grow scales the pool to two once cached offers have expired, and checks the images of both machines.
-func (w *world) grow(t *testing.T, want ...string) {
+// growAndCheckImages scales the pool to two once cached offers have expired, and checks the images of both machines.
+func (w *world) growAndCheckImages(t *testing.T, want ...string) {
 	t.Helper()
 	time.Sleep(3 * time.Hour)
 	w.Pool("web", 2)
@@ -45,7 +45,7 @@ func (w *world) grow(t *testing.T, want ...string) {
 // Safeguard: A vendor's new image changes neither the pinned image nor any machine.
 func TestNewerImageIsOnlyReported(t *testing.T) {
 	withImage(t, func(w *world) {
-		w.grow(t, "june", "june")
+		w.growAndCheckImages(t, "june", "june")
 		if n := w.events("NewerImage"); n != 1 {
 			t.Errorf("%d events, want 1", n)
 		}
@@ -60,7 +60,7 @@ func TestNewerImageIsOnlyReported(t *testing.T) {
 func TestImageThatIsGoneGivesWay(t *testing.T) {
 	withImage(t, func(w *world) {
 		w.cloud.SetBuilds(bookworm, "july")
-		w.grow(t, "june", "july")
+		w.growAndCheckImages(t, "june", "july")
 		if gone, failed := w.events("ImageGone"), w.events("MachineFailed"); gone != 1 || failed != 0 {
 			t.Errorf("%d events ImageGone and %d failed machines, want 1 and 0", gone, failed)
 		}
@@ -78,13 +78,14 @@ func TestOlderPoolPinsWhatItsMachinesRun(t *testing.T) {
 			}
 			store.Publish()
 		})
-		w.grow(t, "june", "june")
+		w.growAndCheckImages(t, "june", "june")
 		if images := w.Read().Pool("web").GetImages(); len(images) != 1 || images[0].GetId() != "june" {
 			t.Errorf("the pool has pinned %v, want june", images)
 		}
 	})
 }
 
+// A pool that returns to an earlier OS release gets the image that it had pinned then, not the newest.
 func TestEarlierSelectorKeepsItsImage(t *testing.T) {
 	withImage(t, func(w *world) {
 		runs := func(image string) func(*state.Snapshot) bool {

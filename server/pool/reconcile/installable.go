@@ -12,7 +12,7 @@ import (
 const installCheckTimeout = time.Minute
 
 // checkInstall asks a machine whether its successor could install the pool's packages.
-func (c caller) checkInstall(ctx context.Context, a planner.Action) result {
+func (c executor) checkInstall(ctx context.Context, a planner.Action) result {
 	askCtx, cancel := context.WithTimeout(ctx, installCheckTimeout)
 	defer cancel()
 	s := c.Store.Read()
@@ -24,8 +24,8 @@ func (c caller) checkInstall(ctx context.Context, a planner.Action) result {
 	return result{installObstacle: &obstacle}
 }
 
-// recordInstallCheck remembers a machine's answer. A missing answer raises no obstacle, but neither does it lift one that is known:
-// otherwise a moment's outage of a repository would cost the machine.
+// recordInstallCheck caches the result of an install check. If the agent gave no result, the previous obstacle for that generation, if
+// any, remains. Otherwise a brief outage of a repository would allow the machine to be deleted.
 func (t *term) recordInstallCheck(r result) {
 	known := t.Machine(r.action.Machine)
 	check := planner.InstallCheck{At: r.at, Generation: r.action.Generation}

@@ -17,6 +17,8 @@ func pinnedWithCPUs(cpus uint32) func(*provisionrv1.PoolSpec) {
 	}
 }
 
+// No machine is replaced while its agent reports that a package cannot be installed, nor while the check then fails. The rollout
+// continues once the package is available.
 func TestRolloutWaitsUntilPackagesAreOnOffer(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Keep(ctx, nil)

@@ -20,8 +20,8 @@ import (
 // maxJobRecords bounds the machines in one log command.
 const maxJobRecords = 500
 
-// survey runs the jobs commands on a pool's machines and commits the states that changed.
-func (c caller) survey(ctx context.Context, a planner.Action) result {
+// survey finds out which machines of a worker pool are busy, by running the commands of spec.jobs, and commits the states that changed.
+func (c executor) survey(ctx context.Context, a planner.Action) result {
 	survey := &planner.JobSurvey{Started: time.Now(), Idle: map[string]bool{}}
 	s := c.Store.Read()
 	pool, machines := s.Pool(a.Pool), slices.Collect(s.MachinesOf(a.Pool))
@@ -57,8 +57,9 @@ func (c caller) survey(ctx context.Context, a planner.Action) result {
 	return result{survey: survey}
 }
 
-// askJob returns a machine's job state. It asks jobs.busy last, so a marker that a job sets as it starts cannot end that job.
-func (c caller) askJob(ctx context.Context, m *provisionrv1.Machine, jobs *provisionrv1.Jobs) *provisionrv1.JobStatus {
+// askJob returns a machine's job state. jobs.busy runs last and overrides jobs.done, because a job may create the "done" marker when it
+// starts, and must not be treated as finished.
+func (c executor) askJob(ctx context.Context, m *provisionrv1.Machine, jobs *provisionrv1.Jobs) *provisionrv1.JobStatus {
 	job := &provisionrv1.JobStatus{State: state.JobIdle}
 	for _, q := range []struct {
 		state   string
@@ -80,7 +81,7 @@ func (c caller) askJob(ctx context.Context, m *provisionrv1.Machine, jobs *provi
 }
 
 // runCommand runs a short command on a machine, as a health check does.
-func (c caller) runCommand(ctx context.Context, m *provisionrv1.Machine, command []string) (*agentv1.CheckOutcome, error) {
+func (c executor) runCommand(ctx context.Context, m *provisionrv1.Machine, command []string) (*agentv1.CheckOutcome, error) {
 	checks := state.Questions([]*provisionrv1.Check{{Command: command}})
 	ctx, cancel := context.WithTimeout(ctx, state.Patience(checks))
 	defer cancel()

@@ -16,7 +16,7 @@ func detached(provider string, set uint32) keptdisk.Disk {
 	return keptdisk.Disk{Provider: provider, KeptDisk: &provisionrv1.KeptDisk{Id: "vol", Slot: "web-1", Number: 1, Set: set}}
 }
 
-func (m *mover) expectContent(d keptdisk.Disk, want keptdisk.Content) {
+func (m *moveFixture) expectContent(d keptdisk.Disk, want keptdisk.Content) {
 	m.t.Helper()
 	if got := d.Content(m.Read()); got != want {
 		m.t.Errorf("set %d at %s is %s, want %s", d.GetSet(), d.Provider, got, want)
@@ -25,23 +25,24 @@ func (m *mover) expectContent(d keptdisk.Disk, want keptdisk.Content) {
 
 // Safeguard: A disk is called superseded only while verified copies lead from it to a current disk.
 func TestOnlyCopiedDisksAreSuperseded(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		for _, at := range []string{"b", "c"} {
-			m.to(at)
-			m.arrives(at)
+			m.applyAt(at)
+			m.waitUntilAllAt(at)
 			m.expectContent(detached("a", 0), keptdisk.Superseded)
 		}
-		m.to("a", func(s *provisionrv1.PoolSpec) { s.Rollout.MoveData = "drain" })
-		m.arrives("a")
+		m.applyAt("a", func(s *provisionrv1.PoolSpec) { s.Rollout.MoveData = "drain" })
+		m.waitUntilAllAt("a")
 		m.expectContent(detached("c", 3), keptdisk.NotCopied)
 	})
 }
 
+// An old disk is "superseded" while a copy of its data exists. Deleting the copy changes it to "not copied".
 func TestOriginalIsNotCopiedOnceItsCopyIsDeleted(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.to("b")
-		m.arrives("b")
-		m.least = 0
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("b")
+		m.waitUntilAllAt("b")
+		m.minReady = 0
 		m.Remove("pools", "web")
 		m.Until("the pool is gone", func(s *state.Snapshot) bool { return s.Pool("web") == nil })
 		m.expectContent(detached("a", 0), keptdisk.Superseded)
@@ -55,8 +56,8 @@ func TestOriginalIsNotCopiedOnceItsCopyIsDeleted(t *testing.T) {
 
 // Safeguard: Neither the source nor the target of a move can be deleted until the slot is ready on the copy.
 func TestMoveNeedsBothDisks(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.to("b")
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("b")
 		m.Until("web-1 has moved", func(s *state.Snapshot) bool {
 			holder := s.Machine(s.Slot("web-1").GetHolder())
 			moved := holder.GetSpec().GetProvider() == "b" && state.Served(holder)
@@ -65,7 +66,7 @@ func TestMoveNeedsBothDisks(t *testing.T) {
 			}
 			return moved
 		})
-		m.arrives("b")
+		m.waitUntilAllAt("b")
 		if err := detached("a", 0).CheckUnused(m.Read()); err != nil {
 			t.Error(err)
 		}
@@ -73,7 +74,7 @@ func TestMoveNeedsBothDisks(t *testing.T) {
 }
 
 func TestCopyIsAsLargeAsTheOriginal(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		a := m.clouds["a"].Provider(reconciletest.ClusterID)
 		originals, err := a.KeptDisks(context.Background(), "web-1")
 		if err == nil {
@@ -82,8 +83,8 @@ func TestCopyIsAsLargeAsTheOriginal(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.to("b")
-		m.arrives("b")
+		m.applyAt("b")
+		m.waitUntilAllAt("b")
 		copies, err := m.clouds["b"].Provider(reconciletest.ClusterID).KeptDisks(context.Background(), "web-1")
 		if err != nil || copies[0].GetSizeGib() != 60 || m.Read().DiskHome("web-1").GetDisks()[0].GetSizeGib() != 60 {
 			t.Errorf("got %v (%v) and the record %v, want 60 GiB", copies, err, m.Read().DiskHome("web-1"))

@@ -28,8 +28,9 @@ const (
 	backupSilence = 2 * time.Minute
 )
 
-// backUp begins an attempt at a machine's last backup unless one is under way, waits for its result, and records that.
-func (c caller) backUp(ctx context.Context, a planner.Action) error {
+// backUp runs a machine's last backup, the one taken before it is deleted. It starts an attempt unless one is running, waits for the
+// result, and records it.
+func (c executor) backUp(ctx context.Context, a planner.Action) error {
 	record := func(r *raftlogv1.RecordLastBackup) error {
 		return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLastBackup{RecordLastBackup: r}})
 	}
@@ -51,7 +52,7 @@ func (c caller) backUp(ctx context.Context, a planner.Action) error {
 
 // runLastBackup returns why a machine's present attempt failed, or "". The backup is a task of the agent that is named after the attempt,
 // so a broken session or a new leader neither kills nor repeats it.
-func (c caller) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (failure string, err error) {
+func (c executor) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (failure string, err error) {
 	id, attempt := m.GetMetadata().GetName(), m.GetStatus().GetLastBackup()
 	ask := func(cancelTask bool) (*agentv1.TaskResult, error) {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -64,14 +65,14 @@ func (c caller) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (fai
 		return answer.GetTask(), err
 	}
 	for heard := time.Now(); ; {
-		now := c.Store.Read().Machine(id)
-		calledOff := !state.LastBackupRuns(now) || !proto.Equal(now.GetStatus().GetLastBackup(), attempt)
+		current := c.Store.Read().Machine(id)
+		canceled := !state.LastBackupRuns(current) || !proto.Equal(current.GetStatus().GetLastBackup(), attempt)
 		late := time.Now().After(attempt.GetDeadline().AsTime())
-		r, err := ask(calledOff || late)
+		r, err := ask(canceled || late)
 		switch ended := r != nil && r.GetState() != runstate.Running; {
 		case ctx.Err() != nil: // The next leader collects the result.
 			return "", ctx.Err()
-		case calledOff:
+		case canceled:
 			return "", errMachineChanged
 		case ended && r.GetState() != runstate.Unknown && r.GetError() == "" && r.GetExit() == 0:
 			return "", nil

@@ -119,7 +119,9 @@ func (b *backupWorld) untilStatusSays(want string) {
 	})
 }
 
-func (b *backupWorld) goesAfter(tasks ...string) {
+// wantGoneAfterTasks waits until the machine is gone and checks which tasks it ran. "last ready 1" is the last backup, run while the machine was
+// ready and the pool had one machine.
+func (b *backupWorld) wantGoneAfterTasks(tasks ...string) {
 	b.t.Helper()
 	b.Until("the machine is gone", func(*state.Snapshot) bool { return b.phase() == "gone" })
 	b.mu.Lock()
@@ -156,7 +158,7 @@ func TestLastBackup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, c.pool, func(b *backupWorld) {
 				c.action(b)
-				b.goesAfter(c.want...)
+				b.wantGoneAfterTasks(c.want...)
 			})
 		})
 	}
@@ -167,7 +169,7 @@ func TestLastBackupOutlivesItsLeader(t *testing.T) {
 		b.shrink()
 		b.untilStatusSays("db-1 is making its last backup")
 		b.failOver()
-		b.goesAfter("last draining 1")
+		b.wantGoneAfterTasks("last draining 1")
 	})
 }
 
@@ -178,7 +180,7 @@ func TestFailedLastBackupKeepsTheMachineInService(t *testing.T) {
 		b.replace()
 		b.untilStatusSays("the repository is full")
 		b.failing.Store(false)
-		b.goesAfter("last ready 1", "last ready 1", "last draining 1")
+		b.wantGoneAfterTasks("last ready 1", "last ready 1", "last draining 1")
 	})
 }
 
@@ -187,15 +189,15 @@ func TestDeletingTheMachineGoesOnWithoutALateLastBackup(t *testing.T) {
 		b.deletePool()
 		b.untilStatusSays("backups.timeout; the servers keep trying, and `provisionr delete machine " + b.id)
 		b.Remove("machines", b.id)
-		b.goesAfter("last ready 1")
+		b.wantGoneAfterTasks("last ready 1")
 	})
 }
 
-func TestFailedLastBackupOfAKeptDiskHoldsNothingUp(t *testing.T) {
+func TestFailedLastBackupOfAKeptDiskDoesNotBlockReplacement(t *testing.T) {
 	withBackups(t, withData, func(b *backupWorld) {
 		b.failing.Store(true)
 		b.replace()
-		b.goesAfter("last ready 1")
+		b.wantGoneAfterTasks("last ready 1")
 		if n := b.events("LastBackupFailed"); n != 1 {
 			t.Errorf("%d warnings, want one", n)
 		}
@@ -208,6 +210,6 @@ func TestDeadMachineMakesNoLastBackup(t *testing.T) {
 		b.Connect(b.id, false)
 		b.Until("it is down", func(*state.Snapshot) bool { return b.phase() != "ready" })
 		b.deletePool()
-		b.goesAfter()
+		b.wantGoneAfterTasks()
 	})
 }

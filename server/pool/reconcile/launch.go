@@ -26,7 +26,7 @@ import (
 // it shares with the machines that start beside it.
 const emulatedBootFactor = 3
 
-// Tokens derives a machine's secrets; every member derives the same.
+// Tokens derives a machine's secrets. Every server derives the same values.
 type Tokens interface {
 	MachineToken(machineID string, attempt uint32) (string, error)
 	BeaconToken(machineID string, attempt uint32) (string, error)
@@ -91,10 +91,10 @@ func userData(request *provisionrv1.LaunchRequest, at *provisionrv1.Provider, to
 
 // launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
 // verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
-func (c caller) launch(ctx context.Context, a planner.Action) result {
+func (c executor) launch(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, planner.LaunchTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a.Provider)
+	p, err := c.providerAsLeader(ctx, a.Provider)
 	if err != nil {
 		return result{err: err}
 	}
@@ -149,7 +149,7 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 }
 
 // launchFailed fails the machine if the request is invalid. Other errors are retried until the deadline.
-func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
+func (c executor) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	switch provider.KindOf(err) {
 	case provider.Invalid:
 		set := planner.FailedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
@@ -157,20 +157,20 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
 	case provider.NoCapacity, provider.QuotaExceeded:
 		// There is no instance, so the next choice can be tried. Users are warned only when no choice is left.
-		c.market.cool(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
+		c.market.startCoolDown(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
 		return result{err: err, refused: true}
 	case provider.Unauthorized, provider.Held:
-		c.waitFor(context.WithoutCancel(ctx), m, describeError(err))
+		c.recordWaitReason(context.WithoutCancel(ctx), m, describeError(err))
 	}
 	return result{err: err, event: launchDelayed(m, describeError(err))}
 }
 
 // notRecorded shows in the machine's status why the state machine rejected the provider's answer.
-func (c caller) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
+func (c executor) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	switch errs.KindOf(err) {
 	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
 		why := "the instance was created but cannot be recorded: " + err.Error()
-		c.waitFor(ctx, m, why)
+		c.recordWaitReason(ctx, m, why)
 		return result{err: err, event: launchDelayed(m, why)}
 	}
 	return result{err: err}

@@ -22,7 +22,7 @@ const resolveTimeout = time.Minute
 
 // begin resolves the machine's requirements at the provider and commits the launch request for its next attempt, with the first
 // choice that is not known to be sold out. It changes nothing at the provider.
-func (c caller) begin(ctx context.Context, a planner.Action) result {
+func (c executor) begin(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	p, err := c.provider(ctx, a.Provider)
@@ -65,7 +65,7 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 		return result{err: err}
 	}
 	if stranded := state.Stranded(m.GetSpec().GetNetwork(), seed); stranded != nil && !c.capabilities.HostBound {
-		c.waitFor(context.WithoutCancel(ctx), m, state.Sentence(stranded))
+		c.recordWaitReason(context.WithoutCancel(ctx), m, state.Sentence(stranded))
 		return result{err: stranded}
 	}
 	request, err := launchRequest(s, m, seed, choice)
@@ -84,7 +84,7 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	return result{err: err}
 }
 
-// wishOf returns a machine's requirements, without a count.
+// wishOf returns the Wish, the requirements that a provider resolves to an offer, for machine m. Count is left unset.
 func wishOf(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Wish {
 	spec := m.GetSpec()
 	return &provisionrv1.Wish{
@@ -99,8 +99,9 @@ func soldOut(err error) bool {
 	return kind == provider.NoCapacity || kind == provider.QuotaExceeded
 }
 
-// resolve asks a provider for an offer for all machines of the wish's pool that are still to be launched there. They are counted only here,
-// because most launches share a cached offer. A pool that falls back asks for one, so that it uses what is left of a quota.
+// resolve requests an offer for all machines of the wish's pool that are still to be launched at the provider. They are counted only
+// here, because most launches use a cached offer. A pool with fallback providers requests one machine, so that it can use the rest of a
+// quota.
 func resolve(ctx context.Context, p provider.Provider, s *state.Snapshot, name string, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	wish = proto.CloneOf(wish)
 	for m := range s.MachinesIn(wish.GetPool(), state.Place{Provider: name, Network: wish.GetNetwork().GetMetadata().GetName()}) {
@@ -115,14 +116,14 @@ func resolve(ctx context.Context, p provider.Provider, s *state.Snapshot, name s
 }
 
 // beginFailed fails the machine if its requirements can never be met. Otherwise the machine waits and shows the reason.
-func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
+func (c executor) beginFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	ctx = context.WithoutCancel(ctx)
 	switch provider.KindOf(err) {
 	case provider.Invalid:
 		set := planner.FailedPhase(m, "the provider cannot supply it: "+err.Error(), time.Now())
 		return result{err: c.propose(ctx, phaseCommand(set))}
 	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
-		c.waitFor(ctx, m, describeError(err))
+		c.recordWaitReason(ctx, m, describeError(err))
 		return result{err: err, event: launchDelayed(m, describeError(err))}
 	}
 	return result{err: err}
@@ -139,13 +140,13 @@ func kindName(err error) string { return strings.ReplaceAll(string(provider.Kind
 
 func describeError(err error) string { return kindName(err) + ": " + err.Error() }
 
-// waitFor shows in the machine's status why it is waiting. This is best effort.
-func (c caller) waitFor(ctx context.Context, m *provisionrv1.Machine, what string) {
-	now := c.Store.Read().Machine(m.GetMetadata().GetName())
-	if now.GetStatus().GetPhase() != m.GetStatus().GetPhase() || now.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
+// recordWaitReason shows in the machine's status why it is waiting. This is best effort.
+func (c executor) recordWaitReason(ctx context.Context, m *provisionrv1.Machine, what string) {
+	current := c.Store.Read().Machine(m.GetMetadata().GetName())
+	if current.GetStatus().GetPhase() != m.GetStatus().GetPhase() || current.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
 		return
 	}
-	set := planner.BlockedPhase(now, what, time.Now(), c.storesFailures())
+	set := planner.BlockedPhase(current, what, time.Now(), c.storesFailures())
 	if set == nil {
 		return
 	}
@@ -166,7 +167,7 @@ func forKeptDisks(m *provisionrv1.Machine, set uint32, disks []*provisionrv1.Kep
 			continue
 		}
 		if seen[d.GetNumber()] {
-			continue // The launch refuses twins, and says what to do.
+			continue // The launch rejects duplicate disk numbers with a helpful error.
 		}
 		seen[d.GetNumber()] = true
 		near := inZoneOf(d, choices)
@@ -184,7 +185,8 @@ func forKeptDisks(m *provisionrv1.Machine, set uint32, disks []*provisionrv1.Kep
 				"add a type that can to hardware.types", d.GetNumber(), slot, d.GetId(), d.GetType(), valuesOf(near, (*provisionrv1.Choice).GetType))
 		}
 	}
-	// A disk that was left behind may be kept again, and no machine can have disks of two zones.
+	// Prefer the zone of the slot's unused disks too: the pool may attach them again later, and a machine cannot have disks in two
+	// zones.
 	for _, d := range disks {
 		if near := inZoneOf(d, choices); d.GetSet() == set && d.GetNumber() > 0 && len(near) > 0 {
 			choices = near

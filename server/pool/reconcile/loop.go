@@ -47,7 +47,7 @@ type Sessions interface {
 
 // Config of a Loop.
 type Config struct {
-	// Member is this member's name, the caller of its commands. Required.
+	// Member is this server's name, which is recorded as the caller of its commands. Required.
 	Member string
 	// Leadership, Store, Providers, Sessions and Tokens are required.
 	Leadership Leadership
@@ -57,7 +57,8 @@ type Config struct {
 	Tokens     Tokens
 	// Agents sends reboot, check and upgrade requests to machines. Required.
 	Agents Agents
-	// Knock tries the TCP ports of a machine whose agent is silent: see [planner.Knocking]. Default: only its provider can tell that it is down.
+	// Knock probes the TCP ports of a machine whose agent is disconnected: see [planner.PortProbe]. Default: ports are not probed, so
+	// only the provider can report a machine as down.
 	Knock func(ctx context.Context, machineID string, ports []uint32) (open, refused []uint32, byPeer bool)
 	// AgentProgram returns the SHA-256 of the servers' agent binary for a GOARCH, or nil; AgentVersion is its version. Default:
 	// agents that predate turns are not upgraded.
@@ -69,7 +70,7 @@ type Config struct {
 	DesiredHash func(s *state.Snapshot, machineID string) string
 	// DesiredChanges returns the machines whose DesiredHash may differ between two snapshots, and whether that of others may too. Required.
 	DesiredChanges func(before, after *state.Snapshot) (machines map[string]bool, others bool)
-	// NotUndone words what a return to a revision cannot take back, for the event of an automatic undo. Required.
+	// NotUndone describes the changes that reverting to a revision cannot undo, for the event of an automatic undo. Required.
 	NotUndone func(*state.Snapshot, *provisionrv1.Pool, *provisionrv1.Revision) []string
 	// OpenSecret decrypts the secret of a demand URL. Default: such a demand is unknown.
 	OpenSecret func(*provisionrv1.Secret) ([]byte, error)
@@ -86,8 +87,9 @@ type Config struct {
 	TraceLaunch func(context.Context, *provisionrv1.Machine) func(error)
 	// Planned is called after each plan that looked at a pool or found something to do. Default: plans are not counted.
 	Planned func()
-	// Differs makes the loop compare a plan with one over all machines from time to time, and is told what was wrong and has been mended.
-	// CheckDesired does the same for DesiredHash, and is then required. Default: there are no checks.
+	// Differs, if set, makes the loop periodically compare its incremental plan with a full plan. It is called with the differences,
+	// which the loop has already corrected. CheckDesired makes the same comparison for DesiredHash, and is required with Differs.
+	// Default: no checks.
 	Differs      func(subjects []string)
 	CheckDesired func(*state.Snapshot) (differ []string)
 	// Audit, where set, makes the loop repeat each plan over all machines, and is called with any difference. For tests.

@@ -18,12 +18,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// A pool is created, grown, shrunk from the highest index, and deleted.
 func TestLife(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
 		w.Pool("web", 3)
 		if took := w.Until("three machines are ready", w.Ready("web", 3)); took > 15*time.Second {
-			t.Errorf("three machines took %s, which boot in a second", took)
+			t.Errorf("three machines took %s, want at most 15s", took)
 		}
 		w.Pool("web", 5)
 		w.Until("five machines are ready", w.Ready("web", 5))
@@ -36,7 +37,7 @@ func TestLife(t *testing.T) {
 		}
 		w.Remove("pools", "web")
 		if took := w.Until("the pool is gone", w.Empty("web")); took > 10*time.Second {
-			t.Errorf("deletion took %s", took)
+			t.Errorf("deletion took %s, want at most 10s", took)
 		}
 	})
 }
@@ -60,7 +61,7 @@ func TestKilledMachineIsReplaced(t *testing.T) {
 					t.Errorf("replaced after %s: the agent was not silent for the full time", took)
 				}
 				if took > time.Minute {
-					t.Errorf("replaced after %s", took)
+					t.Errorf("replaced after %s, want at most 1m", took)
 				}
 			})
 		})
@@ -104,7 +105,7 @@ func TestDeleteWhileLaunching(t *testing.T) {
 	})
 }
 
-// TestLostResponses has every response lost for a while: calls act and fail.
+// Launches and terminations take effect but return errors for 40 seconds. The pool must still be created and deleted.
 func TestLostResponses(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		var until atomic.Pointer[time.Time]
@@ -145,7 +146,7 @@ func TestUnknownListing(t *testing.T) {
 		}
 		for m := range w.Read().MachinesOf("web") {
 			if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE {
-				t.Errorf("%s is %s", m.GetSpec().GetSlot(), m.GetStatus().GetPhase())
+				t.Errorf("%s is %s, want unreachable", m.GetSpec().GetSlot(), m.GetStatus().GetPhase())
 			}
 		}
 		w.cloud.SetFault(nil)
@@ -159,6 +160,7 @@ func TestUnknownListing(t *testing.T) {
 	})
 }
 
+// Without capacity, each type and zone is tried at most once, and one event reports the delay.
 func TestLaunchErrors(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		var calls atomic.Int32
@@ -200,17 +202,17 @@ func TestInvalidLaunchFailsAndBacksOff(t *testing.T) {
 		w.Start(ctx, nil)
 		w.Pool("web", 1)
 		time.Sleep(10 * time.Minute)
-		failures, holding := 0, 0
+		failures, notGone := 0, 0
 		for m := range w.Read().MachinesOf("web") {
 			if m.GetStatus().GetEvidence() != nil {
 				failures++
 			}
 			if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-				holding++
+				notGone++
 			}
 		}
-		if failures < 3 || failures > 8 || holding != 1 {
-			t.Errorf("in ten minutes %d machines failed, %d hold the slot:\n%s", failures, holding, w.Describe())
+		if failures < 3 || failures > 8 || notGone != 1 {
+			t.Errorf("in ten minutes %d machines failed, %d are not gone; want 3 to 8, and 1:\n%s", failures, notGone, w.Describe())
 		}
 		w.cloud.SetFault(nil)
 		w.Until("it is ready once the provider takes it", w.Ready("web", 1))
@@ -236,7 +238,7 @@ func TestOrphanIsReaped(t *testing.T) {
 		}
 		took := w.Until("the orphan is reaped", func(*state.Snapshot) bool { return len(w.cloud.Instances()) == 1 })
 		if took > 2*time.Minute || w.cloud.Instances()[0].MachineID != "m-foreign" {
-			t.Errorf("after %s: %s", took, w.Describe())
+			t.Errorf("after %s, want only m-foreign left within 2m: %s", took, w.Describe())
 		}
 	})
 }
@@ -244,7 +246,7 @@ func TestOrphanIsReaped(t *testing.T) {
 // TestCrash kills the server at every point between two steps of a scenario, once each, and lets another one go on. A short
 // run kills it only at the first occurrence of each kind of point.
 func TestCrash(t *testing.T) {
-	points := scenario(t, -1)
+	points := runCrashScenario(t, -1)
 	if len(points) < 70 {
 		t.Fatalf("the scenario has only %d points", len(points))
 	}
@@ -253,17 +255,17 @@ func TestCrash(t *testing.T) {
 		if !depth.Full() && (slices.Index(points, point) < n || !strings.HasSuffix(point, ".called")) {
 			continue
 		}
-		scenario(t, n)
+		runCrashScenario(t, n)
 		if t.Failed() {
 			t.Fatalf("crash at point %d of %d", n, len(points))
 		}
 	}
 }
 
-// scenario creates a pool whose first type is out of capacity, repairs it, hands a slot over after a notice, prunes a
+// runCrashScenario creates a pool whose first type is out of capacity, repairs it, hands a slot over after a notice, prunes a
 // duplicate, shrinks it and deletes it with its firewall group, with a crash at the nth point (none if negative). It returns
 // the points that were passed.
-func scenario(t *testing.T, crash int) (points []string) {
+func runCrashScenario(t *testing.T, crash int) (points []string) {
 	t.Helper()
 	inWorld(t, func(ctx context.Context, w *world) {
 		where := fmt.Sprintf("crash at point %d", crash)
@@ -281,7 +283,7 @@ func scenario(t *testing.T, crash int) (points []string) {
 			points = append(points, point)
 		})
 		w.cloud.SetCapacity("sim-a", "s1.small", 1)
-		w.Pool("web", 2, types("s1.small", "s1.medium"), replacesStopped)
+		w.Pool("web", 2, withTypes("s1.small", "s1.medium"), replacesStopped)
 		w.Until(where+": two machines are ready", w.Ready("web", 2))
 		w.cloud.Change(w.Read().MachineNamed("web-1").GetMetadata().GetName(), func(i *providertest.Instance) bool {
 			i.State = provider.Stopped
@@ -293,10 +295,10 @@ func scenario(t *testing.T, crash int) (points []string) {
 		w.Until(where+": web-2 is handed over", func(s *state.Snapshot) bool {
 			return s.Slot("web-2").GetHolder() != old && w.Ready("web", 2)(s)
 		})
-		w.remade = true
+		w.allowRelaunches = true
 		w.cloud.Duplicate(reconciletest.ClusterID, w.Read().Slot("web-1").GetHolder())
 		w.Until(where+": the duplicate is pruned", w.Ready("web", 2))
-		w.Pool("web", 1, types("s1.small", "s1.medium"))
+		w.Pool("web", 1, withTypes("s1.small", "s1.medium"))
 		w.Until(where+": one machine is left", w.Ready("web", 1))
 		w.Remove("pools", "web")
 		w.Until(where+": all is gone", w.Empty("web"))

@@ -27,11 +27,12 @@ const (
 	maxCooling = 4096
 )
 
-// market caches the providers' offers for one leader term. It is safe for concurrent use.
+// market caches the providers' offers for one leader term, and remembers where capacity is lacking. An offer lists choices, each an
+// instance type in a zone, that meet a machine's requirements (a Wish). It is safe for concurrent use.
 type market struct {
 	mu     sync.Mutex
-	offers map[offerKey]*quote
-	// cooling is keyed by coolKey.
+	offers map[offerKey]*cachedOffer
+	// cooling contains the choices that are skipped because they recently had no capacity, by coolKey.
 	cooling map[string]refusal
 	// avoided holds until when a choice comes last because a machine was reclaimed there. It is keyed by coolKey.
 	avoided map[string]time.Time
@@ -46,8 +47,8 @@ type refusal struct {
 	err   error
 }
 
-// quote is a pending or completed Resolve call.
-type quote struct {
+// cachedOffer is a pending or completed Resolve call.
+type cachedOffer struct {
 	// from identifies the provider object and its generation.
 	from  string
 	wish  *provisionrv1.Wish
@@ -58,7 +59,7 @@ type quote struct {
 }
 
 func newMarket() *market {
-	return &market{offers: map[offerKey]*quote{}, cooling: map[string]refusal{}, avoided: map[string]time.Time{}}
+	return &market{offers: map[offerKey]*cachedOffer{}, cooling: map[string]refusal{}, avoided: map[string]time.Time{}}
 }
 
 // offer returns a provider's offer. Equal requests for the same pool and provider share one call.
@@ -70,8 +71,8 @@ func (k *market) offer(
 	key := offerKey{wish.GetPool(), meta.GetName(), wish.GetImage().GetId()}
 	k.mu.Lock()
 	q := k.offers[key]
-	if q == nil || q.from != account || !q.answers(wish) {
-		q = &quote{from: account, wish: wish, done: make(chan struct{})}
+	if q == nil || q.from != account || !q.validFor(wish) {
+		q = &cachedOffer{from: account, wish: wish, done: make(chan struct{})}
 		k.offers[key] = q
 		k.mu.Unlock()
 		q.offer, q.err = resolve(ctx, p, s, meta.GetName(), wish)
@@ -91,8 +92,8 @@ func (k *market) offer(
 	}
 }
 
-// answers reports whether the quote is still valid for the wish.
-func (q *quote) answers(wish *provisionrv1.Wish) bool {
+// validFor reports whether the quote is still valid for the wish.
+func (q *cachedOffer) validFor(wish *provisionrv1.Wish) bool {
 	if !proto.Equal(wish, q.wish) {
 		return false
 	}
@@ -111,22 +112,22 @@ func (q *quote) answers(wish *provisionrv1.Wish) bool {
 func (k *market) forget(pool string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	maps.DeleteFunc(k.offers, func(key offerKey, _ *quote) bool { return key.pool == pool })
+	maps.DeleteFunc(k.offers, func(key offerKey, _ *cachedOffer) bool { return key.pool == pool })
 }
 
-// reopen forgets what a provider has refused.
-func (k *market) reopen(providerName string) {
+// clearRefusals forgets what a provider has refused.
+func (k *market) clearRefusals(providerName string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	maps.DeleteFunc(k.cooling, func(key string, _ refusal) bool { return strings.HasPrefix(key, providerName+"/") })
-	maps.DeleteFunc(k.offers, func(_ offerKey, q *quote) bool { return strings.HasPrefix(q.from, providerName+"/") })
+	maps.DeleteFunc(k.offers, func(_ offerKey, q *cachedOffer) bool { return strings.HasPrefix(q.from, providerName+"/") })
 }
 
 // prune drops the offers of deleted pools, and what has expired.
 func (k *market) prune(deleted func(pool string) bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	maps.DeleteFunc(k.offers, func(key offerKey, _ *quote) bool { return deleted(key.pool) })
+	maps.DeleteFunc(k.offers, func(key offerKey, _ *cachedOffer) bool { return deleted(key.pool) })
 	now := time.Now()
 	maps.DeleteFunc(k.cooling, func(_ string, r refusal) bool { return !r.until.After(now) })
 	maps.DeleteFunc(k.avoided, func(_ string, until time.Time) bool { return !until.After(now) })
@@ -154,8 +155,8 @@ func (k *market) choose(providerName string, choices []*provisionrv1.Choice) (*p
 	return nil, err
 }
 
-// cool skips a refused choice for the duration of coolDown.
-func (k *market) cool(providerName string, c *provisionrv1.Choice, err error) {
+// startCoolDown skips a refused choice for the duration of coolDown.
+func (k *market) startCoolDown(providerName string, c *provisionrv1.Choice, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if len(k.cooling) >= maxCooling {

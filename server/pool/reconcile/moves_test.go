@@ -22,14 +22,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// mover is a world with the providers a, b, c and broken, where no service runs, and a pool web of three machines that are ready at a.
-type mover struct {
+// moveFixture is a fixture for moving a pool between the fake providers a, b, c and broken, where services never start. It begins with a pool
+// web of three ready machines at a.
+type moveFixture struct {
 	*world
 	t      *testing.T
 	clouds map[string]*providertest.Cloud
 	base   specChange
-	// least is how many slots must have a ready machine at any time, and most how many instances may exist.
-	least, most int
+	// minReady is how many slots must have a ready machine at all times, and maxInstances how many instances may exist.
+	minReady, maxInstances int
 }
 
 type specChange = func(*provisionrv1.PoolSpec)
@@ -41,9 +42,9 @@ func withData(s *provisionrv1.PoolSpec) {
 	s.Filesystems = []*provisionrv1.Filesystem{{Path: "/data", Disk: 1}}
 }
 
-func moving(t *testing.T, base specChange, hook reconciletest.Hook, f func(*mover)) {
+func withMovablePool(t *testing.T, base specChange, hook reconciletest.Hook, f func(*moveFixture)) {
 	t.Helper()
-	m := &mover{world: &world{}, t: t, clouds: map[string]*providertest.Cloud{}, base: base, most: 4}
+	m := &moveFixture{world: &world{}, t: t, clouds: map[string]*providertest.Cloud{}, base: base, maxInstances: 4}
 	config := reconciletest.Config{Providers: map[string]provider.Provider{}, Check: func(*reconciletest.World) { m.check() }}
 	for _, name := range []string{"a", "b", "broken", "c"} {
 		m.clouds[name] = &providertest.Cloud{
@@ -61,20 +62,21 @@ func moving(t *testing.T, base specChange, hook reconciletest.Hook, f func(*move
 	reconciletest.Run(t, config, func(ctx context.Context, w *reconciletest.World) {
 		m.World = w
 		w.Keep(ctx, hook)
-		m.to("a")
-		m.arrives("a")
-		m.least = 2
+		m.applyAt("a")
+		m.waitUntilAllAt("a")
+		m.minReady = 2
 		f(m)
 	})
 }
 
-func (m *mover) to(name string, changes ...specChange) {
+// applyAt applies the pool web with the named provider and further changes.
+func (m *moveFixture) applyAt(name string, changes ...specChange) {
 	m.Pool("web", 3, slices.Concat([]specChange{func(s *provisionrv1.PoolSpec) {
 		s.Provider, s.Rollout = name, &provisionrv1.RolloutPolicy{Deadline: durationpb.New(2 * time.Minute)}
 	}, m.base}, changes)...)
 }
 
-func (m *mover) check() {
+func (m *moveFixture) check() {
 	m.t.Helper()
 	s, ready := m.Read(), 0
 	for slot := range s.SlotsOf("web") {
@@ -82,13 +84,13 @@ func (m *mover) check() {
 			ready++
 		}
 	}
-	if n := len(m.Instances()); ready < m.least || n > m.most {
-		m.t.Fatalf("%d slots are ready and %d instances exist, want at least %d and at most %d:\n%s", ready, n, m.least, m.most, m.Describe())
+	if n := len(m.Instances()); ready < m.minReady || n > m.maxInstances {
+		m.t.Fatalf("%d slots are ready and %d instances exist, want at least %d and at most %d:\n%s", ready, n, m.minReady, m.maxInstances, m.Describe())
 	}
 }
 
-// arrives waits until the rollout is done, and requires that by then all machines are at one provider.
-func (m *mover) arrives(name string) {
+// waitUntilAllAt waits until the rollout is done, and requires that by then all machines are at one provider.
+func (m *moveFixture) waitUntilAllAt(name string) {
 	m.t.Helper()
 	m.Until("the rollout is done", func(s *state.Snapshot) bool { return s.CurrentRevision(s.Pool("web")).GetProven() })
 	if n := len(m.clouds[name].Instances()); n != len(m.Instances()) || n != int(m.Read().Pool("web").GetSpec().GetSize()) {
@@ -96,11 +98,11 @@ func (m *mover) arrives(name string) {
 	}
 }
 
-func (m *mover) status() *provisionrv1.RolloutStatus {
+func (m *moveFixture) status() *provisionrv1.RolloutStatus {
 	return why.Rollout(m.Read(), m.Read().Pool("web"), time.Now())
 }
 
-func (m *mover) steer(c *raftlogv1.SteerRollout) {
+func (m *moveFixture) steer(c *raftlogv1.SteerRollout) {
 	m.t.Helper()
 	c.Pool = "web"
 	if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: c}}); err != nil {
@@ -108,13 +110,13 @@ func (m *mover) steer(c *raftlogv1.SteerRollout) {
 	}
 }
 
-func (m *mover) after(event string, n int) {
+func (m *moveFixture) waitForEvents(event string, n int) {
 	m.t.Helper()
 	m.Until(event, func(*state.Snapshot) bool { return m.events(event) >= n })
 }
 
-// movedTwice requires two moves, each without a halt and with one new machine for each slot.
-func (m *mover) movedTwice() {
+// wantTwoCleanMoves requires two moves, each without a halt and with one new machine for each slot.
+func (m *moveFixture) wantTwoCleanMoves() {
 	m.t.Helper()
 	if made, halts := m.events("MachineCreated"), m.events("RolloutHalted"); made != 9 || halts != 0 || m.events("PoolMoving") != 2 {
 		m.t.Errorf("%d machines were made, with %d halts; want 9 and none", made, halts)
@@ -124,12 +126,12 @@ func (m *mover) movedTwice() {
 func TestPoolMovesThereAndBack(t *testing.T) {
 	for name, base := range map[string]specChange{"plain": plain, "quorum": quorum} {
 		t.Run(name, func(t *testing.T) {
-			moving(t, base, nil, func(m *mover) {
+			withMovablePool(t, base, nil, func(m *moveFixture) {
 				for _, at := range []string{"b", "a"} {
-					m.to(at)
-					m.arrives(at)
+					m.applyAt(at)
+					m.waitUntilAllAt(at)
 				}
-				m.movedTwice()
+				m.wantTwoCleanMoves()
 			})
 		})
 	}
@@ -137,41 +139,41 @@ func TestPoolMovesThereAndBack(t *testing.T) {
 
 func TestMoveWaitsForCachesOnlyIfClientsCanGoElsewhere(t *testing.T) {
 	for size, want := range map[uint32]bool{1: false, 3: true} {
-		moving(t, withData, nil, func(m *mover) {
+		withMovablePool(t, withData, nil, func(m *moveFixture) {
 			resize := func(s *provisionrv1.PoolSpec) { s.Size = size }
-			m.least = 0
-			m.to("a", resize)
+			m.minReady = 0
+			m.applyAt("a", resize)
 			m.Until("the surplus is gone", func(*state.Snapshot) bool { return len(m.Instances()) == int(size) })
-			m.to("b", resize)
-			m.stall(true, "")
-			old := m.first().GetStatus()
+			m.applyAt("b", resize)
+			m.stallCopy(true, "")
+			old := m.firstMachine().GetStatus()
 			if waited := old.GetStandby().AsTime().Sub(old.GetSince().AsTime()); (waited > time.Second) != want {
 				t.Errorf("a pool of %d has drained for %s before the stop", size, waited)
 			}
 			m.SetCopies(nil)
-			m.arrives("b")
+			m.waitUntilAllAt("b")
 		})
 	}
 }
 
 func TestMoveSurvivesEveryLeader(t *testing.T) {
 	var passed sync.Map
-	moving(t, quorum, func(s *reconciletest.Server, point string) {
+	withMovablePool(t, quorum, func(s *reconciletest.Server, point string) {
 		if _, again := passed.LoadOrStore(point, true); !again || strings.HasSuffix(point, ".committed") {
 			s.Kill()
 		}
-	}, func(m *mover) {
+	}, func(m *moveFixture) {
 		passed.Clear()
-		m.to("b")
-		m.arrives("b")
+		m.applyAt("b")
+		m.waitUntilAllAt("b")
 	})
 }
 
 // Safeguard: During a move, only one machine of a quorum's slot serves at a time.
 func TestOneMachineOfAQuorumSlotServes(t *testing.T) {
-	moving(t, quorum, nil, func(m *mover) {
+	withMovablePool(t, quorum, nil, func(m *moveFixture) {
 		drainedByName := map[string]bool{}
-		m.to("b")
+		m.applyAt("b")
 		m.Until("the rollout is done", func(s *state.Snapshot) bool {
 			serving := map[string]int{}
 			for _, machine := range m.Machines("web") {
@@ -195,9 +197,9 @@ func TestOneMachineOfAQuorumSlotServes(t *testing.T) {
 }
 
 // Safeguard: A move deletes no old machine for a replacement that cannot be prepared.
-func TestBrokenPlaceCostsNoMachine(t *testing.T) {
-	fail := func(op string, kind provider.ErrorKind) func(*mover) {
-		return func(m *mover) {
+func TestMoveToBrokenProviderDeletesNoMachine(t *testing.T) {
+	fail := func(op string, kind provider.ErrorKind) func(*moveFixture) {
+		return func(m *moveFixture) {
 			m.clouds["b"].SetFault(func(called, _ string) error {
 				if called == op {
 					return provider.Errorf(kind, "as the test says")
@@ -207,22 +209,22 @@ func TestBrokenPlaceCostsNoMachine(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		spoil func(*mover)
+		spoil func(*moveFixture)
 		cause string
 	}{
 		"no quota":      {fail("launch", provider.QuotaExceeded), "as the test says"},
 		"no such image": {fail("resolve", provider.Invalid), "web-1 cannot move to provider b: the provider cannot supply it: as the test says"},
-		"no boot":       {func(m *mover) { m.SetBoot(time.Hour) }, "web-1 has not moved to provider b within 2m0s: its replacement is booting"},
-		"no address": {func(m *mover) {
+		"no boot":       {func(m *moveFixture) { m.SetBoot(time.Hour) }, "web-1 has not moved to provider b within 2m0s: its replacement is booting"},
+		"no address": {func(m *moveFixture) {
 			m.Apply(reconciletest.NetworkObject("b", "b", "10.89.0.0/32", true))
 		}, "has no free address"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			moving(t, plain, nil, func(m *mover) {
-				m.least = 3
+			withMovablePool(t, plain, nil, func(m *moveFixture) {
+				m.minReady = 3
 				c.spoil(m)
-				m.to("b")
-				m.after("RolloutHalted", 1)
+				m.applyAt("b")
+				m.waitForEvents("RolloutHalted", 1)
 				if got := m.status().GetReason(); !strings.Contains(got, c.cause) {
 					t.Errorf("halted with %q, want %q", got, c.cause)
 				}
@@ -231,8 +233,8 @@ func TestBrokenPlaceCostsNoMachine(t *testing.T) {
 				if n := m.events("MachineCreated"); n > 12 {
 					t.Errorf("%d machines were made while the move was halted", n)
 				}
-				m.to("a")
-				m.arrives("a")
+				m.applyAt("a")
+				m.waitUntilAllAt("a")
 			})
 		})
 	}
@@ -240,36 +242,36 @@ func TestBrokenPlaceCostsNoMachine(t *testing.T) {
 
 func TestFailedMoveIsUndoneOrCorrected(t *testing.T) {
 	t.Run("undone", func(t *testing.T) {
-		moving(t, quorum, nil, func(m *mover) {
-			m.least = 3
+		withMovablePool(t, quorum, nil, func(m *moveFixture) {
+			m.minReady = 3
 			m.clouds["b"].SetCapacity("", "", 0)
-			m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.OnFailure = "undo" })
-			m.after("RolloutUndone", 1)
-			m.arrives("a")
+			m.applyAt("b", func(s *provisionrv1.PoolSpec) { s.Rollout.OnFailure = "undo" })
+			m.waitForEvents("RolloutUndone", 1)
+			m.waitUntilAllAt("a")
 		})
 	})
 	t.Run("corrected", func(t *testing.T) {
-		moving(t, plain, nil, func(m *mover) {
+		withMovablePool(t, plain, nil, func(m *moveFixture) {
 			m.clouds["b"].SetCapacity("", "", 0)
-			m.to("b")
-			m.after("RolloutHalted", 1)
-			m.to("c")
-			m.arrives("c")
+			m.applyAt("b")
+			m.waitForEvents("RolloutHalted", 1)
+			m.applyAt("c")
+			m.waitUntilAllAt("c")
 		})
 	})
 }
 
-func TestMoveChangesItsMindAtAnyStep(t *testing.T) {
+func TestMoveCanBeRedirectedAtAnyStep(t *testing.T) {
 	for _, event := range []string{"MachineLaunching", "MachineDraining", "SlotHandedOver", "GenerationSettled"} {
 		for _, next := range []string{"a", "c"} {
 			t.Run(event+" then "+next, func(t *testing.T) {
-				moving(t, withData, nil, func(m *mover) {
+				withMovablePool(t, withData, nil, func(m *moveFixture) {
 					before := m.events(event)
-					m.to("b")
-					m.after(event, before+1)
-					m.most = 5
-					m.to(next)
-					m.arrives(next)
+					m.applyAt("b")
+					m.waitForEvents(event, before+1)
+					m.maxInstances = 5
+					m.applyAt(next)
+					m.waitUntilAllAt(next)
 				})
 			})
 		}
@@ -278,9 +280,9 @@ func TestMoveChangesItsMindAtAnyStep(t *testing.T) {
 
 // Safeguard: A move waits for approval after its first wave, and the old network cannot be deleted meanwhile.
 func TestMoveWaitsAfterItsCanary(t *testing.T) {
-	moving(t, plain, nil, func(m *mover) {
+	withMovablePool(t, plain, nil, func(m *moveFixture) {
 		approved := func(s *provisionrv1.PoolSpec) { s.Rollout.Pause = true }
-		m.to("b", approved)
+		m.applyAt("b", approved)
 		time.Sleep(10 * time.Minute)
 		const want = "the pool is moving to provider b; it has 1 of 3 machines in place, and 2 must still leave provider a"
 		if got := m.status(); got.GetMove() != want || !got.GetAsks() {
@@ -290,36 +292,36 @@ func TestMoveWaitsAfterItsCanary(t *testing.T) {
 		if err == nil {
 			t.Error("the old network was deleted")
 		}
-		m.most = 5
-		m.to("b", approved, func(s *provisionrv1.PoolSpec) { s.Size = 4 })
+		m.maxInstances = 5
+		m.applyAt("b", approved, func(s *provisionrv1.PoolSpec) { s.Size = 4 })
 		m.Until("the pool has grown", m.Ready("web", 4))
 		if at := m.Read().MachineNamed("web-4").GetSpec().GetProvider(); at != "a" {
 			t.Errorf("a new machine is at %s before the move is approved", at)
 		}
 		m.steer(&raftlogv1.SteerRollout{Approved: true})
-		m.arrives("b")
+		m.waitUntilAllAt("b")
 		m.Remove("networks", "a")
 		m.Remove("providers", "a")
 	})
 }
 
 func TestMoveWaitsForPauseAndWindow(t *testing.T) {
-	moving(t, plain, nil, func(m *mover) {
+	withMovablePool(t, plain, nil, func(m *moveFixture) {
 		// Virtual time begins at midnight. The replacement waits for longer than safety.convergeDeadline.
-		m.to("b", func(s *provisionrv1.PoolSpec) {
+		m.applyAt("b", func(s *provisionrv1.PoolSpec) {
 			s.Rollout.Windows = []*provisionrv1.Window{{From: "00:45", To: "05:00"}}
 		})
 		time.Sleep(40 * time.Minute)
 		if got := m.status().GetReason(); !strings.Contains(got, "maintenance window") {
-			t.Errorf("the rollout says %q", got)
+			t.Errorf("the rollout says %q, want it to wait for the maintenance window", got)
 		}
 		m.steer(&raftlogv1.SteerRollout{Paused: new("by a user")})
 		time.Sleep(10 * time.Minute)
 		if n := m.events("SlotHandedOver"); n != 0 {
-			t.Errorf("%d slots were handed over", n)
+			t.Errorf("%d slots were handed over during the pause, want none", n)
 		}
 		m.steer(&raftlogv1.SteerRollout{Paused: new("")})
-		m.arrives("b")
+		m.waitUntilAllAt("b")
 		if made := m.events("MachineCreated"); made != 6 {
 			t.Errorf("%d machines were made, want 6", made)
 		}
@@ -327,20 +329,20 @@ func TestMoveWaitsForPauseAndWindow(t *testing.T) {
 }
 
 func TestMoveWithoutSurgeDeletesFirst(t *testing.T) {
-	moving(t, func(s *provisionrv1.PoolSpec) { s.Safety.MaxSurge = new(uint32(0)) }, nil, func(m *mover) {
-		m.most = 3
-		m.to("b")
-		m.arrives("b")
+	withMovablePool(t, func(s *provisionrv1.PoolSpec) { s.Safety.MaxSurge = new(uint32(0)) }, nil, func(m *moveFixture) {
+		m.maxInstances = 3
+		m.applyAt("b")
+		m.waitUntilAllAt("b")
 	})
 }
 
 func TestPoolMovesBetweenNetworks(t *testing.T) {
-	moving(t, plain, nil, func(m *mover) {
+	withMovablePool(t, plain, nil, func(m *moveFixture) {
 		m.Apply(reconciletest.NetworkObject("other", "a", "10.99.0.0/24", true))
 		for _, named := range []string{"other", ""} {
 			want := cmp.Or(named, "a")
-			m.to("a", func(s *provisionrv1.PoolSpec) { s.Network = named })
-			m.arrives("a")
+			m.applyAt("a", func(s *provisionrv1.PoolSpec) { s.Network = named })
+			m.waitUntilAllAt("a")
 			if got := m.Read().OccupiedPlaces("web"); !slices.Equal(got, []state.Place{{Provider: "a", Network: want}}) {
 				t.Errorf("the machines are in %v, want network %s", got, want)
 			}
@@ -350,9 +352,9 @@ func TestPoolMovesBetweenNetworks(t *testing.T) {
 
 // Safeguard: A slot whose data has not been copied is repaired at the old provider.
 func TestLostHolderRecoversWhereItsDataIs(t *testing.T) {
-	moving(t, withData, nil, func(m *mover) {
-		m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.Waves, s.Rollout.Deadline = []string{"100%"}, nil })
-		m.after("MachineLaunching", 4)
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("b", func(s *provisionrv1.PoolSpec) { s.Rollout.Waves, s.Rollout.Deadline = []string{"100%"}, nil })
+		m.waitForEvents("MachineLaunching", 4)
 		m.steer(&raftlogv1.SteerRollout{Paused: new("by a user")})
 		old := m.Read().MachineNamed("web-1").GetMetadata().GetName()
 		m.clouds["a"].Remove(reconciletest.ClusterID, old)
@@ -365,40 +367,40 @@ func TestLostHolderRecoversWhereItsDataIs(t *testing.T) {
 			t.Errorf("web-1 serves from %s, without its data", at)
 		}
 		m.steer(&raftlogv1.SteerRollout{Paused: new("")})
-		m.arrives("b")
+		m.waitUntilAllAt("b")
 	})
 }
 
 func TestMoveTakesTheLeaderLast(t *testing.T) {
-	moving(t, quorum, nil, func(m *mover) {
+	withMovablePool(t, quorum, nil, func(m *moveFixture) {
 		leader := m.Read().MachineNamed("web-1").GetMetadata().GetName()
 		m.Lead(leader)
-		m.to("b", func(s *provisionrv1.PoolSpec) { s.Rollout.Last = []string{"leads"} })
-		m.after("SlotHandedOver", 2)
+		m.applyAt("b", func(s *provisionrv1.PoolSpec) { s.Rollout.Last = []string{"leads"} })
+		m.waitForEvents("SlotHandedOver", 2)
 		if m.Read().Slot("web-1").GetHolder() != leader {
 			t.Errorf("the leader was not the last to move:\n%s", m.Describe())
 		}
-		m.arrives("b")
+		m.waitUntilAllAt("b")
 	})
 }
 
 func TestAnotherTurnEndsDuringAMove(t *testing.T) {
-	moving(t, plain, nil, func(m *mover) {
-		m.to("b")
-		m.after("MachineCreated", 4)
+	withMovablePool(t, plain, nil, func(m *moveFixture) {
+		m.applyAt("b")
+		m.waitForEvents("MachineCreated", 4)
 		turn := &raftlogv1.BeginTurn{Id: m.Read().Slot("web-1").GetHolder(), Reason: "a step", Deadline: timestamppb.New(time.Now().Add(time.Minute))}
 		if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: turn}}); err != nil {
 			t.Fatal(err)
 		}
-		m.arrives("b")
+		m.waitUntilAllAt("b")
 	})
 }
 
 func TestMoveThatHasArrivedIsNotUndoneWithTheNextChange(t *testing.T) {
-	moving(t, plain, nil, func(m *mover) {
-		m.to("b")
+	withMovablePool(t, plain, nil, func(m *moveFixture) {
+		m.applyAt("b")
 		m.Until("all slots are there", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).UpToDate == 3 })
-		m.to("b", func(s *provisionrv1.PoolSpec) { s.Timezone = "Europe/Paris" })
+		m.applyAt("b", func(s *provisionrv1.PoolSpec) { s.Timezone = "Europe/Paris" })
 		if s := m.Read(); s.RollbackTarget(s.Pool("web")).GetGeneration() != 2 {
 			t.Errorf("an undo goes to generation %d, want 2", s.RollbackTarget(s.Pool("web")).GetGeneration())
 		}

@@ -14,11 +14,11 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 )
 
-// ensure makes a network usable and commits what the provider adds to it.
-func (c caller) ensure(ctx context.Context, a planner.Action) result {
+// ensureNetwork makes a network usable and commits what the provider adds to it.
+func (c executor) ensureNetwork(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a.Provider)
+	p, err := c.providerAsLeader(ctx, a.Provider)
 	if err != nil {
 		return result{err: err}
 	}
@@ -30,7 +30,7 @@ func (c caller) ensure(ctx context.Context, a planner.Action) result {
 	spec, err := p.EnsureNetwork(ctx, withUserValues(network))
 	c.Hook("ensure.called")
 	if err != nil {
-		return result{err: err, event: unusable(a, err)}
+		return result{err: err, event: networkUnusableEvent(a, err)}
 	}
 	if spec == nil {
 		return result{generation: a.Generation}
@@ -43,7 +43,7 @@ func (c caller) ensure(ctx context.Context, a planner.Action) result {
 		Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Network{Network: completed}}}, Uids: []string{rand.Text()},
 	}}})
 	if err != nil {
-		return result{err: err, event: unusable(a, err)}
+		return result{err: err, event: networkUnusableEvent(a, err)}
 	}
 	c.Hook("ensure.committed")
 	return result{generation: c.Store.Read().Network(a.Network).GetMetadata().GetGeneration()}
@@ -76,6 +76,6 @@ func withProviderSpec(n *provisionrv1.Network, spec *provisionrv1.NetworkSpec) *
 	return n
 }
 
-func unusable(a planner.Action, err error) *provisionrv1.Event {
+func networkUnusableEvent(a planner.Action, err error) *provisionrv1.Event {
 	return &provisionrv1.Event{Reason: "NetworkUnusable", Warning: true, Message: "network " + a.Network + " cannot be used: " + err.Error()}
 }

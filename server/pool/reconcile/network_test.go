@@ -14,17 +14,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// hosting completes networks as providers of a host do: whatever was there.
-type hosting struct{ provider.Provider }
+// networkCompletingProvider is a fake provider that, like the host providers, overwrites a network's gateway, NTP servers and proxy.
+type networkCompletingProvider struct{ provider.Provider }
 
-func (hosting) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
+func (networkCompletingProvider) EnsureNetwork(_ context.Context, n *provisionrv1.Network) (*provisionrv1.NetworkSpec, error) {
 	spec := proto.CloneOf(n.GetSpec())
 	spec.Gateway, spec.Managed, spec.NtpServers, spec.HttpProxy = "10.88.0.1", true, []string{"10.88.0.1"}, "http://10.88.0.1:3142"
 	return spec, nil
 }
 
-// TestCompletedNetwork has a provider complete a network: the same manifest changes nothing then, and what a user writes wins
-// until it is withdrawn.
+// After a provider has filled in a network's spec, reapplying the manifest changes nothing. A value in the manifest overrides the
+// provider's until it is removed.
 func TestCompletedNetwork(t *testing.T) {
 	cloud := &providertest.Cloud{}
 	lan := func(ntp ...string) *provisionrv1.Object {
@@ -33,7 +33,7 @@ func TestCompletedNetwork(t *testing.T) {
 		return o
 	}
 	reconciletest.Run(t, reconciletest.Config{
-		Providers: map[string]provider.Provider{"local": hosting{cloud.Provider(reconciletest.ClusterID)}},
+		Providers: map[string]provider.Provider{"local": networkCompletingProvider{cloud.Provider(reconciletest.ClusterID)}},
 		Objects:   []*provisionrv1.Object{reconciletest.ProviderObject("local"), lan()},
 	}, func(ctx context.Context, w *reconciletest.World) {
 		w.Start(ctx, nil)
@@ -47,13 +47,13 @@ func TestCompletedNetwork(t *testing.T) {
 		before := w.Read().Network("local")
 		w.Apply(lan())
 		if !proto.Equal(w.Read().Network("local"), before) {
-			t.Errorf("the same manifest made it %v", w.Read().Network("local"))
+			t.Errorf("after reapplying the manifest: got %v, want no change", w.Read().Network("local"))
 		}
 		w.Apply(lan("192.0.2.1"))
 		w.Pool("web", 1)
 		w.Until("a machine is ready", w.Ready("web", 1))
 		if !complete("192.0.2.1")(w.Read()) {
-			t.Errorf("the user's own made it %v", w.Read().Network("local"))
+			t.Errorf("got %v, want the user's NTP server", w.Read().Network("local"))
 		}
 		w.Apply(lan())
 		w.Until("the provider's value is back", complete("10.88.0.1"))

@@ -15,20 +15,21 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// TestChangeBringsItsCheck: a check that comes with what it asks for reaches all machines. One that never holds stops the change.
-// Neither takes more machines out of service than the pool allows.
+// A change that adds a health check rolls out if the check passes after the change, and halts if it never does. In both cases at most
+// one machine is out of service.
 func TestChangeBringsItsCheck(t *testing.T) {
 	for name, tt := range map[string]struct {
-		files int
-		ready uint32
-		why   string
+		// filesNeeded is how many files the fake check requires. The change provides two.
+		filesNeeded int
+		wantReady   uint32
+		wantHalt    string
 	}{
-		"holds":       {2, 4, ""},
-		"never holds": {9, 0, "web-1 was not proven within 10m0s: check.9: expected "},
+		"passes":       {2, 4, ""},
+		"never passes": {9, 0, "web-1 was not proven within 10m0s: check.9: expected "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cloud := &providertest.Cloud{}
-			made := false
+			poolCreated := false
 			reconciletest.Run(t, reconciletest.Config{
 				Providers: map[string]provider.Provider{"local": cloud.Provider(reconciletest.ClusterID)}, Restart: 20 * time.Second,
 				Check: func(w *reconciletest.World) {
@@ -38,7 +39,7 @@ func TestChangeBringsItsCheck(t *testing.T) {
 							away++
 						}
 					}
-					if made && away > 1 {
+					if poolCreated && away > 1 {
 						t.Fatalf("%d machines do not serve\n%s", away, w.Describe())
 					}
 				},
@@ -55,12 +56,12 @@ func TestChangeBringsItsCheck(t *testing.T) {
 				apply(1, 1)
 				w.Start(ctx, nil)
 				w.Until("the pool is ready", w.Ready("web", 4))
-				made = true
-				apply(2, tt.files)
+				poolCreated = true
+				apply(2, tt.filesNeeded)
 				w.Until("the change has come to its end", func(now *state.Snapshot) bool {
 					pool := now.Pool("web")
 					halted := pool.GetRollout().GetHalted()
-					return strings.HasPrefix(halted, tt.why) && (halted == "") == (tt.why == "") && poolview.Of(now, pool).Status().GetReady() == tt.ready
+					return strings.HasPrefix(halted, tt.wantHalt) && (halted == "") == (tt.wantHalt == "") && poolview.Of(now, pool).Status().GetReady() == tt.wantReady
 				})
 			})
 		})

@@ -13,15 +13,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// cut is the slots whose machines run and cannot reach a server.
-type cut struct {
+// partition is the set of slots whose machines run but cannot reach any server.
+type partition struct {
 	sync.Mutex
 	slots map[string]bool
 }
 
 // cutOff cuts off the machines of slots, until they are back.
-func cutOff(w *world, slots ...string) *cut {
-	c := &cut{slots: map[string]bool{}}
+func cutOff(w *world, slots ...string) *partition {
+	c := &partition{slots: map[string]bool{}}
 	for _, s := range slots {
 		c.slots[s] = true
 	}
@@ -33,14 +33,14 @@ func cutOff(w *world, slots ...string) *cut {
 	return c
 }
 
-func (c *cut) set(slot string, away bool) {
+func (c *partition) set(slot string, away bool) {
 	c.Lock()
 	defer c.Unlock()
 	c.slots[slot] = away
 }
 
-// ids are the machines of slots.
-func ids(w *world, slots ...string) map[string]string {
+// machineIDs returns the id of each slot's current machine.
+func machineIDs(w *world, slots ...string) map[string]string {
 	all := map[string]string{}
 	for _, slot := range slots {
 		all[slot] = w.Read().Slot(slot).GetHolder()
@@ -48,8 +48,9 @@ func ids(w *world, slots ...string) map[string]string {
 	return all
 }
 
-// TestEndOfOutage: machines that come back after hours, one by one, are all there still, in a large pool and in small ones; the
-// one that stays away is restarted soon after the others are back.
+// All machines lose contact for a long time and then reconnect one by one. None is replaced, whatever its pool's size. The one machine
+// that stays disconnected is restarted soon after the others are back.
+//
 // Safeguard: Repair waits while many machines are silent or returning.
 func TestEndOfOutage(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
@@ -62,7 +63,7 @@ func TestEndOfOutage(t *testing.T) {
 			w.Until(pool+" is ready", w.PoolReady(pool, int(size)))
 		}
 		slots := []string{"two-1", "many-3", "many-1", "one-1", "many-4", "many-2", "two-2"}
-		before := ids(w, slots...)
+		before := machineIDs(w, slots...)
 		c := cutOff(w, slots...)
 		outage := 5 * time.Hour
 		if !depth.Full() {
@@ -73,10 +74,10 @@ func TestEndOfOutage(t *testing.T) {
 			c.set(slot, false)
 			time.Sleep(time.Minute)
 		}
-		if now := ids(w, slots...); !maps.Equal(now, before) {
+		if now := machineIDs(w, slots...); !maps.Equal(now, before) {
 			t.Fatalf("machines were replaced on their way back: %v, now %v", before, now)
 		}
-		if why := said(w, "RepairHeld"); !strings.Contains(why, "returning from an outage") {
+		if why := lastEventMessage(w, "RepairHeld"); !strings.Contains(why, "returning from an outage") {
 			t.Errorf("nothing tells that repair waits: %q", why)
 		}
 		took := w.Until("two-2, which stays away, is restarted", func(s *state.Snapshot) bool {
@@ -94,7 +95,7 @@ func TestFlappingNeighbour(t *testing.T) {
 		w.Start(ctx, nil)
 		w.Pool("web", 2)
 		w.Until("two are ready", w.Ready("web", 2))
-		before := ids(w, "web-1")
+		before := machineIDs(w, "web-1")
 		c := cutOff(w, "web-1", "web-2")
 		time.Sleep(time.Hour)
 		start := time.Now()
@@ -111,8 +112,8 @@ func TestFlappingNeighbour(t *testing.T) {
 	})
 }
 
-// said is the last event of a reason.
-func said(w *world, reason string) string {
+// lastEventMessage returns the message of the last event with the given reason.
+func lastEventMessage(w *world, reason string) string {
 	for _, e := range slices.Backward(slices.Collect(w.Read().Events(0))) {
 		if e.GetReason() == reason {
 			return e.GetMessage()

@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestWhatTheAccountHas replaces machines with reserved addresses, of which no two can have one, and has the provider's tags on them.
-func TestWhatTheAccountHas(t *testing.T) {
+// Replacements get their slot's reserved public address, which two instances cannot have at once, and the provider's tags.
+func TestReplacementsGetReservedAddressesAndTags(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
 		tagged := reconciletest.ProviderObject("local")
@@ -37,7 +37,7 @@ func TestWhatTheAccountHas(t *testing.T) {
 		for _, i := range w.cloud.Instances() {
 			want := map[string]string{"db-1": addresses[0], "db-2": addresses[1]}[i.Request.GetSlot()]
 			if got := i.Request.GetPublicAddress(); got != want || i.Request.GetLabels()["cost-center"] != "4711" {
-				t.Errorf("%s has %q and the labels %v", i.Request.GetSlot(), got, i.Request.GetLabels())
+				t.Errorf("%s has %q and the labels %v, want the slot's reserved address and the tag cost-center", i.Request.GetSlot(), got, i.Request.GetLabels())
 			}
 		}
 	})

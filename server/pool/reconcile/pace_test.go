@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestListsArePaced bounds the pages that lists take: with 50 machines on pages of 5, one in three seconds while nothing
-// changes, two in a second while much does.
+// With 50 machines on pages of 5, listing requests at most two pages a second while machines change, and about one every three seconds
+// otherwise.
 func TestListsArePaced(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.Capabilities.ListPage = 5
@@ -19,18 +19,18 @@ func TestListsArePaced(t *testing.T) {
 		w.Pool("web", 50)
 		w.Until("fifty machines are ready", w.Ready("web", 50))
 		if pages, most := w.cloud.Calls("list"), 2*time.Since(began).Seconds()+20; float64(pages) > most {
-			t.Errorf("%d pages in %s while machines came", pages, time.Since(began))
+			t.Errorf("%d pages in %s while machines launched, want about 2 a second at most", pages, time.Since(began))
 		}
 		time.Sleep(time.Minute)
 		before := w.cloud.Calls("list")
 		time.Sleep(10 * time.Minute)
 		if pages := w.cloud.Calls("list") - before; pages > 210 || pages < 150 {
-			t.Errorf("%d pages in ten minutes without change", pages)
+			t.Errorf("%d pages in ten minutes without change, want 150 to 210", pages)
 		}
 	})
 }
 
-// TestAdoptedMachineWaits keeps a machine that nobody has had join for as long as it takes.
+// A slot that waits for an operator to adopt an existing machine has no boot deadline.
 func TestAdoptedMachineWaits(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.cloud.Capabilities.Adopted = true
@@ -42,7 +42,7 @@ func TestAdoptedMachineWaits(t *testing.T) {
 		})
 		m := w.Read().MachineNamed("web-1")
 		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_BOOTING || m.GetStatus().GetDeadline() != nil {
-			t.Errorf("machine %v", m.GetStatus())
+			t.Errorf("status = %v, want booting without a deadline", m.GetStatus())
 		}
 	})
 }

@@ -21,15 +21,16 @@ const (
 	maxOutageCause = 512
 )
 
-// outageRecorder commits when a provider stops and starts answering, so that every server can tell people. No decision reads that.
+// outageRecorder commits when a provider stops and resumes responding, so that every server can show it to users. The planner does not
+// use these records.
 type outageRecorder struct {
-	caller
-	name              string
-	failing, recorded time.Time
+	executor
+	name                   string
+	failingSince, recorded time.Time
 }
 
-// note takes the result of a list. What it cannot commit, it commits after the next one.
-func (o *outageRecorder) note(ctx context.Context, failure error, now time.Time) {
+// observe handles the result of one attempt to list instances. If the commit fails, it is retried after the next attempt.
+func (o *outageRecorder) observe(ctx context.Context, failure error, now time.Time) {
 	s := o.Store.Read()
 	outage := o.next(s.Provider(o.name).GetOutage(), failure, now)
 	if outage == nil || s.FeatureLevel() < state.LevelOutages || ctx.Err() != nil {
@@ -43,22 +44,22 @@ func (o *outageRecorder) note(ctx context.Context, failure error, now time.Time)
 
 // next returns what should replace the stored outage, or nil.
 func (o *outageRecorder) next(stored *provisionrv1.ProviderOutage, failure error, now time.Time) *provisionrv1.ProviderOutage {
-	lasts := stored != nil && stored.GetEnded() == nil
+	ongoing := stored != nil && stored.GetEnded() == nil
 	if failure == nil {
-		o.failing = time.Time{}
-	} else if o.failing.IsZero() {
-		o.failing = now
+		o.failingSince = time.Time{}
+	} else if o.failingSince.IsZero() {
+		o.failingSince = now
 	}
 	switch {
-	case failure == nil && lasts:
+	case failure == nil && ongoing:
 		return &provisionrv1.ProviderOutage{Cause: stored.GetCause(), Since: stored.GetSince(), Ended: timestamppb.New(now)}
-	case failure == nil || now.Sub(o.failing) < outageAfter:
+	case failure == nil || now.Sub(o.failingSince) < outageAfter:
 		return nil
 	}
 	cause := text.Head(failure.Error(), maxOutageCause)
 	switch {
-	case !lasts:
-		return &provisionrv1.ProviderOutage{Cause: cause, Since: timestamppb.New(o.failing)}
+	case !ongoing:
+		return &provisionrv1.ProviderOutage{Cause: cause, Since: timestamppb.New(o.failingSince)}
 	case cause != stored.GetCause() && now.Sub(o.recorded) >= outageRenewal:
 		return &provisionrv1.ProviderOutage{Cause: cause, Since: stored.GetSince()}
 	}

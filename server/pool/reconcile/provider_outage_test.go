@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// unlistable is a provider whose lists fail while it has a fault, each time in other words.
+// unlistable is a provider whose List fails while fault is set, with a different message each time.
 type unlistable struct {
 	*sim.Provider
 	fault *atomic.Value
@@ -39,24 +39,24 @@ func TestALastingOutageOfAProviderIsRecorded(t *testing.T) {
 	}, func(ctx context.Context, inner *reconciletest.World) {
 		w.World = inner
 		w.Start(ctx, nil)
-		after := func(text string, d time.Duration) *provisionrv1.ProviderOutage {
+		outageAfter := func(text string, d time.Duration) *provisionrv1.ProviderOutage {
 			fault.Store(text)
 			time.Sleep(d)
 			return w.Read().Provider("cloud").GetOutage()
 		}
-		after("starting", 20*time.Second)
-		if got := after("", time.Minute); got != nil {
+		outageAfter("starting", 20*time.Second)
+		if got := outageAfter("", time.Minute); got != nil {
 			t.Errorf("a short failure is recorded as %v", got)
 		}
-		first := after("no route", 2*time.Minute)
+		first := outageAfter("no route", 2*time.Minute)
 		if !strings.Contains(first.GetCause(), "no route") || first.GetEnded() != nil {
 			t.Fatalf("got %v, want a lasting outage with its cause", first)
 		}
-		if got := after("no route", 2*time.Minute); got != first {
+		if got := outageAfter("no route", 2*time.Minute); got != first {
 			t.Errorf("the outage was written again within minutes: %v", got)
 		}
-		after("refused", 6*time.Minute)
-		last := after("", time.Minute)
+		outageAfter("refused", 6*time.Minute)
+		last := outageAfter("", time.Minute)
 		if !strings.Contains(last.GetCause(), "refused") || last.GetEnded() == nil || !last.GetSince().AsTime().Equal(first.GetSince().AsTime()) {
 			t.Errorf("got %v, want it ended, with its last cause and its beginning", last)
 		}

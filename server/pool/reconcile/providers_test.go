@@ -15,15 +15,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// market is a world with the clouds a, b and c.
-type market struct {
+// threeClouds is a test fixture with three fake clouds: a, b and c.
+type threeClouds struct {
 	*reconciletest.World
 	clouds map[string]*providertest.Cloud
 }
 
-func inMarket(t *testing.T, f func(ctx context.Context, w *market)) {
+func withThreeClouds(t *testing.T, f func(ctx context.Context, w *threeClouds)) {
 	t.Helper()
-	w := &market{clouds: map[string]*providertest.Cloud{}}
+	w := &threeClouds{clouds: map[string]*providertest.Cloud{}}
 	config := reconciletest.Config{Providers: map[string]provider.Provider{}}
 	for i, name := range []string{"a", "b", "c"} {
 		w.clouds[name] = &providertest.Cloud{Latency: 20 * time.Millisecond, Capabilities: provider.Capabilities{SettleWindow: 3 * time.Second}}
@@ -43,12 +43,12 @@ func inMarket(t *testing.T, f func(ctx context.Context, w *market)) {
 	})
 }
 
-func among(policy string, providers ...string) func(*provisionrv1.PoolSpec) {
+func withProviders(policy string, providers ...string) func(*provisionrv1.PoolSpec) {
 	return func(s *provisionrv1.PoolSpec) { s.Provider, s.Providers, s.ProviderPolicy = "", providers, policy }
 }
 
 // layout lists the instances that exist, as SLOT@CLOUD.
-func (w *market) layout() string {
+func (w *threeClouds) layout() string {
 	var all []string
 	for name, cloud := range w.clouds {
 		for _, i := range cloud.Instances() {
@@ -59,23 +59,23 @@ func (w *market) layout() string {
 	return strings.Join(all, " ")
 }
 
-// rests waits until a pool is ready with exactly these instances.
-func (w *market) rests(pool, want string) time.Duration {
+// waitForLayout waits until a pool is ready with exactly these instances.
+func (w *threeClouds) waitForLayout(pool, want string) time.Duration {
 	ready := w.PoolReady(pool, len(strings.Fields(want)))
 	return w.Until("the instances are "+want, func(s *state.Snapshot) bool { return ready(s) && w.layout() == want })
 }
 
-func (w *market) records(pool string) int { return len(slices.Collect(w.Read().MachinesOf(pool))) }
+func (w *threeClouds) records(pool string) int { return len(slices.Collect(w.Read().MachinesOf(pool))) }
 
 func TestSlotsSpreadOverProvidersAndTheirZones(t *testing.T) {
-	inMarket(t, func(ctx context.Context, w *market) {
+	withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 		w.Start(ctx, nil)
-		w.Pool("db", 4, among("spread", "a", "b"), func(s *provisionrv1.PoolSpec) {
+		w.Pool("db", 4, withProviders("spread", "a", "b"), func(s *provisionrv1.PoolSpec) {
 			s.Hardware = &provisionrv1.Hardware{Types: []string{"s1.small"}}
 			s.Placement = &provisionrv1.Placement{Zones: []string{"sim-a", "sim-b"}}
 			s.PerProvider = map[string]*provisionrv1.ProviderSettings{"b": {Types: []string{"s1.medium"}}}
 		})
-		w.rests("db", "db-1@a db-2@b db-3@a db-4@b")
+		w.waitForLayout("db", "db-1@a db-2@b db-3@a db-4@b")
 		var got []string
 		for _, m := range w.Machines("db") {
 			got = append(got, m.GetStatus().GetLaunch().GetChoice().GetType()+" "+m.GetStatus().GetLaunch().GetChoice().GetZone())
@@ -90,32 +90,32 @@ func TestSlotsSpreadOverProvidersAndTheirZones(t *testing.T) {
 }
 
 func TestAddedProviderGetsItsSlots(t *testing.T) {
-	inMarket(t, func(ctx context.Context, w *market) {
+	withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 		w.Start(ctx, nil)
 		w.Pool("web", 4)
-		w.rests("web", "web-1@a web-2@a web-3@a web-4@a")
-		w.Pool("web", 4, among("", "a", "b"))
-		w.rests("web", "web-1@a web-2@b web-3@a web-4@b")
-		w.Pool("web", 4, among("fallback", "c", "b", "a"))
+		w.waitForLayout("web", "web-1@a web-2@a web-3@a web-4@a")
+		w.Pool("web", 4, withProviders("", "a", "b"))
+		w.waitForLayout("web", "web-1@a web-2@b web-3@a web-4@b")
+		w.Pool("web", 4, withProviders("fallback", "c", "b", "a"))
 		time.Sleep(20 * time.Minute)
 		if n := w.records("web"); n != 6 {
 			t.Errorf("there were %d machines, want the first four and two replacements:\n%s", n, w.Describe())
 		}
-		w.Pool("web", 4, among("fallback", "c", "b"))
-		w.rests("web", "web-1@c web-2@b web-3@c web-4@b")
+		w.Pool("web", 4, withProviders("fallback", "c", "b"))
+		w.waitForLayout("web", "web-1@c web-2@b web-3@c web-4@b")
 	})
 }
 
 // Safeguard: A change of a pool's providers replaces only the machines that have to move.
 func TestChangedProvidersReplaceOnlyTheSurplus(t *testing.T) {
-	inMarket(t, func(ctx context.Context, w *market) {
+	withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 		w.Start(ctx, nil)
-		w.Pool("db", 6, among("spread", "a", "b"))
-		w.rests("db", "db-1@a db-2@b db-3@a db-4@b db-5@a db-6@b")
-		w.Pool("db", 6, among("spread", "a", "b", "c"))
-		w.rests("db", "db-1@a db-2@b db-3@c db-4@b db-5@a db-6@c")
-		w.Pool("db", 6, among("spread", "b", "c"))
-		w.rests("db", "db-1@c db-2@b db-3@c db-4@b db-5@b db-6@c")
+		w.Pool("db", 6, withProviders("spread", "a", "b"))
+		w.waitForLayout("db", "db-1@a db-2@b db-3@a db-4@b db-5@a db-6@b")
+		w.Pool("db", 6, withProviders("spread", "a", "b", "c"))
+		w.waitForLayout("db", "db-1@a db-2@b db-3@c db-4@b db-5@a db-6@c")
+		w.Pool("db", 6, withProviders("spread", "b", "c"))
+		w.waitForLayout("db", "db-1@c db-2@b db-3@c db-4@b db-5@b db-6@c")
 		if n := w.records("db"); n != 10 {
 			t.Errorf("there were %d machines, want the first six and two for each change:\n%s", n, w.Describe())
 		}
@@ -123,10 +123,10 @@ func TestChangedProvidersReplaceOnlyTheSurplus(t *testing.T) {
 }
 
 func TestSpreadSlotWaitsForItsProvider(t *testing.T) {
-	inMarket(t, func(ctx context.Context, w *market) {
+	withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 		w.clouds["b"].SetCapacity("", "", 0)
 		w.Start(ctx, nil)
-		w.Pool("web", 2, among("spread", "a", "b"))
+		w.Pool("web", 2, withProviders("spread", "a", "b"))
 		time.Sleep(20 * time.Minute)
 		if got := w.layout(); got != "web-1@a" || w.records("web") != 2 {
 			t.Errorf("the instances are %s:\n%s", got, w.Describe())
@@ -140,10 +140,10 @@ func TestFallbackTakesWhatIsLeftAtTheFirstProvider(t *testing.T) {
 		"quota":    func(c *providertest.Cloud) { c.SetQuota(2) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMarket(t, func(ctx context.Context, w *market) {
+			withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 				limit(w.clouds["a"])
 				w.Start(ctx, nil)
-				w.Pool("web", 5, among("fallback", "a", "b"))
+				w.Pool("web", 5, withProviders("fallback", "a", "b"))
 				took := w.Until("five are ready", w.PoolReady("web", 5))
 				if got := w.layout(); strings.Count(got, "@a") != 2 || strings.Count(got, "@b") != 3 || took > 2*time.Minute {
 					t.Errorf("after %s the instances are %s, want two at a and three at b", took, got)
@@ -157,7 +157,7 @@ func TestFallbackTakesWhatIsLeftAtTheFirstProvider(t *testing.T) {
 func TestNoFallbackWithoutARefusal(t *testing.T) {
 	for _, op := range []string{"list", "resolve", "launch"} {
 		t.Run(op, func(t *testing.T) {
-			inMarket(t, func(ctx context.Context, w *market) {
+			withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 				w.clouds["a"].SetFault(func(called, _ string) error {
 					if called == op {
 						return provider.Errorf(provider.Unknown, "no answer")
@@ -165,10 +165,10 @@ func TestNoFallbackWithoutARefusal(t *testing.T) {
 					return nil
 				})
 				w.Start(ctx, nil)
-				w.Pool("web", 1, among("fallback", "a", "b"))
+				w.Pool("web", 1, withProviders("fallback", "a", "b"))
 				time.Sleep(40 * time.Minute)
 				w.clouds["a"].SetFault(nil)
-				w.rests("web", "web-1@a")
+				w.waitForLayout("web", "web-1@a")
 				if n := w.clouds["b"].Calls("launch"); n > 0 {
 					t.Errorf("provider b was asked for %d machines", n)
 				}
@@ -178,15 +178,15 @@ func TestNoFallbackWithoutARefusal(t *testing.T) {
 }
 
 func TestFallbackSurvivesTheLeader(t *testing.T) {
-	inMarket(t, func(ctx context.Context, w *market) {
+	withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 		w.clouds["a"].SetCapacity("", "", 0)
 		first := w.Start(ctx, nil)
-		w.Pool("web", 1, among("fallback", "a", "b"))
+		w.Pool("web", 1, withProviders("fallback", "a", "b"))
 		w.Until("the slot falls back", func(s *state.Snapshot) bool { return s.Slot("web-1").GetFallback() == "b" })
 		first.Kill()
 		<-first.Done()
 		w.Start(ctx, nil)
-		w.rests("web", "web-1@b")
+		w.waitForLayout("web", "web-1@b")
 		if n := w.records("web"); n != 2 {
 			t.Errorf("there were %d machines, want one at each provider", n)
 		}
@@ -195,11 +195,11 @@ func TestFallbackSurvivesTheLeader(t *testing.T) {
 
 // Safeguard: Fallback does not pile up machines when every provider is sold out.
 func TestSoldOutEverywhere(t *testing.T) {
-	inMarket(t, func(ctx context.Context, w *market) {
+	withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 		w.clouds["a"].SetCapacity("", "", 0)
 		w.clouds["b"].SetCapacity("", "", 0)
 		w.Start(ctx, nil)
-		w.Pool("web", 1, among("fallback", "a", "b"))
+		w.Pool("web", 1, withProviders("fallback", "a", "b"))
 		for range 18 {
 			time.Sleep(10 * time.Minute)
 			if n := w.records("web"); n > 10 {
@@ -210,28 +210,28 @@ func TestSoldOutEverywhere(t *testing.T) {
 			t.Errorf("provider c, which the pool does not name, was asked %d times", n)
 		}
 		w.clouds["a"].SetCapacity("", "", -1)
-		w.rests("web", "web-1@a")
+		w.waitForLayout("web", "web-1@a")
 	})
 }
 
 // Safeguard: A slot that has data waits at its disks' provider instead of falling back.
 func TestSlotStaysWithItsKeptDisks(t *testing.T) {
-	inMarket(t, func(ctx context.Context, w *market) {
+	withThreeClouds(t, func(ctx context.Context, w *threeClouds) {
 		a, b := w.clouds["a"], w.clouds["b"]
 		a.SetCapacity("", "", 0)
 		w.Start(ctx, nil)
-		w.Pool("db", 1, keeping(2), among("fallback", "a", "b"))
-		w.rests("db", "db-1@b")
+		w.Pool("db", 1, withKeptDisk(2), withProviders("fallback", "a", "b"))
+		w.waitForLayout("db", "db-1@b")
 		a.SetCapacity("", "", -1)
 		b.SetCapacity("", "", 0)
-		w.Pool("db", 0, keeping(2), among("fallback", "a", "b"))
+		w.Pool("db", 0, withKeptDisk(2), withProviders("fallback", "a", "b"))
 		w.Until("the slot is gone", func(s *state.Snapshot) bool { return s.Slot("db-1") == nil })
-		w.Pool("db", 1, keeping(2), among("fallback", "a", "b"))
+		w.Pool("db", 1, withKeptDisk(2), withProviders("fallback", "a", "b"))
 		time.Sleep(15 * time.Minute)
 		if got := w.layout(); got != "" {
 			t.Errorf("the instances are %s, but the data is at b", got)
 		}
 		b.SetCapacity("", "", -1)
-		w.rests("db", "db-1@b")
+		w.waitForLayout("db", "db-1@b")
 	})
 }

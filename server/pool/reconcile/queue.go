@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// drainFor is how long the next plan is put off while the queue advances.
-	drainFor = time.Second
+	// maxReplanDelay is how long the next plan is put off while the queue advances.
+	maxReplanDelay = time.Second
 	// maxPlanAge is how long after the end of a plan its queued actions may start. Its own duration does not count: an overloaded
 	// server would drop its queue after each slow plan, and never catch up.
 	maxPlanAge = 5 * time.Second
@@ -22,15 +22,15 @@ const (
 	aheadPerCall = 4
 )
 
-// queue holds the actions of the last plan that were over a concurrency limit, and start as others end. The next plan replaces it,
-// so it holds at most one action for each machine or slot.
+// queue contains the actions of the last plan that exceeded a concurrency limit. They start as other actions finish. The next plan
+// replaces the queue, so it has at most one action for each machine or slot.
 type queue struct {
 	// snapshot is the state that the plan read, and planned is when it ended.
 	snapshot *state.Snapshot
 	planned  time.Time
 	lanes    map[lane][]planner.Action
-	// ahead holds the machines whose launch request is committed or about to be, and has no answer yet, by provider.
-	ahead map[string]map[string]bool
+	// awaitingLaunch holds the machines whose launch request is committed or about to be, and has no answer yet, by provider.
+	awaitingLaunch map[string]map[string]bool
 	// needsPlan is set if an action that may not wait was over a limit.
 	needsPlan bool
 }
@@ -48,9 +48,9 @@ func laneOf(a planner.Action) lane {
 	return lane{a.Provider, a.Op}
 }
 
-// mayWait reports whether an action may start from a plan that has aged: it only brings a machine closer to service, and the state
-// machine or the action itself checks the record again. Whatever deletes, interrupts, takes out of DNS or spends from a budget
-// rests on the whole pool and on what is known of agents, and so needs a fresh plan.
+// mayWait reports whether an action may be queued and started from a slightly outdated plan. Such an action only brings a machine
+// closer to service, and the record is checked again when it runs. Actions that delete, interrupt, remove from DNS or use the
+// disruption budget depend on the whole pool and on the agents' sessions, and so need a fresh plan.
 func mayWait(a planner.Action) bool {
 	switch a.Op {
 	case planner.Begin, planner.Launch, planner.EndTurn:
@@ -65,28 +65,29 @@ func mayWait(a planner.Action) bool {
 }
 
 func newQueue(s *state.Snapshot, planned time.Time) *queue {
-	return &queue{snapshot: s, planned: planned, lanes: map[lane][]planner.Action{}, ahead: map[string]map[string]bool{}}
+	return &queue{snapshot: s, planned: planned, lanes: map[lane][]planner.Action{}, awaitingLaunch: map[string]map[string]bool{}}
 }
 
 func (q *queue) add(a planner.Action) { q.lanes[laneOf(a)] = append(q.lanes[laneOf(a)], a) }
 
-// countAhead notes that a machine waits for its launch call.
-func (q *queue) countAhead(a planner.Action) {
-	if q.ahead[a.Provider] == nil {
-		q.ahead[a.Provider] = map[string]bool{}
+// markAwaitingLaunch notes that a machine waits for its launch call.
+func (q *queue) markAwaitingLaunch(a planner.Action) {
+	if q.awaitingLaunch[a.Provider] == nil {
+		q.awaitingLaunch[a.Provider] = map[string]bool{}
 	}
-	q.ahead[a.Provider][a.Machine] = true
+	q.awaitingLaunch[a.Provider][a.Machine] = true
 }
 
-// admit reports false for a Begin while too many machines of its provider wait for their launch call. Otherwise it counts it as one.
+// admit returns false for a Begin if too many machines of its provider are waiting for their launch call. Otherwise it adds a Begin's
+// machine to those that wait, and returns true.
 func (t *term) admit(a planner.Action) bool {
 	if a.Op != planner.Begin {
 		return true
 	}
-	if ahead := t.queue.ahead[a.Provider]; !ahead[a.Machine] && len(ahead) >= t.maxAhead(a) {
+	if ahead := t.queue.awaitingLaunch[a.Provider]; !ahead[a.Machine] && len(ahead) >= t.maxAhead(a) {
 		return false
 	}
-	t.queue.countAhead(a)
+	t.queue.markAwaitingLaunch(a)
 	return true
 }
 
@@ -100,8 +101,8 @@ func (q *queue) record(r result) {
 	case r.err != nil, r.refused:
 		q.drop(a.Provider)
 	case a.Op == planner.Launch:
-		delete(q.ahead[a.Provider], a.Machine)
-	case a.Op == planner.Begin && q.ahead[a.Provider][a.Machine]: // Otherwise the last plan no longer wants the machine.
+		delete(q.awaitingLaunch[a.Provider], a.Machine)
+	case a.Op == planner.Begin && q.awaitingLaunch[a.Provider][a.Machine]: // Otherwise the last plan no longer wants the machine.
 		q.add(planner.Action{Op: planner.Launch, Machine: a.Machine, Provider: a.Provider, Attempt: a.Attempt})
 	}
 }
@@ -109,11 +110,11 @@ func (q *queue) record(r result) {
 // drop leaves a provider's actions to the next plan, after a failure that the last one did not know of.
 func (q *queue) drop(providerName string) {
 	maps.DeleteFunc(q.lanes, func(l lane, _ []planner.Action) bool { return l.provider == providerName })
-	delete(q.ahead, providerName)
+	delete(q.awaitingLaunch, providerName)
 }
 
-// stands reports whether the records that an action was planned from are unchanged in s. Rows are immutable, so it compares pointers.
-func (q *queue) stands(a planner.Action, s *state.Snapshot) bool {
+// stillValid reports whether the records that an action was planned from are unchanged in s. Rows are immutable, so it compares pointers.
+func (q *queue) stillValid(a planner.Action, s *state.Snapshot) bool {
 	then, m := q.snapshot, s.Machine(a.Machine)
 	name, network := a.Pool, m.GetSpec().GetNetwork()
 	if a.Op != planner.Create {
@@ -129,16 +130,16 @@ func (q *queue) stands(a planner.Action, s *state.Snapshot) bool {
 	return m == then.Machine(a.Machine) && slices.Equal(slices.Collect(s.Proofs(a.Machine)), slices.Collect(then.Proofs(a.Machine)))
 }
 
-// drain starts the queued actions for which there is room now, and drops those that no longer stand.
-func (t *term) drain(ctx context.Context) {
+// startQueued starts the queued actions that the concurrency limits allow, and drops those whose records have changed.
+func (t *term) startQueued(ctx context.Context) {
 	q, s, now := t.queue, t.Store.Read(), time.Now()
 	if now.Sub(q.planned) > maxPlanAge {
 		clear(q.lanes)
 	}
 	for l, actions := range q.lanes {
-		bound, pausedUntil := t.boundOf(actions[0])
+		bound, pausedUntil := t.semaphoreFor(actions[0])
 		for ; len(actions) > 0 && !pausedUntil.After(now); actions = actions[1:] {
-			if a := actions[0]; q.stands(a, s) && !(t.admit(a) && t.start(ctx, a, bound)) {
+			if a := actions[0]; q.stillValid(a, s) && !(t.admit(a) && t.start(ctx, a, bound)) {
 				break
 			}
 		}
@@ -148,7 +149,7 @@ func (t *term) drain(ctx context.Context) {
 	}
 }
 
-// draining reports whether the queue has actions that the results of others will start, and nothing waits for a new plan.
-func (t *term) draining() bool {
+// queueAdvancing reports whether the queue has actions that the results of others will start, and nothing waits for a new plan.
+func (t *term) queueAdvancing() bool {
 	return len(t.queue.lanes) > 0 && len(t.inFlight) > t.unqueued && !t.queue.needsPlan
 }

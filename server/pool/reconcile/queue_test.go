@@ -16,8 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// inNarrowWorld runs f in a world whose launches take so long, and of which so many run at a time. It returns the number of plans.
-func inNarrowWorld(t *testing.T, launch time.Duration, concurrency int, f func(ctx context.Context, w *world)) int64 {
+// withLimitedLaunches runs f with the given launch latency and number of concurrent launches. It returns how many plans the loop made.
+func withLimitedLaunches(t *testing.T, launch time.Duration, concurrency int, f func(ctx context.Context, w *world)) int64 {
 	t.Helper()
 	var plans atomic.Int64
 	w := &world{cloud: &providertest.Cloud{LaunchLatency: launch, Capabilities: provider.Capabilities{ManagedAddresses: true}}}
@@ -38,7 +38,7 @@ func TestPlansDoNotGrowWithThePool(t *testing.T) {
 		sizes, concurrency = []int{100}, 2
 	}
 	for _, size := range sizes {
-		plans := inNarrowWorld(t, 5*time.Millisecond, concurrency, func(ctx context.Context, w *world) {
+		plans := withLimitedLaunches(t, 5*time.Millisecond, concurrency, func(ctx context.Context, w *world) {
 			w.Start(ctx, nil)
 			w.Pool("web", uint32(size))
 			w.Until("the pool is full", w.Ready("web", size))
@@ -55,7 +55,7 @@ func TestPlansDoNotGrowWithThePool(t *testing.T) {
 }
 
 func TestFewMachinesWaitForTheirLaunch(t *testing.T) {
-	inNarrowWorld(t, 300*time.Millisecond, 1, func(ctx context.Context, w *world) {
+	withLimitedLaunches(t, 300*time.Millisecond, 1, func(ctx context.Context, w *world) {
 		w.Start(ctx, func(_ *reconciletest.Server, point string) {
 			waiting := 0
 			for _, m := range w.Machines("web") {
@@ -84,7 +84,7 @@ func TestQueuedLaunchesEndWithTheirReason(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inNarrowWorld(t, 100*time.Millisecond, 1, func(ctx context.Context, w *world) {
+			withLimitedLaunches(t, 100*time.Millisecond, 1, func(ctx context.Context, w *world) {
 				w.Start(ctx, nil)
 				w.Pool("web", 8)
 				time.Sleep(80 * time.Millisecond) // The first launch is under way, and the others are queued.

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestCoordinatedReboots: every machine that must boots once, one at a time, wherever the leader dies.
+// Every machine that needs a reboot gets exactly one, one machine at a time, at whichever step the leader crashes.
 func TestCoordinatedReboots(t *testing.T) {
 	for _, crash := range []string{"", "reboot.before", "reboot.committed", "reboot.called"} {
 		t.Run("crash at "+crash, func(t *testing.T) {
@@ -47,7 +47,7 @@ func TestCoordinatedReboots(t *testing.T) {
 				time.Sleep(20 * time.Minute)
 				for _, m := range w.Machines("web") {
 					if n := w.Boots(m.GetMetadata().GetName()); n != 1 {
-						t.Errorf("%s has booted %d times", m.GetSpec().GetSlot(), n)
+						t.Errorf("%s has booted %d times, want 1", m.GetSpec().GetSlot(), n)
 					}
 				}
 				if crash != "" && !crashes[crash] {
@@ -58,7 +58,7 @@ func TestCoordinatedReboots(t *testing.T) {
 	}
 }
 
-// TestRebootThatDoesNotHappen: the machine is degraded, and neither asked without end nor followed by others.
+// A machine that ignores its reboot request becomes degraded. No second reboot begins, on it or on another machine.
 func TestRebootThatDoesNotHappen(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Keep(ctx, nil)
@@ -81,15 +81,15 @@ func TestRebootThatDoesNotHappen(t *testing.T) {
 		})
 		time.Sleep(40 * time.Minute)
 		if phase := w.Read().MachineNamed("web-1").GetStatus().GetPhase(); phase != provisionrv1.Phase_PHASE_DEGRADED {
-			t.Errorf("forty minutes later it is %s", phase)
+			t.Errorf("forty minutes later it is %s, want degraded", phase)
 		}
 		if n := w.events("RebootBegun"); n != 1 {
-			t.Errorf("%d reboots were begun", n)
+			t.Errorf("%d reboots were begun, want 1", n)
 		}
 		if w.events("RebootOverdue") != 1 {
 			t.Error("no event says that it is overdue")
 		}
-		// Somebody reboots it by hand, and it still says that it must: once a day is enough.
+		// An operator reboots web-1. It still reports that it needs a reboot, but gets at most one a day.
 		w.SetReboots(reconciletest.Reboots{Required: func(string, int) string { return "a new kernel" }, Takes: 5 * time.Second})
 		w.Bounce(w.Read().MachineNamed("web-1").GetMetadata().GetName())
 		w.Until("it is ready again", w.Ready("web", 2))

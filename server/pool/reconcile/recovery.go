@@ -19,16 +19,17 @@ import (
 // recoveryRetry is the pause after the record of a recovery could not be written.
 const recoveryRetry = time.Second
 
-// outlived reports whether a snapshot was restored, or the cluster has resumed, since a term began with the given record. Nothing that
-// the term has listed or timed is valid then.
-func outlived(began *provisionrv1.Cluster, s *state.Snapshot) bool {
+// termObsolete reports whether a snapshot was restored, or the cluster has resumed after a restore, since a term began with the given
+// cluster record. All of the term's lists and timers are then invalid.
+func termObsolete(began *provisionrv1.Cluster, s *state.Snapshot) bool {
 	return began.GetIncarnation() != s.Cluster().GetIncarnation() || (began.GetRecovery() != nil) != s.Recovering()
 }
 
-// onlyObserves reports whether an action may run during a recovery: it keeps records and names true, and changes no machine.
+// onlyObserves reports whether an action may run during a recovery, because it only updates records and DNS and does not change a
+// machine.
 func onlyObserves(s *state.Snapshot, a planner.Action) bool {
 	switch a.Op {
-	case planner.Knock, planner.Notice, planner.Identify:
+	case planner.ProbePorts, planner.Notice, planner.Identify:
 		return true
 	case planner.Move:
 		m := s.Machine(a.Machine)
@@ -43,8 +44,9 @@ func onlyObserves(s *state.Snapshot, a planner.Action) bool {
 	return false
 }
 
-// tendRecovery keeps the recorded differences current, and resumes the cluster once none is left. It returns when to try again, or zero.
-func (t *term) tendRecovery(ctx context.Context, s *state.Snapshot) (wake time.Time) {
+// updateRecovery drives a recovery, the period after a restore from a snapshot in which the cluster does not act. It records how the
+// restored state differs from reality, and resumes the cluster once no difference is left. It returns when to retry, or zero.
+func (t *term) updateRecovery(ctx context.Context, s *state.Snapshot) (wake time.Time) {
 	ofMachines, compared := restored.Differences(s)
 	all := slices.Concat(ofMachines, restoredRuns(s), stillRevived(s))
 	if len(all) > 0 || !compared {
@@ -63,7 +65,7 @@ func (t *term) tendRecovery(ctx context.Context, s *state.Snapshot) (wake time.T
 	default:
 		return wake
 	}
-	if err := (caller{Loop: t.Loop}).propose(ctx, command); err != nil {
+	if err := (executor{Loop: t.Loop}).propose(ctx, command); err != nil {
 		t.Logger.Debug("cannot update the record of the recovery", "error", err)
 		return time.Now().Add(recoveryRetry)
 	}
@@ -108,7 +110,8 @@ func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	return all
 }
 
-// stillRevived returns the revived users and keys that nobody has dealt with since the restore, and all forgotten runs.
+// stillRevived returns the users, VPN peers and keys that the restore brought back and that no operator has since deleted, reapplied or
+// retired. Other entries, such as runs that the snapshot lacks, are always returned.
 func stillRevived(s *state.Snapshot) []*provisionrv1.RecoveryDifference {
 	deletedOrApplied := func(m *provisionrv1.Metadata) bool {
 		return m == nil || m.GetVersion().GetIncarnation() == s.Cluster().GetIncarnation()

@@ -12,13 +12,13 @@ import (
 
 // demand is the part of the state that can affect whether a provider has capacity.
 type demand struct {
-	// wishes lists the generations of the provider, its networks and its pools.
-	wishes   string
-	machines int
+	// generations lists the generations of the provider, its networks and its pools.
+	generations string
+	machines    int
 }
 
-// retryRefusals retries a provider's capacity refusals immediately if the requirements have changed or one of its machines is gone. Otherwise
-// they stand until they expire.
+// retryRefusals clears a provider's cached "no capacity" errors, so that launches are retried immediately, if the requirements have
+// changed or one of its machines is gone. Otherwise the errors stay cached until they expire.
 func (t *term) retryRefusals(s *state.Snapshot, all map[string]population) {
 	demands := make(map[string]demand, len(t.accounts))
 	for name := range t.accounts {
@@ -26,7 +26,7 @@ func (t *term) retryRefusals(s *state.Snapshot, all map[string]population) {
 	}
 	add := func(providerName string, m *provisionrv1.Metadata) {
 		if d, ok := demands[providerName]; ok {
-			d.wishes += fmt.Sprintf("%s/%d ", m.GetUid(), m.GetGeneration())
+			d.generations += fmt.Sprintf("%s/%d ", m.GetUid(), m.GetGeneration())
 			demands[providerName] = d
 		}
 	}
@@ -42,8 +42,8 @@ func (t *term) retryRefusals(s *state.Snapshot, all map[string]population) {
 		}
 	}
 	for name, now := range demands {
-		if before, ok := t.demands[name]; ok && (before.wishes != now.wishes || now.machines < before.machines) {
-			t.market.reopen(name)
+		if before, ok := t.demands[name]; ok && (before.generations != now.generations || now.machines < before.machines) {
+			t.market.clearRefusals(name)
 			maps.DeleteFunc(t.retries, func(_ string, r retry) bool { return r.action.Op == planner.Begin && r.action.Provider == name })
 		}
 	}

@@ -20,20 +20,20 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// silence is a pool of two with a web server, in which the agent of web-1 has just been found silent. Its silentAfter is 20 s,
-// so the restart is due after 200 s.
-type silence struct {
+// silentAgentFixture is a fixture with two web servers, in which web-1 has just been marked unreachable because its agent is disconnected.
+// safety.silentAfter is 20 s, so the restart is due after 200 s.
+type silentAgentFixture struct {
 	*world
 	id string
 	// cut is set while that agent is silent, and ports is what its machine answers.
 	cut   atomic.Bool
-	ports atomic.Pointer[planner.Knocking]
+	ports atomic.Pointer[planner.PortProbe]
 }
 
-func inSilence(t *testing.T, hook reconciletest.Hook, f func(*silence)) {
+func withSilentAgent(t *testing.T, hook reconciletest.Hook, f func(*silentAgentFixture)) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		s := &silence{world: w}
-		s.ports.Store(&planner.Knocking{Open: []uint32{80}, ByPeer: true})
+		s := &silentAgentFixture{world: w}
+		s.ports.Store(&planner.PortProbe{Open: []uint32{80}, ByPeer: true})
 		w.Loop = func(c *reconcile.Config) {
 			c.Knock = func(context.Context, string, []uint32) ([]uint32, []uint32, bool) {
 				k := s.ports.Load()
@@ -54,23 +54,25 @@ func inSilence(t *testing.T, hook reconciletest.Hook, f func(*silence)) {
 	})
 }
 
-func (s *silence) status() *provisionrv1.MachineStatus { return s.Read().Machine(s.id).GetStatus() }
+func (s *silentAgentFixture) status() *provisionrv1.MachineStatus {
+	return s.Read().Machine(s.id).GetStatus()
+}
 
-func (s *silence) replaced() bool { return s.Read().Slot("web-1").GetHolder() != s.id }
+func (s *silentAgentFixture) replaced() bool { return s.Read().Slot("web-1").GetHolder() != s.id }
 
-func (s *silence) restarts() (n int) {
+func (s *silentAgentFixture) restarts() (n int) {
 	s.cloud.Change(s.id, func(i *providertest.Instance) bool { n = i.Restarts; return false })
 	return n
 }
 
-func (s *silence) pause(t *testing.T, why string) {
+func (s *silentAgentFixture) pause(t *testing.T, why string) {
 	if err := s.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Paused: &why}}}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// says checks what the machine's failure says will happen.
-func (s *silence) says(t *testing.T, parts ...string) {
+// wantNextStep checks what the machine's failure says will happen.
+func (s *silentAgentFixture) wantNextStep(t *testing.T, parts ...string) {
 	t.Helper()
 	for _, want := range parts {
 		if got := s.status().GetFailure().GetNext(); !strings.Contains(got, want) {
@@ -79,7 +81,7 @@ func (s *silence) says(t *testing.T, parts ...string) {
 	}
 }
 
-func (s *silence) is(t *testing.T, when string, restarts int, replaced bool) {
+func (s *silentAgentFixture) wantRepairs(t *testing.T, when string, restarts int, replaced bool) {
 	t.Helper()
 	if s.replaced() != replaced || !replaced && s.restarts() != restarts {
 		t.Fatalf("%s: got %d restarts and replaced %v, want %d and %v\n%s", when, s.restarts(), s.replaced(), restarts, replaced, s.Describe())
@@ -88,10 +90,10 @@ func (s *silence) is(t *testing.T, when string, restarts int, replaced bool) {
 
 // Safeguard: A silent machine is restarted before it is replaced, and both times are announced.
 func TestSilentMachineIsRestartedAndReplacedAsAnnounced(t *testing.T) {
-	inSilence(t, nil, func(s *silence) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
 		restart := s.status().GetFailure().GetSince().AsTime().Add(200 * time.Second)
 		replace := restart.Add(10 * time.Minute)
-		s.says(t, "restarted at "+state.Moment(restart), "replaced at "+state.Moment(replace), "disks is lost", "provisionr rollout pause web")
+		s.wantNextStep(t, "restarted at "+state.Moment(restart), "replaced at "+state.Moment(replace), "disks is lost", "provisionr rollout pause web")
 		if got := poolview.Of(s.Read(), s.Read().Pool("web")).Status().GetMessage(); !strings.Contains(got, state.Moment(restart)) {
 			t.Errorf("the pool's status has no deadline: %q", got)
 		}
@@ -109,7 +111,7 @@ func TestSilentMachineIsRestartedAndReplacedAsAnnounced(t *testing.T) {
 		} {
 			time.Sleep(time.Until(step.at))
 			when := step.at.Sub(restart).String() + " after the restart"
-			s.is(t, when, step.restarts, step.replaced)
+			s.wantRepairs(t, when, step.restarts, step.replaced)
 			if got := s.status().GetStillServes(); got != step.serves {
 				t.Errorf("%s: got in the shared names %v, want %v", when, got, step.serves)
 			}
@@ -118,7 +120,7 @@ func TestSilentMachineIsRestartedAndReplacedAsAnnounced(t *testing.T) {
 }
 
 func TestRestartThatHelpsKeepsTheMachine(t *testing.T) {
-	inSilence(t, nil, func(s *silence) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
 		time.Sleep(4 * time.Minute)
 		// Some providers list a machine as stopped while it restarts.
 		for _, is := range []provider.State{provider.Stopped, provider.Running} {
@@ -127,7 +129,7 @@ func TestRestartThatHelpsKeepsTheMachine(t *testing.T) {
 		}
 		s.cut.Store(false)
 		time.Sleep(15 * time.Minute)
-		s.is(t, "afterwards", 1, false)
+		s.wantRepairs(t, "afterwards", 1, false)
 		if got := s.status(); got.GetPhase() != provisionrv1.Phase_PHASE_READY || got.GetRestart() != nil {
 			t.Errorf("got %s with restart %v, want it ready without one", got.GetPhase(), got.GetRestart())
 		}
@@ -135,28 +137,28 @@ func TestRestartThatHelpsKeepsTheMachine(t *testing.T) {
 }
 
 // Safeguard: A silent machine that runs is neither restarted nor replaced during a pause.
-func TestPauseHoldsASilentMachine(t *testing.T) {
-	inSilence(t, nil, func(s *silence) {
+func TestPausePostponesRepairOfASilentMachine(t *testing.T) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
 		for restarts := range 2 {
 			s.pause(t, "looking into it")
 			time.Sleep(12 * time.Minute)
-			s.is(t, "paused", restarts, false)
-			s.says(t, "provisionr rollout resume web")
+			s.wantRepairs(t, "paused", restarts, false)
+			s.wantNextStep(t, "provisionr rollout resume web")
 			if got := s.status(); got.GetDeadline() != nil || !got.GetStillServes() {
 				t.Errorf("got deadline %v and in the shared names %v, want none and true", got.GetDeadline(), got.GetStillServes())
 			}
 			s.pause(t, "")
 			time.Sleep(20 * time.Second)
-			s.is(t, "while it leaves its names", restarts, false)
+			s.wantRepairs(t, "while it leaves its names", restarts, false)
 			time.Sleep(time.Minute)
-			s.is(t, "resumed", 1, restarts == 1)
+			s.wantRepairs(t, "resumed", 1, restarts == 1)
 		}
 	})
 }
 
 // Safeguard: If the provider refuses a restart, a machine that still answers is kept.
-func TestRefusedRestartCostsNoLivingMachine(t *testing.T) {
-	inSilence(t, nil, func(s *silence) {
+func TestRefusedRestartKeepsARespondingMachine(t *testing.T) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
 		s.cloud.SetFault(func(op, _ string) error {
 			if op == "restart" {
 				return provider.Errorf(provider.Unauthorized, "ec2:RebootInstances is not allowed")
@@ -164,15 +166,15 @@ func TestRefusedRestartCostsNoLivingMachine(t *testing.T) {
 			return nil
 		})
 		time.Sleep(25 * time.Minute)
-		s.is(t, "refused", 0, false)
-		s.says(t, "it is kept", "tried again at "+state.Moment(s.status().GetDeadline().AsTime()))
+		s.wantRepairs(t, "refused", 0, false)
+		s.wantNextStep(t, "it is kept", "tried again at "+state.Moment(s.status().GetDeadline().AsTime()))
 		evidence := strings.Join(s.status().GetFailure().GetEvidence(), "")
 		if !strings.Contains(evidence, "ec2:RebootInstances") || s.events("RestartFailed") == 0 || !s.status().GetStillServes() {
 			t.Errorf("got %v, want it serving, with the refusal in its failure and an event", s.status())
 		}
-		s.ports.Store(&planner.Knocking{ByPeer: true})
+		s.ports.Store(&planner.PortProbe{ByPeer: true})
 		time.Sleep(10 * time.Minute)
-		s.is(t, "without a sign of life", 0, true)
+		s.wantRepairs(t, "without a sign of life", 0, true)
 	})
 }
 
@@ -180,15 +182,15 @@ func TestNewLeaderNeitherRepeatsNorForgetsARestart(t *testing.T) {
 	for point, helps := range map[string]bool{"restart.before": false, "restart.called": true} {
 		t.Run(point, func(t *testing.T) {
 			var died atomic.Bool
-			inSilence(t, func(server *reconciletest.Server, at string) {
+			withSilentAgent(t, func(server *reconciletest.Server, at string) {
 				if at == point && !died.Swap(true) {
 					server.Kill()
 				}
-			}, func(s *silence) {
+			}, func(s *silentAgentFixture) {
 				time.Sleep(8 * time.Minute)
 				s.cut.Store(!helps)
 				time.Sleep(12 * time.Minute)
-				s.is(t, "under the next leader", 1, false)
+				s.wantRepairs(t, "under the next leader", 1, false)
 			})
 		})
 	}
@@ -196,12 +198,12 @@ func TestNewLeaderNeitherRepeatsNorForgetsARestart(t *testing.T) {
 
 // Safeguard: In doubt, the last machine of a shared name stays in it.
 func TestSilenceEmptiesNoName(t *testing.T) {
-	for name, ports := range map[string]planner.Knocking{
+	for name, ports := range map[string]planner.PortProbe{
 		"peers get no answer":       {ByPeer: true},
 		"an opened port is refused": {Refused: []uint32{80}, ByPeer: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSilence(t, nil, func(s *silence) {
+			withSilentAgent(t, nil, func(s *silentAgentFixture) {
 				s.ports.Store(&ports)
 				time.Sleep(time.Minute)
 				if s.status().GetStillServes() {

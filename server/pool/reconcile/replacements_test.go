@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// surgeTo applies a pool whose machines are replaced by replacements, and returns the condition that its rollout is done.
+// surgeTo applies a pool with maxSurge 1, so that each new machine comes up beside the old one. It returns the condition that the
+// rollout is done.
 func (w *world) surgeTo(size, cpus uint32) func(*state.Snapshot) bool {
 	w.Pool("web", size, func(s *provisionrv1.PoolSpec) {
 		s.Hardware, s.Safety.MaxSurge = &provisionrv1.Hardware{Cpus: cpus}, new(uint32(1))
@@ -24,7 +25,7 @@ func (w *world) surgeTo(size, cpus uint32) func(*state.Snapshot) bool {
 }
 
 // Safeguard: A pause or halt also stops the replacements that maxSurge launches ahead.
-func TestStoppedRolloutHoldsReplacements(t *testing.T) {
+func TestStoppedRolloutPostponesReplacements(t *testing.T) {
 	for name, stop := range map[string]*raftlogv1.SteerRollout{
 		"paused":  {Pool: "web", Paused: new("by a user")},
 		"aborted": {Pool: "web", Halted: new("by a user")},
@@ -56,6 +57,7 @@ func TestStoppedRolloutHoldsReplacements(t *testing.T) {
 	}
 }
 
+// Time spent waiting for maxSurge is not counted towards rollout.deadline, so a healthy rollout may take longer than that.
 func TestOnlyAFailingReplacementHaltsARollout(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)

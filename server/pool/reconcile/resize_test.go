@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Growing a pool creates a generation. It is recorded as proven on all existing machines by one log command, not one per machine.
 func TestOneCommandProvesAResizeOnAllMachines(t *testing.T) {
 	const size = 12
 	inWorld(t, func(ctx context.Context, w *world) {

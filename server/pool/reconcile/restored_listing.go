@@ -7,9 +7,10 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 )
 
-// compareListing commits how a provider's list differs from a restored state. restore is the ID of the latest restore when the list
-// began. After a failure, the next list is compared.
-func (c caller) compareListing(ctx context.Context, name string, l planner.Listing, restore int64) {
+// compareListing commits the differences between a provider's list of instances and a state that was restored from a snapshot. restore
+// is the ID of the latest restore when the list began; the list is ignored if another restore has happened since. A failed commit is
+// only logged, because the next list is compared again.
+func (c executor) compareListing(ctx context.Context, name string, l planner.Listing, restore int64) {
 	record := planner.CompareListing(c.Store.Read(), name, l)
 	if record == nil || record.GetRestore() != restore {
 		return

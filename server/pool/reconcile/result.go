@@ -18,8 +18,8 @@ import (
 // result is the outcome of an action or a list.
 type result struct {
 	action  planner.Action
-	listing *listed
-	groups  *grouped
+	listing *listResult
+	groups  *groupListResult
 	at      time.Time
 	err     error
 	// refused is set if the provider definitely created no instance, so another choice may be tried.
@@ -28,10 +28,10 @@ type result struct {
 	stale string
 	// generation of the network that was ensured, as committed.
 	generation uint64
-	// health is the result of Examine.
+	// health is the result of RunChecks.
 	health *rollout.Health
-	// knocking is the result of Knock.
-	knocking *planner.Knocking
+	// portProbe is the result of ProbePorts.
+	portProbe *planner.PortProbe
 	// routeFailure is the result of ProveRoutes: nil if the routes work.
 	routeFailure *provisionrv1.Failure
 	// installObstacle is the result of CheckInstall: nil if the machine gave no answer.
@@ -127,16 +127,16 @@ func (t *term) recordSuccess(r result) {
 		known.RoutesTried, known.RouteFailure = r.at, r.routeFailure
 	case planner.CheckInstall:
 		t.recordInstallCheck(r)
-	case planner.Knock:
+	case planner.ProbePorts:
 		known := t.Machine(a.Machine)
-		known.Knocked = r.at
-		// If a server that is behind has heard from nobody, it has learnt nothing about the machine.
-		if k := r.knocking; k.ByPeer || len(k.Open)+len(k.Refused) > 0 || !t.Sessions.Behind() {
-			known.Knocking = k
+		known.ProbedAt = r.at
+		// Discard a probe without any response while a server is overloaded, because it says nothing about the machine.
+		if k := r.portProbe; k.ByPeer || len(k.Open)+len(k.Refused) > 0 || !t.Sessions.Behind() {
+			known.PortProbe = k
 		}
-	case planner.Publish:
+	case planner.PublishWait:
 		t.Published[a.Pool] = r.at
-	case planner.Examine:
+	case planner.RunChecks:
 		t.Health[a.Pool] = *r.health
 	case planner.Survey:
 		t.Surveys[a.Pool] = *r.survey
@@ -180,12 +180,12 @@ func (t *term) scheduleRetry(r result) {
 	base, limit := retryBounds(r.err)
 	wait := max(provider.AfterOf(r.err), planner.Backoff(failures, base, limit))
 	t.retries[key] = retry{failures: failures, at: r.at.Add(wait), action: a}
-	tellAt := 1
+	eventAtFailure := 1
 	if a.Op == planner.Reboot {
 		// A machine that goes down loses a request or its answer. Only one that stays connected in the same boot is asked again.
-		tellAt = showAfterFailures
+		eventAtFailure = showAfterFailures
 	}
-	if r.event != nil && failures == tellAt {
+	if r.event != nil && failures == eventAtFailure {
 		t.queueEvent(r.event)
 	}
 	if errs.Is(r.err, errs.Conflict) || errs.Is(r.err, errs.NotFound) || errors.Is(r.err, context.Canceled) {
@@ -219,16 +219,16 @@ func (t *term) recordObstacle(a planner.Action, err error) {
 	key := a.Key()
 	_, known := t.Blocked[key]
 	switch {
-	case err == nil, a.Op == planner.Begin && lasting(err): // beginFailed has already set the machine's reason.
+	case err == nil, a.Op == planner.Begin && isDefiniteError(err): // beginFailed has already set the machine's reason.
 		delete(t.Blocked, key)
-	case errors.Is(err, context.Canceled), known && !lasting(err), a.Op == planner.Begin && t.retries[retryKey(a)].failures < showAfterFailures:
+	case errors.Is(err, context.Canceled), known && !isDefiniteError(err), a.Op == planner.Begin && t.retries[retryKey(a)].failures < showAfterFailures:
 	default:
 		t.Blocked[key] = err.Error()
 	}
 }
 
-// lasting reports whether an error has a definite cause, as opposed to a transient or unknown one.
-func lasting(err error) bool {
+// isDefiniteError reports whether an error has a definite cause, as opposed to a transient or unknown one.
+func isDefiniteError(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
 		return true

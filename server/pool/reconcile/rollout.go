@@ -18,15 +18,15 @@ import (
 // maxExamined limits how many machines are queried concurrently.
 const maxExamined = 64
 
-// examine runs a pool's checks on its working machines. A machine that does not answer fails them all.
-func (c caller) examine(ctx context.Context, a planner.Action) result {
+// runChecks runs a pool's checks on its working machines. A machine that does not answer fails them all.
+func (c executor) runChecks(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	health := &rollout.Health{At: time.Now(), Last: map[string]bool{}}
 	var answers []*rollout.Answer
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	slots := make(chan struct{}, maxExamined)
+	semaphore := make(chan struct{}, maxExamined)
 	for slot := range s.SlotsOf(a.Pool) {
 		m := s.Machine(slot.GetHolder())
 		if !poolview.Works(m) {
@@ -34,9 +34,9 @@ func (c caller) examine(ctx context.Context, a planner.Action) result {
 		}
 		id, answer := m.GetMetadata().GetName(), &rollout.Answer{Machine: slot.GetMetadata().GetName(), Asked: state.Questions(s.ChecksOf(pool, m))}
 		answers = append(answers, answer)
-		slots <- struct{}{}
+		semaphore <- struct{}{}
 		all.Go(func() {
-			defer func() { <-slots }()
+			defer func() { <-semaphore }()
 			ctx, cancel := context.WithTimeout(ctx, state.Patience(answer.Asked))
 			defer cancel()
 			reply, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
@@ -62,7 +62,7 @@ func (c caller) examine(ctx context.Context, a planner.Action) result {
 }
 
 // undo reverts a pool to its [state.Snapshot.RollbackTarget], as [state.Reverted] defines.
-func (c caller) undo(ctx context.Context, a planner.Action) error {
+func (c executor) undo(ctx context.Context, a planner.Action) error {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	proven := s.RollbackTarget(pool)

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// TestFullRange says on the pool that its network has no room, once as an event, and takes what becomes free at once.
-func TestFullRange(t *testing.T) {
+// When a network has no free address, the pool's status and one event say so, and a freed address is used promptly.
+func TestNetworkWithoutFreeAddresses(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Apply(reconciletest.NetworkObject("tiny", "local", "10.99.0.0/29", true))
 		w.Start(ctx, nil)
@@ -26,36 +26,36 @@ func TestFullRange(t *testing.T) {
 		const want = "4 of 5 machines are ready; 1 cannot be created: network tiny (10.99.0.0/29) has no free address: " +
 			"make a larger network, or wait until machines that are going are gone"
 		if got := poolview.Of(w.Read(), w.Read().Pool("web")).Status().GetMessage(); got != want {
-			t.Errorf("the pool says %q", got)
+			t.Errorf("the pool says %q, want %q", got, want)
 		}
 		if n := w.events("NoRoom"); n != 1 {
-			t.Errorf("%d events in nine minutes", n)
+			t.Errorf("%d events in nine minutes, want 1", n)
 		}
 		w.Remove("pools", "old")
 		if took := w.Until("the fifth is ready", w.PoolReady("web", 5)); took > 20*time.Second {
-			t.Errorf("the address was taken after %s", took)
+			t.Errorf("the address was taken after %s, want at most 20s", took)
 		}
 		if status := poolview.Of(w.Read(), w.Read().Pool("web")).Status(); status.GetState() != poolview.StateReady || status.GetMessage() != "" {
-			t.Errorf("the pool is %v", status)
+			t.Errorf("the pool is %v, want it ready without a message", status)
 		}
 	})
 }
 
-// TestRoomAgain has a provider asked again as soon as one of its machines is gone, and where somebody changes what is wanted.
+// A launch that found no capacity is retried without backoff when another machine at the provider is gone or the pool changes.
 func TestRoomAgain(t *testing.T) {
 	for name, change := range map[string]func(*world){
 		"a machine is gone": func(w *world) { w.Remove("pools", "old") },
-		"another wish": func(w *world) {
-			w.Pool("web", 1, types("s1.small"), func(s *provisionrv1.PoolSpec) { s.Roles = []string{"new"} })
+		"the pool changes": func(w *world) {
+			w.Pool("web", 1, withTypes("s1.small"), func(s *provisionrv1.PoolSpec) { s.Roles = []string{"new"} })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(ctx context.Context, w *world) {
 				w.Start(ctx, nil)
-				w.Pool("old", 1, types("s1.small"))
+				w.Pool("old", 1, withTypes("s1.small"))
 				w.Until("the first pool is ready", w.PoolReady("old", 1))
 				w.cloud.SetCapacity("", "", 0)
-				w.Pool("web", 1, types("s1.small"))
+				w.Pool("web", 1, withTypes("s1.small"))
 				w.Until("it waits", func(s *state.Snapshot) bool {
 					return strings.Contains(poolview.Of(s, s.Pool("web")).Status().GetMessage(), "no capacity")
 				})
@@ -63,7 +63,7 @@ func TestRoomAgain(t *testing.T) {
 				w.cloud.SetCapacity("", "", -1)
 				change(w)
 				if took := w.Until("it is ready", w.PoolReady("web", 1)); took > 20*time.Second {
-					t.Errorf("it took %s", took)
+					t.Errorf("it took %s, want at most 20s", took)
 				}
 			})
 		})

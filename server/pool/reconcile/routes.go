@@ -25,27 +25,28 @@ import (
 const (
 	// probeTimeout exceeds the time that an agent waits for a silent port.
 	probeTimeout = 10 * time.Second
-	// maxLooked bounds the machines of one place among which one that works is sought.
-	maxLooked = 64
+	// maxSearched limits how many machines of one place are searched for a working one.
+	maxSearched = 64
 	// maxRelated bounds the machines of other pools that take part in one proof.
 	maxRelated = 16
 	// maxQuoted bounds what a failure quotes of an agent's answer, in bytes.
 	maxQuoted = 200
 )
 
-// trial is one proof of the routes to and from a replacement.
-type trial struct {
-	caller
+// routeCheck checks network connectivity before a slot moves to another place (provider or network), by having agents probe the routes to
+// and from the replacement machine.
+type routeCheck struct {
+	executor
 	s           *state.Snapshot
 	replacement *provisionrv1.Machine
 }
 
-// proveRoutes proves that a replacement and one machine of its pool in each other place reach each other. The first replacement of a place
-// also meets one machine of each related pool. A place where no machine works is left out, so that a pool can leave a provider that is
-// down.
-func (c caller) proveRoutes(ctx context.Context, a planner.Action) result {
+// proveRoutes checks that a replacement and one machine of its pool in each other place can reach each other. The first replacement in
+// a place is also checked against one machine of each related pool. A place without a working machine is skipped, so that a pool can
+// leave a provider that is down.
+func (c executor) proveRoutes(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
-	t := trial{c, s, s.Machine(a.Machine)}
+	t := routeCheck{c, s, s.Machine(a.Machine)}
 	name, here := t.replacement.GetSpec().GetPool(), state.PlaceOf(t.replacement)
 	holder := s.Machine(s.Slot(t.replacement.GetSpec().GetSlot()).GetHolder())
 	var proofs []func() *provisionrv1.Failure
@@ -60,13 +61,13 @@ func (c caller) proveRoutes(ctx context.Context, a planner.Action) result {
 		}
 		if peer != nil && at != here {
 			proofs = append(proofs,
-				func() *provisionrv1.Failure { return t.greet(ctx, t.replacement, peer) },
-				func() *provisionrv1.Failure { return t.greet(ctx, peer, t.replacement) })
+				func() *provisionrv1.Failure { return t.checkAgentPort(ctx, t.replacement, peer) },
+				func() *provisionrv1.Failure { return t.checkAgentPort(ctx, peer, t.replacement) })
 		}
 	}
 	if old != nil && t.working(name, here) == nil {
 		for _, other := range t.related() {
-			proofs = append(proofs, func() *provisionrv1.Failure { return t.compare(ctx, old, other) })
+			proofs = append(proofs, func() *provisionrv1.Failure { return t.compareWithOld(ctx, old, other) })
 		}
 	}
 	failures := make([]*provisionrv1.Failure, len(proofs))
@@ -84,13 +85,13 @@ func works(m *provisionrv1.Machine) bool {
 }
 
 // working returns a machine of a pool in a place whose agent is expected to answer, or nil.
-func (t trial) working(pool string, at state.Place) *provisionrv1.Machine {
+func (t routeCheck) working(pool string, at state.Place) *provisionrv1.Machine {
 	looked := 0
 	for m := range t.s.MachinesIn(pool, at) {
 		if works(m) {
 			return m
 		}
-		if looked++; looked == maxLooked {
+		if looked++; looked == maxSearched {
 			break
 		}
 	}
@@ -98,7 +99,7 @@ func (t trial) working(pool string, at state.Place) *provisionrv1.Machine {
 }
 
 // related returns one machine in each place of the pools that refer to the replacement's, or that it refers to.
-func (t trial) related() (machines []*provisionrv1.Machine) {
+func (t routeCheck) related() (machines []*provisionrv1.Machine) {
 	for _, p := range routes.RelationsIn(t.s).Of(t.s.Pool(t.replacement.GetSpec().GetPool())) {
 		for _, at := range t.s.OccupiedPlaces(p.GetMetadata().GetName()) {
 			if m := t.working(p.GetMetadata().GetName(), at); m != nil && len(machines) < maxRelated {
@@ -109,8 +110,8 @@ func (t trial) related() (machines []*provisionrv1.Machine) {
 	return machines
 }
 
-// greet proves that one machine of the pool reaches the agent of another, unless the pool's own rules forbid that.
-func (t trial) greet(ctx context.Context, from, to *provisionrv1.Machine) *provisionrv1.Failure {
+// checkAgentPort proves that one machine of the pool reaches the agent of another, unless the pool's own rules forbid that.
+func (t routeCheck) checkAgentPort(ctx context.Context, from, to *provisionrv1.Machine) *provisionrv1.Failure {
 	if t.dropsGreeting(from, to) {
 		return nil
 	}
@@ -129,7 +130,7 @@ func (t trial) greet(ctx context.Context, from, to *provisionrv1.Machine) *provi
 	return f
 }
 
-func (t trial) dropsGreeting(from, to *provisionrv1.Machine) bool {
+func (t routeCheck) dropsGreeting(from, to *provisionrv1.Machine) bool {
 	in, _, _ := reach.Policies(t.s, t.s.PoolOf(to))             // Validation has checked the rules.
 	source, _ := netip.ParseAddr(from.GetStatus().GetAddress()) // It has converged, so it has one.
 	rule, _ := in.Policy.Decide(in.World, firewall.Packet{
@@ -138,10 +139,11 @@ func (t trial) dropsGreeting(from, to *provisionrv1.Machine) bool {
 	return rule.Drop
 }
 
-// compare proves that a machine of another pool loses nothing when the replacement takes over from an old machine. Only the two pools know
-// which connections they need, so the old machine is the measure: the replacement must answer on the service ports on which that does, and
-// if any connection can be made between the two, in either direction, one must be possible with the replacement.
-func (t trial) compare(ctx context.Context, old, other *provisionrv1.Machine) *provisionrv1.Failure {
+// compareWithOld checks that other, a machine of a related pool, loses no connectivity when the replacement takes over from old. The servers
+// do not know which connections the pools need, so old is the baseline. For example, if other reaches port 5432 on old, it must reach
+// that port on the replacement too. And if any connection is possible between other and old, in either direction, some connection must
+// be possible with the replacement.
+func (t routeCheck) compareWithOld(ctx context.Context, old, other *provisionrv1.Machine) *provisionrv1.Failure {
 	ports, theirs := planner.PortsOf(t.s, t.replacement), planner.PortsOf(t.s, other)
 	var toReplacement, toOld, fromReplacement, fromOld []uint32
 	var failures [4]*provisionrv1.Failure
@@ -166,8 +168,9 @@ func (t trial) compare(ctx context.Context, old, other *provisionrv1.Machine) *p
 	return nil
 }
 
-// answering returns the ports on which one machine gets an answer from another. A refusal is one: the service may not run yet.
-func (t trial) answering(ctx context.Context, from, to *provisionrv1.Machine, ports []uint32) (open []uint32, _ *provisionrv1.Failure) {
+// answering returns the ports of to that respond to from. A refused connection is a response, because the service may not be running
+// yet.
+func (t routeCheck) answering(ctx context.Context, from, to *provisionrv1.Machine, ports []uint32) (open []uint32, _ *provisionrv1.Failure) {
 	reached, f := t.probe(ctx, from, to, &agentv1.Probe{Ports: ports, ConnectOnly: true})
 	for _, r := range reached {
 		if r.GetError() == "" || r.GetRefused() {
@@ -178,7 +181,7 @@ func (t trial) answering(ctx context.Context, from, to *provisionrv1.Machine, po
 }
 
 // probe has one machine try ports of another. An agent that cannot be asked says nothing about the route.
-func (t trial) probe(ctx context.Context, from, to *provisionrv1.Machine, probe *agentv1.Probe) ([]*agentv1.Reach, *provisionrv1.Failure) {
+func (t routeCheck) probe(ctx context.Context, from, to *provisionrv1.Machine, probe *agentv1.Probe) ([]*agentv1.Reach, *provisionrv1.Failure) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	probe.Address = to.GetStatus().GetAddress()
@@ -190,13 +193,13 @@ func (t trial) probe(ctx context.Context, from, to *provisionrv1.Machine, probe 
 	return answer.GetReached().GetReached(), nil
 }
 
-func (t trial) unreached(from, to *provisionrv1.Machine, found string) *provisionrv1.Failure {
+func (t routeCheck) unreached(from, to *provisionrv1.Machine, found string) *provisionrv1.Failure {
 	route := routes.Between(t.s, routes.EndOf(t.s, from), routes.EndOf(t.s, to))
 	return t.failure(provisionrv1.FailureKind_FAILURE_KIND_PROOF, fmt.Sprintf("%s (%s) cannot reach %s (%s): %s; %s",
 		t.name(from), from.GetStatus().GetAddress(), t.name(to), to.GetStatus().GetAddress(), found, route.Remedy))
 }
 
-func (t trial) failure(kind provisionrv1.FailureKind, cause string) *provisionrv1.Failure {
+func (t routeCheck) failure(kind provisionrv1.FailureKind, cause string) *provisionrv1.Failure {
 	return &provisionrv1.Failure{
 		Kind: kind, Subject: planner.RouteSubject, Cause: cause, Since: timestamppb.Now(),
 		Next:    "the old machine stays, and the move goes on when the path works",
@@ -204,8 +207,8 @@ func (t trial) failure(kind provisionrv1.FailureKind, cause string) *provisionrv
 	}
 }
 
-// name tells the two machines of a slot apart.
-func (t trial) name(m *provisionrv1.Machine) string {
+// name returns m's name for messages, such as "the new web-1" or "the old web-1".
+func (t routeCheck) name(m *provisionrv1.Machine) string {
 	switch slot := m.GetSpec().GetSlot(); {
 	case m == t.replacement:
 		return "the new " + slot

@@ -9,8 +9,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// blocks selects connections by pool and provider of both ends, such as "web@a web@b".
-func (m *mover) blocks(blocked func(pair string, port uint32) bool) {
+// blockConnections drops the connections for which blocked returns true. pair names source and destination as POOL@PROVIDER, such as "web@a
+// web@b".
+func (m *moveFixture) blockConnections(blocked func(pair string, port uint32) bool) {
 	end := func(m *provisionrv1.Machine) string { return m.GetSpec().GetPool() + "@" + m.GetSpec().GetProvider() }
 	m.Block(func(from *provisionrv1.Machine, address string, port uint32) bool {
 		for to := range m.Read().Machines() {
@@ -23,8 +24,8 @@ func (m *mover) blocks(blocked func(pair string, port uint32) bool) {
 }
 
 // addClient adds a pool at provider a that web admits to port 80.
-func (m *mover) addClient() {
-	m.most++
+func (m *moveFixture) addClient() {
+	m.maxInstances++
 	m.Pool("app", 1, func(s *provisionrv1.PoolSpec) { s.Provider = "a" })
 	m.Until("app is ready", func(s *state.Snapshot) bool { return s.CurrentRevision(s.Pool("app")).GetProven() })
 }
@@ -45,11 +46,11 @@ func TestABrokenPathHaltsTheMoveUntilItWorks(t *testing.T) {
 		{"app@a web@b", 80, []string{"app-1 (", "cannot reach the new web-1 (", "port 80"}},
 	} {
 		t.Run(c.pair, func(t *testing.T) {
-			moving(t, admitsApp, nil, func(m *mover) {
+			withMovablePool(t, admitsApp, nil, func(m *moveFixture) {
 				m.addClient()
-				m.blocks(func(pair string, port uint32) bool { return pair == c.pair && port == c.port })
-				m.to("b")
-				m.after("RolloutHalted", 1)
+				m.blockConnections(func(pair string, port uint32) bool { return pair == c.pair && port == c.port })
+				m.applyAt("b")
+				m.waitForEvents("RolloutHalted", 1)
 				for _, want := range c.want {
 					if got := m.Read().Pool("web").GetRollout().GetHalted(); !strings.Contains(got, want) {
 						t.Errorf("halted with %q, want %q in it", got, want)
@@ -59,18 +60,18 @@ func TestABrokenPathHaltsTheMoveUntilItWorks(t *testing.T) {
 					t.Errorf("%d machines are at the old provider, want all 4 with their names:\n%s", n, m.Describe())
 				}
 				m.Block(nil)
-				m.after("SlotHandedOver", 3)
+				m.waitForEvents("SlotHandedOver", 3)
 			})
 		})
 	}
 }
 
 func TestAPathThatNeverWorkedHaltsNoMove(t *testing.T) {
-	moving(t, admitsApp, nil, func(m *mover) {
+	withMovablePool(t, admitsApp, nil, func(m *moveFixture) {
 		m.addClient()
-		m.blocks(func(pair string, _ uint32) bool { return strings.Contains(pair, "app") })
-		m.to("b")
-		if m.after("SlotHandedOver", 3); m.events("RolloutHalted") != 0 {
+		m.blockConnections(func(pair string, _ uint32) bool { return strings.Contains(pair, "app") })
+		m.applyAt("b")
+		if m.waitForEvents("SlotHandedOver", 3); m.events("RolloutHalted") != 0 {
 			t.Errorf("the move has halted:\n%s", m.Describe())
 		}
 	})
@@ -80,9 +81,9 @@ func TestAPoolThatIsolatesItsMachinesMoves(t *testing.T) {
 	isolated := func(s *provisionrv1.PoolSpec) {
 		s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "apart", Protocol: "any", From: []string{"self"}, Drop: true}}}
 	}
-	moving(t, isolated, nil, func(m *mover) {
-		m.blocks(func(string, uint32) bool { return true })
-		m.to("b")
-		m.arrives("b")
+	withMovablePool(t, isolated, nil, func(m *moveFixture) {
+		m.blockConnections(func(string, uint32) bool { return true })
+		m.applyAt("b")
+		m.waitUntilAllAt("b")
 	})
 }

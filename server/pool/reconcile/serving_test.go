@@ -16,14 +16,15 @@ import (
 )
 
 const (
-	proofHolds      = provisionrv1.ProofState_PROOF_STATE_PROVEN
+	proofPasses     = provisionrv1.ProofState_PROOF_STATE_PROVEN
 	proofFails      = provisionrv1.ProofState_PROOF_STATE_FAILED
 	proofUnprovable = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE
 )
 
 var threeSlots = []string{"web-1", "web-2", "web-3"}
 
-// mismatchedPool is a pool of three whose repository key has expired. apply changes the number of its files, which needs a restart.
+// mismatchedPool is a pool of three "mismatched" machines: they still serve, but are degraded because a repository key has expired.
+// apply changes the number of the pool's files, which needs a restart.
 type mismatchedPool struct {
 	*reconciletest.World
 	t     *testing.T
@@ -81,7 +82,7 @@ func TestCheckDecidesWhetherADegradedMachineServes(t *testing.T) {
 		p.expectServing(time.Second, "web-2", "web-3")
 		p.report("web-1", "web-1", "check.page", proofUnprovable)
 		p.expectServing(time.Second, "web-2", "web-3")
-		p.report("web-1", "web-1", "check.page", proofHolds)
+		p.report("web-1", "web-1", "check.page", proofPasses)
 		p.expectServing(time.Second, threeSlots...)
 	})
 }
@@ -101,7 +102,7 @@ func TestOnlyAReachablePeerTakesAMachineOutOfService(t *testing.T) {
 		p.report("web-2", "web-1", "peer.firewall", proofFails)
 		p.report("web-1", "web-2", "peer.firewall", proofFails)
 		p.expectServing(time.Minute, threeSlots...)
-		p.report("web-3", "web-2", "peer.firewall", proofHolds)
+		p.report("web-3", "web-2", "peer.firewall", proofPasses)
 		p.expectServing(time.Minute, "web-2", "web-3")
 	})
 }
@@ -115,9 +116,9 @@ func TestChangeReachesMismatchedMachinesInWaves(t *testing.T) {
 			if s := p.Read(); slot == "web-1" && state.Wanted(s.Pool("web"), s.MachineNamed("web-3")) == 2 {
 				t.Error("web-3 got the change together with web-1, want it in a later wave")
 			}
-			p.report(slot, slot, "repositories", proofHolds)
+			p.report(slot, slot, "repositories", proofPasses)
 		}
-		if got, _ := decided(p.World); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+		if got, _ := waitForOutcome(p.World); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
 			t.Errorf("the change ended with %q, want it proven", got.GetMessage())
 		}
 	})

@@ -14,7 +14,8 @@ import (
 // avoidFor is how long a type and zone are avoided as spot capacity after a machine was reclaimed there.
 const avoidFor = 10 * time.Minute
 
-// avoidIfReclaimed takes a machine, which may be nil. Its record outlasts avoidFor, so a new leader avoids the same choices.
+// avoidIfReclaimed marks m's instance type and zone as avoided if the provider has reclaimed m's spot capacity. m may be nil. Machine
+// records outlive avoidFor, so a new leader avoids the same choices.
 func (k *market) avoidIfReclaimed(m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	if !provider.Reclaims(status.GetNotice()) || !state.IsSpot(m) {
@@ -31,7 +32,8 @@ func (k *market) avoidIfReclaimed(m *provisionrv1.Machine) {
 	}
 }
 
-// chooseFor is choose for a launch. It tries avoided choices last, or not at all for a return to spot, which can wait.
+// chooseFor picks the instance type and zone for a launch, trying avoided choices last. When an on-demand machine is returning to spot
+// capacity (a.SpotOnly), avoided choices are not tried at all, because that can wait.
 func (k *market) chooseFor(a planner.Action, choices []*provisionrv1.Choice) (*provisionrv1.Choice, error) {
 	var first, last []*provisionrv1.Choice
 	k.mu.Lock()
@@ -51,8 +53,9 @@ func (k *market) chooseFor(a planner.Action, choices []*provisionrv1.Choice) (*p
 	return k.choose(a.Provider, slices.Concat(first, last))
 }
 
-// giveUpReturn ends the replacement of a return to spot that finds no capacity. The planner tries again later.
-func (c caller) giveUpReturn(ctx context.Context, m *provisionrv1.Machine, err error) result {
+// giveUpReturn terminates m, a spot machine that was meant to replace an on-demand machine but found no capacity. The planner retries
+// later.
+func (c executor) giveUpReturn(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	why := "this was only its spot replacement, which found no capacity; the machine on demand keeps running: " + err.Error()
 	return result{err: c.propose(ctx, phaseCommand(planner.SetPhase(m, provisionrv1.Phase_PHASE_TERMINATING, why, time.Time{})))}
 }

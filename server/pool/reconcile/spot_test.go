@@ -24,11 +24,11 @@ import (
 
 func spot(s *provisionrv1.PoolSpec) { s.Spot = &provisionrv1.Spot{} }
 
-func leaving(s *provisionrv1.PoolSpec) {
+func withBeforeLeaving(s *provisionrv1.PoolSpec) {
 	s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"/bin/drain"}}
 }
 
-func returning(s *provisionrv1.PoolSpec) {
+func withReturnToSpot(s *provisionrv1.PoolSpec) {
 	s.Spot = &provisionrv1.Spot{Fallback: true, ReturnAfter: durationpb.New(5 * time.Minute)}
 }
 
@@ -65,7 +65,7 @@ func (w *spotWorld) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agen
 	}
 }
 
-func (w *spotWorld) fill(size uint32, changes ...func(*provisionrv1.PoolSpec)) {
+func (w *spotWorld) applyAndWait(size uint32, changes ...func(*provisionrv1.PoolSpec)) {
 	w.Pool("web", size, changes...)
 	w.Until("the pool is ready", w.Ready("web", int(size)))
 }
@@ -81,7 +81,8 @@ func (w *spotWorld) pause(why string) {
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Paused: &why}}})
 }
 
-// reclaim takes a slot's machine away in two minutes, of which only its agent tells.
+// reclaim records a spot notice from a machine's agent, which the provider's lists do not show, and deletes the instance two minutes
+// later.
 func (w *spotWorld) reclaim(slot string) (id string) {
 	id = w.Read().Slot(slot).GetHolder()
 	notice := &provisionrv1.Notice{Kind: provider.NoticeSpot, At: timestamppb.New(time.Now().Add(2 * time.Minute)), FromAgent: true}
@@ -121,9 +122,9 @@ func (w *spotWorld) onDemand() (n int) {
 }
 
 // Safeguard: A reclaimed machine drains at once, in spite of budgets, pauses and holds.
-func TestNothingHoldsTheDrainOfAReclaimedPool(t *testing.T) {
+func TestNothingDelaysTheDrainOfAReclaimedPool(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
-		w.fill(4, spot, leaving)
+		w.applyAndWait(4, spot, withBeforeLeaving)
 		w.SetBoot(time.Minute)
 		w.pause("by a user")
 		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{
@@ -147,9 +148,9 @@ func TestNothingHoldsTheDrainOfAReclaimedPool(t *testing.T) {
 
 func TestAListedNoticeCutsTheWaitOfADrainShort(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
-		w.fill(2, spot, leaving)
+		w.applyAndWait(2, spot, withBeforeLeaving)
 		id := w.Read().Slot("web-2").GetHolder()
-		w.Pool("web", 1, spot, leaving)
+		w.Pool("web", 1, spot, withBeforeLeaving)
 		w.Until("web-2 is out of the names", func(s *state.Snapshot) bool { return !poolview.Serves(s.Machine(id)) })
 		w.cloud.Change(id, func(i *providertest.Instance) bool {
 			i.Notice = &provisionrv1.Notice{Kind: provider.NoticeSpot}
@@ -169,7 +170,7 @@ func TestTheLastMachineServesWhileItsDrainStillFits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSpotWorld(t, func(_ context.Context, w *spotWorld) {
-				w.fill(1, spot)
+				w.applyAndWait(1, spot)
 				w.SetBoot(c.boot)
 				id := w.reclaim("web-1")
 				took := w.Until("it leaves the names", func(s *state.Snapshot) bool { return !poolview.Serves(s.Machine(id)) })
@@ -185,7 +186,7 @@ func TestTheLastMachineServesWhileItsDrainStillFits(t *testing.T) {
 // Safeguard: A reclaimed machine with a kept disk drains, and is replaced with the same disk without waiting for the cloud.
 func TestKeptDisksDoNotWaitForTheCloud(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
-		w.fill(1, spot, leaving, keeping(2))
+		w.applyAndWait(1, spot, withBeforeLeaving, withKeptDisk(2))
 		disk := w.disks(t)["web-1"].GetId()
 		took := w.Until("it is replaced", w.replaced("web-1", w.reclaim("web-1")))
 		if took < 30*time.Second || took > time.Minute || w.events("MachineLeft") != 1 || w.disks(t)["web-1"].GetId() != disk {
@@ -197,7 +198,7 @@ func TestKeptDisksDoNotWaitForTheCloud(t *testing.T) {
 func TestADeadMachineIsNotWaitedFor(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.takes = time.Hour
-		w.fill(1, spot, leaving, keeping(2))
+		w.applyAndWait(1, spot, withBeforeLeaving, withKeptDisk(2))
 		took := w.Until("it is replaced", w.replaced("web-1", w.reclaim("web-1")))
 		if took < 2*time.Minute || took > 3*time.Minute || w.events("LeaveFailed") != 1 {
 			t.Errorf("replaced after %s with %d warnings, want soon after its end with one", took, w.events("LeaveFailed"))
@@ -208,7 +209,7 @@ func TestADeadMachineIsNotWaitedFor(t *testing.T) {
 // Safeguard: With repairDisabled, a reclaimed machine is only drained.
 func TestRepairDisabledOnlyDrainsAReclaimedMachine(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
-		w.fill(2, spot, leaving, func(s *provisionrv1.PoolSpec) { s.Safety.RepairDisabled = true })
+		w.applyAndWait(2, spot, withBeforeLeaving, func(s *provisionrv1.PoolSpec) { s.Safety.RepairDisabled = true })
 		id := w.reclaim("web-1")
 		time.Sleep(10 * time.Minute)
 		if !w.drains(id) || w.cloud.Calls("terminate") > 0 || len(w.Machines("web")) != 2 || !strings.Contains(w.Describe(), "repairDisabled") {
@@ -219,30 +220,31 @@ func TestRepairDisabledOnlyDrainsAReclaimedMachine(t *testing.T) {
 	})
 }
 
+// After a reclaim, that instance type is tried last for ten minutes, even by a new leader.
 func TestReclaimedCapacityComesLast(t *testing.T) {
 	inSpotWorld(t, func(ctx context.Context, w *spotWorld) {
-		both := types("s1.small", "s1.medium")
+		both := withTypes("s1.small", "s1.medium")
 		expect := func(slot, want string) {
 			t.Helper()
 			if got := w.Read().MachineNamed(slot).GetStatus().GetLaunch().GetChoice().GetType(); got != want {
 				t.Errorf("%s is of type %s, want %s", slot, got, want)
 			}
 		}
-		w.fill(1, spot, both)
+		w.applyAndWait(1, spot, both)
 		w.Until("it is replaced", w.replaced("web-1", w.reclaim("web-1")))
 		expect("web-1", "s1.medium")
 		time.Sleep(3 * time.Minute)
 		w.server.Kill()
 		<-w.server.Done()
 		w.Start(ctx, nil)
-		w.fill(2, spot, both)
+		w.applyAndWait(2, spot, both)
 		expect("web-2", "s1.medium")
 		if took := w.Until("it is replaced", w.replaced("web-2", w.reclaim("web-2"))); took > time.Minute {
 			t.Errorf("with every choice avoided, the replacement took %s", took)
 		}
 		w.Until("the old one is gone", w.Ready("web", 2))
 		time.Sleep(11 * time.Minute)
-		w.fill(3, spot, both)
+		w.applyAndWait(3, spot, both)
 		expect("web-3", "s1.small")
 	})
 }
@@ -251,7 +253,7 @@ func TestReclaimedCapacityComesLast(t *testing.T) {
 func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.refuseSpot()
-		w.fill(3, returning, types("s1.small"))
+		w.applyAndWait(3, withReturnToSpot, withTypes("s1.small"))
 		before, created := w.cloud.Instances(), w.events("MachineCreated")
 		time.Sleep(40 * time.Minute)
 		same := slices.EqualFunc(before, w.cloud.Instances(), func(a, b providertest.Instance) bool { return a.ProviderID == b.ProviderID })
@@ -276,7 +278,7 @@ func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 func TestWhatKeepsAFallbackOnDemand(t *testing.T) {
 	for name, keep := range map[string]func(*spotWorld, *provisionrv1.PoolSpec){
 		"no returnAfter": func(_ *spotWorld, s *provisionrv1.PoolSpec) { s.Spot.ReturnAfter = nil },
-		"kept disks":     func(_ *spotWorld, s *provisionrv1.PoolSpec) { keeping(2)(s) },
+		"kept disks":     func(_ *spotWorld, s *provisionrv1.PoolSpec) { withKeptDisk(2)(s) },
 		"a pause": func(w *spotWorld, _ *provisionrv1.PoolSpec) {
 			time.AfterFunc(4*time.Minute, func() { w.pause("by a user") })
 		},
@@ -287,7 +289,7 @@ func TestWhatKeepsAFallbackOnDemand(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 				w.refuseSpot()
-				w.fill(1, returning, func(s *provisionrv1.PoolSpec) { keep(w, s) })
+				w.applyAndWait(1, withReturnToSpot, func(s *provisionrv1.PoolSpec) { keep(w, s) })
 				w.cloud.SetFault(nil)
 				time.Sleep(10 * time.Minute)
 				if w.onDemand() != 1 || w.events("MachineCreated") != 1 {
@@ -300,8 +302,8 @@ func TestWhatKeepsAFallbackOnDemand(t *testing.T) {
 
 func TestSettingReturnAfterReplacesNoSpotMachine(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
-		w.fill(1, func(s *provisionrv1.PoolSpec) { s.Spot = &provisionrv1.Spot{Fallback: true} })
-		w.fill(1, returning)
+		w.applyAndWait(1, func(s *provisionrv1.PoolSpec) { s.Spot = &provisionrv1.Spot{Fallback: true} })
+		w.applyAndWait(1, withReturnToSpot)
 		if time.Sleep(10 * time.Minute); w.events("MachineCreated") != 1 {
 			t.Errorf("want the first machine only, got\n%s", w.Describe())
 		}

@@ -20,12 +20,12 @@ func (w *world) zones() map[string]string {
 	return all
 }
 
-// TestSpread has machines take the zones in turn. Who is there stays, whatever is said of that later, and a disk brings its next machine
-// to its zone.
+// Machines are spread evenly over the zones. Turning spreading off moves no machine, and a replacement launches in the zone of its kept
+// disk.
 func TestSpread(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
-		w.Pool("db", 5, keeping(2))
+		w.Pool("db", 5, withKeptDisk(2))
 		w.Until("five are ready", w.Ready("db", 5))
 		before := w.zones()
 		count := map[string]int{}
@@ -33,10 +33,10 @@ func TestSpread(t *testing.T) {
 			count[zone]++
 		}
 		if len(count) < 2 || before["db-1"] == before["db-2"] || count[before["db-1"]]-count[before["db-2"]] > 1 {
-			t.Fatalf("the machines are in %v", before)
+			t.Fatalf("the machines are in %v, want them spread evenly", before)
 		}
 		together := false
-		w.Pool("db", 5, keeping(2), replacesStopped, func(s *provisionrv1.PoolSpec) { s.Placement = &provisionrv1.Placement{Spread: &together} })
+		w.Pool("db", 5, withKeptDisk(2), replacesStopped, func(s *provisionrv1.PoolSpec) { s.Placement = &provisionrv1.Placement{Spread: &together} })
 		old := w.change("db-2", func(i *providertest.Instance) bool { i.State = provider.Stopped; return false })
 		w.Until("db-2 is another machine", func(s *state.Snapshot) bool { return s.Slot("db-2").GetHolder() != old && w.Ready("db", 5)(s) })
 		time.Sleep(time.Hour)
@@ -45,7 +45,7 @@ func TestSpread(t *testing.T) {
 				t.Errorf("%s was in %s and is in %s", slot, before[slot], zone)
 			}
 			if n := w.cloud.Launched(w.Read().Slot(slot).GetHolder()); n != 1 {
-				t.Errorf("%s was launched %d times", slot, n)
+				t.Errorf("%s was launched %d times, want 1", slot, n)
 			}
 		}
 		if n := len(w.Machines("db")); n > 6 {

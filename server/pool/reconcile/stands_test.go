@@ -14,7 +14,7 @@ func moveTo(phase provisionrv1.Phase) planner.Action {
 }
 
 // Safeguard: A step that deletes or interrupts never waits in a queue, but is decided anew.
-func TestWhatTakesAwayNeedsAFreshPlan(t *testing.T) {
+func TestDisruptiveActionsNeedAFreshPlan(t *testing.T) {
 	actions := []planner.Action{{Op: planner.Create, AsReplacement: true}}
 	for _, op := range []planner.Op{
 		planner.Fail, planner.Terminate, planner.Restart, planner.Prune, planner.Reap, planner.HandOver, planner.Reboot, planner.Release,
@@ -33,7 +33,7 @@ func TestWhatTakesAwayNeedsAFreshPlan(t *testing.T) {
 }
 
 // Safeguard: A queued move to ready is dropped if its machine, pool or proof changes.
-func TestQueuedReadinessFallsWithItsEvidence(t *testing.T) {
+func TestQueuedMoveIsDroppedWhenItsRecordsChange(t *testing.T) {
 	machine := func(id string) any {
 		return &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Pool: "web"}}
 	}
@@ -58,8 +58,8 @@ func TestQueuedReadinessFallsWithItsEvidence(t *testing.T) {
 		}
 		put(pool("web"))
 		q := queue{snapshot: put(machine("m-1"))}
-		if got := q.stands(moveTo(provisionrv1.Phase_PHASE_READY), put(c.written)); got != c.want {
-			t.Errorf("after a write of %s the action stands: %v, want %v", name, got, c.want)
+		if got := q.stillValid(moveTo(provisionrv1.Phase_PHASE_READY), put(c.written)); got != c.want {
+			t.Errorf("after a write of %s the action is still valid: %v, want %v", name, got, c.want)
 		}
 	}
 }

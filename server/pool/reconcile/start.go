@@ -10,10 +10,10 @@ import (
 )
 
 // startMachine commits the intent to start a stopped machine, calls the provider, and commits its answer.
-func (c caller) startMachine(ctx context.Context, a planner.Action) error {
+func (c executor) startMachine(ctx context.Context, a planner.Action) error {
 	call, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	p, err := c.prepare(call, a.Provider)
+	p, err := c.providerAsLeader(call, a.Provider)
 	if err != nil {
 		return err
 	}

@@ -22,8 +22,10 @@ import (
 
 func replacesStopped(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = "replace" }
 
-// briefly gives a stopped machine 260 s to be started.
-func briefly(s *provisionrv1.PoolSpec) { s.Safety.BootDeadline = durationpb.New(time.Minute) }
+// withShortStartDeadline gives a stopped machine 260 s to be started.
+func withShortStartDeadline(s *provisionrv1.PoolSpec) {
+	s.Safety.BootDeadline = durationpb.New(time.Minute)
+}
 
 // declareRealProvider gives the provider another kind than sim, whose unlisted machines are known to be gone.
 func (w *world) declareRealProvider() {
@@ -32,20 +34,20 @@ func (w *world) declareRealProvider() {
 	w.Apply(o)
 }
 
-// readyToStop starts a leader and a pool of two, and follows the machine of web-1.
-func (w *world) readyToStop(ctx context.Context, hook reconciletest.Hook, edits ...func(*provisionrv1.PoolSpec)) *silence {
+// startPoolOfTwo starts a leader and a pool of two, and follows the machine of web-1.
+func (w *world) startPoolOfTwo(ctx context.Context, hook reconciletest.Hook, edits ...func(*provisionrv1.PoolSpec)) *silentAgentFixture {
 	w.declareRealProvider()
 	w.Keep(ctx, hook)
-	w.Pool("web", 2, append(edits, briefly)...)
+	w.Pool("web", 2, append(edits, withShortStartDeadline)...)
 	w.Until("the pool is ready", w.PoolReady("web", 2))
-	return &silence{world: w, id: w.Read().Slot("web-1").GetHolder()}
+	return &silentAgentFixture{world: w, id: w.Read().Slot("web-1").GetHolder()}
 }
 
-func (s *silence) breakDown() {
+func (s *silentAgentFixture) breakDown() {
 	s.cloud.Change(s.id, func(i *providertest.Instance) bool { i.State, i.Broken = provider.Stopped, true; return false })
 }
 
-func (s *silence) comesBack(t *testing.T) {
+func (s *silentAgentFixture) wantRecovered(t *testing.T) {
 	t.Helper()
 	time.Sleep(time.Minute)
 	s.Until("the pool is ready again", s.PoolReady("web", 2))
@@ -57,11 +59,11 @@ func (s *silence) comesBack(t *testing.T) {
 // Safeguard: Stopped machines are started with their data, also when all of them have stopped.
 func TestStoppedMachinesAreStarted(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		s := w.readyToStop(ctx, nil)
+		s := w.startPoolOfTwo(ctx, nil)
 		for _, i := range w.cloud.Instances() {
 			w.cloud.PowerOff(i.MachineID)
 		}
-		s.comesBack(t)
+		s.wantRecovered(t)
 		if got := w.cloud.Calls("start"); got != 2 {
 			t.Errorf("got %d calls to start a machine, want 2", got)
 		}
@@ -70,10 +72,10 @@ func TestStoppedMachinesAreStarted(t *testing.T) {
 
 func TestMachineThatKeepsStoppingIsKeptAndReported(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		s := w.readyToStop(ctx, nil)
+		s := w.startPoolOfTwo(ctx, nil)
 		for range 7 {
 			w.cloud.PowerOff(s.id)
-			s.comesBack(t)
+			s.wantRecovered(t)
 		}
 		if got := s.status().GetWarnings(); len(got) != 1 || !strings.Contains(got[0].GetCause(), "7 times") {
 			t.Errorf("got warnings %v, want one about 7 starts", got)
@@ -87,8 +89,8 @@ func TestMachineThatDoesNotStartIsReplacedAsAnnounced(t *testing.T) {
 		t.Run(cause, func(t *testing.T) {
 			inWorld(t, func(ctx context.Context, w *world) {
 				w.cloud.CannotStart = cause == "the provider has no such call"
-				var s *silence
-				s = w.readyToStop(ctx, func(_ *reconciletest.Server, at string) {
+				var s *silentAgentFixture
+				s = w.startPoolOfTwo(ctx, func(_ *reconciletest.Server, at string) {
 					if at == "start.called" {
 						w.cloud.PowerOff(s.id)
 					}
@@ -98,15 +100,15 @@ func TestMachineThatDoesNotStartIsReplacedAsAnnounced(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 				deadline := s.status().GetDeadline().AsTime()
-				s.says(t, state.Moment(deadline), "disks is lost", "provisionr rollout pause web")
+				s.wantNextStep(t, state.Moment(deadline), "disks is lost", "provisionr rollout pause web")
 				shown := attention.InPool(w.Read().Pool("web"), nil, []*provisionrv1.Machine{w.Read().Machine(s.id)}, time.Now())
 				if len(shown) != 1 || shown[0].Title != "web-1 has stopped" || time.Until(deadline) < 200*time.Second {
 					t.Fatalf("got %v with %v left, want a stopped machine with at least 200 s", shown, time.Until(deadline))
 				}
 				time.Sleep(time.Until(deadline) - time.Second)
-				s.is(t, "before the deadline", 0, false)
+				s.wantRepairs(t, "before the deadline", 0, false)
 				time.Sleep(2 * time.Minute)
-				s.is(t, "after the deadline", 0, true)
+				s.wantRepairs(t, "after the deadline", 0, true)
 			})
 		})
 	}
@@ -114,12 +116,12 @@ func TestMachineThatDoesNotStartIsReplacedAsAnnounced(t *testing.T) {
 
 func TestLastAttemptToStartIsMadeAtTheDeadline(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		s := w.readyToStop(ctx, nil)
+		s := w.startPoolOfTwo(ctx, nil)
 		s.breakDown()
 		time.Sleep(time.Minute)
 		time.Sleep(time.Until(s.status().GetDeadline().AsTime()) - time.Millisecond)
 		w.cloud.Change(s.id, func(i *providertest.Instance) bool { i.Broken = false; return false })
-		s.comesBack(t)
+		s.wantRecovered(t)
 	})
 }
 
@@ -128,13 +130,13 @@ func TestNewLeaderFinishesAStart(t *testing.T) {
 		t.Run(point, func(t *testing.T) {
 			inWorld(t, func(ctx context.Context, w *world) {
 				var died atomic.Bool
-				s := w.readyToStop(ctx, func(server *reconciletest.Server, at string) {
+				s := w.startPoolOfTwo(ctx, func(server *reconciletest.Server, at string) {
 					if at == point && !died.Swap(true) {
 						server.Kill()
 					}
 				})
 				w.cloud.PowerOff(s.id)
-				if s.comesBack(t); !died.Load() {
+				if s.wantRecovered(t); !died.Load() {
 					t.Error("the leader did not die")
 				}
 			})
@@ -143,17 +145,17 @@ func TestNewLeaderFinishesAStart(t *testing.T) {
 }
 
 // Safeguard: A pause keeps a stopped machine as it is, and its time begins anew afterwards.
-func TestPauseHoldsAStoppedMachine(t *testing.T) {
+func TestPausePostponesRepairOfAStoppedMachine(t *testing.T) {
 	for setting, kept := range map[string]time.Duration{"start": 259 * time.Second, "replace": 19 * time.Second} {
 		t.Run(setting, func(t *testing.T) {
 			inWorld(t, func(ctx context.Context, w *world) {
-				s := w.readyToStop(ctx, nil, func(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = setting })
+				s := w.startPoolOfTwo(ctx, nil, func(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = setting })
 				s.breakDown()
 				time.Sleep(kept / 2)
 				s.pause(t, "looking into it")
 				starts := w.cloud.Calls("start")
 				time.Sleep(6 * time.Minute)
-				s.says(t, "provisionr rollout resume web")
+				s.wantNextStep(t, "provisionr rollout resume web")
 				if got := fmt.Sprint(why.Machine(w.Read(), w.Read().Machine(s.id), time.Now()).Remedies); !strings.Contains(got, "rollout resume web") {
 					t.Errorf("the remedies lack the end of the pause: %s", got)
 				}
@@ -162,22 +164,22 @@ func TestPauseHoldsAStoppedMachine(t *testing.T) {
 				}
 				s.pause(t, "")
 				time.Sleep(kept)
-				s.is(t, "soon after the pause", 0, false)
+				s.wantRepairs(t, "soon after the pause", 0, false)
 				time.Sleep(2 * time.Minute)
-				s.is(t, "after its new deadline", 0, true)
+				s.wantRepairs(t, "after its new deadline", 0, true)
 			})
 		})
 	}
 }
 
 // Safeguard: Stopped and unlisted machines are not replaced during a wide outage.
-func TestOutageHoldsStoppedAndUnlistedMachines(t *testing.T) {
+func TestOutagePostponesRepairOfStoppedAndUnlistedMachines(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		s := w.readyToStop(ctx, nil, replacesStopped)
+		s := w.startPoolOfTwo(ctx, nil, replacesStopped)
 		w.cloud.PowerOff(s.id)
 		w.change("web-2", func(*providertest.Instance) bool { return true })
 		time.Sleep(6 * time.Minute)
-		s.says(t, "an outage is likely")
+		s.wantNextStep(t, "an outage is likely")
 		if w.events("MachineTerminating") > 0 {
 			t.Errorf("a machine was replaced:\n%s", w.Describe())
 		}
@@ -186,24 +188,24 @@ func TestOutageHoldsStoppedAndUnlistedMachines(t *testing.T) {
 
 // Safeguard: A machine that its provider no longer lists is kept while its ports answer.
 func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
-	inSilence(t, nil, func(s *silence) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
 		s.cloud.Remove(reconciletest.ClusterID, s.id)
 		time.Sleep(15 * time.Minute)
-		s.says(t, "its address still answers")
+		s.wantNextStep(t, "its address still answers")
 		if !s.status().GetStillServes() {
 			t.Error("it has left the shared names")
 		}
-		s.ports.Store(&planner.Knocking{ByPeer: true})
+		s.ports.Store(&planner.PortProbe{ByPeer: true})
 		time.Sleep(2 * time.Minute)
-		s.is(t, "without an answer", 0, true)
+		s.wantRepairs(t, "without an answer", 0, true)
 	})
 }
 
 func TestStartedMachineIsNotReadyOnItsOldProofs(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		s := w.readyToStop(ctx, nil)
+		s := w.startPoolOfTwo(ctx, nil)
 		w.cloud.PowerOff(s.id)
-		s.comesBack(t)
+		s.wantRecovered(t)
 
 		// The agents of this world have nothing new to report after a boot, so the leader waits as long as it ever does.
 		if waited := s.status().GetSince().AsTime().Sub(s.status().GetStart().GetSince().AsTime()); waited < 10*time.Second {

@@ -35,11 +35,12 @@ type term struct {
 	// results is read whenever the term does not plan; its senders give up when the term ends.
 	results chan result
 
-	// knocks limits the Knock and ProveRoutes actions in flight, and commits those that may wait and call no provider.
-	knocks, commits chan struct{}
+	// probes and commits are semaphores. probes limits ProbePorts and ProveRoutes actions, and commits the queueable actions that call
+	// no provider.
+	probes, commits chan struct{}
 	// lastBackups limits the BackUp actions in flight.
 	lastBackups chan struct{}
-	accounts    map[string]*account
+	accounts    map[string]*providerAccount
 	queue       *queue
 	inFlight    map[string]work
 	// unqueued counts the actions in flight that need a fresh plan. They have a limit of their own, so that the queue cannot starve them.
@@ -48,7 +49,7 @@ type term struct {
 	recorded map[string]time.Time
 	census   census
 	throttle throttle
-	// postponed is empty unless a server is behind.
+	// postponed contains the decisions that wait because a server is overloaded.
 	postponed postponed
 	// checks paces the comparisons with a whole plan, and checked is the state of the last one.
 	checks  times.Chore
@@ -79,12 +80,13 @@ func newTerm(l *Loop) *term {
 	tracker.Audit = l.Audit
 	return &term{
 		Loop: l, Tracker: tracker, market: newMarket(), results: make(chan result, 2*maxInFlight+16),
-		knocks: make(chan struct{}, maxKnocks), commits: make(chan struct{}, maxInFlight), lastBackups: make(chan struct{}, maxLastBackups),
-		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
+		probes: make(chan struct{}, maxPortProbes), commits: make(chan struct{}, maxInFlight), lastBackups: make(chan struct{}, maxLastBackups),
+		accounts: map[string]*providerAccount{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
 	}
 }
 
-// run returns nil once the term is [outlived], so that another begins.
+// run is the main loop: it plans, dispatches the actions, and waits for a change, a result or a timer. It returns nil if a restore has
+// made the term obsolete, so that the caller starts a new one.
 func (t *term) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer t.workers.Wait()
@@ -105,7 +107,7 @@ func (t *term) run(ctx context.Context) error {
 		}
 		start := time.Now()
 		snapshot := t.Store.Read()
-		if outlived(began, snapshot) {
+		if termObsolete(began, snapshot) {
 			return nil
 		}
 		t.syncAccounts(ctx, snapshot)
@@ -113,22 +115,22 @@ func (t *term) run(ctx context.Context) error {
 		actions, wake := t.plan(snapshot, start)
 		if snapshot.Recovering() {
 			actions = slices.DeleteFunc(actions, func(a planner.Action) bool { return !onlyObserves(snapshot, a) })
-			wake = times.Earliest(wake, t.tendRecovery(ctx, snapshot))
+			wake = times.Earliest(wake, t.updateRecovery(ctx, snapshot))
 		}
 		sessions := t.sessionsChanged
 		for _, e := range t.pendingEvents {
-			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
+			actions = append(actions, planner.Action{Op: planner.RecordEvent, Event: e})
 		}
 		t.pendingEvents = nil
 		t.queue = newQueue(snapshot, time.Now())
 		wake = t.dispatch(ctx, planner.Gather(snapshot, actions), wake)
-		settled, ok := t.pause(ctx, timer, t.throttle.restAfter(start, time.Now(), t.queue.needsPlan), wake)
+		gotResults, ok := t.pause(ctx, timer, t.throttle.restAfter(start, time.Now(), t.queue.needsPlan), wake)
 		if !ok {
 			return ctx.Err()
 		}
 		until := time.Hour
 		switch {
-		case settled:
+		case gotResults:
 			// Results arrived after the last plan, so plan again immediately.
 			until = 0
 		case !wake.IsZero():
@@ -152,14 +154,14 @@ func (t *term) run(ctx context.Context) error {
 
 // plan returns the actions to take now, and when to plan again at the latest.
 func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Time) {
-	wasBehind := t.Sessions.Behind() // A slow plan may outlast it.
+	wasBehind := t.Sessions.Behind() // Read first, because the overload may end during a slow plan.
 	fresh := t.sessionsChanged == nil || isClosed(t.sessionsChanged)
 	if fresh {
 		t.readSessions()
 	}
 	plan := t.planOrCheck(s, now)
 	// Not every change of the sessions is signalled at once, and reading them takes long in a large cluster.
-	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.Say }
+	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.RecordEvent }
 	if !fresh && slices.ContainsFunc(plan.Actions, risky) && t.readSessions() {
 		t.Planned()
 		plan = t.Plan(t.view(s), now)
@@ -175,7 +177,7 @@ func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Ti
 	return plan.Actions, plan.Wake
 }
 
-// planOrCheck plans, and from time to time makes sure that no change was missed. A cluster at rest needs that only once.
+// planOrCheck returns an incremental plan, and periodically verifies it against a full plan. The same state is not verified twice.
 func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outcome) {
 	check := func() {
 		states := t.CheckDesired(s)
@@ -191,7 +193,7 @@ func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outco
 	return plan
 }
 
-// readSessions reports whether they differ from those that were read last.
+// readSessions reads which agents are connected, and reports whether that has changed.
 func (t *term) readSessions() bool {
 	t.sessionsChanged = t.Sessions.Changed()
 	return t.ObserveSessions(t.Sessions.Connected())
@@ -206,25 +208,26 @@ func isClosed(signal <-chan struct{}) bool {
 	}
 }
 
-// pause records results and drains the queue for the time of rest, and then while the queue advances: until wake, if that is not
-// zero, and for drainFor at most. It reports whether any results arrived; ok is false if the term has ended.
-func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (settled, ok bool) {
-	latest := times.Earliest(t.queue.planned.Add(drainFor), wake)
+// pause waits between two plans, while it records results and starts queued actions. It waits for rest, and longer while the queue
+// advances, but then not beyond wake (if set) or maxReplanDelay. It reports whether any results arrived; ok is false if the term has
+// ended.
+func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (gotResults, ok bool) {
+	latest := times.Earliest(t.queue.planned.Add(maxReplanDelay), wake)
 	timer.Reset(rest)
-	for rested := false; !rested || t.draining() && time.Now().Before(latest); {
+	for rested := false; !rested || t.queueAdvancing() && time.Now().Before(latest); {
 		select {
 		case <-ctx.Done():
-			return settled, false
+			return gotResults, false
 		case <-timer.C:
 			rested = true
 			timer.Reset(time.Until(latest))
 		case r := <-t.results:
 			t.recordResult(r)
-			t.drain(ctx)
-			settled = true
+			t.startQueued(ctx)
+			gotResults = true
 		}
 	}
-	return settled, true
+	return gotResults, true
 }
 
 func (t *term) view(s *state.Snapshot) planner.View {
@@ -241,7 +244,7 @@ func (t *term) view(s *state.Snapshot) planner.View {
 	}
 	return planner.View{
 		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
-		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil,
+		AgentProgram: t.AgentProgram, CanProbePorts: t.Knock != nil,
 		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
 	}
 }

@@ -5,17 +5,18 @@ import "time"
 const (
 	// restBetweenPlans is the minimum pause between plans, which batches changes.
 	restBetweenPlans = 10 * time.Millisecond
-	// restPerPlan is how many times its own duration a plan costs in rest, so that plans take 2.5% of a core while much changes.
+	// restPerPlan is the ratio of idle time to planning time, which limits planning to about 2.5% of a core.
 	restPerPlan = 40
-	// restSaved is how much earlier rest counts, so that a few slow plans delay nothing.
+	// restSaved is how much idle time can be saved up as credit, so that a few slow plans cause no delay.
 	restSaved = 10 * time.Second
 	// longRest limits the pause, and with it the delay of a decision.
 	longRest = 2 * time.Second
 )
 
-// throttle bounds the time that the loop spends planning. The zero value is ready.
+// throttle limits the CPU time that the loop spends planning, like a token bucket. For example, a plan of 20 ms requires 800 ms of idle
+// time, which is taken from the saved credit first. The zero value is ready to use.
 type throttle struct {
-	// rested is when all plans so far are paid for.
+	// rested is when the idle time required by all plans so far ends. A time in the past represents credit.
 	rested time.Time
 }
 

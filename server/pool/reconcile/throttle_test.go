@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// The pause after a plan is short while the throttle has credit, grows to restPerPlan times the plan's duration, and is short again if
+// urgent.
 func TestPlansTakeABoundedShareOfTime(t *testing.T) {
 	const took = 20 * time.Millisecond
 	var loop throttle

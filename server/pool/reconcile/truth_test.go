@@ -21,7 +21,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// withPool runs f once the pool web is ready with one file, and hands it the function that changes that number.
+// withPool runs f once the pool web is ready with one file. f gets a function that applies the pool with another number of files, which
+// starts a rollout that restarts services.
 func withPool(t *testing.T, c reconciletest.Config, size uint32, edit func(*provisionrv1.PoolSpec), f func(context.Context, *reconciletest.World, *reconciletest.Server, func(files int))) {
 	c.Providers = map[string]provider.Provider{"local": new(providertest.Cloud).Provider(reconciletest.ClusterID)}
 	reconciletest.Run(t, c, func(ctx context.Context, w *reconciletest.World) {
@@ -39,8 +40,8 @@ func rollout(policy *provisionrv1.RolloutPolicy) func(*provisionrv1.PoolSpec) {
 	return func(s *provisionrv1.PoolSpec) { s.Rollout = policy }
 }
 
-// decided waits until generation 2 is no longer pending.
-func decided(w *reconciletest.World) (outcome *provisionrv1.GenerationOutcome, took time.Duration) {
+// waitForOutcome waits until generation 2 is no longer pending.
+func waitForOutcome(w *reconciletest.World) (outcome *provisionrv1.GenerationOutcome, took time.Duration) {
 	took = w.Until("generation 2 has an outcome", func(s *state.Snapshot) bool {
 		outcome = poolview.Outcome(s, s.Pool("web"), 2)
 		return outcome.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PENDING
@@ -77,7 +78,7 @@ func TestCrashLoopStopsTheRollout(t *testing.T) {
 			c := reconciletest.Config{Restart: 20 * time.Second, Crashes: map[int]time.Duration{2: tt.after}}
 			withPool(t, c, tt.size, rollout(tt.policy), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
 				apply(2)
-				got, took := decided(w)
+				got, took := waitForOutcome(w)
 				if !strings.Contains(got.GetMessage(), tt.want) || took > c.Restart+tt.after+5*time.Second {
 					t.Errorf("got %q after %s, want %q at once", got.GetMessage(), took, tt.want)
 				}
@@ -94,7 +95,8 @@ func TestCrashLoopStopsTheRollout(t *testing.T) {
 	}
 }
 
-// TestWatchOutlivesAChangeThatNoMachineSees: agents report nothing for a generation that leaves their desired state as it is.
+// While the first wave is being watched, a generation arrives that changes nothing on machines, so agents do not report it. The rollout
+// must still finish.
 func TestWatchOutlivesAChangeThatNoMachineSees(t *testing.T) {
 	policy := &provisionrv1.RolloutPolicy{}
 	withPool(t, reconciletest.Config{}, 2, func(s *provisionrv1.PoolSpec) { s.Rollout = proto.CloneOf(policy) },
@@ -103,7 +105,7 @@ func TestWatchOutlivesAChangeThatNoMachineSees(t *testing.T) {
 			w.Until("it watches the first machine", func(s *state.Snapshot) bool { return s.Pool("web").GetRollout().GetWait() != nil })
 			policy.OnFailure = "undo"
 			apply(2)
-			if got, _ := decided(w); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+			if got, _ := waitForOutcome(w); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
 				t.Errorf("got %q, want it proven", got.GetMessage())
 			}
 		})
@@ -116,7 +118,7 @@ func TestSlowStartHasUntilTheDeadline(t *testing.T) {
 	}
 	withPool(t, reconciletest.Config{Restart: 15 * time.Minute}, 2, edit, func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, apply func(int)) {
 		apply(2)
-		if got, _ := decided(w); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+		if got, _ := waitForOutcome(w); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
 			t.Errorf("got %q, want it proven", got.GetMessage())
 		}
 	})
@@ -138,7 +140,8 @@ func TestLeaderPublishesWhyItWaits(t *testing.T) {
 	})
 }
 
-// TestOutageOfTheServersMarksNoMachine has the agents return over a whole back-off, to a new leader or to one that only lost them.
+// Agents reconnect over 75 seconds, either to a new leader or to one that was frozen.
+//
 // Safeguard: After an outage of the servers, agents get time to reconnect before they count as silent.
 func TestOutageOfTheServersMarksNoMachine(t *testing.T) {
 	for name, restart := range map[string]bool{"restarted": true, "frozen": false} {
@@ -166,7 +169,7 @@ func TestOutageOfTheServersMarksNoMachine(t *testing.T) {
 
 // Safeguard: A silent machine stays in the shared names unless its peers see that it or its service is down.
 func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
-	var answer atomic.Pointer[planner.Knocking]
+	var answer atomic.Pointer[planner.PortProbe]
 	c := reconciletest.Config{Loop: func(c *reconcile.Config) {
 		c.Knock = func(context.Context, string, []uint32) ([]uint32, []uint32, bool) {
 			k := answer.Load()
@@ -181,14 +184,14 @@ func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
 		w.Break(func(slot string) bool { return slot == "web-2" })
 		for _, step := range []struct {
 			name   string
-			answer planner.Knocking
+			answer planner.PortProbe
 			serves bool
 		}{
-			{"the service answers", planner.Knocking{Open: []uint32{80}, Refused: []uint32{443, 7446}, ByPeer: true}, true},
-			{"it has stopped too", planner.Knocking{Open: []uint32{22}, Refused: []uint32{80, 443}, ByPeer: true}, false},
-			{"its ports are behind the firewall", planner.Knocking{Refused: []uint32{7446}, ByPeer: true}, true},
-			{"its peers get no answer", planner.Knocking{ByPeer: true}, false},
-			{"only the servers get none", planner.Knocking{}, true},
+			{"the service answers", planner.PortProbe{Open: []uint32{80}, Refused: []uint32{443, 7446}, ByPeer: true}, true},
+			{"it has stopped too", planner.PortProbe{Open: []uint32{22}, Refused: []uint32{80, 443}, ByPeer: true}, false},
+			{"its ports are behind the firewall", planner.PortProbe{Refused: []uint32{7446}, ByPeer: true}, true},
+			{"its peers get no answer", planner.PortProbe{ByPeer: true}, false},
+			{"only the servers get none", planner.PortProbe{}, true},
 		} {
 			answer.Store(&step.answer)
 			time.Sleep(45 * time.Second)

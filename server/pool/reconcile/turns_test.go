@@ -18,19 +18,19 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// TestTurnsStayWithinTheBudget changes pools without end, with leaders that die and agents that fall silent: at every instant no more
-// machines are out of service by our doing than the pool allows, and in the end all have the last change.
+// TestTurnsStayWithinTheBudget applies random changes while leaders die and agents disconnect. Provisionr must never interrupt more
+// than maxUnavailable machines at once, and all machines must end up with the last change.
 func TestTurnsStayWithinTheBudget(t *testing.T) {
 	runs := 500
 	if !depth.Full() {
 		runs = 6
 	}
 	for seed := range runs {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { changing(t, rand.New(rand.NewPCG(uint64(seed), 0))) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runRandomChanges(t, rand.New(rand.NewPCG(uint64(seed), 0))) })
 	}
 }
 
-func changing(t *testing.T, random *rand.Rand) {
+func runRandomChanges(t *testing.T, random *rand.Rand) {
 	cloud := &providertest.Cloud{}
 	budget, size := 1+random.IntN(2), uint32(3+random.IntN(4))
 	reconciletest.Run(t, reconciletest.Config{
@@ -88,7 +88,7 @@ func changing(t *testing.T, random *rand.Rand) {
 		w.Break(func(string) bool { return false })
 		w.Until("all have the last change", func(now *state.Snapshot) bool {
 			if now.Pool("web").GetRollout().GetHalted() != "" {
-				// A person has looked, and lets it go on.
+				// Resume the rollout, as an operator would.
 				_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Halted: new(string)}}})
 			}
 			return settled(now)

@@ -14,24 +14,26 @@ import (
 )
 
 const (
-	// maxPostponed is how long a verdict waits for servers that stay behind. A dead machine must be noticed even then.
+	// maxPostponed is how long a decision waits for overloaded servers. A dead machine must be noticed even if the overload persists.
 	maxPostponed = 10 * time.Minute
 	// reconsiderAfter is the longest time between two plans while verdicts wait.
 	reconsiderAfter = 5 * time.Second
-	// maxCounted is how much of the time between two plans counts as waiting, so that a frozen leader does not sleep through the wait.
+	// maxCounted caps how much of the time between two plans is counted as waiting, so that the wait does not expire while the leader
+	// is frozen.
 	maxCounted = 30 * time.Second
 )
 
-// postponed holds the verdicts that wait because a server is behind. A verdict is an action that rests only on not having heard from
-// a machine in time. If the machine is heard meanwhile, the next plan no longer has it.
+// postponed tracks the verdicts that wait while a server is overloaded ("behind"). A verdict is an action that is based only on a
+// timeout, such as marking a machine unreachable. The delay may be the server's fault; if the machine reports in the meantime, the next
+// plan omits the action.
 type postponed struct {
 	// waited is how long each verdict of the last plan has waited, by [planner.Action.Key]. planned is the time of that plan.
 	waited  map[string]time.Duration
 	planned time.Time
 }
 
-// postponeVerdicts removes from a plan the verdicts that have not waited for maxPostponed yet. No turn begins in the pool of such a
-// machine: it may really be down, and the pool's budget does not count it.
+// postponeVerdicts removes from a plan the verdicts that have not waited for maxPostponed yet. It also removes new interruptions in the
+// same pools, because the machine may really be down although the disruption budget counts it as available.
 func (t *term) postponeVerdicts(s *state.Snapshot, plan *planner.Outcome, now time.Time) {
 	before := t.postponed
 	t.postponed = postponed{waited: map[string]time.Duration{}, planned: now}
@@ -61,8 +63,8 @@ func beginsTurn(a planner.Action) bool {
 	return a.Op == planner.BeginTurn || newReboot || a.InTurn || a.Phase.GetInTurn()
 }
 
-// isVerdict reports whether an action blames a machine for a silence or a missed deadline. Repairs are not among them, because the
-// planner holds those back by itself while the list of sessions is incomplete.
+// isVerdict reports whether an action blames a machine for a disconnected agent or a missed deadline. Repairs are not included, because
+// the planner itself postpones them while the list of sessions is incomplete.
 func (t *term) isVerdict(s *state.Snapshot, a planner.Action, now time.Time) bool {
 	switch a.Op {
 	case planner.Steer:
@@ -78,7 +80,7 @@ func (t *term) isVerdict(s *state.Snapshot, a planner.Action, now time.Time) boo
 	return false
 }
 
-// onlyLate reports whether the machine that stops a rollout has reported nothing that more time could not mend. f may be nil.
+// onlyLate reports whether the failure that stops a rollout could go away with more time. f may be nil.
 func onlyLate(f *provisionrv1.Failure) bool {
 	return f == nil || f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_SILENT || poolview.SeverityOf(f) == poolview.Starting
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// whileBehind runs f with a ready pool of four and a server that is behind.
+// whileBehind runs f with a ready pool of four while a server is "behind": so overloaded that agents may not get through to it. The
+// leader must then postpone decisions that are based on timeouts.
 func whileBehind(t *testing.T, f func(*world)) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -93,11 +94,11 @@ func TestRolloutDeadlineWaitsForAServerThatIsBehind(t *testing.T) {
 }
 
 func TestServerThatIsBehindReturnsNoDeadMachineToItsNames(t *testing.T) {
-	inSilence(t, nil, func(s *silence) {
-		s.ports.Store(&planner.Knocking{ByPeer: true})
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		s.ports.Store(&planner.PortProbe{ByPeer: true})
 		s.Until("it has left its names", func(*state.Snapshot) bool { return !s.status().GetStillServes() })
 		s.SetBehind(true)
-		s.ports.Store(&planner.Knocking{})
+		s.ports.Store(&planner.PortProbe{})
 		if time.Sleep(time.Minute); s.status().GetStillServes() {
 			t.Error("it is back in its names, only because its peers were not heard in time")
 		}

@@ -13,21 +13,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// world is a reconciletest.World over one cloud.
+// world is the test fixture of this package: the real control loop and state machine, with fake agents and one fake cloud.
 type world struct {
 	*reconciletest.World
 	cloud *providertest.Cloud
-	// remade says that instances were removed behind our back.
-	remade bool
+	// allowRelaunches is set by tests in which one machine may be launched more than once, for example because its instance was removed
+	// externally.
+	allowRelaunches bool
 }
 
-// inWorld runs f in a bubble of its own time with the agents at work.
+// inWorld runs f in virtual time with a new world.
 func inWorld(t *testing.T, f func(ctx context.Context, w *world)) {
 	t.Helper()
 	inOrder(t, 0, f)
 }
 
-// inOrder is inWorld with a reconciletest.Config.Order.
+// inOrder is like inWorld, with a seed for the order of concurrent steps (reconciletest.Config.Order).
 func inOrder(t *testing.T, order uint64, f func(ctx context.Context, w *world)) {
 	t.Helper()
 	w := &world{cloud: &providertest.Cloud{
@@ -40,7 +41,7 @@ func inOrder(t *testing.T, order uint64, f func(ctx context.Context, w *world)) 
 		},
 		Order:     order,
 		Instances: w.instances,
-		Check:     func(*reconciletest.World) { w.holders(t) },
+		Check:     func(*reconciletest.World) { w.checkOneMachinePerSlot(t) },
 	}, func(ctx context.Context, inner *reconciletest.World) {
 		w.World = inner
 		f(ctx, w)
@@ -57,16 +58,16 @@ func (w *world) instances() []reconciletest.Instance {
 	return out
 }
 
-// holders checks that no two machines have one slot, but for replacements and those that handed it over: the provider is asked, not
-// the records.
-func (w *world) holders(t *testing.T) {
+// checkOneMachinePerSlot checks that the cloud has at most one machine for each slot, apart from replacements and machines that
+// have handed their slot over.
+func (w *world) checkOneMachinePerSlot(t *testing.T) {
 	t.Helper()
 	seen := map[string]string{}
 	s := w.Read()
 	for _, i := range w.cloud.Instances() {
 		slot := i.Request.GetSlot()
 		role, phase := s.Slot(slot), s.Machine(i.MachineID).GetStatus().GetPhase()
-		if n := w.cloud.Launched(i.MachineID); n > 1 && !w.remade {
+		if n := w.cloud.Launched(i.MachineID); n > 1 && !w.allowRelaunches {
 			t.Errorf("machine %s was made %d times", i.MachineID, n)
 		}
 		leaving := phase == provisionrv1.Phase_PHASE_DRAINING || phase == provisionrv1.Phase_PHASE_TERMINATING
@@ -97,8 +98,8 @@ func (w *world) events(reason string) (n int) {
 	return n
 }
 
-// giveUpHeldMachines does what the status asks of a person when too many machines are dead to be replaced unasked.
-func (w *world) giveUpHeldMachines(s *state.Snapshot) {
+// deleteMachinesInOutage deletes the machines whose repair is postponed by a suspected outage, as their status advises an operator to do.
+func (w *world) deleteMachinesInOutage(s *state.Snapshot) {
 	for m := range s.Machines() {
 		if strings.HasPrefix(m.GetStatus().GetFailure().GetNext(), "it is not replaced for now: many") && m.GetMetadata().GetDeleted() == nil {
 			w.Remove("machines", m.GetMetadata().GetName())
