@@ -10,7 +10,7 @@
 // Invariants, each with a test:
 //   - The plan never takes more than MaxUnavailable machines out of service; others may fail by themselves.
 //   - Failing machines go first. They wait only for each other, not for checks or maintenance windows.
-//   - A pause and a missing approval hold whatever fails. Only machines that an earlier generation broke get the newest one.
+//   - A pause and a missing approval also apply to failing machines. Only those that an earlier generation broke get the newest one.
 //   - A newer generation immediately supersedes one that is being rolled out or has halted.
 //   - Once failures stop, every machine reaches the newest generation, and no step is repeated without a cause.
 package rollout

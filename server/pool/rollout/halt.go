@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// lastsFor is how long a failure that may be a hiccup must last before it halts a rollout.
-	lastsFor = 45 * time.Second
+	// failureGrace is how long a possibly transient failure must last before it halts a rollout.
+	failureGrace = 45 * time.Second
 	// defaultWatch is Nomad's default min_healthy_time.
 	defaultWatch = 10 * time.Second
 
@@ -64,7 +64,8 @@ func (w *planner) haltOnFailure() bool {
 			why = fmt.Sprintf("secret %s changed, and %s", strings.Join(w.Secrets, " and secret "), why)
 		}
 		if failure.GetKind() == silent && w.triedAgain(s) {
-			// Without the failure, the halt outlasts the machine. A generation that kills machines would otherwise go on for ever.
+			// Omit the failure, so that repairing the machine does not resume the rollout. A generation that kills machines would
+			// otherwise be retried for ever.
 			why, failure = why+"; that was the second try, so the rollout does not try again by itself", nil
 		}
 		op := Halt
@@ -86,10 +87,15 @@ func (w *planner) balancerRejects(s Slot) bool {
 	return since.After(w.Committed) && w.due(later(since, w.Since).Add(poolview.Deadline(w.Policy)))
 }
 
-// inMaintenance reports whether a machine's state may be the work of a person or a run, which says nothing about the generation.
+// inMaintenance reports whether a machine's failure may have been caused by an operator or a workflow instead of the generation: the
+// machine is on hold, or was released less than the rollout's deadline ago. The latter does not apply if the rollout and the failure
+// both began later.
 func (w *planner) inMaintenance(s Slot) bool {
-	cameLater := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
-	return s.Hold != nil || !cameLater && !w.due(s.Released.Add(poolview.Deadline(w.Policy)))
+	if s.Hold != nil {
+		return true
+	}
+	beganAfterMaintenance := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
+	return !beganAfterMaintenance && !w.due(s.Released.Add(poolview.Deadline(w.Policy)))
 }
 
 // recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.
@@ -99,7 +105,9 @@ func (w *planner) recovered() bool {
 		return w.FellSilent
 	}
 	s := w.Slots[i]
-	return s.AtRest && s.Proven == w.Generation && s.Unbalanced == nil || w.FellSilent && s.Ready && s.Turn == nil
+	provedGeneration := s.AtRest && s.Proven == w.Generation && s.Unbalanced == nil
+	reconnected := w.FellSilent && s.Ready && s.Turn == nil
+	return provedGeneration || reconnected
 }
 
 // triedAgain reports whether the rollout has been resumed, and a slot has got a new machine, or had its machine started, since it began.
@@ -110,7 +118,7 @@ func (w *planner) triedAgain(s Slot) bool {
 
 // failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.
 func (w *planner) failsToProve(s Slot) string {
-	if s.blamesGeneration() && poolview.SeverityOf(s.Failure) != poolview.Starting && w.lasts(s.Failure) {
+	if s.blamesGeneration() && poolview.SeverityOf(s.Failure) != poolview.Starting && w.isPersistent(s.Failure) {
 		return fmt.Sprintf("%s fails with it: %s", s.Name, findings.Line(s.Failure))
 	}
 	if !w.overdue(s) {
@@ -137,11 +145,13 @@ func (s Slot) blamesGeneration() bool {
 	return s.Failure.GetGeneration() == s.Wanted
 }
 
-// lasts reports whether a failure is more than a hiccup. One that is older than the rollout gets time even if it is final, because the
-// rollout may be its correction.
-func (w *planner) lasts(f *provisionrv1.Failure) bool {
+// isPersistent reports whether a failure is persistent enough to halt the rollout. For example, a crash loop that begins during the rollout
+// halts it immediately, and a failed step after failureGrace. A failure that predates the rollout always gets failureGrace, because the
+// rollout may fix it.
+func (w *planner) isPersistent(f *provisionrv1.Failure) bool {
 	since := f.GetSince().AsTime()
-	return poolview.SeverityOf(f) == poolview.Final && since.After(w.Since) || w.due(later(since, w.Since).Add(lastsFor))
+	newAndFinal := poolview.SeverityOf(f) == poolview.Final && since.After(w.Since)
+	return newAndFinal || w.due(later(since, w.Since).Add(failureGrace))
 }
 
 // overdue reports whether a machine has missed the deadline of its turn or, if it needs none, of its change.
@@ -156,11 +166,12 @@ func (w *planner) overdue(s Slot) bool {
 	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
 }
 
-// failsSoonAfter reports whether a machine that has proven the newest generation went down so soon afterwards that the generation is
-// the likely cause. Once all machines may have it, that needs a restart: a resize is a generation too, and breaks nothing.
+// failsSoonAfter reports whether a machine went down so soon after proving the newest generation that the generation is the likely
+// cause. Once the generation is released to all machines, it is blamed only if it restarted a service, because a mere resize is a
+// generation too.
 func (w *planner) failsSoonAfter(s Slot) bool {
 	changed := s.Restarted || w.Settled != w.Generation
-	return changed && s.Down && s.blamesGeneration() && w.soonAfterProof(s) && w.lasts(s.Failure)
+	return changed && s.Down && s.blamesGeneration() && w.soonAfterProof(s) && w.isPersistent(s.Failure)
 }
 
 // soonAfterProof reports whether a machine's failure began within the deadline after it last proved a generation.

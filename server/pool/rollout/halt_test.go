@@ -13,7 +13,7 @@ import (
 
 func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
 	for died, want := range map[bool]string{true: "resume", false: ""} {
-		p := whole(3)
+		p := healthyPool(3)
 		p.Halted, p.Failed, p.FellSilent = "zk-1 was not proven", "zk-1", died
 		if got := steps(p.Plan(now)); got != want {
 			t.Errorf("died: %t: got %q, want %q", died, got, want)
@@ -21,23 +21,26 @@ func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
 	}
 }
 
+// A halt for a dead machine carries its failure, so that the repair resumes the rollout. If the machine was itself created during the
+// rollout, the halt has no failure and stays.
 func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
 	for age, retries := range map[time.Duration]bool{3 * time.Hour: true, time.Hour: false} {
-		p := whole(3)
+		p := healthyPool(3)
 		p.Committed, p.Since = now.Add(-2*time.Hour), now.Add(-time.Hour)
 		s := &p.Slots[0]
 		s.Wanted, s.Behind = 2, p.Since
 		s.Holder = &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Created: timestamppb.New(now.Add(-age))}}
 		fail(s, provisionrv1.FailureKind_FAILURE_KIND_SILENT, "the agent is silent", p.Since)
 		if plan := p.Plan(now); steps(plan) != "halt" || (plan.Steps[0].Failure != nil) != retries {
-			t.Errorf("a machine of %s: got %+v", age, plan.Steps)
+			t.Errorf("machine age %s: got %+v, want a halt with a failure: %t", age, plan.Steps, retries)
 		}
 	}
 }
 
+// Recent maintenance prevents a halt only if it ended after the rollout began.
 func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
 	for ago, want := range map[time.Duration]string{3 * time.Minute: "halt", time.Minute: ""} {
-		p := whole(3)
+		p := healthyPool(3)
 		p.Since = now.Add(-2 * time.Minute)
 		p.Slots[0].Wanted, p.Slots[0].Released = 2, now.Add(-ago)
 		fail(&p.Slots[0], crashLoop, "it exits", now)

@@ -29,19 +29,19 @@ func (a *Answer) outcome(i int) *agentv1.CheckOutcome {
 // Judge describes the first failing check, or returns "" if the pool is healthy. A check on the pool as a whole is ignored unless
 // every machine ran it.
 func Judge(checks []*provisionrv1.Check, answers []*Answer) string {
-	asked, holds := map[string]int{}, map[string]int{}
+	asked, passed := map[string]int{}, map[string]int{}
 	for _, a := range answers {
 		for i, c := range a.Asked {
 			asked[c.GetName()]++
 			if o := a.outcome(i); o.GetHolds() {
-				holds[c.GetName()]++
+				passed[c.GetName()]++
 			} else if c.GetOn() == state.OnAll {
 				return fmt.Sprintf("check %s does not hold on %s: %s", c.GetName(), a.Machine, cmp.Or(o.GetFound(), "nothing"))
 			}
 		}
 	}
 	for _, c := range checks {
-		if why := poolview.CheckFault(c.GetName(), c.GetOn(), holds[c.GetName()]); why != "" && asked[c.GetName()] == len(answers) {
+		if why := poolview.CheckFault(c.GetName(), c.GetOn(), passed[c.GetName()]); why != "" && asked[c.GetName()] == len(answers) {
 			return why
 		}
 	}

@@ -13,7 +13,8 @@ import (
 // failedReplacements is how many replacements of one slot may fail to come up before that is taken to be the fault of their place.
 const failedReplacements = 2
 
-// Move is the state of a slot whose machine stays until a replacement in another place can take over.
+// Move is the state of a slot that moves to another place (provider or network). Its machine keeps serving until a replacement there
+// can take over.
 type Move struct {
 	// To names that place. HasReplacement is set once the slot has a machine there.
 	To             string
@@ -35,7 +36,7 @@ func (w *planner) failsToMove(s Slot) string {
 	case provisionrv1.FailureKind_FAILURE_KIND_BOOT:
 		fails = m.Failed >= failedReplacements && m.Failure.GetSince().AsTime().After(w.Since)
 	default:
-		fails = poolview.SeverityOf(m.Failure) != poolview.Starting && w.lasts(m.Failure)
+		fails = poolview.SeverityOf(m.Failure) != poolview.Starting && w.isPersistent(m.Failure)
 	}
 	cause := m.Doing
 	if m.Failure != nil {
@@ -50,13 +51,14 @@ func (w *planner) failsToMove(s Slot) string {
 	return ""
 }
 
-// KnowsLast reports whether rollout.last, if there is one, has been asked since the rollout began.
+// KnowsLast reports whether the command rollout.last, which selects the machines to change last, has run since the rollout began, or is
+// not set.
 func (p Pool) KnowsLast() bool { return len(p.Policy.GetLast()) == 0 || p.Health.At.After(p.Since) }
 
-// askLast finds the order of a move before it begins, because the slot that gets a replacement is the one that goes next.
+// askLast runs rollout.last before a move begins, because the order in which slots get replacements is the order in which they move.
 func (w *planner) askLast() {
 	if !w.KnowsLast() && (w.Moves || slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Move != nil })) {
-		w.ask()
+		w.requestChecks()
 	}
 }
 
@@ -87,7 +89,7 @@ func (w *planner) grantMoves(slots []Slot) {
 func (w *planner) explainMoves() {
 	for _, s := range w.Slots {
 		if m := s.Move; m != nil && m.Behind.IsZero() && m.Doing != "" {
-			w.waits(forMachine, s.Name, "%s moves to %s: %s", s.Name, m.To, m.Doing)
+			w.recordWait(forMachine, s.Name, "%s moves to %s: %s", s.Name, m.To, m.Doing)
 			return
 		}
 	}

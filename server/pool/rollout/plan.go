@@ -19,13 +19,13 @@ const (
 	warnAfter = time.Minute
 	// reportsWithin is how long a machine that goes last waits for the others to ask for their turns.
 	reportsWithin = 10 * time.Second
-	// fresh is how long check results stay valid. askAgain is the delay before failed checks are repeated.
-	fresh    = 10 * time.Second
-	askAgain = time.Second
-	// Checks that passed, but began before a machine's latest report, are repeated sooner: after askShare times their duration, but no less
-	// than askSoon. That bounds their cost while reports keep coming.
-	askSoon  = 100 * time.Millisecond
-	askShare = 3
+	// checksTTL is how long check results stay valid. recheckAfterFailure is the delay before failed checks are repeated.
+	checksTTL           = 10 * time.Second
+	recheckAfterFailure = time.Second
+	// Checks that passed, but began before a machine's latest report, are repeated sooner: after recheckFactor times their duration,
+	// but no less than minRecheckDelay. That bounds their cost while reports keep coming.
+	minRecheckDelay = 100 * time.Millisecond
+	recheckFactor   = 3
 )
 
 // Short names of the kinds of waits.
@@ -39,15 +39,16 @@ const (
 	forLock     = provisionrv1.WaitKind_WAIT_KIND_LOCK
 )
 
-// planner makes one plan.
+// planner computes the next steps of a rollout. It releases the newest generation to machines in waves, and grants turns: permissions
+// to interrupt a machine's service, limited by the disruption budget (safety.maxUnavailable).
 type planner struct {
 	Pool
 	Plan
 	now time.Time
 	// budget includes the turns of this plan.
 	budget poolview.Budget
-	// doubtful is set if the checks fail or their results are stale.
-	doubtful bool
+	// checksUnconfirmed is set if the checks fail or their results are stale.
+	checksUnconfirmed bool
 }
 
 // Plan returns the next steps. The same input yields the same steps.
@@ -73,8 +74,8 @@ func (p Pool) Plan(now time.Time) Plan {
 
 func (w *planner) step(s Step) { w.Steps = append(w.Steps, s) }
 
-// waits records why the rollout is held back, and returns the record. Only the first reason is kept.
-func (w *planner) waits(kind provisionrv1.WaitKind, slot, format string, args ...any) *provisionrv1.RolloutWait {
+// recordWait records why the rollout is waiting, and returns the record. Only the first reason is kept.
+func (w *planner) recordWait(kind provisionrv1.WaitKind, slot, format string, args ...any) *provisionrv1.RolloutWait {
 	wait := &provisionrv1.RolloutWait{Kind: kind, Slot: slot, Message: fmt.Sprintf(format, args...)}
 	w.Wait = cmp.Or(w.Wait, wait)
 	return wait
@@ -91,31 +92,31 @@ func (w *planner) due(t time.Time) bool {
 
 // healthy reports whether the pool's checks passed recently and after the given time. If not, it plans to run them again.
 func (w *planner) healthy(after time.Time) bool {
-	if !w.Asks {
+	if !w.HasChecks {
 		return true
 	}
-	known := w.Health.At.After(after) && !w.due(w.Health.At.Add(fresh+w.Health.Took))
+	known := w.Health.At.After(after) && !w.due(w.Health.At.Add(checksTTL+w.Health.Took))
 	if w.Health.Why != "" {
 		if w.Wait.GetKind() == forApproval {
 			w.Wait = nil // The pool's record shows a missing approval too, but only the leader knows of the checks.
 		}
-		w.waits(forChecks, "", "%s", w.Health.Why)
+		w.recordWait(forChecks, "", "%s", w.Health.Why)
 	} else if known {
 		return true
 	}
-	w.doubtful = true
-	w.ask()
+	w.checksUnconfirmed = true
+	w.requestChecks()
 	return false
 }
 
-// ask plans to run the pool's checks, unless they have just run.
-func (w *planner) ask() {
-	pause := askAgain
+// requestChecks plans to run the pool's checks, unless they have just run.
+func (w *planner) requestChecks() {
+	pause := recheckAfterFailure
 	if w.Health.Why == "" {
-		pause = min(max(askShare*w.Health.Took, askSoon), askAgain)
+		pause = min(max(recheckFactor*w.Health.Took, minRecheckDelay), recheckAfterFailure)
 	}
-	if w.due(w.Health.At.Add(pause)) && !slices.ContainsFunc(w.Steps, func(s Step) bool { return s.Op == Ask }) {
-		w.step(Step{Op: Ask})
+	if w.due(w.Health.At.Add(pause)) && !slices.ContainsFunc(w.Steps, func(s Step) bool { return s.Op == RunChecks }) {
+		w.step(Step{Op: RunChecks})
 	}
 }
 
@@ -123,7 +124,7 @@ func (w *planner) ask() {
 func (w *planner) endTurns() {
 	for _, s := range w.Slots {
 		if !s.WatchedUntil.IsZero() {
-			w.waits(forWatch, s.Name, "%s is watched for %s after it started a service", s.Name, Watch(w.Policy)).Until = timestamppb.New(s.WatchedUntil)
+			w.recordWait(forWatch, s.Name, "%s is watched for %s after it started a service", s.Name, Watch(w.Policy)).Until = timestamppb.New(s.WatchedUntil)
 		}
 		if s.Turn != nil && (s.AtRest || s.Finished) && w.healthy(s.Reported) {
 			w.step(Step{Op: End, Machine: s.Machine})
@@ -131,7 +132,8 @@ func (w *planner) endTurns() {
 	}
 }
 
-// sort puts machines into the order in which they are changed.
+// sort puts slots into the order in which they are changed. In decreasing priority: machines that a load balancer has a problem with go
+// first, those selected by rollout.last and then busy ones go last, degraded ones go first, and ties are broken by index.
 func (w *planner) sort(slots []Slot) {
 	slices.SortStableFunc(slots, func(a, b Slot) int {
 		return cmp.Or(trueLast(a.Unbalanced == nil, b.Unbalanced == nil), trueLast(w.Health.Last[a.Machine], w.Health.Last[b.Machine]),
@@ -159,11 +161,11 @@ func (w *planner) grantTurns() {
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
 		case s.CannotDrain != nil:
-			w.waits(forMachine, s.Name, "%s gets no turn while it cannot be drained: %s", s.Name, findings.Line(s.CannotDrain))
+			w.recordWait(forMachine, s.Name, "%s gets no turn while it cannot be drained: %s", s.Name, findings.Line(s.CannotDrain))
 		case s.Works() && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
 			moving = append(moving, s)
 		case s.Busy && s.Want.Kind != Replace && s.Want.Kind != HandOver:
-			w.waits(forMachine, s.Name, "%s must finish its job first", s.Name)
+			w.recordWait(forMachine, s.Name, "%s must finish its job first", s.Name)
 		case s.Ready && w.Halted != "" && !s.Want.PassesHalt:
 		case s.Ready:
 			ready = append(ready, s)
@@ -211,15 +213,16 @@ func (w *planner) mayBegin(room bool) bool {
 	switch open, next := Within(w.Policy.GetWindows(), w.now); {
 	case w.Paused != "":
 	case w.Leaver != "":
-		// It may be the ensemble's leader, and members that were reconfigured without it would stop following it.
-		w.waits(forMachine, w.Leaver, "%s must finish draining first", w.Leaver)
+		// The leaving machine may lead a quorum, such as ZooKeeper's, and members that were reconfigured without it would stop
+		// following it.
+		w.recordWait(forMachine, w.Leaver, "%s must finish draining first", w.Leaver)
 	case !room:
 		w.explainBudget()
 	case !open:
 		w.due(next)
-		w.waits(forWindow, "", "the next maintenance window opens at %s", next.Format(time.RFC3339)).Until = timestamppb.New(next)
+		w.recordWait(forWindow, "", "the next maintenance window opens at %s", next.Format(time.RFC3339)).Until = timestamppb.New(next)
 	default:
-		return !w.doubtful && w.healthy(time.Time{})
+		return !w.checksUnconfirmed && w.healthy(time.Time{})
 	}
 	return false
 }
@@ -232,18 +235,18 @@ func (w *planner) explainBudget() {
 		}
 		if s.Hold != nil {
 			line := findings.HoldLine(s.Name, s.Hold)
-			w.waits(forBudget, s.Name, "safety.maxUnavailable is %d, and %s", w.MaxUnavailable, line).Until = s.Hold.GetUntil()
+			w.recordWait(forBudget, s.Name, "safety.maxUnavailable is %d, and %s", w.MaxUnavailable, line).Until = s.Hold.GetUntil()
 			return
 		}
 		why := cmp.Or(findings.Line(s.Failure), findings.Line(s.Unbalanced), "it is coming up")
-		wait := w.waits(forBudget, s.Name, "%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, why, w.MaxUnavailable)
+		wait := w.recordWait(forBudget, s.Name, "%s does not serve (%s), and safety.maxUnavailable is %d", s.Name, why, w.MaxUnavailable)
 		if s.Down && w.due(s.Failure.GetSince().AsTime().Add(warnAfter)) {
-			w.Held = wait.GetMessage()
+			w.Warning = wait.GetMessage()
 		}
 		return
 	}
 	if w.MaxUnavailable == 0 {
-		w.Held = w.waits(forBudget, "", "safety.maxUnavailable is 0: nothing that works is interrupted").GetMessage()
+		w.Warning = w.recordWait(forBudget, "", "safety.maxUnavailable is 0: nothing that works is interrupted").GetMessage()
 	}
 }
 
@@ -251,7 +254,7 @@ func (w *planner) explainBudget() {
 func (w *planner) explainUnapproved() {
 	for _, s := range w.Slots {
 		if f := s.Unapproved; f != nil {
-			w.Held = w.waits(forMachine, s.Name, "%s; %s", f.GetCause(), f.GetNext()).GetMessage()
+			w.Warning = w.recordWait(forMachine, s.Name, "%s; %s", f.GetCause(), f.GetNext()).GetMessage()
 			return
 		}
 	}
@@ -261,7 +264,7 @@ func (w *planner) explainUnapproved() {
 func (w *planner) explainHolds() {
 	for _, s := range w.Slots {
 		if s.HeldByHand() && s.Proven != w.Generation {
-			w.waits(forMachine, s.Name, "%s", findings.HoldLine(s.Name, s.Hold)).Until = s.Hold.GetUntil()
+			w.recordWait(forMachine, s.Name, "%s", findings.HoldLine(s.Name, s.Hold)).Until = s.Hold.GetUntil()
 		}
 	}
 }
@@ -279,16 +282,16 @@ func (w *planner) resize() {
 	var reported time.Time
 	for _, s := range w.Slots {
 		if !s.AtRest || s.Turn != nil {
-			w.waits(forMachine, s.Name, "%s must be up to date before the pool is resized to %d machines", s.Name, w.Size)
+			w.recordWait(forMachine, s.Name, "%s must be up to date before the pool is resized to %d machines", s.Name, w.Size)
 			return
 		}
 		reported = later(reported, s.Reported)
 	}
 	switch {
 	case w.Moves:
-		w.waits(forMachine, "", "the pool must finish its move before it is resized to %d machines", w.Size)
+		w.recordWait(forMachine, "", "the pool must finish its move before it is resized to %d machines", w.Size)
 	case w.Leaving > 0:
-		w.waits(forMachine, "", "%d machines must be removed before the pool is resized to %d", w.Leaving, w.Size)
+		w.recordWait(forMachine, "", "%d machines must be removed before the pool is resized to %d", w.Leaving, w.Size)
 	case w.Paused != "", !w.healthy(reported):
 	case w.Size > w.Members:
 		w.step(Step{Op: Resize, Members: min(w.Size, w.Members+step)})
@@ -302,7 +305,7 @@ func (w *planner) markDone() {
 	if w.Done || w.Settled != w.Generation || w.Members != w.Size || len(w.Slots) == 0 {
 		return
 	}
-	if w.Halted != "" || w.doubtful {
+	if w.Halted != "" || w.checksUnconfirmed {
 		return // The pool is not up to date while it is halted, or while the last turn waits for its checks.
 	}
 	for _, s := range w.Slots {
@@ -311,7 +314,7 @@ func (w *planner) markDone() {
 		}
 	}
 	if i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Remains != "" }); i >= 0 {
-		w.waits(forMachine, w.Slots[i].Name, "the move ends when nothing is left behind: %s", w.Slots[i].Remains)
+		w.recordWait(forMachine, w.Slots[i].Name, "the move ends when nothing is left behind: %s", w.Slots[i].Remains)
 		return
 	}
 	w.step(Step{Op: Done})

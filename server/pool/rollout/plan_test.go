@@ -20,8 +20,8 @@ import (
 
 var now = time.Date(2026, 12, 21, 12, 0, 0, 0, time.UTC) // a Monday
 
-// whole is a pool of machines that are right, with a generation of which they know nothing yet.
-func whole(n int) rollout.Pool {
+// healthyPool returns a pool of n healthy machines on generation 1, with a generation 2 that has not been released yet.
+func healthyPool(n int) rollout.Pool {
 	p := rollout.Pool{Name: "zk", Generation: 2, Settled: 1, Size: uint32(n), Members: uint32(n), MaxUnavailable: 1}
 	for i := range n {
 		p.Slots = append(p.Slots, rollout.Slot{
@@ -65,6 +65,8 @@ func steps(p rollout.Plan) string {
 	return strings.Join(out, ", ")
 }
 
+// TestPlan edits a healthy pool and checks the planned steps (want) and the reason for waiting (waits). "release m-1" gives that
+// machine the new generation, "release" gives it to all, "begin" and "end" delimit an interruption, and "ask" runs the health checks.
 func TestPlan(t *testing.T) {
 	restart := rollout.Want{Kind: rollout.InPlace, Reason: "restart zookeeper.service"}
 	released := func(p *rollout.Pool, i int) { p.Slots[i].Wanted = 2 }
@@ -84,7 +86,7 @@ func TestPlan(t *testing.T) {
 	}{
 		{name: "one machine tries it", want: "release m-1"},
 		{name: "the others wait for it", change: func(p *rollout.Pool) { released(p, 0) }},
-		{name: "one that audits holds up no wave", want: "release", change: func(p *rollout.Pool) {
+		{name: "a machine in audit mode does not block a wave", want: "release", change: func(p *rollout.Pool) {
 			proven(p, 0)
 			released(p, 1)
 			s := &p.Slots[1]
@@ -100,11 +102,11 @@ func TestPlan(t *testing.T) {
 			p.Policy = &provisionrv1.RolloutPolicy{Waves: []string{"1", "20%"}}
 			proven(p, 0)
 		}},
-		{name: "a person", waits: "generation 2 needs approval to continue: `provisionr rollout resume zk`", change: func(p *rollout.Pool) {
+		{name: "waits for approval", waits: "generation 2 needs approval to continue: `provisionr rollout resume zk`", change: func(p *rollout.Pool) {
 			p.Policy = &provisionrv1.RolloutPolicy{Pause: true}
 			proven(p, 0)
 		}},
-		{name: "a person said yes", want: "release", change: func(p *rollout.Pool) {
+		{name: "approved", want: "release", change: func(p *rollout.Pool) {
 			p.Policy, p.Approved = &provisionrv1.RolloutPolicy{Pause: true}, true
 			proven(p, 0)
 		}},
@@ -124,7 +126,7 @@ func TestPlan(t *testing.T) {
 		{name: "checks from before the change release nothing", want: "ask", change: func(p *rollout.Pool) {
 			proven(p, 0)
 			p.Slots[0].Reported = now.Add(-time.Second)
-			p.Asks, p.Health = true, rollout.Health{At: now.Add(-2 * time.Second)}
+			p.HasChecks, p.Health = true, rollout.Health{At: now.Add(-2 * time.Second)}
 		}},
 		{name: "one turn at a time", want: "begin m-1", change: func(p *rollout.Pool) {
 			settled(p)
@@ -134,24 +136,24 @@ func TestPlan(t *testing.T) {
 		}},
 		{name: "the leader of the ensemble last", want: "begin m-2", change: func(p *rollout.Pool) {
 			settled(p)
-			p.Asks, p.Health = true, rollout.Health{At: now.Add(-time.Second), Last: map[string]bool{"m-1": true}}
+			p.HasChecks, p.Health = true, rollout.Health{At: now.Add(-time.Second), Last: map[string]bool{"m-1": true}}
 			for i := range p.Slots {
 				p.Slots[i].AtRest, p.Slots[i].Want = false, restart
 			}
 		}},
-		{name: "answers that took long are as good", want: "begin m-2", change: func(p *rollout.Pool) {
+		{name: "slow check results are still valid", want: "begin m-2", change: func(p *rollout.Pool) {
 			settled(p)
-			p.Asks, p.Health = true, rollout.Health{At: now.Add(-time.Minute), Took: 55 * time.Second, Last: map[string]bool{"m-1": true}}
+			p.HasChecks, p.Health = true, rollout.Health{At: now.Add(-time.Minute), Took: 55 * time.Second, Last: map[string]bool{"m-1": true}}
 			for i := range p.Slots {
 				p.Slots[i].AtRest, p.Slots[i].Want = false, restart
 			}
 		}},
-		{name: "none while another is missed", waits: "zk-3 does not serve (its disk is full), and safety.maxUnavailable is 1", change: func(p *rollout.Pool) {
+		{name: "no turn while another is down", waits: "zk-3 does not serve (its disk is full), and safety.maxUnavailable is 1", change: func(p *rollout.Pool) {
 			settled(p)
 			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 			fail(&p.Slots[2], step, "its disk is full", now)
 		}},
-		{name: "what fails is mended first", want: "begin m-3", waits: "zk-3 does not serve (bad file), and safety.maxUnavailable is 1", change: func(p *rollout.Pool) {
+		{name: "a failing machine goes first", want: "begin m-3", waits: "zk-3 does not serve (bad file), and safety.maxUnavailable is 1", change: func(p *rollout.Pool) {
 			settled(p)
 			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 			fail(&p.Slots[2], step, "bad file", now)
@@ -160,7 +162,7 @@ func TestPlan(t *testing.T) {
 		{name: "what fails gets the newest, in spite of the pool's checks", want: "release m-3", change: func(p *rollout.Pool) {
 			fail(&p.Slots[2], step, "bad file", now)
 			p.Since = now
-			p.Asks, p.Health = true, rollout.Health{At: now, Why: "no leader"}
+			p.HasChecks, p.Health = true, rollout.Health{At: now, Why: "no leader"}
 		}},
 		{name: "a trial that fails", want: "halt", change: func(p *rollout.Pool) {
 			released(p, 0)
@@ -200,7 +202,7 @@ func TestPlan(t *testing.T) {
 			proven(p, 0)
 			fail(&p.Slots[0], crashLoop, "crash loop", now)
 		}},
-		{name: "a failure long after holds the next wave", waits: "zk-1 has generation 2, and must be ready again before others get it", change: func(p *rollout.Pool) {
+		{name: "a failure long after blocks the next wave", waits: "zk-1 has generation 2, and must be ready again before others get it", change: func(p *rollout.Pool) {
 			proven(p, 0)
 			p.Slots[0].ProvenAt = now.Add(-time.Hour)
 			fail(&p.Slots[0], crashLoop, "crash loop", now)
@@ -225,7 +227,7 @@ func TestPlan(t *testing.T) {
 			p.Slots[0].AtRest, p.Slots[0].Turn = false, &provisionrv1.Turn{Reason: "x", Deadline: timestamppb.New(now)}
 		}},
 		{name: "a turn ends when the pool is healthy", want: "ask", change: func(p *rollout.Pool) {
-			p.Settled, p.Generation, p.Done, p.Asks = 1, 1, true, true
+			p.Settled, p.Generation, p.Done, p.HasChecks = 1, 1, true, true
 			p.Slots[0].Turn = &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
 		}},
 		{name: "a turn ends", want: "end m-1", change: func(p *rollout.Pool) {
@@ -253,7 +255,7 @@ func TestPlan(t *testing.T) {
 			p.Slots[3].Served, p.Slots[3].Ready, p.Slots[3].AtRest = false, false, false
 			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		}},
-		{name: "who leaves leaves first", waits: "zk-4 must finish draining first", change: func(p *rollout.Pool) {
+		{name: "a removed member drains first", waits: "zk-4 must finish draining first", change: func(p *rollout.Pool) {
 			p.Generation, p.Done, p.Leaving, p.Leaver = 1, true, 1, "zk-4"
 			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		}},
@@ -264,12 +266,12 @@ func TestPlan(t *testing.T) {
 		}},
 		{name: "not done while halted", change: func(p *rollout.Pool) { p.Generation, p.Halted = 1, "asked for by ann" }},
 		{name: "not done before the checks of the last turn", want: "ask", change: func(p *rollout.Pool) {
-			p.Generation, p.Asks, p.Slots[2].Turn = 1, true, &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
+			p.Generation, p.HasChecks, p.Slots[2].Turn = 1, true, &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
 		}},
 		{name: "done", want: "done", change: func(p *rollout.Pool) { p.Generation = 1 }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			p := whole(max(tt.size, 3))
+			p := healthyPool(max(tt.size, 3))
 			if tt.change != nil {
 				tt.change(&p)
 			}
@@ -291,12 +293,12 @@ func TestWindows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p := whole(3)
+		p := healthyPool(3)
 		p.Generation, p.Done, p.Policy = 1, true, &provisionrv1.RolloutPolicy{Windows: night}
 		p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		plan := p.Plan(moment)
 		if began := slices.ContainsFunc(plan.Steps, func(s rollout.Step) bool { return s.Op == rollout.Begin }); began != open {
-			t.Errorf("at %s: %v", at, began)
+			t.Errorf("at %s: restart began = %v, want %v", at, began, open)
 		}
 		if !open && !plan.Wake.After(moment) {
 			t.Errorf("at %s it wakes at %s", at, plan.Wake)
@@ -315,7 +317,7 @@ func TestWindowUntilMidnight(t *testing.T) {
 }
 
 // Safeguard: Failing machines do not advance a rollout that is paused or awaits approval, except for a correction.
-func TestBrakesHoldWhileMachinesFail(t *testing.T) {
+func TestPauseAndApprovalApplyToFailingMachines(t *testing.T) {
 	before, after := now.Add(-time.Minute), now.Add(-time.Second)
 	outage := func(p *rollout.Pool, since time.Time) {
 		for i := range p.Slots {
@@ -355,7 +357,7 @@ func TestBrakesHoldWhileMachinesFail(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			plan := func(approval bool, paused string) string {
-				p := whole(3)
+				p := healthyPool(3)
 				p.Generation, p.Since, p.Unproven = 3, now.Add(-10*time.Second), map[uint64]bool{2: true, 3: true}
 				p.Policy, p.Paused = &provisionrv1.RolloutPolicy{Pause: approval}, paused
 				tt.change(&p)
@@ -378,8 +380,8 @@ func TestOnlyQuickChecksThatPassedAreRepeatedSoon(t *testing.T) {
 		{"", 500 * time.Millisecond, time.Second},
 		{"no leader", time.Millisecond, time.Second},
 	} {
-		p := whole(3)
-		p.Asks, p.Health = true, rollout.Health{At: now.Add(-c.took), Took: c.took, Why: c.why}
+		p := healthyPool(3)
+		p.HasChecks, p.Health = true, rollout.Health{At: now.Add(-c.took), Took: c.took, Why: c.why}
 		p.Slots[0].Wanted, p.Slots[0].Proven, p.Slots[0].Reported = 2, 2, now
 		if got := p.Plan(now).Wake.Sub(p.Health.At); got != c.want {
 			t.Errorf("%+v: the checks are repeated after %s", c, got)
@@ -389,8 +391,8 @@ func TestOnlyQuickChecksThatPassedAreRepeatedSoon(t *testing.T) {
 
 func TestLastMachineDoesNotOvertakeByReportingSooner(t *testing.T) {
 	for behind, want := range map[time.Duration]string{time.Second: "", time.Minute: "begin m-1"} {
-		p := whole(2)
-		p.Settled, p.Asks, p.Health = 2, true, rollout.Health{At: now, Last: map[string]bool{"m-1": true}}
+		p := healthyPool(2)
+		p.Settled, p.HasChecks, p.Health = 2, true, rollout.Health{At: now, Last: map[string]bool{"m-1": true}}
 		leader, follower := &p.Slots[0], &p.Slots[1]
 		leader.Wanted, leader.AtRest, leader.Want = 2, false, rollout.Want{Kind: rollout.InPlace}
 		follower.Wanted, follower.AtRest, follower.Behind = 2, false, now.Add(-behind)

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// Pool is what a plan depends on.
+// Pool is the input of a rollout plan. A rollout releases a generation (a version of the pool's spec) in waves, and grants machines
+// turns (permission to interrupt their service) until all have proven it.
 type Pool struct {
 	Name string
 	// Generation is the newest generation. Settled is the newest one that has been released to all machines.
@@ -26,20 +27,21 @@ type Pool struct {
 	Policy         *provisionrv1.RolloutPolicy
 	// Halted is why the rollout has stopped, and Paused why no turns are granted. Both are normally empty.
 	Halted, Paused string
-	// Failed is the slot whose machine halted it. FellSilent is set if it did so by that, which may have nothing to do with the generation.
+	// Failed is the slot whose machine halted the rollout. FellSilent is set if the cause was a disconnected agent, which may be
+	// unrelated to the generation.
 	Failed     string
 	FellSilent bool
-	// Committed is when Generation was.
+	// Committed is when Generation was committed.
 	Committed time.Time
 	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
 	Approved, Done bool
-	// EverProven is set if an earlier generation was.
+	// EverProven is set if an earlier generation was proven on all machines.
 	EverProven bool
 	// Unproven holds the generations whose change has yet to be proven on all machines.
 	Unproven map[uint64]bool
 	// Moves is set if the newest generation names other places than the settled one.
 	Moves bool
-	// Secrets names those whose value the newest generation changes.
+	// Secrets lists the secrets whose value the newest generation changes.
 	Secrets []string
 	// Locked is set if the newest generation has a package lock. While that is pending, Unresolved is the generation's spec, and
 	// LockFailure says why the last attempt to resolve it failed.
@@ -54,9 +56,9 @@ type Pool struct {
 	Slots []Slot
 	// Leaver names a scaled-away machine that has not drained yet, if any. The other members are reconfigured after it has.
 	Leaver string
-	// Asks is set if the pool has checks or a rollout.last command. Health holds their results.
-	Asks   bool
-	Health Health
+	// HasChecks is set if the pool has checks or a rollout.last command. Health holds their results.
+	HasChecks bool
+	Health    Health
 }
 
 // Of returns the part of a Pool that comes from its record. The caller adds the machines and check results.
@@ -78,9 +80,9 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
 		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
 		Locked: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(), OtherAptSettings: otherApt,
-		Undo:  spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
-		Moves: !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
-		Asks:  len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
+		Undo:      spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
+		Moves:     !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
+		HasChecks: len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
 	}
 }
 
@@ -89,9 +91,12 @@ func (p Pool) NeedsApproval() bool { return p.Policy.GetPause() && !p.Approved }
 
 // Withholds reports whether a pause or a halt keeps a failing machine from being repaired in a way that would apply its pending change.
 func (p Pool) Withholds(s poolview.Slot) bool {
-	// A pause lets a turn finish. In a halt, a turn may be that of a run, and is no leave to apply the change.
-	braked := p.Paused != "" && s.Turn == nil || p.Halted != "" && (s.Turn == nil || s.Name != p.Failed)
-	return braked && p.Unproven[s.Wanted] && s.Proven != s.Wanted
+	// A pause lets a turn that has begun finish. During a halt, a turn may belong to a workflow run, so it permits the change only on
+	// the slot that caused the halt.
+	paused := p.Paused != "" && s.Turn == nil
+	halted := p.Halted != "" && (s.Turn == nil || s.Name != p.Failed)
+	changePending := p.Unproven[s.Wanted] && s.Proven != s.Wanted
+	return (paused || halted) && changePending
 }
 
 // Slot is a slot of the pool's view, with what only the leader knows of it.
@@ -101,7 +106,7 @@ type Slot struct {
 	Machine string
 	// AtRest is set if the machine is ready and has proven its target generation, with nothing pending.
 	AtRest bool
-	// Finished is set if a mismatched machine has nothing pending. Its turn can end, although it is not at rest.
+	// Finished is set if a degraded but serving machine has nothing pending. Its turn can end, although AtRest is false.
 	Finished bool
 	// Reported is the time of the agent's latest report.
 	Reported time.Time
@@ -134,11 +139,11 @@ func (s Slot) failing() bool {
 // away reports whether the machine is about to stop serving anyway, so that it can be given nothing to do.
 func (s Slot) away() bool { return s.Interrupting || s.Leaving }
 
-// Want is something that interrupts a machine's service.
+// Want is an interruption of service that a machine needs.
 type Want struct {
 	Kind   Kind
 	Reason string
-	// PassesHalt is set if a run wants it, unless [HaltKeeps] the machine.
+	// PassesHalt is set if the interruption is for a workflow run and may proceed while the rollout is halted: see [HaltKeeps].
 	PassesHalt bool
 }
 
@@ -188,8 +193,8 @@ const (
 	Resize Op = "resize"
 	// Done records that the newest generation is proven on all machines.
 	Done Op = "done"
-	// Ask runs the checks again.
-	Ask Op = "ask"
+	// RunChecks runs the checks again.
+	RunChecks Op = "ask"
 )
 
 // Step is one thing to do. Repeating it is harmless.
@@ -208,10 +213,11 @@ type Step struct {
 // Plan is what to do next.
 type Plan struct {
 	Steps []Step
-	// Wait is why the rollout is held back. It is nil if the view of the pool says it all: machines are at work, or it is paused or halted.
+	// Wait is why the rollout is waiting. It is nil if the pool's status already explains that: machines are changing, or the rollout
+	// is paused or halted.
 	Wait *provisionrv1.RolloutWait
-	// Held is set if the rollout waits for something that may need an operator, such as a failing machine.
-	Held string
+	// Warning is set if the rollout waits for something that may need an operator, such as a failing machine.
+	Warning string
 	// Wake is when the plan changes by the passing of time alone; zero means never.
 	Wake time.Time
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/rollout"
 )
 
-// machine is what a machine of a world does, beside what is known of it.
+// machine is the actual state of a simulated machine, which the planner does not see.
 type machine struct {
 	// runs is the generation that its service was started with.
 	runs uint64
@@ -21,15 +21,15 @@ type machine struct {
 	broken bool
 }
 
-// world is a pool whose machines do what they are told, a step at a time.
-type world struct {
+// simulation simulates a pool whose machines follow the planned steps.
+type simulation struct {
 	rollout.Pool
 	t        *rapid.T
 	now      time.Time
 	machines []machine
 	// bad are the generations with which no service starts.
 	bad map[uint64]bool
-	// unhealthy says that the pool's checks do not hold.
+	// unhealthy makes the pool's checks fail.
 	unhealthy bool
 	// outage says that every machine fails a check for an outside reason, while its service runs.
 	outage bool
@@ -37,8 +37,8 @@ type world struct {
 	unapproved int
 }
 
-// act takes the steps of a plan that are not lost, as the leader would commit them.
-func (w *world) act(lost func() bool) (idle bool) {
+// applyPlan plans once and applies each step for which lost returns false. It reports whether the plan was empty.
+func (w *simulation) applyPlan(lost func() bool) (idle bool) {
 	plan := w.Plan(w.now)
 	for _, s := range plan.Steps {
 		if lost() {
@@ -65,7 +65,7 @@ func (w *world) act(lost func() bool) (idle bool) {
 		case rollout.Done:
 			w.Done = true
 			clear(w.Unproven)
-		case rollout.Ask:
+		case rollout.RunChecks:
 			w.Health = rollout.Health{At: w.now, Why: map[bool]string{true: "no leader"}[w.unhealthy]}
 		}
 	}
@@ -73,7 +73,7 @@ func (w *world) act(lost func() bool) (idle bool) {
 }
 
 // release checks the pause and the approval at the moment when a machine gets the newest generation.
-func (w *world) release(i int) {
+func (w *simulation) release(i int) {
 	s := &w.Slots[i]
 	corrects := !s.Ready && w.Unproven[w.machines[i].runs]
 	switch {
@@ -88,8 +88,8 @@ func (w *world) release(i int) {
 	s.Wanted = w.Generation
 }
 
-// begin checks the brakes and the budget at the moment when a turn is given.
-func (w *world) begin(s rollout.Step) {
+// begin grants a turn, and fails the test if that violates a pause, a halt, the health checks or the budget.
+func (w *simulation) begin(s rollout.Step) {
 	slot := w.slot(s.Machine)
 	slot.Turn = &provisionrv1.Turn{Reason: s.Reason, Since: timestamppb.New(w.now), Deadline: timestamppb.New(s.Deadline)}
 	pending := w.machines[slot.Index-1].runs != slot.Wanted && w.Unproven[slot.Wanted]
@@ -99,7 +99,7 @@ func (w *world) begin(s rollout.Step) {
 	if !slot.Ready {
 		return
 	}
-	if w.Asks && w.unhealthy && w.Health.Why != "" {
+	if w.HasChecks && w.unhealthy && w.Health.Why != "" {
 		w.t.Fatalf("%s is interrupted although the pool is not healthy", slot.Name)
 	}
 	missed := 0
@@ -113,7 +113,7 @@ func (w *world) begin(s rollout.Step) {
 	}
 }
 
-func (w *world) slot(id string) *rollout.Slot {
+func (w *simulation) slot(id string) *rollout.Slot {
 	for i := range w.Slots {
 		if w.Slots[i].Machine == id {
 			return &w.Slots[i]
@@ -123,8 +123,8 @@ func (w *world) slot(id string) *rollout.Slot {
 	return nil
 }
 
-// move has every machine do what it may, and look at itself.
-func (w *world) move() {
+// tick advances the simulation by a second: each machine applies its generation if it may, and reports its state.
+func (w *simulation) tick() {
 	for i := range w.Slots {
 		s, m := &w.Slots[i], &w.machines[i]
 		serves := !m.broken && !w.bad[m.runs]
@@ -154,14 +154,16 @@ func (w *world) move() {
 	w.now = w.now.Add(time.Second)
 }
 
-// TestAnyHistory draws changes, good and bad, machines that fail by themselves, checks that do not hold, pauses and steps that are
-// lost: the budget, the pause and the approval hold at every step, and when the faults are over everything becomes what it should be and rests.
+// TestAnyHistory simulates random good and bad changes, machine failures, failing checks, pauses and lost steps. Every step must
+// respect the budget, the pause and the approval. When the faults stop, all machines must reach the newest generation and the plan must
+// become empty.
+//
 // Safeguard: In random sequences of changes and failures, no turn makes a rollout exceed maxUnavailable.
 func TestAnyHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 7).Draw(t, "machines")
-		w := &world{Pool: whole(n), t: t, now: now, machines: make([]machine, n), bad: map[uint64]bool{}}
-		w.MaxUnavailable, w.Asks = rapid.IntRange(1, 3).Draw(t, "budget"), rapid.Bool().Draw(t, "checks")
+		w := &simulation{Pool: healthyPool(n), t: t, now: now, machines: make([]machine, n), bad: map[uint64]bool{}}
+		w.MaxUnavailable, w.HasChecks = rapid.IntRange(1, 3).Draw(t, "budget"), rapid.Bool().Draw(t, "checks")
 		for i := range w.machines {
 			w.machines[i].runs = 1
 		}
@@ -190,8 +192,8 @@ func TestAnyHistory(t *testing.T) {
 			case 7:
 				w.Approved = true
 			}
-			w.act(func() bool { return rapid.IntRange(0, 3).Draw(t, "lost") == 0 })
-			w.move()
+			w.applyPlan(func() bool { return rapid.IntRange(0, 3).Draw(t, "lost") == 0 })
+			w.tick()
 		}
 		w.unhealthy, w.outage, w.Paused = false, false, ""
 		for i := range w.machines {
@@ -201,16 +203,16 @@ func TestAnyHistory(t *testing.T) {
 		w.Approved = true
 		quiet := 0
 		for range 40 * n {
-			if w.act(func() bool { return false }) {
+			if w.applyPlan(func() bool { return false }) {
 				quiet++
 			} else {
 				quiet = 0
 			}
-			w.move()
+			w.tick()
 		}
 		for _, s := range w.Slots {
 			if !s.AtRest || s.Proven != w.Generation || s.Turn != nil {
-				t.Fatalf("%s has generation %d of %d, right %v, turn %v: %s", s.Name, s.Proven, w.Generation, s.AtRest, s.Turn, fmt.Sprint(w.Plan(w.now)))
+				t.Fatalf("%s has generation %d of %d, at rest %v, turn %v: %s", s.Name, s.Proven, w.Generation, s.AtRest, s.Turn, fmt.Sprint(w.Plan(w.now)))
 			}
 		}
 		if quiet < 3 {

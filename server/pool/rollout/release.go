@@ -11,46 +11,48 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 )
 
-// release gives the newest generation to the next machines.
+// release gives the newest generation to the next wave of machines. For example, with ten machines and waves of "1" and "20%", one
+// machine gets it, then two more, and then the rest. Each wave must prove the generation first. With the last wave it becomes
+// "settled", so that new machines get it too.
 func (w *planner) release() {
 	if w.Settled == w.Generation {
 		return
 	}
-	var has, others []Slot
+	var released, others []Slot
 	serving := false
 	for _, s := range w.Slots {
 		if findings.Audits(s.Failure) {
-			continue // It would hold up its wave for ever. It gets the generation with the last one.
+			continue // A machine in audit mode would block its wave for ever, so it gets the generation with the last wave.
 		}
 		serving = serving || s.Served
 		if s.Wanted == w.Generation {
-			has = append(has, s)
+			released = append(released, s)
 		} else {
 			others = append(others, s)
 		}
 	}
 	switch {
-	case !serving && !w.holdsEmpty():
+	case !serving && !w.blocksReleaseToEmptyPool():
 		w.step(Step{Op: Release})
 	case w.Halted != "", !serving, w.Moves && !w.KnowsLast():
 	case w.Unresolved != nil:
-		w.awaitLock(has, others)
+		w.awaitLock(released, others)
 	case w.Paused != "":
 		w.releaseCorrection(others)
-	case w.releaseToFailing(len(has), others):
-	case len(has) == 0 || w.firstWaveIncomplete(len(has)) || w.passed(has):
-		w.releaseWave(len(has), others)
+	case w.releaseToFailing(len(released), others):
+	case len(released) == 0 || w.firstWaveIncomplete(len(released)) || w.wavePassed(released):
+		w.releaseWave(len(released), others)
 	}
 }
 
-// holdsEmpty reports whether a pool in which nothing serves keeps its proven generation for the machines to come. Otherwise a way
-// through size 0 would get any change past every brake.
-func (w *planner) holdsEmpty() bool {
+// blocksReleaseToEmptyPool reports whether a pool without serving machines must keep its proven generation for new machines. Otherwise scaling to 0
+// and back would bypass a halt, a pause or a required approval.
+func (w *planner) blocksReleaseToEmptyPool() bool {
 	return w.EverProven && (w.Halted != "" || w.Paused != "" || w.NeedsApproval())
 }
 
-// ahead reports whether a machine was in a first wave, so that it has left the settled generation already.
-func (w *planner) ahead(s Slot) bool { return s.Wanted > w.Settled }
+// inEarlyWave reports whether a machine was in a first wave, so that it has left the settled generation already.
+func (w *planner) inEarlyWave(s Slot) bool { return s.Wanted > w.Settled }
 
 // releaseCorrection lets the newest generation past a pause, to the machines that an earlier one had broken when it was committed. Each
 // gets its turn first, because the pause grants none for a change.
@@ -68,23 +70,28 @@ func (w *planner) releaseCorrection(others []Slot) {
 	w.releaseTo(machines)
 }
 
-// releaseToFailing gives the newest generation to the machines that it may fix, and reports whether there are any. Those that an
-// earlier generation broke always get it. Those that were failing for another reason get it too, but without approval only as its
-// first wave. A failure that is younger than the generation is no reason to hurry it. Neither is one that leaves a machine
-// serving: a whole pool can have it, and a bad change would then reach all machines at once.
-func (w *planner) releaseToFailing(has int, others []Slot) bool {
+// releaseToFailing releases the newest generation early to failing machines that it may fix, and reports whether there are any. When
+// generation 3 is committed:
+//
+//   - A machine that generation 2 broke always gets it.
+//   - A machine that was already down for another reason gets it too, but before a required approval only as part of the first wave.
+//   - A machine that fails later for another reason waits for its wave.
+//   - A degraded machine that still serves waits too, because a whole pool can be in that state and would get a bad change at once.
+func (w *planner) releaseToFailing(released int, others []Slot) bool {
 	// room is how many more may get this generation, and fresh how many more may leave the settled one.
 	room, fresh := len(others), len(others)
 	if w.NeedsApproval() {
-		room = waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) - has
-		fresh = room - len(slices.DeleteFunc(slices.Clone(others), func(s Slot) bool { return !w.ahead(s) }))
+		room = waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) - released
+		fresh = room - len(slices.DeleteFunc(slices.Clone(others), func(s Slot) bool { return !w.inEarlyWave(s) }))
 	}
 	var machines []string
 	for _, s := range others {
 		wasDown := w.failedBefore(s) && !s.Mismatched
-		if w.brokenByRollout(s) || wasDown && len(machines) < room && (w.ahead(s) || fresh > 0) {
+		fitsWave := len(machines) < room && (w.inEarlyWave(s) || fresh > 0)
+		mayBeFixed := wasDown && fitsWave
+		if w.brokenByRollout(s) || mayBeFixed {
 			machines = append(machines, s.Machine)
-			if !w.ahead(s) {
+			if !w.inEarlyWave(s) {
 				fresh--
 			}
 		}
@@ -111,43 +118,43 @@ func (w *planner) brokenByRollout(s Slot) bool {
 	return s.failing() && w.Unproven[s.Wanted] && !waits && s.blamesGeneration() && (s.Proven != s.Wanted || w.soonAfterProof(s))
 }
 
-// passed reports whether the machines that have the newest generation let the next wave begin.
-func (w *planner) passed(has []Slot) bool {
+// wavePassed reports whether the machines that have the newest generation let the next wave begin.
+func (w *planner) wavePassed(released []Slot) bool {
 	var since, reported time.Time
-	for _, s := range has {
+	for _, s := range released {
 		if s.Proven != w.Generation || s.Unbalanced != nil {
 			return false
 		}
 		if !s.Ready {
-			w.waits(forMachine, s.Name, "%s has generation %d, and must be ready again before others get it", s.Name, w.Generation)
+			w.recordWait(forMachine, s.Name, "%s has generation %d, and must be ready again before others get it", s.Name, w.Generation)
 			return false
 		}
 		// A machine that has recovered starts its time again.
 		since, reported = later(since, later(s.ProvenAt, s.Holder.GetStatus().GetSince().AsTime())), later(reported, s.Reported)
 	}
 	if healthyFor := w.Policy.GetHealthyFor().AsDuration(); !w.due(since.Add(healthyFor)) {
-		wait := w.waits(forWatch, "", "the machines that have generation %d must stay healthy for %s", w.Generation, healthyFor)
+		wait := w.recordWait(forWatch, "", "the machines that have generation %d must stay healthy for %s", w.Generation, healthyFor)
 		wait.Until = timestamppb.New(since.Add(healthyFor))
 		return false
 	}
 	if w.NeedsApproval() {
-		w.waits(forApproval, "", "generation %d needs approval to continue: `provisionr rollout resume %s`", w.Generation, w.Name)
+		w.recordWait(forApproval, "", "generation %d needs approval to continue: `provisionr rollout resume %s`", w.Generation, w.Name)
 		return false
 	}
 	return w.healthy(reported)
 }
 
 // releaseWave releases the generation to the machines of the next wave.
-func (w *planner) releaseWave(has int, others []Slot) {
+func (w *planner) releaseWave(released int, others []Slot) {
 	w.sort(others)
 	if w.NeedsApproval() {
 		// Each new generation would otherwise take the unapproved change to further machines.
-		slices.SortStableFunc(others, func(a, b Slot) int { return trueLast(w.ahead(b), w.ahead(a)) })
+		slices.SortStableFunc(others, func(a, b Slot) int { return trueLast(w.inEarlyWave(b), w.inEarlyWave(a)) })
 	}
-	// The waves go around a held machine, and the generation is not settled before it has followed.
+	// Waves skip a machine that is on hold, and the generation is not settled until that machine can get it too.
 	left := len(others)
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Hold != nil })
-	next := others[:min(len(others), waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), has)-has)]
+	next := others[:min(len(others), waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), released)-released)]
 	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
 	if len(next) == left && !slices.ContainsFunc(others, ignoresTurns) {
 		w.step(Step{Op: Release})

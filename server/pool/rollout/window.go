@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Within reports whether now is inside a window, and otherwise when the next one opens. An empty list is always open.
+// Within reports whether now is inside a maintenance window, and otherwise when the next one opens. An empty list is always open.
 func Within(windows []*provisionrv1.Window, now time.Time) (open bool, next time.Time) {
 	if len(windows) == 0 {
 		return true, time.Time{}
