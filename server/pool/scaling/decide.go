@@ -44,7 +44,8 @@ type Decision struct {
 	History History
 }
 
-// Decide returns the size that a pool should have now. It does not modify the history.
+// Decide returns the size that a pool should have now: the largest that it needed during the last shrinkAfter. For example, with
+// shrinkAfter 3m, a pool that needs 8 machines at 12:01 and 5 from 12:02 keeps 8 until 12:04. Decide does not modify history.
 func Decide(in Input, history History, now time.Time) Decision {
 	status, delay := in.need(now), in.Policy.GetShrinkAfter().AsDuration()
 	history = slices.Clone(history)
