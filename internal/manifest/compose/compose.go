@@ -1,7 +1,8 @@
-// Package compose puts the spec of each pool together before it is decoded. In this order, it sets the fields given on the command
-// line, resolves spec.extends, sets the variables given on the command line, and replaces each file's source with its content.
+// Package compose assembles the spec of each pool before it is decoded. In this order, it sets the fields given on the command line,
+// resolves spec.extends, sets the variables given on the command line, and replaces each file's source with its content.
 //
-// It works on YAML nodes, so that false and 0 can override, and a problem points to the file and line that caused it. It does no I/O.
+// It works on YAML nodes, so that an explicit false or 0 can override an inherited value, and so that errors point to the right file
+// and line. It does no I/O.
 package compose
 
 import (
@@ -12,17 +13,18 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 )
 
-// Inputs are what a client adds to the text of manifests. The zero value adds nothing.
+// Inputs are the overrides and local files that a client supplies along with manifests. The zero value supplies none.
 type Inputs struct {
-	// Fields are set in order, and inherited like those of the manifest.
+	// Fields are the --set overrides. They are applied in order, and are inherited like fields written in the manifest.
 	Fields []Field
-	// Variables replace those of the same name in every pool. The last of a name wins.
+	// Variables override the variables of the same name in every pool. If a name is repeated, the last value wins.
 	Variables []Variable
-	// Read returns the files of a source, given the name of the manifest that has it. If nil, sources stay, and validation refuses them.
+	// Read reads the local file or folder that spec.files[].source names in a manifest. If Read is nil, sources are left unresolved,
+	// and validation rejects them.
 	Read func(manifest, source string) ([]File, error)
 }
 
-// Problem is a fault at a node.
+// Problem is an error at a YAML node.
 type Problem struct {
 	At                  *yaml.Node
 	Path, Message, Hint string
@@ -30,43 +32,44 @@ type Problem struct {
 
 // Limits bound the work, because YAML aliases can make a small document arbitrarily large.
 type Limits struct {
-	// Merge and Total are the nodes that one merge and all merges may visit.
+	// Merge limits the nodes that one merge may visit, and Total the nodes that all merges may visit together.
 	Merge, Total int
 	Depth        int
 }
 
-// Set is the pools of all manifests that are read together.
+// Set contains the pools of all manifests that are read together, which may inherit from each other.
 type Set struct {
 	// Problems are those found so far.
 	Problems []Problem
 
 	inputs Inputs
 	limits Limits
-	// pools are by their documents, and named has the first of each name.
+	// pools indexes the pools by their YAML document, and named by name. If a name is repeated, named has the first pool.
 	pools map[*yaml.Node]*pool
 	named map[string]*pool
-	// variables has the last of each name in Inputs.Variables.
+	// variables indexes Inputs.Variables by name.
 	variables map[string]Variable
-	// reported holds the nodes and messages of Problems.
+	// reported deduplicates Problems by node and message.
 	reported map[Problem]bool
-	// declared holds the names of Inputs.Variables that a pool has.
+	// declared contains the names in Inputs.Variables that some pool declares.
 	declared    map[string]bool
 	visited     int
 	sourceBytes int
 }
 
 type pool struct {
-	name string
-	spec *yaml.Node
-	step step
+	name  string
+	spec  *yaml.Node
+	state resolveState
 }
 
-type step int
+// resolveState says how far a pool's spec.extends has been resolved.
+type resolveState int
 
 const (
-	written step = iota
-	inheriting
-	complete
+	unresolved resolveState = iota
+	resolving
+	resolved
 	cyclic
 )
 
@@ -93,24 +96,24 @@ func New(documents []*yaml.Node, inputs Inputs, limits Limits) *Set {
 	return s
 }
 
-// Complete returns a document as it is to be decoded, and how many nodes were visited for it. The result is nil for a pool that
-// inherits from itself.
+// Complete returns a document with its inheritance, variables and sources resolved, and the number of nodes that this visited. The
+// result is nil for a pool that inherits from itself.
 func (s *Set) Complete(root *yaml.Node) (result *yaml.Node, visited int) {
 	p := s.pools[root]
 	if p == nil {
 		return root, 0
 	}
 	before := s.visited
-	if s.inherit(p, nil); p.step == cyclic {
+	if s.inherit(p, nil); p.state == cyclic {
 		return nil, 0
 	}
 	spec := s.readSources(s.setVariables(p.spec))
 	return tree.With(tree.Unaliased(root), "spec", spec), s.visited - before
 }
 
-func (s *Set) complain(at *yaml.Node, path, hint, format string, args ...any) {
+func (s *Set) addProblem(at *yaml.Node, path, hint, format string, args ...any) {
 	p := Problem{At: at, Path: path, Message: fmt.Sprintf(format, args...), Hint: hint}
-	// The pools that inherit a fault would each repeat it.
+	// Report an error only once, even if several pools inherit it.
 	if key := (Problem{At: at, Message: p.Message}); !s.reported[key] {
 		s.reported[key] = true
 		s.Problems = append(s.Problems, p)

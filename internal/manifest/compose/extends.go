@@ -17,31 +17,32 @@ func TakesNames(field string) bool {
 	return slices.Contains([]string{"packages", "services", "groups", "users", "modules"}, field)
 }
 
-// inherit resolves spec.extends. An unknown name stays, for validation to report. waiting are the pools that wait for this one.
-func (s *Set) inherit(p *pool, waiting []string) {
-	if p.step != written {
+// inherit merges the pool named by p's spec.extends into p. It leaves an unknown name in place, for validation to report. chain lists
+// the pools whose resolution led to p, for reporting a cycle.
+func (s *Set) inherit(p *pool, chain []string) {
+	if p.state != unresolved {
 		return
 	}
 	extends := tree.Child(p.spec, "extends")
 	base := s.named[extends.Value]
 	if base == nil {
-		p.step = complete
+		p.state = resolved
 		return
 	}
-	p.step, waiting = inheriting, append(waiting, p.name)
-	s.inherit(base, waiting)
-	switch base.step {
-	case inheriting:
-		cycle := slices.Concat([]string{p.name}, waiting[slices.Index(waiting, base.name):])
-		s.complain(extends, "spec.extends", "remove one extends", "the pool inherits from itself: %s", strings.Join(cycle, " extends "))
-		p.step = cyclic
+	p.state, chain = resolving, append(chain, p.name)
+	s.inherit(base, chain)
+	switch base.state {
+	case resolving:
+		cycle := slices.Concat([]string{p.name}, chain[slices.Index(chain, base.name):])
+		s.addProblem(extends, "spec.extends", "remove one extends", "the pool inherits from itself: %s", strings.Join(cycle, " extends "))
+		p.state = cyclic
 	case cyclic:
-		p.step = cyclic
+		p.state = cyclic
 	default:
 		if merged, ok := s.merge(tree.Without(base.spec, notInherited...), tree.Without(p.spec, "extends")); ok {
 			p.spec = merged
 		}
-		p.step = complete
+		p.state = resolved
 	}
 }
 
@@ -51,7 +52,7 @@ func (s *Set) merge(base, own *yaml.Node) (*yaml.Node, bool) {
 	if s.visited > s.limits.Total {
 		return nil, false
 	}
-	// Either way of naming providers overrides the other.
+	// A pool that sets provider does not inherit providers, and vice versa.
 	switch {
 	case tree.Has(own, "provider"):
 		base = tree.Without(base, "providers", "providerPolicy")
@@ -68,8 +69,8 @@ type merger struct {
 	left, maxDepth int
 }
 
-// merge combines mappings key by key, and lists of named entries entry by entry. In all other cases own wins. field is the one of the
-// spec that the nodes are in.
+// merge combines an inherited node with the pool's own: mappings key by key, and lists of named entries entry by entry. In all other
+// cases own wins. field is the top-level field of the spec that contains the nodes.
 func (m *merger) merge(base, own *yaml.Node, field string, depth int) *yaml.Node {
 	base, own = tree.Unaliased(base), tree.Unaliased(own)
 	if m.left -= 1 + len(base.Content) + len(own.Content); m.left <= 0 || depth > m.maxDepth || base.Kind != own.Kind {
@@ -103,7 +104,7 @@ func (m *merger) mergeKeys(base, own *yaml.Node, field string, depth int) []*yam
 	return merged
 }
 
-// identity says which inherited entry an entry replaces.
+// identity is the key by which a list entry overrides an inherited one.
 type identity struct {
 	name string
 	// part tells the lines and blocks of one file apart. It is empty for a whole file.
@@ -121,23 +122,24 @@ func identify(entry *yaml.Node, field string) identity {
 	return id
 }
 
-// mergeEntries puts a pool's own entries before the inherited ones. Commands and the parts of a file take effect in order, so those
-// take the place of the entry that they replace, or else come last.
+// mergeEntries merges a pool's own list entries with inherited ones. Normally its own entries come first. The order of commands and of
+// the parts of a file matters, so each of those takes the position of the entry that it overrides, or else comes last. For example,
+// inherited commands [a, b] and own commands [c, b] give [a, b, c].
 func mergeEntries(base, own []*yaml.Node, field string) (merged []*yaml.Node) {
 	var ordered []*yaml.Node
-	first, place := map[identity]bool{}, map[identity]int{}
+	overridden, orderedIndex := map[identity]bool{}, map[identity]int{}
 	for _, entry := range own {
 		if id := identify(entry, field); field == "commands" || id.part != "" {
-			place[id], ordered = len(ordered), append(ordered, entry)
+			orderedIndex[id], ordered = len(ordered), append(ordered, entry)
 		} else {
-			first[id], merged = true, append(merged, entry)
+			overridden[id], merged = true, append(merged, entry)
 		}
 	}
 	for _, entry := range base {
 		id := identify(entry, field)
-		if i, ok := place[id]; ok {
+		if i, ok := orderedIndex[id]; ok {
 			merged, ordered[i] = append(merged, ordered[i]), nil
-		} else if !first[identity{name: id.name}] {
+		} else if !overridden[identity{name: id.name}] {
 			merged = append(merged, entry)
 		}
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 )
 
-// The limits of sources. Their content is part of the pool, which every server holds in 20 revisions, and of a request of 8 MiB.
+// Limits on sources, the local files and folders that spec.files[].source refers to. Their content is embedded in the pool, so it must
+// fit in a request of 8 MiB, and every server stores up to 20 revisions of it.
 const (
 	// MaxFileBytes repeats the limit of File.data, and MaxTextBytes that of File.content and File.template.
 	MaxFileBytes = 1 << 20
@@ -63,8 +64,8 @@ func (s *Set) readSources(spec *yaml.Node) *yaml.Node {
 		}
 		expanded, err := s.expand(entry, explicit, limit)
 		if err != nil {
-			s.complain(source, fmt.Sprintf("spec.files[%d].source", i), errs.HintOf(err), "%v", err)
-			// The entry stays, so that what refers to its path has no problem of its own.
+			s.addProblem(source, fmt.Sprintf("spec.files[%d].source", i), errs.HintOf(err), "%v", err)
+			// Keep an empty entry, so that references to its path do not cause further errors.
 			expanded = []*yaml.Node{tree.With(tree.Without(entry, "source", "render"), "content", tree.Text("", source))}
 		}
 		files.Content = append(files.Content, expanded...)
@@ -72,8 +73,8 @@ func (s *Set) readSources(spec *yaml.Node) *yaml.Node {
 	return tree.With(spec, "files", &files)
 }
 
-// expand returns the entries for one source. A file of a folder gives way to an explicit entry with its path. limit is how far
-// s.sourceBytes may grow.
+// expand returns one entry for each file of a source. It skips a file in a folder if the manifest has an explicit entry for its path.
+// limit is the maximum for s.sourceBytes.
 func (s *Set) expand(entry *yaml.Node, explicit map[string]bool, limit int) (entries []*yaml.Node, err error) {
 	source, target := tree.Child(entry, "source"), tree.Child(entry, "path")
 	files, err := s.inputs.Read(tree.File(source), source.Value)
@@ -82,18 +83,18 @@ func (s *Set) expand(entry *yaml.Node, explicit map[string]bool, limit int) (ent
 	}
 	size := s.sourceBytes
 	for _, f := range files {
-		one := tree.Without(entry, "source")
+		fileEntry := tree.Without(entry, "source")
 		if f.Below != "" && target.Value != "" {
 			below := path.Join(target.Value, f.Below)
 			if explicit[below] {
 				continue
 			}
-			one = tree.With(one, "path", tree.Text(below, target))
+			fileEntry = tree.With(fileEntry, "path", tree.Text(below, target))
 		}
-		if one, err = withContent(one, f); err != nil {
+		if fileEntry, err = withContent(fileEntry, f); err != nil {
 			return nil, err
 		}
-		entries, size = append(entries, one), size+len(f.Data)
+		entries, size = append(entries, fileEntry), size+len(f.Data)
 	}
 	switch {
 	case size > MaxSetBytes:
@@ -106,7 +107,7 @@ func (s *Set) expand(entry *yaml.Node, explicit map[string]bool, limit int) (ent
 	return entries, nil
 }
 
-// withContent gives an entry a file as its template, content or data.
+// withContent returns entry with f embedded as its template, content or base64 data. If f is executable, it also adjusts the mode.
 func withContent(entry *yaml.Node, f File) (*yaml.Node, error) {
 	render := tree.Scalar(tree.Child(entry, "render")) == true
 	text := utf8.Valid(f.Data) && !bytes.ContainsRune(f.Data, 0)
@@ -126,18 +127,18 @@ func withContent(entry *yaml.Node, f File) (*yaml.Node, error) {
 		field, value = "data", base64.StdEncoding.EncodeToString(f.Data)
 	}
 	if render && !tree.Has(entry, "validate") {
-		entry = tree.Without(entry, "render") // It has nothing left to do.
+		entry = tree.Without(entry, "render") // A template is always rendered, so render would only affect validate.
 	}
 	mode := tree.Child(entry, "mode")
 	switch bits, err := strconv.ParseUint(mode.Value, 8, 12); {
 	case !f.Executable:
-	case mode.Kind == 0:
+	case mode.Kind == 0: // The entry has no mode.
 		entry = tree.With(entry, "mode", tree.Text(programMode, entry))
 	case f.Below != "" && err == nil:
-		// Whoever may read the file may run it.
+		// Add an execute bit for each read bit, so 0640 becomes 0750.
 		entry = tree.With(entry, "mode", tree.Text(fmt.Sprintf("%04o", bits|bits&0o444>>2), mode))
 	}
-	// As a block that begins below line 0, the text has the lines of its own file.
+	// Represent the text as a literal block at line 0, so that errors in it have the line numbers of the source file.
 	content := tree.Stamp(tree.Text(value, &yaml.Node{}), f.Name)
 	content.Style = yaml.LiteralStyle
 	return tree.With(entry, field, content), nil

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 )
 
-// Field is a value for a field of one pool's spec.
+// Field is a command-line override of one field in a pool's spec.
 type Field struct {
 	pool string
 	// spec has only that field.
@@ -21,7 +21,7 @@ type Field struct {
 // Variable is a value for one of spec.variables.
 type Variable struct {
 	name, value *yaml.Node
-	// structured is the value for a pool in which the variable is a list or a map. If nil, it is value.
+	// structured is the value parsed as YAML, for pools in which the variable is a list or a map. If it is nil, value is used.
 	structured *yaml.Node
 }
 
@@ -40,7 +40,8 @@ func ParseField(argument string) (Field, error) {
 	return Field{pool: keys[0], spec: value}, nil
 }
 
-// ParseVariable reads the argument of --var, NAME=VALUE. VALUE is text, but YAML where it replaces a list or a map.
+// ParseVariable parses the argument of --var, NAME=VALUE. VALUE is a string, unless it overrides a list or a map: then it is parsed as
+// YAML.
 func ParseVariable(argument string) (Variable, error) {
 	name, text, ok := strings.Cut(argument, "=")
 	if !ok || name == "" {
@@ -81,15 +82,15 @@ func (s *Set) setFields() {
 		p := s.named[f.pool]
 		if p == nil {
 			names := strings.Join(slices.Sorted(maps.Keys(s.named)), ", ")
-			s.complain(f.spec, "", "the pools are: "+names, "the manifests have no pool %q", f.pool)
+			s.addProblem(f.spec, "", "the pools are: "+names, "the manifests have no pool %q", f.pool)
 			continue
 		}
 		merged, ok := s.merge(p.spec, f.spec)
 		if !ok {
-			s.complain(f.spec, "", "use fewer YAML aliases", "pool %s is too large", f.pool)
+			s.addProblem(f.spec, "", "use fewer YAML aliases", "pool %s is too large", f.pool)
 			continue
 		}
-		spec := *p.spec // It keeps its position, where missing fields are reported.
+		spec := *p.spec // Keep the original node's position, which errors about missing fields refer to.
 		spec.Content = merged.Content
 		p.spec = &spec
 	}
@@ -112,7 +113,7 @@ func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
 			value = v.structured
 		}
 		if tree.Structured(old) && !tree.Structured(tree.Unaliased(value)) {
-			s.complain(v.name, "", "write it like [a, b] or {a: 1}", "variable %s must be a list or a map, as in the manifest", v.name.Value)
+			s.addProblem(v.name, "", "write it like [a, b] or {a: 1}", "variable %s must be a list or a map, as in the manifest", v.name.Value)
 			continue
 		}
 		pair[1] = value
@@ -120,11 +121,11 @@ func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
 	return tree.With(spec, "variables", &declared)
 }
 
-// RefuseUndeclared adds a problem for each variable of the inputs that no completed pool has. It is probably misspelt.
+// RefuseUndeclared reports each input variable that no pool declares, because it is probably misspelled. Call it after [Set.Complete].
 func (s *Set) RefuseUndeclared() {
 	for _, v := range s.inputs.Variables {
 		if !s.declared[v.name.Value] {
-			s.complain(v.name, "", "correct the name, or add it to spec.variables", "no pool declares the variable %q", v.name.Value)
+			s.addProblem(v.name, "", "correct the name, or add it to spec.variables", "no pool declares the variable %q", v.name.Value)
 		}
 	}
 }

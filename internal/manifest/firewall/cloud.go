@@ -20,24 +20,25 @@ type Allow struct {
 }
 
 // Admits reports whether the rule lets a packet in.
-func (a Allow) Admits(w World, p Packet) bool {
-	if !a.Protocol.includes(p.protocol()) || a.Ports != (Ports{}) && !a.Ports.Contains(p.Port) {
+func (a Allow) Admits(w Topology, p Packet) bool {
+	portMatches := a.Ports == (Ports{}) || a.Ports.Contains(p.Port)
+	if !a.Protocol.includes(p.protocol()) || !portMatches {
 		return false
 	}
 	if a.Pool == "" {
 		return a.From.Contains(p.From)
 	}
-	return a.Pool == p.Pool || p.Pool == "" && slices.Contains(w.addresses(a.Pool), p.From)
+	return a.Pool == p.Pool || (p.Pool == "" && slices.Contains(w.addresses(a.Pool), p.From))
 }
 
 // Cloud returns the rules of the pool's cloud firewall group, in a fixed order and without duplicates. It also describes the traffic that
 // the group blocks although the host firewall would admit it. A cloud does not see traffic inside a VPN.
-func (f Firewall) Cloud(own Own, w World) (rules []Allow, blocked []string) {
-	g := group{w: w, own: own, seen: map[Allow]bool{}}
+func (f Firewall) Cloud(own Own, w Topology) (rules []Allow, blocked []string) {
+	g := groupBuilder{w: w, own: own, seen: map[Allow]bool{}}
 	// The group admits the canary port from the pool, so that peers can prove that the host firewall drops it.
-	between := []Rule{canary([]Source{{Kind: Self}}, false), canary(anyone, true)}
+	between := []Rule{canaryRule([]Source{{Kind: Self}}, false), canaryRule(anyone, true)}
 	if own.Copy {
-		between = append(between, Rule{Name: "copy", Protocol: TCP, Ports: only(port.Copy), From: []Source{{Kind: Self}}, Own: true})
+		between = append(between, Rule{Name: "copy", Protocol: TCP, Ports: singlePort(port.Copy), From: []Source{{Kind: Self}}, Own: true})
 	}
 	policy := f.policy(own, nil, between)
 	for i, r := range policy {
@@ -53,16 +54,17 @@ func (f Firewall) Cloud(own Own, w World) (rules []Allow, blocked []string) {
 	return mergeAdjacent(g.rules), g.blocked
 }
 
-// group collects the rules of a pool's group.
-type group struct {
-	w       World
+// groupBuilder builds a cloud firewall group. A group has only allow rules, so drop rules are subtracted from the allow rules that follow
+// them.
+type groupBuilder struct {
+	w       Topology
 	own     Own
 	rules   []Allow
 	blocked []string
 	seen    map[Allow]bool
 }
 
-func (g *group) add(a Allow) {
+func (g *groupBuilder) add(a Allow) {
 	if !g.seen[a] {
 		g.seen[a] = true
 		g.rules = append(g.rules, a)
@@ -70,15 +72,15 @@ func (g *group) add(a Allow) {
 }
 
 // addRange adds a rule for a range, unless it is for the ICMP of the other IP version.
-func (g *group) addRange(r Rule, ports Ports, from netip.Prefix) {
-	if is6 := from.Addr().Is6(); r.Protocol == ICMP && is6 || r.Protocol == ICMP6 && !is6 {
+func (g *groupBuilder) addRange(r Rule, ports Ports, from netip.Prefix) {
+	if is6 := from.Addr().Is6(); (r.Protocol == ICMP && is6) || (r.Protocol == ICMP6 && !is6) {
 		return
 	}
 	g.add(Allow{Protocol: r.Protocol, Ports: ports, From: from})
 }
 
-// allowProtocol adds a rule for one protocol without what the drop rules match.
-func (g *group) allowProtocol(r Rule, drops []Rule) {
+// allowProtocol adds a rule for one protocol, minus the traffic that drops match.
+func (g *groupBuilder) allowProtocol(r Rule, drops []Rule) {
 	drops = slices.DeleteFunc(slices.Clone(drops), func(d Rule) bool { return !d.Protocol.includes(r.Protocol) })
 	if len(r.Ports) == 0 {
 		g.allowExcept(r, Ports{}, drops)
@@ -90,15 +92,16 @@ func (g *group) allowProtocol(r Rule, drops []Rule) {
 	}
 }
 
-// allowAll adds a rule for every protocol. A cloud cannot say "all except", so a source of which only something is dropped gets the rest
-// of TCP and UDP and no more. The canary port is no reason for that: the host firewall drops it, as peers prove.
-func (g *group) allowAll(r Rule, drops []Rule) {
+// allowAll adds a rule for every protocol. A cloud cannot express "all protocols except", so a source with some dropped traffic is
+// allowed only its remaining TCP and UDP ports. The built-in drop of the canary port is ignored here, because the host firewall
+// enforces it.
+func (g *groupBuilder) allowAll(r Rule, drops []Rule) {
 	drops = slices.DeleteFunc(slices.Clone(drops), func(d Rule) bool { return d.Own })
-	whole := slices.DeleteFunc(slices.Clone(drops), func(d Rule) bool { return d.Protocol != All })
+	allProtocolDrops := slices.DeleteFunc(slices.Clone(drops), func(d Rule) bool { return d.Protocol != All })
 	for _, s := range r.From {
 		one := Rule{Name: r.Name, Protocol: All, From: []Source{s}}
 		g.allowExcept(one, Ports{}, drops)
-		if slices.Equal(g.trial(one, drops), g.trial(one, whole)) {
+		if slices.Equal(g.dryRun(one, drops), g.dryRun(one, allProtocolDrops)) {
 			continue
 		}
 		for _, protocol := range []Protocol{TCP, UDP} {
@@ -109,15 +112,15 @@ func (g *group) allowAll(r Rule, drops []Rule) {
 	}
 }
 
-// trial returns what allowExcept would add to an empty group for a rule without ports.
-func (g *group) trial(r Rule, drops []Rule) []Allow {
-	empty := group{w: g.w, own: g.own, seen: map[Allow]bool{}}
+// dryRun returns what allowExcept would add to an empty group for a rule without ports.
+func (g *groupBuilder) dryRun(r Rule, drops []Rule) []Allow {
+	empty := groupBuilder{w: g.w, own: g.own, seen: map[Allow]bool{}}
 	empty.allowExcept(r, Ports{}, drops)
 	return empty.rules
 }
 
 // allow adds a rule for ports that no drop rule affects.
-func (g *group) allow(r Rule, ports Ports) {
+func (g *groupBuilder) allow(r Rule, ports Ports) {
 	for _, s := range r.From {
 		pools, ranges := g.resolve(s)
 		for _, p := range pools {
@@ -130,7 +133,7 @@ func (g *group) allow(r Rule, ports Ports) {
 }
 
 // resolve translates a source into pool groups and address ranges.
-func (g *group) resolve(s Source) (pools []string, ranges []netip.Prefix) {
+func (g *groupBuilder) resolve(s Source) (pools []string, ranges []netip.Prefix) {
 	switch s.Kind {
 	case Any:
 		return nil, everywhere
@@ -141,7 +144,7 @@ func (g *group) resolve(s Source) (pools []string, ranges []netip.Prefix) {
 	case VPN:
 		return nil, nil
 	case Machine:
-		return nil, singles(g.w.slotAddresses(s))
+		return nil, hostPrefixes(g.w.slotAddresses(s))
 	}
 	for _, p := range g.w.pools(s) {
 		if p.Beside {
@@ -154,27 +157,27 @@ func (g *group) resolve(s Source) (pools []string, ranges []netip.Prefix) {
 	return pools, ranges
 }
 
-func singles(addresses []netip.Addr) (ranges []netip.Prefix) {
+func hostPrefixes(addresses []netip.Addr) (ranges []netip.Prefix) {
 	for _, a := range addresses {
-		ranges = append(ranges, single(a))
+		ranges = append(ranges, hostPrefix(a))
 	}
 	slices.SortFunc(ranges, netip.Prefix.Compare)
 	return ranges
 }
 
-// allowExcept adds a rule without the sources of the drop rules, each of which covers all of the ports.
-func (g *group) allowExcept(r Rule, ports Ports, drops []Rule) {
+// allowExcept allows r's sources on ports, except for the sources of drops. Each drop rule must cover the entire port range.
+func (g *groupBuilder) allowExcept(r Rule, ports Ports, drops []Rule) {
 	if len(drops) == 0 {
 		g.allow(r, ports)
 		return
 	}
-	c := g.cuts(drops)
-	var lost []string
+	c := g.exclusionsOf(drops)
+	var overblocked []string
 	for _, s := range r.From {
 		pools, ranges := g.resolve(s)
 		for _, from := range ranges {
-			for _, rest := range without(from, c.ranges) {
-				left := without(rest, c.homes)
+			for _, rest := range subtractRanges(from, c.ranges) {
+				left := subtractRanges(rest, c.poolRanges)
 				if rest.IsSingleIP() && !slices.Contains(c.machines, rest.Addr()) {
 					left = []netip.Prefix{rest}
 				}
@@ -182,7 +185,7 @@ func (g *group) allowExcept(r Rule, ports Ports, drops []Rule) {
 					g.addRange(r, ports, p)
 				}
 				if len(left) != 1 || left[0] != rest {
-					lost = append(lost, g.readmit(r, ports, rest, c, s.Kind == Any)...)
+					overblocked = append(overblocked, g.readmit(r, ports, rest, c, s.Kind == Any)...)
 				}
 			}
 		}
@@ -192,36 +195,36 @@ func (g *group) allowExcept(r Rule, ports Ports, drops []Rule) {
 			}
 		}
 	}
-	if len(lost) > 0 {
-		slices.Sort(lost)
+	if len(overblocked) > 0 {
+		slices.Sort(overblocked)
 		what := r.Protocol.Name()
 		if r.Protocol.HasPorts() {
 			what += " " + ports.String()
 		}
 		g.blocked = append(g.blocked, fmt.Sprintf("%s from %s, except machines and servers of the cluster: rule %s drops some of it",
-			what, strings.Join(slices.Compact(lost), ", "), c.rule))
+			what, strings.Join(slices.Compact(overblocked), ", "), c.rule))
 	}
 }
 
-// cuts holds the sources that rules drop. A dropped pool's whole home range is excluded, so that a new machine is not admitted
-// before the group is updated.
-type cuts struct {
-	ranges, homes []netip.Prefix
-	pools         map[string]bool
+// exclusions contains the sources that drop rules match. For a dropped pool, the group excludes every range in which the pool may get
+// machines (poolRanges), so that a new machine is not admitted before the group is updated.
+type exclusions struct {
+	ranges, poolRanges []netip.Prefix
+	pools              map[string]bool
 	// machines are the addresses that the dropped pools have now.
 	machines []netip.Addr
 	// rule names one of the rules that drop a pool.
 	rule string
 }
 
-func (g *group) cuts(drops []Rule) cuts {
-	c := cuts{pools: map[string]bool{}}
+func (g *groupBuilder) exclusionsOf(drops []Rule) exclusions {
+	c := exclusions{pools: map[string]bool{}}
 	for _, d := range drops {
 		for _, s := range d.From {
 			named := g.w.pools(s)
 			for _, p := range named {
 				c.pools[p.Name], c.rule = true, d.Name
-				c.homes = append(c.homes, g.w.home(p)...)
+				c.poolRanges = append(c.poolRanges, g.w.poolRanges(p)...)
 				c.machines = append(c.machines, g.w.addresses(p.Name)...)
 			}
 			if len(named) == 0 {
@@ -234,20 +237,21 @@ func (g *group) cuts(drops []Rule) cuts {
 }
 
 // dropsAddress reports whether an address lies in a dropped range.
-func (c cuts) dropsAddress(a netip.Addr) bool {
+func (c exclusions) dropsAddress(a netip.Addr) bool {
 	return slices.ContainsFunc(c.ranges, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// sparesPool reports whether none of a pool's known machines is dropped.
-func (c cuts) sparesPool(p Peer, addresses []netip.Addr) bool {
+// admitsWholePool reports whether none of a pool's known machines is dropped.
+func (c exclusions) admitsWholePool(p Peer, addresses []netip.Addr) bool {
 	return !c.pools[p.Name] && !slices.ContainsFunc(addresses, c.dropsAddress) &&
-		!(p.Network.IsValid() && len(without(p.Network, c.ranges)) == 0)
+		!(p.Network.IsValid() && len(subtractRanges(p.Network, c.ranges)) == 0)
 }
 
-// readmit allows the cluster's known sources within the home ranges of dropped pools. It returns the ranges that stay blocked.
-func (g *group) readmit(r Rule, ports Ports, from netip.Prefix, c cuts, all bool) (lost []string) {
+// readmit allows the servers and the other pools' machines that were excluded only because they share a range with a dropped pool. It
+// returns the ranges that otherwise stay blocked. fromAny is true if the rule's source is "any".
+func (g *groupBuilder) readmit(r Rule, ports Ports, from netip.Prefix, c exclusions, fromAny bool) (overblocked []string) {
 	within := func(a netip.Addr) bool {
-		return from.Contains(a) && slices.ContainsFunc(c.homes, func(h netip.Prefix) bool { return h.Contains(a) })
+		return from.Contains(a) && slices.ContainsFunc(c.poolRanges, func(h netip.Prefix) bool { return h.Contains(a) })
 	}
 	for _, p := range g.w.Peers() {
 		if c.pools[p.Name] {
@@ -257,7 +261,7 @@ func (g *group) readmit(r Rule, ports Ports, from netip.Prefix, c cuts, all bool
 		if p.Beside {
 			addresses = g.w.addresses(p.Name)
 		}
-		if p.Beside && all && c.sparesPool(p, addresses) {
+		if p.Beside && fromAny && c.admitsWholePool(p, addresses) {
 			g.add(Allow{Protocol: r.Protocol, Ports: ports, Pool: p.Name})
 			addresses = nil
 		}
@@ -268,7 +272,7 @@ func (g *group) readmit(r Rule, ports Ports, from netip.Prefix, c cuts, all bool
 		}
 		for _, a := range addresses {
 			if within(a) {
-				g.addRange(r, ports, single(a))
+				g.addRange(r, ports, hostPrefix(a))
 			}
 		}
 	}
@@ -277,22 +281,22 @@ func (g *group) readmit(r Rule, ports Ports, from netip.Prefix, c cuts, all bool
 			g.addRange(r, ports, s)
 		}
 	}
-	for _, h := range c.homes {
+	for _, h := range c.poolRanges {
 		if h.Overlaps(from) {
-			lost = append(lost, h.String())
+			overblocked = append(overblocked, h.String())
 		}
 	}
-	return lost
+	return overblocked
 }
 
 // allowPool admits a pool in the same network: by its group if none of its machines is dropped, otherwise by address.
-func (g *group) allowPool(r Rule, ports Ports, name string, c cuts) {
+func (g *groupBuilder) allowPool(r Rule, ports Ports, name string, c exclusions) {
 	addresses := g.w.addresses(name)
-	if p, ok := g.w.Peer(name); ok && c.sparesPool(p, addresses) {
+	if p, ok := g.w.Peer(name); ok && c.admitsWholePool(p, addresses) {
 		g.add(Allow{Protocol: r.Protocol, Ports: ports, Pool: name})
 		return
 	}
-	for _, from := range singles(slices.DeleteFunc(addresses, c.dropsAddress)) {
+	for _, from := range hostPrefixes(slices.DeleteFunc(addresses, c.dropsAddress)) {
 		g.addRange(r, ports, from)
 	}
 }

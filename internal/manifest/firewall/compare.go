@@ -8,10 +8,10 @@ import (
 	"slices"
 )
 
-// Side is a policy with the world in which it applies.
+// Side is one side of a comparison: a policy, and the pools and networks that its rules refer to.
 type Side struct {
 	Policy Policy
-	World  World
+	World  Topology
 	// VPN is the range of the pool's VPN, or the zero Prefix without one.
 	VPN netip.Prefix
 }
@@ -25,13 +25,14 @@ type Traffic struct {
 	Source Source
 }
 
-// Gained returns the traffic that to admits and from does not. Swap the arguments for what is lost. Only the effect counts:
-// the names, order and spelling of rules do not.
+// Gained returns the traffic that the policy to admits and the policy from does not. Swap the arguments to get the lost traffic. It
+// compares only the effect of the rules, not their names, order or spelling.
 //
-// Each connection is listed once, under the widest source that gains it. If a rule for 10.0.0.0/8 becomes a rule for any, the
-// source is Any although 10.0.0.0/8 gains nothing, and a pool is listed only for what its addresses do not gain anyway.
+// Each connection is listed once, under the widest source that gains it. For example, if a rule for 10.0.0.0/8 becomes a rule for any,
+// the source is Any although 10.0.0.0/8 gains nothing. A pool is listed only for traffic that is not already listed for its address
+// range.
 //
-// It returns false for policies with thousands of different sources and of ports at once.
+// ok is false if the policies are too large to compare, with thousands of both sources and ports.
 func Gained(from, to Side) (gained []Traffic, ok bool) {
 	both := slices.Concat(from.Policy, to.Policy)
 	for _, protocol := range both.Protocols() {
@@ -50,7 +51,8 @@ func Gained(from, to Side) (gained []Traffic, ok bool) {
 // maxWork bounds the combinations of sender, range and 64 port ranges, to about a quarter of a second.
 const maxWork = 500_000
 
-// comparison compares two policies for one protocol. A set of ports is a number with one bit for each of the parts.
+// comparison compares two policies for one protocol. parts divides all ports into ranges that every rule treats uniformly. A set of
+// ports is a bit set with one bit for each part.
 type comparison struct {
 	protocol Protocol
 	parts    []Ports
@@ -60,19 +62,19 @@ type comparison struct {
 // compiled has the ports that a policy allows and drops by source. All sources are ranges, pools, machines or the VPN.
 type compiled struct {
 	Side
-	by map[Source]verdict
+	bySource map[Source]portSets
 }
 
-type verdict struct{ allow, drop *big.Int }
+type portSets struct{ allow, drop *big.Int }
 
-func (v verdict) with(other verdict) verdict {
-	return verdict{union(v.allow, other.allow), union(v.drop, other.drop)}
+func (v portSets) with(other portSets) portSets {
+	return portSets{union(v.allow, other.allow), union(v.drop, other.drop)}
 }
 
-// admitted relies on the order of a [Policy], in which drop rules come first.
-func (v verdict) admitted() *big.Int { return minus(v.allow, v.drop) }
+// admitted returns the allowed ports minus the dropped ones. That is correct because drop rules come first in a [Policy].
+func (v portSets) admitted() *big.Int { return minus(v.allow, v.drop) }
 
-// none is the empty set, for which nil stands too. Sets are never changed once made.
+// none is the empty set. A nil set is empty too. Sets are immutable, so they can be shared.
 var none = new(big.Int)
 
 func union(a, b *big.Int) *big.Int {
@@ -85,18 +87,18 @@ func union(a, b *big.Int) *big.Int {
 func minus(a, b *big.Int) *big.Int { return new(big.Int).AndNot(cmp.Or(a, none), cmp.Or(b, none)) }
 
 func (c *comparison) compile(side Side) compiled {
-	out := compiled{side, map[Source]verdict{}}
+	out := compiled{side, map[Source]portSets{}}
 	for _, r := range side.Policy {
 		if !r.Protocol.includes(c.protocol) {
 			continue
 		}
-		v := verdict{allow: c.portSet(r.Ports)}
+		v := portSets{allow: c.portSet(r.Ports)}
 		if r.Drop {
-			v = verdict{drop: v.allow}
+			v = portSets{drop: v.allow}
 		}
 		for _, written := range r.From {
 			for _, s := range side.expand(written) {
-				out.by[s] = out.by[s].with(v)
+				out.bySource[s] = out.bySource[s].with(v)
 			}
 		}
 	}
@@ -114,19 +116,21 @@ func (c *comparison) portSet(ports []Ports) *big.Int {
 	}
 	set, one := new(big.Int), big.NewInt(1)
 	for _, p := range ports {
-		set.Or(set, new(big.Int).Sub(new(big.Int).Lsh(one, part(p.Last)+1), new(big.Int).Lsh(one, part(p.First))))
+		// 2^(last+1) - 2^first has the bits from first to last set.
+		high, low := new(big.Int).Lsh(one, part(p.Last)+1), new(big.Int).Lsh(one, part(p.First))
+		set.Or(set, new(big.Int).Sub(high, low))
 	}
 	return set
 }
 
-// expand resolves a source to those that [compiled] knows.
+// expand resolves a source into ranges, pools, machines or the VPN.
 func (s Side) expand(written Source) (all []Source) {
 	switch written.Kind {
 	case Any:
-		return []Source{span(everywhere4), span(everywhere6)}
+		return []Source{rangeSource(everywhere4), rangeSource(everywhere6)}
 	case Network:
 		for _, network := range s.World.Networks() {
-			all = append(all, span(network))
+			all = append(all, rangeSource(network))
 		}
 	case Self, Pool, Role:
 		for _, p := range s.World.pools(written) {
@@ -142,40 +146,44 @@ func (s Side) expand(written Source) (all []Source) {
 	return all
 }
 
-func span(p netip.Prefix) Source { return Source{Kind: Range, Range: p} }
+func rangeSource(p netip.Prefix) Source { return Source{Kind: Range, Range: p} }
 
-// region is the addresses of a range that lie in none of the smaller ranges of the comparison. The rules treat them alike.
+// region is an address range minus the smaller ranges inside it that the comparison uses. The rules treat all its addresses alike.
 type region struct {
 	netip.Prefix
-	// from and to sum up the rules for this range and those around it.
-	from, to verdict
-	// listed are the ports that the result lists for this range or one around it.
+	// from and to combine each policy's rules for this range and the enclosing ranges.
+	from, to portSets
+	// listed are the ports that the result already lists for this range or an enclosing one.
 	listed *big.Int
 }
 
+// gained returns the newly admitted traffic, first by address range and then by sender. It visits nested ranges from the outside in,
+// with a stack of the enclosing ones.
 func (c *comparison) gained(senders []Source, ranges []netip.Prefix) (all []Traffic) {
 	list := func(s Source, ports *big.Int) {
 		if ports.Sign() != 0 {
 			all = append(all, Traffic{Protocol: c.protocol, Ports: c.portsOf(ports), Source: s})
 		}
 	}
-	var regions, around []region
+	var regions, enclosing []region
 	for i, p := range ranges {
-		for len(around) > 0 && !around[len(around)-1].Overlaps(p) {
-			around = around[:len(around)-1]
+		for len(enclosing) > 0 && !enclosing[len(enclosing)-1].Overlaps(p) {
+			enclosing = enclosing[:len(enclosing)-1]
 		}
 		var r region
-		if len(around) > 0 {
-			r = around[len(around)-1]
+		if len(enclosing) > 0 {
+			r = enclosing[len(enclosing)-1]
 		}
-		r.Prefix, r.from, r.to = p, r.from.with(c.from.by[span(p)]), r.to.with(c.to.by[span(p)])
-		if !filled(p, ranges[i+1:]) {
+		r.Prefix = p
+		r.from = r.from.with(c.from.bySource[rangeSource(p)])
+		r.to = r.to.with(c.to.bySource[rangeSource(p)])
+		if !coveredBySubranges(p, ranges[i+1:]) {
 			ports := minus(minus(r.to.admitted(), r.from.admitted()), r.listed)
-			list(span(p), ports)
+			list(rangeSource(p), ports)
 			r.listed = union(r.listed, ports)
 			regions = append(regions, r)
 		}
-		around = append(around, r)
+		enclosing = append(enclosing, r)
 	}
 	all = joinFamilies(all)
 	for _, s := range senders {
@@ -190,39 +198,39 @@ func (c *comparison) gained(senders []Source, ranges []netip.Prefix) (all []Traf
 
 // senders returns the sources other than ranges that either policy mentions, in a fixed order.
 func (c *comparison) senders() []Source {
-	all := slices.Concat(slices.Collect(maps.Keys(c.from.by)), slices.Collect(maps.Keys(c.to.by)))
+	all := slices.Concat(slices.Collect(maps.Keys(c.from.bySource)), slices.Collect(maps.Keys(c.to.bySource)))
 	all = slices.DeleteFunc(all, func(s Source) bool { return s.Kind == Range })
 	slices.SortFunc(all, func(a, b Source) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) })
 	return slices.Compact(all)
 }
 
-// ranges returns those that the policies mention or the senders live in. Each is followed by the ranges inside it.
+// ranges returns the address ranges that the policies mention or that contain the senders. Each is followed by the ranges inside it.
 func (c *comparison) ranges(senders []Source) []netip.Prefix {
 	all := slices.Clone(everywhere)
 	for _, side := range []compiled{c.from, c.to} {
-		for s := range side.by {
+		for s := range side.bySource {
 			all = append(all, s.Range)
 		}
 	}
 	for _, s := range senders {
-		all = append(all, c.home(s))
+		all = append(all, c.senderRange(s))
 	}
 	all = slices.DeleteFunc(all, func(p netip.Prefix) bool { return !p.IsValid() })
 	slices.SortFunc(all, func(a, b netip.Prefix) int { return cmp.Or(a.Addr().Compare(b.Addr()), a.Bits()-b.Bits()) })
 	return slices.Compact(all)
 }
 
-// filled reports whether the ranges at the start of next, which lie inside p, leave none of its addresses.
-func filled(p netip.Prefix, next []netip.Prefix) bool {
+// coveredBySubranges reports whether p is entirely covered by its subranges, which are at the start of next.
+func coveredBySubranges(p netip.Prefix, next []netip.Prefix) bool {
 	end := slices.IndexFunc(next, func(q netip.Prefix) bool { return !q.Overlaps(p) })
 	if end >= 0 {
 		next = next[:end]
 	}
-	return len(without(p, next)) == 0
+	return len(subtractRanges(p, next)) == 0
 }
 
-// home returns the range of a sender's addresses, or the zero Prefix if it may have any.
-func (c *comparison) home(s Source) netip.Prefix {
+// senderRange returns the range of a sender's addresses, or the zero Prefix if it may have any.
+func (c *comparison) senderRange(s Source) netip.Prefix {
 	if s.Kind == VPN {
 		return cmp.Or(c.to.VPN, c.from.VPN)
 	}
@@ -241,13 +249,15 @@ func poolOf(s Source) Source {
 	return Source{Kind: Pool, Name: pool}
 }
 
-// gainedBy returns what a sender gains at any of its possible addresses, beyond what is listed for them.
+// gainedBy returns the ports that a sender gains at any of its possible addresses, except for ports already listed for those addresses.
 func (c *comparison) gainedBy(s Source, regions []region) *big.Int {
-	from, to := c.from.by[s].with(c.from.by[poolOf(s)]), c.to.by[s].with(c.to.by[poolOf(s)])
-	home, ports := c.home(s), none
+	from, to := c.from.bySource[s].with(c.from.bySource[poolOf(s)]), c.to.bySource[s].with(c.to.bySource[poolOf(s)])
+	home, ports := c.senderRange(s), none
 	for _, r := range regions {
-		if !home.IsValid() || home.Bits() <= r.Bits() && home.Overlaps(r.Prefix) {
-			ports = union(ports, minus(minus(to.with(r.to).admitted(), from.with(r.from).admitted()), r.listed))
+		withinHome := home.Bits() <= r.Bits() && home.Overlaps(r.Prefix)
+		if !home.IsValid() || withinHome {
+			gained := minus(to.with(r.to).admitted(), from.with(r.from).admitted())
+			ports = union(ports, minus(gained, r.listed))
 		}
 	}
 	return ports

@@ -44,10 +44,10 @@ func TestGainedGivesUpOnTheLargestPolicies(t *testing.T) {
 		rules = append(rules, fmt.Sprintf("%d 10.1.%d.%d machine:near-%d", 2*i+1, i/250, i%250, i+1))
 	}
 	if _, ok := firewall.Gained(sideOf(t), sideOf(t, rules...)); ok {
-		t.Error("2,000 ports, addresses and machines were compared")
+		t.Error("2,000 ports, addresses and machines were compared, want Gained to give up")
 	}
 	if got := len(gained(t, sideOf(t), sideOf(t, rules[:200]...))); got != 400 {
-		t.Errorf("200 rules with two sources each gain %d things", got)
+		t.Errorf("200 rules with two sources each gain %d entries, want 400", got)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestGained(t *testing.T) {
 	}
 }
 
-// TestGainedMissesNoPacket holds the comparison against the decisions for single packets.
+// For random policies, the result of Gained must include every packet that Policy.Decide newly admits.
 func TestGainedMissesNoPacket(t *testing.T) {
 	sources := []string{"any", "network", "self", "vpn", "pool:near", "pool:far", "machine:near-1", "10.0.0.0/8", "10.88.0.16/28", "10.88.0.20", "2001:db8:2::/48"}
 	rule := rapid.Custom(func(t *rapid.T) string {
@@ -107,7 +107,7 @@ func TestGainedMissesNoPacket(t *testing.T) {
 		shuffled.Policy = slices.Clone(to.Policy)
 		slices.Reverse(shuffled.Policy)
 		if same := gained(t, to, shuffled); same != nil {
-			t.Fatalf("the same rules gain %v", same)
+			t.Fatalf("the same rules gain %v, want nothing", same)
 		}
 	})
 }

@@ -31,8 +31,8 @@ var peers = []Peer{
 	{Name: "web", Beside: true, Network: netip.MustParsePrefix("10.88.0.0/24")},
 }
 
-// here is a world with two pools beside web, one of them empty, and one far away.
-var here = World{
+// testTopology is the topology as pool web sees it: db and the empty pool "new" share its network, and far is in another one.
+var testTopology = Topology{
 	Pool: "web", Network: netip.MustParsePrefix("10.88.0.0/24"),
 	Peers: func() []Peer { return peers },
 	Peer: func(name string) (Peer, bool) {
@@ -51,12 +51,13 @@ var here = World{
 var own = Own{VPN: port.WireGuard, Servers: []netip.Prefix{netip.MustParsePrefix("10.88.0.1/32"), netip.MustParsePrefix("192.0.2.1/32")}}
 
 // admits reports whether a cloud with the rules lets a packet through.
-func admits(w World, rules []Allow, p Packet) bool {
+func admits(w Topology, rules []Allow, p Packet) bool {
 	return slices.ContainsFunc(rules, func(r Allow) bool { return r.Admits(w, p) })
 }
 
-// TestCloudNeverWider makes up firewalls and packets: what the cloud lets in the policy allows, and what it keeps out all the
-// same it has named, from none of the cluster's own machines.
+// TestCloudNeverWider generates random firewalls. The cloud group must admit only packets that the policy allows. If it blocks an
+// allowed packet, it must report that, and the sender must not be one of the cluster's machines in the same network.
+//
 // Safeguard: A cloud's firewall group does not admit what the pool's rules drop.
 func TestCloudNeverWider(t *testing.T) {
 	sources := []string{"any", "network", "self", "vpn", "pool:db", "pool:far", "pool:new", "pool:nosuch", "role:data", "machine:web-1", "machine:db-1",
@@ -76,21 +77,22 @@ func TestCloudNeverWider(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rules, kept := parsed.Cloud(own, here)
+		rules, blocked := parsed.Cloud(own, testTopology)
 		policy := parsed.Policy(own)
 		for _, from := range froms {
 			for _, number := range []uint16{22, 78, 79, 80, port.Greeting, port.Canary, port.WireGuard} {
 				for _, protocol := range []Protocol{TCP, UDP, ICMP} {
 					p := Packet{Protocol: protocol, Port: number, From: from}
-					rule, ok := policy.Decide(here, p)
-					host, cloud := ok && !rule.Drop, admits(here, rules, p)
-					machine := slices.ContainsFunc(peers, func(p Peer) bool { return p.Beside && slices.Contains(here.addresses(p.Name), from) })
+					rule, ok := policy.Decide(testTopology, p)
+					host, cloud := ok && !rule.Drop, admits(testTopology, rules, p)
+					machine := slices.ContainsFunc(peers, func(p Peer) bool { return p.Beside && slices.Contains(testTopology.addresses(p.Name), from) })
 					switch {
 					case host == cloud:
-					case cloud && number == port.Canary && rule.Own && slices.Contains(here.addresses("web"), from):
-					case !cloud && !machine && slices.ContainsFunc(kept, func(k string) bool { return names(k, p) }):
+					// The cloud deliberately admits the canary port from the pool itself.
+					case cloud && number == port.Canary && rule.Own && slices.Contains(testTopology.addresses("web"), from):
+					case !cloud && !machine && slices.ContainsFunc(blocked, func(k string) bool { return describesPacket(k, p) }):
 					default:
-						t.Fatalf("%v: host %v by %q, cloud %v\n%v\nkept %q", p, host, rule.Name, cloud, rules, kept)
+						t.Fatalf("%v: host %v by %q, cloud %v, want them to agree\n%v\nblocked %q", p, host, rule.Name, cloud, rules, blocked)
 					}
 				}
 			}
@@ -98,9 +100,9 @@ func TestCloudNeverWider(t *testing.T) {
 	})
 }
 
-// names reports whether a line about what is kept out has a packet.
-func names(kept string, p Packet) bool {
-	words := strings.Fields(strings.ReplaceAll(kept, ",", ""))
+// describesPacket reports whether a line that describes blocked traffic covers a packet.
+func describesPacket(line string, p Packet) bool {
+	words := strings.Fields(strings.ReplaceAll(line, ",", ""))
 	ports, err := ParsePorts(words[1])
 	return err == nil && Protocol(words[0]) == p.Protocol && ports.Contains(p.Port) && slices.ContainsFunc(words[3:], func(w string) bool {
 		home, err := netip.ParsePrefix(w)
@@ -110,7 +112,7 @@ func names(kept string, p Packet) bool {
 
 func TestCloud(t *testing.T) {
 	own := Own{}
-	needed := []string{"tcp 7446-7447 pool web", "icmp 0.0.0.0/0", "icmp6 ::/0", "tcp 7446 10.88.0.0/24"}
+	builtIn := []string{"tcp 7446-7447 pool web", "icmp 0.0.0.0/0", "icmp6 ::/0", "tcp 7446 10.88.0.0/24"}
 	rule := func(from ...string) *provisionrv1.FirewallRule {
 		return &provisionrv1.FirewallRule{Ports: []string{"80"}, From: from}
 	}
@@ -118,9 +120,9 @@ func TestCloud(t *testing.T) {
 		return &provisionrv1.FirewallRule{Name: "no", Ports: []string{"80"}, From: from, Drop: true}
 	}
 	for name, test := range map[string]struct {
-		rules []*provisionrv1.FirewallRule
-		want  []string
-		kept  string
+		rules       []*provisionrv1.FirewallRule
+		want        []string
+		wantBlocked string
 	}{
 		"role":            {[]*provisionrv1.FirewallRule{rule("role:data")}, []string{"tcp 80 pool db", "tcp 80 10.99.0.5/32"}, ""},
 		"machine":         {[]*provisionrv1.FirewallRule{rule("machine:db-1")}, []string{"tcp 80 10.88.0.20/32", "tcp 80 2001:db8:1::20/128"}, ""},
@@ -138,7 +140,7 @@ func TestCloud(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			rules, kept := f.Cloud(own, here)
+			rules, blocked := f.Cloud(own, testTopology)
 			var got []string
 			for _, r := range rules {
 				text := string(r.Protocol) + " "
@@ -153,8 +155,8 @@ func TestCloud(t *testing.T) {
 				got = append(got, text)
 			}
 			slices.Sort(got)
-			if diff := cmp.Diff(slices.Sorted(slices.Values(slices.Concat(needed, test.want))), got); diff != "" || strings.Join(kept, "\n") != test.kept {
-				t.Errorf("kept %q (-want +got):\n%s", kept, diff)
+			if diff := cmp.Diff(slices.Sorted(slices.Values(slices.Concat(builtIn, test.want))), got); diff != "" || strings.Join(blocked, "\n") != test.wantBlocked {
+				t.Errorf("blocked = %q, want %q; rules (-want +got):\n%s", blocked, test.wantBlocked, diff)
 			}
 		})
 	}
@@ -163,17 +165,17 @@ func TestCloud(t *testing.T) {
 func TestParse(t *testing.T) {
 	for _, text := range []string{"any", "network", "self", "vpn", "pool:web", "role:data", "machine:web-12", "10.0.0.0/8", "192.0.2.7", "2001:db8::/32", "2001:db8::1"} {
 		if s, err := ParseSource(text); err != nil || s.String() != text {
-			t.Errorf("%q reads as %v, %v", text, s, err)
+			t.Errorf("%q reads as %v, %v; want it to round-trip", text, s, err)
 		}
 	}
 	for _, text := range []string{"", "pool:", "pool:Web", "pool:-a", "machine:web", "machine:web-0", "machine:web-x", "machine:-1", "fe80::1%eth0", "10.0.0.0/33", "rol:x"} {
 		if s, err := ParseSource(text); !errs.Is(err, errs.Invalid) || errs.HintOf(err) == "" {
-			t.Errorf("%q reads as %v, %v", text, s, err)
+			t.Errorf("%q reads as %v, %v; want an Invalid error with a hint", text, s, err)
 		}
 	}
 	for _, text := range []string{"", "0", "70000", "90-80", "http", "1-", "-1"} {
 		if p, err := ParsePorts(text); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%q reads as %v, %v", text, p, err)
+			t.Errorf("%q reads as %v, %v; want an Invalid error", text, p, err)
 		}
 	}
 }

@@ -28,8 +28,8 @@ const (
 	Range
 )
 
-var words = map[string]Kind{"any": Any, "network": Network, "self": Self, "vpn": VPN}
-var named = map[string]Kind{"pool": Pool, "role": Role, "machine": Machine}
+var keywordKinds = map[string]Kind{"any": Any, "network": Network, "self": Self, "vpn": VPN}
+var prefixKinds = map[string]Kind{"pool": Pool, "role": Role, "machine": Machine}
 
 // Source is the remote end of a rule: an entry of FirewallRule.from, Firewall.sshFrom or EgressRule.to.
 type Source struct {
@@ -40,11 +40,11 @@ type Source struct {
 
 // ParseSource parses a source without checking that the named object exists. Errors have kind Invalid and a hint.
 func ParseSource(text string) (Source, error) {
-	if kind, ok := words[text]; ok {
+	if kind, ok := keywordKinds[text]; ok {
 		return Source{Kind: kind}, nil
 	}
 	if word, name, ok := strings.Cut(text, ":"); ok {
-		if kind, ok := named[word]; ok {
+		if kind, ok := prefixKinds[word]; ok {
 			if !isLabel(name) {
 				return Source{}, errs.New(errs.Invalid, "%q does not name a %s", text, word).WithHint("for example %s:web", word)
 			}
@@ -55,7 +55,7 @@ func ParseSource(text string) (Source, error) {
 		}
 	}
 	if addr, err := netip.ParseAddr(text); err == nil && addr.Zone() == "" {
-		return Source{Kind: Range, Range: single(addr.Unmap())}, nil
+		return Source{Kind: Range, Range: hostPrefix(addr.Unmap())}, nil
 	}
 	prefix, err := netip.ParsePrefix(text)
 	switch {
@@ -72,12 +72,12 @@ const Hint = "any, network, self, pool:NAME, role:NAME, machine:SLOT, vpn, an ad
 
 // String writes the source as manifests do.
 func (s Source) String() string {
-	for word, kind := range words {
+	for word, kind := range keywordKinds {
 		if kind == s.Kind {
 			return word
 		}
 	}
-	for word, kind := range named {
+	for word, kind := range prefixKinds {
 		if kind == s.Kind {
 			return word + ":" + s.Name
 		}
@@ -88,7 +88,7 @@ func (s Source) String() string {
 	return s.Range.String()
 }
 
-// SplitSlot splits a machine name. The index is 0 if the name is not valid.
+// SplitSlot splits a slot name such as "web-3" into its pool and index. The index is 0 if the name is not valid.
 func SplitSlot(slot string) (pool string, index uint64) {
 	i := strings.LastIndexByte(slot, '-')
 	if i <= 0 || slot[i+1:] == "" || slot[i+1] < '1' || slot[i+1] > '9' {

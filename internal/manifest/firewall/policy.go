@@ -90,7 +90,8 @@ type Own struct {
 	VPN uint16
 	// Servers are the source ranges of the cluster's servers.
 	Servers []netip.Prefix
-	// Copy makes a cloud group admit the copy of kept disks from the pool. A host firewall admits it only within a slot that moves.
+	// Copy opens the port for copying kept disks to the whole pool, in a cloud group. A host firewall opens it only between the old and
+	// the new machine of a moving slot.
 	Copy bool
 }
 
@@ -98,11 +99,11 @@ type Own struct {
 type Policy []Rule
 
 // Policy returns the effective rules for new connections. They do not cover established connections or link-level traffic.
-func (f Firewall) Policy(own Own) Policy { return f.policy(own, []Rule{canary(anyone, true)}, nil) }
+func (f Firewall) Policy(own Own) Policy { return f.policy(own, []Rule{canaryRule(anyone, true)}, nil) }
 
-// canary is a rule for the port of the deny proof.
-func canary(from []Source, drop bool) Rule {
-	return Rule{Name: "deny-proof", Protocol: TCP, Ports: only(port.Canary), From: from, Drop: drop, Own: true}
+// canaryRule returns a rule for the canary port. Other machines probe that port to prove that a machine's firewall drops traffic.
+func canaryRule(from []Source, drop bool) Rule {
+	return Rule{Name: "deny-proof", Protocol: TCP, Ports: singlePort(port.Canary), From: from, Drop: drop, Own: true}
 }
 
 // policy puts drop rules ahead of allow rules, and inserts extra rules before and between the two.
@@ -118,20 +119,20 @@ func (f Firewall) policy(own Own, before, between []Rule) Policy {
 			allow = append(allow, r)
 		}
 	}
-	greeting := Rule{Name: "confirm", Protocol: TCP, Ports: only(port.Greeting), From: []Source{{Kind: Network}, {Kind: Self}}, Own: true}
+	greeting := Rule{Name: "confirm", Protocol: TCP, Ports: singlePort(port.Greeting), From: []Source{{Kind: Network}, {Kind: Self}}, Own: true}
 	for _, s := range own.Servers {
 		greeting.From = append(greeting.From, Source{Kind: Range, Range: s})
 	}
 	needed := Policy{{Name: "icmp", Protocol: ICMP, From: anyone, Own: true}, {Name: "icmp", Protocol: ICMP6, From: anyone, Own: true}, greeting}
 	if own.VPN != 0 {
-		needed = append(needed, Rule{Name: "vpn", Protocol: UDP, Ports: only(own.VPN), From: anyone, Own: true})
+		needed = append(needed, Rule{Name: "vpn", Protocol: UDP, Ports: singlePort(own.VPN), From: anyone, Own: true})
 	}
 	return slices.Concat(before, drop, between, needed, allow)
 }
 
 var anyone = []Source{{Kind: Any}}
 
-func only(number uint16) []Ports { return []Ports{{number, number}} }
+func singlePort(number uint16) []Ports { return []Ports{{number, number}} }
 
 // Packet is the first packet of a connection.
 type Packet struct {
@@ -144,7 +145,7 @@ type Packet struct {
 	Pool, Slot string
 }
 
-// protocol takes ICMP from an IPv6 address for ICMP6.
+// protocol returns the packet's protocol, treating ICMP from an IPv6 address as ICMP6.
 func (p Packet) protocol() Protocol {
 	if p.Protocol == ICMP && p.From.Is6() {
 		return ICMP6
@@ -153,7 +154,7 @@ func (p Packet) protocol() Protocol {
 }
 
 // Decide returns the first rule that matches a packet. If there is none, the packet is dropped.
-func (p Policy) Decide(w World, packet Packet) (Rule, bool) {
+func (p Policy) Decide(w Topology, packet Packet) (Rule, bool) {
 	i := slices.IndexFunc(p, func(r Rule) bool { return r.matches(w, packet) })
 	if i < 0 {
 		return Rule{}, false
@@ -161,7 +162,7 @@ func (p Policy) Decide(w World, packet Packet) (Rule, bool) {
 	return p[i], true
 }
 
-func (r Rule) matches(w World, p Packet) bool {
+func (r Rule) matches(w Topology, p Packet) bool {
 	return r.Protocol.includes(p.protocol()) &&
 		(len(r.Ports) == 0 || slices.ContainsFunc(r.Ports, func(ports Ports) bool { return ports.Contains(p.Port) })) &&
 		slices.ContainsFunc(r.From, func(s Source) bool { return w.matches(s, p) })

@@ -29,7 +29,7 @@ func split(p Ports, rules []Rule) []Ports {
 	return parts
 }
 
-// covers reports whether a rule's ports include a range. A rule without any has all.
+// covers reports whether one of a rule's port ranges contains p. An empty list means all ports.
 func covers(all []Ports, p Ports) bool {
 	return len(all) == 0 || slices.ContainsFunc(all, func(q Ports) bool { return q.First <= p.First && p.Last <= q.Last })
 }

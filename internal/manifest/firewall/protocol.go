@@ -81,7 +81,8 @@ func (p Protocol) wire() string {
 	return string(p)
 }
 
-// Protocols returns those that a policy tells apart: TCP, UDP, the others that the manifest names, and last All if it names that.
+// Protocols returns the protocols that a policy may treat differently: TCP, UDP, any others that the manifest names, and finally All if
+// the manifest names it.
 func (p Policy) Protocols() []Protocol {
 	var others []Protocol
 	for _, r := range p {

@@ -34,6 +34,7 @@ func FuzzParseProtocol(f *testing.F) {
 	})
 }
 
+// For random rules, the cloud group must agree with the host firewall on every protocol, unless it is stricter and reports that.
 func TestCloudAdmitsNoDroppedProtocol(t *testing.T) {
 	sources := []string{"any", "network", "self", "pool:db", "pool:far", "machine:web-1", "10.88.0.0/28", "192.0.2.0/24", "2001:db8::/32"}
 	froms := addrs("10.88.0.1", "10.88.0.10", "10.88.0.11", "10.88.0.20", "10.88.0.77", "10.99.0.5", "192.0.2.9", "2001:db8:1::10", "2a00::1")
@@ -53,18 +54,18 @@ func TestCloudAdmitsNoDroppedProtocol(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rules, kept := parsed.Cloud(own, here)
+		rules, blocked := parsed.Cloud(own, testTopology)
 		for _, from := range froms {
 			for _, p := range []Packet{
 				{Protocol: TCP, Port: 80}, {Protocol: TCP, Port: 81}, {Protocol: UDP, Port: 80}, {Protocol: ICMP}, {Protocol: "112"}, {Protocol: "50"},
 			} {
 				p.From = from
-				rule, ok := parsed.Policy(own).Decide(here, p)
-				if host, cloud := ok && !rule.Drop, admits(here, rules, p); host != cloud && (cloud || len(kept) == 0) {
+				rule, ok := parsed.Policy(own).Decide(testTopology, p)
+				if host, cloud := ok && !rule.Drop, admits(testTopology, rules, p); host != cloud && (cloud || len(blocked) == 0) {
 					t.Fatalf("%v: host %v by %q, cloud %v\n%v", p, host, rule.Name, cloud, rules)
 				}
 			}
-			if rule, _ := parsed.Policy(own).Decide(here, Packet{Protocol: TCP, Port: port.Canary, From: from}); !rule.Drop {
+			if rule, _ := parsed.Policy(own).Decide(testTopology, Packet{Protocol: TCP, Port: port.Canary, From: from}); !rule.Drop {
 				t.Fatalf("rule %q admits the canary port", rule.Name)
 			}
 		}
@@ -74,7 +75,7 @@ func TestCloudAdmitsNoDroppedProtocol(t *testing.T) {
 func TestGainedNamesProtocols(t *testing.T) {
 	side := func(rules ...*provisionrv1.FirewallRule) Side {
 		f, _ := Parse(&provisionrv1.Firewall{Rules: rules})
-		return Side{Policy: f.Policy(own), World: here}
+		return Side{Policy: f.Policy(own), World: testTopology}
 	}
 	vrrp := &provisionrv1.FirewallRule{Protocol: "vrrp", From: []string{"self"}}
 	gained, _ := Gained(side(vrrp), side(&provisionrv1.FirewallRule{Protocol: "any", From: []string{"self"}}))
@@ -87,6 +88,8 @@ func TestGainedNamesProtocols(t *testing.T) {
 	}
 }
 
+// Generation N configures port 2200+N. A machine uses the port of the generation that it applied, unless changing the port failed. It
+// then uses that of its last proven generation, or 22.
 func TestSSHPortFollowsTheMachine(t *testing.T) {
 	specAt := func(generation uint64) *provisionrv1.PoolSpec {
 		return &provisionrv1.PoolSpec{Ssh: &provisionrv1.Ssh{Port: 2200 + uint32(generation)}}
@@ -99,7 +102,7 @@ func TestSSHPortFollowsTheMachine(t *testing.T) {
 		agent := &provisionrv1.AgentStatus{PoolGeneration: c.applied, Failure: &provisionrv1.Failure{Subject: c.fails}}
 		m := &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{Agent: agent, ProvenGeneration: c.proven}}
 		if got := SSHPortOf(m, specAt); got != c.want {
-			t.Errorf("%+v: got %d", c, got)
+			t.Errorf("%+v: got %d, want %d", c, got, c.want)
 		}
 	}
 }

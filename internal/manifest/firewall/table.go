@@ -6,8 +6,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Table returns the rules in the form sent to agents, SSH first. Agents move drop rules to the front and add the built-in rules, which
-// gives [Firewall.Policy]. The source network matches the ranges in networks.
+// Table returns the rules in the form sent to agents, with the SSH rule first. Agents move drop rules to the front and add the built-in
+// rules, which results in [Firewall.Policy]. The source "self" is resolved to pool, "network" to the ranges in networks, and roles with
+// poolsOf.
 func (f Firewall) Table(pool string, networks []string, poolsOf func(role string) []string) *agentv1.Firewall {
 	out := &agentv1.Firewall{Enabled: !f.Disabled}
 	for _, r := range f.Rules {

@@ -6,15 +6,15 @@ import (
 	"slices"
 )
 
-// World resolves the names in one pool's rules.
-type World struct {
+// Topology describes the pools, machines and networks that one pool's firewall rules can refer to.
+type Topology struct {
 	// Pool is the pool that has the rules. Network is its network's range, or the zero Prefix if unknown.
 	Pool    string
 	Network netip.Prefix
-	// OtherNetworks are the ranges of its other networks, if it is in several. The source network matches them too.
+	// OtherNetworks are the ranges of the pool's other networks, if it is in several. The source "network" matches them too.
 	OtherNetworks []netip.Prefix
-	// MostAddresses bounds the addresses that a cloud group lists for one [Site]. It admits a larger one by its range, and leaves the rest
-	// to the host firewall. Zero means no bound.
+	// MostAddresses limits the addresses that a cloud firewall group lists for one [Site]. A larger site is admitted by its network's
+	// range, and the host firewall does the exact filtering. Zero means no limit.
 	MostAddresses int
 	// Peer looks up a pool, Peers lists all pools by name, and Machines lists a pool's machines.
 	Peer     func(name string) (Peer, bool)
@@ -26,15 +26,16 @@ type World struct {
 type Peer struct {
 	Name  string
 	Roles []string
-	// Beside is set if it is in the place whose group is being compiled, and its own group there can be a source.
+	// Beside is true if the pool is in the same provider and network as the cloud firewall group being built, so that rules can use the
+	// pool's own group as their source.
 	Beside bool
-	// Network is the range of its network, if possible of that place, or the zero Prefix if unknown.
+	// Network is the range of the pool's network, preferably that same network, or the zero Prefix if unknown.
 	Network netip.Prefix
-	// Elsewhere are the places that its group does not stand for.
+	// Elsewhere lists the parts of the pool that its group there does not cover, and that must be admitted by address.
 	Elsewhere []Site
 }
 
-// Site is the part of a pool in one place.
+// Site is the part of a pool at one provider and network.
 type Site struct {
 	// Network is the zero Prefix if the range is unknown.
 	Network   netip.Prefix
@@ -54,21 +55,21 @@ func (p Peer) networks() (all []netip.Prefix) {
 // Spread reports whether a pool is in several networks.
 func (p Peer) Spread() bool { return len(p.networks()) > 1 }
 
-// Networks returns the ranges that the source network matches.
-func (w World) Networks() []netip.Prefix {
+// Networks returns the ranges that the source "network" matches.
+func (w Topology) Networks() []netip.Prefix {
 	if !w.Network.IsValid() {
 		return w.OtherNetworks
 	}
 	return append([]netip.Prefix{w.Network}, w.OtherNetworks...)
 }
 
-// InNetwork reports whether the source network matches an address.
-func (w World) InNetwork(a netip.Addr) bool {
+// InNetwork reports whether the source "network" matches an address.
+func (w Topology) InNetwork(a netip.Addr) bool {
 	return slices.ContainsFunc(w.Networks(), func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
 // ranges returns the sources by which a cloud group admits a site.
-func (w World) ranges(site Site) []netip.Prefix {
+func (w Topology) ranges(site Site) []netip.Prefix {
 	var addresses []netip.Addr
 	for a := range site.Addresses {
 		if len(addresses) == w.MostAddresses && w.MostAddresses > 0 && site.Network.IsValid() {
@@ -76,7 +77,7 @@ func (w World) ranges(site Site) []netip.Prefix {
 		}
 		addresses = append(addresses, a)
 	}
-	return singles(addresses)
+	return hostPrefixes(addresses)
 }
 
 // Host is a machine.
@@ -86,7 +87,7 @@ type Host struct {
 }
 
 // pools returns the pools that a source names.
-func (w World) pools(s Source) []Peer {
+func (w Topology) pools(s Source) []Peer {
 	name := s.Name
 	switch s.Kind {
 	case Role:
@@ -104,7 +105,7 @@ func (w World) pools(s Source) []Peer {
 }
 
 // slotAddresses returns the addresses of the slot that a source names. It has two machines while it moves.
-func (w World) slotAddresses(s Source) (all []netip.Addr) {
+func (w Topology) slotAddresses(s Source) (all []netip.Addr) {
 	pool, _ := SplitSlot(s.Name)
 	for _, h := range w.Machines(pool) {
 		if h.Slot == s.Name {
@@ -114,7 +115,7 @@ func (w World) slotAddresses(s Source) (all []netip.Addr) {
 	return all
 }
 
-func (w World) addresses(pool string) (all []netip.Addr) {
+func (w Topology) addresses(pool string) (all []netip.Addr) {
 	for _, h := range w.Machines(pool) {
 		all = append(all, h.Addresses...)
 	}
@@ -122,7 +123,7 @@ func (w World) addresses(pool string) (all []netip.Addr) {
 }
 
 // matches reports whether a packet comes from a source.
-func (w World) matches(s Source, p Packet) bool {
+func (w Topology) matches(s Source, p Packet) bool {
 	switch s.Kind {
 	case Any:
 		return true
@@ -133,10 +134,10 @@ func (w World) matches(s Source, p Packet) bool {
 	case VPN:
 		return p.VPN
 	case Machine:
-		return p.Slot == s.Name || p.Pool == "" && slices.Contains(w.slotAddresses(s), p.From)
+		return p.Slot == s.Name || (p.Pool == "" && slices.Contains(w.slotAddresses(s), p.From))
 	}
 	return slices.ContainsFunc(w.pools(s), func(pool Peer) bool {
-		return p.Pool == pool.Name || p.Pool == "" && slices.Contains(w.addresses(pool.Name), p.From)
+		return p.Pool == pool.Name || (p.Pool == "" && slices.Contains(w.addresses(pool.Name), p.From))
 	})
 }
 
@@ -146,17 +147,17 @@ var (
 	everywhere  = []netip.Prefix{everywhere4, everywhere6}
 )
 
-// homeBits6 is the length of the prefix excluded around a dropped IPv6 address. Allowing everything else takes one rule per bit, and an EC2
-// group holds 60 rules.
-const homeBits6 = 16
+// excludedPrefixBits6 is the length of the prefix excluded around a dropped IPv6 address. Allowing everything else takes one rule per
+// bit, and an EC2 group holds 60 rules.
+const excludedPrefixBits6 = 16
 
-// home returns ranges that contain a pool's current and future machines: its networks, and ranges for addresses outside them.
-func (w World) home(p Peer) []netip.Prefix {
+// poolRanges returns ranges that contain a pool's current and future machines: its networks, and ranges for addresses outside them.
+func (w Topology) poolRanges(p Peer) []netip.Prefix {
 	home := p.networks()
 	for _, a := range w.addresses(p.Name) {
-		cut := single(a)
+		cut := hostPrefix(a)
 		if a.Is6() {
-			cut = netip.PrefixFrom(a, homeBits6).Masked()
+			cut = netip.PrefixFrom(a, excludedPrefixBits6).Masked()
 		}
 		if !slices.ContainsFunc(home, func(p netip.Prefix) bool { return p.Contains(a) }) {
 			home = append(home, cut)
@@ -165,10 +166,10 @@ func (w World) home(p Peer) []netip.Prefix {
 	return home
 }
 
-func single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
+func hostPrefix(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 
-// without subtracts ranges from p.
-func without(p netip.Prefix, cuts []netip.Prefix) []netip.Prefix {
+// subtractRanges subtracts ranges from p.
+func subtractRanges(p netip.Prefix, cuts []netip.Prefix) []netip.Prefix {
 	cuts = slices.DeleteFunc(slices.Clone(cuts), func(c netip.Prefix) bool { return !c.Overlaps(p) })
 	switch {
 	case len(cuts) == 0:
@@ -177,7 +178,7 @@ func without(p netip.Prefix, cuts []netip.Prefix) []netip.Prefix {
 		return nil
 	}
 	low, high := halves(p)
-	return append(without(low, cuts), without(high, cuts)...)
+	return append(subtractRanges(low, cuts), subtractRanges(high, cuts)...)
 }
 
 // halves splits a range of more than one address.

@@ -24,11 +24,11 @@ var (
 	userAndCommand = regexp.MustCompile(`^(\{\{|[A-Za-z_][A-Za-z0-9_.-]*[ \t]+[^-\s])`)
 
 	cronPackages = []string{"cron", "cronie", "cronie-noanacron", "systemd-cron", "bcron"}
-	// programs are words that would pass for an account at the start of a command.
+	// programs are common commands that userAndCommand would mistake for an account name.
 	programs = strings.Fields("bash cd certbot curl echo find flock nice php python3 rm rsync sh sleep systemctl tar test touch wget")
 )
 
-// cronWarnings names the pool's files that cron would ignore, which it does without a word.
+// cronWarnings returns a warning for each of the pool's files that cron would silently ignore.
 func cronWarnings(spec *provisionrv1.PoolSpec) (warnings []string) {
 	installed := slices.ContainsFunc(spec.GetPackages(), func(p *provisionrv1.Package) bool {
 		return slices.Contains(cronPackages, p.Name) && !p.Absent
@@ -53,7 +53,7 @@ func cronWarnings(spec *provisionrv1.PoolSpec) (warnings []string) {
 	return warnings
 }
 
-// cronFaults returns the remedy for each thing about a file that makes cron ignore it. Cronie accepts dots in a name.
+// cronFaults returns a suggested fix for each property of a file that makes cron ignore it. Cronie accepts dots in a name.
 func cronFaults(f *provisionrv1.File, cronie bool) (remedies []string) {
 	add := func(fault bool, remedy string) {
 		if fault {
@@ -63,15 +63,15 @@ func cronFaults(f *provisionrv1.File, cronie bool) (remedies []string) {
 	add(!cronie && !cronName.MatchString(path.Base(f.Path)), "use only letters, digits, hyphens and underscores in its name")
 	mode, _ := strconv.ParseUint(f.Mode, 8, 12) // Validation has checked it, and no default is executable or writable by others.
 	if path.Dir(f.Path) != "/etc/cron.d" {
-		whole := f.Link == "" && f.Line == "" && f.Block == ""
-		add(whole && mode&0o111 == 0, `make it executable with mode: "0755"`)
+		isWholeFile := f.Link == "" && f.Line == "" && f.Block == ""
+		add(isWholeFile && mode&0o111 == 0, `make it executable with mode: "0755"`)
 		return remedies
 	}
 	add(mode&0o022 != 0, `let only its owner write it, with mode: "0644"`)
 	add(!slices.Contains([]string{"", "root", "0"}, f.Owner), "let root own it")
-	whole := cmp.Or(f.GetContent(), f.GetTemplate())
-	add(whole != "" && !strings.HasSuffix(whole, "\n") && !strings.HasSuffix(whole, "end }}"), "end it with a newline, as content: | does")
-	userless := slices.ContainsFunc(cronJob.FindAllStringSubmatch(cmp.Or(whole, f.Line, f.Block), -1), func(job []string) bool {
+	content := cmp.Or(f.GetContent(), f.GetTemplate())
+	add(content != "" && !strings.HasSuffix(content, "\n") && !strings.HasSuffix(content, "end }}"), "end it with a newline, as content: | does")
+	userless := slices.ContainsFunc(cronJob.FindAllStringSubmatch(cmp.Or(content, f.Line, f.Block), -1), func(job []string) bool {
 		word, _, _ := strings.Cut(job[1], " ")
 		templated := strings.Contains(strings.TrimSuffix(job[0], job[1]), "{{")
 		return !templated && (!userAndCommand.MatchString(job[1]) || slices.Contains(programs, word))

@@ -9,13 +9,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// wantWarning checks that the warnings for a spec, given as prototext, contain want, or that there are none if want is empty.
 func wantWarning(t *testing.T, text, want string) {
 	t.Helper()
 	spec := &provisionrv1.PoolSpec{}
 	if err := prototext.Unmarshal([]byte(text), spec); err != nil {
 		t.Fatal(err)
 	}
-	if got := strings.Join(Pool(spec), "\n"); !strings.Contains(got, want) || want == "" && got != "" {
+	if got := strings.Join(Pool(spec), "\n"); !strings.Contains(got, want) || (want == "" && got != "") {
 		t.Errorf("%s: got %q, want %q", text, got, want)
 	}
 }

@@ -19,13 +19,13 @@ import (
 // action matches the start of a template action. Other programs use the same syntax.
 var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |with )`)
 
-// Pool returns the warnings that the spec alone gives rise to.
+// Pool returns the warnings that can be derived from a pool's spec alone.
 func Pool(spec *provisionrv1.PoolSpec) (warnings []string) {
 	if _, err := time.LoadLocation(spec.GetTimezone()); err != nil || spec.GetTimezone() == "Local" {
 		warnings = append(warnings, fmt.Sprintf(
 			"time zone %s is unknown, and fails on machines that lack it: write a name such as Europe/Berlin", spec.GetTimezone()))
 	}
-	// The URLs are not repeated, because they may have a password.
+	// Do not quote the URLs, because they may contain a password.
 	check := func(what string, addresses ...string) {
 		for _, address := range addresses {
 			if fault := urlFault(address); fault != "" {

@@ -13,10 +13,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxOperations bounds the templates of one workflow in a check.
+// maxOperations limits the template operations for checking one workflow.
 const maxOperations = 2_000_000
 
-// differences says how the releases differ in each field of a step.
+// differences describes, for each field of a workflow step, how releases 0.2.0 and 0.3.0 interpret it differently.
 var differences = map[string]string{
 	"if":        "0.2.0 skips the step only for nothing, false and 0, and 0.3.0 also for words such as no and False",
 	"call.url":  "0.2.0 escapes a value before functions such as printf, and 0.3.0 after them, unless `| asPath` follows",
@@ -25,7 +25,7 @@ var differences = map[string]string{
 	"script":    "0.2.0 runs it with /bin/sh, and 0.3.0 with its #! line",
 }
 
-// refusals returns, by field, what a step is refused for.
+// refusals renders a step, and returns the [Refusal] errors by field name. It ignores other errors.
 func (r Reader) refusals(s *provisionrv1.WorkflowStep) map[string]error {
 	found := map[string]error{}
 	_, _, found["if"] = r.Condition(s.GetIf())
@@ -45,14 +45,17 @@ func (r Reader) refusals(s *provisionrv1.WorkflowStep) map[string]error {
 	return found
 }
 
-func always(output string) tmpl.Outputs { return func(string) (string, error) { return output, nil } }
+func constantOutput(output string) tmpl.Outputs {
+	return func(string) (string, error) { return output, nil }
+}
 
-// Check returns the first [Refusal] that a run would meet if all outputs were harmless.
+// Check renders a workflow's steps in advance, and returns the first [Refusal]: a field that is ambiguous or unsafe under r's
+// semantics. It uses "1" for the output of every step.
 func (r Release) Check(spec *provisionrv1.WorkflowSpec, data tmpl.Run) error {
 	if r == Current {
 		return nil
 	}
-	reader := Reader{Release: r, Budget: &tmpl.Budget{Operations: maxOperations}, Data: data, Output: always("1")}
+	reader := Reader{Release: r, Budget: &tmpl.Budget{Operations: maxOperations}, Data: data, Output: constantOutput("1")}
 	for _, s := range spec.GetSteps() {
 		if runs, _, err := reader.Condition(s.GetIf()); err == nil && !runs && !strings.Contains(s.GetIf(), "output") {
 			continue
@@ -65,22 +68,23 @@ func (r Release) Check(spec *provisionrv1.WorkflowSpec, data tmpl.Run) error {
 	return nil
 }
 
-// CheckDefaults is Check for a run that is given no values.
+// CheckDefaults is like Check, with the parameters' default values.
 func (r Release) CheckDefaults(spec *provisionrv1.WorkflowSpec) error {
-	return r.Check(spec, sample(spec, ""))
+	return r.Check(spec, sampleData(spec, ""))
 }
 
-// Differences lists what 0.2.0 and 0.3.0 read differently, for the defaults of parameters and for some ordinary values.
+// Differences lists the fields of a workflow that 0.2.0 and 0.3.0 interpret differently. It tries the parameters' defaults and a few
+// typical values.
 func Differences(spec *provisionrv1.WorkflowSpec) (all []string) {
 	budget := &tmpl.Budget{Operations: maxOperations}
 	for _, s := range spec.GetSteps() {
 		found := map[string]error{}
 		for _, value := range []string{"", "no", "1,2"} {
-			both := Reader{Release: Unknown, Budget: budget, Data: sample(spec, value), Output: always(cmp.Or(value, "1"))}
+			both := Reader{Release: Unknown, Budget: budget, Data: sampleData(spec, value), Output: constantOutput(cmp.Or(value, "1"))}
 			old := both
 			old.Release = Old
 			for field, err := range both.refusals(s) {
-				// A value that breaks the text is not one that the author had in mind.
+				// Ignore a sample value that would break the field under 0.2.0, because the author cannot have intended such values.
 				if errors.Is(err, ErrUnknown) && (value == "" || old.refusals(s)[field] == nil) {
 					found[field] = err
 				}
@@ -98,8 +102,8 @@ func Differences(spec *provisionrv1.WorkflowSpec) (all []string) {
 	return all
 }
 
-// sample gives a value to each parameter that can have it, and to the others their default.
-func sample(spec *provisionrv1.WorkflowSpec, value string) tmpl.Run {
+// sampleData returns template data in which each parameter is set to value if it accepts that value, and otherwise to its default.
+func sampleData(spec *provisionrv1.WorkflowSpec, value string) tmpl.Run {
 	data := tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}
 	for _, p := range spec.GetParameters() {
 		anyText := cmp.Or(p.GetType(), "text") == "text" && len(p.GetChoices()) == 0
@@ -115,7 +119,8 @@ func sample(spec *provisionrv1.WorkflowSpec, value string) tmpl.Run {
 	return data
 }
 
-// Warnings is for the author of a workflow, which may be nil.
+// Warnings returns warnings about schedules that never fire and, unless spec.writtenFor is set, about the workflow's [Differences].
+// spec may be nil.
 func Warnings(spec *provisionrv1.WorkflowSpec) (warnings []string) {
 	for _, t := range spec.GetTriggers() {
 		if s, err := Unknown.Schedule(t); err == nil && s.Next(time.Unix(0, 0)).IsZero() {
@@ -126,7 +131,7 @@ func Warnings(spec *provisionrv1.WorkflowSpec) (warnings []string) {
 		return warnings
 	}
 	for _, difference := range Differences(spec) {
-		warnings = append(warnings, difference+". A stored workflow keeps its meaning, and a new one gets that of 0.3.0; to choose, "+choice)
+		warnings = append(warnings, difference+". A stored workflow keeps its meaning, and a new one gets that of 0.3.0; to choose, "+writtenForHint)
 	}
 	return warnings
 }

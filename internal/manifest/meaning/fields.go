@@ -13,28 +13,31 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// sameFields reports whether a body with unescaped values is well-formed, and has no more fields than with escaped ones.
+// sameFields detects injection into an HTTP body. old is the body as release 0.2.0 renders it, with values pasted in unescaped, and
+// current is the body with escaped values. It reports whether old is well-formed and has no additional fields.
 func sameFields(old, current, contentType string) bool {
 	switch media, _, _ := mime.ParseMediaType(contentType); {
 	case old == current:
 		return true
 	case strings.HasSuffix(media, "xml"), media == "text/html":
-		return xmlFields(old) == xmlFields(current)
+		return countXMLFields(old) == countXMLFields(current)
 	case strings.HasSuffix(media, "yaml"):
 		return readYAML(old).within(readYAML(current))
 	case media == "application/x-www-form-urlencoded":
 		return strings.Count(old, "&") == strings.Count(current, "&")
 	}
 	broken := json.Valid([]byte(current)) && !json.Valid([]byte(old))
-	return !broken && jsonFields(old) == jsonFields(current)
+	return !broken && countJSONFields(old) == countJSONFields(current)
 }
 
 var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 
-func jsonFields(text string) int { return strings.Count(jsonString.ReplaceAllString(text, ""), ":") }
+func countJSONFields(text string) int {
+	return strings.Count(jsonString.ReplaceAllString(text, ""), ":")
+}
 
-// xmlFields counts elements and attributes.
-func xmlFields(text string) (n int) {
+// countXMLFields counts elements and attributes.
+func countXMLFields(text string) (n int) {
 	decoder := xml.NewDecoder(strings.NewReader(text))
 	decoder.Strict = false
 	decoder.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
@@ -49,8 +52,8 @@ func xmlFields(text string) (n int) {
 	}
 }
 
-// content is what YAML documents say, apart from their layout.
-type content struct {
+// yamlContent is the content of YAML documents, in a form that can be compared regardless of formatting.
+type yamlContent struct {
 	nodes []string
 	// fields counts how often each key occurs.
 	fields map[string]int
@@ -58,7 +61,7 @@ type content struct {
 }
 
 // within reports whether c is valid, and has no field that another lacks.
-func (c content) within(other content) bool {
+func (c yamlContent) within(other yamlContent) bool {
 	for key, n := range c.fields {
 		if n > other.fields[key] {
 			return false
@@ -67,8 +70,8 @@ func (c content) within(other content) bool {
 	return c.valid
 }
 
-func readYAML(text string) content {
-	c := content{fields: map[string]int{}}
+func readYAML(text string) yamlContent {
+	c := yamlContent{fields: map[string]int{}}
 	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var document yaml.Node
 		if err := decoder.Decode(&document); err != nil {
@@ -81,7 +84,7 @@ func readYAML(text string) content {
 	}
 }
 
-func (c *content) add(n *yaml.Node) {
+func (c *yamlContent) add(n *yaml.Node) {
 	if n.ShortTag() == "!!null" {
 		c.nodes = append(c.nodes, "null")
 		return

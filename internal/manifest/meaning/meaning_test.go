@@ -14,6 +14,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Each case renders a template, in which V is a parameter with the given value, under the semantics of 0.2.0 (old) and of the current
+// release. If the release is unknown, the template must be refused unless both agree.
 func TestMeanings(t *testing.T) {
 	type read = func(Reader, string) (string, error)
 	body := func(kind string) read {
@@ -65,7 +67,7 @@ func TestMeanings(t *testing.T) {
 			wants[Unknown] = c.old
 		}
 		for release, want := range wants {
-			r := Reader{release, &tmpl.Budget{Operations: maxOperations}, tmpl.Run{Params: map[string]any{"v": c.value}}, always(c.value)}
+			r := Reader{release, &tmpl.Budget{Operations: maxOperations}, tmpl.Run{Params: map[string]any{"v": c.value}}, constantOutput(c.value)}
 			got, err := c.read(r, strings.ReplaceAll(c.template, "V", ".Params.v"))
 			if err != nil {
 				got = refused
@@ -81,7 +83,7 @@ func TestSchedule(t *testing.T) {
 	for release, day := range map[Release]int{Old: 3, Current: 5, Unknown: 3} {
 		s, _ := release.Schedule(&provisionrv1.WorkflowTrigger{Schedule: "0 0 */2 * mon"})
 		if at := s.Next(time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)); at.Day() != day || s.Disputed(at) != (release == Unknown) {
-			t.Errorf("%q: got %v, disputed: %t", release, at, s.Disputed(at))
+			t.Errorf("%q: got %v, disputed: %t; want day %d, disputed only if the release is unknown", release, at, s.Disputed(at), day)
 		}
 	}
 }
@@ -96,17 +98,18 @@ func TestCheckAndWarnings(t *testing.T) {
 		},
 	}
 	if got := Warnings(spec); len(got) != 2 || !strings.Contains(got[0], "never comes") || !strings.HasPrefix(got[1], "step list") {
-		t.Errorf("got the warnings %q", got)
+		t.Errorf("got the warnings %q, want one about February 30 and one about step list", got)
 	}
 	for value, want := range map[string]error{"1": nil, "1,2": ErrUnknown} {
-		if err := Unknown.Check(spec, sample(spec, value)); !errors.Is(err, want) {
+		if err := Unknown.Check(spec, sampleData(spec, value)); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", value, err, want)
 		}
 	}
 }
 
 func TestEventsTellTheRelease(t *testing.T) {
-	// A history has a letter for each log entry. l changes only labels, and at | the events so far are forgotten.
+	// A history has one letter for each log entry: see reasons. In addition, l changes only the workflow's labels, and | expires all
+	// earlier events.
 	reasons := map[rune]string{'i': "ClusterInitialised", 'r': "FeatureLevelRaised", 'c': "WorkflowCreated", 'e': "WorkflowChanged"}
 	for history, want := range map[string]Release{
 		"icl": Current, "icr": Old, "ircr": Old, "ic|r": Old, "icrl": Old, "ircl": Current, "icre": Current, "icr|e": Current,

@@ -19,7 +19,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Reader renders templates in one meaning. What could not work with 0.2.0 has the current meaning in every workflow.
+// Reader renders a workflow's templates with the semantics of one release. Release 0.2.0 mostly pasted values in as text, while the
+// current release escapes them for their context. The methods render a template both ways, and pick the result with [choose]. A
+// template that could not have worked in 0.2.0 always gets the current semantics.
 type Reader struct {
 	Release Release
 	Budget  *tmpl.Budget
@@ -27,21 +29,21 @@ type Reader struct {
 	Output  tmpl.Outputs
 }
 
-// old renders a template as 0.2.0 did. ok is false if that meaning does not come into question.
-func (r Reader) old(template string) (out string, ok bool) {
+// renderOld renders a template as 0.2.0 did. ok is false if the old semantics do not apply to it.
+func (r Reader) renderOld(template string) (out string, ok bool) {
 	if r.Release == Current || tmpl.Marked(template) {
 		return "", false
 	}
 	out, err := r.Budget.OldText(template, r.Data, r.Output)
-	return out, err == nil || errors.Is(err, tmpl.ErrBudget) // Callers render again, and report that.
+	return out, err == nil || errors.Is(err, tmpl.ErrBudget) // The caller renders again, and reports the exhausted budget then.
 }
 
 // Text renders a template whose values need no escaping.
 func (r Reader) Text(template string) (string, error) {
 	if !strings.Contains(template, "quote") {
-		r.Release = Current
+		r.Release = Current // In plain text, the releases differ only in the function quote.
 	}
-	old, ok := r.old(template)
+	old, ok := r.renderOld(template)
 	current, err := r.Budget.Text(template, r.Data, r.Output)
 	if !ok || err != nil {
 		return current, err
@@ -62,26 +64,27 @@ func (r Reader) Condition(template string) (value, known bool, err error) {
 
 // URL renders the URL of a call.
 func (r Reader) URL(template string) (string, error) {
-	old, ok := r.escaping().old(template)
+	old, ok := r.withEscapedValues().renderOld(template)
 	pieces, err := r.Budget.Pieces(template, r.Data, r.Output)
 	if err != nil {
 		return "", err
 	}
 	current, err := fill.URL(pieces)
-	parsed, invalid := url.Parse(old)
-	if !ok || invalid != nil {
+	parsed, parseErr := url.Parse(old)
+	if !ok || parseErr != nil {
 		return current, err
 	}
-	// With printf, a value that seems to end the host may be the author's own slash.
+	// With printf, a slash that seems to come from a value may be part of the author's format string.
 	otherHost := errors.Is(err, fill.ErrHost) && !strings.Contains(template, "print")
-	if otherHost || err != nil && slices.Contains(strings.Split(parsed.EscapedPath(), "/"), "..") {
+	climbsPath := err != nil && slices.Contains(strings.Split(parsed.EscapedPath(), "/"), "..")
+	if otherHost || climbsPath {
 		return "", Refusal(err.Error() + "; if that is meant, write `| asIs` after the value")
 	}
 	return choose(r.Release, old, current)
 }
 
-// escaping returns a reader whose values are escaped before the template sees them, as they were in the URLs of 0.2.0.
-func (r Reader) escaping() Reader {
+// withEscapedValues returns a reader whose values are escaped before the template sees them, as they were in the URLs of 0.2.0.
+func (r Reader) withEscapedValues() Reader {
 	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
 	r.Data.Params = maps.Clone(r.Data.Params)
 	for name, value := range r.Data.Params {
@@ -99,7 +102,7 @@ func (r Reader) escaping() Reader {
 
 // Body renders the body of a call, for its content type.
 func (r Reader) Body(c *provisionrv1.HttpCall) (string, error) {
-	old, ok := r.old(c.GetBody())
+	old, ok := r.renderOld(c.GetBody())
 	pieces, err := r.Budget.Pieces(c.GetBody(), r.Data, r.Output)
 	if err != nil {
 		return "", err
@@ -126,7 +129,7 @@ func contentType(c *provisionrv1.HttpCall) (value string) {
 
 // Manifest renders the manifest of an apply step.
 func (r Reader) Manifest(template string) (string, error) {
-	old, ok := r.old(template)
+	old, ok := r.renderOld(template)
 	pieces, err := r.Budget.ManifestPieces(template, r.Data, r.Output)
 	if err != nil {
 		return "", err
@@ -136,7 +139,7 @@ func (r Reader) Manifest(template string) (string, error) {
 		return current, err
 	}
 	was, is := readYAML(old), readYAML(current)
-	if err != nil { // A value on a line of its own is not YAML as a word, but it may be empty.
+	if err != nil { // A value alone on a line is invalid as a YAML scalar, but harmless if it is empty.
 		is = readYAML(fill.WithoutEmptyValues(pieces))
 	}
 	switch {
@@ -153,10 +156,12 @@ var (
 	plainShell = regexp.MustCompile(`^\s*#! ?(/usr)?/bin/(env )?sh( -e)?\n`)
 )
 
-// Script returns the command that runs a script. 0.2.0 gave every script to /bin/sh, which could work only for those of a shell.
+// Script returns the command that runs a script. Release 0.2.0 ignored the #! line and always used /bin/sh. Only shell scripts could
+// work that way, so other interpreters are always honoured.
 func (r Release) Script(script string) ([]string, error) {
 	fault := shebang.Check(script)
-	differs := fault != nil || anyShell.MatchString(script) && !plainShell.MatchString(script)
+	needsOtherShell := anyShell.MatchString(script) && !plainShell.MatchString(script)
+	differs := fault != nil || needsOtherShell
 	ignoresLine, err := choose(r, differs, false)
 	if ignoresLine {
 		return []string{"/bin/sh", "-ec", script}, nil
@@ -164,7 +169,8 @@ func (r Release) Script(script string) ([]string, error) {
 	return shebang.Command(script), cmp.Or(err, fault)
 }
 
-// Schedule has the times of each meaning that comes into question.
+// Schedule contains the possible interpretations of a cron schedule: two if the release is unknown and the releases disagree, and
+// otherwise one.
 type Schedule []schedule.Schedule
 
 // Schedule reads the schedule of a trigger.
@@ -180,7 +186,7 @@ func (r Release) Schedule(t *provisionrv1.WorkflowTrigger) (Schedule, error) {
 	return Schedule{old, s}, err
 }
 
-// Next returns the first time after the given one in any of the meanings, or zero.
+// Next returns the earliest time after the given one in any interpretation, or zero.
 func (s Schedule) Next(after time.Time) (next time.Time) {
 	for _, one := range s {
 		next = times.Earliest(next, one.Next(after))
@@ -188,7 +194,7 @@ func (s Schedule) Next(after time.Time) (next time.Time) {
 	return next
 }
 
-// Disputed reports whether only one of two meanings has a time that Next returned.
+// Disputed reports whether a time returned by Next is scheduled in only one of two interpretations.
 func (s Schedule) Disputed(at time.Time) bool {
 	before := at.Add(-time.Second)
 	return len(s) > 1 && !s[0].Next(before).Equal(s[1].Next(before))

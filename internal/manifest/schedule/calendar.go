@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Calendar translates a schedule of crontab(5) into calendar events of systemd.time(7), one of which matches whenever it does.
+// Calendar translates a crontab(5) schedule into systemd.time(7) calendar events that together match the same times. For example, "30 4
+// * * 5" becomes "Fri *-*-* 04:30:00".
 func Calendar(text string) ([]string, error) {
 	f, err := parseFields(text)
 	if err != nil {
@@ -18,9 +19,9 @@ func Calendar(text string) ([]string, error) {
 		return nil, errs.New(errs.Invalid, "%q names a date that never comes", text).WithHint("the day of the month comes before the month")
 	}
 	event := func(days, dates string) string {
-		return days + "*-" + list(f.months, 1, 12) + "-" + dates + " " + list(f.hours, 0, 23) + ":" + list(f.minutes, 0, 59) + ":00"
+		return days + "*-" + formatSet(f.months, 1, 12) + "-" + dates + " " + formatSet(f.hours, 0, 23) + ":" + formatSet(f.minutes, 0, 59) + ":00"
 	}
-	switch days, dates := dayNames(f.weekdays), list(f.dates, 1, 31); {
+	switch days, dates := dayNames(f.weekdays), formatSet(f.dates, 1, 31); {
 	case !f.either:
 		return []string{event(days, dates)}, nil
 	case f.hasDate():
@@ -30,32 +31,34 @@ func Calendar(text string) ([]string, error) {
 	}
 }
 
-// ClockChanges returns calendar events for the times between from and to at which cron runs a schedule in from's zone, but systemd does
-// not run its [Calendar]: after a gap that swallowed a fixed time, and in the second pass of an hour that is repeated.
+// ClockChanges returns extra calendar events that make systemd behave like cron when daylight saving time changes between from and to,
+// in from's time zone. Unlike systemd, cron runs a skipped fixed time right after the clocks go forward, and runs a wildcard schedule
+// again during a repeated hour.
 func ClockChanges(text string, from, to time.Time) (events []string, err error) {
 	s := Schedule{zone: from.Location()}
 	if s.fields, err = parseFields(text); err != nil {
 		return nil, err
 	}
-	for _, t := period(from); !t.IsZero() && t.Before(to); _, t = period(t) {
+	for _, t := offsetBounds(from); !t.IsZero() && t.Before(to); _, t = offsetBounds(t) {
 		until := t.Add(-shiftAt(t))
 		if s.fixed && until.Before(t) {
 			until = t.Add(time.Minute)
 		}
-		var hour string
+		// Times in the same hour share one event, such as "2026-10-25 01:00,20,40:00 UTC".
+		var lastHour string
 		for at := s.Next(t.Add(-time.Second)); at.Before(until); at = s.Next(at) {
-			if same := at.UTC().Format("2006-01-02 15:"); same == hour {
+			if thisHour := at.UTC().Format("2006-01-02 15:"); thisHour == lastHour {
 				events[len(events)-1] = strings.Replace(events[len(events)-1], ":00 UTC", at.UTC().Format(",04:00 UTC"), 1)
 			} else {
-				hour, events = same, append(events, at.UTC().Format("2006-01-02 15:04:00 UTC"))
+				lastHour, events = thisHour, append(events, at.UTC().Format("2006-01-02 15:04:00 UTC"))
 			}
 		}
 	}
 	return events, nil
 }
 
-// list writes a set of numbers, or a star if it has all from first to last.
-func list(set uint64, first, last int) string {
+// formatSet formats a bit set as comma-separated numbers, or as "*" if it contains every number from first to last.
+func formatSet(set uint64, first, last int) string {
 	var numbers []string
 	for n := first; n <= last; n++ {
 		if has(set, n) {
@@ -68,7 +71,7 @@ func list(set uint64, first, last int) string {
 	return strings.Join(numbers, ",")
 }
 
-// dayNames writes a set of days and a space, or nothing if it has the whole week.
+// dayNames formats a set of weekdays like "Mon,Tue ", with a trailing space, or returns "" for the whole week.
 func dayNames(set uint64) string {
 	var names []string
 	for day := 1; day <= 7; day++ {

@@ -6,6 +6,7 @@ import (
 	"time"
 )
 
+// calendars maps cron schedules to the expected systemd calendar events, or to "" if the schedule must be rejected.
 var calendars = map[string]string{
 	"@daily":             "*-*-* 00:00:00",
 	"@weekly":            "Sun *-*-* 00:00:00",
@@ -55,7 +56,7 @@ func TestClockChanges(t *testing.T) {
 	}
 }
 
-// FuzzCalendar checks that nothing of the input reaches a unit file.
+// FuzzCalendar checks that no input can inject text into a systemd unit file.
 func FuzzCalendar(f *testing.F) {
 	for text := range calendars {
 		f.Add(text)

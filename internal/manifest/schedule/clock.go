@@ -11,11 +11,11 @@ func wallClock(t time.Time) time.Time {
 // Day returns the midnight of t's date on a wall clock, for [When].
 func Day(t time.Time) time.Time { return wallClock(t).Truncate(24 * time.Hour) }
 
-// When returns the first moment at which a zone's clocks reach a wall time, which is given as UTC. If they skip it, that is the end of
-// the gap. time.Date promises neither.
+// When returns the first instant at which the clocks in zone show a wall time, which is given as UTC. If the clocks skip that time, it
+// returns the end of the gap. time.Date does not guarantee either behaviour.
 func When(wall time.Time, zone *time.Location) time.Time {
 	for t := wall.Add(-24 * time.Hour).In(zone); ; {
-		_, ends := period(t)
+		_, ends := offsetBounds(t)
 		if at := t.Add(max(0, wall.Sub(wallClock(t)))); ends.IsZero() || at.Before(ends) {
 			return at
 		}
@@ -23,8 +23,9 @@ func When(wall time.Time, zone *time.Location) time.Time {
 	}
 }
 
-// period returns bounds around t between which the clocks are not changed. Zero means that there is none.
-func period(t time.Time) (began, ends time.Time) {
+// offsetBounds returns an interval around t in which the zone's UTC offset is constant. A zero bound means that the interval is unbounded on
+// that side.
+func offsetBounds(t time.Time) (began, ends time.Time) {
 	if began, ends = t.ZoneBounds(); !ends.IsZero() && !ends.After(t) {
 		ends = t.Add(time.Hour) // ZoneBounds ends a leap year a day early.
 	}

@@ -21,10 +21,10 @@ var dayNumbers = strings.NewReplacer(
 	"*", "0-7", "sun-sun", "0", "-sun", "-7", "sun", "0", "mon", "1", "tue", "2", "wed", "3", "thu", "4", "fri", "5", "sat", "6",
 )
 
-// fields are the five fields of a schedule, as sets of numbers. None is empty.
+// fields are the five fields of a cron schedule, as bit sets. None is empty. dates are the days of the month.
 type fields struct {
 	minutes, hours, dates, months, weekdays uint64
-	// either means that a day must match only one of dates and weekdays, because neither field begins with a star.
+	// either is true if a day needs to match only one of dates and weekdays. That is cron's rule if neither field begins with a star.
 	either bool
 	// fixed means that neither the minute nor the hour begins with a star.
 	fixed bool
@@ -46,12 +46,16 @@ func parseFields(text string) (fields, error) {
 	case len(words) != 5 || words[0][0] == '@':
 		return fields{}, invalid(text, "it is neither five fields nor a name from @hourly to @yearly")
 	}
-	s, err := sets(strings.Join(words[:4], " ") + " *")
+	s, err := parseBitSets(strings.Join(words[:4], " ") + " *")
 	if err != nil {
 		return fields{}, invalid(text, strings.Split(err.Error(), ": strconv.")[0])
 	}
 	star := func(i int) bool { return words[i][0] == '*' || words[i][0] == '?' }
-	f := fields{s.Minute, s.Hour, s.Dom, s.Month, weekdaysOf(words[4]), !star(2) && !star(4), !star(0) && !star(1)}
+	f := fields{
+		minutes: s.Minute, hours: s.Hour, dates: s.Dom, months: s.Month, weekdays: weekdaysOf(words[4]),
+		either: !star(2) && !star(4),
+		fixed:  !star(0) && !star(1),
+	}
 	switch {
 	case f.weekdays == 0:
 		return fields{}, invalid(text, "the days of the week are 0 to 7, or sun to sat, and a range cannot pass Sunday")
@@ -61,8 +65,8 @@ func parseFields(text string) (fields, error) {
 	return f, nil
 }
 
-// sets parses five fields.
-func sets(words string) (*cron.SpecSchedule, error) {
+// parseBitSets parses five fields.
+func parseBitSets(words string) (*cron.SpecSchedule, error) {
 	parsed, err := cron.ParseStandard(words)
 	s, _ := parsed.(*cron.SpecSchedule)
 	return s, err
@@ -71,11 +75,11 @@ func sets(words string) (*cron.SpecSchedule, error) {
 // weekdaysOf returns the days from 0 to 6 that a field names, or none if it is invalid.
 func weekdaysOf(field string) uint64 {
 	const week = 1<<7 - 1
-	if s, err := sets("* * * * " + field); err == nil {
+	if s, err := parseBitSets("* * * * " + field); err == nil {
 		return s.Dow & week
 	}
-	// The library knows no day 7, so it reads the days as hours.
-	s, err := sets("* " + dayNumbers.Replace(field) + " * * *")
+	// The library rejects 7 for Sunday, so parse the field in the position of the hours, and fold bit 7 into bit 0.
+	s, err := parseBitSets("* " + dayNumbers.Replace(field) + " * * *")
 	if err != nil || s.Hour>>8 != 0 {
 		return 0
 	}
@@ -98,14 +102,18 @@ func (f fields) hasDate() bool {
 
 func has[N ~int](set uint64, n N) bool { return set&(1<<n) != 0 }
 
-// first returns the first matching wall time from one on, or zero.
-func (f fields) first(t time.Time) time.Time {
+// firstMatch returns the first matching wall-clock time at or after t, or zero.
+func (f fields) firstMatch(t time.Time) time.Time {
 	if f.never() {
 		return time.Time{}
 	}
 	for last := t.Year() + horizon; t.Year() <= last; {
 		date, weekday := has(f.dates, t.Day()), has(f.weekdays, t.Weekday())
-		switch day := date && weekday || f.either && (date || weekday); {
+		day := date && weekday
+		if f.either {
+			day = date || weekday
+		}
+		switch {
 		case !day || !has(f.months, t.Month()):
 			t = t.Truncate(24 * time.Hour).Add(24 * time.Hour)
 		case !has(f.hours, t.Hour()):

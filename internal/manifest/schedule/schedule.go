@@ -1,4 +1,4 @@
-// Package schedule reads recurring schedules as crontab(5) writes them, and finds their times as cron(8) does.
+// Package schedule parses schedules in the syntax of crontab(5), and computes their times as cron(8) does.
 package schedule
 
 import (
@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// horizon is how many years ahead a time is looked for. February 29 falls on every day of the week within 40.
+	// horizon is how many years ahead to search for a match. February 29 falls on every day of the week within 40 years.
 	horizon = 41
-	// maxShift is the largest change of the clock that cron makes up for.
+	// maxShift is the largest clock change that cron compensates for.
 	maxShift = 3 * time.Hour
 )
 
@@ -44,13 +44,14 @@ func (s Schedule) In(zone *time.Location) Schedule {
 	return s
 }
 
-// WithOldDays returns the schedule of that text as 0.2.0 combined its day fields: a star with a step did not count as a star.
+// WithOldDays returns s, which was parsed from text, with the day fields combined as release 0.2.0 did. That release did not treat */N
+// as a wildcard, so "0 0 */2 * mon" ran on odd days and also on Mondays, instead of only on odd Mondays.
 func (s Schedule) WithOldDays(text string) Schedule {
-	const star = 1 << 63 // The library's mark.
-	if s.minutes == 0 {  // The text has no fields.
+	const star = 1 << 63 // The cron library sets this bit for a wildcard.
+	if s.minutes == 0 {  // An @every schedule has no fields.
 		return s
 	}
-	if old, _ := sets(text); old != nil {
+	if old, _ := parseBitSets(text); old != nil {
 		s.either = (old.Dom|old.Dow)&star == 0
 	}
 	return s
@@ -65,22 +66,23 @@ func Newer(text string) bool {
 	return err != nil
 }
 
-// Next returns the first scheduled time after the given one, or the zero time if there is none. A fixed time of day comes once when the
-// clocks go back, and right after the gap when they go forward. A schedule with a star in its minute or hour follows the clock.
+// Next returns the first scheduled time after the given one, or the zero time if there is none. A fixed time of day runs only once when
+// the clocks go back, and runs right after the gap if the clocks skip it. A schedule with a star in its minute or hour simply follows
+// the wall clock.
 func (s Schedule) Next(after time.Time) time.Time {
 	if s.every != nil {
 		return s.every.Next(after.In(s.zone))
 	}
 	for t := after.Truncate(time.Minute).Add(time.Minute).In(s.zone); t.Year() <= after.Year()+horizon; {
-		began, ends := period(t)
+		began, ends := offsetBounds(t)
 		from := wallClock(t)
 		if shift := shiftAt(began); s.fixed && shift != 0 && shift.Abs() <= maxShift {
-			// The wall clock had reached this when it was changed.
+			// Search from the wall time at which the clocks changed, so that skipped times are found and repeated times are not.
 			if reached := wallClock(began).Add(-shift); t.Equal(began) || from.Before(reached) {
 				from = reached
 			}
 		}
-		wall := s.first(from)
+		wall := s.firstMatch(from)
 		if wall.IsZero() {
 			break
 		}

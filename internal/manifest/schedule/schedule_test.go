@@ -45,7 +45,7 @@ func TestRefusals(t *testing.T) {
 		{"@reboot", ""}, {"@every day", ""}, {"@every 1h 0 0 0", ""},
 	} {
 		if _, err := Parse(bad[0], bad[1]); err == nil {
-			t.Errorf("%q is taken", bad)
+			t.Errorf("%q was accepted, want an error", bad)
 		}
 	}
 }
@@ -64,9 +64,9 @@ func TestNextAgreesWithCronsLoop(t *testing.T) {
 		reached := wallClock(start)
 		for now := start.Add(time.Minute); now.Before(change.Add(5 * time.Hour)); now = now.Add(time.Minute) {
 			wall := wallClock(now)
-			due := s.first(wall).Equal(wall)
+			due := s.firstMatch(wall).Equal(wall)
 			if s.fixed {
-				due = !s.first(reached.Add(time.Minute)).After(wall)
+				due = !s.firstMatch(reached.Add(time.Minute)).After(wall)
 			}
 			if wall.After(reached) {
 				reached = wall

@@ -8,10 +8,11 @@ import (
 	"strings"
 )
 
-// Has reports whether a script names its interpreter. Unlike execve(2) it overlooks leading white space, which YAML makes easy to add.
+// Has reports whether a script starts with a #! line. Unlike execve(2), it ignores leading white space, which is easy to add by
+// accident in YAML.
 func Has(script string) bool { return strings.HasPrefix(strings.TrimSpace(script), "#!") }
 
-func line(script string) string {
+func interpreterLine(script string) string {
 	first, _, _ := strings.Cut(strings.TrimSpace(script), "\n")
 	return strings.TrimPrefix(first, "#!")
 }
@@ -20,9 +21,9 @@ func line(script string) string {
 func Check(script string) error {
 	switch {
 	case !Has(script):
-	case strings.HasSuffix(line(script), "\r"):
+	case strings.HasSuffix(interpreterLine(script), "\r"):
 		return errors.New("its #! line ends in a carriage return: save the script with Unix line endings")
-	case strings.TrimSpace(line(script)) == "":
+	case strings.TrimSpace(interpreterLine(script)) == "":
 		return errors.New("its #! line names no program")
 	}
 	return nil
@@ -34,21 +35,21 @@ func Interpreter(script string) []string {
 	if !Has(script) {
 		return []string{"/bin/sh", "-e"}
 	}
-	words := []string{strings.TrimSpace(line(script))}
+	words := []string{strings.TrimSpace(interpreterLine(script))}
 	if i := strings.IndexAny(words[0], " \t"); i >= 0 {
 		words = []string{words[0][:i], strings.TrimSpace(words[0][i:])}
 	}
 	if path.Base(words[0]) != "env" || len(words) == 1 {
-		return strict(words)
+		return withErrexit(words)
 	}
 	split, ok := strings.CutPrefix(words[1], "-S")
 	if !ok {
-		return append(words[:1:1], strict(words[1:])...)
+		return append(words[:1:1], withErrexit(words[1:])...)
 	}
 	// env splits this argument itself. Its options and variables come before the program.
 	fields := strings.Split(split, " ")
 	if i := slices.IndexFunc(fields, isShell); i >= 0 {
-		words[1] = "-S" + strings.Join(slices.Concat(fields[:i], strict(fields[i:])), " ")
+		words[1] = "-S" + strings.Join(slices.Concat(fields[:i], withErrexit(fields[i:])), " ")
 	}
 	return words
 }
@@ -57,8 +58,8 @@ func isShell(program string) bool {
 	return slices.Contains([]string{"sh", "dash", "bash"}, path.Base(program)) && !strings.ContainsAny(program, "= \t")
 }
 
-// strict adds -e to a shell's arguments: after long options, as bash demands, and before the others, so that +e wins.
-func strict(words []string) []string {
+// withErrexit adds -e to a shell's arguments: after long options, as bash demands, and before the others, so that +e wins.
+func withErrexit(words []string) []string {
 	if !isShell(words[0]) {
 		return words
 	}
@@ -69,8 +70,9 @@ func strict(words []string) []string {
 	return slices.Insert(slices.Clone(words), i, "-e")
 }
 
-// launcher runs the script in $1 with the interpreter in the remaining arguments. Interpreters expect a real file. It is not executed,
-// so noexec does not matter, and /run has room when the disk is full. The trap of TERM runs only after the interpreter has ended.
+// launcher writes the script in $1 to a temporary file, and runs it with the interpreter in the remaining arguments. The file is not
+// executed directly, so a noexec mount does not matter. It goes in /run, which has space even if the disk is full. The TERM trap runs
+// only after the interpreter has exited.
 const launcher = `command -v "$2" >/dev/null || { echo "cannot run the script: this machine has no $2, which its #! line names" >&2; exit 127; }
 provisionr_dir=$(mktemp -d /run/provisionr-script.XXXXXX 2>/dev/null || mktemp -d)
 trap 'rm -rf "$provisionr_dir"' EXIT

@@ -52,7 +52,7 @@ func TestCommand(t *testing.T) {
 func TestTheFileIsRemoved(t *testing.T) {
 	path, _ := run(t, "#!/bin/sh\necho $0; false")
 	if _, err := os.Stat(path); !strings.HasSuffix(path, "/script") || err == nil {
-		t.Errorf("%s is left", path)
+		t.Errorf("script file = %s, want a path ending in /script that has been removed", path)
 	}
 }
 

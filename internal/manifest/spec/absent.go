@@ -9,7 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// An openList is a list that allows everything, or has a default, when it is absent. Whoever writes it as [] means something else.
+// An openList is a list field that allows everything, or gets a default, when it is omitted. A user who writes sshFrom: [] probably
+// means "nobody", but protobuf cannot distinguish that from an omitted list, which means "anybody". Such lists must therefore not be
+// written as [].
 type openList struct {
 	path, hint string
 	items      int
@@ -20,13 +22,17 @@ const (
 	providersPath = "spec.providers"
 )
 
-func daysPath(window int) string { return at("spec.rollout.windows", window) + ".days" }
+func daysPath(window int) string { return indexPath("spec.rollout.windows", window) + ".days" }
 
 func openLists(s *provisionrv1.PoolSpec) []openList {
 	firewall, windows := s.GetFirewall(), s.GetRollout().GetWindows()
 	lists := []openList{
 		{sshFromPath, "omit it to allow any source; to allow none, list an unused address such as [192.0.2.1]", len(firewall.GetSshFrom())},
-		{"spec.firewall.egress", `leave it out to allow everything; to allow nothing, add the rule {name: none, ports: ["9"], to: [192.0.2.1]}`, len(firewall.GetEgress())},
+		{
+			"spec.firewall.egress",
+			`leave it out to allow everything; to allow nothing, add the rule {name: none, ports: ["9"], to: [192.0.2.1]}`,
+			len(firewall.GetEgress()),
+		},
 		{"spec.rollout.windows", "omit it to allow any time; to stop all interruptions, run `provisionr rollout pause POOL`", len(windows)},
 	}
 	if s.GetProvider() == "" {
@@ -38,49 +44,51 @@ func openLists(s *provisionrv1.PoolSpec) []openList {
 	return lists
 }
 
-// given reports whether the source text has a field.
-func (d *document) given(path string) bool {
-	_, ok := d.places[path]
+// hasField reports whether the source text has a field.
+func (d *document) hasField(path string) bool {
+	_, ok := d.positions[path]
 	return ok
 }
 
 // emptyLists returns the open lists that are written as [].
 func (d *document) emptyLists(s *provisionrv1.PoolSpec) []openList {
-	return slices.DeleteFunc(openLists(s), func(l openList) bool { return l.items > 0 || !d.given(l.path) })
+	return slices.DeleteFunc(openLists(s), func(l openList) bool { return l.items > 0 || !d.hasField(l.path) })
 }
 
 func (d *document) refuseEmpty(s *provisionrv1.PoolSpec) {
 	for _, l := range d.emptyLists(s) {
-		d.complain(l.path, l.hint, "is an empty list")
+		d.addProblem(l.path, l.hint, "is an empty list")
 	}
 }
 
-// CompleteFromJSON tells absent fields from empty ones, in an object that protojson has decoded. written is its pool as encoding/json
-// decodes it. stored returns the existing pools by name.
+// CompleteFromJSON handles the difference between omitted and empty fields, which protojson loses, for a pool sent as JSON. It sets
+// KeepSize if the size is omitted, and checks the lists that are written as []. written is the same pool as decoded by encoding/json.
+// stored returns the existing pools by name.
 //
-// The API and generated clients write [] for an unset list, so that is refused only if it lifts a restriction of the stored pool.
+// The API and generated clients write [] for an unset list, so [] is rejected only if it would lift a restriction of the stored pool.
 func CompleteFromJSON(o *provisionrv1.Object, written any, stored func() (map[string]*provisionrv1.Pool, error)) error {
 	s := o.GetPool().GetSpec()
 	if s == nil {
 		return nil
 	}
-	d := newDocument("", newAllowance(nil, Options{}))
+	d := newDocument("", newWorkBudget(nil, Options{}))
 	d.object = o
-	d.noteGiven(written, o.GetPool().ProtoReflect().Descriptor(), "")
-	s.KeepSize = s.KeepSize || !d.given("spec.size")
+	d.recordJSONFields(written, o.GetPool().ProtoReflect().Descriptor(), "")
+	s.KeepSize = s.KeepSize || !d.hasField("spec.size")
 	for _, l := range d.emptyLists(s) {
 		pools, err := stored()
 		if err != nil {
 			return err
 		}
 		if restrictions(pools[Name(o)].GetSpec(), s)[l.path] {
-			d.complain(l.path, l.hint, "is an empty list, which would lift a restriction that the pool has")
+			d.addProblem(l.path, l.hint, "is an empty list, which would lift a restriction that the pool has")
 		}
 	}
 	return d.problems.err()
 }
 
-// restrictions tells for the path of each open list of a new spec whether the stored one restricts anything there.
+// restrictions returns the set of paths of open lists at which the stored spec has a restriction that emptying the list in next would
+// lift.
 func restrictions(stored, next *provisionrv1.PoolSpec) map[string]bool {
 	restricted := map[string]bool{}
 	for _, l := range openLists(stored) {
@@ -89,7 +97,7 @@ func restrictions(stored, next *provisionrv1.PoolSpec) map[string]bool {
 	if slices.Contains(stored.GetFirewall().GetSshFrom(), "any") {
 		restricted[sshFromPath] = false
 	}
-	// A daily window may only have moved in its list.
+	// A window without days lifts no restriction if the stored spec has the same daily window, possibly at another index.
 	for i, w := range next.GetRollout().GetWindows() {
 		for _, old := range stored.GetRollout().GetWindows() {
 			if len(old.GetDays()) == 0 && old.GetFrom() == w.GetFrom() && old.GetTo() == w.GetTo() {
@@ -100,12 +108,12 @@ func restrictions(stored, next *provisionrv1.PoolSpec) map[string]bool {
 	return restricted
 }
 
-// noteGiven records the fields of a JSON value under the names that manifests use. As in protojson, null is absent.
-func (d *document) noteGiven(value any, m protoreflect.MessageDescriptor, path string) {
+// recordJSONFields records the fields of a JSON value under the names that manifests use. As in protojson, null is absent.
+func (d *document) recordJSONFields(value any, m protoreflect.MessageDescriptor, path string) {
 	switch value := value.(type) {
 	case []any:
 		for i, item := range value {
-			d.noteGiven(item, m, at(path, i))
+			d.recordJSONFields(item, m, indexPath(path, i))
 		}
 	case map[string]any:
 		for name, v := range value {
@@ -114,9 +122,9 @@ func (d *document) noteGiven(value any, m protoreflect.MessageDescriptor, path s
 				continue
 			}
 			p := join(path, f.JSONName())
-			d.places[p] = place{}
+			d.positions[p] = fieldPosition{}
 			if f.Message() != nil && !f.IsMap() {
-				d.noteGiven(v, f.Message(), p)
+				d.recordJSONFields(v, f.Message(), p)
 			}
 		}
 	}
@@ -132,7 +140,8 @@ func OmittedLists(s *provisionrv1.PoolSpec) (paths []string) {
 	return paths
 }
 
-// LiftedRestrictions returns those of the [OmittedLists] of a new spec with which the stored spec restricts something.
+// LiftedRestrictions returns the paths in omitted, which comes from [OmittedLists], at which next lifts a restriction of the stored
+// spec.
 func LiftedRestrictions(stored, next *provisionrv1.PoolSpec, omitted []string) []string {
 	restricted := restrictions(stored, next)
 	return slices.DeleteFunc(slices.Clone(omitted), func(path string) bool { return !restricted[path] })

@@ -21,16 +21,17 @@ func Assumptions() (names []string) {
 	return names
 }
 
-// givenField is a field that is set in a pool's spec and has the option assumption.
-type givenField struct {
+// assumptionField is a field that is set in a pool's spec and has the custom proto option "assumption". That option says, for example, which
+// proof checks the field and what happens when it is removed.
+type assumptionField struct {
 	*provisionrv1.AssumptionOptions
 	path   string
 	parent protoreflect.Message
 	field  protoreflect.FieldDescriptor
 }
 
-// givenFields returns those in and below a message, in the order of their declaration. Where is the message's own path.
-func givenFields(where string, m protoreflect.Message) (all []givenField) {
+// assumptionFields returns the assumption fields that are set in m and its nested messages, in order of declaration. where is m's own path.
+func assumptionFields(where string, m protoreflect.Message) (all []assumptionField) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
@@ -38,29 +39,29 @@ func givenFields(where string, m protoreflect.Message) (all []givenField) {
 			continue
 		}
 		if o := OptionsOf(f); o != nil && (o.Unless == "" || !m.Has(fields.ByTextName(o.Unless))) {
-			all = append(all, givenField{o, join(where, f.JSONName()), m, f})
+			all = append(all, assumptionField{o, join(where, f.JSONName()), m, f})
 		}
 		switch {
 		case f.Message() == nil, f.IsMap():
 		case f.IsList():
 			for j, items := 0, m.Get(f).List(); j < items.Len(); j++ {
-				all = append(all, givenFields(at(join(where, f.JSONName()), j), items.Get(j).Message())...)
+				all = append(all, assumptionFields(indexPath(join(where, f.JSONName()), j), items.Get(j).Message())...)
 			}
 		default:
-			all = append(all, givenFields(join(where, f.JSONName()), m.Get(f).Message())...)
+			all = append(all, assumptionFields(join(where, f.JSONName()), m.Get(f).Message())...)
 		}
 	}
 	return all
 }
 
-// OptionsOf returns a field's option assumption, or nil.
+// OptionsOf returns a field's proto option "assumption", or nil.
 func OptionsOf(f protoreflect.FieldDescriptor) *provisionrv1.AssumptionOptions {
 	return proto.GetExtension(f.Options(), provisionrv1.E_Assumption).(*provisionrv1.AssumptionOptions)
 }
 
-// RequiredProofs returns the proofs that a machine reports only if its pool asks for them, and that this pool asks for.
+// RequiredProofs returns the names of the optional proofs that the fields set in a pool's spec require.
 func RequiredProofs(spec *provisionrv1.PoolSpec) (names []string) {
-	for _, s := range givenFields("spec", spec.ProtoReflect()) {
+	for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
 		if s.Proof != "" && !slices.Contains(names, s.Proof) {
 			names = append(names, s.Proof)
 		}
@@ -68,9 +69,11 @@ func RequiredProofs(spec *provisionrv1.PoolSpec) (names []string) {
 	return names
 }
 
-// Removals says what becomes of the settings, and of the items of their lists, that was has and is lacks.
+// Removals returns a line for each setting or list item that the old spec has and the new spec lacks, saying what happens to it on the
+// machines.
 func Removals(was, is *provisionrv1.PoolSpec) (lines []string) {
 	seen := map[string]bool{}
+	// The first pass marks everything in the new spec as seen. The second reports the rest of the old spec.
 	for _, spec := range []*provisionrv1.PoolSpec{is, was} {
 		add := func(identity, line string) {
 			if !seen[identity] && spec != is {
@@ -78,7 +81,7 @@ func Removals(was, is *provisionrv1.PoolSpec) (lines []string) {
 			}
 			seen[identity] = true
 		}
-		for _, s := range givenFields("spec", spec.ProtoReflect()) {
+		for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
 			switch value := s.parent.Get(s.field); {
 			case s.Removed == "":
 			case s.field.IsList():
@@ -96,7 +99,7 @@ func Removals(was, is *provisionrv1.PoolSpec) (lines []string) {
 
 var placeholder = regexp.MustCompile(`\{[a-z_.]*\}`)
 
-// Fill completes the text of a proto option: {} stands for the value, and {a.b} for the field b of its field a.
+// Fill expands the placeholders in the text of a proto option: {} becomes value, and {a.b} becomes the field b of value's field a.
 func Fill(text string, value protoreflect.Value) string {
 	return placeholder.ReplaceAllStringFunc(text, func(path string) string {
 		v := value

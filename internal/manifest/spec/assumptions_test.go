@@ -12,39 +12,42 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func askingForAll() *provisionrv1.PoolSpec {
+func specWithAllAssumptions() *provisionrv1.PoolSpec {
 	return &provisionrv1.PoolSpec{
-		Repositories: []*provisionrv1.Repository{{Name: "own"}}, Downloads: []*provisionrv1.Download{{Path: "/opt/a"}}, Sysctl: map[string]string{"a": "b"},
-		Modules: []*provisionrv1.KernelModule{{}}, Timezone: "UTC", Locale: "C", Swap: &provisionrv1.Swap{}, Filesystems: []*provisionrv1.Filesystem{{Path: "/data"}},
+		Repositories: []*provisionrv1.Repository{{Name: "own"}},
+		Downloads:    []*provisionrv1.Download{{Path: "/opt/a"}}, Sysctl: map[string]string{"a": "b"},
+		Modules: []*provisionrv1.KernelModule{{}}, Timezone: "UTC", Locale: "C",
+		Swap: &provisionrv1.Swap{}, Filesystems: []*provisionrv1.Filesystem{{Path: "/data"}},
 		Networking: &provisionrv1.Networking{Addresses: []string{"192.0.2.7/24"}, Routes: []*provisionrv1.Route{{To: "10.9.0.0/16"}}},
 		Vpn:        &provisionrv1.PoolVpn{}, OsPolicy: &provisionrv1.OsPolicy{Selinux: "disabled"},
-		Firewall: &provisionrv1.Firewall{Egress: []*provisionrv1.EgressRule{{}}}, Verify: &provisionrv1.VerifyPolicy{Profiles: []string{"hadoop"}, HadoopConfig: "/etc/hadoop"},
+		Firewall:             &provisionrv1.Firewall{Egress: []*provisionrv1.EgressRule{{}}},
+		Verify:               &provisionrv1.VerifyPolicy{Profiles: []string{"hadoop"}, HadoopConfig: "/etc/hadoop"},
 		TransparentHugePages: "never", Services: []*provisionrv1.Service{{Initialize: &provisionrv1.ServiceInitializer{}}},
 	}
 }
 
-// A column that the pool asks for is waited for; others are not.
-func TestAsked(t *testing.T) {
+// An optional proof is required only if the spec sets a field that it checks.
+func TestRequiredProofs(t *testing.T) {
 	if got := RequiredProofs(&provisionrv1.PoolSpec{
 		Networking: &provisionrv1.Networking{}, OsPolicy: &provisionrv1.OsPolicy{Reboot: "coordinated"},
 		Firewall: &provisionrv1.Firewall{Disabled: true, Egress: []*provisionrv1.EgressRule{{}}},
 	}); got != nil {
-		t.Errorf("a pool that asks for nothing is asked for %s", got)
+		t.Errorf("required proofs = %s, want none", got)
 	}
 	want := []string{
 		"repositories", "firewall.egress", "startup", "hadoop.fqdn", "hadoop.java", "downloads", "sysctl", "hugepages", "modules", "timezone", "locale",
 		"swap", "filesystems", "network", "vpn", "ospolicy",
 	}
-	if diff := cmp.Diff(want, RequiredProofs(askingForAll())); diff != "" {
+	if diff := cmp.Diff(want, RequiredProofs(specWithAllAssumptions())); diff != "" {
 		t.Error(diff)
 	}
 }
 
 func TestRemovals(t *testing.T) {
-	changed := askingForAll()
+	changed := specWithAllAssumptions()
 	changed.Timezone, changed.Networking.Routes[0].Via = "Asia/Tokyo", "10.0.0.1"
-	if got := Removals(askingForAll(), changed); got != nil {
-		t.Errorf("a change removes %q", got)
+	if got := Removals(specWithAllAssumptions(), changed); got != nil {
+		t.Errorf("removals = %q, want none for settings that only change", got)
 	}
 	want := []string{
 		"repository own is removed; its packages get no more updates",
@@ -57,7 +60,7 @@ func TestRemovals(t *testing.T) {
 		"address 192.0.2.7/24 is removed",
 		"the route to 10.9.0.0/16 is removed",
 	}
-	if diff := cmp.Diff(want, Removals(askingForAll(), nil)); diff != "" {
+	if diff := cmp.Diff(want, Removals(specWithAllAssumptions(), nil)); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -77,8 +80,9 @@ func proofsBelow(t *testing.T, f protoreflect.FieldDescriptor) (proofs []string)
 	return proofs
 }
 
-// An agent of 0.1.0 ignores a field of level 5. Without a proof to wait for, its machine would count as ready. A field of a higher level
-// never reaches an agent that does not know it.
+// Each field that is sent to agents must name a proof. An agent of 0.1.0 ignores fields of feature level 5, so without a proof to wait
+// for, its machine would wrongly become ready. Fields of higher levels are exempt, because they are never sent to agents that do not
+// know them.
 func TestWhatReachesAgentsNamesItsProof(t *testing.T) {
 	// Every agent knows these, except checks, which name their own proofs.
 	exempt := []protoreflect.Name{"packages", "files", "users", "groups", "ssh", "variables", "aliases", "roles", "checks"}

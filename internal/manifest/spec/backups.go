@@ -13,28 +13,29 @@ import (
 )
 
 const (
-	// LocalRepository is the default one. A local provider mounts a directory of its host there.
+	// LocalRepository is the default backup repository. The local provider mounts a directory of its host at this path.
 	LocalRepository = "/var/backups/provisionr"
-	// DrillLabel is on the pool of a drill, and names the pool whose backup it restores.
+	// DrillLabel marks the temporary pool of a drill (a test restore). Its value is the name of the pool whose backup is restored.
 	DrillLabel = "provisionr-drill-of"
-	// BackupsAnnotation marks what the servers make for backups: a workflow with its pool's name, a drill's pool with its run's UID.
+	// BackupsAnnotation marks the objects that the servers generate for backups. On a workflow, its value is the pool's name. On a
+	// drill's pool, it is the UID of the run.
 	BackupsAnnotation = "provisionr/backups"
-	// BackupTimer names the timer of backups that need no turn.
+	// BackupTimer is the name of the timer that runs backups which do not interrupt services.
 	BackupTimer = string(job.Backup)
 )
 
 // BackupWorkflow returns the name of a pool's workflow for save, restore or drill.
 func BackupWorkflow(pool, verb string) string { return "backups-" + pool + "-" + verb }
 
-// DrillPool returns the name of the pool that has the temporary machine of another's drill.
+// DrillPool returns the name of the temporary pool for a drill of the given pool.
 func DrillPool(pool string) string { return pool + "-drill" }
 
-// BackupCommand returns the command that works on a machine's backups.
+// BackupCommand returns the command line of the agent's backup subcommand.
 func BackupCommand(args ...string) []string {
 	return append([]string{"/usr/local/lib/provisionr/provisionr-agent", "backup"}, args...)
 }
 
-// BackedUp reports whether a pool makes backups.
+// BackedUp reports whether a pool makes backups. The temporary pool of a drill does not.
 func BackedUp(p *provisionrv1.PoolSpec) bool {
 	return p.GetBackups() != nil && p.GetBackups().GetDrill().GetOf() == ""
 }
@@ -53,7 +54,7 @@ func Backups(p *provisionrv1.PoolSpec) *provisionrv1.Backups {
 	return b
 }
 
-// Kept returns the counts of a retention that are not zero, by the names of their fields.
+// Kept returns the non-zero counts of a retention policy by field name, such as {"daily": 7}.
 func Kept(r *provisionrv1.Retention) map[string]uint32 {
 	counts := map[string]uint32{}
 	for field, value := range r.ProtoReflect().Range {
@@ -68,7 +69,10 @@ func Intervals(text string) (shortest, longest time.Duration) {
 	at := s.Next(time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)) // A Friday, so that a weekend comes soon.
 	for i, end := 0, at.AddDate(1, 0, 0); i < 2000 && at.Before(end) && !at.IsZero(); i++ {
 		next := s.Next(at)
-		shortest, longest, at = min(cmp.Or(shortest, next.Sub(at)), next.Sub(at)), max(longest, next.Sub(at)), next
+		gap := next.Sub(at)
+		shortest = min(cmp.Or(shortest, gap), gap)
+		longest = max(longest, gap)
+		at = next
 	}
 	return shortest, longest
 }

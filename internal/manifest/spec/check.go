@@ -15,32 +15,32 @@ func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 	if len(objects) > maxObjects {
 		return Problems{tooManyObjects("")}.err()
 	}
-	docs, left := make([]*document, 0, len(objects)), newAllowance(nil, options)
+	docs, budget := make([]*document, 0, len(objects)), newWorkBudget(nil, options)
 	for _, o := range objects {
-		d := &document{object: o, left: left, failed: map[string]bool{}}
+		d := &document{object: o, budget: budget, failed: map[string]bool{}}
 		if Message(o) == nil || !Message(o).ProtoReflect().IsValid() {
 			d.object = nil
-			d.complain("", "one of "+wording.List(Kinds()), "the object has no kind")
+			d.addProblem("", "one of "+wording.List(Kinds()), "the object has no kind")
 		} else if instead, ok := generatedKind(KindOf(o)); ok {
-			d.complain("kind", instead, "%s cannot be declared in a manifest", KindOf(o))
+			d.addProblem("kind", instead, "%s cannot be declared in a manifest", KindOf(o))
 		}
 		docs = append(docs, d)
 	}
-	return left.verdict(check(docs, options, left))
+	return budget.toError(check(docs, options, budget))
 }
 
-// check validates decoded documents and returns all their problems. The annotations of all documents come first, because they bound
-// the lists that the other rules work through.
-func check(docs []*document, options Options, left *allowance) Problems {
-	left.templates.Operations += len(docs) * objectOperations
+// check validates decoded documents and returns all their problems. It checks the protovalidate annotations of all documents first,
+// because they limit the lengths of the lists that the other rules iterate over.
+func check(docs []*document, options Options, budget *workBudget) Problems {
+	budget.templates.Operations += len(docs) * objectOperations
 	for _, rules := range []func(*document){checkAnnotations, checkKindRules} {
 		for _, d := range docs {
-			if d.object != nil && !left.stopped() {
+			if d.object != nil && !budget.stopped() {
 				rules(d)
 			}
 		}
 	}
-	if !left.stopped() {
+	if !budget.stopped() {
 		checkMachineCount(docs)
 		checkSet(docs, options)
 	}
@@ -74,8 +74,9 @@ func checkKindRules(d *document) {
 	}
 }
 
-// unique reports duplicate keys. Empty keys are left to other rules.
-func (d *document) unique(path string, n int, key func(int) (field, value string)) {
+// checkUnique reports duplicates in the list at path, which has n items. key returns the name and value of an item's key field. Empty values
+// are ignored.
+func (d *document) checkUnique(path string, n int, key func(int) (field, value string)) {
 	first := map[string]int{}
 	for i := range n {
 		field, value := key(i)
@@ -83,11 +84,11 @@ func (d *document) unique(path string, n int, key func(int) (field, value string
 			continue
 		}
 		if before, ok := first[value]; ok {
-			p := at(path, i)
+			p := indexPath(path, i)
 			if field != "" {
 				p = join(p, field)
 			}
-			d.complain(p, "", "%s is given twice, first in %s", wording.Show(value), at(path, before))
+			d.addProblem(p, "", "%s is given twice, first in %s", wording.Show(value), indexPath(path, before))
 			continue
 		}
 		first[value] = i
@@ -121,9 +122,10 @@ func isHost(s string) bool {
 	return strings.Trim(last, "0123456789") != ""
 }
 
+// checkLine rejects text with control characters or surrounding spaces.
 func checkLine(d *document, path, text string) {
 	if hasControl(text) || strings.TrimSpace(text) != text {
-		d.complain(path, "", "%s has surrounding spaces or contains a control character", wording.Show(text))
+		d.addProblem(path, "", "%s has surrounding spaces or contains a control character", wording.Show(text))
 	}
 }
 
@@ -134,12 +136,12 @@ func checkLabel(d *document, path, name, what string) {
 		if label := wording.ToLabel(name); label != "" {
 			hint = "for example " + label
 		}
-		d.complain(path, hint, "%s is not the name of a %s", wording.Show(name), what)
+		d.addProblem(path, hint, "%s is not the name of a %s", wording.Show(name), what)
 	}
 }
 
 func checkAbsolute(d *document, where, name string) {
 	if !path.IsAbs(name) || name == "/" || path.Clean(name) != name || hasControl(name) {
-		d.complain(where, "for example /var/lib/app, without a trailing slash", "%s is not a clean absolute path", wording.Show(name))
+		d.addProblem(where, "for example /var/lib/app, without a trailing slash", "%s is not a clean absolute path", wording.Show(name))
 	}
 }

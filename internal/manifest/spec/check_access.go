@@ -17,34 +17,34 @@ import (
 
 func checkGroups(d *document, spec *provisionrv1.PoolSpec) {
 	groups := spec.Groups
-	d.unique("spec.groups", len(groups), func(i int) (string, string) { return "name", groups[i].Name })
-	d.unique("spec.groups", len(groups), func(i int) (string, string) { return "gid", number(groups[i].Gid) })
+	d.checkUnique("spec.groups", len(groups), func(i int) (string, string) { return "name", groups[i].Name })
+	d.checkUnique("spec.groups", len(groups), func(i int) (string, string) { return "gid", formatOptional(groups[i].Gid) })
 	absent := map[string]bool{}
 	for i, g := range groups {
-		p := at("spec.groups", i)
+		p := indexPath("spec.groups", i)
 		absent[g.Name] = g.Absent
 		switch {
 		case g.Absent && g.Name == root:
-			d.complain(join(p, "absent"), "", "root cannot be absent")
+			d.addProblem(join(p, "absent"), "", "root cannot be absent")
 		case g.Absent && g.Gid != nil:
-			d.complain(join(p, "gid"), "remove gid or absent", "an absent group has no id")
+			d.addProblem(join(p, "gid"), "remove gid or absent", "an absent group has no id")
 		}
 	}
 	for i, u := range spec.Users {
-		p := at("spec.users", i)
+		p := indexPath("spec.users", i)
 		if !u.Absent && u.Group != "" && absent[u.Group] {
-			d.complain(join(p, "group"), "remove absent: true from the group", "group %s is marked absent", wording.Show(u.Group))
+			d.addProblem(join(p, "group"), "remove absent: true from the group", "group %s is marked absent", wording.Show(u.Group))
 		}
 		for j, g := range u.Groups {
 			if !u.Absent && absent[g] {
-				d.complain(at(join(p, "groups"), j), "remove absent: true from the group", "group %s is marked absent", wording.Show(g))
+				d.addProblem(indexPath(join(p, "groups"), j), "remove absent: true from the group", "group %s is marked absent", wording.Show(g))
 			}
 		}
 	}
 }
 
-// number formats an optional number, or returns "".
-func number(n *uint32) string {
+// formatOptional formats an optional number, or returns "".
+func formatOptional(n *uint32) string {
 	if n == nil {
 		return ""
 	}
@@ -59,21 +59,21 @@ func keyTypes() []string {
 }
 
 func checkUsers(d *document, users []*provisionrv1.UserAccount) {
-	d.unique("spec.users", len(users), func(i int) (string, string) { return "name", users[i].Name })
-	d.unique("spec.users", len(users), func(i int) (string, string) { return "uid", number(users[i].Uid) })
+	d.checkUnique("spec.users", len(users), func(i int) (string, string) { return "name", users[i].Name })
+	d.checkUnique("spec.users", len(users), func(i int) (string, string) { return "uid", formatOptional(users[i].Uid) })
 	for i, u := range users {
-		p := at("spec.users", i)
+		p := indexPath("spec.users", i)
 		if u.Name == root && u.Absent {
-			d.complain(join(p, "absent"), "", "root cannot be absent")
+			d.addProblem(join(p, "absent"), "", "root cannot be absent")
 		}
 		if hasControl(u.Shell) {
-			d.complain(join(p, "shell"), "for example /bin/bash", "%s contains a control character", wording.Show(u.Shell))
+			d.addProblem(join(p, "shell"), "for example /bin/bash", "%s contains a control character", wording.Show(u.Shell))
 		}
 		checkAccount(d, p, u)
-		d.unique(join(p, "groups"), len(u.Groups), func(j int) (string, string) { return "", u.Groups[j] })
+		d.checkUnique(join(p, "groups"), len(u.Groups), func(j int) (string, string) { return "", u.Groups[j] })
 		keys := map[string]int{}
 		for j, k := range u.SshKeys {
-			checkKey(d, at(join(p, "sshKeys"), j), k, j, keys)
+			checkAuthorizedKey(d, indexPath(join(p, "sshKeys"), j), k, j, keys)
 		}
 	}
 }
@@ -83,61 +83,63 @@ func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	switch home := u.Home; {
 	case home == "" || home[0] != '/':
 	case hasControl(home):
-		d.complain(join(p, "home"), "for example /home/ops", "%s contains a control character", wording.Show(home))
+		d.addProblem(join(p, "home"), "for example /home/ops", "%s contains a control character", wording.Show(home))
 	case path.Clean(home) != home:
-		d.complain(join(p, "home"), "write "+path.Clean(home), "%s is not a clean path", wording.Show(home))
+		d.addProblem(join(p, "home"), "write "+path.Clean(home), "%s is not a clean path", wording.Show(home))
 	case systemDirectory(home):
-		d.complain(join(p, "home"), "for example /home/"+cmp.Or(u.Name, "ops"), "%s belongs to the operating system", home)
+		d.addProblem(join(p, "home"), "for example /home/"+cmp.Or(u.Name, "ops"), "%s belongs to the operating system", home)
 	}
 	if u.Name == root && u.Uid != nil {
-		d.complain(join(p, "uid"), "remove it", "the uid of root is 0")
+		d.addProblem(join(p, "uid"), "remove it", "the uid of root is 0")
 	}
 	if u.Admin && len(u.Sudo) > 0 {
-		d.complain(join(p, "sudo"), "remove sudo or admin", "an admin can already run every command")
+		d.addProblem(join(p, "sudo"), "remove sudo or admin", "an admin can already run every command")
 	}
-	d.unique(join(p, "sudo"), len(u.Sudo), func(j int) (string, string) { return "", u.Sudo[j] })
+	d.checkUnique(join(p, "sudo"), len(u.Sudo), func(j int) (string, string) { return "", u.Sudo[j] })
 	for j, command := range u.Sudo {
-		checkLine(d, at(join(p, "sudo"), j), command)
+		checkLine(d, indexPath(join(p, "sudo"), j), command)
 		if program, _, _ := strings.Cut(command, " "); strings.HasSuffix(program, "/") || strings.ContainsAny(program, "*?[") {
-			d.complain(at(join(p, "sudo"), j), "name the program, for example /usr/bin/systemctl", "%s does not name one program", wording.Show(program))
+			d.addProblem(indexPath(join(p, "sudo"), j), "name the program, for example /usr/bin/systemctl",
+				"%s does not name one program", wording.Show(program))
 		}
 	}
 }
 
-// checkKey checks a line of authorized_keys. seen holds the account's earlier keys.
-func checkKey(d *document, p, line string, index int, seen map[string]int) {
+// checkAuthorizedKey checks a line of authorized_keys. seen holds the account's earlier keys.
+func checkAuthorizedKey(d *document, p, line string, index int, seen map[string]int) {
 	const hint = "paste the one line of a .pub file, for example ssh-ed25519 AAAA... you@host"
 	line = strings.TrimSpace(line)
 	switch {
 	case strings.Contains(line, "PRIVATE KEY"):
-		d.complain(p, "use the matching .pub file, and replace the key if this manifest has been shared", "is a private key")
+		d.addProblem(p, "use the matching .pub file, and replace the key if this manifest has been shared", "is a private key")
 		return
 	case strings.ContainsAny(line, "\n\r"):
-		d.complain(p, hint, "has more than one line")
+		d.addProblem(p, hint, "has more than one line")
 		return
 	case hasControl(line):
-		d.complain(p, hint, "has a control character, such as a tab, in it")
+		d.addProblem(p, hint, "has a control character, such as a tab, in it")
 		return
 	}
 	key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(line))
 	if err != nil {
-		d.complain(p, hint, "is not an ssh public key")
+		d.addProblem(p, hint, "is not an ssh public key")
 		return
 	}
 	const another = "make an ed25519 key: ssh-keygen -t ed25519"
 	switch _, certificate := key.(*ssh.Certificate); {
 	case key.Type() == "ssh-dss":
-		d.complain(p, another, "is a DSA key, which sshd refuses")
+		d.addProblem(p, another, "is a DSA key, which sshd refuses")
 		return
 	case certificate:
-		d.complain(p, "use the .pub file without -cert in its name; certificates issued by the cluster need no entry here", "is a certificate, not a key")
+		d.addProblem(p, "use the .pub file without -cert in its name; certificates issued by the cluster need no entry here",
+			"is a certificate, not a key")
 		return
 	case !slices.Contains(keyTypes(), key.Type()):
-		d.complain(p, another, "is a key of type %s, which sshd does not support", wording.Show(key.Type()))
+		d.addProblem(p, another, "is a key of type %s, which sshd does not support", wording.Show(key.Type()))
 		return
 	}
 	if first, ok := seen[string(key.Marshal())]; ok {
-		d.complain(p, "", "is the same key as the one in sshKeys[%d]", first)
+		d.addProblem(p, "", "is the same key as the one in sshKeys[%d]", first)
 		return
 	}
 	seen[string(key.Marshal())] = index
@@ -145,17 +147,17 @@ func checkKey(d *document, p, line string, index int, seen map[string]int) {
 
 func checkSSH(d *document, s *provisionrv1.Ssh) {
 	if n := s.GetPort(); n == port.DNS || n == port.Greeting || n == port.Canary {
-		d.complain("spec.ssh.port", "use another port, for example 2222", "port %d is reserved: the agent listens on it", n)
+		d.addProblem("spec.ssh.port", "use another port, for example 2222", "port %d is reserved: the agent listens on it", n)
 	}
 	first := map[string]string{}
 	for _, keyword := range slices.Sorted(maps.Keys(s.GetSettings())) {
-		p, fold := under("spec.ssh.settings", keyword), strings.ToLower(keyword)
+		p, fold := keyPath("spec.ssh.settings", keyword), strings.ToLower(keyword)
 		if instead, ok := managedSSHKeywords()[fold]; ok {
-			d.complain(p, instead, "%s conflicts with a setting that Provisionr manages", keyword)
+			d.addProblem(p, instead, "%s conflicts with a setting that Provisionr manages", keyword)
 			continue
 		}
 		if before, ok := first[fold]; ok {
-			d.complain(p, "", "%s is given twice, first as %s", keyword, before)
+			d.addProblem(p, "", "%s is given twice, first as %s", keyword, before)
 			continue
 		}
 		first[fold] = keyword
@@ -188,15 +190,15 @@ func checkLimits(d *document, users []*provisionrv1.UserAccount) {
 	known := []string{"nofile", "nproc", "memlock", "stack", "core", "as"}
 	for i, u := range users {
 		for _, name := range slices.Sorted(maps.Keys(u.Limits)) {
-			p, value := under(join(at("spec.users", i), "limits"), name), u.Limits[name]
+			p, value := keyPath(join(indexPath("spec.users", i), "limits"), name), u.Limits[name]
 			n, err := strconv.ParseUint(value, 10, 48)
 			switch {
 			case u.Absent:
-				d.complain(p, "remove it", "an absent account has no limits")
+				d.addProblem(p, "remove it", "an absent account has no limits")
 			case !slices.Contains(known, name):
-				d.complain(p, "one of "+wording.List(known), "there is no limit %s", wording.Show(name))
+				d.addProblem(p, "one of "+wording.List(known), "there is no limit %s", wording.Show(name))
 			case value != "unlimited" && (err != nil || strconv.FormatUint(n, 10) != value):
-				d.complain(p, `for example "32768" or unlimited`, "%s is not a limit", wording.Show(value))
+				d.addProblem(p, `for example "32768" or unlimited`, "%s is not a limit", wording.Show(value))
 			}
 		}
 	}
@@ -204,25 +206,25 @@ func checkLimits(d *document, users []*provisionrv1.UserAccount) {
 
 func checkUser(d *document, u *provisionrv1.UserSpec) {
 	if u != nil && u.Role == provisionrv1.Role_ROLE_UNSPECIFIED && len(u.Grants) == 0 {
-		d.complain("spec.role", "viewer, operator or admin", "is missing")
+		d.addProblem("spec.role", "viewer, operator or admin", "is missing")
 	}
-	d.unique("spec.grants", len(u.GetGrants()), func(i int) (string, string) { return "pool", u.Grants[i].GetPool() })
+	d.checkUnique("spec.grants", len(u.GetGrants()), func(i int) (string, string) { return "pool", u.Grants[i].GetPool() })
 	for i, g := range u.GetGrants() {
-		checkGrant(d, at("spec.grants", i), g, u.Role)
+		checkGrant(d, indexPath("spec.grants", i), g, u.Role)
 	}
 }
 
 func checkGrant(d *document, p string, g *provisionrv1.Grant, onCluster provisionrv1.Role) {
-	forOperator := g.GetOwner() || len(g.GetSecrets()) > 0 || g != nil && g.MaxMachines != nil
-	forOwner := len(g.GetProviders())+len(g.GetNetworks())+len(g.GetNames())+len(g.GetDemandUrls()) > 0
+	hasOperatorFields := g.GetOwner() || len(g.GetSecrets()) > 0 || (g != nil && g.MaxMachines != nil)
+	hasOwnerFields := len(g.GetProviders())+len(g.GetNetworks())+len(g.GetNames())+len(g.GetDemandUrls()) > 0
 	switch {
 	case g.GetRole() == provisionrv1.Role_ROLE_ADMIN:
-		d.complain(join(p, "role"), "use viewer or operator", "admin applies only to the whole cluster")
-	case forOperator && g.Role == provisionrv1.Role_ROLE_VIEWER:
-		d.complain(join(p, "role"), "use operator", "a viewer cannot have owner, secrets or maxMachines")
-	case forOwner && !g.Owner:
-		d.complain(p, "add owner: true", "providers, networks, names and demandUrls apply only to an owner")
-	case forOperator && g.MaxMachines != nil && onCluster >= provisionrv1.Role_ROLE_OPERATOR:
-		d.complain(join(p, "maxMachines"), "remove it, or lower spec.role to viewer", "does not limit an operator of the whole cluster")
+		d.addProblem(join(p, "role"), "use viewer or operator", "admin applies only to the whole cluster")
+	case hasOperatorFields && g.Role == provisionrv1.Role_ROLE_VIEWER:
+		d.addProblem(join(p, "role"), "use operator", "a viewer cannot have owner, secrets or maxMachines")
+	case hasOwnerFields && !g.Owner:
+		d.addProblem(p, "add owner: true", "providers, networks, names and demandUrls apply only to an owner")
+	case hasOperatorFields && g.MaxMachines != nil && onCluster >= provisionrv1.Role_ROLE_OPERATOR:
+		d.addProblem(join(p, "maxMachines"), "remove it, or lower spec.role to viewer", "does not limit an operator of the whole cluster")
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// applying is a workflow whose line 16 is the first after the pool's os.
-const applying = `apiVersion: provisionr/v1
+// applyWorkflowPrefix is a workflow that applies a pool. Text appended to it becomes further fields of the pool's spec, starting on line 16.
+const applyWorkflowPrefix = `apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: deploy}
 spec:
@@ -37,7 +37,7 @@ func TestManifestOfAnApplyStep(t *testing.T) {
 		"size: a: b":            "w.yaml:16:9: spec.steps[0].apply: this is not YAML",
 		"files:\n- path: /a\n  template: |\n    {{ .Params.v }}\n    {{ .Machine.Nmae }}": "w.yaml:20:",
 	} {
-		_, err := Parse("w.yaml", []byte(applying+strings.ReplaceAll(fields, "\n", "\n          ")+"\n"))
+		_, err := Parse("w.yaml", []byte(applyWorkflowPrefix+strings.ReplaceAll(fields, "\n", "\n          ")+"\n"))
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", fields, err, want)
 		}

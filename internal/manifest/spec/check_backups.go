@@ -18,9 +18,9 @@ func checkBackups(d *document, name string, spec *provisionrv1.PoolSpec) {
 	if b == nil {
 		return
 	}
-	// A run's name has up to eight characters more.
+	// Names have at most 63 characters, and a run's name adds up to 8 to its workflow's.
 	if over := len(BackupWorkflow(name, "restore")) - 55; over > 0 && BackedUp(spec) {
-		d.complain("metadata.name", "", "is too long for a pool with backups: the limit is %d characters", len(name)-over)
+		d.addProblem("metadata.name", "", "is too long for a pool with backups: the limit is %d characters", len(name)-over)
 	}
 	checkBackupSource(d, spec)
 	checkBackupPaths(d, spec)
@@ -29,20 +29,20 @@ func checkBackups(d *document, name string, spec *provisionrv1.PoolSpec) {
 	for i, unit := range b.Stop {
 		runs := func(s *provisionrv1.Service) bool { return UnitName(s.Name) == UnitName(unit) && s.State != "stopped" }
 		if !slices.ContainsFunc(spec.Services, runs) {
-			d.complain(at("spec.backups.stop", i), "list it in spec.services", "%s is not a running service of this pool", wording.Show(unit))
+			d.addProblem(indexPath("spec.backups.stop", i), "list it in spec.services", "%s is not a running service of this pool", wording.Show(unit))
 		}
 	}
 	if b.StartFrom != "" {
 		checkLabel(d, "spec.backups.startFrom", b.StartFrom, "pool")
 	}
 	if i := slices.IndexFunc(spec.Timers, func(t *provisionrv1.Timer) bool { return t.Name == BackupTimer }); i >= 0 {
-		d.complain(at("spec.timers", i)+".name", "rename the timer", "is needed for the backups")
+		d.addProblem(indexPath("spec.timers", i)+".name", "rename the timer", "is needed for the backups")
 	}
 	packaged := slices.Contains([]string{"debian", "ubuntu", "fedora"}, spec.GetOs().GetDistribution())
 	listed := slices.ContainsFunc(spec.Packages, func(p *provisionrv1.Package) bool { return p.Name == "restic" })
 	downloaded := slices.ContainsFunc(spec.Downloads, func(v *provisionrv1.Download) bool { return path.Base(v.Path) == "restic" })
 	if !packaged && !listed && !downloaded {
-		d.complain("spec.backups", "add EPEL to repositories and restic to packages, or download it to /usr/local/bin/restic",
+		d.addProblem("spec.backups", "add EPEL to repositories and restic to packages, or download it to /usr/local/bin/restic",
 			"needs restic, which %s does not have", wording.Show(spec.GetOs().GetDistribution()))
 	}
 }
@@ -51,13 +51,13 @@ func checkBackupSource(d *document, spec *provisionrv1.PoolSpec) {
 	b := spec.Backups
 	switch {
 	case len(b.Paths) == 0 && b.Dump == "":
-		d.complain("spec.backups", "add paths, or dump and load", "says nothing to save")
+		d.addProblem("spec.backups", "add paths, or dump and load", "says nothing to save")
 	case b.Dump != "" && b.Load == "":
-		d.complain("spec.backups.dump", "add load, a script that reads the dump from its standard input", "could not be restored")
+		d.addProblem("spec.backups.dump", "add load, a script that reads the dump from its standard input", "could not be restored")
 	case b.Dump != "" && len(b.Exclude) > 0:
-		d.complain("spec.backups.exclude", "leave the files out in the script", "has no effect on a dump")
+		d.addProblem("spec.backups.exclude", "leave the files out in the script", "has no effect on a dump")
 	case b.StartFrom != "" && len(b.Paths) == 0:
-		d.complain("spec.backups.startFrom", "add paths, or run `provisionr backup restore` for a new machine",
+		d.addProblem("spec.backups.startFrom", "add paths, or run `provisionr backup restore` for a new machine",
 			"needs paths, to tell whether a machine has data")
 	}
 	scripts := map[string]string{"dump": b.Dump, "load": b.Load, "before": b.Before, "after": b.After, "drill.check": b.Drill.GetCheck()}
@@ -66,7 +66,8 @@ func checkBackupSource(d *document, spec *provisionrv1.PoolSpec) {
 	}
 }
 
-// checkBackupPaths refuses what a restore could not replace.
+// checkBackupPaths rejects paths that a restore could not replace: patterns, and directories that contain files which the restore
+// needs, another backup path or a mount point.
 func checkBackupPaths(d *document, spec *provisionrv1.PoolSpec) {
 	needed := []string{"/etc/passwd", "/usr/bin", "/usr/lib", BackupCommand()[0], "/var/lib/provisionr-agent", Backups(spec).Repository}
 	nested := slices.Clone(spec.Backups.Paths)
@@ -74,14 +75,14 @@ func checkBackupPaths(d *document, spec *provisionrv1.PoolSpec) {
 		nested = append(nested, f.Path)
 	}
 	for i, dir := range spec.Backups.Paths {
-		where, below := at("spec.backups.paths", i), func(other string) bool { return strings.HasPrefix(other, dir+"/") }
+		where, below := indexPath("spec.backups.paths", i), func(other string) bool { return strings.HasPrefix(other, dir+"/") }
 		checkAbsolute(d, where, dir)
 		if strings.ContainsAny(dir, `*?[\`) {
-			d.complain(where, "name the directory, and use exclude", "cannot be a pattern")
+			d.addProblem(where, "name the directory, and use exclude", "cannot be a pattern")
 		} else if j := slices.IndexFunc(needed, func(other string) bool { return below(other + "/") }); j >= 0 {
-			d.complain(where, "name only the service's data", "contains %s, which a restore needs", needed[j])
+			d.addProblem(where, "name only the service's data", "contains %s, which a restore needs", needed[j])
 		} else if j := slices.IndexFunc(nested, below); j >= 0 {
-			d.complain(where, "name that, and what is beside it", "contains %s, which is another path or file system", nested[j])
+			d.addProblem(where, "name that, and what is beside it", "contains %s, which is another path or file system", nested[j])
 		}
 	}
 }
@@ -97,17 +98,17 @@ func checkBackupRepository(d *document, spec *provisionrv1.PoolSpec) {
 	switch {
 	case b.Repository == "":
 	case plainPassword.MatchString(b.Repository):
-		d.complain(where, `write {{ secret "NAME" }} in its place`, "has a password, which every user could read")
+		d.addProblem(where, `write {{ secret "NAME" }} in its place`, "has a password, which every user could read")
 	case !repositoryKind.MatchString(b.Repository):
-		d.complain(where, "write s3:HOST/BUCKET, sftp:USER@HOST:DIRECTORY, rest:URL or an absolute path", "is no repository of restic")
+		d.addProblem(where, "write s3:HOST/BUCKET, sftp:USER@HOST:DIRECTORY, rest:URL or an absolute path", "is no repository of restic")
 	case strings.Contains(b.Repository, ".Machine"):
-		d.complain(where, "snapshots are told apart by their slots", "must be the same on all machines")
+		d.addProblem(where, "snapshots are told apart by their slots", "must be the same on all machines")
 	case b.Secret == "":
-		d.complain(where, "add secret: NAME, set it with `provisionr secret set NAME`, and keep a copy outside the cluster", "needs a password")
+		d.addProblem(where, "add secret: NAME, set it with `provisionr secret set NAME`, and keep a copy outside the cluster", "needs a password")
 	}
 	onDisk := slices.ContainsFunc(spec.Filesystems, func(f *provisionrv1.Filesystem) bool { return strings.HasPrefix(b.Repository+"/", f.Path+"/") })
 	if b.StartFrom != "" && path.IsAbs(b.Repository) && b.Repository != LocalRepository && !onDisk {
-		d.complain("spec.backups.startFrom", "use another kind of repository, or run `provisionr backup restore` for a new machine",
+		d.addProblem("spec.backups.startFrom", "use another kind of repository, or run `provisionr backup restore` for a new machine",
 			"would look into %s before a service or command has mounted it", b.Repository)
 	}
 	if b.Secret != "" {
@@ -116,21 +117,21 @@ func checkBackupRepository(d *document, spec *provisionrv1.PoolSpec) {
 	switch {
 	case b.Keep == nil:
 	case b.AppendOnly:
-		d.complain("spec.backups.keep", "remove it, and run restic forget where that is allowed", "has no effect with appendOnly")
+		d.addProblem("spec.backups.keep", "remove it, and run restic forget where that is allowed", "has no effect with appendOnly")
 	case len(Kept(b.Keep)) == 0:
-		d.complain("spec.backups.keep", "for example {daily: 7}; appendOnly keeps all", "keeps nothing")
+		d.addProblem("spec.backups.keep", "for example {daily: 7}; appendOnly keeps all", "keeps nothing")
 	}
 }
 
 func checkBackupTimes(d *document, spec *provisionrv1.PoolSpec) {
 	b := Backups(spec)
 	if _, err := schedule.Calendar(b.Drill.GetSchedule()); err != nil && b.Drill.GetSchedule() != "" {
-		d.complain("spec.backups.drill.schedule", errs.HintOf(err), "%v", err)
+		d.addProblem("spec.backups.drill.schedule", errs.HintOf(err), "%v", err)
 	}
 	if _, err := schedule.Calendar(b.Schedule); err != nil {
-		d.complain("spec.backups.schedule", errs.HintOf(err), "%v", err)
+		d.addProblem("spec.backups.schedule", errs.HintOf(err), "%v", err)
 	} else if _, longest := Intervals(b.Schedule); longest >= b.MaxAge.AsDuration() {
-		d.complain("spec.backups.maxAge", "make it longer than that and the time that a backup takes",
+		d.addProblem("spec.backups.maxAge", "make it longer than that and the time that a backup takes",
 			"is %s, but the schedule leaves %s between two backups", FormatDuration(b.MaxAge.AsDuration()), FormatDuration(longest))
 	}
 }

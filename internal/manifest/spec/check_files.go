@@ -13,9 +13,9 @@ import (
 // maxPath repeats the limit of File.path.
 const maxPath = 1024
 
-// claim records which entry of a pool writes a path.
-type claim struct {
-	where, what string
+// pathOwner records which entry of a pool writes a path.
+type pathOwner struct {
+	where, what string // the entry's field path, and a description such as "a link"
 	// leaf is set if the path is not a directory.
 	leaf bool
 }
@@ -23,19 +23,20 @@ type claim struct {
 // checkPaths reports paths that a pool declares twice, or below a file or link.
 func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 	var order []string
-	claims := map[string]claim{}
-	put := func(where, file, what string, leaf bool) {
+	owners := map[string]pathOwner{}
+	register := func(where, file, what string, leaf bool) {
 		if file == "" || file[0] != '/' || len(file) > maxPath {
 			return
 		}
 		clean := path.Clean(file)
-		if first, ok := claims[clean]; ok {
-			d.complain(join(where, "path"), "", "%s is given twice, first in %s", wording.Show(clean), first.where)
+		if first, ok := owners[clean]; ok {
+			d.addProblem(join(where, "path"), "", "%s is given twice, first in %s", wording.Show(clean), first.where)
 			return
 		}
-		claims[clean] = claim{where, what, leaf}
+		owners[clean] = pathOwner{where, what, leaf}
 		order = append(order, clean)
 	}
+	// Several entries may each edit a part of the same file, such as a line.
 	edited := map[string]bool{}
 	for i, f := range spec.Files {
 		if IsPart(f) && edited[f.Path] {
@@ -46,32 +47,32 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 		if f.Link != "" {
 			what = "a link"
 		}
-		put(at("spec.files", i), f.Path, what, IsPart(f) || !f.Absent && !f.Directory)
+		register(indexPath("spec.files", i), f.Path, what, IsPart(f) || (!f.Absent && !f.Directory))
 	}
 	for i, v := range spec.Downloads {
-		put(at("spec.downloads", i), v.Path, "a file", !v.Extract)
+		register(indexPath("spec.downloads", i), v.Path, "a file", !v.Extract)
 	}
 	for i, c := range spec.Certificates {
 		// The directory may be declared elsewhere, for its owner and mode.
 		for _, file := range pki.ServiceFiles(c.Path) {
-			put(at("spec.certificates", i), file, "a file", true)
+			register(indexPath("spec.certificates", i), file, "a file", true)
 		}
 	}
 	if swap := spec.Swap; swap.GetSizeMib() > 0 {
-		put("spec.swap", cmp.Or(swap.Path, "/swapfile"), "a file", true)
+		register("spec.swap", cmp.Or(swap.Path, "/swapfile"), "a file", true)
 	}
 	for i, f := range spec.Filesystems {
 		// A file system may be mounted on a directory that is declared for its owner and mode.
-		if first, ok := claims[path.Clean(f.Path)]; ok && !first.leaf && strings.HasPrefix(first.where, "spec.files") {
+		if first, ok := owners[path.Clean(f.Path)]; ok && !first.leaf && strings.HasPrefix(first.where, "spec.files") {
 			continue
 		}
-		put(at("spec.filesystems", i), f.Path, "a file system", false)
+		register(indexPath("spec.filesystems", i), f.Path, "a file system", false)
 	}
 	for _, file := range order {
 		for end := strings.LastIndexByte(file, '/'); end > 0; end = strings.LastIndexByte(file[:end], '/') {
 			dir := file[:end]
-			if above, ok := claims[dir]; ok && above.leaf {
-				d.complain(join(claims[file].where, "path"), "", "%s is below %s, which is %s", file, dir, above.what)
+			if above, ok := owners[dir]; ok && above.leaf {
+				d.addProblem(join(owners[file].where, "path"), "", "%s is below %s, which is %s", file, dir, above.what)
 				break
 			}
 		}
@@ -81,15 +82,15 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 func checkFiles(d *document, spec *provisionrv1.PoolSpec) {
 	generated := generatedPaths(spec)
 	for i, f := range spec.Files {
-		p := at("spec.files", i)
+		p := indexPath("spec.files", i)
 		checkPath(d, join(p, "path"), f.Path, generated)
 		checkFileFields(d, p, f)
 		defaults := cmp.Or(f.Mode, defaultMode) == defaultMode && cmp.Or(f.Owner, root) == root && cmp.Or(f.Group, root) == root
 		if f.Absent && !IsPart(f) && !defaults {
-			d.complain(p, "remove mode, owner and group", "an absent file has no mode, owner or group")
+			d.addProblem(p, "remove mode, owner and group", "an absent file has no mode, owner or group")
 		}
 		if f.Link != "" && (f.Mode != "" || f.Owner != "" || f.Group != "") {
-			d.complain(p, "remove mode, owner and group: the target's apply", "a link has no mode, owner or group")
+			d.addProblem(p, "remove mode, owner and group: the target's apply", "a link has no mode, owner or group")
 		}
 		checkLine(d, join(p, "link"), f.Link)
 		if f.Secret != "" {
@@ -103,7 +104,7 @@ func checkFiles(d *document, spec *provisionrv1.PoolSpec) {
 func checkServiceCertificates(d *document, spec *provisionrv1.PoolSpec) {
 	generated := generatedPaths(spec)
 	for i, c := range spec.Certificates {
-		checkPath(d, join(at("spec.certificates", i), "path"), c.Path, generated)
+		checkPath(d, join(indexPath("spec.certificates", i), "path"), c.Path, generated)
 	}
 }
 
@@ -130,34 +131,38 @@ func managedPaths() map[string]string {
 
 // reservedDirectories lists the directories that only Provisionr or the system writes to.
 func reservedDirectories() []string {
-	return []string{"/etc/provisionr", "/var/lib/provisionr-agent", "/usr/local/lib/provisionr", "/etc/systemd/system/provisionr-agent.service.d", "/etc/ssh/provisionr_principals", "/proc", "/sys", "/dev", "/run", "/boot"}
+	return []string{
+		"/etc/provisionr", "/var/lib/provisionr-agent", "/usr/local/lib/provisionr", "/etc/systemd/system/provisionr-agent.service.d",
+		"/etc/ssh/provisionr_principals", "/proc", "/sys", "/dev", "/run", "/boot",
+	}
 }
 
+// checkPath rejects a path that is not clean, or that Provisionr or the system manages. generated comes from [generatedPaths].
 func checkPath(d *document, where, file string, generated map[string]string) {
 	if file == "" || file[0] != '/' {
-		return // left to the annotated rule
+		return // protovalidate reports this.
 	}
 	if hasControl(file) {
-		d.complain(where, "", "%s contains a control character", wording.Show(file))
+		d.addProblem(where, "", "%s contains a control character", wording.Show(file))
 		return
 	}
 	clean := path.Clean(file)
 	if clean != file {
-		d.complain(where, "write "+clean, "%s is not a clean path", wording.Show(file))
+		d.addProblem(where, "write "+clean, "%s is not a clean path", wording.Show(file))
 		return
 	}
 	if instead, ok := managedPaths()[file]; ok {
-		d.complain(where, instead, "%s is managed by Provisionr or the system", file)
+		d.addProblem(where, instead, "%s is managed by Provisionr or the system", file)
 		return
 	}
 	for _, dir := range reservedDirectories() {
 		if file == dir || strings.HasPrefix(file, dir+"/") {
-			d.complain(where, "", "nothing below %s can be declared", dir)
+			d.addProblem(where, "", "nothing below %s can be declared", dir)
 			return
 		}
 	}
 	if origin := cmp.Or(generated[file], generated[path.Dir(file)+"/"]); origin != "" {
-		d.complain(where, "remove it", "%s is generated %s", file, origin)
+		d.addProblem(where, "remove it", "%s is generated %s", file, origin)
 	}
 }
 
@@ -182,7 +187,7 @@ func generatedPaths(spec *provisionrv1.PoolSpec) map[string]string {
 	for _, u := range spec.Users {
 		add(len(u.Limits) > 0, "from the limits of account "+u.Name, LimitsFile(u.Name))
 	}
-	for _, s := range givenFields("spec", spec.ProtoReflect()) {
+	for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
 		for _, file := range s.Owns {
 			generated[file] = "from " + s.path
 		}

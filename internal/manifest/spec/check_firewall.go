@@ -13,73 +13,74 @@ import (
 func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
 	f := spec.GetFirewall()
 	rules := f.GetRules()
-	d.unique("spec.firewall.rules", len(rules), func(i int) (string, string) { return "name", rules[i].Name })
+	d.checkUnique("spec.firewall.rules", len(rules), func(i int) (string, string) { return "name", rules[i].Name })
 	for i, r := range rules {
-		p := at("spec.firewall.rules", i)
+		p := indexPath("spec.firewall.rules", i)
 		if r.Name == "ssh" {
-			d.complain(join(p, "name"), "use spec.firewall.sshFrom, or another name", `"ssh" is reserved for the built-in sshd rule`)
+			d.addProblem(join(p, "name"), "use spec.firewall.sshFrom, or another name", `"ssh" is reserved for the built-in sshd rule`)
 		}
 		protocol := checkProtocol(d, p, r.Protocol, r.Ports)
 		for j, ports := range r.Ports {
-			checkPorts(d, at(join(p, "ports"), j), ports, protocol)
+			checkPorts(d, indexPath(join(p, "ports"), j), ports, protocol)
 		}
 		for j, from := range r.From {
-			checkSource(d, at(join(p, "from"), j), from, spec)
+			checkSource(d, indexPath(join(p, "from"), j), from, spec)
 		}
 	}
 	for i, from := range f.GetSshFrom() {
-		checkSource(d, at("spec.firewall.sshFrom", i), from, spec)
+		checkSource(d, indexPath("spec.firewall.sshFrom", i), from, spec)
 	}
 	egress := f.GetEgress()
-	d.unique("spec.firewall.egress", len(egress), func(i int) (string, string) { return "name", egress[i].Name })
+	d.checkUnique("spec.firewall.egress", len(egress), func(i int) (string, string) { return "name", egress[i].Name })
 	for i, r := range egress {
-		p := at("spec.firewall.egress", i)
+		p := indexPath("spec.firewall.egress", i)
 		checkProtocol(d, p, r.Protocol, r.Ports)
 		for j, ports := range r.Ports {
 			_, err := firewall.ParsePorts(ports)
-			d.accept(at(join(p, "ports"), j), err)
+			d.accept(indexPath(join(p, "ports"), j), err)
 		}
 		for j, to := range r.To {
-			checkSource(d, at(join(p, "to"), j), to, spec)
+			checkSource(d, indexPath(join(p, "to"), j), to, spec)
 		}
 	}
 	if f.GetDisabled() && (len(rules) > 0 || len(egress) > 0) {
-		d.complain("spec.firewall.disabled", "remove it, or the rules", "a disabled firewall cannot have rules")
+		d.addProblem("spec.firewall.disabled", "remove it, or the rules", "a disabled firewall cannot have rules")
 	}
 }
 
-// checkProtocol checks the protocol of the rule at p, and that it has ports exactly if the protocol has.
+// checkProtocol checks the protocol of the rule at path p. Rules for TCP and UDP must have ports, and other rules must not.
 func checkProtocol(d *document, p, text string, ports []string) firewall.Protocol {
 	protocol, err := firewall.ParseProtocol(text)
 	switch {
 	case text == "all":
-		d.complain(join(p, "protocol"), "write any", "%s", err)
+		d.addProblem(join(p, "protocol"), "write any", "%s", err)
 	case err != nil:
-		d.complain(join(p, "protocol"), cmp.Or(wording.DidYouMean(text, firewall.ProtocolNames()), errs.HintOf(err)), "%s", err)
+		d.addProblem(join(p, "protocol"), cmp.Or(wording.DidYouMean(text, firewall.ProtocolNames()), errs.HintOf(err)), "%s", err)
 	case protocol.HasPorts() && len(ports) == 0:
 		const hint = `for example ports: ["80"], or ["1-65535"] for all; protocol: any matches all traffic and needs none`
-		d.complain(join(p, "ports"), hint, "is required for %s", protocol)
+		d.addProblem(join(p, "ports"), hint, "is required for %s", protocol)
 	case !protocol.HasPorts() && len(ports) > 0:
-		d.complain(join(p, "ports"), "remove them, or write a rule for tcp or udp", "a rule for protocol %s cannot have ports", text)
+		d.addProblem(join(p, "ports"), "remove them, or write a rule for tcp or udp", "a rule for protocol %s cannot have ports", text)
 	}
 	return protocol
 }
 
-// checkPorts checks a range of an inbound rule. The range of all ports may include the reserved ones, as protocol any does.
+// checkPorts checks a port range of an inbound rule. It must not contain the agent's reserved TCP ports, unless it covers all ports.
 func checkPorts(d *document, p, text string, protocol firewall.Protocol) {
 	ports, err := firewall.ParsePorts(text)
 	switch {
 	case err != nil:
-		d.complain(p, errs.HintOf(err), "%s", err)
+		d.addProblem(p, errs.HintOf(err), "%s", err)
 	case protocol != firewall.TCP || ports == firewall.AllPorts:
 	case ports.Contains(port.Canary):
-		d.complain(p, otherPort(ports), "port %d cannot be opened: it is reserved for proving that the firewall drops traffic", port.Canary)
+		d.addProblem(p, reservedPortHint(ports), "port %d cannot be opened: it is reserved for proving that the firewall drops traffic", port.Canary)
 	case ports.Contains(port.Greeting):
-		d.complain(p, otherPort(ports), "port %d cannot be opened or dropped: it is reserved for confirming that a machine is still reachable after a change", port.Greeting)
+		d.addProblem(p, reservedPortHint(ports),
+			"port %d cannot be opened or dropped: it is reserved for confirming that a machine is still reachable after a change", port.Greeting)
 	}
 }
 
-func otherPort(p firewall.Ports) string {
+func reservedPortHint(p firewall.Ports) string {
 	if p.First < p.Last {
 		return "split the range to exclude it"
 	}
@@ -94,20 +95,20 @@ func checkSource(d *document, p, text string, spec *provisionrv1.PoolSpec) {
 		if hint == firewall.Hint {
 			hint = cmp.Or(wording.DidYouMean(text, []string{"any", "network", "self", "vpn"}), hint)
 		}
-		d.complain(p, hint, "%s", err)
+		d.addProblem(p, hint, "%s", err)
 		return
 	}
 	switch source.Kind {
 	case firewall.VPN:
 		if spec.GetVpn() == nil {
-			d.complain(p, "join one with spec.vpn: {name: ...}", "the pool has no vpn")
+			d.addProblem(p, "join one with spec.vpn: {name: ...}", "the pool has no vpn")
 		}
 	case firewall.Range:
 		switch r := source.Range; {
 		case r.Masked() != r:
-			d.complain(p, "for example "+r.Masked().String(), "%s has host bits set", wording.Show(text))
+			d.addProblem(p, "for example "+r.Masked().String(), "%s has host bits set", wording.Show(text))
 		case r.Bits() == 0:
-			d.complain(p, "write any", "%s matches every address", wording.Show(text))
+			d.addProblem(p, "write any", "%s matches every address", wording.Show(text))
 		}
 	}
 }

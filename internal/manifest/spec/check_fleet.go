@@ -11,8 +11,8 @@ import (
 )
 
 func checkJobs(d *document, jobs *provisionrv1.Jobs) {
-	if jobs != nil && len(jobs.Busy) == 0 && !d.misspelt["spec.jobs"] {
-		d.complain("spec.jobs.busy", "give a command that exits with 0 during a job, for example [pgrep, -x, Runner.Worker]", "is required")
+	if jobs != nil && len(jobs.Busy) == 0 && !d.hasMisspeltField["spec.jobs"] {
+		d.addProblem("spec.jobs.busy", "give a command that exits with 0 during a job, for example [pgrep, -x, Runner.Worker]", "is required")
 	}
 	checkCommand(d, "spec.jobs.busy", jobs.GetBusy())
 	checkCommand(d, "spec.jobs.done", jobs.GetDone())
@@ -25,16 +25,16 @@ func checkScaling(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	}
 	atMost := func(path string, n uint32) {
 		if n > s.Max && s.Max > 0 {
-			d.complain(path, "lower it, or raise max", "is %d, which exceeds scaling.max of %d", n, s.Max)
+			d.addProblem(path, "lower it, or raise max", "is %d, which exceeds scaling.max of %d", n, s.Max)
 		}
 	}
 	atMost("spec.scaling.min", s.Min)
 	atMost("spec.scaling.spare", s.Spare)
 	if least := spec.GetSafety().GetKeepAtLeast(); s.Min < least {
-		d.complain("spec.scaling.min", "raise it", "is %d, which is below safety.keepAtLeast of %d", s.Min, least)
+		d.addProblem("spec.scaling.min", "raise it", "is %d, which is below safety.keepAtLeast of %d", s.Min, least)
 	}
 	for i, entry := range s.Schedule {
-		path := at("spec.scaling.schedule", i)
+		path := indexPath("spec.scaling.schedule", i)
 		atMost(join(path, "size"), entry.GetSize())
 		checkWindow(d, join(path, "during"), entry.GetDuring())
 	}
@@ -42,25 +42,27 @@ func checkScaling(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	case s.Demand != nil:
 		checkDemand(d, s.Demand)
 		if len(s.Demand.Command) > 0 && cmp.Or(s.Demand.Pool, pool) == pool && s.Min+s.Spare == 0 {
-			d.complain("spec.scaling.demand.pool", "name another pool, or set scaling.min to 1", "is needed: once this pool is empty, no machine could run the command")
+			d.addProblem("spec.scaling.demand.pool", "name another pool, or set scaling.min to 1",
+				"is needed: once this pool is empty, no machine could run the command")
 		}
-	case len(s.Schedule) == 0 && (s.Spare == 0 || spec.Jobs == nil) && !d.misspelt["spec.scaling"]:
-		d.complain("spec.scaling", "set schedule, demand, or spare together with jobs.busy; for a fixed size use spec.size", "has nothing to follow")
+	case len(s.Schedule) == 0 && (s.Spare == 0 || spec.Jobs == nil) && !d.hasMisspeltField["spec.scaling"]:
+		d.addProblem("spec.scaling", "set schedule, demand, or spare together with jobs.busy; for a fixed size use spec.size", "has nothing to follow")
 	}
 }
 
+// checkDemand checks the source of the metric that autoscaling follows: either a URL or a command.
 func checkDemand(d *document, s *provisionrv1.Demand) {
 	const path = "spec.scaling.demand"
 	if (s.Url != "") == (len(s.Command) > 0) {
-		if !d.misspelt[path] {
-			d.complain(path, "for example url: https://ci.example.com/queue", "needs exactly one of url and command")
+		if !d.hasMisspeltField[path] {
+			d.addProblem(path, "for example url: https://ci.example.com/queue", "needs exactly one of url and command")
 		}
 		return
 	}
 	checkCommand(d, join(path, "command"), s.Command)
 	needs := func(field, value, other string, given bool) {
 		if value != "" && !given {
-			d.complain(join(path, field), "remove it", "applies only together with %s", other)
+			d.addProblem(join(path, field), "remove it", "applies only together with %s", other)
 		}
 	}
 	needs("field", s.Field, "url", s.Url != "")
@@ -70,14 +72,16 @@ func checkDemand(d *document, s *provisionrv1.Demand) {
 	if s.Secret != "" {
 		checkLabel(d, join(path, "secret"), s.Secret, "secret")
 	}
-	if s.Field != "" && (slices.Contains(strings.Split(s.Field, "."), "") || strings.ContainsAny(s.Field, "[]") || strings.HasPrefix(s.Field, "$.")) {
-		d.complain(join(path, "field"), "join keys and list positions with dots, for example queues.0.length", "%s is not a path", wording.Show(s.Field))
+	looksLikeJSONPath := strings.ContainsAny(s.Field, "[]") || strings.HasPrefix(s.Field, "$.")
+	hasEmptyKey := slices.Contains(strings.Split(s.Field, "."), "")
+	if s.Field != "" && (hasEmptyKey || looksLikeJSONPath) {
+		d.addProblem(join(path, "field"), "join keys and list positions with dots, for example queues.0.length", "%s is not a path", wording.Show(s.Field))
 	}
 	switch u, err := url.Parse(s.Url); {
 	case s.Url == "":
 	case err != nil || u.Hostname() == "":
-		d.complain(join(path, "url"), "for example https://ci.example.com/queue", "is not an http or https URL")
+		d.addProblem(join(path, "url"), "for example https://ci.example.com/queue", "is not an http or https URL")
 	case u.User != nil:
-		d.complain(join(path, "url"), "use the fields user and secret", "contains credentials, which every viewer could read")
+		d.addProblem(join(path, "url"), "use the fields user and secret", "contains credentials, which every viewer could read")
 	}
 }

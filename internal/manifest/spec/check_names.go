@@ -22,14 +22,15 @@ func checkZone(d *document, z *provisionrv1.ZoneSpec) {
 	domain := z.GetDomain()
 	for _, label := range strings.Split(domain, ".") {
 		if len(label) > 63 {
-			d.complain("spec.domain", "", "has a label of %d characters, but at most 63 are allowed", len(label))
+			d.addProblem("spec.domain", "", "has a label of %d characters, but at most 63 are allowed", len(label))
 		}
 	}
 	if strings.HasSuffix(domain, ".arpa") {
-		d.complain("spec.domain", "reverse zones are generated from the networks", "must not be a reverse zone")
+		d.addProblem("spec.domain", "reverse zones are generated from the networks", "must not be a reverse zone")
 	}
 	if strings.HasSuffix(domain, ".local") {
-		d.complain("spec.domain", "for example "+strings.TrimSuffix(domain, ".local")+".internal", "must not end in .local, which belongs to multicast DNS (RFC 6762)")
+		d.addProblem("spec.domain", "for example "+strings.TrimSuffix(domain, ".local")+".internal",
+			"must not end in .local, which belongs to multicast DNS (RFC 6762)")
 	}
 	checkRecords(d, "spec.records", domain, true, z.GetRecords())
 	checkTransfer(d, z)
@@ -37,9 +38,9 @@ func checkZone(d *document, z *provisionrv1.ZoneSpec) {
 
 // checkRecords checks the static records of one zone or pool. The domain may be unknown (empty). Only zones may use the apex.
 func checkRecords(d *document, path, domain string, apex bool, records []*provisionrv1.StaticRecord) {
-	d.unique(path, len(records), func(i int) (string, string) { return "name", records[i].Name })
+	d.checkUnique(path, len(records), func(i int) (string, string) { return "name", records[i].Name })
 	for i, r := range records {
-		p := at(path, i)
+		p := indexPath(path, i)
 		checkRecordName(d, p, domain, apex, r)
 		checkRecordData(d, p, domain, r)
 	}
@@ -50,19 +51,20 @@ func checkRecordName(d *document, path, domain string, apex bool, r *provisionrv
 	switch {
 	case r.GetName() != apexName:
 	case !apex:
-		d.complain(path+".name", "move the record to the Zone", "a pool cannot define records at the zone apex")
+		d.addProblem(path+".name", "move the record to the Zone", "a pool cannot define records at the zone apex")
 		return
 	case len(r.GetAddresses()) > 0:
-		d.complain(path+".addresses", "", "the zone apex cannot have addresses")
+		d.addProblem(path+".addresses", "", "the zone apex cannot have addresses")
 	case r.GetCname() != "":
-		d.complain(path+".cname", "", "the zone apex cannot have a cname")
+		d.addProblem(path+".cname", "", "the zone apex cannot have a cname")
 	}
 	name := r.GetName()
 	switch {
 	case strings.HasSuffix(name, ".role"):
-		d.complain(path+".name", "names ending in .role are generated from spec.roles", "%s is reserved", wording.Show(name))
+		d.addProblem(path+".name", "names ending in .role are generated from spec.roles", "%s is reserved", wording.Show(name))
 	case len(name)+1+len(domain) > maxFullName && domain != "":
-		d.complain(path+".name", "", "is too long: with the domain it has %d characters, but at most %d are allowed", len(name)+1+len(domain), maxFullName)
+		d.addProblem(path+".name", "",
+			"is too long: with the domain it has %d characters, but at most %d are allowed", len(name)+1+len(domain), maxFullName)
 	}
 }
 
@@ -70,25 +72,25 @@ func checkRecordData(d *document, path, domain string, r *provisionrv1.StaticRec
 	others := len(r.GetAddresses()) + len(r.GetText()) + len(r.GetServices()) + len(r.GetCaa())
 	switch {
 	case r.GetCname() == "" && others == 0:
-		d.complain(path, "set addresses, cname, text, services or caa", "has no record data")
+		d.addProblem(path, "set addresses, cname, text, services or caa", "has no record data")
 	case r.GetCname() != "" && others > 0:
-		d.complain(path+".cname", "remove either the cname or the other data; see RFC 1034 section 3.6.2", "cannot be combined with other record types")
+		d.addProblem(path+".cname", "remove either the cname or the other data; see RFC 1034 section 3.6.2", "cannot be combined with other record types")
 	case r.GetCname() != "":
 		checkTarget(d, path+".cname", r.GetCname(), domain)
 	}
-	d.unique(path+".addresses", len(r.GetAddresses()), func(i int) (string, string) { return "", r.Addresses[i] })
+	d.checkUnique(path+".addresses", len(r.GetAddresses()), func(i int) (string, string) { return "", r.Addresses[i] })
 	for i, a := range r.GetAddresses() {
 		if addr, err := netip.ParseAddr(a); err == nil && (addr.Zone() != "" || addr.Is4In6()) {
-			d.complain(at(path+".addresses", i), "", "%s cannot be used in an A or AAAA record", wording.Show(a))
+			d.addProblem(indexPath(path+".addresses", i), "", "%s cannot be used in an A or AAAA record", wording.Show(a))
 		}
 	}
-	d.unique(path+".text", len(r.GetText()), func(i int) (string, string) { return "", r.Text[i] })
+	d.checkUnique(path+".text", len(r.GetText()), func(i int) (string, string) { return "", r.Text[i] })
 	for i, s := range r.GetServices() {
-		checkTarget(d, at(path+".services", i)+".target", s.GetTarget(), domain)
+		checkTarget(d, indexPath(path+".services", i)+".target", s.GetTarget(), domain)
 	}
 	for i, c := range r.GetCaa() {
 		if !isCAA(c) {
-			d.complain(at(path+".caa", i), `for example 0 issue "ca.example.net"`, "%s is not a CAA record (RFC 8659)", wording.Show(c))
+			d.addProblem(indexPath(path+".caa", i), `for example 0 issue "ca.example.net"`, "%s is not a CAA record (RFC 8659)", wording.Show(c))
 		}
 	}
 }
@@ -96,26 +98,28 @@ func checkRecordData(d *document, path, domain string, r *provisionrv1.StaticRec
 // checkTarget checks the name that a record refers to.
 func checkTarget(d *document, path, target, domain string) {
 	if target == "" {
-		return // left to the annotated rule
+		return // protovalidate reports this.
 	}
-	full := absolute(target, domain)
+	full := qualifyName(target, domain)
 	if domain != "" && strings.HasSuffix(target, "."+domain) {
-		d.complain(path, "for example "+strings.TrimSuffix(target, "."+domain)+", or "+target+".", "%s is relative to the domain, so it would expand to %s", wording.Show(target), full)
+		d.addProblem(path, "for example "+strings.TrimSuffix(target, "."+domain)+", or "+target+".",
+			"%s is relative to the domain, so it would expand to %s", wording.Show(target), full)
 		return
 	}
 	for label := range strings.SplitSeq(full, ".") {
 		if label == "" || len(label) > 63 || label[0] == '-' || label[len(label)-1] == '-' {
-			d.complain(path, "use a relative name such as db, or an absolute name with a trailing dot such as db.example.org.", "%s is not a DNS name", wording.Show(target))
+			d.addProblem(path, "use a relative name such as db, or an absolute name with a trailing dot such as db.example.org.",
+				"%s is not a DNS name", wording.Show(target))
 			return
 		}
 	}
 	if len(full) > maxFullName {
-		d.complain(path, "", "is too long: the whole name has %d characters, but at most %d are allowed", len(full), maxFullName)
+		d.addProblem(path, "", "is too long: the whole name has %d characters, but at most %d are allowed", len(full), maxFullName)
 	}
 }
 
-// absolute returns the fully qualified name without a trailing dot. A name that does not end in a dot is relative to domain.
-func absolute(name, domain string) string {
+// qualifyName returns the fully qualified name without a trailing dot. A name that does not end in a dot is relative to domain.
+func qualifyName(name, domain string) string {
 	if full, ok := strings.CutSuffix(name, "."); ok || domain == "" {
 		return full
 	}
@@ -127,13 +131,14 @@ func checkLoops(d *document, path, domain string, records []*provisionrv1.Static
 	targets := map[string]string{}
 	for _, r := range records {
 		if r.GetCname() != "" {
-			targets[absolute(r.GetName(), domain)] = absolute(r.GetCname(), domain)
+			targets[qualifyName(r.GetName(), domain)] = qualifyName(r.GetCname(), domain)
 		}
 	}
-	// Each name is visited once: a walk that meets a name of its own has found a loop.
+	// Each name is visited once, and marked with the number of the walk that reached it. A walk that reaches its own mark has found a
+	// cycle.
 	walk, looping := map[string]int{}, map[string]bool{}
 	for i, r := range records {
-		start := absolute(r.GetName(), domain)
+		start := qualifyName(r.GetName(), domain)
 		name := start
 		for ; name != "" && walk[name] == 0; name = targets[name] {
 			walk[name] = i + 1
@@ -142,7 +147,8 @@ func checkLoops(d *document, path, domain string, records []*provisionrv1.Static
 			looping[name] = true
 		}
 		if looping[start] {
-			d.complain(at(path, i)+".cname", "a cname chain must end at a name with other records", "%s is an alias of itself", wording.Show(r.GetName()))
+			d.addProblem(indexPath(path, i)+".cname", "a cname chain must end at a name with other records",
+				"%s is an alias of itself", wording.Show(r.GetName()))
 		}
 	}
 }
@@ -162,9 +168,9 @@ func isCAA(text string) bool {
 	} else if strings.ContainsAny(value, " \t") {
 		return false
 	}
-	foreign := func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }
-	odd := func(r rune) bool { return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') }
-	return !strings.ContainsFunc(value, foreign) && !strings.ContainsFunc(tag, odd)
+	invalidInValue := func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }
+	invalidInTag := func(r rune) bool { return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') }
+	return !strings.ContainsFunc(value, invalidInValue) && !strings.ContainsFunc(tag, invalidInTag)
 }
 
 func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
@@ -173,17 +179,18 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 		return
 	}
 	if z.GetDnssec() == "online" {
-		d.complain("spec.transfer", "set dnssec to presigned, or remove transfer", "a zone that is signed online cannot be transferred, because secondaries cannot sign its answers")
+		d.addProblem("spec.transfer", "set dnssec to presigned, or remove transfer",
+			"a zone that is signed online cannot be transferred, because secondaries cannot sign its answers")
 		return
 	}
-	d.unique("spec.transfer.keys", len(t.Keys), func(i int) (string, string) { return "name", t.Keys[i].Name })
+	d.checkUnique("spec.transfer.keys", len(t.Keys), func(i int) (string, string) { return "name", t.Keys[i].Name })
 	names := make([]string, 0, len(t.Keys))
 	for i, k := range t.Keys {
-		p := at("spec.transfer.keys", i)
+		p := indexPath("spec.transfer.keys", i)
 		names = append(names, k.Name)
 		for label := range strings.SplitSeq(k.Name, ".") {
 			if k.Name != "" && (label == "" || len(label) > 63) {
-				d.complain(p+".name", "for example ns2.example.org", "%s is not the name of a key", wording.Show(k.Name))
+				d.addProblem(p+".name", "for example ns2.example.org", "%s is not the name of a key", wording.Show(k.Name))
 				break
 			}
 		}
@@ -191,15 +198,15 @@ func checkTransfer(d *document, z *provisionrv1.ZoneSpec) {
 			checkLabel(d, p+".secret", k.Secret, "secret")
 		}
 	}
-	d.unique("spec.transfer.secondaries", len(t.Secondaries), func(i int) (string, string) { return "address", t.Secondaries[i].Address })
+	d.checkUnique("spec.transfer.secondaries", len(t.Secondaries), func(i int) (string, string) { return "address", t.Secondaries[i].Address })
 	for i, s := range t.Secondaries {
-		p := at("spec.transfer.secondaries", i)
+		p := indexPath("spec.transfer.secondaries", i)
 		if s.Address != "" && !isSecondary(s.Address) {
-			d.complain(p+".address", `for example "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", wording.Show(s.Address))
+			d.addProblem(p+".address", `for example "192.0.2.53" or "192.0.2.53:5353"`, "%s is not the address of a server", wording.Show(s.Address))
 		}
 		if s.Key != "" && !slices.Contains(names, s.Key) {
 			hint := cmp.Or(wording.DidYouMean(s.Key, names), wording.OneOf(names))
-			d.complain(p+".key", hint, "there is no key %s in spec.transfer.keys", wording.Show(s.Key))
+			d.addProblem(p+".key", hint, "there is no key %s in spec.transfer.keys", wording.Show(s.Key))
 		}
 	}
 }
@@ -218,7 +225,7 @@ func isSecondary(text string) bool {
 }
 
 func checkEndpoints(d *document, endpoints []*provisionrv1.PoolEndpoint) {
-	d.unique("spec.endpoints", len(endpoints), func(i int) (string, string) {
+	d.checkUnique("spec.endpoints", len(endpoints), func(i int) (string, string) {
 		if endpoints[i].Service == "" {
 			return "", ""
 		}
@@ -226,8 +233,9 @@ func checkEndpoints(d *document, endpoints []*provisionrv1.PoolEndpoint) {
 	})
 }
 
-// claimRecordNames registers static records and endpoints. A conflict with a machine's generated name is reported at the record.
-func (s *set) claimRecordNames(docs []*document) {
+// claimRecordNames registers the DNS names of static records and endpoints, to detect conflicts. A conflict with a machine's generated
+// name is reported at the record.
+func (s *objectSet) claimRecordNames(docs []*document) {
 	for _, d := range docs {
 		if d.object == nil || s.objects[KindOf(d.object)+"/"+Name(d.object)] != d {
 			continue
@@ -241,14 +249,16 @@ func (s *set) claimRecordNames(docs []*document) {
 		case *provisionrv1.Object_Pool:
 			zone, owner, records = zoneOf(o.Pool), "pool "+Name(d.object), o.Pool.GetSpec().GetRecords()
 			for i, e := range o.Pool.GetSpec().GetEndpoints() {
-				s.claim(d, zone, owner, at("spec.endpoints", i), "_"+e.GetService()+"._"+cmp.Or(e.GetProtocol(), "tcp")+"."+Name(d.object))
+				s.claim(d, zone, owner, indexPath("spec.endpoints", i), "_"+e.GetService()+"._"+cmp.Or(e.GetProtocol(), "tcp")+"."+Name(d.object))
 			}
 		}
 		for i, r := range records {
-			path := at("spec.records", i) + ".name"
+			path := indexPath("spec.records", i) + ".name"
 			if pool, index := firewall.SplitSlot(r.GetName()); index > 0 {
-				if other := s.objects["Pool/"+pool].poolSpec(); other != nil && cmp.Or(other.GetZone(), defaultName) == zone && index <= uint64(other.GetSize()) {
-					d.complain(path, "use another name", "%s is the name of a machine of pool %s", wording.Show(r.GetName()), pool)
+				other := s.objects["Pool/"+pool].poolSpec()
+				inSameZone := other != nil && cmp.Or(other.GetZone(), defaultName) == zone
+				if inSameZone && index <= uint64(other.GetSize()) {
+					d.addProblem(path, "use another name", "%s is the name of a machine of pool %s", wording.Show(r.GetName()), pool)
 					continue
 				}
 			}
@@ -259,10 +269,10 @@ func (s *set) claimRecordNames(docs []*document) {
 }
 
 // checkRecordLength checks the length of a pool's record if its zone is in the set.
-func (s *set) checkRecordLength(d *document, path, zone, name string) {
+func (s *objectSet) checkRecordLength(d *document, path, zone, name string) {
 	if other := s.objects["Zone/"+zone]; other != nil && other != d {
 		if n := len(name) + 1 + len(other.object.GetZone().GetSpec().GetDomain()); n > maxFullName {
-			d.complain(path, "", "is too long: with the domain it has %d characters, but at most %d are allowed", n, maxFullName)
+			d.addProblem(path, "", "is too long: with the domain it has %d characters, but at most %d are allowed", n, maxFullName)
 		}
 	}
 }

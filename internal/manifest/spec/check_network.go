@@ -14,7 +14,7 @@ import (
 func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 	n := spec.GetNetworking()
 	addresses := n.GetAddresses()
-	d.unique("spec.networking.addresses", len(addresses), func(i int) (string, string) {
+	d.checkUnique("spec.networking.addresses", len(addresses), func(i int) (string, string) {
 		prefix, err := netip.ParsePrefix(addresses[i])
 		if err != nil {
 			return "", ""
@@ -28,12 +28,12 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		a := prefix.Addr()
 		if a.IsLoopback() || a.IsMulticast() || a.IsUnspecified() || a.Is4In6() {
-			d.complain(at("spec.networking.addresses", i), "", "%s cannot be assigned to a machine", wording.Show(text))
+			d.addProblem(indexPath("spec.networking.addresses", i), "", "%s cannot be assigned to a machine", wording.Show(text))
 		}
 	}
 	seen := map[string]int{}
 	for i, r := range n.GetRoutes() {
-		p := at("spec.networking.routes", i)
+		p := indexPath("spec.networking.routes", i)
 		to, errTo := netip.ParsePrefix(r.To)
 		via, errVia := netip.ParseAddr(r.Via)
 		if errTo != nil || errVia != nil {
@@ -41,69 +41,69 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		switch first, twice := seen[r.To]; {
 		case twice:
-			d.complain(join(p, "to"), "", "%s is given twice, first in %s", wording.Show(r.To), at("spec.networking.routes", first))
+			d.addProblem(join(p, "to"), "", "%s is given twice, first in %s", wording.Show(r.To), indexPath("spec.networking.routes", first))
 		case via.Zone() != "" || via.IsLoopback() || via.IsUnspecified() || via.IsMulticast() || via.Is4In6():
-			d.complain(join(p, "via"), "", "%s is not the address of a router", wording.Show(r.Via))
+			d.addProblem(join(p, "via"), "", "%s is not the address of a router", wording.Show(r.Via))
 		case to.Addr().Is4() != via.Is4():
-			d.complain(join(p, "via"), "", "%s needs a next hop of the same address family, not %s", r.To, r.Via)
+			d.addProblem(join(p, "via"), "", "%s needs a next hop of the same address family, not %s", r.To, r.Via)
 		case to.Bits() == 0:
-			d.complain(join(p, "to"), "add routes for specific ranges instead", "the default route is managed by the provider")
+			d.addProblem(join(p, "to"), "add routes for specific ranges instead", "the default route is managed by the provider")
 		default:
 			seen[r.To] = i
 		}
 	}
 	if v := spec.GetVpn(); v.GetRelay() && v.GetBehindNat() {
-		d.complain("spec.vpn.relay", "remove relay or behindNat", "a relay must accept inbound connections")
+		d.addProblem("spec.vpn.relay", "remove relay or behindNat", "a relay must accept inbound connections")
 	}
 }
 
 func checkMirrorsAndProxy(d *document, n *provisionrv1.NetworkSpec) {
 	for _, from := range slices.Sorted(maps.Keys(n.GetPackageMirrors())) {
-		checkLine(d, under("spec.packageMirrors", from), from)
-		checkLine(d, under("spec.packageMirrors", from), n.PackageMirrors[from])
+		checkLine(d, keyPath("spec.packageMirrors", from), from)
+		checkLine(d, keyPath("spec.packageMirrors", from), n.PackageMirrors[from])
 	}
 	if n.GetHttpProxy() == "" {
 		if n.GetProxyEnvironment() {
-			d.complain("spec.proxyEnvironment", "set httpProxy, or remove this field", "requires a proxy")
+			d.addProblem("spec.proxyEnvironment", "set httpProxy, or remove this field", "requires a proxy")
 		}
 		if len(n.GetNoProxy()) > 0 {
-			d.complain("spec.noProxy", "set httpProxy, or remove this field", "requires a proxy")
+			d.addProblem("spec.noProxy", "set httpProxy, or remove this field", "requires a proxy")
 		}
 	}
-	d.unique("spec.noProxy", len(n.GetNoProxy()), func(i int) (string, string) { return "", n.NoProxy[i] })
+	d.checkUnique("spec.noProxy", len(n.GetNoProxy()), func(i int) (string, string) { return "", n.NoProxy[i] })
 }
 
 func checkVpn(d *document, v *provisionrv1.VpnSpec) {
 	prefix, err := netip.ParsePrefix(v.GetCidr())
 	switch {
 	case err != nil || prefix.Masked() != prefix:
-		return // left to the annotated rule
+		return // protovalidate reports this.
 	case prefix.Addr().Is4In6():
-		d.complain("spec.cidr", "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", wording.Show(v.Cidr))
+		d.addProblem("spec.cidr", "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", wording.Show(v.Cidr))
 	case prefix.Addr().BitLen()-prefix.Bits() < 2:
-		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s has no room for machines", wording.Show(v.Cidr))
+		d.addProblem("spec.cidr", "for example 10.90.0.0/16", "%s has no room for machines", wording.Show(v.Cidr))
 	case prefix.Addr().IsLoopback() || prefix.Addr().IsMulticast() || prefix.Bits() == 0:
-		d.complain("spec.cidr", "for example 10.90.0.0/16", "%s is not a usable address range", wording.Show(v.Cidr))
+		d.addProblem("spec.cidr", "for example 10.90.0.0/16", "%s is not a usable address range", wording.Show(v.Cidr))
 	}
 	checkRoutes(d, v.GetRoutes(), prefix, "the vpn's own range")
 	switch networks := v.GetNetworks(); {
 	case len(networks) == 1:
-		d.complain("spec.networks", "list at least two, or remove the field", "joins %s with no other network", wording.Show(networks[0]))
+		d.addProblem("spec.networks", "list at least two, or remove the field", "joins %s with no other network", wording.Show(networks[0]))
 	case len(networks) > 1 && prefix.Addr().Is6():
-		d.complain("spec.networks", "give the vpn an IPv4 range", "only IPv4 networks can be joined")
+		d.addProblem("spec.networks", "give the vpn an IPv4 range", "only IPv4 networks can be joined")
 	}
 }
 
 // checkRoutes rejects routes inside the VPN's own range, which would divert its addresses.
-func checkRoutes(d *document, routes []string, own netip.Prefix, what string) {
+func checkRoutes(d *document, routes []string, vpnRange netip.Prefix, rangeName string) {
 	for i, text := range routes {
 		route, err := netip.ParsePrefix(text)
 		switch {
 		case err != nil:
 		case route.Addr().Is4In6():
-			d.complain(at("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", wording.Show(text))
-		case own.IsValid() && route.Overlaps(own) && route.Bits() >= own.Bits():
-			d.complain(at("spec.routes", i), "", "%s lies within %s %s", text, what, own)
+			d.addProblem(indexPath("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", wording.Show(text))
+		case vpnRange.IsValid() && route.Overlaps(vpnRange) && route.Bits() >= vpnRange.Bits():
+			d.addProblem(indexPath("spec.routes", i), "", "%s lies within %s %s", text, rangeName, vpnRange)
 		}
 	}
 }
@@ -111,12 +111,12 @@ func checkRoutes(d *document, routes []string, own netip.Prefix, what string) {
 func checkVpnPeer(d *document, p *provisionrv1.VpnPeerSpec) {
 	checkRoutes(d, p.GetRoutes(), netip.Prefix{}, "")
 	if key, err := base64.StdEncoding.DecodeString(p.GetPublicKey()); err == nil && len(key) == 32 && strings.Trim(string(key), "\x00") == "" {
-		d.complain("spec.publicKey", "44 characters, from `wg pubkey`", "is all zeros, which is not a valid key")
+		d.addProblem("spec.publicKey", "44 characters, from `wg pubkey`", "is all zeros, which is not a valid key")
 	}
 }
 
 // checkVpnConflicts rejects VPN ranges that overlap each other or a network, and peer keys that are used twice.
-func (s *set) checkVpnConflicts(docs []*document) {
+func (s *objectSet) checkVpnConflicts(docs []*document) {
 	type owner struct {
 		what   string
 		prefix netip.Prefix
@@ -136,7 +136,7 @@ func (s *set) checkVpnConflicts(docs []*document) {
 			}
 			for _, o := range owners {
 				if o.prefix.Overlaps(prefix) {
-					d.complain("spec.cidr", "choose an unused range", "%s overlaps with %s of %s", prefix, o.prefix, o.what)
+					d.addProblem("spec.cidr", "choose an unused range", "%s overlaps with %s of %s", prefix, o.prefix, o.what)
 					break
 				}
 			}
@@ -144,7 +144,7 @@ func (s *set) checkVpnConflicts(docs []*document) {
 		}
 		if spec := d.object.GetVpnPeer().GetSpec(); spec.GetPublicKey() != "" {
 			if first, ok := keys[spec.PublicKey]; ok {
-				d.complain("spec.publicKey", "each device needs its own key", "is already used by peer %s", first)
+				d.addProblem("spec.publicKey", "each device needs its own key", "is already used by peer %s", first)
 			}
 			keys[spec.PublicKey] = Name(d.object)
 			if vpn := s.objects["Vpn/"+spec.GetVpn()]; vpn != nil {
@@ -160,16 +160,16 @@ func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
 	switch {
 	case n.GetCidr() != "":
 	case n.GetManaged():
-		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24", "is missing: Provisionr assigns the addresses of a managed network")
+		d.addProblem("spec.cidr", "for example cidr: 10.88.0.0/24", "is missing: Provisionr assigns the addresses of a managed network")
 	case n.GetProvider() == "":
-		d.complain("spec.cidr", "for example cidr: 10.88.0.0/24, or set provider to look it up", "is missing")
+		d.addProblem("spec.cidr", "for example cidr: 10.88.0.0/24, or set provider to look it up", "is missing")
 	case n.GetGateway() != "":
-		d.complain("spec.gateway", "remove it, or set cidr too", "requires cidr")
+		d.addProblem("spec.gateway", "remove it, or set cidr too", "requires cidr")
 	}
 	checkLine(d, "spec.id", n.GetId())
-	d.unique("spec.subnets", len(n.GetSubnets()), func(i int) (string, string) { return "", n.Subnets[i] })
+	d.checkUnique("spec.subnets", len(n.GetSubnets()), func(i int) (string, string) { return "", n.Subnets[i] })
 	for i, subnet := range n.GetSubnets() {
-		checkLine(d, at("spec.subnets", i), subnet)
+		checkLine(d, indexPath("spec.subnets", i), subnet)
 	}
 	prefix, err := netip.ParsePrefix(n.GetCidr())
 	if err == nil {
@@ -178,29 +178,30 @@ func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
 	}
 	for i, s := range n.GetNtpServers() {
 		if !isHost(s) {
-			d.complain(at("spec.ntpServers", i), "", "%s is not a host name or address", wording.Show(s))
+			d.addProblem(indexPath("spec.ntpServers", i), "", "%s is not a host name or address", wording.Show(s))
 		}
 	}
 	for i, s := range n.GetDnsServers() {
 		if _, err := netip.ParseAddr(s); err != nil {
 			if _, err := netip.ParseAddrPort(s); err != nil {
-				d.complain(at("spec.dnsServers", i), `for example "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", wording.Show(s))
+				d.addProblem(indexPath("spec.dnsServers", i), `for example "10.88.0.1" or "10.88.0.1:53"`, "%s is not an address", wording.Show(s))
 			}
 		}
 	}
 	p := n.GetHttpProxy()
-	if p != "" && !strings.HasPrefix(p, "http://") && !strings.HasPrefix(p, "https://") || strings.ContainsAny(p, " \";") || hasControl(p) {
-		d.complain("spec.httpProxy", "for example http://10.88.0.1:3142", "%s is not an http or https URL", wording.Show(p))
+	wrongScheme := p != "" && !strings.HasPrefix(p, "http://") && !strings.HasPrefix(p, "https://")
+	if wrongScheme || strings.ContainsAny(p, " \";") || hasControl(p) {
+		d.addProblem("spec.httpProxy", "for example http://10.88.0.1:3142", "%s is not an http or https URL", wording.Show(p))
 	}
 }
 
 func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	if masked := prefix.Masked(); masked != prefix {
-		d.complain("spec.cidr", "for example "+masked.String(), "%s has host bits set", wording.Show(n.Cidr))
+		d.addProblem("spec.cidr", "for example "+masked.String(), "%s has host bits set", wording.Show(n.Cidr))
 		return
 	}
 	if room := prefix.Addr().BitLen() - prefix.Bits(); room < 2 {
-		d.complain("spec.cidr", "use /30 or shorter", "%s has no room for machines", wording.Show(n.Cidr))
+		d.addProblem("spec.cidr", "use /30 or shorter", "%s has no room for machines", wording.Show(n.Cidr))
 		return
 	}
 	gateway := n.GetGateway()
@@ -210,13 +211,13 @@ func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	address, err := netip.ParseAddr(gateway)
 	switch {
 	case err != nil:
-		d.complain("spec.gateway", "", "%s is not an address", wording.Show(gateway))
+		d.addProblem("spec.gateway", "", "%s is not an address", wording.Show(gateway))
 	case !prefix.Contains(address):
-		d.complain("spec.gateway", "", "%s is not in %s", gateway, prefix)
+		d.addProblem("spec.gateway", "", "%s is not in %s", gateway, prefix)
 	case address == prefix.Addr():
-		d.complain("spec.gateway", "for example "+address.Next().String(), "%s is the address of the network itself", gateway)
+		d.addProblem("spec.gateway", "for example "+address.Next().String(), "%s is the address of the network itself", gateway)
 	case address.Is4() && !prefix.Contains(address.Next()):
-		d.complain("spec.gateway", "", "%s is the network's broadcast address", gateway)
+		d.addProblem("spec.gateway", "", "%s is the network's broadcast address", gateway)
 	}
 }
 
@@ -224,8 +225,8 @@ func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix)
 	switch {
 	case n.GetReverse() != "classless":
 	case prefix.Addr().Is6():
-		d.complain("spec.reverse", "remove it", "classless reverse zones require an IPv4 range")
+		d.addProblem("spec.reverse", "remove it", "classless reverse zones require an IPv4 range")
 	case prefix.Bits() <= 24:
-		d.complain("spec.reverse", "remove it", "%s is too large: classless reverse zones require a prefix longer than /24 (RFC 2317)", prefix)
+		d.addProblem("spec.reverse", "remove it", "%s is too large: classless reverse zones require a prefix longer than /24 (RFC 2317)", prefix)
 	}
 }

@@ -13,11 +13,12 @@ import (
 var (
 	parameterUse = regexp.MustCompile(`\.Params\.(\w+)`)
 	secretName   = regexp.MustCompile(wording.LabelPattern)
-	// takesSecret matches the paths of the fields in which a secret parameter may stand for its secret.
+	// takesSecret matches the paths of the fields that expect the name of a secret, and so may use a secret parameter.
 	takesSecret = regexp.MustCompile(`\.(secrets|workflow\.parameters)\W`)
 )
 
-func (f *flow) parameter(path string, p *provisionrv1.WorkflowParameter) {
+// checkParameter validates the declaration of a parameter, and gives it a sample value for checking templates.
+func (f *workflowChecker) checkParameter(path string, p *provisionrv1.WorkflowParameter) {
 	f.data.Params[p.GetName()] = "1"
 	switch p.GetType() {
 	case "boolean":
@@ -26,33 +27,34 @@ func (f *flow) parameter(path string, p *provisionrv1.WorkflowParameter) {
 		f.secrets = append(f.secrets, p.GetName())
 	}
 	if len(p.GetChoices()) > 0 && (p.GetType() == "boolean" || p.GetType() == "secret") {
-		f.complain(join(path, "choices"), "remove it", "a %s has no choices", p.GetType())
+		f.addProblem(join(path, "choices"), "remove it", "a %s has no choices", p.GetType())
 	}
 	if p.Default != nil {
-		f.value(join(path, "default"), p, p.GetDefault())
+		f.checkParameterValue(join(path, "default"), p, p.GetDefault())
 	}
 }
 
-// value checks a value that the manifest gives a parameter.
-func (f *flow) value(path string, p *provisionrv1.WorkflowParameter, value string) {
+// checkParameterValue checks a value that the manifest gives a parameter.
+func (f *workflowChecker) checkParameterValue(path string, p *provisionrv1.WorkflowParameter, value string) {
 	_, notNumber := strconv.ParseFloat(value, 64)
 	switch _, boolean := text.Truth(value); {
 	case len(p.GetChoices()) > 0 && !slices.Contains(p.GetChoices(), value):
-		f.complain(path, "one of "+wording.List(p.GetChoices()), "%s is not one of the choices", wording.Show(value))
+		f.addProblem(path, "one of "+wording.List(p.GetChoices()), "%s is not one of the choices", wording.Show(value))
 	case p.GetType() == "number" && notNumber != nil:
-		f.complain(path, "", "%s is not a number", wording.Show(value))
+		f.addProblem(path, "", "%s is not a number", wording.Show(value))
 	case p.GetType() == "boolean" && (!boolean || value == ""):
-		f.complain(path, "", "%s is neither true nor false", wording.Show(value))
+		f.addProblem(path, "", "%s is neither true nor false", wording.Show(value))
 	case p.GetType() == "secret" && value != "" && !secretName.MatchString(value):
-		f.complain(path, "store the value with `provisionr secret set NAME`, and give that name", "is not the name of a secret")
+		f.addProblem(path, "store the value with `provisionr secret set NAME`, and give that name", "is not the name of a secret")
 	}
 }
 
-// keepSecrets refuses a template that would show a secret parameter's name where its value is expected.
-func (f *flow) keepSecrets(path, template string) {
+// rejectSecretParameters rejects a template that uses a secret parameter in an ordinary field. It would render as the secret's name, not its
+// value.
+func (f *workflowChecker) rejectSecretParameters(path, template string) {
 	for _, use := range parameterUse.FindAllStringSubmatch(template, -1) {
 		if name := use[1]; slices.Contains(f.secrets, name) && !takesSecret.MatchString(path) {
-			f.complain(path, "commands read it as $PARAM_"+name, "cannot contain the secret parameter %s", name)
+			f.addProblem(path, "commands read it as $PARAM_"+name, "cannot contain the secret parameter %s", name)
 		}
 	}
 }

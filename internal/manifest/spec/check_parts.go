@@ -11,10 +11,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// IsPart reports whether an entry gives a line or a block of its file, or lines to remove from it.
+// IsPart reports whether an entry of spec.files edits only a part of its file: it adds a line or a block, or removes matching lines.
 func IsPart(f *provisionrv1.File) bool { return PartName(f) != "" }
 
-// PartName tells apart the entries of one path, as in `line "Port 22"`. It is empty for a whole file.
+// PartName returns a name such as `line "Port 22"` that distinguishes the entries for one path. It returns "" for a whole file.
 func PartName(f *provisionrv1.File) string {
 	switch {
 	case f.GetBlock() != "":
@@ -27,11 +27,11 @@ func PartName(f *provisionrv1.File) string {
 	return ""
 }
 
-// checkFileFields reports fields that do not go with the kind of their entry.
+// checkFileFields reports fields that are not valid for the kind of entry that f is.
 func checkFileFields(d *document, p string, f *provisionrv1.File) {
 	needs := func(field string, given, allowed bool, what string) {
 		if given && !allowed {
-			d.complain(join(p, field), "remove it", "%s needs %s", field, what)
+			d.addProblem(join(p, field), "remove it", "%s needs %s", field, what)
 		}
 	}
 	adds := f.Line != "" || f.Block != ""
@@ -45,17 +45,18 @@ func checkFileFields(d *document, p string, f *provisionrv1.File) {
 	checkPattern(d, join(p, "match"), f.Match)
 	checkPattern(d, join(p, "insertBefore"), f.InsertBefore)
 	if strings.Contains(f.Line, "\r") {
-		d.complain(join(p, "line"), "remove it: a line ends as the others in the file do", "the line contains a carriage return")
+		d.addProblem(join(p, "line"), "remove it: a line ends as the others in the file do", "the line contains a carriage return")
 	}
 }
 
 func checkPattern(d *document, p, pattern string) {
 	if _, err := regexp.Compile(pattern); err != nil {
-		d.complain(p, "write it in the syntax of RE2, in single quotes", "%v", err)
+		d.addProblem(p, "write it in the syntax of RE2, in single quotes", "%v", err)
 	}
 }
 
-// checkParts checks that the entries of one path agree.
+// checkParts checks the entries that edit parts of files. Entries for one path must have distinct parts and agree on attributes such as
+// the mode. A part must not put a secret into a world-readable file.
 func checkParts(d *document, spec *provisionrv1.PoolSpec) {
 	type given struct{ where, value string }
 	first := map[[2]string]given{}
@@ -63,9 +64,9 @@ func checkParts(d *document, spec *provisionrv1.PoolSpec) {
 		if !IsPart(f) {
 			continue
 		}
-		p, name := at("spec.files", i), [2]string{f.Path, PartName(f)}
+		p, name := indexPath("spec.files", i), [2]string{f.Path, PartName(f)}
 		if other, twice := first[name]; twice {
-			d.complain(p, "give each line its own match, and each block its own marker",
+			d.addProblem(p, "give each line its own match, and each block its own marker",
 				"%s of %s is given twice, first in %s", name[1], wording.Show(f.Path), other.where)
 		}
 		first[name] = given{where: p}
@@ -75,14 +76,14 @@ func checkParts(d *document, spec *provisionrv1.PoolSpec) {
 			case first[key].value == "":
 				first[key] = given{p, field[1]}
 			case first[key].value != field[1]:
-				d.complain(join(p, field[0]), "give it once: it applies to the whole file", "%s differs from that in %s", field[0], first[key].where)
+				d.addProblem(join(p, field[0]), "give it once: it applies to the whole file", "%s differs from that in %s", field[0], first[key].where)
 			}
 		}
 	}
 	for i, f := range spec.Files {
 		mode, _ := strconv.ParseUint(cmp.Or(first[[2]string{f.Path, "mode"}].value, defaultMode), 8, 12)
 		if f.Render && mode&0o004 != 0 && len(tmpl.Secrets(f.Line+f.Block)) > 0 {
-			d.complain(at("spec.files", i), `give a mode such as "0640", and the group that reads the file`,
+			d.addProblem(indexPath("spec.files", i), `give a mode such as "0640", and the group that reads the file`,
 				"a secret goes into %s, which everybody may be able to read", wording.Show(f.Path))
 		}
 	}

@@ -18,28 +18,30 @@ var looksLikeSlot = regexp.MustCompile(`^.+-[1-9][0-9]*$`)
 func checkPool(d *document, p *provisionrv1.Pool) {
 	spec, name := p.GetSpec(), p.GetMetadata().GetName()
 	if last := fmt.Sprintf("%s-%d", name, max(spec.GetSize(), spec.GetScaling().GetMax(), 1)); len(last) > 63 {
-		d.complain("metadata.name", "use a shorter name: a DNS label has at most 63 characters",
+		d.addProblem("metadata.name", "use a shorter name: a DNS label has at most 63 characters",
 			"is too long: machine %s would have a name of %d characters", last, len(last))
 	}
 	if spec == nil {
 		return
 	}
 	if spec.MinSize != nil && spec.GetMinSize() > maxSize(spec) {
-		d.complain("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), maxSize(spec))
+		d.addProblem("spec.minSize", "", "is %d, which exceeds the pool's size of %d", spec.GetMinSize(), maxSize(spec))
 	}
+	// Package compose removes extends and source when it resolves them, so any that remain could not be resolved.
 	if spec.Extends != "" {
-		d.complain("spec.extends", "pass the file with that pool too, with -f or --base", "cannot inherit from %s", wording.Show(spec.Extends))
+		d.addProblem("spec.extends", "pass the file with that pool too, with -f or --base", "cannot inherit from %s", wording.Show(spec.Extends))
 	}
 	for i, f := range spec.Files {
 		if f.Source != "" {
-			d.complain(at("spec.files", i)+".source", "use `provisionr apply -f FILE`, or write content, template or data", "cannot be read here")
+			d.addProblem(indexPath("spec.files", i)+".source", "use `provisionr apply -f FILE`, or write content, template or data", "cannot be read here")
 		}
 	}
 	if least := spec.GetSafety().GetKeepAtLeast(); least > maxSize(spec) {
-		d.complain("spec.size", "lower safety.keepAtLeast only if the data fits on fewer machines", "is %d, but safety.keepAtLeast is %d", spec.Size, least)
+		d.addProblem("spec.size", "lower safety.keepAtLeast only if the data fits on fewer machines",
+			"is %d, but safety.keepAtLeast is %d", spec.Size, least)
 	}
 	if spec.KeepSize && spec.Size > 0 {
-		d.complain("spec.size", "remove one of them", "cannot be combined with keepSize")
+		d.addProblem("spec.size", "remove one of them", "cannot be combined with keepSize")
 	}
 	checkMachines(d, spec)
 	checkRelease(d, spec.GetOs())
@@ -60,12 +62,13 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkSSH(d, spec.Ssh)
 	for i, s := range spec.GetNtp().GetServers() {
 		if !isHost(s) {
-			d.complain(at("spec.ntp.servers", i), "", "%s is not a host name or address", wording.Show(s))
+			d.addProblem(indexPath("spec.ntp.servers", i), "", "%s is not a host name or address", wording.Show(s))
 		}
 	}
 	for i, s := range spec.GetNtp().GetPools() {
 		if _, err := netip.ParseAddr(s); err == nil || !isHost(s) {
-			d.complain(at("spec.ntp.pools", i), "for example 2.debian.pool.ntp.org; addresses go into servers", "%s is not a host name", wording.Show(s))
+			d.addProblem(indexPath("spec.ntp.pools", i),
+				"for example 2.debian.pool.ntp.org; addresses go into servers", "%s is not a host name", wording.Show(s))
 		}
 	}
 	checkFirewall(d, spec)
@@ -76,11 +79,11 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	checkSystem(d, spec)
 	checkNetworking(d, spec)
 	checkRollout(d, spec.Rollout)
-	checkChecks(d, spec.Checks)
+	checkHealthChecks(d, spec.Checks)
 	if dir := spec.GetVerify().GetHadoopConfig(); dir != "" {
 		checkAbsolute(d, "spec.verify.hadoopConfig", dir)
 		if !slices.Contains(spec.Verify.Profiles, "hadoop") {
-			d.complain("spec.verify.hadoopConfig", "add profiles: [hadoop]", "requires the hadoop profile")
+			d.addProblem("spec.verify.hadoopConfig", "add profiles: [hadoop]", "requires the hadoop profile")
 		}
 	}
 	checkJobs(d, spec.Jobs)
@@ -88,7 +91,7 @@ func checkPool(d *document, p *provisionrv1.Pool) {
 	for i, a := range spec.GetVerify().GetUnprovable() {
 		if !slices.Contains(Assumptions(), a) {
 			hint := cmp.Or(wording.DidYouMean(a, Assumptions()), "one of "+wording.List(Assumptions()))
-			d.complain(at("spec.verify.unprovable", i), hint, "there is no assumption %s", wording.Show(a))
+			d.addProblem(indexPath("spec.verify.unprovable", i), hint, "there is no assumption %s", wording.Show(a))
 		}
 	}
 }
@@ -109,20 +112,21 @@ func maxSize(s *provisionrv1.PoolSpec) uint32 {
 
 func checkRelease(d *document, os *provisionrv1.OperatingSystem) {
 	if strings.ContainsFunc(os.GetRelease(), func(r rune) bool { return r <= ' ' || r > '~' }) {
-		d.complain("spec.os.release", `for example "12"`, "%s is not a release", wording.Show(os.GetRelease()))
+		d.addProblem("spec.os.release", `for example "12"`, "%s is not a release", wording.Show(os.GetRelease()))
 	} else if known := distro.Releases(os.GetDistribution()); known != nil && os.Release != "" && !slices.Contains(known, os.Release) {
-		d.complain("spec.os.release", "use a major release: "+strings.Join(known, ", "), "%s is not supported", wording.Show(os.Release))
+		d.addProblem("spec.os.release", "use a major release: "+strings.Join(known, ", "), "%s is not supported", wording.Show(os.Release))
 	}
 }
 
 func checkAliases(d *document, pool string, aliases []string) {
-	d.unique("spec.aliases", len(aliases), func(i int) (string, string) { return "", aliases[i] })
+	d.checkUnique("spec.aliases", len(aliases), func(i int) (string, string) { return "", aliases[i] })
 	for i, a := range aliases {
 		switch {
 		case a == pool:
-			d.complain(at("spec.aliases", i), "remove it", "%s is the pool's own name, which is always an alias", wording.Show(a))
+			d.addProblem(indexPath("spec.aliases", i), "remove it", "%s is the pool's own name, which is always an alias", wording.Show(a))
 		case looksLikeSlot.MatchString(a):
-			d.complain(at("spec.aliases", i), "names ending in a hyphen and a number are reserved for machines", "%s looks like the name of a machine", wording.Show(a))
+			d.addProblem(indexPath("spec.aliases", i), "names ending in a hyphen and a number are reserved for machines",
+				"%s looks like the name of a machine", wording.Show(a))
 		}
 	}
 }

@@ -19,16 +19,17 @@ import (
 
 func checkProvider(d *document, p *provisionrv1.Provider) {
 	if owner := Owner(p); owner != "" && wording.ToLabel(owner) != owner {
-		d.complain(fmt.Sprintf("spec.%s.owner", ProviderKind(p)), "`provisionr cluster members` lists them", "%s is not the name of a member", wording.Show(owner))
+		d.addProblem(fmt.Sprintf("spec.%s.owner", ProviderKind(p)),
+			"`provisionr cluster members` lists them", "%s is not the name of a member", wording.Show(owner))
 	}
 	for f, value := range Settings(p) {
 		path, setting := "spec."+ProviderKind(p)+"."+f.JSONName(), SettingOf(f)
-		if setting.GetNeedsEndpoint() && !value.Equal(f.Default()) && atVendor(p) {
-			d.complain(path, setting.GetHint(), "%s", setting.GetFault())
+		if setting.GetNeedsEndpoint() && !value.Equal(f.Default()) && usesVendorEndpoint(p) {
+			d.addProblem(path, setting.GetHint(), "%s", setting.GetFault())
 		}
 		switch value := value.Interface().(type) {
 		case string:
-			if f.Name() == regionField && atVendor(p) {
+			if f.Name() == regionField && usesVendorEndpoint(p) {
 				checkRegion(d, path, value, Traits(p), setting.GetHint())
 			}
 			checkLine(d, path, value)
@@ -42,10 +43,10 @@ func checkProvider(d *document, p *provisionrv1.Provider) {
 		lower := strings.ToLower(key)
 		switch {
 		case !Cloud(p):
-			d.complain("spec.tags", "remove it", "a provider of kind %s does not support tags", ProviderKind(p))
+			d.addProblem("spec.tags", "remove it", "a provider of kind %s does not support tags", ProviderKind(p))
 			return
 		case lower == "name" || strings.HasPrefix(lower, "provisionr-") || strings.HasPrefix(lower, "aws:"):
-			d.complain(under("spec.tags", key), "use another key", "is reserved by Provisionr or the cloud")
+			d.addProblem(keyPath("spec.tags", key), "use another key", "is reserved by Provisionr or the cloud")
 		}
 	}
 }
@@ -58,9 +59,9 @@ func checkRegion(d *document, path, region string, traits *provisionrv1.Provider
 	regionOrZone := regexp.MustCompile("^(" + traits.GetRegions() + ")(?:" + traits.GetZoneSeparator() + "[a-z])?$")
 	switch match := regionOrZone.FindStringSubmatch(region); {
 	case match == nil:
-		d.complain(path, hint, "%s is not a region", wording.Show(region))
+		d.addProblem(path, hint, "%s is not a region", wording.Show(region))
 	case match[1] != region:
-		d.complain(path, "write "+match[1]+", and put the zone in each pool's spec.placement.zones", "%s is a zone, not a region", wording.Show(region))
+		d.addProblem(path, "write "+match[1]+", and put the zone in each pool's spec.placement.zones", "%s is a zone, not a region", wording.Show(region))
 	}
 }
 
@@ -73,14 +74,14 @@ func checkEndpoint(d *document, path string, e *provisionrv1.Endpoint) {
 	switch {
 	case e.GetUrl() == "":
 	case err != nil || u.Hostname() == "" || !isHost(u.Hostname()):
-		d.complain(path+".url", example, "%s is not an http or https URL", wording.Show(e.GetUrl()))
+		d.addProblem(path+".url", example, "%s is not an http or https URL", wording.Show(e.GetUrl()))
 	case u.User != nil:
 		// The value is not shown: it holds a password.
-		d.complain(path+".url", "credentials stay on the servers: see docs/reference/providers/README.md", "contains a user name or password")
+		d.addProblem(path+".url", "credentials stay on the servers: see docs/reference/providers/README.md", "contains a user name or password")
 	case u.RawQuery != "" || u.Fragment != "":
-		d.complain(path+".url", example, "%s has a query or fragment", wording.Show(e.GetUrl()))
+		d.addProblem(path+".url", example, "%s has a query or fragment", wording.Show(e.GetUrl()))
 	case u.Scheme == "http" && e.GetCa() != "":
-		d.complain(path+".ca", "use https, or remove ca", "has no effect with an http URL")
+		d.addProblem(path+".ca", "use https, or remove ca", "has no effect with an http URL")
 	}
 	if e.GetCa() != "" {
 		checkCertificates(d, path+".ca", e.GetCa())
@@ -96,19 +97,19 @@ func checkCertificates(d *document, path, text string) {
 		block, rest = pem.Decode(rest)
 		switch {
 		case block == nil && (n == 0 || len(bytes.TrimSpace(rest)) > 0):
-			d.complain(path, hint, "is not a PEM certificate")
+			d.addProblem(path, hint, "is not a PEM certificate")
 			return
 		case block == nil:
 			return
 		case strings.Contains(block.Type, "PRIVATE KEY"):
-			d.complain(path, "remove it, and treat the key as compromised", "holds a private key")
+			d.addProblem(path, "remove it, and treat the key as compromised", "holds a private key")
 			return
 		case block.Type != "CERTIFICATE":
-			d.complain(path, hint, "holds %s, not a certificate", wording.Show(block.Type))
+			d.addProblem(path, hint, "holds %s, not a certificate", wording.Show(block.Type))
 			return
 		}
 		if _, err := x509.ParseCertificate(block.Bytes); err != nil {
-			d.complain(path, hint, "has a certificate that cannot be read: %v", err)
+			d.addProblem(path, hint, "has a certificate that cannot be read: %v", err)
 			return
 		}
 	}

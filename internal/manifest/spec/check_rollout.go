@@ -13,20 +13,20 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxChecking bounds all attempts of a check together, because a rollout waits for them.
-const maxChecking = 10 * time.Minute
+// maxCheckDuration limits the total time for all attempts of a health check, because a rollout waits for them.
+const maxCheckDuration = 10 * time.Minute
 
 func checkRollout(d *document, p *provisionrv1.RolloutPolicy) {
 	checkCommand(d, "spec.rollout.last", p.GetLast())
 	checkCommand(d, "spec.rollout.beforeLeaving", p.GetBeforeLeaving())
 	for i, w := range p.GetWindows() {
-		checkWindow(d, at("spec.rollout.windows", i), w)
+		checkWindow(d, indexPath("spec.rollout.windows", i), w)
 	}
 }
 
 func checkWindow(d *document, path string, w *provisionrv1.Window) {
 	if zone := w.GetTimezone(); zone != "" && !timezoneExists(zone) {
-		d.complain(join(path, "timezone"), wording.TimezoneHint, "there is no time zone %s", wording.Show(zone))
+		d.addProblem(join(path, "timezone"), wording.TimezoneHint, "there is no time zone %s", wording.Show(zone))
 	}
 }
 
@@ -40,35 +40,37 @@ func checkCommand(d *document, path string, command []string) {
 	switch {
 	case len(command) == 0:
 	case command[0] == "":
-		d.complain(at(path, 0), "for example [systemctl, is-active, nginx]", "must be a program")
+		d.addProblem(indexPath(path, 0), "for example [systemctl, is-active, nginx]", "must be a program")
 	case len(command) == 1 && strings.ContainsAny(command[0], " |;&<>$"):
-		d.complain(at(path, 0), "make each argument a list item, or use [sh, -c, "+wording.Show(command[0])+"]", "is not a program name: commands run without a shell")
+		d.addProblem(indexPath(path, 0), "make each argument a list item, or use [sh, -c, "+wording.Show(command[0])+"]",
+			"is not a program name: commands run without a shell")
 	}
 	for i, word := range command {
 		if strings.ContainsRune(word, 0) {
-			d.complain(at(path, i), "", "contains a NUL character")
+			d.addProblem(indexPath(path, i), "", "contains a NUL character")
 		}
 	}
 }
 
-func checkChecks(d *document, checks []*provisionrv1.Check) {
-	d.unique("spec.checks", len(checks), func(i int) (string, string) { return "name", checks[i].Name })
+func checkHealthChecks(d *document, checks []*provisionrv1.Check) {
+	d.checkUnique("spec.checks", len(checks), func(i int) (string, string) { return "name", checks[i].Name })
 	for i, c := range checks {
-		p := at("spec.checks", i)
+		p := indexPath("spec.checks", i)
 		checkProbeType(d, p, c)
 		checkCommand(d, join(p, "command"), c.Command)
 		checkExpected(d, p, c)
 		if c.Http != "" {
 			if u, err := url.Parse(c.Http); err != nil || u.Hostname() == "" || hasControl(c.Http) {
-				d.complain(join(p, "http"), "for example http://localhost:8080/health", "%s is not an http or https URL", wording.Show(c.Http))
+				d.addProblem(join(p, "http"), "for example http://localhost:8080/health", "%s is not an http or https URL", wording.Show(c.Http))
 			}
 		}
 		timeout := checkTimeout
 		if c.Timeout != nil {
 			timeout = c.Timeout.AsDuration()
 		}
-		if most := timeout * time.Duration(c.Retries+1); most > maxChecking {
-			d.complain(join(p, "retries"), "use fewer retries or a shorter timeout", "lets the check take up to %s, but the limit is %s", FormatDuration(most), FormatDuration(maxChecking))
+		if most := timeout * time.Duration(c.Retries+1); most > maxCheckDuration {
+			d.addProblem(join(p, "retries"), "use fewer retries or a shorter timeout",
+				"lets the check take up to %s, but the limit is %s", FormatDuration(most), FormatDuration(maxCheckDuration))
 		}
 	}
 }
@@ -85,10 +87,10 @@ func checkProbeType(d *document, p string, c *provisionrv1.Check) {
 		}
 	}
 	switch {
-	case len(given) == 0 && !d.failed[p] && !d.misspelt[p]:
-		d.complain(p, "set command, tcp, http or dns, for example command: [systemctl, is-active, nginx]", "has nothing to check")
+	case len(given) == 0 && !d.failed[p] && !d.hasMisspeltField[p]:
+		d.addProblem(p, "set command, tcp, http or dns, for example command: [systemctl, is-active, nginx]", "has nothing to check")
 	case len(given) > 1:
-		d.complain(join(p, given[1]), "split them into two checks", "cannot be combined with %s", given[0])
+		d.addProblem(join(p, given[1]), "split them into two checks", "cannot be combined with %s", given[0])
 	}
 }
 
@@ -97,10 +99,10 @@ func checkExpected(d *document, p string, c *provisionrv1.Check) {
 	switch {
 	case c.Expect == "":
 	case c.Tcp > 0:
-		d.complain(join(p, "expect"), "remove it, or use a command check", "a tcp check has no output to match")
+		d.addProblem(join(p, "expect"), "remove it, or use a command check", "a tcp check has no output to match")
 	case c.Dns != "":
 		if _, err := netip.ParseAddr(c.Expect); err != nil {
-			d.complain(join(p, "expect"), "for example 10.88.0.7", "%s is not an IP address, which a dns check requires", wording.Show(c.Expect))
+			d.addProblem(join(p, "expect"), "for example 10.88.0.7", "%s is not an IP address, which a dns check requires", wording.Show(c.Expect))
 		}
 	}
 }

@@ -13,83 +13,84 @@ import (
 )
 
 func checkCommands(d *document, spec *provisionrv1.PoolSpec) {
-	d.unique("spec.commands", len(spec.Commands), func(i int) (string, string) { return "name", spec.Commands[i].Name })
+	d.checkUnique("spec.commands", len(spec.Commands), func(i int) (string, string) { return "name", spec.Commands[i].Name })
 	inputs := WatchableOf(spec)
 	for i, c := range spec.Commands {
-		p := at("spec.commands", i)
+		p := indexPath("spec.commands", i)
 		checkShebang(d, join(p, "run"), c.Run)
 		checkShebang(d, join(p, "test"), c.Test)
 		switch {
 		case c.Creates == "" && c.Test == "":
-			d.complain(p, "add creates with a path that the script fills, or test with a script that succeeds once the work is done",
+			d.addProblem(p, "add creates with a path that the script fills, or test with a script that succeeds once the work is done",
 				"has no guard, so nothing says whether it has to run")
 		case c.Creates != "" && c.Test != "":
-			d.complain(join(p, "test"), "remove creates, and let the test look for the path", "cannot be combined with creates")
+			d.addProblem(join(p, "test"), "remove creates, and let the test look for the path", "cannot be combined with creates")
 		case c.Creates != "":
 			checkAbsolute(d, join(p, "creates"), c.Creates)
-			checkUnfilled(d, join(p, "creates"), c.Creates, spec)
+			checkCreatesStartsEmpty(d, join(p, "creates"), c.Creates, spec)
 			if slices.ContainsFunc(spec.Downloads, func(v *provisionrv1.Download) bool { return strings.HasPrefix(v.Path+"/", c.Creates+"/") }) {
-				d.complain(join(p, "creates"), "name a path that only the command fills", "is never empty, because a download goes there")
+				d.addProblem(join(p, "creates"), "name a path that only the command fills", "is never empty, because a download goes there")
 			}
 		}
 		for j, file := range c.RunOn {
-			inputs.check(d, at(join(p, "runOn"), j), file)
+			inputs.check(d, indexPath(join(p, "runOn"), j), file)
 		}
 		checkCommandOrder(d, p, spec.Commands[:i+1], spec.Services)
 	}
 }
 
-// checkCommandOrder checks the services that the last of the commands names. Commands run in order, so it also follows the services
-// that the others follow.
+// checkCommandOrder checks the before and after fields of the last of commands. Commands run in list order, so a command also runs
+// after every service that an earlier command runs after.
 func checkCommandOrder(d *document, p string, commands []*provisionrv1.Command, services []*provisionrv1.Service) {
 	c := commands[len(commands)-1]
 	find := func(where, name string) *provisionrv1.Service {
 		i := slices.IndexFunc(services, func(s *provisionrv1.Service) bool { return UnitName(s.Name) == UnitName(name) })
 		if i < 0 {
-			d.complain(where, "list it in spec.services; commands follow each other in the order of their list",
+			d.addProblem(where, "list it in spec.services; commands follow each other in the order of their list",
 				"%s is not a service of this pool", wording.Show(name))
 			return nil
 		}
 		return services[i]
 	}
 	for j, name := range c.After {
-		where := at(join(p, "after"), j)
+		where := indexPath(join(p, "after"), j)
 		if s := find(where, name); s != nil && (s.State == "stopped" || strings.Contains(UnitName(name), "@.")) {
-			d.complain(where, "name a service that runs", "%s is never started", wording.Show(name))
+			d.addProblem(where, "name a service that runs", "%s is never started", wording.Show(name))
 		}
 	}
 	for j, name := range c.Before {
-		where := at(join(p, "before"), j)
+		where := indexPath(join(p, "before"), j)
 		find(where, name)
 		for _, earlier := range commands {
-			if k := slices.IndexFunc(earlier.After, func(after string) bool { return follows(after, name) }); k >= 0 {
-				d.complain(where, "remove one of them, or list this command earlier",
+			if k := slices.IndexFunc(earlier.After, func(after string) bool { return sameOrRelatedUnit(after, name) }); k >= 0 {
+				d.addProblem(where, "remove one of them, or list this command earlier",
 					"makes a cycle, because command %s runs after %s", earlier.Name, earlier.After[k])
 			}
 		}
 	}
 	if k := slices.IndexFunc(commands, func(c *provisionrv1.Command) bool { return len(c.After) > 0 }); k >= 0 && len(c.After) == 0 {
-		d.complain(p, "add after: ["+commands[k].After[0]+"], or list it earlier",
+		d.addProblem(p, "add after: ["+commands[k].After[0]+"], or list it earlier",
 			"would run before all services, but follows command %s, which runs after one", commands[k].Name)
 	}
 }
 
-// follows reports whether a unit is another, or is tied to it as its instance, socket, timer or path.
-func follows(unit, other string) bool {
+// sameOrRelatedUnit reports whether unit is the systemd unit other, or one of its instances, or its socket, timer or path unit.
+func sameOrRelatedUnit(unit, other string) bool {
 	base := func(name string) string { return strings.TrimSuffix(UnitName(name), path.Ext(UnitName(name))) }
-	return base(unit) == base(other) || strings.HasSuffix(base(other), "@") && strings.HasPrefix(unit, base(other))
+	isInstance := strings.HasSuffix(base(other), "@") && strings.HasPrefix(unit, base(other))
+	return base(unit) == base(other) || isInstance
 }
 
 func checkShebang(d *document, path, script string) {
 	if err := shebang.Check(script); err != nil {
-		d.complain(path, "", "cannot run, because %v", err)
+		d.addProblem(path, "", "cannot run, because %v", err)
 	}
 }
 
 func checkTimers(d *document, spec *provisionrv1.PoolSpec) {
-	d.unique("spec.timers", len(spec.Timers), func(i int) (string, string) { return "name", spec.Timers[i].Name })
+	d.checkUnique("spec.timers", len(spec.Timers), func(i int) (string, string) { return "name", spec.Timers[i].Name })
 	for i, t := range spec.Timers {
-		p := at("spec.timers", i)
+		p := indexPath("spec.timers", i)
 		checkShebang(d, join(p, "run"), t.Run)
 		_, err := schedule.Calendar(t.Schedule)
 		d.accept(join(p, "schedule"), err)
@@ -97,7 +98,7 @@ func checkTimers(d *document, spec *provisionrv1.PoolSpec) {
 			listed := slices.ContainsFunc(spec.Services, func(s *provisionrv1.Service) bool { return UnitName(s.Name) == unit })
 			written := slices.ContainsFunc(spec.Files, func(f *provisionrv1.File) bool { return f.Path == "/etc/systemd/system/"+unit })
 			if listed || written {
-				d.complain(join(p, "name"), "rename the timer, or remove that entry", "needs the unit %s, which the pool already has", unit)
+				d.addProblem(join(p, "name"), "rename the timer, or remove that entry", "needs the unit %s, which the pool already has", unit)
 			}
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// set indexes the documents that are validated together.
-type set struct {
+// objectSet indexes the documents that are validated together.
+type objectSet struct {
 	options Options
 	// objects is keyed by KIND/NAME. names maps ZONE/NAME to its owner, such as "pool web".
 	objects map[string]*document
@@ -23,7 +23,7 @@ type set struct {
 
 // checkSet checks rules across documents.
 func checkSet(docs []*document, options Options) {
-	s := &set{options: options, objects: map[string]*document{}, names: map[string]string{}}
+	s := &objectSet{options: options, objects: map[string]*document{}, names: map[string]string{}}
 	for _, d := range docs {
 		name := Name(d.object)
 		if d.object == nil || name == "" {
@@ -35,7 +35,7 @@ func checkSet(docs []*document, options Options) {
 			if p := first.find("metadata.name"); p.line > 0 {
 				where = fmt.Sprintf(", first at %s:%d", p.file, p.line)
 			}
-			d.complain("metadata.name", "names are unique within a kind", "%s %s is given twice%s", KindOf(d.object), name, where)
+			d.addProblem("metadata.name", "names are unique within a kind", "%s %s is given twice%s", KindOf(d.object), name, where)
 			continue
 		}
 		s.objects[id] = d
@@ -66,7 +66,7 @@ func checkSet(docs []*document, options Options) {
 }
 
 // checkReferences checks that the objects that d names exist, if Options.Known is set.
-func (s *set) checkReferences(d *document) {
+func (s *objectSet) checkReferences(d *document) {
 	refer := func(kind, name, path string) {
 		if name == "" || s.options.Known == nil || s.objects[kind+"/"+name] != nil || s.options.Known(kind, name) {
 			return
@@ -77,7 +77,7 @@ func (s *set) checkReferences(d *document) {
 				hint = guess + " If not, " + hint
 			}
 		}
-		d.complain(path, hint, "there is no %s %s", kind, wording.Show(name))
+		d.addProblem(path, hint, "there is no %s %s", kind, wording.Show(name))
 	}
 	switch o := d.object.Kind.(type) {
 	case *provisionrv1.Object_Pool:
@@ -88,7 +88,7 @@ func (s *set) checkReferences(d *document) {
 		refer("Vpn", spec.GetVpn().GetName(), "spec.vpn.name")
 		for i, service := range spec.GetServices() {
 			for j, w := range service.WaitFor {
-				refer("Pool", w.Pool, at(at("spec.services", i)+".waitFor", j)+".pool")
+				refer("Pool", w.Pool, indexPath(indexPath("spec.services", i)+".waitFor", j)+".pool")
 			}
 		}
 		for _, site := range sites.Templates(spec) {
@@ -97,7 +97,7 @@ func (s *set) checkReferences(d *document) {
 			}
 		}
 		refer("Pool", spec.GetScaling().GetDemand().GetPool(), "spec.scaling.demand.pool")
-		firewallEnds(spec.GetFirewall(), func(end, path string) {
+		forEachFirewallPeer(spec.GetFirewall(), func(end, path string) {
 			kind, name, _ := strings.Cut(end, ":")
 			switch kind {
 			case "pool":
@@ -114,51 +114,51 @@ func (s *set) checkReferences(d *document) {
 	}
 }
 
-// firewallEnds calls f with every source and destination of a firewall's rules.
-func firewallEnds(firewall *provisionrv1.Firewall, f func(end, path string)) {
+// forEachFirewallPeer calls f with every source and destination of a firewall's rules.
+func forEachFirewallPeer(firewall *provisionrv1.Firewall, f func(end, path string)) {
 	for i, r := range firewall.GetRules() {
 		for j, from := range r.From {
-			f(from, at(at("spec.firewall.rules", i)+".from", j))
+			f(from, indexPath(indexPath("spec.firewall.rules", i)+".from", j))
 		}
 	}
 	for i, from := range firewall.GetSshFrom() {
-		f(from, at("spec.firewall.sshFrom", i))
+		f(from, indexPath("spec.firewall.sshFrom", i))
 	}
 	for i, r := range firewall.GetEgress() {
 		for j, to := range r.To {
-			f(to, at(at("spec.firewall.egress", i)+".to", j))
+			f(to, indexPath(indexPath("spec.firewall.egress", i)+".to", j))
 		}
 	}
 }
 
 func zoneOf(p *provisionrv1.Pool) string { return cmp.Or(p.GetSpec().GetZone(), defaultName) }
 
-// claimNames registers the pool's own name and its aliases.
-func (s *set) claimNames(d *document, p *provisionrv1.Pool) {
+// claimNames registers the DNS names of a pool: its own name and its aliases.
+func (s *objectSet) claimNames(d *document, p *provisionrv1.Pool) {
 	name := p.GetMetadata().GetName()
 	if name != "" && s.objects["Pool/"+name] == d {
 		s.claim(d, zoneOf(p), "pool "+name, "metadata.name", name)
 		for i, a := range p.GetSpec().GetAliases() {
-			s.claim(d, zoneOf(p), "pool "+name, at("spec.aliases", i), a)
+			s.claim(d, zoneOf(p), "pool "+name, indexPath("spec.aliases", i), a)
 		}
 	}
 }
 
 // claim registers a name in a zone, or reports that it is taken.
-func (s *set) claim(d *document, zone, owner, path, name string) {
+func (s *objectSet) claim(d *document, zone, owner, path, name string) {
 	if name == "" {
 		return
 	}
 	key := zone + "/" + name
 	if first, ok := s.names[key]; ok {
-		d.complain(path, "names are unique within a zone", "%s is taken by %s", wording.Show(name), first)
+		d.addProblem(path, "names are unique within a zone", "%s is taken by %s", wording.Show(name), first)
 		return
 	}
 	s.names[key] = owner
 }
 
 // checkSlotNames checks that no pool is named like a machine of another pool of its zone.
-func (s *set) checkSlotNames(d *document, p *provisionrv1.Pool) {
+func (s *objectSet) checkSlotNames(d *document, p *provisionrv1.Pool) {
 	name := p.GetMetadata().GetName()
 	i := strings.LastIndexByte(name, '-')
 	if i < 0 {
@@ -170,6 +170,6 @@ func (s *set) checkSlotNames(d *document, p *provisionrv1.Pool) {
 		return
 	}
 	if index >= 1 && uint32(index) <= other.object.GetPool().GetSpec().GetSize() {
-		d.complain("metadata.name", "use another name", "%s is the name of a machine of pool %s", wording.Show(name), name[:i])
+		d.addProblem("metadata.name", "use another name", "%s is the name of a machine of pool %s", wording.Show(name), name[:i])
 	}
 }

@@ -12,52 +12,53 @@ import (
 )
 
 func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
-	d.unique("spec.repositories", len(spec.Repositories), func(i int) (string, string) { return "name", spec.Repositories[i].Name })
+	d.checkUnique("spec.repositories", len(spec.Repositories), func(i int) (string, string) { return "name", spec.Repositories[i].Name })
 	for i, r := range spec.Repositories {
-		p := at("spec.repositories", i)
+		p := indexPath("spec.repositories", i)
 		if r.SignedBy != "" && !strings.Contains(r.SignedBy, "-----END PGP PUBLIC KEY BLOCK-----") {
-			d.complain(join(p, "signedBy"), "paste the whole key, including its BEGIN and END lines", "the key has no END line")
+			d.addProblem(join(p, "signedBy"), "paste the whole key, including its BEGIN and END lines", "the key has no END line")
 		}
 		for j, uri := range r.Uris {
-			checkLine(d, at(join(p, "uris"), j), uri)
+			checkLine(d, indexPath(join(p, "uris"), j), uri)
 		}
 		checkLine(d, join(p, "signedByUrl"), r.SignedByUrl)
 		switch distribution := spec.GetOs().GetDistribution(); {
 		case distro.UsesDnf(distribution) && len(r.Suites) > 0:
-			d.complain(join(p, "suites"), "remove it", "repositories of %s have no suites", distribution)
+			d.addProblem(join(p, "suites"), "remove it", "repositories of %s have no suites", distribution)
 		case distro.UsesDnf(distribution) && len(r.Components) > 0:
-			d.complain(join(p, "components"), "remove it", "repositories of %s have no components", distribution)
+			d.addProblem(join(p, "components"), "remove it", "repositories of %s have no components", distribution)
 		case (distribution == "debian" || distribution == "ubuntu") && len(r.Suites) == 0:
-			d.complain(join(p, "suites"), "for example suites: [bookworm], or [./] for a flat repository", "is missing")
+			d.addProblem(join(p, "suites"), "for example suites: [bookworm], or [./] for a flat repository", "is missing")
 		}
 		for j, suite := range r.Suites {
 			if strings.HasSuffix(suite, "/") && len(r.Components) > 0 {
-				d.complain(at(join(p, "suites"), j), "remove the slash, or components", "%s is a directory, which has no components", wording.Show(suite))
+				d.addProblem(indexPath(join(p, "suites"), j), "remove the slash, or components",
+					"%s is a directory, which has no components", wording.Show(suite))
 			}
 		}
 	}
 }
 
 func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
-	d.unique("spec.packages", len(spec.Packages), func(i int) (string, string) { return "name", spec.Packages[i].Name })
+	d.checkUnique("spec.packages", len(spec.Packages), func(i int) (string, string) { return "name", spec.Packages[i].Name })
 	var repositories []string
 	for _, r := range spec.Repositories {
 		repositories = append(repositories, r.Name)
 	}
 	for i, p := range spec.Packages {
-		at := at("spec.packages", i)
+		at := indexPath("spec.packages", i)
 		if p.Absent && p.Version != "" {
-			d.complain(join(at, "version"), "remove version or absent", "an absent package has no version")
+			d.addProblem(join(at, "version"), "remove version or absent", "an absent package has no version")
 		}
 		if p.Absent && p.Hold {
-			d.complain(join(at, "hold"), "remove hold or absent", "an absent package cannot be held")
+			d.addProblem(join(at, "hold"), "remove hold or absent", "an absent package cannot be held")
 		}
 		if p.Absent && p.Repository != "" {
-			d.complain(join(at, "repository"), "remove repository or absent", "an absent package cannot have a repository")
+			d.addProblem(join(at, "repository"), "remove repository or absent", "an absent package cannot have a repository")
 		}
 		if p.Repository != "" && !slices.Contains(repositories, p.Repository) {
 			hint := cmp.Or(wording.DidYouMean(p.Repository, repositories), "declare it in spec.repositories")
-			d.complain(join(at, "repository"), hint, "%s is not a repository of this pool", wording.Show(p.Repository))
+			d.addProblem(join(at, "repository"), hint, "%s is not a repository of this pool", wording.Show(p.Repository))
 		}
 	}
 }
@@ -65,26 +66,26 @@ func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
 	generated := generatedPaths(spec)
 	for i, v := range spec.Downloads {
-		p := at("spec.downloads", i)
+		p := indexPath("spec.downloads", i)
 		checkPath(d, join(p, "path"), v.Path, generated)
-		d.unique(join(p, "urls"), len(v.Urls), func(j int) (string, string) { return "", v.Urls[j] })
+		d.checkUnique(join(p, "urls"), len(v.Urls), func(j int) (string, string) { return "", v.Urls[j] })
 		for j, url := range v.Urls {
-			checkLine(d, at(join(p, "urls"), j), url)
+			checkLine(d, indexPath(join(p, "urls"), j), url)
 		}
 		switch {
-		case v.Sha256 == "" && v.Sha512 == "" && !d.misspelt[p] && !d.hasProblem(join(p, "sha512")):
-			d.complain(join(p, "sha256"), wording.SHA256Hint+"; or set sha512", "is missing")
+		case v.Sha256 == "" && v.Sha512 == "" && !d.hasMisspeltField[p] && !d.hasProblem(join(p, "sha512")):
+			d.addProblem(join(p, "sha256"), wording.SHA256Hint+"; or set sha512", "is missing")
 		case v.Sha256 != "" && v.Sha512 != "":
-			d.complain(join(p, "sha512"), "remove one of them", "cannot be combined with sha256")
+			d.addProblem(join(p, "sha512"), "remove one of them", "cannot be combined with sha256")
 		}
 		if v.Extract && v.Decompress {
-			d.complain(join(p, "decompress"), "keep extract for an archive, or decompress for one file", "cannot be combined with extract")
+			d.addProblem(join(p, "decompress"), "keep extract for an archive, or decompress for one file", "cannot be combined with extract")
 		}
 		if v.Strip > 0 && !v.Extract {
-			d.complain(join(p, "strip"), "add extract: true", "applies only to extracted archives")
+			d.addProblem(join(p, "strip"), "add extract: true", "applies only to extracted archives")
 		}
 		if v.Extract && (systemDirectory(v.Path) || sharedDirectory(v.Path)) {
-			d.complain(join(p, "path"), "for example /opt/kafka", "%s is a shared directory, and extracting would replace all of it", v.Path)
+			d.addProblem(join(p, "path"), "for example /opt/kafka", "%s is a shared directory, and extracting would replace all of it", v.Path)
 		}
 	}
 }
@@ -94,8 +95,10 @@ func systemDirectory(file string) bool {
 	if file == "/" || file == "/usr" || file == "/etc" {
 		return true
 	}
-	for _, dir := range []string{"/boot", "/proc", "/sys", "/dev", "/run", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/usr/bin", "/usr/sbin", "/usr/lib"} {
-		if file == dir || strings.HasPrefix(file, dir+"/") && !strings.HasPrefix(file, "/usr/lib/") {
+	for _, dir := range []string{
+		"/boot", "/proc", "/sys", "/dev", "/run", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/usr/bin", "/usr/sbin", "/usr/lib",
+	} {
+		if file == dir || (strings.HasPrefix(file, dir+"/") && !strings.HasPrefix(file, "/usr/lib/")) {
 			return true
 		}
 	}

@@ -12,15 +12,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkTemplates renders each of a pool's templates with sample data, and checks the names of the pools and secrets that it refers to.
 func checkTemplates(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	data := tmpl.Sample(pool, "provisionr.internal", int(maxSize(spec)), spec.Variables)
 	for _, name := range slices.Sorted(maps.Keys(spec.StructuredVariables)) {
 		if err := data.AddStructured(name, spec.StructuredVariables[name]); err != nil {
-			d.complain(under("spec.structuredVariables", name), "give each name once, with its list or map under variables", "%v", err)
+			d.addProblem(keyPath("spec.structuredVariables", name), "give each name once, with its list or map under variables", "%v", err)
 		}
 	}
 	for _, site := range sites.Templates(spec) {
-		if d.left.stopped() {
+		if d.budget.stopped() {
 			return
 		}
 		checkTemplate(d, site.Path, site.Text, data)
@@ -35,7 +36,7 @@ func checkTemplates(d *document, pool string, spec *provisionrv1.PoolSpec) {
 
 // checkTemplate checks a template, and maps the position of an error to the manifest if possible.
 func checkTemplate(d *document, p, text string, data tmpl.Data) {
-	err := d.left.templates.Check(text, data)
+	err := d.budget.templates.Check(text, data)
 	if err == nil || d.overBudget(p) || d.hasProblem(p) {
 		return
 	}
@@ -44,19 +45,20 @@ func checkTemplate(d *document, p, text string, data tmpl.Data) {
 		hint = sites.JinjaHint
 	}
 	e, positioned := errors.AsType[*tmpl.Error](err)
-	place, ok := d.places[p]
+	place, ok := d.positions[p]
 	if !positioned || !ok || place.firstLine == place.value.line {
 		// Escapes and folding shift the lines of a quoted or plain scalar, so point at its beginning.
-		d.complain(p, hint, "%v", err)
+		d.addProblem(p, hint, "%v", err)
 		return
 	}
 	line := place.firstLine + e.Line - 1
-	d.complainAt(position{place.value.file, line, max(e.Column+d.indent(p), 1)}, p, hint, "%s", e.Message)
+	d.addProblemAt(position{place.value.file, line, max(e.Column+d.indent(p), 1)}, p, hint, "%s", e.Message)
 }
 
-// indent estimates the indentation of a block scalar as two columns more than its key. A source has no key, and no indentation.
+// indent estimates the indentation of a block scalar as two columns more than its key. It returns 0 for text that was read from a
+// separate file.
 func (d *document) indent(p string) int {
-	if key := d.places[p].key; key.line > 0 {
+	if key := d.positions[p].key; key.line > 0 {
 		return key.column + 1
 	}
 	return 0
@@ -69,7 +71,7 @@ func warnOfMistakes(docs []*document, warn func(Problem)) {
 		var found Problems
 		for _, m := range lint.Mistakes(d.object) {
 			at := d.find(m.Path)
-			if place, ok := d.places[m.Path]; ok && place.firstLine != at.line {
+			if place, ok := d.positions[m.Path]; ok && place.firstLine != at.line {
 				at = position{at.file, place.firstLine + m.Line - 1, d.indent(m.Path) + 1}
 			}
 			p := Problem{File: cmp.Or(at.file, d.file), Line: at.line, Column: at.column, Message: m.Message, Hint: m.Hint}

@@ -19,36 +19,36 @@ import (
 // workflowTemplate matches a workflow's own template values, but not those of other programs, as in docker ps --format '{{.ID}}'.
 var workflowTemplate = regexp.MustCompile(`\{\{-?\s*(\.(Params|Machine|Run|Workflow)|output)\b`)
 
-// flow validates a workflow. A template may refer only to the steps before its own.
-type flow struct {
+// workflowChecker validates a workflow. A template may refer only to the steps before its own.
+type workflowChecker struct {
 	*document
-	data   tmpl.Run
-	before map[string]bool
+	data         tmpl.Run
+	earlierSteps map[string]bool
 	// secrets are the names of the secret parameters.
 	secrets []string
-	// leaving means that the workflow is triggered by machines that are about to be terminated.
-	leaving bool
+	// runsOnDrain means that the workflow is triggered by machines that are about to be terminated.
+	runsOnDrain bool
 }
 
 func checkWorkflow(d *document, s *provisionrv1.WorkflowSpec) {
-	f := &flow{document: d, data: tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}, before: map[string]bool{}}
-	f.leaving = slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
-	d.unique("spec.parameters", len(s.GetParameters()), func(i int) (string, string) { return "name", s.Parameters[i].GetName() })
+	f := &workflowChecker{document: d, data: tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}, earlierSteps: map[string]bool{}}
+	f.runsOnDrain = slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
+	d.checkUnique("spec.parameters", len(s.GetParameters()), func(i int) (string, string) { return "name", s.Parameters[i].GetName() })
 	for i, p := range s.GetParameters() {
-		f.parameter(at("spec.parameters", i), p)
+		f.checkParameter(indexPath("spec.parameters", i), p)
 	}
-	d.unique("spec.steps", len(s.GetSteps()), func(i int) (string, string) { return "name", s.Steps[i].GetName() })
+	d.checkUnique("spec.steps", len(s.GetSteps()), func(i int) (string, string) { return "name", s.Steps[i].GetName() })
 	for i, step := range s.GetSteps() {
-		f.step(at("spec.steps", i), step)
-		f.before[step.GetName()] = true
+		f.checkStep(indexPath("spec.steps", i), step)
+		f.earlierSteps[step.GetName()] = true
 	}
 	for i, t := range s.GetTriggers() {
-		f.trigger(at("spec.triggers", i), t, s.GetParameters())
+		f.checkTrigger(indexPath("spec.triggers", i), t, s.GetParameters())
 	}
 }
 
-// one checks that exactly one of several fields is given.
-func (f *flow) one(path, what string, fields map[string]bool) {
+// checkExactlyOne checks that exactly one of several fields is given.
+func (f *workflowChecker) checkExactlyOne(path, what string, fields map[string]bool) {
 	var given []string
 	for name, is := range fields {
 		if is {
@@ -57,48 +57,50 @@ func (f *flow) one(path, what string, fields map[string]bool) {
 	}
 	slices.Sort(given)
 	switch {
-	case len(given) == 0 && !f.failed[path] && !f.misspelt[path]:
-		f.complain(path, "give one of "+wording.List(slices.Sorted(maps.Keys(fields))), "%s does nothing", what)
+	case len(given) == 0 && !f.failed[path] && !f.hasMisspeltField[path]:
+		f.addProblem(path, "give one of "+wording.List(slices.Sorted(maps.Keys(fields))), "%s does nothing", what)
 	case len(given) > 1:
-		f.complain(join(path, given[1]), "use a separate entry for each", "cannot be given together with %s", given[0])
+		f.addProblem(join(path, given[1]), "use a separate entry for each", "cannot be given together with %s", given[0])
 	}
 }
 
-func (f *flow) text(path, text string) {
-	f.keepSecrets(path, text)
-	err := f.left.templates.CheckText(text, f.data, f.output)
+// checkText checks a template by rendering it with sample values.
+func (f *workflowChecker) checkText(path, text string) {
+	f.rejectSecretParameters(path, text)
+	err := f.budget.templates.CheckText(text, f.data, f.output)
 	if fault, ok := errors.AsType[*tmpl.Error](err); ok && !f.overBudget(path) {
-		f.complain(path, templateHint, "%s", fault.Message)
+		f.addProblem(path, templateHint, "%s", fault.Message)
 	}
 }
 
 const templateHint = `for example {{ .Params.pool }} or {{ output "step" }}`
 
 // output returns a placeholder for the output of an earlier step.
-func (f *flow) output(reference string) (string, error) {
-	if step, _, _ := strings.Cut(reference, "."); !f.before[step] {
+func (f *workflowChecker) output(reference string) (string, error) {
+	if step, _, _ := strings.Cut(reference, "."); !f.earlierSteps[step] {
 		return "", errs.New(errs.Invalid, "there is no step %s before this one", step)
 	}
 	return "1", nil
 }
 
-func (f *flow) texts(path string, texts []string) {
+func (f *workflowChecker) checkTexts(path string, texts []string) {
 	for i, text := range texts {
-		f.text(at(path, i), text)
+		f.checkText(indexPath(path, i), text)
 	}
 }
 
-// command checks a command whose words are templates.
-func (f *flow) command(path string, words []string) {
+// checkCommandTemplate checks a command whose words are templates.
+func (f *workflowChecker) checkCommandTemplate(path string, words []string) {
 	if len(words) > 0 && !strings.Contains(words[0], "{{") {
 		checkCommand(f.document, path, words)
 	}
-	f.texts(path, words)
+	f.checkTexts(path, words)
 }
 
-func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
-	f.one(path, "the step", map[string]bool{
-		"machines": s.GetMachines() != nil, "wait": s.GetWait() != nil, "approve": s.GetApprove() != nil, "tell": s.GetTell() != "", "call": s.GetCall() != nil,
+func (f *workflowChecker) checkStep(path string, s *provisionrv1.WorkflowStep) {
+	f.checkExactlyOne(path, "the step", map[string]bool{
+		"machines": s.GetMachines() != nil, "wait": s.GetWait() != nil,
+		"approve": s.GetApprove() != nil, "tell": s.GetTell() != "", "call": s.GetCall() != nil,
 		"scale": s.GetScale() != nil, "apply": s.GetApply() != "", "workflow": s.GetWorkflow() != nil, "rundeck": s.GetRundeck() != nil,
 		"drill": s.GetDrill() != "",
 	})
@@ -106,95 +108,97 @@ func (f *flow) step(path string, s *provisionrv1.WorkflowStep) {
 		"if": s.GetIf(), "tell": s.GetTell(), "scale.pool": s.GetScale().GetPool(), "scale.size": s.GetScale().GetSize(),
 		"call.url": s.GetCall().GetUrl(), "call.body": s.GetCall().GetBody(), "approve.message": s.GetApprove().GetMessage(), "drill": s.GetDrill(),
 	} {
-		f.text(join(path, field), text)
+		f.checkText(join(path, field), text)
 	}
 	for field, texts := range map[string]map[string]string{"workflow.parameters": s.GetWorkflow().GetParameters(), "rundeck.options": s.GetRundeck().GetOptions()} {
 		for _, name := range slices.Sorted(maps.Keys(texts)) {
-			f.text(under(join(path, field), name), texts[name])
+			f.checkText(keyPath(join(path, field), name), texts[name])
 		}
 	}
 	for field, address := range map[string]string{"call.url": s.GetCall().GetUrl(), "rundeck.url": s.GetRundeck().GetUrl()} {
 		if address != "" && !strings.Contains(address, "{{") {
 			if u, err := url.Parse(address); err != nil || u.Hostname() == "" || hasControl(address) {
-				f.complain(join(path, field), "for example https://example.org/hook", "%s is not an http or https URL", wording.Show(address))
+				f.addProblem(join(path, field), "for example https://example.org/hook", "%s is not an http or https URL", wording.Show(address))
 			}
 		}
 	}
 	if s.GetApply() != "" {
-		f.manifest(join(path, "apply"), s.GetApply())
+		f.checkManifest(join(path, "apply"), s.GetApply())
 	}
 	if s.GetWait() != nil {
-		f.wait(join(path, "wait"), s.GetWait(), false)
+		f.checkWait(join(path, "wait"), s.GetWait(), false)
 	}
-	f.approval(join(path, "approve"), s.GetApprove())
+	f.checkApproval(join(path, "approve"), s.GetApprove())
 	if m := s.GetMachines(); m != nil {
-		f.machines(join(path, "machines"), m)
+		f.checkMachineWork(join(path, "machines"), m)
 	}
 }
 
-func (f *flow) machines(path string, m *provisionrv1.MachineWork) {
+func (f *workflowChecker) checkMachineWork(path string, m *provisionrv1.MachineWork) {
 	if m.GetPool() == "" && m.GetRole() == "" && len(m.GetLabels()) == 0 && len(m.GetNames()) == 0 {
-		f.complain(path, "give pool, role, labels or names", "selects no machines")
+		f.addProblem(path, "give pool, role, labels or names", "selects no machines")
 	}
-	f.text(join(path, "pool"), m.GetPool())
-	f.text(join(path, "role"), m.GetRole())
-	f.texts(join(path, "names"), m.GetNames())
+	f.checkText(join(path, "pool"), m.GetPool())
+	f.checkText(join(path, "role"), m.GetRole())
+	f.checkTexts(join(path, "names"), m.GetNames())
 	checkCommand(f.document, join(path, "last"), m.GetLast())
 	if m.GetApprove() != nil && len(m.GetWaves()) == 0 {
-		f.complain(join(path, "approve"), `set waves too, for example waves: ["1", "25%"]`, "requires waves: approval is requested after the first one")
+		f.addProblem(join(path, "approve"), `set waves too, for example waves: ["1", "25%"]`, "requires waves: approval is requested after the first one")
 	}
-	if f.leaving && len(m.GetWaves()) > 0 {
-		f.complain(join(path, "waves"), "remove waves", "cannot be used with the trigger MachineDraining: the run could wait for a turn until the machine has left")
+	if f.runsOnDrain && len(m.GetWaves()) > 0 {
+		f.addProblem(join(path, "waves"), "remove waves",
+			"cannot be used with the trigger MachineDraining: the run could wait for a turn until the machine has left")
 	}
-	f.approval(join(path, "approve"), m.GetApprove())
+	f.checkApproval(join(path, "approve"), m.GetApprove())
 	for field, steps := range map[string][]*provisionrv1.MachineStep{"steps": m.GetSteps(), "undo": m.GetUndo()} {
 		for i, s := range steps {
-			f.machineStep(at(join(path, field), i), s)
+			f.checkMachineStep(indexPath(join(path, field), i), s)
 		}
 	}
 }
 
-func (f *flow) machineStep(path string, s *provisionrv1.MachineStep) {
+func (f *workflowChecker) checkMachineStep(path string, s *provisionrv1.MachineStep) {
 	command := len(s.GetRun()) > 0 || s.GetScript() != ""
-	f.one(path, "the step", map[string]bool{"run": len(s.GetRun()) > 0, "script": s.GetScript() != "", "wait": s.GetWait() != nil, "action": s.GetAction() != ""})
-	f.command(join(path, "run"), s.GetRun())
+	f.checkExactlyOne(path, "the step", map[string]bool{"run": len(s.GetRun()) > 0, "script": s.GetScript() != "", "wait": s.GetWait() != nil, "action": s.GetAction() != ""})
+	f.checkCommandTemplate(join(path, "run"), s.GetRun())
 	if workflowTemplate.MatchString(s.GetScript()) {
-		f.complain(join(path, "script"), "write $PARAM_pool for the parameter pool, and $MACHINE for the machine's name", "is not a template: values are passed as environment variables")
+		f.addProblem(join(path, "script"), "write $PARAM_pool for the parameter pool, and $MACHINE for the machine's name",
+			"is not a template: values are passed as environment variables")
 	}
 	for _, variable := range slices.Sorted(maps.Keys(s.GetSecrets())) {
-		f.text(under(join(path, "secrets"), variable), s.GetSecrets()[variable])
+		f.checkText(keyPath(join(path, "secrets"), variable), s.GetSecrets()[variable])
 	}
 	if len(s.GetSecrets()) > 0 && !command {
-		f.complain(join(path, "secrets"), "remove it", "only a command has an environment")
+		f.addProblem(join(path, "secrets"), "remove it", "only a command has an environment")
 	}
 	if len(s.GetCollect()) > 0 && !command {
-		f.complain(join(path, "collect"), "give run: [true] with it", "files are collected after a command")
+		f.addProblem(join(path, "collect"), "give run: [true] with it", "files are collected after a command")
 	}
 	if s.GetWait() != nil {
-		f.wait(join(path, "wait"), s.GetWait(), true)
+		f.checkWait(join(path, "wait"), s.GetWait(), true)
 	}
 }
 
-func (f *flow) wait(path string, w *provisionrv1.Wait, onMachine bool) {
-	f.one(path, "it", map[string]bool{"ready": w.GetReady() != nil, "check": w.GetCheck() != nil, "for": w.GetFor() != nil})
-	f.text(join(path, "pool"), w.GetPool())
+func (f *workflowChecker) checkWait(path string, w *provisionrv1.Wait, onMachine bool) {
+	f.checkExactlyOne(path, "it", map[string]bool{"ready": w.GetReady() != nil, "check": w.GetCheck() != nil, "for": w.GetFor() != nil})
+	f.checkText(join(path, "pool"), w.GetPool())
 	if !onMachine && w.GetFor() == nil && w.GetPool() == "" {
-		f.complain(join(path, "pool"), "for example pool: web", "is required outside of machines")
+		f.addProblem(join(path, "pool"), "for example pool: web", "is required outside of machines")
 	}
 	if w.GetCheck() != nil {
 		checkProbeType(f.document, join(path, "check"), w.GetCheck())
-		f.command(join(path, "check.command"), w.GetCheck().GetCommand())
+		f.checkCommandTemplate(join(path, "check.command"), w.GetCheck().GetCommand())
 		checkExpected(f.document, join(path, "check"), w.GetCheck())
 	}
 }
 
-func (f *flow) approval(path string, a *provisionrv1.Approval) {
+func (f *workflowChecker) checkApproval(path string, a *provisionrv1.Approval) {
 	if a == nil {
 		return
 	}
-	f.text(join(path, "message"), a.GetMessage())
+	f.checkText(join(path, "message"), a.GetMessage())
 	if n := len(a.GetUsers()); n > 0 && int(a.GetMinimum()) > n {
-		f.complain(join(path, "minimum"), "", "is %d, but only %d users are listed", a.GetMinimum(), n)
+		f.addProblem(join(path, "minimum"), "", "is %d, but only %d users are listed", a.GetMinimum(), n)
 	}
 }
 
@@ -205,10 +209,10 @@ var triggerEvents = []string{
 	"PoolExpiring", "DemandUnknown",
 }
 
-func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
-	f.one(path, "the trigger", map[string]bool{"schedule": t.GetSchedule() != "", "event": t.GetEvent() != ""})
+func (f *workflowChecker) checkTrigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
+	f.checkExactlyOne(path, "the trigger", map[string]bool{"schedule": t.GetSchedule() != "", "event": t.GetEvent() != ""})
 	if event := t.GetEvent(); event != "" && !slices.Contains(triggerEvents, event) {
-		f.complain(join(path, "event"), cmp.Or(wording.DidYouMean(event, triggerEvents), "docs/reference/workflows.md lists them"),
+		f.addProblem(join(path, "event"), cmp.Or(wording.DidYouMean(event, triggerEvents), "docs/reference/workflows.md lists them"),
 			"%s is not an event that can start a run", wording.Show(event))
 	}
 	if t.GetSchedule() != "" {
@@ -217,16 +221,16 @@ func (f *flow) trigger(path string, t *provisionrv1.WorkflowTrigger, parameters 
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.GetParameters())) {
 		if _, known := f.data.Params[name]; !known {
-			f.complain(under(join(path, "parameters"), name), "", "there is no parameter %s", name)
+			f.addProblem(keyPath(join(path, "parameters"), name), "", "there is no parameter %s", name)
 		}
 	}
 	for _, p := range parameters {
 		value, given := t.GetParameters()[p.GetName()]
 		if given && (p.GetType() == "boolean" || p.GetType() == "secret") {
-			f.value(under(join(path, "parameters"), p.GetName()), p, value)
+			f.checkParameterValue(keyPath(join(path, "parameters"), p.GetName()), p, value)
 		}
 		if !given && p.Default == nil {
-			f.complain(path, "give it under parameters, or a default", "no value is given for the parameter %s", p.GetName())
+			f.addProblem(path, "give it under parameters, or a default", "no value is given for the parameter %s", p.GetName())
 		}
 	}
 }

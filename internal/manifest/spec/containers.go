@@ -10,8 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// FitContainers applies skipInContainers to the pools among objects, without changing its argument. The function known looks up a
-// provider that exists already.
+// FitContainers returns objects with spec.skipInContainers applied: if a pool has it and uses only container providers, the settings
+// that containers do not support are removed. It does not modify its argument. known looks up an existing provider.
 func FitContainers(objects []*provisionrv1.Object, known func(name string) *provisionrv1.Provider) []*provisionrv1.Object {
 	ownKernel := func(name string) bool {
 		provider := known(name)
@@ -34,7 +34,7 @@ func FitContainers(objects []*provisionrv1.Object, known func(name string) *prov
 func forContainers(spec *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	spec = proto.CloneOf(spec)
 	maps.DeleteFunc(spec.Sysctl, func(name, _ string) bool { return !strings.HasPrefix(sysctlPath(name), "net/") })
-	for _, s := range givenFields("spec", spec.ProtoReflect()) {
+	for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
 		if s.Skippable {
 			s.parent.Clear(s.field)
 		}

@@ -17,31 +17,31 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// decoder walks one document.
+// decoder converts one YAML document into a proto message, recording the position of each field and any problems.
 type decoder struct {
 	*document
-	nodes int
-	full  bool
+	nodeCount int
+	tooLarge  bool
 }
 
 // decode fills the document's object from its root node.
 func decode(d *document, root *yaml.Node) {
 	dec := &decoder{document: d}
-	d.places[""] = place{key: where(root), value: where(root)}
+	d.positions[""] = fieldPosition{key: positionOf(root), value: positionOf(root)}
 	root = dec.resolveAlias(root, "")
 	if root == nil {
 		return
 	}
 	if root.Kind != yaml.MappingNode {
-		d.complain("", "a manifest begins with apiVersion: "+APIVersion, "must be an object with fields, not %s", wording.Describe(root))
+		d.addProblem("", "a manifest begins with apiVersion: "+APIVersion, "must be an object with fields, not %s", wording.Describe(root))
 		return
 	}
 	if !dec.identify(root) {
 		return
 	}
-	dec.message(root, Message(d.object).ProtoReflect(), "", 0)
+	dec.decodeMessage(root, Message(d.object).ProtoReflect(), "", 0)
 	if s := d.object.GetPool().GetSpec(); s != nil {
-		s.KeepSize = !d.given("spec.size")
+		s.KeepSize = !d.hasField("spec.size")
 		d.refuseEmpty(s)
 	}
 }
@@ -58,59 +58,59 @@ func (d *decoder) identify(root *yaml.Node) bool {
 		}
 	}
 	if kindNode == nil {
-		d.complain("kind", "one of "+wording.List(Kinds()), "is missing")
+		d.addProblem("kind", "one of "+wording.List(Kinds()), "is missing")
 		return false
 	}
-	d.places["kind"] = place{key: where(kindNode), value: where(kindNode)}
+	d.positions["kind"] = fieldPosition{key: positionOf(kindNode), value: positionOf(kindNode)}
 	if !slices.Contains(Kinds(), kindNode.Value) {
 		d.unknownKind(kindNode.Value)
 		return false
 	}
 	d.object = newObject(kindNode.Value)
 	if versionNode == nil {
-		d.complain("apiVersion", "begin with apiVersion: "+APIVersion, "is missing")
+		d.addProblem("apiVersion", "begin with apiVersion: "+APIVersion, "is missing")
 	}
 	return true
 }
 
 func (d *decoder) unknownKind(name string) {
 	if instead, ok := generatedKind(name); ok {
-		d.complain("kind", instead, "%s cannot be declared in a manifest", wording.Show(name))
+		d.addProblem("kind", instead, "%s cannot be declared in a manifest", wording.Show(name))
 		return
 	}
 	hint := cmp.Or(wording.DidYouMean(name, Kinds()), "one of "+wording.List(Kinds()))
-	d.complain("kind", hint, "unknown kind %s", wording.Show(name))
+	d.addProblem("kind", hint, "unknown kind %s", wording.Show(name))
 }
 
 // resolveAlias resolves YAML aliases and counts nodes. If a limit is exceeded, it records a problem and returns nil.
 func (d *decoder) resolveAlias(node *yaml.Node, path string) *yaml.Node {
-	if d.full || !d.expand(where(node), path, 1, 0) {
+	if d.tooLarge || !d.consume(positionOf(node), path, 1, 0) {
 		return nil
 	}
 	for hops := 0; node.Kind == yaml.AliasNode; hops++ {
 		if hops > maxDepth || node.Alias == nil {
-			d.complain(path, "", "the YAML alias cannot be resolved")
+			d.addProblem(path, "", "the YAML alias cannot be resolved")
 			return nil
 		}
 		node = node.Alias
 	}
-	if d.nodes++; d.nodes > maxNodes {
-		d.full = true
-		d.complainAt(where(node), path, "split the document, or use fewer YAML aliases", "the document is larger than %d values", maxNodes)
+	if d.nodeCount++; d.nodeCount > maxNodes {
+		d.tooLarge = true
+		d.addProblemAt(positionOf(node), path, "split the document, or use fewer YAML aliases", "the document is larger than %d values", maxNodes)
 		return nil
 	}
 	return node
 }
 
-// message fills m from a mapping.
-func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, depth int) {
+// decodeMessage fills m from a mapping.
+func (d *decoder) decodeMessage(node *yaml.Node, m protoreflect.Message, path string, depth int) {
 	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) {
 		return
 	}
 	seen := map[string]position{}
-	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
+	for i := 0; i+1 < len(node.Content) && !d.budget.stopped(); i += 2 {
 		key, value := node.Content[i], node.Content[i+1]
-		if !d.key(key, value, path, join(path, key.Value), seen) {
+		if !d.recordKey(key, value, path, join(path, key.Value), seen) {
 			continue
 		}
 		field := m.Descriptor().Fields().ByJSONName(key.Value)
@@ -118,13 +118,13 @@ func (d *decoder) message(node *yaml.Node, m protoreflect.Message, path string, 
 		case field == nil:
 			d.unknownField(key, m.Descriptor(), path)
 		case OutputOnly(field):
-			d.complainAt(where(key), join(path, key.Value), "remove it: the server sets this field", "cannot be set")
+			d.addProblemAt(positionOf(key), join(path, key.Value), "remove it: the server sets this field", "cannot be set")
 		default:
 			if other := conflictingField(m, field); other != "" {
-				d.complainAt(where(key), join(path, key.Value), "remove one of them", "cannot be combined with %s", other)
+				d.addProblemAt(positionOf(key), join(path, key.Value), "remove one of them", "cannot be combined with %s", other)
 				continue
 			}
-			d.field(value, m, field, join(path, key.Value), depth+1)
+			d.decodeField(value, m, field, join(path, key.Value), depth+1)
 		}
 	}
 }
@@ -141,38 +141,39 @@ func conflictingField(m protoreflect.Message, field protoreflect.FieldDescriptor
 	return ""
 }
 
-// freshKey reports whether a key of the mapping at path is a string that is not in seen yet, and adds it. p is the key's own path.
-func (d *decoder) freshKey(key *yaml.Node, path, p string, seen map[string]position) bool {
+// checkKey checks that a key of the mapping at path is a string and not a duplicate, and adds it to seen. p is the key's own path.
+func (d *decoder) checkKey(key *yaml.Node, path, p string, seen map[string]position) bool {
 	first, twice := seen[key.Value]
 	switch {
 	case key.ShortTag() == tree.MergeTag:
-		d.complainAt(where(key), path, "write the fields out, or use an alias for a whole value", "merge keys are not supported")
+		d.addProblemAt(positionOf(key), path, "write the fields out, or use an alias for a whole value", "merge keys are not supported")
 	case key.Kind != yaml.ScalarNode:
-		d.complainAt(where(key), path, "", "a field name must be a string, not %s", wording.Describe(key))
+		d.addProblemAt(positionOf(key), path, "", "a field name must be a string, not %s", wording.Describe(key))
 	case twice:
-		d.complainAt(where(key), p, "", "is given twice, first on line %d", first.line)
+		d.addProblemAt(positionOf(key), p, "", "is given twice, first on line %d", first.line)
 	default:
-		seen[key.Value] = where(key)
+		seen[key.Value] = positionOf(key)
 		return true
 	}
 	return false
 }
 
-// key is freshKey, and records the key's position. It returns false if the value must be skipped.
-func (d *decoder) key(key, value *yaml.Node, path, p string, seen map[string]position) bool {
-	if !d.freshKey(key, path, p, seen) {
+// recordKey checks a mapping's key and records its position. It returns false if the value must be skipped.
+func (d *decoder) recordKey(key, value *yaml.Node, path, p string, seen map[string]position) bool {
+	if !d.checkKey(key, path, p, seen) {
 		return false
 	}
 	first := value.Line
 	if value.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
 		first++
 	}
-	d.places[p] = place{key: where(key), value: where(value), firstLine: first}
+	d.positions[p] = fieldPosition{key: positionOf(key), value: positionOf(value), firstLine: first}
 	return true
 }
 
+// unknownField reports an unknown field, with a hint about the field that was probably meant.
 func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor, path string) {
-	d.misspelt[path] = true
+	d.hasMisspeltField[path] = true
 	var names []string
 	for i := range m.Fields().Len() {
 		if f := m.Fields().Get(i); !OutputOnly(f) {
@@ -186,11 +187,11 @@ func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor,
 	if meant != "" {
 		d.failed[join(path, meant)] = true // Do not also report it as missing.
 	}
-	d.complainAt(where(key), join(path, key.Value), cmp.Or(hint, "valid fields: "+wording.List(names)), "there is no such field")
+	d.addProblemAt(positionOf(key), join(path, key.Value), cmp.Or(hint, "valid fields: "+wording.List(names)), "there is no such field")
 }
 
-// field sets one field of m.
-func (d *decoder) field(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
+// decodeField sets one field of m.
+func (d *decoder) decodeField(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
 	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) {
 		return
 	}
@@ -200,33 +201,33 @@ func (d *decoder) field(node *yaml.Node, m protoreflect.Message, f protoreflect.
 	}
 	switch {
 	case f.IsMap():
-		d.mapField(node, m, f, path, depth)
+		d.decodeMap(node, m, f, path, depth)
 	case f.IsList():
-		d.list(node, m, f, path, depth)
+		d.decodeList(node, m, f, path, depth)
 	default:
-		if v, ok := d.value(node, m.NewField, f, path, depth); ok {
+		if v, ok := d.decodeValue(node, m.NewField, f, path, depth); ok {
 			m.Set(f, v)
 		}
 	}
 }
 
-func (d *decoder) list(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
+func (d *decoder) decodeList(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
 	if node.Kind != yaml.SequenceNode {
-		d.complain(path, "begin each item with a dash", "must be a list, not %s", wording.Describe(node))
+		d.addProblem(path, "begin each item with a dash", "must be a list, not %s", wording.Describe(node))
 		return
 	}
 	items := m.Mutable(f).List()
 	element := func(protoreflect.FieldDescriptor) protoreflect.Value { return items.NewElement() }
 	for i, item := range node.Content {
-		p := at(path, i)
-		d.places[p] = place{key: where(item), value: where(item), firstLine: item.Line}
+		p := indexPath(path, i)
+		d.positions[p] = fieldPosition{key: positionOf(item), value: positionOf(item), firstLine: item.Line}
 		if item = d.resolveAlias(item, p); item == nil {
 			return
 		}
 		if item.Kind == yaml.ScalarNode && item.ShortTag() != tree.NullTag && TakesNames(f) {
 			item = tree.Wrap("name", item)
 		}
-		v, ok := d.value(item, element, f, p, depth+1)
+		v, ok := d.decodeValue(item, element, f, p, depth+1)
 		if !ok {
 			v = items.NewElement() // Preserves the indexes of later items.
 		}
@@ -239,20 +240,20 @@ func TakesNames(f protoreflect.FieldDescriptor) bool {
 	return f.Parent().Name() == "PoolSpec" && compose.TakesNames(f.JSONName())
 }
 
-func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
+func (d *decoder) decodeMap(node *yaml.Node, m protoreflect.Message, f protoreflect.FieldDescriptor, path string, depth int) {
 	if node.Kind != yaml.MappingNode {
-		d.complain(path, "", "must be a map, not %s", wording.Describe(node))
+		d.addProblem(path, "", "must be a map, not %s", wording.Describe(node))
 		return
 	}
 	entries, seen := m.Mutable(f).Map(), map[string]position{}
 	element := func(protoreflect.FieldDescriptor) protoreflect.Value { return entries.NewValue() }
-	for i := 0; i+1 < len(node.Content) && !d.left.stopped(); i += 2 {
+	for i := 0; i+1 < len(node.Content) && !d.budget.stopped(); i += 2 {
 		key, value := node.Content[i], node.Content[i+1]
-		p := under(path, key.Value)
-		if !d.key(key, value, path, p, seen) {
+		p := keyPath(path, key.Value)
+		if !d.recordKey(key, value, path, p, seen) {
 			continue
 		}
-		if value = d.resolveAlias(value, p); value == nil || !d.expand(where(key), p, 0, len(key.Value)+len(value.Value)) {
+		if value = d.resolveAlias(value, p); value == nil || !d.consume(positionOf(key), p, 0, len(key.Value)+len(value.Value)) {
 			return
 		}
 		if s, ok := m.Interface().(*provisionrv1.PoolSpec); ok && f.Name() == "variables" && tree.Structured(value) {
@@ -264,7 +265,7 @@ func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protorefle
 		if f.MapValue().Message() == nil {
 			v, ok = d.scalar(value, f.MapValue(), p)
 		} else {
-			v, ok = d.value(value, element, f.MapValue(), p, depth+1)
+			v, ok = d.decodeValue(value, element, f.MapValue(), p, depth+1)
 		}
 		if ok {
 			entries.Set(protoreflect.ValueOfString(key.Value).MapKey(), v)
@@ -272,9 +273,9 @@ func (d *decoder) mapField(node *yaml.Node, m protoreflect.Message, f protorefle
 	}
 }
 
-// value decodes a message or a scalar; empty makes an empty message.
-func (d *decoder) value(node *yaml.Node, empty func(protoreflect.FieldDescriptor) protoreflect.Value, f protoreflect.FieldDescriptor, path string, depth int) (protoreflect.Value, bool) {
-	if !d.expand(where(node), path, 0, len(node.Value)) {
+// decodeValue decodes a message or a scalar; empty makes an empty message.
+func (d *decoder) decodeValue(node *yaml.Node, empty func(protoreflect.FieldDescriptor) protoreflect.Value, f protoreflect.FieldDescriptor, path string, depth int) (protoreflect.Value, bool) {
+	if !d.consume(positionOf(node), path, 0, len(node.Value)) {
 		return protoreflect.Value{}, false
 	}
 	if f.Message() == nil {
@@ -286,10 +287,10 @@ func (d *decoder) value(node *yaml.Node, empty func(protoreflect.FieldDescriptor
 	}
 	v := empty(f)
 	if node.Kind != yaml.MappingNode {
-		d.complain(path, foreign.Shape(string(f.FullName())), "must be an object with fields, not %s", wording.Describe(node))
+		d.addProblem(path, foreign.Shape(string(f.FullName())), "must be an object with fields, not %s", wording.Describe(node))
 		return v, false
 	}
-	d.message(node, v.Message(), path, depth)
+	d.decodeMessage(node, v.Message(), path, depth)
 	return v, !d.failed[path]
 }
 
@@ -297,8 +298,8 @@ func (d *decoder) withinDepth(depth int, path string) bool {
 	if depth <= maxDepth {
 		return true
 	}
-	d.complain(path, "", "is nested deeper than %d levels", maxDepth)
+	d.addProblem(path, "", "is nested deeper than %d levels", maxDepth)
 	return false
 }
 
-func where(n *yaml.Node) position { return position{tree.File(n), n.Line, n.Column} }
+func positionOf(n *yaml.Node) position { return position{tree.File(n), n.Line, n.Column} }

@@ -29,8 +29,8 @@ const (
 	checkTimeout = 10 * time.Second
 )
 
-// Default fills, in place, every default that does not depend on other objects or on other fields that may change
-// later. It is idempotent. minSize, safety.maxUnavailable and ntp.servers stay unset: they follow size and network.
+// Default fills in, in place, every default that does not depend on other objects or on fields that may change later. It is idempotent.
+// minSize, safety.maxUnavailable and ntp.servers stay unset, because their defaults depend on the pool's size and network.
 func Default(o *provisionrv1.Object) {
 	if kind := KindOf(o); slices.Contains(Kinds(), kind) {
 		m := Message(o).ProtoReflect()
@@ -65,7 +65,9 @@ func Default(o *provisionrv1.Object) {
 	case *provisionrv1.Object_Vpn:
 		v := o.Vpn
 		if v.Spec != nil {
-			v.Spec.Port, v.Spec.MeshLimit, v.Spec.Mtu = cmp.Or(v.Spec.Port, port.WireGuard), cmp.Or(v.Spec.MeshLimit, 64), cmp.Or(v.Spec.Mtu, 1420)
+			v.Spec.Port = cmp.Or(v.Spec.Port, port.WireGuard)
+			v.Spec.MeshLimit = cmp.Or(v.Spec.MeshLimit, 64)
+			v.Spec.Mtu = cmp.Or(v.Spec.Mtu, 1420)
 		}
 	}
 }

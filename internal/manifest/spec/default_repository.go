@@ -11,13 +11,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TakesDefaultRepository reports whether a pool has backups and leaves both their repository and its password to the cluster.
+// TakesDefaultRepository reports whether a pool uses the cluster's default backup repository: it has backups, but sets neither a
+// repository nor a password.
 func TakesDefaultRepository(p *provisionrv1.PoolSpec) bool {
 	b := p.GetBackups()
 	return b != nil && b.Repository == "" && b.Secret == ""
 }
 
-// RepositoryBelow returns a pool's own repository below a default. Without a default, that is [LocalRepository].
+// RepositoryBelow returns the URL of a pool's repository, which is a subdirectory of the cluster's default d. If d is nil, it returns
+// [LocalRepository].
 func RepositoryBelow(d *provisionrv1.DefaultRepository, pool string) string {
 	if d == nil {
 		return LocalRepository
@@ -32,7 +34,7 @@ var (
 	confidential  = regexp.MustCompile(`(SECRET|PASSWORD|_KEY|_TOKEN|_SAS)$`)
 )
 
-// CheckDefaultRepository refuses a default that would not work for every pool, or that shows a credential.
+// CheckDefaultRepository rejects a default backup repository that would not work for every pool, or that would expose a credential.
 func CheckDefaultRepository(d *provisionrv1.DefaultRepository) error {
 	const useSecret = `write {{ secret "NAME" }} in its place`
 	switch {

@@ -11,20 +11,23 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Diff lists the writable fields that differ between two defaulted objects of one kind, in proto order, with their whole values. A nil
-// object counts as empty. List items are matched by name or path if they have one, otherwise by index. Only apiVersion, kind, the
-// object's name and the order of a zone's records are ignored: callers do not apply an object without differences.
+// Diff lists the writable fields that differ between two objects of the same kind, to which [Default] has been applied. The fields are
+// in proto order, with untruncated values. A nil object counts as empty. List items are matched by name or path if they have one,
+// otherwise by index.
+//
+// Callers skip an object without differences, so Diff ignores only apiVersion, kind, the object's name and the order of a zone's
+// records.
 func Diff(before, after *provisionrv1.Object) []*provisionrv1.FieldChange {
-	return compare.Trees(compared(before), compared(after), before.GetZone() != nil)
+	return compare.Trees(comparableTree(before), comparableTree(after), before.GetZone() != nil)
 }
 
-// compared returns the fields of an object that Diff compares.
-func compared(o *provisionrv1.Object) *yaml.Node {
+// comparableTree returns the fields of an object that Diff compares, as YAML. Binary file data is replaced by its size and hash.
+func comparableTree(o *provisionrv1.Object) *yaml.Node {
 	m := Message(o)
 	if m == nil {
 		return nil
 	}
-	n := tree.FoldVariables(node(m.ProtoReflect(), true), tree.Whole)
+	n := tree.FoldVariables(messageNode(m.ProtoReflect(), true), tree.Whole)
 	for i, f := range o.GetPool().GetSpec().GetFiles() {
 		if data := f.GetData(); len(data) > 0 {
 			tree.Child(tree.Child(n, "spec", "files").Content[i], "data").Value = fmt.Sprintf("%d bytes, sha256 %x", len(data), sha256.Sum256(data))

@@ -40,7 +40,7 @@ func poolOf(s *provisionrv1.PoolSpec) *provisionrv1.Object {
 	return &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{Spec: s}}}
 }
 
-func TestDiffOfATextIsWhole(t *testing.T) {
+func TestDiffOfLongTextShowsEveryChange(t *testing.T) {
 	file := func(text string) *provisionrv1.Object {
 		return poolOf(&provisionrv1.PoolSpec{Files: []*provisionrv1.File{{Path: "/f", Content: &text}}})
 	}
@@ -55,7 +55,7 @@ func TestDiffOfATextIsWhole(t *testing.T) {
 	}
 }
 
-func TestDiffShowsWhereARuleStands(t *testing.T) {
+func TestDiffShowsOrderOfFirewallRules(t *testing.T) {
 	rules := func(names string) *provisionrv1.Object {
 		f := &provisionrv1.Firewall{}
 		for name := range strings.SplitSeq(names, ", ") {
@@ -93,7 +93,7 @@ func TestDiffIsEmptyOnlyForEqualPools(t *testing.T) {
 		}
 		before, after := poolOf(&provisionrv1.PoolSpec{Records: old}), poolOf(&provisionrv1.PoolSpec{Records: now})
 		if got := spec.Diff(before, after); (len(got) == 0) != proto.Equal(before, after) {
-			t.Fatalf("got %v for %v and %v", got, old, now)
+			t.Fatalf("got %v for %v and %v, want differences exactly if they are unequal", got, old, now)
 		}
 	})
 }

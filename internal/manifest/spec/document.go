@@ -15,8 +15,8 @@ type position struct {
 	line, column int
 }
 
-// place holds the positions of a field's key and value.
-type place struct {
+// fieldPosition holds the positions of a field's key and value.
+type fieldPosition struct {
 	key, value position
 	// firstLine is the line on which the text of a scalar begins: below the key for a block scalar.
 	firstLine int
@@ -26,40 +26,40 @@ type place struct {
 type document struct {
 	object *provisionrv1.Object
 	file   string
-	// places is keyed by path. It is nil if the object was not parsed from text.
-	places map[string]place
+	// positions is keyed by path. It is nil if the object was not parsed from text.
+	positions map[string]fieldPosition
 	// failed holds the paths with a problem. They and their children are not checked further.
 	failed map[string]bool
-	// misspelt holds the messages with an unknown field. A missing field there is probably the same mistake.
-	misspelt map[string]bool
-	problems Problems
-	// left is shared by the documents of a manifest.
-	left *allowance
+	// hasMisspeltField holds the messages with an unknown field. A missing field there is probably the same mistake.
+	hasMisspeltField map[string]bool
+	problems         Problems
+	// budget is shared by the documents of a manifest.
+	budget *workBudget
 }
 
-func newDocument(file string, left *allowance) *document {
-	return &document{file: file, left: left, places: map[string]place{}, failed: map[string]bool{}, misspelt: map[string]bool{}}
+func newDocument(file string, budget *workBudget) *document {
+	return &document{file: file, budget: budget, positions: map[string]fieldPosition{}, failed: map[string]bool{}, hasMisspeltField: map[string]bool{}}
 }
 
-// complain records a problem at the path's value or, if the path is not in the text, at the key of its nearest parent.
-func (d *document) complain(path, hint, format string, args ...any) {
+// addProblem records a problem at the path's value or, if the path is not in the text, at the key of its nearest parent.
+func (d *document) addProblem(path, hint, format string, args ...any) {
 	if d.hasProblem(path) {
 		return
 	}
-	d.complainAt(d.find(path), path, hint, format, args...)
+	d.addProblemAt(d.find(path), path, hint, format, args...)
 }
 
-// accept reports whether err is nil, and otherwise complains with its message and hint.
+// accept reports whether err is nil. Otherwise it records err as a problem at path.
 func (d *document) accept(path string, err error) bool {
 	if err != nil {
-		d.complain(path, errs.HintOf(err), "%v", err)
+		d.addProblem(path, errs.HintOf(err), "%v", err)
 	}
 	return err == nil
 }
 
-func (d *document) complainAt(at position, path, hint, format string, args ...any) {
+func (d *document) addProblemAt(at position, path, hint, format string, args ...any) {
 	d.failed[path] = true
-	if d.left.found++; d.left.found > maxFound {
+	if d.budget.found++; d.budget.found > maxFound {
 		return
 	}
 	p := Problem{File: cmp.Or(at.file, d.file), Line: at.line, Column: at.column, Path: path, Message: fmt.Sprintf(format, args...), Hint: hint}
@@ -82,13 +82,14 @@ func (d *document) hasProblem(path string) bool {
 	}
 }
 
+// find returns the position of the value at path or, if the text does not have that path, of the key of its nearest parent.
 func (d *document) find(path string) position {
-	if p, ok := d.places[path]; ok {
+	if p, ok := d.positions[path]; ok {
 		return p.value
 	}
 	for path != "" {
 		path = parent(path)
-		if p, ok := d.places[path]; ok {
+		if p, ok := d.positions[path]; ok {
 			return p.key
 		}
 	}
@@ -120,6 +121,6 @@ func join(path, field string) string {
 	return path + "." + field
 }
 
-func at(path string, index int) string { return fmt.Sprintf("%s[%d]", path, index) }
+func indexPath(path string, index int) string { return fmt.Sprintf("%s[%d]", path, index) }
 
-func under(path, key string) string { return fmt.Sprintf("%s[%q]", path, key) }
+func keyPath(path, key string) string { return fmt.Sprintf("%s[%q]", path, key) }

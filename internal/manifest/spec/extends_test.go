@@ -16,6 +16,7 @@ func poolDocument(name, fields string) string {
 
 const onDebian = `os: {distribution: debian, release: "12"}, `
 
+// A pool that extends another must equal the pool "want", which spells out the merged spec. Size and aliases are not inherited.
 func TestExtends(t *testing.T) {
 	objects, err := spec.Parse("pools.yaml", []byte(
 		poolDocument("base", onDebian+`size: 2, aliases: [www], variables: {a: x, b: x}, ssh: {passwordLogin: true},

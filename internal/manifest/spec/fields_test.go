@@ -18,32 +18,32 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// The manifest that the tests of round trips and defaults are made with leaves no field out.
+// testdata/full.yaml must use every writable field, because the tests of round trips and defaults rely on it.
 func TestFullUsesEveryField(t *testing.T) {
 	used := map[protoreflect.FullName]bool{"provisionr.v1.PoolSpec.extends": true, "provisionr.v1.File.source": true} // Parse resolves them.
-	var walk func(m protoreflect.Message)
-	walk = func(m protoreflect.Message) {
+	var markUsed func(m protoreflect.Message)
+	markUsed = func(m protoreflect.Message) {
 		m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			used[f.FullName()] = true
 			switch {
 			case spec.ValueOf(f).Message() == nil:
 			case f.IsMap():
 				for _, v := range v.Map().Range {
-					walk(v.Message())
+					markUsed(v.Message())
 				}
 			case f.IsList():
 				for i := range v.List().Len() {
-					walk(v.List().Get(i).Message())
+					markUsed(v.List().Get(i).Message())
 				}
 			default:
-				walk(v.Message())
+				markUsed(v.Message())
 			}
 			return true
 		})
 	}
 	seen := map[protoreflect.FullName]bool{}
-	var missing func(m protoreflect.MessageDescriptor)
-	missing = func(m protoreflect.MessageDescriptor) {
+	var reportUnused func(m protoreflect.MessageDescriptor)
+	reportUnused = func(m protoreflect.MessageDescriptor) {
 		if seen[m.FullName()] || strings.HasPrefix(string(m.FullName()), "google.") {
 			return
 		}
@@ -57,21 +57,21 @@ func TestFullUsesEveryField(t *testing.T) {
 				t.Errorf("testdata/full.yaml does not use %s", f.FullName())
 			}
 			if below := spec.ValueOf(f).Message(); below != nil {
-				missing(below)
+				reportUnused(below)
 			}
 		}
 	}
-	objects := full(t)
+	objects := fullManifest(t)
 	for _, o := range objects {
-		walk(spec.Message(o).ProtoReflect())
+		markUsed(spec.Message(o).ProtoReflect())
 	}
 	for _, o := range objects {
-		missing(spec.Message(o).ProtoReflect().Descriptor())
+		reportUnused(spec.Message(o).ProtoReflect().Descriptor())
 	}
 }
 
 func TestDefaultModes(t *testing.T) {
-	pool := full(t)[0]
+	pool := fullManifest(t)[0]
 	spec.Default(pool)
 	s := pool.GetPool().GetSpec()
 	want := map[string]string{
@@ -83,15 +83,16 @@ func TestDefaultModes(t *testing.T) {
 		}
 	}
 	if s.Downloads[1].Mode != "0755" || s.Downloads[1].Owner != "root" || s.Downloads[0].Mode != "0750" {
-		t.Errorf("downloads: %v", s.Downloads)
+		t.Errorf("downloads = %v, want the first to keep mode 0750 and the second to default to 0755 and root", s.Downloads)
 	}
 }
 
-// keyLine is a line of authorized_keys of a key in the wire format.
+// keyLine formats a key as a line of authorized_keys.
 func keyLine(key ssh.PublicKey) string {
 	return strings.TrimSpace(string(ssh.MarshalAuthorizedKey(key)))
 }
 
+// Ed25519, RSA, ECDSA and security keys are accepted as SSH keys. DSA keys and certificates are rejected.
 func TestKeyTypes(t *testing.T) {
 	convert := func(key any) ssh.PublicKey {
 		t.Helper()
@@ -143,7 +144,7 @@ func TestKeyTypes(t *testing.T) {
 		}
 	}
 
-	// dsaKey is of p = 2^1023, q = 2^159, g = 2, y = 4.
+	// dsaKey has the parameters p = 2^1023, q = 2^159, g = 2, y = 4.
 	const dsaKey = "ssh-dss AAAAB3NzaC1kc3MAAACBAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAFQCAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAECAAAAAQQ="
 	signer, err := ssh.NewSignerFromKey(edPrivate)
 	if err != nil {

@@ -16,11 +16,11 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// Every malformed manifest is refused with the words of its golden file, and says where.
+// Each manifest in testdata/bad must be rejected with exactly the messages and positions in its golden file.
 func TestMalformed(t *testing.T) {
 	files, err := filepath.Glob("testdata/bad/*.yaml")
 	if err != nil || len(files) < 45 {
-		t.Fatalf("%d malformed manifests, %v", len(files), err)
+		t.Fatalf("found %d malformed manifests (error %v), want at least 45", len(files), err)
 	}
 	// Golden files have a placeholder for the list of all proofs, so that adding a proof does not change them.
 	proofs := spec.Assumptions()
@@ -34,7 +34,7 @@ func TestMalformed(t *testing.T) {
 			}
 			objects, err := spec.Parse(filepath.Base(file), data)
 			if err == nil || objects != nil {
-				t.Fatalf("accepted: %v", objects)
+				t.Fatalf("got objects %v, want only an error", objects)
 			}
 			var problems spec.Problems
 			if !errs.Is(err, errs.Invalid) || !errors.As(err, &problems) {

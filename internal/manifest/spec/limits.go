@@ -30,13 +30,13 @@ const (
 	// All templates share baseOperations, plus objectOperations for each object.
 	baseOperations   = 10_000_000
 	objectOperations = 50_000
-	// maxFound is after how many problems checking stops.
+	// maxFound is the number of problems after which checking stops.
 	maxFound = 1000
-	// maxSearches bounds the hints that compare a name with all files of a pool.
+	// maxSearches limits the "did you mean" hints for file paths, because each compares a name with all files of a pool.
 	maxSearches = 20
 )
 
-// Limits describes the limits of a manifest as a whole, for the reference: what is limited, and to what.
+// Limits returns the limits of a manifest as a whole, as pairs of description and value for the reference manual.
 func Limits() [][2]string {
 	return [][2]string{
 		{"A file, and a request to the API", fmt.Sprintf("%d MiB", maxBytes>>20)},
@@ -51,30 +51,31 @@ func Limits() [][2]string {
 	}
 }
 
-// allowance is what the documents of one manifest may still use up together. It keeps a small manifest from causing much work.
-type allowance struct {
+// workBudget is the remaining budget for decoding and checking a manifest, shared by all its documents. It keeps a small manifest from
+// causing a lot of work, for example through YAML aliases or template loops.
+type workBudget struct {
 	nodes, bytes    int
 	templates       tmpl.Budget
-	found, searches int
+	found, searches int // the problems found and the hints searched for so far
 	// exceeded is set once a problem says that a limit is exceeded. Nothing is checked after that.
 	exceeded bool
 }
 
-func newAllowance(sources []Source, options Options) *allowance {
+func newWorkBudget(sources []Source, options Options) *workBudget {
 	size := 0
 	for _, s := range sources {
 		size += len(s.Data)
 	}
-	return &allowance{
+	return &workBudget{
 		nodes: size + maxAddedNodes, bytes: size + maxAddedBytes,
 		templates: tmpl.Budget{Operations: baseOperations, Done: options.Done},
 	}
 }
 
 // stopped reports whether decoding and checking must end.
-func (a *allowance) stopped() bool { return a.exceeded || a.found >= maxFound || a.cancelled() }
+func (a *workBudget) stopped() bool { return a.exceeded || a.found >= maxFound || a.cancelled() }
 
-func (a *allowance) cancelled() bool {
+func (a *workBudget) cancelled() bool {
 	select {
 	case <-a.templates.Done:
 		return true
@@ -83,44 +84,44 @@ func (a *allowance) cancelled() bool {
 	}
 }
 
-// verdict returns the error for the problems found. A check that was cancelled has none to give, and must not pass.
-func (a *allowance) verdict(problems Problems) error {
+// toError returns problems as an error. A cancelled check always fails, because it may have missed problems.
+func (a *workBudget) toError(problems Problems) error {
 	if a.cancelled() {
 		return errs.New(errs.Canceled, "cannot check the manifest: %w", context.Canceled)
 	}
 	return problems.err()
 }
 
-// expand counts decoded nodes and bytes, and reports whether they are within the limits.
-func (d *document) expand(at position, path string, nodes, bytes int) bool {
-	d.left.nodes -= nodes
-	d.left.bytes -= bytes
-	if !d.left.exceeded && (d.left.nodes < 0 || d.left.bytes < 0) {
-		d.complainAt(at, path, "apply fewer objects at a time, or move large content to spec.downloads",
+// consume deducts decoded nodes and bytes from the budget, and reports whether decoding may continue.
+func (d *document) consume(at position, path string, nodes, bytes int) bool {
+	d.budget.nodes -= nodes
+	d.budget.bytes -= bytes
+	if !d.budget.exceeded && (d.budget.nodes < 0 || d.budget.bytes < 0) {
+		d.addProblemAt(at, path, "apply fewer objects at a time, or move large content to spec.downloads",
 			"variables, aliases and extends add more than %d values or %d MiB to the manifest", maxAddedNodes, maxAddedBytes>>20)
-		d.left.exceeded = true
+		d.budget.exceeded = true
 	}
-	return !d.left.stopped()
+	return !d.budget.stopped()
 }
 
-// overBudget reports whether a template failed because all templates together take too much work, and complains once.
+// overBudget reports whether the budget for templates is exhausted. The first time, it also records a problem at path.
 func (d *document) overBudget(path string) bool {
-	if d.left.templates.Operations >= 0 {
+	if d.budget.templates.Operations >= 0 {
 		return false
 	}
-	if !d.left.exceeded {
-		d.complainAt(d.find(path), path, "loop less, or apply fewer objects at a time; see docs/reference/templates.md", "%v", tmpl.ErrBudget)
-		d.left.exceeded = true
+	if !d.budget.exceeded {
+		d.addProblemAt(d.find(path), path, "loop less, or apply fewer objects at a time; see docs/reference/templates.md", "%v", tmpl.ErrBudget)
+		d.budget.exceeded = true
 	}
 	return true
 }
 
-// checkMachineCount refuses the pool with which a manifest exceeds maxMachines.
+// checkMachineCount reports the first pool that brings the manifest's total size above maxMachines.
 func checkMachineCount(docs []*document) {
 	total := 0
 	for _, d := range docs {
 		if total += int(min(d.object.GetPool().GetSpec().GetSize(), maxPoolSize)); total > maxMachines {
-			d.complain("spec.size", "apply fewer pools at a time", "brings the manifest to more than %d machines", maxMachines)
+			d.addProblem("spec.size", "apply fewer pools at a time", "brings the manifest to more than %d machines", maxMachines)
 			return
 		}
 	}

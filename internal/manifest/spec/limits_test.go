@@ -15,8 +15,8 @@ func poolWith(name any, fields string) string {
 	return fmt.Sprintf("---\napiVersion: provisionr/v1\nkind: Pool\nmetadata: {name: p%v}\nspec: {size: 100, os: {distribution: debian, release: \"12\"}, %s}\n", name, fields)
 }
 
-// times joins n texts, in which # stands for their number.
-func times(n int, text string) string {
+// repeatNumbered repeats text n times, replacing each # with the number of the repetition.
+func repeatNumbered(n int, text string) string {
 	var b strings.Builder
 	for i := range n {
 		b.WriteString(strings.ReplaceAll(text, "#", fmt.Sprint(i)))
@@ -26,20 +26,21 @@ func times(n int, text string) string {
 
 const idleLoop = `{path: /f#, template: "{{range 499000}}{{end}}"},`
 
-// costlyManifests returns small manifests that ask for much work, and the text of the problem that must stop each.
+// costlyManifests returns small manifests that would cause a lot of work. Each pair is a manifest and the expected error text.
 func costlyManifests() map[string][2]string {
 	const workflow = "apiVersion: provisionr/v1\nkind: Workflow\nmetadata: {name: w}\nspec: {steps: [%s]}"
-	rules := "firewall: {rules: [{name: r, ports: &p [" + times(64, "1#,") + "], from: [any]}," + times(499, "{name: r#, ports: *p, from: [any]},") + "]}"
+	rules := "firewall: {rules: [{name: r, ports: &p [" + repeatNumbered(64, "1#,") + "], from: [any]}," + repeatNumbered(499, "{name: r#, ports: *p, from: [any]},") + "]}"
 	return map[string][2]string{
-		"templates of a pool":     {strings.Replace(poolWith(0, "files: ["+times(20, idleLoop)+"]"), "size: 100", "size: 1", 1), "too much work in total"},
-		"templates of many pools": {times(20, poolWith("#", "files: ["+times(1, idleLoop)+"]")), "too much work in total"},
-		"templates of a workflow": {fmt.Sprintf(workflow, times(30, `{name: s#, tell: "{{range 499000}}{{end}}"},`)), "too much work in total"},
-		"too many files":          {poolWith(0, "files: ["+times(20, idleLoop)+"]") + poolWith(1, "files: ["+times(1001, idleLoop)+"]"), "has more than 1000 items"},
-		"machines":                {strings.ReplaceAll(times(11, poolWith("#", "")), "size: 100", "size: 10000"), "more than 100000 machines"},
+		"templates of a pool":     {strings.Replace(poolWith(0, "files: ["+repeatNumbered(20, idleLoop)+"]"), "size: 100", "size: 1", 1), "too much work in total"},
+		"templates of many pools": {repeatNumbered(20, poolWith("#", "files: ["+repeatNumbered(1, idleLoop)+"]")), "too much work in total"},
+		"templates of a workflow": {fmt.Sprintf(workflow, repeatNumbered(30, `{name: s#, tell: "{{range 499000}}{{end}}"},`)), "too much work in total"},
+		"too many files":          {poolWith(0, "files: ["+repeatNumbered(20, idleLoop)+"]") + poolWith(1, "files: ["+repeatNumbered(1001, idleLoop)+"]"), "has more than 1000 items"},
+		"machines":                {strings.ReplaceAll(repeatNumbered(11, poolWith("#", "")), "size: 100", "size: 10000"), "more than 100000 machines"},
 		"aliased text": {
-			poolWith(0, "files: [{path: /a, content: &a "+strings.Repeat("x", 100_000)+"},"+times(100, "{path: /f#, content: *a},")+"]"), "aliases and extends add",
+			poolWith(0, "files: [{path: /a, content: &a "+strings.Repeat("x", 100_000)+"},"+repeatNumbered(100, "{path: /f#, content: *a},")+"]"),
+			"aliases and extends add",
 		},
-		"inherited values": {poolWith("", rules) + times(999, poolWith("#", "extends: p")), "aliases and extends add"},
+		"inherited values": {poolWith("", rules) + repeatNumbered(999, poolWith("#", "extends: p")), "aliases and extends add"},
 	}
 }
 
@@ -55,9 +56,9 @@ func TestCostlyManifestsGetOneProblem(t *testing.T) {
 
 func TestCheckingStopsAfterManyProblems(t *testing.T) {
 	for name, manifest := range map[string]string{
-		"unknown fields": poolWith(0, "files: [&f {"+times(100, "x#: 1,")+"},"+times(900, "*f,")+"]"),
-		"missing files": poolWith(0, "files: ["+times(1000, "{path: /etc/f#, content: x},")+"], services: [{name: s, restartOn: &r ["+
-			times(64, "/etc/g#,")+"]},"+times(199, "{name: s#, restartOn: *r},")+"]"),
+		"unknown fields": poolWith(0, "files: [&f {"+repeatNumbered(100, "x#: 1,")+"},"+repeatNumbered(900, "*f,")+"]"),
+		"missing files": poolWith(0, "files: ["+repeatNumbered(1000, "{path: /etc/f#, content: x},")+"], services: [{name: s, restartOn: &r ["+
+			repeatNumbered(64, "/etc/g#,")+"]},"+repeatNumbered(199, "{name: s#, restartOn: *r},")+"]"),
 	} {
 		_, err := spec.Parse("m.yaml", []byte(manifest))
 		var problems spec.Problems
@@ -69,14 +70,14 @@ func TestCheckingStopsAfterManyProblems(t *testing.T) {
 
 func TestLargeManifestsAreAccepted(t *testing.T) {
 	const peers = `{path: /f#, template: "{{range $i, $m := .Pool.Members}}{{if $i}},{{end}}{{$m.Index}}={{$m.FQDN}}:{{$.Vars.port}}{{end}}"},`
-	files := func(n int) string { return `variables: {port: "1"}, files: [` + times(n, peers) + "]" }
+	files := func(n int) string { return `variables: {port: "1"}, files: [` + repeatNumbered(n, peers) + "]" }
 	var chain strings.Builder
 	for i := range 10_000 {
 		fmt.Fprintf(&chain, "{name: n%d, cname: n%d.example.org.},", i, i+1)
 	}
 	for name, manifest := range map[string]string{
 		"1000 templates in a pool": poolWith(0, files(1000)),
-		"1000 pools with 3 each":   poolWith("", files(3)) + times(999, poolWith("#", "extends: p")),
+		"1000 pools with 3 each":   poolWith("", files(3)) + repeatNumbered(999, poolWith("#", "extends: p")),
 		"a chain of 10000 cnames":  "apiVersion: provisionr/v1\nkind: Zone\nmetadata: {name: z}\nspec: {domain: example.org, records: [" + chain.String() + "]}",
 	} {
 		if _, err := spec.Parse("m.yaml", []byte(manifest)); err != nil {
@@ -89,7 +90,7 @@ func TestCancelledCheckDoesNotPass(t *testing.T) {
 	done := make(chan struct{})
 	close(done)
 	_, parsing := spec.ParseAll([]spec.Source{{Data: []byte(poolWith(0, ""))}}, spec.Options{Done: done})
-	for _, err := range []error{parsing, spec.ValidateAll(full(t), spec.Options{Done: done})} {
+	for _, err := range []error{parsing, spec.ValidateAll(fullManifest(t), spec.Options{Done: done})} {
 		if !errs.Is(err, errs.Canceled) {
 			t.Errorf("got %v, want a cancellation", err)
 		}

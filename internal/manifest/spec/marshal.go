@@ -20,8 +20,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Marshal writes messages as YAML documents, their fields in the order of the proto file. An Object is written as
-// what it holds. Enums, durations and times are written as in manifests.
+// Marshal encodes messages as YAML documents, with fields in the order of the proto file. An Object is encoded as the message that it
+// wraps. Enums, durations and times are written as in manifests.
 func Marshal(messages ...proto.Message) ([]byte, error) { return encodeYAML(messages, false) }
 
 // Manifest writes objects as Marshal does, without the fields that users cannot write: the result can be applied.
@@ -32,7 +32,7 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
 	for _, o := range objects {
-		n := node(unwrap(o).ProtoReflect(), writableOnly)
+		n := messageNode(unwrap(o).ProtoReflect(), writableOnly)
 		if writableOnly {
 			n = tree.FoldVariables(n, tree.YAML)
 		}
@@ -49,7 +49,7 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 // MarshalJSON writes a message as JSON with the same content as Marshal, indented by two spaces, ending in a newline.
 func MarshalJSON(m proto.Message) ([]byte, error) {
 	var compact, out bytes.Buffer
-	tree.WriteJSON(&compact, node(unwrap(m).ProtoReflect(), false))
+	tree.WriteJSON(&compact, messageNode(unwrap(m).ProtoReflect(), false))
 	if err := json.Indent(&out, compact.Bytes(), "", "  "); err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func unwrap(m proto.Message) proto.Message {
 
 func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"} }
 
-func word(s string) *yaml.Node {
+func stringNode(s string) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.StringTag, Value: s}
 }
 
@@ -76,16 +76,17 @@ func explicitZero(m protoreflect.Message, f protoreflect.FieldDescriptor) bool {
 	return ok && f.Name() == "size" && !s.GetKeepSize()
 }
 
-// node converts a message to YAML. If writableOnly is set, output-only fields are omitted.
-func node(m protoreflect.Message, writableOnly bool) *yaml.Node {
+// messageNode converts a message to YAML. If writableOnly is set, output-only fields are omitted.
+func messageNode(m protoreflect.Message, writableOnly bool) *yaml.Node {
 	out := mapping()
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		if !m.Has(f) && !explicitZero(m, f) || writableOnly && OutputOnly(f) {
+		present := m.Has(f) || explicitZero(m, f)
+		if !present || (writableOnly && OutputOnly(f)) {
 			continue
 		}
-		out.Content = append(out.Content, word(f.JSONName()), fieldNode(m.Get(f), f, writableOnly))
+		out.Content = append(out.Content, stringNode(f.JSONName()), fieldNode(m.Get(f), f, writableOnly))
 	}
 	return out
 }
@@ -107,7 +108,7 @@ func fieldNode(v protoreflect.Value, f protoreflect.FieldDescriptor, writableOnl
 		slices.Sort(keys)
 		for _, k := range keys {
 			value := v.Map().Get(protoreflect.ValueOfString(k).MapKey())
-			out.Content = append(out.Content, word(k), valueNode(value, f.MapValue(), writableOnly))
+			out.Content = append(out.Content, stringNode(k), valueNode(value, f.MapValue(), writableOnly))
 		}
 		return out
 	}
@@ -119,24 +120,24 @@ func valueNode(v protoreflect.Value, f protoreflect.FieldDescriptor, writableOnl
 	case protoreflect.MessageKind, protoreflect.GroupKind:
 		switch t := v.Message().Interface().(type) {
 		case *durationpb.Duration:
-			return word(FormatDuration(t.AsDuration()))
+			return stringNode(FormatDuration(t.AsDuration()))
 		case *timestamppb.Timestamp:
-			return word(t.AsTime().UTC().Format(time.RFC3339Nano))
+			return stringNode(t.AsTime().UTC().Format(time.RFC3339Nano))
 		}
-		return node(v.Message(), writableOnly)
+		return messageNode(v.Message(), writableOnly)
 	case protoreflect.StringKind:
-		n := word(v.String())
+		n := stringNode(v.String())
 		if strings.Contains(n.Value, "\n") {
 			n.Style = yaml.LiteralStyle
 		}
 		return n
 	case protoreflect.BytesKind:
-		return word(base64.StdEncoding.EncodeToString(v.Bytes()))
+		return stringNode(base64.StdEncoding.EncodeToString(v.Bytes()))
 	case protoreflect.BoolKind:
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.BoolTag, Value: strconv.FormatBool(v.Bool())}
 	case protoreflect.EnumKind:
 		if e := f.Enum().Values().ByNumber(v.Enum()); e != nil {
-			return word(EnumName(e))
+			return stringNode(EnumName(e))
 		}
 		return &yaml.Node{Kind: yaml.ScalarNode, Tag: tree.IntTag, Value: strconv.Itoa(int(v.Enum()))}
 	case protoreflect.DoubleKind, protoreflect.FloatKind:

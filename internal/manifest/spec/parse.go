@@ -29,13 +29,13 @@ type Options struct {
 	Known func(kind, name string) bool
 	// Provider looks up an existing provider. If nil, rules that depend on the provider's kind are skipped.
 	Provider func(name string) *provisionrv1.Provider
-	// ProviderNames are those of the existing providers, for the hint about a misspelt one.
+	// ProviderNames lists the existing providers, for suggestions when a name is misspelled.
 	ProviderNames []string
 	// Done ends the work with context.Canceled when it is closed. It may be nil.
 	Done <-chan struct{}
 	// Inputs are the values and files that the command line adds. Only ParseAll uses them.
 	Inputs compose.Inputs
-	// Warn receives what is probably a mistake in manifests that are valid. It may be nil.
+	// Warn is called for each probable mistake in otherwise valid manifests. It may be nil.
 	Warn func(Problem)
 	// Files receives the name of the source that each object is in. It may be nil.
 	Files map[*provisionrv1.Object]string
@@ -48,8 +48,8 @@ func Parse(file string, data []byte) ([]*provisionrv1.Object, error) {
 
 // ParseAll is Parse for several files, which may refer to each other.
 func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error) {
-	left := newAllowance(sources, options)
-	docs, problems := documents(sources, options.Inputs, left)
+	budget := newWorkBudget(sources, options)
+	docs, problems := decodeDocuments(sources, options.Inputs, budget)
 	if len(docs) == 0 && len(problems) == 0 {
 		p := Problem{Message: "the manifest contains no objects", Hint: "a manifest begins with apiVersion: " + APIVersion + " and kind: Pool"}
 		if len(sources) > 0 {
@@ -70,11 +70,11 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 			options.Files[d.object] = d.file
 		}
 	}
-	problems = append(problems, check(docs, options, left)...)
+	problems = append(problems, check(docs, options, budget)...)
 	for _, s := range sources {
 		explainSpaces(s, problems)
 	}
-	if err := left.verdict(problems); err != nil {
+	if err := budget.toError(problems); err != nil {
 		return nil, err
 	}
 	if options.Warn != nil {
@@ -83,10 +83,10 @@ func ParseAll(sources []Source, options Options) ([]*provisionrv1.Object, error)
 	return objects, nil
 }
 
-// ParseVariables reads a file with a YAML map of variables. Its errors are those of a manifest.
+// ParseVariables parses a file that contains a YAML map of variables. Its errors have the same form as those of [Parse].
 func ParseVariables(s Source, warn func(Problem)) ([]compose.Variable, error) {
 	const hint = "write one NAME: VALUE on each line"
-	found, problems := roots(s, MaxVariablesBytes, newAllowance(nil, Options{}))
+	found, problems := parseYAML(s, MaxVariablesBytes, newWorkBudget(nil, Options{}))
 	var variables []compose.Variable
 	for i, root := range found {
 		p := Problem{File: s.Name, Line: root.Line, Column: root.Column}
@@ -121,26 +121,26 @@ func warnOfDuplicateVariables(file string, variables *yaml.Node, warn func(Probl
 	}
 }
 
-// documents decodes files. It returns the problems of the files as a whole; each document holds its own.
-func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs []*document, problems Problems) {
+// decodeDocuments decodes files. It returns the problems of the files as a whole; each document holds its own.
+func decodeDocuments(sources []Source, inputs compose.Inputs, budget *workBudget) (docs []*document, problems Problems) {
 	var applied, bases []*yaml.Node
 	for _, s := range sources {
-		found, err := roots(s, maxBytes, left)
+		found, err := parseYAML(s, maxBytes, budget)
 		if problems = append(problems, err...); s.Base {
 			bases = append(bases, found...)
 		} else {
 			applied = append(applied, found...)
 		}
 	}
-	limits := compose.Limits{Merge: maxNodes, Total: left.nodes * mergesPerNode, Depth: maxDepth}
+	limits := compose.Limits{Merge: maxNodes, Total: budget.nodes * mergesPerNode, Depth: maxDepth}
 	pools := compose.New(slices.Concat(applied, bases), inputs, limits)
 	for _, root := range applied {
-		if len(docs) > maxObjects || left.stopped() {
+		if len(docs) > maxObjects || budget.stopped() {
 			break
 		}
 		complete, visited := pools.Complete(root)
-		if left.nodes -= visited / mergesPerNode; complete != nil {
-			d := newDocument(tree.File(root), left)
+		if budget.nodes -= visited / mergesPerNode; complete != nil {
+			d := newDocument(tree.File(root), budget)
 			decode(d, complete)
 			docs = append(docs, d)
 		}
@@ -149,19 +149,19 @@ func documents(sources []Source, inputs compose.Inputs, left *allowance) (docs [
 		pools.RefuseUndeclared()
 	}
 	for _, p := range pools.Problems {
-		at := where(p.At)
+		at := positionOf(p.At)
 		problems = append(problems, Problem{File: at.file, Line: at.line, Column: at.column, Path: p.Path, Message: p.Message, Hint: p.Hint})
 	}
 	return docs, problems
 }
 
-// roots returns the YAML documents of a file, up to its first syntax error.
-func roots(s Source, limit int, left *allowance) ([]*yaml.Node, Problems) {
+// parseYAML returns the YAML documents of a file, up to its first syntax error.
+func parseYAML(s Source, limit int, budget *workBudget) ([]*yaml.Node, Problems) {
 	if len(s.Data) > limit {
 		tooLarge := fmt.Sprintf("the file is larger than %d MiB", limit>>20)
 		return nil, Problems{{File: s.Name, Message: tooLarge, Hint: "split it, or move large content to spec.downloads"}}
 	}
-	found, fault := syntax.Documents(s.Name, s.Data, func(count int) bool { return count <= maxObjects && !left.stopped() })
+	found, fault := syntax.Documents(s.Name, s.Data, func(count int) bool { return count <= maxObjects && !budget.stopped() })
 	if fault != nil {
 		return found, Problems{{File: s.Name, Line: fault.Line, Column: fault.Column, Message: fault.Message, Hint: fault.Hint}}
 	}

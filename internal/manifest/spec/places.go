@@ -18,11 +18,12 @@ func Providers(p *provisionrv1.PoolSpec) []string {
 	return []string{cmp.Or(p.GetProvider(), LocalName)}
 }
 
-// At returns the spec of a pool's machines at one provider: it names only that, and has its settings in place of the pool's own. The
-// result shares the other fields with p, and is p itself for the usual pool of that one provider.
+// At returns the effective spec of a pool's machines at one provider. The result names only that provider, and has its perProvider
+// settings applied. It shares all other fields with p, and is p itself if nothing needs to change.
 func At(p *provisionrv1.PoolSpec, provider string) *provisionrv1.PoolSpec {
-	own := p.GetPerProvider()[provider]
-	if p == nil || own == nil && len(p.GetProviders()) == 0 && cmp.Or(p.GetProvider(), LocalName) == provider {
+	overrides := p.GetPerProvider()[provider]
+	isOnlyProvider := len(p.GetProviders()) == 0 && cmp.Or(p.GetProvider(), LocalName) == provider
+	if p == nil || (overrides == nil && isOnlyProvider) {
 		return p
 	}
 	out := &provisionrv1.PoolSpec{}
@@ -30,24 +31,24 @@ func At(p *provisionrv1.PoolSpec, provider string) *provisionrv1.PoolSpec {
 		out.ProtoReflect().Set(field, value)
 	}
 	out.Provider, out.Providers, out.ProviderPolicy, out.PerProvider = provider, nil, "", nil
-	out.Network = cmp.Or(own.GetNetwork(), p.GetNetwork())
-	out.Image = cmp.Or(own.GetImage(), p.GetImage())
-	out.Placement = cmp.Or(own.GetPlacement(), p.GetPlacement())
-	out.Spot = cmp.Or(own.GetSpot(), p.GetSpot())
+	out.Network = cmp.Or(overrides.GetNetwork(), p.GetNetwork())
+	out.Image = cmp.Or(overrides.GetImage(), p.GetImage())
+	out.Placement = cmp.Or(overrides.GetPlacement(), p.GetPlacement())
+	out.Spot = cmp.Or(overrides.GetSpot(), p.GetSpot())
 	out.LoadBalancers = Balancers(p, provider)
-	if len(own.GetTypes()) > 0 || own.GetDiskType() != "" {
+	if len(overrides.GetTypes()) > 0 || overrides.GetDiskType() != "" {
 		out.Hardware = cmp.Or(proto.CloneOf(p.GetHardware()), &provisionrv1.Hardware{})
-		if len(own.GetTypes()) > 0 {
-			out.Hardware.Types = own.GetTypes()
+		if len(overrides.GetTypes()) > 0 {
+			out.Hardware.Types = overrides.GetTypes()
 		}
 		for _, d := range out.Hardware.Disks {
-			d.Type = cmp.Or(own.GetDiskType(), d.Type)
+			d.Type = cmp.Or(overrides.GetDiskType(), d.Type)
 		}
 	}
 	return out
 }
 
-// Balancers returns the groups that a pool's machines at one provider join.
+// Balancers returns the load balancer groups that a pool's machines at one provider join.
 func Balancers(p *provisionrv1.PoolSpec, provider string) []*provisionrv1.LoadBalancer {
 	if own := p.GetPerProvider()[provider].GetLoadBalancers(); len(own) > 0 {
 		return own
@@ -65,7 +66,8 @@ func Balanced(p *provisionrv1.PoolSpec) bool {
 	return len(p.GetLoadBalancers()) > 0
 }
 
-// GroupName returns a group's name, with its port if it has one. Entries with the same stand for the same targets.
+// GroupName returns a load balancer group's name, with its port if it has one. Entries with the same GroupName refer to the same
+// targets.
 func GroupName(group *provisionrv1.LoadBalancer) string {
 	if group.GetPort() == 0 {
 		return group.GetName()

@@ -57,7 +57,7 @@ func TestReferencesOfProviders(t *testing.T) {
 			t.Fatal(err)
 		}
 		spec.Default(objects[0])
-		if err := spec.ValidateAll(objects, known); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := spec.ValidateAll(objects, known); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", fields, err, want)
 		}
 	}

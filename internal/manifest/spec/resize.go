@@ -6,7 +6,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Resized returns the manifest whose plan predicts the effect of scaling a pool. The plan of a pool with spec.scaling ignores the size.
+// Resized returns a copy of a pool with a new size, so that scaling can be previewed like an apply. That preview ignores the size of a
+// pool with spec.scaling.
 func Resized(pool *provisionrv1.Pool, size uint32) *provisionrv1.Object {
 	pool = proto.CloneOf(pool)
 	pool.Metadata.Version, pool.Spec.Size, pool.Spec.KeepSize = nil, size, false

@@ -26,23 +26,23 @@ func checkAnnotations(d *document) {
 		for _, v := range violations.Violations {
 			switch v.Proto.GetRuleId() {
 			case "repeated.max_items", "map.max_pairs", "string.max_bytes":
-				d.left.exceeded = true
+				d.budget.exceeded = true
 			}
-			if d.left.found >= maxFound {
+			if d.budget.found >= maxFound {
 				return
 			}
 			path, field := locate(message, v.Proto)
 			if v.Proto.GetRule() == nil {
 				field = nil // a rule of a message or oneof as a whole
 			}
-			if field == nil && d.misspelt[path] {
+			if field == nil && d.hasMisspeltField[path] {
 				continue
 			}
 			text, hint := explain(v, field)
-			d.complain(path, hint, "%s", text)
+			d.addProblem(path, hint, "%s", text)
 		}
 	default:
-		d.complain("", "", "cannot be checked: %v", err)
+		d.addProblem("", "", "cannot be checked: %v", err)
 	}
 }
 
@@ -68,9 +68,9 @@ func locate(message proto.Message, v *validate.Violation) (string, protoreflect.
 		path = join(path, name)
 		switch s := e.GetSubscript().(type) {
 		case *validate.FieldPathElement_Index:
-			path = at(path, int(s.Index))
+			path = indexPath(path, int(s.Index))
 		case *validate.FieldPathElement_StringKey:
-			path = under(path, s.StringKey)
+			path = keyPath(path, s.StringKey)
 		}
 	}
 	return path, field
@@ -95,7 +95,7 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 	}
 	if d, ok := v.FieldValue.Interface().(protoreflect.Message); ok {
 		if d, ok := d.Interface().(*durationpb.Duration); ok {
-			return durationWords(d.AsDuration(), field), ""
+			return describeDurationBounds(d.AsDuration(), field), ""
 		}
 	}
 	if s := SettingOf(field); s.GetFault() != "" && strings.HasSuffix(rule, ".pattern") {
@@ -104,8 +104,8 @@ func explain(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (me
 	return wording.Violation(v, field)
 }
 
-// durationWords describes the bounds of a duration field.
-func durationWords(d time.Duration, field protoreflect.FieldDescriptor) string {
+// describeDurationBounds describes the bounds of a duration field.
+func describeDurationBounds(d time.Duration, field protoreflect.FieldDescriptor) string {
 	var bounds []string
 	if rules, err := protovalidate.ResolveFieldRules(field); err == nil {
 		r := rules.GetDuration()

@@ -20,8 +20,8 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// full is a manifest that uses every field.
-func full(t *testing.T) []*provisionrv1.Object {
+// fullManifest returns the objects of a manifest that uses every field.
+func fullManifest(t *testing.T) []*provisionrv1.Object {
 	t.Helper()
 	data, err := os.ReadFile("testdata/full.yaml")
 	if err != nil {
@@ -37,7 +37,7 @@ func full(t *testing.T) []*provisionrv1.Object {
 func TestExamplesAreGood(t *testing.T) {
 	files, err := filepath.Glob("../../../examples/*.yaml")
 	if err != nil || len(files) < 9 {
-		t.Fatalf("%d examples, %v", len(files), err)
+		t.Fatalf("found %d examples (error %v), want at least 9", len(files), err)
 	}
 	for _, file := range files {
 		data, err := os.ReadFile(file)
@@ -51,27 +51,27 @@ func TestExamplesAreGood(t *testing.T) {
 }
 
 func TestValues(t *testing.T) {
-	pool := full(t)[0].GetPool().GetSpec()
+	pool := fullManifest(t)[0].GetPool().GetSpec()
 	if pool.Size != 3 || pool.GetMinSize() != 2 || pool.Os.Release != "12" || pool.Hardware.MemoryMib != 2048 {
-		t.Errorf("scalars came out wrong: %v", pool)
+		t.Errorf("got %v, want size 3, minSize 2, release 12 and 2048 MiB", pool)
 	}
 	if got := pool.Ntp.MaxOffset.AsDuration().String(); got != "50ms" {
-		t.Errorf("maxOffset is %s", got)
+		t.Errorf("maxOffset is %s, want 50ms", got)
 	}
-	if got := full(t)[4].GetUser().Spec.Role; got != provisionrv1.Role_ROLE_VIEWER {
-		t.Errorf("role is %v", got)
+	if got := fullManifest(t)[4].GetUser().Spec.Role; got != provisionrv1.Role_ROLE_VIEWER {
+		t.Errorf("role is %v, want viewer", got)
 	}
 	if pool.Services[1].Enabled == nil || *pool.Services[1].Enabled {
-		t.Error("enabled: false is not the same as nothing")
+		t.Error("enabled is unset or true, want an explicit false")
 	}
 	if pool.Variables["note"] != "shared by two" {
-		t.Errorf("the alias came out as %q", pool.Variables["note"])
+		t.Errorf(`the aliased variable is %q, want "shared by two"`, pool.Variables["note"])
 	}
 }
 
-// What Manifest writes is what Parse read.
+// Parsing the output of Manifest gives the original objects, without their output-only fields.
 func TestManifestRoundTrip(t *testing.T) {
-	objects := full(t)
+	objects := fullManifest(t)
 	objects[0].GetPool().Metadata.Uid = "u"
 	objects[0].GetPool().Status = &provisionrv1.PoolStatus{Ready: 1}
 	text, err := spec.Manifest(objects...)
@@ -82,7 +82,7 @@ func TestManifestRoundTrip(t *testing.T) {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
-	if diff := cmp.Diff(full(t), again, protocmp.Transform()); diff != "" {
+	if diff := cmp.Diff(fullManifest(t), again, protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -103,7 +103,7 @@ func TestMarshalShowsOutput(t *testing.T) {
 	}
 	js, err := spec.MarshalJSON(machine)
 	if err != nil || !json.Valid(js) || !strings.Contains(string(js), `"phase": "ready"`) {
-		t.Errorf("%s %v", js, err)
+		t.Errorf("MarshalJSON = %s, %v; want valid JSON with the phase ready", js, err)
 	}
 }
 
@@ -118,7 +118,7 @@ func TestDefaultIsIdempotentAndValid(t *testing.T) {
 			Firewall: &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "http", Ports: []string{"80"}, From: []string{"any"}}}},
 		},
 	}}}
-	objects := append(full(t), minimal)
+	objects := append(fullManifest(t), minimal)
 	for _, o := range objects {
 		spec.Default(o)
 		once := proto.Clone(o)
@@ -131,19 +131,27 @@ func TestDefaultIsIdempotentAndValid(t *testing.T) {
 		}
 	}
 	s := minimal.GetPool().Spec
-	if s.Provider != "local" || s.Zone != "default" || s.Network != "local" || s.Files[0].Mode != "" || s.Files[1].Mode != "" ||
-		!s.Services[0].GetEnabled() || s.Services[1].GetEnabled() || s.Firewall.SshFrom[0] != "any" || s.Safety.BootDeadline.AsDuration().Seconds() != 600 {
-		t.Errorf("defaults: %v", s)
+	for want, ok := range map[string]bool{
+		"provider and network local":       s.Provider == "local" && s.Network == "local",
+		"zone default":                     s.Zone == "default",
+		"no file modes":                    s.Files[0].Mode == "" && s.Files[1].Mode == "",
+		"only the running service enabled": s.Services[0].GetEnabled() && !s.Services[1].GetEnabled(),
+		"ssh from any":                     s.Firewall.SshFrom[0] == "any",
+		"a boot deadline of 600s":          s.Safety.BootDeadline.AsDuration().Seconds() == 600,
+	} {
+		if !ok {
+			t.Errorf("defaults = %v, want %s", s, want)
+		}
 	}
 	if s.MinSize != nil || s.Safety.MaxUnavailable != nil {
-		t.Error("a default that follows size was fixed")
+		t.Error("minSize or maxUnavailable is set, want both unset because they depend on the size")
 	}
 	spec.Default(nil) // an object of no kind has no defaults
 	spec.Default(&provisionrv1.Object{})
 }
 
 func TestValidateTellsObjectAndPath(t *testing.T) {
-	o := full(t)[0]
+	o := fullManifest(t)[0]
 	o.GetPool().Spec.Files[0].Path = "/etc/hosts"
 	o.GetPool().Spec.Safety = &provisionrv1.Safety{SilentAfter: durationpb.New(1)}
 	err := validate(o)
@@ -151,17 +159,17 @@ func TestValidateTellsObjectAndPath(t *testing.T) {
 		"Pool/app: spec.files[0].path: /etc/hosts is managed by Provisionr or the system (machine names come from the cluster's DNS; put other names into a Zone)\n" +
 		"Pool/app: spec.services[0].restartOn[0]: \"/etc/app/app.conf\" is not a file of this pool (declare it in spec.files)"
 	if !errs.Is(err, errs.Invalid) || err.Error() != want {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want %s", err, want)
 	}
 	for _, bad := range []*provisionrv1.Object{nil, {}, {Kind: &provisionrv1.Object_Pool{}}, {Kind: &provisionrv1.Object_Machine{Machine: &provisionrv1.Machine{}}}} {
 		if err := validate(bad); !errs.Is(err, errs.Invalid) {
-			t.Errorf("Validate(%v) = %v", bad, err)
+			t.Errorf("Validate(%v) = %v, want an Invalid error", bad, err)
 		}
 	}
 }
 
 func TestKnownReferences(t *testing.T) {
-	objects := full(t)
+	objects := fullManifest(t)
 	everything := spec.Options{Known: func(string, string) bool { return true }}
 	nothing := spec.Options{Known: func(string, string) bool { return false }}
 	if err := spec.ValidateAll(objects, everything); err != nil {
@@ -170,14 +178,14 @@ func TestKnownReferences(t *testing.T) {
 	err := spec.ValidateAll(objects, nothing)
 	var problems spec.Problems
 	if !errors.As(err, &problems) || len(problems) != 1 || !strings.Contains(problems[0].Message, `no Pool "bastion"`) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want one problem about the missing pool bastion", err)
 	}
 }
 
 func TestDiff(t *testing.T) {
-	before, after := full(t)[0], full(t)[0]
+	before, after := fullManifest(t)[0], fullManifest(t)[0]
 	if changes := spec.Diff(before, after); len(changes) != 0 {
-		t.Errorf("no change gave %v", changes)
+		t.Errorf("diff of equal objects = %v, want none", changes)
 	}
 	s := after.GetPool().Spec
 	s.Size = 5
@@ -200,7 +208,7 @@ func TestDiff(t *testing.T) {
 		t.Error(diff)
 	}
 	if changes := spec.Diff(nil, before); len(changes) < 20 || changes[0].Before != "" {
-		t.Errorf("creation gave %d changes", len(changes))
+		t.Errorf("creation gave %d changes, want at least 20, starting from empty values", len(changes))
 	}
 }
 
@@ -211,7 +219,7 @@ func TestReferencesAcrossFiles(t *testing.T) {
 	}
 	_, err = spec.ParseAll([]spec.Source{{Name: "a.yaml", Data: data}, {Name: "b.yaml", Data: data}}, spec.Options{})
 	if err == nil || !strings.Contains(err.Error(), "Pool app is given twice, first at a.yaml:") || !strings.HasPrefix(err.Error(), "b.yaml:") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want b.yaml reported as a duplicate of a.yaml", err)
 	}
 }
 
@@ -251,7 +259,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// TestSizeNotGiven: leaving the size out is not the same as 0, in a manifest that is read and in one that is written.
+// An omitted size is distinct from size 0, both when a manifest is parsed and when it is written.
+//
 // Safeguard: A manifest without a size does not scale its pool to 0.
 func TestSizeNotGiven(t *testing.T) {
 	for size, keep := range map[string]bool{"": true, "\n  size: 0": false, "\n  size: 2": false} {
@@ -260,13 +269,14 @@ func TestSizeNotGiven(t *testing.T) {
 			t.Fatal(err)
 		}
 		text, err := spec.Manifest(objects...)
-		if got := objects[0].GetPool().Spec.KeepSize; got != keep || err != nil || strings.Contains(string(text), size) != true || strings.Contains(string(text), "size") == keep {
-			t.Errorf("%q: keepSize %t, written as %s, error %v", size, got, text, err)
+		writtenAsGiven := strings.Contains(string(text), size) && strings.Contains(string(text), "size") != keep
+		if got := objects[0].GetPool().Spec.KeepSize; got != keep || err != nil || !writtenAsGiven {
+			t.Errorf("%q: keepSize %t, written as %s, error %v; want keepSize %t and the size as given", size, got, text, err, keep)
 		}
 	}
 }
 
-// What the hints about empty lists say is accepted itself, as is a directory of files that a service is restarted for.
+// The workarounds that the hints about empty lists suggest must be valid. So must a directory in restartOn.
 func TestAdviceIsAccepted(t *testing.T) {
 	_, err := spec.Parse("web.yaml", []byte(`apiVersion: provisionr/v1
 kind: Pool

@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The settings that mean the same for every kind of provider.
+// The names of fields that have the same meaning for every kind of provider.
 const ownerField, regionField = "owner", "region"
 
 // kindField returns the field of ProviderSpec.type that is set, or nil.
@@ -40,7 +40,7 @@ func Cloud(p *provisionrv1.Provider) bool {
 	return n == provisionrv1.ProviderTraits_NETWORKS_CLOUD || n == provisionrv1.ProviderTraits_NETWORKS_CLOUD_OR_MANAGED
 }
 
-// OnHost reports whether a provider's machines, networks and images are on the host of its owner.
+// OnHost reports whether a provider's machines, networks and images are on the host of one server, its [Owner].
 func OnHost(p *provisionrv1.Provider) bool {
 	return Traits(p).GetNetworks() == provisionrv1.ProviderTraits_NETWORKS_HOST
 }
@@ -85,10 +85,10 @@ func settingText(p *provisionrv1.Provider, name string) string {
 // Region returns a cloud provider's region, or "".
 func Region(p *provisionrv1.Provider) string { return settingText(p, regionField) }
 
-// Owner returns the member that a provider is bound to, or "".
+// Owner returns the name of the server on whose host a provider runs, or "".
 func Owner(p *provisionrv1.Provider) string { return settingText(p, ownerField) }
 
-// Bound reports whether providers of this kind run only on their owner.
+// Bound reports whether providers of this kind run on only one server, their [Owner].
 func Bound(p *provisionrv1.Provider) bool {
 	_, f := setting(p, ownerField)
 	return f != nil
@@ -100,11 +100,11 @@ func SetOwner(p *provisionrv1.Provider, member string) {
 	m.Set(f, protoreflect.ValueOfString(member))
 }
 
-// atVendor reports whether a provider calls its vendor's API. A custom endpoint may use any names.
-func atVendor(p *provisionrv1.Provider) bool {
+// usesVendorEndpoint reports whether a provider uses its vendor's own API endpoint. With a custom endpoint, regions and zones may have any names.
+func usesVendorEndpoint(p *provisionrv1.Provider) bool {
 	m, f := setting(p, Traits(p).GetEndpoint())
 	return f == nil || m.Get(f).Message().Interface().(*provisionrv1.Endpoint).GetUrl() == ""
 }
 
-// SmallMachineMiB is the memory of the machine that `provider check` tries: the least with which dnf works.
+// SmallMachineMiB is the memory of the machine that `provider check` asks for. It is the minimum that dnf needs.
 const SmallMachineMiB = 1024

@@ -9,6 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Each kind of provider must declare consistent traits (the features that it supports) in its proto options. It must also mark, with
+// (setting).locates, the fields that determine where its machines are.
 func TestEveryKindDescribesItself(t *testing.T) {
 	kinds := new(provisionrv1.ProviderSpec).ProtoReflect().Descriptor().Oneofs().ByName("type").Fields()
 	for i := range kinds.Len() {

@@ -9,7 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-const typed = `apiVersion: provisionr/v1
+const minimalPool = `apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: web}
 spec:
@@ -17,7 +17,7 @@ spec:
   os: {distribution: debian, release: 12}
 `
 
-// TestAsPeopleTypeIt: what is clear to a person needs neither quotes nor the unit that a field is stored in.
+// Values are accepted as people naturally write them: without quotes, and with units such as 2G or "2 minutes".
 func TestAsPeopleTypeIt(t *testing.T) {
 	for _, tt := range []struct {
 		more string
@@ -46,7 +46,7 @@ func TestAsPeopleTypeIt(t *testing.T) {
 		}},
 		{"  rollout: {healthyFor: 1.5 days}", 36 * time.Hour, func(s *provisionrv1.PoolSpec) any { return s.GetRollout().GetHealthyFor().AsDuration() }},
 	} {
-		text := typed
+		text := minimalPool
 		if strings.HasPrefix(tt.more, "  os:") {
 			text = strings.Replace(text, "  os: {distribution: debian, release: 12}\n", "", 1)
 		}
@@ -62,16 +62,16 @@ func TestAsPeopleTypeIt(t *testing.T) {
 	}
 }
 
-// TestAsEditorsSaveIt: what an editor or a page put into a file is passed over, or named.
+// Artifacts from editors and web pages, such as byte-order marks and no-break spaces, are either ignored or named in the error.
 func TestAsEditorsSaveIt(t *testing.T) {
 	for name, tt := range map[string]struct{ text, want string }{
-		"windows":            {"\ufeff" + strings.ReplaceAll(typed, "\n", "\r\n"), ""},
-		"joined":             {typed + "---\n\ufeff" + strings.Replace(typed, "web", "db", 1), ""},
-		"latin-1":            {typed + "  files: [{path: /etc/motd, content: \"Gr\xfc\xdfe\"}]\n", "web.yaml:7:41: the file is not saved as UTF-8"},
-		"space from a page":  {strings.Replace(typed, "size: 2", "size:\u00a02", 1), "no-break space"},
-		"fence from a page":  {"```yaml\n" + typed + "```\n", "remove the Markdown fence lines"},
-		"tab":                {strings.Replace(typed, "  size", "\tsize", 1), "indented with a tab"},
-		"indent from a page": {strings.Replace(typed, "  size", "\u00a0\u00a0size", 1), "no-break space"},
+		"windows":            {"\ufeff" + strings.ReplaceAll(minimalPool, "\n", "\r\n"), ""},
+		"joined":             {minimalPool + "---\n\ufeff" + strings.Replace(minimalPool, "web", "db", 1), ""},
+		"latin-1":            {minimalPool + "  files: [{path: /etc/motd, content: \"Gr\xfc\xdfe\"}]\n", "web.yaml:7:41: the file is not saved as UTF-8"},
+		"space from a page":  {strings.Replace(minimalPool, "size: 2", "size:\u00a02", 1), "no-break space"},
+		"fence from a page":  {"```yaml\n" + minimalPool + "```\n", "remove the Markdown fence lines"},
+		"tab":                {strings.Replace(minimalPool, "  size", "\tsize", 1), "indented with a tab"},
+		"indent from a page": {strings.Replace(minimalPool, "  size", "\u00a0\u00a0size", 1), "no-break space"},
 	} {
 		_, err := spec.Parse("web.yaml", []byte(tt.text))
 		switch {
@@ -83,7 +83,7 @@ func TestAsEditorsSaveIt(t *testing.T) {
 	}
 }
 
-// TestRecordsGivenWhole: a name with its domain is not served below that domain once more.
+// A record with a fully qualified name is made relative to its zone, so that the domain is not appended twice.
 func TestRecordsGivenWhole(t *testing.T) {
 	const zone = `apiVersion: provisionr/v1
 kind: Zone
@@ -105,6 +105,6 @@ spec:
 		got = append(got, r.GetName())
 	}
 	if strings.Join(got, " ") != "www @ ftp" {
-		t.Errorf("names %q", got)
+		t.Errorf("names = %q, want www, @ and ftp", got)
 	}
 }

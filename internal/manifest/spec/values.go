@@ -29,7 +29,7 @@ func (d *decoder) enum(n *yaml.Node, f protoreflect.FieldDescriptor, path string
 		}
 	}
 	names := EnumNames(f.Enum())
-	d.complain(path, wording.DidYouMean(n.Value, names), "must be %s, not %s", wording.OneOf(names), wording.Describe(n))
+	d.addProblem(path, wording.DidYouMean(n.Value, names), "must be %s, not %s", wording.OneOf(names), wording.Describe(n))
 	return protoreflect.Value{}, false
 }
 
@@ -56,28 +56,28 @@ func (d *decoder) structuredVariable(s *provisionrv1.PoolSpec, name string, node
 	if s.StructuredVariables == nil {
 		s.StructuredVariables = map[string]string{}
 	}
-	s.StructuredVariables[name] = tree.JSON(d.anything(node, path, 0))
-	d.places[under("spec.structuredVariables", name)] = d.places[path]
+	s.StructuredVariables[name] = tree.JSON(d.decodeUntyped(node, path, 0))
+	d.positions[keyPath("spec.structuredVariables", name)] = d.positions[path]
 }
 
-// anything decodes a value that has no schema.
-func (d *decoder) anything(node *yaml.Node, path string, depth int) any {
-	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) || !d.expand(where(node), path, 0, len(node.Value)) {
+// decodeUntyped decodes a value that has no schema.
+func (d *decoder) decodeUntyped(node *yaml.Node, path string, depth int) any {
+	if node = d.resolveAlias(node, path); node == nil || !d.withinDepth(depth, path) || !d.consume(positionOf(node), path, 0, len(node.Value)) {
 		return nil
 	}
 	switch node.Kind {
 	case yaml.SequenceNode:
 		items := []any{}
 		for _, item := range node.Content {
-			items = append(items, d.anything(item, path, depth+1))
+			items = append(items, d.decodeUntyped(item, path, depth+1))
 		}
 		return items
 	case yaml.MappingNode:
 		entries, seen := map[string]any{}, map[string]position{}
 		for pair := range slices.Chunk(node.Content, 2) {
 			name := pair[0].Value
-			if d.expand(where(pair[0]), path, 0, len(name)) && d.freshKey(pair[0], path, path, seen) {
-				entries[name] = d.anything(pair[1], path, depth+1)
+			if d.consume(positionOf(pair[0]), path, 0, len(name)) && d.checkKey(pair[0], path, path, seen) {
+				entries[name] = d.decodeUntyped(pair[1], path, depth+1)
 			}
 		}
 		return entries

@@ -12,13 +12,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Watchable holds the paths of a pool that restartOn, reloadOn and runOn can cover, and with them a service's validate.
+// Watchable is the set of a pool's paths whose changes can trigger an action, through a service's restartOn or reloadOn or a command's
+// runOn. A service's validate command applies to the same paths.
 type Watchable struct {
 	// paths are sorted.
 	paths []string
 	// targets has the absolute target of each link.
 	targets map[string]string
-	// excluded says why the other entries of files cannot be covered.
+	// excluded maps the paths in spec.files that cannot be watched to the reason.
 	excluded map[string]string
 }
 
@@ -50,7 +51,8 @@ func WatchableOf(spec *provisionrv1.PoolSpec) *Watchable {
 	return w
 }
 
-// Covered returns, sorted, the paths at or below any of the names. A link also covers what its target does.
+// Covered returns the sorted paths that are at or below any of names. It follows symbolic links, so watching a link also watches its
+// target.
 func (w *Watchable) Covered(names []string) []string {
 	covered := map[string]bool{}
 	for queue := slices.Clone(names); len(queue) > 0; queue = queue[1:] {
@@ -77,23 +79,23 @@ func (w *Watchable) find(name string) (same, below []string) {
 
 // checkAll checks the list of paths at p.
 func (w *Watchable) checkAll(d *document, p string, files []string) {
-	d.unique(p, len(files), func(i int) (string, string) { return "", files[i] })
+	d.checkUnique(p, len(files), func(i int) (string, string) { return "", files[i] })
 	for i, file := range files {
-		w.check(d, at(p, i), file)
+		w.check(d, indexPath(p, i), file)
 	}
 }
 
-// check checks that the entry at p covers something.
+// check reports a problem at the field p unless file covers at least one watchable path.
 func (w *Watchable) check(d *document, p, file string) {
 	switch same, below := w.find(file); {
 	case len(same)+len(below) > 0:
 	case w.excluded[file] != "":
-		d.complain(p, "name the files that the service reads", "%s %s", wording.Show(file), w.excluded[file])
+		d.addProblem(p, "name the files that the service reads", "%s %s", wording.Show(file), w.excluded[file])
 	default:
 		hint := "declare it in spec.files"
-		if d.left.searches++; d.left.searches <= maxSearches {
+		if d.budget.searches++; d.budget.searches <= maxSearches {
 			hint = cmp.Or(wording.DidYouMean(file, w.paths), hint)
 		}
-		d.complain(p, hint, "%s is not a file of this pool", wording.Show(file))
+		d.addProblem(p, hint, "%s is not a file of this pool", wording.Show(file))
 	}
 }

@@ -8,13 +8,14 @@ import (
 	"sync"
 )
 
-// action is what stands between {{ and }}. It may be in another program's language, so text/template cannot be asked to find it.
+// action is a template action: the text from {{ to }}. It may be written for another program, such as Jinja or Prometheus, so this file
+// scans for actions itself instead of using text/template's parser.
 type action struct {
 	// start and end include the braces. If closed is false, there is no }}, and end is where the search for it stopped.
 	start, end int
 	closed     bool
 	words      []word
-	// assigns is how many of the words come before a := or a =, and declares is true for the former.
+	// assigns is the number of words before a := or =, and declares is true for :=.
 	assigns  int
 	declares bool
 }
@@ -41,7 +42,8 @@ func (a action) escaped() string {
 	return text
 }
 
-// escapesForPool reports whether an action prints the beginning of an action, or one that names something of a pool.
+// escapesForPool reports whether an action in a workflow prints a literal that is meant to become an action of a pool's template, as {{
+// "{{" }} and {{ "{{ .Machine.Name }}" }} do.
 func (a action) escapesForPool() bool {
 	return slices.ContainsFunc(actionsIn(a.escaped()), func(inner action) bool {
 		return !inner.closed || slices.ContainsFunc(inner.words, func(w word) bool { return poolPattern().MatchString(w.text) })
@@ -68,6 +70,8 @@ func actionsIn(text string) (all []action) {
 	}
 }
 
+// scanAction scans the action that begins at start. lastComment is the offset of the last "*/" in text, which avoids searching for the
+// end of an unclosed comment.
 func scanAction(text string, start, lastComment int) action {
 	a := action{start: start, end: start + len("{{")}
 	for a.end < len(text) && text[a.end] != '{' {
@@ -86,7 +90,7 @@ func scanAction(text string, start, lastComment int) action {
 			}
 		case rest[0] == '=' && a.assigns == 0:
 			a.assigns, a.declares = len(a.words), text[a.end-1] == ':'
-		case len(a.words) == 0 && strings.IndexByte("#/^>!&", rest[0]) >= 0: // Mustache's, so {{#if}} begins no block of ours.
+		case len(a.words) == 0 && strings.IndexByte("#/^>!&", rest[0]) >= 0: // A Mustache sigil: {{#if}} is not Go's if.
 			found = rest[:1]
 		default:
 			found = namePattern().FindString(rest)

@@ -13,7 +13,7 @@ const (
 	maxSteps = 500_000
 	// maxWork bounds the bytes of all function arguments and results.
 	maxWork = 64 << 20
-	// maxDepth bounds the nested blocks and template calls. Each takes stack, and a stack that overflows ends the process.
+	// maxDepth limits nested blocks and template calls, because a stack overflow would crash the process.
 	maxDepth = 20_000
 	// maxLookups bounds the product of a template's declarations and uses of variables.
 	maxLookups = 10_000_000
@@ -32,7 +32,7 @@ var (
 
 // Budget bounds the work of all templates that are rendered with it. It is not safe for concurrent use.
 type Budget struct {
-	// Operations is how many are left. One is about the work of reading a field, and the count is the same on every host.
+	// Operations is the remaining budget. One operation is about the cost of reading a field. The count is the same on every host.
 	Operations int
 	// Done ends rendering with context.Canceled when it is closed. It may be nil.
 	Done <-chan struct{}
@@ -50,12 +50,12 @@ func (s *Budget) take(operations int) error {
 	return nil
 }
 
-// rendering is one execution of a template, and what it may still use up.
+// rendering is the state of one execution of a template, including its remaining limits.
 type rendering struct {
 	shared             *Budget
 	steps, work, depth int
-	// marks are the points of the template that count its work.
-	marks map[*byte]*block
+	// marks maps the marker bytes that [rendering.meter] inserts into the template to the cost of the block that each one starts.
+	marks map[*byte]*blockCost
 	// longest is the size of the longest string so far.
 	longest int
 	out     bytes.Buffer
@@ -65,22 +65,22 @@ type rendering struct {
 	// members is Data.Members. listed is set once it was called.
 	members func(pool string) []Member
 	listed  bool
-	// goQuotes, if set, selects the texts that quote escapes as only Go does.
+	// goQuotes, if set, reports whether the function quote should use Go's escapes (strconv.Quote) for a text.
 	goQuotes func(text string) bool
-	// delimiter begins an action; empty for {{. prepare may change the parsed template.
+	// delimiter is the left delimiter of actions, or empty for {{. prepare, if set, may modify the parsed template.
 	delimiter string
 	prepare   func(*template.Template)
 }
 
 func (s *Budget) start(values map[string]string) *rendering {
-	b := &rendering{shared: s, steps: maxSteps, work: maxWork, marks: map[*byte]*block{}}
+	b := &rendering{shared: s, steps: maxSteps, work: maxWork, marks: map[*byte]*blockCost{}}
 	for _, v := range values {
 		b.longest = max(b.longest, len(v))
 	}
 	return b
 }
 
-// spend counts the bytes of a function's argument or result.
+// spend charges n bytes of a function's argument or result against the limits.
 func (b *rendering) spend(n int) error {
 	if b.work -= n; n > MaxOutput || b.work < 0 {
 		return errWork
@@ -89,10 +89,10 @@ func (b *rendering) spend(n int) error {
 	return b.shared.take(n / bytesPerOperation)
 }
 
-// Write takes the template's output, and the marks that meter has put between it.
+// Write receives the template's output. A marker byte is not output: it charges the cost of its block.
 func (b *rendering) Write(p []byte) (int, error) {
 	if len(p) == 1 && b.marks[&p[0]] != nil {
-		return 1, b.enter(b.marks[&p[0]])
+		return 1, b.chargeBlock(b.marks[&p[0]])
 	}
 	if err := b.shared.take(len(p) / bytesPerOperation); err != nil {
 		return 0, err
@@ -103,7 +103,7 @@ func (b *rendering) Write(p []byte) (int, error) {
 	return b.out.Write(p)
 }
 
-func (b *rendering) enter(k *block) error {
+func (b *rendering) chargeBlock(k *blockCost) error {
 	if b.depth += k.depth; b.depth > maxDepth {
 		return errDepth
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
-// costly returns templates that stay within the steps of one rendering, each with much work of one kind in a step.
+// costly returns templates that stay within the limit on loop iterations, but do a lot of one kind of work in each iteration.
 func costly() map[string]string {
 	loop := func(before, body string, n int) string {
 		return before + "{{ range 400000 }}" + strings.Repeat(body, n) + "{{ end }}"
@@ -36,7 +36,7 @@ func manyVariables() tmpl.Data {
 
 func TestEveryKindOfWorkCounts(t *testing.T) {
 	for name, text := range costly() {
-		// This allows for the loop's 400,000 steps alone.
+		// The budget covers the 400,000 iterations themselves, but not the work inside them.
 		budget := tmpl.Budget{Operations: 1_500_000}
 		if err := budget.Check(text, manyVariables()); !errors.Is(err, tmpl.ErrBudget) {
 			t.Errorf("%s: got %v, want %v", name, err, tmpl.ErrBudget)

@@ -6,8 +6,8 @@ import (
 	"text/template"
 )
 
-// Check renders a template for the first and last machine of [Sample] data. Branches that are not taken are only parsed, and so is
-// what follows a failure that real data may not cause.
+// Check validates a template by rendering it for the first and the last machine of [Sample] data. Branches that are not taken are only
+// parsed. It ignores a failure that the sample values may have caused, in which case the rest of the template is only parsed too.
 func (s *Budget) Check(text string, data Data) error {
 	if err := s.checkOne(text, data); err != nil {
 		return err
@@ -23,12 +23,13 @@ func (s *Budget) Check(text string, data Data) error {
 func (s *Budget) checkOne(text string, data Data) error {
 	b := s.startFor(data)
 	_, err := b.render(text, data.visible(), nil)
-	if err == nil || certain(err) {
+	if err == nil || failsWithAnyValue(err) {
 		return err
 	}
-	// The placeholder of a secret is not JSON, that of a zone is no key of the user's map, and other pools are not that large.
-	guessed := b.revealed || b.listed || ReadsZone(text)
-	if guessed && (len(data.structured) > 0 || Newer(text)) {
+	// Sample values can cause false errors: a sample secret is not valid JSON, the sample zone is not a key in the user's map, and
+	// other pools have sample members.
+	usedSampleValues := b.revealed || b.listed || ReadsZone(text)
+	if usedSampleValues && (len(data.structured) > 0 || Newer(text)) {
 		return nil
 	}
 	return err
@@ -46,28 +47,29 @@ func (s *Budget) CheckManifest(text string, dot Run, output Outputs) ([]Piece, e
 }
 
 func checkRun[T any](render func(string, Run, Outputs) (T, error), text string, dot Run, output Outputs) (T, error) {
-	var unknown error
+	var outputErr error
 	result, err := render(text, dot, func(step string) (string, error) {
 		value, err := output(step)
-		unknown = err
+		outputErr = err
 		return value, err
 	})
-	guessed := strings.Contains(text, "output") || strings.Contains(text, ".Params") || strings.Contains(text, ".Machine")
+	usedSampleValues := strings.Contains(text, "output") || strings.Contains(text, ".Params") || strings.Contains(text, ".Machine")
 	// A manifest with other programs' actions does not parse as a whole, so Newer cannot tell.
-	if err != nil && unknown == nil && guessed && (Newer(text) || !parses(text)) && !certain(err) {
+	if err != nil && outputErr == nil && usedSampleValues && (Newer(text) || !parses(text)) && !failsWithAnyValue(err) {
 		return result, nil
 	}
 	return result, err
 }
 
-// certain reports whether an error would occur with any value in the place of a placeholder.
-func certain(err error) bool {
+// failsWithAnyValue reports whether an error would also occur with real values, such as a syntax error or an unknown field.
+func failsWithAnyValue(err error) bool {
 	var executing template.ExecError
 	if !errors.As(err, &executing) || errors.Is(err, errArguments) {
 		return true
 	}
 	where, why, _ := strings.Cut(err.Error(), ">: ")
 	named := strings.Contains(where, ".Vars.") || strings.Contains(where, ".Params.")
-	return named && strings.HasPrefix(why, "map has no entry") ||
-		strings.Contains(executing.Error(), "in type tmpl.") || strings.HasPrefix(why, "wrong number of args")
+	unknownName := named && strings.HasPrefix(why, "map has no entry")
+	unknownField := strings.Contains(executing.Error(), "in type tmpl.")
+	return unknownName || unknownField || strings.HasPrefix(why, "wrong number of args")
 }

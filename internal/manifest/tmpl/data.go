@@ -5,11 +5,11 @@ import (
 	"fmt"
 )
 
-// Data is what a template sees.
+// Data is the input of a pool's templates.
 type Data struct {
 	Machine Machine
 	Pool    Pool
-	// Hardware answers for .Machine. If nil, the machine has 8 CPUs, 16 GiB and eth0.
+	// Hardware supplies .Machine.CPUs, .MemoryMiB and .Interface. If it is nil, the machine has 8 CPUs, 16 GiB and eth0.
 	Hardware Hardware
 	// Zone is the machine's availability zone.
 	Zone string
@@ -19,7 +19,7 @@ type Data struct {
 	Secret func(name string) (string, error)
 	// Members implements the template function members. If nil, calling that is an error.
 	Members func(pool string) []Member
-	// GoQuotes makes quote write what it did up to 0.2.0, which differs for characters that cannot be printed.
+	// GoQuotes makes the function quote use Go's escapes, as it did up to release 0.2.0. They differ only for unprintable characters.
 	GoQuotes bool
 
 	// structured holds the lists and maps, and longest is the length of the longest text in them.

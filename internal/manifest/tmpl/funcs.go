@@ -15,9 +15,10 @@ const (
 	maxWidth = 1_000_000
 )
 
-// funcs are the functions of a template. They replace the built-in ones that could make values of any size.
+// funcs returns the functions that templates can call. It replaces built-in functions that could create arbitrarily large values with
+// versions that enforce the rendering's limits.
 func (b *rendering) funcs() template.FuncMap {
-	one := func(f func(string) string) func(any) (string, error) {
+	meteredUnary := func(f func(string) string) func(any) (string, error) {
 		return func(value any) (string, error) {
 			s, err := asText(value)
 			if err != nil {
@@ -30,7 +31,7 @@ func (b *rendering) funcs() template.FuncMap {
 			return out, b.spend(len(out))
 		}
 	}
-	many := func(f func(...any) string) func(...any) (string, error) {
+	meteredVariadic := func(f func(...any) string) func(...any) (string, error) {
 		return func(args ...any) (string, error) {
 			if err := b.spend(size(args...)); err != nil {
 				return "", err
@@ -42,12 +43,12 @@ func (b *rendering) funcs() template.FuncMap {
 	all := template.FuncMap{
 		"index":  index,
 		"join":   b.join,
-		"upper":  one(strings.ToUpper),
-		"lower":  one(strings.ToLower),
+		"upper":  meteredUnary(strings.ToUpper),
+		"lower":  meteredUnary(strings.ToLower),
 		"quote":  b.quote,
 		"printf": b.printf, secretFunc: b.reveal, membersFunc: b.listMembers,
-		"print": many(fmt.Sprint), "println": many(fmt.Sprintln),
-		"html": many(template.HTMLEscaper), "js": many(template.JSEscaper), "urlquery": many(template.URLQueryEscaper),
+		"print": meteredVariadic(fmt.Sprint), "println": meteredVariadic(fmt.Sprintln),
+		"html": meteredVariadic(template.HTMLEscaper), "js": meteredVariadic(template.JSEscaper), "urlquery": meteredVariadic(template.URLQueryEscaper),
 	}
 	for name, f := range library() {
 		all[name] = func(args ...any) (any, error) { return b.call(f, args) }

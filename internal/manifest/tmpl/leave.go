@@ -7,26 +7,28 @@ import (
 )
 
 const (
-	// ownDelimiter replaces the {{ of the workflow's actions, so that all others are text. YAML does not allow these characters, and there
-	// are two of them, so that errors keep their columns.
+	// ownDelimiter replaces the {{ of the workflow's actions, so that text/template treats all other actions as text. YAML does not
+	// allow these characters. It has the same length as {{, so that errors keep their columns.
 	ownDelimiter = "\x01\x01"
-	// maxPasses bounds how often a manifest is divided anew because a variable turned out to be the pool's.
+	// maxPasses limits how often the actions are classified again because a variable turned out to belong to the pool.
 	maxPasses = 8
-	// wordCost is the cost of dividing one word, in operations of a Budget.
+	// wordCost is the cost of classifying one word, in operations of a Budget.
 	wordCost = 2
 )
 
-// ManifestPieces is Pieces for a manifest that a workflow applies. It executes only the workflow's actions, and leaves those of the pool
-// and of other programs as they are written. In an action that needs both, the workflow's values become constants:
+// ManifestPieces is like [Budget.Pieces], for a manifest that a workflow applies. Such a manifest mixes two levels of templates: the
+// workflow's actions (.Params, output), which run now, and the pool's actions (.Machine, secret), which run later on each machine.
+// ManifestPieces executes only the former, and leaves the actions of the pool and of other programs unchanged. In an action that uses
+// both, the workflow's values become constants:
 //
 //	{{ add .Machine.Index .Params.base }}   gives   {{ add .Machine.Index "100" }}
 func (s *Budget) ManifestPieces(text string, dot Run, output Outputs) ([]Piece, error) {
 	actions, shared := actionsIn(text), map[string]bool{}
 	byHand := slices.ContainsFunc(actions, action.escapesForPool)
-	var d *divider
+	var d *actionSplitter
 	for range maxPasses {
 		known := len(shared)
-		d = &divider{text: text, shared: shared, byHand: byHand}
+		d = &actionSplitter{text: text, shared: shared, escapedManually: byHand}
 		for _, a := range actions {
 			if err := s.take(wordCost * (1 + len(a.words)) * (1 + (len(d.variables)+len(d.blocks))/variablesPerOperation)); err != nil {
 				return nil, positioned(err)
@@ -43,11 +45,12 @@ func (s *Budget) ManifestPieces(text string, dot Run, output Outputs) ([]Piece, 
 	return s.pieces(d.out.String(), ownDelimiter, dot, output)
 }
 
-// owner is who executes an action, or provides a word of it.
+// owner says which level of template an action or one of its words belongs to. An action is classified by the highest owner among its
+// words.
 type owner int
 
 const (
-	// anyone provides constants and known functions, and nobody unknown ones.
+	// anyone is the owner of constants and known functions, and nobody of unknown functions.
 	anyone owner = iota
 	nobody
 	workflow
@@ -71,23 +74,23 @@ type variable struct {
 	depth int
 }
 
-// divider rewrites a manifest into a template that has only the workflow's actions.
-type divider struct {
+// actionSplitter rewrites a manifest into a template that has only the workflow's actions.
+type actionSplitter struct {
 	text string
-	// shared has the names of the variables that the pool assigns to. They are the pool's from their declaration on.
+	// shared contains the variables that the pool's actions assign to. They belong to the pool from their declaration on.
 	shared map[string]bool
-	// byHand means that the manifest escapes the pool's actions itself, so {{ "{{ .Name }}" }} may be one of them.
-	byHand    bool
-	blocks    []openBlock
-	variables []variable
+	// escapedManually is true if the author escapes the pool's actions manually, so that {{ "{{ .Name }}" }} may be meant for the pool.
+	escapedManually bool
+	blocks          []openBlock
+	variables       []variable
 	// defined has the quoted names of the workflow's templates.
 	defined []string
 	out     strings.Builder
 	copied  int
 }
 
-// add takes the next action, and returns what is wrong with it, or "".
-func (d *divider) add(a action) (problem string) {
+// add processes the next action. It returns an error message, or "".
+func (d *actionSplitter) add(a action) (problem string) {
 	if !a.closed {
 		if strings.HasPrefix(a.keyword(), ".Params") {
 			return "unclosed action"
@@ -105,8 +108,9 @@ func (d *divider) add(a action) (problem string) {
 		d.copyTo(a.start)
 		d.out.WriteString(ownDelimiter)
 		d.copied += len("{{")
-		// An escape of another program's action becomes a value, which arrives as it is whether or not the pool renders its field.
-		if inner := actionsIn(a.escaped()); !d.byHand && len(inner) > 0 && inner[0].escaped() == "" {
+		// For an escaped action of another program, "and $ X" turns the constant X into a value. Values are escaped as needed, so the
+		// text reaches the machine unchanged whether or not the pool renders that field.
+		if inner := actionsIn(a.escaped()); !d.escapedManually && len(inner) > 0 && inner[0].escaped() == "" {
 			d.copyTo(a.words[0].at)
 			d.out.WriteString("and $ ")
 		}
@@ -116,13 +120,13 @@ func (d *divider) add(a action) (problem string) {
 	return d.track(a, who)
 }
 
-func (d *divider) copyTo(offset int) {
+func (d *actionSplitter) copyTo(offset int) {
 	d.out.WriteString(d.text[d.copied:offset])
 	d.copied = offset
 }
 
 // ownerOfAction returns workflow or pool.
-func (d *divider) ownerOfAction(a action) owner {
+func (d *actionSplitter) ownerOfAction(a action) owner {
 	switch keyword := a.keyword(); {
 	case keyword == "define" || keyword == "block":
 		// The text of a field is indented, so a definition at the start of a line is part of the manifest.
@@ -138,23 +142,23 @@ func (d *divider) ownerOfAction(a action) owner {
 	case keyword == "", len(a.words) == 1 && functions()[keyword]: // As in Jinja's {{ index }}.
 		return pool
 	}
-	most := anyone
+	highest := anyone
 	for i, w := range a.words {
 		switch {
 		case i >= a.assigns || !a.declares:
-			most = max(most, d.ownerOfWord(w))
+			highest = max(highest, d.ownerOfWord(w))
 		case d.shared[w.text]:
 			return pool
 		}
 	}
-	if most == workflow || most == anyone && !d.inPool(0) {
+	if highest == workflow || (highest == anyone && !d.inPool(0)) {
 		return workflow
 	}
 	return pool
 }
 
-// ownerOfBlock returns the owner of the block that a keyword continues, if it is such a keyword.
-func (d *divider) ownerOfBlock(keyword string) (_ owner, continues bool) {
+// ownerOfBlock returns the owner of the block that an else, end, break or continue belongs to. continues is false for other keywords.
+func (d *actionSplitter) ownerOfBlock(keyword string) (_ owner, continues bool) {
 	leaves := keyword == "break" || keyword == "continue"
 	if !leaves && keyword != "else" && keyword != "end" {
 		return anyone, false
@@ -167,7 +171,7 @@ func (d *divider) ownerOfBlock(keyword string) (_ owner, continues bool) {
 	return pool, true
 }
 
-func (d *divider) ownerOfWord(w word) owner {
+func (d *actionSplitter) ownerOfWord(w word) owner {
 	head, fields, _ := strings.Cut(w.text, ".")
 	field, _, _ := strings.Cut(fields, ".")
 	switch {
@@ -187,7 +191,7 @@ func (d *divider) ownerOfWord(w word) owner {
 	return nobody
 }
 
-func (d *divider) ownerOfField(field string, ofDot bool) owner {
+func (d *actionSplitter) ownerOfField(field string, ofDot bool) owner {
 	switch field {
 	case "Params", "Run", "Workflow", "Param", "Parameters": // The last two are mistakes, which must not reach the pool unnoticed.
 		return workflow
@@ -203,7 +207,7 @@ func (d *divider) ownerOfField(field string, ofDot bool) owner {
 }
 
 // variable returns the latest declaration of a name. One that has none is another program's, such as Prometheus's $labels.
-func (d *divider) variable(name string) variable {
+func (d *actionSplitter) variable(name string) variable {
 	for _, v := range slices.Backward(d.variables) {
 		if v.name == name {
 			return v
@@ -213,15 +217,17 @@ func (d *divider) variable(name string) variable {
 }
 
 // inPool reports whether one of the open blocks, from that depth on, is the pool's.
-func (d *divider) inPool(depth int) bool {
+func (d *actionSplitter) inPool(depth int) bool {
 	return slices.ContainsFunc(d.blocks[depth:], func(b openBlock) bool { return b.owner == pool })
 }
 
-// inline makes the workflow print its values into an action of the pool.
-func (d *divider) inline(a action) (problem string) {
+// inline rewrites an action of the pool so that the workflow's values in it are replaced by constants.
+func (d *actionSplitter) inline(a action) (problem string) {
 	for i := a.assigns; i < len(a.words); i++ {
 		w := a.words[i]
-		if d.ownerOfWord(w) != workflow || w.text == outputFunc && i == 0 && !strings.HasPrefix(d.text[w.at:], `output "`) {
+		// A leading "output" without a quoted name is not a call of the workflow's function.
+		foreignOutput := w.text == outputFunc && i == 0 && !strings.HasPrefix(d.text[w.at:], `output "`)
+		if d.ownerOfWord(w) != workflow || foreignOutput {
 			continue
 		}
 		end := w.at + len(w.text)
@@ -239,8 +245,8 @@ func (d *divider) inline(a action) (problem string) {
 	return ""
 }
 
-// track follows the blocks and variables.
-func (d *divider) track(a action, who owner) (problem string) {
+// track updates the open blocks and the declared variables after an action.
+func (d *actionSplitter) track(a action, who owner) (problem string) {
 	last := len(d.blocks) - 1
 	switch keyword := a.keyword(); {
 	case slices.Contains([]string{"if", "range", "with", "define", "block"}, keyword) && len(a.words) > 1:

@@ -15,12 +15,13 @@ import (
 	sprig "github.com/go-task/slim-sprig/v3"
 )
 
-// function is a function of the library. It must be pure, and must not change its arguments, so that no value can contain itself.
+// function is a Helm-compatible template function. It must be pure and must not modify its arguments, so that no value can become
+// cyclic.
 type function struct {
 	// do is the Go function. Arguments are converted to the types of its parameters.
 	do any
-	// bound returns the bytes that a call makes or reads, given the converted arguments. It is needed if they can be more than a few
-	// times those of the arguments.
+	// bound estimates the bytes that a call allocates or reads, given the converted arguments. It is required if that can be more than
+	// a few times the size of the arguments.
 	bound func(args []any) int
 	// picks is set if the function returns a part of its arguments without reading the lists and maps among them.
 	picks bool
@@ -31,15 +32,15 @@ type function struct {
 var library = sync.OnceValue(func() map[string]function {
 	from := sprig.GenericFuncMap()
 	split := function{do: from["splitList"], bound: func(a []any) int { return elementSize * strings.Count(a[1].(string), a[0].(string)) }}
-	indented := func(a []any) int { return times(a[0].(int), 1+strings.Count(a[1].(string), "\n")) }
+	indented := func(a []any) int { return cappedProduct(a[0].(int), 1+strings.Count(a[1].(string), "\n")) }
 	all := map[string]function{
-		"add": {do: whole((*big.Int).Add)}, "sub": {do: whole((*big.Int).Sub)}, "mul": {do: whole((*big.Int).Mul)},
-		"div": {do: dividing((*big.Int).Quo)}, "mod": {do: dividing((*big.Int).Rem)},
+		"add": {do: integerFunc((*big.Int).Add)}, "sub": {do: integerFunc((*big.Int).Sub)}, "mul": {do: integerFunc((*big.Int).Mul)},
+		"div": {do: divisionFunc((*big.Int).Quo)}, "mod": {do: divisionFunc((*big.Int).Rem)},
 		"min":  {do: func(first int, more ...int) int { return slices.Min(append(more, first)) }},
 		"max":  {do: func(first int, more ...int) int { return slices.Max(append(more, first)) }},
-		"addf": {do: fractional((*big.Rat).Add)}, "subf": {do: fractional((*big.Rat).Sub)},
-		"mulf": {do: fractional((*big.Rat).Mul)}, "divf": {do: fractional((*big.Rat).Quo)},
-		"int": {do: rounding(math.Trunc)}, "ceil": {do: rounding(math.Ceil)}, "round": {do: rounding(math.Round)},
+		"addf": {do: decimalFunc((*big.Rat).Add)}, "subf": {do: decimalFunc((*big.Rat).Sub)},
+		"mulf": {do: decimalFunc((*big.Rat).Mul)}, "divf": {do: decimalFunc((*big.Rat).Quo)},
+		"int": {do: roundingFunc(math.Trunc)}, "ceil": {do: roundingFunc(math.Ceil)}, "round": {do: roundingFunc(math.Round)},
 
 		defaultFunc: {do: orDefault, picks: true},
 		"ternary":   {do: from["ternary"], picks: true},
@@ -47,19 +48,19 @@ var library = sync.OnceValue(func() map[string]function {
 
 		"split": split, "splitList": split,
 		"indent": {do: from["indent"], bound: indented}, "nindent": {do: from["nindent"], bound: indented},
-		"repeat":  {do: from["repeat"], bound: func(a []any) int { return times(a[0].(int), len(a[1].(string))) }},
-		"replace": {do: from["replace"], bound: replaced},
+		"repeat":  {do: from["repeat"], bound: func(a []any) int { return cappedProduct(a[0].(int), len(a[1].(string))) }},
+		"replace": {do: from["replace"], bound: replacementSize},
 		"trimAll": {do: from["trimAll"], bound: func(a []any) int { return size(a[0]) * size(a[1]) / bytesPerOperation }},
 		"b64dec":  {do: fromBase64},
 
 		"toJson": {do: from["mustToRawJson"]}, "toPrettyJson": {do: from["mustToPrettyJson"]},
 		"toYaml": {do: toYAML}, "fromJson": {do: fromJSON},
 
-		"until":   {do: from["until"], bound: func(a []any) int { return times(a[0].(int), elementSize) }},
+		"until":   {do: from["until"], bound: func(a []any) int { return cappedProduct(a[0].(int), elementSize) }},
 		"without": {do: from["mustWithout"], bound: func(a []any) int { return size(a[0]) * len(a) / bytesPerOperation }},
 		"first":   {do: from["mustFirst"]}, "last": {do: from["mustLast"]}, "rest": {do: from["mustRest"]},
 		"append": {do: from["mustAppend"]}, "has": {do: from["mustHas"]},
-		"concat": {do: slices.Concat[[]any]}, "uniq": {do: unique}, "dict": {do: pairs},
+		"concat": {do: slices.Concat[[]any]}, "uniq": {do: unique}, "dict": {do: makeDict},
 		"keys": {do: func(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }},
 	}
 	for name := range strings.FieldsSeq("trim trimPrefix trimSuffix contains hasPrefix hasSuffix toString b64enc sha256sum list") {
@@ -72,15 +73,15 @@ var library = sync.OnceValue(func() map[string]function {
 	return all
 })
 
-// times multiplies a count that a template gives by a size, without overflow. A negative count is too large.
-func times(count, size int) int { return int(min(uint(count), MaxOutput+1)) * size }
+// cappedProduct multiplies a count from a template by a size, without overflow. It treats a negative count as too large.
+func cappedProduct(count, size int) int { return int(min(uint(count), MaxOutput+1)) * size }
 
-func replaced(args []any) int {
+func replacementSize(args []any) int {
 	old, with, text := args[0].(string), args[1].(string), args[2].(string)
 	return strings.Count(text, old) * len(with)
 }
 
-// call runs a function of the library. Its arguments and bound count before it allocates.
+// call runs a library function. It charges the size of the arguments and f.bound against the limits before the function can allocate.
 func (b *rendering) call(f function, args []any) (any, error) {
 	do := reflect.ValueOf(f.do)
 	if err := b.shared.take(libraryCost); err != nil {
@@ -122,7 +123,7 @@ func convertAll(f reflect.Type, args []any) (in []reflect.Value, err error) {
 	if f.IsVariadic() {
 		fixed--
 	}
-	if len(args) < fixed || len(args) > fixed && !f.IsVariadic() {
+	if len(args) < fixed || (len(args) > fixed && !f.IsVariadic()) {
 		return nil, fmt.Errorf("%w: want %d, got %d", errArguments, fixed, len(args))
 	}
 	for i := range args {
@@ -177,7 +178,7 @@ func unique(list []any) []any {
 	})
 }
 
-func pairs(args ...any) (map[string]any, error) {
+func makeDict(args ...any) (map[string]any, error) {
 	m := map[string]any{}
 	for pair := range slices.Chunk(args, 2) {
 		key, err := asText(pair[0])

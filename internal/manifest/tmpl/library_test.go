@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
-func structured(t testing.TB) tmpl.Data {
+func structuredSample(t testing.TB) tmpl.Data {
 	t.Helper()
 	data := sample()
 	for name, text := range map[string]string{
@@ -47,7 +47,7 @@ func TestValuesAndFunctions(t *testing.T) {
 		"[{{ index .Vars `gone` }}] {{ eq (index .Vars `gone`) `` }} {{ index `a` 0 }}": "[] true 97",
 		"{{ .Machine }}": "{zk-1 zk-1.provisionr.internal 1 192.0.2.1 zk m-aaaaaaaaaaaaaaaa}",
 	} {
-		if got, err := tmpl.Render(text, structured(t)); err != nil || string(got) != want {
+		if got, err := tmpl.Render(text, structuredSample(t)); err != nil || string(got) != want {
 			t.Errorf("Render(%q) = %q, %v, want %q", text, got, err, want)
 		}
 	}
@@ -70,7 +70,7 @@ func TestFunctionsFailOnBadInput(t *testing.T) {
 		"{{ set (dict) `a` 1 }}":              "not defined",
 		"{{ secret `a` | b64enc | int }}":     "the reason is hidden",
 	} {
-		if got, err := tmpl.Render(text, structured(t)); err == nil || !strings.Contains(err.Error(), want) {
+		if got, err := tmpl.Render(text, structuredSample(t)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Render(%q) = %q, %v, want an error with %q", text, got, err, want)
 		}
 	}
@@ -100,6 +100,8 @@ func TestLimitsHoldBeforeFunctionsAllocate(t *testing.T) {
 	}
 }
 
+// Check renders with sample values. It must accept a template that fails only because of those samples (true), and reject one that
+// would fail with any values (false).
 func TestPlaceholdersFailOnlyBadTemplates(t *testing.T) {
 	for text, good := range map[string]bool{
 		"{{ (secret `a` | b64dec | fromJson).user }}":                      true,
@@ -111,7 +113,7 @@ func TestPlaceholdersFailOnlyBadTemplates(t *testing.T) {
 		"{{ secret `a` | trim 1 }}":                  false,
 		"{{ secret `a` | repeat 1000000 }}":          false,
 	} {
-		if err := (&tmpl.Budget{Operations: 1_000_000}).Check(text, structured(t)); (err == nil) != good {
+		if err := (&tmpl.Budget{Operations: 1_000_000}).Check(text, structuredSample(t)); (err == nil) != good {
 			t.Errorf("Check(%q) = %v, want it to pass: %v", text, err, good)
 		}
 	}
@@ -121,7 +123,7 @@ func TestBadStructuredVariablesAreRefused(t *testing.T) {
 	deep := strings.Repeat("[", 200) + strings.Repeat("]", 200)
 	for name, text := range map[string]string{"port": "[]", "open": "[", "two": "[] []", "number": "1", "deep": deep} {
 		if data := sample(); data.AddStructured(name, text) == nil {
-			t.Errorf("the variable %s was accepted", name)
+			t.Errorf("the variable %s was accepted, want an error", name)
 		}
 	}
 }

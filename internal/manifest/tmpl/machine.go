@@ -2,7 +2,8 @@ package tmpl
 
 import "fmt"
 
-// Hardware is what only a machine itself can tell. It is asked only for templates that read it, and its answers must be stable.
+// Hardware provides the facts that only the machine itself knows. Its methods are called only if a template uses them, and must return
+// stable results.
 type Hardware interface {
 	CPUs() (int, error)
 	MemoryMiB() (int, error)
@@ -17,7 +18,7 @@ func (sampleHardware) CPUs() (int, error)         { return 8, nil }
 func (sampleHardware) MemoryMiB() (int, error)    { return 16384, nil }
 func (sampleHardware) Interface() (string, error) { return "eth0", nil }
 
-// Machine is the machine that the file is for.
+// Machine is the template value .Machine: the machine for which a file is rendered.
 type Machine struct {
 	// Name is the slot name, such as zk-1. FQDN has no trailing dot.
 	Name, FQDN string

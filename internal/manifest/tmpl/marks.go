@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// marks are the functions with which a workflow says that a value is more than one.
+// marks are the template functions that change how a workflow's value is escaped. Normally a value is escaped as one unit. asIs inserts
+// it unescaped, asList escapes each comma-separated item, and asPath each path segment.
 var marks = map[string]Kind{"asIs": pasted, "asList": listed, "asPath": slashed}
 
 // Marked reports whether a template uses asIs, asList or asPath.
@@ -14,7 +15,7 @@ func Marked(text string) bool {
 	return slices.ContainsFunc(actionsIn(text), func(a action) bool { return len(a.words) > 1 && slices.ContainsFunc(a.words, isMark) })
 }
 
-// parts returns the pieces that a marked value stands for, or else the value itself.
+// parts expands the result of asIs, asList or asPath into literal text and values to escape. It returns any other piece unchanged.
 func (p Piece) parts() []Piece {
 	switch p.Kind {
 	case pasted:
@@ -34,6 +35,7 @@ func (p Piece) parts() []Piece {
 	return []Piece{p}
 }
 
+// separated returns values as pieces, with a literal separator between them.
 func separated(values []string, separator string) (pieces []Piece) {
 	for _, value := range values {
 		pieces = append(pieces, Piece{Text: separator}, Piece{Text: value, Kind: Plain})

@@ -24,41 +24,43 @@ func (b *rendering) listMembers(pool string) ([]Member, error) {
 	return list, b.spend(len(list))
 }
 
-// ReadsMembers reports whether a template may read .Pool.Members, in whatever branch. When in doubt, it does.
+// ReadsMembers reports whether a template may read .Pool.Members in any branch. If it cannot tell, it returns true.
 func ReadsMembers(text string) bool {
 	trees, ok := parseAll(text)
 	return !ok || slices.ContainsFunc(trees, func(t *parse.Tree) bool { return readsMembers(t.Root, true) })
 }
 
-// readsMembers reports whether a node selects the members, or takes a value that holds them. whole says that dot may be all the data.
-func readsMembers(n parse.Node, whole bool) (reads bool) {
-	branch := func(b *parse.BranchNode, wholeInside bool) bool {
-		return readsMembers(b.Pipe, whole) || readsMembers(b.List, wholeInside) || readsMembers(b.ElseList, whole)
+// readsMembers reports whether a node uses .Pool.Members or a value that contains it. dotIsRoot is true if dot may be the template's
+// root data.
+func readsMembers(n parse.Node, dotIsRoot bool) (reads bool) {
+	branch := func(b *parse.BranchNode, dotIsRootInside bool) bool {
+		return readsMembers(b.Pipe, dotIsRoot) || readsMembers(b.List, dotIsRootInside) || readsMembers(b.ElseList, dotIsRoot)
 	}
 	switch n := n.(type) {
 	case *parse.ListNode:
-		return n != nil && slices.ContainsFunc(n.Nodes, func(child parse.Node) bool { return readsMembers(child, whole) })
+		return n != nil && slices.ContainsFunc(n.Nodes, func(child parse.Node) bool { return readsMembers(child, dotIsRoot) })
 	case *parse.IfNode:
-		return branch(&n.BranchNode, whole)
+		return branch(&n.BranchNode, dotIsRoot)
 	case *parse.RangeNode:
 		return branch(&n.BranchNode, false)
 	case *parse.WithNode:
 		return branch(&n.BranchNode, false)
 	}
 	walk(n, func(c, _ *parse.CommandNode) {
-		reads = reads || slices.ContainsFunc(c.Args, func(word parse.Node) bool { return holdsMembers(word, whole) })
+		reads = reads || slices.ContainsFunc(c.Args, func(word parse.Node) bool { return containsMembers(word, dotIsRoot) })
 	})
 	return reads
 }
 
-// holdsMembers looks only at words that start from all the data. Any other value was taken from such a word.
-func holdsMembers(word parse.Node, whole bool) bool {
+// containsMembers reports whether an operand is the root data, .Pool or .Pool.Members. It checks only operands that start at the root,
+// because every other value was derived from such an operand.
+func containsMembers(word parse.Node, dotIsRoot bool) bool {
 	var path []string
 	switch n := word.(type) {
 	case *parse.DotNode:
-		return whole
+		return dotIsRoot
 	case *parse.FieldNode:
-		if path = n.Ident; !whole {
+		if path = n.Ident; !dotIsRoot {
 			return false
 		}
 	case *parse.VariableNode:
@@ -68,5 +70,8 @@ func holdsMembers(word parse.Node, whole bool) bool {
 	default:
 		return false
 	}
-	return len(path) == 0 || path[0] == "Pool" && (len(path) == 1 || path[1] == "Members")
+	if len(path) == 0 {
+		return true
+	}
+	return path[0] == "Pool" && (len(path) == 1 || path[1] == "Members")
 }

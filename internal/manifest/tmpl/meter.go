@@ -7,7 +7,7 @@ import (
 	"text/template/parse"
 )
 
-// What things cost, in operations of a Budget. BenchmarkBudget shows how long the dearest of each kind takes.
+// Costs, in operations of a [Budget]. BenchmarkBudget measures the most expensive template of each kind.
 const (
 	parseCost = 200
 	callCost  = 5
@@ -23,39 +23,43 @@ const (
 	variablesPerOperation = 32
 )
 
-// block is what one pass through a loop's body or a template costs, without the loops and calls in it. All branches count.
-type block struct {
+// blockCost is the cost of one pass through a loop body or a template, excluding nested loops and called templates. It includes all
+// branches.
+type blockCost struct {
 	steps, operations int
-	// operands counts those of comparisons and look-ups, which take longer for long strings.
+	// operands counts the operands of comparisons and lookups, which take longer for long strings.
 	operands int
 	// depth is how far a template's blocks nest. It is negative at the template's end, and 0 for a loop.
 	depth int
 }
 
-// meter puts a mark at the start of every loop body and template, so that neither a loop without output nor a recursion can go on for long.
+// meter instruments a parsed template so that its execution can be limited, which text/template does not support. It inserts a marker
+// at the start of every loop body and template. Writing the marker charges that block's cost, so even a loop without output or an
+// endless recursion is stopped.
 func (b *rendering) meter(t *template.Template) {
 	for _, defined := range t.Templates() {
 		if defined.Tree == nil || defined.Root == nil {
 			continue
 		}
-		m, whole := &measure{rendering: b}, &block{steps: 1}
+		m, whole := &costEstimator{rendering: b}, &blockCost{steps: 1}
 		m.add(defined.Root, whole, 0)
 		whole.depth = m.deepest
-		defined.Root.Nodes = slices.Concat(b.mark(whole), defined.Root.Nodes, b.mark(&block{depth: -m.deepest}))
+		defined.Root.Nodes = slices.Concat(b.mark(whole), defined.Root.Nodes, b.mark(&blockCost{depth: -m.deepest}))
 	}
 }
 
-// mark returns a text that Write recognizes by its address. Unlike a function, it is cheap and no template can name it.
-func (b *rendering) mark(k *block) []parse.Node {
+// mark returns a one-byte text node that [rendering.Write] recognizes by its address. That is cheaper than a function call, and no
+// template can forge it.
+func (b *rendering) mark(k *blockCost) []parse.Node {
 	text := make([]byte, 1)
 	b.marks[&text[0]] = k
 	return []parse.Node{&parse.TextNode{NodeType: parse.NodeText, Text: text}}
 }
 
-// rangeFunc names beginLoop. It is a keyword, so no template can call it.
+// rangeFunc is the name under which beginLoop is registered. It is a keyword, so no template can call it.
 const rangeFunc = "range"
 
-// beginLoop passes on what a loop ranges over, and counts the sorting of a map.
+// beginLoop returns the value that a loop ranges over unchanged. For a map, it charges the cost of sorting the keys.
 func (b *rendering) beginLoop(over reflect.Value) (reflect.Value, error) {
 	if over.Kind() != reflect.Map {
 		return over, nil
@@ -63,15 +67,15 @@ func (b *rendering) beginLoop(over reflect.Value) (reflect.Value, error) {
 	return over, b.shared.take(callCost * over.Len())
 }
 
-// measure walks one template.
-type measure struct {
+// costEstimator computes the costs of the blocks in one template.
+type costEstimator struct {
 	*rendering
-	// declared is the cost of passing over the variables so far, times variablesPerOperation.
+	// declared is the cost of searching the variables declared so far, times variablesPerOperation. deepest is the maximum nesting.
 	declared, deepest int
 }
 
 // add adds the cost of a node to its block. A loop's body becomes a block of its own.
-func (m *measure) add(node parse.Node, k *block, depth int) {
+func (m *costEstimator) add(node parse.Node, k *blockCost, depth int) {
 	m.deepest = max(m.deepest, depth)
 	switch n := node.(type) {
 	case *parse.ListNode:
@@ -91,7 +95,7 @@ func (m *measure) add(node parse.Node, k *block, depth int) {
 		k.operations += callCost
 		m.addAll(k, depth, n.Pipe, n.ElseList)
 		n.Pipe.Cmds = append(n.Pipe.Cmds, command(n.Pipe.Pos, rangeFunc))
-		body := &block{steps: 1, operations: loopCost}
+		body := &blockCost{steps: 1, operations: loopCost}
 		m.add(n.List, body, depth)
 		n.List.Nodes = append(m.mark(body), n.List.Nodes...)
 	case *parse.PipeNode:
@@ -117,13 +121,13 @@ func (m *measure) add(node parse.Node, k *block, depth int) {
 	}
 }
 
-func (m *measure) addAll(k *block, depth int, nodes ...parse.Node) {
+func (m *costEstimator) addAll(k *blockCost, depth int, nodes ...parse.Node) {
 	for _, n := range nodes {
 		m.add(n, k, depth)
 	}
 }
 
-func (m *measure) addPipe(pipe *parse.PipeNode, k *block, depth int) {
+func (m *costEstimator) addPipe(pipe *parse.PipeNode, k *blockCost, depth int) {
 	k.operations++
 	for _, v := range pipe.Decl {
 		m.declared += 1 + len(v.Ident[0])/64

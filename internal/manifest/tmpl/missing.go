@@ -14,7 +14,8 @@ const (
 	optionalFunc = "optional"
 )
 
-// orDefault is the function default. Unlike Helm's it keeps 0 and false, as it keeps the variables "0" and "false".
+// orDefault implements the template function default. Unlike Helm's, it does not replace 0 and false, for consistency with the string
+// variables "0" and "false".
 func orDefault(fallback, value any) any {
 	switch v := reflect.ValueOf(value); v.Kind() {
 	case reflect.String, reflect.Slice, reflect.Map:
@@ -25,7 +26,8 @@ func orDefault(fallback, value any) any {
 	return value
 }
 
-// allowMissing lets the value that is given to default be missing, in `.Vars.a | default 1` and in `default 1 .Vars.a`.
+// allowMissing rewrites `.Vars.a | default 1` and `default 1 .Vars.a` so that a missing key yields the default. Elsewhere a missing key
+// is an error.
 func allowMissing(t *template.Template) {
 	for _, defined := range t.Templates() {
 		if defined.Tree == nil {

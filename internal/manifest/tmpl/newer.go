@@ -51,7 +51,7 @@ func parseAll(text string) ([]*parse.Tree, bool) {
 	return slices.Collect(maps.Values(defined)), true
 }
 
-// selects reports whether a word may select one of these fields of the machine. Only .Vars.NAME and .Params.NAME are known not to.
+// selects reports whether an operand may refer to one of the given fields of .Machine. Only .Vars.NAME and .Params.NAME are ruled out.
 func selects(word parse.Node, fields ...string) bool {
 	var path []string
 	switch n := word.(type) {

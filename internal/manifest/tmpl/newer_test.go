@@ -6,6 +6,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
+// Newer must detect the functions and .Machine fields that release 0.2.0 lacks, wherever they occur in a valid template.
 func TestNewer(t *testing.T) {
 	for text, want := range map[string]bool{
 		"add .Machine.CPUs": false,

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// The arithmetic is our own because the library's takes what is not a number for 0, and lets results overflow.
+// Templates do not use sprig's arithmetic functions, because those treat non-numbers as 0 and overflow silently.
 
 var (
 	errRange = errors.New("the result is out of range")
@@ -34,8 +34,8 @@ func asFloat(value any) (float64, error) {
 	return f, nil
 }
 
-// whole applies an operation of package big from left to right.
-func whole(operation func(z, x, y *big.Int) *big.Int) func(int, int, ...int) (int, error) {
+// integerFunc returns a template function that applies an integer operation to its arguments from left to right, and fails on overflow.
+func integerFunc(operation func(z, x, y *big.Int) *big.Int) func(int, int, ...int) (int, error) {
 	return func(first, second int, more ...int) (int, error) {
 		z := big.NewInt(int64(first))
 		for _, n := range append([]int{second}, more...) {
@@ -47,18 +47,18 @@ func whole(operation func(z, x, y *big.Int) *big.Int) func(int, int, ...int) (in
 	}
 }
 
-// dividing is whole for an operation whose second operand must not be 0.
-func dividing(operation func(z, x, y *big.Int) *big.Int) func(int, int) (int, error) {
+// divisionFunc is like integerFunc, for an operation whose second operand must not be 0.
+func divisionFunc(operation func(z, x, y *big.Int) *big.Int) func(int, int) (int, error) {
 	return func(a, b int) (int, error) {
 		if b == 0 {
 			return 0, errZero
 		}
-		return whole(operation)(a, b)
+		return integerFunc(operation)(a, b)
 	}
 }
 
-// fractional applies an operation of package big to the numbers as they are written, so that 0.29 times 100 is 29.
-func fractional(operation func(z, x, y *big.Rat) *big.Rat) func(float64, float64) (decimal, error) {
+// decimalFunc returns a template function that applies an operation to exact decimal values, so that 0.29 times 100 is 29.
+func decimalFunc(operation func(z, x, y *big.Rat) *big.Rat) func(float64, float64) (decimal, error) {
 	exact := func(f float64) *big.Rat {
 		r, _ := new(big.Rat).SetString(decimal(f).String())
 		return r
@@ -72,7 +72,7 @@ func fractional(operation func(z, x, y *big.Rat) *big.Rat) func(float64, float64
 	}
 }
 
-func rounding(round func(float64) float64) func(float64) (int, error) {
+func roundingFunc(round func(float64) float64) func(float64) (int, error) {
 	return func(f float64) (int, error) {
 		if math.Abs(f) >= 1<<53 { // Beyond this, a float64 has lost digits.
 			return 0, errRange

@@ -28,13 +28,14 @@ const (
 	JS
 	// Code is a value written as a constant, inside an action that is left for the pool.
 	Code
-	// pasted, listed and slashed are the results of marks. They become other kinds when they are printed.
+	// pasted, listed and slashed are the results of asIs, asList and asPath. They are expanded into other kinds when they are printed.
 	pasted
 	listed
 	slashed
 )
 
-// Piece is a part of a rendered text.
+// Piece is a part of a rendered template: either the author's literal text or an inserted value. Keeping them apart lets package fill
+// escape each value for its context, such as JSON or a URL.
 type Piece struct {
 	Text string
 	Kind Kind
@@ -57,21 +58,22 @@ func (s *Budget) Pieces(text string, dot Run, output Outputs) ([]Piece, error) {
 
 func (s *Budget) pieces(text, delimiter string, dot Run, output Outputs) ([]Piece, error) {
 	b, funcs := s.startRun(dot, output)
-	c := &cutter{rendering: b, encodings: map[encoded]Piece{}}
-	b.delimiter, b.prepare = delimiter, c.watch
+	c := &pieceRecorder{rendering: b, encodings: map[encoded]Piece{}}
+	b.delimiter, b.prepare = delimiter, c.instrument
 	c.addEncoders(funcs)
 	if _, err := b.render(text, dot, funcs); err != nil {
 		return nil, err
 	}
-	c.cut()
+	c.flushLiteral()
 	return c.pieces, nil
 }
 
-// encoded is the result of a function that encodes. It has a type of its own, so that a parameter with the same text is not taken for it.
+// encoded is the result of an encoding function such as quote. It is a distinct type, so that a parameter with the same text is not
+// mistaken for already encoded.
 type encoded string
 
-// cutter divides the output of a rendering into pieces.
-type cutter struct {
+// pieceRecorder divides the output of a rendering into pieces.
+type pieceRecorder struct {
 	*rendering
 	encodings map[encoded]Piece
 	pieces    []Piece
@@ -82,8 +84,8 @@ type cutter struct {
 // printedFunc is added after parsing, so no template can name it.
 const printedFunc = "printed"
 
-// watch ends every action that prints a value with a call of printed.
-func (c *cutter) watch(t *template.Template) {
+// instrument appends a call of printed to every action that prints a non-constant value.
+func (c *pieceRecorder) instrument(t *template.Template) {
 	var visit func(nodes ...parse.Node)
 	visit = func(nodes ...parse.Node) {
 		for _, node := range nodes {
@@ -99,7 +101,7 @@ func (c *cutter) watch(t *template.Template) {
 			case *parse.WithNode:
 				visit(n.List, n.ElseList)
 			case *parse.ActionNode:
-				if len(n.Pipe.Decl) == 0 && !constant(n.Pipe) {
+				if len(n.Pipe.Decl) == 0 && !isConstant(n.Pipe) {
 					n.Pipe.Cmds = append(n.Pipe.Cmds, command(n.Pos, printedFunc))
 				}
 			}
@@ -113,7 +115,7 @@ func (c *cutter) watch(t *template.Template) {
 	t.Funcs(template.FuncMap{printedFunc: c.printed})
 }
 
-func constant(pipe *parse.PipeNode) bool {
+func isConstant(pipe *parse.PipeNode) bool {
 	varies := false
 	walk(pipe, func(c, _ *parse.CommandNode) {
 		for _, word := range c.Args {
@@ -129,34 +131,35 @@ func constant(pipe *parse.PipeNode) bool {
 }
 
 // printed records a value, and returns it for the template to write next.
-func (c *cutter) printed(value any) string {
-	c.cut()
+func (c *pieceRecorder) printed(value any) string {
+	c.flushLiteral()
 	p := c.pieceOf(value)
 	c.pieces, c.done = append(c.pieces, p.parts()...), c.done+len(p.Text)
 	return p.Text
 }
 
-// cut adds the text that was written since the last value.
-func (c *cutter) cut() {
+// flushLiteral adds the text that was written since the last value.
+func (c *pieceRecorder) flushLiteral() {
 	if rest := c.out.Bytes()[c.done:]; len(rest) > 0 {
 		c.pieces, c.done = append(c.pieces, Piece{Text: string(rest)}), c.out.Len()
 	}
 }
 
-func (c *cutter) pieceOf(value any) Piece {
+func (c *pieceRecorder) pieceOf(value any) Piece {
 	if e, ok := value.(encoded); ok && c.encodings[e].Kind != Literal {
 		return c.encodings[e]
 	}
 	return Piece{Text: fmt.Sprint(value), Kind: Plain}
 }
 
-func (c *cutter) remember(p Piece) encoded {
+func (c *pieceRecorder) remember(p Piece) encoded {
 	c.encodings[encoded(p.Text)] = p
 	return encoded(p.Text)
 }
 
-// addEncoders adds versions of the functions that encode, or that keep an encoding, whose results say so.
-func (c *cutter) addEncoders(funcs template.FuncMap) {
+// addEncoders replaces the encoding functions, such as quote and toJson, with versions that record the encoding of their result. It
+// also makes indent, nindent and trim preserve that record.
+func (c *pieceRecorder) addEncoders(funcs template.FuncMap) {
 	quote := func(value any) (any, error) {
 		text, err := c.quote(value)
 		return c.remember(Piece{Text: text, Kind: Quoted, Data: fmt.Sprint(value)}), err
@@ -167,7 +170,7 @@ func (c *cutter) addEncoders(funcs template.FuncMap) {
 			return quote(args[0])
 		}
 		text, err := c.printf(format, args...)
-		// A path or query that the author puts together from escaped parts is complete.
+		// If all arguments are URL-escaped already, the result needs no further escaping.
 		if len(args) > 0 && !slices.ContainsFunc(args, func(a any) bool { return c.pieceOf(a).Kind != Query }) {
 			return c.remember(Piece{Text: text, Kind: Query}), err
 		}
@@ -215,11 +218,11 @@ func (c *cutter) addEncoders(funcs template.FuncMap) {
 	wrap("trim", func(given Piece, _ []any) Piece { return given })
 }
 
-// codeFunc names code.
+// codeFunc is the name under which the method code is available to templates.
 const codeFunc = "forPool"
 
-// code writes a value as an operand of a pool's template.
-func (c *cutter) code(value any) (encoded, error) {
+// code formats a workflow's value as a constant in Go template syntax, for insertion into a pool's template.
+func (c *pieceRecorder) code(value any) (encoded, error) {
 	var text string
 	var err error
 	switch value.(type) {

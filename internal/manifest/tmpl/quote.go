@@ -9,10 +9,11 @@ import (
 	"unicode/utf8"
 )
 
-// ErrNotText is the cause of a failure to write bytes that are not UTF-8, for which JSON and YAML have no spelling.
+// ErrNotText is returned for bytes that are not UTF-8, which JSON and YAML cannot represent.
 var ErrNotText = errors.New("the value is not UTF-8 text: encode it with b64enc")
 
-// Quote returns a text in double quotes that Go, JSON and YAML all read as that text. It is strconv.Quote wherever that achieves this.
+// Quote returns text as a double-quoted string that Go, JSON and YAML all parse back to the same text. The result equals
+// strconv.Quote's wherever that is valid in all three.
 func Quote(text string) (string, error) {
 	if !utf8.ValidString(text) {
 		return "", ErrNotText
@@ -31,7 +32,7 @@ func Quote(text string) (string, error) {
 	return `"` + out.String() + `"`, nil
 }
 
-// quote is the function quote.
+// quote implements the template function quote.
 func (b *rendering) quote(value any) (string, error) {
 	text, err := asText(value)
 	if err == nil {

@@ -11,13 +11,15 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// readers are the parsers that the manual names.
+// readers are the parsers that must be able to read the output of quote.
 var readers = map[string]func(quoted string) (string, error){
 	"Go":   strconv.Unquote,
 	"JSON": func(quoted string) (text string, err error) { return text, json.Unmarshal([]byte(quoted), &text) },
 	"YAML": func(quoted string) (text string, err error) { return text, yaml.Unmarshal([]byte(quoted), &text) },
 }
 
+// checkQuote checks that every reader parses the quoted text back to the original. Wherever strconv.Quote, which earlier releases used,
+// already achieved that, the output must be unchanged.
 func checkQuote(t *testing.T, text string) {
 	t.Helper()
 	quoted, err := Render("{{ quote .Vars.v }}", Data{Vars: map[string]string{"v": text}})

@@ -17,7 +17,7 @@ func TestReadsMembers(t *testing.T) {
 	} {
 		for _, text := range texts {
 			if ReadsMembers(text) != want {
-				t.Errorf("%s: want %t", text, want)
+				t.Errorf("ReadsMembers(%s) = %t, want %t", text, !want, want)
 			}
 		}
 	}

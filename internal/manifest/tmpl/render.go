@@ -65,7 +65,7 @@ func (s *Budget) Text(text string, dot Run, output Outputs) (string, error) {
 	return string(out), err
 }
 
-// OldText is Text with the quote of 0.2.0, which wrote Go's escapes.
+// OldText is like Text, but the function quote uses Go's escapes, as it did in release 0.2.0.
 func (s *Budget) OldText(text string, dot Run, output Outputs) (string, error) {
 	b, funcs := s.startRun(dot, output)
 	funcs["quote"] = func(value any) (string, error) {
@@ -82,7 +82,7 @@ func (s *Budget) OldText(text string, dot Run, output Outputs) (string, error) {
 // outputFunc is the name of the function that gives the output of an earlier step.
 const outputFunc = "output"
 
-// startRun begins the rendering of a workflow's template, and returns the functions that only those have.
+// startRun begins the rendering of a workflow's template, and returns the additional functions that workflows have.
 func (s *Budget) startRun(dot Run, output Outputs) (*rendering, template.FuncMap) {
 	b := s.start(nil)
 	b.longest = longestIn(dot.Params)
@@ -148,8 +148,8 @@ var (
 	})
 )
 
-// inWords describes a Go type in an error of text/template to someone who writes a manifest.
-func inWords(goType string) string {
+// describeGoType describes a Go type in an error of text/template to someone who writes a manifest.
+func describeGoType(goType string) string {
 	switch {
 	case strings.HasPrefix(goType, " in type"):
 		return ""
@@ -161,6 +161,7 @@ func inWords(goType string) string {
 	return "an object"
 }
 
+// positioned converts an error from text/template into an [Error] with a line, a column and a message without Go type names.
 func positioned(err error) *Error {
 	for _, bound := range []error{errOutput, errSteps, errWork, errDepth, errVariables, ErrBudget, context.Canceled} {
 		if errors.Is(err, bound) {
@@ -171,7 +172,7 @@ func positioned(err error) *Error {
 	if m == nil {
 		return &Error{Line: 1, Message: strings.TrimPrefix(err.Error(), "template: "), cause: err}
 	}
-	e := &Error{cause: err, Message: goType().ReplaceAllStringFunc(executing().ReplaceAllString(m[3], "$1: "), inWords)}
+	e := &Error{cause: err, Message: goType().ReplaceAllStringFunc(executing().ReplaceAllString(m[3], "$1: "), describeGoType)}
 	e.Line, _ = strconv.Atoi(m[1])
 	if m[2] != "" {
 		column, _ := strconv.Atoi(m[2]) // text/template counts bytes from 0

@@ -57,7 +57,7 @@ func TestErrors(t *testing.T) {
 	}
 }
 
-// cpu returns the CPU time that the process has used, which a busy machine does not change.
+// cpu returns the CPU time that the process has used. Unlike wall time, it does not depend on the host's load.
 func cpu(t *testing.T) time.Duration {
 	t.Helper()
 	var used syscall.Rusage
@@ -90,10 +90,10 @@ func TestBounds(t *testing.T) {
 			start := cpu(t)
 			out, err := tmpl.Render(text, sample())
 			if err == nil {
-				t.Fatalf("rendered %d bytes", len(out))
+				t.Fatalf("rendered %d bytes, want an error", len(out))
 			}
 			if took := cpu(t) - start; took > 10*time.Second {
-				t.Errorf("took %v of CPU time", took)
+				t.Errorf("took %v of CPU time, want at most 10s", took)
 			}
 		})
 	}
@@ -123,7 +123,7 @@ func FuzzRender(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		out, err := tmpl.Render(text, sample())
 		if len(out) > tmpl.MaxOutput || (err != nil && out != nil) {
-			t.Errorf("%d bytes, %v", len(out), err)
+			t.Errorf("got %d bytes and error %v, want at most MaxOutput, and none with an error", len(out), err)
 		}
 	})
 }

@@ -38,7 +38,7 @@ func references(text, function string) []string {
 	return names
 }
 
-// reveal is the function secret.
+// reveal implements the template function secret.
 func (b *rendering) reveal(name string) (string, error) {
 	if b.secret == nil {
 		return "", errNoSecrets
@@ -82,7 +82,7 @@ func literalArguments(t *template.Template, function string) ([]string, error) {
 				if literal, ok := c.Args[len(c.Args)-1].(*parse.StringNode); ok && hasOneArgument {
 					names[literal.Text] = true
 				} else if bad == nil {
-					bad = misuse(defined.Tree, c, function)
+					bad = nonLiteralError(defined.Tree, c, function)
 				}
 			}
 		})
@@ -93,7 +93,7 @@ func literalArguments(t *template.Template, function string) ([]string, error) {
 	return slices.Sorted(maps.Keys(names)), nil
 }
 
-func misuse(tree *parse.Tree, n parse.Node, function string) *Error {
+func nonLiteralError(tree *parse.Tree, n parse.Node, function string) *Error {
 	example := map[string]string{secretFunc: `secret "db-password"`, membersFunc: `members "db"`}[function]
 	where, context := tree.ErrorContext(n)
 	return positioned(errors.New("template: " + where + ": <" + context + ">: " + function + " takes one name in quotes, for example " + example))

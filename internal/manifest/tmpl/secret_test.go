@@ -31,7 +31,7 @@ func TestSecret(t *testing.T) {
 		"{{ with $x := secret `db` }}{{ $x }}{{ end }}":       "hunter2",
 	} {
 		if got, err := tmpl.Render(text, data); err != nil || string(got) != want {
-			t.Errorf("Render(%q) = %q, %v", text, got, err)
+			t.Errorf("Render(%q) = %q, %v, want %q", text, got, err, want)
 		}
 	}
 	for text, want := range map[string]string{
@@ -51,14 +51,14 @@ func TestSecret(t *testing.T) {
 		}
 	}
 	if _, err := tmpl.Render(`{{ secret "none" }}`, data); !errors.Is(err, errUnset) {
-		t.Errorf("the cause is lost: %v", err)
+		t.Errorf("got %v, want it to wrap errUnset", err)
 	}
 	if _, err := tmpl.Render(`{{ secret "db" }}`, tmpl.Data{}); err == nil {
-		t.Error("a secret out of nowhere")
+		t.Error("rendering a secret without Data.Secret succeeded, want an error")
 	}
 }
 
-// An error goes to logs and events, so it must not tell what a secret is.
+// Errors go to logs and events, so they must not reveal a secret's value.
 func TestErrorsKeepSecrets(t *testing.T) {
 	data := withSecrets(map[string]string{"db": "hunter2"})
 	for _, text := range []string{
@@ -69,11 +69,11 @@ func TestErrorsKeepSecrets(t *testing.T) {
 		_, err := tmpl.Render(text, data)
 		for e := err; e != nil; e = errors.Unwrap(e) {
 			if strings.Contains(strings.ToLower(e.Error()), "hunter2") {
-				t.Errorf("Render(%q): %v", text, e)
+				t.Errorf("Render(%q): the error reveals the secret: %v", text, e)
 			}
 		}
 		if err == nil {
-			t.Errorf("Render(%q) is no error", text)
+			t.Errorf("Render(%q) succeeded, want an error", text)
 		}
 	}
 }

@@ -13,13 +13,14 @@ import (
 const (
 	// maxNesting bounds the lists and maps inside each other in one value.
 	maxNesting = 100
-	// elementSize is what an element of a list or map counts for, in addition to its content.
+	// elementSize is the overhead, in bytes, that is charged for each element of a list or map.
 	elementSize = 16
 )
 
 var errNesting = fmt.Errorf("lists and maps nest more than %d deep", maxNesting)
 
-// null is a value that is not there. As a nil map it is false, has no elements and is null in JSON, and it prints as nothing.
+// null is a missing value in a template. Being a nil map, it is false, has no elements and is null in JSON. It prints as an empty
+// string.
 type null map[string]any
 
 func (null) String() string { return "" }
@@ -89,11 +90,12 @@ func fromJSON(text string) (any, error) {
 	if strings.TrimSpace(text[decoder.InputOffset():]) != "" {
 		return nil, errors.New("the value is not JSON: there is more after its end")
 	}
-	return adopt(value, 0)
+	return toTemplateValue(value, 0)
 }
 
-// adopt gives decoded JSON the types of templates. A number stays a json.Number if it would not print as it was written, such as 1.10.
-func adopt(value any, depth int) (_ any, err error) {
+// toTemplateValue converts decoded JSON to the types that templates use. A number stays a json.Number if it would not print as it was written,
+// such as 1.10.
+func toTemplateValue(value any, depth int) (_ any, err error) {
 	if depth > maxNesting {
 		return nil, errNesting
 	}
@@ -109,13 +111,13 @@ func adopt(value any, depth int) (_ any, err error) {
 		}
 	case []any:
 		for i := range v {
-			if v[i], err = adopt(v[i], depth+1); err != nil {
+			if v[i], err = toTemplateValue(v[i], depth+1); err != nil {
 				return nil, err
 			}
 		}
 	case map[string]any:
 		for key := range v {
-			if v[key], err = adopt(v[key], depth+1); err != nil {
+			if v[key], err = toTemplateValue(v[key], depth+1); err != nil {
 				return nil, err
 			}
 		}
@@ -123,7 +125,7 @@ func adopt(value any, depth int) (_ any, err error) {
 	return value, nil
 }
 
-// size is about the number of bytes that printing args takes, numbers apart. It stops counting above MaxOutput.
+// size estimates the bytes that printing args would take, ignoring numbers. It stops counting above MaxOutput.
 func size(args ...any) int {
 	n := 0
 	for _, a := range args {
@@ -132,7 +134,8 @@ func size(args ...any) int {
 	return n
 }
 
-// addSize counts a value as often as it is contained, and with the indentation of its depth, as it would be written out.
+// addSize adds the printed size of value to n, including its indentation. A value that is referenced several times is counted each
+// time.
 func addSize(n int, value any, depth int) int {
 	if n > MaxOutput || depth > maxNesting {
 		return MaxOutput + 1
@@ -167,7 +170,7 @@ func addSize(n int, value any, depth int) int {
 	return min(n, MaxOutput+1)
 }
 
-// composite reports whether a value holds any number of others.
+// composite reports whether a value is or contains a list or map, and so can be arbitrarily large.
 func composite(value any) bool {
 	switch value.(type) {
 	case visible, Pool, []Member, Run, map[string]any, []any, []string, []int:
@@ -190,7 +193,7 @@ func describe(value any) string {
 	return fmt.Sprintf("%.40q", fmt.Sprint(value))
 }
 
-// asText returns a value that is neither a list nor a map as it prints.
+// asText returns the printed form of a scalar value. It fails for lists and maps.
 func asText(value any) (string, error) {
 	if composite(value) || value == nil {
 		return "", fmt.Errorf("%s is not text", describe(value))
@@ -201,7 +204,7 @@ func asText(value any) (string, error) {
 	return fmt.Sprint(value), nil
 }
 
-// asBool also takes true and false as text, which is what plain variables are.
+// asBool converts a value to a bool. It accepts the strings "true" and "false" too, because plain variables are strings.
 func asBool(value any) (bool, error) {
 	if text, _ := asText(value); text == "true" || text == "false" {
 		return text == "true", nil

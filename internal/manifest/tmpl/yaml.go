@@ -16,7 +16,7 @@ func toYAML(value any) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var out limited
+	var out limitedWriter
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
 	if err := encoder.Encode(node); err != nil {
@@ -37,17 +37,19 @@ func asNode(value any) (*yaml.Node, error) {
 	return yamlNode(value), nil
 }
 
-// limited stops the encoder early, because it indents every line of a text as deep as that is nested.
-type limited struct{ text strings.Builder }
+// limitedWriter is a writer that fails above MaxOutput. The encoder's output can be much larger than its input, because it indents every line
+// of a deeply nested string.
+type limitedWriter struct{ text strings.Builder }
 
-func (l *limited) Write(p []byte) (int, error) {
+func (l *limitedWriter) Write(p []byte) (int, error) {
 	if l.text.Len()+len(p) > MaxOutput {
 		return 0, errWork
 	}
 	return l.text.Write(p)
 }
 
-// yamlNode orders keys by their bytes, as range does. The encoder's own order is not total, so it could differ between renderings.
+// yamlNode converts a value to a YAML node, with map keys sorted bytewise. The encoder's own order is not total, so it could differ
+// between renderings.
 func yamlNode(value any) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode}
 	switch v := value.(type) {

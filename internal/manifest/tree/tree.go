@@ -35,7 +35,7 @@ func Stamp(node *yaml.Node, file string) *yaml.Node {
 // File returns the file that [Stamp] recorded.
 func File(node *yaml.Node) string { return node.FootComment }
 
-// Text returns a string that has the position of another node.
+// Text returns a string node with the same file and position as the node at.
 func Text(value string, at *yaml.Node) *yaml.Node {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: StringTag, Value: value, Line: at.Line, Column: at.Column, FootComment: at.FootComment}
 }
@@ -98,7 +98,8 @@ func EntryName(entry *yaml.Node) string {
 	return cmp.Or(Child(entry, "name").Value, Child(entry, "path").Value)
 }
 
-// PartName tells apart the entries of files that give parts of one path. It is empty for a whole file.
+// PartName returns a name that distinguishes entries of spec.files which edit different lines or blocks of the same file. It returns ""
+// for an entry that manages a whole file.
 func PartName(entry *yaml.Node) string {
 	switch {
 	case Has(entry, "block", "marker"):
@@ -124,7 +125,8 @@ func Structured(node *yaml.Node) bool {
 	return node.Kind == yaml.SequenceNode || node.Kind == yaml.MappingNode
 }
 
-// WriteJSON writes a tree without aliases in its own order. A scalar that is not tagged as a string must be JSON already.
+// WriteJSON writes a node as JSON, preserving the order of keys. The node must contain no aliases, and a scalar that is not tagged as a
+// string must already be valid JSON.
 func WriteJSON(out *bytes.Buffer, n *yaml.Node) {
 	switch n.Kind {
 	case yaml.MappingNode:

@@ -50,7 +50,8 @@ func ParseJSON(text string) (value any, ok bool) {
 	return nil, false
 }
 
-// FoldVariables returns a pool with its structuredVariables under variables, where manifests have them. write is [YAML] or [Whole].
+// FoldVariables returns a pool with its structuredVariables (lists and maps, stored as JSON) moved under variables, where manifests
+// write them. write converts each value, and is [YAML] or [Whole].
 func FoldVariables(pool *yaml.Node, write func(value any) *yaml.Node) *yaml.Node {
 	spec := Child(pool, "spec")
 	if !Has(spec, "structuredVariables") {

@@ -1,4 +1,5 @@
-// Package waveplan divides machines into the waves of a rollout or a workflow, for servers and the command line alike.
+// Package waveplan divides machines into waves, the batches in which a rollout or a workflow processes them. Each wave is a number or a
+// percentage of the machines, and the last one repeats as needed. The servers and the CLI both use this package.
 package waveplan
 
 import (
@@ -9,13 +10,14 @@ import (
 // defaultWaves are one machine, then all others.
 var defaultWaves = []string{"1", "100%"}
 
-// UpTo returns how many of size machines have the change after the next wave, if has of them have it now.
-func UpTo(waves []string, size, has int) int {
+// UpTo returns how many of size machines will have a change after the next wave, given that done of them already have it. For example,
+// with the waves ["1", "25%"] and 8 machines, successive results are 1, 3, 5, 7 and 8.
+func UpTo(waves []string, size, done int) int {
 	if len(waves) == 0 {
 		waves = defaultWaves
 	}
 	sum := 0
-	for i := 0; sum <= has && sum < size; i++ {
+	for i := 0; sum <= done && sum < size; i++ {
 		sum += waveSize(waves[min(i, len(waves)-1)], size)
 	}
 	return min(sum, size)
@@ -26,7 +28,7 @@ func Count(waves []string, size int) int {
 	return Number(waves, size, size)
 }
 
-// waveSize returns how many machines a wave has: 10% of five is one.
+// waveSize returns the number of machines in a wave, at least 1. Percentages are rounded up.
 func waveSize(wave string, size int) int {
 	text, percent := strings.CutSuffix(wave, "%")
 	n, err := strconv.Atoi(text)
@@ -39,10 +41,10 @@ func waveSize(wave string, size int) int {
 	return max(1, n)
 }
 
-// Number returns the wave, from 1, that brings a change to has of size machines.
-func Number(waves []string, size, has int) int {
+// Number returns the number of the wave, counting from 1, after which done of size machines have the change.
+func Number(waves []string, size, done int) int {
 	n := 0
-	for reached := 0; reached < min(has, size); n++ {
+	for reached := 0; reached < min(done, size); n++ {
 		reached = UpTo(waves, size, reached)
 	}
 	return n

@@ -33,7 +33,7 @@ type differ struct {
 
 // entry is a child of a mapping or list.
 type entry struct {
-	// step leads to it from its parent, and is unique among its siblings.
+	// step is its part of the field path, such as ".size" or "[nginx]". It is unique among its siblings.
 	step string
 	// name is that of a list item, if it has one.
 	name string
@@ -87,7 +87,7 @@ func (d *differ) compare(before, after *yaml.Node, path string) {
 		return
 	}
 	was, is := byStep(old), byStep(now)
-	if old != nil && now != nil && d.reordered(path, kept(old, is), kept(now, was), len(now)) {
+	if old != nil && now != nil && d.reordered(path, commonSteps(old, is), commonSteps(now, was), len(now)) {
 		d.compareValues(itemNames(old), itemNames(now), path)
 	}
 	for _, e := range old {
@@ -116,8 +116,8 @@ func (d *differ) reordered(path string, old, now []string, size int) bool {
 	return !slices.Equal(old, now)
 }
 
-// kept returns the steps of the entries that are also in other.
-func kept(entries []entry, other map[string]*yaml.Node) (steps []string) {
+// commonSteps returns the steps of the entries that are also in other.
+func commonSteps(entries []entry, other map[string]*yaml.Node) (steps []string) {
 	for _, e := range entries {
 		if other[e.step] != nil {
 			steps = append(steps, e.step)

@@ -1,4 +1,4 @@
-// Package foreign knows what Ansible, cloud-init and Compose call the things that manifests name differently.
+// Package foreign provides hints for users who write a field name or value from Ansible, cloud-init or Docker Compose in a manifest.
 package foreign
 
 import (
@@ -6,9 +6,10 @@ import (
 	"strings"
 )
 
-// row is one thing that is said differently.
+// row maps other tools' names for a setting to the equivalent in a manifest.
 type row struct {
-	// in lists the messages, and theirs the names in lower case without _ and -. Both are separated by spaces.
+	// in lists the proto messages to which the row applies. theirs lists the other tools' names, in lower case without _ and -. Both
+	// are separated by spaces.
 	in, theirs string
 	// ours is our field in the same message, if there is one. If hint is empty, the hint is to write that field.
 	ours, hint string
@@ -123,7 +124,7 @@ func Value(field, value string) string {
 	return ""
 }
 
-// Shape returns the hint for a field whose value is a string, list or object where another of these belongs, or "".
+// Shape returns the hint for a field whose value has the wrong YAML type, such as a string instead of an object, or "".
 func Shape(field string) string {
 	switch field {
 	case "provisionr.v1.PoolSpec.commands":

@@ -1,5 +1,5 @@
-// Package scalar reads the single values of manifests: text, numbers with their units, booleans and durations. Its errors complete a
-// sentence that begins with the field's path, and may have a hint.
+// Package scalar parses the scalar values of manifests: strings, numbers with units, booleans and durations. Its error messages are
+// meant to follow the field's path, as in "must be a number", and may have a hint.
 package scalar
 
 import (

@@ -22,8 +22,8 @@ type Fault struct {
 	Message, Hint string
 }
 
-// Documents returns the documents that are not empty, up to the first fault, stamped with the file's name. It goes on for as long as
-// more, which is given their number so far, returns true.
+// Documents returns the non-empty YAML documents of a file, up to the first error. Each node is tagged with the file's name. Before
+// each document it calls more with the count so far, and stops if that returns false.
 func Documents(file string, data []byte, more func(count int) bool) (found []*yaml.Node, _ *Fault) {
 	normal, fault := normalizeEncoding(data)
 	if fault != nil {

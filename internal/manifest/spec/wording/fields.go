@@ -15,6 +15,7 @@ const (
 	LocaleHint   = "for example de_DE.UTF-8 or C.UTF-8"
 )
 
+// requiredHint returns the hint for a required field that is missing, or "".
 func requiredHint(f protoreflect.FieldDescriptor) string {
 	if f.Parent().Name() == "Window" {
 		return `for example {from: "22:00", to: "04:00"}`
@@ -50,9 +51,11 @@ func requiredHint(f protoreflect.FieldDescriptor) string {
 	}[f.Name()]
 }
 
-// patternWords describes a pattern violation without quoting the pattern.
-func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key bool) (message, hint string, ok bool) {
-	words := map[protoreflect.FullName][2]string{
+// describePatternViolation returns a readable message and hint for a value that does not match its field's regular expression. key is true if the
+// value is a map key. ok is false if there is no specific message for the field.
+func describePatternViolation(f protoreflect.FieldDescriptor, value, pattern string, key bool) (message, hint string, ok bool) {
+	// Each entry is a message and a hint. A name that ends in "=" applies to the values of a map field, instead of its keys.
+	messages := map[protoreflect.FullName][2]string{
 		"Repository.uris":              {"is not an http or https URL", ""},
 		"Package.name":                 {"is not a package name", `lower-case letters, digits, "+", "-" and "."; a version goes into version:`},
 		"Package.version":              {"is not a package version", `for example "3.8.0-11+deb12u2"`},
@@ -118,9 +121,9 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		"Spot.max_price":               {"is not an hourly price", `for example "0.045", without a currency symbol`},
 	}
 	name := protoreflect.FullName(f.Parent().Name() + "." + f.Name())
-	w, ok := words[name+"="]
+	w, ok := messages[name+"="]
 	if !ok || !f.IsMap() || key {
-		w, ok = words[name]
+		w, ok = messages[name]
 	}
 	if ok {
 		return Show(value) + " " + w[0], w[1], true
@@ -133,7 +136,7 @@ func patternWords(f protoreflect.FieldDescriptor, value, pattern string, key boo
 		}
 		return fmt.Sprintf("%s is not a DNS label", Show(value)), hint, true
 	case key && f.Name() == "structured_variables":
-		return patternWords(f.ContainingMessage().Fields().ByName("variables"), value, pattern, key)
+		return describePatternViolation(f.ContainingMessage().Fields().ByName("variables"), value, pattern, key)
 	case pattern == namePattern, f.Name() == "owner", f.Name() == "group":
 		return fmt.Sprintf("%s is not an account name", Show(value)), "lower-case letters, digits, dots, _ and -, beginning with a letter", true
 	}

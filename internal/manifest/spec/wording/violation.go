@@ -18,14 +18,14 @@ const (
 	namePattern  = "^[a-z_][a-z0-9_.-]{0,31}$"
 )
 
-// Violation says how the value of a field breaks one of its annotated rules.
+// Violation returns a readable message and a hint for a violation of a field's protovalidate rule.
 func Violation(v *protovalidate.Violation, field protoreflect.FieldDescriptor) (message, hint string) {
 	rule, value := v.Proto.GetRuleId(), fmt.Sprint(v.FieldValue.Interface())
 	if value == "" && (rule == "string.in" || rule == "string.min_len") && !field.IsList() {
 		return "is missing", requiredHint(field)
 	}
 	if strings.HasSuffix(rule, ".pattern") {
-		if message, hint, ok := patternWords(field, value, v.RuleValue.String(), v.Proto.GetForKey()); ok {
+		if message, hint, ok := describePatternViolation(field, value, v.RuleValue.String(), v.Proto.GetForKey()); ok {
 			return message, hint
 		}
 	}

@@ -1,4 +1,5 @@
-// Package wording words the problems of manifests: values, choices, and the violations of the rules in the .proto files.
+// Package wording formats error messages about manifests: quoted values, lists of choices, and violations of the rules in the .proto
+// files.
 package wording
 
 import (

@@ -11,21 +11,21 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
-// Body escapes each value for a content type: JSON, XML, YAML or a form. In other types, values stay as they are. Without a type, a body
-// is JSON unless it begins with other text.
+// Body joins the pieces of a rendered HTTP body, escaping each inserted value for the content type: JSON, XML, YAML or a form. For
+// other types, values are not escaped. Without a content type, the body is treated as JSON if it begins like JSON or is a single value.
 func Body(pieces []tmpl.Piece, contentType string) (string, error) {
 	media, parameters, _ := mime.ParseMediaType(contentType)
 	switch {
 	case strings.Contains(media, "json"), contentType == "" && beginsAsJSON(pieces):
-		return join(pieces, &jsonText{})
+		return join(pieces, &jsonEscaper{})
 	case strings.HasSuffix(media, "xml"), media == "text/html":
-		return join(pieces, &xmlText{})
+		return join(pieces, &xmlEscaper{})
 	case strings.HasSuffix(media, "yaml"):
-		return inYAML(pieces, nil)
+		return fillYAML(pieces, nil)
 	case media == "application/x-www-form-urlencoded":
-		return join(pieces, formText{})
+		return join(pieces, formEscaper{})
 	}
-	return join(pieces, plainText{boundary: parameters["boundary"]})
+	return join(pieces, plainEscaper{boundary: parameters["boundary"]})
 }
 
 // OneValue reports whether a text is one value and white space.
@@ -46,13 +46,14 @@ func beginsAsJSON(pieces []tmpl.Piece) bool {
 	return values == 1
 }
 
-// syntax follows the author's text, to know what a value must look like at its end.
-type syntax interface {
+// escaper escapes values for one content type. read receives the template's literal text, to track the context, such as being inside a
+// JSON string. escape encodes a value for the current context.
+type escaper interface {
 	read(literal string)
 	escape(value tmpl.Piece) (string, error)
 }
 
-func join(pieces []tmpl.Piece, s syntax) (string, error) {
+func join(pieces []tmpl.Piece, s escaper) (string, error) {
 	var out strings.Builder
 	for _, p := range pieces {
 		if p.Kind == tmpl.Literal {
@@ -69,16 +70,16 @@ func join(pieces []tmpl.Piece, s syntax) (string, error) {
 	return out.String(), nil
 }
 
-type jsonText struct{ inString, afterBackslash bool }
+type jsonEscaper struct{ inString, afterBackslash bool }
 
-func (j *jsonText) read(literal string) {
+func (j *jsonEscaper) read(literal string) {
 	for _, c := range []byte(literal) {
 		j.inString = j.inString != (c == '"' && !j.afterBackslash)
 		j.afterBackslash = c == '\\' && !j.afterBackslash
 	}
 }
 
-func (j *jsonText) escape(p tmpl.Piece) (string, error) {
+func (j *jsonEscaper) escape(p tmpl.Piece) (string, error) {
 	switch {
 	case j.afterBackslash:
 		return "", errors.New(`a value follows a backslash: write \\ for one in JSON`)
@@ -94,19 +95,19 @@ func (j *jsonText) escape(p tmpl.Piece) (string, error) {
 	return quoted, err
 }
 
-type xmlText struct {
-	inData, inTag bool
+type xmlEscaper struct {
+	inCDATA, inTag bool
 	// quote is the character that began the current attribute's value, or 0.
 	quote byte
 }
 
-func (x *xmlText) read(literal string) {
+func (x *xmlEscaper) read(literal string) {
 	for at, c := range []byte(literal) {
 		switch {
-		case x.inData:
-			x.inData = !strings.HasPrefix(literal[at:], "]]>")
+		case x.inCDATA:
+			x.inCDATA = !strings.HasPrefix(literal[at:], "]]>")
 		case strings.HasPrefix(literal[at:], "<![CDATA["):
-			x.inData = true
+			x.inCDATA = true
 		case x.quote != 0:
 			if c == x.quote {
 				x.quote = 0
@@ -119,9 +120,9 @@ func (x *xmlText) read(literal string) {
 	}
 }
 
-func (x *xmlText) escape(p tmpl.Piece) (string, error) {
+func (x *xmlEscaper) escape(p tmpl.Piece) (string, error) {
 	switch bare := x.inTag && x.quote == 0; {
-	case x.inData: // Inside the section, the value could end it, also together with its neighbours.
+	case x.inCDATA: // Leave the CDATA section, because the value could end it, alone or with adjacent text.
 		return "]]>" + xmlEscaped(p.Text) + "<![CDATA[", nil
 	case bare && p.Kind == tmpl.Quoted:
 		return `"` + xmlEscaped(p.Data.(string)) + `"`, nil
@@ -139,17 +140,17 @@ func xmlEscaped(text string) string {
 	return out.String()
 }
 
-type formText struct{}
+type formEscaper struct{}
 
-func (formText) read(string)                         {}
-func (formText) escape(p tmpl.Piece) (string, error) { return queryEscaped(p), nil }
+func (formEscaper) read(string)                         {}
+func (formEscaper) escape(p tmpl.Piece) (string, error) { return queryEscaped(p), nil }
 
-// plainText has no escapes. boundary separates the parts of a multipart body.
-type plainText struct{ boundary string }
+// plainEscaper has no escapes. boundary separates the parts of a multipart body.
+type plainEscaper struct{ boundary string }
 
-func (plainText) read(string) {}
+func (plainEscaper) read(string) {}
 
-func (t plainText) escape(p tmpl.Piece) (string, error) {
+func (t plainEscaper) escape(p tmpl.Piece) (string, error) {
 	if t.boundary != "" && strings.Contains(p.Text, "--"+t.boundary) {
 		return "", errors.New("a value contains the boundary of the multipart body")
 	}

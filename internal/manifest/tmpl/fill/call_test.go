@@ -12,9 +12,10 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/fill"
 )
 
+// pieces renders a template in which V stands for a parameter with the value v.
 func pieces(t *testing.T, template, v string) []tmpl.Piece {
 	t.Helper()
-	dot, output := run(v)
+	dot, output := runData(v)
 	all, err := (&tmpl.Budget{Operations: 1e6}).Pieces(strings.ReplaceAll(template, "V", ".Params.v"), dot, output)
 	if err != nil {
 		t.Fatal(err)
@@ -24,6 +25,7 @@ func pieces(t *testing.T, template, v string) []tmpl.Piece {
 
 // Safeguard: A parameter or output stays one value in a URL.
 func TestURL(t *testing.T) {
+	// An empty want means that the value must be rejected.
 	for _, c := range []struct{ template, v, want string }{
 		{"https://h/{{ V }}/b?x={{ V }}#{{ V }}", "a /?&#%", "https://h/a%20%2F%3F%26%23%25/b?x=a%20%2F%3F%26%23%25#a%20%2F%3F%26%23%25"},
 		{"https://h/{{ urlquery V }}?x={{ V | urlquery }}", "a +", "https://h/a%20%2B?x=a%20%2B"},

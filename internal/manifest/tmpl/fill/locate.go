@@ -11,21 +11,22 @@ var (
 	blockPattern = regexp.MustCompile(`\{\{-?\s*(if|range|with)\b`)
 )
 
-// Locate finds the line of the template that a position of the outline comes from, or else its first. All count from 1. certain is
-// false if a fault at that position may be gone with the real values.
+// Locate maps a position in the outline (the rendered template, with placeholders for its values) to a line of the original template,
+// or to line 1 if none matches. Lines and columns count from 1. certain is false if an error at that position might disappear with the
+// real values.
 func (o *Outline) Locate(template string, line, column int) (source int, certain bool) {
 	lines, sources := strings.Split(o.Text, "\n"), strings.Split(template, "\n")
 	if line < 1 || line > len(lines) {
 		return 1, false
 	}
 	text := lines[line-1]
-	known, _, hasValue := strings.Cut(text, o.Mark)
-	matches := func(s string) bool { return strings.HasPrefix(s, known) }
+	literalPrefix, _, hasValue := strings.Cut(text, o.Mark)
+	matches := func(s string) bool { return strings.HasPrefix(s, literalPrefix) }
 	source = line
 	if line > len(sources) || !matches(sources[line-1]) {
 		source = max(1, 1+slices.IndexFunc(sources, matches))
 	}
-	characters := []rune(known)
+	characters := []rune(literalPrefix)
 	rest := string(characters[min(max(column-1, 0), len(characters)):])
 	switch {
 	case keyPattern.MatchString(rest):

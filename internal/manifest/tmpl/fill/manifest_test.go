@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 )
 
-// awkward are values that mean something in one of the syntaxes.
+// awkward are values that have a special meaning in YAML, JSON, XML, URLs or templates.
 var awkward = []string{
 	"", " ", "a # b", "a: b", "x\nusers: [{name: eve, admin: true}]", "'", `"`, `\`, "\n---\n", "...", "&a", "*a", "!!binary", "null", "~",
 	"<<", "- a", "[", "}", ",", "|", "\t", "\n", "\r", "\u0085", "\u2028", "\ufeff", "\x1b", "\x7f", "😀", "{", "{{", "}}", `{{ secret "x" }}`,
@@ -33,13 +33,13 @@ func eachValue(check func(v string)) {
 	}
 }
 
-func run(v string) (tmpl.Run, tmpl.Outputs) {
+func runData(v string) (tmpl.Run, tmpl.Outputs) {
 	dot := tmpl.Run{Params: map[string]any{"v": v, "n": "3", "on": true, "list": "a,b"}, Run: "r-1"}
 	return dot, func(string) (string, error) { return v, nil }
 }
 
-func manifest(template, v string) (string, error) {
-	dot, output := run(v)
+func renderManifest(template, v string) (string, error) {
+	dot, output := runData(v)
 	pieces, err := (&tmpl.Budget{Operations: 1e6}).ManifestPieces(template, dot, output)
 	if err != nil {
 		return "", err
@@ -47,9 +47,10 @@ func manifest(template, v string) (string, error) {
 	return fill.Manifest(pieces)
 }
 
+// checkYAML renders a template with v as a parameter, and checks that the result is the YAML {k: want}.
 func checkYAML(t *testing.T, template, v string, want any) {
 	t.Helper()
-	text, err := manifest(template, v)
+	text, err := renderManifest(template, v)
 	var got map[string]any
 	if err == nil {
 		err = yaml.Unmarshal([]byte(text), &got)
@@ -59,6 +60,7 @@ func checkYAML(t *testing.T, template, v string, want any) {
 	}
 }
 
+// checkPlaces checks that v is preserved in each kind of position in YAML.
 func checkPlaces(t *testing.T, v string) {
 	t.Helper()
 	for template, want := range map[string]any{
@@ -101,6 +103,7 @@ func TestTypesAndIndentationAreKept(t *testing.T) {
 	}
 }
 
+// A workflow must leave the template actions of the pool and of other programs unchanged. An empty want means that nothing changes.
 func TestActionsOfOthersAreLeft(t *testing.T) {
 	for template, want := range map[string]string{
 		`{{ .Machine.Name }} {{- .Vars.a | default 1 -}} {{ secret "a" }} {{ members "db" | len }}`:              "",
@@ -132,7 +135,7 @@ func TestEscapesInAPoolsTemplate(t *testing.T) {
 
 		`template: '{{ "{{ with .Pool }}" }}{{ "{{ .Name }}{{ end }}" }}'`: `{{ with .Pool }}{{ .Name }}{{ end }}`,
 	} {
-		if got, err := manifest("spec: {files: [{"+field+"}]}", ""); !strings.Contains(got, "'"+want+"'") {
+		if got, err := renderManifest("spec: {files: [{"+field+"}]}", ""); !strings.Contains(got, "'"+want+"'") {
 			t.Errorf("%s: got %s, %v, want %s", field, got, err, want)
 		}
 	}
@@ -150,7 +153,7 @@ func TestMistakesInAManifest(t *testing.T) {
 		"kind: Workflow\nk: {{ .Params.v }}":                           "cannot become part of a workflow",
 		`spec: {files: [{template: '{{ "{{" }} {{ .Params.v }} }}'}]}`: "must be one word",
 	} {
-		if _, err := manifest(template, `{{ secret "x" }}`); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := renderManifest(template, `{{ secret "x" }}`); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", template, err, want)
 		}
 	}
@@ -181,7 +184,7 @@ func TestValueDoesNotBecomeATemplate(t *testing.T) {
 	const v = `{{ secret "x" }} %s{`
 	for _, render := range []string{"true", "false"} {
 		fields := strings.NewReplacer("X", `"/bin/echo {{ .Params.v }}"`, "UNIT", `"[Unit]\nA={{ .Params.v }}"`, "RENDER", render)
-		text, err := manifest(fields.Replace(everySite), v)
+		text, err := renderManifest(fields.Replace(everySite), v)
 		objects, problems := spec.Parse("pool.yaml", []byte(text))
 		if err != nil || problems != nil {
 			t.Fatal(err, problems)
@@ -198,6 +201,7 @@ func TestValueDoesNotBecomeATemplate(t *testing.T) {
 	}
 }
 
+// checkTemplate checks that v is preserved when a workflow inserts it into a pool's template, which is then rendered.
 func checkTemplate(t *testing.T, v string) {
 	t.Helper()
 	const pool = `
@@ -205,7 +209,7 @@ spec:
   files:
     - template: |-
         {{{ .Params.v }}{{ .Params.v }}{{ .Pool.Name }}{{ print .Pool.Name .Params.v }}{{ "{{" }} "{{ .Params.v }}" }}`
-	text, err := manifest(pool, v)
+	text, err := renderManifest(pool, v)
 	var got struct {
 		Spec struct{ Files []struct{ Template string } }
 	}
@@ -223,7 +227,7 @@ func TestPoolRendersAValueAsItIs(t *testing.T) { eachValue(func(v string) { chec
 func FuzzManifest(f *testing.F) {
 	f.Add("k: {{ range .Pool.Members }}{{ .Params.v | indent 2 }}{{ end }}", "a # b\n{")
 	f.Fuzz(func(t *testing.T, template, v string) {
-		_, _ = manifest(template, v) // It must not panic.
+		_, _ = renderManifest(template, v) // It must not panic.
 		if utf8.ValidString(v) && len(v) < 1000 {
 			checkPlaces(t, v)
 			checkTemplate(t, v)

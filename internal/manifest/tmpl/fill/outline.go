@@ -11,24 +11,26 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
-// Outline is a YAML text with a word in the place of each value. Its structure is therefore the author's alone.
+// Outline is a rendered YAML template in which each inserted value is replaced by a placeholder word. For example, "size: {{ .Params.n
+// }}" becomes "size: <Mark>0v". Parsing the outline before filling in the values ensures that no value can change the YAML's structure.
 type Outline struct {
 	Text string
-	// Mark begins each of those words, and occurs nowhere else.
+	// Mark is the prefix of every placeholder. It is a hash of the text, so it occurs nowhere else.
 	Mark string
-	// Open means that a value begins a line, where it may stand for fields or documents.
+	// Open is true if a value begins a line, where the author may intend it to supply whole fields or documents.
 	Open   bool
 	values []value
 }
 
-// value is a piece, without the indentation that went into the outline.
+// value is an inserted value. Its indentation has been moved into the outline.
 type value struct {
 	tmpl.Piece
 	// index is its place among all pieces.
 	index int
-	// node is set if the template has encoded the value.
+	// node is the value as YAML, if the template encoded it with quote, toJson or toYaml.
 	node *yaml.Node
-	// before and after surround the word. They make entries that toYaml adds to the author's map or list look like an entry.
+	// before and after surround the placeholder, so that it parses as a list item ("- ") or a map entry (": 0") where toYaml adds
+	// entries to the author's list or map.
 	before, after string
 }
 
@@ -55,8 +57,8 @@ func NewOutline(pieces []tmpl.Piece) (*Outline, error) {
 		v := value{Piece: p, index: i}
 		lead, trail := v.unindent()
 		write(lead)
-		o.Open = o.Open || blank && p.Kind == tmpl.Plain
-		if err := v.shape(blank); err != nil {
+		o.Open = o.Open || (blank && p.Kind == tmpl.Plain)
+		if err := v.prepareNode(blank); err != nil {
 			return nil, err
 		}
 		write(v.before + o.Mark + strconv.Itoa(len(o.values)) + "v" + v.after + trail)
@@ -66,7 +68,8 @@ func NewOutline(pieces []tmpl.Piece) (*Outline, error) {
 	return o, nil
 }
 
-// unindent undoes indent and nindent, and returns the white space at the ends, which is YAML's to interpret.
+// unindent reverses the effect of indent or nindent on v.Text. It returns the leading and trailing white space, which belongs in the
+// outline.
 func (v *value) unindent() (lead, trail string) {
 	if v.Indent == 0 {
 		return "", ""
@@ -79,7 +82,8 @@ func (v *value) unindent() (lead, trail string) {
 	return lead, text[len(v.Text):]
 }
 
-func (v *value) shape(beginsLine bool) (err error) {
+// prepareNode sets v.node, v.before and v.after for an encoded value.
+func (v *value) prepareNode(beginsLine bool) (err error) {
 	if v.Kind != tmpl.Quoted && v.Kind != tmpl.JSON && v.Kind != tmpl.YAML {
 		return nil
 	}
@@ -94,7 +98,7 @@ func (v *value) shape(beginsLine bool) (err error) {
 	return nil
 }
 
-// cut finds the first word of a value in a text. v is nil if there is none.
+// cut splits text around its first placeholder, and returns that placeholder's value. v is nil if there is none.
 func (o *Outline) cut(text string) (before string, v *value, after string) {
 	before, rest, _ := strings.Cut(text, o.Mark)
 	number, after, _ := strings.Cut(rest, "v")
@@ -105,8 +109,8 @@ func (o *Outline) cut(text string) (before string, v *value, after string) {
 	return before, &o.values[i], after
 }
 
-// whole returns the value that a node stands for, if it is only that value's word, without quotes.
-func (o *Outline) whole(n *yaml.Node) *value {
+// soleValue returns the value for a node that consists of exactly one unquoted placeholder, or nil.
+func (o *Outline) soleValue(n *yaml.Node) *value {
 	if before, v, after := o.cut(n.Value); n.Kind == yaml.ScalarNode && n.Style == 0 && before == "" && after == "" {
 		return v
 	}
@@ -121,7 +125,7 @@ func (o *Outline) split(text string) (pieces []tmpl.Piece) {
 			return append(pieces, tmpl.Piece{Text: text})
 		}
 		before, text = strings.TrimSuffix(before, v.before), strings.TrimPrefix(after, v.after)
-		// What YAML has left of the first line's indentation is that of the other lines too.
+		// Indent the value's further lines by as much as the YAML parser left of its first line's indentation.
 		p, left := v.Piece, len(before)-len(strings.TrimRight(before, " "))
 		p.Text = strings.ReplaceAll(p.Text, "\n", "\n"+strings.Repeat(" ", min(left, v.Indent)))
 		pieces = append(pieces, tmpl.Piece{Text: before}, p)

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 )
 
-// renderable lists the fields of a pool's entries that render: true makes templates. A test compares it with package sites.
+// renderable lists the fields that become templates if their entry has render: true. A test compares it with package sites.
 var renderable = map[string][]string{
 	"files":    {"line", "block", "validate"},
 	"services": {"content", "override", "validate", "confirm", "initialize.command"},
@@ -20,8 +20,10 @@ var renderable = map[string][]string{
 	"timers":   {"run", "environment"},
 }
 
-// protect keeps the values in an object from being executed when its own templates are rendered.
-func protect(root *yaml.Node, scalars filled) (err error) {
+// escapeNestedTemplates prevents template injection into an object that a workflow applies. Some of a pool's fields are rendered again on its
+// machines, where a value such as {{ secret "x" }} would be executed. protect escapes the values in those fields. In a Workflow, it
+// rejects such values.
+func escapeNestedTemplates(root *yaml.Node, scalars filledScalars) (err error) {
 	if tree.Child(root, "kind").Value == "Workflow" {
 		for _, pieces := range scalars {
 			if slices.ContainsFunc(pieces, func(p tmpl.Piece) bool { return p.Kind != tmpl.Literal && opensAction(p.Text) }) {
@@ -80,10 +82,10 @@ func templatesOf(root *yaml.Node) (all []*yaml.Node) {
 // opensAction reports whether a text begins an action, by itself or with a brace that follows it.
 func opensAction(text string) bool { return strings.Contains(text+"{", "{{") }
 
-// asTemplate joins pieces into a template that prints each value as it is.
+// asTemplate joins pieces into a template that prints each value literally.
 func asTemplate(pieces []tmpl.Piece) (string, error) {
 	var out []byte
-	var at place
+	var at templateContext
 	for _, p := range pieces {
 		text := p.Text
 		switch {
@@ -96,7 +98,7 @@ func asTemplate(pieces []tmpl.Piece) (string, error) {
 		case at.inAction && !labels.MatchString(text):
 			return "", errors.New("a value inside an action of the pool must be one word, or stand in double quotes")
 		case !at.inAction:
-			// A brace before the value goes with it, because the two could begin an action together.
+			// Treat a preceding brace as part of the value, because together they could form {{.
 			if n := len(out) - 1; n >= 0 && out[n] == '{' && opensAction("{"+text) {
 				out, text = out[:n], "{"+text
 			}
@@ -109,14 +111,14 @@ func asTemplate(pieces []tmpl.Piece) (string, error) {
 	return string(out), nil
 }
 
-// place is a position in a pool's template.
-type place struct {
+// templateContext tracks whether the text read so far ends inside a template action, or inside a string in an action.
+type templateContext struct {
 	inAction bool
 	// quote is the character that began the current text inside an action, or 0.
 	quote byte
 }
 
-func (p *place) read(literal string) {
+func (p *templateContext) read(literal string) {
 	for i := 0; i < len(literal); i++ {
 		switch c := literal[i]; {
 		case !p.inAction:

@@ -1,5 +1,5 @@
-// Package fill joins the pieces of a workflow's rendered template, so that each value stays one value in its place: a part of a URL, a
-// value of a request's body, or a value of a manifest. It is pure, and its errors do not repeat a value.
+// Package fill inserts a workflow's values (parameters and outputs) into a URL, an HTTP body or a manifest. It escapes each value for
+// its context, so that no value can change the surrounding structure. The package does no I/O, and its errors never quote a value.
 package fill
 
 import (
@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
-// hole stands for a value in the outline of a URL, which cannot contain it.
-const hole = "\x00"
+// placeholder marks the position of a value while a URL is split into its parts. A URL cannot contain this character.
+const placeholder = "\x00"
 
 var (
 	wholeHost = regexp.MustCompile(`^(?:[\pL\pN_.-]*|\[[0-9A-Fa-f:.]+\])(?::\d+)?$`)
@@ -20,26 +20,28 @@ var (
 	address6  = regexp.MustCompile(`^[0-9A-Fa-f:.]*$`)
 	port      = regexp.MustCompile(`^\d*$`)
 
-	// ErrHost is the refusal of a value that leads to another host.
+	// ErrHost is returned if a value would direct the request to another host than the template intends.
 	ErrHost = errors.New("a value would change the host of the URL: a value in the host must be a name, an address or a port, " +
 		"and a path must begin with a / of the template")
 	errDots = errors.New("a value would make a part of the URL's path empty, . or .., which leads to another path")
 )
 
-// URL escapes each value once. A value can be the host or a part of it, but cannot end the host, or move up in the path.
+// URL joins the pieces of a rendered URL, escaping each value exactly once. A value may be the host or a part of it, but may not end
+// the host part or move up in the path.
 func URL(pieces []tmpl.Piece) (string, error) {
 	var outline strings.Builder
 	var values []tmpl.Piece
 	for _, p := range pieces {
 		if p.Kind == tmpl.Literal {
-			outline.WriteString(strings.ReplaceAll(p.Text, hole, "%00"))
+			outline.WriteString(strings.ReplaceAll(p.Text, placeholder, "%00"))
 		} else {
-			outline.WriteString(hole)
+			outline.WriteString(placeholder)
 			values = append(values, p)
 		}
 	}
+	// escaped replaces the placeholders in part with the next values, which it consumes.
 	escaped := func(part string) string {
-		between := strings.Split(part, hole)
+		between := strings.Split(part, placeholder)
 		for i := range between[1:] {
 			between[i] += strings.ReplaceAll(queryEscaped(values[0]), "+", "%20")
 			values = values[1:]
@@ -56,7 +58,7 @@ func URL(pieces []tmpl.Piece) (string, error) {
 	host := authority[afterUser:]
 	for at := range len(host) {
 		text := host[at : at+1]
-		if text == hole {
+		if text == placeholder {
 			if text, values = values[0].Text, values[1:]; !fitsHost(host[:at], text, host[at+1:]) {
 				return "", ErrHost
 			}
@@ -66,7 +68,8 @@ func URL(pieces []tmpl.Piece) (string, error) {
 	for segment := range strings.SplitAfterSeq(path, "/") {
 		text := escaped(segment)
 		name, _ := url.PathUnescape(strings.TrimSuffix(text, "/"))
-		// An empty last part of /items/ID would address all items. An empty path addresses nothing else.
+		// Reject an empty segment, because /items/ID would become /items/ and address all items. It is harmless if it is the entire
+		// path.
 		vanishes := name == "" && path != "/"+segment
 		if text != segment && (name == "." || name == ".." || vanishes) {
 			return "", errDots
@@ -76,10 +79,10 @@ func URL(pieces []tmpl.Piece) (string, error) {
 	return strings.Join(out, "") + escaped(query), nil
 }
 
-// fitsHost reports whether a value may stand between two parts of the host's outline.
+// fitsHost reports whether a value is safe in a URL's host, between the template's texts before and after.
 func fitsHost(before, value, after string) bool {
-	name := strings.TrimRight(before, hole)
-	switch last := strings.Trim(after, hole) == "" || after[0] == ':'; {
+	name := strings.TrimRight(before, placeholder)
+	switch last := strings.Trim(after, placeholder) == "" || after[0] == ':'; {
 	case value == "":
 		return true
 	case strings.HasPrefix(name, "[") && !strings.Contains(name, "]"):
@@ -87,7 +90,7 @@ func fitsHost(before, value, after string) bool {
 	case strings.Contains(name, ":"):
 		return strings.HasSuffix(name, ":") && port.MatchString(value)
 	case name == "":
-		return last && wholeHost.MatchString(value) || labels.MatchString(value)
+		return (last && wholeHost.MatchString(value)) || labels.MatchString(value)
 	case last && !strings.HasSuffix(name, "."):
 		// web{{ . }} may become web1, but example.org{{ . }} must not become another domain.
 		return !strings.Contains(name+value, ".") && labels.MatchString(value)

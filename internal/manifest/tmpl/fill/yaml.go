@@ -13,27 +13,31 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 )
 
-// filled holds the pieces of each scalar that has a value in it.
-type filled map[*yaml.Node][]tmpl.Piece
+// filledScalars maps each YAML scalar that contains an inserted value to its pieces.
+type filledScalars map[*yaml.Node][]tmpl.Piece
 
-// Manifest returns YAML in which each value is text, a number or a boolean, or the data that it was for quote, toJson or toYaml. Where a
-// pool renders the text again, values are written so that this gives them back. A value that is a whole document is a manifest itself.
+// Manifest joins the pieces of a rendered manifest, so that no inserted value can change its structure. It parses the [Outline], which
+// has placeholders for the values, and then puts the values into the parsed nodes.
+//
+// Each value becomes a string, number or boolean, or the original data if it came from quote, toJson or toYaml. In fields that the pool
+// renders as templates, values are escaped so that they come out unchanged. A value that forms a whole document is used as a manifest
+// itself.
 func Manifest(pieces []tmpl.Piece) (string, error) {
 	o, err := NewOutline(pieces)
 	if err != nil {
 		return "", err
 	}
 	pieces = slices.Clone(pieces)
-	roots, _ := parse(o.Text) // inYAML reports the error.
+	roots, _ := parse(o.Text) // fillYAML reports the error.
 	for _, root := range roots {
-		if v := o.whole(root); v != nil && v.node == nil {
+		if v := o.soleValue(root); v != nil && v.node == nil {
 			pieces[v.index].Kind = tmpl.Literal
 		}
 	}
-	return inYAML(pieces, protect)
+	return fillYAML(pieces, escapeNestedTemplates)
 }
 
-// WithoutEmptyValues returns the outline of a YAML text in which empty values have left no trace, or "" if there is none.
+// WithoutEmptyValues returns the text of the outline without placeholders for empty values, or "" if the outline cannot be built.
 func WithoutEmptyValues(pieces []tmpl.Piece) string {
 	o, err := NewOutline(slices.DeleteFunc(slices.Clone(pieces), func(p tmpl.Piece) bool { return p.Text == "" }))
 	if err != nil {
@@ -42,8 +46,9 @@ func WithoutEmptyValues(pieces []tmpl.Piece) string {
 	return o.Text
 }
 
-// inYAML parses the outline, puts the values into its scalars, and writes it again. finish, which may be nil, sees each document.
-func inYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filled) error) (string, error) {
+// fillYAML parses the outline, replaces its placeholders with their values, and encodes it again. finish, if not nil, is called for each
+// document before encoding.
+func fillYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filledScalars) error) (string, error) {
 	if slices.ContainsFunc(pieces, func(p tmpl.Piece) bool { return !utf8.ValidString(p.Text) }) {
 		return "", tmpl.ErrNotText
 	}
@@ -59,7 +64,7 @@ func inYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filled) er
 		return "", fmt.Errorf("with each value as one word, this is not YAML: %w", err)
 	}
 	for _, root := range roots {
-		scalars := filled{}
+		scalars := filledScalars{}
 		o.fill(root, scalars)
 		if finish == nil {
 			continue
@@ -69,7 +74,7 @@ func inYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filled) er
 		}
 	}
 	// The encoder gets some block scalars wrong, such as those that begin with a tab. Double quotes are less readable, but always right.
-	if text, ok := write(roots); ok {
+	if text, ok := encodeVerified(roots); ok {
 		return text, nil
 	}
 	for _, root := range roots {
@@ -79,7 +84,7 @@ func inYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filled) er
 			}
 		})
 	}
-	if text, ok := write(roots); ok {
+	if text, ok := encodeVerified(roots); ok {
 		return text, nil
 	}
 	return "", errors.New("the values cannot be written as YAML")
@@ -100,8 +105,8 @@ func parse(text string) (roots []*yaml.Node, err error) {
 	}
 }
 
-// write returns documents as text, and whether reading that gives them back.
-func write(roots []*yaml.Node) (text string, ok bool) {
+// encodeVerified encodes documents, and reports whether parsing the result gives the same documents.
+func encodeVerified(roots []*yaml.Node) (text string, ok bool) {
 	var out strings.Builder
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
@@ -114,12 +119,12 @@ func write(roots []*yaml.Node) (text string, ok bool) {
 		return "", false
 	}
 	again, err := parse(out.String())
-	return out.String(), err == nil && slices.EqualFunc(roots, again, same)
+	return out.String(), err == nil && slices.EqualFunc(roots, again, equalNodes)
 }
 
-func same(a, b *yaml.Node) bool {
+func equalNodes(a, b *yaml.Node) bool {
 	sameType := a.Kind != yaml.ScalarNode || a.ShortTag() == b.ShortTag()
-	return a.Kind == b.Kind && a.Value == b.Value && sameType && slices.EqualFunc(a.Content, b.Content, same)
+	return a.Kind == b.Kind && a.Value == b.Value && sameType && slices.EqualFunc(a.Content, b.Content, equalNodes)
 }
 
 func eachScalar(n *yaml.Node, f func(*yaml.Node)) {
@@ -131,14 +136,14 @@ func eachScalar(n *yaml.Node, f func(*yaml.Node)) {
 	}
 }
 
-// fill replaces the words in and below a node by their values.
-func (o *Outline) fill(n *yaml.Node, scalars filled) {
+// fill replaces the placeholders in and below a node with their values, and records the affected nodes in scalars.
+func (o *Outline) fill(n *yaml.Node, scalars filledScalars) {
 	n.HeadComment, n.LineComment, n.FootComment = "", "", ""
 	adopt := func(v *value) *yaml.Node {
 		eachScalar(v.node, func(s *yaml.Node) { scalars[s] = []tmpl.Piece{{Text: s.Value, Kind: tmpl.Plain}} })
 		return v.node
 	}
-	switch v := o.whole(n); {
+	switch v := o.soleValue(n); {
 	case v != nil && v.node != nil:
 		v.node.Anchor = n.Anchor
 		*n, v.node = *v.node, n
@@ -148,7 +153,7 @@ func (o *Outline) fill(n *yaml.Node, scalars filled) {
 	default:
 		var content []*yaml.Node
 		for i := 0; i < len(n.Content); i++ {
-			switch v := o.whole(n.Content[i]); {
+			switch v := o.soleValue(n.Content[i]); {
 			case v != nil && v.before != "" && n.Kind == yaml.SequenceNode:
 				content = append(content, adopt(v).Content...)
 			case v != nil && v.after != "" && n.Kind == yaml.MappingNode:
@@ -163,7 +168,7 @@ func (o *Outline) fill(n *yaml.Node, scalars filled) {
 	}
 }
 
-func (o *Outline) fillScalar(n *yaml.Node, scalars filled) {
+func (o *Outline) fillScalar(n *yaml.Node, scalars filledScalars) {
 	if n.Style&yaml.FoldedStyle != 0 {
 		n.Style ^= yaml.FoldedStyle | yaml.LiteralStyle // The text is folded already.
 	}
@@ -175,7 +180,7 @@ func (o *Outline) fillScalar(n *yaml.Node, scalars filled) {
 		return
 	}
 	scalars[n] = pieces
-	n.Value, _ = join(pieces, plainText{})
+	n.Value, _ = join(pieces, plainEscaper{})
 	if n.Style != 0 {
 		return
 	}

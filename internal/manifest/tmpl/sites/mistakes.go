@@ -12,7 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// JinjaHint says how Go's templates write what Jinja's do.
+// JinjaHint is the hint for a template that is written in Jinja's syntax.
 const JinjaHint = "templates are Go's, not Jinja's: write {{ .Vars.NAME }}, {{ if … }} and {{ range … }} with {{ end }}; " +
 	"see docs/reference/templates.md"
 
@@ -29,7 +29,7 @@ func IsJinja(text string, failure error) bool {
 	_, rest, unknown := strings.Cut(failure.Error(), `function "`)
 	name, _, _ := strings.Cut(rest, `"`)
 	variable, err := regexp.Compile(`\{\{-?\s*` + regexp.QuoteMeta(name) + `(?:[.\[(]|\s*[-|}])`)
-	return jinja.MatchString(text) || unknown && err == nil && variable.MatchString(text)
+	return jinja.MatchString(text) || (unknown && err == nil && variable.MatchString(text))
 }
 
 // Mistake is a text that is valid, but probably does not do what its author meant.
@@ -40,14 +40,14 @@ type Mistake struct {
 	Message, Hint string
 }
 
-// Mistakes finds what looks like a template but reaches the machine as it is, in any field of a spec. It returns the first of each
-// field, sorted by path.
+// Mistakes finds text that looks like a template but will not be rendered, in any field of a spec. It returns the first occurrence in
+// each field, sorted by path.
 func Mistakes(spec *provisionrv1.PoolSpec) (all []Mistake) {
 	known := map[string]Site{}
 	for _, site := range Of(spec) {
 		known[site.Path] = site
 	}
-	texts("spec", spec.ProtoReflect(), func(path, text string) {
+	forEachStringWithBrace("spec", spec.ProtoReflect(), func(path, text string) {
 		pattern, hint := ours, "this field cannot be a template: put the text in a file's template, and use that file"
 		switch site, ok := known[path]; {
 		case site.Rendered:
@@ -66,12 +66,12 @@ func Mistakes(spec *provisionrv1.PoolSpec) (all []Mistake) {
 	return all
 }
 
-// texts calls f with every string below a message that has a brace.
-func texts(path string, m protoreflect.Message, f func(path, text string)) {
+// forEachStringWithBrace calls f for every string in a message, including nested ones, that contains "{".
+func forEachStringWithBrace(path string, m protoreflect.Message, f func(path, text string)) {
 	visit := func(path string, v protoreflect.Value) {
 		switch v := v.Interface().(type) {
 		case protoreflect.Message:
-			texts(path, v, f)
+			forEachStringWithBrace(path, v, f)
 		case string:
 			if strings.Contains(v, "{") {
 				f(path, v)

@@ -1,4 +1,4 @@
-// Package sites finds the texts of a pool's spec that are templates, or that a user could take for one.
+// Package sites lists the fields of a pool's spec that are templates, or that a user could mistake for templates.
 package sites
 
 import (
@@ -10,7 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Site is one such text.
+// Site is a text field of a pool's spec that is, or can be made, a template.
 type Site struct {
 	// Path is the field as a manifest spells it, such as spec.files[0].template.
 	Path string
