@@ -239,8 +239,8 @@ func (l *lineList) addUserChanges(was, is *provisionrv1.User) {
 	l.addPermissionDifference("gains", "can now", is, was)
 }
 
-// addPermissionDifference lists the permissions that one version of a user has and the other lacks. verb and can give the wording, such as "gains" and
-// "can now".
+// addPermissionDifference lists the permissions that one version of a user has and the other lacks. verb and can give the wording, such
+// as "gains" and "can now".
 func (l *lineList) addPermissionDifference(verb, can string, has, lacks *provisionrv1.User) {
 	name := has.GetMetadata().GetName()
 	if role := has.GetSpec().GetRole(); role > lacks.GetSpec().GetRole() {

@@ -117,7 +117,8 @@ func (r *Plan) simulate(cmd *raftlogv1.Command) {
 	}
 }
 
-// checkProvidersAndRoutes checks the plan with the providers, records the losses that they add, and checks the routes between networks. It sets Rejected.
+// checkProvidersAndRoutes checks the plan with the providers, records the losses that they add, and checks the routes between networks.
+// It sets Rejected.
 func (r *Plan) checkProvidersAndRoutes(ctx context.Context) {
 	lossesBefore := make([]int, len(r.Changes))
 	for i, c := range r.Changes {

@@ -21,7 +21,8 @@ func fillHistory(t testing.TB, store *state.Store, runs, steps int) {
 	tx := store.Begin()
 	for i := range runs {
 		tx.Put(&provisionrv1.WorkflowRun{
-			Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("old-%d", i)}, Workflow: "old", State: runstate.Succeeded, Started: timestamppb.Now(), Ended: timestamppb.Now(),
+			Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("old-%d", i)}, Workflow: "old",
+			State: runstate.Succeeded, Started: timestamppb.Now(), Ended: timestamppb.Now(),
 			Steps: slices.Repeat([]*provisionrv1.StepRun{{Name: "step", State: runstate.Succeeded, Output: "done"}}, steps),
 		})
 	}

@@ -250,7 +250,8 @@ func (s *stepDraft) plannedAction(a action) *provisionrv1.PlannedAction {
 		return &provisionrv1.PlannedAction{Kind: "drill", Text: "a temporary machine for " + string(a)}
 	case rundeckJob:
 		return &provisionrv1.PlannedAction{
-			Kind: "rundeck", Text: "job " + a.job + " at " + a.url, Environment: sortedPairs(a.options, "="), Settings: "token " + secretPlaceholder(a.secret),
+			Kind: "rundeck", Text: "job " + a.job + " at " + a.url,
+			Environment: sortedPairs(a.options, "="), Settings: "token " + secretPlaceholder(a.secret),
 		}
 	case awaitReady:
 		text := "until " + a.target.String() + " is ready"

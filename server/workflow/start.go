@@ -15,7 +15,8 @@ import (
 func Prepare(s *state.Snapshot, name string, given map[string]string, starter *provisionrv1.Caller) (*raftlogv1.StartRun, error) {
 	w, rights := s.Workflow(name), state.RightsOfCaller(starter)
 	if w == nil || !Sees(s, rights, w) {
-		return nil, errs.New(errs.NotFound, "cannot find workflow %q", name).WithHint("`provisionr workflow list` shows the installed and the built-in workflows")
+		return nil, errs.New(errs.NotFound, "cannot find workflow %q", name).
+			WithHint("`provisionr workflow list` shows the installed and the built-in workflows")
 	}
 	if required := state.RoleOf(w.GetSpec().GetRole()); !rights.HasRoleIn(required, cmp.Or(w.GetSpec().GetScope(), starter.GetScope())) {
 		return nil, errs.New(errs.Denied, "cannot run workflow %s: it requires the role %s", name, state.RoleName(required))

@@ -85,7 +85,8 @@ func (w *testEnv) startLeader() {
 	w.killLeader = kill
 	server, around := w.Start(ctx, nil), w.aroundCommit
 	loop := New(Config{
-		Store: w.Store(), Agents: w, Logs: w, Actor: actor{w}, Transport: w.transport, VerifyLeader: server.VerifyLeader, Logger: slog.New(slog.DiscardHandler),
+		Store: w.Store(), Agents: w, Logs: w, Actor: actor{w}, Transport: w.transport,
+		VerifyLeader: server.VerifyLeader, Logger: slog.New(slog.DiscardHandler),
 		Seal: func(_ string, _ uint64, value []byte) ([]byte, uint64, error) {
 			return hex.AppendEncode(nil, value), 1, nil
 		},

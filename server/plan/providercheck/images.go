@@ -70,5 +70,6 @@ func (d *Checker) Image(
 	case provider.KindOf(err) == provider.Invalid:
 		return nil, errs.New(errs.Invalid, "cannot adopt an image for pool %s: %w", wish.GetPool(), err).WithHint("check the ID, or the pool's spec.image")
 	}
-	return nil, errs.New(errs.Unavailable, "cannot adopt an image for pool %s: %w", wish.GetPool(), err).WithHint("try again when the provider responds")
+	return nil, errs.New(errs.Unavailable, "cannot adopt an image for pool %s: %w", wish.GetPool(), err).
+		WithHint("try again when the provider responds")
 }
