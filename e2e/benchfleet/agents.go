@@ -29,7 +29,8 @@ import (
 // dialTimeout is what a real agent allows one address.
 const dialTimeout = 5 * time.Second
 
-// Agents runs the machines of one child, by slot.
+// Agents is the net/rpc service through which the benchmark controls the simulated machines in one child process. Its methods have
+// unused bool parameters because net/rpc requires an argument and a reply.
 type Agents struct {
 	expected atomic.Pointer[Peer]
 	shelf    roster.Shelf
@@ -43,7 +44,8 @@ type Agents struct {
 // Boot describes a machine to start.
 type Boot struct {
 	Slot, UserData, Dir string
-	// Shares makes the agent share the membership with the others of its process, and leave out the full checks, which send nothing.
+	// Shares makes the agent share its copy of the pool's membership with the other agents in its process, and skip its periodic full
+	// checks, which send nothing to the server.
 	Shares bool
 }
 
@@ -53,7 +55,7 @@ type Peer struct {
 	Index    uint32
 }
 
-// Counts of one slot are taken at its agents, so that they are the same for any version of the server.
+// Counts are one slot's totals. They are measured at the agent, so that any version of the server is measured in the same way.
 type Counts struct {
 	// Data and Keepalives are the bytes received, with TLS.
 	Data, Keepalives int64
@@ -83,7 +85,7 @@ func (a *Agents) Boot(b Boot, _ *bool) error {
 		if b.Shares {
 			c.Parts.Shelf, c.Parts.CheckEvery = &a.shelf, 24*time.Hour
 		}
-		return simulated.RunAgent(ctx, m.observed(c))
+		return simulated.RunAgent(ctx, m.instrument(c))
 	}
 	go func() {
 		err := simulated.Run(ctx, simulated.Machine{UserData: []byte(b.UserData), Dir: b.Dir, Version: "bench", Supervise: supervise})
@@ -106,7 +108,7 @@ func (a *Agents) Expect(p Peer, _ *bool) error {
 	return nil
 }
 
-// Heard is cheap enough to be asked often, unlike Count.
+// Heard reports how many machines have seen the peer given to Expect. Unlike Count, it is cheap enough to poll.
 func (a *Agents) Heard(_ bool, h *Heard) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -195,7 +197,8 @@ type counters struct {
 	states atomic.Int64
 }
 
-// machine observes an agent. As its name service, it sees every state, also one that needs no run.
+// machine instruments one agent. It replaces the agent's DNS stub, because the stub receives every desired state, even one that needs
+// no converging.
 type machine struct {
 	*counters
 	agents  *Agents
@@ -251,8 +254,8 @@ func (m *machine) Run(ctx context.Context) error {
 	return nil
 }
 
-// observed returns the configuration of an agent that is counted and can be made to drift.
-func (m *machine) observed(c agent.Config) agent.Config {
+// instrument returns the configuration of an agent that is counted and can be made to drift.
+func (m *machine) instrument(c agent.Config) agent.Config {
 	c.Parts.Dialer, c.Parts.Stub = m.dial, m
 	// The facts never change, and collecting them at every run would be a quarter of an idle agent's cost.
 	facts := c.Parts.Facts(c.Host)
@@ -269,7 +272,8 @@ func (m *machine) observed(c agent.Config) agent.Config {
 	return c
 }
 
-// drifter stands in for inotify, of which a host has too few instances: it knows of the drift because it causes it.
+// drifter replaces inotify, because a host allows too few instances for thousands of agents. On request it deletes the managed file and
+// notifies the agent.
 type drifter struct {
 	host  *host.Host
 	drift <-chan struct{}

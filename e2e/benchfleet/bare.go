@@ -30,13 +30,14 @@ const (
 	rowSize, maxBatch = 256, 256
 )
 
-// baseline is what the bare server takes. A broadcast includes writing its answers.
+// baseline contains the measurements of the bare server. A broadcast includes writing the responses to disk.
 type baseline struct {
 	handshakes, broadcast, broadcastCPU time.Duration
 	clientKiB                           float64
 }
 
-// Bare is a gRPC server with the transport of the agents' port, and nothing behind it.
+// Bare is the baseline that the real server is compared with: a gRPC server with the same transport settings and no logic. It runs in a
+// child process and is controlled through net/rpc.
 type Bare struct {
 	answers chan error
 
@@ -108,7 +109,7 @@ func (b *Bare) Broadcast(file string, _ *bool) error {
 	return nil
 }
 
-// Collect returns the garbage to the system, as the real server does when it is quiet. Garbage would flatter that one.
+// Collect returns free memory to the system, as the real server does when idle. Otherwise the baseline would be too high.
 func (*Bare) Collect(_ bool, _ *bool) error {
 	debug.FreeOSMemory()
 	return nil

@@ -11,7 +11,8 @@ import (
 // consolePause is PAUSE in the console's live.js.
 const consolePause = 300 * time.Millisecond
 
-// browse keeps the console's overview open until ctx ends, with the requests that live.js makes. After a failure it turns to the next server.
+// browse simulates a browser with the web console's overview open until ctx ends, and returns the page latencies. It makes the same
+// requests as live.js, and switches to the next server after a failure.
 func (f *fleet) browse(ctx context.Context) (pages probes) {
 	refresh, servers := regexp.MustCompile(`data-seconds="(\d+)"\s+data-after="(\d+)"`), f.servers()
 	for {

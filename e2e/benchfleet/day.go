@@ -19,20 +19,22 @@ import (
 )
 
 const (
-	// leaderRound is the round in which the leader is killed. Trends begin after it, and minRounds leaves them two samples.
+	// leaderRound is the round in which the leader is killed. The servers' resource usage is sampled in later rounds, and minRounds
+	// allows for two samples.
 	leaderRound = 1
 	minRounds   = leaderRound + 3
-	// minDayPool leaves a pool healthy machines while others are dead or scaled away.
+	// minDayPool is the smallest pool that still has healthy machines while others are dead or scaled away.
 	minDayPool = 20
 )
 
-// busyDay has a round in each minute. Even pools get rollouts and odd ones are scaled, so that no apply undoes a resize.
+// busyDay is the scenario "day": every minute, a round of rollouts, resizes and machine deaths runs while the API, DNS and console are
+// measured. Even-numbered pools get the rollouts and odd ones the resizes, so that an apply does not undo a resize.
 type busyDay struct {
 	*fleet
-	names *names
+	names *dnsChecker
 	usage usage
-	// mortal has the living machines of the even pools, in the order in which they die. A resize would remove a dead one first.
-	mortal chan slot
+	// victims queues the slots to kill. They are in the even pools, because a resize would remove a dead machine first.
+	victims chan slot
 
 	mu sync.Mutex
 	// noticed has the time until each dead machine was unreachable, by ID.
@@ -43,11 +45,11 @@ func (f *fleet) day(ctx context.Context) error {
 	if err := f.growCluster(ctx); err != nil {
 		return err
 	}
-	d := &busyDay{fleet: f, names: newNames(f), usage: usage{}, noticed: map[string]time.Duration{}}
-	mortal := slices.DeleteFunc(f.slots(), func(s slot) bool { return s.pool%2 == 1 })
-	d.mortal = make(chan slot, len(mortal))
-	for _, n := range rand.New(rand.NewPCG(1, 1)).Perm(len(mortal)) {
-		d.mortal <- mortal[n]
+	d := &busyDay{fleet: f, names: newDNSChecker(f), usage: usage{}, noticed: map[string]time.Duration{}}
+	victims := slices.DeleteFunc(f.slots(), func(s slot) bool { return s.pool%2 == 1 })
+	d.victims = make(chan slot, len(victims))
+	for _, n := range rand.New(rand.NewPCG(1, 1)).Perm(len(victims)) {
+		d.victims <- victims[n]
 	}
 	unreachable, err := f.followUnreachable(ctx)
 	if err != nil {
@@ -58,14 +60,14 @@ func (f *fleet) day(ctx context.Context) error {
 	stop := background(ctx, d.names.run, func(ctx context.Context) { pages = f.browse(ctx) })
 	p, err := f.probing(ctx, d.work)
 	stop()
-	marked, unread := unreachable()
-	// What was seen matters most if the day did not finish.
+	marked, readErr := unreachable()
+	// Print these figures even after an error, when they matter most.
 	d.names.print()
 	f.printProbes("day", p)
 	f.print("day_console_pages", float64(len(pages.latencies)), "pages", noGoal)
 	f.print("day_console_p99", pages.p99(), "ms", noGoal)
 	f.print("day_console_failures", float64(pages.failures), "pages", noGoal)
-	if err := errors.Join(err, unread); err != nil {
+	if err := errors.Join(err, readErr); err != nil {
 		return err
 	}
 	var slowest time.Duration
@@ -91,7 +93,7 @@ func (d *busyDay) work(ctx context.Context) error {
 		return nil
 	}
 	began := time.Now()
-	for _, step := range []func(context.Context, int) error{d.rollOut, d.resize, deaths, d.tendServers} {
+	for _, step := range []func(context.Context, int) error{d.rollOut, d.resize, deaths, d.killLeaderOrSample} {
 		group.Go(func() error {
 			for round := range d.rounds {
 				if err := step(working, round); err != nil {
@@ -154,11 +156,11 @@ func (d *busyDay) resize(ctx context.Context, round int) error {
 func (d *busyDay) killAndReplace(ctx context.Context) error {
 	var s slot
 	select {
-	case s = <-d.mortal:
+	case s = <-d.victims:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	defer func() { d.mortal <- s }()
+	defer func() { d.victims <- s }()
 	d.names.ignore(s)
 	if err := d.childOf(s).Call("Agents.Kill", s.String(), nil); err != nil {
 		return err
@@ -205,8 +207,8 @@ func (f *fleet) awaitPhase(ctx context.Context, s slot, want provisionrv1.Phase)
 	return id, err
 }
 
-// tendServers kills the leader amid one round's changes, for half a minute. In later rounds it samples the servers.
-func (d *busyDay) tendServers(ctx context.Context, round int) error {
+// killLeaderOrSample kills the leader amid one round's changes, for half a minute. In later rounds it samples the servers.
+func (d *busyDay) killLeaderOrSample(ctx context.Context, round int) error {
 	progress("  minute %d of %d", round+1, d.rounds)
 	switch {
 	case round < leaderRound:

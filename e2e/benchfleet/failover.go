@@ -38,8 +38,8 @@ func (f *fleet) failover(ctx context.Context) error {
 		defer func() { proven = time.Since(killed) }()
 		return f.awaitProven(ctx)
 	})
-	marked, unread := unreachable()
-	if err := errors.Join(err, unread); err != nil {
+	marked, readErr := unreachable()
+	if err := errors.Join(err, readErr); err != nil {
 		return err
 	}
 	f.print("failover_all_back_after", back.Seconds(), "s", 60)
@@ -68,8 +68,8 @@ func (f *fleet) agentsReturn(ctx context.Context) error {
 		}
 		return nil
 	})
-	marked, unread := unreachable()
-	if err := errors.Join(err, late, unread); err != nil {
+	marked, readErr := unreachable()
+	if err := errors.Join(err, late, readErr); err != nil {
 		return err
 	}
 	f.print("return_of_a_fifth_after", time.Since(began).Seconds(), "s", noGoal)
@@ -77,7 +77,7 @@ func (f *fleet) agentsReturn(ctx context.Context) error {
 	return nil
 }
 
-// killLeader returns the other servers. On a crowded host, the leader need not be the first server any more.
+// killLeader kills the current leader and returns the other servers. On a busy host, leadership may have moved from the first server.
 func (f *fleet) killLeader(ctx context.Context) (survivors []*server, err error) {
 	f.checkPlans(ctx)
 	err = until(ctx, pollAtLeast, func() error {

@@ -61,7 +61,7 @@ spec:
   safety: {bootDeadline: 2h}
 `
 
-// fleet is a server with its machines.
+// fleet is the system under test: a real server process, and simulated machines whose agents run in child processes.
 type fleet struct {
 	settings
 	*results
@@ -169,15 +169,15 @@ func (f *fleet) slots() (all []slot) {
 
 func (f *fleet) childOf(s slot) *child { return f.children[(s.pool+s.index)%len(f.children)] }
 
-// tell makes a call at all children.
-func (f *fleet) tell(method string, argument any) (err error) {
+// callChildren calls an RPC method in every child process.
+func (f *fleet) callChildren(method string, argument any) (err error) {
 	for _, c := range f.children {
 		err = errors.Join(err, c.Call(method, argument, nil))
 	}
 	return err
 }
 
-// forEach stops at the first error.
+// forEach calls do concurrently for all items. The first error cancels the context and is returned.
 func forEach[T any](ctx context.Context, all []T, do func(context.Context, T) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(parallel)
@@ -227,7 +227,7 @@ func (f *fleet) adopt(ctx context.Context, s slot) error {
 	return f.boot(ctx, s, userData)
 }
 
-// claim waits until a slot needs a machine, and gives that an address.
+// claim waits until a slot needs a machine, adopts one with a new address, and returns its id and user-data.
 func (f *fleet) claim(ctx context.Context, s slot) (id, userData string, err error) {
 	n := f.adopted.Add(1) + 1 // The gateway is the first.
 	request := &provisionrv1.AdoptMachineRequest{Name: s.String(), Address: fmt.Sprintf("198.19.%d.%d", n/256, n%256)}

@@ -40,7 +40,7 @@ type settings struct {
 	limit                  time.Duration
 	// nice is the niceness of the agents.
 	nice int
-	// minute is shorter than one in a trial run. The day has a round in each.
+	// minute is the duration of a simulated minute, which trial runs shorten. The scenario "day" has one round per minute.
 	minute time.Duration
 	rounds int
 }
@@ -146,7 +146,7 @@ func run(ctx context.Context, s settings) error {
 	return failures
 }
 
-// runSize runs the scenarios on a new cluster. One that fails is short, and no error.
+// runSize runs the scenarios on a new cluster. A scenario that fails is reported as a missed goal, not returned as an error.
 func runSize(ctx context.Context, s settings, r *results) error {
 	f, err := newFleet(ctx, s, r)
 	if err != nil {

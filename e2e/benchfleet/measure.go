@@ -24,7 +24,8 @@ const (
 
 // cost is what a piece of work took.
 type cost struct {
-	// wall ends with the work. All other figures cover the time counted, which runs on until the cluster is quiet.
+	// wall is the duration of the work itself. All other figures cover the longer time in counted, which lasts until the cluster is
+	// idle again.
 	wall, counted, serverCPU, agentsCPU time.Duration
 	// counters has the increase of the server's counters. An older server lacks some.
 	counters map[string]float64
@@ -68,7 +69,8 @@ func (f *fleet) read() (reading, error) {
 	return r, f.server.alive()
 }
 
-// count returns the cost of work. It asks the server nothing in between, so the cost of a scrape is not part of it.
+// count runs work and returns the resources that it used. Metrics are scraped outside the measured period, so that scraping is not
+// included.
 func (f *fleet) count(ctx context.Context, work func(context.Context) error) (*cost, error) {
 	metricsBefore, err := f.server.get(ctx, "/metrics")
 	if err != nil {
@@ -105,7 +107,8 @@ func (f *fleet) count(ctx context.Context, work func(context.Context) error) (*c
 	return c, err
 }
 
-// measure counts work and what follows from it, and probes the API during the work.
+// measure returns the cost of work, including the activity that follows until the cluster is idle. It also samples API latency during
+// the work.
 func (f *fleet) measure(ctx context.Context, work func(context.Context) error) (*cost, error) {
 	var wall time.Duration
 	var p probes
@@ -240,8 +243,8 @@ func background(ctx context.Context, loops ...func(context.Context)) (stop func(
 	}
 }
 
-// tellWait is shared, because a busy day waits for hundreds of machines at once.
-var tellWait = rate.Sometimes{Interval: progressEvery}
+// progressLimiter rate-limits progress messages across all waits, because hundreds may run at once.
+var progressLimiter = rate.Sometimes{Interval: progressEvery}
 
 // until repeats try until it succeeds. The pauses grow to a hundredth of the time so far, which bounds what they add to it.
 func until(ctx context.Context, pause time.Duration, try func() error) error {
@@ -252,7 +255,7 @@ func until(ctx context.Context, pause time.Duration, try func() error) error {
 			return nil
 		}
 		if time.Since(began) > progressEvery {
-			tellWait.Do(func() { progress("  %v", err) })
+			progressLimiter.Do(func() { progress("  %v", err) })
 		}
 		if late := sleep(ctx, max(pause, time.Since(began)/100)); late != nil {
 			return fmt.Errorf("%w: %w", late, err)

@@ -15,8 +15,8 @@ import (
 // queriesPerTick makes 1,000 queries a second, which is the default rate limit of one server.
 const queriesPerTick = 100
 
-// names asks the servers' DNS for the name of every healthy machine, again and again.
-type names struct {
+// dnsChecker continuously resolves the DNS name of every healthy machine, and counts wrong and missing answers.
+type dnsChecker struct {
 	fleet *fleet
 	// healthy has the address of each slot whose name must resolve.
 	healthy sync.Map
@@ -26,22 +26,22 @@ type names struct {
 	longestSweep        time.Duration
 }
 
-func newNames(f *fleet) *names {
-	n := &names{fleet: f, lost: map[slot]bool{}}
+func newDNSChecker(f *fleet) *dnsChecker {
+	n := &dnsChecker{fleet: f, lost: map[slot]bool{}}
 	for _, s := range f.slots() {
 		n.expect(s)
 	}
 	return n
 }
 
-func (n *names) expect(s slot) {
+func (n *dnsChecker) expect(s slot) {
 	address, _ := n.fleet.addresses.Load(s)
 	n.healthy.Store(s, address)
 }
 
-func (n *names) ignore(s slot) { n.healthy.Delete(s) }
+func (n *dnsChecker) ignore(s slot) { n.healthy.Delete(s) }
 
-func (n *names) run(ctx context.Context) {
+func (n *dnsChecker) run(ctx context.Context) {
 	slots, tick := n.fleet.slots(), time.Tick(100*time.Millisecond)
 	for sweep := 0; ctx.Err() == nil; sweep++ {
 		began := time.Now()
@@ -58,7 +58,7 @@ func (n *names) run(ctx context.Context) {
 }
 
 // check counts an answer only if the machine was healthy both before and after it.
-func (n *names) check(ctx context.Context, s slot, first int) {
+func (n *dnsChecker) check(ctx context.Context, s slot, first int) {
 	want, healthy := n.healthy.Load(s)
 	if !healthy {
 		return
@@ -76,8 +76,9 @@ func (n *names) check(ctx context.Context, s slot, first int) {
 	}
 }
 
-// resolve returns a slot's address, or "" if it has none. Like a resolver, it believes a denial, and asks the next server after a failure.
-func (n *names) resolve(ctx context.Context, s slot, first int) (address, from string, err error) {
+// resolve returns a slot's address, or "" if it has none. Like a resolver, it accepts NXDOMAIN, and tries the next server after a
+// failure.
+func (n *dnsChecker) resolve(ctx context.Context, s slot, first int) (address, from string, err error) {
 	query, servers := new(dns.Msg).SetQuestion(s.String()+".provisionr.internal.", dns.TypeA), n.fleet.servers()
 	for try := range servers {
 		at := servers[(first+try)%len(servers)]
@@ -96,7 +97,7 @@ func (n *names) resolve(ctx context.Context, s slot, first int) (address, from s
 }
 
 // awaitGone waits until a slot has no name, which also proves that the queries can see a loss.
-func (n *names) awaitGone(ctx context.Context, s slot) error {
+func (n *dnsChecker) awaitGone(ctx context.Context, s slot) error {
 	return until(ctx, time.Second, func() error {
 		address, _, err := n.resolve(ctx, s, s.index)
 		if address != "" {
@@ -106,7 +107,7 @@ func (n *names) awaitGone(ctx context.Context, s slot) error {
 	})
 }
 
-func (n *names) print() {
+func (n *dnsChecker) print() {
 	n.fleet.print("day_lost_their_name", float64(len(n.lost)), "machines", 0)
 	n.fleet.print("day_dns_queries", float64(n.queries), "queries", noGoal)
 	n.fleet.print("day_dns_unanswered", float64(n.unanswered), "queries", 0)

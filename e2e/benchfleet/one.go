@@ -14,14 +14,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The scenarios in this file change one machine. In a large fleet that may cost less than the idle time that passes meanwhile.
+// The scenarios in this file change one machine. In a large fleet that may take less CPU than the server uses while idle, so idle
+// periods are measured too and subtracted.
 
 const (
 	// idleSamples is how many idle periods a single change is compared with.
 	idleSamples = 3
 	// reportWindow covers a report's batch, its commit and the passes of the control loop and the hub that follow.
 	reportWindow = 250 * time.Millisecond
-	// Reports are made until their cost is known to a fifth, within these bounds.
+	// The scenario "report" takes samples until the cost is known within 20%, but at least minReports and at most maxReports.
 	minReports, maxReports = 40, 200
 )
 
@@ -64,7 +65,7 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 		if err != nil {
 			return err
 		}
-		if err := f.tell("Agents.Expect", Peer{Pool: poolName(s.pool), Index: uint32(s.index), ID: id}); err != nil {
+		if err := f.callChildren("Agents.Expect", Peer{Pool: poolName(s.pool), Index: uint32(s.index), ID: id}); err != nil {
 			return err
 		}
 		if err := f.boot(ctx, s, userData); err != nil {
@@ -170,7 +171,8 @@ func (f *fleet) beyondIdle(ctx context.Context, c *cost) (estimate, error) {
 	return estimate{slices.Min(differences), slices.Max(differences)}, nil
 }
 
-// report lets one machine after another drift. Each report is charged what the server uses beyond the pause before it.
+// report measures the server's CPU time for one agent report. It causes drift on one machine at a time, and subtracts the CPU time of
+// an equally long idle window.
 func (f *fleet) report(ctx context.Context) error {
 	var differences []float64
 	precise := func() bool {

@@ -13,7 +13,8 @@ import (
 // planDifferences counts how often a server's incremental view differed from a full plan.
 const planDifferences = "provisionr_server_plan_differences_total"
 
-// checkPlans fails the benchmark if a server has counted a difference, or cannot be asked. A kill resets the count, so it comes first.
+// checkPlans fails the benchmark if a server's incremental planning has differed from a full plan, or its metrics cannot be read. Call
+// it before killing a server, which resets the counter.
 func (f *fleet) checkPlans(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
@@ -29,7 +30,7 @@ func (f *fleet) checkPlans(ctx context.Context) {
 	}
 }
 
-// noDifferences accepts the metrics of an older server, which lack the counter.
+// noDifferences returns an error if the counter is not zero. Older servers lack the counter, which is accepted.
 func noDifferences(metrics string) error {
 	for line := range strings.SplitSeq(metrics, "\n") {
 		if strings.HasPrefix(line, planDifferences) && !strings.HasSuffix(line, " 0") {

@@ -21,7 +21,8 @@ type probes struct {
 	failures  int
 }
 
-// probing gets a machine ten times a second during work. No call waits for the one before, or a long stall would spoil only one.
+// probing runs work while it measures the latency of GetMachine ten times a second. The calls are concurrent, because a long stall
+// would otherwise affect only one sample.
 func (f *fleet) probing(ctx context.Context, work func(context.Context) error) (p probes, err error) {
 	var mu sync.Mutex
 	var calls sync.WaitGroup

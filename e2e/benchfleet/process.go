@@ -27,7 +27,7 @@ func start(cmd *exec.Cmd) (process, error) {
 	return process{cmd}, cmd.Start()
 }
 
-// kill may be repeated.
+// kill kills the process and waits for it. It is safe to call more than once.
 func (p process) kill() { _, _ = p.cmd.Process.Kill(), p.cmd.Wait() }
 
 // cpu returns the time that the process has used, or 0 if it has ended. Its clock is exact, while /proc counts in 10 ms.

@@ -10,10 +10,11 @@ import (
 	"strconv"
 )
 
-// noGoal is the goal of a figure that only informs.
+// noGoal marks a figure that is informational and has no upper limit.
 const noGoal = math.MaxFloat64
 
-// results are the figures of one size.
+// results collects and prints the benchmark's figures for one fleet size. Each RESULT line ends in "ok", or in "short" if the figure
+// misses its goal.
 type results struct {
 	size int
 	// label is POOLSxMACHINES, such as 10x1000.
@@ -37,10 +38,10 @@ func newResults(size, pools int) *results {
 	return &results{size: size, label: label, cpu: map[string]float64{}, beyondIdle: map[string]estimate{}, figures: map[string]float64{}}
 }
 
-// print prints a figure that should be at most its goal, and refuses one that no measurement can give.
+// print prints a figure that should not exceed goal. A negative value is reported as not measured.
 func (r *results) print(name string, value float64, unit string, goal float64) {
 	if value < 0 {
-		r.refuse(name, "it is negative")
+		r.printUnmeasured(name, "it is negative")
 		return
 	}
 	r.printSigned(name, value, unit, goal)
@@ -51,15 +52,15 @@ func (r *results) printEstimate(name string, e estimate, goal float64) {
 	r.beyondIdle[name] = e
 	name += "_server_cpu_beyond_idle"
 	if !e.resolved() {
-		r.refuse(name, fmt.Sprintf("between %.3f and %.3f ms, it is lost in the noise", e.low, e.high))
+		r.printUnmeasured(name, fmt.Sprintf("between %.3f and %.3f ms, it is lost in the noise", e.low, e.high))
 		return
 	}
 	r.print(name+"_at_least", e.low, "ms", noGoal)
 	r.print(name+"_at_most", e.high, "ms", goal)
 }
 
-// refuse prints that a figure is missing, which is short.
-func (r *results) refuse(name, why string) {
+// printUnmeasured reports that a figure could not be measured, as a missed goal.
+func (r *results) printUnmeasured(name, why string) {
 	progress("%s: %s is not measured: %s", r.label, name, why)
 	if !r.reference {
 		printResult(name+"_measured_"+r.label, 0, "figures", "1", false)
@@ -69,7 +70,7 @@ func (r *results) refuse(name, why string) {
 // printSigned prints a figure that may be negative.
 func (r *results) printSigned(name string, value float64, unit string, goal float64) {
 	if math.IsNaN(value) || math.IsInf(value, 0) {
-		r.refuse(name, "what it is made of is missing")
+		r.printUnmeasured(name, "what it is made of is missing")
 		return
 	}
 	if r.figures[name] = value; r.reference {
@@ -134,6 +135,7 @@ func worstRatio(small, large *results, name string) float64 {
 	return large.beyondIdle[name].high / small.beyondIdle[name].low
 }
 
+// exponent returns k such that a cost proportional to size^k grows by ratio between the two sizes.
 func exponent(small, large *results, ratio float64) float64 {
 	return math.Log(ratio) / math.Log(float64(large.size)/float64(small.size))
 }

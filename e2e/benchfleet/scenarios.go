@@ -20,9 +20,12 @@ type scenario struct {
 	profiled bool
 }
 
-// scenarios are in the order in which they run. The template makes every later change dearer, until failover removes it.
-// After a restart, agents go on reporting for minutes. Failover and day are last, because the others measure a single server.
-// Idle follows add and replace, which end with idle periods, so that little of the work of earlier changes is left.
+// scenarios returns the benchmark's scenarios in the order in which they run. The order matters:
+//
+//   - "template" makes every later change more expensive, until "failover" removes the template.
+//   - After "restart", agents keep reporting for minutes.
+//   - "failover" and "day" come last, because the others measure a single server.
+//   - "idle" follows "add" and "replace", which end with idle periods, so that little earlier work is left over.
 func scenarios() []scenario {
 	return []scenario{
 		{"bare", (*fleet).bare, false},
@@ -106,8 +109,8 @@ func (f *fleet) template(ctx context.Context) error {
 	return f.grow(ctx, "template_add", g)
 }
 
-// reach measures a request to all machines.
-func (f *fleet) reach(ctx context.Context, name string, request func(context.Context) error) error {
+// measureFanOut measures a request to all machines.
+func (f *fleet) measureFanOut(ctx context.Context, name string, request func(context.Context) error) error {
 	c, err := f.measure(ctx, request)
 	if err == nil {
 		f.printCost(name, c, noGoals(), len(c.slots))
@@ -116,7 +119,7 @@ func (f *fleet) reach(ctx context.Context, name string, request func(context.Con
 }
 
 func (f *fleet) verify(ctx context.Context) error {
-	return f.reach(ctx, "verify", func(ctx context.Context) error {
+	return f.measureFanOut(ctx, "verify", func(ctx context.Context) error {
 		for pool, size := range f.poolSizes {
 			answer, err := f.server.api.Pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: poolName(pool)})
 			if err != nil {
@@ -138,7 +141,7 @@ func (f *fleet) verify(ctx context.Context) error {
 }
 
 func (f *fleet) exec(ctx context.Context) error {
-	return f.reach(ctx, "exec", func(ctx context.Context) error {
+	return f.measureFanOut(ctx, "exec", func(ctx context.Context) error {
 		stream, err := f.server.api.Machines.Exec(ctx, &provisionrv1.ExecRequest{Selector: "all", Command: []string{"true"}})
 		missing := len(f.slots())
 		for err == nil {
@@ -156,7 +159,7 @@ func (f *fleet) exec(ctx context.Context) error {
 }
 
 func (f *fleet) scrape(ctx context.Context) error {
-	return f.reach(ctx, "scrape", func(ctx context.Context) error {
+	return f.measureFanOut(ctx, "scrape", func(ctx context.Context) error {
 		return forEach(ctx, f.slots(), func(ctx context.Context, s slot) error {
 			metrics, err := f.server.get(ctx, "/metrics/machines/"+s.String())
 			if up, _ := valueOf(metrics, "provisionr_machine_agent_up"); err == nil && up != 1 {

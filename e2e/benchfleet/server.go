@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// server is a server under test. The first has the clients of the administrator.
+// server is a server process under test. Only the first server has the administrator's API client.
 type server struct {
 	process
 	// number counts from 1.
@@ -112,7 +112,7 @@ func (s *server) disconnect() {
 
 func (s *server) killed() bool { return s.cmd == nil || s.cmd.ProcessState != nil }
 
-// kill may be repeated.
+// kill kills the server and records its peak memory. It is safe to call more than once.
 func (s *server) kill() {
 	if !s.killed() {
 		s.peakKiB = max(s.peakKiB, s.kib("VmHWM"))
@@ -158,7 +158,7 @@ func (s *server) profileOf(ctx context.Context, target *server, kind, file strin
 	return nil
 }
 
-// metrics asks until the server answers.
+// metrics fetches /metrics, retrying until the server responds.
 func (s *server) metrics(ctx context.Context) (text string, err error) {
 	if err := s.alive(); err != nil {
 		return "", err

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// frozenFor is longer than a machine may be without a session.
+	// frozenFor is longer than an agent may be disconnected before its machine is marked unreachable.
 	frozenFor = 35 * time.Second
 	// beforeFreeze lets the server see that connections have ended. Agents wait at least 100 ms before they connect again.
 	beforeFreeze = 60 * time.Millisecond
@@ -29,9 +29,9 @@ func (f *fleet) stall(ctx context.Context) error {
 	dead := slots[len(slots)-1]
 	err = errors.Join(f.childOf(dead).Call("Agents.Kill", dead.String(), nil), f.freezeWithout(ctx, slots[:len(slots)/4]))
 	thawed := time.Now()
-	id, unnoticed := f.awaitPhase(ctx, dead, provisionrv1.Phase_PHASE_UNREACHABLE)
-	marked, unread := unreachable()
-	if err := errors.Join(err, unnoticed, unread); err != nil {
+	id, waitErr := f.awaitPhase(ctx, dead, provisionrv1.Phase_PHASE_UNREACHABLE)
+	marked, readErr := unreachable()
+	if err := errors.Join(err, waitErr, readErr); err != nil {
 		return err
 	}
 	delete(marked, id)

@@ -7,14 +7,14 @@ import (
 	"slices"
 )
 
-// estimate is a cost that was found as a difference to the idle cost. It lies between its bounds.
+// estimate is the lower and upper bound of a cost that was measured by subtracting the idle cost.
 type estimate struct{ low, high float64 }
 
 // resolved reports whether the cost stands out from the noise.
 func (e estimate) resolved() bool { return e.low > 0 }
 
-// meanOf returns the mean of at least two samples, give or take two standard errors. The highest and the lowest twentieth are moved
-// to the nearest other value, because one garbage collection of a large heap outweighs all else.
+// meanOf returns the mean of at least two samples, plus and minus two standard errors. The highest and lowest 5% are winsorized,
+// because one garbage collection of a large heap would dominate the result.
 func meanOf(samples []float64) estimate {
 	sorted, cut := slices.Sorted(slices.Values(samples)), len(samples)/20
 	lowest, highest := sorted[cut], sorted[len(sorted)-1-cut]

@@ -23,7 +23,7 @@ const (
 // traffic counts the bytes that a slot's machines have received. Each is in one of the two counts.
 type traffic struct{ data, keepalives atomic.Int64 }
 
-// countedConn is a connection that carries TLS.
+// countedConn wraps a connection that carries TLS, and counts the received records as keepalives or data, by their size.
 type countedConn struct {
 	net.Conn
 	*traffic

@@ -20,14 +20,15 @@ const minSteady = 20
 
 type gauge struct {
 	name, unit string
-	// level is the growth that still counts as none, in percent an hour.
-	level float64
+	// maxGrowth is the largest growth that is considered flat, in percent per hour.
+	maxGrowth float64
 }
 
-// usage has one sample for each round. It is the sum over the servers, which stays the same when agents or the lead move among them.
+// usage records the servers' resource usage once per round, to detect leaks. Each sample is the sum over all servers, so that it is
+// unaffected when agents or leadership move between them.
 type usage map[gauge][]float64
 
-// sample also saves each server's heap profile, in a file whose path begins with prefix.
+// sample appends one sample of every gauge, and saves each server's heap profile in a file whose path begins with prefix.
 func (u usage) sample(ctx context.Context, servers []*server, prefix string) error {
 	sums := map[gauge]float64{}
 	for _, s := range servers {
@@ -59,7 +60,7 @@ func (u usage) sample(ctx context.Context, servers []*server, prefix string) err
 	return nil
 }
 
-// folderBytes leaves out files that vanish meanwhile.
+// folderBytes returns the total size of a directory tree, ignoring files that vanish during the walk.
 func folderBytes(dir string) (sum float64) {
 	_ = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		if err == nil {
@@ -70,7 +71,8 @@ func folderBytes(dir string) (sum float64) {
 	return sum
 }
 
-// print judges only the samples after the first gone machines were forgotten. Until then the state grows by design.
+// print prints each gauge's first and last value and its trend. The trend excludes the first planner.ForgetAfter, during which records
+// of deleted machines accumulate by design.
 func (u usage) print(r *results, minute time.Duration) {
 	growing := int(planner.ForgetAfter / minute)
 	for _, g := range slices.SortedFunc(maps.Keys(u), func(a, b gauge) int { return cmp.Compare(a.name, b.name) }) {
@@ -79,10 +81,10 @@ func (u usage) print(r *results, minute time.Duration) {
 		r.print(name+"_first", samples[0], g.unit, noGoal)
 		r.print(name+"_last", samples[len(samples)-1], g.unit, noGoal)
 		if len(samples) < growing+minSteady {
-			r.refuse(name+"_trend", fmt.Sprintf("that takes DAY=%d", leaderRound+1+growing+minSteady))
+			r.printUnmeasured(name+"_trend", fmt.Sprintf("that takes DAY=%d", leaderRound+1+growing+minSteady))
 			continue
 		}
 		mean, slope := fit(samples[growing:])
-		r.printSigned(name+"_trend", 100*slope/mean/minute.Hours(), "%/h", g.level)
+		r.printSigned(name+"_trend", 100*slope/mean/minute.Hours(), "%/h", g.maxGrowth)
 	}
 }
