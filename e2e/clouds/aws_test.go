@@ -17,10 +17,11 @@ import (
 	"github.com/provisionr/provisionr/server/provider/aws"
 )
 
-// amazon is EC2. A foreign one is reached at an address that is not the vendor's: then the provider trusts less in it.
+// amazon implements [vendor] with a fake EC2. If customEndpoint is set, the provider uses a non-AWS address, and then relies on fewer
+// of EC2's guarantees.
 type amazon struct {
 	*ec2test.Server
-	foreign bool
+	customEndpoint bool
 }
 
 func newAmazon(t *testing.T, seed uint64) vendor {
@@ -34,60 +35,61 @@ func newAmazon(t *testing.T, seed uint64) vendor {
 
 func (a amazon) provider(client *http.Client) (provider.Provider, error) {
 	spec := &provisionrv1.AwsProvider{Region: a.Config().Region}
-	if a.foreign {
+	if a.customEndpoint {
 		at := &provisionrv1.Endpoint{Url: "http://aws.test"}
 		spec.Ec2, spec.Ssm, spec.Sts = at, at, at
 	}
 	return aws.New(aws.Config{ClusterID: reconciletest.ClusterID, HTTP: client, Logger: slog.New(slog.DiscardHandler), Spec: spec})
 }
 
-func (a amazon) read(r *http.Request, body []byte) question {
+func (a amazon) read(r *http.Request, body []byte) apiCall {
 	if target := r.Header.Get("X-Amz-Target"); target != "" {
-		return question{action: target, kind: reads}
+		return apiCall{action: target, kind: readCall}
 	}
 	form, err := url.ParseQuery(string(body))
 	if err != nil {
-		return question{action: "unreadable", kind: reads}
+		return apiCall{action: "unreadable", kind: readCall}
 	}
-	q := question{action: form.Get("Action"), kind: changes}
+	q := apiCall{action: form.Get("Action"), kind: changeCall}
 	switch {
 	case q.action == "RunInstances":
-		q.kind = launches
+		q.kind = launchCall
 	case q.action == "TerminateInstances":
-		q.kind = ends
+		q.kind = terminateCall
 		for n := 1; form.Has(fmt.Sprintf("InstanceId.%d", n)); n++ {
-			q.ends = append(q.ends, form.Get(fmt.Sprintf("InstanceId.%d", n)))
+			q.terminates = append(q.terminates, form.Get(fmt.Sprintf("InstanceId.%d", n)))
 		}
 	case strings.HasPrefix(q.action, "DescribeInstances"), strings.HasPrefix(q.action, "DescribeSecurityGroup"), q.action == "DescribeInstanceStatus",
 		q.action == "DescribeVolumes", q.action == "DescribeNetworkInterfaces":
-		q.kind = lists
+		q.kind = listCall
 	case strings.HasPrefix(q.action, "Describe"), strings.HasPrefix(q.action, "Get"):
-		q.kind = reads
+		q.kind = readCall
 	}
 	return q
 }
 
-// failed is an answer as of the Amazon EC2 API Reference, "Error codes for the Amazon EC2 API".
-func failed(status int, code, message string) answer {
-	return text(status, "text/xml;charset=UTF-8", `<?xml version="1.0" encoding="UTF-8"?><Response><Errors><Error><Code>`+code+`</Code><Message>`+message+
-		`</Message></Error></Errors><RequestID>11111111-2222-4333-a444-555555555555</RequestID></Response>`)
+// ec2Error returns an error response in the format of the Amazon EC2 API Reference, "Error codes for the Amazon EC2 API".
+func ec2Error(status int, code, message string) response {
+	return newResponse(status, "text/xml;charset=UTF-8",
+		`<?xml version="1.0" encoding="UTF-8"?><Response><Errors><Error><Code>`+code+`</Code><Message>`+message+
+			`</Message></Error></Errors><RequestID>11111111-2222-4333-a444-555555555555</RequestID></Response>`)
 }
 
-func (a amazon) throttled(q question, _ *rand.Rand) answer {
+func (a amazon) throttled(q apiCall, _ *rand.Rand) response {
 	if strings.HasPrefix(q.action, "AmazonSSM") {
-		return text(http.StatusBadRequest, "application/x-amz-json-1.1", `{"__type":"ThrottlingException","message":"Rate exceeded"}`)
+		return newResponse(http.StatusBadRequest, "application/x-amz-json-1.1", `{"__type":"ThrottlingException","message":"Rate exceeded"}`)
 	}
-	return failed(http.StatusServiceUnavailable, "RequestLimitExceeded", "Request limit exceeded.")
+	return ec2Error(http.StatusServiceUnavailable, "RequestLimitExceeded", "Request limit exceeded.")
 }
 
-func (a amazon) unavailable(q question, dice *rand.Rand) answer {
+func (a amazon) unavailable(q apiCall, dice *rand.Rand) response {
 	switch {
 	case dice.IntN(3) == 0, strings.HasPrefix(q.action, "AmazonSSM"):
-		return page()
+		return gatewayErrorPage()
 	case dice.IntN(2) == 0:
-		return failed(http.StatusInternalServerError, "InternalError", "An internal error has occurred")
+		return ec2Error(http.StatusInternalServerError, "InternalError", "An internal error has occurred")
 	}
-	return failed(http.StatusServiceUnavailable, "Unavailable", "The server is overloaded and can't handle the request.")
+	return ec2Error(http.StatusServiceUnavailable, "Unavailable", "The server is overloaded and can't handle the request.")
 }
 
 func (a amazon) instances() []instance {

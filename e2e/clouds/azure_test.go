@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/azure"
 )
 
-// microsoft is Azure.
+// microsoft implements [vendor] with a fake Azure.
 type microsoft struct{ *azuretest.Server }
 
 // newMicrosoft returns an Azure with the documented permissions. For two seeds in three its first zone has no capacity, so that
@@ -38,37 +38,37 @@ func (microsoft) provider(client *http.Client) (provider.Provider, error) {
 	return azure.New(azure.Config{ClusterID: reconciletest.ClusterID, Transport: client.Transport, Spec: azuretest.Spec("http://azure.test")})
 }
 
-func (microsoft) read(r *http.Request, _ []byte) question {
+func (microsoft) read(r *http.Request, _ []byte) apiCall {
 	_, path, _ := strings.Cut(r.URL.Path, "/providers/")
 	parts := strings.Split(path, "/")
 	if len(parts) < 2 {
-		return question{action: "blob", kind: reads}
+		return apiCall{action: "blob", kind: readCall}
 	}
-	q := question{action: parts[1] + "." + r.Method, kind: changes}
+	q := apiCall{action: parts[1] + "." + r.Method, kind: changeCall}
 	switch {
 	case len(parts) == 2 && parts[1] != "skus":
-		q.action, q.kind = parts[1]+".list", lists
+		q.action, q.kind = parts[1]+".list", listCall
 	case r.Method == http.MethodGet:
-		q.kind = reads
+		q.kind = readCall
 	case q.action == "virtualMachines.PUT":
-		q.kind = launches
+		q.kind = launchCall
 	case q.action == "virtualMachines.DELETE":
-		q.kind, q.ends = ends, parts[2:]
+		q.kind, q.terminates = terminateCall, parts[2:]
 	}
 	return q
 }
 
-func (microsoft) throttled(_ question, dice *rand.Rand) answer {
+func (microsoft) throttled(_ apiCall, dice *rand.Rand) response {
 	recorder := httptest.NewRecorder()
 	azuretest.Throttled(recorder, between(dice, 0, 20*time.Second))
-	return answer{status: recorder.Code, header: recorder.Header(), body: recorder.Body.Bytes()}
+	return response{status: recorder.Code, header: recorder.Header(), body: recorder.Body.Bytes()}
 }
 
-func (microsoft) unavailable(_ question, dice *rand.Rand) answer {
+func (microsoft) unavailable(_ apiCall, dice *rand.Rand) response {
 	if dice.IntN(3) == 0 {
-		return page()
+		return gatewayErrorPage()
 	}
-	return text(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"ServiceUnavailable","message":"Try again later."}}`)
+	return newResponse(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"ServiceUnavailable","message":"Try again later."}}`)
 }
 
 func (m microsoft) instances() (all []instance) {

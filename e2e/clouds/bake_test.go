@@ -26,7 +26,7 @@ type bakeTokens struct{ *reconciletest.Server }
 
 func (bakeTokens) CheckMachineToken(string, uint32, string) error { return errors.ErrUnsupported }
 
-// oneProvider is the provider of every name.
+// oneProvider returns the same provider for every name.
 type oneProvider struct {
 	providercheck.Providers
 	p provider.Provider
@@ -34,10 +34,10 @@ type oneProvider struct {
 
 func (o oneProvider) Provider(string) (provider.Provider, error) { return o.p, nil }
 
-// verdicts returns what an audit says of each thing in the cloud, if the state is s.
-func verdicts(ctx context.Context, t *testing.T, desk *providercheck.Desk, w *reconciletest.World, s *state.Snapshot) map[string]string {
+// auditVerdicts audits the cloud against state s, and returns the verdict on each resource by its id.
+func auditVerdicts(ctx context.Context, t *testing.T, checker *providercheck.Checker, w *reconciletest.World, s *state.Snapshot) map[string]string {
 	t.Helper()
-	audit, err := desk.Audit(ctx, w.Read(), "cloud")
+	audit, err := checker.Audit(ctx, w.Read(), "cloud")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func verdicts(ctx context.Context, t *testing.T, desk *providercheck.Desk, w *re
 	return all
 }
 
-// leadBakes starts a server with both loops, and returns the function that kills it.
+// leadBakes starts a server that runs the control loop and the image-baking loop, and returns a function that kills it.
 func leadBakes(ctx context.Context, t *testing.T, w *reconciletest.World) (kill func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	s, p := w.Start(ctx, nil), oneProvider{p: w.Renew()["cloud"]}
@@ -78,7 +78,7 @@ func TestBakesOnEC2(t *testing.T) {
 	var network *memnet.Network
 	reconciletest.Run(t, reconciletest.Config{
 		Objects:  []*provisionrv1.Object{reconciletest.ProviderObject("cloud"), reconciletest.NetworkObject("cloud", "cloud", "", false)},
-		NoAgents: true, Instances: func() []reconciletest.Instance { return truth(cloud.instances()) },
+		NoAgents: true, Instances: func() []reconciletest.Instance { return toWorldInstances(cloud.instances()) },
 		Renew: func() map[string]provider.Provider {
 			p, err := cloud.provider(network.Client())
 			if err != nil {
@@ -111,7 +111,7 @@ func TestBakesOnEC2(t *testing.T) {
 			return ec2test.Instance{}
 		}
 
-		desk := &providercheck.Desk{Providers: oneProvider{p: w.Renew()["cloud"]}}
+		checker := &providercheck.Checker{Providers: oneProvider{p: w.Renew()["cloud"]}}
 		size(1)
 		before := w.Read()
 		var b *raftlogv1.Bake
@@ -121,9 +121,10 @@ func TestBakesOnEC2(t *testing.T) {
 			}
 			return false
 		})
-		if got := verdicts(ctx, t, desk, w, w.Read()); got[b.GetProviderId()] != "expected" {
+		if got := auditVerdicts(ctx, t, checker, w, w.Read()); got[b.GetProviderId()] != "expected" {
 			t.Errorf("while %s bakes, the audit says %v", b.GetProviderId(), got)
 		}
+		// Act as the baking machine: report that it is ready to be captured, and power off.
 		b = proto.CloneOf(b)
 		b.Phase = raftlogv1.Bake_PHASE_CAPTURING
 		report := &raftlogv1.Command{Kind: &raftlogv1.Command_RecordBake{RecordBake: &raftlogv1.RecordBake{Bake: b}}}
@@ -147,10 +148,11 @@ func TestBakesOnEC2(t *testing.T) {
 		if stored := cloud.Stored(); len(stored) != 2 {
 			t.Errorf("want one image and its snapshot, got %v", stored)
 		}
-		if now, unrecorded := verdicts(ctx, t, desk, w, w.Read())[image], verdicts(ctx, t, desk, w, before)[image]; now != "cached web" || unrecorded != "garbage" {
-			t.Errorf("the audit calls the image %q, and %q without its record", now, unrecorded)
+		if now, unrecorded := auditVerdicts(ctx, t, checker, w, w.Read())[image],
+			auditVerdicts(ctx, t, checker, w, before)[image]; now != "cached web" || unrecorded != "garbage" {
+			t.Errorf("the audit calls the image %q, and %q without its record; want cached web and garbage", now, unrecorded)
 		}
-		if remains, err := desk.RemainsAt(ctx, w.Read(), "cloud"); err != nil || !strings.Contains(remains.Describe(nil), "the baked images "+image) {
+		if remains, err := checker.RemainsAt(ctx, w.Read(), "cloud"); err != nil || !strings.Contains(remains.Describe(nil), "the baked images "+image) {
 			t.Errorf("the provider's deletion would find %q: %v", remains.Describe(nil), err)
 		}
 

@@ -56,15 +56,15 @@ func (m *meter) busiestHour() (most int) {
 	return most
 }
 
-// TestCallBudget has a pool at Hetzner launched, left alone, and replaced in part, a round each hour. The cloud never has to refuse
-// a call, and no machine is lost to a late list or a long wait. A real network takes only 100 servers, so the larger pools
-// stand for several.
+// TestCallBudget checks that a pool stays within Hetzner's API rate limit while it is launched, idle, and partly replaced in hourly
+// rounds. No call may be rejected, and no machine may fail because of a late list or a long wait. A real network allows only 100
+// servers, so the larger pools represent several.
 func TestCallBudget(t *testing.T) {
 	type size struct {
 		machines, replaced int
 		// busiest is the goal for the calls of any hour: the budget, and its burst if the launches take longer than that lasts.
 		busiest float64
-		// others have spent the project's calls before, and go on to use what the budget leaves them.
+		// others simulates other API clients, which have used up the project's limit and keep using the share that Provisionr leaves.
 		others bool
 	}
 	rounds, sizes := 1, map[string]size{"20": {20, 4, 2700, false}}
@@ -131,7 +131,7 @@ func metered(t *testing.T, others bool, f func(*reconciletest.World, hetznerClou
 	reconciletest.Run(t, reconciletest.Config{
 		Objects:   []*provisionrv1.Object{reconciletest.ProviderObject("cloud"), reconciletest.NetworkObject("cloud", "cloud", "", false)},
 		Providers: providers, NoAgents: true, Boot: 20 * time.Second, Tick: 10 * time.Second,
-		Instances: func() []reconciletest.Instance { return truth(h.instances()) },
+		Instances: func() []reconciletest.Instance { return toWorldInstances(h.instances()) },
 		Loop:      func(c *reconcile.Config) { c.Audit = nil }, // It would plan every machine each time.
 	}, func(ctx context.Context, w *reconciletest.World) {
 		h = startHetzner(t, hetznertest.Config{Boot: 20 * time.Second, NetworkSize: 2000})

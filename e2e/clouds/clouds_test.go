@@ -10,7 +10,7 @@ type cloud struct {
 	settings string
 }
 
-// clouds have only the permissions that the manual calls basic, and those given for Compute Engine.
+// clouds returns all fake clouds. They grant only the permissions that the manual lists as basic; Compute Engine also grants atGoogle.
 func clouds(t *testing.T, atGoogle ...string) []cloud {
 	return []cloud{
 		{"aws", newAmazon, "{region: eu-central-1}"},

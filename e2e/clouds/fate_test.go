@@ -12,66 +12,67 @@ import (
 type fault string
 
 const (
-	fine fault = ""
-	// cut closes the connection before the call acts, lost after.
+	noFault fault = ""
+	// cut closes the connection before the call takes effect, and lost closes it afterwards.
 	cut  fault = "cut"
 	lost fault = "lost"
-	// unavailable answers 503, throttled as the vendor does to too many calls; both before the call acts, or after.
+	// unavailable responds with 503, and throttled with the vendor's rate-limit error. The After variants first let the call take
+	// effect.
 	unavailable      fault = "503"
 	unavailableAfter fault = "503 after"
 	throttled        fault = "throttled"
 	throttledAfter   fault = "throttled after"
-	// slow waits before the call acts and before it is answered, at times longer than anybody waits for an answer.
+	// slow delays the call and its response, sometimes beyond the client's timeout.
 	slow fault = "slow"
 	// truncated cuts the answer off in its body.
 	truncated fault = "truncated"
-	// stale gives an earlier answer to the same question.
+	// stale replays an earlier response to the same request.
 	stale fault = "stale"
-	// late deposes the leader whose call this is, and lets the call act when another leader has been at work.
+	// late deposes the calling leader, and delays the call so that another leader can act first.
 	late fault = "late"
 )
 
-// kind of a call.
+// kind classifies an API call.
 type kind string
 
 const (
-	launches kind = "launch"
-	ends     kind = "end"
-	lists    kind = "list"
-	changes  kind = "change"
-	reads    kind = "read"
+	launchCall    kind = "launch"
+	terminateCall kind = "end"
+	listCall      kind = "list"
+	changeCall    kind = "change"
+	readCall      kind = "read"
 )
 
-// The bounds of what a call may suffer. A launch may act, or not be seen, for as long as Capabilities.SettleWindow says, which
-// is two minutes at both clouds: together with the servers' own lag, these stay below.
+// Limits on how long a call is delayed and how old a replayed response is. Together with the fake servers' own lag they must stay below
+// Capabilities.SettleWindow (two minutes), within which a launch must take effect and become visible.
 const (
-	longestHold  = 50 * time.Second
-	oldestAnswer = 50 * time.Second
+	maxCallDelay   = 50 * time.Second
+	maxResponseAge = 50 * time.Second
 )
 
-var anywhere = []fault{cut, lost, unavailable, unavailableAfter, throttled, throttledAfter, slow, truncated}
+var commonFaults = []fault{cut, lost, unavailable, unavailableAfter, throttled, throttledAfter, slow, truncated}
 
 // faultsOf are those that a kind of call can have.
 func faultsOf(k kind) []fault {
 	switch k {
-	case lists:
-		return append(anywhere[:len(anywhere):len(anywhere)], stale, stale, stale, stale)
-	case reads:
-		return anywhere
+	case listCall:
+		return append(commonFaults[:len(commonFaults):len(commonFaults)], stale, stale, stale, stale)
+	case readCall:
+		return commonFaults
 	}
-	return append(anywhere[:len(anywhere):len(anywhere)], late)
+	return append(commonFaults[:len(commonFaults):len(commonFaults)], late)
 }
 
-// rates of faults of a kind of call, before a seed makes it a better or a worse day.
-var rates = map[kind]float64{launches: 0.35, ends: 0.35, lists: 0.2, changes: 0.15, reads: 0.05}
+// rates is the base probability of a fault for each kind of call.
+var rates = map[kind]float64{launchCall: 0.35, terminateCall: 0.35, listCall: 0.2, changeCall: 0.15, readCall: 0.05}
 
-// fate decides what happens to calls and servers. What becomes of a call depends on the seed, its action, and how often that
-// was called before.
-type fate struct {
+// faultSchedule chooses the faults of calls and servers. A call's fault depends only on the seed, its action, and how often that action was
+// called before.
+type faultSchedule struct {
 	seed uint64
-	// badness multiplies the rates.
-	badness float64
-	// sure has faults that certainly happen to the first call of a kind.
+	// rateFactor multiplies the rates.
+	rateFactor float64
+	// sureFault is always injected into one of the first three calls of sureKind.
 	sureKind  kind
 	sureFault fault
 
@@ -80,40 +81,41 @@ type fate struct {
 	tally  map[string]int
 }
 
-// newFate returns the fate of a seed. Consecutive seeds go through all faults of launches, ends, lists and changes for sure.
-func newFate(seed uint64) *fate {
-	f := &fate{seed: seed, counts: map[string]int{}, tally: map[string]int{}}
-	r := f.dice("day", 0)
-	f.badness = []float64{0.4, 1, 1.5}[r.IntN(3)]
-	kinds := []kind{launches, ends, lists, changes}
+// newFaultSchedule returns the schedule for a seed. Consecutive seeds are guaranteed to cover every fault of launch, terminate, list and change
+// calls.
+func newFaultSchedule(seed uint64) *faultSchedule {
+	f := &faultSchedule{seed: seed, counts: map[string]int{}, tally: map[string]int{}}
+	r := f.randFor("day", 0)
+	f.rateFactor = []float64{0.4, 1, 1.5}[r.IntN(3)]
+	kinds := []kind{launchCall, terminateCall, listCall, changeCall}
 	f.sureKind = kinds[seed%4]
 	all := faultsOf(f.sureKind)
 	f.sureFault = all[seed/4%uint64(len(all))]
 	return f
 }
 
-// dice returns the random numbers for the nth time of something.
-func (f *fate) dice(what string, n int) *rand.Rand {
+// randFor returns a deterministic random source for the nth occurrence of the named event.
+func (f *faultSchedule) randFor(what string, n int) *rand.Rand {
 	h := fnv.New64a()
 	_, _ = fmt.Fprintf(h, "%d/%s/%d", f.seed, what, n)
 	return rand.New(rand.NewPCG(f.seed, h.Sum64()))
 }
 
-// next returns the dice for one more time of something.
-func (f *fate) next(what string) (r *rand.Rand, n int) {
+// next counts an occurrence of the named event, and returns its random source and its number.
+func (f *faultSchedule) next(what string) (r *rand.Rand, n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.counts[what]++
-	return f.dice(what, f.counts[what]), f.counts[what]
+	return f.randFor(what, f.counts[what]), f.counts[what]
 }
 
-// of a call.
-func (f *fate) of(k kind, action string) (fault, *rand.Rand) {
+// faultFor returns the fault for the next call, and a random source for its details.
+func (f *faultSchedule) faultFor(k kind, action string) (fault, *rand.Rand) {
 	r, _ := f.next(action)
 	_, n := f.next("kind " + string(k))
-	what := fine
+	what := noFault
 	all := faultsOf(k)
-	if r.Float64() < min(0.6, rates[k]*f.badness) {
+	if r.Float64() < min(0.6, rates[k]*f.rateFactor) {
 		what = all[r.IntN(len(all))]
 	}
 	if k == f.sureKind && n == 1+int(f.seed/64%3) {
@@ -123,7 +125,7 @@ func (f *fate) of(k kind, action string) (fault, *rand.Rand) {
 }
 
 // happened counts a fault that was done to a call.
-func (f *fate) happened(k kind, what fault) {
+func (f *faultSchedule) happened(k kind, what fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tally[string(k)+" "+string(what)]++

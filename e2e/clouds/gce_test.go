@@ -23,7 +23,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// google is Compute Engine.
+// google implements [vendor] with a fake Compute Engine.
 type google struct {
 	*gcetest.Server
 
@@ -35,7 +35,8 @@ type google struct {
 // forKeptDisks are the further permissions that kept disks need.
 var forKeptDisks = []string{"compute.disks.get", "compute.disks.resize", "compute.disks.use"}
 
-// newGoogle returns what makes servers that share the vendor's model. They grant the manual's basic permissions, and those of more.
+// newGoogle returns a constructor of fake servers, which share one loaded API model. They grant the manual's basic permissions, plus
+// more.
 func newGoogle(t *testing.T, more ...string) func(*testing.T, uint64) vendor {
 	t.Helper()
 	model, err := gcetest.LoadModel()
@@ -68,20 +69,20 @@ func (g *google) provider(client *http.Client) (provider.Provider, error) {
 	}})
 }
 
-func (g *google) read(r *http.Request, body []byte) question {
+func (g *google) read(r *http.Request, body []byte) apiCall {
 	_, path, _ := strings.Cut(r.URL.Path, "/projects/")
 	parts := strings.Split(strings.Trim(path, "/"), "/")[1:]
 	zone := ""
 	switch {
 	case len(parts) == 0:
-		return question{action: "projects." + strings.ToLower(r.Method), kind: reads}
+		return apiCall{action: "projects." + strings.ToLower(r.Method), kind: readCall}
 	case len(parts) > 2 && (parts[0] == "zones" || parts[0] == "regions"):
 		zone, parts = parts[1], parts[2:]
 	case len(parts) > 1 && (parts[0] == "global" || parts[0] == "aggregated"):
 		parts = parts[1:]
 	}
 	collection := parts[0]
-	q := question{action: collection + "." + strings.ToLower(r.Method), kind: reads}
+	q := apiCall{action: collection + "." + strings.ToLower(r.Method), kind: readCall}
 	switch {
 	case len(parts) > 2:
 		q.action = collection + "." + parts[2]
@@ -89,10 +90,10 @@ func (g *google) read(r *http.Request, body []byte) question {
 	case r.Method == http.MethodGet && len(parts) == 1:
 		q.action = collection + ".list"
 		if collection == "instances" || collection == "disks" || collection == "firewalls" {
-			q.kind = lists
+			q.kind = listCall
 		}
 	case r.Method == http.MethodPost && collection == "instances":
-		q.action, q.kind = "instances.insert", launches
+		q.action, q.kind = "instances.insert", launchCall
 		var wanted struct {
 			Name   string
 			Labels map[string]string
@@ -103,40 +104,40 @@ func (g *google) read(r *http.Request, body []byte) question {
 			g.asked[wanted.Name] = wanted.Labels["provisionr-machine"]
 		}
 	case r.Method == http.MethodDelete && collection == "instances":
-		q.kind, q.ends = ends, []string{zone + "/" + parts[1]}
+		q.kind, q.terminates = terminateCall, []string{zone + "/" + parts[1]}
 	case r.Method != http.MethodGet:
-		q.kind = changes
+		q.kind = changeCall
 	}
 	return q
 }
 
-// refused is an answer as of https://cloud.google.com/compute/docs/troubleshooting/api-errors.
-func refused(status int, reason, message string) answer {
-	return text(status, "application/json; charset=UTF-8", fmt.Sprintf(
+// gceError returns an error response as described at https://cloud.google.com/compute/docs/troubleshooting/api-errors.
+func gceError(status int, reason, message string) response {
+	return newResponse(status, "application/json; charset=UTF-8", fmt.Sprintf(
 		`{"error":{"code":%d,"message":%q,"errors":[{"domain":"usageLimits","reason":%q,"message":%q}]}}`, status, message, reason, message))
 }
 
-func (g *google) throttled(_ question, dice *rand.Rand) answer {
-	a := refused([]int{http.StatusForbidden, http.StatusTooManyRequests}[dice.IntN(2)], "rateLimitExceeded", "Rate Limit Exceeded")
+func (g *google) throttled(_ apiCall, dice *rand.Rand) response {
+	a := gceError([]int{http.StatusForbidden, http.StatusTooManyRequests}[dice.IntN(2)], "rateLimitExceeded", "Rate Limit Exceeded")
 	if dice.IntN(2) == 0 {
 		a.header.Set("Retry-After", fmt.Sprint(1+dice.IntN(20)))
 	}
 	return a
 }
 
-func (g *google) unavailable(_ question, dice *rand.Rand) answer {
+func (g *google) unavailable(_ apiCall, dice *rand.Rand) response {
 	if dice.IntN(3) == 0 {
-		return page()
+		return gatewayErrorPage()
 	}
-	return refused(http.StatusServiceUnavailable, "backendError", "Backend Error")
+	return gceError(http.StatusServiceUnavailable, "backendError", "Backend Error")
 }
 
-func last(link string) string { return link[strings.LastIndex(link, "/")+1:] }
+func lastSegment(link string) string { return link[strings.LastIndex(link, "/")+1:] }
 
 func (g *google) instances() []instance {
 	var all []instance
 	for _, i := range g.Instances() {
-		x := instance{id: last(i.Zone) + "/" + i.Name, machine: i.Labels["provisionr-machine"], slot: i.Labels["provisionr-slot"]}
+		x := instance{id: lastSegment(i.Zone) + "/" + i.Name, machine: i.Labels["provisionr-machine"], slot: i.Labels["provisionr-slot"]}
 		x.running = i.Status == "RUNNING"
 		x.live = x.running || i.Status == "PROVISIONING" || i.Status == "STAGING"
 		all = append(all, x)
@@ -183,7 +184,7 @@ func (g *google) leftovers() []string {
 // kill has the guest shut down, which stops the instance.
 func (g *google) kill(t failer, i instance) {
 	t.Helper()
-	if !g.Change(last(i.id), func(i *compute.Instance) { i.Status = "TERMINATED" }) {
+	if !g.Change(lastSegment(i.id), func(i *compute.Instance) { i.Status = "TERMINATED" }) {
 		t.Errorf("cannot kill: there is no %s", i.id)
 	}
 }
@@ -192,7 +193,7 @@ func (g *google) kill(t failer, i instance) {
 func TestKeptDiskAfterAFallback(t *testing.T) {
 	const first, fallback = "e2-standard-2", "n4-standard-80"
 	const soldOut = gcetest.Region + "-a/" + first
-	live(t, 1, newGoogle(t, forKeptDisks...), trouble{}, &census{}, func(l *life) {
+	withCluster(t, 1, newGoogle(t, forKeptDisks...), faultConfig{}, &runStats{}, func(l *testCluster) {
 		g := l.vendor.(*google)
 		apply := func(types ...string) {
 			l.Apply(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{
@@ -214,7 +215,7 @@ func TestKeptDiskAfterAFallback(t *testing.T) {
 		l.Until("its replacement is ready", func(s *state.Snapshot) bool {
 			return s.Slot(pool+"-1").GetHolder() != old.Labels[provider.TagMachine] && l.Ready(pool, 1)(s)
 		})
-		if replacement := g.Instances()[0]; last(replacement.MachineType) != fallback || replacement.Disks[1].Source != old.Disks[1].Source {
+		if replacement := g.Instances()[0]; lastSegment(replacement.MachineType) != fallback || replacement.Disks[1].Source != old.Disks[1].Source {
 			l.t.Errorf("%s is a %s with disk %s, want a %s with %s", replacement.Name, replacement.MachineType, replacement.Disks[1].Source, fallback,
 				old.Disks[1].Source)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/hetzner"
 )
 
-// hetznerCloud is Hetzner Cloud.
+// hetznerCloud implements [vendor] with a fake Hetzner Cloud.
 type hetznerCloud struct{ *hetznertest.Server }
 
 func newHetzner(t *testing.T, seed uint64) vendor {
@@ -43,36 +43,36 @@ func (h hetznerCloud) provider(client *http.Client) (provider.Provider, error) {
 	})
 }
 
-func (h hetznerCloud) read(r *http.Request, _ []byte) question {
+func (h hetznerCloud) read(r *http.Request, _ []byte) apiCall {
 	collection, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v1/"), "/")
-	q := question{action: r.Method + " " + collection, kind: changes}
+	q := apiCall{action: r.Method + " " + collection, kind: changeCall}
 	switch selector := r.URL.Query().Get("label_selector"); {
 	case r.Method == http.MethodGet:
 		// Like a lookup by name at the other clouds, that of one machine is never out of date.
-		if q.kind = reads; selector != "" && !strings.Contains(selector, provider.TagMachine+"=") {
-			q.action, q.kind = "list "+collection, lists
+		if q.kind = readCall; selector != "" && !strings.Contains(selector, provider.TagMachine+"=") {
+			q.action, q.kind = "list "+collection, listCall
 		}
 	case strings.Contains(rest, "/"):
 		q.action = path.Base(rest)
 	case collection == "servers" && r.Method == http.MethodPost:
-		q.kind = launches
+		q.kind = launchCall
 	case collection == "servers":
-		q.kind, q.ends = ends, []string{rest}
+		q.kind, q.terminates = terminateCall, []string{rest}
 	}
 	return q
 }
 
-func (h hetznerCloud) throttled(question, *rand.Rand) answer {
+func (h hetznerCloud) throttled(apiCall, *rand.Rand) response {
 	w := httptest.NewRecorder()
 	hetznertest.Throttled(w, 0)
-	return answer{status: w.Code, header: w.Header(), body: w.Body.Bytes()}
+	return response{status: w.Code, header: w.Header(), body: w.Body.Bytes()}
 }
 
-func (h hetznerCloud) unavailable(_ question, dice *rand.Rand) answer {
+func (h hetznerCloud) unavailable(_ apiCall, dice *rand.Rand) response {
 	if dice.IntN(3) == 0 {
-		return page()
+		return gatewayErrorPage()
 	}
-	return text(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"unavailable","message":"service unavailable"}}`)
+	return newResponse(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"unavailable","message":"service unavailable"}}`)
 }
 
 func (h hetznerCloud) instances() (all []instance) {

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 )
 
-// script breaks single calls, and ends servers at single points.
+// script is a fixed list of faults for API calls, and of hook points at which the leader is killed or deposed.
 type script struct {
 	mu sync.Mutex
 	// faults are what happens to the first calls of a kind, in order.
@@ -21,35 +21,35 @@ type script struct {
 	calls map[kind]int
 }
 
-func (s *script) trouble() trouble {
+func (s *script) trouble() faultConfig {
 	s.calls = map[kind]int{}
-	return trouble{
-		decide: func(q question) (fault, *rand.Rand) {
+	return faultConfig{
+		decide: func(q apiCall) (fault, *rand.Rand) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.calls[q.kind]++
-			what := fine
+			what := noFault
 			if left := s.faults[q.kind]; len(left) > 0 {
 				what, s.faults[q.kind] = left[0], left[1:]
 			}
 			return what, rand.New(rand.NewPCG(1, 1))
 		},
-		hook: func(l *life, server *reconciletest.Server, point string) {
+		hook: func(l *testCluster, server *reconciletest.Server, point string) {
 			s.mu.Lock()
 			killed, deposed := s.kills[point], s.deposes[point]
 			delete(s.kills, point)
 			delete(s.deposes, point)
 			s.mu.Unlock()
 			if killed || deposed {
-				l.end(server, killed)
+				l.stopLeader(server, killed)
 			}
 		},
 		pause: func() time.Duration { return time.Second },
 	}
 }
 
-// TestOneEach loses what launches and ends have answered, in every way and at once: the two machines that were recorded first
-// are the ones that come, each made once, and they go for good.
+// TestOneEach loses the responses to launch and terminate calls in every possible way. The pool's two machines must each be created
+// exactly once, and be deleted without leftovers.
 func TestOneEach(t *testing.T) {
 	after := []fault{lost, throttledAfter, unavailableAfter, truncated}
 	all := map[string]func() *script{
@@ -61,12 +61,12 @@ func TestOneEach(t *testing.T) {
 		},
 		"lost response and a crash": func() *script {
 			return &script{
-				faults: map[kind][]fault{launches: {lost, lost, lost}, ends: {lost, lost}},
+				faults: map[kind][]fault{launchCall: {lost, lost, lost}, terminateCall: {lost, lost}},
 				kills:  map[string]bool{"launch.called": true, "terminate.called": true},
 			}
 		},
 		"deposed leader acts late": func() *script {
-			return &script{faults: map[kind][]fault{launches: {late, late}, ends: {late, late}, changes: {late}}}
+			return &script{faults: map[kind][]fault{launchCall: {late, late}, terminateCall: {late, late}, changeCall: {late}}}
 		},
 		"deposed leader's answer is lost": func() *script {
 			return &script{deposes: map[string]bool{"launch.called": true, "terminate.called": true}}
@@ -75,11 +75,11 @@ func TestOneEach(t *testing.T) {
 	for _, what := range after {
 		if depth.Full() {
 			all[string(what)] = func() *script {
-				return &script{faults: map[kind][]fault{launches: {what}, ends: {what}}}
+				return &script{faults: map[kind][]fault{launchCall: {what}, terminateCall: {what}}}
 			}
 		}
 		all[string(what)+" many times"] = func() *script {
-			return &script{faults: map[kind][]fault{launches: {what, what, what, what}, ends: {what, what, what, what}}}
+			return &script{faults: map[kind][]fault{launchCall: {what, what, what, what}, terminateCall: {what, what, what, what}}}
 		}
 	}
 	for cloud, start := range map[string]func(*testing.T, uint64) vendor{
@@ -92,18 +92,18 @@ func TestOneEach(t *testing.T) {
 				for k, all := range s.faults {
 					planned[k] = len(all)
 				}
-				live(t, 1, start, s.trouble(), &census{}, func(l *life) {
-					l.size(2)
-					l.rests(2)
+				withCluster(t, 1, start, s.trouble(), &runStats{}, func(l *testCluster) {
+					l.applyPool(2)
+					l.awaitStable(2)
 					made := l.vendor.made()
 					if len(made) != 2 {
-						t.Errorf("%d machines were made: %v", len(made), made)
+						t.Errorf("%d machines were made, want 2: %v", len(made), made)
 					}
-					l.ends()
-					if s.calls[launches] < 2 || s.calls[ends] < 1 {
-						t.Errorf("calls %v", s.calls)
+					l.deleteAndCheckLeaks()
+					if s.calls[launchCall] < 2 || s.calls[terminateCall] < 1 {
+						t.Errorf("calls = %v, want at least 2 launches and 1 termination", s.calls)
 					}
-					// What is seen in a list meanwhile is not asked for again, so not all need to happen.
+					// A call is not retried once a list shows its effect, so only the first fault of each kind must occur.
 					for k, left := range s.faults {
 						if len(left) >= planned[k] {
 							t.Errorf("%s: %v did not happen", k, left)
@@ -121,18 +121,18 @@ func TestOneEach(t *testing.T) {
 	}
 }
 
-// TestDeletedMeanwhile deletes the pool while its launches are held, whose leader has been deposed or has had an error: they
-// act when nobody wants them any more, and what they make is ended with the machine's record, not found as an orphan.
+// TestDeletedMeanwhile deletes a pool while the proxy delays its launch calls, whose leader has been deposed or has seen an error. The
+// instances that appear late must be terminated while their machine records exist, not discovered as orphans.
 func TestDeletedMeanwhile(t *testing.T) {
 	for cloud, start := range map[string]func(*testing.T, uint64) vendor{"aws": newAmazon, "gce": newGoogle(t), "hetzner": newHetzner} {
 		for _, what := range []fault{late, slow} {
 			t.Run(cloud+"/"+string(what), func(t *testing.T) {
 				ec2Credentials(t)
-				s := &script{faults: map[kind][]fault{launches: {what, what}}}
-				live(t, 1, start, s.trouble(), &census{}, func(l *life) {
-					l.size(2)
-					l.asks(time.Minute)
-					l.ends()
+				s := &script{faults: map[kind][]fault{launchCall: {what, what}}}
+				withCluster(t, 1, start, s.trouble(), &runStats{}, func(l *testCluster) {
+					l.applyPool(2)
+					l.awaitLaunchCall(time.Minute)
+					l.deleteAndCheckLeaks()
 					if made := l.vendor.made(); len(made) == 0 {
 						t.Error("nothing was made")
 					}

@@ -20,32 +20,32 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pool begins at the provider home.
+// The names of the pool, of the provider where it starts, and of the provider that it may move to.
 const pool, home, abroad = "web", "cloud", "abroad"
 
 // starter starts a vendor's server for a seed.
 type starter = func(*testing.T, uint64) vendor
 
-// census counts what went wrong, over many runs.
-type census struct {
+// runStats counts invariant violations and injected faults over many runs.
+type runStats struct {
 	mu                      sync.Mutex
 	leaked, doubled, reaped int
 	tally                   map[string]int
 }
 
-func (c *census) add(to *int, n int) {
+func (c *runStats) add(to *int, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	*to += n
 }
 
-// trouble is what a life goes through.
-type trouble struct {
-	// decide says what happens to a call; happened hears what did. Nil: nothing does.
-	decide   func(question) (fault, *rand.Rand)
-	happened func(question, fault)
-	// hook is that of every server.
-	hook func(l *life, s *reconciletest.Server, point string)
+// faultConfig configures the faults that a run injects. The zero value injects none.
+type faultConfig struct {
+	// decide chooses the fault for a call, and happened is called with the fault that was injected. Either may be nil.
+	decide   func(apiCall) (fault, *rand.Rand)
+	happened func(apiCall, fault)
+	// hook is called at every crash point of every server.
+	hook func(l *testCluster, s *reconciletest.Server, point string)
 	// pause is how long there is no leader after one is lost.
 	pause func() time.Duration
 }
@@ -55,14 +55,14 @@ type networked interface {
 	network() *provisionrv1.NetworkSpec
 }
 
-// life is a cluster with one pool at a vendor.
-type life struct {
+// testCluster is a simulated cluster with one pool on one or more fake clouds.
+type testCluster struct {
 	*reconciletest.World
 	t *testing.T
 	// vendors are those of the providers, by name. vendor is the one that the pool's manifest names.
 	vendors map[string]vendor
 	vendor  vendor
-	census  *census
+	stats   *runStats
 	// whenStopped is the pool's setting of that name.
 	whenStopped string
 
@@ -74,18 +74,18 @@ type life struct {
 	asked int
 }
 
-// live makes a bubble with a cluster in it, and has f live there. When f ends, nothing may be left.
-func live(t *testing.T, seed uint64, start starter, trouble trouble, census *census, f func(*life)) {
+// withCluster runs f with a new cluster on one fake cloud, in virtual time.
+func withCluster(t *testing.T, seed uint64, start starter, trouble faultConfig, stats *runStats, f func(*testCluster)) {
 	t.Helper()
-	liveAt(t, seed, map[string]starter{home: start}, trouble, census, f)
+	withClusterAt(t, seed, map[string]starter{home: start}, trouble, stats, f)
 }
 
-// liveAt is live with several providers.
-func liveAt(t *testing.T, seed uint64, starts map[string]starter, trouble trouble, census *census, f func(*life)) {
+// withClusterAt is like withCluster, but with several providers.
+func withClusterAt(t *testing.T, seed uint64, starts map[string]starter, trouble faultConfig, stats *runStats, f func(*testCluster)) {
 	t.Helper()
-	// The vendors' servers are made inside the bubble, but what the world asks of them is given before.
+	// The fake servers must be created inside the synctest bubble, but the callbacks that use them are configured before it.
 	networks := map[string]*memnet.Network{}
-	l := &life{t: t, census: census, vendors: map[string]vendor{}}
+	l := &testCluster{t: t, stats: stats, vendors: map[string]vendor{}}
 	renew := func() map[string]provider.Provider {
 		all := map[string]provider.Provider{}
 		for name, v := range l.vendors {
@@ -98,7 +98,7 @@ func liveAt(t *testing.T, seed uint64, starts map[string]starter, trouble troubl
 	}
 	names := slices.Sorted(maps.Keys(starts))
 	config := reconciletest.Config{
-		Instances: func() []reconciletest.Instance { return truth(l.instances()) }, Renew: renew, Tick: time.Second, Patience: 4 * time.Hour,
+		Instances: func() []reconciletest.Instance { return toWorldInstances(l.instances()) }, Renew: renew, Tick: time.Second, Patience: 4 * time.Hour,
 	}
 	for _, name := range names {
 		config.Objects = append(config.Objects, reconciletest.ProviderObject(name), reconciletest.NetworkObject(name, name, "", false))
@@ -136,15 +136,16 @@ func liveAt(t *testing.T, seed uint64, starts map[string]starter, trouble troubl
 	})
 }
 
-func (l *life) proxyTo(v vendor, seed uint64, trouble trouble) *proxy {
+func (l *testCluster) proxyTo(v vendor, seed uint64, trouble faultConfig) *proxy {
 	p := &proxy{
-		vendor: v, decide: trouble.decide, depose: l.depose, acts: func(q question) { l.acts(v, q) }, acted: l.acted, history: map[string][]answer{},
+		vendor: v, decide: trouble.decide, depose: l.depose, beforeCall: func(q apiCall) { l.checkTermination(v, q) },
+		afterCall: l.checkNoDoubledSlot, history: map[string][]response{},
 	}
 	if p.decide == nil {
-		p.decide = func(question) (fault, *rand.Rand) { return fine, rand.New(rand.NewPCG(seed, 0)) }
+		p.decide = func(apiCall) (fault, *rand.Rand) { return noFault, rand.New(rand.NewPCG(seed, 0)) }
 	}
-	p.happened = func(q question, what fault) {
-		l.heard(q)
+	p.happened = func(q apiCall, what fault) {
+		l.countLaunchCall(q)
 		if trouble.happened != nil {
 			trouble.happened(q, what)
 		}
@@ -152,17 +153,17 @@ func (l *life) proxyTo(v vendor, seed uint64, trouble trouble) *proxy {
 	return p
 }
 
-// heard counts the launch calls.
-func (l *life) heard(q question) {
+// countLaunchCall counts the launch calls.
+func (l *testCluster) countLaunchCall(q apiCall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if q.kind == launches {
+	if q.kind == launchCall {
 		l.asked++
 	}
 }
 
-// asks waits for the next launch call to come to the proxy, where it may be held, for so long at most.
-func (l *life) asks(patience time.Duration) {
+// awaitLaunchCall waits until the next launch call reaches the proxy, or until patience has passed.
+func (l *testCluster) awaitLaunchCall(patience time.Duration) {
 	count := func() int {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -174,15 +175,15 @@ func (l *life) asks(patience time.Duration) {
 }
 
 // instances returns those of all vendors.
-func (l *life) instances() (all []instance) {
+func (l *testCluster) instances() (all []instance) {
 	for _, v := range l.vendors {
 		all = append(all, v.instances()...)
 	}
 	return all
 }
 
-// remains names all that exists at the vendors, except at one, which may be nil.
-func (l *life) remains(except vendor) (all []string) {
+// remainingResources lists the resources that exist at all vendors but except, which may be nil.
+func (l *testCluster) remainingResources(except vendor) (all []string) {
 	for _, v := range l.vendors {
 		if v == except {
 			continue
@@ -198,15 +199,15 @@ func (l *life) remains(except vendor) (all []string) {
 	return all
 }
 
-func truth(instances []instance) (all []reconciletest.Instance) {
+func toWorldInstances(instances []instance) (all []reconciletest.Instance) {
 	for _, i := range instances {
 		all = append(all, reconciletest.Instance{MachineID: i.machine, ProviderID: i.id, Slot: i.slot, Running: i.running})
 	}
 	return all
 }
 
-// lead has one server after the other lead, each a new process.
-func (l *life) lead(ctx context.Context, trouble trouble) {
+// lead starts a new leader whenever the previous one is killed or deposed, until ctx ends.
+func (l *testCluster) lead(ctx context.Context, trouble faultConfig) {
 	var all []*reconciletest.Server
 	for ctx.Err() == nil {
 		s := l.Start(ctx, func(s *reconciletest.Server, point string) {
@@ -234,8 +235,8 @@ func (l *life) lead(ctx context.Context, trouble trouble) {
 	}
 }
 
-// end ends a server's leadership for good, as a process or only as a leader.
-func (l *life) end(s *reconciletest.Server, killed bool) {
+// stopLeader kills or deposes a leader.
+func (l *testCluster) stopLeader(s *reconciletest.Server, killed bool) {
 	if killed {
 		s.Kill()
 	} else {
@@ -247,36 +248,36 @@ func (l *life) end(s *reconciletest.Server, killed bool) {
 	}
 }
 
-func (l *life) depose() {
+func (l *testCluster) depose() {
 	l.mu.Lock()
 	s := l.leader
 	l.mu.Unlock()
 	if s != nil {
-		l.end(s, false)
+		l.stopLeader(s, false)
 	}
 }
 
-// acts is called before a call acts: what it ends must be what the state wants to end.
-func (l *life) acts(v vendor, q question) {
+// checkTermination runs before a call takes effect, and checks that it terminates only machines that are in the phase terminating.
+func (l *testCluster) checkTermination(v vendor, q apiCall) {
 	for _, i := range v.instances() {
-		if !i.live || !slices.Contains(q.ends, i.id) {
+		if !i.live || !slices.Contains(q.terminates, i.id) {
 			continue
 		}
 		m := l.Read().Machine(i.machine)
 		switch phase := m.GetStatus().GetPhase(); {
 		case m == nil || phase == provisionrv1.Phase_PHASE_GONE:
-			l.census.add(&l.census.leaked, 1)
+			l.stats.add(&l.stats.leaked, 1)
 			l.t.Errorf("%s of machine %s outlived its record until it was found as an orphan", i.id, i.machine)
 		case phase != provisionrv1.Phase_PHASE_TERMINATING:
-			l.census.add(&l.census.reaped, 1)
+			l.stats.add(&l.stats.reaped, 1)
 			l.t.Errorf("%s of machine %s is terminated, which is %s:\n%s", i.id, i.machine, state.PhaseName(phase), l.Describe())
 		}
 	}
 }
 
-// acted is called after a call has acted: whatever it made, no machine and no slot may live twice, except for a move.
-func (l *life) acted(q question) {
-	if q.kind != launches {
+// checkNoDoubledSlot runs after a call has taken effect, and checks that no slot has two live instances, except during a move.
+func (l *testCluster) checkNoDoubledSlot(q apiCall) {
+	if q.kind != launchCall {
 		return
 	}
 	slots, s := map[string]string{}, l.Read()
@@ -287,15 +288,15 @@ func (l *life) acted(q question) {
 			continue
 		}
 		if other, twice := slots[i.slot]; twice {
-			l.census.add(&l.census.doubled, 1)
+			l.stats.add(&l.stats.doubled, 1)
 			l.t.Errorf("slot %s is doubled: %s and %s live:\n%s", i.slot, other, i.id, l.Describe())
 		}
 		slots[i.slot] = i.id
 	}
 }
 
-// size applies the pool.
-func (l *life) size(n uint32, changes ...func(*provisionrv1.PoolSpec)) {
+// applyPool applies the pool with n machines.
+func (l *testCluster) applyPool(n uint32, changes ...func(*provisionrv1.PoolSpec)) {
 	spec := &provisionrv1.PoolSpec{
 		Size: n, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Provider: home,
 		Safety: &provisionrv1.Safety{SilentAfter: durationpb.New(20 * time.Second), WhenStopped: l.whenStopped},
@@ -308,8 +309,8 @@ func (l *life) size(n uint32, changes ...func(*provisionrv1.PoolSpec)) {
 	}}})
 }
 
-// rests waits until the pool has n ready machines, which are those in the cloud, one to one.
-func (l *life) rests(n int) {
+// awaitStable waits until the pool has n ready machines, which are those in the cloud, one to one.
+func (l *testCluster) awaitStable(n int) {
 	l.t.Helper()
 	l.Until("the pool is at rest", func(s *state.Snapshot) bool {
 		all := l.vendor.instances()
@@ -324,41 +325,41 @@ func (l *life) rests(n int) {
 		}
 		return true
 	})
-	l.once()
+	l.checkCreatedOnce()
 	if groups := l.vendor.groups(); groups != nil && (len(groups) != 1 || !groups[pool]) {
 		l.t.Errorf("the groups are those of %v", slices.Collect(maps.Keys(groups)))
 	}
 }
 
-// once checks that no machine was ever made twice.
-func (l *life) once() {
+// checkCreatedOnce checks that no machine was ever made twice.
+func (l *testCluster) checkCreatedOnce() {
 	l.t.Helper()
 	for _, v := range l.vendors {
 		for machine, n := range v.made() {
 			if n > 1 {
-				l.census.add(&l.census.doubled, n-1)
+				l.stats.add(&l.stats.doubled, n-1)
 				l.t.Errorf("machine %s was made %d times", machine, n)
 			}
 		}
 	}
 }
 
-// ends deletes the pool and waits until nothing is left in the cloud, and for long enough that what was late has come.
-func (l *life) ends() {
+// deleteAndCheckLeaks deletes the pool, waits long enough for delayed calls to arrive, and checks that nothing is left in the cloud.
+func (l *testCluster) deleteAndCheckLeaks() {
 	l.t.Helper()
 	if l.Read().Pool(pool).GetMetadata().GetDeleted() == nil {
 		l.Remove("pools", pool)
 	}
 	l.Until("all is gone", func(s *state.Snapshot) bool {
-		return s.Pool(pool) == nil && len(l.remains(nil)) == 0
+		return s.Pool(pool) == nil && len(l.remainingResources(nil)) == 0
 	})
 	wait := 12 * time.Minute
 	if !depth.Full() {
-		wait = longestHold + time.Minute // Every held call has arrived by then.
+		wait = maxCallDelay + time.Minute // Every delayed call has arrived by then.
 	}
 	time.Sleep(wait)
-	for _, what := range l.remains(nil) {
-		l.census.add(&l.census.leaked, 1)
+	for _, what := range l.remainingResources(nil) {
+		l.stats.add(&l.stats.leaked, 1)
 		l.t.Errorf("%s is left", what)
 	}
 	for m := range l.Read().Machines() {
@@ -366,11 +367,11 @@ func (l *life) ends() {
 			l.t.Errorf("a record is left:\n%s", l.Describe())
 		}
 	}
-	l.once()
+	l.checkCreatedOnce()
 }
 
-// killOne ends a ready machine's instance behind our back, if there is one.
-func (l *life) killOne(dice *rand.Rand) {
+// killOne stops a random running instance, if there is one, directly at the cloud.
+func (l *testCluster) killOne(dice *rand.Rand) {
 	all := slices.DeleteFunc(l.vendor.instances(), func(i instance) bool { return !i.running })
 	if len(all) > 0 {
 		slices.SortFunc(all, func(a, b instance) int { return strings.Compare(a.slot+a.id, b.slot+b.id) })

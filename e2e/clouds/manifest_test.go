@@ -24,7 +24,8 @@ import (
 func TestEverywhere(t *testing.T) {
 	for _, cloud := range clouds(t) {
 		t.Run(cloud.name, func(t *testing.T) {
-			cloud.launches(t, "../machines/testdata/everywhere.yaml", strings.NewReplacer("PROVIDER", "cloud", "NETWORK", "cloud"), 1, func(*life) {})
+			cloud.launchManifest(t, "../machines/testdata/everywhere.yaml",
+				strings.NewReplacer("PROVIDER", "cloud", "NETWORK", "cloud"), 1, func(*testCluster) {})
 		})
 	}
 }
@@ -33,7 +34,7 @@ func TestEverywhere(t *testing.T) {
 func TestHadoopLaunches(t *testing.T) {
 	for _, cloud := range clouds(t, forKeptDisks...) {
 		t.Run(cloud.name, func(t *testing.T) {
-			cloud.launches(t, "../../examples/hadoop.yaml", strings.NewReplacer("provider: local", "provider: cloud"), 4, func(l *life) {
+			cloud.launchManifest(t, "../../examples/hadoop.yaml", strings.NewReplacer("provider: local", "provider: cloud"), 4, func(l *testCluster) {
 				if kept := l.Machines("hadoop-master")[0].GetStatus().GetLaunch().GetKeptDisks(); len(kept) != 1 {
 					t.Errorf("the master keeps the disks %v, want one", kept)
 				}
@@ -42,8 +43,8 @@ func TestHadoopLaunches(t *testing.T) {
 	}
 }
 
-// launches validates a manifest for the cloud, plans and applies it, and waits until its machines have joined.
-func (c cloud) launches(t *testing.T, path string, edit *strings.Replacer, machines int, then func(*life)) {
+// launchManifest validates a manifest for the cloud, plans and applies it, and waits until its machines have joined.
+func (c cloud) launchManifest(t *testing.T, path string, edit *strings.Replacer, machines int, then func(*testCluster)) {
 	ec2Credentials(t)
 	manifest, err := os.ReadFile(path)
 	if err != nil {
@@ -54,10 +55,10 @@ func (c cloud) launches(t *testing.T, path string, edit *strings.Replacer, machi
 	if err != nil {
 		t.Fatal(err)
 	}
-	live(t, 1, c.start, trouble{}, &census{}, func(l *life) {
+	withCluster(t, 1, c.start, faultConfig{}, &runStats{}, func(l *testCluster) {
 		before := l.Read()
 		l.Apply(objects[1:]...)
-		l.plans(before, objects[1:])
+		l.checkPlan(before, objects[1:])
 		l.Until("the machines have joined", func(s *state.Snapshot) bool {
 			return len(slices.DeleteFunc(slices.Collect(s.Machines()), func(m *provisionrv1.Machine) bool {
 				phase := m.GetStatus().GetPhase()
@@ -71,29 +72,29 @@ func (c cloud) launches(t *testing.T, path string, edit *strings.Replacer, machi
 	})
 }
 
-// one is the only provider of a plan.
-type one struct {
+// singleProvider returns the same provider for every name.
+type singleProvider struct {
 	providercheck.Providers // No plan here changes a Provider.
 	p                       provider.Provider
 }
 
-func (o one) Provider(string) (provider.Provider, error) { return o.p, nil }
+func (o singleProvider) Provider(string) (provider.Provider, error) { return o.p, nil }
 
-// plans asks the cloud as `provisionr plan` does, and wants an image for every pool.
-func (l *life) plans(before *state.Snapshot, objects []*provisionrv1.Object) {
+// checkPlan asks the cloud as `provisionr plan` does, and wants an image for every pool.
+func (l *testCluster) checkPlan(before *state.Snapshot, objects []*provisionrv1.Object) {
 	n := memnet.Serve(l.vendor)
 	defer n.Close()
 	p, err := l.vendor.provider(n.Client())
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	desk := providercheck.Desk{Providers: one{p: p}, Seed: func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) {
+	checker := providercheck.Checker{Providers: singleProvider{p: p}, Seed: func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error) {
 		return reconciletest.Seed(), nil
 	}}
-	ctx := context.Background() // The test's own belongs outside the bubble.
+	ctx := context.Background() // t.Context was created outside the synctest bubble.
 	after := l.Read()
 	planned, err := plan.Make(ctx, plan.Request{
-		Apply: objects, Before: before, Now: time.Now(), Ask: desk.Check,
+		Apply: objects, Before: before, Now: time.Now(), Ask: checker.Check,
 		NewID:  func() string { return "planned" },
 		Sees:   func(string) bool { return true },
 		Future: func(*raftlogv1.Command) (*state.Snapshot, error) { return after, nil },

@@ -14,27 +14,27 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// question is what a request asks, in words that do not depend on the vendor.
-type question struct {
+// apiCall is a vendor-independent description of an API request.
+type apiCall struct {
 	// action as the vendor calls it.
 	action string
 	kind   kind
-	// ends are the provider's ids of the instances that the call terminates.
-	ends []string
+	// terminates are the provider's ids of the instances that the call terminates.
+	terminates []string
 }
 
-// answer is an HTTP answer.
-type answer struct {
+// response is a recorded or fabricated HTTP response.
+type response struct {
 	status int
 	header http.Header
 	body   []byte
 	at     time.Time
 }
 
-// instance is the truth about an instance that exists.
+// instance is the actual state of an instance in a fake cloud.
 type instance struct {
 	id, machine, slot string
-	// live says that it starts or runs, and nobody has asked for its end.
+	// live is set if the instance is starting or running, and not being terminated.
 	live, running bool
 }
 
@@ -43,21 +43,20 @@ type vendor interface {
 	http.Handler
 	// provider returns a new provider, as a process that has just started has it.
 	provider(*http.Client) (provider.Provider, error)
-	// read understands a request.
-	read(r *http.Request, body []byte) question
-	// throttled is how the vendor refuses one call of too many, unavailable how it is out of order. The dice choose where
-	// there are several ways.
-	throttled(question, *rand.Rand) answer
-	unavailable(question, *rand.Rand) answer
+	// read classifies a request.
+	read(r *http.Request, body []byte) apiCall
+	// throttled returns the vendor's rate-limit response, and unavailable its server error. The random source chooses among variants.
+	throttled(apiCall, *rand.Rand) response
+	unavailable(apiCall, *rand.Rand) response
 	// instances are those that exist.
 	instances() []instance
 	// made counts the instances that were ever made, by machine.
 	made() map[string]int
 	// groups has the pools whose firewall groups, or parts of them, exist. It is nil if the vendor has no such thing.
 	groups() map[string]bool
-	// leftovers names what exists and is of no instance.
+	// leftovers lists resources, such as disks, that belong to no instance.
 	leftovers() []string
-	// kill ends an instance behind our back.
+	// kill stops an instance without Provisionr's involvement.
 	kill(t failer, i instance)
 }
 
@@ -68,23 +67,23 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// maxHistory bounds the answers that are kept of one question.
+// maxHistory limits the responses that are stored for each request.
 const maxHistory = 64
 
-// proxy is in front of a vendor's server.
+// proxy injects faults into the calls to a vendor's fake server.
 type proxy struct {
 	vendor vendor
-	// decide says what happens to a call; happened hears what did.
-	decide   func(question) (fault, *rand.Rand)
-	happened func(question, fault)
+	// decide chooses the fault for a call, and happened is called with the fault that was injected.
+	decide   func(apiCall) (fault, *rand.Rand)
+	happened func(apiCall, fault)
 	// depose takes the leadership away from whoever has it.
 	depose func()
-	// acts is called before a call acts, acted after.
-	acts, acted func(question)
+	// beforeCall and afterCall run around each call that reaches the server.
+	beforeCall, afterCall func(apiCall)
 
 	inFlight sync.WaitGroup
 	mu       sync.Mutex
-	history  map[string][]answer
+	history  map[string][]response
 }
 
 // ServeHTTP implements http.Handler. Once the request is read, it does not matter any more whether the client still waits.
@@ -100,7 +99,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	key := r.Method + " " + r.URL.String() + " " + string(body)
 	old, ok := p.earlier(key, dice, what)
 	if what == stale && !ok {
-		what = fine
+		what = noFault
 	}
 	p.happened(q, what)
 	switch what {
@@ -116,10 +115,10 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		old.write(w)
 		return
 	case slow:
-		time.Sleep(between(dice, 0, longestHold*9/10))
+		time.Sleep(between(dice, 0, maxCallDelay*9/10))
 	case late:
 		p.depose()
-		time.Sleep(between(dice, time.Second, longestHold))
+		time.Sleep(between(dice, time.Second, maxCallDelay))
 	}
 	a := p.forward(q, key, r, body)
 	switch what {
@@ -130,7 +129,7 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case throttledAfter:
 		a = p.vendor.throttled(q, dice)
 	case slow:
-		time.Sleep(between(dice, 0, longestHold))
+		time.Sleep(between(dice, 0, maxCallDelay))
 	case truncated:
 		a.header.Set("Content-Length", strconv.Itoa(len(a.body)))
 		a.body = a.body[:len(a.body)*dice.IntN(100)/100]
@@ -141,16 +140,16 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.write(w)
 }
 
-// forward has the call act.
-func (p *proxy) forward(q question, key string, r *http.Request, body []byte) answer {
-	p.acts(q)
+// forward passes the call to the server, and stores the responses to list calls for replaying.
+func (p *proxy) forward(q apiCall, key string, r *http.Request, body []byte) response {
+	p.beforeCall(q)
 	r = r.WithContext(context.WithoutCancel(r.Context()))
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	recorder := httptest.NewRecorder()
 	p.vendor.ServeHTTP(recorder, r)
-	a := answer{recorder.Code, recorder.Header(), recorder.Body.Bytes(), time.Now()}
-	p.acted(q)
-	if q.kind == lists && a.status == http.StatusOK {
+	a := response{recorder.Code, recorder.Header(), recorder.Body.Bytes(), time.Now()}
+	p.afterCall(q)
+	if q.kind == listCall && a.status == http.StatusOK {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		all := p.history[key]
@@ -159,30 +158,30 @@ func (p *proxy) forward(q question, key string, r *http.Request, body []byte) an
 	return a
 }
 
-// earlier returns an answer to the same question that was right not long ago.
-func (p *proxy) earlier(key string, dice *rand.Rand, what fault) (answer, bool) {
+// earlier returns a recent response to the same request if the fault is stale.
+func (p *proxy) earlier(key string, dice *rand.Rand, what fault) (response, bool) {
 	if what != stale {
-		return answer{}, false
+		return response{}, false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var all []answer
+	var all []response
 	for _, a := range p.history[key] {
-		if time.Since(a.at) <= oldestAnswer {
+		if time.Since(a.at) <= maxResponseAge {
 			all = append(all, a)
 		}
 	}
 	if len(all) == 0 {
-		return answer{}, false
+		return response{}, false
 	}
-	// One time in two it is the oldest: others tell little that is new.
+	// Choose the oldest half of the time, because newer responses differ little from the current one.
 	if dice.IntN(2) == 0 {
 		return all[0], true
 	}
 	return all[dice.IntN(len(all))], true
 }
 
-func (a answer) write(w http.ResponseWriter) {
+func (a response) write(w http.ResponseWriter) {
 	for name, values := range a.header {
 		w.Header()[name] = values
 	}
@@ -190,12 +189,11 @@ func (a answer) write(w http.ResponseWriter) {
 	_, _ = w.Write(a.body)
 }
 
-// text makes an answer.
-func text(status int, contentType, body string) answer {
-	return answer{status: status, header: http.Header{"Content-Type": {contentType}}, body: []byte(body)}
+func newResponse(status int, contentType, body string) response {
+	return response{status: status, header: http.Header{"Content-Type": {contentType}}, body: []byte(body)}
 }
 
-// page is what a load balancer says.
-func page() answer {
-	return text(http.StatusServiceUnavailable, "text/html", "<html><body><h1>503 Service Temporarily Unavailable</h1></body></html>")
+// gatewayErrorPage returns the HTML error page of a load balancer.
+func gatewayErrorPage() response {
+	return newResponse(http.StatusServiceUnavailable, "text/html", "<html><body><h1>503 Service Temporarily Unavailable</h1></body></html>")
 }

@@ -30,29 +30,30 @@ const maxEnds = 6
 // stuckAfter is when a run counts as stuck: it takes a second or a few of a free processor.
 const stuckAfter = 5 * time.Minute
 
-// dump ends a process whose virtual time stands still, as when a lock is held while a call is waited for, and says where.
+// dump prints all goroutines and exits. It is called when virtual time is stuck, for example because a mutex is held during a call.
 func dump(cloud string, seed uint64) {
 	fmt.Fprintf(os.Stderr, "run %d at %s is stuck\n", seed, cloud)
 	_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2)
 	os.Exit(2)
 }
 
-// TestRuns has pools live through seeded trouble.
+// TestRuns takes a pool through its life cycle on each cloud, with random faults chosen by a seed.
 func TestRuns(t *testing.T) {
 	for _, cloud := range clouds(t) {
 		t.Run(cloud.name, func(t *testing.T) {
-			seeded(t, "runs", *runs, 3, func(t *testing.T, seed uint64, total *census) { run(t, seed, cloud.start, total) })
+			seeded(t, "runs", *runs, 3, func(t *testing.T, seed uint64, total *runStats) { run(t, seed, cloud.start, total) })
 		})
 	}
 }
 
-// seeded makes n runs, the value of a flag, but at most short unless the tests run at full depth.
-func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64, *census)) {
+// seeded calls run for n consecutive seeds, or at most short unless TEST_DEPTH=full, and prints the totals. flag names the flag that
+// set n.
+func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64, *runStats)) {
 	if !depth.Full() {
 		n = min(n, short)
 	}
 	ec2Credentials(t)
-	total := &census{tally: map[string]int{}}
+	total := &runStats{tally: map[string]int{}}
 	name, began, failed := t.Name(), time.Now(), 0
 	for seed := *first; seed < *first+uint64(n); seed++ {
 		ok := t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -71,7 +72,7 @@ func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64
 		}
 	}
 	if n >= 500 {
-		for _, k := range []kind{launches, ends, lists, changes} {
+		for _, k := range []kind{launchCall, terminateCall, listCall, changeCall} {
 			for _, what := range faultsOf(k) {
 				if total.tally[string(k)+" "+string(what)] == 0 {
 					t.Errorf("in %d runs, %s was never done to %s", n, what, k)
@@ -88,7 +89,7 @@ func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64
 }
 
 // count adds what happened in a run.
-func (c *census) count(f *fate, l *life) {
+func (c *runStats) count(f *faultSchedule, l *testCluster) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f.mu.Lock()
@@ -101,74 +102,74 @@ func (c *census) count(f *fate, l *life) {
 	c.tally["terms"] += l.terms
 }
 
-// troubleOf returns the faults of calls and servers that a fate brings.
-func troubleOf(fate *fate) trouble {
+// randomFaults returns a configuration that injects a schedule's faults into calls and servers.
+func randomFaults(schedule *faultSchedule) faultConfig {
 	quit := 0
-	return trouble{
-		decide: func(q question) (fault, *rand.Rand) { return fate.of(q.kind, q.action) },
-		happened: func(q question, what fault) {
-			if what != fine {
-				fate.happened(q.kind, what)
+	return faultConfig{
+		decide: func(q apiCall) (fault, *rand.Rand) { return schedule.faultFor(q.kind, q.action) },
+		happened: func(q apiCall, what fault) {
+			if what != noFault {
+				schedule.happened(q.kind, what)
 			}
 		},
 		pause: func() time.Duration {
-			r, _ := fate.next("pause")
+			r, _ := schedule.next("pause")
 			return between(r, 0, 10*time.Second)
 		},
-		hook: func(l *life, s *reconciletest.Server, point string) {
-			r, _ := fate.next("hook " + point)
-			if r.Float64() > 0.04*fate.badness || !s.Alive() {
+		hook: func(l *testCluster, s *reconciletest.Server, point string) {
+			r, _ := schedule.next("hook " + point)
+			if r.Float64() > 0.04*schedule.rateFactor || !s.Alive() {
 				return
 			}
-			fate.mu.Lock()
+			schedule.mu.Lock()
 			quit++
 			again := quit <= maxEnds
-			fate.mu.Unlock()
+			schedule.mu.Unlock()
 			if again {
-				l.end(s, r.IntN(2) == 0)
+				l.stopLeader(s, r.IntN(2) == 0)
 			}
 		},
 	}
 }
 
-// run is the life of a pool: made, grown, one machine started again or replaced, shrunk, deleted. One seed in two changes the wish before
-// the one before has come true.
-func run(t *testing.T, seed uint64, start starter, total *census) {
-	fate := newFate(seed)
-	dice := fate.dice("life", 0)
+// run creates a pool, grows it, stops one machine, shrinks it and deletes it. Half of the seeds make each change without waiting for
+// the previous one to finish.
+func run(t *testing.T, seed uint64, start starter, total *runStats) {
+	schedule := newFaultSchedule(seed)
+	dice := schedule.randFor("life", 0)
 	hurried := dice.IntN(2) == 0
-	live(t, seed, start, troubleOf(fate), total, func(l *life) {
-		defer total.count(fate, l)
+	withCluster(t, seed, start, randomFaults(schedule), total, func(l *testCluster) {
+		defer total.count(schedule, l)
 		l.whenStopped = []string{"start", "replace"}[seed%2]
 		next := func(n int) {
 			switch {
 			case !hurried:
-				l.rests(n)
+				l.awaitStable(n)
 			case dice.IntN(2) == 0:
-				l.asks(time.Minute)
+				l.awaitLaunchCall(time.Minute)
 				time.Sleep(between(dice, 0, 5*time.Second))
 			default:
 				time.Sleep(between(dice, 5*time.Second, 2*time.Minute))
 			}
 		}
 		n := 2 + dice.IntN(2)
-		l.size(uint32(n))
+		l.applyPool(uint32(n))
 		next(n)
-		l.size(uint32(n + 1))
+		l.applyPool(uint32(n + 1))
 		next(n + 1)
 		l.killOne(dice)
-		// A death is not seen at once, and a pool at rest may be so still.
+		// The leader does not notice the stopped machine immediately, so the pool may still look stable.
 		time.Sleep(between(dice, 0, 15*time.Second))
 		next(n + 1)
-		l.size(uint32(n - 1))
+		l.applyPool(uint32(n - 1))
 		next(n - 1)
 		if dice.IntN(4) == 0 {
-			// It is deleted in the middle of things.
-			l.size(uint32(n + 2))
-			l.asks(2 * time.Minute)
+			// Delete the pool while machines are launching.
+			l.applyPool(uint32(n + 2))
+			l.awaitLaunchCall(2 * time.Minute)
 		} else {
-			l.rests(n - 1)
+			l.awaitStable(n - 1)
 		}
-		l.ends()
+		l.deleteAndCheckLeaks()
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// TestFallbackToAnotherCloud has EC2 refuse all machines but one, in its own words.
+// When EC2 has capacity for only one of three machines, its real error code makes the other two fall back to Compute Engine.
 func TestFallbackToAnotherCloud(t *testing.T) {
 	ec2Credentials(t)
 	starts := map[string]func(*testing.T, uint64) vendor{"aws": newAmazon, "gce": newGoogle(t)}
@@ -19,7 +19,7 @@ func TestFallbackToAnotherCloud(t *testing.T) {
 	config := reconciletest.Config{
 		Providers: map[string]provider.Provider{}, Tick: time.Second,
 		Instances: func() []reconciletest.Instance {
-			return truth(append(vendors["aws"].instances(), vendors["gce"].instances()...))
+			return toWorldInstances(append(vendors["aws"].instances(), vendors["gce"].instances()...))
 		}, NoAgents: true,
 	}
 	for name := range starts {

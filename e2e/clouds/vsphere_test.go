@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/vsphere"
 )
 
-// vcenter is govmomi's simulator.
+// vcenter implements [vendor] with govmomi's vCenter simulator.
 type vcenter struct {
 	*vspheretest.Server
 	t       *testing.T
@@ -45,34 +45,34 @@ func (v *vcenter) network() *provisionrv1.NetworkSpec {
 	return &provisionrv1.NetworkSpec{Id: vspheretest.PortGroup, Cidr: "10.88.0.0/16", Managed: v.managed}
 }
 
-func (v *vcenter) read(_ *http.Request, body []byte) question {
+func (v *vcenter) read(_ *http.Request, body []byte) apiCall {
 	method, this := vspheretest.Parse(body)
-	q := question{action: method, kind: reads}
+	q := apiCall{action: method, kind: readCall}
 	switch method {
 	case "CloneVM_Task", "PowerOnVM_Task":
-		q.kind = launches
+		q.kind = launchCall
 	case "PowerOffVM_Task", "ShutdownGuest", "Destroy_Task":
-		q.kind, q.ends = ends, []string{this}
+		q.kind, q.terminates = terminateCall, []string{this}
 	case "ReconfigVM_Task", "MakeDirectory", "ResetVM_Task":
-		q.kind = changes
+		q.kind = changeCall
 	case "RetrievePropertiesEx":
 		if bytes.Contains(body, []byte("childEntity")) && bytes.Contains(body, []byte("runtime.powerState")) {
-			q.action, q.kind = "list", lists
+			q.action, q.kind = "list", listCall
 		}
 	}
 	return q
 }
 
 // throttled and unavailable are the answers of the proxy that is part of a vCenter.
-func (v *vcenter) throttled(question, *rand.Rand) answer {
-	return text(http.StatusTooManyRequests, "text/plain", "local_rate_limited")
+func (v *vcenter) throttled(apiCall, *rand.Rand) response {
+	return newResponse(http.StatusTooManyRequests, "text/plain", "local_rate_limited")
 }
 
-func (v *vcenter) unavailable(_ question, dice *rand.Rand) answer {
+func (v *vcenter) unavailable(_ apiCall, dice *rand.Rand) response {
 	if dice.IntN(4) == 0 {
 		v.ExpireSessions() // its service has restarted
 	}
-	return text(http.StatusServiceUnavailable, "text/plain", "no healthy upstream")
+	return newResponse(http.StatusServiceUnavailable, "text/plain", "no healthy upstream")
 }
 
 func (v *vcenter) instances() (all []instance) {
@@ -87,8 +87,8 @@ func (v *vcenter) instances() (all []instance) {
 	return all
 }
 
-// made counts those that were powered on. Nothing can stop a clone request that arrives after its machine's end: what it makes must stay
-// off, and be deleted.
+// made counts only VMs that were powered on. A clone request that arrives after its machine was deleted cannot be prevented, but the
+// clone must stay off and be deleted.
 func (v *vcenter) made() map[string]int {
 	all := map[string]int{}
 	for _, m := range v.Machines() {
