@@ -111,7 +111,7 @@ func (c *cluster) failover(b *testing.B) float64 {
 	defer c.start(leader)
 	for i := 0; ; i++ {
 		go func() {
-			if c.put(ctx, after(c.nodes, leader).conn, fmt.Sprint("key-", i)) == nil {
+			if c.put(ctx, nextNode(c.nodes, leader).conn, fmt.Sprint("key-", i)) == nil {
 				acknowledged()
 			}
 		}()

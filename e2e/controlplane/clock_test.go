@@ -49,9 +49,9 @@ var wallEpochAddress = sync.OnceValues(func() (int64, error) {
 
 // clockJump steps a server's wall clock, and later steps it back.
 func clockJump(offset time.Duration) func(*cluster, *node, func()) {
-	return func(c *cluster, victim *node, hold func()) {
+	return func(c *cluster, victim *node, wait func()) {
 		c.setClock(victim, offset)
-		hold()
+		wait()
 		c.setClock(victim, 0)
 	}
 }

@@ -257,5 +257,5 @@ func (c *cluster) leader() (leader *node) {
 	return leader
 }
 
-// after returns the node that follows n in a ring of the nodes.
-func after(nodes []*node, n *node) *node { return nodes[(slices.Index(nodes, n)+1)%len(nodes)] }
+// nextNode returns the node that follows n in a ring of the nodes.
+func nextNode(nodes []*node, n *node) *node { return nodes[(slices.Index(nodes, n)+1)%len(nodes)] }

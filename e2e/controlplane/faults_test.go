@@ -31,10 +31,10 @@ var (
 // longestFault is long enough for the other servers to elect a leader and accept writes.
 const longestFault = 1800 * time.Millisecond
 
-// fault is a kind of failure. Inject causes it at the victim, calls hold for as long as it should last, and repairs it.
+// fault is a kind of failure. inject causes it at the victim, calls wait, which blocks for the fault's duration, and then repairs it.
 type fault struct {
 	name   string
-	inject func(c *cluster, victim *node, hold func())
+	inject func(c *cluster, victim *node, wait func())
 }
 
 // basicFaults are those of the -short run.
@@ -143,7 +143,7 @@ func (c *cluster) injectAll(random *rand.Rand) {
 	for _, i := range random.Perm(len(allFaults)) {
 		f, victim, role, duration := allFaults[i], c.leader(), "leader", longestFault>>random.IntN(6)
 		if random.IntN(3) == 0 {
-			victim, role = after(c.nodes, victim), "follower"
+			victim, role = nextNode(c.nodes, victim), "follower"
 		}
 		c.t.Logf("%s: %s, %s %s, for %s", time.Now().Format(time.StampMilli), f.name, role, victim.name, duration)
 		f.inject(c, victim, func() { <-time.After(duration) })
@@ -165,10 +165,10 @@ func (c *cluster) forceSnapshots() {
 
 // outage stops a server with a signal, damages its disk, and starts it again.
 func outage(signal syscall.Signal, damage func(*node)) func(*cluster, *node, func()) {
-	return func(c *cluster, victim *node, hold func()) {
+	return func(c *cluster, victim *node, wait func()) {
 		victim.stop(signal)
 		damage(victim)
-		hold()
+		wait()
 		c.start(victim)
 	}
 }
@@ -184,19 +184,19 @@ func blackout(c *cluster, _ *node, _ func()) {
 	}
 }
 
-// pause looks to the victim as if all its clocks had jumped ahead.
-func pause(c *cluster, victim *node, hold func()) {
+// pause suspends the victim's process, which looks to it as if all its clocks had jumped ahead.
+func pause(c *cluster, victim *node, wait func()) {
 	check(c.t, victim.process.Signal(syscall.SIGSTOP))
-	hold()
+	wait()
 	check(c.t, victim.process.Signal(syscall.SIGCONT))
 }
 
 // partition filters packets. Clients still reach every server, so a deposed leader has the chance to answer with stale data.
 func partition(filter func(victim, b, c *node)) func(*cluster, *node, func()) {
-	return func(c *cluster, victim *node, hold func()) {
-		next := after(c.nodes, victim)
-		filter(victim, next, after(c.nodes, next))
-		hold()
+	return func(c *cluster, victim *node, wait func()) {
+		next := nextNode(c.nodes, victim)
+		filter(victim, next, nextNode(c.nodes, next))
+		wait()
 		for _, n := range c.nodes {
 			shell(c.t, "nsenter --net=/run/netns/%s nft flush ruleset", n.name)
 		}
@@ -233,16 +233,16 @@ func dropUnsyncedData(n *node) {
 	shell(n.t, "umount %[1]s; mount -o loop %[1]s.img %[1]s", n.disk)
 }
 
-func fillDisk(c *cluster, victim *node, hold func()) {
+func fillDisk(c *cluster, victim *node, wait func()) {
 	shell(c.t, "cd %s; ! fallocate -l 1G filler; test $(stat -f -c %%a .) -lt 256", victim.ownDisk())
-	hold()
+	wait()
 	shell(c.t, "cd %s; rm filler; sync .", victim.disk) // A power loss must not bring it back.
 }
 
-func stallDisk(c *cluster, victim *node, hold func()) {
+func stallDisk(c *cluster, victim *node, wait func()) {
 	shell(c.t, "fsfreeze --freeze %s", victim.ownDisk())
 	defer shell(c.t, "fsfreeze --unfreeze %s", victim.disk)
-	hold()
+	wait()
 }
 
 func editFile(t testing.TB, path string, edit func([]byte) []byte) {
@@ -292,7 +292,7 @@ func corruption(pattern string) func(*cluster, *node, func()) {
 		if c.start(victim); c.becomesReady(victim) || !strings.Contains(shell(c.t, "tail -n 1 %s", victim.log), "join again") {
 			c.t.Fatalf("%s did not report the damage in %q", victim.name, files)
 		}
-		survivor := after(c.nodes, victim)
+		survivor := nextNode(c.nodes, victim)
 		c.cli(survivor, "cluster remove --yes "+victim.name)
 		check(c.t, os.RemoveAll(victim.data()))
 		c.join(victim, survivor)

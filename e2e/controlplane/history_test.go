@@ -80,7 +80,7 @@ func (h *history) read(ctx context.Context, n *node) error {
 // write retries one request id on one server after another until it is acknowledged, so that no outcome stays unknown.
 func (h *history) write(ctx context.Context, nodes []*node, n *node) {
 	called, value := time.Now(), valuePrefix+rand.Text()
-	for timeout := time.Second; ctx.Err() == nil; n, timeout = after(nodes, n), timeout+pace {
+	for timeout := time.Second; ctx.Err() == nil; n, timeout = nextNode(nodes, n), timeout+pace {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		err := n.write(attempt, value)
 		cancel()
