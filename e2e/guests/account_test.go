@@ -2,7 +2,7 @@
 
 package guests
 
-// An account is what a customer needs to use a cloud, and what they expect of its machines.
+// An account describes how the tests use one fake cloud: its settings, credentials and features, and what its machines must look like.
 type account struct {
 	// FillIn completes the manifest that `provisionr init` prints. It maps the field of a line that is marked FILL IN to its value in
 	// YAML, such as "hetzner" to `{region: eu-central, api: {url: "http://127.0.0.1:8080/v1"}}`. Other lines cannot be changed.
@@ -13,7 +13,7 @@ type account struct {
 	Bakes bool
 	// Reclaim gives a spot instance its notice. It is nil if the cloud has no spot capacity.
 	Reclaim func(instanceID string) error
-	// Checks must hold at the end of each stage of the journey.
+	// Checks must pass at the end of each stage of the journey, the scenario that every cloud runs.
 	Checks []check
 	// After has the cloud's own steps, by the name of the stage that they follow.
 	After map[string]func(j *journey)

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/azuretest"
 )
 
+// TestAzure runs the common scenario (see runJourney) on QEMU guests behind a fake Azure API.
 func TestAzure(t *testing.T) { runJourney(t, azureProfile) }
 
 // azureProfile is a VM of generation 2 with SCSI disks and a resource disk, whichever size the pool has asked for. QEMU has none of

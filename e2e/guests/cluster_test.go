@@ -19,10 +19,11 @@ import (
 
 var programsDir = flag.String("programs", "../../bin", "the directory with provisionr and its agent")
 
-// clusterPatience bounds each wait. It is longer than a pool's default deadlines, so that those are what a slow machine fails by.
+// clusterPatience is the timeout of each wait. It exceeds a pool's default deadlines, so that a slow machine fails by those deadlines
+// first.
 const clusterPatience = 15 * time.Minute
 
-// A cluster is a server in the test's namespace, with a user at its command line.
+// A cluster is a Provisionr server in the test's network namespace, with helpers that run the CLI against it.
 type cluster struct {
 	t *testing.T
 	// dir has the programs, the data, the log and the user's context.
@@ -80,7 +81,7 @@ func (c *cluster) installPrograms(mirrorFingerprint string) {
 // in returns the cluster for use in a subtest.
 func (c *cluster) in(t *testing.T) *cluster { return &cluster{t: t, dir: c.dir} }
 
-// step runs a subtest that later ones build on. The test goes on after a wrong observation, but not after a fatal error.
+// step runs a subtest that later ones depend on. The parent test continues after t.Error in the subtest, but stops after t.Fatal.
 func (c *cluster) step(t *testing.T, name string, run func(*cluster)) {
 	finished := false
 	passed := t.Run(name, func(t *testing.T) {
@@ -130,7 +131,7 @@ func foundChanges(err error) bool {
 	return ok && exit.ExitCode() == 2
 }
 
-// pv is like try, but a failure ends the test.
+// pv runs provisionr like try, but an error is fatal.
 func (c *cluster) pv(args ...string) string {
 	c.t.Helper()
 	out, err := c.try(args...)

@@ -78,7 +78,7 @@ func (l *link) listenForDHCP() (err error) {
 	return err
 }
 
-// serveDHCP answers until the link is closed.
+// serveDHCP is a minimal DHCP server that leases the link's one address to the guest. It runs until the link is closed.
 func (l *link) serveDHCP(g *guest) {
 	buffer := make([]byte, 1500)
 	for {
@@ -91,8 +91,8 @@ func (l *link) serveDHCP(g *guest) {
 		}
 		request, options := buffer[:n], parseDHCPOptions(buffer[dhcpOptions:n])
 		to, wanted := net.IPv4bcast, net.IP(options[optionRequested])
-		if held := net.IP(request[dhcpClientAddress:][:4]); !held.IsUnspecified() {
-			to, wanted = held, held
+		if current := net.IP(request[dhcpClientAddress:][:4]); !current.IsUnspecified() {
+			to, wanted = current, current
 		}
 		var kind byte
 		switch {

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 )
 
-// errDiskBusy means that a guest is still letting go of a disk. An imitation stops an instance or detaches a disk at once, and QEMU
-// follows it a little later.
+// errDiskBusy means that a guest has not released a disk yet. A fake cloud stops an instance or detaches a disk immediately, and QEMU
+// follows a little later.
 var errDiskBusy = errors.New("the disk is still in use")
 
 // A diskStore has a qcow2 file for each disk, image and snapshot of a cloud. It deletes none, so a copy can be made late.
@@ -40,7 +40,7 @@ func (s *diskStore) newPath(kind string) string {
 	return filepath.Join(s.dir, fmt.Sprint(kind, s.paths.Add(1)))
 }
 
-// noteCopies remembers the copies that are new.
+// noteCopies registers new images and snapshots for makeCopies. copies maps the ID of each to the ID of its source disk.
 func (s *diskStore) noteCopies(copies map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

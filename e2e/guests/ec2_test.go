@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/ec2test"
 )
 
+// TestEC2 runs the common scenario (see runJourney) on QEMU guests behind a fake EC2 API.
 func TestEC2(t *testing.T) { runJourney(t, ec2Profile) }
 
 // ec2Profile is a Nitro instance in the default VPC. Its network card is virtio, because QEMU has no Elastic Network Adapter.

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
 )
 
+// TestGCE runs the common scenario (see runJourney) on QEMU guests behind a fake Compute Engine API.
 func TestGCE(t *testing.T) { runJourney(t, gceProfile) }
 
 var gceProfile = profile{
@@ -28,7 +29,8 @@ const (
 	gceProject = "test-project"
 	// gceProjectKey belongs to a member of the project whom no manifest names.
 	gceProjectKey = "colleague:ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g colleague"
-	// gceColleagueHas prints what that member has on a machine.
+	// gceColleagueHas is a command that prints that member's access to a machine: the type of the authorized key, and "root" if sudo
+	// works.
 	gceColleagueHas = "echo $(grep -so ssh-ed25519 /home/colleague/.ssh/authorized_keys; runuser -u colleague -- sudo -n id -un 2>/dev/null)"
 )
 
@@ -108,7 +110,8 @@ func gceCard(i *compute.Instance) card {
 	}
 }
 
-// gceEndProjectKeys makes the machine admit the project's keys, as those of earlier releases do, and ends that as `provider check` says.
+// gceEndProjectKeys first lets the project-wide SSH keys onto the machine, as earlier releases did, and then blocks them. `provider
+// check` must report each state.
 func gceEndProjectKeys(j *journey, s *gcetest.Server) {
 	name := j.guest().instance().ID
 	for _, step := range []struct{ block, has, finding string }{

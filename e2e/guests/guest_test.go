@@ -16,7 +16,7 @@ import (
 // shutdownLimit is how long a guest may ignore its power button before it loses power.
 const shutdownLimit = 2 * time.Minute
 
-// A guest is the virtual machine behind an instance.
+// A guest is the QEMU virtual machine that backs one instance of a fake cloud.
 type guest struct {
 	cloud *runningCloud
 	// dir has the files console and events, and the socket for testdata/shell.
@@ -136,7 +136,7 @@ func (g *guest) runUntilOff(ctx context.Context, i instance) error {
 		case overdue != nil:
 		case g.shouldShutDown(i):
 			overdue = time.After(shutdownLimit)
-			err = q.change("system_powerdown")
+			err = q.runMonitorCommand("system_powerdown")
 		default:
 			err = q.followDisks(g.instance().Disks)
 		}

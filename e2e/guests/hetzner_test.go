@@ -26,6 +26,7 @@ var hetznerProfile = profile{
 		systemctl restart 'hc-net-ifup@*'`,
 }
 
+// TestHetzner runs the common scenario (see runJourney) on QEMU guests behind a fake Hetzner API.
 func TestHetzner(t *testing.T) { runJourney(t, hetznerProfile) }
 
 // A machine without a public address gets its default route and its resolvers from the provider's first-boot script.
@@ -116,8 +117,8 @@ func (h hetznerProject) instances() (all []instance) {
 	return all
 }
 
-// hetznerDisks names volumes as hc-utils expects them (99-hc-volume-automount.rules). Their LUNs could not be checked, so they run against
-// the order of their creation, on which nothing may rely.
+// hetznerDisks names volumes as hc-utils expects them (99-hc-volume-automount.rules). Hetzner's real LUN order could not be verified,
+// so the LUNs are in reverse order of creation, to show that nothing relies on it.
 func hetznerDisks(p *hetznertest.Project, s *schema.Server) []disk {
 	disks := []disk{{ID: fmt.Sprint(s.ID), From: fmt.Sprint(p.Created[s.ID].Image.ID), Device: "scsi-hd,bus=scsi.0,scsi-id=0,lun=0"}}
 	for n, id := range s.Volumes {

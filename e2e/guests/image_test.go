@@ -15,7 +15,8 @@ const (
 	imageCache = "/var/cache/provisionr/guests"
 
 	kernelArguments = "root=LABEL=root rw console=ttyS0 net.ifnames=0 quiet systemd.show_status=1 systemd.log_color=0"
-	// quickToEmulate switches off what makes QEMU translate code again or empty its caches, and tests that a busy host can fail.
+	// quickToEmulate are kernel arguments that speed up emulation. They disable features that make QEMU retranslate code or flush its
+	// caches, and self-tests that can fail on a busy host.
 	quickToEmulate = "mitigations=off norandmaps nokaslr no5lvl noxsave clearcpuid=smap,smep,erms init_on_alloc=0 audit=0 " +
 		"cryptomgr.notests no_timer_check nowatchdog tsc=reliable rodata=off highres=off preempt=none 8250.nr_uarts=2 " +
 		"initcall_blacklist=ftrace_check_for_weak_functions,tracer_init_tracefs,trace_eval_init,init_kprobe_trace,slab_sysfs_init"

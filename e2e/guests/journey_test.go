@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// A journey takes the pool of `provisionr init` through its life on one cloud.
+// A journey is the scenario that every cloud runs. It applies the pool that `provisionr init` prints, and takes it through stages such
+// as adding disks, rebooting and replacing the machine.
 type journey struct {
 	*cluster
 	world *world
@@ -54,7 +55,7 @@ func runJourney(t *testing.T, p profile) {
 	}
 }
 
-// stage runs a step, and then looks at the machine.
+// stage runs act as a subtest, waits until the pool is proven, and runs the data checks and the cloud's own checks.
 func (j *journey) stage(t *testing.T, name string, act func()) {
 	j.step(t, name, func(c *cluster) {
 		j.cluster, j.began = c, time.Now()
@@ -98,7 +99,8 @@ func (j *journey) plan(c *cluster) {
 	}
 }
 
-// applyDefaults applies the manifest as it is. Once its two machines have reached each other, one is enough.
+// applyDefaults applies the unmodified manifest, checks that app-1 reaches app-2 and that SSH works, and then scales the pool to one
+// machine.
 func (j *journey) applyDefaults() {
 	j.follow("apply", "-f", j.saveManifest(j.manifest), "--yes")
 	j.awaitProven()

@@ -51,7 +51,8 @@ var lookalikeChecks = []check{
 	{"ip route show 192.0.2.128/25 | wc -l", "1"},
 }
 
-// TestLookalikes boots what users boot on EC2, as far as Debian's packages can stand for it. Each must be proven before and after a reboot.
+// TestLookalikes boots Debian images that are modified to resemble EC2's Debian, Ubuntu and RHEL images. Each must be proven before and
+// after a reboot.
 func TestLookalikes(t *testing.T) {
 	for _, system := range []struct {
 		name, image string
@@ -96,7 +97,7 @@ func expectLookalikeWorks(j *journey, checks []check) {
 	if out, err := j.try("ssh", "ops@app-1", "--", "sudo -n id -un"); out != "root\n" {
 		j.t.Errorf("sudo over SSH prints %q, want root: %v", out, err)
 	}
-	// Nothing listens on either port. The kernel says so only of the one that every firewall lets through.
+	// Nothing listens on either port, so the port that the firewalls allow refuses the connection, and the other times out.
 	for port, open := range map[string]bool{"8080": true, "8081": false} {
 		_, err := net.DialTimeout("tcp", net.JoinHostPort(j.machine().Status.Address, port), 5*time.Second)
 		if errors.Is(err, syscall.ECONNREFUSED) != open || !open && !os.IsTimeout(err) {

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/ec2test/model"
 )
 
-// hostNetwork is the environment variable that gives the path of the host's network namespace to the process that has left it.
+// hostNetwork names the environment variable that passes the path of the host's network namespace to the re-executed test process.
 const hostNetwork = "PROVISIONR_TEST_HOST_NETWORK"
 
 // TestMain runs the tests in a new network namespace, which has no link to any other.
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 }
 
 func rerunInNamespace() error {
-	// The first image and the model of EC2's imitation may need downloads.
+	// The first image and the model of the fake EC2 may need downloads.
 	if _, err := debianDisk(); err != nil {
 		return err
 	}
@@ -45,8 +45,8 @@ func rerunInNamespace() error {
 	return cmd.Run()
 }
 
-// outside returns a command that runs in the host's network, so that it can download packages.
-func outside(name string, args ...string) *exec.Cmd {
+// commandInHostNetwork returns a command that runs in the host's network, so that it can download packages.
+func commandInHostNetwork(name string, args ...string) *exec.Cmd {
 	return exec.Command("nsenter", append([]string{"--net=" + os.Getenv(hostNetwork), name}, args...)...)
 }
 

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// twoKeptDisks are settings of a pool. No cloud rounds these sizes up. On some, /mnt is itself a disk that cloud-init mounts late.
+// twoKeptDisks are lines of a pool's spec that add two disks which outlive their machine. No cloud rounds these sizes up. On some
+// clouds, /mnt is itself a disk that cloud-init mounts late.
 var twoKeptDisks = []string{
 	"hardware: {disks: [{sizeGib: 10, keep: true}, {sizeGib: 12, keep: true}]}",
 	"filesystems: [{path: /srv/small, disk: 1}, {path: /mnt/large, disk: 2}]",

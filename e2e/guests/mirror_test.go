@@ -17,10 +17,10 @@ const poolPackages = "chrony, e2fsprogs, nftables, nginx-light, openssh-server, 
 
 const mirrorIndex = "dists/bookworm/main/binary-amd64/Packages"
 
-// makeMirror gives the world a copy of the package mirror that it may change.
+// makeMirror creates a signed copy of the cached package mirror, which the test may modify.
 func (w *world) makeMirror() {
 	var err error
-	w.cachedMirror, err = outputOf(outside("testdata/make-mirror", imageCache))
+	w.cachedMirror, err = outputOf(commandInHostNetwork("testdata/make-mirror", imageCache))
 	w.check(err)
 	w.run("cp", "--recursive", "--symbolic-link", w.cachedMirror, w.mirror())
 	path := filepath.Join(w.mirror(), mirrorIndex)

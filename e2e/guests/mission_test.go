@@ -79,7 +79,7 @@ func (c *cluster) connectClouds(clouds []*runningCloud) (pool string) {
 	return pool + perProvider
 }
 
-// An outcome is what must not depend on the cloud.
+// An outcome contains the properties of a pool that must be the same on every cloud.
 type outcome struct {
 	Lock string
 	// Proofs has each assumption with the state of its proof.

@@ -31,7 +31,8 @@ const (
 	neutronURL  = "http://127.0.0.1:9696/v2.0"
 )
 
-// A novaLab is the real OpenStack of tools/openstack, as its operator sees it. It has namespaces of its own, and one cable to the world.
+// A novaLab is an administrator's handle on the real OpenStack that tools/openstack starts. It runs in its own namespaces, with one
+// network link to the test's namespace (the world).
 type novaLab struct {
 	*world
 	// files is the directory with its credentials, its logs and its network namespace.
@@ -68,7 +69,7 @@ func (l *novaLab) account() account {
 
 // launch starts the services. They end when the script's input closes, and so also if the test is killed.
 func (l *novaLab) launch() {
-	cmd := outside("../../tools/openstack", "guests")
+	cmd := commandInHostNetwork("../../tools/openstack", "guests")
 	cmd.Stderr = os.Stderr
 	input, err := cmd.StdinPipe()
 	l.check(err)

@@ -18,8 +18,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/openstacktest"
 )
 
-// The comments in this file name source files of Nova 26 and Neutron 21.
-
+// TestOpenStack runs the common scenario (see runJourney) on QEMU guests behind a fake OpenStack API. The comments in this file cite
+// source files of Nova 26 and Neutron 21.
 func TestOpenStack(t *testing.T) { runJourney(t, openstackProfile) }
 
 var openstackProfile = profile{Name: "openstack", Image: "openstack", Start: startOpenStack}
@@ -80,7 +80,8 @@ func startOpenStack(t *testing.T, w *world) *cloud {
 	}
 }
 
-// expectReversedVolumes makes sure that the image has made numbering hard: the second volume must have the name that sorts first.
+// expectReversedVolumes checks that the guest sees the volumes in reverse order, so that the test would catch code that relies on
+// device names.
 func expectReversedVolumes(j *journey) {
 	j.expect(check{"findmnt -rno SOURCE,TARGET | sort | grep -ow 'small\\|large'", "large\nsmall"})
 }

@@ -20,7 +20,7 @@ const (
 	servicesAddress = "198.51.100.2"
 )
 
-// A profile describes one cloud.
+// A profile describes how to test one cloud: the image that its QEMU guests boot, and how to start its fake API.
 type profile struct {
 	// Name is the provider's kind, as `provisionr init` takes it.
 	Name string
@@ -31,11 +31,11 @@ type profile struct {
 	KernelArguments string
 	// RenewLease is a shell command that makes a guest renew its leases. The default asks systemd-networkd.
 	RenewLease string
-	// Start starts the imitation. The whole test process is inside the namespace, so the imitation may listen on loopback.
+	// Start starts the fake cloud. The whole test process is inside the namespace, so the fake cloud may listen on loopback.
 	Start func(t *testing.T, w *world) *cloud
 }
 
-// A cloud is a running imitation. Its functions are called from several goroutines, and only Instances is required.
+// A cloud is the interface to a running fake cloud. Its functions are called from several goroutines, and only Instances is required.
 type cloud struct {
 	// Instances returns the instances that exist, whether running or stopped. It is called several times a second. The guest of an
 	// instance that is no longer listed loses power at once.
@@ -44,7 +44,7 @@ type cloud struct {
 	Copies func() map[string]string
 	// Metadata answers a request that an instance has sent to port 80 of servicesAddress.
 	Metadata func(instanceID string, w http.ResponseWriter, r *http.Request)
-	// PoweredOff tells the imitation that a guest has gone off, by itself or after its power button. A restart does not count.
+	// PoweredOff tells the fake cloud that a guest has gone off, by itself or after its power button. A restart does not count.
 	PoweredOff func(instanceID string)
 	// Names maps the names that only this cloud's guests can resolve to IPv4 addresses.
 	Names map[string]string
@@ -55,7 +55,7 @@ type cloud struct {
 	Account account
 }
 
-// An instance is a virtual machine as its imitation sees it now.
+// An instance is a virtual machine as its fake cloud sees it now.
 type instance struct {
 	ID string
 	// Running says whether it should have power. When it becomes false, the guest's power button is pressed.

@@ -129,7 +129,7 @@ func (q *emulator) followDisks(wanted []disk) (err error) {
 			err = errors.Join(err, q.plugIn(d))
 		} else if d.GiB > p.GiB {
 			p.GiB = d.GiB
-			err = errors.Join(err, q.change(fmt.Sprintf("block_resize %s %dG", p.name(), d.GiB)))
+			err = errors.Join(err, q.runMonitorCommand(fmt.Sprintf("block_resize %s %dG", p.name(), d.GiB)))
 		}
 	}
 	return err
@@ -140,16 +140,16 @@ func (q *emulator) plugIn(d disk) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(q.change(fmt.Sprintf("drive_add 0 %q", p.drive())), q.change(fmt.Sprintf("device_add %q", p.device())))
+	return errors.Join(q.runMonitorCommand(fmt.Sprintf("drive_add 0 %q", p.drive())), q.runMonitorCommand(fmt.Sprintf("device_add %q", p.device())))
 }
 
 // pullOut asks the guest to give up a disk, and releases the disk if it has. Until then, followDisks calls it again.
 func (q *emulator) pullOut(p *pluggedDisk) error {
 	// The answer does not matter: QEMU refuses while the last request is pending, and once the device is gone.
-	if _, err := q.ask("device_del " + p.name()); err != nil {
+	if _, err := q.monitorCommand("device_del " + p.name()); err != nil {
 		return err
 	}
-	drives, err := q.ask("info block")
+	drives, err := q.monitorCommand("info block")
 	if err == nil && !strings.Contains(drives, p.path+" ") {
 		q.guest.record("%s is pulled out", p.ID)
 		delete(q.plugged, p.ID)
@@ -158,18 +158,18 @@ func (q *emulator) pullOut(p *pluggedDisk) error {
 	return err
 }
 
-// change runs a command of QEMU's monitor that must succeed.
-func (q *emulator) change(command string) error {
+// runMonitorCommand runs a command of QEMU's monitor that must succeed.
+func (q *emulator) runMonitorCommand(command string) error {
 	q.guest.record("%s", command)
-	answer, err := q.ask(command)
+	answer, err := q.monitorCommand(command)
 	if err == nil && answer != "" && answer != "OK" {
 		return fmt.Errorf("%s: %s", command, answer)
 	}
 	return err
 }
 
-// ask runs a command of QEMU's monitor for humans, which takes devices in the same form as the command line.
-func (q *emulator) ask(command string) (answer string, err error) {
+// monitorCommand runs a command in QEMU's human monitor (HMP), which takes devices in the same syntax as the command line, and returns its output.
+func (q *emulator) monitorCommand(command string) (answer string, err error) {
 	if q.monitor == nil {
 		pollUntil(time.Minute, func() bool {
 			q.monitor, err = net.Dial("unix", filepath.Join(q.guest.dir, "monitor"))

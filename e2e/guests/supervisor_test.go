@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// pollInterval is how often the harness looks at what it cannot be told of, such as an imitation's instances.
+// pollInterval is how often the harness polls state that has no notifications, such as a fake cloud's instances.
 const pollInterval = 250 * time.Millisecond
 
-// A runningCloud is an imitation with a guest behind each of its instances.
+// A runningCloud is a fake cloud with a guest behind each of its instances.
 type runningCloud struct {
 	*cloud
 	profile profile

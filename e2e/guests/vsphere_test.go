@@ -21,6 +21,7 @@ import (
 
 var vsphereProfile = profile{Name: "vsphere", Image: "vsphere", KernelArguments: "net.ifnames=1", Start: startVSphere}
 
+// TestVSphere runs the common scenario (see runJourney) on QEMU guests behind a simulated vCenter.
 func TestVSphere(t *testing.T) { runJourney(t, vsphereProfile) }
 
 func startVSphere(t *testing.T, w *world) *cloud {

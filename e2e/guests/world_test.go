@@ -30,7 +30,8 @@ const worldRules = `table ip world {
 	}
 }`
 
-// A world fills the test's namespace with a small internet and any number of clouds. There can be one world at a time.
+// A world is the environment in the test's network namespace: a fake internet (DNS, NTP and a package mirror) and any number of fake
+// clouds with their QEMU guests. Only one can exist at a time.
 type world struct {
 	t *testing.T
 	// dir has the mirror, and a directory for each cloud.
