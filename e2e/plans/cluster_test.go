@@ -41,20 +41,20 @@ type cluster struct {
 	api   *client.Client
 	store *state.Store
 	cloud *sim.Cloud
-	// agents holds a running for each machine's id.
+	// agents maps each machine's id to its appliedState.
 	agents sync.Map
 }
 
-// running is what an agent was last told, and the directory of its machine.
-type running struct {
+// appliedState is the desired state that an agent last applied, and the root directory of its machine.
+type appliedState struct {
 	state *agentdesired.State
 	root  string
 }
 
-// sharing is a provider whose cloud outlives it, since each plan makes one of its own.
-type sharing struct{ *sim.Provider }
+// sharedCloudProvider is a provider that does not shut down its cloud when it stops, because each plan creates a temporary provider.
+type sharedCloudProvider struct{ *sim.Provider }
 
-func (sharing) Run(ctx context.Context) error {
+func (sharedCloudProvider) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
@@ -72,7 +72,7 @@ func newCluster(t *testing.T) *cluster {
 	address := netip.AddrFrom4([4]byte{127, 94, byte(os.Getpid() >> 8), byte(os.Getpid()) | 1})
 	kind := sim.Kind(nil)
 	kind.New = func(env provider.Env, _ *provisionrv1.Provider) (provider.Provider, error) {
-		return sharing{c.cloud.Provider(env.ClusterID)}, nil
+		return sharedCloudProvider{c.cloud.Provider(env.ClusterID)}, nil
 	}
 	var admin server.Credentials
 	ready, ended := make(chan struct{}), make(chan error, 1)
@@ -111,32 +111,33 @@ func (c *cluster) ok(err error) {
 	}
 }
 
-// supervise runs an agent and notes each state that it converges to. A plan's preview has the resources made too, but never applies them.
+// supervise runs an agent and records each desired state that it applies. It records from a resource's Apply, because a preview builds
+// the resources too but never applies them.
 func (c *cluster) supervise(ctx context.Context, config agent.Config) error {
 	resources := config.Parts.Resources
 	config.Parts.Resources = func(s *agentdesired.State, h *host.Host) []converge.Resource {
-		return append(resources(s, h), witness{c, running{s, h.Root}})
+		return append(resources(s, h), witness{c, appliedState{s, h.Root}})
 	}
 	return simulated.RunAgent(ctx, config)
 }
 
-// witness is a resource that differs until its state is noted.
+// witness is a fake resource whose Apply records the desired state in cluster.agents.
 type witness struct {
 	*cluster
-	running
+	appliedState
 }
 
 func (witness) Name() string { return "witness/state" }
 
 func (w witness) Check(context.Context) (diff converge.Diff, _ error) {
-	if noted, ok := w.agents.Load(w.state.Machine.GetMachineId()); !ok || !slices.Equal(noted.(running).state.Hash, w.state.Hash) {
+	if noted, ok := w.agents.Load(w.state.Machine.GetMachineId()); !ok || !slices.Equal(noted.(appliedState).state.Hash, w.state.Hash) {
 		diff.Text = "another state"
 	}
 	return diff, nil
 }
 
 func (w witness) Apply(context.Context) error {
-	w.agents.Store(w.state.Machine.GetMachineId(), w.running)
+	w.agents.Store(w.state.Machine.GetMachineId(), w.appliedState)
 	return nil
 }
 
@@ -153,7 +154,7 @@ func (c *cluster) settle() {
 	}
 }
 
-// busy says what is still under way.
+// busy returns an error that describes unfinished work, or nil if the cluster has settled.
 func (c *cluster) busy() error {
 	s, size, compiler := c.store.Read(), 0, new(desired.Compiler)
 	for p := range s.Pools() {
@@ -176,7 +177,8 @@ func (c *cluster) busy() error {
 		machines++
 		id := m.GetMetadata().GetName()
 		noted, ok := c.agents.Load(id)
-		if hash := compiler.Hash(s, id); !ok || hex.EncodeToString(noted.(running).state.Hash) != hash || m.GetStatus().GetAgent().GetDesiredHash() != hash {
+		if hash := compiler.Hash(s, id); !ok || hex.EncodeToString(noted.(appliedState).state.Hash) != hash ||
+			m.GetStatus().GetAgent().GetDesiredHash() != hash {
 			return fmt.Errorf("%s has not converged: %v", m.GetSpec().GetSlot(), m.GetStatus())
 		}
 	}

@@ -23,7 +23,7 @@ func longFile(first, last string) string {
 	return fmt.Sprintf("%q", first+"\n"+strings.Repeat("option unchanged\n", 40)+last+"\n")
 }
 
-// poolChoices are the values of a pool's fields, besides leaving them out. SELF stands for the pool's name.
+// poolChoices lists the values that random manifests may give each field of a pool. SELF is replaced by the pool's name.
 var poolChoices = withSampleSettings(map[string][]string{
 	"size":     {"1", "2", "3"},
 	"hardware": {"{cpus: 2}", "{cpus: 4}"},
@@ -99,7 +99,7 @@ var notGenerated = map[string]string{
 	"extends keepSize skipInContainers":    "resolved before a plan is made",
 }
 
-// TestEveryFieldIsConsidered makes a new field of pools part of the property, or of the reasons against that.
+// TestEveryFieldIsConsidered requires that each field of a pool's spec is either generated or has a reason in notGenerated.
 func TestEveryFieldIsConsidered(t *testing.T) {
 	excused := strings.Fields(strings.Join(slices.Collect(maps.Keys(notGenerated)), " "))
 	fields := new(provisionrv1.PoolSpec).ProtoReflect().Descriptor().Fields()
@@ -160,8 +160,8 @@ var otherChoices = map[string]map[string][]string{
 	"Vpn":     {"port": {"51821", "51822"}, "routes": {"[192.0.2.0/24]"}},
 }
 
-// first returns a manifest in which each pool has about half of the fields.
-func first(random *rand.Rand) manifest {
+// firstManifest returns a manifest in which each pool has about half of the fields.
+func firstManifest(random *rand.Rand) manifest {
 	m := manifest{}
 	for _, o := range append([]object{{"Provider", "cloud"}, {"Network", "cloud"}, {"Zone", "default"}, {"Vpn", "office"}}, pools...) {
 		m[o] = required(o)

@@ -18,13 +18,13 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// world is what exists on the machines, in the cloud and in DNS.
-type world struct {
+// observation is a snapshot of what exists on the machines, in the cloud and in DNS.
+type observation struct {
 	// machines are the cloud's instances by slot.
 	machines map[string]*machine
 	// groups are the cloud's firewall rules by pool.
 	groups map[string][]provider.FirewallRule
-	// records holds the name and type of each record that leads away from a name.
+	// records is the set of A, CNAME, SRV and TXT records, by name and type.
 	records map[record]bool
 }
 
@@ -48,13 +48,13 @@ type file struct {
 // item is a field of the desired state and, in a list or map, the name of one entry.
 type item struct{ field, name string }
 
-func (c *cluster) observe() world {
-	w := world{map[string]*machine{}, map[string][]provider.FirewallRule{}, c.records()}
+func (c *cluster) observe() observation {
+	w := observation{map[string]*machine{}, map[string][]provider.FirewallRule{}, c.records()}
 	for _, i := range c.cloud.Instances() {
 		noted, _ := c.agents.Load(i.MachineID)
-		m := &machine{i.MachineID, i.Request.GetSlot(), i.Request.GetPool(), i.Address, noted.(running).state, map[string]file{}, map[item]string{}}
+		m := &machine{i.MachineID, i.Request.GetSlot(), i.Request.GetPool(), i.Address, noted.(appliedState).state, map[string]file{}, map[item]string{}}
 		for _, path := range []string{"/etc/a", "/etc/b", "/etc/hosts", "/etc/hostname"} {
-			if f, ok := c.read(filepath.Join(noted.(running).root, path)); ok {
+			if f, ok := c.read(filepath.Join(noted.(appliedState).root, path)); ok {
 				m.files[path] = f
 			}
 		}
@@ -92,7 +92,7 @@ func (c *cluster) read(path string) (file, bool) {
 	return file{string(content), info.Mode()}, true
 }
 
-// addItems flattens a component. It knows no field by name, so it covers those that are added later.
+// addItems flattens a component of the desired state into m.items. It uses reflection, so that new fields are covered automatically.
 func (m *machine) addItems(component proto.Message) {
 	for f, v := range component.ProtoReflect().Range {
 		switch {
@@ -120,7 +120,7 @@ func describe(v protoreflect.Value) (name, text string) {
 	return message.Get(message.Descriptor().Fields().Get(0)).String(), fmt.Sprint(message.Interface())
 }
 
-// packet opens a connection. slot and pool are empty unless a machine sends it.
+// packet is the first packet of a connection. slot and pool are empty unless a machine sends it.
 type packet struct {
 	from       netip.Addr
 	slot, pool string
@@ -132,7 +132,7 @@ func (p packet) String() string {
 	return fmt.Sprintf("%s %d from %s %s", p.protocol, p.port, p.from, p.slot)
 }
 
-// admits decides as the machine's own firewall does, from the table that the agent has.
+// admits reports whether the machine's own firewall, according to its desired state, accepts p.
 func (m *machine) admits(p packet) bool {
 	matching := func(drop bool) bool {
 		return slices.ContainsFunc(m.Pool.GetFirewall().GetRules(), func(r *agentv1.FirewallRule) bool {
@@ -148,8 +148,8 @@ func (m *machine) admits(p packet) bool {
 	return !m.Pool.GetFirewall().GetEnabled() || !matching(true) && (vpn || matching(false))
 }
 
-// admits decides as the cloud does.
-func (w world) admits(pool string, p packet) bool {
+// admits reports whether the pool's firewall group in the cloud accepts p.
+func (w observation) admits(pool string, p packet) bool {
 	return slices.ContainsFunc(w.groups[pool], func(r provider.FirewallRule) bool {
 		return (r.Protocol == "all" || r.Protocol == p.protocol && r.First <= p.port && p.port <= r.Last) &&
 			(r.From.Contains(p.from) || r.Pool != "" && r.Pool == p.pool)

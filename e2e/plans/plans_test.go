@@ -26,13 +26,16 @@ var (
 	pairs = flag.Int("pairs", 0, "pairs of manifests (default 25, or 300 with TEST_DEPTH=full)")
 )
 
+// The test applies a series of random manifests. After each, it compares the observed changes with the plan, including the plan's
+// "losses": its list of what is deleted or newly exposed.
+//
 // Safeguard: An apply does what its plan showed.
 func TestWhatIsApprovedHappens(t *testing.T) {
 	if *pairs == 0 {
 		*pairs = map[bool]int{false: 25, true: 300}[depth.Full()]
 	}
 	c, random := newCluster(t), rand.New(rand.NewPCG(*seed, 0))
-	was := first(random)
+	was := firstManifest(random)
 	_, err := c.change(nil, was)
 	c.ok(err)
 	before, seen := c.observe(), map[string]int{}
@@ -48,7 +51,7 @@ func TestWhatIsApprovedHappens(t *testing.T) {
 		}
 		after := c.observe()
 		r := review{changes: changes, before: before, after: after, seen: seen}
-		if r.all(); len(r.faults) > 0 {
+		if r.checkAll(); len(r.faults) > 0 {
 			t.Errorf("pair %d of seed %d:\n%s\n\nthe plan: %v\n\nthe manifest (-before +after):\n%s",
 				done+1, *seed, strings.Join(r.faults, "\n"), changes, gocmp.Diff(was.String(), is.String()))
 		}
@@ -63,7 +66,8 @@ func TestWhatIsApprovedHappens(t *testing.T) {
 	}
 }
 
-// change plans and applies a manifest, or plans and deletes the object that it has lost. The error is the plan's refusal.
+// change plans and applies the manifest is. If is lacks an object of was, it plans and deletes that object instead. It returns an error
+// if the plan refuses the change, and fails the test if the plan and the request disagree about that.
 func (c *cluster) change(was, is manifest) ([]*provisionrv1.Change, error) {
 	ctx := c.t.Context()
 	objects, err := client.ParseManifest("generated.yaml", []byte(is.String()))
@@ -100,10 +104,10 @@ func (c *cluster) change(was, is manifest) ([]*provisionrv1.Change, error) {
 	return plan.GetChanges(), refusal
 }
 
-// review holds two observations against the plan between them.
+// review compares the observations before and after a change with the change's plan, and collects the discrepancies in faults.
 type review struct {
 	changes       []*provisionrv1.Change
-	before, after world
+	before, after observation
 	// seen counts what there was to check.
 	seen   map[string]int
 	faults []string
@@ -115,22 +119,22 @@ func (r *review) expect(kind string, planned bool, format string, args ...any) {
 	}
 }
 
-func (r *review) all() {
-	r.machines()
-	r.names()
+func (r *review) checkAll() {
+	r.checkMachines()
+	r.checkDNSRecords()
 	for slot, was := range r.before.machines {
 		if is := r.after.machines[slot]; is != nil {
-			r.openings(was, is)
+			r.checkNewAccess(was, is)
 			if is.id == was.id {
-				r.files(was, is)
-				r.items(was, is)
+				r.checkFiles(was, is)
+				r.checkDesiredState(was, is)
 			}
 		}
 	}
 }
 
-// of returns a pool's own change, or nil.
-func (r *review) of(pool string) *provisionrv1.Change {
+// changeOf returns a pool's own change, or nil.
+func (r *review) changeOf(pool string) *provisionrv1.Change {
 	for _, c := range r.changes {
 		if c.Kind == "Pool" && c.Name == pool {
 			return c
@@ -139,12 +143,12 @@ func (r *review) of(pool string) *provisionrv1.Change {
 	return nil
 }
 
-// about returns the lines that concern a pool: those of its own change, and those of others that name it or all machines.
-func (r *review) about(pool string, lines func(*provisionrv1.Change) []string) (all []string) {
+// linesAbout returns the lines that concern a pool: those of its own change, and those of others that name it or all machines.
+func (r *review) linesAbout(pool string, lines func(*provisionrv1.Change) []string) (all []string) {
 	for _, c := range r.changes {
 		for _, line := range lines(c) {
 			line, named := strings.CutPrefix(line, "pool "+pool+": ")
-			if own := c == r.of(pool) && !strings.HasPrefix(line, "pool "); own || named || strings.HasPrefix(line, "all machines") {
+			if own := c == r.changeOf(pool) && !strings.HasPrefix(line, "pool "); own || named || strings.HasPrefix(line, "all machines") {
 				all = append(all, line)
 			}
 		}
@@ -152,45 +156,47 @@ func (r *review) about(pool string, lines func(*provisionrv1.Change) []string) (
 	return all
 }
 
+// mention reports whether one of the lines contains all the words.
 func mention(lines []string, words ...string) bool {
 	return slices.ContainsFunc(lines, func(line string) bool {
 		return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(line, word) })
 	})
 }
 
-func (r *review) lost(pool string, words ...string) bool {
-	return mention(r.about(pool, (*provisionrv1.Change).GetLosses), words...)
+// listsLoss reports whether the plan lists a loss for the pool that contains all the words.
+func (r *review) listsLoss(pool string, words ...string) bool {
+	return mention(r.linesAbout(pool, (*provisionrv1.Change).GetLosses), words...)
 }
 
-// elsewhere reports whether the plan names an effect on a pool whose own spec need not have changed.
-func (r *review) elsewhere(pool string, words ...string) bool {
-	found := mention(r.about(pool, (*provisionrv1.Change).GetEffects), words...) || r.of(pool) == nil && r.lost(pool, words...)
+// listsIndirectEffect reports whether the plan names an effect on a pool whose own spec need not have changed.
+func (r *review) listsIndirectEffect(pool string, words ...string) bool {
+	found := mention(r.linesAbout(pool, (*provisionrv1.Change).GetEffects), words...) || r.changeOf(pool) == nil && r.listsLoss(pool, words...)
 	if found {
 		r.seen["differences through other objects"]++
 	}
 	return found
 }
 
-// field returns the changes of a machine's own spec below a path, provided that the plan says that the machine gets them.
-func (r *review) field(m *machine, path string) []*provisionrv1.FieldChange {
-	c := r.of(m.pool)
+// plannedFields returns the changes of a machine's own spec below a path, provided that the plan says that the machine gets them.
+func (r *review) plannedFields(m *machine, path string) []*provisionrv1.FieldChange {
+	c := r.changeOf(m.pool)
 	if !slices.Contains(c.GetMachines(), "converge "+m.slot) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(c.Fields), func(f *provisionrv1.FieldChange) bool { return !strings.HasPrefix(f.Path, "spec."+path) })
 }
 
-// machines checks that exactly the planned machines were created, replaced and deleted.
-func (r *review) machines() {
+// checkMachines checks that exactly the planned machines were created, replaced and deleted.
+func (r *review) checkMachines() {
 	happened := map[string]bool{}
 	for slot, was := range r.before.machines {
 		switch is := r.after.machines[slot]; {
 		case is == nil:
 			happened["delete "+slot] = true
-			r.expect("deletions", r.lost(was.pool, "machine "+slot+" is deleted"), "%s is gone, which is not among the losses", slot)
+			r.expect("deletions", r.listsLoss(was.pool, "machine "+slot+" is deleted"), "%s is gone, which is not among the losses", slot)
 		case is.id != was.id:
 			happened["replace "+slot] = true
-			r.expect("deletions", r.lost(was.pool, "machine "+slot+" is replaced"), "%s was replaced, which is not among the losses", slot)
+			r.expect("deletions", r.listsLoss(was.pool, "machine "+slot+" is replaced"), "%s was replaced, which is not among the losses", slot)
 		}
 	}
 	for slot := range r.after.machines {
@@ -209,7 +215,7 @@ func (r *review) machines() {
 	r.expect("sets of machines", maps.Equal(happened, planned), "the machines (-planned +happened): %s", gocmp.Diff(planned, happened))
 }
 
-func (r *review) names() {
+func (r *review) checkDNSRecords() {
 	var losses []string
 	for _, c := range r.changes {
 		losses = append(losses, c.Losses...)
@@ -223,23 +229,23 @@ func (r *review) names() {
 	}
 }
 
-// files compares what is on the disk.
-func (r *review) files(was, is *machine) {
+// checkFiles checks that every change to a machine's files was planned.
+func (r *review) checkFiles(was, is *machine) {
 	for path, old := range was.files {
 		now, stays := is.files[path]
 		if !stays {
-			r.expect("deletions", r.lost(is.pool, "file "+path), "%s has lost %s, which is not among the losses", is.slot, path)
+			r.expect("deletions", r.listsLoss(is.pool, "file "+path), "%s has lost %s, which is not among the losses", is.slot, path)
 		}
 		if opened := now.mode &^ old.mode & 0o066; opened != 0 && old.mode.IsRegular() {
-			r.expect("openings", r.lost(is.pool, "file "+path), "%s on %s is opened to %v, which is not among the losses", path, is.slot, now.mode)
+			r.expect("openings", r.listsLoss(is.pool, "file "+path), "%s on %s is opened to %v, which is not among the losses", path, is.slot, now.mode)
 		}
 	}
 	for path, now := range is.files {
 		if now == was.files[path] {
 			continue
 		}
-		own := r.field(is, "files["+path+"]")
-		r.expect("differences", len(own) > 0 || len(r.field(is, "variables")) > 0 || r.elsewhere(is.pool, "file "+path),
+		own := r.plannedFields(is, "files["+path+"]")
+		r.expect("differences", len(own) > 0 || len(r.plannedFields(is, "variables")) > 0 || r.listsIndirectEffect(is.pool, "file "+path),
 			"%s on %s changed from %v to %v without a word", path, is.slot, was.files[path], now)
 		for _, f := range own {
 			if strings.HasSuffix(f.Path, ".content") && f.Before != "" && f.After != "" {
@@ -252,9 +258,9 @@ func (r *review) files(was, is *machine) {
 }
 
 var (
-	// specFields are the fields of a spec behind those of the desired state that have other names.
+	// specFields maps fields of the desired state to the spec fields that they come from, where the names differ.
 	specFields = map[string]string{"maxClockOffset": "ntp", "ntpServers": "ntp", "ntpPools": "ntp", "structuredVariables": "variables"}
-	// effects are the words for the fields that other objects can change.
+	// effects maps the fields that other objects can change to the phrase that the plan uses for that effect.
 	effects = map[string]string{"firewall": "firewall rule", "zones": "for names in", "ntpServers": "new settings", "httpProxy": "new settings", "vpn": "new settings"}
 	// undone are the fields whose entries are taken off a machine when they leave its desired state, with a word for them.
 	undone = map[string]string{
@@ -266,8 +272,8 @@ var (
 	opens = regexp.MustCompile(`admin: ?true|password_login: ?true|certificates: ?true|gateway: ?true|(ssh_keys|sudo): ?"[^"]*"`)
 )
 
-// items compares what the agent has converged to.
-func (r *review) items(was, is *machine) {
+// checkDesiredState checks that every change to a machine's desired state was planned.
+func (r *review) checkDesiredState(was, is *machine) {
 	all := maps.Clone(was.items)
 	maps.Copy(all, is.items)
 	for i := range all {
@@ -277,28 +283,31 @@ func (r *review) items(was, is *machine) {
 			continue
 		}
 		what, name := fmt.Sprintf("%s %s on %s, from %q to %q,", i.field, i.name, is.slot, old, now), strings.TrimSuffix(i.name, ".service")
-		own := slices.ContainsFunc(r.field(is, cmp.Or(specFields[i.field], i.field)), func(f *provisionrv1.FieldChange) bool {
+		explainedBySpec := slices.ContainsFunc(r.plannedFields(is, cmp.Or(specFields[i.field], i.field)), func(f *provisionrv1.FieldChange) bool {
 			return strings.Contains(f.Path+f.Before+f.After, name)
 		})
-		own = own || i.field == "serviceNames" && len(r.field(is, "roles"))+len(r.field(is, "aliases"))+len(r.field(is, "certificates")) > 0
-		own = own || i.field == "serviceAuthorities" && len(r.field(is, "certificates")) > 0
-		own = own || i.field == "publishedPorts" && len(r.field(is, "endpoints")) > 0
-		own = own || i.field == "firewall" && len(r.field(is, "ssh.port")) > 0 && r.lost(is.pool, "sshd moves")
+		explainedBySpec = explainedBySpec || i.field == "serviceNames" &&
+			len(r.plannedFields(is, "roles"))+len(r.plannedFields(is, "aliases"))+len(r.plannedFields(is, "certificates")) > 0
+		explainedBySpec = explainedBySpec || i.field == "serviceAuthorities" && len(r.plannedFields(is, "certificates")) > 0
+		explainedBySpec = explainedBySpec || i.field == "publishedPorts" && len(r.plannedFields(is, "endpoints")) > 0
+		explainedBySpec = explainedBySpec || i.field == "firewall" && len(r.plannedFields(is, "ssh.port")) > 0 && r.listsLoss(is.pool, "sshd moves")
 		// Each timer is compiled into two units.
-		own = own || i.field == "services" && strings.HasPrefix(name, "timer-") && len(r.field(is, "timers")) > 0
+		explainedBySpec = explainedBySpec || i.field == "services" && strings.HasPrefix(name, "timer-") && len(r.plannedFields(is, "timers")) > 0
 		// Backups have a timer, and list the units that a restore stops.
 		ofBackups := strings.Contains(name, spec.BackupTimer)
-		own = own || ofBackups && len(r.field(is, "backups")) > 0
-		own = own || i.field == "backups" && len(r.field(is, "timers"))+len(r.field(is, "services")) > 0
+		explainedBySpec = explainedBySpec || ofBackups && len(r.plannedFields(is, "backups")) > 0
+		explainedBySpec = explainedBySpec || i.field == "backups" && len(r.plannedFields(is, "timers"))+len(r.plannedFields(is, "services")) > 0
 		// A pool's own time sources hide and reveal those of its network.
-		own = own || i.field == "ntpServers" && len(r.field(is, "ntp")) > 0
-		r.expect("differences", own || effects[i.field] != "" && r.elsewhere(is.pool, effects[i.field]), "%s changed without a word", what)
+		explainedBySpec = explainedBySpec || i.field == "ntpServers" && len(r.plannedFields(is, "ntp")) > 0
+		r.expect("differences", explainedBySpec || effects[i.field] != "" && r.listsIndirectEffect(is.pool, effects[i.field]),
+			"%s changed without a word", what)
 		if !has && undone[i.field] != "" && !takes.MatchString(old) || takes.MatchString(now) && !takes.MatchString(old) {
-			r.expect("deletions", r.lost(is.pool, undone[i.field], name) || ofBackups && r.lost(is.pool, "no longer backed up"), "%s is not among the losses", what)
+			r.expect("deletions", r.listsLoss(is.pool, undone[i.field], name) || ofBackups && r.listsLoss(is.pool, "no longer backed up"),
+				"%s is not among the losses", what)
 		}
 		for _, access := range opens.FindAllString(now, -1) {
 			if !strings.Contains(old, access) {
-				r.expect("openings", r.lost(is.pool, cmp.Or(undone[i.field], i.field), name), "%s with %s is not among the losses", what, access)
+				r.expect("openings", r.listsLoss(is.pool, cmp.Or(undone[i.field], i.field), name), "%s with %s is not among the losses", what, access)
 			}
 		}
 	}
@@ -306,15 +315,15 @@ func (r *review) items(was, is *machine) {
 
 var opened = regexp.MustCompile(`^(?:ssh \()?(tcp|udp) ([\d,-]+)\)? is opened to (\S+)$`)
 
-// openings tries connections to a slot, at its own firewall and at the cloud's.
-func (r *review) openings(was, is *machine) {
+// checkNewAccess checks that every sample connection that the machine's or the cloud's firewall newly accepts is listed as a loss.
+func (r *review) checkNewAccess(was, is *machine) {
 	var senders []packet
 	for _, address := range []string{"203.0.113.9", "10.1.1.1", "10.2.2.2", "127.95.0.250", "2001:db8::1"} {
 		senders = append(senders, packet{from: netip.MustParseAddr(address)})
 	}
 	for slot, m := range r.after.machines {
-		// One more machine of a pool that was admitted already is no opening.
-		if old := r.before.machines[slot]; old != nil && old.id == m.id || r.of(m.pool).GetAction() == "create" {
+		// Skip new machines of existing pools: their pool already had that access.
+		if old := r.before.machines[slot]; old != nil && old.id == m.id || r.changeOf(m.pool).GetAction() == "create" {
 			senders = append(senders, packet{from: m.address, slot: slot, pool: m.pool})
 		}
 	}
@@ -324,8 +333,8 @@ func (r *review) openings(was, is *machine) {
 				atHost, atCloud := is.admits(p) && !was.admits(p), r.after.admits(is.pool, p) && !r.before.admits(is.pool, p)
 				if atHost || atCloud {
 					// A cloud blocks more than a rule that drops a pool does.
-					readmitted := !atHost && was.admits(p) && r.lost(is.pool, "cloud may no longer keep out")
-					r.expect("openings", r.lost(is.pool, "firewall is disabled") || r.opens(is.pool, p) || readmitted,
+					readmitted := !atHost && was.admits(p) && r.listsLoss(is.pool, "cloud may no longer keep out")
+					r.expect("openings", r.listsLoss(is.pool, "firewall is disabled") || r.opens(is.pool, p) || readmitted,
 						"%s admits %s anew (host %t, cloud %t), which is not among the losses", is.slot, p, atHost, atCloud)
 				}
 			}
@@ -335,7 +344,7 @@ func (r *review) openings(was, is *machine) {
 
 // opens reports whether a pool's losses cover a packet.
 func (r *review) opens(pool string, p packet) bool {
-	return slices.ContainsFunc(r.about(pool, (*provisionrv1.Change).GetLosses), func(line string) bool {
+	return slices.ContainsFunc(r.linesAbout(pool, (*provisionrv1.Change).GetLosses), func(line string) bool {
 		m := opened.FindStringSubmatch(line)
 		if m == nil || m[1] != p.protocol {
 			return false

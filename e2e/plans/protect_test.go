@@ -31,7 +31,7 @@ func TestProtectionIsLiftedSeparately(t *testing.T) {
 	changes, err := c.change(protected, lifted)
 	c.ok(err)
 	r := review{changes: changes, before: before, after: c.observe(), seen: map[string]int{}}
-	if r.all(); len(r.faults) > 0 || len(r.of("db").Machines) > 0 || !r.lost("db", "safety.protect is lifted") {
+	if r.checkAll(); len(r.faults) > 0 || len(r.changeOf("db").Machines) > 0 || !r.listsLoss("db", "safety.protect is lifted") {
 		t.Errorf("lifting must be a loss that changes no machine: %q\nthe plan: %v", r.faults, changes)
 	}
 	_, err = c.change(lifted, empty)
