@@ -28,9 +28,11 @@ var (
 	testdata = must(filepath.Abs("testdata"))
 )
 
-// pairing is a release's source with the folders of the programs that it gets.
+// pairing selects a release's source, by version, and the directories of the CLI and the server that its tests run against.
 type pairing struct{ version, cli, server string }
 
+// TestReleases runs each earlier release's suites against the current server, with both the current and the release's CLI. The failures
+// must be exactly those listed in testdata/differences.txt.
 func TestReleases(t *testing.T) {
 	accepted := acceptedDifferences(t)
 	for _, r := range version.Earlier {
@@ -59,7 +61,7 @@ func TestReleases(t *testing.T) {
 					if len(failed) == 0 {
 						return nil
 					}
-					// What failed with the release's own programs is no difference.
+					// Ignore commands that also fail with the release's own programs.
 					return without(failed, own.session(t, suite))
 				})
 			}
@@ -70,7 +72,7 @@ func TestReleases(t *testing.T) {
 	}
 }
 
-// TestUpgradeCheck asks a server of each release with today's command line.
+// TestUpgradeCheck runs the session "check" with the current CLI against a server of each earlier release.
 func TestUpgradeCheck(t *testing.T) {
 	for _, r := range version.Earlier {
 		t.Run(r.Version, func(t *testing.T) {
@@ -87,7 +89,7 @@ func without(all, some []string) []string {
 
 func compare(t *testing.T, name string, found, listed []string) {
 	for _, d := range without(found, listed) {
-		t.Errorf("mend this, or give its reason in differences.txt: %s %s", name, d)
+		t.Errorf("fix this, or give its reason in differences.txt: %s %s", name, d)
 	}
 	for _, d := range without(listed, found) {
 		t.Errorf("this no longer occurs, so remove it from differences.txt: %s %s", name, d)
@@ -134,7 +136,8 @@ func matches(pattern *regexp.Regexp, text string) (all []string) {
 	return all
 }
 
-// tests runs tests of one of the release's packages, and returns those that fail. Of a script it returns the lines.
+// tests returns a function that runs the matching tests of one of the release's packages and returns the failures: test names, or
+// FILE:LINE for a testscript.
 func (p pairing) tests(folder, pattern string) func(*testing.T) []string {
 	return func(t *testing.T) []string {
 		program := fmt.Sprintf("%s/released-tests/%s/%s.test", bin, p.version, filepath.Base(folder))
