@@ -24,7 +24,7 @@ func (w *world) injectDiskFault(f diskFault) (repair func()) {
 	return func() { delete(w.diskFaults, &f) }
 }
 
-// sync is every fsync of the process.
+// sync replaces every fsync in the process, and returns the error that the active disk faults inject.
 func (w *world) sync(fd uintptr) (errno syscall.Errno) {
 	if len(w.diskFaults) == 0 {
 		return 0
@@ -49,7 +49,7 @@ func failingSync(random *rand.Rand) syscall.Errno {
 	return []syscall.Errno{0, 0, syscall.EIO, syscall.ENOSPC}[random.IntN(4)]
 }
 
-// serverDisk affects the fsyncs of a server. Its repair restarts the server if they made it exit.
+// serverDisk returns a fault that passes a server's fsyncs to sync. Repairing the fault restarts the server if it has exited.
 func serverDisk(sync func(m *member, file string, random *rand.Rand) syscall.Errno) func(*member, *rand.Rand) func() {
 	return func(m *member, random *rand.Rand) func() {
 		repair := m.injectDiskFault(diskFault{&m.config.DataDir, func(file string) syscall.Errno { return sync(m, file, random) }})

@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// fault is a kind of failure. Inject causes it, at the victim if it is one of a server, and returns its repair.
+// fault is a kind of failure. inject causes it and returns a function that repairs it. Faults of machines and clouds ignore which
+// server is the victim.
 type fault struct {
 	name   string
 	inject func(victim *member, random *rand.Rand) (repair func())
@@ -49,7 +50,7 @@ var faults = []fault{
 	{"crash in an fsync", serverDisk((*member).crashInSync)},
 	{"power loss in an fsync", powerLoss},
 	{"cloud errors", func(m *member, random *rand.Rand) func() {
-		// The cloud asks before and after it acts.
+		// The fake cloud calls this hook both before and after an operation takes effect.
 		cloud := m.anyCloud(random)
 		cloud.SetFault(func(op, _ string) error {
 			return []error{nil, provider.Errorf(provider.Unknown, "simulated failure of %s", op)}[random.IntN(2)]

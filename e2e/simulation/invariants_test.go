@@ -18,7 +18,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// checkZones is called whenever a server is about to answer from new zones. Before is nil after a start.
+// checkZones checks the DNS invariants whenever a server switches to new zones: one PTR record per address, consistent slot names, and
+// serials that never decrease. before is nil after a start.
 func (m *member) checkZones(before, after *zone.Set) {
 	serials, pointers := map[string]uint32{}, map[string]int{}
 	for _, z := range after.Zones() {
@@ -43,7 +44,8 @@ func (m *member) checkZones(before, after *zone.Set) {
 	}
 }
 
-// checkHistory follows the state of one process until it has ended.
+// checkHistory watches one server's state until the server ends. The state must never go back, must keep the data keys that it needs,
+// and must have the same requests at the same log positions as the other servers.
 func (m *member) checkHistory(store *state.Store, ended <-chan struct{}) {
 	for seen := uint64(0); ; {
 		changed, s := store.Watch(), store.Read()
@@ -71,7 +73,7 @@ func (m *member) checkHistory(store *state.Store, ended <-chan struct{}) {
 	}
 }
 
-// converged returns what keeps the world from being as the operator asked, or nil.
+// converged returns nil if pools, clouds, servers and DNS all match what the operator requested, and otherwise the difference.
 func (w *world) converged() error {
 	s := w.state()
 	if err := errors.Join(w.poolsConverged(s), w.cloudConverged(s)); err != nil {

@@ -24,7 +24,7 @@ import (
 // interruption is how long a restart of the service, or a workflow's command, takes.
 const interruption = 8 * time.Second
 
-// machine is what really happens on an instance, whatever the servers believe.
+// machine is the actual state of a simulated instance, independent of the servers' records.
 type machine struct {
 	*world
 	sim.Machine
@@ -42,7 +42,7 @@ type machine struct {
 	killAgent func()
 }
 
-// boot is the life of an instance.
+// boot runs an instance's agent until the instance is terminated, and then checks that the termination was justified.
 func (w *world) boot(ctx context.Context, cloud *sim.Cloud, instance sim.Machine) error {
 	m, id := &machine{world: w, Machine: instance, cloud: cloud, commands: map[string]bool{}, killAgent: func() {}}, instance.Request.GetMachineId()
 	if launches := cloud.Launched(id); launches != 1 {
@@ -111,7 +111,7 @@ func (m *machine) supervise(ctx context.Context, c agent.Config) error {
 	return nil
 }
 
-// interrupt takes the machine out of service for a while.
+// interrupt takes the machine out of service for a while, and checks that this does not exceed its pool's maxUnavailable.
 func (m *machine) interrupt(ctx context.Context, why string) error {
 	p, slot := m.pools[m.Request.GetPool()], m.Request.GetSlot()
 	m.log.Info("interrupted", "at", slot, "why", why)

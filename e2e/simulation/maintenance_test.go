@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster"
 )
 
-// maintain does one random task on the servers themselves.
+// maintain performs one random maintenance task: it transfers leadership, rotates the certificate authority, or replaces a server.
 func (w *world) maintain(random *rand.Rand) {
 	// The first server owns the cloud's machines, so it cannot be removed.
 	victim := w.members[1+random.IntN(len(w.members)-1)]

@@ -53,7 +53,7 @@ func (w *world) anyCloud(random *rand.Rand) *sim.Cloud {
 	return w.clouds[providers[random.IntN(len(providers))]]
 }
 
-// membership is the service of a machine of quorumPool.
+// membership is a fake agent resource that starts or stops a machine's voting in quorumPool, which models a ZooKeeper ensemble.
 type membership struct {
 	*machine
 	wanted bool

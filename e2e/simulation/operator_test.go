@@ -45,9 +45,9 @@ spec:
 // pool is what the operator has asked for.
 type pool struct {
 	size, budget, version int
-	// abroad selects the second provider. rest ends its manifest.
-	abroad bool
-	rest   string
+	// abroad selects the second provider. extraSpec is appended to the pool's manifest.
+	abroad    bool
+	extraSpec string
 	// interrupted counts the running interruptions of each machine.
 	interrupted map[*machine]int
 }
@@ -97,7 +97,7 @@ spec:
   os: {distribution: debian, release: "12"}
   safety: {maxUnavailable: %d}
   files: [{path: /etc/app, content: v%d}]%s
-`, name, p.size, at, p.budget, p.version, p.rest))
+`, name, p.size, at, p.budget, p.version, p.extraSpec))
 }
 
 // change makes one random change. The servers may refuse a run or a replacement, for example while the last one is under way.
@@ -128,8 +128,8 @@ func (w *world) change(random *rand.Rand) {
 	}
 }
 
-// attend does what the manual leaves to a person: it skips commands whose result is unknown, and resumes halted rollouts.
-func (w *world) attend() {
+// unblockAsOperator does what the manual leaves to a person: it skips commands whose result is unknown, and resumes halted rollouts.
+func (w *world) unblockAsOperator() {
 	s := w.state()
 	for run := range s.Runs() {
 		if name := run.GetMetadata().GetName(); run.GetState() == runstate.Paused {

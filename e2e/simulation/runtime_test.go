@@ -24,7 +24,8 @@ var simulatedSync func(fd uintptr) syscall.Errno
 // messagesPerCollection trades memory against CPU time.
 const messagesPerCollection = 15_000
 
-// seedRuntime must be called first in the bubble.
+// seedRuntime seeds the patched Go runtime, which makes goroutine scheduling deterministic. It must be the first call in the synctest
+// bubble.
 func seedRuntime(t *testing.T, seed uint64) {
 	bubbleRandom = seed
 	if _ = rand.Uint64(); bubbleRandom == seed || runtime.GOMAXPROCS(0) != 1 {

@@ -31,7 +31,7 @@ import (
 // raftTimeout is six times the real one, because heartbeats would otherwise take most of the CPU time.
 const raftTimeout = 3 * time.Second
 
-// member is a server.
+// member is one simulated server, which keeps its identity across crashes and restarts.
 type member struct {
 	*world
 	address netip.Addr
@@ -90,7 +90,7 @@ func (m *member) dialAPI(admin server.Credentials) {
 	m.check(err)
 }
 
-// lastingCloud keeps a server that stops from taking the cloud with it.
+// lastingCloud wraps a simulated provider so that stopping a server does not shut down the cloud.
 type lastingCloud struct{ *sim.Provider }
 
 func (lastingCloud) Run(context.Context) error { return nil }

@@ -40,7 +40,8 @@ const (
 	patience = 90 * time.Minute
 )
 
-// world is one run. It needs no lock, because only one goroutine runs at a time and none is preempted.
+// world is the state of one simulation run. It needs no lock, because the patched runtime runs one goroutine at a time, without
+// preemption.
 type world struct {
 	t       *testing.T
 	log     *slog.Logger
@@ -57,7 +58,8 @@ type world struct {
 	history map[[2]uint64]*provisionrv1.Event
 }
 
-// TestSimulation makes one run. A second in the same process would depend on the first, through caches and lazy initialization.
+// TestSimulation alternates storms, periods of random faults and changes, with waiting for convergence. It runs only one seed, because
+// a second run in the same process would depend on the first through caches and lazy initialization.
 func TestSimulation(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, *seed)
 	defer allowAbandonedFutures()
@@ -73,13 +75,13 @@ func TestSimulation(t *testing.T) {
 		w.applyPool(busyPool)
 		w.applyPool(steadyPool)
 		w.applyPool(quorumPool)
-		w.calm()
+		w.awaitConvergence()
 		for i := range uint64(*storms) {
 			w.storm(rand.New(rand.NewPCG(*seed, i)))
-			w.calm()
+			w.awaitConvergence()
 			if *rest > 0 {
 				time.Sleep(*rest)
-				w.calm()
+				w.awaitConvergence()
 			}
 		}
 	})
@@ -102,7 +104,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		pools: map[string]*pool{
 			busyPool:   {size: *poolSize, budget: max(2, *poolSize/10), interrupted: map[*machine]int{}},
 			steadyPool: {size: 3, budget: 1, interrupted: map[*machine]int{}},
-			quorumPool: {size: 3, budget: 1, interrupted: map[*machine]int{}, rest: quorumSpec},
+			quorumPool: {size: 3, budget: 1, interrupted: map[*machine]int{}, extraSpec: quorumSpec},
 		},
 	}
 	w.check(err)
@@ -190,10 +192,10 @@ func (w *world) storm(random *rand.Rand) {
 	}
 }
 
-// calm waits for convergence, and ends the run if any invariant was violated.
-func (w *world) calm() {
+// awaitConvergence waits for convergence, and ends the run if any invariant was violated.
+func (w *world) awaitConvergence() {
 	w.log.Info("calm")
-	for deadline := time.Now().Add(patience); !w.t.Failed(); w.attend() {
+	for deadline := time.Now().Add(patience); !w.t.Failed(); w.unblockAsOperator() {
 		w.startServers() // One may have been about to exit when its disk was repaired.
 		time.Sleep(20 * time.Second)
 		if err := w.converged(); err == nil && !w.t.Failed() {

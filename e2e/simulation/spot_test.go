@@ -71,7 +71,7 @@ func TestSpot(t *testing.T) {
 	})
 }
 
-// spotMachine is what really happens on a spot instance.
+// spotMachine records whether a simulated spot instance has served clients, and whether it finished beforeLeaving in time.
 type spotMachine struct {
 	*world
 	sim.Machine
