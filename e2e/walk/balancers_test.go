@@ -7,16 +7,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// groupsOf returns the groups from which a machine may have requests.
+// groupsOf returns the load balancer groups that may still send requests to m.
 func (w *walk) groupsOf(m *machine) []string {
 	return slices.DeleteFunc([]string{"sim-a", "sim-b", "sim-c"}, func(group string) bool {
 		return w.clouds[m.provider].Target(group, m.id) == provisionrv1.Membership_STATE_OUT
 	})
 }
 
-// checkDrained is called when a machine's service is interrupted.
+// checkDrained fails the test if m is interrupted while it is in a load balancer group, unless a fault or the operator made draining
+// impossible. how describes the interruption.
 func (w *walk) checkDrained(m *machine, how string) {
-	if p := w.pools[m.launch.Pool]; p == nil || p.undrained || m.off || !m.reclaimed.IsZero() {
+	if p := w.pools[m.launch.Pool]; p == nil || p.maySkipDrain || m.off || !m.reclaimed.IsZero() {
 		return
 	}
 	if groups := w.groupsOf(m); len(groups) > 0 {

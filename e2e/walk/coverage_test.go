@@ -16,7 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// exempt gives the reasons for which methods, fields, or all fields of a message are not in the walk.
+// exempt lists, by reason, the API methods, spec fields and whole messages that the random walk does not exercise.
 var exempt = map[string][]string{
 	"it changes nothing": {"PlanMachines", "VerifyPool", "SaveSnapshot", "SaveLockFiles", "ExportAuditTrail", "CaptureProfile", "SendTestNotice"},
 	"it concerns people's access, and no pool": {
@@ -49,6 +49,7 @@ func isExempt(name string) bool {
 	return slices.Contains(slices.Concat(slices.Collect(maps.Values(exempt))...), name)
 }
 
+// Every script command (verb) must succeed in every-verb.txt, and every mutating API method must be either called by it or exempt.
 func TestEveryVerbIsWalked(t *testing.T) {
 	counts := play(t, readScript("testdata/every-verb.txt")).counts
 	for _, v := range verbs() {
@@ -71,6 +72,7 @@ func TestEveryVerbIsWalked(t *testing.T) {
 	})
 }
 
+// Every field of a pool's spec must be either set by one of the random edits or exempt.
 func TestEveryFieldIsWalked(t *testing.T) {
 	counts := map[string]int{}
 	for _, pattern := range slices.Compact(slices.Concat(slices.CompactFunc(slices.Clone(edits), slices.Equal)...)) {

@@ -7,7 +7,9 @@ import (
 	"strings"
 )
 
-// disk is a data disk. A file system's label is the last part of each path that it ever has.
+// disk models a data disk. To detect lost data, each machine's service keeps writing a unique number, the stamp, to its disks, and
+// checks that it finds the slot's previous stamp there. A file system is identified by its label, which is the last element of its
+// mount path.
 type disk struct {
 	slot, provider string
 	number         uint32
@@ -19,7 +21,7 @@ type disk struct {
 	writtenOff *machine
 }
 
-// torn is the stamp of half a copy.
+// torn is the stamp of a disk whose copy is incomplete.
 const torn = -1
 
 func diskKey(provider, slot string, set, number uint32) string {
@@ -40,7 +42,7 @@ type volume struct {
 	mayBeLost, mayBeOutdated bool
 }
 
-// slot is the data of a slot, and what the operator knows of it since its pool last settled.
+// slot tracks a slot's data, and which losses the operator has been told about since its pool last settled.
 type slot struct {
 	volumes map[string]*volume
 	// mayGo means that the loss of its machine was accepted, and mayWait that a plan warned of a wait.
@@ -95,7 +97,7 @@ func (m *machine) hasMounted(d *disk) bool {
 	return false
 }
 
-// checkLoss judges a service that finds something else on a disk than the last write.
+// checkLoss is called when a service does not find the last write on a disk. It fails the test unless the operator accepted that loss.
 func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 	const found = "%s (%.6s) serves from %v, but write %d went to %v"
 	switch {
@@ -105,7 +107,7 @@ func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 		w.fail("outdated data returns unannounced", found, m.slot, m.id, d, v.stamp, v.on)
 	case d.stamp != 0:
 		w.count("seen", "named returns of outdated data")
-	case !v.on.kept: // It goes with its machine, which checkDeletion judges.
+	case !v.on.kept: // The data was deleted with its machine: see checkDeletion.
 	case !v.mayBeLost:
 		w.fail("a service starts empty unannounced", found, m.slot, m.id, d, v.stamp, v.on)
 	default:
@@ -116,33 +118,33 @@ func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 // repaired matches the reasons for which repair deletes a machine.
 var repaired = regexp.MustCompile(`the agent (is|has been) .*silent|could not be started`)
 
-// checkDeletion judges the end of a machine, and so of all that it had outside kept disks.
+// checkDeletion fails the test if a machine that has served is deleted without an announcement or a fault that justifies it.
 func (w *walk) checkDeletion(m *machine) {
 	switch status := w.Read().Machine(m.id).GetStatus(); {
-	case w.frozen() && !m.doomed:
+	case w.frozen() && !m.mayBeDeleted:
 		w.fail("a machine is deleted during a recovery", "%s (%.6s)", m.slot, m.id)
-	case !m.served, m.doomed:
+	case !m.served, m.mayBeDeleted:
 	case m.off && repaired.MatchString(status.GetReason()):
 		w.fail("a stopped machine that can be started is lost", "%s (%.6s): %s", m.slot, m.id, status.GetReason())
 	case strings.Contains(status.GetReason(), "the provider did not launch it in time"):
 		w.count("seen", "launches that stayed unanswered") // It has had no name, and no clients.
-	case w.slot(m.slot).mayGo, w.pools[m.launch.Pool].turnsOver:
+	case w.slot(m.slot).mayGo, w.pools[m.launch.Pool].deletionsAnnounced:
 		w.count("seen", "named losses of machines")
 	default:
 		w.fail("a machine is deleted unannounced", "%s (%.6s): %s", m.slot, m.id, status.GetReason())
 	}
 }
 
-// giveUp accepts the loss of all that a slot has.
-func (s *slot) giveUp() {
+// acceptTotalLoss accepts the loss of all that a slot has.
+func (s *slot) acceptTotalLoss() {
 	s.mayGo = true
 	for _, v := range s.volumes {
 		v.mayBeLost = true
 	}
 }
 
-// needed reports whether a disk is the only one with a last write whose loss nobody has accepted.
-func (w *walk) needed(d *disk) bool {
+// isOnlyCopy reports whether a disk is the only one with a last write whose loss nobody has accepted.
+func (w *walk) isOnlyCopy(d *disk) bool {
 	v := w.slot(d.slot).volumes[d.label]
 	for _, other := range w.disks {
 		if other != d && other.stamp == d.stamp {

@@ -11,22 +11,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// releaseDisks runs `delete disk` with the name of a slot, which deletes no disk.
+// releaseDisks runs `delete disk` with a slot's name. That deletes no disk, but lets the slot start without its old data.
 func (w *walk) releaseDisks(name, flag string) error {
 	_, err := w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: name, Abandon: flag == "--abandon"})
 	if err == nil {
-		w.slot(path.Base(name)).giveUp()
+		w.slot(path.Base(name)).acceptTotalLoss()
 	}
 	return err
 }
 
-// tidy deletes the disks that a provider's audit calls superseded.
-func (w *walk) tidy(at string) error {
+// deleteSupersededDisks deletes the disks that a provider's audit calls superseded.
+func (w *walk) deleteSupersededDisks(at string) error {
 	return w.deleteDisks(at, func(e *provisionrv1.AuditEntry) bool { return strings.Contains(e.State, "superseded") })
 }
 
-// wipe tries to delete every kept disk at a provider, whatever its slot is doing.
-func (w *walk) wipe(at string) error {
+// deleteAllDisks tries to delete every kept disk at a provider, whatever its slot is doing.
+func (w *walk) deleteAllDisks(at string) error {
 	return w.deleteDisks(at, func(*provisionrv1.AuditEntry) bool { return true })
 }
 
@@ -44,7 +44,8 @@ func (w *walk) deleteDisks(at string, chosen func(*provisionrv1.AuditEntry) bool
 	return err
 }
 
-// deleteDisk deletes a disk as planned. A slot's last write may go with it only if the plan said so and the slot has left its pool.
+// deleteDisk plans and deletes a kept disk. It fails the test if the disk has the only copy of a slot's latest data and either the plan
+// called it superseded or the slot is still in its pool.
 func (w *walk) deleteDisk(at string, k *provisionrv1.KeptDisk) error {
 	name := at + "/" + k.Id
 	plan, err := w.Plan(w.ctx, &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: "Disk", Name: name}}})
@@ -64,9 +65,9 @@ func (w *walk) deleteDisk(at string, k *provisionrv1.KeptDisk) error {
 	pool := w.Read().Pool(poolName)
 	stays := state.Stays(pool, index) && pool.GetMetadata().GetDeleted() == nil
 	switch superseded := strings.Contains(change.Losses[0], "superseded"); {
-	case superseded && w.needed(d):
+	case superseded && w.isOnlyCopy(d):
 		w.fail("the only copy is called superseded", "%s: %v", k.Slot, d)
-	case stays && w.needed(d):
+	case stays && w.isOnlyCopy(d):
 		w.fail("a disk that its slot needs is deleted", "%s: %v", k.Slot, d)
 	case !superseded && !stays && d.stamp > 0:
 		w.slot(k.Slot).volumes[d.label].mayBeLost = true

@@ -1,5 +1,5 @@
-// Package walk tests features where they meet: a random operator uses every verb and field that changes a pool, while machines die, clouds
-// fail and leaders change.
+// Package walk is a random walk that tests how features interact: an operator uses every command and field that changes a pool,
+// while machines die, clouds fail and leaders change.
 //
 // The API, plans, the state machine, the control loop, desired states, workflows and baking are the product's, in virtual time. Raft, the
 // network and the agents are not: a model acts on each machine's desired state, and its service stamps the disks that it has mounted.
@@ -13,5 +13,5 @@
 //   - After the state is restored from a snapshot, no machine is deleted, doubled or given an older configuration unasked, and no run acts.
 //   - Once faults stop, every pool settles, or waits with a true reason and a command that ends the wait.
 //
-// A seed yields a script, and a script decides its run. One that fails is shrunk and printed; in testdata it becomes a test.
+// A seed yields a script, and a script runs deterministically. A failing script is shrunk and printed; save it in testdata to keep it as a test.
 package walk

@@ -16,7 +16,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Edits of a pool's spec, in groups that are drawn equally often. "PATH: YAML" sets a field, and null removes it.
+// edits are the patterns of random changes to a pool's spec, in groups that are drawn equally often; a group is repeated to raise its
+// weight. "PATH: YAML" sets a field, null removes it, <a|b> is a random choice, and "; " separates edits. See edit and editDisks for
+// the rest.
 var edits = [][]string{moves, moves, diskEdits, diskEdits, replacing, policies, policies, configs, settings, balancers}
 
 var moves = []string{
@@ -65,7 +67,7 @@ var policies = []string{
 	"scaling: <{min: 1, max: 3, spare: 1, every: 60s, demand: {command: [queue], pool: db, perMachine: 2, includesRunning: true}}|null>",
 }
 
-// settings reach machines in place.
+// settings are edits that agents apply without replacing the machine.
 var settings = withSampleSettings([]string{
 	"repositories: [{name: extra, uris: ['https://example.com/apt'], suites: [stable], components: [main], " +
 		"signedByUrl: 'https://example.com/key', signedBySha256: " + strings.Repeat("a", 64) + "}]",
@@ -135,7 +137,7 @@ func filesystem(s *provisionrv1.PoolSpec, label string) *provisionrv1.Filesystem
 	return nil
 }
 
-// editDisks changes the list of disks, or the disk of one file system. The others stay with their entries.
+// editDisks changes the list of disks, or the disk of one file system. It renumbers the file systems so that each stays on its disk.
 func editDisks(s *provisionrv1.PoolSpec, verb, argument string) {
 	label, to, _ := strings.Cut(argument, " ")
 	h, f := s.Hardware, filesystem(s, label)

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// hit lets something happen to the machine of "SLOT", or to that of "SLOT replacement".
-func (w *walk) hit(fault, target string) error {
+// injectMachineFault injects a fault into a machine. target is "SLOT" for the slot's current machine, or "SLOT replacement".
+func (w *walk) injectMachineFault(fault, target string) error {
 	m := w.holder(target)
 	if slot, replacement := strings.CutSuffix(target, " replacement"); replacement {
 		m = w.machine(w.Read().Slot(slot).GetHeir())
@@ -43,36 +43,38 @@ func (w *walk) hit(fault, target string) error {
 			return false
 		})
 	}
-	w.doom(m)
+	w.allowDeletion(m)
 	return nil
 }
 
-// switchOff stops a slot's machine, which can be started again. That is no cause to delete it: see [walk.mayGoForItsStop].
+// switchOff stops a slot's machine, which can be started again. That normally does not justify deleting it: see
+// [walk.mayBeReplacedWhenOff].
 func (w *walk) switchOff(slot string) error {
 	m := w.holder(slot)
 	if m == nil {
 		return errors.New("there is no such machine")
 	}
 	w.clouds[m.provider].PowerOff(m.id)
-	m.off, w.pools[m.launch.Pool].troubled = true, true
+	m.off, w.pools[m.launch.Pool].mayHalt = true, true
 	w.slot(m.slot).faults++
 	return nil
 }
 
-// mayGoForItsStop reports whether a machine that is off may be replaced for that: its pool says so, or it has never been ready.
-func (w *walk) mayGoForItsStop(m *machine) bool {
+// mayBeReplacedWhenOff reports whether a machine that is off may be replaced for that: its pool says so, or it has never been ready.
+func (w *walk) mayBeReplacedWhenOff(m *machine) bool {
 	s := w.Read().Pool(m.launch.Pool).GetSpec()
 	neverReady := w.Read().Machine(m.id).GetStatus().GetProvenGeneration() == 0
 	return s.GetSafety().GetWhenStopped() == "replace" || len(s.GetJobs().GetDone()) > 0 || neverReady
 }
 
-func (w *walk) doom(m *machine) {
-	m.doomed, w.pools[m.launch.Pool].troubled = true, true
+// allowDeletion records that a fault or the operator has justified deleting m, and halting its pool's rollout.
+func (w *walk) allowDeletion(m *machine) {
+	m.mayBeDeleted, w.pools[m.launch.Pool].mayHalt = true, true
 	w.slot(m.slot).faults++
 }
 
-// disturb makes a cloud refuse all calls, run out of capacity, lose its answers, or work again.
-func (w *walk) disturb(how, name string) error {
+// setCloudFault makes a cloud fail all calls ("down"), run out of capacity ("full"), lose its responses ("deaf"), or work again ("well").
+func (w *walk) setCloudFault(how, name string) error {
 	cloud := w.clouds[name]
 	cloud.SetCapacity("", "", -1)
 	if how == "full" {
@@ -85,24 +87,24 @@ func (w *walk) disturb(how, name string) error {
 		return nil
 	})
 	for _, p := range w.pools {
-		p.troubled, p.undrained = p.troubled || how != "well", p.undrained || how == "down"
+		p.mayHalt, p.maySkipDrain = p.mayHalt || how != "well", p.maySkipDrain || how == "down"
 	}
 	return nil
 }
 
-// lose takes the power from a cloud, and has the operator give it up with the data that is there.
-func (w *walk) lose(name string) error {
-	_ = w.disturb("down", name)
+// loseProvider powers off all machines of a cloud and runs `provider lost`, which accepts the loss of their data.
+func (w *walk) loseProvider(name string) error {
+	_ = w.setCloudFault("down", name)
 	w.followClouds()
 	for _, m := range w.machines {
 		if m.provider == name && !m.launch.ForImage {
 			w.clouds[name].PowerOff(m.id)
-			w.doom(m)
+			w.allowDeletion(m)
 		}
 	}
 	answer, err := w.LoseProvider(w.ctx, &provisionrv1.LoseProviderRequest{Name: name})
 	for _, slot := range append(slotName.FindAllString(answer.GetReason(), -1), answer.GetMachines()...) {
-		w.slot(slot).giveUp()
+		w.slot(slot).acceptTotalLoss()
 	}
 	return err
 }
@@ -117,10 +119,10 @@ func (w *walk) changeLeader(how string) error {
 	return nil
 }
 
-// heal ends all faults. What is dead stays so.
+// heal ends all faults. Dead machines stay dead.
 func (w *walk) heal() {
 	for _, name := range providers {
-		_ = w.disturb("well", name)
+		_ = w.setCloudFault("well", name)
 	}
 	for _, m := range w.machines {
 		m.silent = false

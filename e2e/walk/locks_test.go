@@ -8,11 +8,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// resolvingTakes is long enough for other steps to meet a pending lock.
+// resolvingTakes is how long a package lock stays pending. It is long enough for other steps of a script to run meanwhile.
 const resolvingTakes = 30 * time.Second
 
-// resolveLocks has a machine resolve the pending generations of its pool that it can. It stands in for the leader's loop, which
-// needs signed indexes and files on disk.
+// resolveLocks commits an empty package lock (the list of exact package versions) for each pending generation that m could resolve. It
+// replaces the leader's real resolver, which needs signed indexes and files on disk.
 func (w *walk) resolveLocks(m *machine) {
 	s := w.Read()
 	made := s.Machine(m.id).GetSpec()

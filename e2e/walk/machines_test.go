@@ -27,7 +27,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// machine is an instance as it really is.
+// machine models an instance and its agent. It is the actual state, against which the servers' claims are checked.
 type machine struct {
 	id, slot, provider string
 	launch             *provisionrv1.LaunchRequest
@@ -36,8 +36,8 @@ type machine struct {
 	off, silent     bool
 	reclaimed       time.Time
 	boots, restarts int
-	// doomed means that a fault or the operator has given cause to delete it.
-	doomed bool
+	// mayBeDeleted is set once a fault or the operator has justified deleting the machine.
+	mayBeDeleted bool
 
 	// The desired state, as of seen.
 	seen    *state.Snapshot
@@ -54,7 +54,7 @@ type machine struct {
 	// status is the outcome of the last run. foreign is the disk that it refused to overwrite, if any.
 	status  *provisionrv1.AgentStatus
 	foreign *disk
-	// copied is the progress of its order, on which it has spent copying ticks.
+	// copied is the progress of the disk copy that the machine receives, and copying the number of ticks spent on it.
 	copied  *provisionrv1.CopyProgress
 	copying int
 
@@ -92,7 +92,7 @@ func (w *walk) followClouds() {
 			if m.off && i.State == provider.Running {
 				w.count("seen", "stopped machines that were started")
 			}
-			m.doomed = m.doomed || m.off && w.mayGoForItsStop(m)
+			m.mayBeDeleted = m.mayBeDeleted || m.off && w.mayBeReplacedWhenOff(m)
 			if m.off = i.State != provider.Running; m.restarts != i.Restarts {
 				m.restarts, m.silent = i.Restarts, false
 			}
@@ -127,7 +127,7 @@ func (w *walk) boot(at string, r *provisionrv1.LaunchRequest) *machine {
 	return m
 }
 
-// work is one tick of a machine. A command that is refused is sent again at the next.
+// work simulates one tick of a machine. A command that is refused is retried at the next tick.
 func (w *walk) work(m *machine) {
 	if !m.reclaimed.IsZero() && time.Now().After(m.reclaimed) {
 		w.clouds[m.provider].Remove(reconciletest.ClusterID, m.id)
@@ -189,13 +189,13 @@ func (w *walk) runAgent(m *machine) {
 		return
 	}
 	if m.foreign != nil {
-		w.pools[m.launch.Pool].troubled = true
+		w.pools[m.launch.Pool].mayHalt = true
 	}
 	w.receive(m)
 	w.report(m)
 }
 
-// reportBusy follows the agent's reporter, which takes its last success back while a change is slow.
+// reportBusy mimics the real agent, which reports that it has not converged while a slow change is in progress.
 func (w *walk) reportBusy(m *machine) {
 	if status := proto.CloneOf(w.Read().Machine(m.id).GetStatus().GetAgent()); status != nil {
 		status.Converged, status.Failed, status.Message, status.Reported = false, false, "changing service/app", timestamppb.Now()
@@ -286,7 +286,7 @@ func (m *machine) mount(found map[string]*disk) {
 	}
 }
 
-// findDisks follows agent/resource/filesystem: a label counts before a position, and no other file system is overwritten.
+// findDisks mimics agent/resource/filesystem: it matches disks by label before position, and never overwrites another file system.
 func (m *machine) findDisks() (mounts map[string]*disk, failure *provisionrv1.Failure) {
 	numbered, rest := map[uint32]*disk{}, slices.Clone(m.disks)
 	for _, f := range m.pool.Filesystems {

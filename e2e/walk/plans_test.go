@@ -17,17 +17,18 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pool is what the operator knows of a pool.
+// pool is what plans have told the simulated operator about a pool. The checks compare it with what then happens.
 type pool struct {
 	name string
 	// spec is the last one seen, which outlasts the pool.
 	spec *provisionrv1.PoolSpec
-	// turnsOver means that a plan has announced a rule by which machines are deleted later.
-	turnsOver bool
-	// troubled means that something has happened since it last settled for which a rollout may halt.
-	troubled bool
-	// undrained means that since then a cloud has been down, or the operator has done without turns.
-	undrained bool
+	// deletionsAnnounced is set if a plan has announced a rule that deletes machines later, such as a ttl or autoscaling.
+	deletionsAnnounced bool
+	// mayHalt is set if something that justifies a halted rollout has happened since the pool last settled.
+	mayHalt bool
+	// maySkipDrain is set if, since then, a cloud has been down or the operator has used --at-once, so that machines may stop without
+	// draining.
+	maySkipDrain bool
 	// protected means that the operator has set safety.protect. protectedSize is the largest size since then.
 	protected     bool
 	protectedSize uint32
@@ -38,11 +39,11 @@ type pool struct {
 
 // prediction is a line of a plan, and a test of whether it has come true.
 type prediction struct {
-	line  string
-	holds func() bool
+	line     string
+	cameTrue func() bool
 }
 
-// What the operator understands of the sentences of plans and answers.
+// These patterns extract slots and announced losses from the text of plans and API responses, as an operator would read them.
 var (
 	slotName    = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
 	slotRanges  = regexp.MustCompile(`\b(db|web)-\[([\d,-]+)\]`)
@@ -68,8 +69,8 @@ func slotsIn(sentence string) []string {
 	return names
 }
 
-// accept notes the losses that a sentence names.
-func (w *walk) accept(sentence string) {
+// acceptLosses notes the losses that a sentence names.
+func (w *walk) acceptLosses(sentence string) {
 	w.log("  loss: %s", sentence)
 	for _, name := range slotsIn(sentence) {
 		s := w.slot(name)
@@ -103,7 +104,8 @@ func (w *walk) hasLabel(slot, number, label string) bool {
 	return false
 }
 
-// approve carries a plan out, and notes what it has said of the state before it.
+// approve executes a plan by calling carryOut, and records the plan's losses, warnings and predictions. before is the state that was
+// planned from.
 func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut func() error) error {
 	if err := carryOut(); err != nil || c.GetAction() == "none" {
 		return err
@@ -111,20 +113,20 @@ func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut 
 	w.log("  plan: %q", slices.Concat(c.Machines, c.Moves, c.Warnings))
 	p, stored := w.pools[c.Name], w.Read().Pool(c.Name)
 	for _, line := range c.Losses {
-		w.accept(line)
+		w.acceptLosses(line)
 	}
 	w.noteProtection(p, c)
-	p.turnsOver = p.turnsOver || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), machinesGo.MatchString)
+	p.deletionsAnnounced = p.deletionsAnnounced || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), machinesGo.MatchString)
 	for _, line := range c.Warnings {
 		for _, name := range slotsIn(line) {
 			s := w.slot(name)
 			s.mayWait = s.mayWait || strings.Contains(line, "has to wait")
 			s.mayGo = s.mayGo || machineGoes.MatchString(line)
-			p.troubled = p.troubled || s.mayWait
+			p.mayHalt = p.mayHalt || s.mayWait
 		}
 	}
 	p.spec = cmp.Or(stored.GetSpec(), p.spec)
-	p.troubled = p.troubled || isBad(p.spec)
+	p.mayHalt = p.mayHalt || isBad(p.spec)
 	p.generation, p.predictions = stored.GetMetadata().GetGeneration(), w.predictions(before, c)
 	return nil
 }
@@ -161,28 +163,29 @@ func (w *walk) predictions(before *state.Snapshot, c *provisionrv1.Change) (all 
 	return all
 }
 
-// checkSettled compares a pool that is said to have settled with its last plan and its spec. Then what was accepted expires.
+// checkSettled checks that a settled pool matches its last plan and its spec. It then resets the accepted losses, so that they do not
+// excuse later ones.
 func (w *walk) checkSettled(p *pool) {
 	stored := w.Read().Pool(p.name)
 	for _, predicted := range p.predictions {
 		if stored.GetMetadata().GetGeneration() != p.generation {
 			break // It has been resized or undone since.
 		}
-		if w.count("seen", "predictions checked"); !predicted.holds() {
+		if w.count("seen", "predictions checked"); !predicted.cameTrue() {
 			w.fail("a prediction does not come true", "%s", predicted.line)
 		}
 	}
 	s := stored.GetSpec()
-	p.predictions, p.troubled, p.undrained = nil, false, false
+	p.predictions, p.mayHalt, p.maySkipDrain = nil, false, false
 	expiresOrShrinks := !p.protected && (cmp.Or(s.GetTtl(), s.GetMachineTtl()) != nil || s.GetScaling() != nil)
-	p.turnsOver = p.turnsOver && (expiresOrShrinks || s.GetSpot().GetReturnAfter() != nil)
+	p.deletionsAnnounced = p.deletionsAnnounced && (expiresOrShrinks || s.GetSpot().GetReturnAfter() != nil)
 	for _, m := range w.machinesOf(p.name) {
 		if lacks := w.lacks(m, s); lacks != "" {
 			w.fail("a settled pool differs from its spec", "%s (%.6s) lacks its %s", m.slot, m.id, lacks)
 			return
 		}
 		slot := w.slot(m.slot)
-		slot.mayGo, slot.mayWait, slot.needsApproval, slot.faults, m.doomed = false, false, false, 0, false
+		slot.mayGo, slot.mayWait, slot.needsApproval, slot.faults, m.mayBeDeleted = false, false, false, 0, false
 		for _, f := range s.Filesystems {
 			if m.mounts[f.Path].kept && s.Hardware.Disks[f.Disk-1].Keep {
 				slot.volumes[f.Label].mayBeLost, slot.volumes[f.Label].mayBeOutdated = false, false

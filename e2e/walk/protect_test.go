@@ -11,7 +11,8 @@ func (w *walk) protect(name string) error { return w.apply(name, "safety.protect
 
 func (w *walk) unprotect(name string) error { return w.apply(name, "safety.protect: false") }
 
-// noteProtection follows a plan that was carried out. The operator relies on a protection until a plan lists its end as a loss.
+// noteProtection updates whether the operator believes that a pool has safety.protect, after plan c was executed. The operator relies
+// on the protection until a plan lists its removal as a loss.
 func (w *walk) noteProtection(p *pool, c *provisionrv1.Change) {
 	stored := w.Read().Pool(p.name).GetSpec()
 	lifts := slices.ContainsFunc(c.Losses, func(line string) bool { return strings.HasPrefix(line, "safety.protect is lifted") })

@@ -8,18 +8,21 @@ import (
 	"github.com/provisionr/provisionr/server/machine/receipt"
 )
 
+// MAC is a fake signature for receipts.
 func (server) MAC(purpose string, data []byte) ([]byte, error) {
 	return append([]byte(purpose), data...), nil
 }
 
-// showReceipt follows server/machine/session, which takes back a machine that a restore has lost.
+// showReceipt mimics server/machine/session. A machine presents its receipt, a signed statement of its identity, so that the servers
+// can recreate its record if a restored snapshot lacks it.
 func (w *walk) showReceipt(m *machine) {
 	if c := receipt.TakeBack(w.Read(), m.receipt); c != nil && w.Do(c) == nil && w.Read().UnknownInstance(m.id) == nil {
 		w.count("seen", "machines taken back after a restore")
 	}
 }
 
-// keepsConfiguration compares a machine with a restored state, and reports whether it gets no desired state for now.
+// keepsConfiguration compares m's receipt with a restored state. It reports whether the servers withhold m's desired state, so that m
+// keeps its current configuration.
 func (w *walk) keepsConfiguration(m *machine) bool {
 	if c, _ := w.notary.Compare(w.Read(), m.id, m.receipt, nil); c != nil { // After an error, the next change brings another try.
 		_ = w.Do(c)

@@ -5,23 +5,25 @@ import (
 	"time"
 )
 
-// frozen reports whether the cluster waits after a restore, and all earlier calls to clouds have ended.
+// frozen reports whether the cluster is paused after a restore from a snapshot, and all earlier calls to clouds have ended.
 func (w *walk) frozen() bool { return w.Read().Recovering() && time.Since(w.restoredAt) > tick }
 
-// checkLaunch judges a new instance. It must not run beside one of its slot that the servers have forgotten.
+// checkLaunch fails the test if a new instance is launched while the cluster is paused after a restore, or beside a serving machine of
+// the same slot whose record the restore has lost.
 func (w *walk) checkLaunch(m *machine) {
 	if w.frozen() {
 		w.fail("a machine is launched during a recovery", "%s (%.6s)", m.slot, m.id)
 	}
 	for _, other := range w.machines {
 		forgotten := w.Read().Machine(other.id) == nil && w.Read().Machine(m.id) != nil
-		if forgotten && other.slot == m.slot && other.serves() && !other.doomed {
+		if forgotten && other.slot == m.slot && other.serves() && !other.mayBeDeleted {
 			w.fail("a machine is doubled", "%s is %.6s and %.6s", m.slot, other.id, m.id)
 		}
 	}
 }
 
-// checkReconfiguration judges a service that has been restarted or stopped.
+// checkReconfiguration is called when m's service restarts or stops. It fails the test if a restore has reverted m to an older
+// configuration without the operator's consent.
 func (w *walk) checkReconfiguration(m *machine, before string) {
 	if !m.ahead || m.config == "" {
 		return
@@ -32,7 +34,8 @@ func (w *walk) checkReconfiguration(m *machine, before string) {
 	}
 }
 
-// checkRestoredRuns fails if a run from before the restore has acted since. The operator resumes none of them.
+// checkRestoredRuns fails the test if a workflow run that began before the restore has run a command since. The operator never resumes
+// such runs.
 func (w *walk) checkRestoredRuns() {
 	w.mu.Lock()
 	acted := ""

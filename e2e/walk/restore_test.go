@@ -63,7 +63,7 @@ func (w *walk) restoreState(how string) error {
 	}
 	w.followClouds()
 	w.noteRestore()
-	w.Restore(prepared(w.saved.state, replaced))
+	w.Restore(prepareForRestore(w.saved.state, replaced))
 	time.Sleep(tick) // Calls that had left the servers still reach clouds and agents.
 	w.followClouds()
 	w.mu.Lock()
@@ -72,8 +72,8 @@ func (w *walk) restoreState(how string) error {
 	return nil
 }
 
-// prepared returns a snapshot as a server hands it to Raft. replaced is nil if all servers were lost.
-func prepared(saved, replaced *state.Snapshot) *state.Snapshot {
+// prepareForRestore returns a snapshot as a server hands it to Raft. replaced is nil if all servers were lost.
+func prepareForRestore(saved, replaced *state.Snapshot) *state.Snapshot {
 	var file bytes.Buffer
 	scratch, caller := state.New(), &provisionrv1.Caller{Name: "s1", Kind: "server"}
 	must(scratch, errors.Join(saved.Save(&file), scratch.Restore(&file)))
@@ -95,14 +95,15 @@ func (w *walk) noteRestore() {
 	for name, p := range w.pools {
 		then := w.saved.pools[name]
 		p.protected, p.protectedSize, p.predictions = then.protected, then.protectedSize, nil
-		p.turnsOver, p.troubled, p.undrained = p.turnsOver || then.turnsOver, p.troubled || then.troubled, p.undrained || then.undrained
+		p.deletionsAnnounced, p.mayHalt, p.maySkipDrain =
+			p.deletionsAnnounced || then.deletionsAnnounced, p.mayHalt || then.mayHalt, p.maySkipDrain || then.maySkipDrain
 	}
 	for _, m := range w.machines {
 		m.ahead = m.serves() && m.generation > w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration()
 		if m.provesAgain = true; m.ahead {
 			m.configAtRestore = m.wantedConfig()
 		}
-		m.doomed = m.doomed || w.Read().Machine(m.id).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_TERMINATING
+		m.mayBeDeleted = m.mayBeDeleted || w.Read().Machine(m.id).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_TERMINATING
 	}
 }
 
@@ -139,11 +140,11 @@ func (w *walk) resumeCluster(string) error {
 		w.log("  %s %s: %s; %s", d.Kind, d.Name, d.Message, d.OnResume)
 		if strings.Contains(d.OnResume, "until you approve its loss") {
 			w.slot(d.Name).needsApproval = true
-			w.pools[d.Pool].troubled = true // The restored spec may ask for disks that the machine lacks.
+			w.pools[d.Pool].mayHalt = true // The restored spec may ask for disks that the machine lacks.
 		}
 		if d.Loss {
 			w.slot(d.Name).mayGo = true
-			w.accept(d.OnResume)
+			w.acceptLosses(d.OnResume)
 		}
 		for _, m := range w.machines {
 			if m.slot == d.Name && strings.Contains(d.OnResume, "it gets the configuration that the servers have") {
@@ -155,8 +156,8 @@ func (w *walk) resumeCluster(string) error {
 	return nil
 }
 
-// attendRestore ends a recovery as the manual says, or else deletes an instance that could not be taken back. It reports whether it did.
-func (w *walk) attendRestore() bool {
+// handleRestore ends a recovery as the manual says, or else deletes an instance that could not be taken back. It reports whether it did.
+func (w *walk) handleRestore() bool {
 	s := w.Read()
 	switch {
 	case s.Recovering() && w.lost != nil:
@@ -170,7 +171,7 @@ func (w *walk) attendRestore() bool {
 		if m := w.machine(u.Id); m != nil && !u.Deleted {
 			w.log("  unknown: %v", u)
 			w.count("waits", "an unknown instance until delete machine")
-			if m.doomed = true; m.served {
+			if m.mayBeDeleted = true; m.served {
 				w.writeOff(m)
 			}
 			w.step("delete machine " + u.Id)
@@ -198,7 +199,7 @@ func (w *walk) approveAfterRestore(commands []string) bool {
 
 // writeOff accepts the loss of what a machine was the last to write.
 func (w *walk) writeOff(m *machine) {
-	w.pools[m.launch.Pool].undrained = true
+	w.pools[m.launch.Pool].maySkipDrain = true
 	for _, v := range w.slot(m.slot).volumes {
 		if v.by == m {
 			v.mayBeLost, v.mayBeOutdated = true, true

@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// run is a command or a workflow that leaves a mark on each machine that it reaches.
+// run tracks an exec or a workflow run. It executes `mark N`, for which the fake agents record their slot, so that the test can compare
+// where it really ran with what the API reports.
 type run struct {
 	name, mark string
 	// serving are the pool's machines that served when it began.
@@ -30,7 +31,8 @@ func (w *walk) isMember(m *machine) bool {
 	return state.Stays(w.Read().Pool(m.launch.Pool), m.own.Index)
 }
 
-// checkReach compares the marks of a run with the slots that its answer calls done, and with the rest of that answer.
+// checkReach checks that a run executed at most once in each slot, that it executed in all slots reported as done, and that every
+// serving slot that it skipped is named in rest, the remainder of the response.
 func (w *walk) checkReach(r *run, done []string, rest string) {
 	w.mu.Lock()
 	reached := slices.Sorted(slices.Values(w.marks[r.mark]))
@@ -71,7 +73,7 @@ func (w *walk) exec(pool string) error {
 }
 
 func (w *walk) addWorkflow(name string) error {
-	return failure(w.ManifestServiceClient.Apply(w.ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{manifest(name)}}))
+	return errorOf(w.ManifestServiceClient.Apply(w.ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{manifest(name)}}))
 }
 
 func (w *walk) runWorkflow(name, pool string) error {
@@ -84,7 +86,7 @@ func (w *walk) runWorkflow(name, pool string) error {
 		return err
 	}
 	r.name, w.runs = started.Run.Metadata.Name, append(w.runs, r)
-	w.pools[pool].turnsOver = w.pools[pool].turnsOver || name == "replace"
+	w.pools[pool].deletionsAnnounced = w.pools[pool].deletionsAnnounced || name == "replace"
 	return nil
 }
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// steps is the number of verbs that a seed draws.
+// steps is the number of random commands in a generated script.
 const steps = 20
 
 var (
@@ -19,7 +19,7 @@ var (
 		"PROVIDER", "<east|west|north>")
 )
 
-// expand returns all that a pattern stands for.
+// expand returns all strings that a pattern can produce. For example, "size: <1|2>" yields "size: 1" and "size: 2".
 func expand(pattern string) (all []string) {
 	pattern = placeholders.Replace(pattern)
 	at := choice.FindStringSubmatchIndex(pattern)
@@ -34,7 +34,8 @@ func expand(pattern string) (all []string) {
 
 func pick[T any](dice *rand.Rand, from []T) T { return from[dice.IntN(len(from))] }
 
-// themes are what seeds dwell on in turn. With even odds, the four or five steps that a fault needs would hardly ever meet.
+// themes bias a seed towards some commands and edits. With uniform odds, the four or five steps that trigger a bug would rarely occur
+// together.
 var themes = []struct {
 	verbs []string
 	edits [][]string
@@ -46,8 +47,8 @@ var themes = []struct {
 	{[]string{"apply", "rollout undo", "workflow run"}, [][]string{balancers, configs, configs, policies}},
 }
 
-// draw returns the script of a seed. Most steps come while those before are still under way.
-func draw(seed uint64) []string {
+// generateScript generates the script for a seed. Most steps start while earlier ones are still in progress.
+func generateScript(seed uint64) []string {
 	dice := rand.New(rand.NewPCG(seed, 0))
 	theme := themes[seed%uint64(len(themes))]
 	var patterns []string
@@ -66,7 +67,7 @@ func draw(seed uint64) []string {
 		}
 		script = append(script, strings.Replace(pick(dice, expand(pick(dice, patterns))), "EDITS", strings.Join(some, "; "), 1))
 		if strings.HasPrefix(script[len(script)-1], "apply db") && dice.IntN(4) == 0 {
-			// A turn takes seconds, and chance alone would rarely hit one.
+			// Aim a fault at the rollout: a machine's interruption lasts only seconds, so random timing would rarely hit it.
 			script = append(script, pick(dice, expand("wait <2|4|8|20|44|48|52>s")))
 			script = append(script, pick(dice, expand("fault <dies|dies|silent|spot> db-1<|| replacement>")))
 		}
@@ -91,7 +92,7 @@ func withRestore(dice *rand.Rand, script []string) []string {
 	return slices.Concat(script[:save], []string{"snapshot save"}, script[save:restore], lines, script[restore:])
 }
 
-// shrink leaves out lines and edits of a script for as long as it fails.
+// shrink minimizes a failing script by removing lines and edits as long as it still fails.
 func shrink(script []string, fails func([]string) bool) []string {
 	try := func(from, to int, instead ...string) bool {
 		shorter := slices.Concat(script[:from], instead, script[to:])
@@ -121,7 +122,7 @@ func shrink(script []string, fails func([]string) bool) []string {
 	return script
 }
 
-// readScript leaves out the comments of a file.
+// readScript returns the lines of a script file, without comments and blank lines.
 func readScript(file string) []string {
 	lines := strings.Split(string(must(os.ReadFile(file))), "\n")
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" || line[0] == '#' })

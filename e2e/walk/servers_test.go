@@ -66,14 +66,14 @@ func bootSeed(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error
 	return reconciletest.Seed(), nil
 }
 
-// serveAPI connects the operator as the console is: in process, through all interceptors.
+// serveAPI starts the real API and connects the operator's clients as the web console does: in process, through all interceptors.
 func (w *walk) serveAPI() {
 	s := server{Registry: &w.registry, w: w}
-	door := must(auth.New(auth.Config{
+	authenticator := must(auth.New(auth.Config{
 		State: func() auth.Records { return w.Read() }, Roots: func() []*x509.Certificate { return nil }, Logger: discard,
 	}))
 	service := must(api.New(api.Config{
-		Proposer: s, Syncer: s, State: w.Store(), Door: door, Authority: s, Raft: s, Archive: s,
+		Proposer: s, Syncer: s, State: w.Store(), Door: authenticator, Authority: s, Raft: s, Archive: s,
 		Agents: agents{w}, Consoles: s, Providers: s,
 		Seed: bootSeed, Future: cluster.Future, Preview: (&desired.Compiler{Newest: true}).Preview, Logger: discard,
 		Adoption: func(*state.Snapshot, *provisionrv1.Machine) (api.Adoption, error) {
@@ -115,7 +115,7 @@ func (w *walk) configure(c *reconcile.Config) {
 	}
 	c.Audit = func(difference string) { w.fail("the tracker misses a change", "%s", difference) }
 	if w.Order%8 != 0 && !*trace {
-		c.Audit = nil // It makes a walk take half as long again.
+		c.Audit = nil // Auditing makes a run 50% slower.
 	}
 	c.ListInterval, c.ChangingInterval = time.Minute, 15*time.Second // Lists are most of what idle time costs.
 }
@@ -165,12 +165,12 @@ func (w *walk) commitAs(leader *reconciletest.Server) func(context.Context, *raf
 	}
 }
 
-// requests is what the servers' requests to agents read and write.
+// requests is the state of the fake agents that the servers' requests read and change.
 type requests struct {
 	// boots and busy are by machine.
 	boots map[string]int
 	busy  map[string]bool
-	// tasks are the IDs of those that ran, and marks the slots on which `mark NAME` did.
+	// tasks is the set of tasks that have run. marks lists, for each NAME, the slots on which the command `mark NAME` ran.
 	tasks map[string]bool
 	marks map[string][]string
 }

@@ -15,22 +15,24 @@ import (
 )
 
 const (
-	// The operator looks at a pool when nothing has happened for calm, or else after restless, and gives up after patience.
-	calm, restless, patience = 3 * time.Minute, 12 * time.Minute, 2 * time.Hour
+	// The operator inspects a pool once its state has been unchanged for quietPeriod, or every inspectEvery if it keeps changing. The
+	// test fails after patience.
+	quietPeriod, inspectEvery, patience = 3 * time.Minute, 12 * time.Minute, 2 * time.Hour
 	// lastResort is how long a machine may fail before the operator has it replaced.
 	lastResort = 30 * time.Minute
 )
 
-// settle ends all faults, and then does only what the servers advise, until all pools are as they should be.
+// settle ends all faults and waits until all pools match their specs. The simulated operator helps only by following the advice in the
+// servers' status messages, so a wait without working advice fails the test.
 func (w *walk) settle() {
 	w.heal()
 	began, looked, changed, seen := time.Now(), time.Now(), time.Now(), (*state.Snapshot)(nil)
 	tried := map[string]int{}
-	for w.holds() {
-		w.pass(3 * tick)
+	for w.passing() {
+		w.advance(3 * tick)
 		if seen != w.Read() {
 			seen, changed = w.Read(), time.Now()
-		} else if time.Since(changed) < calm {
+		} else if time.Since(changed) < quietPeriod {
 			continue
 		}
 		unsettled := slices.DeleteFunc(slices.Clone(pools), w.settled)
@@ -43,13 +45,13 @@ func (w *walk) settle() {
 			return
 		case time.Since(began) > patience:
 			w.fail("a wait does not end", "after %v: %s", tried, w.describe(unsettled, active))
-		case time.Since(changed) >= calm, time.Since(looked) >= restless:
-			if w.attendRestore() {
+		case time.Since(changed) >= quietPeriod, time.Since(looked) >= inspectEvery:
+			if w.handleRestore() {
 				looked, changed = time.Now(), time.Now()
 				continue
 			}
 			for _, name := range unsettled {
-				w.attend(w.pools[name], tried, time.Since(began) > lastResort)
+				w.followAdvice(w.pools[name], tried, time.Since(began) > lastResort)
 			}
 			w.attendRuns(active)
 			looked, changed = time.Now(), time.Now()
@@ -102,8 +104,8 @@ func (w *walk) advice(name string) (rollout *provisionrv1.RolloutStatus, command
 	return rollout, commands
 }
 
-// attend runs the mildest command that is advised for a pool, if any.
-func (w *walk) attend(p *pool, tried map[string]int, late bool) {
+// followAdvice runs the mildest command that is advised for a pool, if any.
+func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	if isBad(w.Read().Pool(p.name).GetSpec()) {
 		w.step("apply " + p.name + " config mended")
 		return
@@ -112,7 +114,7 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 		return
 	}
 	rollout, commands := w.advice(p.name)
-	w.checkReason(p, rollout)
+	w.checkHaltReason(p, rollout)
 	w.checkForeseen(p)
 	if w.approveAfterRestore(commands) {
 		return
@@ -123,7 +125,7 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 		w.step("apply " + p.name + " " + e)
 		return
 	}
-	// A halt that returns needs something else than another try.
+	// If the rollout halts repeatedly, prefer undoing it to resuming again.
 	retried := fmt.Sprint("halts of ", p.name, " at ", rollout.GetGeneration())
 	order := []string{"machine release", "rollout resume", "delete disk"}
 	if rollout.GetState() == "halted" {
@@ -174,14 +176,15 @@ func correction(rollout *provisionrv1.RolloutStatus) string {
 	return ""
 }
 
-// zeroDisks does what agents advise who find another file system on a disk, unless the pool still wants its data.
+// zeroDisks wipes the disks on which an agent found an unexpected file system, as the agent advises, unless the pool still needs their
+// data.
 func (w *walk) zeroDisks(p *pool) (did bool) {
 	for _, m := range w.machinesOf(p.name) {
 		d := m.foreign
 		if d == nil || m.off || !m.status.Failed {
 			continue
 		}
-		if w.needed(d) && filesystem(p.spec, d.label) != nil {
+		if w.isOnlyCopy(d) && filesystem(p.spec, d.label) != nil {
 			continue
 		}
 		w.log("> zero %v of %s", d, m.slot)
@@ -199,7 +202,7 @@ func (w *walk) checkHalts() {
 	for _, name := range pools {
 		if w.Read().Pool(name).GetRollout().GetHalted() != "" {
 			rollout, _ := w.advice(name)
-			w.checkReason(w.pools[name], rollout)
+			w.checkHaltReason(w.pools[name], rollout)
 		}
 	}
 }
@@ -215,12 +218,12 @@ func (w *walk) checkForeseen(p *pool) {
 	}
 }
 
-// checkReason judges why a rollout is halted.
-func (w *walk) checkReason(p *pool, rollout *provisionrv1.RolloutStatus) {
+// checkHaltReason fails the test if a rollout is halted without a cause, or stays halted after its cause is gone.
+func (w *walk) checkHaltReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	if rollout.GetState() != "halted" {
 		return
 	}
-	if !p.troubled {
+	if !p.mayHalt {
 		w.fail("a rollout halts without cause", "%s", rollout.Reason)
 	}
 	// A slot that falls silent twice may do so because of the change.

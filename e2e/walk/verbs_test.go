@@ -11,9 +11,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// verb is a kind of line in a script. Those that servers advise are spelled as on the command line.
+// verb is a command of the test's script language. Commands that the servers may advise are spelled as in the CLI.
 type verb struct {
-	// name is followed by what is drawn for argument, in weight of about 200 lines.
+	// argument is the pattern from which a random argument is drawn, and weight is the verb's relative frequency, out of about 200.
 	name, argument string
 	weight         int
 	do             func(w *walk, argument string) error
@@ -21,47 +21,47 @@ type verb struct {
 
 func verbs() []verb {
 	return []verb{
-		{"apply", "POOL EDITS", 70, two((*walk).apply)},
-		{"scale", "POOL <0|1|1|2|2|3|3>", 14, two((*walk).scale)},
+		{"apply", "POOL EDITS", 70, splitArgument((*walk).apply)},
+		{"scale", "POOL <0|1|1|2|2|3|3>", 14, splitArgument((*walk).scale)},
 		{"delete pool", "POOL", 2, (*walk).deletePool},
 		{"protect", "POOL", 4, (*walk).protect},
 		{"unprotect", "POOL", 3, (*walk).unprotect},
 		{"rollout undo", "POOL", 7, (*walk).undo},
 		{"rollout pause", "<db|db|web|--all>", 4, (*walk).pause},
-		{"rollout resume", "<db|db|web|--all|db --at-once>", 5, two((*walk).resume)},
+		{"rollout resume", "<db|db|web|--all|db --at-once>", 5, splitArgument((*walk).resume)},
 		{"rollout abort", "POOL", 3, (*walk).abort},
 		{"rollout image", "POOL", 1, (*walk).adoptImage},
-		{"machine replace", "SLOT<||| --cancel>", 8, two((*walk).replace)},
+		{"machine replace", "SLOT<||| --cancel>", 8, splitArgument((*walk).replace)},
 		{"machine remove", "SLOT", 2, (*walk).remove},
 		{"machine reboot", "SLOT", 2, (*walk).reboot},
 		{"machine hold", "SLOT", 3, func(w *walk, name string) error { return w.hold(name, false) }},
 		{"machine release", "SLOT", 1, func(w *walk, name string) error { return w.hold(name, true) }},
 		{"delete machine", "SLOT", 3, (*walk).deleteMachine},
-		{"delete disk", "PROVIDER/SLOT<| --abandon>", 1, two((*walk).releaseDisks)},
-		{"wipe", "PROVIDER", 6, (*walk).wipe},
-		{"tidy", "PROVIDER", 3, (*walk).tidy},
+		{"delete disk", "PROVIDER/SLOT<| --abandon>", 1, splitArgument((*walk).releaseDisks)},
+		{"wipe", "PROVIDER", 6, (*walk).deleteAllDisks},
+		{"tidy", "PROVIDER", 3, (*walk).deleteSupersededDisks},
 		{"secret set", "<one|two>", 2, (*walk).setSecret},
 		{"exec", "POOL", 5, (*walk).exec},
-		{"workflow run", "<at-once|in-waves|reboot|replace|approved> POOL", 6, two((*walk).runWorkflow)},
+		{"workflow run", "<at-once|in-waves|reboot|replace|approved> POOL", 6, splitArgument((*walk).runWorkflow)},
 		{"workflow add", "drain", 2, (*walk).addWorkflow},
 		{"delete workflow", "drain", 1, (*walk).deleteWorkflow},
 		{"workflow", "<approve|pause|resume|cancel>", 3, func(w *walk, action string) error { return w.steerRun(action, w.lastRun()) }},
-		{"fault", "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| replacement>", 16, two((*walk).hit)},
+		{"fault", "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| replacement>", 16, splitArgument((*walk).injectMachineFault)},
 		{"switch off", "SLOT", 8, (*walk).switchOff},
-		{"cloud", "<down|full|deaf|well> PROVIDER", 5, two((*walk).disturb)},
-		{"lose", "PROVIDER", 1, (*walk).lose},
+		{"cloud", "<down|full|deaf|well> PROVIDER", 5, splitArgument((*walk).setCloudFault)},
+		{"lose", "PROVIDER", 1, (*walk).loseProvider},
 		{"leader", "<dies|resigns>", 5, (*walk).changeLeader},
 		{"snapshot save", "", 0, (*walk).saveState}, // [withRestore] draws these four, because only their order makes them useful.
 		{"snapshot restore", "", 0, (*walk).restoreState},
 		{"catch up", "", 0, (*walk).catchUp},
 		{"cluster resume", "", 0, (*walk).resumeCluster},
-		{"wait", "", 0, func(w *walk, d string) error { w.pass(must(time.ParseDuration(d))); return nil }},
+		{"wait", "", 0, func(w *walk, d string) error { w.advance(must(time.ParseDuration(d))); return nil }},
 		{"settle", "", 0, func(w *walk, _ string) error { w.settle(); return nil }},
 	}
 }
 
-// two splits the first word off a verb's argument.
-func two(do func(w *walk, first, rest string) error) func(*walk, string) error {
+// splitArgument adapts a function of two arguments by splitting a verb's argument at the first space.
+func splitArgument(do func(w *walk, first, rest string) error) func(*walk, string) error {
 	return func(w *walk, argument string) error {
 		first, rest, _ := strings.Cut(argument, " ")
 		return do(w, first, rest)
@@ -89,7 +89,7 @@ func (w *walk) step(line string) {
 	w.t.Fatalf("no verb for %q", line)
 }
 
-func failure[T any](_ T, err error) error { return err }
+func errorOf[T any](_ T, err error) error { return err }
 
 // objects returns a pool's manifest, as the cluster has it or last had it.
 func (w *walk) objects(name string) []*provisionrv1.Object {
@@ -98,8 +98,8 @@ func (w *walk) objects(name string) []*provisionrv1.Object {
 	return []*provisionrv1.Object{o}
 }
 
-// planned carries a request out with the fingerprint of its plan.
-func (w *walk) planned(r *provisionrv1.PlanRequest, carryOut func(fingerprint string) error) error {
+// planAndExecute carries a request out with the fingerprint of its plan.
+func (w *walk) planAndExecute(r *provisionrv1.PlanRequest, carryOut func(fingerprint string) error) error {
 	before := w.Read()
 	plan, err := w.Plan(w.ctx, r)
 	if err != nil {
@@ -118,7 +118,7 @@ func (w *walk) apply(name, edits string) error {
 
 func (w *walk) applyPool(o *provisionrv1.Object) error {
 	objects := []*provisionrv1.Object{o}
-	return w.planned(proto.CloneOf(&provisionrv1.PlanRequest{Objects: objects}), func(fingerprint string) error {
+	return w.planAndExecute(proto.CloneOf(&provisionrv1.PlanRequest{Objects: objects}), func(fingerprint string) error {
 		request := &provisionrv1.ApplyRequest{Objects: objects, Fingerprint: fingerprint}
 		_, err := w.ManifestServiceClient.Apply(w.ctx, proto.CloneOf(request))
 		if err == nil {
@@ -130,14 +130,14 @@ func (w *walk) applyPool(o *provisionrv1.Object) error {
 
 func (w *walk) scale(name, to string) error {
 	size := uint32(must(strconv.Atoi(to)))
-	return w.planned(&provisionrv1.PlanRequest{Objects: w.objects(name), ScaleTo: &size}, func(fingerprint string) error {
-		return failure(w.ScalePool(w.ctx, &provisionrv1.ScalePoolRequest{Name: name, Size: size, Fingerprint: fingerprint}))
+	return w.planAndExecute(&provisionrv1.PlanRequest{Objects: w.objects(name), ScaleTo: &size}, func(fingerprint string) error {
+		return errorOf(w.ScalePool(w.ctx, &provisionrv1.ScalePoolRequest{Name: name, Size: size, Fingerprint: fingerprint}))
 	})
 }
 
 func (w *walk) deletePool(name string) error {
-	return w.planned(&provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: "Pool", Name: name}}}, func(f string) error {
-		return failure(w.DeletePool(w.ctx, &provisionrv1.DeletePoolRequest{Name: name, Fingerprint: f}))
+	return w.planAndExecute(&provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: "Pool", Name: name}}}, func(f string) error {
+		return errorOf(w.DeletePool(w.ctx, &provisionrv1.DeletePoolRequest{Name: name, Fingerprint: f}))
 	})
 }
 
@@ -148,73 +148,73 @@ func (w *walk) undo(name string) error {
 		return err
 	}
 	return w.approve(before, plan.Change, func() error {
-		return failure(w.UndoRollout(w.ctx, &provisionrv1.UndoRolloutRequest{Pool: name, Fingerprint: plan.Fingerprint}))
+		return errorOf(w.UndoRollout(w.ctx, &provisionrv1.UndoRolloutRequest{Pool: name, Fingerprint: plan.Fingerprint}))
 	})
 }
 
 func (w *walk) pause(name string) error {
-	return failure(w.PauseRollout(w.ctx, &provisionrv1.PauseRolloutRequest{Pool: strings.TrimPrefix(name, "--all")}))
+	return errorOf(w.PauseRollout(w.ctx, &provisionrv1.PauseRolloutRequest{Pool: strings.TrimPrefix(name, "--all")}))
 }
 
 func (w *walk) resume(name, flag string) error {
 	if flag != "" {
-		w.pools[name].undrained = true
+		w.pools[name].maySkipDrain = true
 	}
-	return failure(w.ResumeRollout(w.ctx, &provisionrv1.ResumeRolloutRequest{Pool: strings.TrimPrefix(name, "--all"), AtOnce: flag != ""}))
+	return errorOf(w.ResumeRollout(w.ctx, &provisionrv1.ResumeRolloutRequest{Pool: strings.TrimPrefix(name, "--all"), AtOnce: flag != ""}))
 }
 
 func (w *walk) abort(name string) error {
-	w.pools[name].troubled = true
-	return failure(w.AbortRollout(w.ctx, &provisionrv1.AbortRolloutRequest{Pool: name}))
+	w.pools[name].mayHalt = true
+	return errorOf(w.AbortRollout(w.ctx, &provisionrv1.AbortRolloutRequest{Pool: name}))
 }
 
 func (w *walk) adoptImage(name string) error {
 	for _, cloud := range w.clouds {
 		cloud.SetBuilds("debian-12-amd64", "debian-12-amd64", "newer")
 	}
-	return failure(w.AdoptImage(w.ctx, &provisionrv1.AdoptImageRequest{Pool: name}))
+	return errorOf(w.AdoptImage(w.ctx, &provisionrv1.AdoptImageRequest{Pool: name}))
 }
 
 func (w *walk) replace(name, flag string) error {
 	answer, err := w.ReplaceMachine(w.ctx, &provisionrv1.ReplaceMachineRequest{Name: name, Cancel: flag != ""})
-	w.accept(answer.GetMessage())
+	w.acceptLosses(answer.GetMessage())
 	return err
 }
 
 func (w *walk) remove(name string) error {
 	answer, err := w.RemoveMachine(w.ctx, &provisionrv1.RemoveMachineRequest{Name: name})
 	for _, line := range answer.GetLosses() {
-		w.accept(line)
+		w.acceptLosses(line)
 	}
 	return err
 }
 
 func (w *walk) reboot(name string) error {
-	return failure(w.RebootMachine(w.ctx, &provisionrv1.RebootMachineRequest{Name: name}))
+	return errorOf(w.RebootMachine(w.ctx, &provisionrv1.RebootMachineRequest{Name: name}))
 }
 
 func (w *walk) hold(name string, release bool) error {
-	return failure(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", Release: release}))
+	return errorOf(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", Release: release}))
 }
 
 func (w *walk) deleteMachine(name string) error {
 	if m := w.machine(w.Read().MachineNamed(name).GetMetadata().GetName()); m != nil && !w.pools[m.launch.Pool].protected {
-		w.doom(m)
+		w.allowDeletion(m)
 	}
-	return failure(w.DeleteMachine(w.ctx, &provisionrv1.DeleteMachineRequest{Name: name}))
+	return errorOf(w.DeleteMachine(w.ctx, &provisionrv1.DeleteMachineRequest{Name: name}))
 }
 
 func (w *walk) setSecret(value string) error {
-	return failure(w.PutSecret(w.ctx, &provisionrv1.PutSecretRequest{Name: "password", Value: []byte(value)}))
+	return errorOf(w.PutSecret(w.ctx, &provisionrv1.PutSecretRequest{Name: "password", Value: []byte(value)}))
 }
 
 func (w *walk) deleteWorkflow(name string) error {
-	return failure(w.DeleteWorkflow(w.ctx, &provisionrv1.DeleteWorkflowRequest{Name: name}))
+	return errorOf(w.DeleteWorkflow(w.ctx, &provisionrv1.DeleteWorkflowRequest{Name: name}))
 }
 
 func (w *walk) steerRun(action, name string) error {
 	if action == "approve" {
-		return failure(w.AnswerApproval(w.ctx, &provisionrv1.AnswerApprovalRequest{Name: name, Approve: true}))
+		return errorOf(w.AnswerApproval(w.ctx, &provisionrv1.AnswerApprovalRequest{Name: name, Approve: true}))
 	}
-	return failure(w.SteerWorkflowRun(w.ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: action}))
+	return errorOf(w.SteerWorkflowRun(w.ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: action}))
 }

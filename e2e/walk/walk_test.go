@@ -20,13 +20,15 @@ var (
 	trace   = flag.Bool("steps", false, "print steps, plans and events")
 )
 
+// TestSeeds generates a random script of operator commands and faults for each seed, and runs it. The first failing scripts are
+// minimized and printed.
 func TestSeeds(t *testing.T) {
 	counts, seed, failures := map[string]int{}, *first, 0
 	for began := time.Now(); seed < *first+*seeds || time.Since(began) < *during; seed++ {
 		if walked := seed - *first; walked > 0 && walked%100 == 0 {
 			t.Logf("%d seeds so far: %d failed", walked, failures)
 		}
-		script := draw(seed)
+		script := generateScript(seed)
 		r := play(t, script)
 		for what, n := range r.counts {
 			counts[what] += n
@@ -52,6 +54,7 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// TestScripts replays the saved scripts in testdata.
 func TestScripts(t *testing.T) {
 	for _, file := range must(filepath.Glob(*scripts)) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
@@ -62,11 +65,12 @@ func TestScripts(t *testing.T) {
 	}
 }
 
+// The same seed must produce the same history, and another scheduling order (the script's first line) a different one.
 func TestASeedDecidesTheRun(t *testing.T) {
 	for seed := *first; seed <= *first+*seeds/10; seed++ {
-		script := draw(seed)
+		script := generateScript(seed)
 		once := play(t, script)
-		if a, b := once.history, play(t, draw(seed)).history; !slices.Equal(a, b) {
+		if a, b := once.history, play(t, generateScript(seed)).history; !slices.Equal(a, b) {
 			for len(a) > 4 && len(b) > 4 && slices.Equal(a[:4], b[:4]) {
 				a, b = a[1:], b[1:]
 			}
@@ -79,7 +83,7 @@ func TestASeedDecidesTheRun(t *testing.T) {
 }
 
 func TestShrinkKeepsWhatFails(t *testing.T) {
-	got := shrink(slices.Insert(draw(1), 9, "apply db swap; this; insert", "settle", "that"), func(script []string) bool {
+	got := shrink(slices.Insert(generateScript(1), 9, "apply db swap; this; insert", "settle", "that"), func(script []string) bool {
 		return strings.Contains(strings.Join(script, " "), "this") && slices.Contains(script, "that")
 	})
 	if want := []string{"order 1", "apply db this", "that"}; !slices.Equal(got, want) {

@@ -32,7 +32,8 @@ var (
 // tick is how often machines act.
 const tick = 2 * time.Second
 
-// walk is one run of a script. Only its own goroutine uses it, except for what mu guards.
+// walk is one run of a script of operator commands and faults, against the real control plane and simulated machines. Only its own
+// goroutine uses it, except for the fields that mu guards.
 type walk struct {
 	*reconciletest.World
 	clients
@@ -81,7 +82,7 @@ type clients struct {
 	provisionrv1.ClusterServiceClient
 }
 
-// play runs a script, whose first line is "order N", and then lets the pools settle.
+// play runs a script and then lets the pools settle. The first line, "order N", seeds the order of concurrent steps.
 func play(t *testing.T, script []string) result {
 	w := &walk{t: t, clouds: map[string]*sim.Cloud{}, disks: map[string]*disk{}, slots: map[string]*slot{}, pools: map[string]*pool{}}
 	w.counts, w.requests = map[string]int{}, newRequests()
@@ -102,7 +103,7 @@ func play(t *testing.T, script []string) result {
 		w.serveAPI()
 		w.lead()
 		for _, line := range slices.Concat(script[1:], []string{"settle"}) {
-			if w.holds() {
+			if w.passing() {
 				w.step(line)
 			}
 		}
@@ -136,7 +137,8 @@ func (w *walk) fail(check, format string, args ...any) {
 	}
 }
 
-func (w *walk) holds() bool {
+// passing reports whether no check has failed yet.
+func (w *walk) passing() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.broken == ""
@@ -161,9 +163,9 @@ func (w *walk) log(format string, args ...any) {
 	fmt.Fprintln(w.t.Output(), time.Now().UTC().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
-// pass lets the machines work for a while.
-func (w *walk) pass(d time.Duration) {
-	for end := time.Now().Add(d); time.Now().Before(end) && w.holds(); {
+// advance advances virtual time by d, and simulates the machines at each tick.
+func (w *walk) advance(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end) && w.passing(); {
 		time.Sleep(tick)
 		w.checkProtection()
 		w.followClouds()
