@@ -65,5 +65,6 @@ func (p *planner) awaitsBalancerDrain(m *provisionrv1.Machine) bool {
 // machine, which is marked as deleted but still gets requests.
 func (p *planner) mustDrainBeforeHandOver(s *slot) bool {
 	justDeleted := poolview.Serves(s.holder) && healthyInBalancer(s.holder)
-	return s.replacement.GetStatus().GetStandby() != nil && s.holder.GetMetadata().GetDeleted() != nil && (justDeleted || p.awaitsBalancerDrain(s.holder))
+	return s.replacement.GetStatus().GetStandby() != nil && s.holder.GetMetadata().GetDeleted() != nil &&
+		(justDeleted || p.awaitsBalancerDrain(s.holder))
 }

@@ -282,7 +282,8 @@ func (p *planner) markReady(ps *poolState, m *provisionrv1.Machine, reason strin
 
 // provesGeneration reports whether a machine whose proofs hold has just proven its target generation.
 func (p *planner) provesGeneration(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.hasUnprovenGeneration(ps, m) && p.converged(m) && !p.awaitsLock(ps, m) && len(p.replaceDecision(ps, m).Growths) == 0 && !ps.stillWatched(p, m)
+	return p.hasUnprovenGeneration(ps, m) && p.converged(m) && !p.awaitsLock(ps, m) &&
+		len(p.replaceDecision(ps, m).Growths) == 0 && !ps.stillWatched(p, m)
 }
 
 // planServing moves a ready or degraded machine to the phase that its proofs and its session call for.

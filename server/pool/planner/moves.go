@@ -192,7 +192,8 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		return
 	}
 	id, status, move := s.replacement.GetMetadata().GetName(), s.replacement.GetStatus(), out.Move
-	move.To, move.Failure, move.Failed = state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
+	move.To, move.Failure, move.Failed =
+		state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
 	if f, diagnosed := p.failures[id]; diagnosed {
 		move.Failure = f
 	}

@@ -19,7 +19,8 @@ const firstImageCheck, imageInterval = time.Minute, time.Hour
 
 // pinnedOffer returns the provider's offer (the possible instance types and zones) for a machine, using the image to which its pool is
 // pinned so that all machines boot alike. It pins the newest image if the pool has no pin, or if the pinned image is unusable.
-func (c executor) pinnedOffer(ctx context.Context, p provider.Provider, s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) (*provisionrv1.Offer, error) {
+func (c executor) pinnedOffer(ctx context.Context, p provider.Provider, s *state.Snapshot, pool *provisionrv1.Pool,
+	m *provisionrv1.Machine) (*provisionrv1.Offer, error) {
 	from, wish := s.Provider(m.GetSpec().GetProvider()), wishOf(s, m)
 	selector := s.SelectorOf(m.GetSpec().GetProvider(), m.GetSpec())
 	pinned := s.PinnedImage(pool, selector)
@@ -98,7 +99,8 @@ func (c executor) checkImage(ctx context.Context, name, providerName string) err
 
 // bakedOffer returns the offer for a machine with its pool's baked image, and the id of that bake. If there is no such image, or the
 // provider does not offer it, it returns the base offer and "".
-func (c executor) bakedOffer(ctx context.Context, p provider.Provider, m *provisionrv1.Machine, base *provisionrv1.Offer) (*provisionrv1.Offer, string) {
+func (c executor) bakedOffer(ctx context.Context, p provider.Provider, m *provisionrv1.Machine,
+	base *provisionrv1.Offer) (*provisionrv1.Offer, string) {
 	s := c.Store.Read() // The base image may just have been pinned.
 	b := recipe.For(s, m)
 	if b == nil {
