@@ -31,7 +31,7 @@ import (
 )
 
 const (
-	// begunPath shows that the machine is no longer as its base image was.
+	// begunPath is a marker file that shows that baking has started, so the machine differs from its base image.
 	begunPath = "/var/lib/provisionr-agent/baking"
 	// maxRecipe bounds a recipe in bytes.
 	maxRecipe = 16 << 20
@@ -39,7 +39,7 @@ const (
 	connectTimeout = 15 * time.Second
 )
 
-// Order returns the bootstrap file of a baking machine, or nil on any other.
+// Order returns the bootstrap file if it instructs this machine to bake an image, and otherwise nil.
 func Order(h *host.Host) *cloudinit.Bootstrap {
 	var b cloudinit.Bootstrap
 	if content, err := h.ReadFile(cloudinit.BootstrapPath); err != nil || json.Unmarshal(content, &b) != nil || len(b.BakeEndpoints) == 0 {
@@ -48,7 +48,8 @@ func Order(h *host.Host) *cloudinit.Bootstrap {
 	return &b
 }
 
-// Run bakes, reports the result and powers the machine off.
+// Run prepares this machine's disk as an image. It fetches the recipe (the packages and downloads) from the servers, installs it,
+// reports the result and powers the machine off.
 func Run(ctx context.Context, h *host.Host, order *cloudinit.Bootstrap, log *slog.Logger) error {
 	config, err := pki.ClientTLS(pki.ClientConfig{Pins: order.CAPins, Cluster: order.ClusterID})
 	if err != nil {
@@ -60,7 +61,7 @@ func Run(ctx context.Context, h *host.Host, order *cloudinit.Bootstrap, log *slo
 	}
 	h.Stored = &lockFiles{order: order, client: &http.Client{Transport: transport, Timeout: fileTimeout}}
 	servers := servers{order, &http.Client{Transport: transport, Timeout: 30 * time.Second}, log}
-	answer, err := servers.ask(ctx, http.MethodGet, nil)
+	answer, err := servers.call(ctx, http.MethodGet, nil)
 	if err != nil {
 		return err
 	}
@@ -78,14 +79,15 @@ func Run(ctx context.Context, h *host.Host, order *cloudinit.Bootstrap, log *slo
 	if err != nil {
 		return err
 	}
-	if _, err := servers.ask(ctx, http.MethodPost, report); err != nil {
+	if _, err := servers.call(ctx, http.MethodPost, report); err != nil {
 		return err
 	}
-	// Units that are stopped in order would write a random seed, leases and logs again. The file systems are still unmounted.
+	// Use --force, because units that stop normally would write a random seed, leases and logs again. File systems are still unmounted.
 	_, err = h.Commands.Run(ctx, host.Command{Path: "systemctl", Args: []string{"poweroff", "--force"}})
 	return err
 }
 
+// bake installs the recipe and removes the machine's identity. It returns the packages and downloads that are not in the image.
 func bake(ctx context.Context, h *host.Host, recipe *agentv1.Recipe, log *slog.Logger) (leftOut []string, err error) {
 	if _, err := h.ReadFile(begunPath); err == nil {
 		return nil, errs.New(errs.Internal, "the baking machine or its agent was restarted")
@@ -93,20 +95,20 @@ func bake(ctx context.Context, h *host.Host, recipe *agentv1.Recipe, log *slog.L
 	if err := errors.Join(h.MkdirAll(path.Dir(begunPath), 0o700), h.WriteFile(begunPath, nil, host.Attributes{})); err != nil {
 		return nil, err
 	}
-	// What the boot still writes must not be taken for the work of a package. A failed unit is no reason to stop.
+	// Wait for the boot to finish, so that files written during boot are not attributed to a package. A failed unit does not matter.
 	_, _ = h.Commands.Run(ctx, host.Command{Path: "systemctl", Args: []string{"is-system-running", "--wait"}, Timeout: 10 * time.Minute})
 	if leftOut, err = install(ctx, h, recipe, log); err != nil {
 		return nil, err
 	}
-	// Otherwise journald would create its files again. Where it does not know this option, they only have the last few lines.
+	// Stop journald from recreating its files after scrub. If it lacks this option, the files contain only the last few lines.
 	_, _ = h.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--relinquish-var"}})
-	defer syscall.Sync() // Success must not be reported for what a power cut could still undo.
+	defer syscall.Sync() // Flush the changes to disk before success is reported.
 	return leftOut, scrub(h)
 }
 
 // scrub removes the machine's identity, and empties its logs.
 func scrub(h *host.Host) (err error) {
-	for _, pattern := range identity {
+	for _, pattern := range identityFiles {
 		files, _ := filepath.Glob(filepath.Join(h.Root, pattern)) // The patterns are valid.
 		for _, file := range files {
 			err = errors.Join(err, os.RemoveAll(file))
@@ -123,17 +125,18 @@ func scrub(h *host.Host) (err error) {
 		h.WriteFile("/etc/hostname", []byte("localhost\n"), host.Attributes{}), h.Label("/etc/hostname"))
 }
 
-// servers are those of the cluster, known by the pins of their authority.
+// servers is an HTTP client for the bake endpoints of the cluster's servers, which it verifies by their pinned CA.
 type servers struct {
 	order  *cloudinit.Bootstrap
 	client *http.Client
 	log    *slog.Logger
 }
 
-// ask tries one server after another until one agrees. The servers delete a machine that takes too long.
-func (s servers) ask(ctx context.Context, method string, body []byte) ([]byte, error) {
+// call sends a request to each server in rotation until it succeeds. It has no deadline, because the servers delete a machine that
+// takes too long.
+func (s servers) call(ctx context.Context, method string, body []byte) ([]byte, error) {
 	for try := 0; ; try++ {
-		answer, err := s.askOne(ctx, s.order.BakeEndpoints[try%len(s.order.BakeEndpoints)], method, body)
+		answer, err := s.callEndpoint(ctx, s.order.BakeEndpoints[try%len(s.order.BakeEndpoints)], method, body)
 		if err == nil {
 			return answer, nil
 		}
@@ -144,7 +147,7 @@ func (s servers) ask(ctx context.Context, method string, body []byte) ([]byte, e
 	}
 }
 
-func (s servers) askOne(ctx context.Context, endpoint, method string, body []byte) ([]byte, error) {
+func (s servers) callEndpoint(ctx context.Context, endpoint, method string, body []byte) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, method, "https://"+endpoint+cloudinit.BakePath+s.order.MachineID, bytes.NewReader(body))
 	if err != nil {
 		return nil, err

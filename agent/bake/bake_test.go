@@ -30,6 +30,8 @@ func write(t *testing.T, root string, names ...string) {
 	}
 }
 
+// Installing packages has generated two files: a key next to a packaged file, and a database in a new directory. The database may be
+// deleted if its package was purged. The key must always fail the bake.
 func TestOnlyDataOfPurgedPackagesIsRemoved(t *testing.T) {
 	root := t.TempDir()
 	write(t, root, "/etc/old", "/var/lib/old")
@@ -42,7 +44,7 @@ func TestOnlyDataOfPurgedPackagesIsRemoved(t *testing.T) {
 	if want := []string{"/etc/app/key", "/var/lib/db/tables/id"}; err != nil || !slices.Equal(found.generated, want) {
 		t.Fatalf("got %v, %v; want %v", found, err, want)
 	}
-	o := &oven{host: &host.Host{Root: root}, base: base}
+	o := &installer{host: &host.Host{Root: root}, base: base}
 	if err := o.removeAbandoned(found, func(time.Time) bool { return false }); err == nil || !strings.Contains(err.Error(), "tables/id") {
 		t.Errorf("data of a package that stays gives %v, want a refusal", err)
 	}
@@ -68,6 +70,7 @@ func TestTimelineBlamesAllThatMayHaveWritten(t *testing.T) {
 	}
 }
 
+// scrub deletes or overwrites every file that identifies the baking machine, and leaves other files alone.
 func TestScrub(t *testing.T) {
 	root := t.TempDir()
 	kept := []string{"/etc/ssh/sshd_config", "/usr/local/lib/provisionr/provisionr-agent", "/var/lib/cloud/scripts/per-boot/own"}
@@ -95,7 +98,7 @@ func TestScrubLabelsTheHostname(t *testing.T) {
 	hosttest.EnableSELinux(t, h, commands)
 	write(t, h.Root, "/etc/machine-id", "/var/log/messages")
 	if err := scrub(&h); err != nil || strings.Join(commands.Lines(), "; ") != "restorecon /etc/hostname" {
-		t.Errorf("ran %q: %v", commands.Lines(), err)
+		t.Errorf("ran %q, %v; want only restorecon /etc/hostname", commands.Lines(), err)
 	}
 }
 

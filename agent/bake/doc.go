@@ -1,9 +1,11 @@
 //go:build linux
 
-// Package bake is all that the agent does on a baking machine: it installs a recipe, removes what no two machines may share, reports,
-// and powers the machine off. It never joins the cluster.
+// Package bake is the agent's mode on a baking machine: a temporary machine whose disk becomes the image for a pool. It installs a
+// recipe (the pool's packages and downloads), removes everything that machines must not share, reports the result, and powers the
+// machine off. The machine never joins the cluster.
 //
-// The machine's own identity is at known paths (paths.go). What packages generate is not, so every file that the installation has written
-// must be explained: it has the content of a packaged file, or is a known index or cache. The package that wrote any other file is
-// purged, and each machine installs it for itself. If such a file is left even then, the bake fails. See ADR 23.
+// The machine's own identity, such as its SSH host keys, is at known paths (paths.go). Packages can generate keys and IDs anywhere, so
+// every file that the installation wrote must either have the content of a packaged file or be a known index or cache. A package that
+// wrote any other file is purged, and each machine later installs it itself. If such a file remains even then, the bake fails. See ADR
+// 23.
 package bake

@@ -21,7 +21,8 @@ const fileTimeout = 10 * time.Minute
 
 var errNoUploads = errs.New(errs.Unsupported, "a baking machine cannot upload files")
 
-// lockFiles implements [stored.Files] for the lock of the recipe.
+// lockFiles implements [stored.Files] on a machine that bakes an image. It downloads the files of the pool's package lock (the pinned
+// packages that the servers store) over HTTP, by digest.
 type lockFiles struct {
 	order  *cloudinit.Bootstrap
 	client *http.Client

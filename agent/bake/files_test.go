@@ -16,6 +16,7 @@ import (
 
 func TestBrokenDownloadContinuesAtTheNextServer(t *testing.T) {
 	digest := sha256.Sum256([]byte("content"))
+	// The server cuts off the first response after three bytes, and serves the rest only to a Range request.
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path != fmt.Sprintf("%sm-1/%x", cloudinit.BakePath, digest) || r.Header.Get(cloudinit.TokenHeader) != "token":
@@ -32,6 +33,6 @@ func TestBrokenDownloadContinuesAtTheNextServer(t *testing.T) {
 	order := &cloudinit.Bootstrap{MachineID: "m-1", Token: "token", BakeEndpoints: []string{endpoint, endpoint}}
 	var got strings.Builder
 	if err := (&lockFiles{order: order, client: server.Client()}).Get(t.Context(), digest[:], &got); err != nil || got.String() != "content" {
-		t.Errorf("got %q, error %v", &got, err)
+		t.Errorf("got %q, error %v; want the whole content", &got, err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 // cloudInitMount matches a line that cloud-init has added to /etc/fstab (cloudinit/config/cc_mounts.py).
 var cloudInitMount = regexp.MustCompile(`(?m)^.*\bcomment=cloudconfig\b.*\n?`)
 
-// forgetTemporaryDisks removes cloud-init's mounts, which it adds again on each new machine. On a type of machine without a temporary
-// disk it would leave the old lines, and whatever is mounted below /mnt would wait for a disk that is not there.
+// forgetTemporaryDisks removes cloud-init's mounts from the image's /etc/fstab. cloud-init adds them again on each new machine. On a
+// machine type without a temporary disk it would keep the old lines, and mounts below /mnt would wait for a disk that does not exist.
 func forgetTemporaryDisks(h *host.Host) error {
 	const name = "/etc/fstab"
 	table, err := h.ReadFile(name)

@@ -31,23 +31,25 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// tries bounds the attempts to apply a resource whose source does not answer.
-const tries = 4
+// maxAttempts is how often a resource is applied while its source is unavailable.
+const maxAttempts = 4
 
-// oven installs one recipe.
-type oven struct {
+// An installer installs a recipe, which lists the packages and downloads of an image. It purges the packages that generate files of
+// their own, such as keys, because machines launched from the image must not share these.
+type installer struct {
 	host     *host.Host
 	log      *slog.Logger
 	state    *desired.State
 	packages *pkg.Baking
-	// base is the machine before the packages.
+	// base is the file system before the packages were installed.
 	base tree
 }
 
-// install installs a recipe, and returns the packages and downloads that it leaves to each machine.
+// install installs a recipe. It returns the packages and downloads that are left out of the image, which each machine installs itself.
 func install(ctx context.Context, h *host.Host, r *agentv1.Recipe, log *slog.Logger) (leftOut []string, err error) {
 	s := &desired.State{Machine: r.GetMachine(), Pool: r.GetPool()}
-	o := &oven{host: h, log: log, state: s}
+	o := &installer{host: h, log: log, state: s}
+	// settings are the files and downloads that must precede other resources, such as the package manager's configuration.
 	settings := slices.DeleteFunc(slices.Concat(download.New(s, h), file.New(s, h)), func(r converge.Resource) bool {
 		first, ok := r.(converge.Preceding)
 		return !ok || len(first.Before()) == 0
@@ -58,27 +60,28 @@ func install(ctx context.Context, h *host.Host, r *agentv1.Recipe, log *slog.Log
 	if leftOut, err = o.installPackages(ctx); err != nil {
 		return nil, err
 	}
-	// A download may need an owner that a package makes, or a source that only the pool's machines reach.
+	// A failed download is only left out, because it may need an owner that a package creates, or a source that only the pool's
+	// machines reach.
 	for _, d := range download.New(s, h) {
 		if err := o.apply(ctx, d); err != nil {
 			log.Warn("a download is left out", "error", err)
 			leftOut = append(leftOut, strings.TrimPrefix(d.Name(), "download/"))
 		}
 	}
-	// The proxy's address may hold a password.
+	// Remove the proxy settings from the image, because the proxy's address may contain a password.
 	direct := &desired.State{Machine: &agentv1.MachineComponent{Os: s.Machine.GetOs()}}
 	return leftOut, o.apply(ctx, proxy.New(direct, h)...)
 }
 
 // apply converges resources in their order.
-func (o *oven) apply(ctx context.Context, resources ...converge.Resource) error {
+func (o *installer) apply(ctx context.Context, resources ...converge.Resource) error {
 	ordered, err := converge.Order(resources)
 	if err != nil {
 		return err
 	}
 	for _, r := range ordered {
 		err := applyOnce(ctx, r)
-		for try := 1; try < tries && errs.Is(err, errs.Unavailable) && times.Sleep(ctx, time.Second<<try); try++ {
+		for try := 1; try < maxAttempts && errs.Is(err, errs.Unavailable) && times.Sleep(ctx, time.Second<<try); try++ {
 			err = applyOnce(ctx, r)
 		}
 		if err != nil {
@@ -95,9 +98,9 @@ func applyOnce(ctx context.Context, r converge.Resource) error {
 	return r.Apply(ctx)
 }
 
-// installPackages runs the transaction that a pool's machine would, so that the accounts get the same IDs. It then takes out again the
-// packages that generated something, and returns them.
-func (o *oven) installPackages(ctx context.Context) (gone []string, err error) {
+// installPackages runs the same transaction as a pool's machine would, so that system accounts get the same IDs. It then purges the
+// packages that generated files, and returns their names.
+func (o *installer) installPackages(ctx context.Context) (gone []string, err error) {
 	if o.packages, err = pkg.NewBaking(ctx, o.state, o.host); err != nil {
 		return nil, err
 	}
@@ -107,7 +110,7 @@ func (o *oven) installPackages(ctx context.Context) (gone []string, err error) {
 	startsDaemons := func(r converge.Resource) bool { return strings.HasPrefix(r.Name(), "daemon/") }
 	stop := follow(filepath.Join(o.host.Root, dpkgLog))
 	err = o.apply(ctx, slices.DeleteFunc(slices.Concat(pkg.New(o.state, o.host), locale.New(o.state, o.host)), startsDaemons)...)
-	noted := stop()
+	logGrowth := stop()
 	if err != nil {
 		return nil, err
 	}
@@ -115,25 +118,25 @@ func (o *oven) installPackages(ctx context.Context) (gone []string, err error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	// Only scripts generate files, and only new packages can be taken out.
-	turns := slices.DeleteFunc(newTimeline(string(log), noted), func(t turn) bool { return !o.packages.Scripted(t.name) })
-	found, gone, err := o.leaveOut(ctx, turns)
+	// Consider only new packages with maintainer scripts: only scripts generate files, and only new packages can be purged.
+	spans := slices.DeleteFunc(newTimeline(string(log), logGrowth), func(t span) bool { return !o.packages.Scripted(t.name) })
+	found, gone, err := o.leaveOut(ctx, spans)
 	if err != nil {
 		return nil, err
 	}
-	// A link that the base image has was there before its package was upgraded.
+	// Keep new units from starting at boot. A link that the base image already had is not new: its package was only upgraded.
 	links := slices.DeleteFunc(found.now.written(o.base, unix.S_IFLNK), func(name string) bool { return !bootLinks.match(name) || o.base.has(name) })
-	return gone, o.packages.HoldUnits(links)
+	return gone, o.packages.DeferUnits(links)
 }
 
-// leaveOut purges the packages that have generated files. It returns what is left of the installation, and all packages that are gone.
-func (o *oven) leaveOut(ctx context.Context, turns timeline) (found *survey, gone []string, err error) {
+// leaveOut purges the packages that generated files. It returns a survey of the remaining files, and the names of all purged packages.
+func (o *installer) leaveOut(ctx context.Context, spans timeline) (found *survey, gone []string, err error) {
 	if found, err = o.survey(ctx); err != nil {
 		return nil, nil, err
 	}
 	var makers []string
 	for _, name := range found.generated {
-		by := turns.at(found.now[name].born, found.now[name].changed)
+		by := spans.at(found.now[name].born, found.now[name].changed)
 		o.log.Info("a file was generated", "file", name, "by", by)
 		makers = append(makers, by...)
 	}
@@ -147,12 +150,12 @@ func (o *oven) leaveOut(ctx context.Context, turns timeline) (found *survey, gon
 		}
 	}
 	return found, gone, o.removeAbandoned(found, func(made time.Time) bool {
-		by := turns.at(made)
+		by := spans.at(made)
 		return len(by) > 0 && !slices.ContainsFunc(by, func(name string) bool { return !slices.Contains(gone, name) })
 	})
 }
 
-func (o *oven) survey(ctx context.Context) (*survey, error) {
+func (o *installer) survey(ctx context.Context) (*survey, error) {
 	digests, err := o.packages.Digests(ctx)
 	if err != nil {
 		return nil, err
@@ -160,9 +163,9 @@ func (o *oven) survey(ctx context.Context) (*survey, error) {
 	return newSurvey(o.host.Root, o.base, digests)
 }
 
-// removeAbandoned removes the data that purged packages keep, as databases do. It fails if any other generated file is left: without it,
-// the package that wrote it may not work.
-func (o *oven) removeAbandoned(found *survey, gone func(made time.Time) bool) error {
+// removeAbandoned deletes the data that purged packages left behind, as databases do. gone reports whether only purged packages were
+// being installed at a given time. Any other generated file is an error, because deleting it could break the package that wrote it.
+func (o *installer) removeAbandoned(found *survey, gone func(made time.Time) bool) error {
 	var left []string
 	for _, name := range found.generated {
 		if dir := found.abandoned(name, o.base, gone); dir == "" {

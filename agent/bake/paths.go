@@ -11,9 +11,10 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 )
 
-// A pattern is one of path.Match, and covers all below what it matches.
+// patterns is a list of patterns for path.Match.
 type patterns []string
 
+// cover reports whether name or one of its parent directories matches a pattern.
 func (p patterns) cover(name string) bool {
 	for ; name != "/"; name = path.Dir(name) {
 		if p.match(name) {
@@ -30,11 +31,11 @@ func (p patterns) match(name string) bool {
 	})
 }
 
-// unread are no part of the image, or are emptied anyway.
-var unread = patterns{"/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/log", "/snap", "/mnt", "/media"}
+// skippedDirs are not scanned, because they are not part of the image or are emptied anyway.
+var skippedDirs = patterns{"/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/log", "/snap", "/mnt", "/media"}
 
-// identity is removed. The next boot creates it again.
-var identity = patterns{
+// identityFiles are specific to one machine, and are removed from an image. The next boot creates them again.
+var identityFiles = patterns{
 	"/etc/ssh/ssh_host_*", "/var/lib/dbus/machine-id", "/var/lib/systemd/credential.secret",
 	"/var/lib/systemd/random-seed", "/var/lib/urandom/random-seed", "/var/lib/random-seed",
 	"/boot/loader/random-seed", "/boot/efi/loader/random-seed", "/efi/loader/random-seed",
@@ -46,7 +47,7 @@ var identity = patterns{
 	"/etc/netplan/50-cloud-init.yaml", "/etc/systemd/network/10-cloud-init-*.network", "/etc/network/interfaces.d/50-cloud-init*",
 	"/etc/NetworkManager/system-connections/cloud-init-*", "/etc/udev/rules.d/70-persistent-net.rules",
 	"/var/lib/waagent/*", "/var/lib/amazon/ssm/*", "/etc/google_instance_id",
-	// Leases, and the agent's note of the time servers, which may come from one.
+	// DHCP leases, and the agent's record of the time servers, which may come from a lease.
 	"/var/lib/provisionr-agent/had-no-chrony",
 	"/var/lib/dhcp/*", "/var/lib/dhclient/*", "/var/lib/dhcpcd/*", "/etc/dhcpcd.duid", "/var/lib/NetworkManager/*",
 	// The agent's tokens and units. Its program stays, and saves a download if the servers still have that version.
@@ -55,8 +56,8 @@ var identity = patterns{
 	"/etc/systemd/system/" + cloudinit.BootstrapUnit, "/etc/systemd/system/*.wants/" + cloudinit.BootstrapUnit,
 }
 
-// derived are written during an installation, and may be the same on all machines.
-var derived = patterns{
+// shareableFiles are generated while packages are installed, but can safely be the same on all machines.
+var shareableFiles = patterns{
 	// The records of package managers and of the agent. debconf keeps passwords in a file of their own.
 	"/var/lib/dpkg", "/var/lib/apt", "/var/cache/apt", "/var/lib/ucf", "/var/cache/debconf/config.dat*", "/var/cache/debconf/templates.dat*",
 	"/var/lib/rpm", "/usr/lib/sysimage", "/var/lib/dnf", "/var/cache/dnf", "/var/cache/libdnf5", "/etc/dnf/dnf.conf", "/var/lib/alternatives",
@@ -79,9 +80,9 @@ var derived = patterns{
 	"/usr/lib/*/gtk-*/*/immodules.cache",
 }
 
-// known reports whether a file needs no other explanation than its path.
-func known(name string) bool {
-	return strings.HasSuffix(name, ".pyc") || identity.cover(name) || derived.cover(name)
+// isKnownPath reports whether a generated file is harmless in an image, because it is either shareable or removed later.
+func isKnownPath(name string) bool {
+	return strings.HasSuffix(name, ".pyc") || identityFiles.cover(name) || shareableFiles.cover(name)
 }
 
 // bootLinks start units at boot.

@@ -29,14 +29,14 @@ type entry struct {
 	born, modified, changed time.Time
 }
 
-// tree has the entries below a root, by absolute path within it.
+// A tree is a snapshot of a file system's metadata. Its keys are absolute paths within the root.
 type tree map[string]entry
 
 func readTree(root string) (tree, error) {
 	t := tree{}
 	err := filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {
 		name := path.Join("/", strings.TrimPrefix(file, root))
-		if err == nil && d.IsDir() && unread.match(name) {
+		if err == nil && d.IsDir() && skippedDirs.match(name) {
 			return fs.SkipDir
 		}
 		var st unix.Statx_t
@@ -63,14 +63,15 @@ func (t tree) has(name string) bool { return t[name].kind != 0 }
 func (t tree) written(base tree, kind uint16) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(t)), func(name string) bool {
 		is, was := t[name], base[name]
-		return is.kind != kind || was.kind == kind && is.size == was.size && is.modified.Equal(was.modified)
+		unchanged := was.kind == kind && is.size == was.size && is.modified.Equal(was.modified)
+		return is.kind != kind || unchanged
 	})
 }
 
-// survey is what an installation has changed.
+// A survey classifies the files that installing packages wrote, to find any that an image must not contain, such as generated keys.
 type survey struct {
 	now tree
-	// packaged files have the content of a file in a package. generated ones have no explanation.
+	// packaged files have the same content as a file in a package. generated files are neither packaged nor at a known path.
 	packaged, generated []string
 }
 
@@ -91,7 +92,7 @@ func newSurvey(root string, base tree, digests map[string]bool) (*survey, error)
 			return nil, err
 		case packaged:
 			s.packaged = append(s.packaged, name)
-		case !known(name):
+		case !isKnownPath(name):
 			s.generated = append(s.generated, name)
 		}
 	}
@@ -110,8 +111,8 @@ func hasDigest(file string, digests map[string]bool) (bool, error) {
 	return digests[hex.EncodeToString(short.Sum(nil))] || digests[hex.EncodeToString(long.Sum(nil))], err
 }
 
-// abandoned returns the topmost directory above a file that is new, holds no packaged file, and was made by packages that are gone.
-// It returns "" if there is none.
+// abandoned returns the topmost new directory above a file that contains no packaged file and was created by purged packages, or "".
+// gone reports whether only purged packages were being installed at a given time.
 func (s *survey) abandoned(name string, base tree, gone func(made time.Time) bool) (top string) {
 	for dir := path.Dir(name); !base.has(dir); dir = path.Dir(dir) {
 		inside := func(file string) bool { return strings.HasPrefix(file, dir+"/") }

@@ -11,10 +11,11 @@ import (
 
 const (
 	dpkgLog = "/var/log/dpkg.log"
-	// lookEvery is how often the log's size is noted. Its own times have whole seconds, in which dpkg sets up a dozen packages.
-	lookEvery = 2 * time.Millisecond
-	// tick is how far the times of files can lag the clock.
-	tick = 10 * time.Millisecond
+	// pollInterval is how often the size of dpkg's log is sampled. The log's own timestamps are too coarse: they have whole seconds,
+	// and dpkg sets up a dozen packages in one.
+	pollInterval = 2 * time.Millisecond
+	// fileTimeLag is how far the times of files can lag the clock.
+	fileTimeLag = 10 * time.Millisecond
 )
 
 // growth says that a log grew to a size between two times.
@@ -23,12 +24,12 @@ type growth struct {
 	after, upTo time.Time
 }
 
-// follow notes how a file grows until the returned function is called.
+// follow samples a file's size until stop is called. stop returns the observed growth.
 func follow(file string) (stop func() []growth) {
 	var noted []growth
 	var size int64
 	var last time.Time
-	look := func() {
+	sample := func() {
 		began := time.Now()
 		if info, err := os.Stat(file); err == nil && info.Size() > size {
 			size = info.Size()
@@ -36,11 +37,11 @@ func follow(file string) (stop func() []growth) {
 		}
 		last = began
 	}
-	look()
+	sample()
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(done)
-		for ticks := time.Tick(lookEvery); ; look() {
+		for ticks := time.Tick(pollInterval); ; sample() {
 			select {
 			case <-quit:
 				return
@@ -51,22 +52,22 @@ func follow(file string) (stop func() []growth) {
 	return func() []growth {
 		close(quit)
 		<-done
-		look()
+		sample()
 		return noted
 	}
 }
 
-// turn is a time that includes one in which dpkg worked on a package.
-type turn struct {
+// A span is a period that contains the time during which dpkg worked on the named package.
+type span struct {
 	name        string
 	after, upTo time.Time
 }
 
-// timeline tells which packages may have written a file.
-type timeline []turn
+// A timeline records when dpkg worked on each package, so that a file's timestamps show which packages may have written it.
+type timeline []span
 
-// newTimeline reads lines such as "2026-01-02 03:04:05 configure ssl-cert:all 1.1.2 <none>" (dpkg(1), --log). The work on a package
-// lasts until the next line that is no status, or the last line.
+// newTimeline parses lines such as "2026-01-02 03:04:05 configure ssl-cert:all 1.1.2 <none>" (dpkg(1), --log), and dates them by when
+// the log grew to their offset. The work on a package lasts until the next line that is not a status, or until the last line.
 func newTimeline(log string, noted []growth) (t timeline) {
 	var offset int64
 	working := false
@@ -85,7 +86,7 @@ func newTimeline(log string, noted []growth) (t timeline) {
 		switch words[2] {
 		case "install", "upgrade", "configure", "trigproc":
 			name, _, _ := strings.Cut(words[3], ":")
-			t, working = append(t, turn{name, noted[0].after, noted[0].upTo}), true
+			t, working = append(t, span{name, noted[0].after, noted[0].upTo}), true
 		case "startup":
 			working = false
 		}
@@ -95,9 +96,9 @@ func newTimeline(log string, noted []growth) (t timeline) {
 
 // at returns, sorted, the packages that dpkg may have worked on at any of the times of a file.
 func (t timeline) at(times ...time.Time) (names []string) {
-	for _, turn := range t {
-		if slices.ContainsFunc(times, func(at time.Time) bool { return at.Add(tick).After(turn.after) && !at.After(turn.upTo) }) {
-			names = append(names, turn.name)
+	for _, s := range t {
+		if slices.ContainsFunc(times, func(at time.Time) bool { return at.Add(fileTimeLag).After(s.after) && !at.After(s.upTo) }) {
+			names = append(names, s.name)
 		}
 	}
 	slices.Sort(names)
