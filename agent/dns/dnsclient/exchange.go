@@ -48,6 +48,7 @@ func Exchange(ctx context.Context, network, server string, query []byte) ([]byte
 	return answer, nil
 }
 
+// exchange sends the query and reads until it gets the matching response. end is the offset at which the query's question ends.
 func exchange(conn *dns.Conn, udp bool, query []byte, end int) ([]byte, error) {
 	if _, err := conn.Write(query); err != nil {
 		return nil, err
@@ -56,7 +57,7 @@ func exchange(conn *dns.Conn, udp bool, query []byte, end int) ([]byte, error) {
 		switch answer, err := conn.ReadMsgHeader(nil); {
 		case err != nil && !errors.Is(err, dns.ErrShortRead):
 			return nil, err
-		case !answers(answer, query, end):
+		case !isResponseTo(answer, query, end):
 			if !udp {
 				return nil, errAnswer
 			}
@@ -78,12 +79,19 @@ func Cut(answer, query []byte) []byte {
 	return out
 }
 
-// answers reports whether a response matches a query's ID, opcode and question, ignoring ASCII case only (RFC 4343). The
+// isResponseTo reports whether a response matches a query's ID, opcode and question, ignoring ASCII case only (RFC 4343). The
 // question ends at offset end.
-func answers(answer, query []byte, end int) bool {
-	return len(answer) >= end && answer[0] == query[0] && answer[1] == query[1] && answer[2]&0x80 != 0 && answer[2]&0x78 == 0 &&
-		answer[4] == 0 && answer[5] == 1 &&
-		slices.EqualFunc(answer[headerSize:end], query[headerSize:end], func(a, b byte) bool { return lower(a) == lower(b) })
+func isResponseTo(answer, query []byte, end int) bool {
+	if len(answer) < end {
+		return false
+	}
+	sameID := answer[0] == query[0] && answer[1] == query[1]
+	isResponse := answer[2]&0x80 != 0 && answer[2]&0x78 == 0 // QR is set, and the opcode is QUERY.
+	hasOneQuestion := answer[4] == 0 && answer[5] == 1
+	if !sameID || !isResponse || !hasOneQuestion {
+		return false
+	}
+	return slices.EqualFunc(answer[headerSize:end], query[headerSize:end], func(a, b byte) bool { return lower(a) == lower(b) })
 }
 
 func lower(c byte) byte {

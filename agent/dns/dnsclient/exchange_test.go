@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// query asks for the addresses of a name.
+// query returns a packed query for the A records of a name.
 func query(t testing.TB, name string) []byte {
 	t.Helper()
 	q := dnsmessage.Message{
@@ -34,12 +34,12 @@ func query(t testing.TB, name string) []byte {
 	return octets
 }
 
-// answer says that there is no such name, with more octets behind it.
+// answer returns an NXDOMAIN response to the query, followed by the given number of padding bytes.
 func answer(query []byte, more int) []byte {
 	return append(zone.Failure(nil, query, zone.NameError), make([]byte, more)...)
 }
 
-// serve answers one query over a network with messages, one after the other, and returns where. It ends with the test.
+// serve starts a server that responds to one query with all the messages from replies, and returns its address.
 func serve(t *testing.T, network string, replies func(query []byte) [][]byte) string {
 	t.Helper()
 	done := make(chan struct{})
@@ -86,7 +86,7 @@ func serve(t *testing.T, network string, replies func(query []byte) [][]byte) st
 				return
 			}
 			for _, m := range replies(buf) {
-				// The client may go after the first.
+				// The client may disconnect after the first message.
 				_, _ = conn.Write(append(binary.BigEndian.AppendUint16(nil, uint16(len(m))), m...))
 			}
 		}()
@@ -98,8 +98,8 @@ func serve(t *testing.T, network string, replies func(query []byte) [][]byte) st
 	return address
 }
 
-// wrong are messages that do not answer a query.
-func wrong(query []byte) map[string][]byte {
+// mismatchedResponses returns messages that must not be accepted as the response to a query, by description.
+func mismatchedResponses(query []byte) map[string][]byte {
 	change := func(do func(m []byte)) []byte {
 		m := answer(query, 0)
 		do(m)
@@ -113,6 +113,7 @@ func wrong(query []byte) map[string][]byte {
 	}
 }
 
+// Exchange sends the query unchanged except for its ID, and accepts a response that spells the name in another case.
 func TestExchange(t *testing.T) {
 	sent := query(t, "web-1.example.")
 	for _, network := range []string{"udp", "tcp"} {
@@ -126,31 +127,32 @@ func TestExchange(t *testing.T) {
 		})
 		got, err := Exchange(t.Context(), network, address, sent)
 		if err != nil || got[3]&0xf != byte(zone.NameError) || !bytes.Contains(got, []byte("WEB-1")) {
-			t.Errorf("over %s: %x, %v", network, got, err)
+			t.Errorf("over %s: got %x, %v; want the server's NXDOMAIN", network, got, err)
 		}
 	}
 }
 
-// Over UDP what does not answer the question is passed over, over TCP it ends the exchange.
-func TestAnswersToOthers(t *testing.T) {
+// A message that does not match the query is ignored over UDP, and is an error over TCP.
+func TestMismatchedResponses(t *testing.T) {
 	sent := query(t, "web-1.example.")
 	address := serve(t, "udp", func(q []byte) (all [][]byte) {
-		for _, m := range wrong(q) {
+		for _, m := range mismatchedResponses(q) {
 			all = append(all, m)
 		}
 		return append(all, answer(q, 1))
 	})
 	if got, err := Exchange(t.Context(), "udp", address, sent); err != nil || len(got) != len(sent)+1 {
-		t.Errorf("%x, %v", got, err)
+		t.Errorf("got %x, %v; want the last message, which matches", got, err)
 	}
-	for name := range wrong(sent) {
-		address := serve(t, "tcp", func(q []byte) [][]byte { return [][]byte{wrong(q)[name], answer(q, 0)} })
+	for name := range mismatchedResponses(sent) {
+		address := serve(t, "tcp", func(q []byte) [][]byte { return [][]byte{mismatchedResponses(q)[name], answer(q, 0)} })
 		if got, err := Exchange(t.Context(), "tcp", address, sent); !errors.Is(err, errAnswer) {
-			t.Errorf("%s: %x, %v", name, got, err)
+			t.Errorf("%s: got %x, %v; want errAnswer", name, got, err)
 		}
 	}
 }
 
+// A UDP response above MaxUDP is replaced by an empty one with TC (0x02) set. AA (0x04) and RA (0x80) are preserved.
 func TestLargeAnswers(t *testing.T) {
 	sent := query(t, "web-1.example.")
 	for _, c := range []struct {
@@ -171,7 +173,7 @@ func TestLargeAnswers(t *testing.T) {
 	}
 }
 
-func TestExchangeEnds(t *testing.T) {
+func TestExchangeEndsWithItsContext(t *testing.T) {
 	sent := query(t, "web-1.example.")
 	for _, network := range []string{"udp", "tcp"} {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -195,29 +197,29 @@ func TestExchangeEnds(t *testing.T) {
 	}
 }
 
-func TestExchangeRefuses(t *testing.T) {
+func TestExchangeRejectsInvalidQueries(t *testing.T) {
 	sent := query(t, "web-1.example.")
 	for name, q := range map[string][]byte{"nothing": nil, "half a question": sent[:len(sent)-1], "an answer": answer(sent, 0)} {
 		if _, err := Exchange(t.Context(), "udp", "127.0.0.1:1", q); !errors.Is(err, errQuery) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want errQuery", name, err)
 		}
 	}
 }
 
-// What is taken for an answer has the whole question, and can be cut.
+// Cut turns any accepted response into a truncated response that still matches the query.
 func FuzzAnswers(f *testing.F) {
 	sent := query(f, "example.com.")
 	_, question := zone.Key(sent)
 	f.Add(answer(sent, 0))
 	f.Add(answer(sent, 11))
-	for _, m := range wrong(sent) {
+	for _, m := range mismatchedResponses(sent) {
 		f.Add(m)
 	}
 	f.Fuzz(func(t *testing.T, m []byte) {
-		if !answers(m, sent, headerSize+question) {
+		if !isResponseTo(m, sent, headerSize+question) {
 			return
 		}
-		if out := Cut(m, sent); len(out) != len(sent) || !answers(out, sent, headerSize+question) || out[2]&0x02 == 0 {
+		if out := Cut(m, sent); len(out) != len(sent) || !isResponseTo(out, sent, headerSize+question) || out[2]&0x02 == 0 {
 			t.Errorf("%x is cut to %x", m, out)
 		}
 	})
