@@ -11,8 +11,8 @@ const (
 	maxEntry  = 4096
 )
 
-// remember caches an answer with a short TTL and without its EDNS options, which are specific to a client. It skips truncated,
-// malformed and large answers.
+// remember caches an answer of the cluster's servers, to be served when none of them is reachable. It shortens the TTL and drops the
+// EDNS options, which are specific to a client. It skips truncated, malformed and large answers.
 func (s *Stub) remember(key string, answer []byte) {
 	m := dns.Msg{Compress: true}
 	if len(answer) > maxEntry || m.Unpack(answer) != nil || m.Truncated {

@@ -82,6 +82,7 @@ func mutated(random *rand.Rand, before *desired.State) *desired.State {
 	return &s
 }
 
+// After any sequence of random changes, updating the stub's local DNS records incrementally gives the same records as rebuilding them.
 func TestChangedReplicaEqualsAFreshOne(t *testing.T) {
 	seeds := uint64(8)
 	if !depth.Full() {
@@ -127,7 +128,7 @@ func TestAddressesOfANameAreBounded(t *testing.T) {
 	}
 }
 
-// peerChanges are what happens to one member of a pool.
+// peerChanges are the ways in which the tests change one member of a pool.
 var peerChanges = map[string]func(members []*agentv1.Member, at int) []*agentv1.Member{
 	"address": func(members []*agentv1.Member, at int) []*agentv1.Member {
 		members[at].Address = "10.88.255.1"
@@ -140,8 +141,8 @@ var peerChanges = map[string]func(members []*agentv1.Member, at int) []*agentv1.
 	"removal": func(members []*agentv1.Member, at int) []*agentv1.Member { return slices.Delete(members, at, at+1) },
 }
 
-// flipper returns a function that alternates a stub between a pool and the same with one member changed. That member is behind the shared
-// names, which is the dearest case.
+// flipper returns a function that switches a stub between two states that differ in one member. That member's address is among those
+// that the pool's own name resolves to, which is the most expensive case.
 func flipper(tb testing.TB, size int, change string) func() {
 	members := peers("web", size)
 	at, other := slices.Index(members, sharersOf(members)[0]), slices.Clone(members)
@@ -188,13 +189,13 @@ func BenchmarkPeersChange(b *testing.B) {
 
 func BenchmarkFirstState(b *testing.B) {
 	state := stateOf(peers("web", 10_000)...)
-	live := func() float64 {
+	heapBytes := func() float64 {
 		var m runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&m)
 		return float64(m.HeapAlloc)
 	}
-	before := live()
+	before := heapBytes()
 	var s *Stub
 	for b.Loop() {
 		s, _ = New(Config{Logger: slog.New(slog.DiscardHandler)})
@@ -202,7 +203,7 @@ func BenchmarkFirstState(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	b.ReportMetric((live()-before)/1024, "live-KB")
+	b.ReportMetric((heapBytes()-before)/1024, "live-KB")
 	runtime.KeepAlive(s)
 	runtime.KeepAlive(state)
 }

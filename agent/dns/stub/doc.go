@@ -1,5 +1,5 @@
 // Package stub is the machine's DNS stub resolver, for UDP and TCP. Programs ask the [Relay] on 127.0.0.62 port 53. It is a process of
-// its own, which passes their queries to the [Stub] in the agent, and stands in for an agent that is stopped or hung.
+// its own, which passes their queries to the [Stub] in the agent, and answers them itself if the agent is stopped or hung.
 //
 // The stub answers forward and reverse queries for its own pool, and for the pools that the desired state refers to, from that
 // state alone. It forwards other cluster names to the cluster's DNS servers and caches the answers for use when none is
@@ -10,5 +10,5 @@
 // fetch them.
 //
 // At most 256 queries are in flight: up to 192 to servers outside the cluster, and up to 16 for the same question, which
-// breaks forwarding loops. The cache holds 1024 answers of at most 4 KiB. An idle stub runs no timers.
+// breaks forwarding loops. The cache stores 1024 answers of at most 4 KiB. An idle stub runs no timers.
 package stub

@@ -22,15 +22,18 @@ const (
 	reverseTimeout = 4 * time.Second
 	// maxServers bounds how many servers are tried for one question, and so how long it takes.
 	maxServers = 5
-	// maxAlike is how many queries with one question may be in flight.
-	maxAlike = 16
+	// maxSameQuestion is how many queries with one question may be in flight.
+	maxSameQuestion = 16
 	// maxUpstream bounds the queries that wait for upstreams. The rest of [dnsserver.Config.MaxFallback], 256, is left for cluster names.
 	maxUpstream = 192
 	// staleTTL is the TTL of cached answers, in seconds (RFC 8767 section 5).
 	staleTTL = 30
 )
 
-// forward answers what the replica does not.
+// forward answers a query that the stub's local records (the replica) cannot. Names in the cluster's zones go to the cluster's DNS
+// servers, and all other names to the upstreams, which are the machine's original name servers.
+//
+// In this file, key is the query's cache key and question is the length of its question section, both from [zone.Key].
 func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 	key, question := zone.Key(query)
 	if key == "" {
@@ -59,7 +62,8 @@ func isReverse(query []byte) bool {
 	return err == nil && (dns.IsSubDomain("in-addr.arpa.", name) || dns.IsSubDomain("ip6.arpa.", name))
 }
 
-// askBoth asks the upstreams about an address that the cluster has no name for, because other hosts may share its reverse zones.
+// askBoth sends a reverse query to the cluster's servers and, if they have no name for the address, to the upstreams, because hosts
+// outside the cluster may share its reverse zones.
 func (s *Stub) askBoth(ctx context.Context, servers []netip.AddrPort, query []byte, key string, question int, tcp bool) []byte {
 	ours := zone.Failure(nil, query, zone.ServerFailure)
 	if !s.serversDown() || s.stale.Contains(key) {
@@ -76,8 +80,8 @@ func (s *Stub) askBoth(ctx context.Context, servers []netip.AddrPort, query []by
 	return ours
 }
 
-// serversDown reports whether the hold-down period lasts.
-func (s *Stub) serversDown() bool { return time.Now().UnixNano() < s.down.Load() }
+// serversDown reports whether the cluster's servers failed to answer within the last holdDown.
+func (s *Stub) serversDown() bool { return time.Now().UnixNano() < s.serversDownUntil.Load() }
 
 // askUpstreams queries the machine's original name servers.
 func (s *Stub) askUpstreams(ctx context.Context, query []byte, key string, question int, tcp bool) []byte {
@@ -91,10 +95,10 @@ func (s *Stub) askUpstreams(ctx context.Context, query []byte, key string, quest
 	}
 	answer, _ := s.upstreamCalls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, upstreams, query, tcp, s.cfg.UpstreamTimeout) })
 	if answer == nil {
-		s.health.note(upstreams, false)
+		s.health.record(upstreams, false)
 		return zone.Failure(nil, query, zone.ServerFailure)
 	}
-	s.health.note(upstreams, true)
+	s.health.record(upstreams, true)
 	return readdress(answer, query, question)
 }
 
@@ -108,11 +112,11 @@ func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query [
 	answer, asked := s.calls.do(query, key, tcp, func() []byte { return queryInOrder(ctx, servers, query, tcp, s.cfg.ServerTimeout) })
 	switch {
 	case answer != nil && conclusive(answer):
-		s.down.Store(0)
+		s.serversDownUntil.Store(0)
 		s.remember(key, answer)
 		return readdress(answer, query, question)
 	case answer == nil && asked && ctx.Err() == nil:
-		s.down.Store(time.Now().Add(holdDown).UnixNano())
+		s.serversDownUntil.Store(time.Now().Add(holdDown).UnixNano())
 	}
 	if cached := s.cachedAnswer(query, key, question, tcp); cached != nil {
 		return cached
@@ -131,7 +135,7 @@ func (s *Stub) cachedAnswer(query []byte, key string, question int, tcp bool) []
 		return nil
 	}
 	if hasCode(answer, zone.NameError) && s.snapshot.Load().replica.mayLackPeer(query) {
-		return zone.Failure(nil, query, zone.ServerFailure) // The member may have come since.
+		return zone.Failure(nil, query, zone.ServerFailure) // The machine may have joined since NXDOMAIN was cached.
 	}
 	var q zone.Query
 	if zone.Parse(query, &q); !tcp && len(answer) > q.Size() {
@@ -181,7 +185,7 @@ func readdress(answer, query []byte, question int) []byte {
 	return out
 }
 
-// calls are the questions in flight. Equal queries wait for one answer.
+// calls deduplicates the queries in flight, like singleflight, and counts them by question.
 type calls struct {
 	mu        sync.Mutex
 	running   map[string]*call
@@ -208,7 +212,7 @@ func (c *calls) do(query []byte, key string, tcp bool, ask func() []byte) (answe
 		<-running.done
 		return running.answer, true
 	}
-	if c.questions[name] >= maxAlike {
+	if c.questions[name] >= maxSameQuestion {
 		c.mu.Unlock()
 		return nil, false
 	}

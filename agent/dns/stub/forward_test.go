@@ -32,8 +32,8 @@ func unpacked(t testing.TB, octets []byte) *dns.Msg {
 	return m
 }
 
-// text answers with as many octets of text, and with the cookie that it is asked with.
-func text(octets int) func(*dns.Msg) *dns.Msg {
+// answerWithTXT returns a handler that responds with a TXT record of the given size, and echoes the query's EDNS options.
+func answerWithTXT(octets int) func(*dns.Msg) *dns.Msg {
 	return func(q *dns.Msg) *dns.Msg {
 		r := new(dns.Msg).SetReply(q)
 		r.Authoritative = true
@@ -49,22 +49,23 @@ func text(octets int) func(*dns.Msg) *dns.Msg {
 	}
 }
 
-// withCookie asks for text with room for so many octets.
+// withCookie returns a TXT query with the given EDNS buffer size and cookie.
 func withCookie(size uint16, cookie string) *dns.Msg {
 	q := new(dns.Msg).SetQuestion("db.p.internal.", dns.TypeTXT).SetEdns0(size, false)
 	q.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_COOKIE{Code: dns.EDNS0COOKIE, Cookie: cookie}}
 	return q
 }
 
-// TestRememberedForOthers: what is remembered holds nothing of the client that asked, and no more than another takes.
-func TestRememberedForOthers(t *testing.T) {
-	cluster := serve(t, text(1024))
+// When the servers are down, a cached answer is served without the first client's cookie, and truncated to the new client's buffer
+// size.
+func TestCachedAnswerIsAdaptedToEachClient(t *testing.T) {
+	cluster := serve(t, answerWithTXT(1024))
 	s, addr := start(t, nil)
-	set(t, s, cluster)
+	setState(t, s, cluster)
 	c := dns.Client{Net: "udp", Timeout: 5 * time.Second}
 	r, _, err := c.Exchange(withCookie(4096, "0123456789abcdef"), addr)
 	if err != nil || len(r.IsEdns0().Option) != 1 {
-		t.Fatal(r, err)
+		t.Fatalf("got %v, %v; want an answer with the cookie", r, err)
 	}
 	cluster.stop()
 	for _, network := range []string{"udp", "tcp"} {
@@ -76,24 +77,24 @@ func TestRememberedForOthers(t *testing.T) {
 			}
 			whole := network == "tcp" || size == 4096
 			if r.Truncated == whole || (len(r.Answer) == 1) != whole || !r.Authoritative || r.Rcode != dns.RcodeSuccess {
-				t.Errorf("over %s with %d octets: %v", network, size, r)
+				t.Errorf("over %s with %d octets: got %v, want a complete answer: %v", network, size, r, whole)
 			}
 			if opt := r.IsEdns0(); opt == nil || len(opt.Option) != 0 {
-				t.Errorf("over %s with %d octets: OPT record %v", network, size, opt)
+				t.Errorf("over %s with %d octets: OPT record %v, want one without options", network, size, opt)
 			}
 		}
 	}
-	// Signatures are another answer.
+	// A query for DNSSEC signatures does not match the cached answer.
 	q := withCookie(4096, "fedcba9876543210")
 	q.IsEdns0().SetDo()
 	if r, _, err := c.Exchange(q, addr); err != nil || r.Rcode != dns.RcodeServerFailure {
-		t.Error(r, err)
+		t.Errorf("got %v, %v; want SERVFAIL", r, err)
 	}
 }
 
-// TestTooLarge: an answer that is larger than what is given on over UDP says so.
+// An answer above dnsclient.MaxUDP is marked as truncated over UDP, and is complete over TCP.
 func TestTooLarge(t *testing.T) {
-	upstream := serve(t, text(dnsclient.MaxUDP+100))
+	upstream := serve(t, answerWithTXT(dnsclient.MaxUDP+100))
 	_, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
 	for network, whole := range map[string]bool{"udp": false, "tcp": true} {
 		c := dns.Client{Net: network, Timeout: 5 * time.Second}
@@ -104,36 +105,36 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestTooManyAlikeIsNotDown: questions that are cut off say nothing about the servers.
+// A query that is rejected because of maxSameQuestion must not mark the servers as down.
 func TestTooManyAlikeIsNotDown(t *testing.T) {
 	s, _ := start(t, nil)
-	cluster := serve(t, says("192.0.2.1"))
-	set(t, s, cluster)
+	cluster := serve(t, answerWith("192.0.2.1"))
+	setState(t, s, cluster)
 	query := packed(t, new(dns.Msg).SetQuestion("db-1.p.internal.", dns.TypeA))
 	key, _ := zone.Key(query)
-	s.calls.questions[key[:len(key)-1]] = maxAlike
+	s.calls.questions[key[:len(key)-1]] = maxSameQuestion
 	if got := summary(unpacked(t, s.forward(t.Context(), query, false))); got != "SERVFAIL" {
-		t.Error(got)
+		t.Errorf("got %s, want SERVFAIL", got)
 	}
-	if s.down.Load() != 0 || cluster.asked.Load() != 0 {
+	if s.serversDownUntil.Load() != 0 || cluster.asked.Load() != 0 {
 		t.Error("the servers count as down, or were asked")
 	}
 }
 
-// TestDeadUpstreams: queries that wait for upstreams leave room for the cluster's names, and further ones fail at once.
+// While maxUpstream queries wait for a hung upstream, further external queries fail immediately, but the cluster's names still resolve.
 func TestDeadUpstreams(t *testing.T) {
 	asked, released := make(chan struct{}, maxUpstream+1), make(chan struct{})
 	upstream := serve(t, func(q *dns.Msg) *dns.Msg {
 		asked <- struct{}{}
 		<-released
-		return says("192.0.2.2")(q)
+		return answerWith("192.0.2.2")(q)
 	})
-	cluster := serve(t, says("192.0.2.1"))
+	cluster := serve(t, answerWith("192.0.2.1"))
 	s, addr := start(t, func(c *Config) {
 		c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} }
 		c.UpstreamTimeout = time.Minute
 	})
-	set(t, s, cluster)
+	setState(t, s, cluster)
 	release := sync.OnceFunc(func() { close(released) })
 	t.Cleanup(release)
 	var waiting sync.WaitGroup
@@ -141,7 +142,7 @@ func TestDeadUpstreams(t *testing.T) {
 		query := packed(t, new(dns.Msg).SetQuestion(dns.Fqdn(strings.Repeat("a", 1+i%60)+"."+strings.Repeat("b", 1+i/60)), dns.TypeA))
 		waiting.Go(func() {
 			if got := summary(unpacked(t, s.forward(t.Context(), query, false))); got != "NOERROR 192.0.2.2" {
-				t.Error(got)
+				t.Errorf("got %s, want the upstream's answer", got)
 			}
 		})
 	}
@@ -156,17 +157,17 @@ func TestDeadUpstreams(t *testing.T) {
 	release()
 	waiting.Wait()
 	if got := summary(ask(t, "udp", addr, "example.com", dns.TypeA)); got != "NOERROR 192.0.2.2" || s.upstream.Load() != 0 {
-		t.Errorf("%s, %d wait", got, s.upstream.Load())
+		t.Errorf("got %s with %d queries waiting, want the upstream's answer and none", got, s.upstream.Load())
 	}
 }
 
-// TestWithoutOptions: a remembered answer loses the options of its OPT record, wherever that is, and nothing else.
+// Caching an answer removes the options of its OPT record, even if that is not the last record, and keeps all records.
 func TestWithoutOptions(t *testing.T) {
 	q := withCookie(4096, "0123456789abcdef")
-	r := says("192.0.2.1")(q)
+	r := answerWith("192.0.2.1")(q)
 	r.Ns = []dns.RR{&dns.NS{Hdr: dns.RR_Header{Name: "p.internal.", Rrtype: dns.TypeNS, Class: dns.ClassINET, Ttl: 5}, Ns: "ns.p.internal."}}
 	r.Compress = true
-	opt, s := q.IsEdns0(), caching(t)
+	opt, s := q.IsEdns0(), newIdleStub(t)
 	r.Extra = []dns.RR{opt, &dns.A{Hdr: dns.RR_Header{Name: "ns.p.internal.", Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.IPv4(10, 0, 0, 1).To4()}}
 	s.remember("key", packed(t, r))
 	got, _ := s.stale.Get("key")
@@ -176,20 +177,21 @@ func TestWithoutOptions(t *testing.T) {
 	}
 }
 
+// A reverse query that the cluster's servers cannot answer goes to the upstream, which is the site's own name server.
 func TestUnknownAddressesGoUpstream(t *testing.T) {
-	unknown := fails(dns.RcodeNameError)
+	unknown := failWith(dns.RcodeNameError)
 	for name, c := range map[string]struct {
 		cluster, upstream func(*dns.Msg) *dns.Msg
 		want              string
 	}{
-		"only the site knows it":         {unknown, says("192.0.2.2"), "NOERROR 192.0.2.2"},
-		"the servers are down":           {silent, says("192.0.2.2"), "NOERROR 192.0.2.2"},
+		"only the site knows it":         {unknown, answerWith("192.0.2.2"), "NOERROR 192.0.2.2"},
+		"the servers are down":           {silent, answerWith("192.0.2.2"), "NOERROR 192.0.2.2"},
 		"the site is down":               {unknown, silent, "NXDOMAIN"},
 		"the silent servers may know it": {silent, unknown, "SERVFAIL"},
 	} {
 		upstream := serve(t, c.upstream)
 		s, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
-		set(t, s, serve(t, c.cluster))
+		setState(t, s, serve(t, c.cluster))
 		for range 2 {
 			if got := summary(ask(t, "udp", addr, "77.0.88.10.IN-ADDR.arpa", dns.TypePTR)); got != c.want {
 				t.Errorf("%s: %s, want %s", name, got, c.want)

@@ -12,7 +12,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// names lists names with their records, of which each has at least one. A name occurs once for each of its sources.
+// names collects DNS names for the members (machines) of pools. Each entry has at least one record. A name occurs more than once if
+// several members or pools produce it.
 type names []zone.Change
 
 // addMember adds the forward and reverse names of a member, which may be nil.
@@ -30,7 +31,8 @@ func (n *names) addMember(m *agentv1.Member) error {
 	return nil
 }
 
-// addShared adds a pool's shared names. The desired state has only the aliases of the machine's own pool; others are forwarded.
+// addShared adds a pool's shared names: its own name and its aliases, which resolve to the addresses of sharers. The desired state has
+// the aliases of this machine's pool only, so queries for other aliases are forwarded.
 func (n *names) addShared(state *desired.State, pool string, sharers []*agentv1.Member) {
 	if len(sharers) == 0 {
 		return
@@ -70,7 +72,8 @@ func addresses(m *agentv1.Member) []netip.Addr {
 	return addrs
 }
 
-// sharersOf returns the ready members that a pool's shared names list, ranked as on the servers.
+// sharersOf returns the members whose addresses a pool's shared names list: the first zone.MaxShared ready members, ranked as on the
+// servers.
 func sharersOf(members []*agentv1.Member) (sharers []*agentv1.Member) {
 	worst := uint64(math.MaxUint64)
 	for _, m := range members {
@@ -86,7 +89,7 @@ func sharersOf(members []*agentv1.Member) (sharers []*agentv1.Member) {
 	return sharers
 }
 
-// shares reports whether a member is among the sharers, or belongs there.
+// shares reports whether a member is ready and ranks high enough to be one of the sharers.
 func shares(m *agentv1.Member, sharers []*agentv1.Member) bool {
 	return m.GetReady() && (len(sharers) < zone.MaxShared || byRank(m, sharers[len(sharers)-1]) <= 0)
 }

@@ -14,16 +14,16 @@ const (
 	rootTimeout = 500 * time.Millisecond
 )
 
-// upstreamHealth is what the forwarded queries have shown of the upstreams.
+// upstreamHealth tracks whether the upstreams (the machine's original name servers) answer forwarded queries.
 type upstreamHealth struct {
 	mu sync.Mutex
-	// everAnswered stays false in an isolated network, where silence is no outage.
+	// everAnswered stays false in an isolated network, where a lack of answers is not an outage.
 	everAnswered bool
 	// silent are the upstreams of the latest query, if none of them answered it.
 	silent []netip.AddrPort
 }
 
-func (h *upstreamHealth) note(upstreams []netip.AddrPort, answered bool) {
+func (h *upstreamHealth) record(upstreams []netip.AddrPort, answered bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if answered {
@@ -39,11 +39,11 @@ func (h *upstreamHealth) suspects() []netip.AddrPort {
 	return h.silent
 }
 
-// SilentUpstreams returns the upstreams if all of them have stopped answering. It sends a query only if the latest forwarded one got no
-// answer, because that may have been the fault of a single domain, or the outage may be over.
+// SilentUpstreams returns the upstreams if all of them have stopped answering. If the latest forwarded query got no answer, it first
+// confirms that with a probe, because a single domain may have been at fault, or the outage may be over.
 func (s *Stub) SilentUpstreams(ctx context.Context) []netip.AddrPort {
 	if suspects := s.health.suspects(); suspects != nil {
-		s.health.note(suspects, queryInOrder(ctx, suspects, []byte(rootQuery), false, rootTimeout) != nil)
+		s.health.record(suspects, queryInOrder(ctx, suspects, []byte(rootQuery), false, rootTimeout) != nil)
 	}
 	return s.health.suspects()
 }

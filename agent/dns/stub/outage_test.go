@@ -8,9 +8,10 @@ import (
 	"github.com/miekg/dns"
 )
 
+// An upstream is reported as silent only if it has answered before, failed the latest query, and also fails a probe for the root zone.
 func TestSilentUpstreams(t *testing.T) {
 	for name, c := range map[string]struct {
-		answered []string
+		answered []string // The names for which the upstream responds.
 		want     int
 	}{
 		"it stops answering":    {[]string{"first.example."}, 1},
@@ -25,7 +26,7 @@ func TestSilentUpstreams(t *testing.T) {
 				return new(dns.Msg).SetReply(q)
 			})
 			s, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
-			set(t, s)
+			setState(t, s)
 			ask(t, "udp", addr, "first.example.", dns.TypeA)
 			ask(t, "udp", addr, "second.example.", dns.TypeA)
 			if got := s.SilentUpstreams(t.Context()); len(got) != c.want {

@@ -13,7 +13,9 @@ import (
 // return soon, after passing any newer state to [Stub.Set]. Call OnMissingPeer before [Stub.Run].
 func (s *Stub) OnMissingPeer(awaitNames func()) { s.awaitNames = awaitNames }
 
-// mayLackPeer reports whether a query may be about a member that waits for the server's next batch. r may be nil.
+// mayLackPeer reports whether a query may be about a new machine of this pool that the agent does not know yet. That can happen only in
+// a large pool, whose new members the servers announce in batches. It applies to names such as web-123, and to reverse queries. r may
+// be nil.
 func (r *replica) mayLackPeer(query []byte) bool {
 	if r == nil {
 		return false
@@ -26,5 +28,5 @@ func (r *replica) mayLackPeer(query []byte) bool {
 	label, _, _ := strings.Cut(strings.ToLower(name), ".")
 	index, ofPool := strings.CutPrefix(label, pool+"-")
 	_, err := strconv.ParseUint(index, 10, 32)
-	return ofPool && err == nil || isReverse(query)
+	return (ofPool && err == nil) || isReverse(query)
 }

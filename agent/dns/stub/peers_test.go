@@ -11,6 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// setWeb gives the stub a desired state with a pool web of the given size, and with cluster as its DNS server.
 func setWeb(t *testing.T, s *Stub, size uint32, cluster *server) {
 	var members []*agentv1.Member
 	for i := uint32(1); i <= size; i++ {
@@ -22,9 +23,10 @@ func setWeb(t *testing.T, s *Stub, size uint32, cluster *server) {
 	}
 }
 
+// The stub knows 30 machines, and the lagging server knows none. A query for web-31 makes the stub fetch the newer state, and succeeds.
 func TestFirstLookupOfANewPeerSucceeds(t *testing.T) {
-	behind := serve(t, fails(dns.RcodeNameError))
-	s := caching(t)
+	behind := serve(t, failWith(dns.RcodeNameError))
+	s := newIdleStub(t)
 	s.cfg.Addr = netip.MustParseAddrPort("127.0.0.1:0")
 	s.OnMissingPeer(func() { setWeb(t, s, 31, behind) })
 	addr := run(t, s)
@@ -44,8 +46,10 @@ func TestFirstLookupOfANewPeerSucceeds(t *testing.T) {
 	}
 }
 
+// While the servers are down, a cached NXDOMAIN for a machine of a large pool becomes SERVFAIL, because the machine may have joined
+// since.
 func TestOldDenialOfAPeerIsNotRepeatedWithoutServers(t *testing.T) {
-	cluster := serve(t, fails(dns.RcodeNameError))
+	cluster := serve(t, failWith(dns.RcodeNameError))
 	s, addr := start(t, nil)
 	setWeb(t, s, 30, cluster)
 	ask(t, "udp", addr, "web-31.p.internal", dns.TypeA)

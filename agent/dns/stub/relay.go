@@ -13,19 +13,20 @@ import (
 )
 
 const (
-	// patience is how long the relay waits for the agent before it also looks for the answer itself.
-	patience = 250 * time.Millisecond
+	// hedgeDelay is how long the relay waits for the agent before it also looks for the answer itself.
+	hedgeDelay = 250 * time.Millisecond
 	// agentTimeout is how long the agent's answer is still accepted after that.
 	agentTimeout = 20 * time.Second
-	// freshTimeout is how long each server has to improve on an answer that the saved state can give.
+	// freshTimeout is how long to wait for each server when the saved state already has an answer, which may be outdated.
 	freshTimeout = 100 * time.Millisecond
 	// maxRelayed bounds the UDP queries in flight. Further ones are dropped.
 	maxRelayed = 2048
 )
 
-// Relay passes the machine's queries to the agent's stub, and answers them itself while the agent does not.
+// Relay is the DNS resolver that the machine's programs use. It runs in its own process, and passes queries to the stub in the agent.
+// If the agent is stopped or hung, the relay answers from the agent's saved state or by forwarding.
 type Relay struct {
-	// standby never listens. Its address is that of the agent's stub.
+	// standby resolves queries in place of the agent. It never listens: its configured address is that of the agent's stub.
 	standby *Stub
 	lookups sync.WaitGroup
 
@@ -58,7 +59,8 @@ func (r *Relay) Run(ctx context.Context, sockets dnsserver.Sockets) error {
 	return server.Run(ctx)
 }
 
-// answer returns the agent's answer, or the relay's own if that comes first. A hung agent looks like one that waits for a slow upstream.
+// answer sends a query to the agent and, if that fails or takes longer than hedgeDelay, also resolves it itself. It returns the first
+// answer. It races the two because it cannot tell a hung agent from an agent that is waiting for a slow upstream.
 func (r *Relay) answer(ctx context.Context, query []byte, tcp bool) []byte {
 	key, question := zone.Key(query)
 	if key == "" {
@@ -78,7 +80,7 @@ func (r *Relay) answer(ctx context.Context, query []byte, tcp bool) []byte {
 	var answer []byte
 	select {
 	case answer = <-answers:
-	case <-time.After(patience):
+	case <-time.After(hedgeDelay):
 	}
 	if answer != nil {
 		return answer
@@ -89,12 +91,13 @@ func (r *Relay) answer(ctx context.Context, query []byte, tcp bool) []byte {
 		answer = <-answers
 	}
 	if ctx.Err() != nil {
-		return nil // The client asks again, and reaches the next relay.
+		return nil // The relay is stopping. The client's retry reaches its successor.
 	}
 	return answer
 }
 
-// answerAlone answers as the agent would. The saved state grows old while the agent is away, so the servers' records come first.
+// answerAlone resolves a query without the agent. It prefers the servers' records, because the saved state ages while the agent is
+// down.
 func (r *Relay) answerAlone(ctx context.Context, query []byte, question int, tcp bool) []byte {
 	r.load()
 	w := r.standby.snapshot.Load()

@@ -19,15 +19,16 @@ const (
 	foreignOrigin = "arpa"
 )
 
-// errContested means that a change concerns a name that something unchanged may have too.
+// errContested means that an incremental update is impossible, because a changed name may also have records from an unchanged member.
 var errContested = errors.New("stub: a changed name has several sources")
 
-// replica holds the names of a desired state. It is immutable, and keeps no index of the members: the zones are the index.
+// A replica is the stub's local copy of the DNS records of the pools' members (machines) in a desired state. It is immutable, and needs
+// no index of the members besides its zones.
 type replica struct {
 	state *desired.State
 	// zones has a partial zone for each of the cluster's, and for foreignOrigin.
 	zones map[string]*zone.Zone
-	// sharers are, by pool, the members behind its shared names.
+	// sharers lists, for each pool, the members whose addresses the pool's own name and its aliases resolve to.
 	sharers map[string][]*agentv1.Member
 	// contested are the names with several sources, such as the reverse name of an address that two members claim. Servers avoid those.
 	contested map[string]bool
@@ -46,7 +47,8 @@ func newReplica(state *desired.State) (*replica, error) {
 	return empty.advance(state)
 }
 
-// with returns the replica of another state. It costs what differs, unless zones, aliases or a contested name do. r may be nil.
+// with returns the replica of another state. It normally processes only the members that differ, and rebuilds everything if the zones,
+// the aliases or a contested name have changed. r may be nil.
 func (r *replica) with(state *desired.State) (*replica, error) {
 	if r == nil || !sameLayout(r.state, state) {
 		return newReplica(state)
@@ -69,13 +71,13 @@ func (r *replica) advance(state *desired.State) (*replica, error) {
 	next := &replica{state: state, zones: maps.Clone(r.zones), sharers: map[string][]*agentv1.Member{}, contested: maps.Clone(r.contested)}
 	pools := slices.AppendSeq(slices.Collect(maps.Keys(r.state.Members)), maps.Keys(state.Members))
 	slices.Sort(pools) // An address that two members claim must always get the same PTR target.
-	var gone, come names
+	var removed, added names
 	for _, pool := range slices.Compact(pools) {
 		sharers := r.sharers[pool]
 		candidates := slices.Clone(sharers)
 		for was, is := range roster.Pairs(r.state.Members[pool], state.Members[pool]) {
 			if !roster.SameNames(was, is) {
-				if err := errors.Join(gone.addMember(was), come.addMember(is)); err != nil {
+				if err := errors.Join(removed.addMember(was), added.addMember(is)); err != nil {
 					return nil, err
 				}
 			} else if was.GetName() == is.GetName() && was.GetReady() == is.GetReady() {
@@ -92,30 +94,30 @@ func (r *replica) advance(state *desired.State) (*replica, error) {
 			if len(candidates) < len(sharers) {
 				candidates = state.Members[pool] // Any other member may move up.
 			}
-			gone.addShared(state, pool, sharers)
+			removed.addShared(state, pool, sharers)
 			sharers = sharersOf(candidates)
-			come.addShared(state, pool, sharers)
+			added.addShared(state, pool, sharers)
 		}
 		if len(sharers) > 0 {
 			next.sharers[pool] = sharers
 		}
 	}
-	if err := next.replace(gone, come); err != nil {
+	if err := next.replace(removed, added); err != nil {
 		return nil, err
 	}
 	return next, nil
 }
 
 // replace removes and adds names in a replica that is not published yet.
-func (r *replica) replace(gone, come names) error {
-	records := make(map[string][]zone.Record, len(come))
-	for _, c := range gone {
+func (r *replica) replace(removed, added names) error {
+	records := make(map[string][]zone.Record, len(added))
+	for _, c := range removed {
 		if r.contested[c.Name] {
 			return errContested
 		}
 		records[c.Name] = nil
 	}
-	for _, c := range come {
+	for _, c := range added {
 		earlier, known := records[c.Name]
 		if !known && r.has(c.Name) {
 			return errContested
@@ -126,7 +128,7 @@ func (r *replica) replace(gone, come names) error {
 				continue
 			}
 		}
-		// Like the servers, drop the addresses beyond what an answer can hold.
+		// Like the servers, drop the addresses beyond what an answer can contain.
 		records[c.Name] = append(earlier, c.Records[:min(len(c.Records), zone.MaxAddresses-len(earlier))]...)
 	}
 	changes := map[string][]zone.Change{}

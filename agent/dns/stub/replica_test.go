@@ -22,8 +22,8 @@ func stateOf(members ...*agentv1.Member) *desired.State {
 	}
 }
 
-// TestSharedNamesAreBounded: a pool's names have as many addresses as the servers give, those of the machines with the
-// lowest ranks, and fit the smallest answer.
+// A pool's name and aliases resolve to the same limited set of addresses as on the servers: those of the ready machines with the lowest
+// ranks. The answer fits into a UDP response without EDNS.
 func TestSharedNamesAreBounded(t *testing.T) {
 	var members []*agentv1.Member
 	for i := range uint32(60) {
@@ -58,8 +58,7 @@ func TestSharedNamesAreBounded(t *testing.T) {
 	}
 }
 
-// TestFurtherAddresses: a machine with addresses of two families has its names in both, and each points back, without any
-// server.
+// The stub itself answers A, AAAA and PTR queries for all of a machine's IPv4 and IPv6 addresses.
 func TestFurtherAddresses(t *testing.T) {
 	s, addr := start(t, nil)
 	err := s.Set(stateOf(
@@ -69,7 +68,7 @@ func TestFurtherAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	back := func(address string) string { return zone.ReverseName(netip.MustParseAddr(address)) }
+	reverseName := func(address string) string { return zone.ReverseName(netip.MustParseAddr(address)) }
 	for _, tt := range []struct {
 		ask  string
 		typ  uint16
@@ -80,9 +79,9 @@ func TestFurtherAddresses(t *testing.T) {
 		{"web-2.p.internal", dns.TypeAAAA, []string{"2001:db8::4"}},
 		{"web.p.internal", dns.TypeAAAA, []string{"fd00::2"}},
 		{"www.p.internal", dns.TypeAAAA, []string{"fd00::2"}},
-		{back("fd00::2"), dns.TypePTR, []string{"web-1.p.internal."}},
-		{back("10.88.0.3"), dns.TypePTR, []string{"web-1.p.internal."}},
-		{back("2001:db8::4"), dns.TypePTR, []string{"web-2.p.internal."}},
+		{reverseName("fd00::2"), dns.TypePTR, []string{"web-1.p.internal."}},
+		{reverseName("10.88.0.3"), dns.TypePTR, []string{"web-1.p.internal."}},
+		{reverseName("2001:db8::4"), dns.TypePTR, []string{"web-2.p.internal."}},
 	} {
 		var got []string
 		for _, rr := range ask(t, "udp", addr, tt.ask, tt.typ).Answer {

@@ -39,7 +39,7 @@ type Config struct {
 	// Logger is required.
 	Logger *slog.Logger
 	// ServerTimeout is how long each of the cluster's servers has to answer. Zero means 1 s. UpstreamTimeout is the same
-	// for upstreams, which must ask others in turn. Zero means 3 s.
+	// for upstreams, which may have to query other servers. Zero means 3 s.
 	ServerTimeout, UpstreamTimeout time.Duration
 }
 
@@ -47,12 +47,12 @@ type Config struct {
 type Stub struct {
 	cfg      Config
 	snapshot atomic.Pointer[snapshot]
-	// stale holds the servers' latest answers, which must not be changed.
+	// stale caches the servers' latest answers, for use while they are unreachable. The cached bytes must not be modified.
 	stale *lru.Cache[string, []byte]
-	// calls wait for the servers, and upstreamCalls for upstreams. A reverse query may go to both.
+	// calls are the queries in flight to the cluster's servers, and upstreamCalls those to upstreams. A reverse query may be in both.
 	calls, upstreamCalls calls
-	// down is the end of the hold-down period, in Unix nanoseconds.
-	down atomic.Int64
+	// serversDownUntil is the time, in Unix nanoseconds, until which cached answers are served without trying the servers.
+	serversDownUntil atomic.Int64
 	// upstream is how many queries wait for upstreams.
 	upstream atomic.Int64
 	health   upstreamHealth
@@ -63,10 +63,11 @@ type Stub struct {
 	server *dnsserver.Server
 }
 
-// snapshot holds the zones and servers of one desired state. It is immutable.
+// snapshot contains the zones and servers of one desired state. It is immutable.
 type snapshot struct {
 	replica *replica
-	// served are the replica's zones, and cluster those of them whose other names the servers know.
+	// served contains all zones with local records. cluster is the subset for which missing names are forwarded to the cluster's
+	// servers.
 	served, cluster *zone.Set
 	servers         []netip.AddrPort
 }
@@ -90,8 +91,8 @@ func New(cfg Config) (*Stub, error) {
 	return s, nil
 }
 
-// Set atomically replaces the stub's names and servers, at the cost of the members that differ from the previous state's. The stub keeps
-// the state, which must not change. An error leaves names and servers as they were.
+// Set atomically replaces the stub's names and servers. Its cost depends on how many members differ from the previous state. The stub
+// retains state, which the caller must not modify. After an error, nothing has changed.
 func (s *Stub) Set(state *desired.State) error {
 	r, err := s.snapshot.Load().replica.with(state)
 	if err != nil {
@@ -110,7 +111,7 @@ func (s *Stub) Set(state *desired.State) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.snapshot.Store(w)
-	s.down.Store(0)
+	s.serversDownUntil.Store(0)
 	if s.server != nil {
 		s.server.Use(w.served)
 	}

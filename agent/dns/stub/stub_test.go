@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// server is a DNS server on loopback that answers as it is told, and counts.
+// server is a fake DNS server on loopback, which counts the queries that it receives.
 type server struct {
 	addr  netip.AddrPort
 	asked atomic.Int64
@@ -69,8 +69,8 @@ func serve(t *testing.T, handle func(q *dns.Msg) *dns.Msg) *server {
 	return s
 }
 
-// says answers every A question with an address.
-func says(address string) func(*dns.Msg) *dns.Msg {
+// answerWith returns a handler that responds to every query with an A record for address.
+func answerWith(address string) func(*dns.Msg) *dns.Msg {
 	return func(q *dns.Msg) *dns.Msg {
 		r := new(dns.Msg).SetReply(q)
 		r.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: q.Question[0].Name, Rrtype: dns.TypeA, Class: dns.ClassINET, Ttl: 86400}, A: net.ParseIP(address)}}
@@ -78,7 +78,7 @@ func says(address string) func(*dns.Msg) *dns.Msg {
 	}
 }
 
-func fails(code int) func(*dns.Msg) *dns.Msg {
+func failWith(code int) func(*dns.Msg) *dns.Msg {
 	return func(q *dns.Msg) *dns.Msg { return new(dns.Msg).SetRcode(q, code) }
 }
 
@@ -128,7 +128,8 @@ func run(t *testing.T, s *Stub) string {
 	return ""
 }
 
-func set(t *testing.T, s *Stub, servers ...*server) {
+// setState gives the stub the desired state of the machine zk-1, with the given servers as the cluster's DNS servers.
+func setState(t *testing.T, s *Stub, servers ...*server) {
 	t.Helper()
 	var addrs []string
 	for _, server := range servers {
@@ -166,7 +167,7 @@ func ask(t *testing.T, network, addr, name string, typ uint16) *dns.Msg {
 	return r
 }
 
-// summary is code, then data.
+// summary returns a response's code followed by the data of its answers, such as "NOERROR 10.88.0.2".
 func summary(r *dns.Msg) string {
 	out := []string{dns.RcodeToString[r.Rcode]}
 	for _, rr := range r.Answer {
@@ -175,20 +176,21 @@ func summary(r *dns.Msg) string {
 	return strings.Join(out, " ")
 }
 
+// The stub answers for the machines in its desired state itself, forwards other cluster names to the cluster, and the rest upstream.
 func TestStub(t *testing.T) {
-	cluster, upstream := serve(t, says("192.0.2.1")), serve(t, says("192.0.2.2"))
+	cluster, upstream := serve(t, answerWith("192.0.2.1")), serve(t, answerWith("192.0.2.2"))
 	s, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
-	set(t, s, cluster)
+	setState(t, s, cluster)
 	tests := []struct {
 		name, ask string
 		typ       uint16
 		want      string
-		from      *server
+		from      *server // The server that must be queried, or nil for a local answer.
 	}{
 		{"own name", "zk-1.p.internal", dns.TypeA, "NOERROR 10.88.0.2", nil},
 		{"any case", "ZK-2.P.internal", dns.TypeA, "NOERROR 10.88.0.3", nil},
 		{"no such data", "zk-1.p.internal", dns.TypeAAAA, "NOERROR", nil},
-		{"back", "3.0.88.10.in-addr.arpa", dns.TypePTR, "NOERROR zk-2.p.internal.", nil},
+		{"reverse", "3.0.88.10.in-addr.arpa", dns.TypePTR, "NOERROR zk-2.p.internal.", nil},
 		{"ready members of the pool", "zk.p.internal", dns.TypeA, "NOERROR 10.88.0.2", nil},
 		{"alias", "quorum.p.internal", dns.TypeA, "NOERROR 10.88.0.2", nil},
 		{"referenced pool", "web-1.p.internal", dns.TypeA, "NOERROR 10.88.0.9", nil},
@@ -197,7 +199,7 @@ func TestStub(t *testing.T) {
 		{"rest of the zone", "db-1.p.internal", dns.TypeA, "NOERROR 192.0.2.1", cluster},
 		{"rest of the reverse zone", "77.0.88.10.in-addr.arpa", dns.TypeA, "NOERROR 192.0.2.1", cluster},
 		{"elsewhere", "example.com", dns.TypeA, "NOERROR 192.0.2.2", upstream},
-		{"back from somebody else's reverse zone", "66.0.99.10.in-addr.arpa", dns.TypePTR, "NOERROR edge-1.p.internal.", nil},
+		{"member in somebody else's reverse zone", "66.0.99.10.in-addr.arpa", dns.TypePTR, "NOERROR edge-1.p.internal.", nil},
 		{"the neighbour there", "67.0.99.10.in-addr.arpa", dns.TypePTR, "NOERROR 192.0.2.2", upstream},
 		{"other reverse zone", "1.1.88.10.in-addr.arpa", dns.TypeA, "NOERROR 192.0.2.2", upstream},
 	}
@@ -223,27 +225,28 @@ func TestStub(t *testing.T) {
 }
 
 func TestServersAreTriedInTurn(t *testing.T) {
-	good := serve(t, says("192.0.2.1"))
+	good := serve(t, answerWith("192.0.2.1"))
 	s, addr := start(t, nil)
-	set(t, s, serve(t, silent), serve(t, fails(dns.RcodeRefused)), serve(t, fails(dns.RcodeServerFailure)), good)
+	setState(t, s, serve(t, silent), serve(t, failWith(dns.RcodeRefused)), serve(t, failWith(dns.RcodeServerFailure)), good)
 	if got := summary(ask(t, "udp", addr, "db-1.p.internal", dns.TypeA)); got != "NOERROR 192.0.2.1" {
-		t.Error(got)
+		t.Errorf("got %s, want the last server's answer", got)
 	}
 }
 
+// When all servers are down, the stub serves cached answers with a short TTL, and still answers from its desired state.
 func TestAllServersDead(t *testing.T) {
-	cluster := serve(t, says("192.0.2.1"))
+	cluster := serve(t, answerWith("192.0.2.1"))
 	s, addr := start(t, nil)
-	set(t, s, cluster)
+	setState(t, s, cluster)
 	ask(t, "udp", addr, "db-1.p.internal", dns.TypeA)
 	cluster.stop()
 	for _, name := range []string{"db-1.p.internal", "DB-1.p.internal"} {
 		r := ask(t, "udp", addr, name, dns.TypeA)
 		if got := summary(r); got != "NOERROR 192.0.2.1" {
-			t.Errorf("remembered: %s", got)
+			t.Errorf("got %s, want the cached answer", got)
 		}
 		if ttl := r.Answer[0].Header().Ttl; ttl != staleTTL {
-			t.Errorf("ttl %d", ttl)
+			t.Errorf("TTL = %d, want %d", ttl, staleTTL)
 		}
 	}
 	for name, want := range map[string]string{"db-2.p.internal": "SERVFAIL", "zk-2.p.internal": "NOERROR 10.88.0.3", "3.0.88.10.in-addr.arpa": "NOERROR"} {
@@ -257,23 +260,23 @@ func TestUpstreams(t *testing.T) {
 	t.Run("none", func(t *testing.T) {
 		s, addr := start(t, nil)
 		if got := summary(ask(t, "udp", addr, "example.com", dns.TypeA)); got != "REFUSED" {
-			t.Error(got)
+			t.Errorf("got %s, want REFUSED", got)
 		}
-		set(t, s)
+		setState(t, s)
 		if got := summary(ask(t, "udp", addr, "example.com", dns.TypeA)); got != "REFUSED" {
-			t.Error(got)
+			t.Errorf("got %s, want REFUSED", got)
 		}
 	})
 	t.Run("dead", func(t *testing.T) {
 		dead := serve(t, silent)
 		_, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{dead.addr} } })
 		if got := summary(ask(t, "udp", addr, "example.com", dns.TypeA)); got != "SERVFAIL" {
-			t.Error(got)
+			t.Errorf("got %s, want SERVFAIL", got)
 		}
 	})
 }
 
-// TestLoop: an upstream that asks the stub in turn gets no further, and the stub lives.
+// If the stub is its own upstream, the forwarding loop ends with SERVFAIL.
 func TestLoop(t *testing.T) {
 	var self atomic.Pointer[netip.AddrPort]
 	_, addr := start(t, func(c *Config) {
@@ -282,11 +285,11 @@ func TestLoop(t *testing.T) {
 	own := netip.MustParseAddrPort(addr)
 	self.Store(&own)
 	if got := summary(ask(t, "udp", addr, "example.com", dns.TypeA)); got != "SERVFAIL" {
-		t.Error(got)
+		t.Errorf("got %s, want SERVFAIL", got)
 	}
 }
 
-// TestOneQuestionIsAskedOnce: equal queries at one time cost the servers one, and too many that differ are cut off.
+// Identical concurrent queries are forwarded once. Different queries with the same question are limited to maxSameQuestion.
 func TestOneQuestionIsAskedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCalls()
@@ -301,9 +304,9 @@ func TestOneQuestionIsAskedOnce(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := asked.Load(); n != 1 {
-			t.Errorf("asked %d times", n)
+			t.Errorf("asked %d times, want once", n)
 		}
-		for i := range 2 * maxAlike {
+		for i := range 2 * maxSameQuestion {
 			go func() {
 				if _, asked := c.do([]byte{0, 0, 2, byte(i)}, "question", false, ask); !asked {
 					cut.Add(1)
@@ -313,7 +316,7 @@ func TestOneQuestionIsAskedOnce(t *testing.T) {
 		synctest.Wait()
 		close(release)
 		synctest.Wait()
-		if asked.Load() != maxAlike || cut.Load() != maxAlike+1 {
+		if asked.Load() != maxSameQuestion || cut.Load() != maxSameQuestion+1 {
 			t.Errorf("asked %d times, cut off %d", asked.Load(), cut.Load())
 		}
 		if len(c.running)+len(c.questions) != 0 {
@@ -327,11 +330,11 @@ func TestRunsAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	set(t, s)
+	setState(t, s)
 	for range 2 {
 		t.Run("run", func(t *testing.T) {
 			if got := summary(ask(t, "udp", run(t, s), "zk-1.p.internal", dns.TypeA)); got != "NOERROR 10.88.0.2" {
-				t.Error(got)
+				t.Errorf("got %s, want NOERROR 10.88.0.2", got)
 			}
 		})
 	}
@@ -344,8 +347,8 @@ func TestParseUpstreams(t *testing.T) {
 	}
 }
 
-// caching returns a stub that does not run.
-func caching(t *testing.T) *Stub {
+// newIdleStub returns a stub that does not run.
+func newIdleStub(t *testing.T) *Stub {
 	t.Helper()
 	s, err := New(Config{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -355,7 +358,7 @@ func caching(t *testing.T) *Stub {
 }
 
 func TestCacheIsBounded(t *testing.T) {
-	s := caching(t)
+	s := newIdleStub(t)
 	query, err := new(dns.Msg).SetQuestion("a.", dns.TypeA).Pack()
 	if err != nil {
 		t.Fatal(err)
@@ -365,7 +368,7 @@ func TestCacheIsBounded(t *testing.T) {
 		s.remember(fmt.Sprint(i), answer)
 	}
 	if s.stale.Len() != maxCached || s.stale.Contains("0") || !s.stale.Contains(fmt.Sprint(maxCached)) {
-		t.Errorf("%d entries", s.stale.Len())
+		t.Errorf("the cache has %d entries, want the newest %d", s.stale.Len(), maxCached)
 	}
 	s.remember("large", slices.Concat(answer, make([]byte, maxEntry)))
 	if s.stale.Contains("large") {
@@ -373,7 +376,7 @@ func TestCacheIsBounded(t *testing.T) {
 	}
 }
 
-// FuzzAnswers: whatever a server says behind the question that it was asked is given on, and remembered if it can be.
+// Whatever bytes follow the question in a server's response, caching and forwarding it do not panic or change its length.
 func FuzzAnswers(f *testing.F) {
 	query, err := new(dns.Msg).SetQuestion("example.com.", dns.TypeA).Pack()
 	if err != nil {
@@ -383,14 +386,14 @@ func FuzzAnswers(f *testing.F) {
 	end := headerSize + question
 	add := func(answer []byte) { f.Add(answer[2], answer[3], answer[6:headerSize], answer[end:]) }
 	add(zone.Failure(nil, query, zone.NameError))
-	answer := says("192.0.2.1")(unpacked(f, query)).SetEdns0(1232, false)
+	answer := answerWith("192.0.2.1")(unpacked(f, query)).SetEdns0(1232, false)
 	answer.IsEdns0().Option = []dns.EDNS0{&dns.EDNS0_COOKIE{Code: dns.EDNS0COOKIE, Cookie: "0123456789abcdef"}}
 	add(packed(f, answer))
 	f.Fuzz(func(t *testing.T, flags, code byte, counts, records []byte) {
 		answer := append(slices.Clone(query[:end]), records...)
 		answer[2], answer[3] = flags|0x80, code
 		copy(answer[6:headerSize], counts)
-		s := caching(t)
+		s := newIdleStub(t)
 		s.remember(key, answer)
 		if cached, ok := s.stale.Get(key); ok {
 			readdress(cached, query, question)
