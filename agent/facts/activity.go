@@ -23,8 +23,8 @@ const (
 	cgroup = "/sys/fs/cgroup/"
 	// tick is the unit of times in /proc: USER_HZ is 100 on all supported architectures.
 	tick = 10 * time.Millisecond
-	// CPU use is the average since the previous measurement, if that is from minWindow to maxWindow old. A newer one is repeated.
-	// Without one, the CPUs are watched for firstWindow.
+	// CPU use is averaged since the previous sample, if that sample is between minWindow and maxWindow old. If it is newer, the
+	// previous result is reused. If it is older or missing, two samples are taken firstWindow apart.
 	firstWindow = 100 * time.Millisecond
 	minWindow   = time.Second
 	maxWindow   = 30 * time.Second
@@ -33,10 +33,10 @@ const (
 	servicesTimeout = time.Second
 )
 
-// Activity measures what a machine is doing. It costs nothing while nobody asks. The zero value is ready for use.
+// Activity measures a machine's resource usage on demand, without any background work. The zero value is ready for use.
 type Activity struct {
 	mu sync.Mutex
-	// spent is the CPU time that was used until at, and busy the number of CPUs that were in use just before.
+	// The previous sample: its time, the total CPU time used until then, and the resulting average number of busy CPUs.
 	at    time.Time
 	spent time.Duration
 	busy  float64
@@ -45,7 +45,7 @@ type Activity struct {
 // Measure is like the function [Measure], and adds CPU use, uptime and services. In a container it counts only the container.
 func (a *Activity) Measure(ctx context.Context, h *host.Host, services []*agentv1.Service) *agentv1.Measurement {
 	m := Measure(h)
-	// The kernel's own root has no type.
+	// Only non-root cgroups have cgroup.type, so if the file exists here, this is a container.
 	contained := read(h, cgroup+"cgroup.type") != ""
 	if contained {
 		containerMemory(h, m)
@@ -90,7 +90,8 @@ func (a *Activity) busyCPUs(h *host.Host, contained bool) (busy float64, ok bool
 	}
 	spent, ok := cpuTime(h, contained)
 	if ok {
-		a.at, a.spent, a.busy = time.Now(), spent, max(0, float64(spent-a.spent)/float64(time.Since(a.at)))
+		a.busy = max(0, float64(spent-a.spent)/float64(time.Since(a.at)))
+		a.at, a.spent = time.Now(), spent
 	}
 	return a.busy, ok
 }
@@ -98,7 +99,7 @@ func (a *Activity) busyCPUs(h *host.Host, contained bool) (busy float64, ok bool
 // cpuTime returns the time that all CPUs together have worked (proc_stat(5)).
 func cpuTime(h *host.Host, contained bool) (time.Duration, bool) {
 	if contained {
-		micros, ok := keyed(read(h, cgroup+"cpu.stat"), "usage_usec")
+		micros, ok := cgroupStat(read(h, cgroup+"cpu.stat"), "usage_usec")
 		return time.Duration(micros) * time.Microsecond, ok
 	}
 	var user, nice, system, idle, iowait, irq, softirq time.Duration
@@ -115,7 +116,7 @@ func containerMemory(h *host.Host, m *agentv1.Measurement) {
 	if err == nil {
 		stat := read(h, cgroup+"memory.stat")
 		for _, cache := range []string{"active_file", "inactive_file", "slab_reclaimable"} {
-			n, _ := keyed(stat, cache)
+			n, _ := cgroupStat(stat, cache)
 			used -= min(used, n)
 		}
 	} else { // The host has given the container no memory controller, so its processes are added up.
@@ -127,8 +128,8 @@ func containerMemory(h *host.Host, m *agentv1.Measurement) {
 	m.MemoryAvailableBytes = m.MemoryBytes - min(used, m.MemoryBytes)
 }
 
-// keyed returns a value of a cgroup's file with lines of a key and a number.
-func keyed(content, key string) (uint64, bool) {
+// cgroupStat returns the value of key in a cgroup file whose lines have the form "key number".
+func cgroupStat(content, key string) (uint64, bool) {
 	for line := range strings.Lines(content) {
 		if value, ok := strings.CutPrefix(strings.TrimSpace(line), key+" "); ok {
 			n, err := strconv.ParseUint(value, 10, 64)

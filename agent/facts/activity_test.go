@@ -25,6 +25,8 @@ func (f files) write(t *testing.T, root string) {
 	}
 }
 
+// In a container, Measure reports the container's CPU and memory instead of the host's. The files in after are written between its two
+// CPU samples. A second call reuses the result without waiting.
 func TestActivityCountsOnlyTheMachine(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, after files
@@ -79,12 +81,13 @@ func (hungUnits) Inspect(ctx context.Context, name string) (host.Detail, error) 
 	return host.Detail{}, ctx.Err()
 }
 
+// Values that cannot be read stay empty, a service is "unknown" if systemd hangs, and template units are skipped.
 func TestActivityGuessesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		services := []*agentv1.Service{{Name: "a.service"}, {Name: "template@.service"}, {Name: "b.service"}}
 		m := new(Activity).Measure(t.Context(), &host.Host{Root: t.TempDir(), Units: hungUnits{}}, services)
 		if m.CpuBusy != nil || m.UptimeSeconds != 0 || len(m.Services) != 2 || m.Services[0].State != "failed" || m.Services[1].State != "unknown" {
-			t.Errorf("measurement %v", m)
+			t.Errorf("got %v, want no CPU use or uptime, and services in the states failed and unknown", m)
 		}
 	})
 }

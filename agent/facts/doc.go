@@ -1,5 +1,5 @@
 // Package facts collects what the agent reports about its machine. It only reads files, so it can run after every full
 // check.
 //
-// Below it, package hardware answers templates, and reclaim waits for a cloud's notice to a spot machine.
+// Its subpackage hardware provides values for templates, and reclaim waits for a cloud's notice that it will take back a spot machine.
 package facts

@@ -44,12 +44,12 @@ func TestCollect(t *testing.T) {
 		t.Error(diff)
 	}
 	if got.Kernel == "" || strings.ContainsRune(got.Kernel, 0) {
-		t.Errorf("kernel %q", got.Kernel)
+		t.Errorf("kernel = %q, want a release without NUL bytes", got.Kernel)
 	}
 }
 
 func TestNothingToFind(t *testing.T) {
 	if f := facts.Collect(&host.Host{Root: t.TempDir()}); f.OsRelease != "" || f.SshHostKeys != nil || f.RebootRequired != "" || f.VpnPublicKey != "" {
-		t.Errorf("%v", f)
+		t.Errorf("got %v for an empty root, want empty facts", f)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Changes up to these sizes are never reported, so that a nearly full disk does not cause a report at every look.
+// Changes up to these sizes are never reported, so that a nearly full disk does not cause a report at every check.
 const (
 	minBytes  = 1 << 20
 	minInodes = 64
@@ -48,7 +48,8 @@ func usage(h *host.Host, paths []string) (list []*agentv1.FilesystemUsage) {
 	return list
 }
 
-// Moved reports whether usage has changed enough to be reported again. Every report of facts is an entry in the servers' log.
+// Moved reports whether usage has changed enough to be reported again. Small changes are ignored because every report adds an entry to
+// the servers' Raft log.
 func Moved(reported, now []*agentv1.FilesystemUsage) bool {
 	return !slices.EqualFunc(reported, now, func(was, is *agentv1.FilesystemUsage) bool {
 		// XFS and ZFS derive their totals from the free space, so those are not compared exactly either.

@@ -20,6 +20,6 @@ func TestMeasure(t *testing.T) {
 	}
 	m := Measure(&host.Host{Root: root})
 	if m.Load != 1.5 || m.MemoryBytes != 8192 || m.MemoryAvailableBytes != 2048 || len(m.Filesystems) != 2 || m.Filesystems[1].Path != "/my data" {
-		t.Errorf("measurement %v", m)
+		t.Errorf("got %v, want load 1.5, 2048 of 8192 bytes available, and the file systems / and /my data", m)
 	}
 }
