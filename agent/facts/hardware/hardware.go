@@ -1,7 +1,7 @@
-// Package hardware tells templates the CPUs, memory and network interface of the machine.
+// Package hardware provides the machine's CPU count, memory and network interface to the templates in a manifest.
 //
-// An answer changes only when the machine does, because a new one rewrites files and restarts services. For the same reason, what
-// cannot be read is an error and never a guess.
+// A value changes only when the machine really does, because a new value rewrites files and restarts services. For the same reason, a
+// value that cannot be read is an error and is never guessed.
 package hardware
 
 import (
@@ -17,7 +17,7 @@ import (
 const (
 	// cgroup is the root of the machine's hierarchy, which has limits only in a container (cgroup-v2.rst of Linux).
 	cgroup = "/sys/fs/cgroup/"
-	// memoryRecord holds the memory that templates were last told, in MiB.
+	// memoryRecord is the file with the memory size that templates last received, in MiB.
 	memoryRecord = "/var/lib/provisionr-agent/memory"
 	// A change of less than one part in memoryTolerance is ignored. The kernel reserves a different amount at each boot.
 	memoryTolerance = 16
@@ -64,8 +64,8 @@ func (m Machine) MemoryMiB() (int, error) {
 	if limit, err := strconv.Atoi(m.read(cgroup + "memory.max")); err == nil && limit>>20 < mib {
 		return limit >> 20, nil
 	}
-	if told, err := strconv.Atoi(m.read(memoryRecord)); err == nil && max(told-mib, mib-told) < told/memoryTolerance {
-		return told, nil
+	if recorded, err := strconv.Atoi(m.read(memoryRecord)); err == nil && max(recorded-mib, mib-recorded) < recorded/memoryTolerance {
+		return recorded, nil
 	}
 	if err := m.Host.WriteFile(memoryRecord, []byte(strconv.Itoa(mib)), host.Attributes{Mode: 0o644}); err != nil {
 		return 0, fmt.Errorf("cannot record the size of the memory: %w", err)

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
+// Each step writes one file, and expects "CPUs error MiB error". Container limits apply, but a small change of the memory is ignored.
 func TestAnswersFollowOnlyRealChanges(t *testing.T) {
 	h := &host.Host{Root: t.TempDir()}
 	write := func(name, content string) {
