@@ -13,7 +13,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// ec2 follows the Amazon EC2 User Guide, "Spot Instance interruption notices" and "Use the Instance Metadata Service" (IMDSv2).
+// ec2 polls AWS for the notice that a spot machine will be reclaimed. It follows the Amazon EC2 User Guide, "Spot Instance interruption
+// notices" and "Use the Instance Metadata Service" (IMDSv2).
 type ec2 struct{ token string }
 
 func (e *ec2) ask(ctx context.Context, c *client) (*agentv1.Reclaim, error) {
@@ -45,11 +46,11 @@ func instanceAction(body []byte) (*agentv1.Reclaim, error) {
 	if !slices.Contains([]string{"terminate", "stop", "hibernate"}, notice.Action) {
 		return nil, fmt.Errorf("cannot read the instance action: %.64q is unknown", notice.Action)
 	}
-	return &agentv1.Reclaim{At: seconds(time.RFC3339, notice.Time), Message: "the instance action is " + notice.Action}, nil
+	return &agentv1.Reclaim{At: unixSeconds(time.RFC3339, notice.Time), Message: "the instance action is " + notice.Action}, nil
 }
 
-// seconds returns a time as Reclaim.at has it. One that cannot be read means any moment.
-func seconds(layout, text string) int64 {
+// unixSeconds parses a time for Reclaim.at. If it cannot, it returns 0, which means that the machine may end at any moment.
+func unixSeconds(layout, text string) int64 {
 	at, err := time.Parse(layout, text)
 	if err != nil {
 		return 0
@@ -62,7 +63,7 @@ func seconds(layout, text string) int64 {
 type gce struct{ etag string }
 
 func (g *gce) ask(ctx context.Context, c *client) (*agentv1.Reclaim, error) {
-	// A connection that breaks in silence hides a notice for this long.
+	// The long poll is short, because a silently broken connection hides a notice until it times out.
 	const waits = 10 * time.Second
 	const value = "/computeMetadata/v1/instance/preempted"
 	query := fmt.Sprintf("?wait_for_change=true&timeout_sec=%.0f&last_etag=%s", waits.Seconds(), url.QueryEscape(g.etag))
@@ -112,7 +113,7 @@ func preemption(body []byte, machine string) (*agentv1.Reclaim, error) {
 	own := func(name string) bool { return strings.EqualFold(name, machine) }
 	for _, e := range scheduled.Events {
 		if e.EventType == "Preempt" && slices.ContainsFunc(e.Resources, own) {
-			return &agentv1.Reclaim{At: seconds(http.TimeFormat, e.NotBefore), Message: "the event Preempt is scheduled"}, nil
+			return &agentv1.Reclaim{At: unixSeconds(http.TimeFormat, e.NotBefore), Message: "the event Preempt is scheduled"}, nil
 		}
 	}
 	return nil, nil

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// pause separates two requests. Azure recommends a second, because its notice may be as short as 30.
+	// pause is the time between requests. Azure recommends one second, because it may give only 30 seconds' notice.
 	pause = time.Second
 	// timeout bounds a request that does not wait for a change. Azure's first may take minutes, and is simply repeated.
 	timeout = 5 * time.Second
@@ -37,7 +37,8 @@ type source interface {
 	ask(context.Context, *client) (*agentv1.Reclaim, error)
 }
 
-// Await returns the notice once the service of a kind of provider has one. It returns nil if ctx ends first, or the kind has no notices.
+// Await polls the metadata service until it announces that the machine will be reclaimed, and returns that notice. It returns nil if
+// ctx ends first, or if this kind of provider sends no notices.
 func (s Service) Await(ctx context.Context, kind string) *agentv1.Reclaim {
 	cloud := map[string]source{"aws": &ec2{}, "gce": &gce{etag: "0"}, "azure": &azure{}}[kind]
 	if cloud == nil {
@@ -55,13 +56,14 @@ func (s Service) Await(ctx context.Context, kind string) *agentv1.Reclaim {
 		case err == nil && failing:
 			s.Logger.Info("the metadata service answers again")
 		}
-		if failing = err != nil; !times.Sleep(ctx, pause) {
+		failing = err != nil
+		if !times.Sleep(ctx, pause) {
 			return nil
 		}
 	}
 }
 
-// client has a bare transport, which knows neither proxies nor redirects.
+// client uses a bare http.Transport, so that it uses no proxy and follows no redirect.
 type client struct {
 	url       string
 	transport http.Transport
@@ -72,7 +74,7 @@ type request struct {
 	method, path string
 	// header and value are the one header that each service demands.
 	header, value string
-	// waits is how long the service may hold the answer back.
+	// waits is how long the service may delay its response in a long poll.
 	waits time.Duration
 }
 
@@ -82,7 +84,7 @@ type answer struct {
 	body   []byte
 }
 
-// do returns an error unless the status is 200. The answer has the status even then.
+// do sends a request, and returns an error unless the status is 200. The answer contains the status even then.
 func (c *client) do(ctx context.Context, r request) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout+r.waits)
 	defer cancel()

@@ -13,7 +13,8 @@ import (
 
 var end = time.Date(2031, 9, 18, 8, 22, 0, 0, time.UTC)
 
-// mock serves what the three clouds serve, and refuses requests as they do. The notice appears with the second question for it.
+// mock starts a fake of the three clouds' metadata services, which requires the same headers. It returns the notice on the second poll,
+// and counts the polls in asked.
 func mock(t *testing.T) (url string, asked *atomic.Int32) {
 	asked = new(atomic.Int32)
 	var tokens atomic.Int32
