@@ -8,7 +8,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// examine answers checks like a healthy pool. A check for exactly one machine passes on the first, which is also interrupted last.
+// examine returns the results of a rollout's health checks as a healthy pool would. A check that must pass on exactly one machine, such
+// as "is the leader", passes on the pool's first machine. That machine also asks to be interrupted last.
 func examine(_ context.Context, s *desired.State, e *agentv1.Examine) (*agentv1.Examination, error) {
 	members := s.Members[s.Machine.GetPool()]
 	at := slices.IndexFunc(members, func(m *agentv1.Member) bool { return m.GetMachineId() != "" })

@@ -21,13 +21,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// memory holds the simulated part of a machine: the fingerprint that each resource last applied.
+// memory is the state of a simulated machine's in-memory resources, such as packages and services.
 type memory struct {
 	host *host.Host
 
-	mu   sync.Mutex
-	done map[string][sha256.Size]byte
-	// running has the fingerprint of what each running service was started with.
+	mu sync.Mutex
+	// applied maps each resource's name to the hash of the desired state that it last applied.
+	applied map[string][sha256.Size]byte
+	// running maps each running service to the hash of the unit and files with which it was started.
 	running map[string][sha256.Size]byte
 }
 
@@ -39,11 +40,12 @@ func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
 		if isReal(kind) {
 			continue
 		}
-		one := &remembered{memory: m, name: r.Name(), state: s, wanted: wanted[kind]}
+		one := &memoryResource{memory: m, name: r.Name(), state: s, wanted: wanted[kind]}
 		if ordered, ok := r.(converge.Ordered); ok {
 			one.after = ordered.After()
 		}
-		if list[n] = one; kind == "service" {
+		list[n] = one
+		if kind == "service" {
 			list[n] = asService(one)
 		}
 	}
@@ -70,8 +72,8 @@ func fingerprints(s *desired.State) map[string][sha256.Size]byte {
 
 func isReal(kind string) bool { return kind == "file" || kind == "hosts" }
 
-// remembered is a resource that is as desired once it was applied.
-type remembered struct {
+// A memoryResource simulates a resource. Apply records the hash of its desired state, and Check compares that hash.
+type memoryResource struct {
 	*memory
 	name   string
 	after  []string
@@ -79,34 +81,34 @@ type remembered struct {
 	wanted [sha256.Size]byte
 }
 
-func (r *remembered) Name() string { return r.name }
+func (r *memoryResource) Name() string { return r.name }
 
-func (r *remembered) After() []string { return r.after }
+func (r *memoryResource) After() []string { return r.after }
 
-func (r *remembered) Check(context.Context) (converge.Diff, error) {
+func (r *memoryResource) Check(context.Context) (converge.Diff, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if got, ok := r.done[r.name]; ok && got == r.wanted {
+	if got, ok := r.applied[r.name]; ok && got == r.wanted {
 		return converge.Diff{}, nil
 	}
 	return converge.Diff{Text: "simulated: " + r.name + " is to change"}, nil
 }
 
-func (r *remembered) Apply(context.Context) error {
+func (r *memoryResource) Apply(context.Context) error {
 	if kind, _, _ := strings.Cut(r.name, "/"); kind == "package" || kind == "user" {
-		if err := accounts(r.host, r.state); err != nil {
+		if err := writeAccounts(r.host, r.state); err != nil {
 			return err
 		}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.done[r.name] = r.wanted
+	r.applied[r.name] = r.wanted
 	return nil
 }
 
-// accounts writes /etc/passwd and /etc/group, and creates the parent directories of the pool's files, as packages and users would. All
+// writeAccounts writes /etc/passwd and /etc/group, and creates the parent directories of the pool's files, as packages and users would. All
 // accounts get the IDs of this process, which need not be root.
-func accounts(h *host.Host, s *desired.State) error {
+func writeAccounts(h *host.Host, s *desired.State) error {
 	names := []string{"root"}
 	for _, u := range s.Pool.GetUsers() {
 		names = append(names, u.GetName())

@@ -12,7 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Prover simulates package prove. Proofs that depend on convergence use the last run, and the others always hold.
+// Prover simulates package prove. A proof about resources fails if they failed in the last convergence run. All other proofs pass.
 type Prover struct {
 	last func(context.Context) (*converge.Run, error)
 }

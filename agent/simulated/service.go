@@ -13,8 +13,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// asService gives a resource of the kind service the interruptions of the real one.
-func asService(r *remembered) converge.Resource {
+// asService wraps a simulated service so that, like a real one, it reports when a change would restart or stop it.
+func asService(r *memoryResource) converge.Resource {
 	want := r.listed(strings.TrimPrefix(r.name, "service/"))
 	switch {
 	case want == nil:
@@ -22,11 +22,11 @@ func asService(r *remembered) converge.Resource {
 	case slices.Contains([]string{".timer", ".path"}, path.Ext(want.Name)): // They only start other units.
 		return r
 	}
-	return &service{remembered: r, want: want}
+	return &service{memoryResource: r, want: want}
 }
 
 // listed returns the pool's service of that name, or nil.
-func (r *remembered) listed(name string) *agentv1.Service {
+func (r *memoryResource) listed(name string) *agentv1.Service {
 	for _, s := range r.state.Pool.GetServices() {
 		if s.Name == name {
 			return s
@@ -35,15 +35,15 @@ func (r *remembered) listed(name string) *agentv1.Service {
 	return nil
 }
 
-// service restarts when its unit or a file of its restartOn changes.
+// service is a simulated service, which restarts when its unit or a file in its restartOn changes.
 type service struct {
-	*remembered
+	*memoryResource
 	want *agentv1.Service
 	// foreseen is set in a preview in which such a file would change.
 	foreseen bool
 }
 
-// inputs returns the fingerprint of what the service would be started with now.
+// inputs returns the hash of the service's current unit and restartOn files.
 func (s *service) inputs() [sha256.Size]byte {
 	all := fmt.Appendf(nil, "%q %q", s.want.GetContent(), s.want.GetOverride())
 	for _, file := range s.want.RestartOn {
@@ -68,7 +68,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 	if _, outdated := s.status(); outdated {
 		return s.restartDiff(), nil
 	}
-	return s.remembered.Check(ctx)
+	return s.memoryResource.Check(ctx)
 }
 
 // Foresee implements converge.Dependent.
@@ -94,17 +94,18 @@ func (s *service) Interrupts(context.Context) (string, error) {
 
 func (s *service) Apply(ctx context.Context) error {
 	s.mu.Lock()
-	if s.foreseen = false; s.want.Running {
+	s.foreseen = false
+	if s.want.Running {
 		s.running[s.want.Name] = s.inputs()
 	} else {
 		delete(s.running, s.want.Name)
 	}
 	s.mu.Unlock()
-	return s.remembered.Apply(ctx)
+	return s.memoryResource.Apply(ctx)
 }
 
 // unlisted stops the services that the pool no longer lists.
-type unlisted struct{ *remembered }
+type unlisted struct{ *memoryResource }
 
 // Interrupts implements converge.Interrupting.
 func (u unlisted) Interrupts(context.Context) (string, error) {
@@ -122,5 +123,5 @@ func (u unlisted) Apply(ctx context.Context) error {
 	u.mu.Lock()
 	maps.DeleteFunc(u.running, func(name string, _ [sha256.Size]byte) bool { return u.listed(name) == nil })
 	u.mu.Unlock()
-	return u.remembered.Apply(ctx)
+	return u.memoryResource.Apply(ctx)
 }

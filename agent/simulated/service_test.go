@@ -12,9 +12,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Each step changes a simulated service or a file, and expects the restart or stop that a real service would need, if any.
 func TestWhatInterruptsAService(t *testing.T) {
-	h := &host.Host{Root: t.TempDir(), Commands: none{}, Units: none{}}
-	m := &memory{host: h, done: map[string][32]byte{}, running: map[string][32]byte{}}
+	h := &host.Host{Root: t.TempDir(), Commands: noSystem{}, Units: noSystem{}}
+	m := &memory{host: h, applied: map[string][32]byte{}, running: map[string][32]byte{}}
 	app := &agentv1.Service{Name: "app.service", Running: true, RestartOn: []string{"/app.conf"}}
 	pool := &agentv1.PoolComponent{Services: []*agentv1.Service{app}}
 	for _, step := range []struct {

@@ -29,7 +29,7 @@ import (
 // maxUserData bounds user-data in bytes: more than any provider takes.
 const maxUserData = 1 << 20
 
-// Machine to run.
+// Machine configures a simulated machine.
 type Machine struct {
 	// UserData as the provider was given it: the #cloud-config that package cloudinit renders. Required.
 	UserData []byte
@@ -61,17 +61,17 @@ func Run(ctx context.Context, m Machine) (err error) {
 			err = errors.Join(err, errs.New(errs.Internal, "cannot remove the directory of a simulated machine: %w", removed))
 		}
 	}()
-	h := &host.Host{Root: root, Commands: none{}, Units: none{}}
+	h := &host.Host{Root: root, Commands: noSystem{}, Units: noSystem{}}
 	if err := install(h, bootstrap); err != nil {
 		return errs.New(errs.Internal, "cannot install a simulated machine: %w", err)
 	}
 	logger := cmp.Or(m.Logger, slog.New(slog.DiscardHandler))
-	kept := &memory{host: h, done: map[string][32]byte{}, running: map[string][32]byte{}}
+	state := &memory{host: h, applied: map[string][32]byte{}, running: map[string][32]byte{}}
 	if m.Supervise == nil {
 		m.Supervise = RunAgent
 	}
 	return m.Supervise(ctx, agent.Config{Host: h, Version: m.Version, Logger: logger, Parts: agent.Parts{
-		Resources: kept.resources,
+		Resources: state.resources,
 		Reach:     reach,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (agent.Prover, error) {
 			return NewProver(last), nil
@@ -80,12 +80,13 @@ func Run(ctx context.Context, m Machine) (err error) {
 	}})
 }
 
-// resolveNothing proposes a lock without packages, which the servers accept only from the machines of a simulated provider.
+// resolveNothing returns an empty package lock. The servers accept that only from the machines of a simulated provider.
 func resolveNothing(context.Context, *agentv1.MachineComponent, *agentv1.ResolvePackages) (*agentv1.Resolution, error) {
 	return &agentv1.Resolution{}, nil
 }
 
-// awaitNotice stands in for the metadata service, which a simulated machine must never ask: its host may have a real one.
+// awaitNotice simulates the cloud's notice to a spot machine. It must not query a metadata service, because the host may have a real
+// one.
 func (m Machine) awaitNotice(ctx context.Context, _ string) *agentv1.Reclaim {
 	if m.NoticeAt.IsZero() || !times.Sleep(ctx, time.Until(m.NoticeAt)) {
 		return nil
@@ -93,8 +94,8 @@ func (m Machine) awaitNotice(ctx context.Context, _ string) *agentv1.Reclaim {
 	return &agentv1.Reclaim{At: m.ReclaimAt.Unix(), Message: "the capacity is reclaimed"}
 }
 
-// reach dials nothing, because the addresses of simulated machines may be somebody else's. Agents count as reachable, but whether a port
-// takes connections is not known.
+// reach simulates a probe of a port without dialing, because a simulated machine's address may belong to a real host. It reports agents
+// as reachable, and a plain connection test as unsupported.
 func reach(_ context.Context, _ string, port uint32, connectOnly bool) *agentv1.Reach {
 	if connectOnly {
 		return &agentv1.Reach{Port: port, Error: unsupported("connect").Error()}
@@ -163,7 +164,7 @@ func install(h *host.Host, bootstrap []byte) error {
 			return err
 		}
 	}
-	return accounts(h, &desired.State{})
+	return writeAccounts(h, &desired.State{})
 }
 
 // write writes a file without syncing it, since it need not survive a crash.
@@ -173,39 +174,39 @@ func write(h *host.Host, path, content string, mode os.FileMode) error {
 		return err
 	}
 	defer root.Close()
-	// With a new inode, whether readers notice the change does not depend on the kernel's clock, so simulations replay.
+	// With a new inode, whether readers notice the change does not depend on the kernel's clock, so simulations are reproducible.
 	path = strings.TrimPrefix(path, "/")
 	return errors.Join(root.WriteFile(path+".new", []byte(content), mode), root.Rename(path+".new", path))
 }
 
-// none is a machine without programs and without systemd.
-type none struct{}
+// noSystem implements a host's commands and systemd units by reporting that they are unsupported.
+type noSystem struct{}
 
 func unsupported(what string) error {
 	return errs.New(errs.Unsupported, "cannot %s: the machine is simulated", what)
 }
 
-func (none) Run(context.Context, host.Command) (host.Result, error) {
+func (noSystem) Run(context.Context, host.Command) (host.Result, error) {
 	return host.Result{}, unsupported("run a command")
 }
 
-// Unit answers, because the real file resource asks which services run before it removes a file.
-func (none) Unit(context.Context, string) (host.Unit, error) {
+// Unit succeeds, because the real file resource checks which services are running before it removes a file.
+func (noSystem) Unit(context.Context, string) (host.Unit, error) {
 	return host.Unit{Load: "not-found", Active: "inactive"}, nil
 }
 
-func (none) Inspect(context.Context, string) (host.Detail, error) {
+func (noSystem) Inspect(context.Context, string) (host.Detail, error) {
 	return host.Detail{}, unsupported("ask for a unit")
 }
-func (none) Start(context.Context, string) error           { return unsupported("start a unit") }
-func (none) StopAlone(context.Context, string) error       { return unsupported("stop a unit") }
-func (none) Stop(context.Context, string) error            { return unsupported("stop a unit") }
-func (none) Restart(context.Context, string) error         { return unsupported("restart a unit") }
-func (none) Reload(context.Context, string) error          { return unsupported("reload a unit") }
-func (none) ReloadOrRestart(context.Context, string) error { return unsupported("reload a unit") }
-func (none) ResetFailed(context.Context, string)           {}
-func (none) Enable(context.Context, string) error          { return unsupported("enable a unit") }
-func (none) Disable(context.Context, string) error         { return unsupported("disable a unit") }
-func (none) Mask(context.Context, string) error            { return unsupported("mask a unit") }
-func (none) Unmask(context.Context, string) error          { return unsupported("unmask a unit") }
-func (none) DaemonReload(context.Context) error            { return unsupported("reload systemd") }
+func (noSystem) Start(context.Context, string) error           { return unsupported("start a unit") }
+func (noSystem) StopAlone(context.Context, string) error       { return unsupported("stop a unit") }
+func (noSystem) Stop(context.Context, string) error            { return unsupported("stop a unit") }
+func (noSystem) Restart(context.Context, string) error         { return unsupported("restart a unit") }
+func (noSystem) Reload(context.Context, string) error          { return unsupported("reload a unit") }
+func (noSystem) ReloadOrRestart(context.Context, string) error { return unsupported("reload a unit") }
+func (noSystem) ResetFailed(context.Context, string)           {}
+func (noSystem) Enable(context.Context, string) error          { return unsupported("enable a unit") }
+func (noSystem) Disable(context.Context, string) error         { return unsupported("disable a unit") }
+func (noSystem) Mask(context.Context, string) error            { return unsupported("mask a unit") }
+func (noSystem) Unmask(context.Context, string) error          { return unsupported("unmask a unit") }
+func (noSystem) DaemonReload(context.Context) error            { return unsupported("reload systemd") }

@@ -24,7 +24,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const patience = 30 * time.Second
+const sessionTimeout = 30 * time.Second
 
 func userData(t *testing.T, s *agenttest.Server) []byte {
 	t.Helper()
@@ -50,8 +50,8 @@ func pool(owner string) *agentv1.PoolComponent {
 	}
 }
 
-// play has a machine converge and returns all that it reported until it was proven.
-func play(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, enough func(*agentv1.Report) bool) *agentv1.Report {
+// sendDesiredState sends a machine the desired state of pool p, and returns its merged reports once enough accepts them.
+func sendDesiredState(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, enough func(*agentv1.Report) bool) *agentv1.Report {
 	t.Helper()
 	d, components := agenttest.Desired(t, p)
 	in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Desired{Desired: d}})
@@ -61,7 +61,7 @@ func play(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, enough 
 	return await(t, in, &agentv1.Report{}, enough)
 }
 
-// await adds a machine's further reports to all, until they are enough.
+// await merges a machine's further reports into all, until enough returns true.
 func await(t *testing.T, in *agenttest.Session, all *agentv1.Report, enough func(*agentv1.Report) bool) *agentv1.Report {
 	t.Helper()
 	for !enough(all) {
@@ -100,7 +100,7 @@ func proven(r *agentv1.Report) bool {
 	return r.Converged && len(r.GetProvenHash()) > 0 && len(states) > 0
 }
 
-// TestMachinesLive runs a handful of machines, each of which its server takes for a real one.
+// A simulated machine joins, converges and reports like a real one, runs no commands, and removes its directory when it stops.
 func TestMachinesLive(t *testing.T) {
 	var machines sync.WaitGroup
 	defer machines.Wait()
@@ -120,10 +120,10 @@ func TestMachinesLive(t *testing.T) {
 		case in = <-server.Sessions:
 		case err := <-ended:
 			t.Fatalf("the machine ended: %v", err)
-		case <-time.After(patience):
+		case <-time.After(sessionTimeout):
 			t.Fatal("no session")
 		}
-		first := play(t, in, pool("zookeeper"), proven)
+		first := sendDesiredState(t, in, pool("zookeeper"), proven)
 		changed := map[string]bool{}
 		for _, c := range first.Changes {
 			changed[c.Resource] = true
@@ -142,17 +142,17 @@ func TestMachinesLive(t *testing.T) {
 			t.Errorf("the file is %q, %v", content, err)
 		}
 
-		// What only the second state has is all that changes then.
+		// Adding a package changes only the packages.
 		next := pool("zookeeper")
 		next.Packages = append(next.Packages, &agentv1.Package{Name: "nginx"})
-		second := play(t, in, next, func(r *agentv1.Report) bool { return r.Converged && len(r.Changes) > 0 })
+		second := sendDesiredState(t, in, next, func(r *agentv1.Report) bool { return r.Converged && len(r.Changes) > 0 })
 		for _, c := range second.Changes {
 			if !strings.HasPrefix(c.Resource, "package") {
 				t.Errorf("%s changed too", c.Resource)
 			}
 		}
 
-		// No command runs: it would on the host of the simulation.
+		// Commands must not run, because they would run on the simulation's host.
 		in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Exec{Exec: &agentv1.Exec{Id: "e", Command: []string{"id"}}}})
 		for {
 			m := in.Next(t)
@@ -173,7 +173,7 @@ func TestMachinesLive(t *testing.T) {
 	}
 }
 
-// TestFailureIsNotProven: a file that cannot be made is an assumption that does not hold.
+// If a file's template fails, the proof about files fails.
 func TestFailureIsNotProven(t *testing.T) {
 	server := agenttest.New(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -184,7 +184,7 @@ func TestFailureIsNotProven(t *testing.T) {
 	in := <-server.Sessions
 	p := pool("zookeeper")
 	p.Files[0].Source = &agentv1.File_Template{Template: "{{.Vars.absent}}"}
-	play(t, in, p, func(r *agentv1.Report) bool { return newest(r)["files"] == agentv1.ProofState_PROOF_STATE_FAILED })
+	sendDesiredState(t, in, p, func(r *agentv1.Report) bool { return newest(r)["files"] == agentv1.ProofState_PROOF_STATE_FAILED })
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -194,12 +194,12 @@ func TestFailureIsNotProven(t *testing.T) {
 func TestNoCloudConfig(t *testing.T) {
 	for _, data := range []string{"", "#!/bin/sh\n", "#cloud-config\n{", "#cloud-config\nwrite_files: []\n"} {
 		if err := simulated.Run(t.Context(), simulated.Machine{UserData: []byte(data), Dir: t.TempDir()}); err == nil {
-			t.Errorf("%q boots", data)
+			t.Errorf("user-data %q was accepted, want an error", data)
 		}
 	}
 }
 
-// TestProofsAreThoseOfRealMachines compares the names of all proofs, so that none is forgotten here.
+// The simulated prover must report the same set of proofs as the real one.
 func TestProofsAreThoseOfRealMachines(t *testing.T) {
 	s := &desired.State{
 		Machine: &agentv1.MachineComponent{MachineId: "m-a", Name: "p-1", Fqdn: "p-1.d", Domain: "d", Pool: "p", Index: 1, Vpn: &agentv1.VpnMember{Name: "v"}},
@@ -210,7 +210,7 @@ func TestProofsAreThoseOfRealMachines(t *testing.T) {
 		Members: map[string][]*agentv1.Member{"p": {{MachineId: "m-b", Name: "p-2", Index: 2, Address: "127.0.0.1"}}},
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	cancel() // nothing is to be found out, just asked
+	cancel() // Only the names of the proofs matter, not their results.
 	realOne, err := prove.New(prove.Config{Host: &host.Host{Root: t.TempDir()}, Proofs: agent.Proofs()})
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestProofsAreThoseOfRealMachines(t *testing.T) {
 	}
 }
 
-// TestManyMachines bounds what a machine costs, with its server's side of the connection, so that thousands fit a process.
+// A simulated machine, including the server's side of its connection, uses at most 512 KiB, so that thousands fit into one process.
 func TestManyMachines(t *testing.T) {
 	const machines, most = 40, 512 << 10
 	server, dir := agenttest.New(t, nil), t.TempDir()
@@ -255,8 +255,8 @@ func TestManyMachines(t *testing.T) {
 	for range machines {
 		select {
 		case in := <-server.Sessions:
-			converged[in] = play(t, in, pool("zookeeper"), (*agentv1.Report).GetConverged)
-		case <-time.After(patience):
+			converged[in] = sendDesiredState(t, in, pool("zookeeper"), (*agentv1.Report).GetConverged)
+		case <-time.After(sessionTimeout):
 			t.Fatal("not all machines have a session")
 		}
 	}
