@@ -21,20 +21,23 @@ import (
 )
 
 const (
-	// channelDir has a named pipe for each supervisor, which holds it open while it lives. A byte in it cancels the command.
+	// channelDir contains a named pipe for each supervisor, which keeps it open while it runs. Writing a byte to it cancels the
+	// command.
 	channelDir = "/run/provisionr-agent/supervisors"
 	// watchInterval is how soon a cancellation is passed on.
 	watchInterval = 100 * time.Millisecond
 )
 
-// detacher is a Runner that can leave a task to a supervisor, which calls Supervise.
+// A detacher is a Runner that can hand a task to a supervisor: a separate process that runs Supervise, and survives a restart of the
+// agent.
 type detacher interface {
 	Detach(job []byte, channel *os.File) error
 }
 
 func scope(id string) string { return "provisionr-task-" + id + ".scope" }
 
-// Supervise is the supervisor of a task. If ctx ends, as it does when the machine shuts down, the result is unknown.
+// Supervise is the main function of a supervisor process. It reads a task from standard input, runs its command and stores the result.
+// If ctx ends, as it does when the machine shuts down, it stores nothing, and the result is later reported as unknown.
 func Supervise(ctx context.Context, h *host.Host, systemd *host.Systemd) error {
 	channel, task := supervisor.Channel(), &agentv1.Task{}
 	if err := protodelim.UnmarshalFrom(bufio.NewReader(os.Stdin), task); err != nil {
@@ -72,10 +75,11 @@ func (t *Tasks) detach(d detacher, task *agentv1.Task) error {
 	return d.Detach(protowire.AppendBytes(nil, job), channel)
 }
 
-// watch returns when a task's supervisor has ended and the task has a result, or when the agent shuts down.
+// watch waits until a task's supervisor exits or the agent shuts down. If the supervisor left no result, watch stops the command's
+// processes and records the result as unknown.
 func (t *Tasks) watch(ctx context.Context, id string) error {
 	path := t.path(channelDir, id)
-	if err := t.awaitSupervisor(ctx, path); err != nil || t.life.Err() != nil {
+	if err := t.awaitSupervisor(ctx, path); err != nil || t.lifetime.Err() != nil {
 		return err
 	}
 	defer os.Remove(path)
@@ -83,11 +87,11 @@ func (t *Tasks) watch(ctx context.Context, id string) error {
 		return nil
 	}
 	result := &agentv1.TaskResult{State: Unknown, Logged: true, Error: "the machine restarted while the command was running, or its supervisor was killed"}
-	unit, err := t.host.Units.Unit(t.life, scope(id))
+	unit, err := t.host.Units.Unit(t.lifetime, scope(id))
 	if err == nil && (unit.Runs() || unit.Changing()) {
-		err = t.host.Units.Stop(t.life, scope(id))
+		err = t.host.Units.Stop(t.lifetime, scope(id))
 	}
-	if t.life.Err() != nil {
+	if t.lifetime.Err() != nil {
 		return nil
 	}
 	if err != nil {
@@ -106,13 +110,13 @@ func (t *Tasks) awaitSupervisor(ctx context.Context, path string) error {
 	}
 	defer unix.Close(fd)
 	for {
-		// In this order, the shutdown that also ends ctx is not taken for a cancellation.
+		// Check ctx first: a shutdown also ends ctx, and must not be mistaken for a cancellation.
 		cancelled := ctx.Err() != nil
-		if t.life.Err() != nil {
+		if t.lifetime.Err() != nil {
 			return nil
 		}
 		if cancelled {
-			_, _ = unix.Write(fd, []byte{0}) // It fails if the supervisor has ended or has been told often enough.
+			_, _ = unix.Write(fd, []byte{0}) // It fails if the supervisor has ended or the pipe is full.
 		}
 		if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd)}}, int(watchInterval.Milliseconds())); n > 0 {
 			return nil

@@ -33,17 +33,17 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func supervised(t *testing.T, h host.Host) *Tasks {
+func newSupervisedTasks(t *testing.T, h host.Host) *Tasks {
 	x := New(&h, supervisor.Runner{Root: h.Root}, slog.New(slog.DiscardHandler))
 	t.Cleanup(x.Close)
 	return x
 }
 
-// started starts the task a, and returns the process ID that it prints first.
-func started(t *testing.T, x *Tasks, script string) int {
+// startTask starts the task a, and returns the process ID that it prints first.
+func startTask(t *testing.T, x *Tasks, script string) int {
 	t.Helper()
 	do(t, x, &agentv1.Task{Id: "a", Command: []string{"sh", "-c", script}})
-	return pidIn(t, string(next(t, x, "a", 0).GetChunks()[0].GetData()))
+	return pidIn(t, string(readLogPart(t, x, "a", 0).GetChunks()[0].GetData()))
 }
 
 func pidIn(t *testing.T, output string) int {
@@ -63,27 +63,27 @@ func fifo(t *testing.T) string {
 	return path
 }
 
-// orphan leaves its parent, process group and session, and prints its ID.
+// orphan is a shell command whose process leaves its parent, process group and session, and prints its PID.
 const orphan = `(setsid sh -c 'echo $$; exec sleep 60' &)`
 
 // Safeguard: A cancelled command gets SIGTERM and time to clean up, and its orphaned process ends too.
 func TestCancelEndsOrphansAndLetsTrapsRun(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	x := supervised(t, h)
-	pid := started(t, x, "trap 'echo cleaned; exit' TERM; sleep 60 & "+orphan+"; wait")
+	x := newSupervisedTasks(t, h)
+	pid := startTask(t, x, "trap 'echo cleaned; exit' TERM; sleep 60 & "+orphan+"; wait")
 	got := do(t, x, &agentv1.Task{Id: "a", Cancel: true, Wait: durationpb.New(time.Minute)})
 	if !strings.HasSuffix(string(got.GetStdout()), "cleaned\n") || got.GetError() == "" || syscall.Kill(pid, 0) == nil {
 		t.Errorf("got %v, want it cleaned up and process %d gone", got, pid)
 	}
 }
 
-// Safeguard: A restart of the agent ends no command of a workflow.
+// Safeguard: A workflow's command keeps running when the agent restarts.
 func TestACommandOutlivesItsAgent(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	first, gate := supervised(t, h), fifo(t)
-	started(t, first, "echo $$; cat "+gate+"; exit 3")
+	first, gate := newSupervisedTasks(t, h), fifo(t)
+	startTask(t, first, "echo $$; cat "+gate+"; exit 3")
 	first.Close()
-	second := supervised(t, h)
+	second := newSupervisedTasks(t, h)
 	if got := do(t, second, &agentv1.Task{Id: "a"}); got.GetState() != Running {
 		t.Errorf("got %v, want it running", got)
 	}
@@ -99,16 +99,18 @@ func TestACommandOutlivesItsAgent(t *testing.T) {
 func TestTheScopeOfAKilledSupervisorIsStopped(t *testing.T) {
 	h, _, units := hosttest.New(t)
 	units.Set(scope("a"), host.Unit{Load: "loaded", Active: "active"})
-	got := do(t, supervised(t, h), shell("a", "kill -9 $PPID"))
+	got := do(t, newSupervisedTasks(t, h), shell("a", "kill -9 $PPID"))
 	if unit, err := units.Unit(t.Context(), scope("a")); err != nil || unit.Runs() || got.GetState() != Unknown {
 		t.Errorf("got %v with the scope %v, %v; want unknown and stopped", got, unit, err)
 	}
 }
 
+// A background process that outlives its command can keep writing to the inherited output, without blocking or getting SIGPIPE.
 func TestADaemonMayKeepPrinting(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	gate, answer := fifo(t), fifo(t)
-	if got := do(t, supervised(t, h), shell("a", "(cat "+gate+"; head -c 1000000 /dev/zero; echo $? >"+answer+") &")); got.GetState() != Ended {
+	if got := do(t, newSupervisedTasks(t, h),
+		shell("a", "(cat "+gate+"; head -c 1000000 /dev/zero; echo $? >"+answer+") &")); got.GetState() != Ended {
 		t.Fatalf("got %v, want it ended", got)
 	}
 	if err := os.WriteFile(gate, nil, 0); err != nil {
@@ -124,11 +126,11 @@ func TestExecPassesInputOutputAndExit(t *testing.T) {
 	c := host.Command{Path: "sh", Args: []string{"-c", "cat; echo no >&2; exit 3"}, Stdin: strings.NewReader("\xff")}
 	exit, err := supervisor.Runner{Root: t.TempDir()}.Stream(t.Context(), c, &stdout, &stderr)
 	if err != nil || exit != 3 || stdout.String() != "\xff" || stderr.String() != "no\n" {
-		t.Errorf("got %d, %v, %q, %q", exit, err, &stdout, &stderr)
+		t.Errorf("got %d, %v, %q, %q; want exit code 3, the input on stdout and no on stderr", exit, err, &stdout, &stderr)
 	}
 }
 
-// interrupting is a terminal at which Ctrl-C follows the first output.
+// interrupting is a writer that cancels the command at its first output, like a user who presses Ctrl-C.
 type interrupting struct {
 	seen   string
 	cancel context.CancelFunc

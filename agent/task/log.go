@@ -23,15 +23,16 @@ const (
 	maxLogWait = time.Minute
 )
 
-// log writes a task's log. It never fails: a full disk has the same effect as a full log.
+// log writes the output of a task's command to a file. It never fails: a full disk is treated like reaching maxHead.
 type log struct {
 	mu sync.Mutex
-	// file is nil if it could not be created. size is that of its whole records.
+	// file is nil if it could not be created. size is the total size of its complete records.
 	file *os.File
 	size uint64
 	// open is the chunk that is being gathered.
 	open *agentv1.OutputChunk
-	// tail has the chunks that wait for the end, and dropped counts the bytes between the file and them.
+	// tail buffers the latest chunks that did not fit into the file, until close writes them. dropped counts the bytes discarded before
+	// them.
 	tail     []*agentv1.OutputChunk
 	tailSize uint64
 	dropped  uint64
@@ -73,16 +74,23 @@ func (l *log) flushSoon() {
 	})
 }
 
+// flush writes the open chunk to the file if there is room, and otherwise adds it to the tail.
 func (l *log) flush() {
 	c := l.open
 	l.open = nil
-	if c == nil || len(l.tail) == 0 && l.size+tasklog.Size(c) <= maxHead && l.append(c) {
+	if c == nil {
 		return
 	}
-	l.tail, l.tailSize = append(l.tail, c), l.tailSize+tasklog.Size(c)
+	fitsInHead := len(l.tail) == 0 && l.size+tasklog.Size(c) <= maxHead
+	if fitsInHead && l.append(c) {
+		return
+	}
+	l.tail = append(l.tail, c)
+	l.tailSize += tasklog.Size(c)
 	for l.tailSize > maxTail {
 		l.dropped += uint64(len(l.tail[0].Data))
-		l.tail, l.tailSize = l.tail[1:], l.tailSize-tasklog.Size(l.tail[0])
+		l.tailSize -= tasklog.Size(l.tail[0])
+		l.tail = l.tail[1:]
 	}
 }
 
@@ -111,7 +119,7 @@ func (l *log) close() {
 		}
 	}
 	if l.file != nil {
-		// The next step may be a reboot.
+		// Sync, because the workflow's next step may be a reboot.
 		_ = l.file.Sync()
 		_ = l.file.Close()
 	}

@@ -21,8 +21,8 @@ func do(t *testing.T, x *Tasks, task *agentv1.Task) *agentv1.TaskResult {
 	return result
 }
 
-// next waits for the part of a log at an offset.
-func next(t *testing.T, x *Tasks, id string, offset uint64) *agentv1.OutputPart {
+// readLogPart waits for the part of a log at an offset.
+func readLogPart(t *testing.T, x *Tasks, id string, offset uint64) *agentv1.OutputPart {
 	t.Helper()
 	part, err := x.ReadOutput(t.Context(), &agentv1.ReadOutput{Task: id, Offset: offset, Wait: durationpb.New(time.Minute)})
 	if err != nil || len(part.GetChunks()) == 0 {
@@ -31,12 +31,12 @@ func next(t *testing.T, x *Tasks, id string, offset uint64) *agentv1.OutputPart 
 	return part
 }
 
-// whole returns the two streams of a log, and how much it lacks.
-func whole(t *testing.T, x *Tasks, id string) (stdout, stderr string, dropped uint64) {
+// readWholeLog returns the two streams of a task's log, and the number of dropped bytes.
+func readWholeLog(t *testing.T, x *Tasks, id string) (stdout, stderr string, dropped uint64) {
 	t.Helper()
 	streams := map[bool][]byte{}
 	for part := (&agentv1.OutputPart{}); !part.GetComplete(); {
-		part = next(t, x, id, part.GetNext())
+		part = readLogPart(t, x, id, part.GetNext())
 		for _, c := range part.GetChunks() {
 			streams[c.GetStderr()] = append(streams[c.GetStderr()], c.GetData()...)
 			dropped += c.GetDropped()
@@ -46,18 +46,18 @@ func whole(t *testing.T, x *Tasks, id string) (stdout, stderr string, dropped ui
 }
 
 func TestAPromptIsReadableWhileTheCommandRuns(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	task := shell("a", "printf 'Continue? '; sleep 60")
 	task.Wait = nil
 	go x.Do(t.Context(), task)
-	if part := next(t, x, "a", 0); string(part.GetChunks()[0].GetData()) != "Continue? " || part.GetComplete() {
+	if part := readLogPart(t, x, "a", 0); string(part.GetChunks()[0].GetData()) != "Continue? " || part.GetComplete() {
 		t.Errorf("got %v, want the prompt", part)
 	}
 }
 
 // Safeguard: Secrets are masked in the log that a machine keeps of a command's output.
 func TestSecretsAreMaskedOnDisk(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	if err := x.host.MkdirAll(secrets.Dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -67,26 +67,29 @@ func TestSecretsAreMaskedOnDisk(t *testing.T) {
 	task := shell("a", "printf hun; echo of the pool >&2; echo ter2")
 	task.Environment, task.Secrets = map[string]string{"PW": "hunter2"}, map[string]string{"PW": "pw"}
 	result := do(t, x, task)
-	if stdout, stderr, _ := whole(t, x, "a"); stdout != "[secret pw]\n" || stderr != "[secret db.key]\n" || string(result.GetStdout()) != stdout {
+	if stdout, stderr, _ := readWholeLog(t, x, "a"); stdout != "[secret pw]\n" || stderr != "[secret db.key]\n" ||
+		string(result.GetStdout()) != stdout {
 		t.Errorf("got %q, %q and %v; want both masked", stdout, stderr, result)
 	}
 	if result.GetUnmasked() != nil {
 		t.Errorf("no step reads the output, but the result has %v", result.GetUnmasked())
 	}
 
+	// If a later step reads the output (Passes), the result has a copy in which only the task's own secret is masked. The log stays
+	// fully masked.
 	task.Id, task.Command = "b", shell("b", "printf %20000s; echo of the pool, hunter2, handed on").Command
 	task.Passes, task.Masks = 30000, []*agentv1.Mask{{Text: []byte("handed on"), Label: "[secret other]"}}
 	passed, padding := do(t, x, task).GetUnmasked(), strings.Repeat(" ", 20000)
 	if got := string(passed.GetStdout()); got != padding+"of the pool, [secret pw], handed on\n" || len(passed.GetMasks()) != 2 {
 		t.Errorf("passed on %d bytes, %q, with %v", len(got), strings.TrimSpace(got), passed.GetMasks())
 	}
-	if got, _, _ := whole(t, x, "b"); got != padding+"[secret db.key], [secret pw], [secret other]\n" {
-		t.Errorf("logged %q", strings.TrimSpace(got))
+	if got, _, _ := readWholeLog(t, x, "b"); got != padding+"[secret db.key], [secret pw], [secret other]\n" {
+		t.Errorf("logged %q, want all three secrets masked", strings.TrimSpace(got))
 	}
 }
 
 func TestSecretsAreMaskedInCollectedFiles(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	task := shell("a", "echo $PW >"+x.host.Root+"/conf")
 	task.Environment, task.Secrets, task.Collect = map[string]string{"PW": "hunter2"}, map[string]string{"PW": "pw"}, []string{"/conf"}
 	if got := string(do(t, x, task).GetFiles()[0].GetData()); got != "[secret pw]\n" {
@@ -95,9 +98,9 @@ func TestSecretsAreMaskedInCollectedFiles(t *testing.T) {
 }
 
 func TestALongLogKeepsItsBeginningAndEnd(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	result := do(t, x, shell("a", "echo first; head -c 20000000 /dev/zero; echo last"))
-	got, _, dropped := whole(t, x, "a")
+	got, _, dropped := readWholeLog(t, x, "a")
 	if !strings.HasPrefix(got, "first\n") || !strings.HasSuffix(got, "last\n") || len(got) > maxHead+maxTail {
 		t.Errorf("got %d bytes from %q to %q", len(got), got[:6], got[len(got)-5:])
 	}
@@ -108,7 +111,7 @@ func TestALongLogKeepsItsBeginningAndEnd(t *testing.T) {
 }
 
 func TestAFullDiskFailsNoCommand(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	if err := x.host.MkdirAll(logDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -118,12 +121,12 @@ func TestAFullDiskFailsNoCommand(t *testing.T) {
 	if got := do(t, x, shell("a", "echo done")); got.GetError() != "" || string(got.GetStdout()) != "done\n" {
 		t.Errorf("got %v, want success", got)
 	}
-	whole(t, x, "a")
+	readWholeLog(t, x, "a")
 }
 
 // Safeguard: A command's log on a machine is deleted once it is past the age limit.
 func TestOldLogsAreDeleted(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	do(t, x, shell("old", "true"))
 	if err := os.Chtimes(x.path(logDir, "old"), time.Time{}, time.Now().Add(-maxLogAge-time.Hour)); err != nil {
 		t.Fatal(err)

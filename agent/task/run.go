@@ -31,17 +31,19 @@ const (
 // run runs a task's command, writes its log, and returns its result.
 func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agentv1.TaskResult {
 	result := &agentv1.TaskResult{State: Ended, Started: timestamppb.Now(), Logged: true}
-	// A script may print a file that has one of the pool's secrets.
-	masks, own := s.host.Masks(), mask.Set{}
+	// Mask the pool's secrets as well as the task's own, because a script may print a file that contains one.
+	masks, taskMasks := s.host.Masks(), mask.Set{}
 	for variable, name := range task.GetSecrets() {
-		own.Add(name, task.GetEnvironment()[variable])
+		taskMasks.Add(name, task.GetEnvironment()[variable])
 	}
 	for _, m := range task.GetMasks() {
 		masks[string(m.GetText())] = m.GetLabel()
 	}
-	maps.Copy(masks, own)
+	maps.Copy(masks, taskMasks)
 	log := &log{file: s.createLog(task.GetId())}
-	shown, passed := newCapture(task, masks, log.stream(false), log.stream(true)), newCapture(task, own, io.Discard, io.Discard)
+	// shown is the fully masked output, for people. passed is the output for later workflow steps, with only the task's own secrets
+	// masked.
+	shown, passed := newCapture(task, masks, log.stream(false), log.stream(true)), newCapture(task, taskMasks, io.Discard, io.Discard)
 	var stdout, stderr io.Writer = shown.stdout, shown.stderr
 	if task.GetPasses() > 0 {
 		stdout, stderr = io.MultiWriter(stdout, passed.stdout), io.MultiWriter(stderr, passed.stderr)
@@ -54,7 +56,7 @@ func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agen
 
 	result.Exit, result.Ended = int32(exit), timestamppb.Now()
 	result.Output, result.Printed = shown.both.bytes(), shown.both.written
-	result.Stdout, result.StdoutCut = shown.alone.bytes(), shown.alone.cut()
+	result.Stdout, result.StdoutCut = shown.stdoutOnly.bytes(), shown.stdoutOnly.cut()
 	result.Unmasked = passed.unmasked(masks)
 	if errors.Is(err, context.Canceled) {
 		result.Error = "killed: cancelled or timed out"
@@ -63,7 +65,7 @@ func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agen
 	}
 	result.Files = s.collect(task.GetCollect())
 	for _, f := range result.Files { // The result stays on this disk long after the run has deleted its secrets.
-		f.Data = []byte(own.Replace(string(f.Data)))
+		f.Data = []byte(taskMasks.Replace(string(f.Data)))
 	}
 	return result
 }
@@ -121,7 +123,7 @@ func (s store) readTail(path string, limit int64) ([]byte, int64, error) {
 	return data, info.Size(), err
 }
 
-// open opens a file of the machine. A simulated one is a directory of a server, which neither .. nor a link may leave.
+// open opens a file of the machine. A simulated machine is a directory on a server, so neither ".." nor a link may lead out of it.
 func (s store) open(path string) (*os.File, error) {
 	const flags = os.O_RDONLY | syscall.O_NONBLOCK // Opening a named pipe would otherwise wait for a writer.
 	if filepath.Clean(s.host.Root) == "/" {
@@ -137,13 +139,13 @@ func (s store) open(path string) (*os.File, error) {
 
 // capture masks a command's streams, and keeps the end of both together and of standard output alone.
 type capture struct {
-	stdout, stderr *mask.Writer
-	both, alone    tail
+	stdout, stderr   *mask.Writer
+	both, stdoutOnly tail
 }
 
 func newCapture(task *agentv1.Task, masks mask.Set, stdout, stderr io.Writer) *capture {
-	c := &capture{both: tail{limit: maxOutput}, alone: tail{limit: max(maxOutput, int(task.GetPasses()))}}
-	c.stdout = masks.Writer(io.MultiWriter(stdout, &c.both, &c.alone))
+	c := &capture{both: tail{limit: maxOutput}, stdoutOnly: tail{limit: max(maxOutput, int(task.GetPasses()))}}
+	c.stdout = masks.Writer(io.MultiWriter(stdout, &c.both, &c.stdoutOnly))
 	c.stderr = masks.Writer(io.MultiWriter(stderr, &c.both))
 	return c
 }
@@ -152,9 +154,9 @@ func (c *capture) close() {
 	_, _ = c.stdout.Close(), c.stderr.Close() // None of their writers fails.
 }
 
-// unmasked returns what was kept if one of the secrets is in it, and otherwise nil.
+// unmasked returns the captured output with the masks for the secrets that it contains, or nil if it contains none.
 func (c *capture) unmasked(secrets mask.Set) *agentv1.UnmaskedOutput {
-	u := &agentv1.UnmaskedOutput{Output: c.both.bytes(), Stdout: c.alone.bytes(), StdoutCut: c.alone.cut()}
+	u := &agentv1.UnmaskedOutput{Output: c.both.bytes(), Stdout: c.stdoutOnly.bytes(), StdoutCut: c.stdoutOnly.cut()}
 	for text, label := range secrets {
 		printed := bytes.Contains(u.Output, []byte(text)) || bytes.Contains(u.Stdout, []byte(text))
 		if printed && text != label {

@@ -15,16 +15,17 @@ import (
 )
 
 const (
-	// Dir holds a file for each task: its TaskResult, which is empty if the task began on a full disk.
+	// Dir contains a file for each task: its TaskResult, which is empty if the task began on a full disk.
 	Dir = "/var/lib/provisionr-agent/tasks"
-	// spareDir holds the results for which the disk had no room.
+	// spareDir is on tmpfs, and contains the results for which the disk had no room.
 	spareDir = "/run/provisionr-agent/tasks"
-	// logDir holds the log of each task.
+	// logDir contains the log of each task.
 	logDir = "/var/lib/provisionr-agent/output"
 )
 
 const (
-	// maxKept bounds the files of each directory, and the others their bytes. The oldest are deleted first.
+	// Each directory is limited to maxKept files, and to maxKeptBytes of results or maxLogBytes of logs. The oldest files are deleted
+	// first.
 	maxKept      = 1000
 	maxKeptBytes = 64 << 20
 	maxLogBytes  = 256 << 20
@@ -32,7 +33,8 @@ const (
 	maxLogAge = 30 * 24 * time.Hour
 )
 
-// store has the files of tasks, which the agent and the supervisors share.
+// store reads and writes the results and logs of tasks (commands that run at most once). Both the agent and the supervisor processes
+// use it.
 type store struct{ host *host.Host }
 
 func (s store) path(dir, id string) string { return filepath.Join(s.host.Root, dir, id) }
@@ -68,7 +70,7 @@ func (s store) write(dir, id string, r *agentv1.TaskResult) error {
 	return s.host.WriteFile(dir+"/"+id, data, host.Attributes{Mode: 0o600})
 }
 
-// start records that a task has begun. An empty file needs no space, so the command that cleans up a full disk can run.
+// start records that a task has begun. On a full disk it falls back to an empty file, so that a command that frees space can still run.
 func (s store) start(id string) error {
 	if s.write(Dir, id, &agentv1.TaskResult{State: Running}) == nil {
 		return nil
@@ -84,7 +86,8 @@ func (s store) finish(id string, r *agentv1.TaskResult) error {
 	return s.write(spareDir, id, r)
 }
 
-// createLog returns nil if it fails. The command runs nevertheless, and its result has the end of its output.
+// createLog creates a task's log file, or returns nil if it cannot. The command still runs, and its result contains the end of its
+// output.
 func (s store) createLog(id string) *os.File {
 	_ = s.host.MkdirAll(logDir, 0o700)
 	f, _ := os.OpenFile(s.path(logDir, id), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

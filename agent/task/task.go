@@ -36,17 +36,18 @@ type Runner interface {
 	Stream(ctx context.Context, c host.Command, stdout, stderr io.Writer) (int, error)
 }
 
-// Tasks runs the tasks of one machine. It is safe for concurrent use.
+// Tasks runs a machine's tasks: commands that must run at most once per ID, however often the servers request them. If the Runner
+// supports it, each runs under a supervisor process that survives a restart of the agent. Tasks is safe for concurrent use.
 type Tasks struct {
 	store
 	runner Runner
 	logger *slog.Logger
 
-	mu      sync.Mutex
-	running map[string]*running
-	life    context.Context
-	end     context.CancelFunc
-	work    sync.WaitGroup
+	mu       sync.Mutex
+	running  map[string]*running
+	lifetime context.Context
+	end      context.CancelFunc
+	work     sync.WaitGroup
 }
 
 type running struct {
@@ -58,7 +59,7 @@ type running struct {
 // New returns the tasks of a machine. Close ends them.
 func New(h *host.Host, r Runner, logger *slog.Logger) *Tasks {
 	life, end := context.WithCancel(context.Background())
-	return &Tasks{store: store{h}, runner: r, logger: logger, running: map[string]*running{}, life: life, end: end}
+	return &Tasks{store: store{h}, runner: r, logger: logger, running: map[string]*running{}, lifetime: life, end: end}
 }
 
 // Close kills the commands that have no supervisor, and waits for them.
@@ -67,10 +68,10 @@ func (t *Tasks) Close() {
 	t.work.Wait()
 }
 
-// Run looks after the supervisors of an earlier agent, and deletes old logs until ctx ends.
+// Run resumes watching the supervisors that an earlier agent process started, and deletes old logs until ctx ends.
 func (t *Tasks) Run(ctx context.Context) error {
 	if _, ok := t.runner.(detacher); ok {
-		// Once the disk is full, it is too late for this.
+		// Create the directories early, because that is impossible once the disk is full.
 		_, _ = t.host.MkdirAll(Dir, 0o700), t.host.MkdirAll(logDir, 0o700)
 		channels, _ := os.ReadDir(t.path(channelDir, ""))
 		t.mu.Lock()
@@ -96,9 +97,9 @@ func (t *Tasks) Do(ctx context.Context, task *agentv1.Task) (*agentv1.TaskResult
 	if !validID().MatchString(task.GetId()) {
 		return nil, errs.New(errs.Invalid, "a task needs an id")
 	}
-	one, known, err := t.begin(task)
-	if err != nil || known != nil {
-		return known, err
+	one, stored, err := t.begin(task)
+	if err != nil || stored != nil {
+		return stored, err
 	}
 	if task.GetCancel() {
 		one.cancel()
@@ -121,25 +122,25 @@ func (t *Tasks) begin(task *agentv1.Task) (*running, *agentv1.TaskResult, error)
 	if one := t.running[id]; one != nil {
 		return one, nil, nil
 	}
-	known, err := t.read(id)
+	stored, err := t.read(id)
 	d, supervised := t.runner.(detacher)
 	switch {
-	case t.life.Err() != nil:
+	case t.lifetime.Err() != nil:
 		return nil, nil, errs.New(errs.Unavailable, "the agent is shutting down")
-	case err == nil && known.GetState() == Running && supervised:
+	case err == nil && stored.GetState() == Running && supervised:
 		return t.track(id, t.watch), nil, nil
-	case err == nil && known.GetState() == Running:
+	case err == nil && stored.GetState() == Running:
 		// An earlier agent process started it.
-		known.State, known.Error = Unknown, "the agent or the machine restarted while the command was running"
-		return nil, known, t.finish(id, known)
+		stored.State, stored.Error = Unknown, "the agent or the machine restarted while the command was running"
+		return nil, stored, t.finish(id, stored)
 	case err == nil:
-		return nil, known, nil
+		return nil, stored, nil
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, nil, errs.New(errs.Internal, "cannot read the result of a task: %w", err)
 	case task.GetCancel():
 		// The result is stored because the request that starts the task may still arrive.
-		known = &agentv1.TaskResult{State: Ended, Error: "cancelled or timed out before it started", Logged: true}
-		return nil, known, t.finish(id, known)
+		stored = &agentv1.TaskResult{State: Ended, Error: "cancelled or timed out before it started", Logged: true}
+		return nil, stored, t.finish(id, stored)
 	case len(task.GetCommand()) == 0:
 		return nil, nil, errs.New(errs.Invalid, "a task needs a command")
 	case len(t.running) >= maxRunning:
@@ -152,22 +153,23 @@ func (t *Tasks) begin(task *agentv1.Task) (*running, *agentv1.TaskResult, error)
 	t.logger.Info("running a task", "id", id, "program", task.GetCommand()[0])
 	if !supervised {
 		return t.track(id, func(ctx context.Context, id string) error {
-			if result := t.run(ctx, t.runner, task); t.life.Err() == nil {
+			if result := t.run(ctx, t.runner, task); t.lifetime.Err() == nil {
 				return t.finish(id, result)
 			}
 			return nil
 		}), nil, nil
 	}
 	if err := t.detach(d, task); err != nil {
-		known = &agentv1.TaskResult{State: Ended, Error: err.Error(), Logged: true}
-		return nil, known, t.finish(id, known)
+		stored = &agentv1.TaskResult{State: Ended, Error: err.Error(), Logged: true}
+		return nil, stored, t.finish(id, stored)
 	}
 	return t.track(id, t.watch), nil, nil
 }
 
-// track lists a task as running until complete returns, whose context ends when the task is cancelled. The caller holds mu.
+// track runs complete in the background, and lists the task as running until it returns. Cancelling the task cancels the context of
+// complete. The caller holds mu.
 func (t *Tasks) track(id string, complete func(ctx context.Context, id string) error) *running {
-	ctx, cancel := context.WithCancel(t.life)
+	ctx, cancel := context.WithCancel(t.lifetime)
 	one := &running{cancel: cancel, done: make(chan struct{})}
 	t.running[id] = one
 	t.work.Go(func() {

@@ -15,7 +15,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func tasks(t *testing.T, root string) *Tasks {
+func newTasks(t *testing.T, root string) *Tasks {
 	t.Helper()
 	x := New(&host.Host{Root: root}, host.Processes{}, slog.New(slog.DiscardHandler))
 	t.Cleanup(x.Close)
@@ -26,16 +26,16 @@ func shell(id, script string) *agentv1.Task {
 	return &agentv1.Task{Id: id, Command: []string{"sh", "-c", script}, Wait: durationpb.New(time.Minute)}
 }
 
-// However often a task is asked for, and of whichever agent, it runs once.
-func TestOnce(t *testing.T) {
+// A task runs once, even if it is requested again after the agent has restarted.
+func TestTaskRunsOnce(t *testing.T) {
 	root := t.TempDir()
 	counter := filepath.Join(root, "count")
 	task := shell("run-1.restart.1", "echo x >> "+counter+"; echo $WHO; echo no; exit 3")
 	task.Environment = map[string]string{"WHO": "me"}
 	for range 3 {
-		got, err := tasks(t, root).Do(t.Context(), task)
+		got, err := newTasks(t, root).Do(t.Context(), task)
 		if err != nil || got.GetState() != Ended || got.GetExit() != 3 || string(got.GetOutput()) != "me\nno\n" {
-			t.Fatalf("%v, %v", got, err)
+			t.Fatalf("got %v, %v; want the output and exit code 3", got, err)
 		}
 	}
 	if ran, err := os.ReadFile(counter); err != nil || string(ran) != "x\n" {
@@ -43,23 +43,24 @@ func TestOnce(t *testing.T) {
 	}
 }
 
-// A command whose agent ended is not run again, and nobody claims to know how it ended.
-func TestUnknown(t *testing.T) {
+// Without a supervisor, a command that was running when the agent stopped is not run again, and its result is unknown.
+func TestResultIsUnknownAfterARestart(t *testing.T) {
 	root := t.TempDir()
-	first := tasks(t, root)
+	first := newTasks(t, root)
 	task := shell("a", "sleep 60")
 	task.Wait = nil
 	if got, err := first.Do(t.Context(), task); err != nil || got.GetState() != Running {
-		t.Fatalf("%v, %v", got, err)
+		t.Fatalf("got %v, %v; want it running", got, err)
 	}
 	first.Close()
-	if got, err := tasks(t, root).Do(t.Context(), task); err != nil || got.GetState() != Unknown {
-		t.Errorf("%v, %v", got, err)
+	if got, err := newTasks(t, root).Do(t.Context(), task); err != nil || got.GetState() != Unknown {
+		t.Errorf("got %v, %v; want the state unknown", got, err)
 	}
 }
 
+// Cancelling ends a task with an error, whether it is running (a) or has not started (b).
 func TestCancel(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	task := shell("a", "sleep 60")
 	task.Wait = nil
 	if _, err := x.Do(t.Context(), task); err != nil {
@@ -68,11 +69,12 @@ func TestCancel(t *testing.T) {
 	for _, id := range []string{"a", "b"} {
 		got, err := x.Do(t.Context(), &agentv1.Task{Id: id, Cancel: true, Wait: durationpb.New(time.Minute)})
 		if err != nil || got.GetState() != Ended || got.GetError() == "" {
-			t.Errorf("%s: %v, %v", id, got, err)
+			t.Errorf("%s: got %v, %v; want it ended with an error", id, got, err)
 		}
 	}
 }
 
+// Collecting reports a missing file as an error, and keeps only the end of a large file.
 func TestCollect(t *testing.T) {
 	root := t.TempDir()
 	if err := os.WriteFile(filepath.Join(root, "log"), []byte(strings.Repeat("a", maxCollected)+"end"), 0o600); err != nil {
@@ -80,18 +82,18 @@ func TestCollect(t *testing.T) {
 	}
 	task := shell("a", "true")
 	task.Collect = []string{"/none", "/log"}
-	got, err := tasks(t, root).Do(t.Context(), task)
+	got, err := newTasks(t, root).Do(t.Context(), task)
 	if err != nil || len(got.GetFiles()) != 2 || got.GetFiles()[0].GetError() == "" {
-		t.Fatalf("%v, %v", got, err)
+		t.Fatalf("got %v, %v; want two files, the first with an error", got, err)
 	}
 	if f := got.GetFiles()[1]; len(f.GetData()) != maxCollected || !strings.HasSuffix(string(f.GetData()), "end") || f.GetSize() != maxCollected+3 {
-		t.Errorf("%d of %d bytes", len(f.GetData()), f.GetSize())
+		t.Errorf("got %d of %d bytes, want all but the first 3", len(f.GetData()), f.GetSize())
 	}
 }
 
 func TestCollectStaysOnASimulatedMachine(t *testing.T) {
 	server := t.TempDir()
-	x := tasks(t, server+"/machine")
+	x := newTasks(t, server+"/machine")
 	task := shell("a", "cd "+server+"; echo key >key; ln -s "+server+"/key machine/link")
 	task.Collect = []string{"/../key", "/link"}
 	if err := os.Mkdir(x.host.Root, 0o700); err != nil {
@@ -99,13 +101,13 @@ func TestCollectStaysOnASimulatedMachine(t *testing.T) {
 	}
 	for _, f := range do(t, x, task).GetFiles() {
 		if f.GetError() == "" {
-			t.Errorf("%s gives %q", f.GetPath(), f.GetData())
+			t.Errorf("%s gives %q, want an error because it is outside the machine's directory", f.GetPath(), f.GetData())
 		}
 	}
 }
 
 func TestCancellationOvertakesTheStart(t *testing.T) {
-	x := tasks(t, t.TempDir())
+	x := newTasks(t, t.TempDir())
 	if _, err := x.Do(t.Context(), &agentv1.Task{Id: "a", Cancel: true}); err != nil {
 		t.Fatal(err)
 	}
@@ -119,14 +121,14 @@ func TestCollectDoesNotBlockOnAPipe(t *testing.T) {
 	if err := syscall.Mkfifo(filepath.Join(root, "pipe"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := tasks(t, root).collect([]string{"/pipe"}); got[0].GetError() != "not a regular file" {
-		t.Errorf("got %v", got)
+	if got := newTasks(t, root).collect([]string{"/pipe"}); got[0].GetError() != "not a regular file" {
+		t.Errorf("got %v, want an error that it is not a regular file", got)
 	}
 }
 
 func TestStoredResultsAreBounded(t *testing.T) {
 	root := t.TempDir()
-	x := tasks(t, root)
+	x := newTasks(t, root)
 	for _, id := range []string{"old", "new"} {
 		if _, err := x.Do(t.Context(), shell(id, "true")); err != nil {
 			t.Fatal(err)
