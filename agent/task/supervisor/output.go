@@ -23,10 +23,10 @@ const (
 
 // output copies a command's two streams. One goroutine reads both, in the order in which they became readable.
 type output struct {
-	pipes [2]pipe
-	epoll int
-	late  atomic.Bool
-	done  chan struct{}
+	pipes      [2]pipe
+	epoll      int
+	lingerOver atomic.Bool
+	done       chan struct{}
 }
 
 type pipe struct {
@@ -64,7 +64,7 @@ func (o *output) copy() {
 	data, events := make([]byte, pipeSize), make([]unix.EpollEvent, len(o.pipes))
 	for last := false; !last && !(o.pipes[0].ended && o.pipes[1].ended); {
 		// The last round empties the pipes, however slow the writers have been.
-		last = o.late.Load()
+		last = o.lingerOver.Load()
 		ready, err := unix.EpollWait(o.epoll, events, int(linger.Milliseconds()/4))
 		if err != nil { // interrupted by a signal
 			last = false
@@ -81,12 +81,13 @@ func (o *output) copy() {
 	}
 }
 
-// finish copies the rest. A pipe that is still open goes to a cat, so that a daemon's next line neither kills nor blocks it.
+// finish copies the remaining output. It hands a pipe that is still open to a cat process, which discards its data, so that a daemon
+// that the command started neither gets SIGPIPE nor blocks.
 func (o *output) finish() {
 	for i := range o.pipes {
 		_ = o.pipes[i].w.Close()
 	}
-	time.AfterFunc(linger, func() { o.late.Store(true) })
+	time.AfterFunc(linger, func() { o.lingerOver.Store(true) })
 	<-o.done
 	for _, p := range o.pipes {
 		if cat, err := (host.Command{Path: "cat", Stdin: p.r}).Prepare(context.Background()); err == nil && !p.ended {

@@ -18,16 +18,17 @@ import (
 
 // The arguments with which the agent's program is started as a supervisor.
 const (
-	// ExecArgument must lead to [ServeExec].
+	// ExecArgument tells the program to call [ServeExec].
 	ExecArgument = "supervise-exec"
-	// TaskArgument must lead to the function that reads the job of [Runner.Detach].
+	// TaskArgument tells the program to run the job that [Runner.Detach] passes.
 	TaskArgument = "supervise-task"
 )
 
-// patience bounds the wait for a supervisor that was told to end its command.
-const patience = Grace + 5*time.Second
+// cancelTimeout bounds the wait for a supervisor that was told to end its command.
+const cancelTimeout = Grace + 5*time.Second
 
-// Runner starts supervisors. Commands and their variables travel on standard input, since they may hold secrets.
+// Runner runs each command under a supervisor: a second process of the agent's binary, which can kill all of the command's processes.
+// It passes the command and its environment on standard input, because they may contain secrets.
 type Runner struct {
 	// Root is the root directory of the agent's files.
 	Root string
@@ -54,9 +55,9 @@ func (r Runner) command(ctx context.Context, argument string, channel *os.File) 
 
 // Channel returns, in a supervisor, the file that connects it to the agent.
 func Channel() *os.File {
-	const first = 3
-	syscall.CloseOnExec(first)
-	return os.NewFile(first, "channel")
+	const firstExtraFD = 3
+	syscall.CloseOnExec(firstExtraFD)
+	return os.NewFile(firstExtraFD, "channel")
 }
 
 // Detach starts a supervisor that outlives the agent, with a job on its standard input.
@@ -99,7 +100,7 @@ func (r Runner) Stream(ctx context.Context, c host.Command, stdout, stderr io.Wr
 	case <-ctx.Done():
 		select {
 		case <-ended:
-		case <-time.After(patience):
+		case <-time.After(cancelTimeout):
 		}
 	}
 	var res response

@@ -9,7 +9,8 @@ import (
 // Grace is the time between SIGTERM and SIGKILL.
 const Grace = 10 * time.Second
 
-// Tree runs the one command of a supervisor. It takes every descendant of the calling process for one of that command's.
+// Tree runs a command in a systemd scope, and can kill its whole process tree. It treats every descendant of the calling process as
+// part of that command, so it is used in a dedicated supervisor process.
 type Tree struct {
 	// Scope is the name of the unit to run in.
 	Scope string

@@ -20,14 +20,16 @@ import (
 // killInterval is how often SIGKILL is repeated, for processes that were forked meanwhile.
 const killInterval = 50 * time.Millisecond
 
-// Stream is like [host.Processes.Stream], but ignores the errors of the writers.
+// Stream runs a command and returns its exit code, like [host.Processes.Stream]. On a timeout or cancellation, it kills all descendants
+// of this process. It ignores the errors of the writers.
 func (t Tree) Stream(ctx context.Context, c host.Command, stdout, stderr io.Writer) (int, error) {
-	// The supervisor must outlive its readers. Ignoring the signal would be inherited.
+	// Survive SIGPIPE when the agent stops reading. Catch the signal instead of ignoring it, because the command would inherit the
+	// latter.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 		return 0, fmt.Errorf("cannot adopt the processes of %s: %w", c.Path, err)
 	}
-	// A machine whose systemd is broken needs commands most.
+	// Continue without a scope if systemd fails, because an operator needs commands most on such a broken machine.
 	if err := t.Systemd.Enter(ctx, t.Scope, Grace); err != nil && ctx.Err() == nil {
 		fmt.Fprintf(stderr, "provisionr-agent: what this command leaves running will end with the agent: %v\n", err)
 	}
@@ -58,27 +60,28 @@ func (t Tree) Stream(ctx context.Context, c host.Command, stdout, stderr io.Writ
 	case <-time.After(c.Limit()):
 		err = fmt.Errorf("cannot finish %s within %s: killed with all its processes", c.Path, c.Limit())
 	}
-	end(empty)
+	killAll(empty)
 	return 0, err
 }
 
-// reap collects all children. It sends the exit code of the first, and closes empty when this process has no descendant left.
-func reap(first int, exit chan<- int, empty chan<- struct{}) {
+// reap waits for all children. It sends the exit code of the process mainPID, and closes empty when no descendant is left.
+func reap(mainPID int, exit chan<- int, empty chan<- struct{}) {
 	defer close(empty)
 	for {
 		var status syscall.WaitStatus
 		switch pid, err := syscall.Wait4(-1, &status, syscall.WALL, nil); {
 		case errors.Is(err, syscall.ECHILD):
 			return
-		case pid == first:
+		case pid == mainPID:
 			exit <- host.ExitCode(status)
-			first = 0 // The number may be used again.
+			mainPID = 0 // The number may be used again.
 		}
 	}
 }
 
-// end returns when all descendants are gone. One that is stuck in the kernel keeps it waiting, so that nothing is retried beside it.
-func end(empty <-chan struct{}) {
+// killAll sends SIGTERM to all descendants, and SIGKILL after Grace, and returns when all are gone. It keeps waiting for a process that
+// is stuck in the kernel, so that the command is not retried while that process exists.
+func killAll(empty <-chan struct{}) {
 	// A stopped process handles SIGTERM only once it continues.
 	signalAll(syscall.SIGTERM, syscall.SIGCONT)
 	for wait := Grace; ; wait = killInterval {
@@ -110,7 +113,7 @@ func childrenByParent() map[int][]int {
 		if err != nil {
 			continue
 		}
-		// "PID (NAME) STATE PARENT ...", where NAME may hold anything (proc_pid_stat(5)).
+		// "PID (NAME) STATE PARENT ...", where NAME may contain anything (proc_pid_stat(5)).
 		stat, _ := os.ReadFile("/proc/" + e.Name() + "/stat")
 		if fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:]); len(fields) > 1 {
 			parent, _ := strconv.Atoi(string(fields[1]))
