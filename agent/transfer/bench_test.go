@@ -55,25 +55,25 @@ func BenchmarkMove(b *testing.B) {
 		b.Fatal(warning)
 	}
 	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
-	printStops("some_files", median(byHand), median(moves))
+	printDowntimes("some_files", median(byHand), median(moves))
 
-	checksums := m.holder.Checksums
-	m.holder.Checksums = nil
+	checksums := m.oldMachine.Checksums
+	m.oldMachine.Checksums = nil
 	full := m.measure("1 % of the files, with the full comparison of earlier releases", rewriteOneTable, m.finalPass)
 	fmt.Printf("RESULT move_stop_full_comparison %.3f s goal none ok\n", full)
-	m.holder.Checksums = checksums
+	m.oldMachine.Checksums = checksums
 
 	growAllTables := func() { // This would outdate whatever another first pass verified.
 		for table := range benchTables {
 			m.db.load(table, max(1, rows/100), false)
 		}
 	}
-	printStops("every_file",
+	printDowntimes("every_file",
 		m.measure("1 % of every file, by hand", growAllTables, m.copyByHand),
 		m.measure("1 % of every file, in a move", growAllTables, m.finalPass))
 }
 
-func printStops(name string, byHand, move float64) {
+func printDowntimes(name string, byHand, move float64) {
 	const goal = 1.5
 	verdict := "ok"
 	if move/byHand > goal {
@@ -93,7 +93,7 @@ type moveBench struct {
 
 func newMoveBench(b *testing.B) *moveBench {
 	m := &moveBench{pair: newSerialPair(b), began: time.Now()}
-	for dir, side := range map[string]*directories{m.from: &m.old, m.to: &m.new} {
+	for dir, side := range map[string]*fakeFilesystems{m.from: &m.old, m.to: &m.new} {
 		mountDisk(b, dir, (*benchMiB*11/10+512)*mib, "mkfs.ext4", "-T", "default", "-m", "0", "-E", "lazy_itable_init=0")
 		// The host would otherwise cache everything twice.
 		run(b, "sh", "-c", `losetup --direct-io=on "$(findmnt -no SOURCE "$0")"`, dir)
@@ -132,17 +132,17 @@ func (m *moveBench) measure(what string, change, lastPass func()) float64 {
 	lastPass()
 	pass := time.Since(stopped)
 	m.db.start(m.to)
-	stop := m.db.commit().Sub(lastCommit)
+	downtime := m.db.commit().Sub(lastCommit)
 
 	if got := m.db.sql(nil, digest); got != want {
 		m.t.Fatalf("the changed table is %s after the move, want %s", got, want)
 	}
-	m.progress("%s: stopped for %.3f s, of which the last pass took %.3f s", what, stop.Seconds(), pass.Seconds())
+	m.progress("%s: stopped for %.3f s, of which the last pass took %.3f s", what, downtime.Seconds(), pass.Seconds())
 	m.db.stop()
 	check(m.t, m.old.thaw())
 	m.db.start(m.from)
 	m.db.commit()
-	return stop.Seconds()
+	return downtime.Seconds()
 }
 
 func (m *moveBench) copyByHand() {
@@ -157,13 +157,15 @@ func (m *moveBench) finalPass() {
 	var holder sync.WaitGroup
 	defer holder.Wait()
 	defer cancel(nil)
-	m.holder.Order.Final, m.replacement.Order.Final = 1, 1
+	m.oldMachine.Order.Final, m.replacement.Order.Final = 1, 1
 	m.replacement.Report = func(c *agentv1.CopyProgress) {
 		if c.Error != "" {
 			cancel(fmt.Errorf("the final pass fails: %s", c.Error))
 		}
 	}
 	port := int(porttest.Reserve(m.t))
-	holder.Go(func() { cancel(Rsync{Filesystems: &m.old, Root: filepath.Dir(m.from), Port: port}.Run(ctx, m.holder)) })
+	holder.Go(func() {
+		cancel(Rsync{Filesystems: &m.old, Root: filepath.Dir(m.from), Port: port}.Run(ctx, m.oldMachine))
+	})
 	check(m.t, Rsync{Filesystems: &m.new, Root: filepath.Dir(m.to), Port: port}.Run(ctx, m.replacement), context.Cause(ctx))
 }

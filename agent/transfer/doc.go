@@ -4,9 +4,9 @@
 // rsync compares the two trees. The replacement pulls. For each run of rsync it opens a TLS connection on which each side accepts only the
 // other's key, and the old machine attaches a single-use rsync daemon that can only read one of the listed file systems.
 //
-// The first pass runs beside the services. The final one is served only once the old machine has stopped them and has made the file
+// The first pass runs while the services are up. The final one is served only once the old machine has stopped them and has made the file
 // system read-only, and is done only when the copy is on disk and a comparison of all checksums and attributes finds no difference.
-// The first pass compares checksums too. Each machine remembers its own, and the final pass reads only the files that may have changed
+// The first pass compares checksums too. Each machine caches its own, and the final pass reads only the files that may have changed
 // since (docs/adr/0035-verify-while-serving.md).
 //
 // Between the two, the replacement keeps checking that the data fits, and repeats the first pass now and then. If either fails, that pass is

@@ -11,12 +11,13 @@ import (
 	"time"
 )
 
-// quietFor is how long a file on the old machine must have been left alone for its checksum to be remembered. It covers direct writes
-// that are in flight although /proc shows no descriptor for them.
+// quietFor is how long a file on the old machine must have been unchanged for its checksum to be cached. The delay covers direct writes
+// that are still in flight although /proc shows no descriptor for them.
 const quietFor = time.Minute
 
-// listed is one line in the old machine's listing of a file system. The last line has only End and, if the listing failed, Error.
-type listed struct {
+// A listingLine is one JSON line in the list of checksums that the old machine sends to its replacement, to verify a copied file
+// system. The last line has only End and, if the listing failed, Error.
+type listingLine struct {
 	// Name is not a string, because it need not be UTF-8.
 	Name  []byte `json:"name,omitempty"`
 	Sum   []byte `json:"sum,omitempty"`
@@ -27,9 +28,9 @@ type listed struct {
 // list sends the name and checksum of each regular file.
 func (r Rsync) list(ctx context.Context, j Job, path, key string, to io.Writer) error {
 	buffered := bufio.NewWriter(to)
-	lines, last := json.NewEncoder(buffered), listed{End: true}
+	lines, last := json.NewEncoder(buffered), listingLine{End: true}
 	files := scan{key: key, live: j.Order.GetFinal() == 0, quietFor: cmp.Or(r.quietFor, quietFor), found: func(f file) error {
-		if err := lines.Encode(listed{Name: []byte(f.name), Sum: f.sum[:]}); err != nil || !f.wasRead {
+		if err := lines.Encode(listingLine{Name: []byte(f.name), Sum: f.sum[:]}); err != nil || !f.wasRead {
 			return err
 		}
 		return buffered.Flush() // Both machines can then read their next file at the same time.
@@ -45,7 +46,7 @@ func (r Rsync) list(ctx context.Context, j Job, path, key string, to io.Writer) 
 type listing struct {
 	lines *bufio.Scanner
 	// current is the last line that was read, and count the number of files up to there.
-	current listed
+	current listingLine
 	count   int
 }
 
@@ -55,7 +56,7 @@ func (l *listing) skipWhile(skip func(name string) bool) error {
 		if !l.lines.Scan() {
 			return fmt.Errorf("cannot get the old machine's checksums: %w", cmp.Or(l.lines.Err(), io.ErrUnexpectedEOF))
 		}
-		l.current = listed{}
+		l.current = listingLine{}
 		switch err := json.Unmarshal(l.lines.Bytes(), &l.current); {
 		case err != nil:
 			return fmt.Errorf("cannot get the old machine's checksums: %w", err)

@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// findQuietFiles returns the files of a file system whose next change will show in their ctime, or an error if anything is in doubt.
-// docs/adr/0035-verify-while-serving.md gives the reason for each step.
+// findQuietFiles determines which files on a file system cannot change without getting a new ctime, so that their checksums can be
+// cached. It excludes files that changed within quietFor, are mapped for writing, or are open for writing with O_DIRECT. It returns an
+// error if it cannot be sure. docs/adr/0035-verify-while-serving.md gives the reason for each step.
 func findQuietFiles(root *os.File, quietFor time.Duration, processPattern string) (quietFiles, error) {
 	var fs unix.Statfs_t
 	var top unix.Stat_t
@@ -83,9 +84,9 @@ func addDirect(inodes map[uint64]bool, device uint64, process string) error {
 	for _, fd := range descriptors {
 		flags, err := openFlags(process + "/fdinfo/" + fd.Name())
 		if err == nil && flags&unix.O_DIRECT != 0 && flags&unix.O_ACCMODE != unix.O_RDONLY {
-			var is unix.Stat_t
-			if err = unix.Stat(process+"/fd/"+fd.Name(), &is); err == nil && is.Dev == device {
-				inodes[is.Ino] = true
+			var stat unix.Stat_t
+			if err = unix.Stat(process+"/fd/"+fd.Name(), &stat); err == nil && stat.Dev == device {
+				inodes[stat.Ino] = true
 			}
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -30,15 +30,16 @@ import (
 const (
 	// reportEvery is the time between two reports of the bytes copied. Each is an entry in the servers' log.
 	reportEvery = 10 * time.Second
-	// A pass that fails is repeated after firstRetry, doubling up to lastRetry. The failure is reported when the pause has reached
-	// reportedRetry, after about 15 s: the restart of the old machine's agent, or the last job of a timer, must not end a final pass.
+	// A failed pass is retried with a backoff from firstRetry to lastRetry. The failure is reported only once the backoff reaches
+	// reportedRetry, after about 15 s, so that a restart of the old machine's agent or the last job of a timer does not abort a final
+	// pass.
 	firstRetry, reportedRetry, lastRetry = time.Second / 32, 16 * time.Second, 30 * time.Second
-	// mendedAfter is how long an attempt must run for the failure of the one before to be withdrawn. With lastRetry it exceeds the time
-	// after which a failure halts a rollout, so that a pass which always fails late does so too.
-	mendedAfter = 20 * time.Second
-	// vanished is rsync's exit code if files were deleted while it ran.
-	vanished = 24
-	maxError = 512
+	// clearErrorAfter is how long an attempt must run before the previous attempt's error is cleared. Added to lastRetry, it exceeds
+	// the time after which a failure halts a rollout, so a pass that always fails late also halts the rollout.
+	clearErrorAfter = 20 * time.Second
+	// exitFilesVanished is rsync's exit code if files were deleted while it ran.
+	exitFilesVanished = 24
+	maxError          = 512
 )
 
 // options need rsync 3.1.3. Files are written in place, so that a large one resumes where it stopped and needs no room for a second copy.
@@ -52,12 +53,13 @@ var options = []string{
 
 var errEarly = errors.New("the old machine has yet to reach this pass")
 
-// rsyncError is the first line of what a run of rsync has failed with.
+// rsyncError is the first line of the error output of a failed rsync.
 type rsyncError string
 
 func (e rsyncError) Error() string { return string(e) }
 
-// pass is the replacement's work on a job.
+// A pass copies a slot's file systems from its old machine, and runs on the replacement machine. The first pass (Order.Final is 0) runs
+// while the old machine's services are up. The final pass runs after they have stopped.
 type pass struct {
 	Rsync
 	Job
@@ -67,8 +69,8 @@ type pass struct {
 
 	mu       sync.Mutex
 	progress *agentv1.CopyProgress
-	// held is the old machine's last answer, and admitted the time of its first.
-	held     answer
+	// peer is the old machine's latest answer, and admitted is the time of its first.
+	peer     answer
 	admitted time.Time
 }
 
@@ -76,7 +78,8 @@ func (r Rsync) newPass(j Job) *pass {
 	return &pass{Rsync: r, Job: j, tooMuch: map[string]uint64{}, progress: &agentv1.CopyProgress{Final: j.Order.GetFinal()}}
 }
 
-// receive makes a pass. The first one counts as done only while the data is known to fit: the servers stop no service otherwise.
+// receive runs a pass on the replacement. After the first pass it keeps checking that the data still fits, and otherwise reports the
+// pass as not done, because the servers stop the old machine's services only while it is done.
 func (r Rsync) receive(ctx context.Context, j Job) {
 	select {
 	case <-j.Converged:
@@ -93,7 +96,7 @@ func (r Rsync) receive(ctx context.Context, j Job) {
 	}
 }
 
-// complete repeats a pass until it is done, which it reports, or ctx ends.
+// complete retries the pass until it succeeds or ctx ends, and reports whether it succeeded.
 func (p *pass) complete(ctx context.Context) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	var reports sync.WaitGroup
@@ -132,7 +135,7 @@ func (p *pass) report(edit func(*agentv1.CopyProgress)) {
 	for _, path := range p.Order.GetPaths() {
 		usage, _ := p.Filesystems.Usage(path) // The pass itself fails with this error.
 		p.progress.Bytes += usage.Bytes
-		p.progress.TotalBytes += p.held.Used[path]
+		p.progress.TotalBytes += p.peer.Used[path]
 	}
 	if edit != nil {
 		edit(p.progress)
@@ -143,11 +146,11 @@ func (p *pass) report(edit func(*agentv1.CopyProgress)) {
 func (p *pass) attempt(ctx context.Context) error {
 	defer func(began time.Time) { p.took = time.Since(began) }(time.Now())
 	ctx, cancel := context.WithCancel(ctx)
-	var mends sync.WaitGroup
-	defer mends.Wait()
+	var errorClearer sync.WaitGroup
+	defer errorClearer.Wait()
 	defer cancel()
-	mends.Go(func() {
-		if times.Sleep(ctx, mendedAfter) {
+	errorClearer.Go(func() {
+		if times.Sleep(ctx, clearErrorAfter) {
 			p.report(func(c *agentv1.CopyProgress) { c.Error = "" })
 		}
 	})
@@ -198,7 +201,7 @@ func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...
 		})
 	})
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-		if exit.ExitCode() == vanished && p.Order.GetFinal() == 0 {
+		if exit.ExitCode() == exitFilesVanished && p.Order.GetFinal() == 0 {
 			return nil
 		}
 		return rsyncError(cmp.Or(firstLine(string(stderr)), "rsync: "+exit.Error()))
@@ -206,9 +209,10 @@ func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...
 	return err
 }
 
-// ask connects to the old machine and, if a file system fits, calls read, which may be nil.
+// ask sends a request to the old machine and, if the file system fits on the new disk, calls read with the connection. If read is nil,
+// it only checks the size.
 func (p *pass) ask(ctx context.Context, asked request, read func(*tls.Conn) error) error {
-	dialer := tls.Dialer{Config: p.tls(), NetDialer: &net.Dialer{Timeout: handshakeWithin}}
+	dialer := tls.Dialer{Config: p.tls(), NetDialer: &net.Dialer{Timeout: handshakeTimeout}}
 	dialed, err := dialer.DialContext(ctx, "tcp", p.endpoint(p.Order.GetFrom()))
 	if err != nil {
 		return err
@@ -226,7 +230,7 @@ func (p *pass) ask(ctx context.Context, asked request, read func(*tls.Conn) erro
 // greet asks the old machine for a file system, and checks that it fits.
 func (p *pass) greet(conn *tls.Conn, asked request) error {
 	var reply answer
-	err := errors.Join(conn.SetDeadline(time.Now().Add(greetWithin)), json.NewEncoder(conn).Encode(asked))
+	err := errors.Join(conn.SetDeadline(time.Now().Add(greetTimeout)), json.NewEncoder(conn).Encode(asked))
 	if err == nil {
 		err = readLine(conn, &reply)
 	}
@@ -241,13 +245,13 @@ func (p *pass) greet(conn *tls.Conn, asked request) error {
 		return errors.New("the old machine's agent was replaced with one that lists no checksums")
 	}
 	p.mu.Lock()
-	p.held, p.admitted = reply, cmp.Or(p.admitted, time.Now())
+	p.peer, p.admitted = reply, cmp.Or(p.admitted, time.Now())
 	p.mu.Unlock()
 	return p.fits(asked.Path, reply)
 }
 
-// unlinkDuplicates leaves each file of a file system its first name only. rsync restores the hard links that the old machine still has, but
-// would neither break nor report one that has been broken there since an earlier pass.
+// unlinkDuplicates removes all but the first hard link of each file. rsync recreates the links that the old machine still has, but
+// would neither break nor report a link that has been broken there since an earlier pass.
 func unlinkDuplicates(ctx context.Context, root string) error {
 	var top syscall.Stat_t
 	seen := map[uint64]bool{}
@@ -255,19 +259,19 @@ func unlinkDuplicates(ctx context.Context, root string) error {
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
-		var is syscall.Stat_t
-		switch err := syscall.Lstat(path, &is); {
+		var stat syscall.Stat_t
+		switch err := syscall.Lstat(path, &stat); {
 		case err != nil:
 			return &fs.PathError{Op: "lstat", Path: path, Err: err}
 		case path == root:
-			top = is
-		case entry.IsDir() && is.Dev != top.Dev:
+			top = stat
+		case entry.IsDir() && stat.Dev != top.Dev:
 			return filepath.SkipDir
-		case entry.IsDir(), is.Dev != top.Dev:
-		case seen[is.Ino]:
+		case entry.IsDir(), stat.Dev != top.Dev:
+		case seen[stat.Ino]:
 			return os.Remove(path)
-		case is.Nlink > 1:
-			seen[is.Ino] = true
+		case stat.Nlink > 1:
+			seen[stat.Ino] = true
 		}
 		return nil
 	})

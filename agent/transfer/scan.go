@@ -47,22 +47,25 @@ type quietFiles struct {
 	exceptInodes  map[uint64]bool
 }
 
-func (q quietFiles) include(is *unix.Stat_t) bool {
-	return versionOf(is).changedBefore(q.changedBefore) && !q.exceptInodes[is.Ino]
+func (q quietFiles) include(stat *unix.Stat_t) bool {
+	return versionOf(stat).changedBefore(q.changedBefore) && !q.exceptInodes[stat.Ino]
 }
 
-// scan finds the checksum of each regular file in a file system. It reads only those that may have changed since an earlier scan.
+// A scan computes the checksum of each regular file in a file system, to verify a copy of it on another machine. It uses cached
+// checksums for the files that cannot have changed since an earlier scan.
 type scan struct {
-	// live is set while the services run. The scan then skips files that vanish, and remembers those that were not changed for quietFor.
+	// live is true while the services run. The scan then skips files that vanish, and caches the files that have been unchanged for
+	// quietFor.
 	live     bool
 	quietFor time.Duration
 	found    func(file) error
 	// key is the secret that both machines compute checksums with: the ID of the old machine's [Checksums].
 	key string
-	// warn is told why the final pass has much to read.
+	// warn is called with the reason if the cache will be of little use, so that the final pass must read much data during the
+	// downtime.
 	warn func(reason string)
 
-	known  *remembered
+	known  *checksumCache
 	quiet  quietFiles
 	mac    cipher.AEAD
 	buffer []byte
@@ -85,21 +88,21 @@ func (s scan) run(ctx context.Context, c *Checksums, root string) error {
 	if s.mac, err = newMAC(s.key); err != nil {
 		return err
 	}
-	s.known, s.buffer = c.of(root, uint64(top.Dev), s.key), make([]byte, pieceSize)
-	var doubt error
+	s.known, s.buffer = c.cacheFor(root, uint64(top.Dev), s.key), make([]byte, pieceSize)
+	var cacheProblem error
 	if s.live {
-		s.quiet, doubt = findQuietFiles(dir, s.quietFor, c.processes)
+		s.quiet, cacheProblem = findQuietFiles(dir, s.quietFor, c.processes)
 	} else if s.known.scans == 0 {
-		doubt = errors.New("the checksums were lost when an agent restarted or a clock was set")
+		cacheProblem = errors.New("the checksums were lost when an agent restarted or a clock was set")
 	}
-	if doubt != nil {
-		s.warn(doubt.Error())
+	if cacheProblem != nil {
+		s.warn(cacheProblem.Error())
 	}
 	if err := s.directory(ctx, dir, ""); err != nil {
 		return err
 	}
 	s.known.endScan()
-	if s.live && doubt == nil && s.bytes-s.known.bytes() > max(noticeableBytes, s.bytes/10) {
+	if s.live && cacheProblem == nil && s.bytes-s.known.bytes() > max(noticeableBytes, s.bytes/10) {
 		s.warn("over a tenth of the data is in files that keep changing, are mapped for writing, are open with O_DIRECT, have hard links " +
 			"or are too many to track")
 	}
@@ -120,17 +123,20 @@ func (s *scan) directory(ctx context.Context, dir *os.File, name string) error {
 	return nil
 }
 
-// entry follows no symbolic link and waits for no pipe, even if a service puts one in the place of a file meanwhile.
+// entry scans one directory entry. It never follows a symbolic link or blocks on a pipe, even if a service replaces the file
+// concurrently.
 func (s *scan) entry(ctx context.Context, dir int, name string) error {
-	var is unix.Stat_t
-	if err := unix.Fstatat(dir, path.Base(name), &is, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	var stat unix.Stat_t
+	if err := unix.Fstatat(dir, path.Base(name), &stat, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return s.failure(name, err)
 	}
-	if kind := is.Mode & unix.S_IFMT; kind != unix.S_IFREG && (kind != unix.S_IFDIR || uint64(is.Dev) != s.known.device) {
+	kind := stat.Mode & unix.S_IFMT
+	isDirOnSameDevice := kind == unix.S_IFDIR && uint64(stat.Dev) == s.known.device
+	if kind != unix.S_IFREG && !isDirOnSameDevice {
 		return nil
 	}
-	if sum, ok := s.known.get(&is); ok {
-		s.bytes += is.Size
+	if sum, ok := s.known.get(&stat); ok {
+		s.bytes += stat.Size
 		return s.found(file{name: name, sum: sum})
 	}
 	fd, err := unix.Openat(dir, path.Base(name), unix.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
@@ -139,25 +145,25 @@ func (s *scan) entry(ctx context.Context, dir int, name string) error {
 	}
 	opened := os.NewFile(uintptr(fd), name)
 	defer opened.Close()
-	switch err := unix.Fstat(fd, &is); {
+	switch err := unix.Fstat(fd, &stat); {
 	case err != nil:
 		return s.failure(name, err)
-	case is.Mode&unix.S_IFMT == unix.S_IFDIR:
+	case stat.Mode&unix.S_IFMT == unix.S_IFDIR:
 		return s.directory(ctx, opened, name)
-	case is.Mode&unix.S_IFMT != unix.S_IFREG:
+	case stat.Mode&unix.S_IFMT != unix.S_IFREG:
 		return s.failure(name, unix.ENOENT)
 	}
 	// A write(2) sets the ctime first, and holds the inode's lock until its data is there. On ext4 this seek waits for that lock, and on
 	// XFS every read does. Its result does not matter.
 	_, _ = unix.Seek(fd, 0, unix.SEEK_DATA)
-	sum, err := s.hash(ctx, io.NewSectionReader(opened, 0, is.Size))
+	sum, err := s.hash(ctx, io.NewSectionReader(opened, 0, stat.Size))
 	if err != nil {
 		return s.failure(name, err)
 	}
-	if s.quiet.include(&is) { // If the file has changed while it was read, it will never have this version again.
-		s.known.put(&is, sum)
+	if s.quiet.include(&stat) { // If the file has changed while it was read, it will never have this version again.
+		s.known.put(&stat, sum)
 	}
-	s.bytes += is.Size
+	s.bytes += stat.Size
 	return s.found(file{name: name, sum: sum, wasRead: true})
 }
 
@@ -188,7 +194,7 @@ func (s *scan) hash(ctx context.Context, content io.Reader) (checksum, error) {
 	return checksum{}, ctx.Err()
 }
 
-// failure returns nil if a running service has only removed, replaced or leased a file.
+// failure wraps an error about a file. During a live scan, it returns nil if a service has merely removed, replaced or leased the file.
 func (s *scan) failure(name string, err error) error {
 	errno, _ := errors.AsType[unix.Errno](err)
 	if s.live && slices.Contains([]unix.Errno{unix.ENOENT, unix.ELOOP, unix.ENXIO, unix.EWOULDBLOCK}, errno) {

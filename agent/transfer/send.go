@@ -17,11 +17,12 @@ import (
 )
 
 const (
-	// maxConnections bounds those that are served at once. Further ones wait.
+	// maxConnections is how many connections are served at once. Further connections wait.
 	maxConnections = 8
-	// handshakeWithin bounds how long a stranger can occupy one.
-	handshakeWithin = 10 * time.Second
-	// earlyAfter is how long a request waits for the machine to reach its pass. The replacement then asks again.
+	// handshakeTimeout limits how long an unauthenticated client can occupy a connection.
+	handshakeTimeout = 10 * time.Second
+	// earlyAfter is how long a request waits for this machine to be ready for the requested pass. After that, the replacement must
+	// retry.
 	earlyAfter = time.Second
 )
 
@@ -38,7 +39,7 @@ munge symlinks = no
 refuse options = copy-links copy-unsafe-links copy-dirlinks
 `
 
-// send serves the replacement until ctx ends.
+// send runs on the old machine during a move of its disks, and serves their file systems to the replacement machine until ctx ends.
 func (r Rsync) send(ctx context.Context, j Job) error {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", r.endpoint(j.Address))
 	if err != nil {
@@ -67,7 +68,7 @@ func (r Rsync) send(ctx context.Context, j Job) error {
 // serve answers one request.
 func (r Rsync) serve(ctx context.Context, j Job, conn *tls.Conn) error {
 	var asked request
-	if err := errors.Join(conn.SetReadDeadline(time.Now().Add(handshakeWithin)), readLine(conn, &asked)); err != nil {
+	if err := errors.Join(conn.SetReadDeadline(time.Now().Add(handshakeTimeout)), readLine(conn, &asked)); err != nil {
 		return err
 	}
 	reply, err := r.admit(ctx, j, asked)
@@ -94,7 +95,8 @@ func (r Rsync) serve(ctx context.Context, j Job, conn *tls.Conn) error {
 	})
 }
 
-// admit decides on a request. For the final pass it makes all file systems read-only, so that they are copied as of one moment.
+// admit validates a request, and returns the usage of the file systems. For the final pass, which runs with the services stopped, it
+// makes all file systems read-only, so that they are copied as of one moment.
 func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) {
 	if !slices.Contains(j.Order.GetPaths(), asked.Path) {
 		return answer{}, fmt.Errorf("%q is not among the file systems to copy", asked.Path)
@@ -122,11 +124,11 @@ func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) 
 	return reply, nil
 }
 
-// awaitPass reports whether the machine is ready for a pass, as soon as it is.
+// awaitPass waits up to earlyAfter for the machine to be ready for a pass, and reports whether it is. final is 0 for the first pass.
 func (j Job) awaitPass(ctx context.Context, final int64) bool {
 	ready := j.Converged
 	if final != j.Order.GetFinal() {
-		ready = nil // The next order ends this job.
+		ready = nil // This job is for another pass, and is cancelled when the servers order the requested one.
 	} else if final == 0 {
 		return true
 	}

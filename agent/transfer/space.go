@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// measureEvery is how old a replacement's knowledge that the data fits may be.
+	// measureEvery is how often the replacement machine checks that the old machine's data still fits on its disks.
 	measureEvery = 5 * time.Second
 	// The first pass is repeated after repeatEvery, or after restFactor times its duration if that is longer.
 	repeatEvery, restFactor = 10 * time.Minute, 10
@@ -56,9 +56,11 @@ func (p *pass) measure(ctx context.Context) error {
 	return nil
 }
 
-// watch returns when it is no longer known that a final pass would fit, or ctx ends. A slot may wait days for its turn. Numbers are
-// cheap, but only a copy shows what shared extents take, or the inodes of an old machine that reports none. It also returns when
-// either machine has lost its checksums, so that they are computed again before the services stop.
+// watch runs between the first pass of the copy and the final one, which can be days apart. It returns when ctx ends or the data may no
+// longer fit. It compares sizes often, because that is cheap. It also repeats the copy occasionally, because only a copy shows how much
+// space shared extents need, or how many inodes an old machine uses that does not report them.
+//
+// It also returns if either machine has lost its cached checksums, so that they are recomputed before the services stop.
 func (p *pass) watch(ctx context.Context) {
 	ctx, fail := context.WithCancel(ctx)
 	defer fail()
@@ -76,17 +78,18 @@ func (p *pass) watch(ctx context.Context) {
 	measures.Wait()
 }
 
-// update runs rsync so that it needs no more room than its result. rsync goes by name, and may fill the disk before it comes to what
-// was deleted, shrunk, linked or given holes. Only then is that removed first, because changed files must then be sent whole.
+// update runs rsync without needing more space than the finished copy. rsync works in the order of names, so it can fill the disk
+// before it reaches the files that were deleted, shrunk, linked or made sparse. If that happens, update removes the outdated files and
+// retries. It does not always do so, because changed files must then be sent in full.
 func (p *pass) update(ctx context.Context, path string, more ...string) error {
 	err := p.pull(ctx, path, io.Discard, more...)
 	// Without the second condition, data that cannot fit would be sent again and again.
-	if p.exhausted(path, err) != nil && (p.tooMuch[path] == 0 || p.heldBytes(path) < p.tooMuch[path]) {
+	if p.exhausted(path, err) != nil && (p.tooMuch[path] == 0 || p.peerBytes(path) < p.tooMuch[path]) {
 		if err := p.removeOutdated(ctx, path, more); err != nil {
 			return err
 		}
 		if err = p.pull(ctx, path, io.Discard, more...); p.exhausted(path, err) != nil {
-			p.tooMuch[path] = p.heldBytes(path)
+			p.tooMuch[path] = p.peerBytes(path)
 		}
 	}
 	if err == nil {
@@ -95,21 +98,21 @@ func (p *pass) update(ctx context.Context, path string, more ...string) error {
 	return cmp.Or(p.exhausted(path, err), err)
 }
 
-func (p *pass) heldBytes(path string) uint64 {
+func (p *pass) peerBytes(path string) uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.held.Used[path]
+	return p.peer.Used[path]
 }
 
-// exhausted returns the shortage that explains a failure of rsync, or nil. No exit code stands for one, and a file system refuses
-// writes a little before its last block.
+// exhausted returns a shortage if a full disk explains a failure of rsync, and otherwise nil. It looks at the usage because rsync has
+// no exit code for this, and allows a margin because a file system rejects writes shortly before its last block.
 func (p *pass) exhausted(path string, failure error) error {
 	_, ran := errors.AsType[rsyncError](failure)
 	switch room, err := p.Filesystems.Usage(path); {
 	case !ran, err != nil:
 	case room.Bytes > room.MaxBytes-min(room.MaxBytes/50, 64*mib):
 		const format = "its %d MiB of data need more than the %d MiB of the new disk when copied"
-		return shortage(fmt.Sprintf(format, p.heldBytes(path)/mib, room.MaxBytes/mib))
+		return shortage(fmt.Sprintf(format, p.peerBytes(path)/mib, room.MaxBytes/mib))
 	case room.MaxInodes > 0 && room.Inodes == room.MaxInodes:
 		return shortage(fmt.Sprintf("its files and directories need more than the %d inodes of the new disk", room.MaxInodes))
 	}
@@ -122,7 +125,7 @@ var (
 	escaped  = regexp.MustCompile(`\\#[0-3][0-7]{2}`)
 )
 
-// removeOutdated leaves only those files in the copy that the old machine has too, as they are.
+// removeOutdated deletes the files in the copy that are missing or different on the old machine.
 func (p *pass) removeOutdated(ctx context.Context, path string, more []string) error {
 	root, err := os.OpenRoot(filepath.Join(p.Root, path))
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// newTightPair has real file systems. The replacement's takes 4 MiB and 32 inodes.
+// newTightPair returns an old machine and a replacement with real file systems. The replacement has room for only 4 MiB and 32 inodes.
 func newTightPair(t *testing.T) *pair {
 	p := newPair(t)
 	mount := func(dir, options string) func() host.Usage {
@@ -35,7 +35,7 @@ func newTightPair(t *testing.T) *pair {
 	return p
 }
 
-// sh runs a script in the holder's file system. `fill N FILE` writes N MiB.
+// sh runs a script in the old machine's file system. `fill N FILE` writes N MiB.
 func (p *pair) sh(script string) {
 	p.t.Helper()
 	script = fmt.Sprintf(`cd '%s'; fill() { head -c $1M /dev/urandom >"$2"; }; %s`, p.from, script)
@@ -44,6 +44,8 @@ func (p *pair) sh(script string) {
 	}
 }
 
+// A file of 3 MiB changes between the first pass (attempt(0)) and the final pass (attempt(1)). The 4 MiB disk has no room for both
+// versions.
 func TestFinalPassNeedsNoMoreRoomThanItsResult(t *testing.T) {
 	for name, change := range map[string]string{
 		"rewritten":   "fill 3 z/*",
@@ -71,7 +73,7 @@ func TestFinalPassNeedsNoMoreRoomThanItsResult(t *testing.T) {
 func TestFirstPassIsDoneOnlyWhileTheDataFits(t *testing.T) {
 	for name, c := range map[string]struct {
 		grow, want string
-		// hidden growth is not in the holder's numbers: shared extents, or inodes with an agent of 0.3.0.
+		// hidden means that the old machine's reported usage does not show the growth, as with shared extents, or inodes on 0.3.0.
 		hidden bool
 	}{
 		"bytes":         {"fill 5 more/large", "it has 5 MiB of data, and the new disk has room for 4 MiB: raise sizeGib", false},

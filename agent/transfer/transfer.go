@@ -15,7 +15,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Job is one machine's part in one pass.
+// A Job is one machine's part in one pass of copying kept disks from an old machine to its replacement. The first pass runs while the
+// services are up, and the final pass after they have stopped.
 type Job struct {
 	Order *agentv1.Copy
 	// Address is the machine's own.
@@ -26,7 +27,7 @@ type Job struct {
 	Converged <-chan struct{}
 	// Checksums is shared by the jobs of a move. An old machine without it answers like an older agent.
 	Checksums *Checksums
-	// Report takes the replacement's progress, and keeps its argument.
+	// Report is called with the replacement's progress, and may retain its argument.
 	Report func(*agentv1.CopyProgress)
 	// Warn tells the operator that the services will be stopped for longer than the plan has estimated. Each pass may repeat a message.
 	Warn   func(message string)
@@ -57,7 +58,7 @@ type Rsync struct {
 	// Root is the directory that all paths are below. Dir takes temporary files.
 	Root, Dir string
 
-	// Tests replace the constants of these names.
+	// If not zero, these override the constants of the same names, for tests.
 	measureEvery, repeatEvery, quietFor time.Duration
 }
 

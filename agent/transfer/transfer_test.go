@@ -29,15 +29,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// directories stands in for mounts.
-type directories struct {
+// fakeFilesystems implements Filesystems with functions that a test can replace.
+type fakeFilesystems struct {
 	usage        func() host.Usage
 	freeze, thaw func() error
 }
 
-func (d *directories) Usage(string) (host.Usage, error)     { return d.usage(), nil }
-func (d *directories) Freeze(context.Context, string) error { return d.freeze() }
-func (d *directories) Thaw(context.Context, string) error   { return d.thaw() }
+func (d *fakeFilesystems) Usage(string) (host.Usage, error)     { return d.usage(), nil }
+func (d *fakeFilesystems) Freeze(context.Context, string) error { return d.freeze() }
+func (d *fakeFilesystems) Thaw(context.Context, string) error   { return d.thaw() }
 
 func fixed(u host.Usage) func() host.Usage { return func() host.Usage { return u } }
 
@@ -55,13 +55,14 @@ func check(t testing.TB, errs ...error) {
 	}
 }
 
-// pair is a holder and a replacement, each with a directory for /data.
+// A pair is the two sides of a disk's move: the old machine, which has the data in the directory from, and its replacement, which
+// copies it to the directory to.
 type pair struct {
-	t                   testing.TB
-	from, to            string
-	old, new            directories
-	holder, replacement Job
-	// sent counts the bytes from the holder. The connection breaks once, after limit bytes, if that is set.
+	t                       testing.TB
+	from, to                string
+	old, new                fakeFilesystems
+	oldMachine, replacement Job
+	// sent counts the bytes from the old machine. The connection breaks once, after limit bytes, if that is set.
 	sent  atomic.Int64
 	limit int64
 	// warning is the first that either side has given.
@@ -76,17 +77,17 @@ func newPair(t *testing.T) *pair {
 func newSerialPair(t testing.TB) *pair {
 	need.Program(t, "rsync")
 	p := &pair{t: t, from: t.TempDir() + "/data", to: t.TempDir() + "/data"}
-	p.old = directories{usage: fixed(host.Usage{}), freeze: func() error { return nil }, thaw: func() error { return nil }}
+	p.old = fakeFilesystems{usage: fixed(host.Usage{}), freeze: func() error { return nil }, thaw: func() error { return nil }}
 	p.new = p.old
 	converged := make(chan struct{})
 	close(converged)
-	p.holder = Job{Order: &agentv1.Copy{Paths: []string{"/data"}}, Address: "127.0.0.1", Converged: converged}
+	p.oldMachine = Job{Order: &agentv1.Copy{Paths: []string{"/data"}}, Address: "127.0.0.1", Converged: converged}
 	p.replacement = Job{Order: &agentv1.Copy{Paths: []string{"/data"}, Receives: true, From: "127.0.0.1"}, Converged: converged}
-	p.holder.Certificate, p.replacement.Order.PeerKey = identity(t)
-	p.replacement.Certificate, p.holder.Order.PeerKey = identity(t)
-	p.holder.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
-	p.holder.Checksums.processes, p.replacement.Checksums.processes = "/proc/self", "/proc/self" // The host may hide others.
-	for _, j := range []*Job{&p.holder, &p.replacement} {
+	p.oldMachine.Certificate, p.replacement.Order.PeerKey = identity(t)
+	p.replacement.Certificate, p.oldMachine.Order.PeerKey = identity(t)
+	p.oldMachine.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
+	p.oldMachine.Checksums.processes, p.replacement.Checksums.processes = "/proc/self", "/proc/self" // The host may hide others.
+	for _, j := range []*Job{&p.oldMachine, &p.replacement} {
 		j.Warn, j.Logger = func(message string) { p.warning.CompareAndSwap(nil, message) }, slog.New(slog.DiscardHandler)
 	}
 	check(t, os.Mkdir(p.from, 0o750), os.Mkdir(p.to, 0o755))
@@ -104,22 +105,22 @@ func (p *pair) expect(name, content string) {
 	}
 }
 
-// connected calls f with the replacement's side while the holder serves, through a relay.
+// connected runs the old machine's side, and calls f with the replacement's side. They are connected through a relay that counts bytes.
 func (p *pair) connected(f func(Rsync)) {
 	ctx, cancel := context.WithCancel(p.t.Context())
-	holder := Rsync{Filesystems: &p.old, Root: filepath.Dir(p.from), Port: int(porttest.Reserve(p.t)), quietFor: time.Nanosecond}
+	sender := Rsync{Filesystems: &p.old, Root: filepath.Dir(p.from), Port: int(porttest.Reserve(p.t)), quietFor: time.Nanosecond}
 	relay, err := net.Listen("tcp", "127.0.0.1:0")
 	check(p.t, err)
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer relay.Close()
 	defer cancel()
-	all.Go(func() { _ = holder.Run(ctx, p.holder) })
+	all.Go(func() { _ = sender.Run(ctx, p.oldMachine) })
 	all.Go(func() {
 		for in, err := relay.Accept(); err == nil; in, err = relay.Accept() {
-			out, err := net.Dial("tcp", holder.endpoint("127.0.0.1"))
-			for err != nil && ctx.Err() == nil { // The holder may not listen yet.
-				out, err = net.Dial("tcp", holder.endpoint("127.0.0.1"))
+			out, err := net.Dial("tcp", sender.endpoint("127.0.0.1"))
+			for err != nil && ctx.Err() == nil { // The old machine may not listen yet.
+				out, err = net.Dial("tcp", sender.endpoint("127.0.0.1"))
 			}
 			if err != nil {
 				return
@@ -135,9 +136,9 @@ func (p *pair) connected(f func(Rsync)) {
 	f(Rsync{Filesystems: &p.new, Root: filepath.Dir(p.to), Port: relay.Addr().(*net.TCPAddr).Port})
 }
 
-// attempt tries a pass once.
+// attempt runs one pass of the copy, without retries: the first pass if final is 0, and otherwise the final pass.
 func (p *pair) attempt(final int64) (err error) {
-	p.holder.Order.Final, p.replacement.Order.Final, p.replacement.Report = final, final, func(*agentv1.CopyProgress) {}
+	p.oldMachine.Order.Final, p.replacement.Order.Final, p.replacement.Report = final, final, func(*agentv1.CopyProgress) {}
 	p.connected(func(r Rsync) {
 		err = r.newPass(p.replacement).attempt(p.t.Context())
 	})
@@ -200,7 +201,7 @@ func TestKeepsAttributes(t *testing.T) {
 		t.Errorf("the link leads to %q (%v), want /etc/hosts", target, err)
 	}
 	if _, err := os.Lstat(p.to + "/stray"); err == nil {
-		t.Error("a file that the holder lacks is left")
+		t.Error("a file that the old machine lacks is left")
 	}
 }
 
@@ -215,7 +216,7 @@ func TestFinalPassBringsChanges(t *testing.T) {
 	p.expect("log", "two")
 	p.expect("b", "same")
 	if stat(t, p.to+"/a").Ino == stat(t, p.to+"/b").Ino {
-		t.Error("a hard link that was broken on the holder is left")
+		t.Error("a hard link that was broken on the old machine is left")
 	}
 }
 
@@ -242,26 +243,26 @@ func (p *pair) corrupt(name string) error {
 	return os.Chtimes(filepath.Join(p.to, name), time.Time{}, info.ModTime())
 }
 
-// Safeguard: The next pass of a kept disk's copy mends a corrupted file.
-func TestMendsCorruptedCopy(t *testing.T) {
+// Safeguard: The next pass of a kept disk's copy repairs a corrupted file.
+func TestRepairsCorruptedCopy(t *testing.T) {
 	p := newPair(t)
 	p.write("table", "rows")
 	check(t, p.attempt(0), p.corrupt("table"), p.attempt(1))
 	p.expect("table", "rows")
 }
 
-func TestFails(t *testing.T) {
+func TestFinalPassReportsFailures(t *testing.T) {
 	for name, c := range map[string]struct {
 		with func(*pair)
 		want string
 	}{
 		"a disk that corrupts": {func(p *pair) { p.new.freeze = func() error { return p.corrupt("table") } }, "still differs"},
 		"a writer":             {func(p *pair) { p.old.freeze = func() error { return errors.New("busy") } }, "on the old machine: busy"},
-		"running services":     {func(p *pair) { p.holder.Converged = nil }, errEarly.Error()},
+		"running services":     {func(p *pair) { p.oldMachine.Converged = nil }, errEarly.Error()},
 		"too little space":     {func(p *pair) { p.old.usage = fixed(host.Usage{Bytes: 3 << 20}) }, "it has 3 MiB of data"},
-		"another path":         {func(p *pair) { p.holder.Order.Paths = []string{"/other"} }, "not among the file systems"},
+		"another path":         {func(p *pair) { p.oldMachine.Order.Paths = []string{"/other"} }, "not among the file systems"},
 		"another replacement":  {func(p *pair) { p.replacement.Certificate, _ = identity(p.t) }, "does not answer"},
-		"another holder":       {func(p *pair) { p.holder.Certificate, _ = identity(p.t) }, "not the other machine"},
+		"another old machine":  {func(p *pair) { p.oldMachine.Certificate, _ = identity(p.t) }, "not the other machine"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newPair(t)

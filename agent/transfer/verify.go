@@ -25,45 +25,45 @@ var errOlderAgent = errors.New("the old machine has an older agent, which `provi
 func (p *pass) peerChecksums() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.held.Checksums
+	return p.peer.Checksums
 }
 
-// verifyLive compares a file system while the services run, so that both machines remember their checksums. It then copies what
-// differs, and what has changed meanwhile.
+// verifyLive compares the copy of a file system with the original on the old machine while the services still run, so that both
+// machines cache their checksums. It then copies the files that differ or have changed in the meantime.
 func (p *pass) verifyLive(ctx context.Context, path string) error {
 	if p.peerChecksums() == "" {
 		p.warnOfReading(path, errOlderAgent.Error())
 		return nil
 	}
-	times.Sleep(ctx, clockTick) // The files that were copied last could not be remembered otherwise.
+	times.Sleep(ctx, clockTick) // The files that were copied last would otherwise be too new to cache.
 	if _, err := p.compareContents(ctx, path); err != nil {
 		return err
 	}
 	return p.update(ctx, path)
 }
 
-// verifyFinal writes a file system out and compares it with the old machine's. It mends differences once: a program may have written to a
-// mapped file, or kept a file's time.
+// verifyFinal flushes a copied file system to disk and compares it with the old machine's. It repairs differences once, because rsync
+// misses a file that a program wrote through a mapping or whose mtime it preserved.
 func (p *pass) verifyFinal(ctx context.Context, path string) error {
-	for mended := false; ; mended = true {
+	for repaired := false; ; repaired = true {
 		// This also shows that nothing else on this machine writes there.
 		if err := errors.Join(p.Filesystems.Freeze(ctx, path), p.Filesystems.Thaw(ctx, path)); err != nil {
 			return err
 		}
-		var more []string
+		var extraArgs []string
 		difference, err := p.compareQuickly(ctx, path)
 		if err != nil && ctx.Err() == nil { // Whatever the reason is, rsync can still read everything.
 			p.warnOfReading(path, err.Error())
-			more = []string{"--checksum"}
-			difference, err = p.dryRun(ctx, path, more...)
+			extraArgs = []string{"--checksum"}
+			difference, err = p.dryRun(ctx, path, extraArgs...)
 		}
 		if err != nil || difference == "" {
 			return err
 		}
-		if mended {
+		if repaired {
 			return fmt.Errorf("the copy still differs after it was repeated: %s", difference)
 		}
-		if err := p.update(ctx, path, more...); err != nil {
+		if err := p.update(ctx, path, extraArgs...); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ func run(t testing.TB, command ...string) {
 	}
 }
 
-// mountDisk mounts a new file system, which a command makes.
+// mountDisk creates a file system with the command mkfs, and mounts it at dir.
 func mountDisk(t testing.TB, dir string, size int64, mkfs ...string) {
 	need.Program(t, mkfs[0])
 	image := filepath.Join(t.TempDir(), "disk")
@@ -35,6 +35,8 @@ func mountDisk(t testing.TB, dir string, size int64, mkfs ...string) {
 	t.Cleanup(func() { check(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 }
 
+// newExt4Pair returns an old machine and its replacement, each with an ext4 disk. attempt(0) then runs the first pass of the copy,
+// which caches checksums, and attempt(1) runs the final pass, which should read only the files that may have changed.
 func newExt4Pair(t *testing.T, options ...string) *pair {
 	p := newPair(t)
 	for _, dir := range []string{p.from, p.to} {
@@ -47,7 +49,7 @@ func newExt4Pair(t *testing.T, options ...string) *pair {
 func (p *pair) expectReads(j Job, root string, want ...string) {
 	p.t.Helper()
 	var got []string
-	check(p.t, scan{key: p.holder.Checksums.currentID(), warn: func(string) {}, found: func(f file) error {
+	check(p.t, scan{key: p.oldMachine.Checksums.currentID(), warn: func(string) {}, found: func(f file) error {
 		if f.wasRead {
 			got = append(got, f.name)
 		}
@@ -64,7 +66,7 @@ func (p *pair) open(name string, flags int) {
 	p.t.Cleanup(func() { check(p.t, f.Close()) })
 }
 
-// mmap maps a file of the holder and closes its descriptor.
+// mmap maps a file of the old machine and closes its descriptor.
 func (p *pair) mmap(name string) []byte {
 	f, err := os.OpenFile(filepath.Join(p.from, name), os.O_RDWR, 0)
 	check(p.t, err)
@@ -81,12 +83,12 @@ func TestFinalPassReadsOnlyWhatMayHaveChanged(t *testing.T) {
 	mapped := p.mmap("mapped")
 	check(t, p.attempt(0), unix.Munmap(mapped))
 	p.write("changed", "more")
-	known, inode := p.holder.Checksums.byRoot[p.from].byInode, stat(t, p.from+"/a.b").Ino
+	known, inode := p.oldMachine.Checksums.byRoot[p.from].byInode, stat(t, p.from+"/a.b").Ino
 	check(t, p.attempt(1))
-	p.expectReads(p.holder, p.from, "changed", "direct", "mapped")
+	p.expectReads(p.oldMachine, p.from, "changed", "direct", "mapped")
 	p.expectReads(p.replacement, p.to, "changed")
 
-	// Only a pass that does not fall back to reading everything can trip over a wrong checksum.
+	// Corrupt a cached checksum. The pass must fail on it, which shows that it uses the cache instead of reading everything.
 	known[inode] = record{version: known[inode].version}
 	if err := p.attempt(1); err == nil || !strings.HasSuffix(err.Error(), "repeated: a.b") {
 		t.Errorf("got %v, want a.b to differ", err)
@@ -116,7 +118,8 @@ func TestMissesNoWriteThroughAMapping(t *testing.T) {
 	}
 }
 
-// A process that forks and exits can hide its mapping from the search in /proc.
+// After the first pass, a write through a mapping must update the ctime, even if the page was already dirty. This matters because a
+// process that forks and exits can hide its mapping from the search in /proc.
 func TestWriteToADirtyPageShowsAfterVerification(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
@@ -142,15 +145,15 @@ func TestMissesNoChangeThatKeepsSizeAndTime(t *testing.T) {
 		"on the replacement":  func(p *pair) { check(p.t, p.corrupt("a/f")) },
 		"after restarts": func(p *pair) {
 			p.sh(overwrite)
-			p.holder.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
+			p.oldMachine.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
 		},
-		"with an older agent": func(p *pair) { p.sh(overwrite); p.holder.Checksums = nil },
+		"with an older agent": func(p *pair) { p.sh(overwrite); p.oldMachine.Checksums = nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newExt4Pair(t)
 			p.sh("mkdir a b; echo one >a/f; echo two >b/f; touch -r b/f a/f")
 			check(t, p.attempt(0))
-			p.expectReads(p.holder, p.from)
+			p.expectReads(p.oldMachine, p.from)
 			p.expectReads(p.replacement, p.to)
 			change(p)
 			check(t, p.attempt(1))
@@ -159,7 +162,7 @@ func TestMissesNoChangeThatKeepsSizeAndTime(t *testing.T) {
 	}
 }
 
-func TestFirstPassMendsTheCopy(t *testing.T) {
+func TestFirstPassRepairsTheCopy(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
 	check(t, p.attempt(0), p.corrupt("table"), p.attempt(0))
@@ -170,37 +173,37 @@ func TestSettingTheClockDiscardsChecksums(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
 	check(t, p.attempt(0))
-	p.holder.Checksums.clockWasSet = func() bool { return true }
-	p.expectReads(p.holder, p.from, "table")
+	p.oldMachine.Checksums.clockWasSet = func() bool { return true }
+	p.expectReads(p.oldMachine, p.from, "table")
 }
 
 func TestRecentFilesAreNotRemembered(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
 	check(t, p.attempt(1)) // The clock ticks meanwhile.
-	files := scan{key: p.holder.Checksums.currentID(), live: true, quietFor: time.Hour, found: func(file) error { return nil }}
-	check(t, files.run(t.Context(), p.holder.Checksums, p.from))
-	p.expectReads(p.holder, p.from, "table")
+	files := scan{key: p.oldMachine.Checksums.currentID(), live: true, quietFor: time.Hour, found: func(file) error { return nil }}
+	check(t, files.run(t.Context(), p.oldMachine.Checksums, p.from))
+	p.expectReads(p.oldMachine, p.from, "table")
 }
 
 func TestNothingIsRememberedBesideAProcessThatCannotBeExamined(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
-	p.holder.Checksums.processes = t.TempDir()
-	check(t, os.Symlink("program", p.holder.Checksums.processes+"/exe"), p.attempt(0))
-	p.expectReads(p.holder, p.from, "table")
+	p.oldMachine.Checksums.processes = t.TempDir()
+	check(t, os.Symlink("program", p.oldMachine.Checksums.processes+"/exe"), p.attempt(0))
+	p.expectReads(p.oldMachine, p.from, "table")
 }
 
 func TestWarnsOfALongStop(t *testing.T) {
 	for want, with := range map[string]func(*pair){
-		"older agent": func(p *pair) { p.holder.Checksums = nil },
+		"older agent": func(p *pair) { p.oldMachine.Checksums = nil },
 		"on the new machine the file system is neither": func(p *pair) {
 			check(p.t, unix.Mount("tmpfs", p.to, "tmpfs", 0, ""))
 			p.t.Cleanup(func() { check(p.t, unix.Unmount(p.to, unix.MNT_DETACH)) })
 		},
 		"on the old machine a process may write": func(p *pair) {
-			p.holder.Checksums.processes = p.t.TempDir()
-			check(p.t, os.Symlink("program", p.holder.Checksums.processes+"/exe"))
+			p.oldMachine.Checksums.processes = p.t.TempDir()
+			check(p.t, os.Symlink("program", p.oldMachine.Checksums.processes+"/exe"))
 		},
 		"over a tenth of the data": func(p *pair) {
 			p.sh("truncate -s 1M 0; for i in $(seq 300); do ln 0 $i; done")
@@ -212,18 +215,18 @@ func TestWarnsOfALongStop(t *testing.T) {
 			with(p)
 			check(t, p.attempt(0))
 			if got := fmt.Sprint(p.warning.Load()); !strings.Contains(got, want) {
-				t.Errorf("the warning is %q", got)
+				t.Errorf("the warning is %q, want it to contain %q", got, want)
 			}
 		})
 	}
 }
 
-func TestProcessThatHasEndedCostsNothing(t *testing.T) {
+func TestExitedProcessDoesNotDisableTheCache(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
-	p.holder.Checksums.processes = t.TempDir()
+	p.oldMachine.Checksums.processes = t.TempDir()
 	check(t, p.attempt(0), p.attempt(1))
-	p.expectReads(p.holder, p.from)
+	p.expectReads(p.oldMachine, p.from)
 	if warning := p.warning.Load(); warning != nil {
 		t.Errorf("got the warning %q", warning)
 	}
@@ -233,7 +236,7 @@ func TestSettingTheClockRepeatsTheFirstPass(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
 	var set atomic.Bool
-	p.holder.Checksums.clockWasSet = func() bool { return set.Swap(false) }
+	p.oldMachine.Checksums.clockWasSet = func() bool { return set.Swap(false) }
 	p.connected(func(r Rsync) {
 		r.measureEvery = 10 * time.Millisecond
 		await, stop := p.follow(r)
@@ -243,7 +246,7 @@ func TestSettingTheClockRepeatsTheFirstPass(t *testing.T) {
 		await(false, "")
 		await(true, "")
 	})
-	p.expectReads(p.holder, p.from)
+	p.expectReads(p.oldMachine, p.from)
 }
 
 func TestChecksumCoversEveryPieceAndTheirOrder(t *testing.T) {
@@ -266,10 +269,10 @@ func TestTimestampWithoutAFractionCoversItsSecond(t *testing.T) {
 	}
 }
 
-func TestFullMemoryKeepsTheLargestFiles(t *testing.T) {
+func TestFullCacheKeepsTheLargestFiles(t *testing.T) {
 	p := newExt4Pair(t)
-	p.holder.Checksums.of(p.from, stat(t, p.from).Dev, p.holder.Checksums.currentID()).limit = 2
+	p.oldMachine.Checksums.cacheFor(p.from, stat(t, p.from).Dev, p.oldMachine.Checksums.currentID()).limit = 2
 	p.sh("echo >a; fill 1 b; echo >c; fill 1 d; echo >e")
 	check(t, p.attempt(0))
-	p.expectReads(p.holder, p.from, "a", "c", "e")
+	p.expectReads(p.oldMachine, p.from, "a", "c", "e")
 }

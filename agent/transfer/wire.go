@@ -18,15 +18,16 @@ import (
 )
 
 const (
-	// greetWithin bounds the exchange that precedes rsync's. It includes writing out a file system.
-	greetWithin = 5 * time.Minute
-	// partWithin bounds the wait for the last bytes after rsync has ended.
-	partWithin = 5 * time.Second
+	// greetTimeout bounds the exchange that precedes rsync's. It includes writing out a file system.
+	greetTimeout = 5 * time.Minute
+	// closeTimeout bounds the wait for the last bytes after rsync has ended.
+	closeTimeout = 5 * time.Second
 	// maxLine bounds a request and an answer, and maxOutput what is kept of each of rsync's outputs.
 	maxLine, maxOutput = 16 << 10, 4 << 10
 )
 
-// request is the replacement's first line on a connection.
+// A request is the JSON line with which a replacement machine asks the old machine for a file system. Final is 0 for the first pass of
+// the copy.
 type request struct {
 	Path  string `json:"path"`
 	Final int64  `json:"final"`
@@ -36,16 +37,16 @@ type request struct {
 	List bool `json:"list,omitempty"`
 }
 
-// answer is the old machine's. Unless it has an error or is early, rsync's protocol follows.
+// An answer is the old machine's JSON response to a request. Unless Error or Early is set, rsync's protocol follows.
 type answer struct {
 	Error string `json:"error,omitempty"`
-	// Early means that the old machine has yet to reach the pass.
+	// Early means that the old machine is not ready for the requested pass yet.
 	Early bool `json:"early,omitempty"`
 	// Used is the space in use on each file system, by path.
 	Used map[string]uint64 `json:"used,omitempty"`
 	// Inodes are those in use. An agent of 0.3.0 sends none.
 	Inodes map[string]uint64 `json:"inodes,omitempty"`
-	// Checksums identifies the agent's memory of checksums, and is their key. An older agent sends none, and cannot be asked for a listing.
+	// Checksums identifies the agent's cache of checksums, and is their key. An older agent sends none, and cannot be asked for a listing.
 	Checksums string `json:"checksums,omitempty"`
 }
 
@@ -98,7 +99,7 @@ func runRsync(ctx context.Context, conn *tls.Conn, args []string, attach func(*e
 		_, _ = conn.CloseWrite(), ours.CloseRead()
 	})
 	err = cmd.Wait()
-	_, _ = conn.SetDeadline(time.Now().Add(partWithin)), ours.SetDeadline(time.Now().Add(partWithin))
+	_, _ = conn.SetDeadline(time.Now().Add(closeTimeout)), ours.SetDeadline(time.Now().Add(closeTimeout))
 	relays.Wait()
 	return err
 }
