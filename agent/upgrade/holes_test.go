@@ -16,67 +16,67 @@ import (
 
 const dropIn = "/etc/systemd/system/" + unit + ".d/50-provisionr-upgrade.conf"
 
-// TestBootTakesTheUpgradeBack: the watchdog does not outlive a boot, and a program that crashes at once can do nothing about it.
+// The watchdog's timer does not survive a reboot, so a systemd drop-in runs the old agent to roll back.
 // Safeguard: A machine returns to its old agent if it reboots before the new one has connected.
-func TestBootTakesTheUpgradeBack(t *testing.T) {
-	w := newWorld(t)
-	w.begin()
+func TestRebootRollsTheUpgradeBack(t *testing.T) {
+	w := newFixture(t)
+	w.startUpgrade()
 	content, err := w.host.ReadFile(dropIn)
 	if want := "ExecStartPre=-" + programs.Path("provisionr-agent", w.old[:]) + " undo boot\n"; err != nil || !strings.HasSuffix(string(content), want) {
 		t.Fatalf("%q, %v, want %q", content, err, want)
 	}
-	// A start within the same boot, as of the new program, is none.
-	if was, err := upgrade.Booted(&w.host, "b1"); was || err != nil || w.runs() != "new agent" {
-		t.Fatalf("%v, %v, runs %s", was, err, w.runs())
+	// Starting the unit within the same boot (b1) does not roll back. Starting it after a reboot (b2) does.
+	if was, err := upgrade.Booted(&w.host, "b1"); was || err != nil || w.installedAgent() != "new agent" {
+		t.Fatalf("same boot: Booted = %v, %v, runs %s; want no rollback", was, err, w.installedAgent())
 	}
 	restarts := len(w.units.Log())
-	if was, err := upgrade.Booted(&w.host, "b2"); !was || err != nil || w.runs() != "old agent" {
-		t.Fatalf("%v, %v, runs %s", was, err, w.runs())
+	if was, err := upgrade.Booted(&w.host, "b2"); !was || err != nil || w.installedAgent() != "old agent" {
+		t.Fatalf("after a reboot: Booted = %v, %v, runs %s; want a rollback", was, err, w.installedAgent())
 	}
 	if len(w.units.Log()) != restarts {
-		t.Error("the unit, which is being started, is started anew")
+		t.Error("Booted restarted the unit, which is already starting")
 	}
 	if _, err := w.host.ReadFile(dropIn); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the drop-in: %v", err)
+		t.Errorf("reading the drop-in: %v, want it removed", err)
 	}
 	if why, _ := w.upgrader("").Failed(); !strings.Contains(why, "booted") {
-		t.Errorf("why %q", why)
+		t.Errorf("reason = %q, want it to mention the boot", why)
 	}
 	if was, err := upgrade.Booted(&w.host, "b3"); was || err != nil {
-		t.Error(was, err)
+		t.Errorf("after another reboot: Booted = %v, %v; want nothing to roll back", was, err)
 	}
 }
 
 func TestNothingIsLeftOfAnUpgrade(t *testing.T) {
-	w := newWorld(t)
-	w.begin()
+	w := newFixture(t)
+	w.startUpgrade()
 	if err := w.upgrader("").Connected(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.host.ReadFile(dropIn); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the drop-in: %v", err)
+		t.Errorf("reading the drop-in: %v, want it removed", err)
 	}
 	if log := w.units.Log(); log[len(log)-1] != "daemon-reload" {
-		t.Errorf("units %q", log)
+		t.Errorf("systemd calls = %q, want daemon-reload last", log)
 	}
 }
 
-// TestTakenBackOnAFullDisk: that nothing can be written down must not keep the old program from being started.
-func TestTakenBackOnAFullDisk(t *testing.T) {
-	w := newWorld(t)
-	w.begin()
+// The old agent is started even if the rollback cannot be recorded. A directory in place of the record simulates a full disk.
+func TestRollbackOnAFullDisk(t *testing.T) {
+	w := newFixture(t)
+	w.startUpgrade()
 	if err := os.MkdirAll(filepath.Join(w.host.Root, "/var/lib/provisionr-agent/upgrade-failed.json/x"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	was, err := upgrade.Undo(t.Context(), &w.host, "late")
-	if log := w.units.Log(); !was || err == nil || w.runs() != "old agent" || log[len(log)-1] != "restart "+unit || len(log) != 4 {
-		t.Errorf("%v, %v, runs %s, %q", was, err, w.runs(), log)
+	if log := w.units.Log(); !was || err == nil || w.installedAgent() != "old agent" || log[len(log)-1] != "restart "+unit || len(log) != 4 {
+		t.Errorf("Undo = %v, %v, runs %s, systemd calls %q; want an error, and the old agent restarted", was, err, w.installedAgent(), log)
 	}
 }
 
-// TestOneUpgradeAtATime: two that are asked for at once must not mix.
+// Of several concurrent requests for an upgrade, exactly one proceeds.
 func TestOneUpgradeAtATime(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	u := w.upgrader("")
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -95,6 +95,6 @@ func TestOneUpgradeAtATime(t *testing.T) {
 	}
 	all.Wait()
 	if began != 1 {
-		t.Errorf("%d began", began)
+		t.Errorf("%d upgrades began, want 1", began)
 	}
 }

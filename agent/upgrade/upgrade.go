@@ -31,8 +31,8 @@ const (
 	lockPath   = dir + "/upgrade.lock"
 	name       = "provisionr-agent"
 	unit       = "provisionr-agent.service"
-	// bootPath makes the unit run the old program first at every start. The watchdog does not survive a reboot, and a new program that
-	// crashes cannot roll itself back.
+	// bootPath is a drop-in that runs the old binary before each start of the unit, to roll back after a reboot. It is needed because
+	// the watchdog's timer does not survive a reboot, and a new binary that crashes cannot roll itself back.
 	bootPath = "/etc/systemd/system/" + unit + ".d/50-provisionr-upgrade.conf"
 )
 
@@ -198,8 +198,10 @@ func (u *Upgrader) Connected(ctx context.Context) error {
 	if r == nil || err != nil {
 		return err
 	}
-	if now, err := u.current(); err != nil || now != r.To || u.Running != "" && u.Running != r.To {
-		return err // not yet begun
+	linked, err := u.current()
+	runsOtherBinary := u.Running != "" && u.Running != r.To
+	if err != nil || linked != r.To || runsOtherBinary {
+		return err // The new binary has not been started yet.
 	}
 	if err := u.Host.Remove(recordPath); err != nil {
 		return err
@@ -235,8 +237,8 @@ func (u *Upgrader) ClearFailed() error { return u.Host.Remove(failedPath) }
 // Undo rolls a pending upgrade back, starts the old binary, and reports whether there was one. The watchdog calls it in a process of the
 // old binary.
 func Undo(ctx context.Context, h *host.Host, why string) (bool, error) {
-	was, err := rollBack(h, why, func(*record) bool { return true })
-	if !was {
+	rolledBack, err := rollBack(h, why, func(*record) bool { return true })
+	if !rolledBack {
 		return false, err
 	}
 	// Start the old binary even if the records could not be written, for example on a full disk.

@@ -24,8 +24,8 @@ import (
 
 const unit = "provisionr-agent.service"
 
-// world is a machine with an old agent, and a server with a new one.
-type world struct {
+// fixture is a machine with an old agent, and a server with a new one.
+type fixture struct {
 	t        *testing.T
 	host     host.Host
 	commands *hosttest.Commands
@@ -36,17 +36,17 @@ type world struct {
 	boot     string
 }
 
-func (w *world) Arm(_ context.Context, _ string, _ time.Duration, command []string) error {
+func (w *fixture) Arm(_ context.Context, _ string, _ time.Duration, command []string) error {
 	w.armed = append(w.armed, command)
 	return nil
 }
 
-func (w *world) Disarm(context.Context, string) error {
+func (w *fixture) Disarm(context.Context, string) error {
 	w.disarmed++
 	return nil
 }
 
-func (w *world) Fetch(_ context.Context, r *agentv1.FetchRequest) (func() (*agentv1.FetchResponse, error), error) {
+func (w *fixture) Fetch(_ context.Context, r *agentv1.FetchRequest) (func() (*agentv1.FetchResponse, error), error) {
 	rest := []byte("new agent")[r.Offset:]
 	return func() (*agentv1.FetchResponse, error) {
 		if len(rest) == 0 {
@@ -58,9 +58,9 @@ func (w *world) Fetch(_ context.Context, r *agentv1.FetchRequest) (func() (*agen
 	}, nil
 }
 
-func newWorld(t *testing.T) *world {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	w := &world{t: t, boot: "b1", old: sha256.Sum256([]byte("old agent")), new: sha256.Sum256([]byte("new agent"))}
+	w := &fixture{t: t, boot: "b1", old: sha256.Sum256([]byte("old agent")), new: sha256.Sum256([]byte("new agent"))}
 	w.host, w.commands, w.units = hosttest.New(t)
 	w.units.Set(unit, host.Unit{Load: "loaded", Active: "active"})
 	w.commands.Answer(filepath.Join(w.host.Root, programs.Path("provisionr-agent", w.new[:])), "v2\n")
@@ -73,7 +73,7 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) upgrader(running string) *upgrade.Upgrader {
+func (w *fixture) upgrader(running string) *upgrade.Upgrader {
 	w.t.Helper()
 	u, err := upgrade.New(upgrade.Config{Host: &w.host, Programs: programs.New(&w.host, w), Timers: w, Running: running, BootID: w.boot, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -82,8 +82,8 @@ func (w *world) upgrader(running string) *upgrade.Upgrader {
 	return u
 }
 
-// runs is what the unit would run.
-func (w *world) runs() string {
+// installedAgent returns the content of the binary that the unit would run: "old agent" or "new agent".
+func (w *fixture) installedAgent() string {
 	data, err := os.ReadFile(filepath.Join(w.host.Root, upgrade.Program))
 	if err != nil {
 		w.t.Fatal(err)
@@ -91,29 +91,31 @@ func (w *world) runs() string {
 	return string(data)
 }
 
-func (w *world) begin() {
+func (w *fixture) startUpgrade() {
 	w.t.Helper()
 	start, err := w.upgrader("").Prepare(w.t.Context(), w.new[:], "v2")
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	if w.runs() != "old agent" || len(w.armed) != 1 {
-		w.t.Fatalf("prepared: %s, armed %v", w.runs(), w.armed)
+	if w.installedAgent() != "old agent" || len(w.armed) != 1 {
+		w.t.Fatalf("prepared: %s, armed %v", w.installedAgent(), w.armed)
 	}
 	if err := start(w.t.Context()); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
+// An upgrade arms the watchdog and restarts the unit with the new binary. It is complete, and cannot be undone, once the new agent
+// connects.
 func TestUpgrade(t *testing.T) {
-	w := newWorld(t)
-	w.begin()
+	w := newFixture(t)
+	w.startUpgrade()
 	oldName, newName := programs.Path("provisionr-agent", w.old[:]), programs.Path("provisionr-agent", w.new[:])
 	if want := []string{oldName, "undo", "upgrade"}; !slices.Equal(w.armed[0], want) {
 		t.Errorf("armed %q, want %q", w.armed[0], want)
 	}
-	if log := w.units.Log(); w.runs() != "new agent" || !slices.Equal(log, []string{"daemon-reload", "restart " + unit}) {
-		t.Errorf("%s, %q", w.runs(), log)
+	if log := w.units.Log(); w.installedAgent() != "new agent" || !slices.Equal(log, []string{"daemon-reload", "restart " + unit}) {
+		t.Errorf("runs %s after %q, want the new agent after a reload and a restart", w.installedAgent(), log)
 	}
 	// A session of the old agent, which is about to end, confirms nothing.
 	if err := w.upgrader(filepath.Base(oldName)).Connected(t.Context()); err != nil || w.disarmed != 0 {
@@ -123,13 +125,13 @@ func TestUpgrade(t *testing.T) {
 		t.Fatalf("not ended: %v, %d", err, w.disarmed)
 	}
 	was, err := upgrade.Undo(t.Context(), &w.host, "late")
-	if was || err != nil || w.runs() != "new agent" {
+	if was || err != nil || w.installedAgent() != "new agent" {
 		t.Errorf("an upgrade that ended is undone: %v, %v", was, err)
 	}
 	if why, _ := w.upgrader("").Failed(); why != "" {
-		t.Error(why)
+		t.Errorf("Failed = %q, want no failure", why)
 	}
-	// The same again is nothing to do.
+	// Repeating the same upgrade does nothing.
 	if start, err := w.upgrader("").Prepare(t.Context(), w.new[:], "v2"); start != nil || err != nil {
 		t.Errorf("again: %v", err)
 	}
@@ -137,26 +139,26 @@ func TestUpgrade(t *testing.T) {
 
 // Safeguard: Undoing an agent's upgrade brings the old agent back and records why.
 func TestBadAgentIsTakenBack(t *testing.T) {
-	w := newWorld(t)
-	w.begin()
+	w := newFixture(t)
+	w.startUpgrade()
 	if _, err := w.upgrader("").Prepare(t.Context(), w.new[:], "v2"); !errs.Is(err, errs.Conflict) {
-		t.Errorf("a second upgrade: %v", err)
+		t.Errorf("a second upgrade: got %v, want a conflict", err)
 	}
 	if left, ok := w.upgrader("").Left(); !ok || left <= 0 {
-		t.Errorf("left %s, %v", left, ok)
+		t.Errorf("Left = %s, %v; want a pending upgrade with time left", left, ok)
 	}
 	for n := range 2 {
 		was, err := upgrade.Undo(t.Context(), &w.host, "it had no session")
-		if err != nil || was != (n == 0) || w.runs() != "old agent" {
-			t.Fatalf("undo %d: %v, %v, %s", n, was, err, w.runs())
+		if err != nil || was != (n == 0) || w.installedAgent() != "old agent" {
+			t.Fatalf("undo %d: %v, %v, %s", n, was, err, w.installedAgent())
 		}
 	}
 	if log := w.units.Log(); !slices.Equal(log, []string{"daemon-reload", "restart " + unit, "daemon-reload", "restart " + unit}) {
-		t.Errorf("units %q", log)
+		t.Errorf("systemd calls = %q, want two reloads and restarts", log)
 	}
 	u := w.upgrader("")
 	if why, _ := u.Failed(); !strings.Contains(why, "v2 was taken back: it had no session") {
-		t.Errorf("why %q", why)
+		t.Errorf("reason = %q, want the one passed to Undo", why)
 	}
 	if err := u.Connected(t.Context()); err != nil {
 		t.Error(err)
@@ -165,14 +167,14 @@ func TestBadAgentIsTakenBack(t *testing.T) {
 		t.Error(err)
 	}
 	if why, _ := u.Failed(); why != "" {
-		t.Errorf("told, and still %q", why)
+		t.Errorf("reason = %q after ClearFailed, want none", why)
 	}
 	// It may be tried again.
 	w.armed = nil
-	w.begin()
+	w.startUpgrade()
 }
 
-func TestWhatDoesNotRunIsNotStarted(t *testing.T) {
+func TestBrokenBinaryIsRejected(t *testing.T) {
 	tests := []struct {
 		name, want string
 		answer     func(hosttest.Call) (host.Result, error)
@@ -183,31 +185,31 @@ func TestWhatDoesNotRunIsNotStarted(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newFixture(t)
 			path := programs.Path("provisionr-agent", w.new[:])
 			w.commands.On(filepath.Join(w.host.Root, path), tt.answer)
 			_, err := w.upgrader("").Prepare(t.Context(), w.new[:], "v2")
-			if err == nil || !strings.Contains(err.Error(), tt.want) || w.runs() != "old agent" || len(w.armed) != 0 {
-				t.Errorf("error %v, runs %s, armed %v", err, w.runs(), w.armed)
+			if err == nil || !strings.Contains(err.Error(), tt.want) || w.installedAgent() != "old agent" || len(w.armed) != 0 {
+				t.Errorf("error %v, runs %s, armed %v", err, w.installedAgent(), w.armed)
 			}
 			if _, err := os.Stat(filepath.Join(w.host.Root, path)); !errors.Is(err, fs.ErrNotExist) {
-				t.Errorf("it is kept: %v", err)
+				t.Errorf("stat of the rejected binary: %v, want it removed", err)
 			}
 		})
 	}
 }
 
 func TestUnitThatDoesNotStartIsTakenBack(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	start, err := w.upgrader("").Prepare(t.Context(), w.new[:], "v2")
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.units.Fail("restart "+unit, errors.New("no bus"))
-	if err := start(t.Context()); err == nil || w.runs() != "old agent" {
-		t.Errorf("error %v, runs %s", err, w.runs())
+	if err := start(t.Context()); err == nil || w.installedAgent() != "old agent" {
+		t.Errorf("error %v, runs %s", err, w.installedAgent())
 	}
 	if why, _ := w.upgrader("").Failed(); !strings.Contains(why, "no bus") {
-		t.Errorf("why %q", why)
+		t.Errorf("reason = %q, want the restart's error", why)
 	}
 }
