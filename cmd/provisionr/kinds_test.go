@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Every kind that a manifest can name is listed.
+// Every kind of provider that a manifest can name has a constructor in this build. A kind that is owned by one server declares
+// HostBound.
 func TestEveryKindIsBuilt(t *testing.T) {
 	all := kinds()
 	fields := new(provisionrv1.ProviderSpec).ProtoReflect().Descriptor().Oneofs().ByName("type").Fields()
