@@ -23,7 +23,7 @@ Packages, services, accounts and data stay. The cluster's names, VPN, SSH certif
 If the cluster launched this machine instead of adopting it, it may then replace it, and delete its disks.
 leave? [y/N] `
 
-// leave runs the command of that name.
+// leave implements `provisionr-agent leave`, which removes the agent and restores the machine's original settings.
 func leave(ctx context.Context, h *host.Host, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	yes := len(args) == 1 && slices.Contains([]string{"--yes", "-yes", "-y"}, args[0])
 	switch {

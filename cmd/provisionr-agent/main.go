@@ -118,18 +118,18 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		if *repeat > 0 {
 			tuneForDaemon()
 		}
-		var right bool
-		if right, err = agent.Check(ctx, &h, stdout); err == nil && *repeat > 0 {
-			err = agent.Repeat(ctx, &h, *repeat, stdout)
+		var matches bool
+		if matches, err = agent.Check(ctx, &h, stdout); err == nil && *repeat > 0 {
+			err = agent.BenchmarkCheck(ctx, &h, *repeat, stdout)
 		}
-		if err == nil && !right {
+		if err == nil && !matches {
 			return exitDiffer
 		}
 	case "backup":
 		ctx, stop := cancelOnSignal(ctx)
 		defer stop()
 		if err := agent.Backup(ctx, &h, stdout, flags.Arg(1), flags.Args()[min(2, flags.NArg()):]...); err != nil {
-			fmt.Fprintln(stderr, err) // A run shows this line as its reason.
+			fmt.Fprintln(stderr, err) // A workflow run shows this line as its reason.
 			return exitFailed
 		}
 	case "leave":

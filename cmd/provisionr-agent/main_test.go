@@ -38,13 +38,13 @@ func TestCommands(t *testing.T) {
 			var stdout, stderr bytes.Buffer
 			exit := run(t.Context(), tt.args, &stdout, &stderr)
 			if exit != tt.exit || stdout.String() != tt.stdout || !strings.Contains(stderr.String(), tt.stderr) {
-				t.Errorf("exit %d, stdout %q, stderr %q", exit, &stdout, &stderr)
+				t.Errorf("exit %d, stdout %q, stderr %q; want %d, %q and %q", exit, &stdout, &stderr, tt.exit, tt.stdout, tt.stderr)
 			}
 		})
 	}
 }
 
-// TestBinary builds the agent as it is shipped, and checks what is promised of it.
+// The agent, built as it is shipped, is statically linked and does not depend on the server's packages or heavy libraries.
 func TestBinary(t *testing.T) {
 	need.Program(t, "make")
 	dir := t.TempDir()

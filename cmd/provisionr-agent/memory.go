@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// The agent is busy once busyAfter collections have followed each other without a pause of calmAfter.
+	// The agent is considered busy after busyAfter garbage collections without a pause of calmAfter between them.
 	busyAfter = 4
 	calmAfter = 2 * time.Second
 	// busyGarbage is how many bytes a busy agent may allocate between two collections, even if its heap is small.
@@ -48,7 +48,8 @@ func tuneCollector(busy bool) {
 	limit, percent := max(memoryLimit, 4*live), int64(gcPercent)
 	if busy {
 		const smallestHeap = 4 << 20 // The runtime applies the percentage to at least this size.
-		limit, percent = limit+busyGarbage, max(percent, 100*busyGarbage/max(live, smallestHeap))
+		limit += busyGarbage
+		percent = max(percent, 100*busyGarbage/max(live, smallestHeap))
 	}
 	debug.SetMemoryLimit(limit)
 	debug.SetGCPercent(int(percent))

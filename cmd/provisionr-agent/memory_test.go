@@ -10,10 +10,10 @@ import (
 
 func TestMemoryLimitFollowsALargeJob(t *testing.T) {
 	const size = 4 * memoryLimit
-	expectLimit := func(want string, holds func(limit int64) bool) {
+	expectLimit := func(want string, accept func(limit int64) bool) {
 		t.Helper()
 		for range 100 {
-			if runtime.GC(); holds(debug.SetMemoryLimit(-1)) {
+			if runtime.GC(); accept(debug.SetMemoryLimit(-1)) {
 				return
 			}
 		}
