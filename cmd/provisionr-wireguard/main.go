@@ -1,4 +1,4 @@
-// Command provisionr-wireguard carries a WireGuard interface in userspace, for machines whose kernel has none.
+// Command provisionr-wireguard runs a WireGuard interface in userspace, for machines whose kernel has none.
 //
 //	provisionr-wireguard INTERFACE
 //
@@ -42,7 +42,7 @@ func main() {
 	}
 }
 
-// run carries the interface until ctx ends or the interface is deleted.
+// run serves the interface until ctx ends or the interface is deleted.
 func run(ctx context.Context, name string) (err error) {
 	link, err := tun.CreateTUN(name, device.DefaultMTU)
 	if err != nil {
@@ -73,7 +73,7 @@ func run(ctx context.Context, name string) (err error) {
 	return nil
 }
 
-// serve answers connections until the listener is closed. Who may connect is root alone: the socket's directory is.
+// serve handles configuration requests until the listener is closed. File permissions restrict the socket to root.
 func serve(l net.Listener, d *device.Device) error {
 	for {
 		c, err := l.Accept()
