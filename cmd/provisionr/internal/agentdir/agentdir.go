@@ -62,6 +62,7 @@ func (in installation) find(ctx context.Context) (string, error) {
 	return dir, nil
 }
 
+// assemble fills a cache directory with links to the agent and WireGuard binaries, building them if necessary, and returns it.
 func (in installation) assemble(ctx context.Context) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {

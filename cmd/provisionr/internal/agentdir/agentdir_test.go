@@ -22,7 +22,7 @@ func TestPackagedAgentIsFound(t *testing.T) {
 	usr := t.TempDir()
 	write(t, usr+"/lib/provisionr/provisionr-agent-arm64", "")
 	if dir, err := (installation{bin: usr + "/bin"}).find(t.Context()); dir != usr+"/lib/provisionr" {
-		t.Errorf("found %q, %v", dir, err)
+		t.Errorf("found %q, %v; want the package's lib/provisionr", dir, err)
 	}
 }
 
@@ -53,10 +53,12 @@ func TestAgentHasTheServersVersion(t *testing.T) {
 		return target
 	}
 
+	// Without an installed agent, find builds one from the source.
 	built := agent()
 	if out, err := exec.Command(built).CombinedOutput(); string(out) != "agent" || !strings.Contains(log.String(), "building provisionr-agent") {
 		t.Errorf("the built agent prints %q, %v; the log is\n%s", out, err, &log)
 	}
+	// An agent of the same version next to the server is preferred.
 	sibling := in.bin + "/provisionr-agent"
 	if err := os.Rename(built, sibling); err != nil {
 		t.Fatal(err)
@@ -64,6 +66,7 @@ func TestAgentHasTheServersVersion(t *testing.T) {
 	if got := agent(); got != sibling {
 		t.Errorf("uses %s instead of the installed agent", got)
 	}
+	// If neither that agent nor the source has the server's version, find fails.
 	in.module.Version = "v1.0.0"
 	if _, err := in.find(t.Context()); err == nil || !strings.Contains(err.Error(), "has changed since version v1.0.0") {
 		t.Errorf("with an agent and a source of another version: %v", err)
