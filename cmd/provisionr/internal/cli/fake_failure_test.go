@@ -6,25 +6,29 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// outcomes names the pools whose generation 1 is followed by another before anyone can look, and says what became of it.
-var outcomes = map[string]provisionrv1.OutcomeState{
+// firstGenerationOutcomes lists the pools whose generation 1 the fake server follows with generation 2 before the CLI can poll. It maps
+// each pool's name to the outcome of generation 1.
+var firstGenerationOutcomes = map[string]provisionrv1.OutcomeState{
 	"undone":    provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK,
 	"overtaken": provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
 	"followed":  provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN,
 }
 
-func typo(slot string) *provisionrv1.SlotFailure {
+// nginxFailure returns the failure of a slot on which nginx does not start because of a typo in its configuration.
+func nginxFailure(slot string) *provisionrv1.SlotFailure {
 	return &provisionrv1.SlotFailure{Slot: slot, Failure: &provisionrv1.Failure{
 		Kind: provisionrv1.FailureKind_FAILURE_KIND_UNIT, Subject: "service/nginx.service", Cause: `unknown directive "lisen" in hello.conf:2`,
-		Since: hoursAgo(), Evidence: []string{"nginx: \x1b[31mtest failed"}, Next: "the agent retries", Command: "provisionr logs " + slot + " nginx",
+		Since: threeHoursAgo(), Evidence: []string{"nginx: \x1b[31mtest failed"},
+		Next: "the agent retries", Command: "provisionr logs " + slot + " nginx",
 	}}
 }
 
-// illStatus describes the pool ill: the first machine fails, the second is silent, and the disk of the third is filling up.
+// illStatus returns the status of a machine of the pool "ill". Machine 1 has a failed service, machine 2 has an unresponsive agent, and
+// the others have an almost full disk.
 func illStatus(index uint32) *provisionrv1.MachineStatus {
 	switch index {
 	case 1:
-		return &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED, Failure: typo("ill-1").Failure}
+		return &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED, Failure: nginxFailure("ill-1").Failure}
 	case 2:
 		return &provisionrv1.MachineStatus{
 			Phase: provisionrv1.Phase_PHASE_UNREACHABLE, StillServes: true,
@@ -40,19 +44,21 @@ func illStatus(index uint32) *provisionrv1.MachineStatus {
 	}
 }
 
-// sicken makes the proofs of the pool ill match its machines. The pool mute has lost its agent a moment ago, and is still ready.
-func sicken(proofs []*provisionrv1.Proof) {
+// degradeProofs edits the proofs of the pool "ill" to match illStatus. It also marks the proofs by mute-1 as missing, which simulates a
+// machine whose agent has just disconnected and that is still recorded as ready.
+func degradeProofs(proofs []*provisionrv1.Proof) {
 	for _, p := range proofs {
 		switch {
 		case p.Observer == "m-ill-2", p.Observer == "m-mute-1":
-			p.State, p.Missing = 0, &provisionrv1.MissingProof{Reason: "the agent of ill-2 is not connected", Observed: hoursAgo(), Last: p.State}
+			p.State, p.Missing = 0, &provisionrv1.MissingProof{Reason: "the agent of ill-2 is not connected",
+				Observed: threeHoursAgo(), Last: p.State}
 		case p.Machine == "m-ill-1" && p.Assumption == "os":
-			p.State, p.Failure = provisionrv1.ProofState_PROOF_STATE_FAILED, typo("ill-1").Failure
+			p.State, p.Failure = provisionrv1.ProofState_PROOF_STATE_FAILED, nginxFailure("ill-1").Failure
 		}
 	}
 }
 
-func (*fake) GetMachineUsage(context.Context, *provisionrv1.GetMachineRequest) (*provisionrv1.MachineUsage, error) {
+func (*fakeServer) GetMachineUsage(context.Context, *provisionrv1.GetMachineRequest) (*provisionrv1.MachineUsage, error) {
 	busy := 0.25
 	return &provisionrv1.MachineUsage{
 		CpuBusy: &busy, Cpus: 2, MemoryBytes: 1 << 30, MemoryAvailableBytes: 768 << 20,

@@ -10,15 +10,16 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// PlanMachines answers for three machines: one that would change, one as it is and one that is away.
-func (f *fake) PlanMachines(_ context.Context, r *provisionrv1.PlanMachinesRequest) (*provisionrv1.PlanMachinesResponse, error) {
+// PlanMachines returns plans for three machines: zk-1 would change, zk-2 is up to date, and zk-3 is disconnected. The pool "same" has
+// only the up-to-date machine, and the pool "broken" has a machine whose check fails.
+func (f *fakeServer) PlanMachines(_ context.Context, r *provisionrv1.PlanMachinesRequest) (*provisionrv1.PlanMachinesResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := &provisionrv1.PlanMachinesResponse{Version: f.version()}
-	same := &provisionrv1.MachinePlan{Machine: "zk-2", Id: "m-zk-2", Checked: 40}
+	unchanged := &provisionrv1.MachinePlan{Machine: "zk-2", Id: "m-zk-2", Checked: 40}
 	switch {
 	case r.Pool == "same":
-		out.Machines = append(out.Machines, same)
+		out.Machines = append(out.Machines, unchanged)
 	case r.Pool == "broken":
 		out.Machines = append(out.Machines, &provisionrv1.MachinePlan{Machine: "zk-1", Checked: 1, Resources: []*provisionrv1.ResourcePlan{
 			{Resource: "package", Error: "the database is locked"},
@@ -32,13 +33,14 @@ func (f *fake) PlanMachines(_ context.Context, r *provisionrv1.PlanMachinesReque
 		}
 		out.Machines = append(out.Machines,
 			&provisionrv1.MachinePlan{Machine: "zk-1", Id: "m-zk-1", Checked: 41, Resources: []*provisionrv1.ResourcePlan{{Resource: "file//etc/motd", Diff: diff}}},
-			same,
+			unchanged,
 			&provisionrv1.MachinePlan{Machine: "zk-3", Error: "the agent is not connected"})
 	}
 	return out, nil
 }
 
-func (f *fake) UpgradeAgents(r *provisionrv1.UpgradeAgentsRequest, stream grpc.ServerStreamingServer[provisionrv1.UpgradeAgentsResponse]) error {
+func (f *fakeServer) UpgradeAgents(r *provisionrv1.UpgradeAgentsRequest,
+	stream grpc.ServerStreamingServer[provisionrv1.UpgradeAgentsResponse]) error {
 	answers := []*provisionrv1.UpgradeAgentsResponse{
 		{Machine: "zk-1", State: "current", Version: "v2"}, {Machine: "zk-2", State: "upgraded", Version: "v2"},
 	}
@@ -53,7 +55,8 @@ func (f *fake) UpgradeAgents(r *provisionrv1.UpgradeAgentsRequest, stream grpc.S
 	return nil
 }
 
-func (f *fake) RebootMachine(_ context.Context, r *provisionrv1.RebootMachineRequest) (*provisionrv1.WriteResponse, error) {
+// RebootMachine accepts only a request that has an ID and the reason "a new kernel", so that scripts can test a refusal too.
+func (f *fakeServer) RebootMachine(_ context.Context, r *provisionrv1.RebootMachineRequest) (*provisionrv1.WriteResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.Reason != "a new kernel" || r.RequestId == "" {

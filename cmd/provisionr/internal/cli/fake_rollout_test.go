@@ -11,26 +11,28 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// hoursAgo is a time that is shown as 3h.
-func hoursAgo() *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(-3 * time.Hour)) }
+// threeHoursAgo returns a time whose age the CLI prints as "3h".
+func threeHoursAgo() *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(-3 * time.Hour)) }
 
-// rollout is done for all pools but those named waves, which goes a step further with each look, and bad, which is halted.
-func (f *fake) rollout(pool string) *provisionrv1.RolloutStatus {
+// rollout returns the fake server's rollout status for a pool. The pool's name selects the scenario: "ill" and "bad" are halted,
+// "paused" is paused, and "waves" advances as the CLI polls ListRollouts. All other rollouts are done.
+func (f *fakeServer) rollout(pool string) *provisionrv1.RolloutStatus {
 	machine := func(n, state, why string) *provisionrv1.RolloutMachine {
-		return &provisionrv1.RolloutMachine{Machine: pool + "-" + n, Id: "m-" + pool + "-" + n, Wanted: 1, State: state, Reason: why, Since: hoursAgo()}
+		return &provisionrv1.RolloutMachine{Machine: pool + "-" + n, Id: "m-" + pool + "-" + n, Wanted: 1,
+			State: state, Reason: why, Since: threeHoursAgo()}
 	}
 	r := &provisionrv1.RolloutStatus{
 		Pool: pool, Generation: 1, Settled: 1, Size: f.pools[pool].GetSpec().GetSize(), Done: 1, State: "progressing", Reason: "it goes on",
-		Since: hoursAgo(), Caller: &provisionrv1.Caller{Name: "ann"},
+		Since: threeHoursAgo(), Caller: &provisionrv1.Caller{Name: "ann"},
 	}
 	switch {
-	case outcomes[pool] != 0:
+	case firstGenerationOutcomes[pool] != 0:
 		r.Generation, r.Settled, r.State = 2, 2, "done"
-		r.Undo = &provisionrv1.Undo{To: 4, Slot: pool + "-1", Failure: typo("").Failure}
+		r.Undo = &provisionrv1.Undo{To: 4, Slot: pool + "-1", Failure: nginxFailure("").Failure}
 	case pool == "ill":
-		r.State, r.Failure = "halted", typo("ill-1")
+		r.State, r.Failure = "halted", nginxFailure("ill-1")
 	case pool == "bad":
-		r.State, r.Reason, r.Next, r.StateSince = "halted", "bad-1 fails with it", "nothing until you act: bad-2 will stay unchanged", hoursAgo()
+		r.State, r.Reason, r.Next, r.StateSince = "halted", "bad-1 fails with it", "nothing until you act: bad-2 will stay unchanged", threeHoursAgo()
 		r.Machines = append(r.Machines, machine("1", "failing", "zookeeper.service: \x1b[31munknown option"), machine("2", "held", "it keeps generation 4 for now"))
 		r.Remedies = []*provisionrv1.Remedy{
 			{Command: "provisionr rollout undo bad", Effect: "rolls back to generation 4, the last proven one"},
@@ -40,13 +42,13 @@ func (f *fake) rollout(pool string) *provisionrv1.RolloutStatus {
 		r.State, r.Reason = "paused", "an audit"
 		r.Remedies = []*provisionrv1.Remedy{{Command: "provisionr rollout resume paused", Effect: "continues the rollout"}}
 		r.Settled = 0
-	case pool != "waves" || f.looks > 4:
+	case pool != "waves" || f.rolloutPolls > 4:
 		r.State, r.Reason = "done", "generation 1 is proven on all machines"
 		r.Machines = append(r.Machines, machine("1", "proven", ""), machine("2", "proven", ""))
-	case f.looks < 2:
+	case f.rolloutPolls < 2:
 		r.Settled = 0
 		r.Machines = append(r.Machines, machine("1", "turn", "restart zookeeper.service"), machine("2", "held", "it keeps generation 0 for now"))
-	case f.looks < 4:
+	case f.rolloutPolls < 4:
 		r.State, r.Reason = "waiting", "check leader does not hold"
 		r.Remedies = []*provisionrv1.Remedy{{Command: "provisionr verify waves", Effect: "asks the machines anew"}}
 		r.Machines = append(r.Machines, machine("1", "proven", ""), machine("2", "waiting", "restart zookeeper.service"))
@@ -58,10 +60,10 @@ func (f *fake) rollout(pool string) *provisionrv1.RolloutStatus {
 	return r
 }
 
-func (f *fake) ListRollouts(context.Context, *provisionrv1.ListRolloutsRequest) (*provisionrv1.ListRolloutsResponse, error) {
+func (f *fakeServer) ListRollouts(context.Context, *provisionrv1.ListRolloutsRequest) (*provisionrv1.ListRolloutsResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.looks++
+	f.rolloutPolls++
 	f.index++
 	out := &provisionrv1.ListRolloutsResponse{Version: f.version()}
 	for name := range f.pools {
@@ -70,42 +72,43 @@ func (f *fake) ListRollouts(context.Context, *provisionrv1.ListRolloutsRequest) 
 	return out, nil
 }
 
-func (f *fake) GetRollout(_ context.Context, r *provisionrv1.GetRolloutRequest) (*provisionrv1.RolloutStatus, error) {
+func (f *fakeServer) GetRollout(_ context.Context, r *provisionrv1.GetRolloutRequest) (*provisionrv1.RolloutStatus, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pools[r.Pool] == nil {
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", r.Pool)
 	}
 	out := f.rollout(r.Pool)
-	if state := outcomes[r.Pool]; state != 0 && r.Generation == 1 {
-		out.Outcome = &provisionrv1.GenerationOutcome{Generation: 1, State: state, EndedBy: 2, Failure: typo(r.Pool + "-1")}
+	if state := firstGenerationOutcomes[r.Pool]; state != 0 && r.Generation == 1 {
+		out.Outcome = &provisionrv1.GenerationOutcome{Generation: 1, State: state, EndedBy: 2, Failure: nginxFailure(r.Pool + "-1")}
 	}
 	return out, nil
 }
 
-func steered(changed bool, message string) (*provisionrv1.SteerRolloutResponse, error) {
+func steerResponse(changed bool, message string) (*provisionrv1.SteerRolloutResponse, error) {
 	return &provisionrv1.SteerRolloutResponse{Changed: changed, Message: message}, nil
 }
 
-func (f *fake) PauseRollout(_ context.Context, r *provisionrv1.PauseRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
+func (f *fakeServer) PauseRollout(_ context.Context, r *provisionrv1.PauseRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	if r.Pool == "" {
-		return steered(true, "all pools are paused: "+r.Reason)
+		return steerResponse(true, "all pools are paused: "+r.Reason)
 	}
-	return steered(true, "pool "+r.Pool+" is paused")
+	return steerResponse(true, "pool "+r.Pool+" is paused")
 }
 
-func (f *fake) ResumeRollout(_ context.Context, r *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
+func (f *fakeServer) ResumeRollout(_ context.Context, r *provisionrv1.ResumeRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	if r.AtOnce {
-		return steered(true, "all machines of pool "+r.Pool+" are applying generation 1 at once")
+		return steerResponse(true, "all machines of pool "+r.Pool+" are applying generation 1 at once")
 	}
-	return steered(false, "there is nothing to resume: pool "+r.Pool+" is neither paused nor halted")
+	return steerResponse(false, "there is nothing to resume: pool "+r.Pool+" is neither paused nor halted")
 }
 
-func (f *fake) AbortRollout(context.Context, *provisionrv1.AbortRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
+func (f *fakeServer) AbortRollout(context.Context, *provisionrv1.AbortRolloutRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	return nil, errs.New(errs.Conflict, "cannot halt generation 1: it is on all machines already").WithHint("`provisionr rollout undo zk` rolls it back")
 }
 
-func (f *fake) UndoRollout(_ context.Context, r *provisionrv1.UndoRolloutRequest) (*provisionrv1.UndoRolloutResponse, error) {
+// UndoRollout previews an undo of generation 5. It rejects the real request unless that names the previewed generation and has an ID.
+func (f *fakeServer) UndoRollout(_ context.Context, r *provisionrv1.UndoRolloutRequest) (*provisionrv1.UndoRolloutResponse, error) {
 	out := &provisionrv1.UndoRolloutResponse{To: max(r.To, 4), Generation: 5, Change: &provisionrv1.Change{
 		Action: "update", Kind: "Pool", Name: r.Pool, Fields: []*provisionrv1.FieldChange{{Path: "spec.files[/etc/zoo.cfg].content", Before: "bad", After: "good"}},
 		Interrupts: []string{"restart zookeeper.service on 3 machines, one at a time"},
@@ -119,16 +122,16 @@ func (f *fake) UndoRollout(_ context.Context, r *provisionrv1.UndoRolloutRequest
 	return out, nil
 }
 
-func (f *fake) ListRevisions(context.Context, *provisionrv1.ListRevisionsRequest) (*provisionrv1.ListRevisionsResponse, error) {
+func (f *fakeServer) ListRevisions(context.Context, *provisionrv1.ListRevisionsRequest) (*provisionrv1.ListRevisionsResponse, error) {
 	return &provisionrv1.ListRevisionsResponse{Revisions: []*provisionrv1.RevisionInfo{
-		{Generation: 6, At: hoursAgo(), Caller: &provisionrv1.Caller{Name: "bob"}, Changes: []string{"files"}, As: 4, Machines: 3,
+		{Generation: 6, At: threeHoursAgo(), Caller: &provisionrv1.Caller{Name: "bob"}, Changes: []string{"files"}, As: 4, Machines: 3,
 			Undo: &provisionrv1.Undo{To: 4, Reason: "bob asked for it"}},
-		{Generation: 5, At: hoursAgo(), Caller: &provisionrv1.Caller{Name: "ann"}, Changes: []string{"files", "services"}},
-		{Generation: 4, At: hoursAgo(), Proven: true},
+		{Generation: 5, At: threeHoursAgo(), Caller: &provisionrv1.Caller{Name: "ann"}, Changes: []string{"files", "services"}},
+		{Generation: 4, At: threeHoursAgo(), Proven: true},
 	}}, nil
 }
 
-func (f *fake) DiffRevisions(_ context.Context, r *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {
+func (f *fakeServer) DiffRevisions(_ context.Context, r *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {
 	out := &provisionrv1.DiffRevisionsResponse{From: max(r.From, 5), To: max(r.To, 6)}
 	if r.From != 4 {
 		out.Fields = []*provisionrv1.FieldChange{{Path: "spec.files[/etc/zoo.cfg].content", Before: "bad", After: "good"}}
@@ -136,16 +139,16 @@ func (f *fake) DiffRevisions(_ context.Context, r *provisionrv1.DiffRevisionsReq
 	return out, nil
 }
 
-func (f *fake) ReplaceMachine(_ context.Context, r *provisionrv1.ReplaceMachineRequest) (*provisionrv1.SteerRolloutResponse, error) {
+func (f *fakeServer) ReplaceMachine(_ context.Context, r *provisionrv1.ReplaceMachineRequest) (*provisionrv1.SteerRolloutResponse, error) {
 	if r.Cancel {
-		return steered(true, r.Name+" stays")
+		return steerResponse(true, r.Name+" stays")
 	}
-	return steered(true, r.Name+" gets another machine in its place when its turn has come")
+	return steerResponse(true, r.Name+" gets another machine in its place when its turn has come")
 }
 
-func (f *fake) RemoveMachine(_ context.Context, r *provisionrv1.RemoveMachineRequest) (*provisionrv1.RemoveMachineResponse, error) {
+func (f *fakeServer) RemoveMachine(_ context.Context, r *provisionrv1.RemoveMachineRequest) (*provisionrv1.RemoveMachineResponse, error) {
 	if r.DryRun == (r.RequestId != "") {
-		return nil, errs.New(errs.Invalid, "neither a question nor a change: %v", r)
+		return nil, errs.New(errs.Invalid, "want either a dry run or a request ID: %v", r)
 	}
 	return &provisionrv1.RemoveMachineResponse{Size: 1, Losses: []string{"its disks go"}, Message: r.Name + " goes"}, nil
 }

@@ -26,9 +26,9 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// fake is a server of the API with just enough behaviour to show the command line at work: pools that are applied get
-// machines which go through their phases, one step per look.
-type fake struct {
+// fakeServer implements just enough of the API to test the CLI. An applied pool gets machines, which advance by one phase at each call
+// of ListMachines. Special names of pools, such as "stuck" and "ill", select failure scenarios.
+type fakeServer struct {
 	provisionrv1.UnimplementedManifestServiceServer
 	provisionrv1.UnimplementedPoolServiceServer
 	provisionrv1.UnimplementedRolloutServiceServer
@@ -50,23 +50,32 @@ type fake struct {
 	machines map[string]*provisionrv1.Machine
 	snapshot []byte
 	zoneKeys []*provisionrv1.ZoneKeyInfo
-	// servers are the addresses that the fake says that the cluster has.
+	// servers are the server addresses that GetCluster reports.
 	servers []string
-	// looks counts how often somebody watched rollouts.
-	looks int
+	// rolloutPolls counts the calls of ListRollouts.
+	rolloutPolls int
 }
 
 const clusterID = "c-test"
 
-func newFake(t *testing.T) *fake {
+// newFake starts a fake server with mutual TLS on a loopback port, and stops it when the test ends.
+func newFake(t *testing.T) *fakeServer {
 	t.Helper()
 	now := time.Now()
 	authority, err := pki.NewAuthority(clusterID, now)
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fake{vault: newVault(), zoneKeys: []*provisionrv1.ZoneKeyInfo{zoneKey(1111, "active", "signs")}, authority: authority, index: 1, pools: map[string]*provisionrv1.Pool{}, machines: map[string]*provisionrv1.Machine{}, snapshot: []byte("state")}
-	key, chain := f.leaf(t, pki.Server, "s1")
+	f := &fakeServer{
+		vault:     newVault(),
+		zoneKeys:  []*provisionrv1.ZoneKeyInfo{zoneKey(1111, "active", "signs")},
+		authority: authority,
+		index:     1,
+		pools:     map[string]*provisionrv1.Pool{},
+		machines:  map[string]*provisionrv1.Machine{},
+		snapshot:  []byte("state"),
+	}
+	key, chain := f.issueCertificate(t, pki.Server, "s1")
 	certificate, err := pki.TLSCertificate(chain, key)
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +117,7 @@ func newFake(t *testing.T) *fake {
 	return f
 }
 
-func (f *fake) leaf(t *testing.T, kind pki.Kind, name string) (*ecdsa.PrivateKey, []byte) {
+func (f *fakeServer) issueCertificate(t *testing.T, kind pki.Kind, name string) (*ecdsa.PrivateKey, []byte) {
 	t.Helper()
 	key, err := pki.NewKey()
 	if err != nil {
@@ -121,11 +130,12 @@ func (f *fake) leaf(t *testing.T, kind pki.Kind, name string) (*ecdsa.PrivateKey
 	return key, pki.EncodeCerts(cert)
 }
 
-func (f *fake) version() *provisionrv1.Version {
+func (f *fakeServer) version() *provisionrv1.Version {
 	return &provisionrv1.Version{Incarnation: 1, Index: f.index}
 }
 
-func (f *fake) changes(objects []*provisionrv1.Object) []*provisionrv1.Change {
+// changes returns the changes that applying the objects would make. A spot price of 0.001 triggers a quota error.
+func (f *fakeServer) changes(objects []*provisionrv1.Object) []*provisionrv1.Change {
 	var out []*provisionrv1.Change
 	for _, o := range objects {
 		c := &provisionrv1.Change{Action: "create", Kind: spec.KindOf(o), Name: spec.Name(o)}
@@ -157,7 +167,7 @@ func (f *fake) changes(objects []*provisionrv1.Object) []*provisionrv1.Change {
 	return out
 }
 
-func (f *fake) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
+func (f *fakeServer) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	changes := f.changes(r.Objects)
@@ -176,18 +186,18 @@ func (f *fake) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionr
 		}
 		changes = append(changes, c)
 	}
-	if len(changes) > 0 && changes[0].Name == "growing" { // Someone adds a machine after each plan.
+	if len(changes) > 0 && changes[0].Name == "growing" { // Simulate a pool that gains a machine between any two plans.
 		f.index++
 		changes[0].Losses = []string{fmt.Sprintf("machine growing-%d is deleted", f.index)}
 	}
 	plan := &provisionrv1.PlanResponse{Changes: changes, Version: f.version()}
-	if len(changes) > 0 && changes[0].Name == "bound" { // For other pools, this is a server before 0.4.0.
+	if len(changes) > 0 && changes[0].Name == "bound" { // Other pools get no fingerprint, as from a server before 0.4.0.
 		plan.Binding, plan.Fingerprint = true, fmt.Sprint(f.pools["bound"].GetSpec().GetSize())
 	}
 	return plan, nil
 }
 
-func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
+func (f *fakeServer) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.Fingerprint != "" && r.Fingerprint != fmt.Sprint(f.pools["bound"].GetSpec().GetSize()) {
@@ -198,7 +208,7 @@ func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisio
 		if p := o.GetPool(); p != nil {
 			spec.Default(o)
 			p.Metadata.Generation++
-			if outcomes[p.Metadata.Name] != 0 {
+			if firstGenerationOutcomes[p.Metadata.Name] != 0 {
 				p.Metadata.Generation++
 			}
 			if p.Origin = r.Origins[p.Metadata.Name]; p.Origin == nil {
@@ -209,14 +219,14 @@ func (f *fake) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisio
 			changes[i].Generation = 1
 		}
 		if p := o.GetVpnPeer(); p != nil {
-			f.join(p)
+			f.addVPNPeer(p)
 		}
 	}
 	f.index++
 	return &provisionrv1.ApplyResponse{Changes: changes, Version: f.version()}, nil
 }
 
-func (f *fake) resize(p *provisionrv1.Pool) {
+func (f *fakeServer) resize(p *provisionrv1.Pool) {
 	for i := uint32(1); i <= max(10, p.Spec.Size); i++ {
 		slot := fmt.Sprintf("%s-%d", p.Metadata.Name, i)
 		if i > p.Spec.Size {
@@ -233,8 +243,9 @@ func (f *fake) resize(p *provisionrv1.Pool) {
 	}
 }
 
-// step moves every machine a phase on, but for those of the pool stuck.
-func (f *fake) step() {
+// advancePhases moves every machine one phase closer to READY. Machines of the pool "stuck" do not move, and machines of the pool "ill"
+// get the status from illStatus.
+func (f *fakeServer) advancePhases() {
 	for _, m := range f.machines {
 		if m.Spec.Pool != "stuck" && m.Status.Phase < provisionrv1.Phase_PHASE_READY {
 			m.Status.Phase++
@@ -247,10 +258,10 @@ func (f *fake) step() {
 	}
 }
 
-func (f *fake) ListMachines(_ context.Context, r *provisionrv1.ListMachinesRequest) (*provisionrv1.ListMachinesResponse, error) {
+func (f *fakeServer) ListMachines(_ context.Context, r *provisionrv1.ListMachinesRequest) (*provisionrv1.ListMachinesResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.step()
+	f.advancePhases()
 	out := &provisionrv1.ListMachinesResponse{Version: f.version()}
 	for _, m := range f.machines {
 		if r.Pool == "" || m.Spec.Pool == r.Pool {
@@ -260,7 +271,7 @@ func (f *fake) ListMachines(_ context.Context, r *provisionrv1.ListMachinesReque
 	return out, nil
 }
 
-func (f *fake) pool(p *provisionrv1.Pool) *provisionrv1.Pool {
+func (f *fakeServer) poolWithStatus(p *provisionrv1.Pool) *provisionrv1.Pool {
 	p = proto.CloneOf(p)
 	p.Status = &provisionrv1.PoolStatus{State: "progressing"}
 	for _, m := range f.machines {
@@ -275,39 +286,39 @@ func (f *fake) pool(p *provisionrv1.Pool) *provisionrv1.Pool {
 		p.Status.State = "ready"
 	}
 	if p.Metadata.Name == "ill" {
-		p.Status = &provisionrv1.PoolStatus{State: "degraded", Available: 1, Behind: 1, Failures: []*provisionrv1.SlotFailure{typo("ill-1")}}
+		p.Status = &provisionrv1.PoolStatus{State: "degraded", Available: 1, Behind: 1, Failures: []*provisionrv1.SlotFailure{nginxFailure("ill-1")}}
 	}
 	return p
 }
 
-func (f *fake) ListPools(context.Context, *provisionrv1.ListPoolsRequest) (*provisionrv1.ListPoolsResponse, error) {
+func (f *fakeServer) ListPools(context.Context, *provisionrv1.ListPoolsRequest) (*provisionrv1.ListPoolsResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := &provisionrv1.ListPoolsResponse{Version: f.version()}
 	for _, p := range f.pools {
-		out.Pools = append(out.Pools, f.pool(p))
+		out.Pools = append(out.Pools, f.poolWithStatus(p))
 	}
 	slices.SortFunc(out.Pools, func(a, b *provisionrv1.Pool) int { return len(a.Metadata.Name) - len(b.Metadata.Name) })
 	return out, nil
 }
 
-func (f *fake) GetPool(_ context.Context, r *provisionrv1.GetPoolRequest) (*provisionrv1.Pool, error) {
+func (f *fakeServer) GetPool(_ context.Context, r *provisionrv1.GetPoolRequest) (*provisionrv1.Pool, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if p := f.pools[r.Name]; p != nil {
-		return f.pool(p), nil
+		return f.poolWithStatus(p), nil
 	}
 	return nil, errs.New(errs.NotFound, "cannot find pool %q", r.Name)
 }
 
-func (f *fake) ListReach(_ context.Context, r *provisionrv1.ListReachRequest) (*provisionrv1.ListReachResponse, error) {
+func (f *fakeServer) ListReach(_ context.Context, r *provisionrv1.ListReachRequest) (*provisionrv1.ListReachResponse, error) {
 	return &provisionrv1.ListReachResponse{Reaches: []*provisionrv1.Reach{
 		{From: r.From, To: r.To, Protocol: "tcp", First: 2888, Last: 2900, Open: true, Rule: "peers", Cloud: "open"},
 		{From: r.From, To: r.To, Protocol: cmp.Or(r.Protocol, "tcp"), First: r.Port, Last: r.Port, Cloud: "shut"},
 	}}, nil
 }
 
-func (f *fake) ScalePool(_ context.Context, r *provisionrv1.ScalePoolRequest) (*provisionrv1.WriteResponse, error) {
+func (f *fakeServer) ScalePool(_ context.Context, r *provisionrv1.ScalePoolRequest) (*provisionrv1.WriteResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p := f.pools[r.Name]
@@ -319,7 +330,7 @@ func (f *fake) ScalePool(_ context.Context, r *provisionrv1.ScalePoolRequest) (*
 	return &provisionrv1.WriteResponse{Version: f.version()}, nil
 }
 
-func (f *fake) DeletePool(_ context.Context, r *provisionrv1.DeletePoolRequest) (*provisionrv1.WriteResponse, error) {
+func (f *fakeServer) DeletePool(_ context.Context, r *provisionrv1.DeletePoolRequest) (*provisionrv1.WriteResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if p := f.pools[r.Name]; p != nil {
@@ -330,7 +341,7 @@ func (f *fake) DeletePool(_ context.Context, r *provisionrv1.DeletePoolRequest) 
 	return &provisionrv1.WriteResponse{Version: f.version()}, nil
 }
 
-func (f *fake) GetMachine(_ context.Context, r *provisionrv1.GetMachineRequest) (*provisionrv1.Machine, error) {
+func (f *fakeServer) GetMachine(_ context.Context, r *provisionrv1.GetMachineRequest) (*provisionrv1.Machine, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, m := range f.machines {
@@ -341,7 +352,8 @@ func (f *fake) GetMachine(_ context.Context, r *provisionrv1.GetMachineRequest) 
 	return nil, errs.New(errs.NotFound, "cannot find machine %q", r.Name)
 }
 
-func (f *fake) proofs(pool string, fail bool) *provisionrv1.ListProofsResponse {
+// proofs returns three proofs for each machine of a pool. If fail is true, the firewall proof of the second machine fails.
+func (f *fakeServer) proofs(pool string, fail bool) *provisionrv1.ListProofsResponse {
 	out := &provisionrv1.ListProofsResponse{Version: f.version()}
 	for _, m := range f.machines {
 		if m.Spec.Pool != pool {
@@ -360,25 +372,25 @@ func (f *fake) proofs(pool string, fail bool) *provisionrv1.ListProofsResponse {
 		out.Proofs = append(out.Proofs, firewall)
 	}
 	if pool == "ill" || pool == "mute" {
-		sicken(out.Proofs)
+		degradeProofs(out.Proofs)
 	}
 	return out
 }
 
-func (f *fake) ListProofs(_ context.Context, r *provisionrv1.ListProofsRequest) (*provisionrv1.ListProofsResponse, error) {
+func (f *fakeServer) ListProofs(_ context.Context, r *provisionrv1.ListProofsRequest) (*provisionrv1.ListProofsResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.proofs(r.Pool, false), nil
 }
 
-// VerifyPool finds a fault that the cached proofs do not know.
-func (f *fake) VerifyPool(_ context.Context, r *provisionrv1.VerifyPoolRequest) (*provisionrv1.ListProofsResponse, error) {
+// VerifyPool reports a failure that the cached proofs of ListProofs do not contain.
+func (f *fakeServer) VerifyPool(_ context.Context, r *provisionrv1.VerifyPoolRequest) (*provisionrv1.ListProofsResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.proofs(r.Pool, true), nil
 }
 
-func (f *fake) Exec(r *provisionrv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
+func (f *fakeServer) Exec(r *provisionrv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
 	if r.Selector == "" {
 		return errs.New(errs.Invalid, "cannot accept the request: selector: must be at least 1 characters")
 	}
@@ -421,18 +433,18 @@ func firstError(all ...error) error {
 	return nil
 }
 
-func (f *fake) GetConsole(context.Context, *provisionrv1.GetConsoleRequest) (*provisionrv1.GetConsoleResponse, error) {
+func (f *fakeServer) GetConsole(context.Context, *provisionrv1.GetConsoleRequest) (*provisionrv1.GetConsoleResponse, error) {
 	return &provisionrv1.GetConsoleResponse{Console: "booting\r\n\x1b[31mred\x1b[0m\nlogin: "}, nil
 }
 
-func (f *fake) ListRecords(context.Context, *provisionrv1.ListRecordsRequest) (*provisionrv1.ListRecordsResponse, error) {
+func (f *fakeServer) ListRecords(context.Context, *provisionrv1.ListRecordsRequest) (*provisionrv1.ListRecordsResponse, error) {
 	return &provisionrv1.ListRecordsResponse{Records: []*provisionrv1.Record{
 		{Name: "zk-1.provisionr.internal.", Ttl: 30, Type: "A", Data: "10.88.0.11", Zone: "provisionr.internal"},
 		{Name: "11.0.88.10.in-addr.arpa.", Ttl: 30, Type: "PTR", Data: "zk-1.provisionr.internal.", Zone: "0.88.10.in-addr.arpa"},
 	}}, nil
 }
 
-func (f *fake) AdoptMachine(_ context.Context, r *provisionrv1.AdoptMachineRequest) (*provisionrv1.AdoptMachineResponse, error) {
+func (f *fakeServer) AdoptMachine(_ context.Context, r *provisionrv1.AdoptMachineRequest) (*provisionrv1.AdoptMachineResponse, error) {
 	if r.Address == "" {
 		return nil, errs.New(errs.Invalid, "cannot adopt %s: its address is not known", r.Name).WithHint("give the machine's address, as --address 192.0.2.7")
 	}
@@ -442,7 +454,7 @@ func (f *fake) AdoptMachine(_ context.Context, r *provisionrv1.AdoptMachineReque
 	}, nil
 }
 
-func (f *fake) ListProviders(context.Context, *provisionrv1.ListInfraRequest) (*provisionrv1.ListProvidersResponse, error) {
+func (f *fakeServer) ListProviders(context.Context, *provisionrv1.ListInfraRequest) (*provisionrv1.ListProvidersResponse, error) {
 	return &provisionrv1.ListProvidersResponse{Providers: []*provisionrv1.Provider{
 		{Metadata: &provisionrv1.Metadata{Name: "amazon"}, Spec: &provisionrv1.ProviderSpec{
 			Type: &provisionrv1.ProviderSpec_Aws{Aws: &provisionrv1.AwsProvider{Region: "eu-central-1"}}, CallsPerSecond: 2.5,
@@ -453,13 +465,13 @@ func (f *fake) ListProviders(context.Context, *provisionrv1.ListInfraRequest) (*
 	}}, nil
 }
 
-func (f *fake) ListNetworks(context.Context, *provisionrv1.ListInfraRequest) (*provisionrv1.ListNetworksResponse, error) {
+func (f *fakeServer) ListNetworks(context.Context, *provisionrv1.ListInfraRequest) (*provisionrv1.ListNetworksResponse, error) {
 	return &provisionrv1.ListNetworksResponse{Networks: []*provisionrv1.Network{{
 		Metadata: &provisionrv1.Metadata{Name: "vpc"}, Spec: &provisionrv1.NetworkSpec{Provider: "amazon", Id: "vpc-1", Subnets: []string{"subnet-1", "subnet-2"}},
 	}}}, nil
 }
 
-func (f *fake) AuditProvider(_ context.Context, r *provisionrv1.AuditProviderRequest) (*provisionrv1.AuditProviderResponse, error) {
+func (f *fakeServer) AuditProvider(_ context.Context, r *provisionrv1.AuditProviderRequest) (*provisionrv1.AuditProviderResponse, error) {
 	switch r.Name {
 	case "amazon":
 		return &provisionrv1.AuditProviderResponse{Entries: []*provisionrv1.AuditEntry{
@@ -474,18 +486,18 @@ func (f *fake) AuditProvider(_ context.Context, r *provisionrv1.AuditProviderReq
 	return nil, errs.New(errs.Unavailable, `cannot audit provider %s: its listing is incomplete: connection error: desc = "transport: cannot reach server s3"`, r.Name)
 }
 
-func (f *fake) event() *provisionrv1.Event {
+func (f *fakeServer) event() *provisionrv1.Event {
 	return &provisionrv1.Event{
 		Version: &provisionrv1.Version{Index: 9}, Time: timestamppb.Now(), Reason: "MachineReady", Message: "every assumption is proven",
-		Count: 12, LastTime: hoursAgo(), Slot: "zk-1", Pool: "zk", Caller: &provisionrv1.Caller{Name: "ann"},
+		Count: 12, LastTime: threeHoursAgo(), Slot: "zk-1", Pool: "zk", Caller: &provisionrv1.Caller{Name: "ann"},
 	}
 }
 
-func (f *fake) ListEvents(context.Context, *provisionrv1.ListEventsRequest) (*provisionrv1.ListEventsResponse, error) {
+func (f *fakeServer) ListEvents(context.Context, *provisionrv1.ListEventsRequest) (*provisionrv1.ListEventsResponse, error) {
 	return &provisionrv1.ListEventsResponse{Events: []*provisionrv1.Event{f.event()}}, nil
 }
 
-func (f *fake) Watch(_ *provisionrv1.WatchRequest, stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]) error {
+func (f *fakeServer) Watch(_ *provisionrv1.WatchRequest, stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]) error {
 	for _, i := range []uint32{2, 1} {
 		slot := &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("zk-%d", i)}, Pool: "zk", Index: i, Fqdn: fmt.Sprintf("zk-%d.provisionr.internal", i)}
 		put := &provisionrv1.WatchResponse_Put{Put: &provisionrv1.Object{Kind: &provisionrv1.Object_Slot{Slot: slot}}}
@@ -496,7 +508,7 @@ func (f *fake) Watch(_ *provisionrv1.WatchRequest, stream grpc.ServerStreamingSe
 	return stream.Send(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Bookmark{Bookmark: &provisionrv1.Version{Index: 1}}})
 }
 
-func (f *fake) GetCluster(context.Context, *provisionrv1.GetClusterRequest) (*provisionrv1.GetClusterResponse, error) {
+func (f *fakeServer) GetCluster(context.Context, *provisionrv1.GetClusterRequest) (*provisionrv1.GetClusterResponse, error) {
 	return &provisionrv1.GetClusterResponse{
 		Cluster: &provisionrv1.Cluster{Id: clusterID, Name: "test", FeatureLevel: 5}, ServerVersion: "devel", Leader: "s1", Version: &provisionrv1.Version{Index: 4},
 		Caller:  &provisionrv1.Caller{Name: "ann", Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN},
@@ -507,17 +519,17 @@ func (f *fake) GetCluster(context.Context, *provisionrv1.GetClusterRequest) (*pr
 	}, nil
 }
 
-func (f *fake) ListMembers(context.Context, *provisionrv1.ListMembersRequest) (*provisionrv1.ListMembersResponse, error) {
+func (f *fakeServer) ListMembers(context.Context, *provisionrv1.ListMembersRequest) (*provisionrv1.ListMembersResponse, error) {
 	return &provisionrv1.ListMembersResponse{Members: []*provisionrv1.MemberStatus{{
 		Member: &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "s1"}, ApiAddress: "127.0.0.1:7443"}, Leader: true, Voter: true, Health: "alive", AppliedIndex: 4,
 	}}}, nil
 }
 
-func (f *fake) SaveSnapshot(_ *provisionrv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[provisionrv1.SnapshotChunk]) error {
+func (f *fakeServer) SaveSnapshot(_ *provisionrv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[provisionrv1.SnapshotChunk]) error {
 	return firstError(stream.Send(&provisionrv1.SnapshotChunk{Data: f.snapshot[:2]}), stream.Send(&provisionrv1.SnapshotChunk{Data: f.snapshot[2:]}))
 }
 
-func (f *fake) RestoreSnapshot(stream grpc.ClientStreamingServer[provisionrv1.SnapshotChunk, provisionrv1.WriteResponse]) error {
+func (f *fakeServer) RestoreSnapshot(stream grpc.ClientStreamingServer[provisionrv1.SnapshotChunk, provisionrv1.WriteResponse]) error {
 	var got []byte
 	for {
 		chunk, err := stream.Recv()
@@ -532,11 +544,11 @@ func (f *fake) RestoreSnapshot(stream grpc.ClientStreamingServer[provisionrv1.Sn
 	return stream.SendAndClose(&provisionrv1.WriteResponse{})
 }
 
-func (f *fake) CreateToken(_ context.Context, r *provisionrv1.CreateTokenRequest) (*provisionrv1.CreateTokenResponse, error) {
+func (f *fakeServer) CreateToken(_ context.Context, r *provisionrv1.CreateTokenRequest) (*provisionrv1.CreateTokenResponse, error) {
 	return &provisionrv1.CreateTokenResponse{Secret: "pvr_" + r.Name + "_" + base64.RawURLEncoding.EncodeToString([]byte(r.Role.String()))}, nil
 }
 
-func (f *fake) IssueCertificate(_ context.Context, r *provisionrv1.IssueCertificateRequest) (*provisionrv1.IssueCertificateResponse, error) {
+func (f *fakeServer) IssueCertificate(_ context.Context, r *provisionrv1.IssueCertificateRequest) (*provisionrv1.IssueCertificateResponse, error) {
 	key, err := pki.ParseCSR(r.Csr)
 	if err != nil {
 		return nil, err

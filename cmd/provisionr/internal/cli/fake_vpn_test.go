@@ -17,16 +17,16 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// vault is what the fake keeps of VPNs, secrets and ssh.
+// vault is the fake server's state for VPN peers, secrets and SSH certificates.
 type vault struct {
 	provisionrv1.UnimplementedVpnServiceServer
 	provisionrv1.UnimplementedSecretServiceServer
 
 	peers   map[string]*provisionrv1.VpnPeer
 	secrets map[string][]byte
-	// signer certifies keys; a server of an older version has none.
+	// signer is the SSH certificate authority. If it is nil, the fake acts like an older server, which has none.
 	signer ssh.Signer
-	// role is the caller's.
+	// role is the role of the calling user.
 	role string
 }
 
@@ -34,8 +34,8 @@ func newVault() vault {
 	return vault{peers: map[string]*provisionrv1.VpnPeer{}, secrets: map[string][]byte{}, role: "admin"}
 }
 
-// certifies gives the server an authority for ssh.
-func (f *fake) certifies(role string) error {
+// enableSSHAuthority gives the server an SSH certificate authority, and sets the role of the calling user.
+func (f *fakeServer) enableSSHAuthority(role string) error {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return err
@@ -47,15 +47,15 @@ func (f *fake) certifies(role string) error {
 	return err
 }
 
-// facts are those of the machines of a server that certifies keys; agents of an older version report none.
-func (f *fake) facts() *provisionrv1.Facts {
+// facts returns the facts that each machine reports: an SSH host key, or nothing if the fake acts like an older version.
+func (f *fakeServer) facts() *provisionrv1.Facts {
 	if f.signer == nil {
 		return nil
 	}
 	return &provisionrv1.Facts{SshHostKeys: []string{"ssh-ed25519 AAAAhost"}}
 }
 
-func (f *fake) SignSshKey(_ context.Context, r *provisionrv1.SignSshKeyRequest) (*provisionrv1.SignSshKeyResponse, error) {
+func (f *fakeServer) SignSshKey(_ context.Context, r *provisionrv1.SignSshKeyRequest) (*provisionrv1.SignSshKeyResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.signer == nil {
@@ -81,7 +81,8 @@ func (f *fake) SignSshKey(_ context.Context, r *provisionrv1.SignSshKeyRequest) 
 	}, nil
 }
 
-func (f *fake) GetSshAuthorities(_ context.Context, r *provisionrv1.GetSshAuthoritiesRequest) (*provisionrv1.GetSshAuthoritiesResponse, error) {
+func (f *fakeServer) GetSshAuthorities(_ context.Context,
+	r *provisionrv1.GetSshAuthoritiesRequest) (*provisionrv1.GetSshAuthoritiesResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.signer == nil {
@@ -91,19 +92,19 @@ func (f *fake) GetSshAuthorities(_ context.Context, r *provisionrv1.GetSshAuthor
 	return &provisionrv1.GetSshAuthoritiesResponse{PublicKeys: []string{string(line[:len(line)-1])}, Domains: []string{"provisionr.internal", "example.org"}}, nil
 }
 
-// join records a VpnPeer that is applied.
-func (f *fake) join(p *provisionrv1.VpnPeer) {
+// addVPNPeer assigns an address to an applied VpnPeer and stores the peer.
+func (f *fakeServer) addVPNPeer(p *provisionrv1.VpnPeer) {
 	p.Address = fmt.Sprintf("10.90.0.%d", len(f.peers)+1)
 	f.peers[p.Metadata.Name] = p
 }
 
-func (f *fake) ListVpns(context.Context, *provisionrv1.ListInfraRequest) (*provisionrv1.ListVpnsResponse, error) {
+func (f *fakeServer) ListVpns(context.Context, *provisionrv1.ListInfraRequest) (*provisionrv1.ListVpnsResponse, error) {
 	return &provisionrv1.ListVpnsResponse{Vpns: []*provisionrv1.Vpn{{
 		Metadata: &provisionrv1.Metadata{Name: "office"}, Spec: &provisionrv1.VpnSpec{Cidr: "10.90.0.0/16", Port: 51820, Routes: []string{"10.88.0.0/24"}},
 	}}}, nil
 }
 
-func (f *fake) ListVpnPeers(context.Context, *provisionrv1.ListVpnPeersRequest) (*provisionrv1.ListVpnPeersResponse, error) {
+func (f *fakeServer) ListVpnPeers(context.Context, *provisionrv1.ListVpnPeersRequest) (*provisionrv1.ListVpnPeersResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := &provisionrv1.ListVpnPeersResponse{}
@@ -113,7 +114,7 @@ func (f *fake) ListVpnPeers(context.Context, *provisionrv1.ListVpnPeersRequest) 
 	return out, nil
 }
 
-func (f *fake) GetVpnPeerConfig(_ context.Context, r *provisionrv1.GetVpnPeerConfigRequest) (*provisionrv1.GetVpnPeerConfigResponse, error) {
+func (f *fakeServer) GetVpnPeerConfig(_ context.Context, r *provisionrv1.GetVpnPeerConfigRequest) (*provisionrv1.GetVpnPeerConfigResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	p := f.peers[r.Name]
@@ -123,7 +124,7 @@ func (f *fake) GetVpnPeerConfig(_ context.Context, r *provisionrv1.GetVpnPeerCon
 	return &provisionrv1.GetVpnPeerConfigResponse{Config: "[Interface]\nPrivateKey = \nAddress = " + p.Address + "/16\n# " + p.Spec.PublicKey + "\n"}, nil
 }
 
-func (f *fake) DeleteVpn(_ context.Context, r *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
+func (f *fakeServer) DeleteVpn(_ context.Context, r *provisionrv1.DeleteInfraRequest) (*provisionrv1.WriteResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.peers[r.Name] == nil || r.Kind != "vpn-peers" {
@@ -133,7 +134,7 @@ func (f *fake) DeleteVpn(_ context.Context, r *provisionrv1.DeleteInfraRequest) 
 	return &provisionrv1.WriteResponse{}, nil
 }
 
-func (f *fake) PutSecret(_ context.Context, r *provisionrv1.PutSecretRequest) (*provisionrv1.WriteResponse, error) {
+func (f *fakeServer) PutSecret(_ context.Context, r *provisionrv1.PutSecretRequest) (*provisionrv1.WriteResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.secrets[r.Name] = r.Value
@@ -142,8 +143,9 @@ func (f *fake) PutSecret(_ context.Context, r *provisionrv1.PutSecretRequest) (*
 	}}, nil
 }
 
-// ListSecrets shows, as its revision, how long a value is: the real one counts.
-func (f *fake) ListSecrets(context.Context, *provisionrv1.ListSecretsRequest) (*provisionrv1.ListSecretsResponse, error) {
+// ListSecrets reports the length of each value as its revision, so that scripts can check what was stored. In the real server, the
+// revision is a counter.
+func (f *fakeServer) ListSecrets(context.Context, *provisionrv1.ListSecretsRequest) (*provisionrv1.ListSecretsResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	out := &provisionrv1.ListSecretsResponse{}
@@ -155,7 +157,7 @@ func (f *fake) ListSecrets(context.Context, *provisionrv1.ListSecretsRequest) (*
 	return out, nil
 }
 
-func (f *fake) DeleteSecret(_ context.Context, r *provisionrv1.DeleteSecretRequest) (*provisionrv1.WriteResponse, error) {
+func (f *fakeServer) DeleteSecret(_ context.Context, r *provisionrv1.DeleteSecretRequest) (*provisionrv1.WriteResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.secrets[r.Name] == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
-// stalledInput interrupts the command that reads it, and gives nothing until the test ends.
+// stalledInput is a standard input that interrupts the command that reads it, and then blocks until the test ends.
 type stalledInput struct {
 	interrupt func()
 	end       <-chan struct{}

@@ -13,12 +13,14 @@ import (
 	"github.com/provisionr/provisionr/internal/api/contexts"
 )
 
-// TestTheOnlyServerOfTheContextIsGone: a command that ran before has learned of the others, and the context file is as it was.
+// The CLI caches the server addresses that the cluster reports. It can therefore still connect after the only server listed in the
+// context has stopped, and it does not have to change the context file.
 func TestTheOnlyServerOfTheContextIsGone(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	t.Setenv("PROVISIONR_CONFIG", path)
 	f := newFake(t)
 	f.addContext(t, path)
+	// The context lists a single server: a proxy to the fake, which the test can close.
 	first, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -39,16 +41,17 @@ func TestTheOnlyServerOfTheContextIsGone(t *testing.T) {
 	f.servers = []string{first.Addr().String()}
 	run := func() {
 		t.Helper()
-		var out, talk bytes.Buffer
-		root := cli.New(render.Streams{In: strings.NewReader(""), Out: &out, Err: &talk})
+		var out, stderr bytes.Buffer
+		root := cli.New(render.Streams{In: strings.NewReader(""), Out: &out, Err: &stderr})
 		root.SetArgs([]string{"cluster", "info"})
 		if err := root.ExecuteContext(t.Context()); err != nil {
-			t.Fatalf("%v\n%s", err, talk.String())
+			t.Fatalf("cluster info failed: %v\n%s", err, stderr.String())
 		}
 	}
 	run()
-	f.servers = append(f.servers, f.address) // It joins a moment later.
+	f.servers = append(f.servers, f.address) // A second server joins, and the next command learns its address.
 	run()
+	// After the first server stops, the command must use the second.
 	first.Close()
 	<-forwarded
 	run()

@@ -70,16 +70,16 @@ exec, logs and ssh return the exit code of the remote command, or 255 if it coul
 		machine.New, machine.NewExec, machine.NewLogs, machine.NewCopy, machine.NewSSH, machine.NewConsole, machine.NewInventory, machine.NewUpdates,
 		cluster.NewProvider, cluster.NewAgents, cluster.NewAudit,
 	} {
-		add(root, "main", c(o))
+		addToGroup(root, "main", c(o))
 	}
 	for _, c := range []func(*session.Options) *cobra.Command{
 		newCluster, network.NewVPN, rundeck.New,
 		access.NewSecret, access.NewToken, access.NewUser, access.NewLogin, access.NewLogout, access.NewWhoami, access.NewContext,
 	} {
-		add(root, "cluster", c(o))
+		addToGroup(root, "cluster", c(o))
 	}
 	for _, c := range more {
-		add(root, "cluster", c)
+		addToGroup(root, "cluster", c)
 	}
 	root.AddCommand(pool.NewSchema(o), newVersion(o), cluster.NewSupport(o), newMan())
 	object.CompleteFlags(o, root)
@@ -94,7 +94,7 @@ func newCluster(o *session.Options) *cobra.Command {
 	return cmd
 }
 
-func add(root *cobra.Command, group string, c *cobra.Command) {
+func addToGroup(root *cobra.Command, group string, c *cobra.Command) {
 	c.GroupID = group
 	root.AddCommand(c)
 }
@@ -114,7 +114,7 @@ func Main(root *cobra.Command, s render.Streams, args []string) int {
 	if err != nil {
 		// Cobra reports an unknown first word before any of our code runs, and only as text.
 		var word string
-		if _, other := fmt.Sscanf(err.Error(), "unknown command %q for \"provisionr\"", &word); other == nil {
+		if _, scanErr := fmt.Sscanf(err.Error(), "unknown command %q for \"provisionr\"", &word); scanErr == nil {
 			err = usage.Unknown(root, word)
 		}
 		render.PrintError(s.Err, err)

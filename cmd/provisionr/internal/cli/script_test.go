@@ -23,10 +23,10 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// addContext writes a context for the user ann. The first of its servers does not answer: the second one is found.
-func (f *fake) addContext(t *testing.T, path string) {
+// addContext writes a context for the user ann. Nothing listens at its first server address, so the CLI must fail over to the second.
+func (f *fakeServer) addContext(t *testing.T, path string) {
 	t.Helper()
-	key, chain := f.leaf(t, pki.User, "ann")
+	key, chain := f.issueCertificate(t, pki.User, "ann")
 	encoded, err := pki.EncodeKey(key)
 	dir := filepath.Dir(path)
 	err = errors.Join(err, os.MkdirAll(dir, 0o700),
@@ -40,27 +40,28 @@ func (f *fake) addContext(t *testing.T, path string) {
 	}
 }
 
-// An interrupt ends the watching with its own exit code, and says that the servers go on.
+// Interrupting `apply` while it shows progress exits with status 130, and tells the user that the change continues on the servers.
 func TestInterruptStopsOnlyTheWatching(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	t.Setenv("PROVISIONR_CONFIG", path)
 	f := newFake(t)
 	f.addContext(t, path)
 	ctx, interrupt := context.WithCancel(t.Context())
-	out := &trigger{text: "stuck-1 pending", fire: interrupt}
-	var talk bytes.Buffer
-	root := cli.New(render.Streams{In: strings.NewReader(stuck), Out: out, Err: &talk})
+	out := &triggerWriter{text: "stuck-1 pending", fire: interrupt}
+	var stderr bytes.Buffer
+	root := cli.New(render.Streams{In: strings.NewReader(stuckManifest), Out: out, Err: &stderr})
 	root.SetArgs([]string{"apply", "--yes", "-f", "-"})
 	err := root.ExecuteContext(ctx)
-	if err == nil || err.Error() != "exit status 130" || !strings.Contains(talk.String(), "stopped watching stuck: the change continues in the background") {
-		t.Errorf("%v\n%s\n%s", err, out.buffer.String(), talk.String())
+	if err == nil || err.Error() != "exit status 130" ||
+		!strings.Contains(stderr.String(), "stopped watching stuck: the change continues in the background") {
+		t.Errorf("got %v, want exit status 130 and a notice that the change continues\n%s\n%s", err, out.buffer.String(), stderr.String())
 	}
 	if f.pools["stuck"] == nil {
 		t.Error("the pool is gone")
 	}
 }
 
-const stuck = `apiVersion: provisionr/v1
+const stuckManifest = `apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: stuck}
 spec:
@@ -68,14 +69,14 @@ spec:
   os: {distribution: debian, release: "12"}
 `
 
-// trigger fires when a text has been written.
-type trigger struct {
+// triggerWriter is a writer that calls fire once its output contains text.
+type triggerWriter struct {
 	buffer bytes.Buffer
 	text   string
 	fire   func()
 }
 
-func (w *trigger) Write(p []byte) (int, error) {
+func (w *triggerWriter) Write(p []byte) (int, error) {
 	n, err := w.buffer.Write(p)
 	if strings.Contains(w.buffer.String(), w.text) {
 		w.fire()
@@ -98,11 +99,11 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			// With a role, the server certifies keys for ssh.
+			// `server [ROLE]` starts a fake server and writes a context for it. With a role, the server also signs SSH keys.
 			"server": func(ts *testscript.TestScript, _ bool, args []string) {
 				f := newFake(t)
 				for _, role := range args {
-					ts.Check(f.certifies(role))
+					ts.Check(f.enableSSHAuthority(role))
 				}
 				f.addContext(t, ts.Getenv("PROVISIONR_CONFIG"))
 				ts.Setenv("SERVER", f.address)

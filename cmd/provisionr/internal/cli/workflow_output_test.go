@@ -12,12 +12,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// GetWorkflowOutput fails like a dying server after standard error if it follows, and like one of 0.2.0 if there are no pieces.
+// GetWorkflowOutput streams the chunks of output after the requested offsets. If the client follows the output, the stream breaks after
+// a chunk of standard error, as if the server had died. Without chunks, the method is unimplemented, as in version 0.2.0.
 func (r *runs) GetWorkflowOutput(req *provisionrv1.GetWorkflowOutputRequest, stream provisionrv1.WorkflowService_GetWorkflowOutputServer) error {
-	if r.pieces == nil {
+	if r.outputChunks == nil {
 		return status.Error(codes.Unimplemented, "unknown method")
 	}
-	for _, p := range r.pieces {
+	for _, p := range r.outputChunks {
 		if len(p.GetData()) > 0 && p.GetOffset() <= req.GetOffsets()[p.GetLog()] {
 			continue
 		}
@@ -38,7 +39,7 @@ func serveRetriedCommand(t *testing.T) {
 	}}
 	step := &provisionrv1.StepRun{Name: "build", State: "succeeded", Ended: timestamppb.Now(), Machines: []*provisionrv1.MachineRun{machine}}
 	server := serveRun(t, &provisionrv1.WorkflowRun{State: "succeeded", Ended: timestamppb.Now(), Steps: []*provisionrv1.StepRun{step}})
-	server.pieces = []*provisionrv1.WorkflowOutput{
+	server.outputChunks = []*provisionrv1.WorkflowOutput{
 		{Log: "1", Command: "make"},
 		{Log: "1", Offset: 1, Data: []byte("\x1b[31mred\x1b[0m\tgr\xc3")},
 		{Log: "1", Offset: 2, Data: []byte("\xbcn\n1%\r100%\r\n")},
@@ -48,7 +49,7 @@ func serveRetriedCommand(t *testing.T) {
 		{Log: "2", Offset: 1, Data: []byte("done")},
 		{Log: "2", Offset: 1, Ended: true},
 	}
-	for _, p := range server.pieces {
+	for _, p := range server.outputChunks {
 		p.Step, p.Machine = "build", "web-1"
 	}
 }
@@ -81,18 +82,22 @@ func TestOutputOfAnOlderServer(t *testing.T) {
 	}
 }
 
+// On a run with 200 machines, identical status lines are merged ("folded") into one line with a range of names, but the output of
+// commands is still shown. --follow, --full and `workflow logs` do not merge lines.
 func TestARunOnManyMachinesFoldsAllButTheirOutput(t *testing.T) {
 	step := &provisionrv1.StepRun{Name: "build", State: "failed", Ended: timestamppb.Now()}
-	var pieces []*provisionrv1.WorkflowOutput
+	var chunks []*provisionrv1.WorkflowOutput
 	for i := range 200 {
 		name := fmt.Sprint("big-", i+1)
 		step.Machines = append(step.Machines, &provisionrv1.MachineRun{
 			Name: name, State: "succeeded", Ended: step.Ended, Results: []*provisionrv1.CommandResult{{Command: "make", Log: name}},
 		})
-		pieces = append(pieces, &provisionrv1.WorkflowOutput{Step: "build", Machine: name, Log: name, Command: "make", Ended: true})
+		chunks = append(chunks, &provisionrv1.WorkflowOutput{Step: "build", Machine: name, Log: name, Command: "make", Ended: true})
 	}
-	step.Machines[6].State, pieces[6].Data, pieces[6].Offset = "failed", []byte("no space\n"), 9
-	serveRun(t, &provisionrv1.WorkflowRun{State: "failed", Ended: step.Ended, Steps: []*provisionrv1.StepRun{step}}).pieces = pieces
+	// Only big-7 fails and has output.
+	step.Machines[6].State = "failed"
+	chunks[6].Data, chunks[6].Offset = []byte("no space\n"), 9
+	serveRun(t, &provisionrv1.WorkflowRun{State: "failed", Ended: step.Ended, Steps: []*provisionrv1.StepRun{step}}).outputChunks = chunks
 	out, _ := runWorkflow(t.Context(), "run", "patch")
 	for _, want := range []string{"big-1 $ make", "big-7: no space", "big-7 failed", "also big-[2-200] $ make", "also big-[2-6,8-200] succeeded"} {
 		if !strings.Contains(out, "\n"+want+"\n") || strings.Count(out, "\n") > 12 {
@@ -101,7 +106,7 @@ func TestARunOnManyMachinesFoldsAllButTheirOutput(t *testing.T) {
 	}
 	for _, line := range []string{"run patch --follow", "run patch --full", "logs patch-1"} {
 		if out, _ := runWorkflow(t.Context(), strings.Fields(line)...); strings.Count(out, " $ make\n") != 200 {
-			t.Errorf("%s is folded:\n%s", line, out)
+			t.Errorf("%s did not print the command for each of the 200 machines:\n%s", line, out)
 		}
 	}
 }

@@ -20,19 +20,19 @@ import (
 // runs is the workflow service of the fake server.
 type runs struct {
 	provisionrv1.UnimplementedWorkflowServiceServer
-	// starting is called before a start is answered. It may be nil.
-	starting func()
+	// onStart, if not nil, is called before RunWorkflow responds.
+	onStart func()
 	// revisions are the successive revisions of the run patch-1.
 	revisions    []*provisionrv1.WorkflowRun
 	startRequest *provisionrv1.RunWorkflowRequest
-	steered      []string
-	// pieces are the output of patch-1.
-	pieces []*provisionrv1.WorkflowOutput
+	steerActions []string
+	// outputChunks are the output of patch-1.
+	outputChunks []*provisionrv1.WorkflowOutput
 }
 
 func (r *runs) RunWorkflow(_ context.Context, req *provisionrv1.RunWorkflowRequest) (*provisionrv1.RunWorkflowResponse, error) {
-	if r.startRequest = req; r.starting != nil {
-		r.starting()
+	if r.startRequest = req; r.onStart != nil {
+		r.onStart()
 	}
 	return &provisionrv1.RunWorkflowResponse{Started: true, Run: &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "patch-1"}}}, nil
 }
@@ -44,10 +44,11 @@ func (r *runs) GetWorkflowRun(_ context.Context, req *provisionrv1.GetWorkflowRu
 }
 
 func (r *runs) SteerWorkflowRun(_ context.Context, req *provisionrv1.SteerWorkflowRunRequest) (*provisionrv1.WorkflowRun, error) {
-	r.steered = append(r.steered, req.GetAction()+" "+req.GetName())
+	r.steerActions = append(r.steerActions, req.GetAction()+" "+req.GetName())
 	return &provisionrv1.WorkflowRun{}, nil
 }
 
+// serveRun starts a fake server that returns the given revisions of the run patch-1, and points the CLI at it.
 func serveRun(t *testing.T, revisions ...*provisionrv1.WorkflowRun) *runs {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	t.Setenv("PROVISIONR_CONFIG", path)
@@ -57,6 +58,7 @@ func serveRun(t *testing.T, revisions ...*provisionrv1.WorkflowRun) *runs {
 	return &f.runs
 }
 
+// runWorkflow runs `provisionr workflow` with args, and returns its standard output.
 func runWorkflow(ctx context.Context, args ...string) (string, error) {
 	var out bytes.Buffer
 	root := cli.New(render.Streams{Out: &out, Err: io.Discard})
@@ -68,12 +70,12 @@ func runWorkflow(ctx context.Context, args ...string) (string, error) {
 func TestSignalDuringTheStartCancelsTheRun(t *testing.T) {
 	server := serveRun(t)
 	ctx, interrupt := context.WithCancel(t.Context())
-	server.starting = interrupt
+	server.onStart = interrupt
 	if _, err := runWorkflow(ctx, "run", "patch", "--follow", "--cancel-on-signal"); fmt.Sprint(err) != "exit status 3" {
 		t.Errorf("got %v, want exit status 3", err)
 	}
-	if len(server.steered) != 1 || server.steered[0] != "cancel patch-1" {
-		t.Errorf("steered: %q", server.steered)
+	if len(server.steerActions) != 1 || server.steerActions[0] != "cancel patch-1" {
+		t.Errorf("actions = %q, want only the cancellation of patch-1", server.steerActions)
 	}
 }
 
@@ -94,6 +96,7 @@ func TestWorkflowExitCodes(t *testing.T) {
 	}
 }
 
+// A step's output is a sliding window, so successive revisions of a run overlap. Here both contain "b", which must be printed once.
 func TestFollowPrintsEachLineOfAMovingLogOnce(t *testing.T) {
 	serveRun(t,
 		&provisionrv1.WorkflowRun{State: "running", Steps: []*provisionrv1.StepRun{{Name: "job", Output: "a\nb"}}},
