@@ -40,7 +40,7 @@ func NewToken(o *session.Options) *cobra.Command {
 			return nil
 		},
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := roleNamed(role)
+			r, err := parseRole(role)
 			if err != nil {
 				return err
 			}
@@ -48,15 +48,15 @@ func NewToken(o *session.Options) *cobra.Command {
 			if ttl > 0 {
 				request.Ttl = durationpb.New(ttl)
 			}
-			made, err := c.Access.CreateToken(ctx, request)
+			created, err := c.Access.CreateToken(ctx, request)
 			if err != nil {
 				return err
 			}
-			if len(made.GetToken().GetPools()) != len(pools) {
+			if len(created.GetToken().GetPools()) != len(pools) {
 				return errs.New(errs.Unsupported, "cannot restrict the token to pools: the server is too old, so its secret is not shown").
 					WithHint("run `provisionr token delete %s`, and upgrade the servers", args[0])
 			}
-			fmt.Fprintln(o.Streams.Out, made.Secret)
+			fmt.Fprintln(o.Streams.Out, created.Secret)
 			return nil
 		}),
 	}
@@ -64,7 +64,7 @@ func NewToken(o *session.Options) *cobra.Command {
 	create.Flags().StringVar(&role, "role", "viewer", "viewer, operator or admin; cannot exceed the user's role")
 	create.Flags().StringSliceVar(&pools, "pool", nil, "restrict the token to these pools")
 	create.Flags().DurationVar(&ttl, "ttl", 0, "token lifetime (default: 90 days)")
-	all := object.NewListCommand(o, "list", "List tokens, without their secrets", "tokens")
+	list := object.NewListCommand(o, "list", "List tokens, without their secrets", "tokens")
 	remove := &cobra.Command{
 		Use:               "delete NAME",
 		Short:             "Revoke a token",
@@ -78,11 +78,11 @@ func NewToken(o *session.Options) *cobra.Command {
 			return nil
 		}),
 	}
-	return session.Group("token", "Manage API tokens", create, all,
-		o.Asking(remove, "revoke", "token", "everything that uses it loses access at once"))
+	return session.Group("token", "Manage API tokens", create, list,
+		o.WithConfirmation(remove, "revoke", "token", "everything that uses it loses access at once"))
 }
 
-func roleNamed(name string) (provisionrv1.Role, error) {
+func parseRole(name string) (provisionrv1.Role, error) {
 	for number := range provisionrv1.Role_name {
 		if role := provisionrv1.Role(number); number != 0 && render.EnumText(role) == name {
 			return role, nil
@@ -93,9 +93,9 @@ func roleNamed(name string) (provisionrv1.Role, error) {
 
 type issueFlags struct {
 	dir, context string
-	// current makes the context the current one.
-	current bool
-	ttl     time.Duration
+	// makeCurrent selects the added context as the current context.
+	makeCurrent bool
+	ttl         time.Duration
 }
 
 // NewUser returns the command `user`.
@@ -119,7 +119,7 @@ uses them.`,
 	issue.Flags().StringVar(&f.context, "add-context", "", "also add a context with this name")
 	issue.Flags().DurationVar(&f.ttl, "ttl", 90*24*time.Hour, "certificate lifetime")
 	return session.Group("user", "Manage certificates and leftovers (create users with apply)", issue, newLeftovers(o),
-		o.Asking(newRevoke(o), "revoke", "certificate", "this cannot be undone"))
+		o.WithConfirmation(newRevoke(o), "revoke", "certificate", "this cannot be undone"))
 }
 
 func newRevoke(o *session.Options) *cobra.Command {
@@ -149,6 +149,8 @@ To block all of a user's certificates and tokens, delete the user or disable it 
 	}
 }
 
+// runIssue generates a key, requests a certificate for the user, and writes both to f.dir with the cluster's CA certificates. If
+// f.context is set, it also adds a context that uses these files.
 func runIssue(ctx context.Context, c *session.Client, s render.Streams, f issueFlags, user string) error {
 	if filepath.Base(user) == "ca" {
 		return errs.New(errs.Invalid, "cannot issue a certificate for user %s: ca.pem is the file of the cluster's CA", user).
@@ -205,5 +207,5 @@ func runIssue(ctx context.Context, c *session.Client, s render.Streams, f issueF
 	return contexts.Set(path, contexts.Context{
 		Name: f.context, Servers: c.Context.Servers, Cluster: c.Context.Cluster, CAFile: filepath.Join(dir, "ca.pem"),
 		Certificate: base + ".pem", Key: base + ".key", Tunnels: c.Context.Tunnels,
-	}, f.current)
+	}, f.makeCurrent)
 }

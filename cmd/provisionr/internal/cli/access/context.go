@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// NewContext returns the command `context`.
+// NewContext returns the command `context`. As in kubectl, a context names a cluster's servers and the credentials to use with them.
 func NewContext(o *session.Options) *cobra.Command {
 	list := &cobra.Command{
 		Use:   "list",
@@ -30,17 +30,17 @@ func NewContext(o *session.Options) *cobra.Command {
 			}
 			t := render.Table{Header: []string{"CURRENT", "NAME", "SERVERS", "AS"}}
 			for _, c := range file.Contexts {
-				current, as := "", "nobody"
+				current, identity := "", "nobody"
 				if c.Name == file.Current {
 					current = "*"
 				}
 				switch {
 				case c.Token != "" || c.TokenFile != "":
-					as = "token"
+					identity = "token"
 				case c.Certificate != "":
-					as = c.Path(c.Certificate)
+					identity = c.Path(c.Certificate)
 				}
-				t.Add(current, c.Name, strings.Join(c.Servers, ","), as)
+				t.Add(current, c.Name, strings.Join(c.Servers, ","), identity)
 			}
 			return t.Write(o.Streams.Out)
 		},
@@ -75,5 +75,5 @@ func NewContext(o *session.Options) *cobra.Command {
 	}
 	use.ValidArgsFunction, remove.ValidArgsFunction = object.CompleteContexts, object.CompleteContexts
 	return session.Group("context", "Choose the cluster that commands talk to", list, newContextAdd(o), use,
-		o.Asking(remove, "remove", "context", "any credentials that it holds go with it"))
+		o.WithConfirmation(remove, "remove", "context", "any credentials that it holds go with it"))
 }

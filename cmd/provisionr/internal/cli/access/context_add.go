@@ -33,7 +33,8 @@ of contexts, until the context is deleted.`,
 			if err != nil {
 				return err
 			}
-			if added.Name, added.Servers = args[0], o.Servers; added.Name == "" || file.Find(added.Name) != nil {
+			added.Name, added.Servers = args[0], o.Servers
+			if added.Name == "" || file.Find(added.Name) != nil {
 				return errs.New(errs.Conflict, "cannot add context %q: the name is empty or in use", added.Name).
 					WithHint("choose another name, or run `provisionr context delete` first")
 			}

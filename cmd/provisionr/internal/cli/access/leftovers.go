@@ -11,6 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newLeftovers returns the command `user leftovers`, for offboarding. A leftover is something that still grants access after a user is
+// removed, such as a token that the user created for someone else, or a secret that the user knows.
 func newLeftovers(o *session.Options) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{

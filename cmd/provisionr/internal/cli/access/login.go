@@ -23,7 +23,7 @@ import (
 
 const (
 	loginTimeout = 10 * time.Minute
-	// sessionPrefix starts the tokens that signing in creates.
+	// sessionPrefix is the prefix of the tokens that `login` creates. It distinguishes them from API tokens.
 	sessionPrefix = "pvr_session-"
 )
 
@@ -57,6 +57,7 @@ the port to your browser's host: ssh -L 7450:127.0.0.1:7450 HOST.`,
 	return cmd
 }
 
+// run signs the user in, and saves the session's token in the context.
 func (f loginFlags) run(ctx context.Context, o *session.Options) error {
 	path, file, err := session.LoadContexts()
 	if err != nil {
@@ -66,12 +67,12 @@ func (f loginFlags) run(ctx context.Context, o *session.Options) error {
 	if err != nil {
 		return err
 	}
-	used := *saved
-	used.Token = "" // The previous session may have expired, and signing in needs none.
+	dialContext := *saved
+	dialContext.Token = "" // The previous session may have expired, and signing in needs none.
 	if len(o.Servers) > 0 {
-		used.Servers = o.Servers
+		dialContext.Servers = o.Servers
 	}
-	c, err := session.Dial(&used, saved.Learned())
+	c, err := session.Dial(&dialContext, saved.Learned())
 	if err != nil {
 		return err
 	}
@@ -83,7 +84,8 @@ func (f loginFlags) run(ctx context.Context, o *session.Options) error {
 	if err := contexts.Set(path, *saved, false); err != nil {
 		return err
 	}
-	fmt.Fprintf(o.Streams.Out, "signed in to context %s as user %s until %s\n", saved.Name, session.GetUser(), session.GetExpires().AsTime().Local().Format(time.DateTime))
+	expires := session.GetExpires().AsTime().Local().Format(time.DateTime)
+	fmt.Fprintf(o.Streams.Out, "signed in to context %s as user %s until %s\n", saved.Name, session.GetUser(), expires)
 	return nil
 }
 
@@ -96,8 +98,11 @@ func (f loginFlags) chooseContext(o *session.Options, file *contexts.File) (*con
 	} else if err != nil {
 		return nil, errs.New(errs.NotFound, "%w", err).WithHint(hint)
 	}
-	if c != nil && (c.Certificate != "" || c.TokenFile != "" || c.Token != "" && !strings.HasPrefix(c.Token, sessionPrefix)) {
-		return nil, errs.New(errs.Conflict, "cannot sign in: context %s already has a certificate or an API token", c.Name).WithHint(hint)
+	if c != nil {
+		hasAPIToken := c.Token != "" && !strings.HasPrefix(c.Token, sessionPrefix)
+		if c.Certificate != "" || c.TokenFile != "" || hasAPIToken {
+			return nil, errs.New(errs.Conflict, "cannot sign in: context %s already has a certificate or an API token", c.Name).WithHint(hint)
+		}
 	}
 	if f.ca == "" {
 		return c, nil
@@ -109,7 +114,7 @@ func (f loginFlags) chooseContext(o *session.Options, file *contexts.File) (*con
 	return &contexts.Context{Name: cmp.Or(o.Context, "default"), Servers: o.Servers, CA: string(ca)}, nil
 }
 
-// signIn runs the flow for native applications, with a redirect to the loopback interface (RFC 8252 section 7.3).
+// signIn runs the OAuth flow for native applications, with a redirect to the loopback interface (RFC 8252 section 7.3).
 func (f loginFlags) signIn(ctx context.Context, service provisionrv1.SignInServiceClient, s render.Streams) (*provisionrv1.NewSession, error) {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", f.port))
 	if err != nil {
@@ -122,12 +127,12 @@ func (f loginFlags) signIn(ctx context.Context, service provisionrv1.SignInServi
 		return nil, err
 	}
 	page, err := url.Parse(begun.GetUrl())
-	if err != nil || page.Scheme != "https" && page.Scheme != "http" {
+	if err != nil || (page.Scheme != "https" && page.Scheme != "http") {
 		return nil, errs.New(errs.Internal, "cannot sign in: the issuer's address %q is not a web page", begun.GetUrl())
 	}
 	fmt.Fprintf(s.Err, "Sign in at %s\n", page)
 	if !f.noBrowser {
-		session.OpenBrowser(page.String()) // If it cannot, the address was printed too.
+		session.OpenBrowser(page.String()) // If no browser opens, the user can follow the printed address.
 	}
 	query, err := awaitRedirect(ctx, listener, page.Query().Get("state"))
 	if err != nil {

@@ -16,10 +16,12 @@ import (
 // reinstatedTTL is the lifetime of the certificate that Reinstate issues.
 const reinstatedTTL = 90 * 24 * time.Hour
 
-// Reinstate uses the credentials in by to make user an administrator, writes a new certificate to dir, and makes it the current
-// context. With ownConfig it also updates the context file in dir, with relative paths so that dir can be copied.
-func Reinstate(ctx context.Context, s render.Streams, by contexts.Context, user, dir string, ownConfig bool) (err error) {
-	c, err := session.Dial(&by, contexts.Learned{})
+// Reinstate restores administrative access to a cluster. It connects with credentials, makes user an administrator, writes a new
+// certificate for that user to dir, and selects a context that uses the certificate.
+//
+// If ownConfig is true, it also writes the context to dir/config.yaml, with relative paths so that dir can be copied.
+func Reinstate(ctx context.Context, s render.Streams, credentials contexts.Context, user, dir string, ownConfig bool) (err error) {
+	c, err := session.Dial(&credentials, contexts.Learned{})
 	if err != nil {
 		return err
 	}
@@ -32,11 +34,12 @@ func Reinstate(ctx context.Context, s render.Streams, by contexts.Context, user,
 		return err
 	}
 	name := cluster.GetCluster().GetName()
-	if err := runIssue(ctx, c, s, issueFlags{dir: dir, context: name, current: true, ttl: reinstatedTTL}, user); err != nil {
+	if err := runIssue(ctx, c, s, issueFlags{dir: dir, context: name, makeCurrent: true, ttl: reinstatedTTL}, user); err != nil {
 		return err
 	}
 	if ownConfig {
-		own := contexts.Context{Name: name, Servers: by.Servers, Cluster: by.Cluster, CAFile: "ca.pem", Certificate: user + ".pem", Key: user + ".key"}
+		own := contexts.Context{Name: name, Servers: credentials.Servers, Cluster: credentials.Cluster,
+			CAFile: "ca.pem", Certificate: user + ".pem", Key: user + ".key"}
 		if err := contexts.Set(filepath.Join(dir, "config.yaml"), own, true); err != nil {
 			return err
 		}
@@ -45,8 +48,8 @@ func Reinstate(ctx context.Context, s render.Streams, by contexts.Context, user,
 	return nil
 }
 
-// ensureAdmin leaves an active administrator unchanged. Any other user gets a new spec, so that the people in its spec.oidc are not
-// promoted with it.
+// ensureAdmin makes user an enabled administrator, unless it already is one. It replaces the user's whole spec, because otherwise
+// everyone who can sign in as that user through spec.oidc would become an administrator too.
 func ensureAdmin(ctx context.Context, c *session.Client, user string) error {
 	list, err := c.Access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
 	if err != nil {

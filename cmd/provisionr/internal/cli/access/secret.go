@@ -17,7 +17,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxSecret bounds a value in bytes.
+// maxSecret is the maximum size of a secret's value, in bytes.
 const maxSecret = 64 << 10
 
 // NewSecret returns the command `secret`.
@@ -46,12 +46,13 @@ with {{ secret "NAME" }}.`,
 		if err != nil {
 			return err
 		}
-		line, ended := cutNewline(value)
+		line, endsInNewline := cutNewline(value)
 		if trim {
 			value = line
 		}
-		// --trim-newline=false says that the newline is meant.
-		warn := ended && !bytes.Contains(line, []byte("\n")) && utf8.Valid(line) && !cmd.Flags().Changed("trim-newline")
+		// A newline after a single line of text is probably an accident, unless the user confirms it with --trim-newline=false.
+		isOneTextLine := !bytes.Contains(line, []byte("\n")) && utf8.Valid(line)
+		warn := endsInNewline && isOneTextLine && !cmd.Flags().Changed("trim-newline")
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			set, err := c.Secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: args[0], Value: value, RequestId: session.RequestID()})
 			if err != nil {
@@ -73,7 +74,7 @@ with {{ secret "NAME" }}.`,
 	}
 	set.Flags().StringVar(&file, "from-file", "", "read the value from this file, including any trailing newline")
 	set.Flags().BoolVar(&trim, "trim-newline", false, "remove the newline at the end of the value")
-	all := object.NewListCommand(o, "list", "List secrets, without their values", "secrets")
+	list := object.NewListCommand(o, "list", "List secrets, without their values", "secrets")
 	remove := &cobra.Command{
 		Use:               "delete NAME",
 		Short:             "Delete a secret that no pool refers to",
@@ -87,7 +88,7 @@ with {{ secret "NAME" }}.`,
 			return nil
 		}),
 	}
-	return session.Group("secret", "Manage secrets", set, all, o.Asking(remove, "delete", "secret", "its value cannot be recovered"))
+	return session.Group("secret", "Manage secrets", set, list, o.WithConfirmation(remove, "delete", "secret", "its value cannot be recovered"))
 }
 
 // cutNewline returns a value without its final LF or CRLF, and whether it had one.
@@ -98,7 +99,7 @@ func cutNewline(value []byte) (line []byte, found bool) {
 	return line, found
 }
 
-// secretRolloutLine says how a pool gets a secret's new value.
+// secretRolloutLine returns the line of output about the rollout that delivers a secret's new value to a pool.
 func secretRolloutLine(r *provisionrv1.RolloutStatus) string {
 	line := fmt.Sprintf("pool %s gets it as generation %d", r.GetPool(), r.GetGeneration())
 	if state := r.GetState(); state == "paused" || state == "halted" {

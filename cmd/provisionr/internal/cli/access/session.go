@@ -21,7 +21,7 @@ func NewLogout(o *session.Options) *cobra.Command {
 		Short: "End the session that login created",
 		Args:  cobra.NoArgs,
 		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
-			// An unauthenticated session has ended already.
+			// An Unauthenticated error means that the session has already ended, which is not a failure.
 			if _, err := c.Access.EndSession(ctx, &provisionrv1.EndSessionRequest{}); err != nil && !errs.Is(errs.FromRPC(err), errs.Unauthenticated) {
 				return err
 			}
