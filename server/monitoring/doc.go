@@ -1,4 +1,4 @@
-// Package monitoring is the room that owns what servers tell other systems: metrics, traces and notifications.
+// Package monitoring is the layer (or "room") of the server that reports to other systems: metrics, traces and notifications.
 //
 // May import the rooms: state, access, api.
 package monitoring

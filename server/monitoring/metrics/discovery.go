@@ -45,7 +45,8 @@ func (m *Metrics) discoverMachines(w http.ResponseWriter, r *http.Request) {
 	snapshot, groups := m.config.State(), []group{}
 	for slot := range snapshot.Slots() {
 		machine := snapshot.Machine(slot.GetHolder())
-		if !machine.GetStatus().GetSessionSeen() || pool != "" && pool != slot.GetPool() || !auth.Sees(r.Context(), slot.GetPool()) {
+		inOtherPool := pool != "" && pool != slot.GetPool()
+		if !machine.GetStatus().GetSessionSeen() || inOtherPool || !auth.Sees(r.Context(), slot.GetPool()) {
 			continue
 		}
 		target, labels := net.JoinHostPort(machine.GetStatus().GetAddress(), port), targetLabels(snapshot, machine)

@@ -25,6 +25,8 @@ const (
 	maxFilesystems, maxPath = 32, 255
 )
 
+// serveMachine serves the Prometheus metrics of one machine, from its record and from a measurement that its agent takes for this
+// scrape.
 func (m *Metrics) serveMachine(w http.ResponseWriter, r *http.Request) {
 	snapshot := m.config.State()
 	machine := snapshot.MachineNamed(r.PathValue("name"))
@@ -56,7 +58,8 @@ func collectRecord(out samples, machine *provisionrv1.Machine) {
 	out.add("machine_cpus", "CPUs visible to the machine.", float64(s.GetFacts().GetCpus()))
 }
 
-// collectMachineProofs does not say of a missing proof whether it failed, because 0 would be read as proven.
+// collectMachineProofs reports whether the proof of each assumption has failed. A missing proof gets no sample, because 0 would be read
+// as proven. up says whether the machine's agent answered.
 func collectMachineProofs(out samples, snapshot *state.Snapshot, machine *provisionrv1.Machine, up bool) {
 	id := machine.GetMetadata().GetName()
 	proofs := poolview.Proofs(snapshot, id, func(observer *provisionrv1.Machine) string {
@@ -69,14 +72,14 @@ func collectMachineProofs(out samples, snapshot *state.Snapshot, machine *provis
 	sheet := findings.NewSheet(snapshot.Pool(machine.GetSpec().GetPool()), list)
 	for _, assumption := range sheet.Assumptions {
 		if sheet.Result(machine, assumption) != findings.Missing {
-			failed := foundFalse(sheet.Proofs(machine, assumption))
+			failed := anyProofFailed(sheet.Proofs(machine, assumption))
 			out.add("machine_proof_failed", "Whether an assumption was found false.", oneIf(failed), "assumption", assumption)
 		}
 	}
 	out.add("machine_proofs_missing", "Assumptions whose proof cannot be repeated.", float64(sheet.Totals(machine)[findings.Missing]))
 }
 
-// collectMeasurement reports whether the agent answered.
+// collectMeasurement asks the agent for a measurement and adds its samples. It reports whether the agent answered.
 func (m *Metrics) collectMeasurement(ctx context.Context, out samples, machineID string) (up bool) {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()

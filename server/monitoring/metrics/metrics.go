@@ -27,7 +27,7 @@ type Config struct {
 	Leader func() string
 	// Commands and Plans count the commands that this server has applied and the plans of its control loop.
 	Commands, Plans func() uint64
-	// Differences counts the checks that have found a missed change.
+	// Differences counts how often a full recomputation has found that an incremental update was missed.
 	Differences func() uint64
 	// Rollouts returns the rollout status of each pool.
 	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
@@ -39,7 +39,7 @@ type Config struct {
 	Ask func(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
-// Metrics are those of one server. They are safe for concurrent use.
+// Metrics collects and serves the Prometheus metrics of one server. It is safe for concurrent use.
 type Metrics struct {
 	config          Config
 	registry        *prometheus.Registry

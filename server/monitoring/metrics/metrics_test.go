@@ -31,8 +31,8 @@ import (
 
 const examples = "../../../examples/monitoring/"
 
-// rig serves the metrics of the pools web and payroll, whose machines all have a wrong clock.
-type rig struct {
+// fixture serves the metrics of the pools web and payroll, whose machines all have a wrong clock.
+type fixture struct {
 	*Metrics
 	t       *testing.T
 	handler http.Handler
@@ -62,8 +62,8 @@ func putPool(tx *state.Tx, pool string, size uint32) {
 	}
 }
 
-func newRig(t *testing.T) *rig {
-	r, store := &rig{t: t, tokens: map[string]string{}}, state.New()
+func newFixture(t *testing.T) *fixture {
+	r, store := &fixture{t: t, tokens: map[string]string{}}, state.New()
 	tx := store.Begin()
 	putPool(tx, "web", 1)
 	putPool(tx, "payroll", 2*maxFailing)
@@ -123,12 +123,12 @@ func newRig(t *testing.T) *rig {
 }
 
 // get requests a path with a pool's token, and checks the status and parts of the body.
-func (r *rig) get(pool, path string, status int, parts ...string) string {
+func (r *fixture) get(pool, path string, status int, parts ...string) string {
 	r.t.Helper()
 	req, w := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
 	req.Header.Set("Authorization", "Bearer "+r.tokens[pool])
 	if r.handler.ServeHTTP(w, req); w.Code != status {
-		r.t.Fatalf("%s: %d %s", path, w.Code, w.Body)
+		r.t.Fatalf("%s: %d %s, want status %d", path, w.Code, w.Body, status)
 	}
 	for _, part := range parts {
 		if !strings.Contains(w.Body.String(), part) {
@@ -139,7 +139,7 @@ func (r *rig) get(pool, path string, status int, parts ...string) string {
 }
 
 func TestServerMetrics(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.get("nobody", "/metrics", http.StatusUnauthorized)
 	body := r.get("", "/metrics", http.StatusOK,
 		`pool_machines{phase="degraded",pool="web"} 1`, `pool_machines{phase="ready",pool="web"} 0`, `dns_queries_total 3`,
@@ -148,7 +148,7 @@ func TestServerMetrics(t *testing.T) {
 		`provider_expiring_authorities{provider="cloud"} 1`, `pool_warnings{kind="expiry",pool="web"} 0`,
 		`api_calls_total{method="GetPool",outcome="denied"} 1`, `api_rejected_total{outcome="unauthenticated"} 1`)
 	if n := strings.Count(body, `proof_failed{assumption="clock",machine="payroll-`); n != maxFailing {
-		t.Errorf("%d failing machines are named", n)
+		t.Errorf("%d failing machines are named, want %d", n, maxFailing)
 	}
 	r.config.Leader = func() string { return "" }
 	if strings.Contains(r.get("", "/metrics", http.StatusOK, "server_has_leader 0"), "provisionr_pool_") {
@@ -157,7 +157,7 @@ func TestServerMetrics(t *testing.T) {
 }
 
 func TestProofsOfDisconnectedAgentsAreMissing(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.get("", "/metrics", http.StatusOK, `pool_proofs{pool="web",result="proven"} 1`, `pool_failing_machines{kind="proof",pool="web"} 1`)
 	r.config.Connected = func() (map[string]bool, bool) { return nil, true }
 	r.get("", "/metrics", http.StatusOK, `pool_proofs{pool="web",result="proven"} 0`, `pool_proofs{pool="web",result="missing"} 2`,
@@ -166,7 +166,7 @@ func TestProofsOfDisconnectedAgentsAreMissing(t *testing.T) {
 
 func TestMachineMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newFixture(t)
 		r.get("web", "/metrics/machines/web-1", http.StatusOK, "clock_offset_seconds -60\n", "agent_up 1", `proof_failed{assumption="clock"} 1`)
 		r.get("", "/metrics/machines/web-2", http.StatusNotFound)
 		r.config.Ask = func(ctx context.Context, _ string, _ *agentv1.Ask) (*agentv1.Answer, error) {
@@ -181,7 +181,7 @@ func TestMachineMetrics(t *testing.T) {
 }
 
 func TestDiscovery(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.get("", "/prometheus/servers", http.StatusOK, `["s1.example:7443"]`)
 	r.get("", "/prometheus/machines", http.StatusOK, `["example.com"]`, `"/metrics/machines/payroll-1"`, `_label_example_com_team":"blue"`)
 	r.get("", "/prometheus/machines?port=9100", http.StatusOK, `["[2001:db8::1]:9100"]`)
@@ -190,23 +190,23 @@ func TestDiscovery(t *testing.T) {
 }
 
 func TestPoolTokenSeesOnlyItsMachines(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	if body := r.get("web", "/prometheus/machines", http.StatusOK, "web-1"); strings.Contains(body, "payroll") {
-		t.Error(body)
+		t.Errorf("got %v, want no machine of payroll", body)
 	}
 	for _, path := range []string{"/metrics", "/prometheus/servers", "/prometheus/machines?pool=payroll", "/metrics/machines/payroll-1", "/metrics/machines/none"} {
 		r.get("web", path, http.StatusForbidden)
 	}
 }
 
-func (r *rig) everything() string {
+func (r *fixture) allMetrics() string {
 	// With these connected, some proofs fail and others are missing.
 	r.config.Connected = func() (map[string]bool, bool) { return map[string]bool{"m-web-1": true}, true }
 	return r.get("", "/metrics", http.StatusOK) + r.get("", "/metrics/machines/web-1", http.StatusOK)
 }
 
 func TestExamplesAndManualMatchTheMetrics(t *testing.T) {
-	served, name := newRig(t).everything(), regexp.MustCompile(`\bprovisionr_\w+`)
+	served, name := newFixture(t).allMetrics(), regexp.MustCompile(`\bprovisionr_\w+`)
 	var manual string
 	for _, path := range []string{examples + "alerts.yml", examples + "dashboard.json", "../../../docs/reference/metrics.md"} {
 		text, err := os.ReadFile(path)
@@ -229,7 +229,7 @@ func TestExamplesAndManualMatchTheMetrics(t *testing.T) {
 
 func TestPromtool(t *testing.T) {
 	need.Program(t, "promtool")
-	served := newRig(t).everything()
+	served := newFixture(t).allMetrics()
 	for _, args := range []string{"check metrics", "check config --syntax-only prometheus.yml", "check rules alerts.yml", "test rules alerts_test.yml"} {
 		cmd := exec.CommandContext(t.Context(), "promtool", strings.Fields(args)...)
 		cmd.Dir, cmd.Stdin = examples, strings.NewReader(served)
@@ -240,7 +240,7 @@ func TestPromtool(t *testing.T) {
 }
 
 func TestUnknownUpdatesAreNotZero(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.get("web", "/metrics/machines/web-1", http.StatusOK, "updates_known 1", "security_updates_pending 0")
 	for _, list := range []*agentv1.UpdateList{nil, {ListsAge: durationpb.New(200 * time.Hour)}} {
 		r.config.Ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {

@@ -15,7 +15,8 @@ import (
 // machines' own targets have them all.
 const maxFailures, maxFailing = 500, 20
 
-// collectPools reports nothing while the server has no leader, because its state may be outdated and contradict the others'.
+// collectPools adds the samples of all pools and rollouts. It adds none while the server has no leader, because its state may be
+// outdated and contradict that of the other servers.
 func (m *Metrics) collectPools(out samples) {
 	if m.config.Leader() == "" {
 		return
@@ -38,7 +39,7 @@ func (m *Metrics) collectPools(out samples) {
 	}
 }
 
-// sheetOf returns what `provisionr verify --cached` shows of a pool.
+// sheetOf returns a pool's table of proof results by machine and assumption, as `provisionr verify --cached` shows it.
 func sheetOf(snapshot *state.Snapshot, pool *provisionrv1.Pool, absent func(*provisionrv1.Machine) string) findings.Sheet {
 	list := &provisionrv1.ListProofsResponse{}
 	for machine := range snapshot.MachinesOf(pool.GetMetadata().GetName()) {
@@ -75,7 +76,7 @@ func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool)
 	}
 }
 
-// collectProofs goes over all proofs again only where the totals say that there is something to find.
+// collectProofs adds the totals of a pool's proofs. It looks at individual proofs only if some are missing or have failed.
 func collectProofs(out samples, snapshot *state.Snapshot, sheet findings.Sheet) {
 	pool, totals := sheet.Pool.GetMetadata().GetName(), sheet.Totals(sheet.Machines...)
 	out.add("pool_verified", "Whether `provisionr verify --cached` passes.", oneIf(totals.Hold() && sheet.Holds()), "pool", pool)
@@ -112,7 +113,7 @@ func collectFailedProofs(out samples, snapshot *state.Snapshot, sheet findings.S
 			continue // A replacement would repeat its slot's series.
 		}
 		for _, assumption := range sheet.Assumptions {
-			if foundFalse(sheet.Proofs(machine, assumption)) && named[assumption] < maxFailing && total < maxFailures {
+			if anyProofFailed(sheet.Proofs(machine, assumption)) && named[assumption] < maxFailing && total < maxFailures {
 				named[assumption]++
 				total++
 				out.add("proof_failed", "An assumption that does not hold on a machine.", 1, "pool", pool, "machine", slot, "assumption", assumption)
@@ -121,11 +122,11 @@ func collectFailedProofs(out samples, snapshot *state.Snapshot, sheet findings.S
 	}
 }
 
-func foundFalse(proofs []*provisionrv1.Proof) bool {
+func anyProofFailed(proofs []*provisionrv1.Proof) bool {
 	return slices.ContainsFunc(proofs, func(p *provisionrv1.Proof) bool { return p.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED })
 }
 
-// collectFailures has a sample for every kind, so that a pool's series do not depend on what fails.
+// collectFailures counts a pool's failures and warnings by kind. Every kind gets a sample, so that the set of series does not change.
 func collectFailures(out samples, sheet findings.Sheet) {
 	failing, warnings := map[provisionrv1.FailureKind]int{}, map[provisionrv1.FailureKind]int{}
 	for _, machine := range sheet.Machines {
@@ -151,7 +152,7 @@ func collectFailures(out samples, sheet findings.Sheet) {
 	}
 }
 
-// collectHolds lets alerts leave out the machines that are down on purpose.
+// collectHolds adds samples for the machines that are on hold, so that alerts can exclude machines that are down on purpose.
 func collectHolds(out samples, sheet findings.Sheet) {
 	pool, down := sheet.Pool.GetMetadata().GetName(), 0
 	for _, machine := range sheet.Machines {

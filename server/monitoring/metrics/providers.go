@@ -6,7 +6,8 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 )
 
-// collectProviders reports nothing while the server has no leader, like collectPools.
+// collectProviders adds, for each provider, the number of endpoints with expiring CA certificates. It adds nothing while the server has
+// no leader, because its state may be outdated.
 func (m *Metrics) collectProviders(out samples) {
 	if m.config.Leader() == "" {
 		return

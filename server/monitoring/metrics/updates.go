@@ -5,7 +5,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// collectUpdates takes nil from an agent that did not tell. It leaves out a count of 0 that is in doubt.
+// collectUpdates adds the samples about a machine's pending package updates. list is nil if the agent did not report them. A count of 0
+// is omitted if it is unreliable, for example because the package lists are old.
 func collectUpdates(out samples, list *agentv1.UpdateList) {
 	known := updates.Doubt(list) == ""
 	out.add("machine_updates_known", "Whether the machine has counted its updates from current package lists.", oneIf(known))

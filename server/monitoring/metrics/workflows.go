@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 )
 
-// collectWorkflows reports at most seven samples of each workflow and, like collectPools, none while the server has no leader.
+// collectWorkflows adds seven samples for each workflow, and one for each failing notification target. It adds none while the server
+// has no leader, because its state may be outdated.
 func (m *Metrics) collectWorkflows(out samples) {
 	if m.config.Leader() == "" {
 		return

@@ -11,24 +11,27 @@ import (
 // formatOf chooses a format by the host of a webhook. Mattermost runs on its users' own hosts, so it has to be named.
 func formatOf(u *url.URL) Format {
 	switch {
-	case within(u, "chat.googleapis.com"):
+	case inDomain(u, "chat.googleapis.com"):
 		return GoogleChat
-	case runsFlows(u), within(u, "webhook.office.com"):
+	case isPowerAutomateHost(u), inDomain(u, "webhook.office.com"):
 		return Teams
-	case within(u, "hooks.slack.com", "hooks.slack-gov.com") && strings.HasPrefix(u.Path, "/services/"):
+	case inDomain(u, "hooks.slack.com", "hooks.slack-gov.com") && strings.HasPrefix(u.Path, "/services/"):
 		return Slack // The other paths start Slack's workflows, whose authors choose the fields.
-	case within(u, "discord.com", "discordapp.com") && !strings.HasSuffix(u.Path, "/slack"):
+	case inDomain(u, "discord.com", "discordapp.com") && !strings.HasSuffix(u.Path, "/slack"):
 		return Discord
-	case within(u, "discord.com", "discordapp.com"):
+	case inDomain(u, "discord.com", "discordapp.com"):
 		return Slack
 	}
 	return JSON
 }
 
-// runsFlows reports whether a host runs both the workflows of Teams, which need a card, and users' own, which read the format JSON.
-func runsFlows(u *url.URL) bool { return within(u, "api.powerplatform.com", "logic.azure.com") }
+// isPowerAutomateHost reports whether a URL belongs to Microsoft's workflow services. They run both Teams workflows, which need a card,
+// and users' own workflows, which read the JSON format.
+func isPowerAutomateHost(u *url.URL) bool {
+	return inDomain(u, "api.powerplatform.com", "logic.azure.com")
+}
 
-func within(u *url.URL, domains ...string) bool {
+func inDomain(u *url.URL, domains ...string) bool {
 	host := "." + strings.ToLower(u.Hostname())
 	return slices.ContainsFunc(domains, func(domain string) bool { return strings.HasSuffix(host, "."+domain) })
 }

@@ -76,21 +76,22 @@ func (s Sender) commitEvent(ctx context.Context, e *provisionrv1.Event) error {
 	return s.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
 }
 
-// busy is the error of a target that may have asked for a wait before the next attempt.
-type busy struct {
+// retryAfterError is a temporary failure, with the delay that the target has requested before the next attempt, if any.
+type retryAfterError struct {
 	error
 	wait time.Duration
 }
 
-func (b busy) Unwrap() error { return b.error }
+func (b retryAfterError) Unwrap() error { return b.error }
 
+// deliver sends a notice, and retries with exponential backoff unless the error has kind Invalid.
 func deliver(ctx context.Context, t Target, n Notice) error {
 	for i, wait := 1, retryAfter; ; i, wait = i+1, wait*2 {
 		err := attempt(ctx, t, n)
 		if err == nil || errs.Is(err, errs.Invalid) || i == attempts {
 			return err
 		}
-		asked, _ := errors.AsType[busy](err)
+		asked, _ := errors.AsType[retryAfterError](err)
 		select {
 		case <-time.After(max(wait, asked.wait)):
 		case <-ctx.Done():

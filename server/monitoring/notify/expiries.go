@@ -23,8 +23,8 @@ const (
 // renewal is a key or certificate that a person must renew. The pool is empty if it is a provider's.
 type renewal struct{ pool, message string }
 
-// announceRenewals announces each due renewal that no leader has announced yet. It takes its previous result, which lists those that
-// have been announced, because a busy cluster drops an event in less than 30 days.
+// announceRenewals announces each due renewal that no leader has announced yet, and returns the set of announced renewals. The caller
+// passes that set to the next call as before, because a busy cluster drops the event that records an announcement in less than 30 days.
 func (w *Warner) announceRenewals(ctx context.Context, before map[renewal]bool) map[renewal]bool {
 	snapshot, announced := w.Store.Read(), map[renewal]bool{}
 	for _, r := range dueRenewals(snapshot, time.Now()) {

@@ -39,11 +39,11 @@ func withExpiries(t *testing.T, ca string) *state.Store {
 func TestEachRenewalIsAnnouncedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, to := expirytest.Certificate(t, "CA", "CA", -900, 20), &inbox{}
-		w := &Warner{Sender: sender(withExpiries(t, ca)), Targets: []Target{to}}
+		w := &Warner{Sender: newSender(withExpiries(t, ca)), Targets: []Target{to}}
 		w.announceRenewals(t.Context(), nil)
 		time.Sleep(2 * warningRepeat)
 		announced := w.announceRenewals(t.Context(), nil) // A new leader has only the events.
-		w.Sender = sender(withExpiries(t, ca))
+		w.Sender = newSender(withExpiries(t, ca))
 		w.announceRenewals(t.Context(), announced) // The events have been dropped.
 		want := []string{
 			"provisionr: pool web: a: ends; renew\n",

@@ -15,7 +15,8 @@ import (
 const (
 	// checkInterval is the least time between two checks of the state.
 	checkInterval = time.Second
-	// restFactor keeps the description of a stopped rollout, which covers all machines of its pool, to a fiftieth of the time.
+	// restFactor is the ratio of the pause to the time spent computing the rollouts' status, which visits all machines of a stopped
+	// rollout's pool.
 	restFactor = 50
 )
 
@@ -69,12 +70,13 @@ type Config struct {
 	Rollouts func(*state.Snapshot) []*provisionrv1.RolloutStatus
 }
 
-// Notifier notifies one target of rollouts, silent machines, workflows and a data key that need a person.
+// Notifier notifies one target of problems that need an operator: stopped rollouts, silent (unreachable) machines, failing workflows,
+// faults of the key that encrypts secrets, and a cluster that waits after a restore.
 type Notifier struct {
 	config Config
 	// told holds the latest notice about silent machines of each pool.
-	told map[string]told
-	// alarms holds what the target knows of each workflow.
+	told map[string]sentNotice
+	// alarms has the latest notice that the target was sent about each workflow.
 	alarms map[string]alarm
 	// unreachable holds the machines in that phase by ID, as of mark.
 	unreachable map[string]*provisionrv1.Machine
@@ -82,16 +84,16 @@ type Notifier struct {
 }
 
 // New makes a Notifier.
-func New(c Config) *Notifier { return &Notifier{config: c, told: map[string]told{}} }
+func New(c Config) *Notifier { return &Notifier{config: c, told: map[string]sentNotice{}} }
 
 // Run sends notices until ctx ends. Only the leader may call it.
 func (n *Notifier) Run(ctx context.Context) error {
-	n.recallAlarms(n.config.Store.Read())
+	n.loadAlarms(n.config.Store.Read())
 	for {
 		changed := n.config.Store.Watch(state.TablePools, state.TableMachines, state.TableWorkflows, state.TableCluster)
 		snapshot, began := n.config.Store.Read(), time.Now()
 		rollouts := n.config.Rollouts(snapshot)
-		rest := min(max(checkInterval, restFactor*time.Since(began)), quietFor)
+		rest := min(max(checkInterval, restFactor*time.Since(began)), silenceNoticeInterval)
 		for _, r := range rollouts {
 			if needsPerson(r) {
 				n.notify(ctx, snapshot, r)
@@ -103,7 +105,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 		n.notifyRecovery(ctx, snapshot)
 		select {
 		case <-changed:
-		case <-time.After(quietFor):
+		case <-time.After(silenceNoticeInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -144,7 +146,7 @@ func (n *Notifier) notifyKeyFault(ctx context.Context, snapshot *state.Snapshot)
 	}
 }
 
-// send delivers a notice that is not tried again once it has been given up. The event reports the error.
+// send delivers a notice. A failure is recorded as an event, and the notice is then not tried again.
 func (n *Notifier) send(ctx context.Context, key string, notice Notice) {
 	_ = n.config.send(ctx, n.config.Target, key, notice)
 }

@@ -26,27 +26,27 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// target counts what it is told, and fails at first.
-type target struct {
-	fake
-	failing, calls, told int
+// flakyTarget fails its first calls, as many as failing says, and counts the calls and the deliveries.
+type flakyTarget struct {
+	baseTarget
+	failing, calls, delivered int
 }
 
-type fake struct{}
+type baseTarget struct{}
 
-func (fake) String() string             { return "test" }
-func (fake) Describe() (Format, string) { return JSON, "" }
+func (baseTarget) String() string             { return "test" }
+func (baseTarget) Describe() (Format, string) { return JSON, "" }
 
-func (t *target) Send(context.Context, Notice) error {
+func (t *flakyTarget) Send(context.Context, Notice) error {
 	if t.calls++; t.calls <= t.failing {
 		return errors.New("away")
 	}
-	t.told++
+	t.delivered++
 	return nil
 }
 
-// sender commits to a store.
-func sender(store *state.Store) Sender {
+// newSender returns a Sender that commits its events to store.
+func newSender(store *state.Store) Sender {
 	log := slog.New(slog.DiscardHandler)
 	machine, committing := fsm.New(store, fsm.Level, log), new(sync.Mutex)
 	return Sender{
@@ -64,11 +64,11 @@ func sender(store *state.Store) Sender {
 	}
 }
 
-// leads runs a notifier as one leader would, until it has nothing more to do, and returns the events that it left.
-func leads(t *testing.T, store *state.Store, target Target, rollouts ...*provisionrv1.RolloutStatus) []string {
+// runAsLeader runs a notifier as one leader would, until it has nothing more to do, and returns the events that it left.
+func runAsLeader(t *testing.T, store *state.Store, target Target, rollouts ...*provisionrv1.RolloutStatus) []string {
 	t.Helper()
 	n := New(Config{
-		Sender: sender(store), Target: target, Rollouts: func(*state.Snapshot) []*provisionrv1.RolloutStatus { return rollouts },
+		Sender: newSender(store), Target: target, Rollouts: func(*state.Snapshot) []*provisionrv1.RolloutStatus { return rollouts },
 	})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -85,29 +85,30 @@ func leads(t *testing.T, store *state.Store, target Target, rollouts ...*provisi
 	return reasons
 }
 
+// A rollout that needs an operator is reported once, even across a change of leader. A target that keeps failing is given up.
 func TestEachStateIsToldOnce(t *testing.T) {
 	halted := &provisionrv1.RolloutStatus{Pool: "zk", Generation: 5, State: "halted"}
 	asks := &provisionrv1.RolloutStatus{Pool: "web", Generation: 2, State: "waiting", Asks: true}
 	goes := &provisionrv1.RolloutStatus{Pool: "db", Generation: 2, State: "waiting"}
 	synctest.Test(t, func(t *testing.T) {
-		store, to := state.New(), &target{failing: 2}
-		leads(t, store, to, halted, asks, goes)
-		events := leads(t, store, to, halted, asks, goes) // the next leader
-		if to.told != 2 || strings.Join(events, "; ") != "NoticeSent test: generation 5 is halted; NoticeSent test: generation 2 is waiting" {
-			t.Errorf("told %d times: %q", to.told, events)
+		store, to := state.New(), &flakyTarget{failing: 2}
+		runAsLeader(t, store, to, halted, asks, goes)
+		events := runAsLeader(t, store, to, halted, asks, goes) // the next leader
+		if to.delivered != 2 || strings.Join(events, "; ") != "NoticeSent test: generation 5 is halted; NoticeSent test: generation 2 is waiting" {
+			t.Errorf("told %d times: %q, want 2", to.delivered, events)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {
-		to := &target{failing: 100}
-		if events := leads(t, state.New(), to, halted); to.calls != attempts || len(events) != 1 || !strings.HasPrefix(events[0], "NoticeFailed") {
-			t.Errorf("tried %d times: %q", to.calls, events)
+		to := &flakyTarget{failing: 100}
+		if events := runAsLeader(t, state.New(), to, halted); to.calls != attempts || len(events) != 1 || !strings.HasPrefix(events[0], "NoticeFailed") {
+			t.Errorf("tried %d times: %q, want all attempts and one NoticeFailed", to.calls, events)
 		}
 	})
 }
 
 // inbox keeps the texts that it is sent.
 type inbox struct {
-	fake
+	baseTarget
 	texts []string
 }
 
@@ -135,10 +136,10 @@ func TestEachDeadlineOfSilentMachinesIsToldOnce(t *testing.T) {
 		}
 		put("web-1", "it is restarted last", 3*time.Hour)
 		put("web-2", "it is restarted", time.Hour)
-		leads(t, store, to)
-		leads(t, store, to)
+		runAsLeader(t, store, to)
+		runAsLeader(t, store, to)
 		put("web-2", "it is replaced", 2*time.Hour)
-		leads(t, store, to)
+		runAsLeader(t, store, to)
 		const want = "provisionr: in pool web, web-2: the agent is silent (2 machines are silent in all)\nnext: it is %s\nprovisionr ssh web-2 "
 		if len(to.texts) != 2 || !strings.HasPrefix(to.texts[0], fmt.Sprintf(want, "restarted")) || !strings.HasPrefix(to.texts[1], fmt.Sprintf(want, "replaced")) {
 			t.Errorf("got %q, want one notice of the restart and one of the replacement", to.texts)
@@ -161,19 +162,19 @@ func TestWebhook(t *testing.T) {
 		w.WriteHeader(answer)
 	}))
 	defer server.Close()
-	hook := parsed(t, server.URL+"/hooks/secret")
+	hook := mustParseTarget(t, server.URL+"/hooks/secret")
 	if err := hook.Send(t.Context(), notice); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(got.Text, "generation 5 of pool zk is halted: zk-1 fails with it") || got.Commands[0] != "provisionr rollout undo zk" {
-		t.Errorf("%+v", got)
+		t.Errorf("%+v, want the text and command of the notice", got)
 	}
 	answer = http.StatusForbidden
 	refused := hook.Send(t.Context(), notice)
 	server.Close()
 	for _, err := range []error{refused, hook.Send(t.Context(), notice)} {
 		if err == nil || strings.Contains(err.Error(), "secret") {
-			t.Errorf("an error without the path: %v", err)
+			t.Errorf("got %v, want an error without the URL's path", err)
 		}
 	}
 }
@@ -190,16 +191,16 @@ func TestMail(t *testing.T) {
 	args, _ := os.ReadFile(filepath.Join(dir, "args"))
 	mail, _ := os.ReadFile(filepath.Join(dir, "mail"))
 	if string(args) != "-i -- ops@example.org\n" || !strings.Contains(string(mail), "Subject: pool zk is halted\r\n") || !strings.Contains(string(mail), "rollout undo zk") {
-		t.Errorf("%s%s", args, mail)
+		t.Errorf("%s%s, want the recipient, subject and remedy", args, mail)
 	}
 }
 
 func TestBroadcastRetriesEachTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dead, flaky := &target{failing: attempts}, &target{failing: 2}
-		w := &Warner{Sender: sender(state.New()), Targets: distinguish([]Target{dead, flaky})}
-		if err := w.TellOfRun(t.Context(), "flow-1", "tell", "hello"); err == nil || flaky.told != 1 {
-			t.Errorf("got %v and %d deliveries; want the dead target's error and 1", err, flaky.told)
+		dead, flaky := &flakyTarget{failing: attempts}, &flakyTarget{failing: 2}
+		w := &Warner{Sender: newSender(state.New()), Targets: withUniqueNames([]Target{dead, flaky})}
+		if err := w.SendRunMessage(t.Context(), "flow-1", "tell", "hello"); err == nil || flaky.delivered != 1 {
+			t.Errorf("got %v and %d deliveries; want the dead target's error and 1", err, flaky.delivered)
 		}
 		got := delivery.FailingTargets(w.Store.Read().Events(0), time.Now())
 		if len(got) != 1 || !strings.HasSuffix(got[0].Latest, "of run flow-1; not delivered: away") || len(w.targetWarnings(time.Now())) != 1 {
@@ -212,27 +213,27 @@ func TestBroadcastRetriesEachTarget(t *testing.T) {
 	})
 }
 
-func TestNextLeaderTellsOfARunOnlyWhoHasNotHeard(t *testing.T) {
+func TestRunMessageReachesEachTargetOnceAcrossLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, up, late := state.New(), &target{}, &target{failing: attempts}
+		store, up, late := state.New(), &flakyTarget{}, &flakyTarget{failing: attempts}
 		for _, id := range []string{"first", "first", "first", "second"} {
-			leader := &Warner{Sender: sender(store), Targets: distinguish([]Target{up, late})}
-			_ = leader.TellOfRun(t.Context(), "flow-1", id, "run flow-1 needs approval")
+			leader := &Warner{Sender: newSender(store), Targets: withUniqueNames([]Target{up, late})}
+			_ = leader.SendRunMessage(t.Context(), "flow-1", id, "run flow-1 needs approval")
 		}
-		if up.told != 2 || late.told != 2 {
-			t.Errorf("got %d and %d notices of two approvals", up.told, late.told)
+		if up.delivered != 2 || late.delivered != 2 {
+			t.Errorf("got %d and %d notices of two approvals, want 2 each", up.delivered, late.delivered)
 		}
 	})
 }
 
 func TestTargetsWithTheSameNameAreEachNotified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, first, second := state.New(), &target{}, &target{}
-		for _, to := range distinguish([]Target{first, second}) {
-			leads(t, store, to, &provisionrv1.RolloutStatus{Pool: "zk", Generation: 5, State: "halted"})
+		store, first, second := state.New(), &flakyTarget{}, &flakyTarget{}
+		for _, to := range withUniqueNames([]Target{first, second}) {
+			runAsLeader(t, store, to, &provisionrv1.RolloutStatus{Pool: "zk", Generation: 5, State: "halted"})
 		}
-		if first.told != 1 || second.told != 1 {
-			t.Errorf("got %d and %d notices, want one each", first.told, second.told)
+		if first.delivered != 1 || second.delivered != 1 {
+			t.Errorf("got %d and %d notices, want one each", first.delivered, second.delivered)
 		}
 	})
 }

@@ -11,7 +11,8 @@ import (
 // comparisonTime is how long a restored cluster may wait for providers and agents before people are told.
 const comparisonTime = 2 * time.Minute
 
-// notifyRecovery says once that a restored cluster does not resume by itself.
+// notifyRecovery sends one notice if a cluster that was restored from a snapshot cannot resume by itself, because the machines differ
+// from the snapshot or could not be compared with it in time.
 func (n *Notifier) notifyRecovery(ctx context.Context, snapshot *state.Snapshot) {
 	const subject = "the cluster waits after a restore"
 	recovery := snapshot.Cluster().GetRecovery()

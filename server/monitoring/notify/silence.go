@@ -15,36 +15,39 @@ import (
 const (
 	// silent is the state of a notice about silent machines.
 	silent = "silent"
-	// quietFor is the least time between two such notices for a pool, so that an outage is not reported machine by machine.
-	quietFor = time.Minute
+	// silenceNoticeInterval is the least time between two such notices for a pool, so that an outage is not reported machine by machine.
+	silenceNoticeInterval = time.Minute
 )
 
-// told is a notice that this leader has sent or given up.
-type told struct {
+// sentNotice is a notice that this leader has delivered, or has given up delivering.
+type sentNotice struct {
 	key string
 	at  time.Time
 }
 
-// notifySilence sends a notice for each pool whose silent machines have changed in number or in what happens to them next.
+// notifySilence sends a notice for each pool with silent machines (machines whose agents are unreachable), whenever their number or the
+// next repair step changes.
 func (n *Notifier) notifySilence(ctx context.Context, snapshot *state.Snapshot) {
 	pools := n.silentMachines(snapshot)
-	maps.DeleteFunc(n.told, func(pool string, t told) bool { return pools[pool] == nil && time.Since(t.at) >= quietFor })
+	maps.DeleteFunc(n.told, func(pool string, t sentNotice) bool {
+		return pools[pool] == nil && time.Since(t.at) >= silenceNoticeInterval
+	})
 	for _, pool := range slices.Sorted(maps.Keys(pools)) {
 		first := slices.MinFunc(pools[pool], byUrgency)
 		key, last, since := silenceKey(first, len(pools[pool])), n.told[pool], first.GetStatus().GetSince().AsTime()
 		remembered := last.key == key && !last.at.Before(since) // An outage can push the event out of the log.
-		if remembered || time.Since(last.at) < quietFor || n.notified(snapshot, pool, key, since) {
+		if remembered || time.Since(last.at) < silenceNoticeInterval || n.notified(snapshot, pool, key, since) {
 			continue
 		}
 		n.send(ctx, key, silenceNotice(first, len(pools[pool])))
-		n.told[pool] = told{key, time.Now()}
+		n.told[pool] = sentNotice{key, time.Now()}
 	}
 }
 
-// silentMachines returns the machines whose agent is silent, by pool. One that was asked to reboot is expected to be, until it is overdue,
-// and so is one that is held.
+// silentMachines returns the machines whose agents are unreachable, by pool. It omits machines that are expected to be down: those on
+// hold, and those whose requested reboot is not yet overdue.
 func (n *Notifier) silentMachines(snapshot *state.Snapshot) map[string][]*provisionrv1.Machine {
-	n.followUnreachable(snapshot)
+	n.updateUnreachable(snapshot)
 	pools := map[string][]*provisionrv1.Machine{}
 	for _, id := range slices.Sorted(maps.Keys(n.unreachable)) {
 		m := n.unreachable[id]
@@ -56,9 +59,10 @@ func (n *Notifier) silentMachines(snapshot *state.Snapshot) map[string][]*provis
 	return pools
 }
 
-// followUnreachable brings the unreachable machines up to a snapshot, looking only at those that were written if it can tell which.
-func (n *Notifier) followUnreachable(snapshot *state.Snapshot) {
-	note := func(m *provisionrv1.Machine) {
+// updateUnreachable updates n.unreachable to a snapshot. If possible, it looks only at the machines that were written since the last
+// call.
+func (n *Notifier) updateUnreachable(snapshot *state.Snapshot) {
+	addIfUnreachable := func(m *provisionrv1.Machine) {
 		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE {
 			n.unreachable[m.GetMetadata().GetName()] = m
 		}
@@ -67,13 +71,13 @@ func (n *Notifier) followUnreachable(snapshot *state.Snapshot) {
 	if !known || n.unreachable == nil {
 		n.unreachable = map[string]*provisionrv1.Machine{}
 		for m := range snapshot.Machines() {
-			note(m)
+			addIfUnreachable(m)
 		}
 	}
 	for _, w := range writes {
 		if w.Table == state.TableMachines {
 			delete(n.unreachable, w.Name())
-			note(snapshot.Machine(w.Name()))
+			addIfUnreachable(snapshot.Machine(w.Name()))
 		}
 	}
 	n.mark = snapshot.Mark()
@@ -91,7 +95,8 @@ func byUrgency(a, b *provisionrv1.Machine) int {
 	return x.AsTime().Compare(y.AsTime())
 }
 
-// silenceKey differs whenever there is news about the most urgent of a pool's silent machines, or about their count.
+// silenceKey returns the key by which notices are deduplicated. It changes with the pool's most urgent silent machine m, its deadline
+// and failed restart, and the count.
 func silenceKey(m *provisionrv1.Machine, count int) string {
 	key := findings.Name(m) + " is silent" + andOthers(count)
 	if deadline := m.GetStatus().GetDeadline(); deadline != nil {

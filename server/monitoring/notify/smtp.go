@@ -76,7 +76,8 @@ func parseSMTP(u *url.URL) (targets []Target, _ error) {
 	return targets, err
 }
 
-// defaultPort is that of submission (RFC 8314, section 7.3) for a user, and that of relaying otherwise.
+// defaultPort returns the port for mail submission (RFC 8314, section 7.3) with implicit TLS or a user, and the port for relaying
+// otherwise.
 func (r relay) defaultPort() string {
 	switch {
 	case r.implicitTLS:
@@ -178,11 +179,11 @@ func (r relay) submit(ctx context.Context, message *gomail.Msg, config *tls.Conf
 	if err != nil {
 		return err
 	}
-	defer client.CloseWithSMTPClient(session) // A mail that was accepted stays so if the farewell fails.
+	defer client.CloseWithSMTPClient(session) // A mail that was accepted stays accepted even if QUIT fails.
 	return client.SendWithSMTPClient(session, message)
 }
 
-// classify tells permanent refusals (RFC 5321, section 4.2.1) from failures that may pass.
+// classify distinguishes permanent refusals (RFC 5321, section 4.2.1) from temporary failures.
 func classify(err error) (kind errs.Kind, hint string) {
 	code := 0
 	if reply, ok := errors.AsType[*textproto.Error](err); ok {

@@ -56,7 +56,8 @@ func TestMailArrivesWhole(t *testing.T) {
 		{"smtps", "LOGIN", "smtps://me@example.org@%s?"},
 	} {
 		address, caFile, mails := mailServer(t, c.mode, c.mechanism)
-		if err := parsed(t, fmt.Sprintf(c.url, address)+"from=me@example.org&to=ops+a@example.org&ca-file="+caFile).Send(t.Context(), n); err != nil {
+		if err := mustParseTarget(t, fmt.Sprintf(c.url, address)+"from=me@example.org&to=ops+a@example.org&ca-file="+caFile).Send(t.Context(),
+			n); err != nil {
 			t.Fatalf("%v: %v", c, err)
 		}
 		var got map[string]string
@@ -83,7 +84,7 @@ func TestMailRefusals(t *testing.T) {
 		{"smtp://me@" + secure + "?to=a@example.org&tls=required", "unknown authority", errs.Invalid},
 		{"smtp://me@" + secure + "?to=a@example.org&tls=required&ca-file=" + caFile, "535", errs.Invalid},
 	} {
-		err := parsed(t, c.url+"&from=me@example.org").Send(t.Context(), notice)
+		err := mustParseTarget(t, c.url+"&from=me@example.org").Send(t.Context(), notice)
 		if !errs.Is(err, c.kind) || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter") {
 			t.Errorf("%s: got %v (%s), want %q (%s)", c.url, err, errs.KindOf(err), c.want, c.kind)
 		}

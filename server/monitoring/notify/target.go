@@ -34,8 +34,8 @@ type Target interface {
 	Describe() (format Format, obstacle string)
 }
 
-// Parse parses the values of --notify. Each recipient of a mail becomes a target of its own, so that a wrong address costs the others
-// nothing. Errors do not quote the texts, which may hold secrets.
+// Parse parses the values of --notify. Each recipient of a mail becomes a separate target, so that a wrong address does not affect the
+// others. Errors do not quote the texts, which may contain secrets.
 func Parse(texts ...string) ([]Target, error) {
 	var all []Target
 	for i, text := range texts {
@@ -45,7 +45,7 @@ func Parse(texts ...string) ([]Target, error) {
 		}
 		all = append(all, targets...)
 	}
-	return distinguish(all), nil
+	return withUniqueNames(all), nil
 }
 
 func parse(text string) ([]Target, error) {
@@ -69,9 +69,9 @@ func parse(text string) ([]Target, error) {
 		WithHint("give https://HOST/PATH, smtp://HOST?from=ADDRESS&to=ADDRESS or mailto:ADDRESS")
 }
 
-// distinguish numbers targets whose name repeats, such as two channels of one chat service. A [Notifier] records deliveries by name,
+// withUniqueNames numbers targets whose name repeats, such as two channels of one chat service. A [Notifier] records deliveries by name,
 // and would otherwise skip a notice that only the other target has received.
-func distinguish(targets []Target) (distinct []Target) {
+func withUniqueNames(targets []Target) (distinct []Target) {
 	seen := map[string]int{}
 	for _, t := range targets {
 		name := t.String()

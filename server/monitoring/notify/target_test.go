@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-func parsed(t *testing.T, text string) Target {
+func mustParseTarget(t *testing.T, text string) Target {
 	t.Helper()
 	targets, err := Parse(text)
 	if err != nil {
@@ -60,7 +60,7 @@ func TestParse(t *testing.T) {
 // Safeguard: Mail to another host requires STARTTLS unless that is waived.
 func TestMailIsEncryptedUnlessLocalOrWaived(t *testing.T) {
 	for text, want := range map[string]bool{"mx?": true, "mx?tls=none&": false, "[::1]?": false, "localhost?tls=required&": true} {
-		if got := parsed(t, "smtp://"+text+"from=a@x.org&to=b@x.org").(relay).startTLS; got != want {
+		if got := mustParseTarget(t, "smtp://"+text+"from=a@x.org&to=b@x.org").(relay).startTLS; got != want {
 			t.Errorf("%s: STARTTLS is %t, want %t", text, got, want)
 		}
 	}
@@ -105,9 +105,9 @@ func TestRefusalIsQuotedWithoutCredentialsAndNotRepeated(t *testing.T) {
 		http.Error(w, "Unknown name\nat "+r.URL.String()+" with "+r.FormValue("token"), http.StatusBadRequest)
 	}))
 	defer server.Close()
-	err := deliver(t.Context(), parsed(t, server.URL+"/secret?token=secret-secret"), notice)
+	err := deliver(t.Context(), mustParseTarget(t, server.URL+"/secret?token=secret-secret"), notice)
 	if calls != 1 || !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "Unknown name at") || strings.Contains(err.Error(), "secret") {
-		t.Errorf("got %v after %d calls", err, calls)
+		t.Errorf("got %v after %d calls, want one call and Invalid without the secret", err, calls)
 	}
 }
 
@@ -124,7 +124,7 @@ func (s *throttling) RoundTrip(*http.Request) (*http.Response, error) {
 
 func TestRetryAfterIsHonoured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hook, start := parsed(t, "https://chat.example.org/x").(webhook), time.Now()
+		hook, start := mustParseTarget(t, "https://chat.example.org/x").(webhook), time.Now()
 		hook.client.Transport = &throttling{}
 		if err := deliver(context.Background(), hook, notice); err != nil || time.Since(start) != 90*time.Second {
 			t.Errorf("got %v after %s, want success after 90s", err, time.Since(start))

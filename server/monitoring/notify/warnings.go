@@ -29,7 +29,8 @@ const (
 // suppress repetitions.
 type warning struct{ reason, message string }
 
-// Warner tells operators what concerns the cluster as a whole. All fields are required, but Targets may be empty.
+// Warner warns operators about problems of the whole cluster, by recording events and notifying the targets. All fields are required,
+// but Targets may be empty.
 type Warner struct {
 	Sender
 	Targets []Target
@@ -66,7 +67,7 @@ func (w *Warner) Run(ctx context.Context) error {
 	}
 }
 
-// targetWarnings lets the other targets hear of one that fails.
+// targetWarnings returns a warning for each failing target, so that the other targets report it.
 func (w *Warner) targetWarnings(now time.Time) (all []warning) {
 	for _, f := range delivery.FailingTargets(w.Store.Read().Events(0), now) {
 		if slices.ContainsFunc(w.Targets, func(t Target) bool { return t.String() == f.Target }) {

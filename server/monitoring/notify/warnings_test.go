@@ -18,7 +18,7 @@ import (
 
 // stallingTarget never answers its first notice.
 type stallingTarget struct {
-	fake
+	baseTarget
 	calls int
 }
 
@@ -33,8 +33,8 @@ func TestStalledNotificationIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		w := &Warner{Sender: sender(state.New()), Targets: []Target{&stallingTarget{}}}
-		if err := w.TellOfRun(ctx, "flow-1", "tell", "hello"); err != nil {
+		w := &Warner{Sender: newSender(state.New()), Targets: []Target{&stallingTarget{}}}
+		if err := w.SendRunMessage(ctx, "flow-1", "tell", "hello"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -69,11 +69,11 @@ func TestWhatIsWarnedAbout(t *testing.T) {
 func TestDataKeyFaultIsToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, to := state.New(), &inbox{}
-		if err := sender(store).commitEvent(t.Context(), &provisionrv1.Event{Reason: "DataKeyFault", Message: "no key"}); err != nil {
+		if err := newSender(store).commitEvent(t.Context(), &provisionrv1.Event{Reason: "DataKeyFault", Message: "no key"}); err != nil {
 			t.Fatal(err)
 		}
-		leads(t, store, to)
-		leads(t, store, to)
+		runAsLeader(t, store, to)
+		runAsLeader(t, store, to)
 		if want := []string{"provisionr: no key\n"}; !slices.Equal(to.texts, want) {
 			t.Errorf("got %q, want %q", to.texts, want)
 		}
@@ -85,14 +85,14 @@ func TestFailedCheckOfServersIsLogged(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), warningInterval+time.Second)
 		defer cancel()
 		w := &Warner{
-			Sender:      sender(state.New()),
+			Sender:      newSender(state.New()),
 			Authorities: func() []*provisionrv1.AuthorityStatus { return nil },
 			Members:     func(context.Context) ([]*provisionrv1.MemberStatus, error) { return nil, errors.New("no answer") },
 		}
 		var log strings.Builder
 		w.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		if err := w.Run(ctx); !strings.Contains(log.String(), "no answer") {
-			t.Errorf("log %q, %v", log.String(), err)
+			t.Errorf("log %q, %v, want the error in the log", log.String(), err)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func (w webhook) String() string { return w.u.Scheme + "://" + w.u.Host }
 
 func (w webhook) Describe() (Format, string) { return w.format, "" }
 
-// body is the format JSON. Its field text is for people; the others are for programs.
+// body is the payload of the JSON format. Its field text is for people; the others are for programs.
 type body struct {
 	Text       string   `json:"text"`
 	Cluster    string   `json:"cluster"`
@@ -71,7 +71,7 @@ type card struct {
 
 func (w webhook) encode(n Notice) []byte {
 	c, isChat := chatOf(w.format)
-	if isChat && !(w.format == Teams && runsFlows(w.u)) {
+	if isChat && !(w.format == Teams && isPowerAutomateHost(w.u)) {
 		return c.encode(n)
 	}
 	b := body{
@@ -106,16 +106,16 @@ func (w webhook) Send(ctx context.Context, n Notice) error {
 	if code/100 == 2 {
 		return nil
 	}
-	refusal := strings.TrimSuffix(w.quote(resp.Status+": "+string(answer)), ":")
+	refusal := strings.TrimSuffix(w.redactResponse(resp.Status+": "+string(answer)), ":")
 	if code >= 500 || code == http.StatusRequestTimeout || code == http.StatusTooManyRequests {
-		return busy{errs.New(errs.Unavailable, "%s answered %s", w, refusal), askedWait(resp.Header.Get("Retry-After"))}
+		return retryAfterError{errs.New(errs.Unavailable, "%s answered %s", w, refusal), parseRetryAfter(resp.Header.Get("Retry-After"))}
 	}
 	return errs.New(errs.Invalid, "%s answered %s", w, refusal).
 		WithHint("check the URL; if it belongs to a chat service, name its format, as in teams+https://HOST/PATH")
 }
 
-// quote returns the start of an answer as one line, without the parts of the URL that it may repeat.
-func (w webhook) quote(answer string) string {
+// redactResponse returns the start of an answer as one line, without the parts of the URL that it may repeat.
+func (w webhook) redactResponse(answer string) string {
 	password, _ := w.u.User.Password()
 	for _, whole := range []string{w.u.RawQuery, w.u.EscapedPath(), w.u.Path, password} {
 		if len(whole) > 1 {
@@ -134,8 +134,8 @@ func (w webhook) quote(answer string) string {
 	return text.Clip(oneLine(answer), maxRefusal)
 }
 
-// askedWait reads the header Retry-After (RFC 9110, section 10.2.3). Discord gives fractions of a second.
-func askedWait(header string) time.Duration {
+// parseRetryAfter reads the header Retry-After (RFC 9110, section 10.2.3). Discord gives fractions of a second.
+func parseRetryAfter(header string) time.Duration {
 	if seconds, err := strconv.ParseFloat(header, 64); err == nil && seconds > 0 {
 		return time.Duration(min(seconds, maxWait.Seconds()) * float64(time.Second))
 	}

@@ -21,7 +21,7 @@ const (
 // a channel. It is also the wait after a notice that could not be delivered.
 const flapInterval = 15 * time.Minute
 
-// alarm is what a target knows about a workflow.
+// alarm records what one notification target has been sent about a workflow's failures.
 type alarm struct {
 	// raised means that the last notice it accepted said that the workflow fails.
 	raised bool
@@ -31,8 +31,8 @@ type alarm struct {
 
 func workflowKey(name, state string) string { return "workflow " + name + " is " + state }
 
-// recallAlarms reads what earlier leaders have told the target.
-func (n *Notifier) recallAlarms(snapshot *state.Snapshot) {
+// loadAlarms rebuilds n.alarms from the events that record the notices of earlier leaders.
+func (n *Notifier) loadAlarms(snapshot *state.Snapshot) {
 	n.alarms = map[string]alarm{}
 	notices := map[string]Notice{}
 	for w := range snapshot.Workflows() {
@@ -44,12 +44,12 @@ func (n *Notifier) recallAlarms(snapshot *state.Snapshot) {
 	for e := range snapshot.Events(0) {
 		target, key := delivery.Recorded(e)
 		if notice, ok := notices[key]; ok && target == n.config.Target.String() {
-			n.noteAlarm(notice.Workflow, notice.State, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
+			n.updateAlarm(notice.Workflow, notice.State, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
 		}
 	}
 }
 
-func (n *Notifier) noteAlarm(name, state string, delivered bool, at time.Time) {
+func (n *Notifier) updateAlarm(name, state string, delivered bool, at time.Time) {
 	a := n.alarms[name]
 	if state == failing {
 		a = alarm{raised: delivered, tried: at}
@@ -70,12 +70,13 @@ func (n *Notifier) notifyWorkflows(ctx context.Context) {
 		name := w.GetMetadata().GetName()
 		if notice, due := n.workflowNotice(name); due && ctx.Err() == nil {
 			err := n.config.send(ctx, n.config.Target, workflowKey(name, notice.State), notice)
-			n.noteAlarm(name, notice.State, err == nil, time.Now())
+			n.updateAlarm(name, notice.State, err == nil, time.Now())
 		}
 	}
 }
 
-// workflowNotice reads the state anew, because the delivery of the previous notice can take minutes.
+// workflowNotice returns the notice that is due for a workflow, if any. It rereads the state, because delivering the previous notice
+// can take minutes.
 func (n *Notifier) workflowNotice(name string) (notice Notice, due bool) {
 	snapshot, a := n.config.Store.Read(), n.alarms[name]
 	w := snapshot.Workflow(name)

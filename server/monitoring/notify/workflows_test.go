@@ -26,7 +26,7 @@ func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 			}
 			store.Publish()
 			to.texts = nil
-			leads(t, store, to)
+			runAsLeader(t, store, to)
 			if got := strings.Join(to.texts, ""); len(to.texts) != min(1, len(want)) || !strings.Contains(got, want) {
 				t.Errorf("got %q, want %q", to.texts, want)
 			}
@@ -40,6 +40,7 @@ func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 	})
 }
 
+// Events are recognised by their structured fields. Events of earlier releases lack those, and are recognised by their messages.
 func TestEventsAreReadByTheirFieldsUnlessTheyAreOlder(t *testing.T) {
 	for _, events := range [][]*provisionrv1.Event{
 		{
@@ -61,8 +62,8 @@ func TestEventsAreReadByTheirFieldsUnlessTheyAreOlder(t *testing.T) {
 			t.Fatal(err)
 		}
 		store.Publish()
-		n := New(Config{Sender: sender(store), Target: &inbox{}})
-		n.recallAlarms(store.Read())
+		n := New(Config{Sender: newSender(store), Target: &inbox{}})
+		n.loadAlarms(store.Read())
 		if notice, due := n.workflowNotice("backup"); !due || notice.State != acknowledged {
 			t.Errorf("%v: got %v, want a notice of the acknowledgement", events, notice)
 		}

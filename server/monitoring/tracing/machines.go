@@ -65,6 +65,8 @@ func writtenMachines(before, now *state.Snapshot) iter.Seq[*provisionrv1.Machine
 	}
 }
 
+// recordProgress records the spans for a machine's change from the status was: one for a finished start-up phase, and one for a newly
+// proven generation.
 func (t *Tracer) recordProgress(ctx context.Context, snapshot *state.Snapshot, was *provisionrv1.MachineStatus, m *provisionrv1.Machine) {
 	pool, is := m.GetSpec().GetPool(), m.GetStatus()
 	record := func(name string, revision *provisionrv1.Revision, from, to time.Time) {

@@ -38,7 +38,7 @@ func TestFailedBootJoinsOnlyARecentTrace(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %s %s", span.Name(), span.EndTime().Sub(span.StartTime()), span.Status().Code))
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("after %s: spans %q", age, got)
+			t.Errorf("after %s: spans %q, want %q", age, got, want)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func TestFailedBootJoinsOnlyARecentTrace(t *testing.T) {
 func TestBadEndpoint(t *testing.T) {
 	for _, endpoint := range []string{"localhost:4318", "grpc://localhost", "http://", "http://ann:password@localhost"} {
 		if _, err := New(Config{Endpoint: endpoint}); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%s: %v", endpoint, err)
+			t.Errorf("%s: %v, want Invalid", endpoint, err)
 		}
 	}
 }
