@@ -11,12 +11,12 @@ import (
 // admitRetry is how long to wait after a member could not be added to Raft.
 const admitRetry = time.Second
 
-// admission brings the Raft configuration up to the members' records, on the leader. It acts on the current state, not on join events:
-// after a crash between a member's join and its vote, the next leader adds the member. A member that moved gets its new address the
-// same way.
+// admission is the leader's loop that adds every server with a Member record to the Raft configuration. It acts on the current state,
+// not on join events, so if the leader crashes during a join, the next leader adds the server. A changed address is updated the same
+// way.
 //
-// It removes no established member: the API's RemoveMember deletes the record first and the vote second, and a record that is missing
-// for another reason must not cost a vote.
+// It never removes an established member. The API's RemoveMember deletes the record and then the vote itself, and a server whose record
+// is missing for another reason must not lose its vote.
 type admission struct {
 	store *state.Store
 	raft  raftMembers
@@ -35,10 +35,11 @@ type raftMembers interface {
 // run admits members during one term as leader.
 func (a *admission) run(ctx context.Context) error {
 	a.failed = map[string]string{}
-	return follow(ctx, a.store, a.admitAll, state.TableMembers, state.TableCluster)
+	return runOnChange(ctx, a.store, a.admitAll, state.TableMembers, state.TableCluster)
 }
 
-// admitAll adds every member to Raft, and returns when to try again. One without the data key has not finished its join.
+// admitAll adds every member to Raft, and returns the delay before a retry, or 0. It skips members without the data key, which have not
+// finished joining.
 func (a *admission) admitAll(ctx context.Context) (again time.Duration) {
 	s := a.store.Read()
 	for m := range s.Members() {

@@ -15,11 +15,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// raftConfig is a Raft configuration that this member always leads.
+// raftConfig is a fake Raft configuration.
 type raftConfig struct {
 	mu      sync.Mutex
 	servers map[string]string
-	// refuse counts the changes that fail first; adding is called before each.
+	// refuse is the number of calls of AddMember that fail first. adding, if set, is called before each successful call takes effect.
 	refuse int
 	adding func()
 }
@@ -45,10 +45,10 @@ func (r *raftConfig) RemoveMember(_ context.Context, name string) error {
 	return nil
 }
 
-// writing is held by the one that writes to the store, which has one writer.
+// writing serialises the tests' writes, because a store allows only one writer.
 var writing sync.Mutex
 
-func change(store *state.Store, with func(*state.Tx)) {
+func writeState(store *state.Store, with func(*state.Tx)) {
 	writing.Lock()
 	defer writing.Unlock()
 	tx := store.Begin()
@@ -63,8 +63,8 @@ func memberRow(name, address string) *provisionrv1.Member {
 	return &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name}, RaftAddress: address}
 }
 
-// keys commits the data key as wrapped for the members.
-func keys(tx *state.Tx, names ...string) {
+// putDataKeyFor commits the data key as wrapped for the members.
+func putDataKeyFor(tx *state.Tx, names ...string) {
 	key := &raftlogv1.SealedKey{Version: 1, Wrapped: map[string][]byte{}}
 	for _, name := range names {
 		key.Wrapped[name] = []byte{1}
@@ -72,16 +72,16 @@ func keys(tx *state.Tx, names ...string) {
 	tx.PutSealedKey(key)
 }
 
-// TestAdmission: whoever joined before this leader began, while Raft refused, or not completely, is in Raft as soon as it
-// can be, and stays out once it was removed.
+// The leader adds each member to Raft once its join is complete, retries after failures, and follows changes of address. A member that
+// is removed while it is being added stays out.
 func TestAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, config := state.New(), &raftConfig{servers: map[string]string{}, refuse: 3}
-		change(store, func(tx *state.Tx) {
+		writeState(store, func(tx *state.Tx) {
 			for name, address := range map[string]string{"a": "a:1", "b": "b:1", "c": "c:1"} {
 				tx.Put(memberRow(name, address))
 			}
-			keys(tx, "a", "b")
+			putDataKeyFor(tx, "a", "b")
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
@@ -100,20 +100,20 @@ func TestAdmission(t *testing.T) {
 		<-time.After(admitRetry)
 		<-time.After(admitRetry)
 		step("tried again", map[string]string{"a": "a:1", "b": "b:1"})
-		change(store, func(tx *state.Tx) { keys(tx, "a", "b", "c") })
+		writeState(store, func(tx *state.Tx) { putDataKeyFor(tx, "a", "b", "c") })
 		step("join completed", map[string]string{"a": "a:1", "b": "b:1", "c": "c:1"})
-		change(store, func(tx *state.Tx) { tx.Put(memberRow("b", "b:2")) })
+		writeState(store, func(tx *state.Tx) { tx.Put(memberRow("b", "b:2")) })
 		step("moved", map[string]string{"a": "a:1", "b": "b:2", "c": "c:1"})
 
 		config.mu.Lock()
 		delete(config.servers, "c")
 		config.adding = func() {
 			if m := store.Read().Member("c"); m != nil {
-				change(store, func(tx *state.Tx) { tx.Delete(m) })
+				writeState(store, func(tx *state.Tx) { tx.Delete(m) })
 			}
 		}
 		config.mu.Unlock()
-		change(store, func(tx *state.Tx) { tx.Put(memberRow("a", "a:2")) })
+		writeState(store, func(tx *state.Tx) { tx.Put(memberRow("a", "a:2")) })
 		step("removed while it was added", map[string]string{"a": "a:2", "b": "b:2"})
 	})
 }

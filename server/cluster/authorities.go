@@ -30,8 +30,8 @@ type authorities struct {
 	log     *slog.Logger
 }
 
-// keepSSH activates an SSH authority whenever there is none, while this member leads.
-func (a *authorities) keepSSH(ctx context.Context) error {
+// maintainSSH activates an SSH authority whenever there is none, while this member leads.
+func (a *authorities) maintainSSH(ctx context.Context) error {
 	return a.follow(ctx, func(ctx context.Context) (time.Duration, error) {
 		command, err := a.ca.EnsureSSHAuthority()
 		if err != nil {
@@ -44,15 +44,15 @@ func (a *authorities) keepSSH(ctx context.Context) error {
 	}, state.TableCluster)
 }
 
-// keep retires old authorities and replaces those that expire soon, while this member leads.
-func (a *authorities) keep(ctx context.Context) error {
-	return a.follow(ctx, a.change, state.TableCluster)
+// maintainRotation retires old authorities and replaces those that expire soon, while this member leads.
+func (a *authorities) maintainRotation(ctx context.Context) error {
+	return a.follow(ctx, a.applyDueChanges, state.TableCluster)
 }
 
 // follow calls change when the authorities or another table change, or when it asked to be called. It logs each new error.
 func (a *authorities) follow(ctx context.Context, change func(context.Context) (time.Duration, error), table state.Table) error {
 	logged := ""
-	return follow(ctx, a.store, func(ctx context.Context) time.Duration {
+	return runOnChange(ctx, a.store, func(ctx context.Context) time.Duration {
 		wait, err := change(ctx)
 		if err != nil && !errs.Is(err, errs.Conflict) && err.Error() != logged {
 			logged = err.Error()
@@ -62,9 +62,9 @@ func (a *authorities) follow(ctx context.Context, change func(context.Context) (
 	}, state.TableAuthorities, table)
 }
 
-// change commits the authority changes that are due and returns the time until the next check. No authority is retired while
+// applyDueChanges commits the authority changes that are due and returns the time until the next check. No authority is retired while
 // a server is unreachable: that server may trust no other and would be locked out.
-func (a *authorities) change(ctx context.Context) (wait time.Duration, err error) {
+func (a *authorities) applyDueChanges(ctx context.Context) (wait time.Duration, err error) {
 	commands, retires, next, err := a.ca.Due()
 	if err != nil {
 		return authorityRetry, err

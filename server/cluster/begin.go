@@ -24,17 +24,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// entry takes a server into a cluster: a new one, or one that it joins.
-type entry struct {
+// joiner makes a server a member at its first start, either by creating a new cluster or by joining an existing one.
+type joiner struct {
 	config Config
 	id     *identity
-	self   *record
+	self   *ownRecord
 }
 
 // prepare joins a cluster or prepares a new one, unless this server is already a member. For a new cluster it returns the
-// material that begin must commit.
-func (e entry) prepare(ctx context.Context) (*ca.Material, error) {
-	if e.id.who != nil {
+// material that createCluster must commit.
+func (e joiner) prepare(ctx context.Context) (*ca.Material, error) {
+	if e.id.member != nil {
 		return nil, nil
 	}
 	if err := e.removeUnfinished(); err != nil {
@@ -70,7 +70,7 @@ func (e entry) prepare(ctx context.Context) (*ca.Material, error) {
 
 // removeUnfinished deletes the log of an interrupted bootstrap, which no client has seen. A log without the bootstrap mark belongs to
 // a member that lost its identity, and is left alone.
-func (e entry) removeUnfinished() error {
+func (e joiner) removeUnfinished() error {
 	log := raftDir(e.config.DataDir)
 	_, err := os.Stat(log)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -89,8 +89,8 @@ func (e entry) removeUnfinished() error {
 	return nil
 }
 
-// begin commits the first commands of the cluster and hands out its first credentials.
-func (e entry) begin(ctx context.Context, node *consensus.Node, m *ca.Material) error {
+// createCluster commits the first commands of the cluster and hands out its first credentials.
+func (e joiner) createCluster(ctx context.Context, node *consensus.Node, m *ca.Material) error {
 	var requests []*raftlogv1.Request
 	for _, cmd := range m.Commands {
 		requests = append(requests, &raftlogv1.Request{Caller: e.self.caller(), Command: cmd})
@@ -126,7 +126,7 @@ func (e entry) begin(ctx context.Context, node *consensus.Node, m *ca.Material) 
 const joinTimeout = 60 * time.Second
 
 // join exchanges a join token for a certificate and saves the membership.
-func (e entry) join(ctx context.Context) error {
+func (e joiner) join(ctx context.Context) error {
 	c, id := &e.config, e.id
 	token, err := ca.ParseServerToken(c.JoinToken)
 	if err != nil {

@@ -61,25 +61,25 @@ type Hooks struct {
 	Ready func() error
 	// Remove removes another member under the rules of the API.
 	Remove func(ctx context.Context, caller *provisionrv1.Caller, name string) error
-	// Warn tells the operators.
+	// Warn raises a warning for the operators.
 	Warn func(ctx context.Context, reason, message string)
 }
 
 // check rejects a data directory in which the member cannot start.
 func (c *Config) check(id *identity) error {
-	if id.who != nil && id.who.Name != c.Name {
-		return errs.New(errs.Invalid, "cannot start as %s: %s belongs to member %s", c.Name, c.DataDir, id.who.Name).
-			WithHint("give --name %s or another data directory", id.who.Name)
+	if id.member != nil && id.member.Name != c.Name {
+		return errs.New(errs.Invalid, "cannot start as %s: %s belongs to member %s", c.Name, c.DataDir, id.member.Name).
+			WithHint("give --name %s or another data directory", id.member.Name)
 	}
 	if Removed(c.DataDir) {
 		return errs.New(errs.Conflict, "cannot start: this server was removed from the cluster").
 			WithHint("to rejoin, remove %s and start it with --join TOKEN --join-address HOST:PORT", c.DataDir)
 	}
-	if id.who == nil && c.Bootstrap == nil && c.JoinToken == "" {
+	if id.member == nil && c.Bootstrap == nil && c.JoinToken == "" {
 		return errs.New(errs.Invalid, "cannot start: %s belongs to no cluster", c.DataDir).
 			WithHint("create one with --bootstrap, or join one with --join TOKEN --join-address HOST:PORT")
 	}
-	if id.who == nil && c.Bootstrap != nil && c.NonVoting {
+	if id.member == nil && c.Bootstrap != nil && c.NonVoting {
 		return errs.New(errs.Invalid, "cannot create a cluster with a non-voting server").WithHint("omit --non-voting on the first server")
 	}
 	return nil

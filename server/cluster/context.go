@@ -31,12 +31,12 @@ func ContextOf(dir string) (contexts.Context, error) {
 		return none, err
 	}
 	c := contexts.Context{
-		Name: id.who.Name, Cluster: id.who.Cluster, CAFile: filepath.Join(dir, "roots.pem"),
+		Name: id.member.Name, Cluster: id.member.Cluster, CAFile: filepath.Join(dir, "roots.pem"),
 		Certificate: filepath.Join(dir, "cert.pem"), Key: filepath.Join(dir, "key.pem"),
 	}
 	for m := range known.Members() {
 		at := len(c.Servers)
-		if m.GetMetadata().GetName() == id.who.Name {
+		if m.GetMetadata().GetName() == id.member.Name {
 			at = 0
 		}
 		c.Servers = slices.Insert(c.Servers, at, m.GetApiAddress())

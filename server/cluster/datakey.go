@@ -27,13 +27,14 @@ const (
 	reportTimeout = 10 * time.Second
 )
 
-// dataKey ensures that the data key is wrapped for exactly the members of the Raft configuration. A restore leaves servers that joined
-// after the snapshot without the key and brings back a key that removed servers hold; a rotation may also have been interrupted. It
-// acts on the current state, not on events.
+// dataKeyRepairer ensures that exactly the members of the Raft configuration can use the data key. That key encrypts the cluster's
+// secrets, and is stored wrapped (encrypted) separately for each member. After a restore, servers that joined after the snapshot lack
+// the key, and removed servers know it. A rotation may also have been interrupted. The repairer acts on the current state, not on
+// events.
 //
-// Members that have the key act in turn: the leader first, then the others by name, each after a longer wait. If two act at once, the
-// second change is rejected.
-type dataKey struct {
+// Members that have the key act one after another: the leader first, then the others by name, each after a longer wait. If two act at
+// once, the second change is rejected.
+type dataKeyRepairer struct {
 	self   string
 	store  *state.Store
 	raft   keyRaft
@@ -41,7 +42,8 @@ type dataKey struct {
 	caller *provisionrv1.Caller
 	log    *slog.Logger
 
-	// faults were last seen in row, and due is when this member acts on them. Without faults all are zero.
+	// faults describes the faults last seen, row is the key's record at that time, due is when this member will repair them, and pause
+	// is the backoff. Without faults all are zero.
 	faults string
 	row    *raftlogv1.SealedKey
 	due    time.Time
@@ -51,7 +53,7 @@ type dataKey struct {
 	reported bool
 }
 
-// keyRaft is the part of consensus that dataKey uses.
+// keyRaft is the part of consensus that dataKeyRepairer uses.
 type keyRaft interface {
 	// Servers are the names of the Raft configuration.
 	Servers() []string
@@ -67,8 +69,9 @@ type keyHolder interface {
 
 // keyFaults describes faults in the distribution of the data key.
 type keyFaults struct {
-	// lacking are members without the key, strangers are non-members with it, able are members with it. All are sorted.
-	lacking, strangers, able []string
+	// lacking lists the members without the key, nonMembers the other servers that have it, and holders the members that have it. All
+	// are sorted.
+	lacking, nonMembers, holders []string
 	// unfinished means that a rotation was interrupted: the old key still opens data that has not been resealed.
 	unfinished bool
 }
@@ -81,7 +84,7 @@ func faultsOf(s *state.Snapshot, servers []string) (f keyFaults) {
 	f.unfinished = key.GetNewest() != key.GetOldest()
 	for name := range key.GetWrapped() {
 		if s.Member(name) == nil {
-			f.strangers = append(f.strangers, name)
+			f.nonMembers = append(f.nonMembers, name)
 		}
 	}
 	for _, name := range servers {
@@ -90,12 +93,12 @@ func faultsOf(s *state.Snapshot, servers []string) (f keyFaults) {
 		case key.GetWrapped()[name] == nil:
 			f.lacking = append(f.lacking, name)
 		default:
-			f.able = append(f.able, name)
+			f.holders = append(f.holders, name)
 		}
 	}
 	slices.Sort(f.lacking)
-	slices.Sort(f.strangers)
-	slices.Sort(f.able)
+	slices.Sort(f.nonMembers)
+	slices.Sort(f.holders)
 	return f
 }
 
@@ -105,8 +108,8 @@ func (f keyFaults) String() string {
 	if len(f.lacking) > 0 {
 		all = append(all, "the data key is not wrapped for "+strings.Join(f.lacking, ", "))
 	}
-	if len(f.strangers) > 0 {
-		all = append(all, "the data key is known to "+strings.Join(f.strangers, ", ")+", which is not a member")
+	if len(f.nonMembers) > 0 {
+		all = append(all, "the data key is known to "+strings.Join(f.nonMembers, ", ")+", which is not a member")
 	}
 	if f.unfinished {
 		all = append(all, "a rotation of the data key was interrupted")
@@ -114,41 +117,45 @@ func (f keyFaults) String() string {
 	return strings.Join(all, "; ")
 }
 
-// turn is how many others act before a member, or -1 if it cannot.
-func (f keyFaults) turn(self, leader string) int {
-	at := slices.Index(f.able, self)
+// position returns how many other members try the repair before self, or -1 if self lacks the key. With the holders a, b and c and the
+// leader b, the order is b, a, c.
+func (f keyFaults) position(self, leader string) int {
+	at := slices.Index(f.holders, self)
 	if at < 0 || self == leader {
 		return min(at, 0)
 	}
-	if slices.Index(f.able, leader) > at {
+	if slices.Index(f.holders, leader) > at {
 		at++
 	}
 	return at
 }
 
 // run acts until ctx ends.
-func (k *dataKey) run(ctx context.Context) error {
-	return follow(ctx, k.store, k.step, state.TableMembers, state.TableCluster)
+func (k *dataKeyRepairer) run(ctx context.Context) error {
+	return runOnChange(ctx, k.store, k.step, state.TableMembers, state.TableCluster)
 }
 
 // step repairs faults that are due. It returns the time until the next check, or 0 to wait for a change of the state.
-func (k *dataKey) step(ctx context.Context) time.Duration {
+func (k *dataKeyRepairer) step(ctx context.Context) time.Duration {
 	s := k.store.Read()
 	f := faultsOf(s, k.raft.Servers())
 	text := f.String()
 	if text == "" {
-		k.faults, k.row, k.due, k.pause, k.logged, k.reported = "", nil, time.Time{}, 0, "", false
+		k.faults, k.row = "", nil
+		k.due, k.pause = time.Time{}, 0
+		k.logged, k.reported = "", false
 		return 0
 	}
-	turn := f.turn(k.self, k.raft.Leader())
+	position := f.position(k.self, k.raft.Leader())
 	if text != k.faults || s.SealedKey() != k.row {
 		k.pause = max(k.pause, keyGrace)
-		k.faults, k.row, k.due = text, s.SealedKey(), time.Now().Add(k.pause*time.Duration(1+max(turn, 0)))
+		k.faults, k.row = text, s.SealedKey()
+		k.due = time.Now().Add(k.pause * time.Duration(1+max(position, 0)))
 	}
 	if wait := time.Until(k.due); wait > 0 {
 		return wait
 	}
-	if turn < 0 {
+	if position < 0 {
 		k.reportWaiting(ctx, f)
 	} else if err := k.repair(ctx, f); err == nil {
 		return keyGrace
@@ -161,21 +168,22 @@ func (k *dataKey) step(ctx context.Context) time.Duration {
 }
 
 // reportWaiting warns that this member waits for the key or, on the leader, that no member has it.
-func (k *dataKey) reportWaiting(ctx context.Context, f keyFaults) {
+func (k *dataKeyRepairer) reportWaiting(ctx context.Context, f keyFaults) {
 	switch {
-	case len(f.able) == 0 && k.raft.Leader() == k.self:
+	case len(f.holders) == 0 && k.raft.Leader() == k.self:
 		k.warn(ctx, "no server has the data key: none can open the cluster's secrets; restore a snapshot that one of them can open", true)
-	case len(f.able) > 0 && slices.Contains(f.lacking, k.self):
-		k.warn(ctx, "this server cannot open the cluster's secrets: it waits for one of "+strings.Join(f.able, ", ")+" to wrap the data key for it", false)
+	case len(f.holders) > 0 && slices.Contains(f.lacking, k.self):
+		k.warn(ctx, "this server cannot open the cluster's secrets: it waits for one of "+strings.Join(f.holders, ", ")+
+			" to wrap the data key for it", false)
 	}
 }
 
 // repair completes an unfinished rotation, or replaces a data key that a non-member has. Otherwise it wraps the key for members that
 // lack it.
-func (k *dataKey) repair(ctx context.Context, f keyFaults) error {
+func (k *dataKeyRepairer) repair(ctx context.Context, f keyFaults) error {
 	ctx, cancel := context.WithTimeout(ctx, keyTimeout)
 	defer cancel()
-	if len(f.strangers) > 0 || f.unfinished {
+	if len(f.nonMembers) > 0 || f.unfinished {
 		commands, err := k.ca.Evict("")
 		if err != nil {
 			return err
@@ -200,7 +208,7 @@ func (k *dataKey) repair(ctx context.Context, f keyFaults) error {
 	return failed
 }
 
-func (k *dataKey) wrap(ctx context.Context, name string) error {
+func (k *dataKeyRepairer) wrap(ctx context.Context, name string) error {
 	cmd, err := k.ca.Admit(name, k.store.Read().Member(name).GetSealingKey())
 	if err != nil {
 		return err
@@ -208,13 +216,13 @@ func (k *dataKey) wrap(ctx context.Context, name string) error {
 	return k.do(ctx, cmd)
 }
 
-func (k *dataKey) do(ctx context.Context, cmd *raftlogv1.Command) error {
+func (k *dataKeyRepairer) do(ctx context.Context, cmd *raftlogv1.Command) error {
 	_, err := k.raft.Do(ctx, k.caller, rand.Text(), cmd)
 	return err
 }
 
 // warn logs the message when it changes. If event is set, it also records an event, once until the fault clears.
-func (k *dataKey) warn(ctx context.Context, message string, event bool) {
+func (k *dataKeyRepairer) warn(ctx context.Context, message string, event bool) {
 	if message != k.logged {
 		k.logged = message
 		k.log.Warn("the cluster's secrets cannot be opened everywhere", "reason", message)
@@ -225,7 +233,7 @@ func (k *dataKey) warn(ctx context.Context, message string, event bool) {
 	}
 }
 
-func (k *dataKey) record(ctx context.Context, e *provisionrv1.Event) {
+func (k *dataKeyRepairer) record(ctx context.Context, e *provisionrv1.Event) {
 	if !e.GetWarning() {
 		k.log.Info("the data key was repaired", "event", e.GetReason(), "message", e.GetMessage())
 	}

@@ -22,9 +22,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// keyed is a cluster whose members share one state; each has a sealing key of its own.
-type keyed struct {
-	oneLog
+// keyCluster is a fake cluster for testing the distribution of the data key, which encrypts the cluster's secrets. Its members share
+// one state, and each has its own sealing key with which the data key is wrapped for it.
+type keyCluster struct {
+	fakeRaft
 	keys    map[string]*seal.MemberKey
 	cas     map[string]*ca.CA
 	servers []string
@@ -33,13 +34,13 @@ type keyed struct {
 	changes int
 }
 
-// newKeyed begins a cluster with the members a, b and c, of which the first has the data key.
-func newKeyed(t *testing.T) *keyed {
+// newKeyCluster begins a cluster with the members a, b and c, of which the first has the data key.
+func newKeyCluster(t *testing.T) *keyCluster {
 	t.Helper()
 	store := state.New()
-	k := &keyed{
-		oneLog: oneLog{t: t, store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))},
-		keys:   map[string]*seal.MemberKey{}, cas: map[string]*ca.CA{}, leader: "a",
+	k := &keyCluster{
+		fakeRaft: fakeRaft{t: t, store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))},
+		keys:     map[string]*seal.MemberKey{}, cas: map[string]*ca.CA{}, leader: "a",
 	}
 	for _, name := range []string{"a", "b", "c"} {
 		key, err := seal.NewMemberKey()
@@ -72,7 +73,7 @@ func newKeyed(t *testing.T) *keyed {
 	return k
 }
 
-func (k *keyed) authority(name string, key *seal.MemberKey) *ca.CA {
+func (k *keyCluster) authority(name string, key *seal.MemberKey) *ca.CA {
 	a, err := ca.New(ca.Config{State: func() ca.Records { return k.store.Read() }, Member: name, Key: key})
 	if err != nil {
 		k.t.Fatal(err)
@@ -80,26 +81,26 @@ func (k *keyed) authority(name string, key *seal.MemberKey) *ca.CA {
 	return a
 }
 
-func (k *keyed) record(name string) *provisionrv1.Member {
+func (k *keyCluster) record(name string) *provisionrv1.Member {
 	return &provisionrv1.Member{
 		Metadata: &provisionrv1.Metadata{Name: name}, RaftAddress: name + ":1", SealingKey: k.keys[name].Public(), FeatureLevel: fsm.Level,
 	}
 }
 
-func (k *keyed) Servers() []string { return k.servers }
+func (k *keyCluster) Servers() []string { return k.servers }
 
-func (k *keyed) Leader() string { return k.leader }
+func (k *keyCluster) Leader() string { return k.leader }
 
-func (k *keyed) Do(ctx context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+func (k *keyCluster) Do(ctx context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	if cmd.GetPutSealedKey() != nil {
 		k.mu.Lock()
 		k.changes++
 		k.mu.Unlock()
 	}
-	return k.oneLog.Do(ctx, caller, id, cmd)
+	return k.fakeRaft.Do(ctx, caller, id, cmd)
 }
 
-func (k *keyed) commit(commands ...*raftlogv1.Command) {
+func (k *keyCluster) commit(commands ...*raftlogv1.Command) {
 	k.t.Helper()
 	for _, cmd := range commands {
 		if _, err := k.Do(k.t.Context(), &provisionrv1.Caller{Name: "test"}, rand.Text(), cmd); err != nil {
@@ -108,10 +109,11 @@ func (k *keyed) commit(commands ...*raftlogv1.Command) {
 	}
 }
 
-// run has all members see to the data key until the test ends.
-func (k *keyed) run() {
+// startRepairers runs each member's dataKeyRepairer until the test ends.
+func (k *keyCluster) startRepairers() {
 	for _, name := range k.servers {
-		d := &dataKey{self: name, store: k.store, raft: k, ca: k.cas[name], log: slog.New(slog.DiscardHandler), caller: &provisionrv1.Caller{Name: name, Kind: "server"}}
+		d := &dataKeyRepairer{self: name, store: k.store, raft: k, ca: k.cas[name], log: slog.New(slog.DiscardHandler),
+			caller: &provisionrv1.Caller{Name: name, Kind: "server"}}
 		ctx, cancel := context.WithCancel(k.t.Context())
 		ended := make(chan struct{})
 		go func() {
@@ -124,14 +126,14 @@ func (k *keyed) run() {
 	}
 }
 
-// after passes time.
-func (k *keyed) after(d time.Duration) {
+// sleep advances the fake clock and waits until all goroutines are idle.
+func (k *keyCluster) sleep(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// opens says who can issue, which takes the data key.
-func (k *keyed) opens(want ...string) {
+// checkKeyHolders checks that exactly these members can issue certificates, which requires the data key.
+func (k *keyCluster) checkKeyHolders(want ...string) {
 	k.t.Helper()
 	var can []string
 	for _, name := range []string{"a", "b", "c"} {
@@ -148,8 +150,8 @@ func (k *keyed) opens(want ...string) {
 	}
 }
 
-// events are those of a reason.
-func (k *keyed) events(reason string) (messages []string) {
+// events returns the messages of the events with a reason.
+func (k *keyCluster) events(reason string) (messages []string) {
 	for e := range k.store.Read().Events(0) {
 		if e.GetReason() == reason {
 			messages = append(messages, e.GetMessage())
@@ -158,7 +160,8 @@ func (k *keyed) events(reason string) (messages []string) {
 	return messages
 }
 
-func (k *keyed) expect(reason string, words ...string) {
+// checkEvents checks that there is one event with the reason for each of words, in order, and that it contains that text.
+func (k *keyCluster) checkEvents(reason string, words ...string) {
 	k.t.Helper()
 	got := k.events(reason)
 	ok := len(got) == len(words)
@@ -171,113 +174,113 @@ func (k *keyed) expect(reason string, words ...string) {
 }
 
 func TestDataKey(t *testing.T) {
-	for name, test := range map[string]func(k *keyed){
-		"the leader wraps": func(k *keyed) {
-			k.run()
-			k.after(keyGrace / 2)
-			k.opens("a")
-			k.after(keyGrace)
-			k.opens("a", "b", "c")
-			k.after(time.Hour)
+	for name, test := range map[string]func(k *keyCluster){
+		"the leader wraps": func(k *keyCluster) {
+			k.startRepairers()
+			k.sleep(keyGrace / 2)
+			k.checkKeyHolders("a")
+			k.sleep(keyGrace)
+			k.checkKeyHolders("a", "b", "c")
+			k.sleep(time.Hour)
 			if k.changes != 3 {
-				k.t.Errorf("the data key was changed %d times, not when it began and twice", k.changes)
+				k.t.Errorf("the data key was changed %d times, want 3: at the bootstrap, for b and for c", k.changes)
 			}
-			k.expect("DataKeyWrapped", "server a wrapped the data key for server b", "server a wrapped the data key for server c")
-			k.expect("DataKeyFault")
+			k.checkEvents("DataKeyWrapped", "server a wrapped the data key for server b", "server a wrapped the data key for server c")
+			k.checkEvents("DataKeyFault")
 		},
-		"another wraps for the leader": func(k *keyed) {
+		"another wraps for the leader": func(k *keyCluster) {
 			k.leader = "c"
-			k.run()
-			k.after(2 * keyGrace)
-			k.opens("a", "b", "c")
+			k.startRepairers()
+			k.sleep(2 * keyGrace)
+			k.checkKeyHolders("a", "b", "c")
 		},
-		"one that has it cannot open it": func(k *keyed) {
+		"the leader cannot unwrap its copy": func(k *keyCluster) {
 			k.commit(k.must(k.cas["a"].Admit("b", k.keys["b"].Public())))
 			stolen, err := seal.NewMemberKey()
 			if err != nil {
 				k.t.Fatal(err)
 			}
 			k.cas["a"] = k.authority("a", stolen)
-			k.run()
-			k.after(time.Minute)
-			k.opens("b", "c")
-			k.expect("DataKeyFault", "server a cannot repair it: cannot unwrap data key")
-			k.expect("DataKeyWrapped", "server b wrapped the data key for server c")
+			k.startRepairers()
+			k.sleep(time.Minute)
+			k.checkKeyHolders("b", "c")
+			k.checkEvents("DataKeyFault", "server a cannot repair it: cannot unwrap data key")
+			k.checkEvents("DataKeyWrapped", "server b wrapped the data key for server c")
 		},
-		"a member that is no server of raft": func(k *keyed) {
+		"a member that is not in Raft": func(k *keyCluster) {
 			k.servers = []string{"a", "b"}
-			k.run()
-			k.after(time.Minute)
-			k.opens("a", "b")
+			k.startRepairers()
+			k.sleep(time.Minute)
+			k.checkKeyHolders("a", "b")
 		},
-		"a removal under way": func(k *keyed) {
-			k.run()
-			k.after(time.Minute)
+		"a removal under way": func(k *keyCluster) {
+			k.startRepairers()
+			k.sleep(time.Minute)
 			commands, err := k.cas["b"].Evict("c")
 			if err != nil {
 				k.t.Fatal(err)
 			}
 			k.commit(commands...)
-			k.after(keyGrace / 2)
+			k.sleep(keyGrace / 2)
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}})
-			k.after(time.Hour)
-			k.opens("a", "b")
-			k.expect("DataKeyReplaced")
+			k.sleep(time.Hour)
+			k.checkKeyHolders("a", "b")
+			k.checkEvents("DataKeyReplaced")
 		},
-		"a removed member knows it": func(k *keyed) {
-			k.run()
-			k.after(time.Minute)
+		"a removed member knows it": func(k *keyCluster) {
+			k.startRepairers()
+			k.sleep(time.Minute)
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}})
-			k.after(time.Minute)
-			k.opens("a", "b")
-			k.expect("DataKeyReplaced", "is known to c")
+			k.sleep(time.Minute)
+			k.checkKeyHolders("a", "b")
+			k.checkEvents("DataKeyReplaced", "is known to c")
 			if key := k.store.Read().SealedKey(); key.GetNewest() != 2 || key.GetOldest() != 2 {
-				k.t.Errorf("data keys %d to %d", key.GetOldest(), key.GetNewest())
+				k.t.Errorf("data keys %d to %d, want only key 2", key.GetOldest(), key.GetNewest())
 			}
 		},
-		"an exchange that was cut off": func(k *keyed) {
+		"an interrupted rotation": func(k *keyCluster) {
 			commands, err := k.cas["a"].Evict("")
 			if err != nil {
 				k.t.Fatal(err)
 			}
 			k.commit(commands[0])
-			k.run()
-			k.after(time.Minute)
-			k.opens("a", "b", "c")
-			k.expect("DataKeyReplaced", "interrupted")
+			k.startRepairers()
+			k.sleep(time.Minute)
+			k.checkKeyHolders("a", "b", "c")
+			k.checkEvents("DataKeyReplaced", "interrupted")
 			if key := k.store.Read().SealedKey(); key.GetNewest() != key.GetOldest() {
-				k.t.Errorf("data keys %d to %d", key.GetOldest(), key.GetNewest())
+				k.t.Errorf("data keys %d to %d, want only one", key.GetOldest(), key.GetNewest())
 			}
 		},
-		"nobody has it": func(k *keyed) {
+		"nobody has it": func(k *keyCluster) {
 			key := proto.CloneOf(k.store.Read().SealedKey())
 			key.Version, key.Wrapped = key.Version+1, nil
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: key}}})
-			k.run()
-			k.after(time.Hour)
-			k.opens()
-			k.expect("DataKeyFault", "no server has the data key")
+			k.startRepairers()
+			k.sleep(time.Hour)
+			k.checkKeyHolders()
+			k.checkEvents("DataKeyFault", "no server has the data key")
 		},
-		"one whose sealing key is broken": func(k *keyed) {
+		"one whose sealing key is broken": func(k *keyCluster) {
 			broken := k.record("b")
 			broken.SealingKey = []byte("broken")
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: broken}}})
-			k.run()
-			k.after(24 * time.Hour)
-			k.opens("a", "c")
-			k.expect("DataKeyFault", "server a cannot repair it", "server c cannot repair it")
+			k.startRepairers()
+			k.sleep(24 * time.Hour)
+			k.checkKeyHolders("a", "c")
+			k.checkEvents("DataKeyFault", "server a cannot repair it", "server c cannot repair it")
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: k.record("b")}}})
-			k.after(2 * maxKeyPause)
-			k.opens("a", "b", "c")
+			k.sleep(2 * maxKeyPause)
+			k.checkKeyHolders("a", "b", "c")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(newKeyed(t)) })
+			synctest.Test(t, func(t *testing.T) { test(newKeyCluster(t)) })
 		})
 	}
 }
 
-func (k *keyed) must(cmd *raftlogv1.Command, err error) *raftlogv1.Command {
+func (k *keyCluster) must(cmd *raftlogv1.Command, err error) *raftlogv1.Command {
 	k.t.Helper()
 	if err != nil {
 		k.t.Fatal(err)
@@ -285,13 +288,13 @@ func (k *keyed) must(cmd *raftlogv1.Command, err error) *raftlogv1.Command {
 	return cmd
 }
 
-// TestKeyTurn: each that has the key has a turn of its own, the leader the first.
-func TestKeyTurn(t *testing.T) {
-	f := keyFaults{able: []string{"a", "b", "d"}}
+// Each member that has the key gets a distinct position, and the leader comes first. want lists the positions of a, b, c and d.
+func TestKeyHoldersRepairInOrder(t *testing.T) {
+	f := keyFaults{holders: []string{"a", "b", "d"}}
 	for leader, want := range map[string]string{"a": "0 1 -1 2", "b": "1 0 -1 2", "c": "0 1 -1 2", "d": "1 2 -1 0", "": "0 1 -1 2"} {
 		var got []string
 		for _, self := range []string{"a", "b", "c", "d"} {
-			got = append(got, fmt.Sprint(f.turn(self, leader)))
+			got = append(got, fmt.Sprint(f.position(self, leader)))
 		}
 		if text := strings.Join(got, " "); text != want {
 			t.Errorf("leader %q: turns %s, want %s", leader, text, want)

@@ -45,7 +45,8 @@ func (o outages) removable(members []*provisionrv1.MemberStatus, before time.Tim
 		}
 	}
 	for _, m := range members {
-		if since, down := o[nameOf(m)]; down && since.Before(before) && (!m.GetVoter() || healthy >= minHealthyVoters) {
+		canSpare := !m.GetVoter() || healthy >= minHealthyVoters
+		if since, down := o[nameOf(m)]; down && since.Before(before) && canSpare {
 			names = append(names, nameOf(m))
 		}
 	}

@@ -6,10 +6,10 @@
 // Invariants:
 //   - Writing identity/member.json is the last step of joining or creating a cluster. Only the log of an unfinished creation is deleted.
 //   - Servers trust each other by key, so expiry alone locks none out. A removed server is rejected, stops and does not start again.
-//   - The loops act on the current state, not on events, so that whoever comes next finishes what a crash interrupted.
-//   - The data key is wrapped for exactly the members, and no authority is retired while a server may know no other.
+//   - The loops act on the current state, not on events, so work that a crash interrupted is finished later.
+//   - Exactly the members can decrypt the data key. No CA is retired while a server may not know its successor.
 //
-// As a room, with the packages below it, it owns the servers themselves: membership, Raft, the commands that change the state,
+// With its subpackages it forms the layer (or "room") for the servers themselves: membership, Raft, the commands that change the state,
 // certificates, backups of the state, and the providers that each runs.
 //
 // May import the rooms: provider, state, network, machine.

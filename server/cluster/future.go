@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Future applies a command to a private copy of the state and returns the result.
+// Future previews a command: it applies the command to a private copy of the state, and returns the resulting state.
 func Future(present *state.Snapshot, caller *provisionrv1.Caller, command *raftlogv1.Command) (*state.Snapshot, error) {
 	copied := present.Fork()
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{

@@ -16,16 +16,16 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// identity is the content of DATA/identity.
+// identity is a server's keys, certificate and cluster membership, as stored in the identity/ folder of its data directory (DATA).
 type identity struct {
 	dir   string
 	store *pki.Store
 	seal  *seal.MemberKey
 	// fingerprint identifies the key of the member's certificates to the other members.
 	fingerprint string
-	// who is nil before the member belongs to a cluster.
-	who *memberID
-	// cluster is the cluster's id. It is set before the member serves, which in a bootstrap is before who.
+	// member is nil until the server belongs to a cluster.
+	member *memberID
+	// cluster is the cluster's ID. It is set before the server accepts connections, which during a bootstrap is before member is set.
 	cluster string
 }
 
@@ -67,12 +67,12 @@ func openIdentity(dir string) (*identity, error) {
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot read this server's identity: %w", err)
 	}
-	id.who = &memberID{}
-	if err := json.Unmarshal(data, id.who); err != nil || id.who.Cluster == "" || id.who.Name == "" {
+	id.member = &memberID{}
+	if err := json.Unmarshal(data, id.member); err != nil || id.member.Cluster == "" || id.member.Name == "" {
 		return nil, errs.New(errs.Internal, "cannot read %s: it does not name a cluster and a member", id.file()).
 			WithHint("restore the file from a backup, or remove the data directory and rejoin the cluster")
 	}
-	id.cluster = id.who.Cluster
+	id.cluster = id.member.Cluster
 	return id, nil
 }
 
@@ -108,7 +108,7 @@ func (i *identity) saveMembership(w memberID, chain, roots []byte) error {
 	if err := pki.WriteFile(i.file(), append(data, '\n')); err != nil {
 		return err
 	}
-	i.who = &w
+	i.member = &w
 	return i.clearBootstrapMark()
 }
 

@@ -12,10 +12,12 @@ import (
 // Safeguard: A log without an identity is kept, unless it is that of an unfinished bootstrap.
 func TestUnfinishedStart(t *testing.T) {
 	for _, test := range []struct {
-		name            string
+		name string
+		// log and mark create the Raft log and the bootstrap mark. lost completes the bootstrap and then deletes member.json.
 		log, mark, lost bool
 		want            errs.Kind
-		kept            bool
+		// kept is set if the log must still exist afterwards.
+		kept bool
 	}{
 		{name: "nothing there"},
 		{name: "cut off before the log", mark: true},
@@ -44,14 +46,14 @@ func TestUnfinishedStart(t *testing.T) {
 				if err := os.WriteFile(id.file(), []byte(`{"cluster":"c","name":"a"}`), 0o600); err != nil {
 					t.Fatal(err)
 				}
-				if id, err = openIdentity(dir); err != nil || id.who == nil || id.bootstrapping() {
+				if id, err = openIdentity(dir); err != nil || id.member == nil || id.bootstrapping() {
 					t.Fatalf("settled: %+v, %v", id, err)
 				}
 				if err := os.Remove(id.file()); err != nil {
 					t.Fatal(err)
 				}
 			}
-			e := entry{config: Config{DataDir: data}, id: id}
+			e := joiner{config: Config{DataDir: data}, id: id}
 			if err := e.removeUnfinished(); errs.KindOf(err) != test.want {
 				t.Errorf("error %v, want %q", err, test.want)
 			}

@@ -68,8 +68,9 @@ func (i *identity) saveServers(s *state.Snapshot) error {
 	return pki.WriteFile(path, data.Bytes())
 }
 
-// roster knows which servers belong to the cluster, also before the state has caught up.
-type roster struct {
+// knownServers decides which servers belong to the cluster. Until the state has caught up after a start, it uses the list saved on
+// disk.
+type knownServers struct {
 	store *state.Store
 	// remembered is the server list saved before this start, or nil.
 	remembered *state.Snapshot
@@ -83,7 +84,7 @@ type roster struct {
 }
 
 // newest returns the newest state that lists the servers, or nil if this member has never had one.
-func (r *roster) newest() *state.Snapshot {
+func (r *knownServers) newest() *state.Snapshot {
 	if r.current.Load() {
 		return r.store.Read()
 	}
@@ -92,7 +93,7 @@ func (r *roster) newest() *state.Snapshot {
 
 // acceptsExpired reports whether to accept a server whose certificate is outside its validity period. Its name and key must match a
 // known member; until this member has a server list, any server certified by the cluster is accepted.
-func (r *roster) acceptsExpired(id pki.ID, cert *x509.Certificate) bool {
+func (r *knownServers) acceptsExpired(id pki.ID, cert *x509.Certificate) bool {
 	known := r.newest()
 	if known == nil {
 		return true
@@ -101,17 +102,19 @@ func (r *roster) acceptsExpired(id pki.ID, cert *x509.Certificate) bool {
 	return m != nil && (m.GetKeyFingerprint() == "" || m.GetKeyFingerprint() == pki.CertFingerprint(cert))
 }
 
-func (r *roster) revoked(cert *x509.Certificate) bool {
+func (r *knownServers) revoked(cert *x509.Certificate) bool {
 	known := r.newest()
 	return known != nil && known.Revocation(state.RevokedKey(pki.CertFingerprint(cert))) != nil
 }
 
 // removed reports whether a certificate is that of a server whose removal is complete.
-func (r *roster) removed(cert *x509.Certificate) bool { return r.revoked(cert) && !r.leaving(cert) }
+func (r *knownServers) removed(cert *x509.Certificate) bool {
+	return r.revoked(cert) && !r.leaving(cert)
+}
 
 // leaving reports whether a server has just lost its record but is still in the Raft configuration. It must stay connected, because
 // it may be the one that completes the removal. Otherwise a cluster of two would never have a majority again.
-func (r *roster) leaving(cert *x509.Certificate) bool {
+func (r *knownServers) leaving(cert *x509.Certificate) bool {
 	id, err := pki.FromCert(cert)
 	if err != nil || !r.current.Load() || !r.revoked(cert) || !slices.Contains(r.unrecordedServers(), id.Name) {
 		return false
@@ -120,12 +123,13 @@ func (r *roster) leaving(cert *x509.Certificate) bool {
 	return time.Since(since.(time.Time)) < leavingGrace
 }
 
-func (r *roster) unrecordedServers() []string {
+// unrecordedServers returns the servers of the Raft configuration that have no Member record.
+func (r *knownServers) unrecordedServers() []string {
 	return slices.DeleteFunc(r.servers(), func(name string) bool { return r.store.Read().Member(name) != nil })
 }
 
 // admits rejects calls from non-members. Only a revoked certificate is denied for good: another may belong to a new member.
-func (r *roster) admits(cert *x509.Certificate) error {
+func (r *knownServers) admits(cert *x509.Certificate) error {
 	id, err := pki.FromCert(cert)
 	if err != nil {
 		return err
@@ -144,7 +148,7 @@ func (r *roster) admits(cert *x509.Certificate) error {
 type trust struct {
 	id    *identity
 	ca    *ca.CA
-	known *roster
+	known *knownServers
 }
 
 // roots returns the trusted authorities: those in the state or, until that is current enough, those saved with the identity.
@@ -155,8 +159,8 @@ func (t *trust) roots() []*x509.Certificate {
 	return t.id.store.Roots()
 }
 
-// outdated reports whether this member knew a newer authority before it started than its state does so far. That state
-// comes from a snapshot, and trusting its authorities would keep out the servers that have the rest.
+// outdated reports whether the CAs saved on disk include a newer one than the state, which has not caught up yet. That state comes from
+// a snapshot, and trusting only its CAs would lock out the servers that have the rest of the log.
 func (t *trust) outdated() bool {
 	newest := func(roots []*x509.Certificate) (begins int64) {
 		for _, root := range roots {
@@ -167,14 +171,14 @@ func (t *trust) outdated() bool {
 	return !t.known.current.Load() && newest(t.ca.Roots()) < newest(t.id.store.Roots())
 }
 
-func (t *trust) accepting() (*tls.Config, error) {
+func (t *trust) serverTLS() (*tls.Config, error) {
 	return pki.ServerTLS(pki.ServerConfig{
 		Certificate: t.id.store.Certificate, Roots: t.roots, Cluster: t.id.cluster, Clients: []pki.Kind{pki.Server}, Late: t.known.acceptsExpired,
 		Protocols: []string{transport.ProtocolRaft, transport.ProtocolGRPC},
 	})
 }
 
-func (t *trust) dialling(name, protocol string) (*tls.Config, error) {
+func (t *trust) clientTLS(name, protocol string) (*tls.Config, error) {
 	return pki.ClientTLS(pki.ClientConfig{
 		Certificate: t.id.store.Certificate, Roots: t.roots, Cluster: t.id.cluster, Name: name, Late: t.known.acceptsExpired,
 		Protocols: []string{protocol},

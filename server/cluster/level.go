@@ -27,9 +27,10 @@ type proposer interface {
 
 // run raises the level during one term as leader.
 func (l *leveller) run(ctx context.Context) error {
-	return follow(ctx, l.store, l.raise, state.TableMembers, state.TableCluster)
+	return runOnChange(ctx, l.store, l.raise, state.TableMembers, state.TableCluster)
 }
 
+// raise commits the next feature level if there is one, and returns the delay before a retry, or 0.
 func (l *leveller) raise(ctx context.Context) (again time.Duration) {
 	level := nextLevel(l.store.Read())
 	if level == 0 {

@@ -24,8 +24,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// oneLog is a log of one member that always leads.
-type oneLog struct {
+// fakeRaft applies commands directly to the real state machine.
+type fakeRaft struct {
 	t     *testing.T
 	store *state.Store
 	fsm   *fsm.FSM
@@ -34,7 +34,7 @@ type oneLog struct {
 	index uint64
 }
 
-func (l *oneLog) Do(_ context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+func (l *fakeRaft) Do(_ context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{
@@ -54,7 +54,7 @@ func (l *oneLog) Do(_ context.Context, caller *provisionrv1.Caller, id string, c
 	return results[0].Version, nil
 }
 
-func (l *oneLog) must(commands ...*raftlogv1.Command) {
+func (l *fakeRaft) must(commands ...*raftlogv1.Command) {
 	l.t.Helper()
 	for _, cmd := range commands {
 		if _, err := l.Do(l.t.Context(), nil, rand.Text(), cmd); err != nil {
@@ -63,13 +63,12 @@ func (l *oneLog) must(commands ...*raftlogv1.Command) {
 	}
 }
 
-// until waits for the state.
-func (l *oneLog) until(what string, holds func(*state.Snapshot) bool) {
+func (l *fakeRaft) waitUntil(what string, condition func(*state.Snapshot) bool) {
 	l.t.Helper()
 	deadline := time.After(10 * time.Second)
 	for {
 		changed := l.store.Watch()
-		if holds(l.store.Read()) {
+		if condition(l.store.Read()) {
 			return
 		}
 		select {
@@ -80,11 +79,11 @@ func (l *oneLog) until(what string, holds func(*state.Snapshot) bool) {
 	}
 }
 
-// newLog begins a cluster at a feature level, and returns the authority of its one member a.
-func newLog(t *testing.T, level uint32) (*oneLog, *ca.CA) {
+// newFakeRaft begins a cluster at a feature level, and returns the authority of its one member a.
+func newFakeRaft(t *testing.T, level uint32) (*fakeRaft, *ca.CA) {
 	t.Helper()
 	store := state.New()
-	l := &oneLog{t: t, store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
+	l := &fakeRaft{t: t, store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
 	sealing, err := seal.NewMemberKey()
 	if err != nil {
 		t.Fatal(err)
@@ -126,7 +125,7 @@ func memberAt(name string, level uint32, sealingKey []byte) *provisionrv1.Member
 
 // TestRollingUpgrade: the feature level rises when the last member is upgraded.
 func TestRollingUpgrade(t *testing.T) {
-	l, _ := newLog(t, state.BaseLevel)
+	l, _ := newFakeRaft(t, state.BaseLevel)
 	l.must(putMember(memberAt("b", state.BaseLevel, nil)), putMember(memberAt("c", state.BaseLevel, nil)))
 	ctx, cancel := context.WithCancel(t.Context())
 	var loops sync.WaitGroup
@@ -142,11 +141,12 @@ func TestRollingUpgrade(t *testing.T) {
 		m.FeatureLevel = fsm.Level
 		l.must(putMember(m))
 	}
-	l.until("the cluster is at the new level", func(s *state.Snapshot) bool { return s.FeatureLevel() == fsm.Level })
+	l.waitUntil("the cluster is at the new level", func(s *state.Snapshot) bool { return s.FeatureLevel() == fsm.Level })
 }
 
+// Future applies a command to a copy of the state, and the copy and the real state do not affect each other.
 func TestFuture(t *testing.T) {
-	l, _ := newLog(t, fsm.Level)
+	l, _ := newFakeRaft(t, fsm.Level)
 	pool := func(spec *provisionrv1.PoolSpec) *raftlogv1.Command {
 		spec.Os = &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
 		objects := []*provisionrv1.Object{state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: spec})}
@@ -158,40 +158,40 @@ func TestFuture(t *testing.T) {
 		t.Fatal(err)
 	}
 	if after.Pool("web").GetSpec().GetSize() != 2 || after.Slot("web-2") == nil || after.Version().GetIndex() != present.Version().GetIndex()+1 {
-		t.Errorf("after: %v at %v", after.Pool("web"), after.Version())
+		t.Errorf("after: %v at %v, want size 2 at the next index", after.Pool("web"), after.Version())
 	}
 	if now := l.store.Read(); now.Pool("web") != nil || now.Version().GetIndex() != present.Version().GetIndex() {
 		t.Error("the present has changed")
 	}
 	if _, err := Future(l.store.Read(), nil, pool(&provisionrv1.PoolSpec{Size: 2, Network: "none"})); !errs.Is(err, errs.Invalid) {
-		t.Errorf("what cannot be applied: %v", err)
+		t.Errorf("what cannot be applied: %v, want Invalid", err)
 	}
-	// The copies have not touched each other either.
+	// A later write to the real state does not change the copy.
 	l.must(pool(&provisionrv1.PoolSpec{Size: 1}))
 	if after.Pool("web").GetSpec().GetSize() != 2 || l.store.Read().Pool("web").GetMetadata().GetGeneration() != 1 {
 		t.Error("the present has changed the copy")
 	}
-	old, _ := newLog(t, state.BaseLevel)
+	old, _ := newFakeRaft(t, state.BaseLevel)
 	if _, err := Future(old.store.Read(), nil, pool(&provisionrv1.PoolSpec{KeepSize: true})); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("a field of level 5 at the base level: %v", err)
+		t.Errorf("a field of level 5 at the base level: %v, want Unsupported", err)
 	}
 }
 
-// levels is a Raft that this member leads.
-type levels struct {
+// levelRecorder records the proposed feature levels in asked. It fails the first refuse proposals and applies the rest.
+type levelRecorder struct {
 	store  *state.Store
 	refuse int
 	asked  []uint32
 }
 
-func (l *levels) Do(_ context.Context, _ *provisionrv1.Caller, _ string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+func (l *levelRecorder) Do(_ context.Context, _ *provisionrv1.Caller, _ string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	level := cmd.GetSetFeatureLevel().GetLevel()
 	l.asked = append(l.asked, level)
 	if l.refuse > 0 {
 		l.refuse--
 		return nil, errors.New("no quorum")
 	}
-	change(l.store, func(tx *state.Tx) { tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level}) })
+	writeState(l.store, func(tx *state.Tx) { tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level}) })
 	return nil, nil
 }
 
@@ -199,13 +199,13 @@ func (l *levels) Do(_ context.Context, _ *provisionrv1.Caller, _ string, cmd *ra
 func TestLeveller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := state.New()
-		raft := &levels{store: store, refuse: 1}
+		raft := &levelRecorder{store: store, refuse: 1}
 		member := func(name string, level uint32) *provisionrv1.Member {
 			m := memberRow(name, name+":1")
 			m.FeatureLevel = level
 			return m
 		}
-		change(store, func(tx *state.Tx) {
+		writeState(store, func(tx *state.Tx) {
 			tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: 1})
 			tx.Put(member("a", 2))
 			tx.Put(member("b", 1))
@@ -215,14 +215,14 @@ func TestLeveller(t *testing.T) {
 		go func() { _ = (&leveller{store: store, raft: raft, log: slog.New(slog.DiscardHandler)}).run(ctx) }()
 		synctest.Wait()
 		if len(raft.asked) > 0 {
-			t.Errorf("raised over a member's head: %v", raft.asked)
+			t.Errorf("proposed the levels %v before b was upgraded, want none", raft.asked)
 		}
-		change(store, func(tx *state.Tx) { tx.Put(member("b", 3)) })
+		writeState(store, func(tx *state.Tx) { tx.Put(member("b", 3)) })
 		synctest.Wait()
 		time.Sleep(admitRetry)
 		synctest.Wait()
 		if level := store.Read().Cluster().GetFeatureLevel(); level != 2 || !slices.Equal(raft.asked, []uint32{2, 2}) {
-			t.Errorf("level %d after %v", level, raft.asked)
+			t.Errorf("level %d after %v, want level 2 after one retry", level, raft.asked)
 		}
 	})
 }

@@ -27,7 +27,7 @@ func (m *Member) Maintain(ctx context.Context, group *errgroup.Group, hooks Hook
 		return err
 	}
 	group.Go(func() error { return renewer.Run(ctx) })
-	group.Go(func() error { return m.keepKnown(ctx) })
+	group.Go(func() error { return m.maintainKnownServers(ctx) })
 	group.Go(func() error {
 		if err := m.catchUpAndRegister(ctx, hooks.Check); err != nil || ctx.Err() != nil {
 			return err
@@ -57,10 +57,10 @@ func (m *Member) startLoops(ctx context.Context, group *errgroup.Group, hooks Ho
 	log := c.Logger.With("part", "member")
 	members := &admission{store: c.Store, raft: m.Node, log: log}
 	levels := &leveller{store: c.Store, raft: m.Node, caller: caller, log: log}
-	key := &dataKey{self: c.Name, store: c.Store, raft: m.Node, ca: m.CA, caller: caller, log: log}
+	key := &dataKeyRepairer{self: c.Name, store: c.Store, raft: m.Node, ca: m.CA, caller: caller, log: log}
 	group.Go(func() error { return key.run(ctx) })
 	roots := &authorities{store: c.Store, ca: m.CA, members: m.Node.Members, commit: m.Commit, log: c.Logger}
-	leading := []func(context.Context) error{members.run, levels.run, roots.keepSSH, roots.keepServices, roots.keep}
+	leading := []func(context.Context) error{members.run, levels.run, roots.maintainSSH, roots.maintainServiceCA, roots.maintainRotation}
 	if c.RemoveDeadAfter > 0 {
 		dead := &deadMembers{after: c.RemoveDeadAfter, members: m.Node.Members, caller: caller, hooks: hooks}
 		leading = append(leading, dead.remove)
@@ -106,14 +106,14 @@ func (m *Member) Register(ctx context.Context) error {
 	return m.Commit(ctx, putMember(wanted))
 }
 
-// keepKnown waits for the state to catch up, then keeps the server list on disk current and disconnects removed servers.
-func (m *Member) keepKnown(ctx context.Context) error {
+// maintainKnownServers waits for the state to catch up, then keeps the server list on disk current and disconnects removed servers.
+func (m *Member) maintainKnownServers(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
 	case <-m.known.caughtUp:
 	}
-	return follow(ctx, m.config.Store, func(context.Context) (again time.Duration) {
+	return runOnChange(ctx, m.config.Store, func(context.Context) (again time.Duration) {
 		snapshot := m.config.Store.Read()
 		if err := errors.Join(m.id.saveServers(snapshot), m.book.update(snapshot)); err != nil {
 			m.config.Logger.Warn("cannot save the server list for the next start", "err", err)
@@ -121,13 +121,13 @@ func (m *Member) keepKnown(ctx context.Context) error {
 		if len(m.known.unrecordedServers()) > 0 {
 			again = leavingCheck
 		}
-		m.listener.Sever()
+		m.listener.DisconnectRemoved()
 		return again
 	}, state.TableMembers, state.TableRevocations)
 }
 
-// follow calls step until ctx ends: at once, whenever one of the tables changes, and after the time that step returns unless that is 0.
-func follow(ctx context.Context, store *state.Store, step func(context.Context) (again time.Duration), tables ...state.Table) error {
+// runOnChange calls step until ctx ends: at once, whenever one of the tables changes, and after the time that step returns unless that is 0.
+func runOnChange(ctx context.Context, store *state.Store, step func(context.Context) (again time.Duration), tables ...state.Table) error {
 	for {
 		changed := store.Watch(tables...)
 		var timer <-chan time.Time

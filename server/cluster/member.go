@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
-// Member is this server's part in its cluster.
+// Member manages this server's membership of its cluster: its identity, its Raft node and its connections to the other servers.
 type Member struct {
 	CA *ca.CA
 	// Node and Conns, the connections to the other members, are set by [Member.Start].
@@ -27,8 +27,8 @@ type Member struct {
 	config Config
 	unlock func()
 	id     *identity
-	self   *record
-	known  *roster
+	self   *ownRecord
+	known  *knownServers
 	book   *addressBook
 	trust  *trust
 	// listener accepts the other members.
@@ -55,8 +55,8 @@ func Open(c Config) (_ *Member, err error) {
 	if err := c.check(id); err != nil {
 		return nil, err
 	}
-	m := &Member{config: c, unlock: unlock, id: id, self: &record{config: c, id: id}, fatal: make(chan error, 1)}
-	m.known = &roster{store: c.Store, caughtUp: make(chan struct{}), servers: func() []string { return m.Node.Servers() }}
+	m := &Member{config: c, unlock: unlock, id: id, self: &ownRecord{config: c, id: id}, fatal: make(chan error, 1)}
+	m.known = &knownServers{store: c.Store, caughtUp: make(chan struct{}), servers: func() []string { return m.Node.Servers() }}
 	if m.known.remembered, err = id.loadServers(); err != nil {
 		c.Logger.Warn("the server list is unreadable; identifying servers by their certificates only", "err", err)
 	}
@@ -70,11 +70,11 @@ func Open(c Config) (_ *Member, err error) {
 	return m, nil
 }
 
-// Start creates a cluster, joins one or restarts in one. Once Node is open it calls serve, which must answer the other members' calls on
-// the listener, with a server that has the options. Group gets [ErrRemoved] when the member is removed.
+// Start creates a cluster, joins one, or restarts as an existing member. Once Node is open it calls serve, which must start a gRPC
+// server for the other members with the given listener and options. group gets [ErrRemoved] when the member is removed.
 func (m *Member) Start(ctx context.Context, group *errgroup.Group, serve func(net.Listener, ...grpc.ServerOption) error) error {
-	entry := entry{config: m.config, id: m.id, self: m.self}
-	material, err := entry.prepare(ctx)
+	joining := joiner{config: m.config, id: m.id, self: m.self}
+	material, err := joining.prepare(ctx)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func (m *Member) Start(ctx context.Context, group *errgroup.Group, serve func(ne
 		if err := m.awaitLeader(ctx); err != nil {
 			return err
 		}
-		if err := entry.begin(ctx, m.Node, material); err != nil {
+		if err := joining.createCluster(ctx, m.Node, material); err != nil {
 			return err
 		}
 	}
@@ -111,12 +111,12 @@ func (m *Member) openNode(serve func(net.Listener, ...grpc.ServerOption) error) 
 		}
 	}()
 	m.listener, err = transport.NewListener(transport.ListenerConfig{
-		Inner: inner, TLS: m.trust.accepting, Removed: m.known.removed, Logger: c.Logger.With("part", "member"),
+		Inner: inner, TLS: m.trust.serverTLS, Removed: m.known.removed, Logger: c.Logger.With("part", "member"),
 	})
 	if err != nil {
 		return err
 	}
-	if m.Conns, err = transport.NewConns(transport.ConnsConfig{TLS: m.trust.dialling, Address: m.book.addressOf, Dial: c.Dial}); err != nil {
+	if m.Conns, err = transport.NewConns(transport.ConnsConfig{TLS: m.trust.clientTLS, Address: m.book.addressOf, Dial: c.Dial}); err != nil {
 		return err
 	}
 	raft := consensus.Config{
@@ -178,7 +178,7 @@ func (m *Member) Close() {
 	m.unlock()
 }
 
-// ClusterID is known once [Member.Start] has opened Node.
+// ClusterID returns the cluster's ID, which is known once [Member.Start] has opened Node.
 func (m *Member) ClusterID() string { return m.id.cluster }
 
 // Current reports whether the state has caught up with the cluster since the start.

@@ -15,15 +15,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// movesFile, in DATA/identity, has the new addresses of members that moved while there was no majority to record it.
+// movesFile, in the data directory's identity/ folder, has the new addresses of servers whose addresses changed while there was no Raft
+// majority to record the change. The operator supplies them with `provisionr server moved`.
 const movesFile = "moves.json"
 
 // move redirects connections to a member from its old address to its current one.
 type move struct {
 	From string `json:"from"`
 	To   string `json:"to"`
-	// Recorded is set once the member's record has left From. After that, To follows the record, even back to From. The move is
-	// still needed because the Raft configuration changes later than the record.
+	// Recorded is set once the address in the member's record differs from From. After that, To tracks the record, even if it returns
+	// to From. The redirect is still needed, because the Raft configuration is updated later than the record.
 	Recorded bool `json:"recorded,omitempty"`
 }
 
@@ -55,11 +56,11 @@ func (i *identity) writeMoves(all moves) error {
 // addressBook knows where to dial the other members.
 type addressBook struct {
 	id    *identity
-	known *roster
+	known *knownServers
 	moves atomic.Pointer[moves]
 }
 
-func openAddressBook(id *identity, known *roster) (*addressBook, error) {
+func openAddressBook(id *identity, known *knownServers) (*addressBook, error) {
 	moved, err := id.readMoves()
 	if err != nil {
 		return nil, err
@@ -69,7 +70,7 @@ func openAddressBook(id *identity, known *roster) (*addressBook, error) {
 	return b, nil
 }
 
-// update compares the moves with the members' current records.
+// update adjusts the redirects to the members' current records, drops those of removed members, and saves any change.
 func (b *addressBook) update(current *state.Snapshot) error {
 	before, after := *b.moves.Load(), moves{}
 	for name, m := range before {

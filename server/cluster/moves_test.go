@@ -9,7 +9,7 @@ import (
 
 func TestMovedServerCanReturnToItsOldAddress(t *testing.T) {
 	store := state.New()
-	book := &addressBook{id: &identity{dir: t.TempDir()}, known: &roster{store: store}}
+	book := &addressBook{id: &identity{dir: t.TempDir()}, known: &knownServers{store: store}}
 	book.moves.Store(&moves{"b": {From: "old:1", To: "new:1"}})
 	for _, step := range []struct{ recorded, want string }{{"old:1", "new:1"}, {"new:1", "new:1"}, {"old:1", "old:1"}} {
 		tx := store.Begin()

@@ -46,7 +46,7 @@ func OpenOffline(dir string, logger *slog.Logger) (*Offline, error) {
 	}
 	o := &Offline{release: unlock}
 	if o.id, err = openIdentity(identityDir(dir)); err == nil {
-		o.Name, o.Cluster = o.id.who.Name, o.id.who.Cluster
+		o.Name, o.Cluster = o.id.member.Name, o.id.member.Cluster
 		o.disk, err = consensus.OpenDisk(raftDir(dir), logger)
 	}
 	if err != nil {
@@ -72,8 +72,8 @@ func (o *Offline) Close() error {
 	return err
 }
 
-// Holds returns the index and time of the member's last change. A higher index means more complete data.
-func (o *Offline) Holds() (index uint64, written time.Time) {
+// LastChange returns the index and time of the member's last change. A higher index means more complete data.
+func (o *Offline) LastChange() (index uint64, written time.Time) {
 	return o.disk.State().Read().Version().GetIndex(), o.disk.Written()
 }
 
@@ -179,11 +179,11 @@ func Restore(dir, from string, snapshot io.Reader, logger *slog.Logger) (name st
 	if err := checkIdentity(from); err != nil {
 		return "", err
 	}
-	who, err := openIdentity(from)
+	id, err := openIdentity(from)
 	if err != nil {
 		return "", err
 	}
-	if err := checkCanDecrypt(who, saved.Read()); err != nil {
+	if err := checkCanDecrypt(id, saved.Read()); err != nil {
 		return "", err
 	}
 	undo, err := copyIdentity(from, dir)
@@ -213,7 +213,7 @@ func checkCanDecrypt(id *identity, saved *state.Snapshot) error {
 		if saved.SealedKey().GetWrapped()[name] == nil {
 			continue
 		}
-		if id.who.Name == name && slices.Equal(m.GetSealingKey(), id.seal.Public()) {
+		if id.member.Name == name && slices.Equal(m.GetSealingKey(), id.seal.Public()) {
 			return nil
 		}
 		able = append(able, name)

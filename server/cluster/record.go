@@ -8,14 +8,14 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
-// record describes this member to the cluster.
-type record struct {
+// ownRecord builds the Member record that describes this server to the cluster.
+type ownRecord struct {
 	config Config
 	id     *identity
 }
 
 // wanted returns this member's record according to its configuration.
-func (r *record) wanted() *provisionrv1.Member {
+func (r *ownRecord) wanted() *provisionrv1.Member {
 	m := r.config.Record()
 	m.SealingKey, m.KeyFingerprint = r.id.seal.Public(), r.id.fingerprint
 	m.FeatureLevel, m.NonVoting = r.offeredLevel(), r.config.NonVoting
@@ -24,7 +24,7 @@ func (r *record) wanted() *provisionrv1.Member {
 }
 
 // offeredLevel is the feature level in this member's record. The cluster's level never rises above it.
-func (r *record) offeredLevel() uint32 {
+func (r *ownRecord) offeredLevel() uint32 {
 	if cluster := r.config.Store.Read().Cluster(); cluster != nil && r.config.HoldFeatureLevel {
 		return cluster.GetFeatureLevel()
 	}
@@ -32,7 +32,7 @@ func (r *record) offeredLevel() uint32 {
 }
 
 // moved returns this member's record with its new addresses, or nil if it has not moved.
-func (r *record) moved(old *provisionrv1.Member) *provisionrv1.Member {
+func (r *ownRecord) moved(old *provisionrv1.Member) *provisionrv1.Member {
 	now := r.config.Record()
 	if old == nil || old.GetRaftAddress() == now.GetRaftAddress() {
 		return nil
@@ -42,7 +42,7 @@ func (r *record) moved(old *provisionrv1.Member) *provisionrv1.Member {
 	return m
 }
 
-func (r *record) caller() *provisionrv1.Caller {
+func (r *ownRecord) caller() *provisionrv1.Caller {
 	return &provisionrv1.Caller{Name: r.config.Name, Kind: "server", Role: provisionrv1.Role_ROLE_ADMIN}
 }
 

@@ -17,16 +17,17 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/ca"
 )
 
-// newSharedKey is newKeyed with a data key that all members have.
-func newSharedKey(t *testing.T) *keyed {
-	k := newKeyed(t)
+// newSharedKey returns a cluster in which all three members have the data key, which encrypts the private keys of the CAs
+// (authorities).
+func newSharedKey(t *testing.T) *keyCluster {
+	k := newKeyCluster(t)
 	for _, name := range []string{"b", "c"} {
 		k.commit(k.must(k.cas["a"].Admit(name, k.keys[name].Public())))
 	}
 	return k
 }
 
-func (k *keyed) plan(commands []*raftlogv1.Command, err error) []*raftlogv1.Command {
+func (k *keyCluster) mustPlan(commands []*raftlogv1.Command, err error) []*raftlogv1.Command {
 	k.t.Helper()
 	if err != nil {
 		k.t.Fatal(err)
@@ -35,15 +36,15 @@ func (k *keyed) plan(commands []*raftlogv1.Command, err error) []*raftlogv1.Comm
 }
 
 // rotateAtOnce makes a new authority and retires the others.
-func (k *keyed) rotateAtOnce() {
+func (k *keyCluster) rotateAtOnce() {
 	k.t.Helper()
-	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))...)
+	k.commit(k.mustPlan(k.cas["a"].Rotate(time.Now()))...)
 	due, _, _, err := k.cas["a"].Due()
-	k.commit(k.plan(due, err)...)
+	k.commit(k.mustPlan(due, err)...)
 }
 
-// signs checks that the oldest and the newest authority can still be decrypted.
-func (k *keyed) signs() {
+// checkCanSign checks that the oldest and the newest authority can still be decrypted.
+func (k *keyCluster) checkCanSign() {
 	k.t.Helper()
 	key, err := pki.NewKey()
 	if err == nil {
@@ -74,11 +75,11 @@ func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
 				if *plan = (*plan)[1:]; err != nil {
 					*plan = nil
 				}
-				k.signs()
+				k.checkCanSign()
 			case random.IntN(4) == 0:
-				*plan = k.plan(k.cas["a"].Rotate(time.Now().Add(time.Hour)))
+				*plan = k.mustPlan(k.cas["a"].Rotate(time.Now().Add(time.Hour)))
 			default:
-				*plan = k.plan(k.cas["b"].Evict([]string{"", "c"}[random.IntN(2)]))
+				*plan = k.mustPlan(k.cas["b"].Evict([]string{"", "c"}[random.IntN(2)]))
 			}
 		}
 	}
@@ -87,26 +88,27 @@ func TestOverlappingRotationsLoseNoAuthority(t *testing.T) {
 // Safeguard: A late step of a rotation does not bring back a retired authority.
 func TestLateResealDoesNotTrustARetiredAuthorityAgain(t *testing.T) {
 	k := newSharedKey(t)
-	late := k.plan(k.cas["a"].Evict("c"))
+	late := k.mustPlan(k.cas["a"].Evict("c"))
 	k.rotateAtOnce()
 	k.commit(late[:len(late)-1]...)
 	if trusted := k.cas["a"].Authorities(); len(trusted) != 1 {
-		t.Errorf("%d authorities are trusted", len(trusted))
+		t.Errorf("%d authorities are trusted, want 1", len(trusted))
 	}
 }
 
+// Interrupted rotations fill the key ring. The repair must still replace every key that a removed server knows.
 func TestFullRingOfDataKeysIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newSharedKey(t)
 		for range 7 {
-			k.commit(k.plan(k.cas["a"].Evict("c"))[0])
+			k.commit(k.mustPlan(k.cas["a"].Evict("c"))[0])
 			k.commit(k.must(k.cas["a"].Admit("c", k.keys["c"].Public())))
 		}
 		known := k.store.Read().SealedKey().GetNewest()
 		k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}})
-		k.run()
-		k.after(time.Minute)
-		k.opens("a", "b")
+		k.startRepairers()
+		k.sleep(time.Minute)
+		k.checkKeyHolders("a", "b")
 		if oldest := k.store.Read().SealedKey().GetOldest(); oldest <= known {
 			t.Errorf("data key %d, which the removed server knows, is still in use", oldest)
 		}
@@ -117,16 +119,16 @@ func TestFullRingOfDataKeysIsRepaired(t *testing.T) {
 func TestLostAuthorityBlocksNoRemoval(t *testing.T) {
 	k := newSharedKey(t)
 	lost := slices.Collect(k.store.Read().Authorities())[0]
-	k.commit(k.plan(k.cas["a"].Evict(""))...)
+	k.commit(k.mustPlan(k.cas["a"].Evict(""))...)
 	tx := k.store.Begin()
 	tx.Put(proto.CloneOf(lost))
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
 	k.store.Publish()
-	k.commit(k.plan(k.cas["a"].Evict("c"))...)
+	k.commit(k.mustPlan(k.cas["a"].Evict("c"))...)
 	k.rotateAtOnce()
-	k.signs()
+	k.checkCanSign()
 }
 
 // Safeguard: Retired authorities make room for new ones, so the cluster still signs after many rotations.
@@ -135,17 +137,17 @@ func TestRetiredAuthoritiesMakeRoom(t *testing.T) {
 	for range 70 {
 		k.rotateAtOnce()
 	}
-	k.signs()
+	k.checkCanSign()
 }
 
 func TestInterruptedSSHRotationCanBeRepeated(t *testing.T) {
 	k := newSharedKey(t)
 	k.commit(k.must(k.cas["a"].EnsureSSHAuthority()))
-	first := k.plan(k.cas["a"].RotateSSH(time.Now()))[0]
+	first := k.mustPlan(k.cas["a"].RotateSSH(time.Now()))[0]
 	k.commit(first)
-	k.commit(k.plan(k.cas["a"].RotateSSH(time.Now()))...)
+	k.commit(k.mustPlan(k.cas["a"].RotateSSH(time.Now()))...)
 	if got := k.store.Read().Authority(first.GetPutAuthority().GetAuthority().GetId()).GetState(); got != ca.Retired {
-		t.Errorf("the key of the first attempt is %s", got)
+		t.Errorf("the key of the first attempt is %s, want retired", got)
 	}
 	if due, _, _, err := k.cas["a"].Due(); err != nil || len(due) != 1 {
 		t.Errorf("want one key to retire, got %d, %v", len(due), err)
@@ -154,10 +156,10 @@ func TestInterruptedSSHRotationCanBeRepeated(t *testing.T) {
 
 func TestUrgentRotationShortensEarlierOnes(t *testing.T) {
 	k := newSharedKey(t)
-	k.commit(k.plan(k.cas["a"].Rotate(time.Now().Add(30 * 24 * time.Hour)))...)
+	k.commit(k.mustPlan(k.cas["a"].Rotate(time.Now().Add(30 * 24 * time.Hour)))...)
 	k.rotateAtOnce()
 	if trusted := k.cas["a"].Authorities(); len(trusted) != 1 {
-		t.Errorf("%d authorities are trusted", len(trusted))
+		t.Errorf("%d authorities are trusted, want 1", len(trusted))
 	}
 }
 
@@ -165,7 +167,7 @@ func TestManyAuthoritiesFitIntoUserData(t *testing.T) {
 	k := newSharedKey(t)
 	first := k.cas["a"].Pins()[0]
 	for range 12 {
-		k.commit(k.plan(k.cas["a"].Rotate(time.Now().Add(time.Hour)))...)
+		k.commit(k.mustPlan(k.cas["a"].Rotate(time.Now().Add(time.Hour)))...)
 	}
 	if pins := k.cas["a"].Pins(); len(pins) != cloudinit.MaxPins || !slices.Contains(pins, first) {
 		t.Errorf("got %q, want %d pins with that of the servers' authority %s", pins, cloudinit.MaxPins, first)
@@ -174,12 +176,12 @@ func TestManyAuthoritiesFitIntoUserData(t *testing.T) {
 
 func TestInterruptedRotationStillRetiresTheOldAuthority(t *testing.T) {
 	k := newSharedKey(t)
-	k.commit(k.plan(k.cas["a"].Rotate(time.Now()))[0])
+	k.commit(k.mustPlan(k.cas["a"].Rotate(time.Now()))[0])
 	due, _, _, err := k.cas["a"].Due()
-	k.commit(k.plan(due, err)...)
+	k.commit(k.mustPlan(due, err)...)
 	for _, a := range k.cas["a"].Authorities() {
 		if a.GetSigns() == (a.GetUntil() != nil) {
-			t.Errorf("signs: %t, until %v", a.GetSigns(), a.GetUntil())
+			t.Errorf("signs: %t, until %v, want an end date on exactly those that do not sign", a.GetSigns(), a.GetUntil())
 		}
 	}
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// keepServices creates the authority for services when a pool first needs it and completes its rotations, while this member leads.
-func (a *authorities) keepServices(ctx context.Context) error {
+// maintainServiceCA creates the CA that certifies users' services when a pool first needs it, and completes its rotations. It runs
+// while this member leads.
+func (a *authorities) maintainServiceCA(ctx context.Context) error {
 	return a.follow(ctx, a.changeServices, state.TablePools)
 }
 
@@ -57,8 +58,8 @@ func wantsCertificates(s *state.Snapshot) bool {
 	return false
 }
 
-// machinesBehind returns the working machines that may not have the current authorities in use, as one that waits for its turn. The next
-// step of a rotation would make them and their peers reject each other.
+// machinesBehind returns the slots of working machines that may not use the current CAs yet, for example because they are waiting for
+// permission to restart a service. The next step of a rotation would make them and their peers reject each other.
 func machinesBehind(s *state.Snapshot) (slots []string) {
 	var compiler desired.Compiler
 	for m := range s.Machines() {

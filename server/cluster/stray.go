@@ -29,12 +29,12 @@ const (
 // ErrRemoved ends a member that the others have removed. It is not a failure, since a restart would only stop again.
 var ErrRemoved = errors.New("this server was removed from the cluster")
 
-// strayWatch notices that this member has moved or was removed.
+// strayWatch detects that this server was removed from the cluster, or that the other servers know it only by an old address.
 type strayWatch struct {
 	config Config
 	id     *identity
-	self   *record
-	known  *roster
+	self   *ownRecord
+	known  *knownServers
 	node   *consensus.Node
 	conns  *transport.Conns
 }
@@ -45,11 +45,11 @@ func (s *strayWatch) run(ctx context.Context) error {
 	tick := time.NewTicker(strayCheck)
 	defer tick.Stop()
 	for {
-		alone := s.node.Leader() == ""
+		leaderless := s.node.Leader() == ""
 		// The vote is removed after the record, and that change may still need this member's vote.
 		unrecorded := s.known.current.Load() && s.config.Store.Read().Member(s.config.Name) == nil
-		removed := unrecorded && (alone || !slices.Contains(s.node.Servers(), s.config.Name))
-		if !removed && alone {
+		removed := unrecorded && (leaderless || !slices.Contains(s.node.Servers(), s.config.Name))
+		if !removed && leaderless {
 			removed = s.askOthers(ctx)
 		}
 		if removed && ctx.Err() == nil {

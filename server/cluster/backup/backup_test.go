@@ -32,8 +32,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// hourly returns a scheduler that keeps two backups, and the key that decrypts them.
-func hourly(destination string) (s *Scheduler, key string) {
+// newHourlyScheduler returns a scheduler that keeps two backups, and the key that decrypts them.
+func newHourlyScheduler(destination string) (s *Scheduler, key string) {
 	id := must(age.GenerateX25519Identity())
 	c := Config{Destination: destination, Recipients: []string{id.Recipient().String()}, Interval: time.Hour, Keep: 2}
 	return must(New(c, slog.New(slog.DiscardHandler))), id.String()
@@ -57,7 +57,7 @@ func TestScheduleSurvivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		for _, want := range []string{"00:00", "00:00 01:00", "01:00 02:00"} {
-			s, _ := hourly(dir)
+			s, _ := newHourlyScheduler(dir)
 			if got := runFor(t, s, 50*time.Minute); got != want {
 				t.Errorf("backups at %s, want %s", got, want)
 			}
@@ -75,21 +75,21 @@ func (s truncating) put(ctx context.Context, name string, data []byte) error {
 // Safeguard: Old backups are deleted only after a new one was read back and verified.
 func TestDamagedBackupsDisplaceNoGoodOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := hourly(t.TempDir())
+		s, _ := newHourlyScheduler(t.TempDir())
 		before := runFor(t, s, 90*time.Minute)
 		s.store = truncating{s.store}
 		if got := runFor(t, s, 33*time.Minute); got != before {
 			t.Errorf("backups at %s, want %s", got, before)
 		}
 		if status := s.Status(); !errors.Is(status.Err, errChecksum) || status.Last.Hour() != 1 {
-			t.Errorf("status %+v", status)
+			t.Errorf("status %+v, want a checksum error and the backup of 01:00", status)
 		}
 	})
 }
 
 func TestBackupThatRotsDisplacesNoGoodOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, _ := hourly(t.TempDir())
+		s, _ := newHourlyScheduler(t.TempDir())
 		runFor(t, s, 90*time.Minute)
 		if err := s.store.put(t.Context(), must(s.list(t.Context(), source))[1].name, []byte("rotten")); err != nil {
 			t.Fatal(err)
@@ -135,7 +135,7 @@ func TestOnlyOwnSurplusBackupsAreDeleted(t *testing.T) {
 func checkRetention(t *testing.T, destination string) {
 	const tail = "0101T000000Z_2d711642b726b044.tar.gz.age" // the checksum of "x"
 	kept := []string{"c_s1_2002" + tail, "c_s1_2999" + tail, "c_s10_2000" + tail, "d_s1_2000" + tail, "c_s1_notes"}
-	s, key := hourly(destination)
+	s, key := newHourlyScheduler(destination)
 	for _, name := range append(kept, "c_s1_2001"+tail) {
 		if err := s.store.put(t.Context(), name, []byte("x")); err != nil {
 			t.Fatal(err)
@@ -145,7 +145,7 @@ func checkRetention(t *testing.T, destination string) {
 	all := must(s.store.list(t.Context(), ""))
 	added := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return slices.Contains(kept, name) })
 	if len(added) != 1 || len(all) != len(kept)+1 {
-		t.Fatalf("the store holds %q", all)
+		t.Fatalf("the store holds %q, want the kept files and one new backup", all)
 	}
 	content := must(s.store.open(t.Context(), added[0]))
 	defer content.Close()
@@ -155,9 +155,9 @@ func checkRetention(t *testing.T, destination string) {
 }
 
 func TestS3ErrorNamesItsCause(t *testing.T) {
-	s, _ := hourly(localS3(t))
+	s, _ := newHourlyScheduler(localS3(t))
 	if _, err := s.store.open(t.Context(), "missing"); err == nil || !strings.Contains(err.Error(), "404 Not Found: NoSuchKey") {
-		t.Error(err)
+		t.Errorf("got %v, want 404 Not Found: NoSuchKey", err)
 	}
 }
 
@@ -222,8 +222,8 @@ func TestS3EndpointsInTheirOrder(t *testing.T) {
 }
 
 func TestDecryptRejectsBadInput(t *testing.T) {
-	s, key := hourly(t.TempDir())
-	other, _ := hourly(t.TempDir())
+	s, key := newHourlyScheduler(t.TempDir())
+	other, _ := newHourlyScheduler(t.TempDir())
 	archive := Archive{Files: must(source.Files())}
 	good := must(archive.encrypt(s.recipients))
 	flipped := bytes.Clone(good)
@@ -233,13 +233,13 @@ func TestDecryptRejectsBadInput(t *testing.T) {
 		"path outside": must(Archive{Files: map[string][]byte{"../x": nil}}.encrypt(s.recipients)),
 	} {
 		if _, err := Decrypt(bytes.NewReader(data), strings.NewReader(key)); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want Invalid", name, err)
 		}
 	}
 }
 
 func TestInvalidConfigIsRejectedWithoutQuotingSecrets(t *testing.T) {
-	s, key := hourly(t.TempDir())
+	s, key := newHourlyScheduler(t.TempDir())
 	for name, change := range map[string]func(*Config){
 		"no recipient":   func(c *Config) { c.Recipients = nil },
 		"private key":    func(c *Config) { c.Recipients = []string{key} },
@@ -254,7 +254,7 @@ func TestInvalidConfigIsRejectedWithoutQuotingSecrets(t *testing.T) {
 		c := s.config
 		change(&c)
 		if _, err := New(c, s.log); !errs.Is(err, errs.Invalid) || strings.Contains(err.Error(), "SECRET") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want Invalid without the secret", name, err)
 		}
 	}
 }

@@ -8,7 +8,7 @@
 // The audit trails of all servers are in another folder, to which each backup adds the new records.
 //
 // Invariants:
-//   - A backup counts only after it has been read back from the store and its SHA-256 matches.
+//   - A backup is complete only after it has been read back from the store and its SHA-256 matches.
 //   - Old backups are deleted only after a new one has passed that check, and so have its files.
 //   - A file is deleted only when no remaining backup of the server needs it.
 //   - A server deletes only backups that carry its own cluster id and name, so servers and clusters can share a store.

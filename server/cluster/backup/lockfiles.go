@@ -20,9 +20,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The files of package locks are stored once, beside the archives, as objects named files/CLUSTER_SERVER_ID_CHECKSUM. An object is either
-// an encrypted part of a file, or the plain list of the IDs of the parts that one archive needs. The lists let a server delete parts
-// although it cannot decrypt its archives.
+// The files of package locks (the packages and downloads that a pool's generation is pinned to) are stored once, beside the archives,
+// as objects named files/CLUSTER_SERVER_ID_CHECKSUM. An object is either an encrypted part of a file, or the unencrypted list of the
+// IDs of the parts that one archive needs. The lists let a server delete unneeded parts although it cannot decrypt its archives.
 const (
 	filesDir = "files/"
 	// listPrefix and the checksum of an archive make the ID of its list.
@@ -78,12 +78,12 @@ func partsOf(files []lockedFile) (ids []string) {
 }
 
 // listObjects returns the objects of the source by their IDs.
-func (s *Scheduler) listObjects(ctx context.Context, source Source) (map[string]stored, error) {
+func (s *Scheduler) listObjects(ctx context.Context, source Source) (map[string]storedObject, error) {
 	names, err := s.store.list(ctx, filesDir+source.prefix())
-	objects := map[string]stored{}
+	objects := map[string]storedObject{}
 	for _, name := range names {
 		if match := idAndChecksum.FindStringSubmatch(name); match != nil {
-			objects[match[1]] = stored{name: name, checksum: match[2]}
+			objects[match[1]] = storedObject{name: name, checksum: match[2]}
 		}
 	}
 	return objects, err
@@ -96,7 +96,7 @@ func (s *Scheduler) putObject(ctx context.Context, source Source, id string, dat
 
 // putChecked stores data under a name with its checksum appended, and reads it back.
 func (s *Scheduler) putChecked(ctx context.Context, name string, data []byte) error {
-	object := stored{checksum: checksumOf(data)}
+	object := storedObject{checksum: checksumOf(data)}
 	object.name = name + "_" + object.checksum
 	if err := s.store.put(ctx, object.name, data); err != nil {
 		return err
@@ -150,7 +150,7 @@ func (s *Scheduler) saveLockFiles(ctx context.Context, source Source) error {
 	return unreadable
 }
 
-func (s *Scheduler) saveParts(ctx context.Context, source Source, file lockedFile, content io.ReaderAt, objects map[string]stored) error {
+func (s *Scheduler) saveParts(ctx context.Context, source Source, file lockedFile, content io.ReaderAt, objects map[string]storedObject) error {
 	for i, id := range file.Parts {
 		if _, saved := objects[id]; saved {
 			continue

@@ -64,7 +64,7 @@ func storedPartNames(t *testing.T, s *Scheduler) []string {
 func TestLockFilesAreStoredOnceAndPruned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		for _, step := range []struct {
 			content, want string
 			parts         int
@@ -81,20 +81,20 @@ func TestLockFilesAreStoredOnceAndPruned(t *testing.T) {
 func TestNewRecipientGetsTheLockFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		before, oldKey := hourly(dir)
-		after, newKey := hourly(dir)
+		before, oldKey := newHourlyScheduler(dir)
+		after, newKey := newHourlyScheduler(dir)
 		must(before.backUpIfDue(t.Context(), sourceWith(t, "content")))
 		time.Sleep(time.Hour)
 		must(after.backUpIfDue(t.Context(), sourceWith(t, "content")))
 		if a, b := restorable(dir, oldKey), restorable(dir, newKey); a != "content" || b != "content" {
-			t.Errorf("the old key gives %q, and the new one %q", a, b)
+			t.Errorf("the old key gives %q, and the new one %q, want the content from both", a, b)
 		}
 	})
 }
 
 func TestDamagedPartOfALargeFileIsReplaced(t *testing.T) {
 	dir, content := t.TempDir(), strings.Repeat("x", partSize)+"end"
-	s, key := hourly(dir)
+	s, key := newHourlyScheduler(dir)
 	locked := sourceWith(t, content)
 	must(s.backUpIfDue(t.Context(), locked))
 	if err := os.Truncate(filepath.Join(dir, storedPartNames(t, s)[1]), 10); err != nil || restorable(dir, key) != "missing" {
@@ -107,11 +107,11 @@ func TestDamagedPartOfALargeFileIsReplaced(t *testing.T) {
 }
 
 func TestLockFilesAreStoredOnceInS3(t *testing.T) {
-	s, _ := hourly(localS3(t))
+	s, _ := newHourlyScheduler(localS3(t))
 	for range 2 {
 		must(s.backUpIfDue(t.Context(), sourceWith(t, "content")))
 	}
 	if parts := storedPartNames(t, s); len(parts) != 1 {
-		t.Errorf("the bucket has %q", parts)
+		t.Errorf("the bucket has %q, want one part", parts)
 	}
 }

@@ -51,13 +51,14 @@ func unpackLockFiles(archive Archive, objectsDir string, w io.Writer) (missing i
 	return missing, out.Close()
 }
 
+// storedParts reads the encrypted parts into which a backup splits each file.
 type storedParts struct {
 	keys []age.Identity
 	// paths has the copies of each part by its ID. Servers that share a destination have one each, and any of them will do.
 	paths map[string][]string
 }
 
-// join writes the content of parts.
+// join decrypts the parts with the given IDs and writes them to w in order.
 func (p storedParts) join(w io.Writer, ids []string) error {
 	for _, id := range ids {
 		data, err := []byte(nil), fs.ErrNotExist

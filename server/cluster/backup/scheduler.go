@@ -98,7 +98,7 @@ func New(c Config, log *slog.Logger) (s *Scheduler, err error) {
 	return s, nil
 }
 
-// Status may be called while Run runs.
+// Status returns the result of the latest attempt. It may be called concurrently with Run.
 func (s *Scheduler) Status() Status { return *s.status.Load() }
 
 // Run writes backups until ctx ends. Failed attempts are logged, shown in Status and retried.
@@ -139,13 +139,13 @@ func (s *Scheduler) backUpIfDue(ctx context.Context, source Source) (last time.T
 		case errors.Is(err, errChecksum):
 			s.log.Warn("replacing a damaged backup", "err", err)
 			// It becomes the first to be deleted, so that it does not push out an intact one.
-			backups = append([]stored{newest}, backups[:len(backups)-1]...)
+			backups = append([]storedObject{newest}, backups[:len(backups)-1]...)
 		case time.Since(newest.taken) < s.config.Interval:
 			// It may be intact. Writing another one at every retry would flood the store.
 			return last, err
 		}
 	}
-	trails, unlisted := s.listTrails(ctx, source)
+	trails, listErr := s.listTrails(ctx, source)
 	if time.Since(last) >= s.config.Interval {
 		written, err := s.write(ctx, source, trails)
 		if err != nil {
@@ -153,8 +153,8 @@ func (s *Scheduler) backUpIfDue(ctx context.Context, source Source) (last time.T
 		}
 		backups, last = append(backups, written), written.taken
 	}
-	if failure := errors.Join(unlisted, s.saveTrails(ctx, source, trails)); failure != nil {
-		// The rest goes on, or a trail that cannot be read would let old backups fill the store.
+	if failure := errors.Join(listErr, s.saveTrails(ctx, source, trails)); failure != nil {
+		// Report the failure but continue, because otherwise an unreadable trail would let old backups fill the store.
 		defer func() { err = errors.Join(err, fmt.Errorf("cannot back up the audit trails: %w", failure)) }()
 	}
 	// The files come after the archive, so that no trouble with them keeps the state from being backed up.
@@ -175,15 +175,15 @@ func (s *Scheduler) backUpIfDue(ctx context.Context, source Source) (last time.T
 	return last, nil
 }
 
-// stored is a backup in the store, or an object beside it.
-type stored struct {
+// storedObject is a backup in the store, or an object beside it.
+type storedObject struct {
 	name, checksum string
 	taken          time.Time
 }
 
 // list returns the backups of the source, oldest first. It ignores those that a wrong clock dated in the future, because they
 // would suspend the schedule.
-func (s *Scheduler) list(ctx context.Context, source Source) (backups []stored, err error) {
+func (s *Scheduler) list(ctx context.Context, source Source) (backups []storedObject, err error) {
 	names, err := s.store.list(ctx, source.prefix())
 	slices.Sort(names)
 	for _, name := range names {
@@ -192,14 +192,14 @@ func (s *Scheduler) list(ctx context.Context, source Source) (backups []stored, 
 			continue
 		}
 		if taken, err := time.Parse(timeLayout, parts[1]); err == nil && !taken.After(time.Now()) {
-			backups = append(backups, stored{name: name, checksum: parts[2], taken: taken})
+			backups = append(backups, storedObject{name: name, checksum: parts[2], taken: taken})
 		}
 	}
 	return backups, err
 }
 
-func (s *Scheduler) write(ctx context.Context, source Source, trails trailCatalog) (stored, error) {
-	b := stored{taken: time.Now().UTC().Truncate(time.Second)}
+func (s *Scheduler) write(ctx context.Context, source Source, trails trailCatalog) (storedObject, error) {
+	b := storedObject{taken: time.Now().UTC().Truncate(time.Second)}
 	files, err := source.Files()
 	if err != nil {
 		return b, fmt.Errorf("cannot take a snapshot: %w", err)
@@ -245,10 +245,12 @@ func checksumOf(data []byte) string {
 }
 
 // verify reads a backup from the store and compares it with the checksum in its name.
-func (s *Scheduler) verify(ctx context.Context, b stored) error { return s.read(ctx, b, io.Discard) }
+func (s *Scheduler) verify(ctx context.Context, b storedObject) error {
+	return s.read(ctx, b, io.Discard)
+}
 
 // read is verify that also copies the content to w.
-func (s *Scheduler) read(ctx context.Context, b stored, w io.Writer) error {
+func (s *Scheduler) read(ctx context.Context, b storedObject, w io.Writer) error {
 	hash := sha256.New()
 	content, err := s.store.open(ctx, b.name)
 	if err == nil {

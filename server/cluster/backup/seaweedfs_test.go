@@ -23,12 +23,12 @@ func startSeaweedFS(t *testing.T) string {
 
 func TestSeaweedFS(t *testing.T) {
 	destination := startSeaweedFS(t)
-	s, _ := hourly(destination)
+	s, _ := newHourlyScheduler(destination)
 	t.Run("backup and retention", func(t *testing.T) { checkRetention(t, destination) })
 	t.Run("wrong secret", func(t *testing.T) {
 		t.Setenv("AWS_SECRET_ACCESS_KEY", "wrong")
 		if _, err := s.backUpIfDue(t.Context(), source); err == nil || !strings.Contains(err.Error(), "SignatureDoesNotMatch") {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want SignatureDoesNotMatch", err)
 		}
 	})
 	t.Run("more than one page", func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestSeaweedFS(t *testing.T) {
 			}
 		}
 		if names, err := s.store.list(t.Context(), "many_"); len(names) != pageSize+1 {
-			t.Errorf("%d names: %v", len(names), err)
+			t.Errorf("%d names: %v, want %d", len(names), err, pageSize+1)
 		}
 	})
 }

@@ -43,8 +43,8 @@ func (b bucket) configuration(ctx context.Context) (aws.Config, error) {
 	return config.LoadDefaultConfig(ctx, config.WithRegion(b.region), config.WithDefaultRegion("us-east-1"))
 }
 
-// configuredEndpoint returns the endpoint that the SDK's S3 client would take, or "". The environment goes before the profile, and in each
-// the setting for S3 before that for all services.
+// configuredEndpoint returns the endpoint that the SDK's S3 client would use, or "". The environment takes precedence over the profile,
+// and in each of them the setting for S3 takes precedence over the setting for all services.
 func configuredEndpoint(ctx context.Context, c aws.Config) string {
 	if ignore, _, _ := config.GetIgnoreConfiguredEndpoints(ctx, c.ConfigSources); ignore {
 		return ""

@@ -22,7 +22,8 @@ type store interface {
 	remove(ctx context.Context, name string) error
 }
 
-// parseDestination does no I/O, so that an unreachable store never keeps a server from starting.
+// parseDestination returns the store for a directory path or an s3:// URL. It does no I/O, so that an unreachable store never keeps a
+// server from starting.
 func parseDestination(destination string) (store, error) {
 	if filepath.IsAbs(destination) {
 		return directory(destination), nil

@@ -45,7 +45,7 @@ type trailFile struct{ server, day, id string }
 
 // piece is a stored range of a trail's file.
 type piece struct {
-	stored
+	storedObject
 	// recipients is a checksum of the keys that it is encrypted for.
 	recipients string
 	start, end int64
@@ -56,7 +56,7 @@ func parsePieces(names []string) map[trailFile][]piece {
 	files := map[trailFile][]piece{}
 	for _, name := range names {
 		var cluster, writer string
-		f, p, words := trailFile{}, piece{stored: stored{name: name}}, strings.ReplaceAll(path.Base(name), "_", " ")
+		f, p, words := trailFile{}, piece{storedObject: storedObject{name: name}}, strings.ReplaceAll(path.Base(name), "_", " ")
 		_, err := fmt.Sscan(words, &cluster, &writer, &f.server, &f.day, &f.id, &p.recipients, &p.start, &p.end, &p.checksum)
 		if err == nil && len(p.checksum) == 2*checksumBytes && p.start >= 0 {
 			files[f] = append(files[f], p)
@@ -68,7 +68,8 @@ func parsePieces(names []string) map[trailFile][]piece {
 	return files
 }
 
-// listTrails asks every server for its files. One that is down or runs an earlier release is no error: a later backup catches up.
+// listTrails asks every server for its audit files. It is not an error if a server is down or runs an earlier release, because a later
+// backup catches up.
 func (s *Scheduler) listTrails(ctx context.Context, source Source) (catalog trailCatalog, failed error) {
 	if source.Trails == nil {
 		return nil, nil
@@ -105,6 +106,7 @@ func (s *Scheduler) saveTrails(ctx context.Context, source Source, catalog trail
 		if len(files) == 0 {
 			continue
 		}
+		// Spot-check the stored pieces of one random day.
 		checked := trailFileOf(server, files[rand.IntN(len(files))])
 		saved[checked], err = s.withoutDamaged(ctx, saved[checked])
 		for _, file := range files {
@@ -129,7 +131,7 @@ func trailFileOf(server string, file *memberv1.AuditFile) trailFile {
 // withoutDamaged reads pieces back, and deletes the damaged ones so that they are stored again.
 func (s *Scheduler) withoutDamaged(ctx context.Context, pieces []piece) (intact []piece, err error) {
 	for _, p := range pieces {
-		if err = s.verify(ctx, p.stored); errors.Is(err, errChecksum) {
+		if err = s.verify(ctx, p.storedObject); errors.Is(err, errChecksum) {
 			s.log.Warn("replacing a damaged file of the backups", "err", err)
 			err = s.store.remove(ctx, p.name)
 		} else {
@@ -142,7 +144,7 @@ func (s *Scheduler) withoutDamaged(ctx context.Context, pieces []piece) (intact 
 	return intact, nil
 }
 
-// saveTrailFile stores a file from the first byte that the present recipients cannot read in its saved pieces.
+// saveTrailFile uploads the rest of a day's file, starting at the first byte that is not yet saved for the current recipients' keys.
 func (s *Scheduler) saveTrailFile(ctx context.Context, source Source, server string, file *memberv1.AuditFile, saved []piece) error {
 	recipients := checksumOf(fmt.Append(nil, slices.Sorted(slices.Values(s.config.Recipients))))
 	var start int64

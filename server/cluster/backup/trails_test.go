@@ -70,12 +70,13 @@ func expectTrails(t *testing.T, dir, key, want string) {
 func TestTrailsOutliveTheirServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, successor := t.TempDir(), new(oneTrail)
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		new(oneTrail).recordAndBackUp(t, s, 0)
 		successor.recordAndBackUp(t, s, time.Hour)
 		for range 3 {
 			successor.recordAndBackUp(t, s, 24*time.Hour)
 		}
+		// The lost server's chain is s2, and its successor's is s2.2. A day later, the first day has expired.
 		expectTrails(t, dir, key, "s2=1 s2.2=4 gaps=0")
 		successor.recordAndBackUp(t, s, 24*time.Hour)
 		expectTrails(t, dir, key, "s2=4 gaps=0")
@@ -85,7 +86,7 @@ func TestTrailsOutliveTheirServers(t *testing.T) {
 func TestTrailCatchesUpAndIsSentOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, trail := t.TempDir(), new(oneTrail)
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		trail.recordAndBackUp(t, s, 0)
 		trail.err = errs.New(errs.Unavailable, "it is down")
 		trail.recordAndBackUp(t, s, time.Hour)
@@ -102,7 +103,7 @@ func TestTrailCatchesUpAndIsSentOnce(t *testing.T) {
 func TestTrailIsStoredAgainAfterDamageOrForANewKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, trail := t.TempDir(), new(oneTrail)
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		trail.recordAndBackUp(t, s, 0)
 		if err := os.Truncate(must(filepath.Glob(filepath.Join(dir, trailsDir, "*")))[0], 10); err != nil {
 			t.Fatal(err)
@@ -110,7 +111,7 @@ func TestTrailIsStoredAgainAfterDamageOrForANewKey(t *testing.T) {
 		expectTrails(t, dir, key, "gaps=1")
 		trail.recordAndBackUp(t, s, time.Hour)
 		expectTrails(t, dir, key, "s2=2 gaps=0")
-		s, key = hourly(dir)
+		s, key = newHourlyScheduler(dir)
 		trail.recordAndBackUp(t, s, time.Hour)
 		expectTrails(t, dir, key, "s2=3 gaps=0")
 	})

@@ -30,7 +30,8 @@ type UnpackedTrail struct {
 	Err error
 }
 
-// savedTrails reads the pieces beside a backup. It holds one day of one server in memory at a time.
+// savedTrails reads the audit trails that are stored beside a backup. Each server has one file per day, which is stored as encrypted
+// byte ranges (pieces). Only one day of one server is in memory at a time.
 type savedTrails struct {
 	dir    string
 	parts  storedParts

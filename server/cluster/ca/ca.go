@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// The slots of an authority.
+// The states of a certificate authority. A prepared authority is trusted but does not sign, and a retired one is not trusted.
 const (
 	Prepared = "prepared"
 	Active   = "active"
@@ -54,7 +54,8 @@ type Config struct {
 	Now func() time.Time
 }
 
-// CA signs certificates and makes tokens. Its methods may be called concurrently.
+// CA signs certificates and derives tokens. Its private keys are rows of the replicated state, encrypted ("sealed") with the cluster's
+// data key. Its methods may be called concurrently.
 type CA struct {
 	config Config
 
@@ -188,7 +189,8 @@ func (a *CA) active(records Records, kind pki.Kind) (*raftlogv1.Authority, *x509
 		if err != nil {
 			return nil, nil, err
 		}
-		if row == nil || c.NotBefore.After(cert.NotBefore) != (kind == pki.Server) {
+		wantOldest := kind == pki.Server
+		if row == nil || c.NotBefore.After(cert.NotBefore) != wantOldest {
 			row, cert = r, c
 		}
 	}

@@ -21,8 +21,8 @@ import (
 
 var now = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-// records is a state that keeps what commands put.
-type records struct {
+// fakeRecords is a minimal state, which apply updates from commands.
+type fakeRecords struct {
 	cluster     *provisionrv1.Cluster
 	sealed      *raftlogv1.SealedKey
 	authorities map[string]*raftlogv1.Authority
@@ -31,9 +31,9 @@ type records struct {
 	zoneKeys    map[string]*provisionrv1.ZoneKey
 }
 
-func (r *records) Cluster() *provisionrv1.Cluster  { return r.cluster }
-func (r *records) SealedKey() *raftlogv1.SealedKey { return r.sealed }
-func (r *records) Authorities() iter.Seq[*raftlogv1.Authority] {
+func (r *fakeRecords) Cluster() *provisionrv1.Cluster  { return r.cluster }
+func (r *fakeRecords) SealedKey() *raftlogv1.SealedKey { return r.sealed }
+func (r *fakeRecords) Authorities() iter.Seq[*raftlogv1.Authority] {
 	return func(yield func(*raftlogv1.Authority) bool) {
 		for _, id := range slices.Sorted(maps.Keys(r.authorities)) {
 			if !yield(r.authorities[id]) {
@@ -42,13 +42,13 @@ func (r *records) Authorities() iter.Seq[*raftlogv1.Authority] {
 		}
 	}
 }
-func (r *records) Members() iter.Seq[*provisionrv1.Member]   { return maps.Values(r.members) }
-func (r *records) Secrets() iter.Seq[*provisionrv1.Secret]   { return maps.Values(r.secrets) }
-func (r *records) ZoneKeys() iter.Seq[*provisionrv1.ZoneKey] { return maps.Values(r.zoneKeys) }
+func (r *fakeRecords) Members() iter.Seq[*provisionrv1.Member]   { return maps.Values(r.members) }
+func (r *fakeRecords) Secrets() iter.Seq[*provisionrv1.Secret]   { return maps.Values(r.secrets) }
+func (r *fakeRecords) ZoneKeys() iter.Seq[*provisionrv1.ZoneKey] { return maps.Values(r.zoneKeys) }
 
-func (r *records) JoinToken(string) *raftlogv1.JoinToken { return nil }
+func (r *fakeRecords) JoinToken(string) *raftlogv1.JoinToken { return nil }
 
-func (r *records) apply(t *testing.T, commands ...*raftlogv1.Command) {
+func (r *fakeRecords) apply(t *testing.T, commands ...*raftlogv1.Command) {
 	t.Helper()
 	for _, c := range commands {
 		switch c := proto.CloneOf(c).Kind.(type) {
@@ -75,8 +75,9 @@ func (r *records) apply(t *testing.T, commands ...*raftlogv1.Command) {
 	}
 }
 
+// cluster has one CA for each member, over a shared state and a fake clock.
 type cluster struct {
-	*records
+	*fakeRecords
 	keys map[string]*seal.MemberKey
 	cas  map[string]*CA
 	now  time.Time
@@ -85,8 +86,9 @@ type cluster struct {
 func newCluster(t *testing.T) (*cluster, *Material) {
 	t.Helper()
 	c := &cluster{
-		records: &records{authorities: map[string]*raftlogv1.Authority{}, members: map[string]*provisionrv1.Member{}, secrets: map[string]*provisionrv1.Secret{}, zoneKeys: map[string]*provisionrv1.ZoneKey{}},
-		keys:    map[string]*seal.MemberKey{}, cas: map[string]*CA{}, now: now,
+		fakeRecords: &fakeRecords{authorities: map[string]*raftlogv1.Authority{}, members: map[string]*provisionrv1.Member{},
+			secrets: map[string]*provisionrv1.Secret{}, zoneKeys: map[string]*provisionrv1.ZoneKey{}},
+		keys: map[string]*seal.MemberKey{}, cas: map[string]*CA{}, now: now,
 	}
 	member := c.member(t, "a")
 	key, err := pki.NewKey()
@@ -111,7 +113,7 @@ func (c *cluster) member(t *testing.T, name string) *provisionrv1.Member {
 	}
 	c.keys[name] = key
 	c.cas[name], err = New(Config{
-		State: func() Records { return c.records }, Member: name, Key: key, Now: func() time.Time { return c.now },
+		State: func() Records { return c.fakeRecords }, Member: name, Key: key, Now: func() time.Time { return c.now },
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -209,17 +211,17 @@ func TestTokens(t *testing.T) {
 		"join as beacon token": a.CheckBeaconToken("m-1", 1, token),
 	} {
 		if !errs.Is(err, errs.Unauthenticated) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want Unauthenticated", name, err)
 		}
 	}
 	foreign, _ := newCluster(t)
 	if err := foreign.cas["a"].CheckMachineToken("m-1", 1, token); !errs.Is(err, errs.Unauthenticated) {
-		t.Errorf("foreign token: %v", err)
+		t.Errorf("foreign token: %v, want Unauthenticated", err)
 	}
 }
 
-// TestRotation: the new authority certifies agents and users at once, and servers only when the one before is retired, so that who
-// knows that one alone finds its way back until then.
+// After a rotation, the new authority signs for agents and users immediately. It signs for servers only once the old authority is
+// retired, so that a client that trusts only the old one can connect until then.
 func TestRotation(t *testing.T) {
 	c, _ := newCluster(t)
 	ca := c.cas["a"]
@@ -241,7 +243,7 @@ func TestRotation(t *testing.T) {
 		return commands
 	}
 	if commands := due(); len(commands) > 0 {
-		t.Errorf("due at the beginning: %v", commands)
+		t.Errorf("due at the beginning: %v, want nothing", commands)
 	}
 
 	until := now.Add(30 * 24 * time.Hour)
@@ -258,14 +260,14 @@ func TestRotation(t *testing.T) {
 	c.now = until
 	c.apply(t, due()...)
 	if roots := ca.Roots(); len(roots) != 1 || roots[0].Equal(first) || server().CheckSignatureFrom(roots[0]) != nil {
-		t.Errorf("%d roots after the first authority's time", len(roots))
+		t.Errorf("%d roots after the first authority's time, want only the new one", len(roots))
 	}
 
-	// Nobody needs to think of the end of an authority.
+	// An authority that is about to expire is rotated automatically.
 	c.now = now.Add(pki.AuthorityTTL - 300*24*time.Hour)
 	c.apply(t, due()...)
 	if len(ca.Roots()) != 2 || len(due()) > 0 {
-		t.Errorf("%d roots within a year of the authority's end", len(ca.Roots()))
+		t.Errorf("%d roots within a year of the authority's end, want 2", len(ca.Roots()))
 	}
 }
 
@@ -303,7 +305,7 @@ func TestEvict(t *testing.T) {
 		if _, err := c.cas["b"].MachineToken("m-1", 1); err == nil {
 			t.Errorf("after %d commands and again: the evicted member still opens secrets", done)
 		}
-		ring, _, err := c.cas["a"].open(c.records)
+		ring, _, err := c.cas["a"].open(c.fakeRecords)
 		if err != nil || !ring.Settled() {
 			t.Errorf("after %d commands and again: the rotation is not complete: %v", done, err)
 		}
@@ -311,16 +313,16 @@ func TestEvict(t *testing.T) {
 }
 
 func TestBeforeInit(t *testing.T) {
-	c := &cluster{records: &records{}, keys: map[string]*seal.MemberKey{}, cas: map[string]*CA{}, now: now}
+	c := &cluster{fakeRecords: &fakeRecords{}, keys: map[string]*seal.MemberKey{}, cas: map[string]*CA{}, now: now}
 	c.member(t, "a")
 	if _, err := c.cas["a"].MachineToken("m-1", 1); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("MachineToken: %v", err)
+		t.Errorf("MachineToken: %v, want Unavailable", err)
 	}
 	if _, err := c.cas["a"].IssueServer("a", nil, nil); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("IssueServer: %v", err)
+		t.Errorf("IssueServer: %v, want Unavailable", err)
 	}
 	if roots := c.cas["a"].Roots(); roots != nil {
-		t.Errorf("roots: %v", roots)
+		t.Errorf("roots: %v, want none", roots)
 	}
 }
 

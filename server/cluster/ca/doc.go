@@ -1,10 +1,10 @@
 // Package ca is the cluster's certificate authority and the source of its one-time tokens.
 //
 // The authority has no files: its signing keys are rows of the state, sealed with the cluster's data key (see package
-// seal), so that every member can sign and none needs to be special. A row is in one of three slots:
+// seal), so that every member can sign and none needs to be special. A row is in one of three states:
 //
 //	prepared  trusted, signs nothing
-//	active    trusted; of TLS the newest signs for agents and users, the oldest for servers
+//	active    trusted; among TLS authorities the newest signs for agents and users, the oldest for servers
 //	retired   not trusted any more
 //
 // A rotation ([CA.Rotate]) adds an active authority and sets the time at which the leader retires the earlier ones ([CA.Due]). Until

@@ -13,7 +13,7 @@ func FuzzParseSSHKey(f *testing.F) {
 		}
 		again, err := parseSSHKey(keyLine(key))
 		if err != nil || string(again.Marshal()) != string(key.Marshal()) {
-			t.Fatalf("%q does not survive: %v", line, err)
+			t.Fatalf("%q changes when it is formatted and parsed again: %v", line, err)
 		}
 	})
 }

@@ -93,8 +93,9 @@ func (r *Renewer) renewIfDue() (time.Duration, error) {
 	}
 	roots := a.RootsPEM()
 	hosts := r.config.Hosts()
-	due := !now.Before(pki.RenewAt(cert.Leaf)) || now.Before(cert.Leaf.NotBefore) || cert.Leaf.CheckSignatureFrom(signer) != nil ||
-		slices.ContainsFunc(hosts, func(host string) bool { return cert.Leaf.VerifyHostname(host) != nil })
+	dueByDate := !now.Before(pki.RenewAt(cert.Leaf)) || now.Before(cert.Leaf.NotBefore)
+	lacksHost := func(host string) bool { return cert.Leaf.VerifyHostname(host) != nil }
+	due := dueByDate || cert.Leaf.CheckSignatureFrom(signer) != nil || slices.ContainsFunc(hosts, lacksHost)
 	var chain []byte
 	switch {
 	case due:

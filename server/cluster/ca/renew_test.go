@@ -12,18 +12,19 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// A server's certificate is renewed at half of its lifetime, and when the authority that signed it is retired.
 func TestRenewer(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newCluster(t)
 		a := c.cas["a"]
 		a.config.Now = time.Now
-		// The authority of newCluster is from another time than the bubble's.
+		// Replace the authority from newCluster with one that is valid on synctest's clock.
 		authority, err := pki.NewAuthority(c.cluster.Id, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
-		ring, _, err := a.open(c.records)
+		ring, _, err := a.open(c.fakeRecords)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +85,7 @@ func TestRenewer(t *testing.T) {
 		}
 		step(must[[]*raftlogv1.Command](t)(a.Rotate(time.Now())))
 		if len(store.Roots()) != 2 || !leaf().Equal(second) {
-			t.Errorf("%d roots after a rotation", len(store.Roots()))
+			t.Errorf("%d roots after a rotation, want 2 and the same certificate", len(store.Roots()))
 		}
 		retire, _, _, err := a.Due()
 		if err != nil {

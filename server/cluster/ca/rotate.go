@@ -40,8 +40,8 @@ func (a *CA) Rotate(until time.Time) ([]*raftlogv1.Command, error) {
 	return append([]*raftlogv1.Command{putAuthority(row)}, scheduleRetirement(records, "", until)...), nil
 }
 
-// successorDate returns the date of a new authority. Authorities are ordered by their dates, in whole seconds. If the new one passed for
-// the oldest, servers would use it before any client trusts it.
+// successorDate returns the issue date for a new authority, which is at least a second after that of newest. Authorities are ordered by
+// these dates in whole seconds, and if the new one appeared to be the oldest, servers would use it before any client trusts it.
 func (a *CA) successorDate(newest *x509.Certificate) time.Time {
 	now, earliest := a.config.Now(), pki.Issued(newest).Add(time.Second)
 	if now.Before(earliest) {
@@ -53,7 +53,8 @@ func (a *CA) successorDate(newest *x509.Certificate) time.Time {
 // scheduleRetirement returns the commands that set when the active authorities of a purpose stop being trusted, at the latest.
 func scheduleRetirement(records Records, purpose string, until time.Time) (commands []*raftlogv1.Command) {
 	for row := range records.Authorities() {
-		if row.GetPurpose() == purpose && row.GetState() == Active && (row.GetUntil() == nil || row.GetUntil().AsTime().After(until)) {
+		endsLater := row.GetUntil() == nil || row.GetUntil().AsTime().After(until)
+		if row.GetPurpose() == purpose && row.GetState() == Active && endsLater {
 			row = proto.CloneOf(row)
 			row.Until = timestamppb.New(until)
 			commands = append(commands, putAuthority(row))
@@ -82,7 +83,8 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 		switch {
 		case row.GetState() == Retired, row.GetPurpose() == state.PurposeServices:
 		case row.GetUntil() == nil:
-			// A rotation was interrupted, or is under way. Its own date is earlier, and wins.
+			// An old authority without an end date means that a rotation was interrupted, so retire it at its expiry. If the rotation
+			// is only still in progress, its earlier date will replace this one.
 			if cert, err := a.parse(row); err == nil && row.GetPurpose() == "" && row != current {
 				row = proto.CloneOf(row)
 				row.Until = timestamppb.New(cert.NotAfter)
@@ -91,7 +93,7 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 		case end.After(now):
 			next = times.Earliest(next, end)
 		default:
-			commands = append(commands, move(row, Retired))
+			commands = append(commands, setAuthorityState(row, Retired))
 		}
 	}
 	return commands, len(commands) > 0, next, nil
@@ -115,7 +117,7 @@ func (a *CA) Authorities() []*provisionrv1.AuthorityStatus {
 		}
 		all = append(all, status)
 	}
-	// Clients trust every Certificate for Provisionr's own servers, so these must never be given there.
+	// The services' authorities use a separate field, because clients trust everything in Certificate to identify Provisionr's servers.
 	for i, one := range state.ServiceAuthorities(records.Authorities()) {
 		all = append(all, &provisionrv1.AuthorityStatus{
 			Id: one.GetId(), Purpose: one.GetPurpose(), Until: one.GetUntil(), Signs: i == 0,
@@ -176,11 +178,11 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 		delete(holders, member)
 	}
 	version := records.SealedKey().GetVersion()
-	both, err := wrapFor(records, holders, ring, tokenKey, version+1)
+	withBothKeys, err := wrapFor(records, holders, ring, tokenKey, version+1)
 	if err != nil {
 		return nil, err
 	}
-	secrets, err := reseal(records, old, ring)
+	secrets, err := resealSecrets(records, old, ring)
 	if err != nil {
 		return nil, err
 	}
@@ -188,17 +190,17 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	commands := sealedKeys(both, secrets, zoneKeys)
+	commands := sealedKeyCommands(withBothKeys, secrets, zoneKeys)
 	version += uint64(len(commands))
 	authorities, err := resealAuthorities(records, old, ring)
 	if err != nil {
 		return nil, err
 	}
-	newest, err := wrapFor(records, holders, ring.Newest(), tokenKey, version+1)
+	withNewKeyOnly, err := wrapFor(records, holders, ring.Newest(), tokenKey, version+1)
 	if err != nil {
 		return nil, err
 	}
-	return append(append(commands, authorities...), putSealedKey(newest)), nil
+	return append(append(commands, authorities...), putSealedKey(withNewKeyOnly)), nil
 }
 
 func resealAuthorities(records Records, old, ring *seal.Ring) (commands []*raftlogv1.Command, _ error) {
@@ -212,16 +214,17 @@ func resealAuthorities(records Records, old, ring *seal.Ring) (commands []*raftl
 		if err != nil {
 			return nil, err
 		}
-		again := proto.CloneOf(row)
-		if again.SealedKey, err = ring.Seal(purpose, der); err != nil {
+		resealed := proto.CloneOf(row)
+		if resealed.SealedKey, err = ring.Seal(purpose, der); err != nil {
 			return nil, err
 		}
-		commands = append(commands, putAuthority(again))
+		commands = append(commands, putAuthority(resealed))
 	}
 	return commands, nil
 }
 
-// wrapFor wraps the ring for those holders that are members. The others keep what they have.
+// wrapFor returns a SealedKey row in which the key ring is encrypted for each holder that is a member. Other holders keep their old
+// entries.
 func wrapFor(records Records, holders map[string][]byte, ring *seal.Ring, tokenKey []byte, version uint64) (*raftlogv1.SealedKey, error) {
 	sealed, err := ring.Seal(purposeTokens, tokenKey)
 	if err != nil {
@@ -230,7 +233,7 @@ func wrapFor(records Records, holders map[string][]byte, ring *seal.Ring, tokenK
 	row := &raftlogv1.SealedKey{Version: version, Wrapped: maps.Clone(holders), SealedTokenKey: sealed, Newest: ring.Version(), Oldest: ring.Oldest()}
 	for m := range records.Members() {
 		name := m.GetMetadata().GetName()
-		if _, holds := holders[name]; !holds {
+		if _, isHolder := holders[name]; !isHolder {
 			continue
 		}
 		if row.Wrapped[name], err = ring.Wrap(m.GetSealingKey(), records.Cluster().GetId()); err != nil {

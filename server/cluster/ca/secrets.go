@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// purposeSecret binds a value to its name and revision, so that an older value cannot be substituted for a newer one.
+// purposeSecret returns the associated data with which a secret is encrypted. It binds the value to its name and revision, so that an
+// older value cannot be substituted for a newer one.
 func purposeSecret(name string, revision uint64) string {
 	return "secret " + name + " " + strconv.FormatUint(revision, 10)
 }
@@ -49,8 +50,8 @@ func (a *CA) decrypt(records Records, purpose string, ciphertext []byte) ([]byte
 // resealBytes bounds the ciphertexts of one command, in bytes: a log entry holds 1 MiB.
 const resealBytes = 512 << 10
 
-// reseal re-encrypts all values of all secrets and returns them in parts that fit into a command each.
-func reseal(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Secret, error) {
+// resealSecrets re-encrypts all values of all secrets and returns them in parts that fit into a command each.
+func resealSecrets(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Secret, error) {
 	var values []*provisionrv1.Secret
 	for s := range records.Secrets() {
 		values = append(append(values, s), s.GetEarlier()...)
@@ -63,24 +64,24 @@ func reseal(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Secret, er
 		if err != nil {
 			return nil, err
 		}
-		again := &provisionrv1.Secret{
+		resealed := &provisionrv1.Secret{
 			Metadata: &provisionrv1.Metadata{Name: s.GetMetadata().GetName()}, Revision: s.GetRevision(), KeyVersion: ring.Version(),
 		}
-		if again.Ciphertext, err = ring.Seal(purpose, value); err != nil {
+		if resealed.Ciphertext, err = ring.Seal(purpose, value); err != nil {
 			return nil, err
 		}
-		if size+len(again.Ciphertext) > resealBytes {
+		if size+len(resealed.Ciphertext) > resealBytes {
 			parts, size = append(parts, nil), 0
 		}
 		last := len(parts) - 1
-		parts[last] = append(parts[last], again)
-		size += len(again.Ciphertext)
+		parts[last] = append(parts[last], resealed)
+		size += len(resealed.Ciphertext)
 	}
 	return parts, nil
 }
 
-// sealedKeys returns the commands that store a ring of the old and new keys, together with the resealed secrets and zone keys.
-func sealedKeys(row *raftlogv1.SealedKey, secrets [][]*provisionrv1.Secret, zoneKeys [][]*provisionrv1.ZoneKey) []*raftlogv1.Command {
+// sealedKeyCommands returns the commands that store a ring of the old and new keys, together with the resealed secrets and zone keys.
+func sealedKeyCommands(row *raftlogv1.SealedKey, secrets [][]*provisionrv1.Secret, zoneKeys [][]*provisionrv1.ZoneKey) []*raftlogv1.Command {
 	var commands []*raftlogv1.Command
 	add := func() *raftlogv1.PutSealedKey {
 		each := proto.CloneOf(row)

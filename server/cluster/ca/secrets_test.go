@@ -23,12 +23,12 @@ func (c *cluster) putSecret(t *testing.T, name string, value []byte) *provisionr
 	return c.secrets[name]
 }
 
-func TestSecretIsBoundToItsPlace(t *testing.T) {
+func TestSecretIsBoundToItsNameAndRevision(t *testing.T) {
 	c, _ := newCluster(t)
 	one := c.putSecret(t, "db", []byte("hunter2"))
 	two := c.putSecret(t, "db", []byte("hunter3"))
 	if got := must[[]byte](t)(c.cas["a"].OpenSecret(two)); string(got) != "hunter3" || bytes.Contains(two.Ciphertext, []byte("hunter")) {
-		t.Errorf("opened %q", got)
+		t.Errorf("opened %q, want hunter3 from a ciphertext that hides it", got)
 	}
 	for name, s := range map[string]*provisionrv1.Secret{
 		"an older value in the place of a newer": {Metadata: two.Metadata, Revision: 2, Ciphertext: one.Ciphertext},
@@ -36,16 +36,16 @@ func TestSecretIsBoundToItsPlace(t *testing.T) {
 		"no secret":                              nil,
 	} {
 		if got, err := c.cas["a"].OpenSecret(s); err == nil {
-			t.Errorf("%s: opened %q", name, got)
+			t.Errorf("%s: opened %q, want an error", name, got)
 		}
 	}
 	if got := must[[]byte](t)(c.cas["a"].OpenSecret(c.putSecret(t, "empty", nil))); len(got) != 0 {
-		t.Errorf("opened %q", got)
+		t.Errorf("opened %q, want an empty value", got)
 	}
 }
 
-// A member is removed: whatever was committed of the rotation before it was cut off, every value stays readable for the others,
-// and in the end none is for it.
+// Evicting a member re-encrypts all secrets with a new data key. Wherever the eviction is interrupted, the remaining member can read
+// every secret. Once it is completed, the evicted member's keys decrypt none.
 func TestEvictSealsSecretsAnew(t *testing.T) {
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, 60<<10) }
 	count := 1
@@ -55,7 +55,7 @@ func TestEvictSealsSecretsAnew(t *testing.T) {
 		for i := range 20 {
 			c.putSecret(t, fmt.Sprintf("s%d", i), value(i))
 		}
-		seen, _, err := c.cas["b"].open(c.records)
+		evictedRing, _, err := c.cas["b"].open(c.fakeRecords)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,8 +77,8 @@ func TestEvictSealsSecretsAnew(t *testing.T) {
 			if s.KeyVersion != c.sealed.Newest || c.sealed.Oldest != c.sealed.Newest {
 				t.Fatalf("secret %d is of key %d, the ring has %d to %d", i, s.KeyVersion, c.sealed.Oldest, c.sealed.Newest)
 			}
-			if _, err := seen.Open(purposeSecret(s.Metadata.Name, s.Revision), s.Ciphertext); !errs.Is(err, errs.Internal) {
-				t.Fatalf("the keys that the removed member had open secret %d: %v", i, err)
+			if _, err := evictedRing.Open(purposeSecret(s.Metadata.Name, s.Revision), s.Ciphertext); !errs.Is(err, errs.Internal) {
+				t.Fatalf("the keys that the removed member had open secret %d: %v, want Internal", i, err)
 			}
 		}
 	}

@@ -36,7 +36,7 @@ func (a *CA) NewServices() (*raftlogv1.Command, error) {
 	return a.newServices(a.config.State(), Active, a.config.Now())
 }
 
-func (a *CA) newServices(records Records, slot string, created time.Time) (*raftlogv1.Command, error) {
+func (a *CA) newServices(records Records, authorityState string, created time.Time) (*raftlogv1.Command, error) {
 	ring, _, err := a.open(records)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (a *CA) newServices(records Records, slot string, created time.Time) (*raft
 	if err != nil {
 		return nil, err
 	}
-	row, err := sealAuthority(ring, authority, slot)
+	row, err := sealAuthority(ring, authority, authorityState)
 	if err != nil {
 		return nil, err
 	}
@@ -53,9 +53,10 @@ func (a *CA) newServices(records Records, slot string, created time.Time) (*raft
 	return putAuthority(row), nil
 }
 
-// RotateServices returns the commands that prepare a new authority for services. Machines check each other's certificates, so the
-// rotation has three steps: the new authority is trusted at once, it signs from halfway to until, and at until the earlier ones are
-// retired. [CA.DueServices] takes the last two. An authority that is still prepared is dropped, since it may be compromised too.
+// RotateServices returns the commands that prepare a new authority for services. Machines verify each other's certificates, so the
+// rotation has three steps. If until is 10 hours away, the new authority is trusted immediately, it starts signing after 5 hours, and
+// the earlier authorities are retired after 10. [CA.DueServices] performs the last two steps. An authority that is still prepared from
+// an earlier rotation is retired, since it may be compromised too.
 func (a *CA) RotateServices(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	all := state.ServiceAuthorities(records.Authorities())
@@ -70,7 +71,7 @@ func (a *CA) RotateServices(until time.Time) ([]*raftlogv1.Command, error) {
 	commands := []*raftlogv1.Command{next}
 	for _, one := range all {
 		if one.GetState() == Prepared {
-			commands = append(commands, move(one.Authority, Retired))
+			commands = append(commands, setAuthorityState(one.Authority, Retired))
 		}
 	}
 	return append(commands, scheduleRetirement(records, state.PurposeServices, until)...), nil
@@ -97,9 +98,9 @@ func (a *CA) DueServices() (commands []*raftlogv1.Command, next time.Time, err e
 	for _, one := range all[1:] {
 		switch {
 		case one.GetState() == Active && one.GetUntil() != nil && due(one.GetUntil().AsTime()):
-			commands = append(commands, move(one.Authority, Retired))
+			commands = append(commands, setAuthorityState(one.Authority, Retired))
 		case one.GetState() == Prepared && signer.GetUntil() != nil && due(halfway(one.Root, signer.GetUntil().AsTime())):
-			commands = append(commands, move(one.Authority, Active))
+			commands = append(commands, setAuthorityState(one.Authority, Active))
 		}
 	}
 	return commands, next, nil
@@ -110,9 +111,9 @@ func halfway(root *x509.Certificate, until time.Time) time.Time {
 	return until.Add(-until.Sub(pki.Issued(root)) / 2)
 }
 
-// move returns the command that puts an authority into another slot.
-func move(row *raftlogv1.Authority, slot string) *raftlogv1.Command {
+// setAuthorityState returns the command that makes an authority Prepared, Active or Retired.
+func setAuthorityState(row *raftlogv1.Authority, to string) *raftlogv1.Command {
 	row = proto.CloneOf(row)
-	row.State = slot
+	row.State = to
 	return putAuthority(row)
 }

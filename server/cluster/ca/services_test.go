@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// withServices returns a cluster that has the separate authority for users' services, and the CA of its first member.
 func withServices(t *testing.T) (*cluster, *CA) {
 	c, _ := newCluster(t)
 	command, err := c.cas["a"].NewServices()
@@ -39,7 +40,7 @@ func issueService(t *testing.T, a *CA) *x509.Certificate {
 func TestServicesAuthorityIsNotProvisionrs(t *testing.T) {
 	_, a := withServices(t)
 	if roots := a.Roots(); len(roots) != 1 || issueService(t, a).CheckSignatureFrom(roots[0]) == nil || len(a.SSHAuthorities()) > 0 {
-		t.Error("the authority for services passes for another")
+		t.Error("the authority for services is also trusted for Provisionr's TLS or for SSH")
 	}
 	for _, status := range a.Authorities() {
 		if services := status.Purpose == "services"; services != (status.Certificate == "") || services != (status.ServicesCertificate != "") {

@@ -71,7 +71,7 @@ func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	var superseded []*raftlogv1.Command
 	for row := range records.Authorities() {
 		if row.GetPurpose() == purposeSSH && row.GetState() == Prepared {
-			superseded = append(superseded, move(row, Retired))
+			superseded = append(superseded, setAuthorityState(row, Retired))
 		}
 	}
 	if len(superseded) > 0 && len(retire) == 0 {

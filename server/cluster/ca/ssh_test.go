@@ -23,7 +23,7 @@ func sshCluster(t *testing.T) *cluster {
 	t.Helper()
 	c, _ := newCluster(t)
 	if _, err := c.cas["a"].SignUser(userKey(t), "alice", []string{"alice"}, time.Hour); !errs.Is(err, errs.Unavailable) {
-		t.Fatalf("signed without an authority: %v", err)
+		t.Fatalf("signed without an authority: %v, want Unavailable", err)
 	}
 	roots := len(c.cas["a"].Roots())
 	c.apply(t, must[*raftlogv1.Command](t)(c.cas["a"].EnsureSSHAuthority()))
@@ -33,7 +33,7 @@ func sshCluster(t *testing.T) *cluster {
 	if got := len(c.cas["a"].Roots()); got != roots {
 		t.Fatalf("%d roots with the authority for ssh, %d without", got, roots)
 	}
-	c.certificate(t, "a") // TLS does not take the authority for its own
+	c.certificate(t, "a") // Issuing a TLS certificate must still work.
 	return c
 }
 
@@ -110,7 +110,7 @@ func TestSignUser(t *testing.T) {
 	} {
 		err := c.checker(t, tt.at).CheckCert(tt.principal, cert)
 		if (err == nil) != tt.good {
-			t.Errorf("as %s at %s: %v", tt.principal, tt.at.Sub(now), err)
+			t.Errorf("as %s at %s: %v, want valid = %t", tt.principal, tt.at.Sub(now), err, tt.good)
 		}
 	}
 	if _, err := c.cas["a"].SignUser(userKey(t), "nobody", nil, time.Hour); err == nil {
@@ -122,7 +122,7 @@ func TestSignUser(t *testing.T) {
 	}
 }
 
-// The authority for ssh outlives the exchange of the data key.
+// The SSH authority still works after the data key is replaced.
 func TestEvictKeepsTheSSHAuthority(t *testing.T) {
 	c := sshCluster(t)
 	c.join(t, "b")
@@ -153,13 +153,14 @@ func TestSignHost(t *testing.T) {
 	}
 	for principal, good := range map[string]bool{"web-1": true, "10.88.0.2": true, "web-2": false} {
 		if err := c.checker(t, now).CheckCert(principal, cert); (err == nil) != good {
-			t.Errorf("%s: %v", principal, err)
+			t.Errorf("%s: %v, want valid = %t", principal, err, good)
 		}
 	}
 }
 
-// skKey is the wire form of a key on a security key, of which no public constructor is at hand.
-func skKey(t *testing.T, kind string, fields ...[]byte) string {
+// keyFromWireFields builds an authorized_keys line from the fields of a key's wire format, for key types that have no public
+// constructor.
+func keyFromWireFields(t *testing.T, kind string, fields ...[]byte) string {
 	t.Helper()
 	var wire []byte
 	for _, f := range append([][]byte{[]byte(kind)}, fields...) {
@@ -172,8 +173,8 @@ func skKey(t *testing.T, kind string, fields ...[]byte) string {
 	return keyLine(key)
 }
 
-// number is a positive integer of so many bits in the form of the wire (RFC 4251 section 5).
-func number(bits uint) []byte {
+// mpint returns a positive integer with the given number of bits, in SSH's wire format (RFC 4251 section 5).
+func mpint(bits uint) []byte {
 	return append([]byte{0}, new(big.Int).Lsh(big.NewInt(1), bits-1).Bytes()...)
 }
 
@@ -198,10 +199,10 @@ func TestKeysThatAreCertified(t *testing.T) {
 		"p384":        {ec(elliptic.P384()), true},
 		"p521":        {ec(elliptic.P521()), true},
 		"rsa 2048":    {lineOf(t, &large.PublicKey), true},
-		"sk ed25519":  {skKey(t, ssh.KeyAlgoSKED25519, bytes.Repeat([]byte{7}, 32), []byte("ssh:")), true},
-		"sk ecdsa":    {skKey(t, ssh.KeyAlgoSKECDSA256, []byte("nistp256"), point, []byte("ssh:")), true},
+		"sk ed25519":  {keyFromWireFields(t, ssh.KeyAlgoSKED25519, bytes.Repeat([]byte{7}, 32), []byte("ssh:")), true},
+		"sk ecdsa":    {keyFromWireFields(t, ssh.KeyAlgoSKECDSA256, []byte("nistp256"), point, []byte("ssh:")), true},
 		"rsa 1024":    {lineOf(t, &rsa.PublicKey{N: new(big.Int).Lsh(big.NewInt(3), 1022), E: 65537}), false},
-		"dss":         {skKey(t, "ssh-dss", number(1024), number(160), number(1000), number(1000)), false},
+		"dss":         {keyFromWireFields(t, "ssh-dss", mpint(1024), mpint(160), mpint(1000), mpint(1000)), false},
 		"certificate": {cert.Line, false},
 		"noise":       {"hello", false},
 		"two keys":    {userKey(t) + "\n" + userKey(t), false},
@@ -213,9 +214,9 @@ func TestKeysThatAreCertified(t *testing.T) {
 		case tt.good && err != nil:
 			t.Errorf("%s: %v", name, err)
 		case !tt.good && !errs.Is(err, errs.Invalid):
-			t.Errorf("%s: %v, %v", name, got, err)
+			t.Errorf("%s: %v, %v, want Invalid", name, got, err)
 		case tt.good && c.checker(t, now).CheckCert("x", parseCert(t, got.Line)) != nil:
-			t.Errorf("%s: the certificate does not hold", name)
+			t.Errorf("%s: the certificate is not valid", name)
 		}
 	}
 }
@@ -228,7 +229,7 @@ func TestRotateSSH(t *testing.T) {
 	until := c.now.Add(30 * 24 * time.Hour)
 	c.apply(t, must[[]*raftlogv1.Command](t)(a.RotateSSH(until))...)
 	if _, err := a.RotateSSH(until); !errs.Is(err, errs.Conflict) {
-		t.Errorf("a third authority: %v", err)
+		t.Errorf("a third authority: %v, want Conflict", err)
 	}
 	lines := a.SSHAuthorities()
 	if cmd := must[*raftlogv1.Command](t)(a.EnsureSSHAuthority()); cmd != nil || len(lines) != 2 || lines[0] != first {
@@ -242,7 +243,7 @@ func TestRotateSSH(t *testing.T) {
 	c.apply(t, due...)
 	c.apply(t, must[*raftlogv1.Command](t)(a.EnsureSSHAuthority()))
 	if now := a.SSHAuthorities(); len(now) != 1 || now[0] != lines[1] {
-		t.Errorf("%q follow %q", now, lines)
+		t.Errorf("%q follow %q, want only the second", now, lines)
 	}
 	if _, err := a.SignUser(userKey(t), "alice", []string{"alice"}, time.Hour); err != nil {
 		t.Error(err)

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// purposeZoneKey binds a private key to its zone and tag.
+// purposeZoneKey returns the associated data that binds an encrypted private key to its zone and tag.
 func purposeZoneKey(name string) string { return "zone key " + name }
 
 // SealZoneKey encrypts the private part of a DNSSEC key, whose name is ORIGIN/TAG, with the newest data key, whose version it
@@ -39,12 +39,12 @@ func resealZoneKeys(records Records, old, ring *seal.Ring) ([][]*provisionrv1.Zo
 		if err != nil {
 			return nil, err
 		}
-		again := proto.CloneOf(k)
-		again.KeyVersion = ring.Version()
-		if again.Ciphertext, err = ring.Seal(purposeZoneKey(name), private); err != nil {
+		resealed := proto.CloneOf(k)
+		resealed.KeyVersion = ring.Version()
+		if resealed.Ciphertext, err = ring.Seal(purposeZoneKey(name), private); err != nil {
 			return nil, err
 		}
-		keys = append(keys, again)
+		keys = append(keys, resealed)
 	}
 	return slices.Collect(slices.Chunk(keys, zoneKeysPerCommand)), nil
 }

@@ -9,8 +9,8 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// A member is removed: whatever was committed of the rotation before it was cut off, every zone key can be opened by the others,
-// and in the end none by it.
+// Evicting a member re-encrypts all DNSSEC keys with a new data key. Wherever the eviction is interrupted, the remaining member can
+// decrypt every key. Once it is completed, the evicted member can decrypt none.
 func TestEvictSealsZoneKeysAnew(t *testing.T) {
 	const keys = zoneKeysPerCommand + 1
 	count := 1
@@ -26,14 +26,14 @@ func TestEvictSealsZoneKeysAnew(t *testing.T) {
 			}
 			c.zoneKeys[name] = k
 		}
-		seen, _, err := c.cas["b"].open(c.records)
+		evictedRing, _, err := c.cas["b"].open(c.fakeRecords)
 		if err != nil {
 			t.Fatal(err)
 		}
 		commands := must[[]*raftlogv1.Command](t)(c.cas["a"].Evict("b"))
 		count = len(commands)
 		c.apply(t, commands[:done]...)
-		opened := func() {
+		checkAllDecrypt := func() {
 			t.Helper()
 			for name, k := range c.zoneKeys {
 				if got, err := c.cas["a"].OpenZoneKey(k); err != nil || string(got) != name {
@@ -41,15 +41,15 @@ func TestEvictSealsZoneKeysAnew(t *testing.T) {
 				}
 			}
 		}
-		opened()
+		checkAllDecrypt()
 		c.apply(t, must[[]*raftlogv1.Command](t)(c.cas["a"].Evict("b"))...)
-		opened()
+		checkAllDecrypt()
 		for name, k := range c.zoneKeys {
 			if k.KeyVersion != c.sealed.Newest || c.sealed.Oldest != c.sealed.Newest || k.State != "active" {
 				t.Fatalf("key %s is of data key %d, the ring has %d to %d", name, k.KeyVersion, c.sealed.Oldest, c.sealed.Newest)
 			}
-			if _, err := seen.Open(purposeZoneKey(name), k.Ciphertext); !errs.Is(err, errs.Internal) {
-				t.Fatalf("the data keys that the removed member had open key %s: %v", name, err)
+			if _, err := evictedRing.Open(purposeZoneKey(name), k.Ciphertext); !errs.Is(err, errs.Internal) {
+				t.Fatalf("the data keys that the removed member had open key %s: %v, want Internal", name, err)
 			}
 		}
 	}
@@ -66,9 +66,9 @@ func TestZoneKeyIsBoundToItsName(t *testing.T) {
 	}
 	other := &provisionrv1.ZoneKey{Metadata: &provisionrv1.Metadata{Name: "b.internal/1"}, Ciphertext: sealed}
 	if _, err := c.cas["a"].OpenZoneKey(other); !errs.Is(err, errs.Internal) {
-		t.Errorf("opened as another zone's: %v", err)
+		t.Errorf("opened as another zone's: %v, want Internal", err)
 	}
 	if _, err := c.cas["a"].OpenZoneKey(nil); !errs.Is(err, errs.NotFound) {
-		t.Errorf("no key: %v", err)
+		t.Errorf("no key: %v, want NotFound", err)
 	}
 }

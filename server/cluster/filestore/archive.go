@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Save writes the needed files as a tar archive, or nothing if there are none. If no server has some of them, it completes the archive
-// without those and returns an error of kind NotFound.
+// Save writes the files that the cluster's package locks refer to as a tar archive, or nothing if there are none. If some of them are
+// on no server, it completes the archive without those and returns an error of kind NotFound.
 func (s *Store) Save(ctx context.Context, w io.Writer) error {
 	needed := s.Needed()
 	if len(needed) == 0 {

@@ -34,7 +34,8 @@ const (
 	partialPrefix = "partial-"
 )
 
-// Disk is one server's copies of the files. Its methods may be called concurrently.
+// Disk is one server's content-addressed store for the files of package locks, such as .deb packages. Its methods may be called
+// concurrently.
 type Disk struct {
 	dir, server        string
 	maxTotal, keepFree int64
@@ -68,7 +69,7 @@ func OpenDisk(dataDir, server string, log *slog.Logger) (*Disk, error) {
 		if strings.HasPrefix(name, partialPrefix) {
 			d.remove(name)
 		} else if info, err := file.Info(); err == nil && len(name) == hex.EncodedLen(sha256.Size) {
-			d.use(name, info.Size())
+			d.markUsed(name, info.Size())
 		}
 	}
 	return d, nil
@@ -160,15 +161,15 @@ func (d *Disk) openUnchecked(name string) (file *os.File, info fs.FileInfo, know
 	}
 	if err == nil {
 		if info, err = file.Stat(); err == nil {
-			return file, info, *d.use(name, info.Size()), nil
+			return file, info, *d.markUsed(name, info.Size()), nil
 		}
 		file.Close()
 	}
 	return nil, nil, known, errs.New(errs.Internal, "server %s cannot read a file: %w", d.server, err)
 }
 
-// collect deletes the files that are not needed and have not been used for the given time.
-func (d *Disk) collect(needed [][]byte, unusedFor time.Duration) {
+// deleteUnused deletes the files that are not needed and have not been used for the given time.
+func (d *Disk) deleteUnused(needed [][]byte, unusedFor time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, digest := range needed {
@@ -183,8 +184,8 @@ func (d *Disk) collect(needed [][]byte, unusedFor time.Duration) {
 	}
 }
 
-// use records that a file exists and is in use. It and the following methods need d.mu.
-func (d *Disk) use(name string, size int64) *entry {
+// markUsed records that a file exists and is in use. It and the following methods need d.mu.
+func (d *Disk) markUsed(name string, size int64) *entry {
 	e := d.files[name]
 	if e == nil || e.size != size {
 		d.forget(name)
@@ -197,7 +198,7 @@ func (d *Disk) use(name string, size int64) *entry {
 }
 
 func (d *Disk) markChecked(name string, info fs.FileInfo) {
-	e := d.use(name, info.Size())
+	e := d.markUsed(name, info.Size())
 	e.checked, e.modified = time.Now(), info.ModTime()
 }
 

@@ -21,12 +21,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// alone is a cluster of one server. The tests of package server cover several.
-type alone struct{ behind atomic.Bool }
+// singleServer is a cluster of one server. The tests of package server cover several.
+type singleServer struct{ behind atomic.Bool }
 
-func (*alone) Servers() []string { return []string{"a"} }
-func (*alone) Voters() []string  { return []string{"a"} }
-func (a *alone) Sync(context.Context, provisionrv1.Consistency) error {
+func (*singleServer) Servers() []string { return []string{"a"} }
+func (*singleServer) Voters() []string  { return []string{"a"} }
+func (a *singleServer) Sync(context.Context, provisionrv1.Consistency) error {
 	if a.behind.Load() {
 		return errs.New(errs.Unavailable, "no leader")
 	}
@@ -39,7 +39,7 @@ func newStore(t *testing.T, dir string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(Config{Disk: disk, State: state.New(), Cluster: &alone{}})
+	return New(Config{Disk: disk, State: state.New(), Cluster: &singleServer{}})
 }
 
 func put(t *testing.T, s *Store, content string) *provisionrv1.LockedFile {
@@ -51,8 +51,8 @@ func put(t *testing.T, s *Store, content string) *provisionrv1.LockedFile {
 	return &provisionrv1.LockedFile{Sha256: digest, Size: size}
 }
 
-// need makes the state name exactly these files.
-func need(t *testing.T, s *Store, files ...*provisionrv1.LockedFile) {
+// lockFiles stores a package lock that refers to exactly these files.
+func lockFiles(t *testing.T, s *Store, files ...*provisionrv1.LockedFile) {
 	t.Helper()
 	tx := s.config.State.Begin()
 	tx.Put(&provisionrv1.PackageLock{Id: "1234", Downloads: files})
@@ -81,16 +81,16 @@ func TestCollection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, t.TempDir())
 		kept := put(t, s, "kept")
-		need(t, s, kept, put(t, s, "newer"))
+		lockFiles(t, s, kept, put(t, s, "newer"))
 		put(t, s, "stray")
-		behind := &s.config.Cluster.(*alone).behind
+		behind := &s.config.Cluster.(*singleServer).behind
 		behind.Store(true)
 		go s.Run(t.Context())
 		time.Sleep(2*grace + time.Minute)
 		expectFiles(t, s, "kept", "newer", "stray")
 
 		behind.Store(false)
-		need(t, s, kept) // An older snapshot is restored.
+		lockFiles(t, s, kept) // An older snapshot is restored.
 		time.Sleep(grace - time.Hour + time.Minute)
 		expectFiles(t, s, "kept", "newer")
 		time.Sleep(2 * time.Hour)
@@ -134,7 +134,7 @@ func TestSilentDamageIsNoticedWithinADay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t, t.TempDir())
 		file := put(t, s, "content")
-		need(t, s, file)
+		lockFiles(t, s, file)
 		name := hex.EncodeToString(file.GetSha256())
 		path := filepath.Join(s.dir, name)
 		if err := errors.Join(os.WriteFile(path, []byte("contest"), 0o600), os.Chtimes(path, time.Time{}, s.files[name].modified)); err != nil {
@@ -143,17 +143,17 @@ func TestSilentDamageIsNoticedWithinADay(t *testing.T) {
 		go s.Run(t.Context())
 		time.Sleep(checkEvery + passEvery)
 		if problem := s.Problem(); !strings.Contains(problem, "lock 1234") || !strings.Contains(problem, lostHint) {
-			t.Errorf("problem %q", problem)
+			t.Errorf("problem %q, want the lock and the remedy", problem)
 		}
 	})
 }
 
 func TestArchiveKeepsTheRestIfAFileIsLost(t *testing.T) {
 	from, to := newStore(t, t.TempDir()), newStore(t, t.TempDir())
-	need(t, from, &provisionrv1.LockedFile{Sha256: make([]byte, sha256.Size)}, put(t, from, ""), put(t, from, "content"))
+	lockFiles(t, from, &provisionrv1.LockedFile{Sha256: make([]byte, sha256.Size)}, put(t, from, ""), put(t, from, "content"))
 	var archive bytes.Buffer
 	if err := from.Save(t.Context(), &archive); !errs.Is(err, errs.NotFound) {
-		t.Errorf("error %v", err)
+		t.Errorf("error %v, want NotFound", err)
 	}
 	if _, err := to.Load(&archive); err != nil {
 		t.Fatal(err)

@@ -33,9 +33,9 @@ func (s *Store) Run(ctx context.Context) error {
 		// A server that is behind may not know the lock that names a file, and neither may a restored snapshot.
 		current := s.Size() > 0 && s.config.Cluster.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE) == nil
 		if current && !s.config.State.Read().Recovering() {
-			s.collect(digestsOf(s.Needed()), grace)
+			s.deleteUnused(digestsOf(s.Needed()), grace)
 		}
-		problem, wait := s.describe(s.catchUp(ctx)), passEvery
+		problem, wait := s.describeFailures(s.catchUp(ctx)), passEvery
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -107,8 +107,8 @@ func (s *Store) catchUp(ctx context.Context) map[string]error {
 	return failures
 }
 
-// describe names the locks that the failures affect, with one cause and its remedy.
-func (s *Store) describe(failures map[string]error) string {
+// describeFailures names the locks that the failures affect, with one cause and its remedy.
+func (s *Store) describeFailures(failures map[string]error) string {
 	var locks []string
 	var cause error
 	for lock := range s.config.State.Read().Locks() {

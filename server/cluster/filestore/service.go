@@ -14,6 +14,7 @@ func (d *Disk) Register(server *grpc.Server) {
 	agentv1.RegisterFileServiceServer(server, service{disk: d})
 }
 
+// service lets the other servers read and write this server's copies of the files of package locks.
 type service struct {
 	agentv1.UnimplementedFileServiceServer
 	disk *Disk

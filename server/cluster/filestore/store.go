@@ -35,7 +35,7 @@ const lostHint = "bring the files back from a backup with `provisionr cluster sn
 
 // Cluster is the servers that share the files.
 type Cluster interface {
-	// Servers returns the names of all servers, and Voters those that make up a majority.
+	// Servers returns the names of all servers, and Voters the names of those that vote in Raft.
 	Servers() []string
 	Voters() []string
 	// Sync waits until this server's state is as fresh as asked.
@@ -51,7 +51,8 @@ type Config struct {
 	Conn func(ctx context.Context, server string) (*grpc.ClientConn, error)
 }
 
-// Store is the files of the whole cluster, as one server reaches them.
+// Store replicates the files of package locks (the exact packages and downloads that pools are pinned to) between the servers. It reads
+// from this server's Disk, and fetches missing files from the other servers.
 type Store struct {
 	*Disk
 	config Config
@@ -101,7 +102,7 @@ func (s *Store) fetch(ctx context.Context, digest []byte) error {
 	if cause == nil {
 		return file.Close()
 	}
-	for _, server := range without(s.config.Cluster.Servers(), s.server) {
+	for _, server := range exceptServer(s.config.Cluster.Servers(), s.server) {
 		switch err := s.fetchFrom(ctx, server, digest); {
 		case err == nil, errs.Is(err, errs.Exhausted):
 			return err
@@ -138,17 +139,17 @@ func (s *Store) Replicate(ctx context.Context, digests [][]byte) error {
 // Evacuate copies the needed files of a server that is about to be removed to a majority of the other voters, which may be too new to have
 // them. It does nothing if that server does not answer.
 func (s *Store) Evacuate(ctx context.Context, leaving string) error {
-	needed, others := digestsOf(s.Needed()), without(s.config.Cluster.Voters(), leaving)
-	if len(needed) == 0 || len(others) == 0 || !s.answers(ctx, leaving) {
+	needed, others := digestsOf(s.Needed()), exceptServer(s.config.Cluster.Voters(), leaving)
+	if len(needed) == 0 || len(others) == 0 || !s.isReachable(ctx, leaving) {
 		return nil
 	}
 	lacking, err := s.missingOn(ctx, leaving, needed)
 	if err == nil {
-		held := slices.DeleteFunc(needed, func(digest []byte) bool {
+		onLeaving := slices.DeleteFunc(needed, func(digest []byte) bool {
 			_, lacks := slices.BinarySearchFunc(lacking, digest, bytes.Compare)
 			return lacks
 		})
-		err = s.copyToMajority(ctx, held, others)
+		err = s.copyToMajority(ctx, onLeaving, others)
 	}
 	if err != nil {
 		return errs.New(errs.Conflict, "server %s has files of package locks that the others may lack: %w", leaving, err).
@@ -157,7 +158,7 @@ func (s *Store) Evacuate(ctx context.Context, leaving string) error {
 	return nil
 }
 
-func (s *Store) answers(ctx context.Context, server string) bool {
+func (s *Store) isReachable(ctx context.Context, server string) bool {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	_, err := s.missingOn(ctx, server, [][]byte{make([]byte, sha256.Size)})
@@ -180,7 +181,7 @@ func (s *Store) copyToMajority(ctx context.Context, digests [][]byte, servers []
 		case err == nil:
 			complete++
 		case errs.Is(cause, errs.Unavailable):
-			// The first refusal is kept, because it says more than a server that is down.
+			// Keep the first error that is not Unavailable, because it is more informative than a server being down.
 			cause = err
 		}
 		if complete > len(servers)/2 {
@@ -233,6 +234,6 @@ func (s *Store) send(ctx context.Context, server string, digest []byte) error {
 	return filestream.Put(ctx, conn, digest, info.Size(), file)
 }
 
-func without(servers []string, name string) []string {
+func exceptServer(servers []string, name string) []string {
 	return slices.DeleteFunc(slices.Clone(servers), func(server string) bool { return server == name })
 }

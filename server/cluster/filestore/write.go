@@ -27,7 +27,7 @@ func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) e
 	if err != nil {
 		return nil, 0, d.writeError(err)
 	}
-	p, sum := &partial{disk: d, file: file}, sha256.New()
+	p, sum := &partialFile{disk: d, file: file}, sha256.New()
 	defer p.discard()
 	if size, err = io.Copy(io.MultiWriter(p, sum), content); err != nil {
 		return nil, 0, err
@@ -39,15 +39,15 @@ func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) e
 	return digest, size, d.writeError(p.keepAs(hex.EncodeToString(digest)))
 }
 
-// partial is a file that is being written. It checks the bounds at every write, because other files and the Raft log grow meanwhile.
-type partial struct {
+// partialFile is a file that is being written. It checks the bounds at every write, because other files and the Raft log grow meanwhile.
+type partialFile struct {
 	disk *Disk
 	file *os.File
 	// reserved is the file's share of the disk's total.
 	reserved int64
 }
 
-func (p *partial) Write(data []byte) (int, error) {
+func (p *partialFile) Write(data []byte) (int, error) {
 	if err := p.reserve(int64(len(data))); err != nil {
 		return 0, err
 	}
@@ -55,7 +55,7 @@ func (p *partial) Write(data []byte) (int, error) {
 	return n, p.disk.writeError(err)
 }
 
-func (p *partial) reserve(size int64) error {
+func (p *partialFile) reserve(size int64) error {
 	d := p.disk
 	var space unix.Statfs_t
 	if err := unix.Statfs(d.dir, &space); err != nil {
@@ -78,7 +78,7 @@ func (p *partial) reserve(size int64) error {
 }
 
 // keepAs makes the file durable under a name.
-func (p *partial) keepAs(name string) error {
+func (p *partialFile) keepAs(name string) error {
 	d := p.disk
 	info, err := p.file.Stat()
 	if err := errors.Join(err, p.file.Sync()); err != nil {
@@ -95,7 +95,7 @@ func (p *partial) keepAs(name string) error {
 }
 
 // discard closes the file, and deletes it unless it was kept.
-func (p *partial) discard() {
+func (p *partialFile) discard() {
 	p.file.Close()
 	p.disk.mu.Lock()
 	defer p.disk.mu.Unlock()

@@ -32,11 +32,11 @@ type keeper struct {
 	report func(ctx context.Context, p *provisionrv1.Provider, err error)
 	log    *slog.Logger
 
-	kept map[string]*kept
+	running map[string]*runningProvider
 }
 
-// kept is a provider that runs on this member.
-type kept struct {
+// runningProvider is a provider that runs on this member.
+type runningProvider struct {
 	spec *provisionrv1.ProviderSpec
 	// stop ends the provider's background work and waits for it.
 	stop func()
@@ -69,27 +69,28 @@ func (k *keeper) run(ctx context.Context) error {
 
 // sync builds missing or changed providers and removes those that should not run here. It reports whether all builds succeeded.
 func (k *keeper) sync(ctx context.Context, s *state.Snapshot) (complete bool) {
-	if k.kept == nil {
-		k.kept = map[string]*kept{}
+	if k.running == nil {
+		k.running = map[string]*runningProvider{}
 	}
 	complete = true
 	wanted := map[string]bool{}
 	for p := range s.Providers() {
 		name := p.GetMetadata().GetName()
-		if spec.ProviderKind(p) == "" || spec.Bound(p) && spec.Owner(p) != k.self {
+		runsElsewhere := spec.Bound(p) && spec.Owner(p) != k.self
+		if spec.ProviderKind(p) == "" || runsElsewhere {
 			continue
 		}
 		wanted[name] = true
-		if old := k.kept[name]; old == nil || old.err != nil || !proto.Equal(old.spec, p.GetSpec()) {
+		if old := k.running[name]; old == nil || old.err != nil || !proto.Equal(old.spec, p.GetSpec()) {
 			k.replace(ctx, p)
 		}
-		complete = complete && k.kept[name].err == nil
+		complete = complete && k.running[name].err == nil
 	}
-	for name, old := range k.kept {
+	for name, old := range k.running {
 		if !wanted[name] {
 			k.registry.Set(name, nil)
 			old.stop()
-			delete(k.kept, name)
+			delete(k.running, name)
 			k.log.Info("provider removed", "provider", name)
 		}
 	}
@@ -99,14 +100,14 @@ func (k *keeper) sync(ctx context.Context, s *state.Snapshot) (complete bool) {
 // replace stops the old provider before it creates the new one, because two must not share a host.
 func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider) {
 	name := p.GetMetadata().GetName()
-	old := k.kept[name]
+	old := k.running[name]
 	if old != nil {
 		k.registry.Set(name, nil)
 		old.stop()
 	}
 	made, err := k.build(p)
 	if err != nil {
-		k.kept[name] = &kept{spec: p.GetSpec(), stop: func() {}, err: err}
+		k.running[name] = &runningProvider{spec: p.GetSpec(), stop: func() {}, err: err}
 		k.registry.Set(name, provider.Broken(provider.Errorf(provider.Invalid, "%w", err), k.capabilities(p)))
 		if old == nil || old.err == nil || old.err.Error() != err.Error() {
 			k.log.Error("cannot start provider", "provider", name, "kind", spec.ProviderKind(p), "err", err)
@@ -114,7 +115,7 @@ func (k *keeper) replace(ctx context.Context, p *provisionrv1.Provider) {
 		}
 		return
 	}
-	k.kept[name] = &kept{spec: p.GetSpec(), stop: k.start(ctx, name, made)}
+	k.running[name] = &runningProvider{spec: p.GetSpec(), stop: k.start(ctx, name, made)}
 	k.registry.Set(name, made)
 	k.log.Info("provider started", "provider", name, "kind", spec.ProviderKind(p))
 }
@@ -139,9 +140,9 @@ func (k *keeper) start(ctx context.Context, name string, p provider.Provider) (s
 }
 
 func (k *keeper) stopAll() {
-	for name, p := range k.kept {
+	for name, p := range k.running {
 		k.registry.Set(name, nil)
 		p.stop()
 	}
-	k.kept = nil
+	k.running = nil
 }

@@ -20,33 +20,33 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// built is a provider that says when it runs.
-type built struct {
+// fakeProvider logs when its background work starts and stops.
+type fakeProvider struct {
 	provider.Provider
 	seed uint64
-	log  *record
+	log  *eventLog
 }
 
-func (b built) Run(ctx context.Context) error {
+func (b fakeProvider) Run(ctx context.Context) error {
 	b.log.add("start")
 	<-ctx.Done()
 	b.log.add("stop")
 	return nil
 }
 
-// record is what has happened, in order.
-type record struct {
+// eventLog is what has happened, in order.
+type eventLog struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (r *record) add(line string) {
+func (r *eventLog) add(line string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lines = append(r.lines, line)
 }
 
-func (r *record) take() []string {
+func (r *eventLog) take() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	lines := r.lines
@@ -60,11 +60,12 @@ func simOf(name, owner string, seed uint64) *provisionrv1.Provider {
 	}}
 }
 
-// Providers come, change and go with their objects; one that cannot be made says why, and is tried again.
+// Providers are started, restarted and stopped as their objects change. A provider that cannot be created is reported once, fails its
+// calls, and is retried.
 func TestKeeperFollowsTheObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store, registry, log := state.New(), &provider.Registry{}, &record{}
-		said := &record{}
+		store, registry, log := state.New(), &provider.Registry{}, &eventLog{}
+		reported := &eventLog{}
 		missing := errors.New("qemu-img is not installed")
 		var fault atomic.Pointer[error]
 		k := &keeper{
@@ -73,11 +74,11 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 				if err := fault.Load(); err != nil {
 					return nil, *err
 				}
-				return built{seed: p.GetSpec().GetSim().GetSeed(), log: log}, nil
+				return fakeProvider{seed: p.GetSpec().GetSim().GetSeed(), log: log}, nil
 			},
 			capabilities: new(Providers).capabilities,
 			report: func(_ context.Context, p *provisionrv1.Provider, err error) {
-				said.add(p.GetMetadata().GetName() + ": " + err.Error())
+				reported.add(p.GetMetadata().GetName() + ": " + err.Error())
 			},
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -100,11 +101,11 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return p.(built).seed
+			return p.(fakeProvider).seed
 		}
 		step("its own, another's and one without a kind", simOf("mine", "a", 1), simOf("theirs", "b", 2), &provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "none"}})
 		if names := registry.Names(); !slices.Equal(names, []string{"mine"}) || !slices.Equal(log.take(), []string{"start"}) {
-			t.Errorf("providers: %v", names)
+			t.Errorf("providers: %v, want only mine, started once", names)
 		}
 		step("nothing that matters", simOf("mine", "a", 1))
 		if lines := log.take(); len(lines) > 0 {
@@ -112,30 +113,30 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 		}
 		step("changed", simOf("mine", "a", 9))
 		if lines := log.take(); seedOf("mine") != 9 || !slices.Equal(lines, []string{"stop", "start"}) {
-			t.Errorf("%v", lines)
+			t.Errorf("%v, want a restart with the new seed", lines)
 		}
 		step("handed to another member", simOf("mine", "b", 9))
 		if lines := log.take(); len(registry.Names()) > 0 || !slices.Equal(lines, []string{"stop"}) {
-			t.Errorf("%v %v", registry.Names(), lines)
+			t.Errorf("%v %v, want no provider after one stop", registry.Names(), lines)
 		}
 		fault.Store(&missing)
 		step("cannot be made", simOf("mine", "a", 3))
 		p, err := registry.Provider("mine")
-		if lines := said.take(); err != nil || !slices.Equal(lines, []string{"mine: qemu-img is not installed"}) {
-			t.Fatalf("%v %v", err, lines)
+		if lines := reported.take(); err != nil || !slices.Equal(lines, []string{"mine: qemu-img is not installed"}) {
+			t.Fatalf("%v %v, want one report of the failure", err, lines)
 		}
 		for _, err := range p.List(ctx) {
 			if provider.KindOf(err) != provider.Unknown || !errors.Is(err, missing) {
-				t.Errorf("a list of nothing: %v", err)
+				t.Errorf("List = %v, want an unknown outcome with the cause", err)
 			}
 		}
 		if _, err := p.Launch(ctx, provider.LaunchRequest{}); provider.KindOf(err) != provider.Unknown {
-			t.Errorf("%v", err)
+			t.Errorf("%v, want an unknown outcome of Launch", err)
 		}
 		time.Sleep(rebuildAfter)
 		synctest.Wait()
-		if lines := said.take(); len(lines) > 0 {
-			t.Errorf("said again: %v", lines)
+		if lines := reported.take(); len(lines) > 0 {
+			t.Errorf("the same failure was reported again: %v", lines)
 		}
 		fault.Store(nil)
 		time.Sleep(rebuildAfter)
@@ -151,20 +152,20 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 		step("once more", simOf("mine", "a", 3))
 		cancel()
 		if err := <-ended; err != nil || len(registry.Names()) > 0 {
-			t.Errorf("%v %v", err, registry.Names())
+			t.Errorf("%v %v, want no error and no providers after the end", err, registry.Names())
 		}
 	})
 }
 
-// What a member does not know it does not take for absent.
+// A provider that cannot be created still reports the capabilities of its kind.
 func TestBrokenKeepsItsCapabilities(t *testing.T) {
 	h := &Providers{config: Config{Kinds: []provider.Kind{local.Kind()}, Env: provider.Env{Logger: slog.New(slog.DiscardHandler)}}}
 	p := &provisionrv1.Provider{Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{}}}}
 	if c := h.capabilities(p); !c.HostBound || !c.ManagedAddresses {
-		t.Errorf("%+v", c)
+		t.Errorf("%+v, want HostBound and ManagedAddresses", c)
 	}
 	if _, err := h.build(p); provider.KindOf(err) != provider.Invalid {
-		t.Errorf("containers without --local: %v", err)
+		t.Errorf("containers without --local: %v, want Invalid", err)
 	}
 }
 

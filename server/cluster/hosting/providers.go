@@ -30,7 +30,7 @@ const (
 
 // Config of a member's Providers. All fields are required.
 type Config struct {
-	// Kinds are those that this member can create.
+	// Kinds are the kinds of providers that this server can create.
 	Kinds []provider.Kind
 	// Env is given to each provider. Machines, Machine, RepositoryHost and Local are filled in.
 	Env   provider.Env
@@ -43,7 +43,8 @@ type Config struct {
 	Record func(context.Context, *provisionrv1.Event) error
 }
 
-// Providers are those of the cluster as one member reaches them: here, or through their owner.
+// Providers gives one server (member) access to all providers of the cluster. A provider that is bound to a host runs only on its
+// owner, to which the other servers forward their calls.
 type Providers struct {
 	*remote.Directory
 	config Config
@@ -51,7 +52,8 @@ type Providers struct {
 	here provider.Registry
 }
 
-// New returns providers of which none runs yet, and offers them to the other members through rpc.
+// New returns a Providers in which no provider runs yet, and registers the service through which other servers call this server's
+// providers.
 func New(c Config, rpc grpc.ServiceRegistrar) (h *Providers, err error) {
 	h = &Providers{config: c}
 	h.config.Env.Machines = func() iter.Seq[*provisionrv1.Machine] { return c.Store.Read().Machines() }
@@ -145,7 +147,8 @@ func (h *Providers) capabilities(p *provisionrv1.Provider) provider.Capabilities
 	return provider.Capabilities{}
 }
 
-// repositoryHost reports whether a pool has a repository on the host. If the host has a port, the repository must name that port.
+// repositoryHost reports whether any pool has a package repository on the given host, so that the machines' HTTP proxy may connect to
+// it. If host includes a port, the repository must name that port.
 func (h *Providers) repositoryHost(host string) bool {
 	for pool := range h.config.Store.Read().Pools() {
 		for _, r := range pool.GetSpec().GetRepositories() {
@@ -168,7 +171,9 @@ func onlyOnThisHost(name string) bool {
 // reportBroken records an event about a provider that cannot be created. Only its owner does so, or the leader if it has none.
 func (h *Providers) reportBroken(ctx context.Context, p *provisionrv1.Provider, err error) {
 	self := h.config.Env.Member
-	if owner := spec.Owner(p); owner != self && (owner != "" || !h.config.Leads()) {
+	owner := spec.Owner(p)
+	responsible := owner == self || owner == "" && h.config.Leads()
+	if !responsible {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)

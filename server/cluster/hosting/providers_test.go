@@ -11,12 +11,15 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// A plugin's process ends with Run, so a plan would otherwise leave one behind.
+// Trial creates a temporary provider for a plan. It must run the provider until the context ends, because a plugin's process exits only
+// when Run returns.
 func TestTrialRunsUntilItsContextEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log := &record{}
+		log := &eventLog{}
 		h := &Providers{config: Config{Env: provider.Env{Logger: slog.New(slog.DiscardHandler)}, Kinds: []provider.Kind{{
-			Name: "plugin", New: func(provider.Env, *provisionrv1.Provider) (provider.Provider, error) { return built{log: log}, nil },
+			Name: "plugin", New: func(provider.Env, *provisionrv1.Provider) (provider.Provider, error) {
+				return fakeProvider{log: log}, nil
+			},
 		}}}}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

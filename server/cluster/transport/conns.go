@@ -14,7 +14,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// MaxMessage bounds a gRPC message between members, in bytes. It holds the largest request that consensus takes.
+// MaxMessage limits a gRPC message between members, in bytes. It is large enough for the largest request that package consensus
+// accepts.
 const MaxMessage = 16 << 20
 
 const (
@@ -43,7 +44,7 @@ type Conns struct {
 	conns  map[string]*grpc.ClientConn
 }
 
-// NewConns checks the configuration.
+// NewConns validates the configuration and returns a Conns. It opens no connections.
 func NewConns(c ConnsConfig) (*Conns, error) {
 	if c.TLS == nil || c.Address == nil {
 		return nil, errs.New(errs.Internal, "cannot connect to members: TLS and addresses are required")

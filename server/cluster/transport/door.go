@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// OnlyMembers returns options for [NewServer] that reject callers, such as removed servers, whose verified certificate admits refuses.
+// OnlyMembers returns options for [NewServer] that pass each caller's verified certificate to admits, and reject the call if it returns
+// an error, for example for a removed server.
 //
 // Raft streams are checked only by [ListenerConfig.Removed], because a lagging member must accept a leader that it has no record of.
 func OnlyMembers(admits func(*x509.Certificate) error) []grpc.ServerOption {

@@ -15,7 +15,8 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
 
-// TestOnlyMembers: the certificate of a server that was removed is good for nothing, long before it ends.
+// A removed server's unary and streaming calls are denied although its certificate is still valid. A member's calls reach the service,
+// which here is unimplemented.
 func TestOnlyMembers(t *testing.T) {
 	authority, err := pki.NewAuthority("c", time.Now())
 	if err != nil {

@@ -33,7 +33,7 @@ const (
 type ListenerConfig struct {
 	// Inner accepts TCP connections. Required; Close and the end of Run close it.
 	Inner net.Listener
-	// TLS is asked once. The configuration must demand a server's certificate and offer both protocols. Required.
+	// TLS is called once. The configuration must demand a server's certificate and offer both protocols. Required.
 	TLS func() (*tls.Config, error)
 	// Removed reports whether a certificate is that of a server that was removed: it opens no Raft stream. Default: none is.
 	Removed func(*x509.Certificate) bool
@@ -55,16 +55,16 @@ type Listener struct {
 	mu     sync.Mutex
 	closed bool
 	// open maps each open connection to its peer's certificate, which is nil until the handshake ends.
-	open map[*link]*x509.Certificate
+	open map[*trackedConn]*x509.Certificate
 }
 
-// link is a TCP connection that the listener forgets when it is closed.
-type link struct {
+// trackedConn is a TCP connection that the listener forgets when it is closed.
+type trackedConn struct {
 	net.Conn
 	listener *Listener
 }
 
-func (c *link) Close() error {
+func (c *trackedConn) Close() error {
 	c.listener.mu.Lock()
 	delete(c.listener.open, c)
 	c.listener.mu.Unlock()
@@ -85,7 +85,8 @@ func NewListener(c ListenerConfig) (*Listener, error) {
 	if c.Removed == nil {
 		c.Removed = func(*x509.Certificate) bool { return false }
 	}
-	l := &Listener{inner: c.Inner, tls: config, log: c.Logger, removed: c.Removed, handshakes: make(chan struct{}, maxHandshakes), open: map[*link]*x509.Certificate{}}
+	l := &Listener{inner: c.Inner, tls: config, log: c.Logger, removed: c.Removed, handshakes: make(chan struct{}, maxHandshakes),
+		open: map[*trackedConn]*x509.Certificate{}}
 	l.raft, l.grpc = NewQueue(c.Inner.Addr()), NewQueue(c.Inner.Addr())
 	return l, nil
 }
@@ -133,8 +134,9 @@ func (l *Listener) Run(ctx context.Context) error {
 	}
 }
 
+// admit performs the TLS handshake and passes the connection to the queue of the negotiated protocol.
 func (l *Listener) admit(ctx context.Context, accepted net.Conn) {
-	raw := &link{accepted, l}
+	raw := &trackedConn{accepted, l}
 	if !l.track(raw, nil) {
 		_ = accepted.Close()
 		return
@@ -170,7 +172,7 @@ func (l *Listener) admit(ctx context.Context, accepted net.Conn) {
 }
 
 // track remembers a connection until it is closed; peer is nil before its handshake. It reports whether the listener is open.
-func (l *Listener) track(conn *link, peer *x509.Certificate) bool {
+func (l *Listener) track(conn *trackedConn, peer *x509.Certificate) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.closed {
@@ -179,14 +181,14 @@ func (l *Listener) track(conn *link, peer *x509.Certificate) bool {
 	return !l.closed
 }
 
-// Sever closes the connections of servers that were removed.
-func (l *Listener) Sever() {
-	l.sever(func(peer *x509.Certificate) bool { return peer != nil && l.removed(peer) })
+// DisconnectRemoved closes the connections of servers that were removed.
+func (l *Listener) DisconnectRemoved() {
+	l.closeMatching(func(peer *x509.Certificate) bool { return peer != nil && l.removed(peer) })
 }
 
-func (l *Listener) sever(which func(peer *x509.Certificate) bool) {
+func (l *Listener) closeMatching(which func(peer *x509.Certificate) bool) {
 	l.mu.Lock()
-	var ending []*link
+	var ending []*trackedConn
 	for conn, peer := range l.open {
 		if which(peer) {
 			ending = append(ending, conn)
@@ -204,7 +206,7 @@ func (l *Listener) Close() error {
 	first := !l.closed
 	l.closed = true
 	l.mu.Unlock()
-	l.sever(func(peer *x509.Certificate) bool { return peer == nil })
+	l.closeMatching(func(peer *x509.Certificate) bool { return peer == nil })
 	if !first {
 		return nil
 	}

@@ -29,22 +29,21 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/transport"
 )
 
-// trust is a CA of a test.
-type trust struct {
+type testCA struct {
 	t    *testing.T
 	key  *ecdsa.PrivateKey
 	cert *x509.Certificate
 	pool *x509.CertPool
 }
 
-func newTrust(t *testing.T) *trust {
-	c := &trust{t: t, pool: x509.NewCertPool()}
+func newTestCA(t *testing.T) *testCA {
+	c := &testCA{t: t, pool: x509.NewCertPool()}
 	c.key, c.cert = c.sign("ca", nil)
 	c.pool.AddCert(c.cert)
 	return c
 }
 
-func (c *trust) sign(name string, parent *x509.Certificate) (*ecdsa.PrivateKey, *x509.Certificate) {
+func (c *testCA) sign(name string, parent *x509.Certificate) (*ecdsa.PrivateKey, *x509.Certificate) {
 	c.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -70,12 +69,12 @@ func (c *trust) sign(name string, parent *x509.Certificate) (*ecdsa.PrivateKey, 
 	return key, cert
 }
 
-func (c *trust) issue(name string) tls.Certificate {
+func (c *testCA) issue(name string) tls.Certificate {
 	key, cert := c.sign(name, c.cert)
 	return tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
 }
 
-// consensus is a member's consensus that only answers.
+// consensus is a fake that records its requests and returns fixed responses.
 type consensus struct {
 	transport.Consensus
 	proposed []*raftlogv1.Request
@@ -105,7 +104,7 @@ func (*consensus) Status() *provisionrv1.MemberStatus {
 	return &provisionrv1.MemberStatus{Health: "alive"}
 }
 
-// sessions are those of one machine.
+// sessions is a fake with two connected machines.
 type sessions struct{ verified string }
 
 func (*sessions) Behind() string { return "frozen" }
@@ -121,7 +120,7 @@ func (s *sessions) Verify(_ context.Context, id string) error {
 	return nil
 }
 
-// Ask answers with what was asked, and for how long.
+// Ask echoes the reboot's reason as the answer's ID. It fails unless the caller's timeout has reached it.
 func (*sessions) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	if id != "m-1" {
 		return nil, errs.New(errs.NotFound, "no session")
@@ -136,7 +135,7 @@ func (*sessions) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1
 // fixture is one listening member, s1.
 type fixture struct {
 	t         *testing.T
-	ca        *trust
+	ca        *testCA
 	addr      string
 	listener  *transport.Listener
 	consensus *consensus
@@ -145,7 +144,7 @@ type fixture struct {
 
 func start(t *testing.T) *fixture {
 	t.Helper()
-	f := &fixture{t: t, ca: newTrust(t), consensus: &consensus{}, sessions: &sessions{}}
+	f := &fixture{t: t, ca: newTestCA(t), consensus: &consensus{}, sessions: &sessions{}}
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +171,7 @@ func start(t *testing.T) *fixture {
 	return f
 }
 
-// conns dials as s2 and expects the member asked for at every address.
+// conns returns connections that present certs, and that dial the fixture's listener for every member except "unknown".
 func (f *fixture) conns(roots *x509.CertPool, certs ...tls.Certificate) *transport.Conns {
 	f.t.Helper()
 	c, err := transport.NewConns(transport.ConnsConfig{
@@ -202,26 +201,27 @@ func (f *fixture) client(c *transport.Conns, name string) memberv1.MemberService
 	return memberv1.NewMemberServiceClient(conn)
 }
 
+// Each method of MemberService passes its request to the consensus or the sessions, and returns their result.
 func TestCalls(t *testing.T) {
 	f := start(t)
 	conns := f.conns(f.ca.pool, f.ca.issue("s2"))
 	client := f.client(conns, "s1")
 	resp, err := client.Propose(t.Context(), &memberv1.ProposeRequest{Requests: []*raftlogv1.Request{{Id: "r"}}})
 	if err != nil || resp.GetResults()[0].GetVersion().GetIndex() != 9 || f.consensus.proposed[0].GetId() != "r" {
-		t.Errorf("propose: %v, %v", resp, err)
+		t.Errorf("propose: %v, %v, want index 9", resp, err)
 	}
 	if f.consensus.caller != "s2" {
 		t.Errorf("the service sees the caller %q, want s2", f.consensus.caller)
 	}
 	if _, err := client.ReadIndex(t.Context(), &memberv1.ReadIndexRequest{}); !errs.Is(errs.FromRPC(err), errs.Unavailable) || errs.HintOf(errs.FromRPC(err)) != "ask another" {
-		t.Errorf("read index: %v", err)
+		t.Errorf("read index: %v, want Unavailable with the hint", err)
 	}
 	list, err := client.Sessions(t.Context(), &memberv1.SessionsRequest{})
 	if err != nil || len(list.GetMachines()) != 2 || !list.GetBehind() {
-		t.Errorf("sessions: %v, %v", list, err)
+		t.Errorf("sessions: %v, %v, want two machines and Behind", list, err)
 	}
 	if list, err = client.Sessions(t.Context(), &memberv1.SessionsRequest{Revision: 7}); err != nil || !list.GetUnchanged() || len(list.GetMachines()) != 0 {
-		t.Errorf("sessions that are known: %v, %v", list, err)
+		t.Errorf("sessions that are known: %v, %v, want Unchanged without machines", list, err)
 	}
 	stream, err := client.Exec(t.Context(), &memberv1.ExecRequest{MachineId: "m-1", Slot: "a-1", Exec: &provisionrv1.ExecRequest{Command: []string{"id"}}})
 	if err != nil {
@@ -229,10 +229,10 @@ func TestCalls(t *testing.T) {
 	}
 	out, err := stream.Recv()
 	if err != nil || out.GetMachine() != "a-1" || string(out.GetStdout()) != "id" {
-		t.Errorf("exec: %v, %v", out, err)
+		t.Errorf("exec: %v, %v, want the output id from a-1", out, err)
 	}
 	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("end of exec: %v", err)
+		t.Errorf("end of exec: %v, want EOF", err)
 	}
 	question := &memberv1.AskRequest{
 		MachineId: "m-1", Ask: &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: "why"}}}, Timeout: durationpb.New(time.Minute),
@@ -242,14 +242,14 @@ func TestCalls(t *testing.T) {
 	}
 	question.MachineId = "m-9"
 	if _, err := client.Ask(t.Context(), question); !errs.Is(errs.FromRPC(err), errs.NotFound) {
-		t.Errorf("ask a machine without a session: %v", err)
+		t.Errorf("ask a machine without a session: %v, want NotFound", err)
 	}
 	if _, err := client.Verify(t.Context(), &memberv1.VerifyRequest{MachineId: "m-2"}); err != nil || f.sessions.verified != "m-2" {
 		t.Errorf("verify: %v", err)
 	}
 	status, err := client.Status(t.Context(), &memberv1.StatusRequest{})
 	if err != nil || status.GetSessions() != 2 {
-		t.Errorf("status: %v, %v", status, err)
+		t.Errorf("status: %v, %v, want 2 sessions", status, err)
 	}
 	restore, err := client.Restore(t.Context())
 	if err != nil {
@@ -292,13 +292,13 @@ func TestSplitByProtocol(t *testing.T) {
 		t.Fatal(err)
 	}
 	if line := <-got; line != "hello" {
-		t.Errorf("raft's listener got %q", line)
+		t.Errorf("raft's listener got %q, want hello", line)
 	}
 }
 
 func TestWhoIsNotAMemberIsRefused(t *testing.T) {
 	f := start(t)
-	foreign := newTrust(t)
+	foreign := newTestCA(t)
 	for name, test := range map[string]struct {
 		roots  *x509.CertPool
 		certs  []tls.Certificate
@@ -328,7 +328,7 @@ func TestWhoIsNotAMemberIsRefused(t *testing.T) {
 		})
 	}
 	if _, err := f.conns(f.ca.pool).Conn(t.Context(), "unknown"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("a member without an address: %v", err)
+		t.Errorf("a member without an address: %v, want NotFound", err)
 	}
 }
 
@@ -342,7 +342,7 @@ func TestGarbageIsRefused(t *testing.T) {
 		if _, err := io.WriteString(conn, garbage); err != nil {
 			t.Fatal(err)
 		}
-		// The end of the connection, not silence, is the answer; a reset counts, also one that is quicker than this.
+		// The server must close the connection. The error is ignored, because it may already have reset it.
 		_ = conn.(*net.TCPConn).CloseWrite()
 		if err := conn.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
 			t.Fatal(err)
@@ -379,6 +379,6 @@ func TestClosedConns(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := conns.Conn(t.Context(), "s1"); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a connection after Close: %v", err)
+		t.Errorf("a connection after Close: %v, want Unavailable", err)
 	}
 }

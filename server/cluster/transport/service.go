@@ -37,7 +37,7 @@ type Sessions interface {
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
-// Service answers MemberService.
+// Service implements MemberService, the gRPC API that the servers (members) of a cluster offer each other.
 type Service struct {
 	memberv1.UnimplementedMemberServiceServer
 	consensus Consensus
@@ -134,14 +134,14 @@ func (s *Service) Exec(req *memberv1.ExecRequest, stream grpc.ServerStreamingSer
 
 // Verify implements MemberService.
 func (s *Service) Verify(ctx context.Context, req *memberv1.VerifyRequest) (*memberv1.VerifyResponse, error) {
-	ctx, cancel := within(ctx, req.GetTimeout())
+	ctx, cancel := withOptionalTimeout(ctx, req.GetTimeout())
 	defer cancel()
 	return &memberv1.VerifyResponse{}, s.sessions.Verify(ctx, req.GetMachineId())
 }
 
 // Ask implements MemberService.
 func (s *Service) Ask(ctx context.Context, req *memberv1.AskRequest) (*agentv1.Answer, error) {
-	ctx, cancel := within(ctx, req.GetTimeout())
+	ctx, cancel := withOptionalTimeout(ctx, req.GetTimeout())
 	defer cancel()
 	return s.sessions.Ask(ctx, req.GetMachineId(), req.GetAsk())
 }
@@ -161,8 +161,8 @@ func (s *Service) ReadOutput(_ context.Context, req *memberv1.ReadOutputRequest)
 	return resp, nil
 }
 
-// within applies a request's optional timeout.
-func within(ctx context.Context, wait *durationpb.Duration) (context.Context, context.CancelFunc) {
+// withOptionalTimeout applies a request's optional timeout.
+func withOptionalTimeout(ctx context.Context, wait *durationpb.Duration) (context.Context, context.CancelFunc) {
 	if wait.IsValid() && wait.AsDuration() > 0 {
 		return context.WithTimeout(ctx, wait.AsDuration())
 	}
