@@ -197,11 +197,13 @@ func TestBeacon(t *testing.T) {
 		"long stage":        {body: beacon("m-1", 1, "m-1|1", strings.Repeat("x", 65)), want: 400},
 		"stage with escape": {body: beacon("m-1", 1, "m-1|1", "\x1b[31mred"), want: 400},
 		"no stage":          {body: beacon("m-1", 1, "m-1|1", ""), want: 400},
-		"repeated":          {body: beacon("m-1", 1, "m-1|1", "started"), want: 204, change: func(c *fakeCluster) { c.machine.Status.BootStage = "started" }},
+		"repeated": {body: beacon("m-1", 1, "m-1|1", "started"), want: 204,
+			change: func(c *fakeCluster) { c.machine.Status.BootStage = "started" }},
 		"after the boot": {body: beacon("m-1", 1, "m-1|1", "started"), want: 204, change: func(c *fakeCluster) {
 			c.machine.Status.Phase = provisionrv1.Phase_PHASE_READY
 		}},
-		"no leader": {body: beacon("m-1", 1, "m-1|1", "started"), want: 503, change: func(c *fakeCluster) { c.err = errs.New(errs.Unavailable, "no leader") }},
+		"no leader": {body: beacon("m-1", 1, "m-1|1", "started"), want: 503,
+			change: func(c *fakeCluster) { c.err = errs.New(errs.Unavailable, "no leader") }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, c := newHandler(t, nil)

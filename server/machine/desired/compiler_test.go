@@ -227,7 +227,8 @@ func TestReplacement(t *testing.T) {
 	if after := compiled(t, l, "m-2"); after.Hash() != before.Hash() {
 		t.Error("a peer is told of a replacement")
 	}
-	l.mustApply(t, &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{Slot: "duo-1", Holder: "m-1", Heir: "m-replacement"}}})
+	l.mustApply(t, &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{Slot: "duo-1", Holder: "m-1",
+		Heir: "m-replacement"}}})
 	members := decode(t, compiled(t, l, "m-2"), "members/duo/0", &agentv1.MemberChunk{})
 	if m := members.GetMembers()[0]; m.GetMachineId() != "m-replacement" || m.GetAddress() != address {
 		t.Errorf("after the handover the peer sees %v, want the replacement", m)

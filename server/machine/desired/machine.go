@@ -89,7 +89,7 @@ func (v *view) machineComponent(m *provisionrv1.Machine, pool *provisionrv1.Pool
 // desired state is the same as at earlier feature levels.
 func (v *view) metadataService(m *provisionrv1.Machine, pool *provisionrv1.Pool) (kind string, spot bool) {
 	kind = spec.ProviderKind(v.s.Provider(m.GetSpec().GetProvider()))
-	spot = state.IsSpot(m) && metadata.Announces(kind)
+	spot = state.IsSpot(m) && metadata.AnnouncesReclaim(kind)
 	exempt := len(pool.GetSpec().GetFirewall().GetEgress()) > 0 && len(metadata.Endpoints(kind)) > 0
 	needed := spot || exempt
 	if v.s.FeatureLevel() < state.LevelMetadata || !needed {

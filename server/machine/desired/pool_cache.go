@@ -76,7 +76,8 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 	secrets, storage := v.withRepositorySecrets(p, v.secretRefs(p, refers.secrets))
 	in := v.networks(p, key.cidr)
 	uid, creates := v.repositoryRole(p)
-	dependencies := v.encodeReferences(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates, storage)
+	dependencies := v.encodeReferences(secrets, refers.roles) + strings.Join(in.others, ",") +
+		fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates, storage)
 	source := v.drillSource(p)
 	dependencies += fmt.Sprint(" drill of ", source.GetMetadata().GetGeneration())
 	if !ok || known.dependencies != dependencies {
@@ -102,7 +103,8 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 		if key.standby {
 			makeStandby(component)
 		}
-		known = &cachedPool{reads: memberDependenciesOf(component, p.GetSpec()), refers: refers, dependencies: dependencies, level: feature.AgentLevel(p.GetSpec())}
+		known = &cachedPool{reads: memberDependenciesOf(component, p.GetSpec()), refers: refers, dependencies: dependencies,
+			level: feature.AgentLevel(p.GetSpec())}
 		known.configuration = poolConfiguration(component, p.GetSpec())
 		known.zoned = slices.ContainsFunc(sites.Templates(p.GetSpec()), func(s sites.Site) bool { return tmpl.ReadsZone(s.Text) })
 		if known.part, err = roster.Encode("pool", component); err != nil {

@@ -152,7 +152,8 @@ func (l *fakeRaft) launch(t testing.TB, pool string, index uint32, keptDisks ...
 func (l *fakeRaft) setPhase(t testing.TB, id string, to provisionrv1.Phase) {
 	t.Helper()
 	from := l.store.Read().Machine(id).GetStatus().GetPhase()
-	l.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{Id: id, From: []provisionrv1.Phase{from}, To: to}}})
+	l.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{Id: id,
+		From: []provisionrv1.Phase{from}, To: to}}})
 }
 
 // authority signs with one key and knows one token for each machine and attempt.

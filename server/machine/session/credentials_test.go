@@ -160,10 +160,11 @@ func putSecret(name string, revision uint64) *raftlogv1.Command {
 func TestSecrets(t *testing.T) {
 	m := startAtNewestLevel(t, func(c *Config) { c.Secrets = openSecrets{} })
 	template := `{{ secret "tls" }}`
-	m.log.mustCommit(t, putSecret("db", 1), putSecret("db", 2), putSecret("tls", 1), putSecret("other", 1), apply(poolObject("app", &provisionrv1.PoolSpec{
-		Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
-		Files: []*provisionrv1.File{{Path: "/etc/db", Secret: "db"}, {Path: "/etc/tls", Template: &template}, {Path: "/etc/unset", Secret: "unset"}},
-	})))
+	m.log.mustCommit(t, putSecret("db", 1), putSecret("db", 2), putSecret("tls", 1), putSecret("other", 1),
+		apply(poolObject("app", &provisionrv1.PoolSpec{
+			Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
+			Files: []*provisionrv1.File{{Path: "/etc/db", Secret: "db"}, {Path: "/etc/tls", Template: &template}, {Path: "/etc/unset", Secret: "unset"}},
+		})))
 	a, stranger := m.join(t, m.log.launch(t, "app", 1)), m.join(t, m.log.launch(t, "zk", 1))
 	ask := func(by *fakeAgent, refs ...*agentv1.SecretRef) ([]string, error) {
 		resp, err := m.dial(t, by.cert, "127.0.0.1").Secrets(t.Context(), &agentv1.SecretsRequest{Secrets: refs})

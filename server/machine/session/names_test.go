@@ -35,7 +35,8 @@ type largePool struct {
 
 func newLargePool(t *testing.T, template string, asksForNames bool) *largePool {
 	l, p, _ := newTestPusher(t)
-	l.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
+	l.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
+		setFeatureLevel(fsm.Level))
 	p.refreshSSH()
 	p.serveChanged(time.Now())
 	l.mustCommit(t, webPool(largeSize, template))

@@ -54,7 +54,8 @@ func TestLateReportDuringACommitIsNoticed(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f, s, session := sessionAtFollower(t)
 			f.connected.Store(true)
-			f.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
+			f.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
+				setFeatureLevel(fsm.Level))
 			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
 			time.Sleep(time.Second)
 			synctest.Wait()

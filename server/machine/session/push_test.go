@@ -14,7 +14,8 @@ import (
 // Safeguard: An agent gets no desired state that it is too old to understand.
 func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
 	m := startServer(t, nil)
-	m.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
+	m.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
+		setFeatureLevel(fsm.Level))
 	m.log.mustCommit(t, apply(poolObject("new", &provisionrv1.PoolSpec{
 		Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 		Files: []*provisionrv1.File{{Path: "/srv/data", Directory: true, Owner: "999"}},
@@ -83,7 +84,8 @@ func TestOnlyAffectedSessionsAreVisited(t *testing.T) {
 
 func TestOtherPoolsAreNotVisited(t *testing.T) {
 	l, p, _ := newTestPusher(t)
-	l.mustCommit(t, apply(poolObject("other", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	l.mustCommit(t, apply(poolObject("other",
+		&provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
 	l.launch(t, "other", 1)
 	if got := p.serveChanged(time.Now()); got != 0 {
 		t.Errorf("%d sessions were visited, want 0", got)

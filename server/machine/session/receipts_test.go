@@ -35,7 +35,8 @@ type restorable struct {
 
 func startRestorable(t *testing.T) *restorable {
 	r := &restorable{testServer: startServer(t, nil), t: t}
-	r.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
+	r.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
+		setFeatureLevel(fsm.Level))
 	r.setSecret("old")
 	r.applyPool("db", 1, "UTC")
 	return r

@@ -27,7 +27,8 @@ func TestPendingInterruptionsAreStored(t *testing.T) {
 	if got := report(1); got.GetTakesTurns() || len(got.GetInterrupts()) != 0 {
 		t.Errorf("below the level: %v, want no interruptions", got)
 	}
-	m.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}), setFeatureLevel(fsm.Level))
+	m.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
+		setFeatureLevel(fsm.Level))
 	if got := report(2); !got.GetTakesTurns() || len(got.GetInterrupts()) != 2 || got.GetInterrupts()[0] != "restart db.service" || len(got.GetInterrupts()[1]) != 255 {
 		t.Errorf("from the level on: %v, want both interruptions, the second cut to 255 bytes", got)
 	}

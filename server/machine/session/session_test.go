@@ -63,7 +63,8 @@ func TestOnlyChangesArePushed(t *testing.T) {
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	first := a.receiveDesired()
-	m.log.mustCommit(t, apply(poolObject("other", &provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
+	m.log.mustCommit(t, apply(poolObject("other",
+		&provisionrv1.PoolSpec{Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})))
 	m.log.launch(t, "other", 1)
 	m.log.launch(t, "zk", 2)
 	second := a.receiveDesired()

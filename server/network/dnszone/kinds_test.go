@@ -69,7 +69,8 @@ func TestKindsOfRecords(t *testing.T) {
 		`web-2 60 TXT "pool=web" "roles=front,edge"`,
 		"www 60 CNAME web.p.internal.",
 	}
-	got := formatRecords(records, "p.internal.", "_http._tcp.web.p.internal.", "_ldap._tcp.p.internal.", "_quic._udp.web.p.internal.", "edge.role.p.internal.",
+	got := formatRecords(records, "p.internal.", "_http._tcp.web.p.internal.", "_ldap._tcp.p.internal.", "_quic._udp.web.p.internal.",
+		"edge.role.p.internal.",
 		"far.away.p.internal.", "front.role.p.internal.", "motto.web.p.internal.", "six.p.internal.", "web-1.p.internal.", "web-2.p.internal.", "www.p.internal.")
 	got = slices.DeleteFunc(got, func(r string) bool { return strings.Contains(r, " SOA ") || strings.Contains(r, " NS ") })
 	if diff := cmp.Diff(want, got); diff != "" {

@@ -92,8 +92,8 @@ func nextLifecycleCommand(t *rapid.T, s *state.Snapshot, m *provisionrv1.Machine
 }
 
 // TestNamesDuringMoves moves a pool back and forth between two providers, with the steps of its machines in any order. After each step,
-// exactly the slots' current machines have a forward and a reverse name, on the servers and in every machine's replica, and each machine's certificate
-// has its name and its own address.
+// exactly the slots' current machines have a forward and a reverse name, on the servers and in every machine's replica, and each
+// machine's certificate has its name and its own address.
 func TestNamesDuringMoves(t *testing.T) {
 	moved := 0
 	rapid.Check(t, func(t *rapid.T) {

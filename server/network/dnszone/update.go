@@ -152,12 +152,13 @@ func (p *Publisher) sign(t *update, s *state.Snapshot, origin string, plain *zon
 		return
 	}
 	former := p.zones[origin]
-	t.jobs = append(t.jobs, signingJob{origin: origin, former: former, names: plain.Len(), signer: signer, sign: func(ctx context.Context) (version, error) {
-		changes, err := signer.SignAll(ctx, plain, former)
-		if err != nil {
-			return version{}, err
-		}
-		signed, err := plain.With(plain.Serial(), changes)
-		return version{from: former, zone: signed}, err
-	}})
+	t.jobs = append(t.jobs,
+		signingJob{origin: origin, former: former, names: plain.Len(), signer: signer, sign: func(ctx context.Context) (version, error) {
+			changes, err := signer.SignAll(ctx, plain, former)
+			if err != nil {
+				return version{}, err
+			}
+			signed, err := plain.With(plain.Serial(), changes)
+			return version{from: former, zone: signed}, err
+		}})
 }

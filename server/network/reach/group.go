@@ -56,7 +56,7 @@ func GroupOf(s *state.Snapshot, pool *provisionrv1.Pool, provider string, networ
 	}
 }
 
-// compile merges the rules of several generations, newest first, into one group. maxAddresses is [firewall.World.MostAddresses].
+// compile merges the rules of several generations, newest first, into one group. maxAddresses is [firewall.Topology.MostAddresses].
 func compile(generations []view, maxAddresses int) Group {
 	g := Group{Shared: len(generations[0].placesInSameAccount()) > 0}
 	seen := map[firewall.Allow]bool{}

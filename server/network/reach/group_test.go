@@ -40,7 +40,8 @@ func stateDuringMove(t *testing.T, to int, machines map[int]int, dbSpec string) 
 	}
 	const rule = `firewall { ssh_from: "network" rules { name: "app" ports: "80" from: "pool:web" } }`
 	put(&provisionrv1.Pool{}, `metadata { name: "db" } spec { provider: "ec2" network: "n1" %s %s }`, rule, dbSpec)
-	put(&provisionrv1.Pool{}, `metadata { name: "web" } spec { provider: %q network: "n%d" hardware { disks { keep: true } } %s }`, providerOfNetwork[to], to, rule)
+	put(&provisionrv1.Pool{}, `metadata { name: "web" } spec { provider: %q network: "n%d" hardware { disks { keep: true } } %s }`,
+		providerOfNetwork[to], to, rule)
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}

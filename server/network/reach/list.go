@@ -90,7 +90,7 @@ func appendNew(list, rows []*provisionrv1.Reach) []*provisionrv1.Reach {
 // target is a destination pool.
 type target struct {
 	name   string
-	world  firewall.World
+	world  firewall.Topology
 	policy firewall.Policy
 	// groups holds the rules of each cloud firewall that is in front of the machines.
 	groups [][]firewall.Allow

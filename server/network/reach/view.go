@@ -77,9 +77,9 @@ func (v view) rangeOf(at state.Place) netip.Prefix {
 
 // world returns the resolver for the pools, roles and machines that the pool's rules name. If the pool has [view.placesInSameAccount],
 // sources are given by address and never by firewall group, so that the rules are the same in all these networks and valid in each.
-func (v view) world() firewall.World {
+func (v view) world() firewall.Topology {
 	name, byGroup := v.pool.GetMetadata().GetName(), len(v.placesInSameAccount()) == 0
-	w := firewall.World{
+	w := firewall.Topology{
 		Pool: name, Network: rangeOf(v.network), Machines: v.machines,
 		Peer: func(other string) (firewall.Peer, bool) {
 			if other == name {
