@@ -13,6 +13,8 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
+// newAccept returns the command `backup accept`. A snapshot with far less data than an earlier snapshot is marked as suspect, because
+// data may have been lost. The command clears that mark by running the backup command "accept" on the machine.
 func newAccept(o *session.Options) *cobra.Command {
 	return target.Verb{Kind: target.Machine, Takes: target.One}.Bind(o, &cobra.Command{
 		Use: "accept MACHINE", Short: "Confirm that a machine's data has shrunk on purpose",

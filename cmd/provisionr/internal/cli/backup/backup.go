@@ -28,7 +28,7 @@ after Ctrl-C. For the state of the cluster itself, see "provisionr cluster snaps
 	return c
 }
 
-// backupsOf returns the settings of a pool that has backups.
+// backupsOf returns the backup settings of the named pool, or an error if the pool has no backups.
 func backupsOf(ctx context.Context, c *session.Client, name string) (*provisionrv1.Backups, error) {
 	pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
 	if err == nil && !spec.BackedUp(pool.GetSpec()) {
@@ -37,7 +37,8 @@ func backupsOf(ctx context.Context, c *session.Client, name string) (*provisionr
 	return pool.GetSpec().GetBackups(), err
 }
 
-func run(ctx context.Context, o *session.Options, c *session.Client, pool, verb string, parameters map[string]string) error {
+// runBackupWorkflow runs one of the pool's built-in backup workflows. verb is "save", "restore" or "drill".
+func runBackupWorkflow(ctx context.Context, o *session.Options, c *session.Client, pool, verb string, parameters map[string]string) error {
 	if _, err := backupsOf(ctx, c, pool); err != nil {
 		return err
 	}
@@ -49,11 +50,12 @@ func newRun(o *session.Options) *cobra.Command {
 		Use: "run POOL...", Short: "Back up a pool now", Example: "  provisionr backup run db",
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return run(ctx, o, c, args[0], "save", nil)
+			return runBackupWorkflow(ctx, o, c, args[0], "save", nil)
 		}),
 	})
 }
 
+// newDrill returns the command `backup drill`. A drill is a test restore onto a temporary machine.
 func newDrill(o *session.Options) *cobra.Command {
 	var slot, snapshot string
 	cmd := &cobra.Command{
@@ -67,7 +69,7 @@ triggers no workflow. It skips initialize, and commands with after or oncePer: p
 		Example:           "  provisionr backup drill db\n  provisionr backup drill db --slot db-2 --snapshot 4f2a91c0",
 		ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return run(ctx, o, c, args[0], "drill", map[string]string{"of": cmp.Or(slot, args[0]), "snapshot": snapshot})
+			return runBackupWorkflow(ctx, o, c, args[0], "drill", map[string]string{"of": cmp.Or(slot, args[0]), "snapshot": snapshot})
 		}),
 	}
 	cmd.Flags().StringVar(&slot, "slot", "", "the slot whose backup is restored (default: each in turn)")
@@ -76,8 +78,9 @@ triggers no workflow. It skips initialize, and commands with after or oncePer: p
 }
 
 func newRestic(o *session.Options) *cobra.Command {
-	first := func(context.Context, *target.Resolver, []string) (int, error) { return 1, nil }
-	return target.Verb{Kind: target.Machine, Takes: target.One, Count: first, Then: 1}.Bind(o, &cobra.Command{
+	// Only the first argument names a machine. The other arguments are passed to restic.
+	oneTarget := func(context.Context, *target.Resolver, []string) (int, error) { return 1, nil }
+	return target.Verb{Kind: target.Machine, Takes: target.One, Count: oneTarget, Then: 1}.Bind(o, &cobra.Command{
 		Use: "restic MACHINE -- ARGUMENT...", Short: "Run restic on a machine, with its pool's repository, for up to an hour",
 		Example: `  provisionr backup restic db-1 -- check --read-data
   provisionr backup restic db-1 -- restore 4f2a91c0 --include /srv/app/one-file --target /tmp/found`,

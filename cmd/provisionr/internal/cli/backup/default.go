@@ -18,10 +18,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// defaultKey names the secret from which passwords are derived, unless a person chooses another.
+// defaultKey is the name of the secret from which repository passwords are derived, unless --secret names another.
 const defaultKey = "backup-key"
 
-// defaultChange is what a person asks of `backup default`.
+// defaultChange contains the argument and flags of `backup default`, which changes the cluster's default backup repository.
 type defaultChange struct {
 	url, secret string
 	env, move   []string
@@ -43,7 +43,8 @@ snapshots are not copied. The pools share the storage's credentials, so one can 
 		Args: cobra.MaximumNArgs(1),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			change.url = cmp.Or(args...)
-			if len(args)+len(change.env)+len(change.move) > 0 || change.secret != "" || change.unset {
+			changesDefault := len(args) > 0 || len(change.env) > 0 || change.secret != "" || change.unset
+			if changesDefault || len(change.move) > 0 {
 				if err := change.apply(ctx, c, o.Streams); err != nil {
 					return err
 				}
@@ -59,8 +60,9 @@ snapshots are not copied. The pools share the storage's credentials, so one can 
 	return cmd
 }
 
-// wanted returns the default after the change. Other storage does not inherit the present credentials.
-func (d defaultChange) wanted(present *provisionrv1.DefaultRepository) (*provisionrv1.DefaultRepository, error) {
+// resultingDefault returns the default repository after the change, or nil for --unset. It carries over the current environment
+// variables only if the location is unchanged, so that credentials are not sent to different storage.
+func (d defaultChange) resultingDefault(current *provisionrv1.DefaultRepository) (*provisionrv1.DefaultRepository, error) {
 	if d.unset {
 		if d.url != "" || d.secret != "" || len(d.env) > 0 {
 			return nil, errs.New(errs.Invalid, "cannot both set and unset the default repository").WithHint("leave out --unset")
@@ -68,13 +70,13 @@ func (d defaultChange) wanted(present *provisionrv1.DefaultRepository) (*provisi
 		return nil, nil
 	}
 	wanted := &provisionrv1.DefaultRepository{
-		Url: cmp.Or(d.url, present.GetUrl()), Secret: cmp.Or(d.secret, present.GetSecret(), defaultKey), Environment: map[string]string{},
+		Url: cmp.Or(d.url, current.GetUrl()), Secret: cmp.Or(d.secret, current.GetSecret(), defaultKey), Environment: map[string]string{},
 	}
 	if wanted.Url == "" {
 		return nil, errs.New(errs.Invalid, "the cluster has no default repository yet").WithHint("name one: see `provisionr backup default --help`")
 	}
-	if spec.RepositoryBelow(wanted, "") == spec.RepositoryBelow(present, "") {
-		maps.Copy(wanted.Environment, present.GetEnvironment())
+	if spec.RepositoryBelow(wanted, "") == spec.RepositoryBelow(current, "") {
+		maps.Copy(wanted.Environment, current.GetEnvironment())
 	}
 	for _, pair := range d.env {
 		switch name, value, ok := strings.Cut(pair, "="); {
@@ -89,6 +91,7 @@ func (d defaultChange) wanted(present *provisionrv1.DefaultRepository) (*provisi
 	return wanted, spec.CheckDefaultRepository(wanted)
 }
 
+// apply sends the change to the servers, after it has prompted for any confirmation and missing secrets.
 func (d defaultChange) apply(ctx context.Context, c *session.Client, s render.Streams) error {
 	info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 	if err != nil {
@@ -98,7 +101,7 @@ func (d defaultChange) apply(ctx context.Context, c *session.Client, s render.St
 		return errs.New(errs.Denied, "cannot change the default repository or move a pool to it: that needs the role admin").
 			WithHint("ask an admin, or set `backups.repository` in the pool")
 	}
-	wanted, err := d.wanted(info.GetCluster().GetDefaultRepository())
+	wanted, err := d.resultingDefault(info.GetCluster().GetDefaultRepository())
 	if err != nil {
 		return err
 	}
@@ -117,6 +120,8 @@ func (d defaultChange) apply(ctx context.Context, c *session.Client, s render.St
 	return err
 }
 
+// confirmMoves prints a warning for each pool in --move that could lose access to its snapshots, and then asks for confirmation. It
+// does not ask if there is no warning.
 func (d defaultChange) confirmMoves(ctx context.Context, c *session.Client, s render.Streams, to *provisionrv1.DefaultRepository) error {
 	var losses []string
 	for _, name := range d.move {
@@ -124,12 +129,13 @@ func (d defaultChange) confirmMoves(ctx context.Context, c *session.Client, s re
 		if err != nil {
 			return err
 		}
-		switch was := spec.RepositoryBelow(p.DefaultRepository, name); {
-		case !spec.TakesDefaultRepository(p.Spec): // The servers refuse it.
-		case was != spec.RepositoryBelow(to, name):
-			losses = append(losses, fmt.Sprintf("the snapshots of pool %s stay in %s, where restores no longer look", name, was))
+		switch oldRepository := spec.RepositoryBelow(p.DefaultRepository, name); {
+		case !spec.TakesDefaultRepository(p.Spec): // The servers reject moving such a pool, so no warning is needed.
+		case oldRepository != spec.RepositoryBelow(to, name):
+			losses = append(losses, fmt.Sprintf("the snapshots of pool %s stay in %s, where restores no longer look", name, oldRepository))
 		case p.DefaultRepository.GetSecret() != to.GetSecret():
-			losses = append(losses, fmt.Sprintf("pool %s gets another password: its backups and restores fail unless %s has that one", name, was))
+			losses = append(losses, fmt.Sprintf("pool %s gets another password: its backups and restores fail unless %s has that one",
+				name, oldRepository))
 		}
 	}
 	for _, loss := range losses {
@@ -138,7 +144,7 @@ func (d defaultChange) confirmMoves(ctx context.Context, c *session.Client, s re
 	return session.Confirm(ctx, s, d.yes || losses == nil, "move the backups?")
 }
 
-// askSecrets asks for the values of a default's secrets that the cluster does not have.
+// askSecrets prompts for each secret that d refers to and that the cluster does not have yet, and stores its value.
 func askSecrets(ctx context.Context, c *session.Client, s render.Streams, d *provisionrv1.DefaultRepository) error {
 	list, err := c.Secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{})
 	if err != nil {
@@ -183,15 +189,15 @@ func showDefault(ctx context.Context, c *session.Client, s render.Streams) error
 	t, found := render.Table{Header: []string{"POOL", "REPOSITORY", "NOTE"}}, false
 	for _, p := range pools.Pools {
 		name := p.GetMetadata().GetName()
-		switch has := spec.RepositoryBelow(p.DefaultRepository, name); {
+		switch repository := spec.RepositoryBelow(p.DefaultRepository, name); {
 		case !spec.BackedUp(p.Spec):
 			continue
 		case !spec.TakesDefaultRepository(p.Spec):
 			t.Add(name, spec.Backups(p.Spec).Repository, "its manifest decides")
-		case d != nil && (has != spec.RepositoryBelow(d, name) || p.DefaultRepository.GetSecret() != d.Secret):
-			t.Add(name, has, "unchanged until `provisionr backup default --move "+name+"`")
+		case d != nil && (repository != spec.RepositoryBelow(d, name) || p.DefaultRepository.GetSecret() != d.Secret):
+			t.Add(name, repository, "unchanged until `provisionr backup default --move "+name+"`")
 		default:
-			t.Add(name, has, "")
+			t.Add(name, repository, "")
 		}
 		found = true
 	}

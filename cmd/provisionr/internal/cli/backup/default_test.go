@@ -14,10 +14,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// emptyCluster gives an admin empty answers, and notes the default that is set.
+// emptyCluster is a fake connection that reports the caller as an admin and otherwise returns empty responses. It records the default
+// repository that the client sets.
 type emptyCluster struct {
 	grpc.ClientConnInterface
-	set *provisionrv1.DefaultRepository
+	defaultRepository *provisionrv1.DefaultRepository
 }
 
 func (c *emptyCluster) Invoke(_ context.Context, _ string, request, answer any, _ ...grpc.CallOption) error {
@@ -25,28 +26,32 @@ func (c *emptyCluster) Invoke(_ context.Context, _ string, request, answer any, 
 		info.Caller = &provisionrv1.Caller{Role: provisionrv1.Role_ROLE_ADMIN}
 	}
 	if r, ok := request.(*provisionrv1.SetDefaultRepositoryRequest); ok {
-		c.set = r.Repository
+		c.defaultRepository = r.Repository
 	}
 	return nil
 }
 
+// The answers to OfferDefault's prompts are a repository and the names of its variables. Each variable must become a reference to a
+// secret, and an empty answer sets nothing.
 func TestOfferKeepsCredentialsInSecrets(t *testing.T) {
 	for answers, want := range map[string]string{"\n": "", "b2:bucket:prod\nB2_ACCOUNT_KEY\n": `{{ secret "backup-b2-account-key" }}`} {
 		cluster := &emptyCluster{}
 		c := &session.Client{Client: &apiclient.Client{}}
 		c.Cluster, c.Pools = provisionrv1.NewClusterServiceClient(cluster), provisionrv1.NewPoolServiceClient(cluster)
 		err := OfferDefault(t.Context(), c, render.Streams{In: strings.NewReader(answers), Out: io.Discard, Err: io.Discard})
-		if got := cluster.set.GetEnvironment()["B2_ACCOUNT_KEY"]; err != nil || got != want {
+		if got := cluster.defaultRepository.GetEnvironment()["B2_ACCOUNT_KEY"]; err != nil || got != want {
 			t.Errorf("answers %q: got %q, want %q: %v", answers, got, want, err)
 		}
 	}
 }
 
-func TestDirectListingShowsVerdicts(t *testing.T) {
+// parseSnapshots applies the tags with which agents annotate snapshots. Here the tags of d withdraw c (and d itself), mark a as
+// suspiciously small but accepted, and mark b as smaller than a and lacking /srv.
+func TestParseSnapshotsAppliesAnnotations(t *testing.T) {
 	list, err := parseSnapshots([]byte(`[{"short_id": "a"}, {"short_id": "b"}, {"short_id": "c"},
 		{"short_id": "d", "tags": ["withdraws=c", "accepted=a:", "suspect=a:z", "suspect=b:a", "lacks=b:%2Fsrv"]}]`), "")
 	all := list.GetSnapshots()
 	if len(all) != 2 || all[0].SmallerThan != "" || all[1].SmallerThan != "a" || strings.Join(all[1].Lacks, " ") != "/srv" {
-		t.Errorf("got %v: %v", all, err)
+		t.Errorf("got %v, %v; want a without warnings, and b smaller than a and lacking /srv", all, err)
 	}
 }

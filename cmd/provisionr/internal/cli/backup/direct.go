@@ -28,21 +28,23 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// listWithin cuts short the retries of restic.
-const listWithin = 2 * time.Minute
+// listTimeout limits how long restic may keep retrying when it lists snapshots.
+const listTimeout = 2 * time.Minute
 
-// Whoever writes a manifest must not be able to run a program on an admin's computer, or to get that computer's credentials.
+// The CLI runs restic locally with settings from a pool's manifest. These allowlists keep the manifest's author from running a program
+// on an admin's computer, and from obtaining that computer's credentials.
 var (
-	// storageVariable matches the variables of a pool that are used on this computer.
+	// storageVariable matches the names of the pool's environment variables that may be used locally.
 	storageVariable = regexp.MustCompile(`^(RESTIC_(REPOSITORY|PASSWORD)|(RESTIC_REST|AWS|B2|AZURE|GOOGLE|OS|ST)_\w+)$`)
-	// inheritedVariable matches those of this computer that restic gets.
+	// inheritedVariable matches the local environment variables that restic inherits.
 	inheritedVariable = regexp.MustCompile(`(?i)^(PATH|HOME|SYSTEMROOT|SSH_AUTH_SOCK|SSL_CERT_\w+|\w+_PROXY)=`)
-	// plainRepository leaves out rclone and options of ssh, which can both name commands.
-	plainRepository = regexp.MustCompile(`^(/|(s3|rest|b2|azure|gs|swift):|sftp:(//)?(\w[\w.-]*@)?\w[\w.-]*[:/][^@]*$)`)
+	// safeRepository matches the repositories that may be opened. It excludes rclone and ssh options, because both can run commands.
+	safeRepository = regexp.MustCompile(`^(/|(s3|rest|b2|azure|gs|swift):|sftp:(//)?(\w[\w.-]*@)?\w[\w.-]*[:/][^@]*$)`)
 )
 
-// reveal returns what restic needs on this computer to open a pool's repository.
-func reveal(ctx context.Context, c *session.Client, pool string) (*provisionrv1.RevealRepositoryResponse, error) {
+// revealRepository fetches the location and credentials of a pool's repository, as environment variables for restic. It drops the
+// variables that storageVariable does not allow.
+func revealRepository(ctx context.Context, c *session.Client, pool string) (*provisionrv1.RevealRepositoryResponse, error) {
 	r, err := c.Cluster.RevealRepository(ctx, &provisionrv1.RevealRepositoryRequest{Pool: pool})
 	maps.DeleteFunc(r.GetEnvironment(), func(name, _ string) bool { return !storageVariable.MatchString(name) })
 	return r, errs.FromRPC(err)
@@ -66,7 +68,7 @@ func newEnv(o *session.Options) *cobra.Command {
 and may have been deleted. The command needs the role admin, and is recorded in the audit trail.`,
 		Example: "  provisionr backup env db", ValidArgsFunction: object.CompleteNames(o, "pools"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := reveal(ctx, c, args[0])
+			r, err := revealRepository(ctx, c, args[0])
 			if err != nil {
 				return err
 			}
@@ -81,21 +83,22 @@ and may have been deleted. The command needs the role admin, and is recorded in 
 	})
 }
 
-// listDirectly lists the snapshots of one pool or slot with this computer's restic, if asking machines has failed because they are
-// missing or silent. Otherwise it returns that failure.
-func listDirectly(ctx context.Context, c *session.Client, t target.Name, failure error) (*provisionrv1.ListSnapshotsResponse, error) {
-	if !slices.Contains([]errs.Kind{errs.NotFound, errs.Unavailable, errs.Timeout}, errs.KindOf(errs.FromRPC(failure))) {
-		return nil, failure
+// listDirectly lists the snapshots of one pool or slot by running restic locally. It is the fallback for when the request to the
+// machines has failed with machineErr. If that error does not mean that the machines are missing or unreachable, listDirectly returns
+// it unchanged.
+func listDirectly(ctx context.Context, c *session.Client, t target.Name, machineErr error) (*provisionrv1.ListSnapshotsResponse, error) {
+	if !slices.Contains([]errs.Kind{errs.NotFound, errs.Unavailable, errs.Timeout}, errs.KindOf(errs.FromRPC(machineErr))) {
+		return nil, machineErr
 	}
 	pool, slot := poolAndSlot(ctx, c, t)
-	r, err := reveal(ctx, c, pool)
+	r, err := revealRepository(ctx, c, pool)
 	switch {
 	case errs.Is(err, errs.Denied):
-		return nil, errs.New(errs.Denied, "%w", errs.FromRPC(failure)).WithHint("an admin can list snapshots without a machine")
+		return nil, errs.New(errs.Denied, "%w", errs.FromRPC(machineErr)).WithHint("an admin can list snapshots without a machine")
 	case errs.Is(err, errs.Conflict):
 		return nil, err
 	case err != nil:
-		return nil, failure
+		return nil, machineErr
 	}
 	args := []string{"snapshots", "--json", "--no-lock", "--no-cache", "--tag=pool=" + pool}
 	if slot != "" {
@@ -108,13 +111,17 @@ func listDirectly(ctx context.Context, c *session.Client, t target.Name, failure
 			WithHint("%s", cmp.Or(directoryNote(r), hint))
 	}
 	list, err := parseSnapshots(listing, r.Uid)
-	if err == nil && slot != "" && len(list.Snapshots) == 0 && errs.Is(errs.FromRPC(failure), errs.NotFound) {
-		return nil, failure // A name with neither a machine nor a snapshot is probably mistyped.
+	slotHasNoSnapshots := err == nil && slot != "" && len(list.Snapshots) == 0
+	if slotHasNoSnapshots && errs.Is(errs.FromRPC(machineErr), errs.NotFound) {
+		return nil, machineErr // A name with neither a machine nor a snapshot is probably mistyped.
 	}
 	return list, err
 }
 
-// poolAndSlot returns what a target names. The slot need not have a machine, and is "" for a whole pool, which may have been deleted.
+// poolAndSlot returns the pool and slot that t names. slot is empty if t names a whole pool. The slot need not have a machine, and the
+// pool may have been deleted.
+//
+// For example, if no machine is named db-1, that name means slot db-1 if the pool db has backups and no pool is named db-1.
 func poolAndSlot(ctx context.Context, c *session.Client, t target.Name) (pool, slot string) {
 	if t.Kind == target.Pool {
 		return t.Name, ""
@@ -127,17 +134,18 @@ func poolAndSlot(ctx context.Context, c *session.Client, t target.Name) (pool, s
 		return p
 	}
 	pool, index := firewall.SplitSlot(t.Name)
-	if index > 0 && spec.BackedUp(find(pool).GetSpec()) && (t.Kind == target.Machine || find(t.Name) == nil) {
+	couldBeSlot := index > 0 && spec.BackedUp(find(pool).GetSpec())
+	if couldBeSlot && (t.Kind == target.Machine || find(t.Name) == nil) {
 		return pool, t.Name
 	}
 	return t.Name, ""
 }
 
 func runRestic(ctx context.Context, environment map[string]string, args []string) ([]byte, error) {
-	if !plainRepository.MatchString(environment["RESTIC_REPOSITORY"]) {
+	if !safeRepository.MatchString(environment["RESTIC_REPOSITORY"]) {
 		return nil, errs.New(errs.Unsupported, "such a repository could make restic run other programs")
 	}
-	ctx, cancel := context.WithTimeout(ctx, listWithin)
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "restic", args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return !inheritedVariable.MatchString(v) })
@@ -153,7 +161,8 @@ func runRestic(ctx context.Context, environment map[string]string, args []string
 	return out, err
 }
 
-// parseSnapshots reads the output of restic snapshots --json. It leaves out those that a machine has withdrawn because they lack files.
+// parseSnapshots parses the output of `restic snapshots --json`, and returns the snapshots oldest first. It omits snapshots that a
+// machine has withdrawn because they lack files. Snapshots without the pool's uid are marked as inherited from another pool.
 func parseSnapshots(listing []byte, uid string) (*provisionrv1.ListSnapshotsResponse, error) {
 	var all []struct {
 		ID       string `json:"short_id"`
@@ -166,24 +175,26 @@ func parseSnapshots(listing []byte, uid string) (*provisionrv1.ListSnapshotsResp
 	}
 	var list []*provisionrv1.Snapshot
 	withdrawn := map[string]bool{}
-	verdicts := url.Values{} // Agents write them as tags of the form KIND=ID:VALUE.
+	// Agents annotate a snapshot through tags of the form KIND=ID:VALUE. For example, "suspect=b:a" means that snapshot b has far less
+	// data than snapshot a.
+	annotations := url.Values{}
 	for _, s := range all {
 		entry := &provisionrv1.Snapshot{Id: s.ID, Slot: s.Hostname, Time: timestamppb.New(s.Time), Inherited: !slices.Contains(s.Tags, "uid="+uid)}
 		for _, tag := range s.Tags {
 			if id, ok := strings.CutPrefix(tag, "withdraws="); ok {
 				withdrawn[id], withdrawn[s.ID] = true, true
 			} else if subject, escaped, ok := strings.Cut(tag, ":"); ok {
-				value, _ := url.QueryUnescape(escaped) // Only tags that are no verdicts fail.
-				verdicts.Add(subject, value)
+				value, _ := url.QueryUnescape(escaped) // This fails only for tags that are not annotations.
+				annotations.Add(subject, value)
 			}
 		}
 		list = append(list, entry)
 	}
 	list = slices.DeleteFunc(list, func(s *provisionrv1.Snapshot) bool { return withdrawn[s.Id] })
 	for _, s := range list {
-		s.Lacks = verdicts["lacks="+s.Id]
-		if !verdicts.Has("accepted=" + s.Id) {
-			s.SmallerThan = verdicts.Get("suspect=" + s.Id)
+		s.Lacks = annotations["lacks="+s.Id]
+		if !annotations.Has("accepted=" + s.Id) {
+			s.SmallerThan = annotations.Get("suspect=" + s.Id)
 		}
 	}
 	slices.SortStableFunc(list, func(a, b *provisionrv1.Snapshot) int { return a.Time.AsTime().Compare(b.Time.AsTime()) })

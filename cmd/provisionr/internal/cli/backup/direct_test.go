@@ -18,10 +18,10 @@ import (
 
 var errMissing = errs.New(errs.NotFound, "cannot find it")
 
-// scaledAway is a cluster whose pools ldap and ldap-2 have backups and no machines.
-type scaledAway struct{ grpc.ClientConnInterface }
+// clusterWithoutMachines is a fake connection to a cluster whose pools ldap and ldap-2 have backups but no machines.
+type clusterWithoutMachines struct{ grpc.ClientConnInterface }
 
-func (scaledAway) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
+func (clusterWithoutMachines) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
 	switch r := request.(type) {
 	case *provisionrv1.GetPoolRequest:
 		if r.Name == "ldap" || r.Name == "ldap-2" {
@@ -35,7 +35,8 @@ func (scaledAway) Invoke(_ context.Context, _ string, request, reply any, _ ...g
 	return errMissing
 }
 
-// echoingRestic lists one snapshot whose ID is the repository and the filters. The slot ldap-9 has none.
+// echoingRestic is a fake restic that reveals how it was called: it lists one snapshot, whose ID consists of the repository and the
+// filter arguments. For the slot ldap-9 it lists no snapshots.
 const echoingRestic = `#!/bin/sh
 shift 4
 case "$*" in
@@ -50,7 +51,7 @@ func TestSlotIsListedWithoutItsMachine(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "restic"), []byte(echoingRestic), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c, cluster := &session.Client{Client: &apiclient.Client{}}, scaledAway{}
+	c, cluster := &session.Client{Client: &apiclient.Client{}}, clusterWithoutMachines{}
 	c.Cluster, c.Pools = provisionrv1.NewClusterServiceClient(cluster), provisionrv1.NewPoolServiceClient(cluster)
 	c.Machines = provisionrv1.NewMachineServiceClient(cluster)
 	for name, want := range map[string]string{

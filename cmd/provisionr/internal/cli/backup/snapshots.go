@@ -22,7 +22,7 @@ const (
 	snapshotUsage = `the ID of a snapshot, from "provisionr backup list"`
 )
 
-func moment(s *provisionrv1.Snapshot) string { return s.GetTime().AsTime().Format(time.RFC3339) }
+func snapshotTime(s *provisionrv1.Snapshot) string { return s.GetTime().AsTime().Format(time.RFC3339) }
 
 func newList(o *session.Options) *cobra.Command {
 	var f render.Output
@@ -42,7 +42,7 @@ this computer. That needs the role admin.`,
 		},
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-		lists, err := listings(ctx, c, cmd, args)
+		lists, err := listSnapshots(ctx, c, cmd, args)
 		if err != nil {
 			return err
 		}
@@ -50,8 +50,9 @@ this computer. That needs the role admin.`,
 		t := render.Table{Header: []string{"SNAPSHOT", "SLOT", "TIME", "AGE", "NOTE"}}
 		for _, list := range lists {
 			for _, s := range slices.DeleteFunc(list.Snapshots, func(s *provisionrv1.Snapshot) bool { return seen[s.Id] }) {
-				all.Snapshots, seen[s.Id] = append(all.Snapshots, s), true
-				t.Add(s.Id, s.Slot, moment(s), render.Age(s.Time), note(s, list.Latest))
+				seen[s.Id] = true
+				all.Snapshots = append(all.Snapshots, s)
+				t.Add(s.Id, s.Slot, snapshotTime(s), render.Age(s.Time), noteColumn(s, list.Latest))
 			}
 		}
 		return f.Message(o.Streams.Out, all, func() { t.Write(o.Streams.Out) })
@@ -63,23 +64,25 @@ this computer. That needs the role admin.`,
 
 var listTargets = target.Verb{Kind: target.Machine, Takes: target.Several}
 
-// listings asks each machine for its snapshots. If that fails for a single target, it reads the repository itself.
-func listings(ctx context.Context, c *session.Client, cmd *cobra.Command, args []string) ([]*provisionrv1.ListSnapshotsResponse, error) {
+// listSnapshots requests the snapshots of each selected machine. If that fails and args name a single pool or machine, it falls back to
+// reading the repository with the local restic.
+func listSnapshots(ctx context.Context, c *session.Client, cmd *cobra.Command, args []string) ([]*provisionrv1.ListSnapshotsResponse, error) {
 	r := target.NewResolver(c, cmd)
 	machines, err := listTargets.Resolve(ctx, r, args)
 	lists := make([]*provisionrv1.ListSnapshotsResponse, len(machines))
 	for i := 0; i < len(machines) && err == nil; i++ {
 		lists[i], err = c.Machines.ListSnapshots(ctx, &provisionrv1.GetMachineRequest{Name: machines[i]})
 	}
-	targets, _ := r.Read(ctx, args) // Resolve has returned the same error.
-	if err != nil && len(targets) == 1 && targets[0].Name != target.All && !target.Selects(cmd) {
+	targets, _ := r.Read(ctx, args) // If this fails, err already contains the same error.
+	isSingleTarget := len(targets) == 1 && targets[0].Name != target.All && !target.Selects(cmd)
+	if err != nil && isSingleTarget {
 		lists = make([]*provisionrv1.ListSnapshotsResponse, 1)
 		lists[0], err = listDirectly(ctx, c, targets[0], err)
 	}
 	return lists, r.Hint(ctx, target.Machine, machines, err)
 }
 
-func note(s *provisionrv1.Snapshot, latestID string) string {
+func noteColumn(s *provisionrv1.Snapshot, latestID string) string {
 	var words []string
 	if s.Id == latestID {
 		words = append(words, latest)
@@ -87,14 +90,15 @@ func note(s *provisionrv1.Snapshot, latestID string) string {
 	if s.Inherited {
 		words = append(words, "inherited")
 	}
-	if words = append(words, shortfalls(s)...); s.Kept != "" {
+	words = append(words, snapshotWarnings(s)...)
+	if s.Kept != "" {
 		words = append(words, s.Kept)
 	}
 	return strings.Join(words, ", ")
 }
 
-// shortfalls returns what a person should know before restoring a snapshot.
-func shortfalls(s *provisionrv1.Snapshot) (all []string) {
+// snapshotWarnings returns warnings about data that may be missing from a snapshot.
+func snapshotWarnings(s *provisionrv1.Snapshot) (all []string) {
 	if s.SmallerThan != "" {
 		all = append(all, "suspect: far less data than "+s.SmallerThan)
 	}
@@ -123,23 +127,24 @@ both. In the machine's turn its services stop, and the present data is set aside
 			if err != nil {
 				return err
 			}
-			s, err := find(ctx, c, slot, id)
+			s, err := findSnapshot(ctx, c, slot, id)
 			if err != nil {
 				return err
 			}
-			fmt.Fprintln(o.Streams.Err, render.Clean(fmt.Sprintf("snapshot %s of %s is from %s, %s ago", s.Id, s.Slot, moment(s), render.Age(s.Time))))
+			fmt.Fprintln(o.Streams.Err, render.Clean(fmt.Sprintf("snapshot %s of %s is from %s, %s ago",
+				s.Id, s.Slot, snapshotTime(s), render.Age(s.Time))))
 			if id == latest && s.SmallerThan != "" {
 				return errs.New(errs.Conflict, "the latest snapshot has far less data than %s", s.SmallerThan).
 					WithHint("choose one with `--snapshot %s` or `--snapshot %s`", s.SmallerThan, s.Id)
 			}
 			backups.Paths = slices.DeleteFunc(backups.Paths, func(path string) bool { return slices.Contains(s.Lacks, path) })
-			for _, line := range append(shortfalls(s), effect(backups, slot)) {
+			for _, line := range append(snapshotWarnings(s), restoreEffectText(backups, slot)) {
 				fmt.Fprintf(o.Streams.Err, "! %s\n", render.Clean(line))
 			}
 			if err := session.Confirm(ctx, o.Streams, yes, "restore "+slot+"?"); err != nil {
 				return err
 			}
-			return run(ctx, o, c, pool, "restore", map[string]string{"machine": slot, "snapshot": s.Id})
+			return runBackupWorkflow(ctx, o, c, pool, "restore", map[string]string{"machine": slot, "snapshot": s.Id})
 		}),
 	}
 	cmd.Flags().StringVar(&id, "snapshot", latest, snapshotUsage)
@@ -147,20 +152,22 @@ both. In the machine's turn its services stop, and the present data is set aside
 	return target.Verb{Kind: target.Machine, Takes: target.One, Disrupts: true}.Bind(o, cmd)
 }
 
-func find(ctx context.Context, c *session.Client, slot, id string) (*provisionrv1.Snapshot, error) {
+// findSnapshot returns the slot's snapshot with the given ID, which may be a short ID, a full ID or "latest".
+func findSnapshot(ctx context.Context, c *session.Client, slot, id string) (*provisionrv1.Snapshot, error) {
 	list, err := c.Machines.ListSnapshots(ctx, &provisionrv1.GetMachineRequest{Name: slot})
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range list.Snapshots {
-		if strings.HasPrefix(id, s.Id) || id == latest && s.Id == list.Latest {
+		if strings.HasPrefix(id, s.Id) || (id == latest && s.Id == list.Latest) {
 			return s, nil
 		}
 	}
 	return nil, errs.New(errs.NotFound, "%s has no snapshot %q", slot, id).WithHint("see `provisionr backup list %s`", slot)
 }
 
-func effect(b *provisionrv1.Backups, slot string) string {
+// restoreEffectText describes what restoring a snapshot does to the slot's services and current data.
+func restoreEffectText(b *provisionrv1.Backups, slot string) string {
 	if len(b.Paths) == 0 {
 		return "it is loaded into the running services of " + slot + "; their present data is kept only if the script dump still works"
 	}
