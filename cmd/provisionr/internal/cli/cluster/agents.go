@@ -42,6 +42,7 @@ back, the upgrade stops, and the exit code is 1.`,
 	return target.Verb{Kind: target.Machine, Takes: target.Joined}.Bind(o, cmd)
 }
 
+// runUpgrade asks the servers to upgrade the selected agents, and prints the results. selector is a comma-separated list.
 func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, selector string, timeout time.Duration, full bool) error {
 	one, several := target.Selectors(selector)
 	stream, err := c.Machines.UpgradeAgents(ctx, &provisionrv1.UpgradeAgentsRequest{Selector: one, Selectors: several, Timeout: durationpb.New(timeout)})

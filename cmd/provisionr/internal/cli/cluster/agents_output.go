@@ -15,7 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// countSelected estimates how many machines a list of selectors stands for. The server makes the actual selection.
+// countSelected estimates how many machines a list of selectors matches. The server makes the actual selection.
 func countSelected(ctx context.Context, c *session.Client, selectors string) (n int) {
 	for selector := range strings.SplitSeq(selectors, ",") {
 		_, pool, isPool := strings.Cut(selector, "pool/")
@@ -23,7 +23,7 @@ func countSelected(ctx context.Context, c *session.Client, selectors string) (n 
 			n++
 			continue
 		}
-		list, _ := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool}) // The upgrade reports what is wrong.
+		list, _ := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool}) // The upgrade itself reports errors.
 		for _, m := range list.GetMachines() {
 			if phase := m.GetStatus().GetPhase(); phase > provisionrv1.Phase_PHASE_LAUNCHING && phase != provisionrv1.Phase_PHASE_GONE {
 				n++
@@ -33,7 +33,8 @@ func countSelected(ctx context.Context, c *session.Client, selectors string) (n 
 	return n
 }
 
-// upgradeReport prints the results of a few agents as they come, and those of many folded at the end. A failure is printed at once.
+// upgradeReport prints the progress and results of `agents upgrade`. With few agents, it prints each result on arrival. With many, the
+// output is folded: agents with the same result share one line, printed at the end. Failures are always printed immediately.
 type upgradeReport struct {
 	out     io.Writer
 	meter   *progress.Meter
@@ -46,7 +47,7 @@ type upgradeReport struct {
 
 func startUpgradeReport(out io.Writer, total int, full bool) *upgradeReport {
 	r := &upgradeReport{out: out, meter: progress.Start(out), folded: render.Folds(total, full), total: total, counts: map[string]int{}}
-	r.show()
+	r.showProgress()
 	return r
 }
 
@@ -54,12 +55,12 @@ func (r *upgradeReport) add(m *provisionrv1.UpgradeAgentsResponse) {
 	r.results = append(r.results, m)
 	r.counts[m.GetState()]++
 	if !r.folded || m.GetState() == "failed" {
-		r.meter.Print(r.line(m.GetMachine(), m))
+		r.meter.Print(r.resultLine(m.GetMachine(), m))
 	}
-	r.show()
+	r.showProgress()
 }
 
-func (r *upgradeReport) show() {
+func (r *upgradeReport) showProgress() {
 	done := len(r.results)
 	r.total = max(r.total, done)
 	r.pace.Observe(time.Now(), r.total-done)
@@ -76,16 +77,16 @@ func (r *upgradeReport) finish() {
 	if !r.folded || len(r.results) == 0 {
 		return
 	}
-	outcome := func(m *provisionrv1.UpgradeAgentsResponse) string { return r.line("", m) }
+	outcome := func(m *provisionrv1.UpgradeAgentsResponse) string { return r.resultLine("", m) }
 	for _, g := range fold.By(r.results, (*provisionrv1.UpgradeAgentsResponse).GetMachine, outcome) {
 		if g.Items[0].GetState() != "failed" {
-			fmt.Fprintln(r.out, r.line(g.Title(), g.Items[0]))
+			fmt.Fprintln(r.out, r.resultLine(g.Title(), g.Items[0]))
 		}
 	}
 	fmt.Fprintln(r.out, r.summary())
 }
 
-func (r *upgradeReport) line(names string, m *provisionrv1.UpgradeAgentsResponse) string {
+func (r *upgradeReport) resultLine(names string, m *provisionrv1.UpgradeAgentsResponse) string {
 	style, result := render.Green, fmt.Sprintf("%s (%s)", m.GetState(), m.GetVersion())
 	switch m.GetState() {
 	case "failed":

@@ -52,6 +52,7 @@ The exit code is 1 if anything is orphaned, missing or altered, or if a provider
 	return cmd
 }
 
+// runAudit compares the cluster's records with the resources of the named providers, or of all providers, and prints the result.
 func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render.Output, full bool, names []string) error {
 	if len(names) == 0 {
 		r, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
@@ -92,7 +93,8 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 		return err
 	}
 	if len(failed) == 0 && f.Format == "table" && len(v.Items) > 0 {
-		fmt.Fprintf(s.Out, "%d matched, %d expected, %d missing, %s\n", counts["matched"], counts["expected"], counts["missing"], text.Count(counts["orphan"], "orphan"))
+		fmt.Fprintf(s.Out, "%d matched, %d expected, %d missing, %s\n",
+			counts["matched"], counts["expected"], counts["missing"], text.Count(counts["orphan"], "orphan"))
 		if n := counts["altered"]; n > 0 {
 			fmt.Fprintf(s.Out, "%s altered\n", text.Count(n, "firewall rule"))
 		}
@@ -106,7 +108,8 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 	return nil
 }
 
-// foldedAudit has a row for the machines with one verdict, and one for each entry that only its ID names.
+// foldedAudit returns a shortened table in which machines with the same phase, state and verdict share a row. Orphans and entries
+// without a slot keep their own rows, because only their IDs identify them. Problems come last.
 func foldedAudit(v render.View) *render.Table {
 	entry := func(m proto.Message) *provisionrv1.AuditEntry { return m.(*provisionrv1.AuditEntry) }
 	groups := fold.By(v.Items, func(m proto.Message) string { return entry(m).GetSlot() }, func(m proto.Message) any {
@@ -115,15 +118,17 @@ func foldedAudit(v render.View) *render.Table {
 		}
 		return m
 	})
-	wrong := func(m proto.Message) bool {
+	isProblem := func(m proto.Message) bool {
 		return slices.Contains([]string{"orphan", "missing", "altered"}, entry(m).GetVerdict())
 	}
 	t := &render.Table{Header: v.Header}
-	for _, g := range fold.Last(groups, wrong) {
+	for _, g := range fold.Last(groups, isProblem) {
 		row := v.Row(g.Items[0])
 		if n := len(g.Items); n > 1 {
 			const machine, slot, instance, address = 0, 1, 3, 5
-			row[machine], row[slot], row[instance], row[address] = fmt.Sprintf("(%d)", n), g.Cell(), "-", "-"
+			row[machine] = fmt.Sprintf("(%d)", n)
+			row[slot] = g.Cell()
+			row[instance], row[address] = "-", "-"
 		}
 		t.Add(row...)
 	}
@@ -167,6 +172,9 @@ func auditView() render.View {
 			if e.GetPhase() != provisionrv1.Phase_PHASE_UNSPECIFIED {
 				phase = render.PhaseCell(e.GetPhase())
 			}
-			return []any{render.OrDash(e.GetMachine()), render.OrDash(e.GetSlot()), phase, render.OrDash(e.GetProviderId()), render.OrDash(e.GetState()), render.OrDash(e.GetAddress()), verdict}
+			return []any{
+				render.OrDash(e.GetMachine()), render.OrDash(e.GetSlot()), phase,
+				render.OrDash(e.GetProviderId()), render.OrDash(e.GetState()), render.OrDash(e.GetAddress()), verdict,
+			}
 		})}
 }

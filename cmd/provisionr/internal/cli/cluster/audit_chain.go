@@ -47,7 +47,7 @@ func newAuditVerify(o *session.Options) *cobra.Command {
 		}
 		return err
 	}
-	online := o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+	verifyServers := o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 		return eachTrail(ctx, c, args, nil, verify)
 	})
 	cmd := &cobra.Command{
@@ -62,7 +62,7 @@ detect that a trail was truncated or rewritten as a whole.
 Deleting the oldest records looks like expiry, so check the printed start time.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if file == "" {
-				return online(cmd, args)
+				return verifyServers(cmd, args)
 			}
 			if len(args) > 0 {
 				return errs.New(errs.Invalid, "cannot verify both a file and servers").WithHint("omit --file or the server names")
@@ -80,7 +80,7 @@ Deleting the oldest records looks like expiry, so check the printed start time.`
 	return cmd
 }
 
-// timestamp returns nil for a flag that was not set.
+// timestamp converts the value of a time flag. It returns nil for the zero time, which means that the flag was not set.
 func timestamp(t time.Time) *timestamppb.Timestamp {
 	if t.IsZero() {
 		return nil
@@ -88,6 +88,7 @@ func timestamp(t time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(t)
 }
 
+// eachTrail calls read with the audit trail of each named server, or of every server if none is named.
 func eachTrail(ctx context.Context, c *session.Client, servers []string, since *timestamppb.Timestamp, read func(server string, trail io.Reader) error) error {
 	return eachServer(ctx, c, servers, func(name string, server provisionrv1.ClusterServiceClient) error {
 		stream, err := server.ExportAuditTrail(ctx, &provisionrv1.ExportAuditTrailRequest{Since: since})

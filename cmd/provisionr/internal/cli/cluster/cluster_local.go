@@ -25,10 +25,12 @@ func eachServer(ctx context.Context, c *session.Client, names []string, call fun
 	if err != nil {
 		return err
 	}
-	all, addresses := len(names) == 0, map[string]string{}
+	callAll := len(names) == 0
+	addresses := map[string]string{}
 	for _, m := range r.GetMembers() {
 		name := m.GetMember().GetMetadata().GetName()
-		if addresses[name] = m.GetMember().GetApiAddress(); all {
+		addresses[name] = m.GetMember().GetApiAddress()
+		if callAll {
 			names = append(names, name)
 		}
 	}
@@ -126,7 +128,10 @@ func auditRecordView() render.View {
 	return render.View{Kind: "audit record", Wide: 5,
 		Header: []string{"TIME", "CALLER", "METHOD", "OUTCOME", "TARGET", "CREDENTIAL", "FROM", "SERVER"},
 		Row: render.RowOf(func(r *provisionrv1.AuditRecord) []any {
-			return []any{r.GetTime().AsTime().Local().Format(time.DateTime), render.UserText(r.GetCaller().GetName(), r.GetPerson()), path.Base(render.OrDash(r.GetMethod())),
-				r.GetOutcome(), render.OrDash(render.Short(r.GetTarget(), 100)), render.OrDash(r.GetCredential()), render.OrDash(r.GetRemote()), r.GetServer()}
+			return []any{
+				r.GetTime().AsTime().Local().Format(time.DateTime), render.UserText(r.GetCaller().GetName(), r.GetPerson()),
+				path.Base(render.OrDash(r.GetMethod())), r.GetOutcome(), render.OrDash(render.Short(r.GetTarget(), 100)),
+				render.OrDash(r.GetCredential()), render.OrDash(r.GetRemote()), r.GetServer(),
+			}
 		})}
 }

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// When many agents are upgraded, a failure gets its own line, while the successes are folded into one line with a range of names.
 func TestUpgradesOfManyAgentsAreFolded(t *testing.T) {
 	var out strings.Builder
 	r := startUpgradeReport(&out, 200, false)
@@ -24,6 +25,7 @@ func TestUpgradesOfManyAgentsAreFolded(t *testing.T) {
 	}
 }
 
+// In a long audit, the matched machines share one row. Each orphan keeps its own row, because only its instance ID identifies it.
 func TestAFoldedAuditKeepsTheIDsOfOrphans(t *testing.T) {
 	v := auditView()
 	for _, id := range []string{"i-a", "i-b"} {

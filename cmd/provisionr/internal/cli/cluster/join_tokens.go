@@ -74,6 +74,7 @@ func newDeleteJoinToken(o *session.Options) *cobra.Command {
 		Args:  cobra.ExactArgs(1),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			id := args[0]
+			// The user may paste a whole token, pvj_ID_SECRET, instead of its ID.
 			if rest, wholeToken := strings.CutPrefix(id, "pvj_"); wholeToken {
 				id, _, _ = strings.Cut(rest, "_") // The secret must not reach the audit trail.
 			}

@@ -33,7 +33,7 @@ target, or if a target does not accept the notice. With -o json there is one obj
 				if f.Format == "yaml" {
 					fmt.Fprintln(o.Streams.Out, "---")
 				}
-				return errors.Join(f.Message(o.Streams.Out, r, func() { printDeliveries(o.Streams.Out, r) }), undelivered(r))
+				return errors.Join(f.Message(o.Streams.Out, r, func() { printDeliveries(o.Streams.Out, r) }), checkDelivered(r))
 			})
 		}),
 	}
@@ -54,8 +54,8 @@ func printDeliveries(out io.Writer, r *provisionrv1.SendTestNoticeResponse) {
 	}
 }
 
-// undelivered returns an error unless a server has targets and all of them accepted the notice.
-func undelivered(r *provisionrv1.SendTestNoticeResponse) error {
+// checkDelivered returns an error unless a server has targets and all of them accepted the notice.
+func checkDelivered(r *provisionrv1.SendTestNoticeResponse) error {
 	if len(r.GetDeliveries()) == 0 {
 		return errs.New(errs.Conflict, "it has no notification target").WithHint("start it with --notify")
 	}

@@ -43,7 +43,8 @@ another provider. If the provider comes back, the lost machines are deleted imme
 				if len(r.GetMachines()) > 0 {
 					fmt.Fprintf(o.Streams.Err, "lost with it: %s\n", strings.Join(r.GetMachines(), ", "))
 				}
-				if err := session.Confirm(ctx, o.Streams, yes, fmt.Sprintf("give up %s, with their disks?", text.Count(len(r.GetMachines()), "machine"))); err != nil {
+				question := fmt.Sprintf("give up %s, with their disks?", text.Count(len(r.GetMachines()), "machine"))
+				if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
 					return err
 				}
 				req.DryRun = false

@@ -66,6 +66,8 @@ The exit code is 1 if anything is missing or a step fails.`,
 	return cmd
 }
 
+// runCheck asks the server to check a provider's account, and prints the findings. With --launch, and if nothing is missing, it then
+// runs a trial: an end-to-end test with one temporary machine.
 func runCheck(ctx context.Context, c *session.Client, s render.Streams, f *checkFlags) error {
 	if f.timeout < time.Second || f.timeout > 24*time.Hour {
 		return errs.New(errs.Invalid, "--timeout must be between 1s and 24h, not %s", f.timeout)
@@ -81,14 +83,14 @@ func runCheck(ctx context.Context, c *session.Client, s render.Streams, f *check
 	if err != nil {
 		return err
 	}
-	// Tables appear as the check goes on. Other formats are one document in the end.
+	// Tables are printed as the check proceeds. JSON and YAML are printed as one document at the end.
 	tables := f.output.Format == "table" || f.output.Format == "wide"
 	if tables {
 		writeFindings(s.Out, r.GetFindings(), f.output.Format == "wide")
 	}
 	var evidence string
 	switch {
-	case f.launch && failed(r.GetFindings()):
+	case f.launch && hasFailure(r.GetFindings()):
 		fmt.Fprintln(s.Err, "nothing is launched while something is missing")
 	case f.launch:
 		t := newTrial(c, s.Err, provider, r, f.timeout)
@@ -96,9 +98,9 @@ func runCheck(ctx context.Context, c *session.Client, s render.Streams, f *check
 			return err
 		}
 		t.run(ctx)
-		r.Findings, evidence = append(r.Findings, t.found...), t.evidence.String()
+		r.Findings, evidence = append(r.Findings, t.results...), t.evidence.String()
 		if tables {
-			writeFindings(s.Out, t.found, true)
+			writeFindings(s.Out, t.results, true)
 		}
 	}
 	if !tables {
@@ -112,19 +114,19 @@ func runCheck(ctx context.Context, c *session.Client, s render.Streams, f *check
 	switch {
 	case ctx.Err() != nil:
 		return session.ExitInterrupted
-	case failed(r.GetFindings()):
+	case hasFailure(r.GetFindings()):
 		return session.ExitError
 	}
 	return nil
 }
 
-func failed(found []*provisionrv1.ProviderFinding) bool {
+func hasFailure(found []*provisionrv1.ProviderFinding) bool {
 	return slices.ContainsFunc(found, func(f *provisionrv1.ProviderFinding) bool {
 		return f.GetOutcome() == provisionrv1.ProviderFinding_OUTCOME_MISSING
 	})
 }
 
-// writeFindings prints a line for each finding, and its remedy. Unless all are asked for, granted permissions are only counted.
+// writeFindings prints each finding with its remedy. Unless all is true, granted permissions are summarised as a count.
 func writeFindings(w io.Writer, found []*provisionrv1.ProviderFinding, all bool) {
 	granted := 0
 	for _, f := range found {
@@ -152,8 +154,9 @@ func writeFindings(w io.Writer, found []*provisionrv1.ProviderFinding, all bool)
 	}
 }
 
-// saveReport writes the report, if one is asked for. Of the provider's settings it has only the kind and the region.
-func saveReport(notes io.Writer, f *checkFlags, p *provisionrv1.Provider, found []*provisionrv1.ProviderFinding, evidence string) error {
+// saveReport writes the findings and evidence to a file if --report or --launch is set, and prints the file's name to stderr. The
+// report includes the provider's kind and region, but none of its other settings.
+func saveReport(stderr io.Writer, f *checkFlags, p *provisionrv1.Provider, found []*provisionrv1.ProviderFinding, evidence string) error {
 	name, now := f.report, time.Now().UTC()
 	if name == "" && !f.launch {
 		return nil
@@ -174,6 +177,6 @@ func saveReport(notes io.Writer, f *checkFlags, p *provisionrv1.Provider, found 
 	if err != nil {
 		return errs.New(errs.Invalid, "cannot save the report: %w", err).WithHint("name another file with --report")
 	}
-	fmt.Fprintf(notes, "the report is in %s\n", name)
+	fmt.Fprintf(stderr, "the report is in %s\n", name)
 	return nil
 }

@@ -41,6 +41,7 @@ need more permissions. Add those that your pools use with --with.`,
 	return cmd
 }
 
+// printPolicy prints the least-privilege policy for an account, including the permissions for the optional features in with.
 func printPolicy(s render.Streams, a permissions.Account, with []string) error {
 	if len(a.Table) == 0 {
 		_, err := fmt.Fprintf(s.Out, "There is no policy. The servers need %s.\n", cmp.Or(a.Credentials, "no credentials"))

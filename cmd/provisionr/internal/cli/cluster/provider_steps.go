@@ -16,10 +16,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// auditPause is the longest pause between two audits, which cost calls to the cloud.
-const auditPause = 15 * time.Second
+// maxAuditInterval is the longest backoff when polling with audits of the provider. It is long because each audit calls the cloud's
+// API.
+const maxAuditInterval = 15 * time.Second
 
-// apply returns the pool's new generation.
+// apply creates or updates the trial's pool, and returns the pool's new generation.
 func (t *trial) apply(ctx context.Context) (uint64, error) {
 	r, err := t.client.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: t.objects(), RequestId: session.RequestID()})
 	if err != nil {
@@ -28,6 +29,10 @@ func (t *trial) apply(ctx context.Context) (uint64, error) {
 	return r.GetChanges()[0].GetGeneration(), nil
 }
 
+// launch creates the pool and waits until the provider has created its instance.
+//
+// It is the first step of a trial, in which `provider check --launch` tests a provider with one temporary machine. Each step returns a
+// summary of what it verified, for the report.
 func (t *trial) launch(ctx context.Context) (string, error) {
 	if _, err := t.apply(ctx); err != nil {
 		return "", err
@@ -36,19 +41,20 @@ func (t *trial) launch(ctx context.Context) (string, error) {
 	return "instance " + t.machine.GetStatus().GetProviderId(), err
 }
 
+// join waits until the machine's agent has connected and reported its facts.
 func (t *trial) join(ctx context.Context) (string, error) {
 	err := t.await(ctx, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetFacts() != nil })
 	s := t.machine.GetStatus()
 	return fmt.Sprintf("%s at %s", s.GetFacts().GetOsRelease(), s.GetAddress()), err
 }
 
-// prove waits until the machine is ready, and has it repeat its proofs.
+// prove waits until the machine is ready, and then reruns its proofs until they pass.
 func (t *trial) prove(ctx context.Context) (string, error) {
 	if err := t.await(ctx, isReady); err != nil {
 		return "", err
 	}
 	var totals findings.Totals
-	err := t.until(ctx, auditPause, func() (string, error) {
+	err := t.poll(ctx, maxAuditInterval, func() (string, error) {
 		r, err := t.client.Pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: t.name()})
 		if totals = findings.NewSheet(t.pool, r).Totals(t.machine); totals.Hold() && totals[findings.Proven] > 0 {
 			return "", err
@@ -74,8 +80,8 @@ func (t *trial) changeFirewall(ctx context.Context) (string, error) {
 	}); err != nil {
 		return "", err
 	}
-	shown := "a changed rule is proven on the machine"
-	err = t.until(ctx, auditPause, func() (string, error) {
+	summary := "a changed rule is proven on the machine"
+	err = t.poll(ctx, maxAuditInterval, func() (string, error) {
 		r, err := t.audit(ctx)
 		for _, e := range r.GetEntries() {
 			if e.GetProviderId() == "firewall/"+t.name() {
@@ -83,14 +89,14 @@ func (t *trial) changeFirewall(ctx context.Context) (string, error) {
 			}
 		}
 		if slices.Contains(r.GetFirewallGroups(), t.name()) {
-			shown += ", and the provider's group has it"
+			summary += ", and the provider's group has it"
 		}
 		return "", err
 	})
-	return shown, err
+	return summary, err
 }
 
-// replace writes to the kept disk, replaces the machine, and reads it back.
+// replace checks that a kept disk survives a replacement: it writes a marker file, replaces the machine, and reads the file back.
 func (t *trial) replace(ctx context.Context) (string, error) {
 	old := t.machine.GetMetadata().GetName()
 	if _, err := t.exec(ctx, "sh", "-c", `echo "$0" >"$1" && sync`, t.name(), trialMount+"/mark"); err != nil {
@@ -106,10 +112,10 @@ func (t *trial) replace(ctx context.Context) (string, error) {
 	if t.simulated {
 		return "a replacement is ready; simulated machines have no data to compare", nil
 	}
-	return "instance " + t.machine.GetStatus().GetProviderId() + " read what its predecessor wrote", t.readMark(ctx)
+	return "instance " + t.machine.GetStatus().GetProviderId() + " read what its predecessor wrote", t.checkMarkerFile(ctx)
 }
 
-func (t *trial) readMark(ctx context.Context) error {
+func (t *trial) checkMarkerFile(ctx context.Context) error {
 	mark, err := t.exec(ctx, "cat", trialMount+"/mark")
 	if err == nil && strings.TrimSpace(mark) != t.name() {
 		err = fmt.Errorf("the kept disk has %q instead of %q", mark, t.name())
@@ -117,6 +123,7 @@ func (t *trial) readMark(ctx context.Context) error {
 	return err
 }
 
+// reboot reboots the machine, and checks that the same machine comes back, passes its proofs and still has the kept disk's data.
 func (t *trial) reboot(ctx context.Context) (string, error) {
 	id, boot := t.machine.GetMetadata().GetName(), t.machine.GetStatus().GetAgent().GetBootId()
 	request := &provisionrv1.RebootMachineRequest{Name: id, Reason: "provider check", RequestId: session.RequestID()}
@@ -132,7 +139,7 @@ func (t *trial) reboot(ctx context.Context) (string, error) {
 	}
 	proofs, err := t.prove(ctx)
 	if err == nil && t.keepsDisk() {
-		err = t.readMark(ctx)
+		err = t.checkMarkerFile(ctx)
 	}
 	return proofs, err
 }
@@ -140,14 +147,14 @@ func (t *trial) reboot(ctx context.Context) (string, error) {
 // exec runs a command on the machine, and returns its output.
 func (t *trial) exec(ctx context.Context, command ...string) (string, error) {
 	stream, err := t.client.Machines.Exec(ctx, &provisionrv1.ExecRequest{Selector: t.machine.GetSpec().GetSlot(), Command: command})
-	var out, complaints strings.Builder
+	var out, stderr strings.Builder
 	for err == nil {
 		var r *provisionrv1.ExecResponse
 		r, err = stream.Recv()
 		out.Write(r.GetStdout())
-		complaints.Write(r.GetStderr())
+		stderr.Write(r.GetStderr())
 		if r.GetExit() != 0 || r.GetError() != "" {
-			err = fmt.Errorf("%s failed on the machine: %s%s", command[0], r.GetError(), strings.TrimSpace(complaints.String()))
+			err = fmt.Errorf("%s failed on the machine: %s%s", command[0], r.GetError(), strings.TrimSpace(stderr.String()))
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -156,39 +163,39 @@ func (t *trial) exec(ctx context.Context, command ...string) (string, error) {
 	return out.String(), err
 }
 
-// deletePool also succeeds for a pool that never came to be.
+// deletePool deletes the trial's pool and waits until it is gone. It also succeeds if the pool was never created.
 func (t *trial) deletePool(ctx context.Context) (string, error) {
-	asked := false
-	err := t.until(ctx, time.Second, func() (pending string, err error) {
-		if !asked {
+	requested := false
+	err := t.poll(ctx, time.Second, func() (pending string, err error) {
+		if !requested {
 			_, err = t.client.Pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: t.name(), RequestId: session.RequestID()})
-			asked = err == nil
+			requested = err == nil
 		}
 		var pool *provisionrv1.Pool
-		if asked {
-			_ = t.look(ctx) // It only adds to the machines whose remains are looked for.
+		if requested {
+			_ = t.refreshMachines(ctx) // Best effort: it records machine IDs for sweep to look for.
 			pool, err = t.client.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: t.name()})
 		}
 		if errs.Is(errs.FromRPC(err), errs.NotFound) {
 			return "", nil
 		}
-		return strings.TrimSuffix("the pool is being deleted: "+cmp.Or(t.obstacle(), pool.GetStatus().GetMessage()), ": "), err
+		return strings.TrimSuffix("the pool is being deleted: "+cmp.Or(t.deletionFailure(), pool.GetStatus().GetMessage()), ": "), err
 	})
 	return "pool " + t.name() + " is gone", err
 }
 
-// obstacle returns what keeps the machine from being deleted, such as an outage of the provider, or "".
-func (t *trial) obstacle() string {
+// deletionFailure describes why the machine cannot be deleted, such as an outage of the provider. It returns "" if nothing prevents it.
+func (t *trial) deletionFailure() string {
 	if t.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_TERMINATING {
 		return ""
 	}
 	return findings.Line(t.machine.GetStatus().GetFailure())
 }
 
-// sweep deletes the kept disk, and waits until the provider lists nothing of the pool.
+// sweep deletes the kept disk, and waits until the provider lists no resource that belongs to the trial's pool.
 func (t *trial) sweep(ctx context.Context) (string, error) {
 	slot := t.name() + "-1"
-	err := t.until(ctx, auditPause, func() (string, error) {
+	err := t.poll(ctx, maxAuditInterval, func() (string, error) {
 		r, err := t.audit(ctx)
 		var left []string
 		for _, e := range r.GetEntries() {
@@ -197,8 +204,8 @@ func (t *trial) sweep(ctx context.Context) (string, error) {
 				continue
 			case e.GetVerdict() == "kept" && e.GetSlot() == slot:
 				disk := &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: e.GetProviderId(), RequestId: session.RequestID()}
-				_, refused := t.client.Infra.DeleteInfra(ctx, disk)
-				err = errors.Join(err, refused)
+				_, deleteErr := t.client.Infra.DeleteInfra(ctx, disk)
+				err = errors.Join(err, deleteErr)
 			}
 			left = append(left, e.GetProviderId())
 		}

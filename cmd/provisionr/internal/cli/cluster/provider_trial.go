@@ -22,42 +22,46 @@ import (
 )
 
 const (
-	// trialDiskGiB is the smallest disk that every cloud has.
+	// trialDiskGiB is the smallest disk size that every cloud supports.
 	trialDiskGiB = 10
 	trialMount   = "/srv/check"
-	// trialEvidence is how many lines of the console and how many events a report has.
+	// trialEvidence is the maximum number of console lines, and of events, in the report of a failure.
 	trialEvidence = 80
 )
 
-// trial takes the only machine of a pool of its own through its life.
+// A trial is the end-to-end test that `provider check --launch` runs. It creates a temporary pool with one machine, takes the machine
+// through launch, a firewall change, a replacement and a reboot, and deletes everything.
 type trial struct {
 	client   *session.Client
 	progress io.Writer
 	timeout  time.Duration
 	pool     *provisionrv1.Pool
-	// simulated machines run no commands, and do not reboot.
+	// simulated is true for an in-memory provider, whose machines cannot run commands or reboot.
 	simulated bool
 
-	// machine is the slot's as last seen, and seen has the IDs of all that it had.
+	// machine is the pool's newest machine, as last read from the server.
 	machine *provisionrv1.Machine
-	seen    map[string]bool
-	found   []*provisionrv1.ProviderFinding
-	// evidence of a failed step, for the report.
+	// seen contains the IDs of all machines that the pool has had.
+	seen map[string]bool
+	// results has one finding for each step that has run.
+	results []*provisionrv1.ProviderFinding
+	// evidence is the diagnostic text that is collected for the report after a step fails.
 	evidence strings.Builder
 }
 
+// newTrial prepares a trial whose machine has the OS, image, network and placement that the server checked in r.
 func newTrial(c *session.Client, progress io.Writer, p *provisionrv1.Provider, r *provisionrv1.CheckProviderResponse, timeout time.Duration) *trial {
-	wish := r.GetWish()
+	checked := r.GetWish()
 	s := &provisionrv1.PoolSpec{
-		Size: 1, Provider: p.GetMetadata().GetName(), Network: wish.GetNetwork().GetMetadata().GetName(),
-		Os: wish.GetOs(), Image: wish.GetImage(), Placement: proto.CloneOf(wish.GetPlacement()),
-		Hardware: &provisionrv1.Hardware{MemoryMib: spec.SmallMachineMiB, Architecture: wish.GetHardware().GetArchitecture()},
+		Size: 1, Provider: p.GetMetadata().GetName(), Network: checked.GetNetwork().GetMetadata().GetName(),
+		Os: checked.GetOs(), Image: checked.GetImage(), Placement: proto.CloneOf(checked.GetPlacement()),
+		Hardware: &provisionrv1.Hardware{MemoryMib: spec.SmallMachineMiB, Architecture: checked.GetHardware().GetArchitecture()},
 		Firewall: &provisionrv1.Firewall{
 			SshFrom: []string{"network"}, Rules: []*provisionrv1.FirewallRule{{Name: "check", Ports: []string{"8080"}, From: []string{"self"}}},
 		},
 	}
 	if s.Placement != nil {
-		// These belong to the machines of the checked pool.
+		// Fixed public addresses and the placement group belong to the pool named by --pool, so the trial must not use them.
 		s.Placement.PublicAddress = s.Placement.GetPublicAddress() || len(s.Placement.GetPublicAddresses()) > 0
 		s.Placement.PublicAddresses, s.Placement.Group = nil, ""
 	}
@@ -83,7 +87,7 @@ func (t *trial) objects() []*provisionrv1.Object {
 	return []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: t.pool}}}
 }
 
-// announce says what the trial creates, and asks for consent.
+// announce prints the resources that the trial will create, and asks for confirmation.
 func (t *trial) announce(ctx context.Context, s render.Streams, yes bool) error {
 	plan, err := t.client.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: t.objects()})
 	if err != nil {
@@ -110,7 +114,7 @@ func (t *trial) announce(ctx context.Context, s render.Streams, yes bool) error 
 	return session.Confirm(ctx, s, yes, "launch it?")
 }
 
-// trialStep returns what it has shown.
+// A trialStep is one step of a trial. Its do function returns a summary of what it verified.
 type trialStep struct {
 	name string
 	do   func(context.Context) (string, error)
@@ -127,34 +131,34 @@ func (t *trial) steps() []trialStep {
 	return steps
 }
 
-// run takes the steps until one fails, and then removes everything, also if ctx has ended.
+// run runs the steps until one fails. It then deletes everything that the trial created, even if ctx has been cancelled.
 func (t *trial) run(ctx context.Context) {
-	lasting := context.WithoutCancel(ctx)
+	cleanupCtx := context.WithoutCancel(ctx)
 	for _, step := range t.steps() {
-		if !t.take(ctx, step, "the report has the machine's events and console") {
+		if !t.runStep(ctx, step, "the report has the machine's events and console") {
 			fmt.Fprintf(t.progress, "%s: %s\ndeleting what was created; an interrupt now leaves the pool %s to its ttl\n",
-				step.name, render.Clean(t.found[len(t.found)-1].GetDetail()), t.name())
-			t.collectEvidence(lasting)
+				step.name, render.Clean(t.results[len(t.results)-1].GetDetail()), t.name())
+			t.collectEvidence(cleanupCtx)
 			break
 		}
 	}
-	mend := fmt.Sprintf("run `provisionr delete pool %s --wait`; `provisionr audit cloud %s` then lists what remains for `provisionr delete disk`",
+	remedy := fmt.Sprintf("run `provisionr delete pool %s --wait`; `provisionr audit cloud %s` then lists what remains for `provisionr delete disk`",
 		t.name(), t.pool.GetSpec().GetProvider())
 	// A short --timeout must not cut off the deletion.
 	t.timeout = max(t.timeout, 10*time.Minute)
-	if t.take(lasting, trialStep{"deletion", t.deletePool}, mend) {
-		t.take(lasting, trialStep{"nothing left", t.sweep}, mend)
+	if t.runStep(cleanupCtx, trialStep{"deletion", t.deletePool}, remedy) {
+		t.runStep(cleanupCtx, trialStep{"nothing left", t.sweep}, remedy)
 	}
 }
 
-// take runs a step and records its finding. It reports whether the step succeeded.
-func (t *trial) take(ctx context.Context, step trialStep, remedy string) bool {
+// runStep runs a step and records its finding. It reports whether the step succeeded.
+func (t *trial) runStep(ctx context.Context, step trialStep, remedy string) bool {
 	fmt.Fprintf(t.progress, "%s ...\n", step.name)
 	limited, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	began := time.Now()
-	shown, err := step.do(limited)
-	f := &provisionrv1.ProviderFinding{Topic: "launch", Subject: step.name, Outcome: provisionrv1.ProviderFinding_OUTCOME_OK, Detail: shown}
+	summary, err := step.do(limited)
+	f := &provisionrv1.ProviderFinding{Topic: "launch", Subject: step.name, Outcome: provisionrv1.ProviderFinding_OUTCOME_OK, Detail: summary}
 	switch {
 	case err != nil && ctx.Err() != nil:
 		f.Outcome, f.Detail = provisionrv1.ProviderFinding_OUTCOME_UNKNOWN, "interrupted"
@@ -162,59 +166,61 @@ func (t *trial) take(ctx context.Context, step trialStep, remedy string) bool {
 		f.Outcome, f.Detail, f.Remedy = provisionrv1.ProviderFinding_OUTCOME_MISSING, errs.FromRPC(err).Error(), remedy
 	}
 	f.Detail += fmt.Sprintf(" (%s)", time.Since(began).Round(time.Second))
-	t.found = append(t.found, f)
+	t.results = append(t.results, f)
 	return err == nil
 }
 
-// until asks until nothing is pending, and shows each new answer. Errors of the API are waited out, since leaders change.
-func (t *trial) until(ctx context.Context, longestPause time.Duration, pending func() (string, error)) error {
+// poll calls pending with exponential backoff until it returns "". pending describes what it is waiting for, and poll prints that text
+// whenever it changes. API errors are retried because they may come from a change of leader, but a machineFailedError is returned
+// immediately.
+func (t *trial) poll(ctx context.Context, longestPause time.Duration, pending func() (string, error)) error {
 	last := "no answer"
 	for pause := 100 * time.Millisecond; ctx.Err() == nil; pause = min(2*pause, longestPause) {
-		now, err := pending()
+		waitingFor, err := pending()
 		switch {
-		case errors.As(err, new(givenUp)):
+		case errors.As(err, new(machineFailedError)):
 			return err
 		case err != nil && ctx.Err() != nil:
 			continue
 		case err != nil:
-			now = errs.FromRPC(err).Error()
-		case now == "":
+			waitingFor = errs.FromRPC(err).Error()
+		case waitingFor == "":
 			return nil
 		}
-		if now != last {
-			fmt.Fprintf(t.progress, "    %s\n", render.Clean(now))
-			last = now
+		if waitingFor != last {
+			fmt.Fprintf(t.progress, "    %s\n", render.Clean(waitingFor))
+			last = waitingFor
 		}
 		times.Sleep(ctx, pause)
 	}
 	return fmt.Errorf("timed out: %s", last)
 }
 
-// givenUp is the failure for which the servers have given a machine up.
-type givenUp struct{ error }
+// machineFailedError reports that the machine is in phase FAILED, so waiting longer is pointless.
+type machineFailedError struct{ error }
 
-// await waits until the slot's newest machine is as wanted.
+// await waits until wanted returns true for the pool's newest machine.
 func (t *trial) await(ctx context.Context, wanted func(*provisionrv1.Machine) bool) error {
-	return t.until(ctx, time.Second, func() (string, error) {
-		if err := t.look(ctx); err != nil || t.machine == nil {
+	return t.poll(ctx, time.Second, func() (string, error) {
+		if err := t.refreshMachines(ctx); err != nil || t.machine == nil {
 			return "waiting for the machine's record", err
 		}
-		now := t.machine.GetSpec().GetSlot() + " is " + render.EnumText(t.machine.GetStatus().GetPhase())
+		description := t.machine.GetSpec().GetSlot() + " is " + render.EnumText(t.machine.GetStatus().GetPhase())
 		if why := render.MachineMessage(t.machine); why != "" {
-			now += ": " + why
+			description += ": " + why
 		}
 		switch {
 		case t.machine.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_FAILED:
-			return "", givenUp{errors.New(now)}
+			return "", machineFailedError{errors.New(description)}
 		case wanted(t.machine):
 			return "", nil
 		}
-		return now, nil
+		return description, nil
 	})
 }
 
-// look reads the pool's machines.
-func (t *trial) look(ctx context.Context) error {
+// refreshMachines lists the pool's machines, and updates t.machine and t.seen.
+func (t *trial) refreshMachines(ctx context.Context) error {
 	r, err := t.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: t.name(), Gone: true})
 	for _, m := range r.GetMachines() {
 		t.seen[m.GetMetadata().GetName()] = true
@@ -229,7 +235,7 @@ func isReady(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
 }
 
-// collectEvidence notes what explains a failure. What cannot be read is left out.
+// collectEvidence adds the machine's failure, the pool's events and the console output to t.evidence. It skips any that it cannot read.
 func (t *trial) collectEvidence(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()

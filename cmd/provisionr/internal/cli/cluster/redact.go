@@ -16,7 +16,7 @@ const redacted = "REDACTED"
 
 // The text fields that a support bundle keeps, by name. Every other one is redacted, including fields that are added later.
 var (
-	// harmlessFields hold names, addresses and keywords.
+	// harmlessFields contain names, addresses and keywords.
 	harmlessFields = strings.Fields(`action address address6 addresses agent_address agent_endpoints agent_version aliases api_address
 		api_endpoints api_version architecture assumption boot_id boot_stage cidr cluster_id cluster_name days default_zone desired_hash
 		device distribution dns_address dns_servers domain effect family fqdn from gateway group groups health home id image image_name
@@ -24,35 +24,38 @@ var (
 		observer on on_failure os_release owner path pool pools ports price_class protocol proven_hash provider provider_id purpose
 		raft_address region release reload_on request_id restart_on role roles schedule server_version servers service shell slot ssh_from state
 		subnet subnets timezone to type type_name types uid unprovable version vpn vpn_address waves workflow zone zones`)
-	// diagnosticFields hold messages, which may quote a redacted value.
+	// diagnosticFields contain messages, which may quote a redacted value.
 	diagnosticFields = strings.Fields(`audit_error backup_error behind cause error expected fault found halted message next paused
 		quarantined reason remedy`)
 )
 
 var (
-	// urlSecrets matches a URL. Its user, path and query can each hold a credential.
+	// urlSecrets matches a URL. Its user, path and query can each contain a credential.
 	urlSecrets = regexp.MustCompile(`([a-z][a-z0-9]*://)(?:\S*@)?([^\s/?"']+)[^\s"']*`)
 	// quotingEvents have a file's diff or a command line after the first colon of their message.
 	quotingEvents = []string{"DriftRepaired", "AuditDifference", "WorkflowCommand"}
 )
 
-// minQuoted is the length from which a redacted line is also removed from messages. Shorter ones would match ordinary words.
+// minQuoted is the minimum length of a redacted line that is also removed where diagnostic fields quote it. Shorter lines would match
+// ordinary words.
 const minQuoted = 6
 
-// redact removes everything from the messages in which users might have put a credential.
+// redact edits the API responses of a support bundle in place, removing all text in which users might have put a credential.
 func redact(messages []proto.Message) {
+	// The first pass redacts each field that is not on an allowlist, and remembers the removed lines.
 	removed := map[string]bool{}
 	for _, m := range messages {
 		rewriteText(m.ProtoReflect(), func(parent proto.Message, field, text string) string {
-			_, failure := parent.(*provisionrv1.Failure)
-			_, event := parent.(*provisionrv1.Event)
+			_, inFailure := parent.(*provisionrv1.Failure)
+			_, inEvent := parent.(*provisionrv1.Event)
 			switch {
-			case event && slices.Contains([]string{"subject", "notice_target", "notice_key"}, field):
-				return text // The message says the same.
-			case slices.Contains(harmlessFields, field), slices.Contains(diagnosticFields, field), failure && field == "subject":
+			case inEvent && slices.Contains([]string{"subject", "notice_target", "notice_key"}, field):
+				return text // The event's message, which is kept, has the same information.
+			case slices.Contains(harmlessFields, field), slices.Contains(diagnosticFields, field), inFailure && field == "subject":
 				return text
-			case failure:
-				return redacted // Evidence is a log. It is not removed from messages, because the cause is one of its lines.
+			case inFailure:
+				// A failure's evidence is a log. Its lines are not remembered, because one of them is the cause, which must stay readable.
+				return redacted
 			}
 			for line := range strings.Lines(text) {
 				if line = strings.TrimSpace(line); len(line) >= minQuoted {
@@ -62,8 +65,9 @@ func redact(messages []proto.Message) {
 			return redacted
 		})
 	}
+	// The second pass strips URLs, and removes the remembered lines from diagnostic fields.
 	var pairs []string
-	// In descending order, a line comes before its own prefixes.
+	// In descending order a line comes before its own prefixes, so the replacer removes the longest match.
 	for _, line := range slices.Backward(slices.Sorted(maps.Keys(removed))) {
 		pairs = append(pairs, line, redacted)
 	}
@@ -90,7 +94,7 @@ func withoutURLSecrets(text string) string {
 // rewriteText replaces every string value in a message, and clears its bytes fields.
 func rewriteText(m protoreflect.Message, rewrite func(parent proto.Message, field, text string) string) {
 	for field, value := range m.Range {
-		one := func(v protoreflect.Value) protoreflect.Value {
+		rewriteValue := func(v protoreflect.Value) protoreflect.Value {
 			switch v := v.Interface().(type) {
 			case string:
 				return protoreflect.ValueOfString(rewrite(m.Interface(), string(field.Name()), v))
@@ -104,14 +108,14 @@ func rewriteText(m protoreflect.Message, rewrite func(parent proto.Message, fiel
 		switch {
 		case field.IsList():
 			for i := range value.List().Len() {
-				value.List().Set(i, one(value.List().Get(i)))
+				value.List().Set(i, rewriteValue(value.List().Get(i)))
 			}
 		case field.IsMap():
 			for key, v := range value.Map().Range {
-				value.Map().Set(key, one(v))
+				value.Map().Set(key, rewriteValue(v))
 			}
 		default:
-			m.Set(field, one(value))
+			m.Set(field, rewriteValue(value))
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 // Safeguard: A support bundle redacts passwords in specs, proofs, events and evidence, and keeps paths and diagnostic messages.
 func TestRedact(t *testing.T) {
+	// Every password in this test starts with "hunter".
 	objects, err := spec.Parse("pool.yaml", []byte(`
 apiVersion: provisionr/v1
 kind: Pool
@@ -41,7 +42,10 @@ spec:
 	if strings.Contains(got, "hunter") {
 		t.Errorf("a password is left in %s", got)
 	}
-	for _, want := range []string{"/etc/db.conf", "debian", "mysql REDACTED succeeds", "had drifted", "repo.test", "timeout", "service/db.service", "unknown directive"} {
+	mustRemain := []string{
+		"/etc/db.conf", "debian", "mysql REDACTED succeeds", "had drifted", "repo.test", "timeout", "service/db.service", "unknown directive",
+	}
+	for _, want := range mustRemain {
 		if !strings.Contains(got, want) {
 			t.Errorf("%q is missing from %s", want, got)
 		}

@@ -12,6 +12,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newResume returns the command `cluster resume`. After a snapshot is restored, the cluster pauses while its machines differ from the
+// restored state, because the snapshot may be out of date. The command shows the differences and ends that pause.
 func newResume(o *session.Options) *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
@@ -34,17 +36,18 @@ restore", the command also lists who has access, and records that you have revie
 				return err
 			}
 			recovery := cmp.Or(plan.GetRecovery(), info.GetCluster().GetLastRecovery())
-			review, nothingWaits := recovery.GetReview(), plan.GetRecovery() == nil && len(recovery.GetDifferences()) == 0
+			review := recovery.GetReview()
+			notPaused := plan.GetRecovery() == nil && len(recovery.GetDifferences()) == 0
 			printDifferences(o.Streams.Out, "These have access. Repeat any deletion, revocation or rotation that came after the snapshot:", review)
 			printRecovery(o.Streams.Out, recovery)
-			if nothingWaits {
+			if notPaused {
 				fmt.Fprintln(o.Streams.Out, "the cluster is not waiting: it has resumed already, or was never restored")
 			}
-			if dryRun || nothingWaits && len(review) == 0 {
+			if dryRun || (notPaused && len(review) == 0) {
 				return nil
 			}
 			question, done := "resume the cluster?", "the cluster has resumed"
-			if nothingWaits {
+			if notPaused {
 				question, done = "have you reviewed who has access?", "the review is recorded"
 			}
 			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {

@@ -19,7 +19,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// recoveryLevel is the feature level from which a restored cluster waits before it acts.
+// recoveryLevel is the first feature level at which a restored cluster pauses while its machines differ from the snapshot.
 const recoveryLevel = 8
 
 func newSnapshot(o *session.Options) *cobra.Command {
@@ -103,8 +103,11 @@ func saveSnapshot(ctx context.Context, c *session.Client, path string) (int64, e
 	return chunks.Save("the snapshot", path, stream.Recv)
 }
 
-// saveLockFiles writes the archive of the files of package locks, if the cluster has any. If the servers have lost some, it fails, but
-// still saves the rest unless that would replace an earlier archive, which may hold the last copies.
+// saveLockFiles downloads the archive of the files that the servers store for package locks (pinned package versions), and returns its
+// size. It writes nothing if the cluster has no such files.
+//
+// If the servers have lost some files, it returns an error. It still saves the remaining files, unless that would overwrite an earlier
+// archive, which may contain the last copies of the lost files.
 func saveLockFiles(ctx context.Context, c *session.Client, path string) (int64, error) {
 	stream, err := c.Cluster.SaveLockFiles(ctx, &provisionrv1.SaveSnapshotRequest{})
 	if err != nil {
@@ -132,7 +135,8 @@ func exists(path string) bool {
 	return !os.IsNotExist(err)
 }
 
-// restoreSnapshot uploads the files first, so that machines find them as soon as the state names them.
+// restoreSnapshot uploads a snapshot and the files of its package locks. The files go first, so that machines can download them as soon
+// as the restored state refers to them.
 func restoreSnapshot(ctx context.Context, c *session.Client, path string) error {
 	if files := path + filestream.SnapshotSuffix; exists(files) {
 		if err := errs.FromRPC(upload(ctx, "the files", files, c.Cluster.RestoreLockFiles)); err != nil {
@@ -143,9 +147,10 @@ func restoreSnapshot(ctx context.Context, c *session.Client, path string) error 
 	return upload(ctx, "the snapshot", path, c.Cluster.RestoreSnapshot)
 }
 
-// restoreCall begins one of the two calls that restore a cluster.
+// restoreCall is the type of the streaming RPCs RestoreSnapshot and RestoreLockFiles.
 type restoreCall func(context.Context, ...grpc.CallOption) (provisionrv1.ClusterService_RestoreSnapshotClient, error)
 
+// upload streams the file at path through call. what names the file in errors.
 func upload(ctx context.Context, what, path string, call restoreCall) error {
 	f, err := os.Open(path)
 	if err != nil {

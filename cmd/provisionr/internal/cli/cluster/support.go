@@ -61,7 +61,7 @@ through the files before you share them.`,
 	}
 }
 
-// bundle holds API responses by file name.
+// A bundle is the content of a support bundle: API responses, their file names, and a line about each call that failed.
 type bundle struct {
 	names     []string
 	responses []proto.Message
@@ -101,7 +101,8 @@ func (b *bundle) collect(ctx context.Context, c *session.Client) error {
 	include(ctx, b, "workflows.yaml", c.Workflows.ListWorkflows, &provisionrv1.ListWorkflowsRequest{Consistency: stale})
 	include(ctx, b, "workflow-runs.yaml", c.Workflows.ListWorkflowRuns, &provisionrv1.ListWorkflowRunsRequest{Consistency: stale})
 	include(ctx, b, "events.yaml", c.Events.ListEvents, &provisionrv1.ListEventsRequest{Limit: object.MaxEvents})
-	for _, p := range include(ctx, b, "pools.yaml", c.Pools.ListPools, &provisionrv1.ListPoolsRequest{Consistency: stale}).GetPools() {
+	pools := include(ctx, b, "pools.yaml", c.Pools.ListPools, &provisionrv1.ListPoolsRequest{Consistency: stale})
+	for _, p := range pools.GetPools() {
 		name := p.GetMetadata().GetName()
 		if r := include(ctx, b, "proofs/"+name+".yaml", c.Pools.ListProofs, &provisionrv1.ListProofsRequest{Pool: name, Consistency: stale}); r != nil {
 			r.Machines = nil

@@ -50,13 +50,14 @@ The exit code is 0 if there are none, 2 if there are some, and 1 if the cluster 
 	return cmd
 }
 
-// readStored makes only calls that the cluster's release has.
-func readStored(ctx context.Context, c *session.Client) (*stored, error) {
+// readStored fetches the objects, machines and events that the upgrade check examines. The cluster may run an older release, so it
+// makes only the calls that this release supports.
+func readStored(ctx context.Context, c *session.Client) (*storedState, error) {
 	r, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 	if err != nil {
 		return nil, err
 	}
-	s := &stored{level: r.GetCluster().GetFeatureLevel()}
+	s := &storedState{level: r.GetCluster().GetFeatureLevel()}
 	if s.level > version.Current.Level {
 		return nil, errs.New(errs.Conflict, "cannot check a cluster at feature level %s", version.Level(s.level)).
 			WithHint("run the program of the version that you upgrade to")

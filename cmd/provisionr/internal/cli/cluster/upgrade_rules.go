@@ -14,14 +14,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The feature levels of releases.
+// The feature levels of the releases 0.2.0, 0.3.0 and 0.4.0. A cluster's feature level shows which release it is being upgraded from.
 const (
 	level020 = 5
 	level030 = 6
 	level040 = 7
 )
 
-// difference is one way in which an object will behave differently.
+// A difference is one way in which a stored object will behave differently after an upgrade to this version.
 type difference struct {
 	Object string `json:"object"`
 	// Code names the kind of difference for programs, and never changes.
@@ -30,17 +30,19 @@ type difference struct {
 	Remedy string `json:"remedy"`
 }
 
-// stored is what a cluster holds before an upgrade.
-type stored struct {
+// storedState is the state of a cluster before an upgrade, as `cluster upgrade-check` reads it. level is the cluster's feature level.
+type storedState struct {
 	level    uint32
 	objects  []*provisionrv1.Object
 	machines []*provisionrv1.Machine
 	events   []*provisionrv1.Event
 }
 
-type note func(code, change, remedy string)
+// addDifference is the callback through which a check reports a difference for the object that it examines.
+type addDifference func(code, change, remedy string)
 
-func (s *stored) differences() []difference {
+// differences runs the checks that apply to each object, and returns their findings without duplicates.
+func (s *storedState) differences() []difference {
 	found := []difference{}
 	for _, o := range s.objects {
 		add := func(code, change, remedy string) {
@@ -79,7 +81,7 @@ func startPermissions(p *provisionrv1.ProviderSpec) string {
 	return ""
 }
 
-func (s *stored) checkProvider(p *provisionrv1.ProviderSpec, add note) {
+func (s *storedState) checkProvider(p *provisionrv1.ProviderSpec, add addDifference) {
 	if needed := startPermissions(p); needed != "" && s.level <= level040 {
 		add("start-permission", "new pools start their stopped machines, and `provider check` fails if that is not allowed", "allow "+needed)
 	}
@@ -104,7 +106,7 @@ func (s *stored) checkProvider(p *provisionrv1.ProviderSpec, add note) {
 	}
 }
 
-func checkZone(z *provisionrv1.ZoneSpec, add note) {
+func checkZone(z *provisionrv1.ZoneSpec, add addDifference) {
 	for _, r := range z.GetRecords() {
 		if strings.HasSuffix("."+r.GetName(), "."+z.GetDomain()) {
 			add("record-name", "the record "+r.GetName()+" gets that name, instead of one with the domain twice", "have clients use that name")
@@ -112,9 +114,9 @@ func checkZone(z *provisionrv1.ZoneSpec, add note) {
 	}
 }
 
-func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
+func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 	p := pool.GetSpec()
-	// Agents can be older than the servers. Those before 0.3.0 state no level.
+	// Agents can be older than the servers. Agents before 0.3.0 do not report a feature level.
 	oldAgents := s.level < level030 || slices.ContainsFunc(s.machines, func(m *provisionrv1.Machine) bool {
 		agent := m.GetStatus().GetAgent()
 		return m.GetSpec().GetPool() == pool.GetMetadata().GetName() && agent.GetVersion() != "" && agent.GetLevel() == 0
@@ -124,7 +126,7 @@ func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
 	}
 	for _, o := range s.objects {
 		if o.GetProvider() != nil && slices.Contains(spec.Providers(p), spec.Name(o)) {
-			s.checkPlace(p, o.GetProvider(), add)
+			s.checkPoolAtProvider(p, o.GetProvider(), add)
 			checkWhenStopped(pool, o.GetProvider(), add)
 		}
 	}
@@ -143,9 +145,10 @@ func (s *stored) checkPool(pool *provisionrv1.Pool, add note) {
 	}
 }
 
-func checkBackups(p *provisionrv1.PoolSpec, add note) {
+func checkBackups(p *provisionrv1.PoolSpec, add addDifference) {
 	runsInDrill := func(c *provisionrv1.Command) bool { return len(c.GetAfter()) == 0 && c.GetOncePer() != "pool" }
-	// A drill whose repository is a mounted directory keeps its network until it has the snapshot.
+	// A drill is a test restore on a machine that is cut off from the network. If the repository is a mounted directory, the machine
+	// stays online until it has fetched the snapshot, so the pool is not affected.
 	repository := p.GetBackups().GetRepository()
 	mounted := strings.HasPrefix(repository, "/") && repository != spec.LocalRepository
 	if !mounted && slices.ContainsFunc(p.GetCommands(), runsInDrill) {
@@ -158,8 +161,9 @@ func checkBackups(p *provisionrv1.PoolSpec, add note) {
 	}
 }
 
-// checkWhenStopped finds a pool whose stopped machines are replaced only because an earlier release stored it.
-func checkWhenStopped(pool *provisionrv1.Pool, provider *provisionrv1.Provider, add note) {
+// checkWhenStopped reports a pool that keeps the old default of replacing stopped machines because an earlier release created it. New
+// pools start their stopped machines instead.
+func checkWhenStopped(pool *provisionrv1.Pool, provider *provisionrv1.Provider, add addDifference) {
 	safety := pool.GetSpec().GetSafety()
 	repairs := !safety.GetRepairDisabled() && provider.GetSpec().GetStatic() == nil
 	if repairs && !pool.GetStartsByDefault() && safety.GetWhenStopped() == "" {
@@ -168,7 +172,7 @@ func checkWhenStopped(pool *provisionrv1.Pool, provider *provisionrv1.Provider, 
 	}
 }
 
-func checkForOldAgents(p *provisionrv1.PoolSpec, add note) {
+func checkForOldAgents(p *provisionrv1.PoolSpec, add addDifference) {
 	for _, pkg := range p.GetPackages() {
 		if strings.HasPrefix(pkg.GetName(), "postgresql") && cmp.Or(p.GetLocale(), "C.UTF-8") != "C.UTF-8" {
 			add("locale", "a new machine's PostgreSQL cluster gets the pool's locale, and sorts text unlike the existing ones",
@@ -181,19 +185,19 @@ func checkForOldAgents(p *provisionrv1.PoolSpec, add note) {
 	}
 }
 
-// checkPlace finds what differs for a pool at one of its providers.
-func (s *stored) checkPlace(p *provisionrv1.PoolSpec, provider *provisionrv1.Provider, add note) {
-	at := provider.GetSpec()
+// checkPoolAtProvider reports the differences that depend on both a pool and one of its providers.
+func (s *storedState) checkPoolAtProvider(p *provisionrv1.PoolSpec, provider *provisionrv1.Provider, add addDifference) {
+	providerSpec := provider.GetSpec()
 	bakes := spec.OnHost(provider)
-	if choice := cmp.Or(p.Bake, at.Bake); choice != nil {
+	if choice := cmp.Or(p.Bake, providerSpec.Bake); choice != nil {
 		bakes = *choice
 	}
-	configures := slices.ContainsFunc(p.GetFiles(), func(f *provisionrv1.File) bool { return pkgconf.Path(f.GetPath(), nil) })
-	if s.level == level030 && bakes && configures {
+	configuresPackageManager := slices.ContainsFunc(p.GetFiles(), func(f *provisionrv1.File) bool { return pkgconf.Path(f.GetPath(), nil) })
+	if s.level == level030 && bakes && configuresPackageManager {
 		add("baked-again", "its image is baked again with the package manager's settings, or not at all if they are secret or templates",
 			"nothing to do: no existing machine changes")
 	}
-	if s.level == level030 && at.GetQemu() != nil && keptFollowsOther(p.GetHardware().GetDisks()) {
+	if s.level == level030 && providerSpec.GetQemu() != nil && keptDiskFollowsUnkept(p.GetHardware().GetDisks()) {
 		add("disk-order", "existing machines may have the file system of a kept disk on one without keep, and lose it when they are replaced",
 			"compare `lsblk -o SERIAL,MOUNTPOINT` on them with filesystems, and copy such data first")
 	}
@@ -208,27 +212,28 @@ func (s *stored) checkPlace(p *provisionrv1.PoolSpec, provider *provisionrv1.Pro
 		add("metadata", "firewall.egress no longer keeps the machines' users from the credentials of placement.identity",
 			"give that identity only what every user may have")
 	}
-	if at.GetGce() != nil && p.GetPlacement().GetIpv6() {
+	if providerSpec.GetGce() != nil && p.GetPlacement().GetIpv6() {
 		add("public-ipv6", "new machines in a subnetwork with external IPv6 get a public address", "check the sources in its firewall rules")
 	}
 	keepsDisks := slices.ContainsFunc(p.GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep)
 	for _, f := range p.GetFilesystems() {
-		if at.GetQemu() != nil && keepsDisks && strings.HasPrefix(f.GetDevice(), "/dev/nvme") {
+		if providerSpec.GetQemu() != nil && keepsDisks && strings.HasPrefix(f.GetDevice(), "/dev/nvme") {
 			add("disk-device", "new machines get their kept disks by virtio, so "+f.GetDevice()+" may be missing", "write disk: N for "+f.GetPath())
 		}
-		if f.GetDisk() > 0 && at.GetOpenstack() != nil {
+		if f.GetDisk() > 0 && providerSpec.GetOpenstack() != nil {
 			add("disk-number", "on new machines, disk: N no longer counts the flavor's ephemeral and swap disks",
 				"before the next replacement, check the number of "+f.GetPath()+", or name its device")
 		}
 	}
 }
 
-func keptFollowsOther(disks []*provisionrv1.Disk) bool {
+// keptDiskFollowsUnkept reports whether a disk with `keep` is listed after a disk without it.
+func keptDiskFollowsUnkept(disks []*provisionrv1.Disk) bool {
 	other := slices.IndexFunc(disks, func(d *provisionrv1.Disk) bool { return !d.GetKeep() })
 	return other >= 0 && slices.ContainsFunc(disks[other:], (*provisionrv1.Disk).GetKeep)
 }
 
-func (s *stored) checkWorkflow(w *provisionrv1.Workflow, add note) {
+func (s *storedState) checkWorkflow(w *provisionrv1.Workflow, add addDifference) {
 	if s.level == level030 {
 		s.checkMeaning(w, add)
 	}
@@ -245,8 +250,9 @@ func (s *stored) checkWorkflow(w *provisionrv1.Workflow, add note) {
 
 var readsOutput = regexp.MustCompile(`\{\{[^}]*\boutput `)
 
-// checkMeaning finds a workflow that 0.3.0 reads in its own way, although it may be written for 0.2.0.
-func (s *stored) checkMeaning(w *provisionrv1.Workflow, add note) {
+// checkMeaning reports a workflow that releases 0.2.0 and 0.3.0 interpret differently, and that may have been written for 0.2.0. After
+// the upgrade, such a workflow gets the semantics of 0.2.0 again or, if its origin is unknown, stops where the two differ.
+func (s *storedState) checkMeaning(w *provisionrv1.Workflow, add addDifference) {
 	var all []*provisionrv1.Workflow
 	for _, o := range s.objects {
 		if o.GetWorkflow() != nil {
@@ -272,20 +278,20 @@ func (s *stored) checkMeaning(w *provisionrv1.Workflow, add note) {
 	}
 }
 
-// matchesNoPool reports whether a step chooses by a role or labels that no pool has. A template may match anything.
-func (s *stored) matchesNoPool(work *provisionrv1.MachineWork) bool {
+// matchesNoPool reports whether a step selects machines by a role or labels that no pool has. A templated value is assumed to match.
+func (s *storedState) matchesNoPool(work *provisionrv1.MachineWork) bool {
 	if work.GetRole() == "" && len(work.GetLabels()) == 0 {
 		return false
 	}
-	open := func(text string) bool { return text == "" || strings.Contains(text, "{{") }
+	matchesAnything := func(text string) bool { return text == "" || strings.Contains(text, "{{") }
 	return !slices.ContainsFunc(s.objects, func(o *provisionrv1.Object) bool {
 		for key, value := range work.GetLabels() {
-			if !open(value) && o.GetPool().GetMetadata().GetLabels()[key] != value {
+			if !matchesAnything(value) && o.GetPool().GetMetadata().GetLabels()[key] != value {
 				return false
 			}
 		}
-		named := open(work.GetPool()) || work.GetPool() == spec.Name(o)
-		hasRole := open(work.GetRole()) || slices.Contains(o.GetPool().GetSpec().GetRoles(), work.GetRole())
+		named := matchesAnything(work.GetPool()) || work.GetPool() == spec.Name(o)
+		hasRole := matchesAnything(work.GetRole()) || slices.Contains(o.GetPool().GetSpec().GetRoles(), work.GetRole())
 		return o.GetPool() != nil && named && hasRole
 	})
 }
