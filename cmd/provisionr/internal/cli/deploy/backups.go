@@ -12,7 +12,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// offerRepository says so if the cluster has no default repository, and asks the person who has just created it for one.
+// offerRepository prints a notice if the cluster has no default repository for the backups of pools. If the cluster was just created
+// and --yes is not set, it also prompts for a repository.
 func (d *deployment) offerRepository(ctx context.Context, isNew bool) error {
 	_, file, err := session.LoadContexts()
 	if err != nil {
@@ -34,26 +35,26 @@ func (d *deployment) offerRepository(ctx context.Context, isNew bool) error {
 	return c.Explain(backup.OfferDefault(ctx, c, d.streams))
 }
 
-// awaitBackups waits until every server that is to take backups has one. A server tries again every minute, so a failure counts only
-// when patience ends: its cause may be mended already.
+// awaitBackups waits until every server with --backup-to has backed up the cluster's state, and tells the user what to keep for a
+// restore. It reports a failed backup only after awaitTimeout, because servers retry every minute and the cause may be fixed already.
 func (d *deployment) awaitBackups(ctx context.Context) error {
-	wanted := d.hosts.where(func(h *host) bool { return h.wants("backup-to") != "" })
-	if len(wanted) == 0 {
+	backupHosts := d.hosts.where(func(h *host) bool { return h.desiredFlag("backup-to") != "" })
+	if len(backupHosts) == 0 {
 		d.say("no server takes backups: add --backup-to and --backup-recipient to the flags in %s.\n"+
 			"Until then, keep for a restore: a file from `provisionr cluster snapshot save`, and a copy of one server's %s/identity", d.path, dataDir)
 		return nil
 	}
 	d.say("for a restore, keep these away from the servers: %s, the backups, and the private key of --backup-recipient", d.path)
-	return d.take(ctx, step{"check the backups", func(ctx context.Context) error {
+	return d.runStep(ctx, step{"check the backups", func(ctx context.Context) error {
 		return await(ctx, func() error {
 			members, err := d.hosts.members(ctx)
-			return cmp.Or(err, wanted.backedUp(members))
+			return cmp.Or(err, backupHosts.checkBackedUp(members))
 		})
 	}})
 }
 
-// backedUp returns an error unless the latest backup of each host's server has succeeded.
-func (hs hosts) backedUp(members []member) error {
+// checkBackedUp returns an error unless the latest backup of each host's server has succeeded.
+func (hs hosts) checkBackedUp(members []member) error {
 	for _, m := range members {
 		if m.backupTrouble != "" && slices.ContainsFunc(hs, func(h *host) bool { return h.name == m.name }) {
 			return errs.New(errs.Unavailable, "the cluster runs, but the backups of %s fail: %s", m.name, m.backupTrouble).

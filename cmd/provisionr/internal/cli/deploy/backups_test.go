@@ -8,15 +8,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkBackedUp accepts a server only if it has finished a backup and its latest attempt did not fail. It ignores servers that are not
+// among the given hosts, such as "takes-none".
 func TestOnlyAFinishedBackupCounts(t *testing.T) {
-	for status, want := range map[*provisionrv1.MemberStatus]bool{
+	for status, wantOK := range map[*provisionrv1.MemberStatus]bool{
 		{}:                              false,
 		{LastBackup: timestamppb.Now()}: true,
 		{LastBackup: timestamppb.Now(), BackupError: "denied"}: false,
 	} {
 		members := []member{memberOf(status), {name: "takes-none", backupTrouble: "none has finished yet"}}
-		if err := (hosts{{}}).backedUp(members); (err == nil) != want {
-			t.Errorf("%v: %v", status, err)
+		if err := (hosts{{}}).checkBackedUp(members); (err == nil) != wantOK {
+			t.Errorf("status {%v}: checkBackedUp = %v, want success: %v", status, err, wantOK)
 		}
 	}
 }

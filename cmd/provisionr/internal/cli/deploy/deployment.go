@@ -19,23 +19,25 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// deployment is one run of a command on the hosts of a file.
+// A deployment is the state of one run of `cluster up`, `cluster upgrade` or `cluster down`, which manage the servers listed in a
+// cluster file over SSH.
 type deployment struct {
 	streams          render.Streams
 	path, releaseDir string
 	yes              bool
-	// hasServer is false in the build that is the command line alone.
+	// hasServer is false in the CLI-only build, which cannot install itself as a server.
 	hasServer bool
 
 	*file
 	hosts hosts
-	// scratch holds ssh's sockets and unpacked archives.
+	// scratch is a temporary directory for ssh's control sockets and unpacked archives.
 	scratch string
-	// releases are the local ones that were read, by architecture.
+	// releases caches the releases read from this computer, by architecture.
 	releases map[string]*release
 }
 
-// command completes a command, which runs once all hosts have answered and agree with the file.
+// command adds the common flags and a RunE function to cmd. RunE calls run after it has connected to all hosts and checked them against
+// the cluster file.
 func (d *deployment) command(o *session.Options, run func(context.Context) error, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVarP(&d.path, "file", "f", "cluster.yaml", "file that lists the servers")
 	session.RegisterYes(cmd, &d.yes)
@@ -64,6 +66,7 @@ func (d *deployment) releaseFlag(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&d.releaseDir, "release", "", "directory with a release's archives or programs (default: this program and its agents)")
 }
 
+// open reads the cluster file, connects to each host over SSH, and collects the host's facts.
 func (d *deployment) open(ctx context.Context) error {
 	data, err := os.ReadFile(d.path)
 	if err != nil {
@@ -84,7 +87,7 @@ func (d *deployment) open(ctx context.Context) error {
 	if d.scratch, err = os.MkdirTemp("/tmp", "provisionr-ssh-"); err != nil {
 		return err
 	}
-	// One by one, because ssh may have questions for the user.
+	// Connect sequentially, because ssh may prompt the user.
 	for i, s := range d.servers {
 		fmt.Fprintf(d.streams.Err, "asking %s at %s\n", s.name, s.destination)
 		h := &host{server: s}
@@ -104,22 +107,22 @@ func (d *deployment) close() {
 	for _, h := range d.hosts {
 		h.shell.close()
 	}
-	_ = os.RemoveAll(d.scratch) // It holds nothing secret.
+	_ = os.RemoveAll(d.scratch) // It contains nothing secret.
 }
 
 func (d *deployment) say(format string, args ...any) {
 	fmt.Fprintf(d.streams.Out, format+"\n", args...)
 }
 
-// step is something that a command shows, and does if the user agrees.
+// A step is one action in the plan that a command shows before it asks for confirmation.
 type step struct {
-	// what is an imperative.
+	// what describes the action in the imperative, such as "check the backups".
 	what string
 	do   func(context.Context) error
 }
 
-// carryOut shows the steps, asks, and takes them until one fails.
-func (d *deployment) carryOut(ctx context.Context, steps ...step) error {
+// confirmAndRun prints the steps as a plan, asks for confirmation, and runs them until one fails.
+func (d *deployment) confirmAndRun(ctx context.Context, steps ...step) error {
 	if len(steps) == 0 {
 		return nil
 	}
@@ -131,15 +134,15 @@ func (d *deployment) carryOut(ctx context.Context, steps ...step) error {
 		return err
 	}
 	for _, s := range steps {
-		if err := d.take(ctx, s); err != nil {
+		if err := d.runStep(ctx, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// take takes a step and shows its progress.
-func (d *deployment) take(ctx context.Context, s step) error {
+// runStep runs a step, and prints its description and duration.
+func (d *deployment) runStep(ctx context.Context, s step) error {
 	fmt.Fprintf(d.streams.Err, "%s ...\n", s.what)
 	began := time.Now()
 	if err := s.do(ctx); err != nil {
@@ -173,7 +176,7 @@ func (hs hosts) String() string {
 	return strings.Join(names, ", ")
 }
 
-// each returns a function that works on all hosts at once, and reports all failures.
+// each returns a function that calls work for all hosts concurrently, and joins their errors.
 func (hs hosts) each(work func(context.Context, *host) error) func(context.Context) error {
 	return func(ctx context.Context) error {
 		failures := make([]error, len(hs))

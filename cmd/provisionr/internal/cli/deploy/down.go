@@ -26,11 +26,15 @@ for you to delete. You can interrupt and repeat the command.`,
 	})
 }
 
+// down checks that the cluster has no machines, and then uninstalls the server from each listed host.
 func (d *deployment) down(ctx context.Context) error {
 	var steps []step
-	// Once servers stop, the cluster cannot be asked. Marks on all hosts tell a repeated command that it had no machines.
-	if members := d.hosts.where((*host).member); slices.ContainsFunc(members, func(h *host) bool { return !h.goingDown }) || d.answers(ctx) {
-		if err := d.listRemains(ctx); err != nil {
+	// Once servers have stopped, the cluster cannot be queried for machines. All hosts are therefore marked after that check has passed,
+	// so that an interrupted command can skip it when it is repeated.
+	members := d.hosts.where((*host).isMember)
+	someUnmarked := slices.ContainsFunc(members, func(h *host) bool { return !h.goingDown })
+	if someUnmarked || d.hasLeader(ctx) {
+		if err := d.listUnmanaged(ctx); err != nil {
 			return err
 		}
 		steps = append(steps, step{"make sure that there is still no machine, and remove the context", func(ctx context.Context) error {
@@ -59,10 +63,11 @@ func (d *deployment) down(ctx context.Context) error {
 			return err
 		}})
 	}
-	if err := d.carryOut(ctx, steps...); err != nil {
+	if err := d.confirmAndRun(ctx, steps...); err != nil {
 		return err
 	}
-	d.say("no listed host runs a server. The data there, on the hosts of removed servers and in backups holds the cluster's keys: delete them when you are sure")
+	d.say("no listed host runs a server. The data there, on the hosts of removed servers and in backups holds the cluster's keys: " +
+		"delete them when you are sure")
 	return nil
 }
 
@@ -71,14 +76,15 @@ func (h *host) installed() bool {
 	return h.identity.Cluster != "" || h.dropIn != "" || len(h.releases) > 0
 }
 
-// answers reports whether the cluster has a leader.
-func (d *deployment) answers(ctx context.Context) bool {
-	members, _ := d.hosts.members(ctx) // A failure is the answer no.
+// hasLeader reports whether the cluster has a leader.
+func (d *deployment) hasLeader(ctx context.Context) bool {
+	members, _ := d.hosts.members(ctx) // An error is treated as having no leader.
 	return slices.ContainsFunc(members, func(m member) bool { return m.leader })
 }
 
-// listRemains says what nobody will manage any more, and refuses if that includes machines or a running server.
-func (d *deployment) listRemains(ctx context.Context) error {
+// listUnmanaged prints the resources that will be left unmanaged once the servers are gone. It returns an error if they include
+// machines, or a healthy server that the cluster file does not list.
+func (d *deployment) listUnmanaged(ctx context.Context) error {
 	if _, err := d.featureLevel(ctx); err != nil {
 		return err
 	}
@@ -91,7 +97,7 @@ func (d *deployment) listRemains(ctx context.Context) error {
 	}
 	for _, m := range members {
 		switch h := d.hosts.named(m.name); {
-		case h != nil && h.member():
+		case h != nil && h.isMember():
 		case m.trouble == "":
 			return errs.New(errs.Conflict, "%s does not list the host of the server %s at %s", d.path, m.name, m.api).WithHint("list all servers")
 		default:
@@ -99,7 +105,7 @@ func (d *deployment) listRemains(ctx context.Context) error {
 		}
 	}
 	for _, kind := range []string{"disks", "networks", "pools"} {
-		out, err := d.hosts.ask(ctx, "get", kind, "-o", "name")
+		out, err := d.hosts.runCLI(ctx, "get", kind, "-o", "name")
 		if err != nil {
 			d.say("cannot tell which %s remain: %v", kind, err)
 		} else if names := strings.Fields(out); len(names) > 0 {
@@ -110,7 +116,7 @@ func (d *deployment) listRemains(ctx context.Context) error {
 }
 
 func (d *deployment) checkNoMachines(ctx context.Context) error {
-	out, err := d.hosts.ask(ctx, "get", "machines", "-o", "name")
+	out, err := d.hosts.runCLI(ctx, "get", "machines", "-o", "name")
 	if names := strings.Fields(out); err == nil && len(names) > 0 {
 		return errs.New(errs.Conflict, "pools still have %s, running or awaited: %s", text.Count(len(names), "machine"), text.Few(names)).
 			WithHint("nothing would manage them; first run `provisionr machine leave` for adopted ones, and `provisionr delete pool NAME --wait`")

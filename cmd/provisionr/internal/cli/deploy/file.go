@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// file describes a cluster's servers.
+// file is a parsed cluster file (cluster.yaml), which lists the hosts on which `cluster up` runs servers.
 type file struct {
 	name string
 	// sshConfig replaces ~/.ssh/config, unless it is empty.
@@ -24,11 +24,11 @@ type file struct {
 
 type server struct {
 	name string
-	// destination is what ssh takes.
+	// destination is the argument for ssh, such as root@host.
 	destination string
-	// advertise is empty unless the file gives it.
+	// advertise is the address that the server advertises, or "" if the file does not set it.
 	advertise string
-	// flags are those for all servers, and then its own.
+	// flags are the flags of `provisionr server`: first the flags common to all servers, then this server's own.
 	flags []string
 }
 
@@ -39,21 +39,21 @@ var (
 	flagForm        = regexp.MustCompile(`^--[a-z-]+(=\PC*)?$`)
 )
 
-// reservedFlags are those of `provisionr server` that these commands decide.
+// reservedFlags are the flags of `provisionr server` that this package controls, and that a cluster file must not set.
 var reservedFlags = []string{"name", "advertise", "cluster", "data", "bootstrap", "join", "join-address", "hold-feature-level", "local"}
 
 func isHost(s string) bool {
 	address, err := netip.ParseAddr(s)
-	return err == nil && address.Zone() == "" || hostForm.MatchString(s)
+	return (err == nil && address.Zone() == "") || hostForm.MatchString(s)
 }
 
-// parser collects all problems of a file.
+// parser parses a cluster file. It collects all problems, with their positions, instead of stopping at the first.
 type parser struct {
 	path     string
 	problems spec.Problems
 }
 
-// fields read the values of a mapping, by key.
+// fields maps each allowed key of a YAML mapping to the function that parses its value. field is the value's path, for errors.
 type fields map[string]func(n *yaml.Node, field string)
 
 func parseFile(path string, data []byte) (*file, error) {
@@ -147,7 +147,8 @@ func (p *parser) list(each func(*yaml.Node, string)) func(*yaml.Node, string) {
 	}
 }
 
-// scalar does not quote a bad value, because a flag may hold a credential.
+// scalar returns a function that validates a scalar and stores it in into. Its error does not quote the value, because a flag may
+// contain a credential.
 func (p *parser) scalar(into *string, valid func(string) bool, form string) func(*yaml.Node, string) {
 	return func(n *yaml.Node, field string) {
 		if n.Kind != yaml.ScalarNode || !valid(n.Value) {

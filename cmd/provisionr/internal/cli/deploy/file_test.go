@@ -13,6 +13,7 @@ servers:
   - {name: s2, ssh: "ssh://two:2222"}
 `
 
+// A cluster file with a byte order mark and CRLF line ends is parsed correctly.
 func TestFileFromWindows(t *testing.T) {
 	f, err := parseFile("f", []byte("\ufeff"+strings.ReplaceAll(example, "\n", "\r\n")))
 	if err != nil {
@@ -23,6 +24,7 @@ func TestFileFromWindows(t *testing.T) {
 	}
 }
 
+// Each case replaces old with new in the valid example, and expects an error that contains want.
 func TestBadFiles(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
 		{"servers", "hosts", "f:3:1: hosts: unknown field"},
@@ -43,7 +45,7 @@ func TestBadFiles(t *testing.T) {
 	}
 }
 
-// Whatever a file says stays on the line of ExecStart.
+// No accepted cluster file can inject extra lines into the systemd drop-in.
 func FuzzFile(f *testing.F) {
 	f.Add([]byte(example))
 	f.Add([]byte(strings.Replace(example, "--non-voting", `"--a=\nUser=root"`, 1)))
@@ -55,7 +57,7 @@ func FuzzFile(f *testing.F) {
 		}
 		for _, s := range parsed.servers {
 			if got := (&host{server: s, address: s.advertise}).dropInFor(service{}); strings.Count(got, "\n") != lines {
-				t.Error(got)
+				t.Errorf("want a drop-in with %d line breaks, got:\n%s", lines, got)
 			}
 		}
 	})

@@ -20,7 +20,7 @@ const (
 	releasesDir = "/opt/provisionr"
 )
 
-// host is a listed server, with what its host has said.
+// A host is a server from the cluster file, with an SSH connection to its machine and the facts collected there.
 type host struct {
 	server
 	shell *shell
@@ -29,28 +29,38 @@ type host struct {
 	address string
 }
 
-// facts is the result of the step survey.
+// facts describes the current state of a host, as reported by the function survey in host.sh.
 type facts struct {
 	architecture string
-	// clockError is how far the clock is from the workstation's, at least.
+	// clockError is a lower bound on the difference between the host's clock and the workstation's.
 	clockError              time.Duration
 	dataFreeMiB, optFreeMiB int
 	// identity is empty unless the data directory belongs to a cluster.
 	identity struct{ Cluster, Name string }
-	roots    string
-	// hasLog is true if the data directory holds a cluster's state.
-	hasLog, removed, goingDown, packaged, serving bool
-	// command starts the service, and program is its first word. settings are the flags that were set by hand.
+	// roots contains the cluster's CA certificates, in PEM.
+	roots string
+	// hasLog is true if the data directory contains a cluster's state.
+	hasLog bool
+	// removed is true if the server has been removed from its cluster.
+	removed bool
+	// goingDown is true if `cluster down` has checked that the cluster has no machines.
+	goingDown bool
+	// packaged is true if the provisionr package is installed.
+	packaged bool
+	serving  bool
+	// command is the service's command line, and program is its first word. settings are the flags that were set by hand.
 	command, program, settings string
-	dropIn                     string
-	releases                   []string
-	previous                   previous
-	// targets is the content of targetsFile. readsTargets is as in a service, and is only asked if the server is to have targets.
-	targets      string
+	// dropIn is the content of the systemd drop-in that `cluster up` wrote, if any.
+	dropIn   string
+	releases []string
+	previous previous
+	// targets is the content of targetsFile, which lists the server's notification targets.
+	targets string
+	// readsTargets is true if program supports --notify-file. It is only determined if the cluster file gives the server targets.
 	readsTargets bool
 }
 
-// previous is where an unfinished upgrade began. Its zero value means that there is none.
+// previous records the program and feature level from before an unfinished upgrade. It is zero if no upgrade is in progress.
 type previous struct {
 	program, digest string
 	level           uint32
@@ -58,6 +68,7 @@ type previous struct {
 
 func (p previous) String() string { return fmt.Sprint(p.program, " ", p.digest, " ", p.level) }
 
+// survey refreshes h.facts and h.address from the host.
 func (h *host) survey(ctx context.Context) error {
 	began := time.Now()
 	out, err := h.shell.run(ctx, "survey")
@@ -68,10 +79,10 @@ func (h *host) survey(ctx context.Context) error {
 		return err
 	}
 	if _, targets := h.splitTargets(); targets != "" && h.program != "" {
-		h.readsTargets, _ = h.checkFlags(ctx, h.program) // A start repeats the check, and reports its failure.
+		h.readsTargets, _ = h.checkFlags(ctx, h.program) // h.start repeats the check, and reports its error.
 	}
-	if h.address = h.advertise; h.address == "" && h.member() {
-		h.address = h.runsWith("advertise")
+	if h.address = h.advertise; h.address == "" && h.isMember() {
+		h.address = h.currentFlag("advertise")
 	}
 	if h.address == "" {
 		h.address, err = h.shell.hostName(ctx)
@@ -79,37 +90,38 @@ func (h *host) survey(ctx context.Context) error {
 	return err
 }
 
-// parseFacts reads a survey that ran between two moments.
+// parseFacts parses the output of survey, which consists of NUL-separated keys and values. began and ended are the workstation's times
+// before and after the survey, from which it estimates the clock skew.
 func parseFacts(out string, began, ended time.Time) (facts, error) {
-	said := map[string]string{}
+	values := map[string]string{}
 	for pair := range slices.Chunk(strings.Split(out, "\x00"), 2) {
-		said[pair[0]] = pair[len(pair)-1]
+		values[pair[0]] = pair[len(pair)-1]
 	}
 	f := facts{
-		architecture: strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64").Replace(said["machine"]),
-		roots:        said["roots"],
-		hasLog:       said["log"] != "",
-		removed:      said["removed"] != "",
-		goingDown:    said["going-down"] != "",
-		packaged:     said["packaged"] != "",
-		serving:      said["serving"] != "",
-		command:      said["command"],
-		settings:     said["settings"],
-		targets:      said["targets"],
-		dropIn:       said["dropin"],
-		releases:     strings.Fields(said["releases"]),
+		architecture: strings.NewReplacer("x86_64", "amd64", "aarch64", "arm64").Replace(values["machine"]),
+		roots:        values["roots"],
+		hasLog:       values["log"] != "",
+		removed:      values["removed"] != "",
+		goingDown:    values["going-down"] != "",
+		packaged:     values["packaged"] != "",
+		serving:      values["serving"] != "",
+		command:      values["command"],
+		settings:     values["settings"],
+		targets:      values["targets"],
+		dropIn:       values["dropin"],
+		releases:     strings.Fields(values["releases"]),
 	}
 	f.program, _, _ = strings.Cut(f.command, " ")
 	var seconds int64
-	if _, err := fmt.Sscan(said["time"]+" "+said["data-free"]+" "+said["opt-free"], &seconds, &f.dataFreeMiB, &f.optFreeMiB); err != nil {
+	if _, err := fmt.Sscan(values["time"]+" "+values["data-free"]+" "+values["opt-free"], &seconds, &f.dataFreeMiB, &f.optFreeMiB); err != nil {
 		return f, fmt.Errorf("it does not tell its time and free space: %w", err)
 	}
 	clock := time.Unix(seconds, 0)
 	f.clockError = max(0, began.Sub(clock), clock.Sub(ended))
-	if member, ok := said["member"]; ok && (json.Unmarshal([]byte(member), &f.identity) != nil || !labelForm.MatchString(f.identity.Cluster)) {
+	if member, ok := values["member"]; ok && (json.Unmarshal([]byte(member), &f.identity) != nil || !labelForm.MatchString(f.identity.Cluster)) {
 		return f, fmt.Errorf("%s/identity/member.json is damaged", dataDir)
 	}
-	if note, ok := said["previous"]; ok {
+	if note, ok := values["previous"]; ok {
 		if _, err := fmt.Sscan(note, &f.previous.program, &f.previous.digest, &f.previous.level); err != nil {
 			return f, fmt.Errorf("%s/previous is damaged: %w", releasesDir, err)
 		}
@@ -117,17 +129,17 @@ func parseFacts(out string, began, ended time.Time) (facts, error) {
 	return f, nil
 }
 
-// member reports whether the host takes itself for a server of a cluster.
-func (h *host) member() bool { return h.identity.Cluster != "" && !h.removed }
+// isMember reports whether, according to its own data directory, the host is a server of a cluster.
+func (h *host) isMember() bool { return h.identity.Cluster != "" && !h.removed }
 
-// held reports whether the server keeps the cluster's feature level from rising.
-func (h *host) held() bool { return h.runsWith("hold-feature-level") == "true" }
+// pinsFeatureLevel reports whether the server keeps the cluster's feature level from rising.
+func (h *host) pinsFeatureLevel() bool { return h.currentFlag("hold-feature-level") == "true" }
 
-// runsWith returns the value of a flag of the installed service, or "".
-func (h *host) runsWith(flag string) string { return flagValue(h.settings+" "+h.command, flag) }
+// currentFlag returns the value of a flag of the installed service, or "".
+func (h *host) currentFlag(flag string) string { return flagValue(h.settings+" "+h.command, flag) }
 
-// wants returns the value that a flag has once the file is applied, or "".
-func (h *host) wants(flag string) string {
+// desiredFlag returns the value that a flag will have once the cluster file is applied, or "".
+func (h *host) desiredFlag(flag string) string {
 	return flagValue(h.settings+" "+strings.Join(h.flags, " "), flag)
 }
 
@@ -150,9 +162,9 @@ func flagValue(line, flag string) (value string) {
 
 // endpoint returns where a member listens now, or where a new server will: its address, and its ports for the API, agents and members.
 func (h *host) endpoint() (address string, ports []string) {
-	address, value := h.address, h.wants
-	if h.member() {
-		address, value = h.runsWith("advertise"), h.runsWith
+	address, value := h.address, h.desiredFlag
+	if h.isMember() {
+		address, value = h.currentFlag("advertise"), h.currentFlag
 	}
 	return address, []string{
 		cmp.Or(value("api-port"), strconv.Itoa(port.API)),
@@ -166,15 +178,15 @@ func (h *host) api() string {
 	return net.JoinHostPort(address, ports[0])
 }
 
-// ownAPI is where the host reaches its server, even if the advertised address is no longer its own.
+// ownAPI returns the address at which the host reaches its own server. It works even if the host has lost its advertised address.
 func (h *host) ownAPI() string {
-	listen, _, _ := strings.Cut(h.runsWith("listen"), ",")
+	listen, _, _ := strings.Cut(h.currentFlag("listen"), ",")
 	_, ports := h.endpoint()
 	return net.JoinHostPort(cmp.Or(listen, "127.0.0.1"), ports[0])
 }
 
-// ask runs a command of provisionr on the host, with its server's credentials.
-func (h *host) ask(ctx context.Context, args ...string) (string, error) {
+// runCLI runs a command of provisionr on the host, with its server's credentials.
+func (h *host) runCLI(ctx context.Context, args ...string) (string, error) {
 	return h.shell.run(ctx, append([]string{"ask", h.program, h.ownAPI()}, args...)...)
 }
 

@@ -15,17 +15,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// patience is how long the cluster has to show what a step has done.
-const patience = time.Minute
+// awaitTimeout is how long to wait for the cluster to reflect the result of a step.
+const awaitTimeout = time.Minute
 
-// anyRelease reads the output of older and newer programs.
-var anyRelease = protojson.UnmarshalOptions{DiscardUnknown: true}
+// lenientJSON ignores unknown fields, so that it can parse the output of older and newer releases.
+var lenientJSON = protojson.UnmarshalOptions{DiscardUnknown: true}
 
 // member is a server as the cluster sees it.
 type member struct {
 	name, api, version string
 	leader             bool
-	// trouble is empty if the server is healthy.
+	// trouble describes why the server is unhealthy. It is empty for a healthy server.
 	trouble string
 	// backupTrouble is empty if its latest backup has succeeded.
 	backupTrouble string
@@ -33,7 +33,10 @@ type member struct {
 
 func memberOf(s *provisionrv1.MemberStatus) member {
 	record := s.GetMember()
-	m := member{record.GetMetadata().GetName(), record.GetApiAddress(), record.GetVersion(), s.GetLeader(), s.GetFault(), s.GetBackupError()}
+	m := member{
+		name: record.GetMetadata().GetName(), api: record.GetApiAddress(), version: record.GetVersion(),
+		leader: s.GetLeader(), trouble: s.GetFault(), backupTrouble: s.GetBackupError(),
+	}
 	if m.backupTrouble == "" && s.GetLastBackup() == nil {
 		m.backupTrouble = "none has finished yet"
 	}
@@ -46,25 +49,26 @@ func memberOf(s *provisionrv1.MemberStatus) member {
 	return m
 }
 
-// serving returns the hosts on which the cluster can be asked.
+// serving returns the hosts whose server is a running member of the cluster.
 func (hs hosts) serving() hosts {
-	return hs.where(func(h *host) bool { return h.member() && h.serving })
+	return hs.where(func(h *host) bool { return h.isMember() && h.serving })
 }
 
-// ask runs a command of provisionr on the first host that serves.
-func (hs hosts) ask(ctx context.Context, args ...string) (string, error) {
+// runCLI runs a provisionr command on the first host that has a running server, and returns its output.
+func (hs hosts) runCLI(ctx context.Context, args ...string) (string, error) {
 	if len(hs.serving()) == 0 {
 		return "", errs.New(errs.Unavailable, "no listed host runs a server of the cluster").
 			WithHint("list the hosts of its servers; `provisionr cluster up` starts those that are stopped")
 	}
-	return hs.serving()[0].ask(ctx, args...)
+	return hs.serving()[0].runCLI(ctx, args...)
 }
 
-// featureLevel needs a leader. It also refuses the file of another cluster.
+// featureLevel returns the cluster's feature level. It fails if the cluster has no leader, or if its name differs from the name in the
+// cluster file.
 func (d *deployment) featureLevel(ctx context.Context) (uint32, error) {
 	var info provisionrv1.GetClusterResponse
-	out, err := d.hosts.ask(ctx, "cluster", "info", "-o", "json")
-	if err := cmp.Or(err, anyRelease.Unmarshal([]byte(out), &info)); err != nil {
+	out, err := d.hosts.runCLI(ctx, "cluster", "info", "-o", "json")
+	if err := cmp.Or(err, lenientJSON.Unmarshal([]byte(out), &info)); err != nil {
 		return 0, fmt.Errorf("cannot ask the cluster: %w", err)
 	}
 	if name := info.GetCluster().GetName(); name != d.name {
@@ -75,13 +79,13 @@ func (d *deployment) featureLevel(ctx context.Context) (uint32, error) {
 
 func (hs hosts) members(ctx context.Context) (members []member, err error) {
 	var list []json.RawMessage
-	out, err := hs.ask(ctx, "cluster", "members", "-o", "json")
+	out, err := hs.runCLI(ctx, "cluster", "members", "-o", "json")
 	if err := cmp.Or(err, json.Unmarshal([]byte(out), &list)); err != nil {
 		return nil, fmt.Errorf("cannot list the servers: %w", err)
 	}
 	for _, item := range list {
 		var status provisionrv1.MemberStatus
-		if err := anyRelease.Unmarshal(item, &status); err != nil {
+		if err := lenientJSON.Unmarshal(item, &status); err != nil {
 			return nil, fmt.Errorf("cannot list the servers: %w", err)
 		}
 		members = append(members, memberOf(&status))
@@ -89,9 +93,9 @@ func (hs hosts) members(ctx context.Context) (members []member, err error) {
 	return members, nil
 }
 
-// await repeats a check until it passes, or patience ends.
+// await retries check until it succeeds or awaitTimeout has passed, and returns its last error.
 func await(ctx context.Context, check func() error) error {
-	for end := time.Now().Add(patience); ; {
+	for end := time.Now().Add(awaitTimeout); ; {
 		if err := check(); err == nil || time.Now().After(end) || !times.Sleep(ctx, 300*time.Millisecond) {
 			return err
 		}
@@ -128,8 +132,10 @@ func (hs hosts) healthy(members []member) (leader string, err error) {
 	return "", errs.New(errs.Unavailable, "the cluster has no leader")
 }
 
-// roll is the step that restarts servers one at a time, and only while all are healthy. The leader goes last, and hands over as it stops.
-func (d *deployment) roll(targets hosts, how string, wanted func(*host) service) step {
+// rollingRestart returns a step that restarts the targets one at a time, and waits for all servers to be healthy before each restart.
+// The leader restarts last, and transfers leadership as it stops. how completes the step's description, and wanted returns each host's
+// new service configuration.
+func (d *deployment) rollingRestart(targets hosts, how string, wanted func(*host) service) step {
 	if outdated := targets.where((*host).outdated); len(outdated) > 0 {
 		d.say("the flags or addresses of %s differ from %s, and change with the restart", outdated, d.path)
 	}
@@ -152,13 +158,13 @@ func (d *deployment) roll(targets hosts, how string, wanted func(*host) service)
 	}}
 }
 
-// revive starts stopped members. They start together, because none serves without a majority.
-func (d *deployment) revive(ctx context.Context, stopped hosts, wanted func(*host) service) error {
+// startStopped starts stopped members. It starts them concurrently, because no server becomes ready until a majority is running.
+func (d *deployment) startStopped(ctx context.Context, stopped hosts, wanted func(*host) service) error {
 	if len(stopped) == 0 {
 		return nil
 	}
-	return d.carryOut(ctx, step{fmt.Sprintf("start %s again", stopped), stopped.each(func(ctx context.Context, h *host) error {
-		// A server may learn now that it was removed.
+	return d.confirmAndRun(ctx, step{fmt.Sprintf("start %s again", stopped), stopped.each(func(ctx context.Context, h *host) error {
+		// A starting server may learn that it was removed from the cluster, which is not an error here.
 		if err := h.restart(ctx, wanted(h)); err != nil && !h.removed {
 			return errs.New(errs.Unavailable, "%w", err).WithHint("correct the cause and repeat the command; see docs/how-to/servers/recover.md")
 		}

@@ -13,10 +13,12 @@ const (
 	releasedPackage = "testdata/0.4.0"
 )
 
-// systemPath matches the start of the absolute paths in the scripts. In PATH it matches only the first entry, which gets the fake programs.
+// systemPath matches the start of each absolute path in a script, so that inRoot can redirect it into the temporary root. In PATH it
+// matches only the first entry, which is where the test puts its fake programs.
 var systemPath = regexp.MustCompile(`([^\w:])(/(etc|opt|run|usr|var)\b)`)
 
-// packagedHost is a temporary root with a server that was set up from a package, and whose drop-in names a newer release.
+// packagedHost is a temporary root directory that simulates a host after `cluster upgrade`: its server was installed from the Debian
+// package, but its systemd drop-in runs a newer release from /opt.
 type packagedHost struct {
 	t    *testing.T
 	root string
@@ -60,15 +62,15 @@ func (h packagedHost) inRoot(text string) string {
 	return systemPath.ReplaceAllString(text, "${1}"+h.root+"${2}")
 }
 
-// run runs commands with the steps and variables of host.sh, and fails the test if one of them fails.
+// run runs shell commands that may use the functions and variables of host.sh. It fails the test if a command fails.
 func (h packagedHost) run(commands string) {
 	h.t.Helper()
-	if out, err := exec.Command("bash", "-c", h.inRoot(steps+"\nset -x\n"+commands)).CombinedOutput(); err != nil {
+	if out, err := exec.Command("bash", "-c", h.inRoot(hostScript+"\nset -x\n"+commands)).CombinedOutput(); err != nil {
 		h.t.Fatalf("%v:\n%s", err, out)
 	}
 }
 
-// purge takes the steps of dpkg --purge.
+// purge simulates `dpkg --purge`.
 func (h packagedHost) purge() {
 	h.t.Helper()
 	h.run(`sh /var/lib/dpkg/info/provisionr.prerm remove
@@ -92,6 +94,8 @@ func TestPurgeSparesAnUpgradedServer(t *testing.T) {
 	}
 }
 
+// After a rollback to the package's binary, the package owns the service again, so purging it disables the service and deletes the
+// data.
 func TestServerThatWentBackBelongsToItsPackage(t *testing.T) {
 	for _, scripts := range []string{releasedPackage, currentPackage} {
 		h := newPackagedHost(t, scripts)

@@ -23,21 +23,22 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 )
 
-// release is the server's program for one architecture, with the programs that it hands out to machines.
+// A release is the server binary for one architecture, together with the agent and WireGuard binaries that it serves to machines.
 type release struct {
 	// digest is the SHA-256 of the server's program, in hex.
 	digest string
-	// origin is for people.
-	origin  string
+	// origin describes in messages where the release comes from.
+	origin string
+	// archive returns the binaries as a gzipped tar file.
 	archive func() ([]byte, error)
 }
 
 func (r *release) name() string { return fmt.Sprintf("release-%.12s", r.digest) }
 
-// program is the server's path on a host.
+// program returns the path of the server binary on a host.
 func (r *release) program() string { return path.Join(releasesDir, r.name(), "provisionr") }
 
-// install copies a release to the host, beside those that it has.
+// install copies a release to the host, unless it is there already. Other installed releases are left in place.
 func (h *host) install(ctx context.Context, r *release) error {
 	if slices.Contains(h.releases, r.name()) {
 		return nil
@@ -49,7 +50,7 @@ func (h *host) install(ctx context.Context, r *release) error {
 	return err
 }
 
-// release returns the release of a program on the host.
+// release returns the release to which a program on the host belongs, so that it can be copied to other hosts.
 func (h *host) release(ctx context.Context, program string) (*release, error) {
 	out, err := h.shell.run(ctx, "sha256sum", program)
 	digest, _, _ := strings.Cut(out, " ")
@@ -58,7 +59,7 @@ func (h *host) release(ctx context.Context, program string) (*release, error) {
 	})}, err
 }
 
-// localRelease returns the release of this program, or that of --release.
+// localRelease returns the release in the directory of --release or, without that flag, the running executable with its agents.
 func (d *deployment) localRelease(ctx context.Context, architecture string) (r *release, err error) {
 	if r = d.releases[architecture]; r != nil {
 		return r, nil
@@ -91,7 +92,7 @@ func (d *deployment) ownRelease(ctx context.Context, architecture string) (*rele
 	return readRelease("version "+version.Version, architecture, self, agents)
 }
 
-// givenRelease reads what `make release` or `make build` has made.
+// givenRelease reads the release in the directory of --release: an archive from `make release`, or the binaries from `make build`.
 func (d *deployment) givenRelease(ctx context.Context, architecture string) (*release, error) {
 	archives, _ := filepath.Glob(filepath.Join(d.releaseDir, "provisionr_*_linux_"+architecture+".tar.gz")) // A bad pattern finds none.
 	if len(archives) == 0 {
@@ -110,19 +111,20 @@ func (d *deployment) givenRelease(ctx context.Context, architecture string) (*re
 	return readRelease(filepath.Base(archives[0]), architecture, filepath.Join(dir, "bin/provisionr"), filepath.Join(dir, "lib/provisionr"))
 }
 
-// machines are the architectures that servers and agents run on.
-var machines = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
+// elfMachines maps each supported architecture to its ELF machine type.
+var elfMachines = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
 
+// readRelease reads the server binary at program and the binaries in the directory agents. Agents for other architectures are optional.
 func readRelease(origin, architecture, program, agents string) (*release, error) {
 	content, err := os.ReadFile(program)
 	if err != nil {
 		return nil, err
 	}
-	if header, err := elf.NewFile(bytes.NewReader(content)); err != nil || header.Machine != machines[architecture] {
+	if header, err := elf.NewFile(bytes.NewReader(content)); err != nil || header.Machine != elfMachines[architecture] {
 		return nil, fmt.Errorf("%s is built for another system", program)
 	}
 	files := map[string][]byte{"provisionr": content}
-	for target := range machines {
+	for target := range elfMachines {
 		for _, name := range []string{"provisionr-agent-" + target, "provisionr-wireguard-" + target} {
 			data, err := os.ReadFile(filepath.Join(agents, name))
 			if err == nil {

@@ -10,25 +10,27 @@ import (
 	"github.com/provisionr/provisionr/packaging"
 )
 
-// service is how a server runs, apart from what the file says.
+// service contains the settings of a server's systemd service that do not come from the cluster file.
 type service struct {
 	program string
-	hold    bool
+	// pinLevel sets --hold-feature-level, which keeps the cluster's feature level from rising so that an upgrade can be rolled back.
+	pinLevel bool
 	// readsTargets is true if the program has --notify-file, which 0.4.0 and earlier lack.
 	readsTargets bool
 }
 
-func (h *host) service() service { return service{h.program, h.held(), h.readsTargets} }
+func (h *host) service() service { return service{h.program, h.pinsFeatureLevel(), h.readsTargets} }
 
-// unitQuoting keeps a word of ExecStart as it is. See "Command lines" in systemd.service(5).
+// unitQuoting escapes an argument of ExecStart so that systemd passes it literally. See "Command lines" in systemd.service(5).
 var unitQuoting = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%", "$", "$$")
 
-// dropInFor returns the addition to the packages' unit. Later flags win, so those of the file replace those that were set by hand.
+// dropInFor returns the systemd drop-in that overrides the command line of the packaged unit. The last occurrence of a flag wins, so
+// the cluster file's flags override the flags that were set by hand in $PROVISIONR_FLAGS.
 func (h *host) dropInFor(s service) string {
 	own := []string{"--name=" + h.name, "--advertise=" + h.address, "--bootstrap=false"}
-	// A hold that is set by hand later must not be overruled.
-	if s.hold || h.wants("hold-feature-level") == "true" {
-		own = append(own, fmt.Sprint("--hold-feature-level=", s.hold))
+	// Omit the flag unless it is needed, because an explicit false would override an operator who later sets it by hand.
+	if s.pinLevel || h.desiredFlag("hold-feature-level") == "true" {
+		own = append(own, fmt.Sprint("--hold-feature-level=", s.pinLevel))
 	}
 	command := s.program + " server $PROVISIONR_FLAGS"
 	flags, _ := h.flagsFor(s)
@@ -43,17 +45,18 @@ ExecStart=
 ExecStart=` + command + " $PROVISIONR_FIRST_START"
 }
 
-// outdated reports whether a member needs a restart to match the file. One that was set up by hand does only if the file adds something.
+// outdated reports whether a member needs a restart to match the cluster file. A server that was set up by hand has no drop-in, and is
+// outdated only if the file gives it flags or another address.
 func (h *host) outdated() bool {
 	if h.dropIn == "" {
-		return len(h.flags) > 0 || h.address != h.runsWith("advertise")
+		return len(h.flags) > 0 || h.address != h.currentFlag("advertise")
 	}
 	_, targets := h.flagsFor(h.service())
 	return h.dropIn != h.dropInFor(h.service()) || h.targets != targets
 }
 
-// enter starts a new server, with flags and a token for its first start.
-func (h *host) enter(ctx context.Context, s service, flags, token string) error {
+// startNew installs the service of a new server and starts it. flags and the join token apply only to this first start.
+func (h *host) startNew(ctx context.Context, s service, flags, token string) error {
 	first := fmt.Sprintf("PROVISIONR_FIRST_START='%s'\nPROVISIONR_JOIN_TOKEN='%s'", flags, token)
 	return h.start(ctx, "enter", s, packaging.Unit, packaging.Users, first)
 }
@@ -61,8 +64,9 @@ func (h *host) enter(ctx context.Context, s service, flags, token string) error 
 // restart restarts a member, and waits until it serves.
 func (h *host) restart(ctx context.Context, s service) error { return h.start(ctx, "change", s) }
 
+// start runs the named function of host.sh to configure and start the service, and then refreshes the host's facts.
 func (h *host) start(ctx context.Context, step string, s service, more ...string) (err error) {
-	// A misspelt flag should cost no restart.
+	// Check the flags first, so that a misspelt flag does not take a running server down.
 	if s.readsTargets, err = h.checkFlags(ctx, s.program); err != nil {
 		return err
 	}
@@ -74,7 +78,8 @@ func (h *host) start(ctx context.Context, step string, s service, more ...string
 	return h.assignService(ctx)
 }
 
-// assignService makes the service depend on an installed package only while it runs that package's program.
+// assignService decides who owns the service on a host that has the provisionr package. The service belongs to the package while it
+// runs the package's binary, and is detached from the package while it runs a release under releasesDir.
 func (h *host) assignService(ctx context.Context) error {
 	if !h.packaged {
 		return nil

@@ -19,27 +19,29 @@ import (
 )
 
 //go:embed host.sh
-var steps string
+var hostScript string
 
 const (
-	// rootShell reads a script from its input. Bash reads no further than the command that it runs, which gets the rest.
+	// rootShell runs a script from standard input as root. Bash does not read beyond the command that it is running, so that command
+	// can read the remaining input as data.
 	rootShell = `sh -c '[ "$(id -u)" = 0 ] && exec bash -s; exec sudo -n bash -s'`
 	// outputBegins separates a step's output from what the account's start-up files print.
 	outputBegins = "provisionr-step-begins"
-	// heartbeat is well within the 30 s that attend waits in host.sh.
+	// heartbeat is the interval of the keepalives that attend sends. It is well below the 30 s after which host.sh gives up.
 	heartbeat = 5 * time.Second
 )
 
-// shell runs steps on one host. It uses the user's ssh program, which alone knows all of their configuration, and logs in once.
+// A shell runs steps on one host. A step is a function of the embedded host.sh, or a program, with its arguments. The shell runs the
+// user's ssh program, so that all of the user's SSH configuration applies, and multiplexes all steps over one login.
 type shell struct {
 	destination string
 	options     []string
-	// reserved ends when the connection does, and with it the host's reservation.
+	// reserved is cancelled when the connection ends, which also releases the lock on the host.
 	reserved context.Context
 	close    func()
 }
 
-// openShell logs in, and reserves the host until the shell is closed.
+// openShell logs in, and locks the host against concurrent runs of these commands until the shell is closed.
 func openShell(ctx context.Context, destination, config, socket string) (*shell, error) {
 	s := &shell{destination: destination, options: []string{
 		"-T", "-S", socket, "-o", "ControlMaster=auto", "-o", "ControlPersist=no", "-o", "RemoteCommand=none",
@@ -61,23 +63,24 @@ func (s *shell) hostName(ctx context.Context) (string, error) {
 	return name, err
 }
 
-// script is one compound command, so that none of it runs unless all of it has arrived.
+// script returns host.sh followed by a call of the step. It is one compound command, so that a truncated script does not run at all.
 func script(step []string) string {
 	var words []string
 	for _, word := range step {
 		words = append(words, text.ShellQuote(word))
 	}
-	return fmt.Sprintf("{\necho %s\n%s\n%s\nexit\n}\n", outputBegins, steps, strings.Join(words, " "))
+	return fmt.Sprintf("{\necho %s\n%s\n%s\nexit\n}\n", outputBegins, hostScript, strings.Join(words, " "))
 }
 
-// command returns ssh, and a function that replaces its exit status with what it said.
+// command returns an ssh command that starts rootShell, and a function that replaces the command's error with its standard error, if
+// any.
 func (s *shell) command(ctx context.Context) (*exec.Cmd, func(error) error) {
 	cmd := exec.CommandContext(ctx, "ssh", slices.Concat(s.options, []string{"--", s.destination, rootShell})...)
-	var complaint bytes.Buffer
-	// The first ssh holds the streams of the others, even after those were killed.
-	cmd.Stderr, cmd.WaitDelay = &complaint, 3*time.Second
+	var stderr bytes.Buffer
+	// WaitDelay is needed because the master ssh process keeps the pipes of the other ssh processes open, even after they were killed.
+	cmd.Stderr, cmd.WaitDelay = &stderr, 3*time.Second
 	return cmd, func(err error) error {
-		if said := strings.TrimSpace(text.Plain(complaint.String())); err != nil && said != "" {
+		if said := strings.TrimSpace(text.Plain(stderr.String())); err != nil && said != "" {
 			return errors.New(strings.TrimPrefix(said, "provisionr: "))
 		}
 		return err
@@ -90,6 +93,7 @@ func (s *shell) run(ctx context.Context, step ...string) (string, error) {
 	return string(out), err
 }
 
+// pipe is like run, but passes input to the step's standard input.
 func (s *shell) pipe(ctx context.Context, input []byte, step ...string) ([]byte, error) {
 	if s.reserved.Err() != nil {
 		return nil, errors.New("the connection has ended")
@@ -101,7 +105,8 @@ func (s *shell) pipe(ctx context.Context, input []byte, step ...string) ([]byte,
 	return out, explain(err)
 }
 
-// attend starts a step that lasts until stop is called, or this process ends. The returned context ends with the step.
+// attend starts a background step and waits until it reports that it is running. Heartbeats keep the step alive until stop is called or
+// this process exits. The returned context is cancelled when the step ends.
 func (s *shell) attend(ctx context.Context, step ...string) (running context.Context, stop func(), err error) {
 	cmd, explain := s.command(ctx)
 	in, inErr := cmd.StdinPipe()

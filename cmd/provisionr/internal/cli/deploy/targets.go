@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// targetsFile holds a server's notification targets, as in host.sh. A webhook's URL is a credential, and every user of a host can read
-// its units and the arguments of its processes.
+// targetsFile is the file on a host that lists the server's notification targets. host.sh uses the same path. The targets are not
+// passed as flags because a webhook's URL is a credential, and every user of a host can read units and the arguments of processes.
 const targetsFile = "/etc/default/provisionr-notify"
 
 // splitTargets returns a server's flags without --notify, and the values of that flag as lines.

@@ -5,20 +5,31 @@ import (
 	"testing"
 )
 
+// The URL of a notification target is a credential. It must go into targetsFile instead of the world-readable systemd drop-in, if the
+// server's release can read that file.
 func TestTargetsStayOutOfTheUnit(t *testing.T) {
 	h := &host{server: server{flags: []string{"--notify=https://chat.test/KEY"}}}
-	if h.dropIn = h.dropInFor(h.service()); !strings.Contains(h.dropIn, "KEY") || h.outdated() {
-		t.Errorf("an earlier release does not keep its flag:\n%s", h.dropIn)
+
+	// An older release cannot read the file, so it keeps the flag.
+	h.dropIn = h.dropInFor(h.service())
+	if !strings.Contains(h.dropIn, "KEY") || h.outdated() {
+		t.Errorf("older release: want the URL in the drop-in and no restart, got:\n%s", h.dropIn)
 	}
+
 	h.readsTargets, h.targets = true, "https://chat.test/KEY"
-	if h.dropIn = h.dropInFor(h.service()); strings.Contains(h.dropIn, "KEY") || !strings.Contains(h.dropIn, targetsFile) || h.outdated() {
-		t.Errorf("the file does not replace the flag:\n%s", h.dropIn)
+	h.dropIn = h.dropInFor(h.service())
+	if strings.Contains(h.dropIn, "KEY") || !strings.Contains(h.dropIn, targetsFile) || h.outdated() {
+		t.Errorf("current release: want the file instead of the URL and no restart, got:\n%s", h.dropIn)
 	}
-	if h.flags[0] += "2"; !h.outdated() {
-		t.Error("a new target restarts nothing")
+
+	h.flags[0] += "2"
+	if !h.outdated() {
+		t.Error("outdated = false after the URL changed, want true")
 	}
 }
 
+// If the server fails to restart with new notification targets, host.sh restores the previous file. The script stubs out restart, so
+// that it succeeds only with the target "good".
 func TestFailedRestartBringsTheTargetsBack(t *testing.T) {
 	newPackagedHost(t, currentPackage).run(`id() { command id -g; }
 		serving() { true; }

@@ -44,35 +44,37 @@ reaches it (default: the one that ssh connects to). "sshConfig" names a file to 
 	return cmd
 }
 
+// up makes the cluster's servers match the cluster file. It first starts members that are not running, then installs, joins, removes
+// and restarts servers as needed, and finally saves a CLI context for the cluster.
 func (d *deployment) up(ctx context.Context) error {
 	if err := cmp.Or(d.checkList(), d.checkContext()); err != nil {
 		return err
 	}
-	for _, h := range d.hosts.where(func(h *host) bool { return h.member() && h.command == "" }) {
+	for _, h := range d.hosts.where(func(h *host) bool { return h.isMember() && h.command == "" }) {
 		if err := d.takeOver(ctx, h); err != nil {
 			return err
 		}
 	}
-	if err := d.revive(ctx, d.hosts.where(func(h *host) bool { return h.member() && !h.serving }), (*host).service); err != nil {
+	if err := d.startStopped(ctx, d.hosts.where(func(h *host) bool { return h.isMember() && !h.serving }), (*host).service); err != nil {
 		return err
 	}
-	isNew := d.hosts.cluster() == ""
+	isNew := d.hosts.clusterID() == ""
 	steps, err := d.planUp(ctx)
 	if err != nil {
 		return err
 	}
-	if err := d.carryOut(ctx, steps...); err != nil {
+	if err := d.confirmAndRun(ctx, steps...); err != nil {
 		return err
 	}
 	if _, err := d.hosts.awaitHealthy(ctx); err != nil {
 		return err
 	}
-	if err := d.take(ctx, step{"connect this computer", d.saveContext}); err != nil {
+	if err := d.runStep(ctx, step{"connect this computer", d.saveContext}); err != nil {
 		return err
 	}
 	d.say("cluster %s has %s and is your current context", d.name, text.Count(len(d.hosts), "healthy server"))
-	if len(d.hosts.where((*host).held)) > 0 {
-		d.say(unfinished)
+	if len(d.hosts.where((*host).pinsFeatureLevel)) > 0 {
+		d.say(unfinishedNotice)
 	}
 	if err := d.offerRepository(ctx, isNew); err != nil {
 		return fmt.Errorf("the cluster runs, but `provisionr backup default` has yet to set its default repository: %w", err)
@@ -80,13 +82,14 @@ func (d *deployment) up(ctx context.Context) error {
 	return d.awaitBackups(ctx)
 }
 
-// takeOver makes a service of a server that has only its data, as after `server restore`.
+// takeOver installs and starts the service on a host that has a server's data but no service, as after `server restore`.
 func (d *deployment) takeOver(ctx context.Context, h *host) error {
 	r, err := d.localRelease(ctx, h.architecture)
 	if err != nil {
 		return err
 	}
-	return d.carryOut(ctx, step{fmt.Sprintf("install %s on %s, and start it on the data that is there", r.origin, h.name), func(ctx context.Context) error {
+	what := fmt.Sprintf("install %s on %s, and start it on the data that is there", r.origin, h.name)
+	return d.confirmAndRun(ctx, step{what, func(ctx context.Context) error {
 		if err := h.install(ctx, r); err != nil {
 			return err
 		}
@@ -95,7 +98,7 @@ func (d *deployment) takeOver(ctx context.Context, h *host) error {
 }
 
 func (d *deployment) checkList() error {
-	voters := d.hosts.where(func(h *host) bool { return h.wants("non-voting") != "true" })
+	voters := d.hosts.where(func(h *host) bool { return h.desiredFlag("non-voting") != "true" })
 	if !slices.Contains([]int{1, 3, 5}, len(voters)) {
 		return errs.New(errs.Invalid, "%s lists %s", d.path, text.Count(len(voters), "voting server")).
 			WithHint("list one, three or five: an even number survives no more failures than one fewer")
@@ -107,9 +110,10 @@ func (d *deployment) checkList() error {
 	return nil
 }
 
+// planUp checks the new hosts, and returns the steps that make the cluster match the file.
 func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 	var members []member
-	if d.hosts.cluster() != "" {
+	if d.hosts.clusterID() != "" {
 		if _, err := d.featureLevel(ctx); err != nil {
 			return nil, err
 		}
@@ -118,9 +122,9 @@ func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 		}
 	}
 	services := map[*host]service{}
-	if fresh := d.hosts.where(func(h *host) bool { return !h.member() }); len(fresh) > 0 {
+	if fresh := d.hosts.where(func(h *host) bool { return !h.isMember() }); len(fresh) > 0 {
 		check := func(ctx context.Context) error { return cmp.Or(fresh.each(checkSystem)(ctx), d.hosts.checkPorts(ctx)) }
-		if err := d.take(ctx, step{fmt.Sprintf("confirm the system, clock, disk and ports of %s", fresh), check}); err != nil {
+		if err := d.runStep(ctx, step{fmt.Sprintf("confirm the system, clock, disk and ports of %s", fresh), check}); err != nil {
 			return nil, err
 		}
 		install, err := d.planInstall(ctx, fresh, services)
@@ -133,67 +137,74 @@ func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 		d.say("with one server, the cluster no longer survives the loss of a host")
 	}
 	steps = append(steps, d.planMembers(members, services)...)
-	for _, h := range d.hosts.serving().where(func(h *host) bool { return h.runsWith("bootstrap") == "true" }) {
-		steps = append(steps, step{fmt.Sprintf("take --bootstrap from %s, which would create a cluster on an empty disk", h.name), func(ctx context.Context) error {
+	for _, h := range d.hosts.serving().where(func(h *host) bool { return h.currentFlag("bootstrap") == "true" }) {
+		what := fmt.Sprintf("take --bootstrap from %s, which would create a cluster on an empty disk", h.name)
+		steps = append(steps, step{what, func(ctx context.Context) error {
 			_, err := h.shell.run(ctx, "forget_bootstrap")
 			return err
 		}})
 	}
-	if slices.ContainsFunc(members, func(m member) bool { return d.hosts.serving().named(m.name) == nil }) {
-		out, _ := d.hosts.ask(ctx, "get", "machines", "--field-selector", "status.phase=unreachable", "-o", "name") // It only adds a warning.
+	removesServer := slices.ContainsFunc(members, func(m member) bool { return d.hosts.serving().named(m.name) == nil })
+	if removesServer {
+		// An error is ignored, because the list is only used for a warning.
+		out, _ := d.hosts.runCLI(ctx, "get", "machines", "--field-selector", "status.phase=unreachable", "-o", "name")
 		if silent := strings.Fields(out); len(silent) > 0 {
 			d.say("%s cannot learn of this change now, and can only come back through a server that stays", text.Few(silent))
 		}
 	}
 	if outdated := d.hosts.serving().where((*host).outdated); len(outdated) > 0 {
-		steps = append(steps, d.roll(outdated, "with the file's flags and addresses", (*host).service))
+		steps = append(steps, d.rollingRestart(outdated, "with the file's flags and addresses", (*host).service))
 	}
 	return steps, nil
 }
 
-// planInstall chooses the services of new servers. They get the release that the cluster runs, and its way back from an upgrade, so that
-// a host can be replaced at any time and with any version of this program.
+// planInstall returns the step that copies a release to the new hosts, and stores each host's service settings in services.
+//
+// A new host gets the release of a running server with the same architecture, if there is one. During an unfinished upgrade it also
+// gets the previous release, for a rollback. A host can therefore be replaced at any time, with any version of this program.
 func (d *deployment) planInstall(ctx context.Context, fresh hosts, services map[*host]service) (_ step, err error) {
 	serving := d.hosts.serving()
 	current, earlier := map[*host]*release{}, map[*host]*release{}
 	var level uint32
 	for _, h := range fresh {
-		alike := serving.where(func(o *host) bool { return o.architecture == h.architecture })
-		if len(alike) == 0 {
+		sameArch := serving.where(func(o *host) bool { return o.architecture == h.architecture })
+		if len(sameArch) == 0 {
 			current[h], err = d.localRelease(ctx, h.architecture)
-		} else if current[h], err = alike[0].release(ctx, alike[0].program); err == nil && alike[0].upgraded() {
-			level = alike[0].previous.level
-			earlier[h], err = alike[0].release(ctx, alike[0].previous.program)
+		} else if current[h], err = sameArch[0].release(ctx, sameArch[0].program); err == nil && sameArch[0].upgraded() {
+			level = sameArch[0].previous.level
+			earlier[h], err = sameArch[0].release(ctx, sameArch[0].previous.program)
 		}
 		if err != nil {
 			return step{}, err
 		}
-		services[h] = service{program: current[h].program(), hold: slices.ContainsFunc(serving, (*host).held)}
+		services[h] = service{program: current[h].program(), pinLevel: slices.ContainsFunc(serving, (*host).pinsFeatureLevel)}
 	}
 	return step{fmt.Sprintf("copy %s to %s", current[fresh[0]].origin, fresh), fresh.each(func(ctx context.Context, h *host) error {
 		if err := h.install(ctx, current[h]); err != nil {
 			return err
 		}
-		note := []string{"rm", "-f", releasesDir + "/previous"}
+		recordPrevious := []string{"rm", "-f", releasesDir + "/previous"}
 		if r := earlier[h]; r != nil {
 			if err := h.install(ctx, r); err != nil {
 				return err
 			}
-			note = []string{"remember", previous{r.program(), r.digest, level}.String()}
+			recordPrevious = []string{"remember", previous{r.program(), r.digest, level}.String()}
 		}
-		_, err := h.shell.run(ctx, note...)
+		_, err := h.shell.run(ctx, recordPrevious...)
 		return err
 	})}, nil
 }
 
-// planMembers orders joins and removals so that the majority is as large as it can be: failed servers leave first, and healthy ones
-// last, or just before the server that takes their name.
+// planMembers returns the steps that add and remove servers, in the order that keeps the Raft majority as large as possible. Failed
+// servers are removed first. Healthy servers are removed last, or just before a new host joins under the same name.
+//
+// For example, to go from s1, s2 and a failed s3 to s1, s4 and s5, the order is: remove s3, join s4, join s5, remove s2.
 func (d *deployment) planMembers(members []member, services map[*host]service) []step {
 	var first, joins, last []step
 	replaced := map[*host][]step{}
 	for _, m := range members {
 		switch h := d.hosts.named(m.name); {
-		case h != nil && h.member():
+		case h != nil && h.isMember():
 		case m.trouble != "":
 			first = append(first, d.remove(m))
 		case h != nil:
@@ -202,14 +213,14 @@ func (d *deployment) planMembers(members []member, services map[*host]service) [
 			last = append(last, d.remove(m))
 		}
 	}
-	founded := d.hosts.cluster() != ""
+	clusterExists := d.hosts.clusterID() != ""
 	for _, h := range d.hosts {
 		switch {
-		case h.member():
-		case !founded && h.wants("non-voting") != "true":
-			founded = true
+		case h.isMember():
+		case !clusterExists && h.desiredFlag("non-voting") != "true":
+			clusterExists = true
 			first = append(first, step{fmt.Sprintf("create the cluster on %s at %s", h.name, h.address), func(ctx context.Context) error {
-				return h.enter(ctx, services[h], "--bootstrap --join-address= --cluster="+d.name, "")
+				return h.startNew(ctx, services[h], "--bootstrap --join-address= --cluster="+d.name, "")
 			}})
 		case replaced[h] != nil:
 			last = slices.Concat(replaced[h], []step{d.join(h, services[h])}, last)
@@ -222,11 +233,11 @@ func (d *deployment) planMembers(members []member, services map[*host]service) [
 
 func (d *deployment) join(h *host, s service) step {
 	return step{fmt.Sprintf("join %s at %s", h.name, h.address), func(ctx context.Context) error {
-		token, err := d.hosts.ask(ctx, "cluster", "join-token")
+		token, err := d.hosts.runCLI(ctx, "cluster", "join-token")
 		if err != nil {
 			return err
 		}
-		if err := h.enter(ctx, s, "--join-address="+d.hosts.serving()[0].api(), strings.TrimSpace(token)); err != nil {
+		if err := h.startNew(ctx, s, "--join-address="+d.hosts.serving()[0].api(), strings.TrimSpace(token)); err != nil {
 			return err
 		}
 		_, err = hosts{h}.awaitHealthy(ctx)
@@ -234,11 +245,12 @@ func (d *deployment) join(h *host, s service) step {
 	}}
 }
 
-// remove leaves it to the cluster to refuse a removal that would cost the majority, or machines.
+// remove returns the step that removes a member. It makes no checks of its own, because the cluster rejects a removal that would lose
+// the majority or access to machines.
 func (d *deployment) remove(m member) step {
 	what := fmt.Sprintf("remove the server %s at %s for good (%s)", m.name, m.api, cmp.Or(m.trouble, "it stops")+", and its files stay")
 	return step{what, func(ctx context.Context) error {
-		_, err := d.hosts.ask(ctx, "cluster", "remove", m.name, "--yes")
+		_, err := d.hosts.runCLI(ctx, "cluster", "remove", m.name, "--yes")
 		return err
 	}}
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// listed returns hosts from words such as s1, which is empty, and s2=abc, which belongs to the cluster abc.
-func listed(words string) (hs hosts) {
+// parseHosts builds hosts from a list of words: "s1" is a host without a server, and "s2=abc" runs a server of the cluster abc.
+func parseHosts(words string) (hs hosts) {
 	for word := range strings.FieldsSeq(words) {
 		h := &host{}
 		h.name, h.identity.Cluster, h.serving = strings.Cut(word, "=")
@@ -36,7 +36,7 @@ func TestOrderOfJoinsAndRemovals(t *testing.T) {
 			members = append(members, member{name: word[:2], trouble: word[2:]})
 		}
 		var words []string
-		for _, s := range (&deployment{hosts: listed(c.hosts)}).planMembers(members, nil) {
+		for _, s := range (&deployment{hosts: parseHosts(c.hosts)}).planMembers(members, nil) {
 			words = append(words, regexp.MustCompile(`^\w+|s\d`).FindAllString(s.what, -1)...)
 		}
 		if got := strings.Join(words, " "); got != c.want {
@@ -45,11 +45,12 @@ func TestOrderOfJoinsAndRemovals(t *testing.T) {
 	}
 }
 
-func TestRemovedServerFoundsNothing(t *testing.T) {
-	d := &deployment{hosts: listed("s1 s2 s3=a")}
+// If the only trace of a cluster is a server that was removed from it, planning fails instead of creating a new cluster.
+func TestRemovedServerPreventsANewCluster(t *testing.T) {
+	d := &deployment{hosts: parseHosts("s1 s2 s3=a")}
 	d.hosts[2].removed = true
 	if steps, err := d.planUp(t.Context()); err == nil {
-		t.Errorf("the plan is %v", steps)
+		t.Errorf("got the plan %v, want an error", steps)
 	}
 }
 
@@ -62,7 +63,7 @@ func TestHostsThatDisagreeAreRefused(t *testing.T) {
 		"neither":                func(h *host) { h.identity.Cluster, h.command = "", "/usr/local/bin/provisionr server --bootstrap" },
 		"nor":                    func(h *host) { h.identity.Cluster, h.settings = "", "'--data /srv/data'" },
 	} {
-		hs := listed("s1=a s2=a s3")
+		hs := parseHosts("s1=a s2=a s3")
 		change(hs[1])
 		if err := hs.checkIdentities(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -84,7 +85,7 @@ func TestUnfitHostIsRefused(t *testing.T) {
 	}
 }
 
-// A cluster's ID becomes part of a path on the workstation.
+// parseFacts must reject a cluster ID with a dot or slash, because the ID becomes part of a path on the workstation.
 func FuzzFacts(f *testing.F) {
 	for _, id := range []string{"abc", "../x"} {
 		f.Add(strings.ReplaceAll(`time 1 data-free 1 opt-free 1 member {"cluster":"`+id+`"} settings --api-port=1 `, " ", "\x00"))

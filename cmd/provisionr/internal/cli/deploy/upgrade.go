@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	upgradeSnapshot = dataDir + "/before-upgrade.snapshot"
-	unfinished      = "the new version's features are off: `provisionr cluster upgrade --finish` switches them on, and `--back` returns to the old version"
+	upgradeSnapshot  = dataDir + "/before-upgrade.snapshot"
+	unfinishedNotice = "the new version's features are off: `provisionr cluster upgrade --finish` switches them on, " +
+		"and `--back` returns to the old version"
 )
 
 // NewUpgrade returns the command `cluster upgrade`.
@@ -48,11 +49,12 @@ The new version's features stay off, so that --back can return to the old versio
 	return cmd
 }
 
-// upgraded reports whether the server has a release to go back to.
+// upgraded reports whether the server runs the new release of an unfinished upgrade, and so has a release to roll back to.
 func (h *host) upgraded() bool { return h.previous.program != "" && h.previous.program != h.program }
 
-// whole returns the feature level and the members, if the file lists exactly those and all are healthy.
-func (d *deployment) whole(ctx context.Context) (level uint32, members []member, err error) {
+// requireHealthyCluster returns the cluster's feature level and members. It fails unless the cluster file lists exactly these members,
+// and all of them are healthy.
+func (d *deployment) requireHealthyCluster(ctx context.Context) (level uint32, members []member, err error) {
 	if level, err = d.featureLevel(ctx); err != nil {
 		return 0, nil, err
 	}
@@ -60,12 +62,12 @@ func (d *deployment) whole(ctx context.Context) (level uint32, members []member,
 		return 0, nil, err
 	}
 	for _, m := range members {
-		if h := d.hosts.named(m.name); h == nil || !h.member() {
+		if h := d.hosts.named(m.name); h == nil || !h.isMember() {
 			return 0, nil, errs.New(errs.Conflict, "%s does not list the host of the server %s at %s", d.path, m.name, m.api).
 				WithHint("list it, or first change the servers with `provisionr cluster up`")
 		}
 	}
-	// A server that an interrupted command has restarted may not have been seen yet.
+	// Wait if all services are running, because the cluster may not yet have noticed a server that an interrupted command restarted.
 	if _, err = d.hosts.healthy(members); err != nil && len(d.hosts.serving()) == len(d.hosts) {
 		_, err = d.hosts.awaitHealthy(ctx)
 	}
@@ -73,7 +75,7 @@ func (d *deployment) whole(ctx context.Context) (level uint32, members []member,
 }
 
 func (d *deployment) upgrade(ctx context.Context) error {
-	level, members, err := d.whole(ctx)
+	level, members, err := d.requireHealthyCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -94,13 +96,13 @@ func (d *deployment) upgrade(ctx context.Context) error {
 	if packaged := old.where(func(h *host) bool { return h.packaged }); len(packaged) > 0 {
 		d.say("on %s the server now runs from %s, and needs the package only for --back", packaged, releasesDir)
 	}
-	if len(d.hosts.where((*host).held)) > 0 {
-		d.say(unfinished)
+	if len(d.hosts.where((*host).pinsFeatureLevel)) > 0 {
+		d.say(unfinishedNotice)
 	}
 	return nil
 }
 
-// stage copies the new release to the hosts that run another, and returns those.
+// stage copies the new release to the hosts that run a different release, and returns these hosts.
 func (d *deployment) stage(ctx context.Context) (old hosts, err error) {
 	var wanted *release
 	for _, h := range d.hosts {
@@ -118,7 +120,7 @@ func (d *deployment) stage(ctx context.Context) (old hosts, err error) {
 	if len(old) == 0 {
 		return nil, nil
 	}
-	return old, d.take(ctx, step{fmt.Sprintf("copy %s to %s", wanted.origin, old), old.each(func(ctx context.Context, h *host) error {
+	return old, d.runStep(ctx, step{fmt.Sprintf("copy %s to %s", wanted.origin, old), old.each(func(ctx context.Context, h *host) error {
 		if err := checkSystem(ctx, h); err != nil {
 			return err
 		}
@@ -126,8 +128,10 @@ func (d *deployment) stage(ctx context.Context) (old hosts, err error) {
 	})})
 }
 
+// switchOver prints the result of the new version's upgrade check. After confirmation, it saves a snapshot and restarts the old hosts
+// with the new release. The feature level stays pinned, so that a rollback remains possible.
 func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, members []member) error {
-	wanted := func(h *host) service { return service{program: d.releases[h.architecture].program(), hold: true} }
+	wanted := func(h *host) service { return service{program: d.releases[h.architecture].program(), pinLevel: true} }
 	first := old[0]
 	next, err := first.version(ctx, wanted(first).program)
 	differences, checkErr := first.shell.run(ctx, "differences", wanted(first).program, first.ownAPI())
@@ -140,8 +144,8 @@ func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, me
 	}
 	backUp := step{fmt.Sprintf("back up the state to %s on %s", upgradeSnapshot, old), old.each(func(ctx context.Context, h *host) error {
 		_, err := h.shell.run(ctx, "back_up", h.program, h.ownAPI(), upgradeSnapshot)
-		// An upgrade on top of an unfinished one keeps the way back to where that began.
-		if err != nil || h.upgraded() && h.previous.level == level {
+		// If an earlier upgrade is still unfinished, keep its record, so that --back returns to the version from before both upgrades.
+		if err != nil || (h.upgraded() && h.previous.level == level) {
 			return err
 		}
 		running, err := h.release(ctx, h.program)
@@ -150,15 +154,16 @@ func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, me
 		}
 		return err
 	})}
-	err = d.carryOut(ctx, backUp, d.roll(old, "with version "+next, wanted))
+	err = d.confirmAndRun(ctx, backUp, d.rollingRestart(old, "with version "+next, wanted))
 	if upgraded := d.hosts.where((*host).upgraded); err != nil && len(upgraded) > 0 {
 		d.say("upgraded so far: %s. Repeat the command to go on, or add --back", upgraded)
 	}
 	return err
 }
 
+// finish implements --finish: it restarts the servers without the pin on the feature level, which enables the new features.
 func (d *deployment) finish(ctx context.Context) error {
-	_, members, err := d.whole(ctx)
+	_, members, err := d.requireHealthyCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -168,8 +173,9 @@ func (d *deployment) finish(ctx context.Context) error {
 				WithHint("first run `provisionr cluster upgrade` without --finish")
 		}
 	}
-	held := d.hosts.where((*host).held)
-	if err := d.end(ctx, held, "with the new features on and no way back", func(h *host) service { return service{program: h.program} }); err != nil {
+	pinned := d.hosts.where((*host).pinsFeatureLevel)
+	withoutPin := func(h *host) service { return service{program: h.program} }
+	if err := d.restartAndPrune(ctx, pinned, "with the new features on and no way back", withoutPin); err != nil {
 		return err
 	}
 	level, err := d.featureLevel(ctx)
@@ -179,21 +185,23 @@ func (d *deployment) finish(ctx context.Context) error {
 	return err
 }
 
+// back implements --back: it restarts the upgraded servers with their previous release.
 func (d *deployment) back(ctx context.Context) error {
 	for _, h := range d.hosts.where((*host).upgraded) {
-		// The new version in the old place would switch its features on.
+		// If the new version has overwritten the old binary, starting it without the pin would enable the new features irreversibly.
 		if r, err := h.release(ctx, h.previous.program); err != nil || r.digest != h.previous.digest {
 			return errs.New(errs.Conflict, "cannot go back: on %s, %s is no longer the old version", h.name, h.previous.program).
 				WithHint("install the old package there again")
 		}
 	}
 	earlier := func(h *host) service { return service{program: h.previous.program} }
-	// The cluster may have no leader to ask, but the level cannot have risen past a server that holds it.
-	failed := d.hosts.where(func(h *host) bool { return h.member() && h.upgraded() && h.held() && !h.serving })
-	if err := d.revive(ctx, failed, earlier); err != nil {
+	// First roll back the servers that are down, because the cluster may have no leader without them. That is safe without querying the
+	// feature level, which cannot have risen while these servers pin it.
+	failed := d.hosts.where(func(h *host) bool { return h.isMember() && h.upgraded() && h.pinsFeatureLevel() && !h.serving })
+	if err := d.startStopped(ctx, failed, earlier); err != nil {
 		return err
 	}
-	level, _, err := d.whole(ctx)
+	level, _, err := d.requireHealthyCluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -201,7 +209,7 @@ func (d *deployment) back(ctx context.Context) error {
 		return errs.New(errs.Conflict, "cannot go back: no upgrade is under way, and the feature level is %s", version.Level(level)).
 			WithHint("`provisionr cluster upgrade --release DIR` installs any version that knows this level")
 	}
-	if err := d.end(ctx, d.hosts.where((*host).upgraded), "with the version from before the upgrade", earlier); err != nil {
+	if err := d.restartAndPrune(ctx, d.hosts.where((*host).upgraded), "with the version from before the upgrade", earlier); err != nil {
 		return err
 	}
 	members, err := d.hosts.members(ctx)
@@ -211,10 +219,10 @@ func (d *deployment) back(ctx context.Context) error {
 	return err
 }
 
-// end restarts the servers that need it, and then deletes the releases that none runs.
-func (d *deployment) end(ctx context.Context, targets hosts, how string, wanted func(*host) service) error {
+// restartAndPrune restarts the targets one at a time, and then deletes the unused releases from all hosts.
+func (d *deployment) restartAndPrune(ctx context.Context, targets hosts, how string, wanted func(*host) service) error {
 	if len(targets) > 0 {
-		if err := d.carryOut(ctx, d.roll(targets, how, wanted)); err != nil {
+		if err := d.confirmAndRun(ctx, d.rollingRestart(targets, how, wanted)); err != nil {
 			return err
 		}
 	}
