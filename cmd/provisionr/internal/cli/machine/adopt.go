@@ -38,11 +38,13 @@ Until the machine has joined, you can run adopt again to print the same command.
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-		poolAudits, chosen := inAuditPool(ctx, c, args[0]), cmd.Flags().Changed("audit")
+		poolAudits := inAuditPool(ctx, c, args[0])
+		auditFlagSet := cmd.Flags().Changed("audit")
 		req := &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, Audit: audit, RequestId: session.RequestID()}
-		req.AllowLockout = chosen && !audit
-		if !chosen && !poolAudits {
-			req.Audit = session.Typed(o.Streams)
+		req.AllowLockout = auditFlagSet && !audit
+		if !auditFlagSet && !poolAudits {
+			// Audit mode is the default for a person at a terminal, but not for a script.
+			req.Audit = session.IsInteractive(o.Streams)
 		}
 		r, err := c.Machines.AdoptMachine(ctx, req)
 		if err != nil {
@@ -61,7 +63,7 @@ Until the machine has joined, you can run adopt again to print the same command.
 			fmt.Fprintf(o.Streams.Err, "it changes nothing until `provisionr machine enforce %s`, which names the ports and logins that it would lose\n", name)
 		case poolAudits:
 			fmt.Fprintln(o.Streams.Err, "it changes nothing while its pool has mode: audit; `provisionr plan --machines` shows what enforcing would do")
-		case !chosen:
+		case !auditFlagSet:
 			fmt.Fprintln(o.Streams.Err, "the pool is enforced at once unless that locks people out; to review the ports that it closes, pass --audit")
 		}
 		return nil
@@ -84,7 +86,7 @@ func inAuditPool(ctx context.Context, c *session.Client, name string) bool {
 func newEnforce(o *session.Options) *cobra.Command {
 	var yes bool
 	var f render.Output
-	accepted := map[string][]string{}
+	acceptedLosses := map[string][]string{}
 	cmd := &cobra.Command{
 		Use:   "enforce TARGET...",
 		Short: "Apply its pool to a machine that was adopted with --audit",
@@ -96,7 +98,7 @@ other differences.`,
 		Example:           `  provisionr machine enforce db-1`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Machines.EnforceMachine(ctx, &provisionrv1.EnforceMachineRequest{Name: args[0], AcceptedLosses: accepted[args[0]]})
+			r, err := c.Machines.EnforceMachine(ctx, &provisionrv1.EnforceMachineRequest{Name: args[0], AcceptedLosses: acceptedLosses[args[0]]})
 			if err != nil {
 				return err
 			}
@@ -114,7 +116,7 @@ other differences.`,
 			if err != nil {
 				return err
 			}
-			accepted[name] = r.GetLosses()
+			acceptedLosses[name] = r.GetLosses()
 			changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: r.GetLosses()})
 		}
 		preview.Text{Full: true}.Losses(o.Streams.Err, changes)

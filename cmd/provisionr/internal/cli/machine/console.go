@@ -30,13 +30,13 @@ func NewConsole(o *session.Options) *cobra.Command {
 		}),
 	}
 	target.Verb{Kind: target.Machine}.Bind(o, cmd)
-	accepts := cmd.Args
+	validateArgs := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 && !target.Selects(cmd) {
 			return errs.New(errs.Invalid, "cannot run console: MACHINE is missing").
 				WithHint("for the web console, run `provisionr open`; for a machine's boot console, for example: provisionr console web-1")
 		}
-		return accepts(cmd, args)
+		return validateArgs(cmd, args)
 	}
 	return cmd
 }

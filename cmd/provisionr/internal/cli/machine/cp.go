@@ -27,9 +27,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxUpload bounds a file that is copied to machines, in bytes. Each MiB of it is one call.
+// maxUpload is the maximum size in bytes of a file that is copied to machines. Each MiB takes one Exec call.
 const maxUpload = 1 << 30
 
+// remoteFile matches TARGET:/PATH, such as "web-[1-3],pool/db:/tmp/x". Group 1 is the target, which may be empty, and group 2 is the
+// path.
 var remoteFile = regexp.MustCompile(`(?s)^((?:(?:pool/|machine/)?[a-z0-9][-a-z0-9.]*(?:\[[-0-9,]+\])?,?)*):(/.*)$`)
 
 // NewCopy returns the command `cp`.
@@ -55,7 +57,8 @@ For directories and files above 1 GiB, use scp or rsync after "provisionr ssh se
 		if from != nil {
 			verb.Takes, remote = target.One, from
 		}
-		if (from == nil) == (to == nil) || remote[1] == "" && !target.Selects(cmd) {
+		oneSideIsRemote := (from == nil) != (to == nil)
+		if !oneSideIsRemote || (remote[1] == "" && !target.Selects(cmd)) {
 			return errs.New(errs.Invalid, "cannot copy %s to %s", args[0], args[1]).WithHint("use FILE TARGET:/PATH or MACHINE:/PATH FILE")
 		}
 		lookup := target.NewResolver(c, cmd)
@@ -77,13 +80,14 @@ For directories and files above 1 GiB, use scp or rsync after "provisionr ssh se
 	return cmd
 }
 
-// copyStep runs a step of a copy on machines.
+// copyStep runs one step of package filecopy ("part", "commit", "clean" or "mode") on the selected machines.
 func copyStep(ctx context.Context, c *session.Client, s render.Streams, selector string, stdin []byte, step, path string, args ...string) error {
 	command := filecopy.Command(step, path, args...)
 	request := &provisionrv1.ExecRequest{Selector: selector, Command: command, Stdin: stdin, Timeout: durationpb.New(10 * time.Minute)}
 	return execute(ctx, c, request, targets{many: selectsMany(selector)}.printer(s, ordered))
 }
 
+// upload sends a local file to the selected machines in parts of maxStdin bytes, and then commits it with its checksum and mode.
 func upload(ctx context.Context, c *session.Client, s render.Streams, from, selector, to string) error {
 	info, err := os.Stat(from)
 	if err != nil {
@@ -101,8 +105,10 @@ func upload(ctx context.Context, c *session.Client, s render.Streams, from, sele
 	if err != nil {
 		return err
 	}
-	t.nameLeftOut(s)
-	name, id, sum := filepath.Base(from), session.RequestID(), sha256.New()
+	t.warnNotRunning(s)
+	name := filepath.Base(from)
+	id := session.RequestID()
+	sum := sha256.New()
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
@@ -139,7 +145,7 @@ func download(ctx context.Context, c *session.Client, s render.Streams, machine,
 	})
 }
 
-// replaceFile creates or replaces a regular file once write has succeeded. An existing file's mode takes precedence.
+// replaceFile atomically creates or replaces a regular file with the output of write. An existing file keeps its mode.
 func replaceFile(name string, mode fs.FileMode, write func(io.Writer) error) error {
 	if target, err := filepath.EvalSymlinks(name); err == nil {
 		name = target

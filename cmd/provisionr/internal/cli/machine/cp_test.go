@@ -27,7 +27,7 @@ func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
 		got, _ := os.ReadFile(dir + "/" + name)
 		entries, _ := os.ReadDir(dir)
 		if info, err := os.Stat(dir + "/" + name); err != nil || string(got) != want || info.Mode() != 0o600 || len(entries) != 1 {
-			t.Fatalf("after %s: content %q, %v, entries %v", step, got, info, entries)
+			t.Fatalf("after %s: content %q, %v, entries %v; want one file with mode 0600 and content %q", step, got, info, entries, want)
 		}
 	}
 	lost := errors.New("connection lost")
@@ -41,8 +41,11 @@ func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
 		step, args, stdin, want string
 		fails                   bool
 	}{
-		{"part", "0000", "ne", "old", false}, {"commit", commit, "", "old", true},
-		{"part", "0001", "w", "old", false}, {"part", "0001", "w", "old", false}, {"commit", commit, "", "new", false},
+		{step: "part", args: "0000", stdin: "ne", want: "old"},
+		{step: "commit", args: commit, want: "old", fails: true}, // A part is missing, so the checksum differs.
+		{step: "part", args: "0001", stdin: "w", want: "old"},
+		{step: "part", args: "0001", stdin: "w", want: "old"}, // Repeating a part is harmless.
+		{step: "commit", args: commit, want: "new"},
 	} {
 		command := filecopy.Command(tt.step, dir, append([]string{name, "id"}, strings.Fields(tt.args)...)...)
 		cmd := exec.Command(command[0], command[1:]...)
@@ -57,6 +60,7 @@ func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
 func TestUmaskAppliesOnlyToANewFile(t *testing.T) {
 	defer syscall.Umask(syscall.Umask(0o022))
 	name := t.TempDir() + "/file"
+	// The first round creates the file, with 0777 minus the umask. The second replaces it, and keeps the mode from Chmod below.
 	for _, want := range []os.FileMode{0o755, 0o664} {
 		if err := replaceFile(name, 0o777, func(io.Writer) error { return nil }); err != nil {
 			t.Fatal(err)

@@ -1,2 +1,2 @@
-// Package machine has the commands that act on machines or reach into them: machine, exec, logs, cp, ssh, console and inventory.
+// Package machine implements the commands that manage machines or access them: machine, exec, logs, cp, ssh, console and inventory.
 package machine

@@ -74,12 +74,12 @@ connection, all processes of the command get SIGTERM, and SIGKILL ten seconds la
 	return target.Verb{Kind: target.Machine, Takes: target.Joined, Count: target.BeforeCommand, Then: 1}.Bind(o, cmd)
 }
 
-// Exec runs a command on machines for another command, as `exec` does.
+// Exec runs a command on machines and prints its output, like `provisionr exec`. It is used by other subcommands.
 func Exec(ctx context.Context, c *session.Client, s render.Streams, selector string, command []string, timeout time.Duration) error {
 	return runExec(ctx, c, s, execFlags{timeout: timeout}, selector, command)
 }
 
-// remoteCommand is what follows the first argument, with or without a "--" between them.
+// remoteCommand returns the arguments after the first, without a leading "--".
 func remoteCommand(args []string) []string {
 	if len(args) > 1 && args[1] == "--" {
 		return args[2:]
@@ -103,14 +103,14 @@ func runExec(ctx context.Context, c *session.Client, s render.Streams, f execFla
 	if err != nil {
 		return err
 	}
-	l := ordered
+	outputLayout := ordered
 	switch {
 	case f.group:
-		l = grouped
+		outputLayout = grouped
 	case f.stream:
-		l = interleaved
+		outputLayout = interleaved
 	}
-	p := t.printer(s, l)
+	p := t.printer(s, outputLayout)
 	err = execute(ctx, c, request, p)
 	if _, failed := errors.AsType[session.Exit](err); t.many && (err == nil || failed) {
 		fmt.Fprintln(s.Err, p.summary(t.all))
@@ -136,7 +136,8 @@ func execute(ctx context.Context, c *session.Client, request *provisionrv1.ExecR
 	return target.Unsupported(request.Selectors, err)
 }
 
-// targets are the names that a selector of several machines is expected to match. The server makes the actual selection.
+// targets lists the machines that a selector is expected to match, so that output can be ordered and summarised. The server makes the
+// actual selection. If the selector names a single machine, many is false and the lists are empty.
 type targets struct {
 	many                  bool
 	all, running, stopped []string
@@ -163,8 +164,8 @@ func resolveTargets(ctx context.Context, c *session.Client, selector string) (ta
 	return t, err
 }
 
-// nameLeftOut is for the commands that print no summary.
-func (t targets) nameLeftOut(s render.Streams) {
+// warnNotRunning prints the selected machines that are skipped because they are not running. It is for commands without a summary.
+func (t targets) warnNotRunning(s render.Streams) {
 	if len(t.stopped) > 0 {
 		fmt.Fprintf(s.Err, "provisionr: left out, because not running: %s\n", fold.Names(t.stopped))
 	}

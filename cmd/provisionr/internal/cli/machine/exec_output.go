@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// maxHeld bounds the output that waits to be printed in order, in bytes. Beyond it, output is printed as it arrives.
-	maxHeld = 64 << 20
-	// maxLine bounds a line that is held until it ends.
+	// maxBuffered bounds the output that waits to be printed in order, in bytes. Beyond it, output is printed as it arrives.
+	maxBuffered = 64 << 20
+	// maxLine is the number of bytes of an unfinished line that are buffered before they are printed anyway.
 	maxLine = 64 << 10
 )
 
@@ -39,7 +39,7 @@ const (
 // machineResult is the state of a command on one machine.
 type machineResult struct {
 	name string
-	// stdout and stderr are not printed yet.
+	// stdout and stderr buffer the output that has not been printed yet.
 	stdout, stderr []byte
 	ended          bool
 	code           session.Exit
@@ -52,7 +52,8 @@ type execPrinter struct {
 	results map[string]*machineResult
 	// queue has the expected machines that are not yet printed completely.
 	queue []string
-	held  int
+	// buffered is the total size of the output in results, in bytes.
+	buffered int
 }
 
 func newExecPrinter(s render.Streams, l layout, expected []string) *execPrinter {
@@ -70,7 +71,8 @@ func (p *execPrinter) add(m *provisionrv1.ExecResponse) error {
 	case *provisionrv1.ExecResponse_Exit:
 		r.ended, r.code = true, max(r.code, session.Exit(uint8(e.Exit)))
 	case *provisionrv1.ExecResponse_Error:
-		r.ended, r.code, stderr = true, session.ExitNotRun, []byte("provisionr: "+e.Error+"\n")
+		r.ended, r.code = true, session.ExitNotRun
+		stderr = []byte("provisionr: " + e.Error + "\n")
 	}
 	if p.layout == verbatim {
 		p.streams.Err.Write(stderr)
@@ -78,12 +80,12 @@ func (p *execPrinter) add(m *provisionrv1.ExecResponse) error {
 		return err
 	}
 	r.stdout, r.stderr = append(r.stdout, stdout...), append(r.stderr, stderr...)
-	p.held += len(stdout) + len(stderr)
+	p.buffered += len(stdout) + len(stderr)
 	switch {
 	case p.layout == interleaved:
 		p.print(r)
-	case p.held > maxHeld:
-		fmt.Fprintf(p.streams.Err, "provisionr: more than %d MiB of output: printing the rest as it arrives\n", maxHeld>>20)
+	case p.buffered > maxBuffered:
+		fmt.Fprintf(p.streams.Err, "provisionr: more than %d MiB of output: printing the rest as it arrives\n", maxBuffered>>20)
 		p.layout = interleaved
 		for _, r := range p.sorted() {
 			p.print(r)
@@ -91,7 +93,8 @@ func (p *execPrinter) add(m *provisionrv1.ExecResponse) error {
 	case p.layout == ordered:
 		for ; len(p.queue) > 0 && p.results[p.queue[0]] != nil; p.queue = p.queue[1:] {
 			head := p.results[p.queue[0]]
-			if p.print(head); !head.ended {
+			p.print(head)
+			if !head.ended {
 				break
 			}
 		}
@@ -104,10 +107,10 @@ func (p *execPrinter) sorted() []*machineResult {
 }
 
 func (p *execPrinter) print(r *machineResult) {
-	p.held -= len(r.stdout) + len(r.stderr)
+	p.buffered -= len(r.stdout) + len(r.stderr)
 	r.stdout = writePrefixed(p.streams.Out, r.name+": ", r.stdout, r.ended)
 	r.stderr = writePrefixed(p.streams.Err, r.name+": ", r.stderr, r.ended)
-	p.held += len(r.stdout) + len(r.stderr)
+	p.buffered += len(r.stdout) + len(r.stderr)
 }
 
 // writePrefixed writes each line after a prefix. Unless data is final, it returns an unfinished last line instead of writing it.
@@ -123,14 +126,15 @@ func writePrefixed(w io.Writer, prefix string, data []byte, final bool) []byte {
 	return nil
 }
 
-// finish prints everything that is still held, and returns the highest exit code as an error.
+// finish prints everything that is still buffered, and returns the highest exit code as an error.
 func (p *execPrinter) finish() error {
 	var worst session.Exit
 	for _, r := range p.sorted() {
 		if !r.ended {
 			r.ended, r.code = true, session.ExitNotRun
 		}
-		if worst = max(worst, r.code); p.layout != grouped {
+		worst = max(worst, r.code)
+		if p.layout != grouped {
 			p.print(r)
 		}
 	}

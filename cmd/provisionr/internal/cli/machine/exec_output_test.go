@@ -32,11 +32,11 @@ func TestExecPrintsInOrderWithoutWaitingForTheEnd(t *testing.T) {
 	report(t, p, "web-10", "c", 0)
 	report(t, p, "web-2", "a\nb")
 	if out.String() != "web-2: a\n" {
-		t.Errorf("while the first machine runs: %q", &out)
+		t.Errorf("while the first machine runs: output = %q, want only its first line", &out)
 	}
 	report(t, p, "web-2", "b\n", 0)
 	if err := p.finish(); err != nil || out.String() != "web-2: a\nweb-2: bb\nweb-10: c\nnew-1: unexpected\n" {
-		t.Errorf("%q, %v", &out, err)
+		t.Errorf("output = %q, %v; want web-2, web-10 and then the unexpected new-1", &out, err)
 	}
 }
 
@@ -53,21 +53,22 @@ func TestExecGroupsAThousandMachines(t *testing.T) {
 	report(t, p, "db-1", "6.1\n", 3)
 	want := "== web-[1-6,8-998,1000] (998 machines, exit 0)\n6.1\n== web-[7,999] (2 machines, exit 0)\n5.10\n== db-1 (1 machine, exit 3)\n6.1\n"
 	if err := p.finish(); err != session.Exit(3) || out.String() != want {
-		t.Errorf("%s%v", &out, err)
+		t.Errorf("got %v and\n%s\nwant exit status 3 and\n%s", err, &out, want)
 	}
-	if got := p.summary([]string{"db-1", "db-2"}); got != "1002 machines: 1000 succeeded, 1 failed with 3 (db-1), 1 not running (db-2)" {
-		t.Error(got)
+	want = "1002 machines: 1000 succeeded, 1 failed with 3 (db-1), 1 not running (db-2)"
+	if got := p.summary([]string{"db-1", "db-2"}); got != want {
+		t.Errorf("summary = %q, want %q", got, want)
 	}
 }
 
-func TestExecHoldsLimitedOutput(t *testing.T) {
-	var notes strings.Builder
-	p := newExecPrinter(render.Streams{Out: io.Discard, Err: &notes}, grouped, nil)
-	for i := range maxHeld>>20 + 1 {
+func TestExecStreamsWhenItsBufferIsFull(t *testing.T) {
+	var stderr strings.Builder
+	p := newExecPrinter(render.Streams{Out: io.Discard, Err: &stderr}, grouped, nil)
+	for i := range maxBuffered>>20 + 1 {
 		report(t, p, fmt.Sprint("web-", i), strings.Repeat("x", 1<<20), 0)
 	}
-	if p.held != 0 || !strings.Contains(notes.String(), "as it arrives") {
-		t.Errorf("%d bytes are held: %s", p.held, &notes)
+	if p.buffered != 0 || !strings.Contains(stderr.String(), "as it arrives") {
+		t.Errorf("%d bytes are buffered, stderr = %q; want 0 bytes and a notice", p.buffered, &stderr)
 	}
 }
 
@@ -79,6 +80,6 @@ func TestExecStreamsWholeLinesOfLimitedLength(t *testing.T) {
 	report(t, p, "b", "two\n")
 	report(t, p, "a", "e\n"+long)
 	if out.String() != "b: two\na: one\na: "+long+"\n" {
-		t.Errorf("%.100q", &out)
+		t.Errorf("output = %.100q, want the two complete lines and then the overlong line", &out)
 	}
 }

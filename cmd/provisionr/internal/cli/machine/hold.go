@@ -18,7 +18,7 @@ import (
 
 func newHold(o *session.Options) *cobra.Command {
 	var reason string
-	var lasts time.Duration
+	var duration time.Duration
 	var force bool
 	var f render.Output
 	cmd := &cobra.Command{
@@ -37,7 +37,7 @@ start again, and one that is still down a minute later is reported.`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			m, err := c.Machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{
-				Name: args[0], Reason: reason, Duration: durationpb.New(lasts), Force: force, RequestId: session.RequestID(),
+				Name: args[0], Reason: reason, Duration: durationpb.New(duration), Force: force, RequestId: session.RequestID(),
 			})
 			if err != nil {
 				return err
@@ -46,7 +46,7 @@ start again, and one that is still down a minute later is reported.`,
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "what is being done, for others to see (required)")
-	cmd.Flags().DurationVar(&lasts, "for", time.Hour, "how long the hold lasts from now, at most 168h")
+	cmd.Flags().DurationVar(&duration, "for", time.Hour, "how long the hold lasts from now, at most 168h")
 	cmd.Flags().BoolVar(&force, "force", false, "hold it even beyond safety.maxUnavailable, or while a run works on it")
 	f.Register(cmd, "text", "json", "yaml")
 	return target.Verb{Kind: target.Machine, Takes: target.Each}.Bind(o, cmd)

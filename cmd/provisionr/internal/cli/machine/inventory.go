@@ -65,7 +65,8 @@ Ansible therefore logs in with your certificate and verifies host keys without f
 	return cmd
 }
 
-// ansibleVariables has no free text and nothing that an agent reported, because Ansible evaluates variables as templates.
+// ansibleVariables returns the host's variables for the inventory. They exclude free text and anything that an agent reported, because
+// Ansible evaluates variables as templates.
 func (h sshHost) ansibleVariables(sshConfig string) map[string]any {
 	spec, labels := h.machine.GetSpec(), map[string]string{}
 	maps.Copy(labels, h.pool.GetMetadata().GetLabels())

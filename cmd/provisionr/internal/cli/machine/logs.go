@@ -49,21 +49,21 @@ For a machine whose agent is not connected, use "provisionr console".`,
 			if err != nil {
 				return err
 			}
-			l, timeout := ordered, time.Minute
+			outputLayout, timeout := ordered, time.Minute
 			if f.follow {
-				l, timeout = interleaved, journal.MaxTime
+				outputLayout, timeout = interleaved, journal.MaxTime
 				if len(t.running) > journal.MaxFollowed {
 					return errs.New(errs.Invalid, "cannot follow %d machines: the limit is %d", len(t.running), journal.MaxFollowed).
 						WithHint("name one machine, or use --since")
 				}
 			}
-			t.nameLeftOut(o.Streams)
+			t.warnNotRunning(o.Streams)
 			hintUnits(ctx, c, o.Streams, t.sample(args[0]), args[1:])
 			request := &provisionrv1.ExecRequest{Selector: args[0], Command: f.command(args[1:]), Timeout: durationpb.New(timeout)}
 			streams, out := o.Streams, &plainWriter{to: o.Streams.Out}
 			streams.Out = out
 			defer out.flush()
-			return execute(ctx, c, request, t.printer(streams, l))
+			return execute(ctx, c, request, t.printer(streams, outputLayout))
 		}),
 	}
 	cmd.Flags().BoolVarP(&f.follow, "follow", "f", false, "stream new entries until Ctrl-C, for at most an hour")
@@ -85,7 +85,8 @@ func (f logFlags) check(units []string) error {
 	return nil
 }
 
-// plainWriter passes on text without what would control a terminal. It waits for the end of a line, since a write may end within a character.
+// plainWriter strips terminal control sequences from the text that it writes. It buffers until the end of each line, because a write
+// may end in the middle of a character.
 type plainWriter struct {
 	to   io.Writer
 	rest []byte
@@ -102,27 +103,30 @@ func (w *plainWriter) Write(p []byte) (int, error) {
 	return len(p), err
 }
 
-// flush ends a line that was cut off.
+// flush writes an unfinished last line, followed by a newline.
 func (w *plainWriter) flush() {
 	if len(w.rest) > 0 {
 		fmt.Fprintln(w)
 	}
 }
 
+// command returns the command line that reads the journal on a machine.
 func (f logFlags) command(units []string) []string {
 	q := journal.Query{Units: units, Grep: f.grep, Since: f.since, Until: f.until, Follow: f.follow, Lines: 100}
 	if len(units) == 0 && !f.all {
 		q.Units = []string{journal.Agent}
 	}
+	hasTimeRange := !q.Since.IsZero() || !q.Until.IsZero()
+	searchesHistory := q.Grep != "" && !q.Follow
 	if f.lines > 0 {
 		q.Lines = int(f.lines)
-	} else if !q.Since.IsZero() || !q.Until.IsZero() || q.Grep != "" && !q.Follow {
+	} else if hasTimeRange || searchesHistory {
 		q.Lines = journal.All // Older versions of journalctl would filter only the last 100 entries.
 	}
 	return q.Text()
 }
 
-// sample returns one of the machines that a selector stands for, or "".
+// sample returns one of the machines that a selector matches, or "".
 func (t targets) sample(selector string) string {
 	switch {
 	case !t.many:
@@ -133,19 +137,19 @@ func (t targets) sample(selector string) string {
 	return ""
 }
 
-// hintUnits warns of units that a machine's journal does not know, since journalctl would just print nothing, or wait.
+// hintUnits warns about units that have no entries in a machine's journal, because journalctl would silently print nothing, or wait.
 func hintUnits(ctx context.Context, c *session.Client, s render.Streams, machine string, units []string) {
 	if machine == "" {
 		return
 	}
 	for _, unit := range units {
-		meant, unknown := journal.Machine{API: c.Machines, Name: machine}.Unknown(ctx, unit)
+		suggestion, unknown := journal.Machine{API: c.Machines, Name: machine}.Unknown(ctx, unit)
 		if !unknown {
 			continue
 		}
 		hint := "--all shows every unit"
-		if meant != "" {
-			hint = "did you mean " + meant + "?"
+		if suggestion != "" {
+			hint = "did you mean " + suggestion + "?"
 		}
 		fmt.Fprintf(s.Err, "provisionr: no unit %s has written to the journal of %s; %s\n", unit, machine, hint)
 	}

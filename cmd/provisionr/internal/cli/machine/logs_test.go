@@ -6,6 +6,8 @@ import (
 	"time"
 )
 
+// With --grep or a time range, journalctl must read all entries instead of the last 100, unless --lines or --follow limits it. The keys
+// are the expected ends of its command line.
 func TestLogsSearchTheWholeJournalUnlessLimited(t *testing.T) {
 	for want, f := range map[string]logFlags{
 		"--unit=provisionr-agent --lines=100": {},
@@ -22,7 +24,7 @@ func TestLogsSearchTheWholeJournalUnlessLimited(t *testing.T) {
 
 func TestLogsCannotBeFollowedUntilATime(t *testing.T) {
 	if (logFlags{follow: true, until: time.Unix(9, 0)}).check(nil) == nil {
-		t.Error("no error")
+		t.Error("--follow with --until was accepted, want an error")
 	}
 }
 
@@ -33,6 +35,6 @@ func TestLogsDoNotControlTheTerminal(t *testing.T) {
 		w.Write([]byte{b})
 	}
 	if w.flush(); got.String() != "gr\uFFFDn\ngrün\n" {
-		t.Errorf("got %q", got.String())
+		t.Errorf("got %q, want valid UTF-8 without control sequences", got.String())
 	}
 }

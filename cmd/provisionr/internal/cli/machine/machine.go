@@ -49,8 +49,8 @@ reboot a pool in turns, use a workflow.`,
 	var yes bool
 	session.RegisterYes(cmd, &yes)
 	ask := func(ctx context.Context, _ *session.Client, names []string) error {
-		named := slices.Equal(names, cmd.Flags().Args()) && len(names) == 1
-		return session.Confirm(ctx, o.Streams, yes || named, "reboot "+target.Describe(target.Machine, names)+"?")
+		namesOneMachine := slices.Equal(names, cmd.Flags().Args()) && len(names) == 1
+		return session.Confirm(ctx, o.Streams, yes || namesOneMachine, "reboot "+target.Describe(target.Machine, names)+"?")
 	}
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
@@ -70,7 +70,8 @@ Follow it with "provisionr rollout status".`,
   provisionr machine replace web-2 --cancel`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: session.RequestID()})
+			request := &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: session.RequestID()}
+			r, err := c.Machines.ReplaceMachine(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -133,7 +134,8 @@ Unlike "delete machine", this creates no replacement. To let Provisionr choose t
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
 
-// confirmRemoval tries each removal, so that none begins if the servers refuse one, and shows the losses.
+// confirmRemoval shows the data that the removals would destroy, and asks for confirmation. It makes a dry run of each removal first,
+// so that no machine is removed if the servers would reject any of them.
 func confirmRemoval(ctx context.Context, c *session.Client, s render.Streams, yes bool, names []string) error {
 	var changes []*provisionrv1.Change
 	question := "remove " + target.Describe(target.Machine, names) + ", without replacements?"
@@ -142,7 +144,8 @@ func confirmRemoval(ctx context.Context, c *session.Client, s render.Streams, ye
 		if err != nil {
 			return err
 		}
-		if changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: plan.GetLosses()}); len(names) == 1 {
+		changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: plan.GetLosses()})
+		if len(names) == 1 {
 			question = render.Clean(plan.GetMessage()) + ": remove it?"
 		}
 	}

@@ -108,12 +108,12 @@ func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags
 		if err != nil {
 			return err
 		}
-		if f.user = accountIn(pool, principals); f.user == "" {
+		if f.user = defaultAccount(pool, principals); f.user == "" {
 			return errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", pool.GetMetadata().GetName()).
 				WithHint("declare one in spec.users, or pass -l USER; `provisionr whoami` shows your rights")
 		}
 	}
-	// Without the pool, a caller who names the account still gets to the default port.
+	// If the pool could not be read but the user named an account, pool is nil and the default port is used.
 	if number := (sshPorts{}).of(ctx, c, pool, m); number != port.SSH {
 		args = append(args, "-p", strconv.Itoa(int(number)))
 	}
@@ -166,9 +166,10 @@ func hostArgs(ctx context.Context, c *session.Client, dir string, m *provisionrv
 	}, nil
 }
 
-// accountIn returns the account with the caller's name, else the first that the caller's roles may use, else "". Without a
-// certificate it is the first admin account.
-func accountIn(p *provisionrv1.Pool, principals []string) string {
+// defaultAccount returns the account of the pool to log in as, given the principals of the caller's SSH certificate. It prefers the
+// account with the caller's name, and then the first account that the caller's roles allow. Without a certificate it returns the first
+// admin account. It returns "" if no account fits.
+func defaultAccount(p *provisionrv1.Pool, principals []string) string {
 	var admin, other string
 	for _, u := range p.GetSpec().GetUsers() {
 		switch {

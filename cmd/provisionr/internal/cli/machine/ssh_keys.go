@@ -23,7 +23,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The names of a key and its certificate.
+// The file names of the SSH key and its certificate.
 const (
 	keyFile         = "id_ed25519"
 	certificateFile = "id_ed25519-cert.pub"
@@ -55,11 +55,11 @@ func ensureKey(dir string) (ssh.PublicKey, error) {
 // certify puts a key and a new certificate for it into dir. It returns the certificate's principals, or nil if the cluster
 // issues no certificate to this caller.
 func certify(ctx context.Context, c *session.Client, dir string, ttl time.Duration) ([]string, error) {
-	wire, err := ensureKey(dir)
+	publicKey, err := ensureKey(dir)
 	if err != nil {
 		return nil, err
 	}
-	signed, err := c.Access.SignSshKey(ctx, signRequest(string(ssh.MarshalAuthorizedKey(wire)), ttl))
+	signed, err := c.Access.SignSshKey(ctx, signRequest(string(ssh.MarshalAuthorizedKey(publicKey)), ttl))
 	switch kind := errs.KindOf(errs.FromRPC(err)); {
 	case err == nil:
 	case kind == errs.Denied || kind == errs.Unsupported || kind == errs.Unavailable:

@@ -68,7 +68,7 @@ The exit code is 1 if a machine has not confirmed the revocations.`,
 	return cmd
 }
 
-// killTree is a script that kills a process and its descendants. It stops each one first, so that it can start no more.
+// killTree is a script that kills a process and its descendants. It stops each process first, so that it cannot fork again.
 const killTree = `end() { kill -STOP $1; for p in $(pgrep -P $1); do end $p; done; kill -KILL $1; }; end`
 
 func printSSHStatus(out io.Writer, resp *provisionrv1.GetSshStatusResponse) {

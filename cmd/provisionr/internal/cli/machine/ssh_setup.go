@@ -103,9 +103,10 @@ func setUpSSH(ctx context.Context, c *session.Client, vpn bool) (string, []sshHo
 	if err != nil {
 		return "", nil, errs.New(errs.Internal, "cannot find this program: %w", err)
 	}
-	// The Match line applies nothing. It comes first so that ssh reads the hosts after their refresh.
+	// The first Match line sets no options: it only runs the refresh script. It comes first so that ssh reads the refreshed hosts file.
 	files := map[string]string{
-		"config": fmt.Sprintf("Match originalhost *.%s exec \"sh '%s/refresh'\"\nMatch all\nInclude \"%[2]s/hosts\"\n", render.Clean(strings.Join(found.GetDomains(), ",*.")), dir),
+		"config": fmt.Sprintf("Match originalhost *.%s exec \"sh '%s/refresh'\"\nMatch all\nInclude \"%[2]s/hosts\"\n",
+			render.Clean(strings.Join(found.GetDomains(), ",*.")), dir),
 		"refresh": fmt.Sprintf("[ \"$(date +%%s)\" -lt %d ] || PROVISIONR_CONFIG=%s %s --context %s ssh setup --vpn=%t\n",
 			time.Now().Add(sshRefreshEvery).Unix(), text.ShellQuote(contextFile), text.ShellQuote(self), text.ShellQuote(c.Context.Name), vpn),
 		"hosts":       hostBlocks(hosts, dir, principals != nil, c.Context.Path(c.Context.SSHKey)),
@@ -135,7 +136,7 @@ func lockDirectory(dir string) (*os.File, error) {
 	return file, nil
 }
 
-// sshHosts lists the machines that have their slot's name, have joined and are not leaving.
+// sshHosts lists the current machine of each slot, if it has joined the cluster and is not being removed.
 func sshHosts(ctx context.Context, c *session.Client, principals []string, vpn bool) ([]sshHost, error) {
 	machines, err := target.Named(ctx, c, "")
 	if err != nil {
@@ -154,15 +155,18 @@ func sshHosts(ctx context.Context, c *session.Client, principals []string, vpn b
 	for _, m := range machines {
 		text, _ := sshAddress(m, "", vpn) // A machine without an address is left out.
 		address, err := netip.ParseAddr(text)
-		if phase := m.GetStatus().GetPhase(); err == nil && phase >= provisionrv1.Phase_PHASE_CONVERGING && phase <= provisionrv1.Phase_PHASE_UNREACHABLE {
+		phase := m.GetStatus().GetPhase()
+		joined := phase >= provisionrv1.Phase_PHASE_CONVERGING && phase <= provisionrv1.Phase_PHASE_UNREACHABLE
+		if err == nil && joined {
 			pool := pools[m.GetSpec().GetPool()]
-			hosts = append(hosts, sshHost{m, pool, address.WithZone(""), ports.of(ctx, c, pool, m), accountIn(pool, principals)})
+			hosts = append(hosts, sshHost{m, pool, address.WithZone(""), ports.of(ctx, c, pool, m), defaultAccount(pool, principals)})
 		}
 	}
 	return hosts, nil
 }
 
-// hostBlocks configures each machine by its exact name, so that other hosts in the same domain keep their settings.
+// hostBlocks returns a Host block of ssh_config for each machine. It uses exact names instead of a wildcard, so that other hosts in the
+// same domain keep their settings.
 func hostBlocks(hosts []sshHost, dir string, certified bool, ownKey string) string {
 	shared := fmt.Sprintf("  UserKnownHostsFile \"%s/known_hosts\"\n  StrictHostKeyChecking yes\n  CheckHostIP no\n  UpdateHostKeys no\n", dir)
 	if certified {
@@ -184,7 +188,8 @@ func hostBlocks(hosts []sshHost, dir string, certified bool, ownKey string) stri
 	return b.String()
 }
 
-// hostKeyLines covers machines without host certificates. The keys come from agents, so only their parsed form is written.
+// hostKeyLines returns known_hosts lines with the machines' host keys, for machines without host certificates. The keys come from
+// agents, which are not trusted, so each key is parsed and serialised again.
 func hostKeyLines(hosts []sshHost) []string {
 	var lines []string
 	for _, h := range hosts {

@@ -38,7 +38,7 @@ needs an update or a restart, and 0 if none does.`,
 		ValidArgsFunction: object.CompleteSelector(o),
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-		// A script's unset variable must not turn the question into another.
+		// Reject an empty value, so that an unset variable in a script does not silently remove a filter.
 		for _, name := range []string{"package", "older-than"} {
 			if f := cmd.Flag(name); f.Changed && f.Value.String() == "" {
 				return errs.New(errs.Invalid, "cannot use --%s: it is empty", name).WithHint("give a value, or leave it out")
@@ -64,7 +64,7 @@ needs an update or a restart, and 0 if none does.`,
 	return target.Verb{Kind: target.Machine, Takes: target.Joined, Optional: true}.Bind(o, cmd)
 }
 
-// printUpdates ends with the machines and the summary, which then stay on the screen.
+// printUpdates prints tables of packages and machines, and a summary. The packages come first, so that the rest stays on the screen.
 func printUpdates(out io.Writer, resp *provisionrv1.GetUpdatesResponse, full bool) {
 	ranges := updates.Ranges
 	if full {

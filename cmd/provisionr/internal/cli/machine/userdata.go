@@ -28,7 +28,8 @@ cloud-init. For every other machine, the tokens are replaced by placeholders.`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			if address != "" {
-				if _, err := c.Machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: session.RequestID()}); err != nil {
+				adopt := &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: session.RequestID()}
+				if _, err := c.Machines.AdoptMachine(ctx, adopt); err != nil {
 					return err
 				}
 			}
