@@ -121,10 +121,12 @@ key is removed.`,
 			if err != nil {
 				return errs.New(errs.Invalid, "%q is not a key tag", args[1]).WithHint("see provisionr dns keys %s", args[0])
 			}
-			if err := session.Confirm(ctx, o.Streams, yes, fmt.Sprintf("has the parent zone of %s published the DS record of key %d for at least one TTL?", args[0], tag)); err != nil {
+			question := fmt.Sprintf("has the parent zone of %s published the DS record of key %d for at least one TTL?", args[0], tag)
+			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
 				return err
 			}
-			if _, err := c.Infra.ActivateZoneKey(ctx, &provisionrv1.ActivateZoneKeyRequest{Origin: args[0], Tag: uint32(tag), RequestId: session.RequestID()}); err != nil {
+			request := &provisionrv1.ActivateZoneKeyRequest{Origin: args[0], Tag: uint32(tag), RequestId: session.RequestID()}
+			if _, err := c.Infra.ActivateZoneKey(ctx, request); err != nil {
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "key %d of %s is active\n", tag, args[0])

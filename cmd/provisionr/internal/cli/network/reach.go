@@ -44,7 +44,8 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 			if port != "" {
 				number, protocol, _ := strings.Cut(port, "/")
 				n, err := strconv.ParseUint(number, 10, 16)
-				if err != nil || n == 0 || protocol != "" && protocol != "tcp" && protocol != "udp" {
+				validProtocol := protocol == "" || protocol == "tcp" || protocol == "udp"
+				if err != nil || n == 0 || !validProtocol {
 					return errs.New(errs.Invalid, "invalid port %q", port).WithHint("for example 5432 or 53/udp")
 				}
 				req.Port, req.Protocol = uint32(n), protocol
@@ -53,10 +54,10 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 			if err != nil {
 				return err
 			}
-			// The answer stands without the warning.
+			// An error is ignored, because the list is only used for a warning.
 			machines, _ := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: req.To})
 			warnOfHolds(o.Streams.Err, machines.GetMachines())
-			return reaches(r.Reaches).Print(o.Streams, list)
+			return reachView(r.Reaches).Print(o.Streams, list)
 		}),
 	}
 	list.Register(cmd, "table", "json", "yaml")
@@ -65,7 +66,8 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 	return target.Verb{Kind: target.Pool, Optional: true}.Bind(o, cmd)
 }
 
-// warnOfHolds names the machines that may not follow the rules, because their agents change nothing.
+// warnOfHolds warns about each machine that is held for maintenance. Its agent applies no changes, so its firewall may differ from the
+// rules.
 func warnOfHolds(w io.Writer, machines []*provisionrv1.Machine) {
 	for _, m := range machines {
 		if name, hold := findings.Name(m), m.GetStatus().GetHold(); hold != nil {
@@ -74,7 +76,7 @@ func warnOfHolds(w io.Writer, machines []*provisionrv1.Machine) {
 	}
 }
 
-func reaches(all []*provisionrv1.Reach) render.View {
+func reachView(all []*provisionrv1.Reach) render.View {
 	v := render.View{Kind: "open port", Header: []string{"TO", "FROM", "PORTS", "OPEN", "RULE", "CLOUD"}, Wide: 6, Items: render.Messages(all)}
 	v.Row = func(m proto.Message) []any {
 		r := m.(*provisionrv1.Reach)

@@ -7,6 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// `reach` warns that the firewall of a machine on a maintenance hold may be out of date, and says how to release the machine.
 func TestReachWarnsOnlyOfHeldMachines(t *testing.T) {
 	var out strings.Builder
 	warnOfHolds(&out, []*provisionrv1.Machine{
@@ -14,6 +15,6 @@ func TestReachWarnsOnlyOfHeldMachines(t *testing.T) {
 		{Spec: &provisionrv1.MachineSpec{Slot: "db-2"}},
 	})
 	if got := out.String(); !strings.Contains(got, "machine release db-1") || strings.Contains(got, "db-2") {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want a warning about db-1 only", got)
 	}
 }

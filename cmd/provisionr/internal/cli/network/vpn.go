@@ -23,8 +23,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// noKey is the line of a peer's configuration that the servers leave empty: they never see the key.
-const noKey = "PrivateKey = \n"
+// emptyKeyLine is the line of a peer's configuration that the servers leave empty: they never see the key.
+const emptyKeyLine = "PrivateKey = \n"
 
 type peerFlags struct {
 	vpn, out, key string
@@ -71,7 +71,7 @@ previous configuration.`,
 			if err != nil {
 				return err
 			}
-			return writeConfig(o.Streams.Out, f, strings.Replace(r.Config, noKey, strings.TrimSuffix(noKey, "\n")+key+"\n", 1))
+			return writeConfig(o.Streams.Out, f, strings.Replace(r.Config, emptyKeyLine, strings.TrimSuffix(emptyKeyLine, "\n")+key+"\n", 1))
 		}),
 	}
 	config.Flags().StringVar(&f.key, "key", "", "file with the private key, or an older configuration with it")
@@ -91,7 +91,7 @@ previous configuration.`,
 	}
 	return session.Group("vpn", "Manage VPN devices (create VPNs with apply)",
 		object.NewListCommand(o, "list", "List VPNs", "vpns"), object.NewListCommand(o, "peers", "List the devices in VPNs", "vpn-peers"), add, config,
-		o.Asking(remove, "remove", "device", "it loses its access to the VPN, and its address"))
+		o.WithConfirmation(remove, "remove", "device", "it loses its access to the VPN, and its address"))
 }
 
 func addPeer(ctx context.Context, c *session.Client, s render.Streams, f peerFlags, name string) error {
@@ -158,7 +158,7 @@ func makePeer(ctx context.Context, c *session.Client, f peerFlags, name string) 
 	if err != nil {
 		return "", err
 	}
-	return strings.Replace(r.Config, noKey, "PrivateKey = "+base64.StdEncoding.EncodeToString(private.Bytes())+"\n", 1), nil
+	return strings.Replace(r.Config, emptyKeyLine, "PrivateKey = "+base64.StdEncoding.EncodeToString(private.Bytes())+"\n", 1), nil
 }
 
 // savedKey reads a private key from a key file or a wg-quick configuration. An empty path returns "".
@@ -190,8 +190,8 @@ func writeConfig(w io.Writer, f peerFlags, config string) error {
 	return err
 }
 
-// quiet is the light border that readers need, in modules (ISO/IEC 18004 asks for 4; two are enough for phones).
-const quiet = 2
+// quietZone is the light border that readers need, in modules (ISO/IEC 18004 asks for 4; two are enough for phones).
+const quietZone = 2
 
 // drawQR draws a QR code, light on dark, two modules in one character.
 func drawQR(w io.Writer, text string) error {
@@ -200,10 +200,10 @@ func drawQR(w io.Writer, text string) error {
 		return errs.New(errs.Exhausted, "the configuration of %d bytes is too large for a QR code", len(text)).
 			WithHint("transfer the configuration as a file, or use relays so that the device needs fewer peers")
 	}
-	light := func(x, y int) bool { return y < code.Size+quiet && !code.Black(x, y) }
+	light := func(x, y int) bool { return y < code.Size+quietZone && !code.Black(x, y) }
 	var b strings.Builder
-	for y := -quiet; y < code.Size+quiet; y += 2 {
-		for x := -quiet; x < code.Size+quiet; x++ {
+	for y := -quietZone; y < code.Size+quietZone; y += 2 {
+		for x := -quietZone; x < code.Size+quietZone; x++ {
 			switch upper, lower := light(x, y), light(x, y+1); {
 			case upper && lower:
 				b.WriteRune('█')
