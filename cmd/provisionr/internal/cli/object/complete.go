@@ -15,8 +15,8 @@ import (
 // completionTimeout keeps an unreachable cluster from freezing the shell.
 const completionTimeout = 5 * time.Second
 
-// liveNames returns the names of a kind's objects, or none if the cluster does not answer.
-func liveNames(ctx context.Context, o *session.Options, r Resource) []string {
+// fetchNames returns the names of a kind's objects, or none if the cluster does not answer.
+func fetchNames(ctx context.Context, o *session.Options, r Resource) []string {
 	c, err := o.Dial()
 	if err != nil {
 		return nil
@@ -32,7 +32,7 @@ func liveNames(ctx context.Context, o *session.Options, r Resource) []string {
 	return names
 }
 
-// completions prefixes the names and keeps those that continue what was typed.
+// completions prepends prefix to each name, and returns the results that start with the typed text.
 func completions(prefix string, names []string, typed string) []string {
 	var out []string
 	for _, name := range names {
@@ -46,7 +46,7 @@ func completions(prefix string, names []string, typed string) []string {
 // CompleteNames completes the names of a kind's objects.
 func CompleteNames(o *session.Options, kind string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-		return completions("", liveNames(cmd.Context(), o, Kind(kind)), typed), cobra.ShellCompDirectiveNoFileComp
+		return completions("", fetchNames(cmd.Context(), o, Kind(kind)), typed), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
@@ -56,7 +56,7 @@ func CompleteSelector(o *session.Options) cobra.CompletionFunc {
 		if len(args) > 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		machines := liveNames(cmd.Context(), o, Kind("machines"))
+		machines := fetchNames(cmd.Context(), o, Kind("machines"))
 		var pools []string
 		for _, name := range machines {
 			prefix, _ := fold.Split(name)
@@ -72,11 +72,11 @@ func CompleteObjects(o *session.Options) cobra.CompletionFunc {
 		var names []string
 		switch kind, _, slash := strings.Cut(typed, "/"); {
 		case slash && Kind(kind).Fetch != nil:
-			names = completions(kind+"/", liveNames(cmd.Context(), o, Kind(kind)), typed)
+			names = completions(kind+"/", fetchNames(cmd.Context(), o, Kind(kind)), typed)
 		case len(args) == 0:
 			names = resourceNames()
 		case Kind(args[0]).Fetch != nil:
-			names = liveNames(cmd.Context(), o, Kind(args[0]))
+			names = fetchNames(cmd.Context(), o, Kind(args[0]))
 		}
 		return completions("", names, typed), cobra.ShellCompDirectiveNoFileComp
 	}

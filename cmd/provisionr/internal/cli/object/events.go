@@ -35,7 +35,8 @@ type eventFlags struct {
 // MaxEvents is how many events the servers keep.
 const MaxEvents = 10_000
 
-// request asks for the events of a single target. Those of several are picked by wants, from all that the servers have.
+// request returns the API request for the flags. The API filters by one target only, so with several targets it requests all events,
+// and the caller filters them with matches.
 func (f eventFlags) request() *provisionrv1.ListEventsRequest {
 	pool, machine := strings.TrimPrefix(f.pool, "pool/"), strings.TrimPrefix(f.machine, "machine/")
 	r := &provisionrv1.ListEventsRequest{Pool: pool, Machine: machine, After: f.after, Limit: f.limit}
@@ -51,7 +52,8 @@ func (f eventFlags) request() *provisionrv1.ListEventsRequest {
 	return r
 }
 
-func (f eventFlags) wants(e *provisionrv1.Event) bool {
+// matches reports whether an event passes the client-side filters: --since, and a list of several targets.
+func (f eventFlags) matches(e *provisionrv1.Event) bool {
 	about := func(name string) bool {
 		return name == "pool/"+e.GetPool() || name == e.GetSlot() || name == e.GetMachine()
 	}
@@ -88,7 +90,7 @@ func NewEvents(o *session.Options) *cobra.Command {
 
 func runEvents(ctx context.Context, c *session.Client, s render.Streams, f eventFlags) error {
 	request := f.request()
-	// The servers cannot count the events of several targets, so their past comes from a list even with --follow.
+	// With several targets, the servers cannot apply --limit. Past events are then listed and trimmed here, even with --follow.
 	if !f.follow || len(f.targets) > 1 {
 		response, err := c.Events.ListEvents(ctx, request)
 		if err != nil {
@@ -97,7 +99,7 @@ func runEvents(ctx context.Context, c *session.Client, s render.Streams, f event
 		for _, e := range response.Events {
 			request.After = max(request.After, e.GetVersion().GetIndex())
 		}
-		events := slices.DeleteFunc(response.Events, func(e *provisionrv1.Event) bool { return !f.wants(e) })
+		events := slices.DeleteFunc(response.Events, func(e *provisionrv1.Event) bool { return !f.matches(e) })
 		if f.limit > 0 {
 			events = events[max(0, len(events)-int(f.limit)):]
 		}
@@ -135,7 +137,7 @@ func followEvents(ctx context.Context, c *session.Client, w io.Writer, f eventFl
 			return err
 		}
 		request.After = max(request.After, e.GetVersion().GetIndex())
-		if !f.wants(e) {
+		if !f.matches(e) {
 			continue
 		}
 		if err := WriteEvent(w, f.output.Format, e); err != nil {
@@ -149,15 +151,16 @@ func WriteEvent(w io.Writer, format string, e *provisionrv1.Event) error {
 	if format == "json" {
 		return render.WriteJSON(w, e)
 	}
-	on := render.Colours(w)
+	colours := render.Colours(w)
 	reason := e.GetReason()
 	if e.GetWarning() {
-		reason = render.Red.Paint(reason, on)
+		reason = render.Red.Paint(reason, colours)
 	}
-	line := fmt.Sprintf("%s %s %s: %s", e.GetTime().AsTime().Local().Format(time.DateTime), render.OrDash(render.EventSubject(e)), reason, render.Clean(render.EventText(e)))
+	when := e.GetTime().AsTime().Local().Format(time.DateTime)
+	line := fmt.Sprintf("%s %s %s: %s", when, render.OrDash(render.EventSubject(e)), reason, render.Clean(render.EventText(e)))
 	// Some messages name the caller themselves.
 	if by := e.GetCaller().GetName(); by != "" && !strings.HasSuffix(line, " by "+by) {
-		line += render.Dim.Paint(" by "+by, on)
+		line += render.Dim.Paint(" by "+by, colours)
 	}
 	_, err := fmt.Fprintln(w, line)
 	return err

@@ -67,7 +67,7 @@ type schemaField struct {
 	// AnyOf lists the forms of a field. The last is the full one.
 	AnyOf []*schemaField
 
-	target *schemaField // of Ref
+	target *schemaField // The definition that Ref points to.
 }
 
 // findField resolves a path such as pool.spec.safety. The fields of the empty path are the kinds.
@@ -77,14 +77,15 @@ func findField(fieldPath string) (*schemaField, error) {
 		return nil, errs.New(errs.Internal, "cannot read the schema: %w", err)
 	}
 	for _, def := range field.Defs {
-		def.link(field.Defs)
+		def.resolveRefs(field.Defs)
 	}
 	field.Properties = map[string]*schemaField{}
 	for _, kind := range spec.Kinds() {
 		field.Properties[strings.ToLower(kind)] = field.Defs[kind]
 	}
 	for _, step := range strings.FieldsFunc(fieldPath, func(r rune) bool { return r == '.' }) {
-		names, wanted := field.element().names(), strings.NewReplacer("-", "", "_", "", "[]", "").Replace(step)
+		names := field.element().names()
+		wanted := strings.NewReplacer("-", "", "_", "", "[]", "").Replace(step)
 		if field.Defs != nil {
 			wanted = strings.TrimSuffix(wanted, "s") // Kinds may be plural, as in `get`.
 		}
@@ -98,20 +99,20 @@ func findField(fieldPath string) (*schemaField, error) {
 	return field, nil
 }
 
-func (f *schemaField) link(defs map[string]*schemaField) {
+func (f *schemaField) resolveRefs(defs map[string]*schemaField) {
 	if len(f.AnyOf) > 0 {
 		f.Ref = cmp.Or(f.Ref, f.AnyOf[len(f.AnyOf)-1].Ref)
 	}
 	f.target = defs[path.Base(f.Ref)]
 	if f.Items != nil {
-		f.Items.link(defs)
+		f.Items.resolveRefs(defs)
 	}
 	for _, p := range f.Properties {
-		p.link(defs)
+		p.resolveRefs(defs)
 	}
 }
 
-// element looks through lists and references.
+// element returns the schema of the field's value, following references and the item types of lists.
 func (f *schemaField) element() *schemaField {
 	if next := cmp.Or(f.Items, f.target); next != nil {
 		return next.element()

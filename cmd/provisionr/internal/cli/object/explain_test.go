@@ -5,6 +5,7 @@ import (
 	"testing"
 )
 
+// For any path, findField either fails or returns a field in whose tree every nested field has a type name.
 func FuzzExplain(f *testing.F) {
 	for _, path := range []string{"", "pools.spec.files[].path", "workflow.spec.steps", "pool.kind.x", ".."} {
 		f.Add(path)

@@ -19,7 +19,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// fetch asks for the objects of a kind; pool and gone select machines, slots and events.
+// fetch lists the objects of one kind. pool restricts machines, slots and events to a pool, and gone includes deleted machines.
 type fetch func(ctx context.Context, c *session.Client, pool string, gone bool) ([]proto.Message, error)
 
 // Resource is a kind that `get` supports.
@@ -59,7 +59,8 @@ func (r Resource) Labelled() bool {
 	return r.Message.ProtoReflect().Descriptor().Fields().ByName("metadata") != nil
 }
 
-// Select returns the names of the objects that a command's --selector matches, among the named ones if there are any. At least one must.
+// Select returns the names of the objects that match the command's --selector. If names is not empty, it considers only these objects.
+// It returns an error if nothing matches.
 func (r Resource) Select(ctx context.Context, c *session.Client, cmd *cobra.Command, names []string) ([]string, error) {
 	selector, err := target.Selector(cmd, r.Message)
 	if err != nil {
@@ -84,7 +85,8 @@ func (r Resource) matching(ctx context.Context, c *session.Client, f GetFlags, s
 	return slices.DeleteFunc(items, func(m proto.Message) bool { return !selector.Matches(m) }), err
 }
 
-// selector is applied by the CLI, because older servers would ignore it and return everything.
+// selector parses the label and field selectors. The CLI applies them itself, because older servers would ignore them and return
+// everything.
 func (f *GetFlags) selector(r Resource) (query.Selector, error) {
 	return query.NewSelector(r.Message.ProtoReflect().Descriptor(), f.labels, f.fields)
 }
@@ -184,7 +186,7 @@ func runGet(ctx context.Context, c *session.Client, s render.Streams, r Resource
 	if v.Items, err = r.matching(ctx, c, f, selector, names); err != nil {
 		return err
 	}
-	v.Single = len(names) == 1 && !namesSeveral(v, names[0])
+	v.Single = len(names) == 1 && !canMatchSeveral(v, names[0])
 	return v.Print(s, f.output)
 }
 

@@ -22,11 +22,11 @@ import (
 // WatchedKinds are the kinds that `get --follow` and `wait` support.
 var WatchedKinds = []string{"pools", "machines", "slots", "zones", "networks", "providers", "vpns", "vpn-peers", "workflows", "workflow-runs"}
 
-// Set holds objects by their metadata name. A changed object is a new message.
+// Set maps names to objects. An entry is replaced only when its object changes, so comparing pointers detects changes.
 type Set map[string]proto.Message
 
-// Watch calls see with the selected objects of a kind, initially and after each change, until it returns true or an error.
-func Watch(ctx context.Context, c *session.Client, r Resource, f GetFlags, names []string, see func(Set) (bool, error)) error {
+// Watch calls visit with the selected objects of a kind, initially and after each change, until it returns true or an error.
+func Watch(ctx context.Context, c *session.Client, r Resource, f GetFlags, names []string, visit func(Set) (bool, error)) error {
 	selector, err := f.selector(r)
 	if err != nil {
 		return err
@@ -40,7 +40,8 @@ func Watch(ctx context.Context, c *session.Client, r Resource, f GetFlags, names
 			id, m := spec.Name(delta.GetPut()), spec.Message(delta.GetPut())
 			gone := delta.GetPut().GetMachine().GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE
 			named := len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return v.HasName(m, name) })
-			if !named || gone && !f.gone || !selector.Matches(m) {
+			hidden := gone && !f.gone
+			if !named || hidden || !selector.Matches(m) {
 				delete(objects, id)
 			} else if !proto.Equal(objects[id], m) {
 				objects[id] = m
@@ -49,8 +50,8 @@ func Watch(ctx context.Context, c *session.Client, r Resource, f GetFlags, names
 			delete(objects, delta.GetRemoved().GetName())
 		case delta.GetRelist():
 			clear(objects)
-		default:
-			if done, err := see(objects); done || err != nil {
+		default: // A bookmark: the set is up to date.
+			if done, err := visit(objects); done || err != nil {
 				return err
 			}
 		}
@@ -117,7 +118,7 @@ func writeChangeLines(w io.Writer, changes []objectChange) error {
 	return nil
 }
 
-// watchTable prints a table in parts. Its columns only grow.
+// watchTable prints the rows of a table as they arrive. Its columns can widen, but never shrink.
 type watchTable struct {
 	out  io.Writer
 	view render.View
@@ -125,6 +126,8 @@ type watchTable struct {
 	widest []string
 }
 
+// write prints a row for each change that is visible in the table's columns. The first call also prints the header. Later calls use
+// w.widest as an unprinted header, which keeps the columns aligned.
 func (w *watchTable) write(changes []objectChange) error {
 	skip, columns := 1, len(w.view.Header)
 	if w.widest == nil {

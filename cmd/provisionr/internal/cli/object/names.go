@@ -57,7 +57,8 @@ func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Res
 	return r, names, err
 }
 
-// Names reads names of this kind. Among those of machines, a pool becomes pool/NAME.
+// Names parses arguments as names of objects of this kind, expanding ranges and removing a KIND/ prefix. For machines, an argument that
+// names a pool is returned as pool/NAME.
 func (r Resource) Names(ctx context.Context, lookup *target.Resolver, words []string) ([]string, error) {
 	if r.Name == "machines" {
 		return machineNames(ctx, lookup, words)
@@ -66,7 +67,7 @@ func (r Resource) Names(ctx context.Context, lookup *target.Resolver, words []st
 	for i, word := range names {
 		kind, name, slash := strings.Cut(word, "/")
 		switch {
-		case r.Name == "disks" && !strings.Contains(name, "/"): // PROVIDER/ID
+		case r.Name == "disks" && !strings.Contains(name, "/"): // A disk's own name has a slash: PROVIDER/ID.
 		case slash && name != "" && Kind(kind).Name == r.Name:
 			names[i] = name
 		case slash && r.Name != "disks":
@@ -91,14 +92,16 @@ func machineNames(ctx context.Context, lookup *target.Resolver, words []string) 
 	return names, err
 }
 
-// SelectByName selects an item for each name, which must exist. A pool stands for its machines, and a DNS name for its records.
+// SelectByName returns the items with the given names, or an error if a name matches nothing. pool/NAME selects all machines of a pool,
+// and a DNS name selects all of its records.
 func SelectByName(items []proto.Message, v render.View, names []string) ([]proto.Message, error) {
 	var out []proto.Message
 	for _, name := range names {
 		before := len(out)
 		for _, m := range items {
 			if v.HasName(m, name) {
-				if out = append(out, m); !namesSeveral(v, name) {
+				out = append(out, m)
+				if !canMatchSeveral(v, name) {
 					break
 				}
 			}
@@ -110,8 +113,8 @@ func SelectByName(items []proto.Message, v render.View, names []string) ([]proto
 	return out, nil
 }
 
-func namesSeveral(v render.View, name string) bool {
-	return v.Kind == "record" || v.Kind == "machine" && strings.HasPrefix(name, "pool/")
+func canMatchSeveral(v render.View, name string) bool {
+	return v.Kind == "record" || (v.Kind == "machine" && strings.HasPrefix(name, "pool/"))
 }
 
 func notFound(items []proto.Message, v render.View, name string) error {
@@ -123,7 +126,7 @@ func notFound(items []proto.Message, v render.View, name string) error {
 	if meant := text.Nearest(name, names); meant != "" {
 		hint = "did you mean " + meant + "?"
 	}
-	if v.Kind == "machine" && namesSeveral(v, name) {
+	if v.Kind == "machine" && canMatchSeveral(v, name) {
 		return errs.New(errs.NotFound, "cannot find a machine in %s", name).WithHint("`provisionr get pools` lists the pools")
 	}
 	return errs.New(errs.NotFound, "cannot find %s %q", v.Kind, name).WithHint("%s", hint)

@@ -59,7 +59,7 @@ func poolView() render.View {
 		})}
 }
 
-// providersOf lists the providers that a pool names, and then those that it has yet to leave.
+// providersOf lists the providers in a pool's spec, followed by former providers at which the pool still has machines.
 func providersOf(p *provisionrv1.Pool) string {
 	names := slices.Clone(p.GetSpec().GetProviders())
 	if name := p.GetSpec().GetProvider(); name != "" {
@@ -292,7 +292,7 @@ func recordView() render.View {
 		})}
 }
 
-// getDisks audits every provider, because the API lists kept disks only there.
+// getDisks lists kept disks. It audits every provider, because only the response of an audit includes them.
 func getDisks(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto.Message, error) {
 	providers, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
 	var disks []proto.Message
