@@ -12,15 +12,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// writeAnswer prints the sentences with which a command begins, before it gives the details. An empty answer prints nothing.
-func writeAnswer(w io.Writer, answer string) {
-	if answer != "" {
-		fmt.Fprintf(w, "%s\n\n", render.Bold.Paint(render.Clean(answer), render.Colours(w)))
+// writeHeadline prints the summary that a command shows before its details. It prints nothing if the headline is empty.
+func writeHeadline(w io.Writer, headline string) {
+	if headline != "" {
+		fmt.Fprintf(w, "%s\n\n", render.Bold.Paint(render.Clean(headline), render.Colours(w)))
 	}
 }
 
-// poolAnswer says whether a pool is usable and whether it is done. It returns "" if the server is too old to report conditions.
-func poolAnswer(p *provisionrv1.Pool) string {
+// poolHeadline returns a sentence that says whether a pool is usable and whether its latest change has finished. It returns "" if the
+// server is too old to report conditions.
+func poolHeadline(p *provisionrv1.Pool) string {
 	conditions := p.GetStatus().GetConditions()
 	var (
 		available = findings.Condition(conditions, provisionrv1.ConditionType_CONDITION_TYPE_AVAILABLE)
@@ -51,8 +52,8 @@ func poolAnswer(p *provisionrv1.Pool) string {
 	return fmt.Sprintf("%s is up to date, with %d of %s ready.", pool, findings.Ready(p.GetStatus()), size)
 }
 
-// machineAnswer says which phase a machine is in, and qualifies "ready" where that alone would mislead.
-func machineAnswer(m *provisionrv1.Machine) string {
+// machineHeadline returns a sentence with a machine's phase. It adds a caveat if "ready" alone would mislead.
+func machineHeadline(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	answer := fmt.Sprintf("Machine %s is %s", findings.Name(m), render.EnumText(s.GetPhase()))
 	switch {
@@ -73,10 +74,10 @@ func machineAnswer(m *provisionrv1.Machine) string {
 	return answer + "."
 }
 
-// rolloutAnswer says which state a rollout is in, and how far it has come.
-func rolloutAnswer(r *provisionrv1.RolloutStatus) string {
+// rolloutHeadline returns a sentence with a rollout's state and progress.
+func rolloutHeadline(r *provisionrv1.RolloutStatus) string {
 	state := "is " + r.GetState()
-	// While a rollout progresses, the time is only that of its current step.
+	// The duration is omitted while a rollout is progressing, because StateSince is then only the start of the current step.
 	if r.GetStateSince() != nil && r.GetState() != "progressing" && r.GetState() != "done" {
 		state = "has been " + r.GetState() + " for " + render.Age(r.GetStateSince())
 	}
@@ -88,8 +89,8 @@ func rolloutAnswer(r *provisionrv1.RolloutStatus) string {
 	return fmt.Sprintf("The %s of pool %s %s, with %d of %s up to date.", what, r.GetPool(), state, r.GetDone(), size)
 }
 
-// answer says whether a pool passes `verify`, and agrees with the exit code.
-func (m matrix) answer() string {
+// headline returns the sentences that say whether a pool passes `verify`. They agree with the command's exit code.
+func (m matrix) headline() string {
 	const namedRanges = 3
 	pool := "Pool " + m.Pool.GetMetadata().GetName()
 	var faulty []string

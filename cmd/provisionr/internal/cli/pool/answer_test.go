@@ -10,7 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func TestPoolAnswerFollowsTheConditions(t *testing.T) {
+func TestPoolHeadlineFollowsTheConditions(t *testing.T) {
 	const (
 		usable   = `conditions {type: CONDITION_TYPE_AVAILABLE status: true}`
 		tooFew   = `conditions {type: CONDITION_TYPE_AVAILABLE message: "too few"}`
@@ -31,22 +31,22 @@ func TestPoolAnswerFollowsTheConditions(t *testing.T) {
 		if err := prototext.Unmarshal([]byte(`metadata {name: "web"} spec {size: 3} status {available: 2 `+conditions+`}`), &p); err != nil {
 			t.Fatal(err)
 		}
-		if got := poolAnswer(&p); got != want {
+		if got := poolHeadline(&p); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
 
-func TestVerifyAnswersFirst(t *testing.T) {
+func TestVerifyBeginsWithAHeadline(t *testing.T) {
 	os := []string{"os"}
-	short, changing := proven(2, os), proven(2, os)
-	short.Pool.Spec = &provisionrv1.PoolSpec{Size: 3}
+	lacksAMachine, changing := newMatrix(2, os), newMatrix(2, os)
+	lacksAMachine.Pool.Spec = &provisionrv1.PoolSpec{Size: 3}
 	changing.Pool.Status = &provisionrv1.PoolStatus{Behind: 1}
 	for want, m := range map[string]matrix{
-		"Pool web passes on 2 machines.\n":                                  proven(2, os),
+		"Pool web passes on 2 machines.\n":                                  newMatrix(2, os),
 		"Pool web passes on 2 machines. Its latest change has not finished": changing,
-		"Pool web does not pass, because of web-2.":                         proven(2, os, "os"),
-		"Pool web does not pass.":                                           short,
+		"Pool web does not pass, because of web-2.":                         newMatrix(2, os, "os"),
+		"Pool web does not pass.":                                           lacksAMachine,
 	} {
 		var out strings.Builder
 		if err := m.write(&out); err != nil || !strings.HasPrefix(out.String(), want) {
@@ -55,8 +55,9 @@ func TestVerifyAnswersFirst(t *testing.T) {
 	}
 }
 
+// `describe machine` prints the totals of that machine only, and does not complain that the pool's other machines are missing.
 func TestTheProofsOfOneMachineDoNotJudgeItsPool(t *testing.T) {
-	m := proven(3, []string{"os"})
+	m := newMatrix(3, []string{"os"})
 	m.Pool.Spec = &provisionrv1.PoolSpec{Size: 3}
 	var out strings.Builder
 	writeMachineProofs(render.Details{Out: &out}, m.Sheet, m.Machines[0])

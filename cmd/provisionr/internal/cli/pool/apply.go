@@ -20,13 +20,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// waitFlags bound the wait for pools.
+// waitFlags are the flags of commands that wait for pools.
 type waitFlags struct {
 	timeout time.Duration
 	cmd     *cobra.Command
 }
 
-// full reads the command's --full, which the wait shares with the plan.
+// full returns the value of the command's --full flag, which applies to both the plan and the progress display.
 func (f *waitFlags) full() bool {
 	full, _ := f.cmd.Flags().GetBool("full")
 	return full
@@ -37,8 +37,8 @@ func (f *waitFlags) register(cmd *cobra.Command) {
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Minute, "stop waiting after this time; 0 means no limit")
 }
 
-// bound returns ctx with the timeout.
-func (f *waitFlags) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeout returns a context that ends after --timeout, unless that is 0.
+func (f *waitFlags) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if f.timeout <= 0 {
 		return context.WithCancel(ctx)
 	}
@@ -51,7 +51,7 @@ type applyFlags struct {
 	text        preview.Text
 	yes, noWait bool
 	atOnce      bool
-	// saved is the request of a saved plan, or nil.
+	// saved is the request read from a file of `plan --out`, or nil when a manifest is applied.
 	saved *provisionrv1.ApplyRequest
 }
 
@@ -103,19 +103,21 @@ Replacements still take turns. It ends the pool's own pause, and is refused whil
 	return cmd
 }
 
+// runApply shows the plan for the objects, asks for confirmation, applies them and waits for their pools. A confirmed or saved plan is
+// sent with a fingerprint of its effects, so that the servers reject it if the effects have changed since.
 func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyFlags, objects []*provisionrv1.Object) error {
 	plan, err := preview.Request(ctx, c, objects)
 	if err != nil {
 		return err
 	}
 	if f.saved != nil && !plan.Binding {
-		return notBinding()
+		return savedPlansUnsupportedError()
 	}
 	f.text.Changes(s.Out, plan.Changes)
 	if n := plantext.CountRefused(plan.Changes); n > 0 {
 		return preview.Refusal(n)
 	}
-	// A plan without changes is never sent, so the servers would not notice.
+	// Check here whether a saved plan is stale, because a request without changes is not sent and the servers cannot reject it.
 	if f.saved != nil && plantext.CountChanging(plan.Changes) == 0 && f.saved.Fingerprint != plan.Fingerprint {
 		return errs.New(errs.Stale, "it would change nothing now, so it may have been applied already")
 	}
@@ -125,8 +127,10 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 			pools = append(pools, p.GetMetadata().GetName())
 		}
 	}
-	n, together := plantext.CountChanging(plan.Changes), f.atOnce && len(pools) > 0
-	if n > 0 && f.saved == nil || together {
+	n := plantext.CountChanging(plan.Changes)
+	together := f.atOnce && len(pools) > 0
+	hasUnapprovedChanges := n > 0 && f.saved == nil
+	if hasUnapprovedChanges || together {
 		var question strings.Builder
 		question.WriteString(f.text.Reminder(s, plan.Changes))
 		if together {
@@ -138,7 +142,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		}
 	}
 	req := cmp.Or(f.saved, &provisionrv1.ApplyRequest{Objects: objects, Origins: f.manifest.origins(objects)})
-	if n > 0 && !f.yes && f.saved == nil {
+	if hasUnapprovedChanges && !f.yes {
 		if req.Fingerprint, err = preview.Approved(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
 			return err
 		}
@@ -148,7 +152,8 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
 		req.RequestId = session.RequestID()
-		applied, err := c.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req) // Parsing has told omitted from empty.
+		// The client's guards against accidentally empty fields are off, because parsing already distinguished omitted from empty.
+		applied, err := c.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req)
 		if err != nil {
 			return err
 		}

@@ -17,14 +17,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// goal is a generation of a pool that a command waits for.
+// A goal is a generation (a version of a pool's spec) whose rollout a command waits for.
 type goal struct {
 	pool string
-	// generation is 0 for the one that the pool has when the wait begins.
+	// generation is the awaited generation. 0 means the pool's current generation when the wait begins.
 	generation uint64
-	// verdict is the latest answer of the servers, or nil.
-	verdict *provisionrv1.WaitResponse
-	// rolledBack is the result of the wait if the first generation was rolled back. The wait then follows the rollback.
+	// lastResponse is the latest response to Wait, or nil.
+	lastResponse *provisionrv1.WaitResponse
+	// rolledBack is set if the original generation was rolled back. The command then waits for the rollback, and returns this error.
 	rolledBack error
 }
 
@@ -36,8 +36,8 @@ func goalsOf(pools []string) []*goal {
 	return goals
 }
 
-// untilReady waits until every goal is reached. It fails as soon as one is halted or superseded. If one is rolled back, it says so
-// at once, and fails when the rollback has ended.
+// untilReady waits until every goal is reached. It fails as soon as a rollout is halted or superseded. It reports a rollback
+// immediately, but waits for the rollback to finish before it fails.
 func untilReady(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, goals ...*goal) error {
 	if len(goals) == 0 {
 		return nil
@@ -46,7 +46,7 @@ func untilReady(ctx context.Context, c *session.Client, s render.Streams, f wait
 	for _, g := range goals {
 		w.pools = append(w.pools, g.pool)
 	}
-	err := w.until(ctx, f, func(ctx context.Context, _ scene) (bool, error) {
+	err := w.until(ctx, f, func(ctx context.Context, _ poolSnapshot) (bool, error) {
 		all := true
 		for _, g := range goals {
 			reached, err := w.reached(ctx, g)
@@ -65,23 +65,23 @@ func untilReady(ctx context.Context, c *session.Client, s render.Streams, f wait
 
 // reached asks the servers whether a goal is reached, and fails if it cannot be.
 func (w *poolWaiter) reached(ctx context.Context, g *goal) (bool, error) {
-	verdict, err := w.client.Wait(ctx, &provisionrv1.WaitRequest{
-		Pool: g.pool, Uid: g.verdict.GetUid(), Generation: g.generation, Started: g.verdict.GetStarted(),
-		Timeout: durationpb.New(0), // The display sets the pace.
+	response, err := w.client.Wait(ctx, &provisionrv1.WaitRequest{
+		Pool: g.pool, Uid: g.lastResponse.GetUid(), Generation: g.generation, Started: g.lastResponse.GetStarted(),
+		Timeout: durationpb.New(0), // Do not block: the display's loop does the polling.
 	})
-	if errs.Is(err, errs.NotFound) || verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_DELETED {
-		g.verdict = nil
+	if errs.Is(err, errs.NotFound) || response.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_DELETED {
+		g.lastResponse = nil
 		return false, errs.New(errs.NotFound, "cannot wait for pool %s: it has been deleted", g.pool)
 	} else if err != nil {
 		return false, err
 	}
-	g.verdict, g.generation = verdict, verdict.GetGeneration()
-	switch verdict.GetResult() {
+	g.lastResponse, g.generation = response, response.GetGeneration()
+	switch response.GetResult() {
 	case provisionrv1.WaitResult_WAIT_RESULT_REACHED:
 		return true, nil
 	case provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT:
-		if slices.ContainsFunc(verdict.GetConditions(), awaitsAgent) {
-			w.display.note(verdict.GetMessage()) // The table still shows that machine as ready.
+		if slices.ContainsFunc(response.GetConditions(), awaitsAgent) {
+			w.display.note(response.GetMessage()) // The table still shows that machine as ready.
 		}
 		return false, nil
 	case provisionrv1.WaitResult_WAIT_RESULT_ROLLED_BACK:
@@ -98,13 +98,13 @@ func awaitsAgent(c *provisionrv1.Condition) bool {
 	return c.GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_AGENT_SILENT
 }
 
-// haltError explains why a goal needs somebody to act, with the failures of its machines.
+// haltError returns the error for a rollout that cannot continue without an operator, including the failures of its machines.
 func (w *poolWaiter) haltError(ctx context.Context, g *goal) error {
 	r, err := w.client.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: g.pool})
 	if err != nil {
 		return err
 	}
-	why := g.verdict.GetMessage()
+	why := g.lastResponse.GetMessage()
 	if r.GetState() == "halted" {
 		why = fmt.Sprintf("the change to pool %s is halted", g.pool)
 		if r.GetFailure() == nil {
@@ -114,26 +114,28 @@ func (w *poolWaiter) haltError(ctx context.Context, g *goal) error {
 	return rolloutError(r, why)
 }
 
-// followRollback reports that a goal was rolled back, and turns it to the generation that does so.
+// followRollback prints that g's generation was rolled back, and points g at the generation that performs the rollback.
 func (w *poolWaiter) followRollback(g *goal) {
-	ending, f := fmt.Sprintf("the change to pool %s was rolled back", g.pool), g.verdict.GetFailure()
+	ending := fmt.Sprintf("the change to pool %s was rolled back", g.pool)
+	f := g.lastResponse.GetFailure()
 	w.display.meter.Aside(func() {
 		render.WriteFailures(w.streams.Err, findings.Past(f.GetSlot(), f.GetFailure()))
 		fmt.Fprintf(w.streams.Err, "%s; waiting for the rollback\n", ending)
 	})
 	if f != nil {
-		// The rollback's progress scrolls the failure away.
+		// Repeat the failure in the final error, because the rollback's progress scrolls it off the screen.
 		ending += ": " + render.Clean(findings.Headline(f.GetSlot(), f.GetFailure()))
 	}
-	g.generation = g.verdict.GetEndedBy()
+	g.generation = g.lastResponse.GetEndedBy()
 	g.rolledBack = errs.New(errs.Conflict, "%s", ending).
-		WithHint("`provisionr diff %s %d %d` shows what was taken back", g.pool, g.verdict.GetEndedBy(), g.verdict.GetGeneration())
+		WithHint("`provisionr diff %s %d %d` shows what was taken back", g.pool, g.lastResponse.GetEndedBy(), g.lastResponse.GetGeneration())
 }
 
-// maxFailures bounds the failures that are printed for the rollout of a few machines. They mostly have one cause.
+// maxFailures is how many failures are printed for a small pool. More would add little, because they usually share a cause.
 const maxFailures = 3
 
-// failuresIn returns the failure that holds a rollout, then those of other machines. Those of a large pool are folded.
+// failuresIn returns the failure that blocks a rollout, followed by the failures of other machines. In a large pool, similar failures
+// are merged.
 func failuresIn(r *provisionrv1.RolloutStatus) []*provisionrv1.SlotFailure {
 	var failures []*provisionrv1.SlotFailure
 	if r.GetFailure() != nil {
@@ -142,7 +144,7 @@ func failuresIn(r *provisionrv1.RolloutStatus) []*provisionrv1.SlotFailure {
 	for _, m := range r.GetMachines() {
 		f := m.GetFailure()
 		if f == nil && m.GetState() == "failing" {
-			f = &provisionrv1.Failure{Cause: m.GetReason(), Since: m.GetSince()} // Older servers have only words.
+			f = &provisionrv1.Failure{Cause: m.GetReason(), Since: m.GetSince()} // Older servers send only text.
 		}
 		if f != nil && m.GetMachine() != r.GetFailure().GetSlot() {
 			failures = append(failures, &provisionrv1.SlotFailure{Slot: m.GetMachine(), Failure: f})

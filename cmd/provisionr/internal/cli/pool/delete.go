@@ -22,7 +22,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// deleter is one run of `delete`.
+// deleter contains the flags and streams of one `delete` command.
 type deleter struct {
 	streams            render.Streams
 	yes, wait, abandon bool
@@ -30,7 +30,7 @@ type deleter struct {
 	text               preview.Text
 }
 
-// register adds the flags for a kind, or for all kinds.
+// register adds the flags that apply to a kind. kind is "" for the top-level command, which accepts all kinds.
 func (d *deleter) register(cmd *cobra.Command, kind string) {
 	session.RegisterYes(cmd, &d.yes)
 	if kind == "" || plannedKind(kind) != "" {
@@ -67,13 +67,15 @@ the pool's network. With -f, objects that do not exist are skipped: repeat the c
 			if len(args) > 0 && len(manifest.files) > 0 {
 				return errs.New(errs.Invalid, "cannot combine -f with the name %q", args[0]).WithHint("use one or the other")
 			}
-			_, err := byKind(cmd, args)
+			_, err := groupByKind(cmd, args)
 			return err
 		},
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return o.Run(func(ctx context.Context, c *session.Client, args []string) error { return d.named(ctx, c, cmd, args) })(cmd, args)
+			return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
+				return d.deleteNamed(ctx, c, cmd, args)
+			})(cmd, args)
 		}
 		if len(manifest.files) == 0 {
 			return cmd.Help()
@@ -82,7 +84,9 @@ the pool's network. With -f, objects that do not exist are skipped: repeat the c
 		if err != nil {
 			return err
 		}
-		return o.Run(func(ctx context.Context, c *session.Client, _ []string) error { return d.declared(ctx, c, objects) })(cmd, args)
+		return o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+			return d.deleteDeclared(ctx, c, objects)
+		})(cmd, args)
 	}
 	manifest.register(cmd)
 	d.register(cmd, "")
@@ -113,10 +117,13 @@ func newDeleteKind(o *session.Options, k deletable) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if len(all) > 1 || target.Selects(cmd) || all[0].name != args[0] && k.kind == "machine" {
-			return d.several(ctx, c, all)
+		// An argument such as pool/web can resolve to a single machine without naming it.
+		indirectMachine := func() bool { return k.kind == "machine" && all[0].name != args[0] }
+		if len(all) > 1 || target.Selects(cmd) || indirectMachine() {
+			return d.deleteSeveral(ctx, c, all)
 		}
-		if err = d.one(ctx, c, all[0]); k.kind == "pool" || k.kind == "machine" {
+		err = d.deleteOne(ctx, c, all[0])
+		if k.kind == "pool" || k.kind == "machine" {
 			return lookup.Hint(ctx, target.Kind(k.kind), []string{all[0].name}, err)
 		}
 		return err
@@ -131,32 +138,32 @@ func newDeleteKind(o *session.Options, k deletable) *cobra.Command {
 	return cmd
 }
 
-// byKind sorts the arguments "KIND/NAME..." or "KIND NAME..." by the rank of their kinds.
-func byKind(cmd *cobra.Command, args []string) (map[int][]string, error) {
+// groupByKind groups the arguments "KIND/NAME..." or "KIND NAME..." by kind. The map's keys are indexes into deletables.
+func groupByKind(cmd *cobra.Command, args []string) (map[int][]string, error) {
 	words, err := target.Unfold(args)
-	if err == nil && len(words) > 0 && rank(words[0]) >= 0 {
+	if err == nil && len(words) > 0 && deletionOrder(words[0]) >= 0 {
 		if len(words) == 1 {
 			return nil, usage.Missing(cmd, "NAME")
 		}
-		return map[int][]string{rank(words[0]): words[1:]}, nil
+		return map[int][]string{deletionOrder(words[0]): words[1:]}, nil
 	}
 	names := map[int][]string{}
 	for _, word := range words {
 		kind, _, slash := strings.Cut(word, "/")
-		if !slash || rank(kind) < 0 {
+		if !slash || deletionOrder(kind) < 0 {
 			return nil, usage.Unknown(cmd, kind)
 		}
-		names[rank(kind)] = append(names[rank(kind)], word)
+		names[deletionOrder(kind)] = append(names[deletionOrder(kind)], word)
 	}
 	return names, err
 }
 
-func (d *deleter) named(ctx context.Context, c *session.Client, cmd *cobra.Command, args []string) error {
-	names, err := byKind(cmd, args)
+func (d *deleter) deleteNamed(ctx context.Context, c *session.Client, cmd *cobra.Command, args []string) error {
+	names, err := groupByKind(cmd, args)
 	if err != nil {
 		return err
 	}
-	var all []doomed
+	var all []objectRef
 	for i, k := range deletables {
 		if names[i] != nil {
 			more, err := find(ctx, c, target.NewResolver(c, cmd), cmd, k.kind, names[i], true)
@@ -166,11 +173,13 @@ func (d *deleter) named(ctx context.Context, c *session.Client, cmd *cobra.Comma
 			all = append(all, more...)
 		}
 	}
-	return d.several(ctx, c, all)
+	return d.deleteSeveral(ctx, c, all)
 }
 
-// find returns the objects that words and --selector stand for: at least one. They exist, unless it is a single name and check is false.
-func find(ctx context.Context, c *session.Client, lookup *target.Resolver, cmd *cobra.Command, kind string, words []string, check bool) ([]doomed, error) {
+// find resolves words and --selector to at least one object of a kind. It verifies that the objects exist, except that it accepts a
+// single name unchecked if check is false.
+func find(ctx context.Context, c *session.Client, lookup *target.Resolver, cmd *cobra.Command,
+	kind string, words []string, check bool) ([]objectRef, error) {
 	r := object.Kind(kind)
 	resolve, isTarget := r.Names, kind == "pool" || kind == "machine"
 	if isTarget {
@@ -186,21 +195,21 @@ func find(ctx context.Context, c *session.Client, lookup *target.Resolver, cmd *
 	case check || len(names) != 1 || target.Selects(cmd):
 		names, err = r.Select(ctx, c, cmd, names)
 	}
-	var all []doomed
+	var all []objectRef
 	for _, name := range names {
-		if d := (doomed{kind, name}); !slices.Contains(all, d) {
+		if d := (objectRef{kind, name}); !slices.Contains(all, d) {
 			all = append(all, d)
 		}
 	}
 	return all, err
 }
 
-// declared deletes those of a manifest's objects that exist.
-func (d *deleter) declared(ctx context.Context, c *session.Client, objects []*provisionrv1.Object) error {
-	var all []doomed
+// deleteDeclared deletes the objects of a manifest, skipping any that do not exist.
+func (d *deleter) deleteDeclared(ctx context.Context, c *session.Client, objects []*provisionrv1.Object) error {
+	var all []objectRef
 	present := map[string][]proto.Message{}
 	for _, o := range objects {
-		item := doomed{deletables[rank(spec.KindOf(o))].kind, spec.Name(o)}
+		item := objectRef{deletables[deletionOrder(spec.KindOf(o))].kind, spec.Name(o)}
 		r := object.Kind(item.kind)
 		if _, listed := present[item.kind]; !listed {
 			items, err := r.Fetch(ctx, c, "", false)
@@ -219,41 +228,43 @@ func (d *deleter) declared(ctx context.Context, c *session.Client, objects []*pr
 		fmt.Fprintln(d.streams.Out, "nothing to delete")
 		return nil
 	}
-	slices.SortStableFunc(all, func(a, b doomed) int { return rank(a.kind) - rank(b.kind) })
-	return d.several(ctx, c, all)
+	slices.SortStableFunc(all, func(a, b objectRef) int { return deletionOrder(a.kind) - deletionOrder(b.kind) })
+	return d.deleteSeveral(ctx, c, all)
 }
 
-// one deletes an object that was named exactly. With --yes it needs no plan, and so no provider that answers.
-func (d *deleter) one(ctx context.Context, c *session.Client, item doomed) error {
+// deleteOne deletes a single object that was named exactly. With --yes it does not depend on a plan, so it works even if the provider
+// is unreachable.
+func (d *deleter) deleteOne(ctx context.Context, c *session.Client, item objectRef) error {
 	var approved []string
 	if !d.yes {
 		var err error
-		preview.Backups(ctx, c, d.streams.Err, namesOf([]doomed{item}, "machine"))
-		question := fmt.Sprintf(deletables[rank(item.kind)].question, item.name)
+		preview.Backups(ctx, c, d.streams.Err, namesOf([]objectRef{item}, "machine"))
+		question := fmt.Sprintf(deletables[deletionOrder(item.kind)].question, item.name)
 		if item.kind == "machine" && preview.Adopted(ctx, c, d.streams.Err, []string{item.name}) {
 			question = "delete machine " + item.name + " from the cluster at once?"
 		}
-		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]doomed{item}), nil, false, question); err != nil {
+		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]objectRef{item}), nil, false, question); err != nil {
 			return err
 		}
 	} else if item.kind == "disk" {
-		// If the plan is refused, the deletion itself says why.
-		_, _ = preview.ShowLosses(ctx, c, d.streams, d.text, &provisionrv1.PlanRequest{Deletions: planOf([]doomed{item})})
+		// An error is ignored, because the deletion itself will report it.
+		_, _ = preview.ShowLosses(ctx, c, d.streams, d.text, &provisionrv1.PlanRequest{Deletions: planOf([]objectRef{item})})
 	}
-	return d.run(ctx, c, []doomed{item}, nil, approved)
+	return d.run(ctx, c, []objectRef{item}, nil, approved)
 }
 
-// abandonDisks gives up the data of slots, which are named PROVIDER/SLOT.
+// abandonDisks lets slots, named PROVIDER/SLOT, start their next machine without the data on their kept disks. It deletes no disk.
 func (d *deleter) abandonDisks(ctx context.Context, c *session.Client, slots []string) error {
-	var all []doomed
-	// Older servers ignore the flag, and would delete a disk that is named by its ID. They cannot plan that deletion either.
+	var all []objectRef
+	// Older servers ignore --abandon, and would delete a disk that is named by its ID. Detect them by requesting a plan for the
+	// deletion of a disk, which they reject as invalid.
 	for _, slot := range slots {
-		_, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Deletions: planOf([]doomed{{"disk", slot}})})
+		_, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Deletions: planOf([]objectRef{{"disk", slot}})})
 		if errs.Is(err, errs.Invalid) {
 			return errs.New(errs.Unsupported, "cannot use --abandon: the servers are older than this program").
 				WithHint("with these servers, `provisionr delete disk PROVIDER/SLOT` does the same")
 		}
-		all = append(all, doomed{"disk", slot})
+		all = append(all, objectRef{"disk", slot})
 	}
 	question := "give up the data of " + strings.Join(slots, ", ") + "? The disks stay, but the next machine may start without them."
 	if err := session.Confirm(ctx, d.streams, d.yes, question); err != nil {
@@ -262,14 +273,15 @@ func (d *deleter) abandonDisks(ctx context.Context, c *session.Client, slots []s
 	return d.run(ctx, c, all, nil, nil)
 }
 
-// several shows what has matched and what would be lost, also with --yes, and deletes nothing unless all can go.
-func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) error {
-	users, err := usersOf(ctx, c, all)
+// deleteSeveral prints the matched objects and the data that would be lost, even with --yes, and deletes the objects after
+// confirmation. It deletes nothing if any of them is used by an object that would remain.
+func (d *deleter) deleteSeveral(ctx context.Context, c *session.Client, all []objectRef) error {
+	dependents, err := dependentsOf(ctx, c, all)
 	if err != nil {
 		return err
 	}
 	for _, item := range all {
-		for _, user := range users[item] {
+		for _, user := range dependents[item] {
 			if !slices.Contains(all, user) {
 				return errs.New(errs.Conflict, "cannot delete %s: %s uses it, and would stay; nothing was deleted", item, user).
 					WithHint("leave %s out, or end that use first; if %s is already being deleted, repeat this once it is gone", item, user)
@@ -285,18 +297,20 @@ func (d *deleter) several(ctx context.Context, c *session.Client, all []doomed) 
 		}
 	}
 	preview.Backups(ctx, c, d.streams.Err, namesOf(all, "machine"))
+	// freed reports whether this command first deletes whatever uses the object, so that the plan's refusal to delete it can be
+	// ignored.
 	freed := func(kind, name string) bool {
-		return len(users[doomed{deletables[rank(kind)].kind, name}]) > 0 || kind == "Disk" && namesOf(all, "pool") != nil
+		return len(dependents[objectRef{deletables[deletionOrder(kind)].kind, name}]) > 0 || (kind == "Disk" && namesOf(all, "pool") != nil)
 	}
 	question := "delete " + text.Count(len(all), "object") + "?"
 	approved, err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question)
 	if err != nil {
 		return err
 	}
-	return d.run(ctx, c, all, users, approved)
+	return d.run(ctx, c, all, dependents, approved)
 }
 
-func namesOf(all []doomed, kind string) (names []string) {
+func namesOf(all []objectRef, kind string) (names []string) {
 	for _, item := range all {
 		if item.kind == kind {
 			names = append(names, item.name)
@@ -305,7 +319,7 @@ func namesOf(all []doomed, kind string) (names []string) {
 	return names
 }
 
-func planOf(all []doomed) (deletions []*provisionrv1.Deletion) {
+func planOf(all []objectRef) (deletions []*provisionrv1.Deletion) {
 	for _, item := range all {
 		if kind := plannedKind(item.kind); kind != "" {
 			deletions = append(deletions, &provisionrv1.Deletion{Kind: kind, Name: item.name})
@@ -314,23 +328,26 @@ func planOf(all []doomed) (deletions []*provisionrv1.Deletion) {
 	return deletions
 }
 
-// partsOf names, by kind, what the plan of a deletion includes and can also be deleted on its own.
-var partsOf = map[string]string{"zone": "record", "user": "token", "provider": "disk"}
+// childKinds maps a kind to the kind of object that is included in the plan of its deletion, but can also be deleted separately.
+var childKinds = map[string]string{"zone": "record", "user": "token", "provider": "disk"}
 
-// run deletes in order. A pool uses things until its last machine is gone. approved is nil, or has a fingerprint for each of planOf(all).
-func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, users map[doomed][]doomed, approved []string) error {
-	leaving := namesOf(all, "pool")
+// run deletes the objects in order. Before it deletes a disk or an object that a pool uses, it waits until the deleted pools are gone,
+// because a pool keeps using these until its last machine is deleted. approved is nil, or contains the fingerprint of the confirmed
+// plan for each entry of planOf(all).
+func (d *deleter) run(ctx context.Context, c *session.Client, all []objectRef, dependents map[objectRef][]objectRef, approved []string) error {
+	poolsToAwait := namesOf(all, "pool")
 	for i, item := range all {
 		var fingerprint string
 		if approved != nil && plannedKind(item.kind) != "" {
 			fingerprint, approved = approved[0], approved[1:]
 		}
-		if part := partsOf[item.kind]; len(namesOf(all[:i], part)) > 0 {
-			fingerprint = "" // This command itself has changed what goes with it.
+		if part := childKinds[item.kind]; len(namesOf(all[:i], part)) > 0 {
+			fingerprint = "" // This command has changed the plan by deleting child objects first.
 		}
 		var err error
-		if leaving != nil && (item.kind == "disk" || len(namesOf(users[item], "pool")) > 0) {
-			err, leaving = d.awaitPools(ctx, c, leaving), nil
+		if poolsToAwait != nil && (item.kind == "disk" || len(namesOf(dependents[item], "pool")) > 0) {
+			err = d.awaitPools(ctx, c, poolsToAwait)
+			poolsToAwait = nil
 		}
 		var report string
 		if err == nil {
@@ -338,7 +355,7 @@ func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, user
 		}
 		if err != nil {
 			if len(all) > 1 {
-				fmt.Fprintf(d.streams.Err, "not deleted: %s\n", foldDoomed(all[i:]))
+				fmt.Fprintf(d.streams.Err, "not deleted: %s\n", formatRefs(all[i:]))
 			}
 			return err
 		}
@@ -348,10 +365,10 @@ func (d *deleter) run(ctx context.Context, c *session.Client, all []doomed, user
 			fmt.Fprintln(d.streams.Err, render.Clean(strings.TrimSpace(line)))
 		}
 	}
-	if !d.wait || leaving == nil {
+	if !d.wait || poolsToAwait == nil {
 		return nil
 	}
-	return d.awaitPools(ctx, c, leaving)
+	return d.awaitPools(ctx, c, poolsToAwait)
 }
 
 func (d *deleter) awaitPools(ctx context.Context, c *session.Client, pools []string) error {
@@ -362,7 +379,7 @@ func (d *deleter) awaitPools(ctx context.Context, c *session.Client, pools []str
 	return nil
 }
 
-func foldDoomed(all []doomed) string {
+func formatRefs(all []objectRef) string {
 	var names []string
 	for _, item := range all {
 		names = append(names, item.String())

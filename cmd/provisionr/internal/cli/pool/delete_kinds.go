@@ -18,7 +18,7 @@ import (
 // deletable is a kind that can be deleted.
 type deletable struct {
 	kind, short string
-	// question is asked about one object. loss is said of several.
+	// question is the confirmation prompt for a single object. loss describes the consequences when several objects are listed.
 	question, loss string
 }
 
@@ -40,15 +40,15 @@ var deletables = []deletable{
 	{"user", "Delete users", "delete user %s?", ""},
 }
 
-// rank returns the place of a kind, in any spelling, among the deletables, or -1.
-func rank(kind string) int {
+// deletionOrder returns the index of a kind in deletables, or -1. It accepts any alias of the kind.
+func deletionOrder(kind string) int {
 	return slices.IndexFunc(deletables, func(d deletable) bool { return d.kind+"s" == object.Kind(kind).Name })
 }
 
-// doomed is an object to delete.
-type doomed struct{ kind, name string }
+// An objectRef identifies an object by kind and name.
+type objectRef struct{ kind, name string }
 
-func (d doomed) String() string { return d.kind + "/" + d.name }
+func (d objectRef) String() string { return d.kind + "/" + d.name }
 
 // plannedKind returns the kind as plans spell it, or "" if its deletion has no plan.
 func plannedKind(kind string) string {
@@ -61,7 +61,7 @@ func plannedKind(kind string) string {
 }
 
 // delete makes the request, and returns the line that reports its success. Any further lines are warnings.
-func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool, fingerprint string) (report string, err error) {
+func (d objectRef) delete(ctx context.Context, c *session.Client, abandon bool, fingerprint string) (report string, err error) {
 	var response *provisionrv1.WriteResponse
 	id := session.RequestID()
 	infra := &provisionrv1.DeleteInfraRequest{Kind: d.kind + "s", Name: d.name, RequestId: id, Abandon: abandon, Fingerprint: fingerprint}
@@ -92,7 +92,7 @@ func (d doomed) delete(ctx context.Context, c *session.Client, abandon bool, fin
 	return cmp.Or(response.GetNote(), d.String()+" is being deleted"), err
 }
 
-// staticRecord finds the zone that declares a name, which ends in a dot.
+// staticRecord finds the zone that declares a DNS name, and returns the request that deletes its records. name must end in a dot.
 func staticRecord(ctx context.Context, c *session.Client, name string) (*provisionrv1.DeleteRecordRequest, error) {
 	zones, err := c.Infra.ListZones(ctx, &provisionrv1.ListInfraRequest{})
 	if err != nil {
@@ -109,25 +109,26 @@ func staticRecord(ctx context.Context, c *session.Client, name string) (*provisi
 		WithHint("give the full name, as `provisionr get records` shows it; the records of machines and pools go with them")
 }
 
-// userKinds lists, for each kind that can be in use, the kinds whose objects tell of that.
-var userKinds = map[string][]string{
+// kindsToScan maps each kind that can be in use to the kinds that must be listed to find its dependents. A secret lists its own
+// dependents.
+var kindsToScan = map[string][]string{
 	"vpn": {"pool", "vpn-peer"}, "zone": {"pool"}, "network": {"pool"}, "provider": {"pool", "network"},
 	"secret": {"secret"},
 }
 
-// usersOf returns the objects that use each of the doomed. The servers have the last word, but name only the first user, and only in a
-// sentence.
-func usersOf(ctx context.Context, c *session.Client, all []doomed) (map[doomed][]doomed, error) {
-	users, listed := map[doomed][]doomed{}, map[string]bool{}
+// dependentsOf returns, for each object in all, the objects that use it. The servers make the authoritative check, but they report only
+// the first dependent, and only in the text of an error.
+func dependentsOf(ctx context.Context, c *session.Client, all []objectRef) (map[objectRef][]objectRef, error) {
+	dependents, listed := map[objectRef][]objectRef{}, map[string]bool{}
 	if namesOf(all, "zone") != nil {
 		info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 		if err != nil {
 			return nil, err
 		}
-		users[doomed{"zone", cmp.Or(info.GetCluster().GetDefaultZone(), "default")}] = []doomed{{"cluster", info.GetCluster().GetName()}}
+		dependents[objectRef{"zone", cmp.Or(info.GetCluster().GetDefaultZone(), "default")}] = []objectRef{{"cluster", info.GetCluster().GetName()}}
 	}
 	for _, d := range all {
-		for _, kind := range userKinds[d.kind] {
+		for _, kind := range kindsToScan[d.kind] {
 			if listed[kind] {
 				continue
 			}
@@ -137,15 +138,16 @@ func usersOf(ctx context.Context, c *session.Client, all []doomed) (map[doomed][
 				return nil, err
 			}
 			for _, m := range items {
-				addUses(users, doomed{kind, object.Kind(kind).View().Name(m)}, m)
+				addUses(dependents, objectRef{kind, object.Kind(kind).View().Name(m)}, m)
 			}
 		}
 	}
-	return users, nil
+	return dependents, nil
 }
 
-func addUses(users map[doomed][]doomed, self doomed, m proto.Message) {
-	uses := func(kind, name string) { users[doomed{kind, name}] = append(users[doomed{kind, name}], self) }
+// addUses records in users the dependencies that the object m declares. self identifies m.
+func addUses(users map[objectRef][]objectRef, self objectRef, m proto.Message) {
+	uses := func(kind, name string) { users[objectRef{kind, name}] = append(users[objectRef{kind, name}], self) }
 	switch m := m.(type) {
 	case *provisionrv1.Pool:
 		uses("zone", m.GetSpec().GetZone())
@@ -165,7 +167,7 @@ func addUses(users map[doomed][]doomed, self doomed, m proto.Message) {
 	case *provisionrv1.SecretInfo:
 		for kind, names := range map[string][]string{"pool": m.GetPools(), "workflow": m.GetWorkflows(), "zone": m.GetZones()} {
 			for _, name := range names {
-				users[self] = append(users[self], doomed{kind, name})
+				users[self] = append(users[self], objectRef{kind, name})
 			}
 		}
 	}

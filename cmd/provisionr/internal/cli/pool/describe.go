@@ -28,7 +28,7 @@ import (
 
 // NewDescribe returns the command `describe`.
 func NewDescribe(o *session.Options) *cobra.Command {
-	one := func(kind target.Kind, describe func(context.Context, *session.Client, io.Writer, string) error) *cobra.Command {
+	newSubcommand := func(kind target.Kind, describe func(context.Context, *session.Client, io.Writer, string) error) *cobra.Command {
 		return target.Verb{Kind: kind, Takes: target.Each}.Bind(o, &cobra.Command{
 			Use:               string(kind) + " " + strings.ToUpper(string(kind)) + "...",
 			Aliases:           []string{string(kind) + "s"},
@@ -40,20 +40,20 @@ func NewDescribe(o *session.Options) *cobra.Command {
 		})
 	}
 	var full bool
-	pool := one(target.Pool, func(ctx context.Context, c *session.Client, w io.Writer, name string) error {
+	pool := newSubcommand(target.Pool, func(ctx context.Context, c *session.Client, w io.Writer, name string) error {
 		return describePool(ctx, c, w, name, full)
 	})
 	render.RegisterFull(pool, &full)
-	return describeAny(o, pool, one(target.Machine, describeMachine))
+	return describeAny(o, pool, newSubcommand(target.Machine, describeMachine))
 }
 
-// describedEvents is how many events a description shows, and foldedEvents how many it reads to fold them.
+// describedEvents is how many events `describe` shows. foldedEvents is how many it fetches when it merges similar events.
 const (
 	describedEvents = 12
 	foldedEvents    = 1000
 )
 
-// recentEvents returns a pool's last events. Folded, the last of those that are alike stands for them all.
+// recentEvents returns a pool's latest events. If folded is true, it merges similar events with foldEvents.
 func recentEvents(ctx context.Context, c *session.Client, pool string, folded bool) ([]*provisionrv1.Event, error) {
 	request := &provisionrv1.ListEventsRequest{Pool: pool, Limit: describedEvents}
 	if folded {
@@ -66,15 +66,17 @@ func recentEvents(ctx context.Context, c *session.Client, pool string, folded bo
 	return foldEvents(list.GetEvents()), err
 }
 
-func foldEvents(events []*provisionrv1.Event) (lasts []*provisionrv1.Event) {
+// foldEvents replaces each group of similar events with its latest event, labelled with the names of all the group's machines. It
+// returns at most describedEvents, oldest first.
+func foldEvents(events []*provisionrv1.Event) (latest []*provisionrv1.Event) {
 	byTime := func(a, b *provisionrv1.Event) int { return a.GetTime().AsTime().Compare(b.GetTime().AsTime()) }
 	for _, g := range fold.Alike(events, render.EventSubject, func(e *provisionrv1.Event) string { return e.GetReason() + " " + e.GetMessage() }, true) {
 		last := proto.CloneOf(slices.MaxFunc(g.Items, byTime))
 		last.Slot = g.Cell()
-		lasts = append(lasts, last)
+		latest = append(latest, last)
 	}
-	slices.SortStableFunc(lasts, byTime)
-	return lasts[max(0, len(lasts)-describedEvents):]
+	slices.SortStableFunc(latest, byTime)
+	return latest[max(0, len(latest)-describedEvents):]
 }
 
 func writeRecent(d render.Details, list []*provisionrv1.Event) error {
@@ -90,6 +92,8 @@ func writeRecent(d render.Details, list []*provisionrv1.Event) error {
 	return nil
 }
 
+// describePool prints a pool's status, machines, proofs and events. Unless full is true, the output for a large pool is folded: similar
+// machines, failures and events share a line.
 func describePool(ctx context.Context, c *session.Client, w io.Writer, name string, full bool) error {
 	p, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name})
 	if err != nil {
@@ -103,7 +107,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	if err != nil {
 		return err
 	}
-	folded := render.Folds(scene{machines: machines.Machines}.slots(), full)
+	folded := render.Folds(poolSnapshot{machines: machines.Machines}.slots(), full)
 	events, err := recentEvents(ctx, c, name, folded)
 	if err != nil {
 		return err
@@ -114,10 +118,10 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	}
 	d, s := render.Details{Out: w}, p.GetSpec()
 	failures := p.GetStatus().GetFailures()
-	if folded { // The pool's status has only the first few.
+	if folded { // The pool's status lists only the first few failures.
 		failures = render.FoldFailures(slices.Concat(failures, failuresOf(machines.Machines)), true)
 	}
-	writeAnswer(w, poolAnswer(p))
+	writeHeadline(w, poolHeadline(p))
 	render.WriteFailures(w, failures...)
 	d.Field("pool", name)
 	d.Field("state", p.GetStatus().GetState())
@@ -233,7 +237,7 @@ func describeMachine(ctx context.Context, c *session.Client, w io.Writer, name s
 		return err
 	}
 	d := render.Details{Out: w}
-	writeAnswer(w, machineAnswer(m))
+	writeHeadline(w, machineHeadline(m))
 	writeMachine(d, m)
 	if !findings.Leaves(m) {
 		writeUsage(ctx, c, d, id)
@@ -293,8 +297,8 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	if t := s.GetTurn(); t != nil {
 		deadline := t.GetDeadline().AsTime().Local().Format(time.TimeOnly)
 		d.Field("interrupted", fmt.Sprintf("for %s, until %s at most: %s", render.Age(t.GetSince()), deadline, t.GetReason()))
-	} else if held := s.GetAgent().GetInterrupts(); len(held) > 0 {
-		d.Field("to be interrupted", strings.Join(held, ", "))
+	} else if pending := s.GetAgent().GetInterrupts(); len(pending) > 0 {
+		d.Field("to be interrupted", strings.Join(pending, ", "))
 	}
 	d.Field("to be replaced", s.GetReplace())
 	if f := s.GetFacts(); f != nil {
@@ -313,7 +317,8 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	}
 }
 
-// configurationText says how far an agent has come. The number lets a user look the configuration up with `diff` and `rollout history`.
+// configurationText describes how far the agent has applied the machine's configuration. It names the generation, so that the user can
+// look it up with `diff` and `rollout history`.
 func configurationText(s *provisionrv1.MachineStatus) string {
 	applied, proven := s.GetAgent().GetPoolGeneration(), s.GetProvenGeneration()
 	switch {
@@ -327,7 +332,8 @@ func configurationText(s *provisionrv1.MachineStatus) string {
 	return fmt.Sprintf("generation %d is applied", applied)
 }
 
-// describeAny returns `describe`, which hands targets without a leading kind to the subcommand for the kind of the first.
+// describeAny returns the top-level `describe` command. If the user omits the kind, it infers the kind from the first target, and runs
+// the subcommand pool or machine.
 func describeAny(o *session.Options, pool, machine *cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "describe KIND NAME... | describe TARGET...", Short: "Show the details of pools or machines", Args: cobra.ArbitraryArgs,
@@ -352,7 +358,10 @@ func describeAny(o *session.Options, pool, machine *cobra.Command) *cobra.Comman
 			}
 			first := names[0]
 			if first.Kind == "" {
-				if first.Kind = lookup.KindOf(ctx, first.Name); len(args) > 1 && !strings.Contains(args[0], "-") && lookup.Lacks(ctx, first.Name) {
+				first.Kind = lookup.KindOf(ctx, first.Name)
+				// In "describe pol web", the first word is probably a misspelt kind.
+				looksLikeKind := len(args) > 1 && !strings.Contains(args[0], "-")
+				if looksLikeKind && lookup.Lacks(ctx, first.Name) {
 					return usage.Unknown(cmd, first.Name)
 				}
 			}

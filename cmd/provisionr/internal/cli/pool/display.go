@@ -16,27 +16,30 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// display shows a scene as it changes. In a log, a few machines get a line for each of their steps, and many only the meter's summaries.
+// display shows the progress of the pools that a command waits for. On a terminal it redraws a table. In a log, it prints a line for
+// each step of each machine or, if there are many machines, only summaries, failures and the reasons for waiting.
 type display struct {
 	out   io.Writer
 	meter *progress.Meter
 	full  bool
-	// folded stays set when a pool shrinks, so that its last machines are not news.
+	// folded is true once there have been too many machines to show individually. It stays true when a pool shrinks, so that the
+	// remaining machines are not suddenly all printed.
 	folded bool
 
 	status  progress.Status
 	tracker tracker
-	steps   steps
-	// noted is the last note, and told has the shapes of the waits that a folded log has explained.
-	noted string
-	told  map[string]bool
+	steps   stepLog
+	// lastNote is the last message that note printed.
+	lastNote string
+	// printedWaits contains a key for each reason for waiting that newWaits has already returned.
+	printedWaits map[string]bool
 }
 
 func newDisplay(out io.Writer, full bool) *display {
-	return &display{out: out, meter: progress.Start(out), full: full, told: map[string]bool{}}
+	return &display{out: out, meter: progress.Start(out), full: full, printedWaits: map[string]bool{}}
 }
 
-func (d *display) update(now scene) {
+func (d *display) update(now poolSnapshot) {
 	d.folded = d.folded || render.Folds(now.slots(), d.full)
 	d.status = d.tracker.status(now)
 	switch {
@@ -48,14 +51,14 @@ func (d *display) update(now scene) {
 		d.meter.Print(d.newWaits(now)...)
 	default:
 		if lines := d.steps.newLines(now); len(lines) > 0 {
-			d.noted = ""
+			d.lastNote = ""
 			d.meter.Print(lines...)
 		}
 	}
 	d.meter.Show(d.status)
 }
 
-// note shows a message alongside the scene: on a terminal until the next update, and in a log once.
+// note shows a message alongside the progress: on a terminal until the next update, and in a log once.
 func (d *display) note(text string) {
 	text = render.Clean(text)
 	if d.meter.Redraws() {
@@ -65,14 +68,14 @@ func (d *display) note(text string) {
 			noted = progress.Status{Summary: text}
 		}
 		d.meter.Show(noted)
-	} else if text != d.noted {
-		d.noted = text
+	} else if text != d.lastNote {
+		d.lastNote = text
 		d.meter.Print(text)
 	}
 }
 
 // finish ends a wait with the table of machines and a line for each pool.
-func (d *display) finish(now scene, goals []*goal) {
+func (d *display) finish(now poolSnapshot, goals []*goal) {
 	d.meter.Close()
 	writeMachines(d.out, now.machines, render.Folds(now.slots(), d.full))
 	for _, p := range now.pools {
@@ -80,53 +83,57 @@ func (d *display) finish(now scene, goals []*goal) {
 	}
 }
 
-// newWaits explains each kind of wait once, however many waves and machines have it.
-func (d *display) newWaits(now scene) (lines []string) {
+// newWaits returns lines for the reasons for waiting that have not been printed yet. Reasons that differ only in numbers or machine
+// names are printed once.
+func (d *display) newWaits(now poolSnapshot) (lines []string) {
 	for _, r := range now.rollouts {
-		tell := func(line string, shape ...any) {
-			if key := fmt.Sprint(r.GetPool(), r.GetGeneration(), shape); line != "" && !d.told[key] {
-				d.told[key], lines = true, append(lines, render.Clean(line))
+		addOnce := func(line string, shape ...any) {
+			if key := fmt.Sprint(r.GetPool(), r.GetGeneration(), shape); line != "" && !d.printedWaits[key] {
+				d.printedWaits[key] = true
+				lines = append(lines, render.Clean(line))
 			}
 		}
 		waits := waitsFor(r)
-		tell(waits, strings.FieldsFunc(waits, unicode.IsDigit))
+		addOnce(waits, strings.FieldsFunc(waits, unicode.IsDigit))
 		for _, m := range r.GetMachines() {
-			if comesUp(m) && !predates(m.GetFailure(), r) {
-				tell(awaitedText(m), fold.Likeness(m.GetMachine(), findings.Line(m.GetFailure())))
+			if mayBeStarting(m) && !predates(m.GetFailure(), r) {
+				addOnce(awaitedText(m), fold.Likeness(m.GetMachine(), findings.Line(m.GetFailure())))
 			}
 		}
 	}
 	return lines
 }
 
-// liveWaits says for each rollout what it or one of its machines waits for.
-func liveWaits(now scene) (lines []string) {
+// liveWaits returns, for the terminal, a line for each rollout that says what the rollout or one of its machines is waiting for.
+func liveWaits(now poolSnapshot) (lines []string) {
 	for _, r := range now.rollouts {
 		if waits := waitsFor(r); waits != "" {
 			lines = append(lines, render.Clean(waits))
-		} else if i := slices.IndexFunc(r.GetMachines(), comesUp); i >= 0 && !predates(r.GetMachines()[i].GetFailure(), r) {
+		} else if i := slices.IndexFunc(r.GetMachines(), mayBeStarting); i >= 0 && !predates(r.GetMachines()[i].GetFailure(), r) {
 			lines = append(lines, render.Clean(awaitedText(r.GetMachines()[i])))
 		}
 	}
 	return lines
 }
 
-// comesUp reports whether a machine's failure may be part of a normal start. What a provider refuses is not.
-func comesUp(m *provisionrv1.RolloutMachine) bool { return isAwaited(m) && !blocked(m.GetFailure()) }
+// mayBeStarting reports whether a machine's failure may be part of a normal start. A refusal by the provider never is.
+func mayBeStarting(m *provisionrv1.RolloutMachine) bool {
+	return isAwaited(m) && !blocked(m.GetFailure())
+}
 
-// blocked reports whether a machine only waits for something outside it.
+// blocked reports whether a failure means that the machine is waiting for something external.
 func blocked(f *provisionrv1.Failure) bool {
 	return f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
 }
 
-// predates reports whether a failure is left from before a rollout that may correct it. Its cause would read as the rollout's result.
+// predates reports whether failure f began before rollout r, which may fix it. Showing it would wrongly suggest that r caused it.
 func predates(f *provisionrv1.Failure, r *provisionrv1.RolloutStatus) bool {
 	earlier := f.GetGeneration() != 0 && f.GetGeneration() < r.GetGeneration()
 	return earlier && f.GetSince().AsTime().Before(r.GetSince().AsTime())
 }
 
 // earlierFailure returns what to show instead of a machine's failure that [predates] its rollout, or "".
-func (s scene) earlierFailure(m *provisionrv1.Machine) string {
+func (s poolSnapshot) earlierFailure(m *provisionrv1.Machine) string {
 	f, r := m.GetStatus().GetFailure(), s.rollout(m.GetSpec().GetPool())
 	if !predates(f, r) {
 		return ""
@@ -134,24 +141,24 @@ func (s scene) earlierFailure(m *provisionrv1.Machine) string {
 	return fmt.Sprintf("last checked with generation %d; generation %d has no result yet", f.GetGeneration(), r.GetGeneration())
 }
 
-// failures returns what fails now. A machine that still has time to come up is waited for instead.
-func (s scene) failures() (all []progress.Failure) {
-	lines := s.rolloutLines()
+// failures returns the machines' current failures, except for machines that are still starting and failures that predate the rollout.
+func (s poolSnapshot) failures() (all []progress.Failure) {
+	lines := s.rolloutMachines()
 	for _, m := range s.machines {
 		id := m.GetMetadata().GetName()
 		text := findings.Line(findings.FailureOf(m))
 		if line := lines[id]; text == "" && line.GetState() == "failing" {
 			text = rolloutMessage(line)
 		}
-		if text != "" && !comesUp(lines[id]) && s.earlierFailure(m) == "" {
+		if text != "" && !mayBeStarting(lines[id]) && s.earlierFailure(m) == "" {
 			all = append(all, progress.Failure{ID: id, Machine: findings.Name(m), Text: text})
 		}
 	}
 	return all
 }
 
-// rolloutLines returns the machines' states in their rollouts, by ID.
-func (s scene) rolloutLines() map[string]*provisionrv1.RolloutMachine {
+// rolloutMachines returns the machines' states in their rollouts, by ID.
+func (s poolSnapshot) rolloutMachines() map[string]*provisionrv1.RolloutMachine {
 	lines := map[string]*provisionrv1.RolloutMachine{}
 	for _, r := range s.rollouts {
 		for _, m := range r.GetMachines() {
@@ -161,16 +168,17 @@ func (s scene) rolloutLines() map[string]*provisionrv1.RolloutMachine {
 	return lines
 }
 
-// liveStates words the states of ready machines in a rollout.
+// liveStates maps the rollout state of a ready machine to its table cell.
 var liveStates = map[string]render.Cell{
 	"proven": {Text: "up to date", Style: render.Green}, "changing": {Text: "changing", Style: render.Yellow},
 	"turn": {Text: "in turn", Style: render.Yellow}, "waiting": {Text: "awaits turn"}, "held": {Text: "unchanged"},
 	"failing": {Text: "failing", Style: render.Red},
 }
 
-// liveTable has a row for each machine or, if folded, for each state and failure, in an order that does not change with their sizes.
-func liveTable(now scene, folded bool) *render.Table {
-	lines := now.rolloutLines()
+// liveTable returns the table that is redrawn on a terminal. It has a row for each machine or, if folded, for each group of machines
+// with the same state and failure. The groups are not sorted by size, so that rows do not jump as machines move between them.
+func liveTable(now poolSnapshot, folded bool) *render.Table {
+	lines := now.rolloutMachines()
 	state := func(m *provisionrv1.Machine) render.Cell {
 		cell, ok := liveStates[lines[m.GetMetadata().GetName()].GetState()]
 		if phase := m.GetStatus().GetPhase(); !ok || phase != provisionrv1.Phase_PHASE_READY {
@@ -181,9 +189,11 @@ func liveTable(now scene, folded bool) *render.Table {
 	message := func(m *provisionrv1.Machine) string { return cmp.Or(now.earlierFailure(m), render.MachineMessage(m)) }
 	if !folded {
 		t := &render.Table{Header: []string{"MACHINE", "STATE", "FOR", "ADDRESS", "MESSAGE"}}
-		for _, g := range fold.Last(fold.Alike(now.machines, findings.Name, nil, false), func(m *provisionrv1.Machine) bool {
+		// In a long table, the machines that are changing or failing come last, where they stay on the screen.
+		goesLast := func(m *provisionrv1.Machine) bool {
 			return len(now.machines) > fold.Few && state(m).Style != render.Green && state(m).Style != render.Plain
-		}) {
+		}
+		for _, g := range fold.Last(fold.Alike(now.machines, findings.Name, nil, false), goesLast) {
 			m := g.Items[0]
 			t.Add(findings.Name(m), state(m), render.Age(m.GetStatus().GetSince()), render.OrDash(m.GetStatus().GetAddress()), message(m))
 		}
@@ -205,7 +215,8 @@ func liveTable(now scene, folded bool) *render.Table {
 
 func fails(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }
 
-// writeMachines prints a table of machines, if there are any. Folded, a machine that is like no other keeps its address.
+// writeMachines prints a table of machines, if there are any. If folded is true, similar machines share a row, and only rows with a
+// single machine show an address.
 func writeMachines(w io.Writer, machines []*provisionrv1.Machine, folded bool) error {
 	if len(machines) == 0 {
 		return nil

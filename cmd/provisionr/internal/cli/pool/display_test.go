@@ -28,38 +28,44 @@ func TestLinesOnlyWhenSomethingChanges(t *testing.T) {
 	var out bytes.Buffer
 	d := newDisplay(&out, false)
 	for range 3 {
-		d.update(scene{machines: machines(1, provisionrv1.Phase_PHASE_READY)})
+		d.update(poolSnapshot{machines: machines(1, provisionrv1.Phase_PHASE_READY)})
 	}
 	d.note("waiting")
 	d.note("waiting")
 	d.meter.Close()
 	if got := out.String(); got != "web-1 ready\nwaiting\n" {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want the phase and the note once each", got)
 	}
 }
 
+// Generation 3 starts to roll out at time 20, to fix a typo. The progress display must hide a failure that is left over from generation
+// 2, unless the failure began after time 20 or also occurs with generation 3.
 func TestCorrectionDoesNotShowThePreviousFailure(t *testing.T) {
 	for name, tt := range map[string]struct {
 		generation uint64
 		since      int64
 		shown      bool
-	}{"before the correction": {2, 10, false}, "with the correction too": {3, 10, true}, "while it waits for its wave": {2, 30, true}} {
+	}{
+		"before the correction":       {generation: 2, since: 10, shown: false},
+		"with the correction too":     {generation: 3, since: 10, shown: true},
+		"while it waits for its wave": {generation: 2, since: 30, shown: true},
+	} {
 		f := &provisionrv1.Failure{Cause: "a typo", Generation: tt.generation, Since: &timestamppb.Timestamp{Seconds: tt.since}}
-		now := scene{machines: machines(1, provisionrv1.Phase_PHASE_DEGRADED), rollouts: []*provisionrv1.RolloutStatus{{
+		now := poolSnapshot{machines: machines(1, provisionrv1.Phase_PHASE_DEGRADED), rollouts: []*provisionrv1.RolloutStatus{{
 			Pool: "web", Generation: 3, Since: &timestamppb.Timestamp{Seconds: 20}, State: "waiting", Reason: "web-1 fails: a typo",
 			Failure:  &provisionrv1.SlotFailure{Slot: "web-1", Failure: f},
 			Machines: []*provisionrv1.RolloutMachine{{Id: "m-0", Machine: "web-1", State: "failing", Failure: f}},
 		}}}
 		now.machines[0].Status.Failure = f
-		for _, part := range []any{new(steps).newLines(now), now.failures(), liveWaits(now), liveTable(now, false), liveTable(now, true)} {
+		for _, part := range []any{new(stepLog).newLines(now), now.failures(), liveWaits(now), liveTable(now, false), liveTable(now, true)} {
 			if got := fmt.Sprint(part); strings.Contains(got, "a typo") != tt.shown {
-				t.Errorf("a failure %s: got %s", name, got)
+				t.Errorf("a failure %s: got %s, want it shown: %v", name, got, tt.shown)
 			}
 		}
 	}
 }
 
-func TestSignsAndFields(t *testing.T) {
+func TestPlanShowsChangedFieldsAndOmitsUnchangedObjects(t *testing.T) {
 	var out bytes.Buffer
 	preview.Text{}.Changes(&out, []*provisionrv1.Change{
 		{Action: "update", Kind: "Pool", Name: "web", Warnings: []string{"machines are replaced"}, Machines: []string{"replace web-1"},
@@ -77,6 +83,6 @@ func TestSignsAndFields(t *testing.T) {
 Plan: 1 pool to change. 1 machine to replace.
 `
 	if out.String() != want {
-		t.Errorf("got\n%s", out.String())
+		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
 }

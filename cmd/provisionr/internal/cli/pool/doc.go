@@ -1,2 +1,2 @@
-// Package pool has the commands that change pools through manifests, steer and follow their rollouts, and show their proofs.
+// Package pool has the commands that change pools through manifests, control and follow their rollouts, and show their proofs.
 package pool

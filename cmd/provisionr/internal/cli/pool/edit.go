@@ -65,7 +65,7 @@ func runEdit(ctx context.Context, c *session.Client, s render.Streams, f applyFl
 	}
 	shown := original
 	if from := linediff.Visible(origin.Of(before.GetPool())); from != "" {
-		// The editor covers the terminal at once, so the text says it too.
+		// The editor immediately hides the terminal's output, so the warning also goes into the file.
 		fmt.Fprintf(s.Err, "warning: %s: %s\n", from, origin.Overwrites)
 		shown = fmt.Appendf(nil, "# Warning: %s:\n# %s.\n%s", from, origin.Overwrites, original)
 	}
@@ -92,7 +92,8 @@ func runEdit(ctx context.Context, c *session.Client, s render.Streams, f applyFl
 		fmt.Fprintln(s.Err, "nothing was changed")
 		return nil
 	}
-	// A rollout changes a pool's version too, so the manifests are compared. The new version covers the time until the commit.
+	// Detect concurrent edits by comparing manifests, not versions, because a rollout also changes a pool's version. The version that
+	// is read here then guards against changes until the edit is committed.
 	current, text, err := currentManifest(ctx, c, r, name)
 	switch {
 	case err != nil:

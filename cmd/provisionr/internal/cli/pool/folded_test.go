@@ -16,13 +16,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// mostLines is what a person reads at a glance.
-const mostLines = 30
+// maxLines is the most output that these tests accept for a pool of 200 machines. The output stays that short by folding: similar
+// machines share a line, with a range of names such as web-[1-200].
+const maxLines = 30
 
+// wantShort checks that out has at most maxLines lines and matches every pattern.
 func wantShort(t *testing.T, out string, patterns ...string) {
 	t.Helper()
-	if n := strings.Count(out, "\n"); n > mostLines {
-		t.Errorf("got %d lines, want at most %d:\n%s", n, mostLines, out)
+	if n := strings.Count(out, "\n"); n > maxLines {
+		t.Errorf("got %d lines, want at most %d:\n%s", n, maxLines, out)
 	}
 	for _, pattern := range patterns {
 		if !regexp.MustCompile("(?m)" + pattern).MatchString(out) {
@@ -31,14 +33,15 @@ func wantShort(t *testing.T, out string, patterns ...string) {
 	}
 }
 
-// rollingOut is a pool of 200 in waves of 50, of which the first have generation 2.
-func rollingOut(done int) scene {
+// rollingOut returns a pool of 200 machines that is rolling out generation 2 in waves of 50. The first done machines have finished.
+func rollingOut(done int) poolSnapshot {
 	r := &provisionrv1.RolloutStatus{Pool: "web", Generation: 2, Settled: 1, Proven: 1, Size: 200, Changes: []string{"files"}, State: "progressing"}
-	s := scene{machines: machines(200, provisionrv1.Phase_PHASE_READY), rollouts: []*provisionrv1.RolloutStatus{r}, pools: []*provisionrv1.Pool{{
-		Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2},
-		Spec:     &provisionrv1.PoolSpec{Size: 200, Rollout: &provisionrv1.RolloutPolicy{Waves: []string{"25%"}}},
-		Status:   &provisionrv1.PoolStatus{Machines: 200, Available: 200, UpToDate: uint32(done)},
-	}}}
+	s := poolSnapshot{machines: machines(200, provisionrv1.Phase_PHASE_READY),
+		rollouts: []*provisionrv1.RolloutStatus{r}, pools: []*provisionrv1.Pool{{
+			Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2},
+			Spec:     &provisionrv1.PoolSpec{Size: 200, Rollout: &provisionrv1.RolloutPolicy{Waves: []string{"25%"}}},
+			Status:   &provisionrv1.PoolStatus{Machines: 200, Available: 200, UpToDate: uint32(done)},
+		}}}
 	for i, m := range s.machines {
 		line := &provisionrv1.RolloutMachine{Machine: findings.Name(m), Id: m.Metadata.Name, Wanted: 1, State: "held"}
 		if i < done {
@@ -51,8 +54,8 @@ func rollingOut(done int) scene {
 	return s
 }
 
-// fail gives the machines with these numbers a failure that names their slot.
-func (s scene) fail(from, to int, cause string) scene {
+// fail gives the machines with numbers from through to a failure whose cause includes the machine's name.
+func (s poolSnapshot) fail(from, to int, cause string) poolSnapshot {
 	for i := from - 1; i < to; i++ {
 		f := &provisionrv1.Failure{Subject: "service/app", Cause: fmt.Sprintf("%s on web-%d", cause, i+1), Next: "the agent retries"}
 		s.machines[i].Status.Failure = f
@@ -61,8 +64,8 @@ func (s scene) fail(from, to int, cause string) scene {
 	return s
 }
 
-// logOf shows a scene every second, and returns the log.
-func logOf(t *testing.T, seconds int, full bool, at func(second int) scene) string {
+// logOf passes the snapshot at(second) to a display once per second of virtual time, and returns the display's non-terminal output.
+func logOf(t *testing.T, seconds int, full bool, at func(second int) poolSnapshot) string {
 	var out bytes.Buffer
 	synctest.Test(t, func(*testing.T) {
 		d := newDisplay(&out, full)
@@ -76,15 +79,16 @@ func logOf(t *testing.T, seconds int, full bool, at func(second int) scene) stri
 	return out.String()
 }
 
-func TestALogSumsUpAtIntervals(t *testing.T) {
-	wantShort(t, logOf(t, 600, false, func(second int) scene { return rollingOut(second / 3) }),
+func TestLogPrintsSummariesAtIntervals(t *testing.T) {
+	wantShort(t, logOf(t, 600, false, func(second int) poolSnapshot { return rollingOut(second / 3) }),
 		`^pool web: 200 of 200 ready, 4 up to date; wave 1 of 4, 15s so far$`,
 		`^pool web: 200 of 200 ready, 159 up to date; wave 4 of 4, 8m0s so far, about 2m left$`,
 		`^web-\[1-200\] +200 +ready`)
 }
 
+// Each second one more machine fails in the same way, and at second 40 web-170 briefly fails in another. The log must name them all.
 func TestALogLosesNoFailure(t *testing.T) {
-	out := logOf(t, 100, false, func(second int) scene {
+	out := logOf(t, 100, false, func(second int) poolSnapshot {
 		s := rollingOut(0).fail(1, second, "exit status 1")
 		if second == 40 {
 			s.fail(170, 170, "exit status 137")
@@ -96,8 +100,8 @@ func TestALogLosesNoFailure(t *testing.T) {
 		`^web-\[101-200\] +100 +ready.*\nweb-\[1-100\] +100 +ready +- +service/app: exit status 1 on web-1 \(as on web-1\)$`)
 }
 
-func TestALogTellsEachKindOfWaitOnce(t *testing.T) {
-	out := logOf(t, 5, false, func(int) scene {
+func TestLogPrintsEachReasonForWaitingOnce(t *testing.T) {
+	out := logOf(t, 5, false, func(int) poolSnapshot {
 		s := rollingOut(0).fail(1, 40, "it is still starting").fail(41, 41, "check db fails").fail(42, 50, "no capacity")
 		for i, m := range s.rollouts[0].Machines[:50] {
 			m.State, m.Deadline = "changing", timestamppb.Now()
@@ -112,12 +116,12 @@ func TestALogTellsEachKindOfWaitOnce(t *testing.T) {
 
 func TestFullLogsEachMachine(t *testing.T) {
 	if out := logOf(t, 1, true, rollingOut); !strings.Contains(out, "\nweb-137 ready\n") || strings.Contains(out, "web-[") {
-		t.Errorf("got\n%s", out)
+		t.Errorf("want a line for each machine and no ranges, got\n%s", out)
 	}
 }
 
-func TestNoTimeLeftWhileAPersonMustAct(t *testing.T) {
-	out := logOf(t, 500, false, func(second int) scene {
+func TestPausedRolloutHasNoTimeEstimate(t *testing.T) {
+	out := logOf(t, 500, false, func(second int) poolSnapshot {
 		s := rollingOut(second / 3)
 		if second > 470 {
 			s.rollouts[0].State = "paused"
@@ -146,7 +150,7 @@ func TestAHaltNamesAllFailures(t *testing.T) {
 }
 
 func TestVerifyFolds(t *testing.T) {
-	m := proven(200, []string{"os", "clock", "files"}, "files")
+	m := newMatrix(200, []string{"os", "clock", "files"}, "files")
 	for _, machine := range m.Machines[100:] {
 		p := m.Proofs(machine, "clock")[0]
 		p.State, p.Found = provisionrv1.ProofState_PROOF_STATE_FAILED, "off by "+fmt.Sprint(machine.Spec.Index)+"ms"

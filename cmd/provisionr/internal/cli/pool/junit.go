@@ -61,7 +61,8 @@ func writeJUnit(w io.Writer, matrices []matrix) error {
 	return err
 }
 
-// junitSuite has a case for each machine and assumption, and a failed case named ready for each objection.
+// junitSuite returns a suite with a test case for each machine and assumption. It adds a failed case named "ready" for each objection,
+// which is a reason other than a proof's result why the pool or a machine does not pass.
 func (m matrix) junitSuite() junitSuite {
 	suite := junitSuite{Name: m.Pool.GetMetadata().GetName()}
 	if objection := m.PoolObjection(); objection != "" {

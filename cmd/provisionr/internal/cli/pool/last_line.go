@@ -9,7 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// lastLine says how a pool stands at the end of a wait. It calls the pool ready only if its goal was reached.
+// lastLine returns the final line of output about a pool that a command waited for. It says that the pool is ready only if the awaited
+// generation in goals was reached. A pool without a goal is being deleted.
 func lastLine(p *provisionrv1.Pool, goals []*goal) string {
 	name, status := p.GetMetadata().GetName(), p.GetStatus()
 	i := slices.IndexFunc(goals, func(g *goal) bool { return g.pool == name })
@@ -20,11 +21,11 @@ func lastLine(p *provisionrv1.Pool, goals []*goal) string {
 	count, message := upToDateText(upToDate, size), status.GetMessage()
 	if p.GetRollout().GetHalted() != "" {
 		message = "" // The error that follows explains the halt.
-	} else if verdict := goals[i].verdict; verdict.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT {
-		message = cmp.Or(findings.Condition(verdict.GetConditions(), provisionrv1.ConditionType_CONDITION_TYPE_SETTLED).GetMessage(), message)
+	} else if response := goals[i].lastResponse; response.GetResult() == provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT {
+		message = cmp.Or(findings.Condition(response.GetConditions(), provisionrv1.ConditionType_CONDITION_TYPE_SETTLED).GetMessage(), message)
 	}
 	switch {
-	case goals[i].verdict.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_REACHED:
+	case goals[i].lastResponse.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_REACHED:
 		return fmt.Sprintf("pool %s has not finished changing: %s", name, cmp.Or(message, count))
 	case goals[i].rolledBack != nil:
 		return fmt.Sprintf("pool %s is ready again, but without the change", name)

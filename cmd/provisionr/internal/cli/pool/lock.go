@@ -59,7 +59,7 @@ Its first line is the setting that gives another pool the same lock.`,
 
 type lockUpdateFlags struct {
 	security, dryRun, yes, noWait bool
-	bound                         waitFlags
+	wait                          waitFlags
 	text                          preview.Text
 }
 
@@ -87,11 +87,12 @@ With --dry-run, the exit code is 2 if there are updates.`,
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would change, and leave the pool as it is")
 	session.RegisterYes(cmd, &f.yes)
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, "do not wait for the rollout to finish")
-	f.bound.register(cmd)
+	f.wait.register(cmd)
 	f.text.Register(cmd)
 	return target.Verb{Kind: target.Pool, Count: target.First}.Bind(o, cmd)
 }
 
+// run previews the newer package versions, asks for confirmation, and then rolls out exactly the previewed lock.
 func (f *lockUpdateFlags) run(ctx context.Context, c *session.Client, s render.Streams, pool string, packages []string) error {
 	fmt.Fprintf(s.Err, "resolving the packages of pool %s\n", pool)
 	plan, err := c.Locks.UpdateLock(ctx, &provisionrv1.UpdateLockRequest{Pool: pool, Security: f.security, Packages: packages, DryRun: true})
@@ -126,5 +127,5 @@ func (f *lockUpdateFlags) run(ctx context.Context, c *session.Client, s render.S
 	if f.noWait {
 		return nil
 	}
-	return untilReady(ctx, c, s, f.bound, &goal{pool: pool, generation: r.GetGeneration()})
+	return untilReady(ctx, c, s, f.wait, &goal{pool: pool, generation: r.GetGeneration()})
 }

@@ -34,12 +34,12 @@ type manifestFlags struct {
 	files   []string
 	sshKeys []string
 	only    []string
-	// bases are manifests that are only inherited from.
+	// bases are manifests whose pools can be extended, but are not applied.
 	bases                []string
 	sets, vars, varFiles []string
 	sources              source.Reader
-	// places has the file of each object that was read.
-	places map[*provisionrv1.Object]string
+	// fileOf maps each parsed object to the file that declares it.
+	fileOf map[*provisionrv1.Object]string
 }
 
 func (f *manifestFlags) register(cmd *cobra.Command) {
@@ -68,25 +68,26 @@ func (f *manifestFlags) parse(s render.Streams) ([]*provisionrv1.Object, error) 
 		return nil, err
 	}
 	var sources []spec.Source
-	// A directory of manifests may hold the bases and the files of variables too.
-	others := slices.Clone(f.varFiles)
+	// A directory of manifests may also contain the bases and the files of variables, which must not be read again as manifests.
+	skipped := slices.Clone(f.varFiles)
 	for i, file := range slices.Concat(f.bases, f.files) {
 		more, err := readSources(s, file)
 		if err != nil {
 			return nil, err
 		}
 		for _, m := range more {
-			if slices.ContainsFunc(others, func(other string) bool { return sameFile(other, m.Name) }) {
+			if slices.ContainsFunc(skipped, func(other string) bool { return sameFile(other, m.Name) }) {
 				continue
 			}
-			if m.Base = i < len(f.bases); m.Base {
-				others = append(others, m.Name)
+			m.Base = i < len(f.bases)
+			if m.Base {
+				skipped = append(skipped, m.Name)
 			}
 			sources = append(sources, m)
 		}
 	}
-	f.places = map[*provisionrv1.Object]string{}
-	objects, err := spec.ParseAll(sources, spec.Options{Inputs: inputs, Warn: warn, Files: f.places})
+	f.fileOf = map[*provisionrv1.Object]string{}
+	objects, err := spec.ParseAll(sources, spec.Options{Inputs: inputs, Warn: warn, Files: f.fileOf})
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +102,7 @@ func warningPrinter(s render.Streams) func(spec.Problem) {
 	return func(p spec.Problem) { fmt.Fprintln(s.Err, "warning:", render.Clean(p.String())) }
 }
 
-// ofKinds returns the objects of some kinds, each of which must have one.
+// ofKinds returns the objects of the given kinds. It returns an error if a kind has no object.
 func ofKinds(objects []*provisionrv1.Object, kinds []string) ([]*provisionrv1.Object, error) {
 	for _, kind := range kinds {
 		if !slices.ContainsFunc(objects, func(o *provisionrv1.Object) bool { return spec.KindOf(o) == kind }) {
@@ -111,7 +112,7 @@ func ofKinds(objects []*provisionrv1.Object, kinds []string) ([]*provisionrv1.Ob
 	return slices.DeleteFunc(objects, func(o *provisionrv1.Object) bool { return !slices.Contains(kinds, spec.KindOf(o)) }), nil
 }
 
-// inputs returns what the flags add to the manifests.
+// inputs parses the fields and variables from --set, --var-file and --var.
 func (f *manifestFlags) inputs(warn func(spec.Problem)) (compose.Inputs, error) {
 	inputs := compose.Inputs{Read: f.sources.Read}
 	for _, argument := range f.sets {
@@ -171,7 +172,8 @@ func readSources(s render.Streams, file string) ([]spec.Source, error) {
 	var sources []spec.Source
 	for _, e := range entries {
 		ext := strings.ToLower(filepath.Ext(e.Name()))
-		if e.Type() == fs.ModeDir || isScratchFile(e.Name()) || ext != ".yaml" && ext != ".yml" && ext != ".json" {
+		hasManifestExt := ext == ".yaml" || ext == ".yml" || ext == ".json"
+		if e.Type() == fs.ModeDir || isScratchFile(e.Name()) || !hasManifestExt {
 			continue
 		}
 		manifest, err := readSource(filepath.Join(file, e.Name()))

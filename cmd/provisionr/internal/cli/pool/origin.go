@@ -11,11 +11,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// origins returns where the pools among the objects were read from. Those of an edit have no such place.
+// origins returns the origin of each pool among the objects, by name. An origin records which tool and file manage a pool, so that
+// users who change the pool in another way can be warned. Pools from `provisionr edit` have no file, and get no origin.
 func (f *manifestFlags) origins(objects []*provisionrv1.Object) map[string]*provisionrv1.Origin {
 	all := map[string]*provisionrv1.Origin{}
 	for _, o := range objects {
-		file, read := f.places[o]
+		file, read := f.fileOf[o]
 		if file == inputName {
 			file = "standard input"
 		}
@@ -26,8 +27,8 @@ func (f *manifestFlags) origins(objects []*provisionrv1.Object) map[string]*prov
 	return all
 }
 
-// recordOrigins records the origins of pools that a plan at a version found as in their files. It may fail unnoticed: such an apply asks for
-// no change, so viewers can run it too.
+// recordOrigins stores the origins of pools when `apply` has found nothing to change. planned is the version of the state that the plan
+// was based on. Errors are ignored, because an apply without changes must also succeed for users who may only read.
 func recordOrigins(ctx context.Context, c *session.Client, planned *provisionrv1.Version,
 	objects []*provisionrv1.Object, origins map[string]*provisionrv1.Origin) {
 	req := &provisionrv1.ApplyRequest{Origins: origins, RequestId: session.RequestID()}
@@ -37,9 +38,9 @@ func recordOrigins(ctx context.Context, c *session.Client, planned *provisionrv1
 			continue
 		}
 		pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: spec.Name(o)})
-		m, was := pool.GetMetadata(), pool.GetOrigin()
-		recorded := was.GetTool() == wanted.GetTool() && was.GetFile() == wanted.GetFile() && was.GetGeneration() == m.GetGeneration()
-		// Nobody was asked, so the request must not undo what happened after the plan.
+		m, stored := pool.GetMetadata(), pool.GetOrigin()
+		recorded := stored.GetTool() == wanted.GetTool() && stored.GetFile() == wanted.GetFile() && stored.GetGeneration() == m.GetGeneration()
+		// The user has confirmed nothing, so skip a pool that changed after the plan: applying it would revert that change.
 		if err == nil && !recorded && m.GetVersion().GetIndex() <= planned.GetIndex() {
 			o = proto.CloneOf(o)
 			spec.Metadata(o).Version = m.GetVersion()

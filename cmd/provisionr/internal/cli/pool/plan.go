@@ -26,7 +26,7 @@ type planFlags struct {
 	text     preview.Text
 	// out is the file to save the plan in.
 	out string
-	// machines asks the machines; timeout is how long each may take.
+	// machines requests a plan from each machine's agent, and timeout is how long each agent may take.
 	machines bool
 	timeout  time.Duration
 }
@@ -69,7 +69,7 @@ unreachable machine counts as a change.`,
 		var objects []*provisionrv1.Object
 		if !f.machines || len(f.manifest.files) > 0 {
 			var err error
-			if objects, err = f.manifest.read(cmd.Context(), o.Streams); err != nil { // before a server is needed
+			if objects, err = f.manifest.read(cmd.Context(), o.Streams); err != nil { // Validate before connecting.
 				return err
 			}
 		}

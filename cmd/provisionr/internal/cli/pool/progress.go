@@ -18,8 +18,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// scene is a snapshot of the watched pools and their machines.
-type scene struct {
+// A poolSnapshot is the state of the watched pools, their machines and their rollouts at one poll.
+type poolSnapshot struct {
 	pools    []*provisionrv1.Pool
 	machines []*provisionrv1.Machine
 	// rollouts is empty if the servers are too old to report them.
@@ -29,7 +29,7 @@ type scene struct {
 }
 
 // rollout returns a pool's rollout status, or nil if the servers report none.
-func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
+func (s poolSnapshot) rollout(pool string) *provisionrv1.RolloutStatus {
 	for _, r := range s.rollouts {
 		if r.GetPool() == pool {
 			return r
@@ -38,8 +38,8 @@ func (s scene) rollout(pool string) *provisionrv1.RolloutStatus {
 	return nil
 }
 
-// slots counts the machines that the pools have or are to have. A machine and its replacement are one.
-func (s scene) slots() int {
+// slots returns the larger of the pools' desired size and their current number of machines. A machine and its replacement count once.
+func (s poolSnapshot) slots() int {
 	size, names := 0, map[string]bool{}
 	for _, p := range s.pools {
 		size += int(p.GetSpec().GetSize())
@@ -55,7 +55,7 @@ type poolWaiter struct {
 	client  *session.Client
 	streams render.Streams
 	pools   []string
-	// goals is empty if the pools are to disappear.
+	// goals are the awaited generations. It is empty when waiting for the pools to be deleted.
 	goals   []*goal
 	display *display
 }
@@ -63,21 +63,22 @@ type poolWaiter struct {
 // untilGone waits until none of the pools exists.
 func untilGone(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, pools []string) error {
 	w := &poolWaiter{client: c, streams: s, pools: pools}
-	return w.until(ctx, f, func(_ context.Context, now scene) (bool, error) { return len(now.pools) == 0, nil })
+	return w.until(ctx, f, func(_ context.Context, now poolSnapshot) (bool, error) { return len(now.pools) == 0, nil })
 }
 
-// until shows each scene until done accepts one or fails. It outlasts servers that are slow or restart, also in calls that done makes.
-func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.Context, scene) (bool, error)) error {
-	bounded, cancel := f.bound(ctx)
+// until polls and displays the pools until done returns true or an error. It retries after timeouts and unavailable servers, even if
+// the error comes from done.
+func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.Context, poolSnapshot) (bool, error)) error {
+	bounded, cancel := f.withTimeout(ctx)
 	defer cancel()
 	w.display = newDisplay(w.streams.Out, f.full())
 	var (
-		now   scene
+		now   poolSnapshot
 		index uint64
 	)
 	for {
 		ok := false
-		next, newest, err := w.pollScene(bounded, index)
+		next, newest, err := w.poll(bounded, index)
 		if err == nil {
 			now, index = next, newest
 			w.display.update(now)
@@ -107,9 +108,9 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.C
 	}
 }
 
-// finish shows the pools for the last time. It reads them again, because the verdict is newer than the last scene.
-func (w *poolWaiter) finish(ctx context.Context, last scene) {
-	if now, _, err := w.pollScene(ctx, 0); err == nil {
+// finish prints the final state of the pools. It polls once more, because the result of the wait is newer than the last snapshot.
+func (w *poolWaiter) finish(ctx context.Context, last poolSnapshot) {
+	if now, _, err := w.poll(ctx, 0); err == nil {
 		last = now
 		w.display.update(now)
 	}
@@ -117,37 +118,39 @@ func (w *poolWaiter) finish(ctx context.Context, last scene) {
 }
 
 const (
-	// pollTimeout is the longest time between two scenes. Deadlines pass, and agents return, without a change of the state.
+	// pollTimeout is the longest time between two polls. Waiting only for a change of the state is not enough, because deadlines pass
+	// and agents reconnect without one.
 	pollTimeout = 2 * time.Second
 	// minPollInterval is the minimum time between polls, so that the table does not flicker on a busy cluster.
 	minPollInterval = 100 * time.Millisecond
-	// pollIntervalPerMachine keeps a waiting client's share of the server's time the same at any size, since each poll lists machines.
+	// pollIntervalPerMachine slows down polling in large clusters. Each poll lists all machines, so this keeps the load on the server
+	// constant.
 	pollIntervalPerMachine = 500 * time.Microsecond
 )
 
-// pollScene long-polls for a change after index and returns the current scene.
-func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64, error) {
+// poll long-polls for a change after index, and returns a snapshot with its index.
+func (w *poolWaiter) poll(ctx context.Context, index uint64) (poolSnapshot, uint64, error) {
 	machines, err := w.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{
 		Index: index, Wait: durationpb.New(pollTimeout),
 	})
 	if err != nil {
-		return scene{}, 0, err
+		return poolSnapshot{}, 0, err
 	}
 	pools, err := w.client.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{})
 	if err != nil {
-		return scene{}, 0, err
+		return poolSnapshot{}, 0, err
 	}
 	if pools.GetVersion().GetIndex() > machines.GetVersion().GetIndex() {
 		// Read the machines again, so that a ready pool is not shown with outdated machine phases.
 		if machines, err = w.client.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{}); err != nil {
-			return scene{}, 0, err
+			return poolSnapshot{}, 0, err
 		}
 	}
 	rollouts, err := w.client.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
 	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
-		return scene{}, 0, err
+		return poolSnapshot{}, 0, err
 	}
-	now := scene{
+	now := poolSnapshot{
 		listed:   len(machines.Machines),
 		rollouts: slices.DeleteFunc(rollouts.GetRollouts(), func(r *provisionrv1.RolloutStatus) bool { return !slices.Contains(w.pools, r.GetPool()) }),
 		pools:    slices.DeleteFunc(pools.Pools, func(p *provisionrv1.Pool) bool { return !slices.Contains(w.pools, p.GetMetadata().GetName()) }),
@@ -158,12 +161,15 @@ func (w *poolWaiter) pollScene(ctx context.Context, index uint64) (scene, uint64
 	return now, machines.GetVersion().GetIndex(), nil
 }
 
-func (w *poolWaiter) waitError(ctx context.Context, f waitFlags, now scene) error {
-	names, rollbacks, ongoing := strings.Join(w.pools, ", "), "", "the change continues in the background"
+// waitError reports that the wait was interrupted or timed out, and says what continues on the servers.
+func (w *poolWaiter) waitError(ctx context.Context, f waitFlags, now poolSnapshot) error {
+	names := strings.Join(w.pools, ", ")
+	rollbacks := ""
+	ongoing := "the change continues in the background"
 	for _, g := range w.goals {
 		if g.rolledBack != nil {
 			rollbacks += fmt.Sprintf("the change to pool %s was rolled back; ", g.pool)
-			if g.verdict.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_REACHED {
+			if g.lastResponse.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_REACHED {
 				ongoing = "the rollback continues in the background"
 			}
 		}

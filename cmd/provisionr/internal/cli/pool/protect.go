@@ -81,7 +81,8 @@ protection, run "provisionr protect" or apply a manifest that sets it.`,
 	return target.Verb{Kind: target.Pool, Takes: target.Each, Disrupts: true}.Bind(o, cmd)
 }
 
-// protectionAttempts bounds the writes of setProtection. One fails if a rollout or a user has changed the pool since it was read.
+// protectionAttempts is how often setProtection tries its write, which fails if a rollout or a user has changed the pool since it was
+// read.
 const protectionAttempts = 5
 
 // setProtection changes a pool's safety.protect and nothing else.

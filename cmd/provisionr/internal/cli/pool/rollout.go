@@ -30,7 +30,9 @@ fails on a machine, the rollout halts and the remaining machines stay unchanged.
 }
 
 // newSteerCommand builds a command that controls the rollout of each of its pools. If all is not nil, the command also accepts --all.
-func newSteerCommand(o *session.Options, use, short, long string, all *bool, steer func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error)) *cobra.Command {
+func newSteerCommand(o *session.Options, use, short, long string, all *bool,
+	steer func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error),
+) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: long, ValidArgsFunction: object.CompleteNames(o, "pools"),

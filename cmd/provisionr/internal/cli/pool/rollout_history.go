@@ -39,7 +39,7 @@ func newRolloutHistory(o *session.Options) *cobra.Command {
 	return target.Verb{Kind: target.Pool}.Bind(o, cmd)
 }
 
-// revisionView has a column for the package lock only if one of the revisions has a lock.
+// revisionView returns the table of `rollout history`. It has a LOCK column only if a revision has a package lock.
 func revisionView(all []*provisionrv1.RevisionInfo) render.View {
 	header := []string{"GENERATION", "AGE", "BY", "PROVEN", "MACHINES"}
 	locked := slices.ContainsFunc(all, func(r *provisionrv1.RevisionInfo) bool { return r.GetPackageLock() != "" })
@@ -74,11 +74,11 @@ func revisionView(all []*provisionrv1.RevisionInfo) render.View {
 
 func newRolloutUndo(o *session.Options) *cobra.Command {
 	var (
-		to     uint64
-		yes    bool
-		noWait bool
-		bound  waitFlags
-		text   preview.Text
+		to          uint64
+		yes         bool
+		noWait      bool
+		waitOptions waitFlags
+		text        preview.Text
 	)
 	cmd := &cobra.Command{
 		Use:   "undo POOL",
@@ -124,13 +124,13 @@ resizes.`,
 			if noWait {
 				return nil
 			}
-			return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0], generation: r.GetGeneration()})
+			return untilReady(ctx, c, o.Streams, waitOptions, &goal{pool: args[0], generation: r.GetGeneration()})
 		}),
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "generation to roll back to (see rollout history)")
 	session.RegisterYes(cmd, &yes)
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the rollback to finish")
-	bound.register(cmd)
+	waitOptions.register(cmd)
 	text.Register(cmd)
 	return target.Verb{Kind: target.Pool}.Bind(o, cmd)
 }
@@ -165,8 +165,8 @@ they differ.`,
 				return runPlan(ctx, c, o.Streams, planFlags{output: f, text: text}, objects)
 			})(cmd, args)
 		}
-		var between [2]uint64
-		if len(args) > 1+len(between) {
+		var generations [2]uint64
+		if len(args) > 1+len(generations) {
 			return errs.New(errs.Invalid, "cannot compare more than two generations").WithHint("for example provisionr diff %s 3 5", args[0])
 		}
 		for i, arg := range args[1:] {
@@ -175,10 +175,10 @@ they differ.`,
 				return errs.New(errs.Invalid, "cannot compare generation %q: it is not a positive number", arg).
 					WithHint("`provisionr rollout history %s` lists the generations", args[0])
 			}
-			between[i] = n
+			generations[i] = n
 		}
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: args[0], From: between[0], To: between[1]})
+			r, err := c.Rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: args[0], From: generations[0], To: generations[1]})
 			if err != nil {
 				return err
 			}

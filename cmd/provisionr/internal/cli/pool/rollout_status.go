@@ -23,7 +23,7 @@ import (
 func newRolloutStatus(o *session.Options) *cobra.Command {
 	var f render.Output
 	var wait bool
-	var bound waitFlags
+	var waitOptions waitFlags
 	cmd := &cobra.Command{
 		Use:   "status [POOL...]",
 		Short: "Show a rollout's progress and what is blocking it",
@@ -47,24 +47,24 @@ it is halted, rolled back or superseded.`,
 					for _, p := range rollouts {
 						pools = append(pools, p.GetPool())
 					}
-					return untilReady(ctx, c, o.Streams, bound, goalsOf(pools)...)
+					return untilReady(ctx, c, o.Streams, waitOptions, goalsOf(pools)...)
 				}
 				return render.List(o.Streams, f, rolloutView(), rollouts)
 			}
 			if wait {
-				return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0]})
+				return untilReady(ctx, c, o.Streams, waitOptions, &goal{pool: args[0]})
 			}
 			r, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: args[0]})
 			if err != nil {
 				return err
 			}
-			return f.Message(o.Streams.Out, r, func() { writeRollout(o.Streams.Out, r, bound.full()) })
+			return f.Message(o.Streams.Out, r, func() { writeRollout(o.Streams.Out, r, waitOptions.full()) })
 		}),
 	}
 	f.Register(cmd, "table", "json", "yaml")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the change is proven on all machines")
 	usage.Renamed(cmd, "follow", "wait")
-	bound.register(cmd)
+	waitOptions.register(cmd)
 	render.RegisterFull(cmd, new(bool))
 	return target.Verb{Kind: target.Pool, Takes: target.Several, Optional: true}.Bind(o, cmd)
 }
@@ -97,7 +97,7 @@ func rolloutCell(state string) render.Cell {
 
 // writeRollout prints one pool's rollout status, its machines and the suggested commands.
 func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
-	writeAnswer(w, rolloutAnswer(r))
+	writeHeadline(w, rolloutHeadline(r))
 	render.WriteFailures(w, r.GetFailure())
 	d := render.Details{Out: w}
 	d.Field("why", r.GetReason())

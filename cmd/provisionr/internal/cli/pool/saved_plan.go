@@ -23,9 +23,11 @@ const planFormat = "provisionr-plan/v1"
 type savedPlan struct {
 	Format  string `json:"format"`
 	Cluster string `json:"cluster"`
-	// Request is an ApplyRequest with the plan's fingerprint.
+	// Request is the ApplyRequest to send. It includes the fingerprint of the planned effects, which the servers check before they
+	// apply it.
 	Request json.RawMessage `json:"request"`
-	// Checksum covers the other fields. It tells an edited file from a stale one; the servers refuse both.
+	// Checksum covers the other fields. The servers reject both edited and stale plans; the checksum lets the CLI say which is the
+	// case.
 	Checksum string `json:"checksum"`
 }
 
@@ -35,14 +37,15 @@ func (p savedPlan) sum() string {
 	return fmt.Sprintf("%x", sha256.Sum256(data))
 }
 
-func notBinding() error {
+// savedPlansUnsupportedError returns the error for servers that are too old to check a plan's fingerprint.
+func savedPlansUnsupportedError() error {
 	return errs.New(errs.Unsupported, "cannot use a saved plan: this cluster cannot ensure that exactly that plan is applied").
 		WithHint("upgrade all servers to 0.4.0 or later, or use `provisionr apply -f FILE`")
 }
 
 func savePlan(ctx context.Context, c *session.Client, f planFlags, objects []*provisionrv1.Object, plan *provisionrv1.PlanResponse) error {
 	if !plan.Binding {
-		return notBinding()
+		return savedPlansUnsupportedError()
 	}
 	if old, _ := os.Stat(f.out); old != nil && old.Size() > 0 {
 		if _, err := readPlan(f.out); err != nil {
@@ -69,11 +72,12 @@ func savePlan(ctx context.Context, c *session.Client, f planFlags, objects []*pr
 	return nil
 }
 
+// readPlan reads a saved plan. For an empty or corrupted plan it returns the zero savedPlan, which fails the caller's checksum test.
 func readPlan(file string) (saved savedPlan, _ error) {
 	data, err := os.ReadFile(file)
 	if err == nil && (json.Unmarshal(data, &saved) != nil || saved.Format != planFormat) {
 		if len(data) == 0 || bytes.Contains(data, []byte(planFormat)) {
-			return savedPlan{}, nil // Its checksum shows that it is damaged.
+			return savedPlan{}, nil
 		}
 		err = fmt.Errorf("%s is not a saved plan", file)
 	}
@@ -85,7 +89,7 @@ func readPlan(file string) (saved savedPlan, _ error) {
 }
 
 func applySaved(o *session.Options, cmd *cobra.Command, f applyFlags, file string) error {
-	const again = "save a new one with `provisionr plan -f FILE --out %s`, and review it"
+	const replanHint = "save a new one with `provisionr plan -f FILE --out %s`, and review it"
 	saved, err := readPlan(file)
 	if err != nil {
 		return err
@@ -94,11 +98,11 @@ func applySaved(o *session.Options, cmd *cobra.Command, f applyFlags, file strin
 		return errs.New(errs.Invalid, "cannot combine a saved plan with manifests or values").WithHint("give those to `provisionr plan`")
 	}
 	if saved.Checksum != saved.sum() {
-		return errs.New(errs.Invalid, "cannot apply %s: it was edited or damaged after it was saved", file).WithHint(again, file)
+		return errs.New(errs.Invalid, "cannot apply %s: it was edited or damaged after it was saved", file).WithHint(replanHint, file)
 	}
 	f.saved = &provisionrv1.ApplyRequest{}
 	if protojson.Unmarshal(saved.Request, f.saved) != nil || f.saved.Fingerprint == "" {
-		return errs.New(errs.Unsupported, "cannot apply %s: another version of this program saved it", file).WithHint(again, file)
+		return errs.New(errs.Unsupported, "cannot apply %s: another version of this program saved it", file).WithHint(replanHint, file)
 	}
 	return o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
 		info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
@@ -111,7 +115,7 @@ func applySaved(o *session.Options, cmd *cobra.Command, f applyFlags, file strin
 		}
 		err = runApply(ctx, c, o.Streams, f, f.saved.Objects)
 		if errs.Is(err, errs.Stale) {
-			return errs.New(errs.Stale, "%s is stale: %v", file, err).WithHint(again, file)
+			return errs.New(errs.Stale, "%s is stale: %v", file, err).WithHint(replanHint, file)
 		}
 		return err
 	})(cmd, nil)

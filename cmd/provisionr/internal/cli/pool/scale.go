@@ -22,9 +22,9 @@ import (
 // NewScale returns the command `scale`.
 func NewScale(o *session.Options) *cobra.Command {
 	var (
-		wait, yes bool
-		bound     waitFlags
-		printer   preview.Text
+		wait, yes   bool
+		waitOptions waitFlags
+		printer     preview.Text
 	)
 	cmd := &cobra.Command{
 		Use:   "scale POOL SIZE",
@@ -45,7 +45,7 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 		}
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			req := &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: session.RequestID()}
-			if !yes && session.Typed(o.Streams) {
+			if !yes && session.IsInteractive(o.Streams) {
 				if err := previewScaling(ctx, c, o.Streams, printer, req); err != nil {
 					return err
 				}
@@ -59,13 +59,13 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 			if !wait {
 				return nil
 			}
-			return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0]})
+			return untilReady(ctx, c, o.Streams, waitOptions, &goal{pool: args[0]})
 		})(cmd, args)
 	}
 	cmd.ValidArgsFunction = object.CompleteNames(o, "pools")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the pool is ready")
 	session.RegisterYes(cmd, &yes)
-	bound.register(cmd)
+	waitOptions.register(cmd)
 	printer.Register(cmd)
 	return target.Verb{Kind: target.Pool, Count: allButLast, Then: 1}.Bind(o, cmd)
 }
@@ -74,11 +74,11 @@ func allButLast(_ context.Context, _ *target.Resolver, args []string) (int, erro
 	return len(args) - 1, nil
 }
 
-// refusalTimeout is short, because more machines may be needed urgently while a provider is slow.
+// refusalTimeout limits the check before a pool grows. It is short so that a slow provider does not delay urgently needed machines.
 const refusalTimeout = 5 * time.Second
 
-// warnOfRefusals prints what the provider has against a larger pool, such as its quota. That does not stop the pool from growing as far
-// as it can, and its status tells the same later, so a failed plan is ignored.
+// warnOfRefusals prints why the provider would refuse the additional machines, for example because of a quota. These are only warnings,
+// because the pool still grows as far as it can. A failed plan is ignored, because the pool's status reports the same later.
 func warnOfRefusals(ctx context.Context, c *session.Client, s render.Streams, req *provisionrv1.PlanRequest) {
 	ctx, cancel := context.WithTimeout(ctx, refusalTimeout)
 	defer cancel()
@@ -90,7 +90,8 @@ func warnOfRefusals(ctx context.Context, c *session.Client, s render.Streams, re
 	}
 }
 
-// logLosses prints what a script's scaling deletes. It ignores errors: only the scaling itself may fail the script.
+// logLosses prints the resources that shrinking a pool deletes, when a script runs the command. It ignores errors, because only the
+// scaling itself should be able to fail the script.
 func logLosses(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, name string, size uint32) {
 	pool, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
 	if size < pool.GetSpec().GetSize() {
@@ -98,7 +99,8 @@ func logLosses(ctx context.Context, c *session.Client, s render.Streams, printer
 	}
 }
 
-// previewScaling asks before a pool shrinks, and binds the request to that plan. It warns if the pool cannot grow.
+// previewScaling shows the losses and asks for confirmation before a pool shrinks, and stores the confirmed plan's fingerprint in req.
+// If the pool grows, it only warns about limits of the provider.
 func previewScaling(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, req *provisionrv1.ScalePoolRequest) error {
 	name, size := req.Name, req.Size
 	get := &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER}
@@ -116,7 +118,8 @@ func previewScaling(ctx context.Context, c *session.Client, s render.Streams, pr
 	if err != nil {
 		return err
 	}
-	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?", name, from, size, text.Count(int(from-size), "machine"))
+	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?",
+		name, from, size, text.Count(int(from-size), "machine"))
 	if plan != nil && preview.Static(ctx, c, pool.GetSpec().GetProvider()) {
 		question = fmt.Sprintf("scale pool %s from %d to %d, with these losses?", name, from, size)
 	}
@@ -127,6 +130,7 @@ func previewScaling(ctx context.Context, c *session.Client, s render.Streams, pr
 		req.Fingerprint = plan.Fingerprint
 		return nil
 	}
+	// Older servers cannot check a fingerprint, so at least check that the pool did not grow during the prompt.
 	pool, err = c.Pools.GetPool(ctx, get)
 	if now := pool.GetSpec().GetSize(); now > from {
 		return errs.New(errs.Conflict, "cannot scale pool %s: it has grown to %d meanwhile", name, now).WithHint("run the command again to see what would be lost now")
@@ -134,7 +138,8 @@ func previewScaling(ctx context.Context, c *session.Client, s render.Streams, pr
 	return err
 }
 
-// scalePlan requests the plan of a resize. Servers before 0.4.0 take the size from the object.
+// scalePlan returns the request for the plan of a resize. The object also has the new size, because servers before 0.4.0 ignore
+// ScaleTo.
 func scalePlan(pool *provisionrv1.Pool, size uint32) *provisionrv1.PlanRequest {
 	return &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}, ScaleTo: &size}
 }

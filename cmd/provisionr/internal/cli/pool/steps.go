@@ -11,31 +11,32 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// steps reports each machine's phases, messages and turns, and what rollouts are waiting for.
-type steps struct {
-	// These hold by ID each machine's last phase, and the last message that it had while ready.
+// stepLog produces the progress lines for output that is not a terminal. It remembers the last state of each machine and pool, so that
+// it reports only changes: new phases and messages, turns (a machine's permission to interrupt its services), and reasons for waiting.
+type stepLog struct {
+	// These maps are keyed by machine ID.
 	phases   map[string]provisionrv1.Phase
-	messages map[string]string
-	// These three hold by ID each machine's last state, the start of its open turn, and what it was last awaited for.
-	states  map[string]string
-	turns   map[string]time.Time
-	awaited map[string]awaited
-	// waits holds what each pool is waiting for.
+	messages map[string]string     // The last message that the machine had while it was ready.
+	states   map[string]string     // The machine's last state in its rollout.
+	turns    map[string]time.Time  // The start of the machine's current turn.
+	awaited  map[string]failureKey // The failure that the machine was last given time to recover from.
+
+	// waits maps each pool to its last reason for waiting.
 	waits map[string]string
 }
 
-// awaited identifies what a machine is awaited for, whichever words its retries find.
-type awaited struct {
+// failureKey identifies a failure independently of its message, which can differ on each retry.
+type failureKey struct {
 	kind       provisionrv1.FailureKind
 	subject    string
 	generation uint64
 }
 
 // newLines returns one line for each change since the previous call.
-func (w *steps) newLines(now scene) []string {
+func (w *stepLog) newLines(now poolSnapshot) []string {
 	if w.states == nil {
 		w.states, w.turns, w.waits = map[string]string{}, map[string]time.Time{}, map[string]string{}
-		w.phases, w.messages, w.awaited = map[string]provisionrv1.Phase{}, map[string]string{}, map[string]awaited{}
+		w.phases, w.messages, w.awaited = map[string]provisionrv1.Phase{}, map[string]string{}, map[string]failureKey{}
 	}
 	lines := append(w.newPhases(now), w.newTurns(now)...)
 	for i := range lines {
@@ -44,14 +45,16 @@ func (w *steps) newLines(now scene) []string {
 	return lines
 }
 
-func (w *steps) newPhases(now scene) (out []string) {
+func (w *stepLog) newPhases(now poolSnapshot) (out []string) {
 	for _, m := range now.machines {
-		id, phase, message := m.GetMetadata().GetName(), m.GetStatus().GetPhase(), cmp.Or(now.earlierFailure(m), render.OwnMessage(m))
-		news := phase == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
-		if w.phases[id] == phase && !news {
+		id, phase := m.GetMetadata().GetName(), m.GetStatus().GetPhase()
+		message := cmp.Or(now.earlierFailure(m), render.OwnMessage(m))
+		hasNewMessage := phase == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
+		if w.phases[id] == phase && !hasNewMessage {
 			continue
 		}
-		if w.phases[id] = phase; news {
+		w.phases[id] = phase
+		if hasNewMessage {
 			w.messages[id] = message
 		}
 		line := fmt.Sprintf("%s %s", findings.Name(m), render.EnumText(phase))
@@ -63,57 +66,59 @@ func (w *steps) newPhases(now scene) (out []string) {
 	return out
 }
 
-func (w *steps) newTurns(now scene) (out []string) {
+// newTurns returns lines for the machines that began a turn or finished their change, and for new reasons for waiting.
+func (w *stepLog) newTurns(now poolSnapshot) (out []string) {
 	for _, r := range now.rollouts {
 		for _, m := range r.GetMachines() {
 			before := w.states[m.GetId()]
 			w.states[m.GetId()] = m.GetState()
-			began, turn := w.turns[m.GetId()]
+			began, hadTurn := w.turns[m.GetId()]
 			switch m.GetState() {
 			case before:
 			case "turn":
 				w.turns[m.GetId()] = m.GetSince().AsTime()
-				// A turn that is left from a halted rollout has that one's reason.
+				// Skip a turn that is left over from a halted rollout, because its reason describes that earlier rollout.
 				if !m.GetSince().AsTime().Before(r.GetSince().AsTime()) {
 					out = append(out, fmt.Sprintf("%s begins its turn: %s", m.GetMachine(), m.GetReason()))
 				}
 			case "proven":
 				delete(w.turns, m.GetId())
-				if turn {
+				if hadTurn {
 					if since := r.GetSince().AsTime(); since.After(began) {
 						began = since // The turn began with an earlier generation.
 					}
-					out = append(out, fmt.Sprintf("%s has generation %d, proven after %s", m.GetMachine(), r.GetGeneration(), max(time.Since(began), 0).Round(time.Second)))
+					took := max(time.Since(began), 0).Round(time.Second)
+					out = append(out, fmt.Sprintf("%s has generation %d, proven after %s", m.GetMachine(), r.GetGeneration(), took))
 				} else if before != "" && before != "changing" {
 					out = append(out, fmt.Sprintf("%s has generation %d", m.GetMachine(), r.GetGeneration()))
 				}
 			}
-			what := awaited{m.GetFailure().GetKind(), m.GetFailure().GetSubject(), m.GetWanted()}
-			if isAwaited(m) && !predates(m.GetFailure(), r) && what != w.awaited[m.GetId()] {
-				w.awaited[m.GetId()] = what
+			key := failureKey{m.GetFailure().GetKind(), m.GetFailure().GetSubject(), m.GetWanted()}
+			if isAwaited(m) && !predates(m.GetFailure(), r) && key != w.awaited[m.GetId()] {
+				w.awaited[m.GetId()] = key
 				out = append(out, awaitedText(m))
 			}
 		}
 		waits := waitsFor(r)
-		about := waits
+		waitKey := waits
 		if i := slices.IndexFunc(r.GetMachines(), func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" }); i >= 0 && waits != "" {
-			about = r.GetMachines()[i].GetMachine() // Compare by machine, because its error may differ on each retry.
+			waitKey = r.GetMachines()[i].GetMachine() // Compare by machine, because its error may differ on each retry.
 		}
-		if waits != "" && about != w.waits[r.GetPool()] {
+		if waits != "" && waitKey != w.waits[r.GetPool()] {
 			out = append(out, waits)
 		}
-		w.waits[r.GetPool()] = about
+		w.waits[r.GetPool()] = waitKey
 	}
 	return out
 }
 
-// hasTime reports whether a machine is at work on a change, and the servers wait for it until a deadline.
-func hasTime(m *provisionrv1.RolloutMachine) bool {
+// hasDeadline reports whether a machine is applying a change, and the servers are waiting for it until a deadline.
+func hasDeadline(m *provisionrv1.RolloutMachine) bool {
 	return (m.GetState() == "turn" || m.GetState() == "changing") && m.GetDeadline() != nil
 }
 
-// isAwaited reports whether a machine still has time for something that does not work yet, such as a service that is starting.
-func isAwaited(m *provisionrv1.RolloutMachine) bool { return hasTime(m) && m.GetFailure() != nil }
+// isAwaited reports whether a machine has a failure but still has time to recover, for example while a service is starting.
+func isAwaited(m *provisionrv1.RolloutMachine) bool { return hasDeadline(m) && m.GetFailure() != nil }
 
 func awaitedText(m *provisionrv1.RolloutMachine) string {
 	deadline := m.GetDeadline().AsTime().Local().Format(time.TimeOnly)

@@ -16,35 +16,41 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// tracker sums scenes up: how far the pools have come, and how long the rest will take.
-type tracker struct{ courses map[string]*course }
+// tracker computes the progress bar and the estimated remaining time from successive snapshots of the pools that a command waits for.
+type tracker struct {
+	byPool map[string]*generationProgress
+}
 
-// course is the progress of one generation of a pool.
-type course struct {
+// generationProgress is the progress of the rollout of one generation of a pool.
+type generationProgress struct {
 	generation uint64
-	// most is the most machines that were left, and wave the latest wave.
-	most, wave int
+	// mostLeft is the highest number of remaining machines seen so far. wave is the current wave: the group of machines being changed.
+	mostLeft, wave int
 	// byMachine is the pace within that wave, and byWave the pace from one wave's start to the next, which includes the pauses.
 	byMachine, byWave progress.Pace
 }
 
-func (o *tracker) status(now scene) progress.Status {
-	if o.courses == nil {
-		o.courses = map[string]*course{}
+// status records a snapshot, and returns the combined progress of its pools. The estimate is that of the slowest pool.
+func (o *tracker) status(now poolSnapshot) progress.Status {
+	if o.byPool == nil {
+		o.byPool = map[string]*generationProgress{}
 	}
 	s := progress.Status{Summary: summary(now)}
 	var stages []string
 	var estimates []progress.Estimate
 	for _, p := range now.pools {
 		name, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
-		if c := o.courses[name]; c == nil || c.generation != generation {
-			o.courses[name] = &course{generation: generation}
+		if c := o.byPool[name]; c == nil || c.generation != generation {
+			o.byPool[name] = &generationProgress{generation: generation}
 		}
-		c, r, left := o.courses[name], now.rollout(name), machinesLeft(p)
+		c := o.byPool[name]
+		r := now.rollout(name)
+		left := machinesLeft(p)
 		wave, waves := waveOf(p, r)
 		c.observe(wave, left)
-		total := max(c.most, wantedSize(p))
-		s.Done, s.Total = s.Done+total-left, s.Total+total
+		total := max(c.mostLeft, wantedSize(p))
+		s.Done += total - left
+		s.Total += total
 		if left == 0 {
 			continue
 		}
@@ -64,18 +70,19 @@ func (o *tracker) status(now scene) progress.Status {
 	return s
 }
 
-func (c *course) observe(wave, left int) {
+func (c *generationProgress) observe(wave, left int) {
 	now := time.Now()
 	if wave != c.wave {
 		c.wave, c.byMachine = wave, progress.Pace{}
 		c.byWave.Observe(now, left)
 	}
-	c.most = max(c.most, left)
+	c.mostLeft = max(c.mostLeft, left)
 	c.byMachine.Observe(now, left)
 }
 
-// estimate returns none while the end depends on a person or a repair. The pace within a wave says nothing about the waves after it.
-func (c *course) estimate(r *provisionrv1.RolloutStatus, lastWave bool) progress.Estimate {
+// estimate returns the estimated end of the rollout, or the zero value while the rollout waits for an operator or has a failure. It
+// uses the pace within a wave only in the last wave, because that pace says nothing about later waves.
+func (c *generationProgress) estimate(r *provisionrv1.RolloutStatus, lastWave bool) progress.Estimate {
 	if r.GetAsks() || r.GetState() == "paused" || r.GetState() == "halted" || r.GetFailure() != nil {
 		return progress.Estimate{}
 	}
@@ -92,19 +99,23 @@ func wantedSize(p *provisionrv1.Pool) int {
 	return int(p.GetSpec().GetSize())
 }
 
-// machinesLeft counts the machines that have yet to come, change or go.
+// machinesLeft returns how many machines still have to be created, updated or deleted.
 func machinesLeft(p *provisionrv1.Pool) int {
 	size := wantedSize(p)
 	return max(size-int(findings.UpToDate(p.GetStatus())), int(p.GetStatus().GetMachines())-size, 0)
 }
 
-// waveOf returns the current wave and their number. Both are 0 for a change without waves, such as a new pool or a resize.
+// waveOf returns the current wave and the number of waves. Both are 0 for a change without waves, such as a new pool or a resize.
 func waveOf(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) (wave, waves int) {
-	changes := slices.ContainsFunc(r.GetChanges(), func(field string) bool { return field != "size" })
-	if !changes || r.GetProven() == 0 || r.GetProven() == r.GetGeneration() || p.GetRollout().GetAtOnce() == r.GetGeneration() {
+	changesMoreThanSize := slices.ContainsFunc(r.GetChanges(), func(field string) bool { return field != "size" })
+	isNewPool := r.GetProven() == 0
+	isFinished := r.GetProven() == r.GetGeneration()
+	isAtOnce := p.GetRollout().GetAtOnce() == r.GetGeneration()
+	if !changesMoreThanSize || isNewPool || isFinished || isAtOnce {
 		return 0, 0
 	}
 	policy, size := p.GetSpec().GetRollout().GetWaves(), int(r.GetSize())
+	// released is the number of machines that have been told to apply the new generation.
 	released := size
 	if r.GetSettled() != r.GetGeneration() {
 		released = 0
@@ -133,11 +144,12 @@ func stageOf(r *provisionrv1.RolloutStatus, wave, waves int) string {
 	return strings.Join(parts, ", ")
 }
 
-// summary is as in "pool big: 120 of 200 ready, 120 up to date, 60 pending, 20 booting, 2 failing".
-func summary(now scene) string {
+// summary returns a line such as "pool big: 120 of 200 ready, 120 up to date, 60 pending, 20 booting, 2 failing".
+func summary(now poolSnapshot) string {
 	var ready, upToDate, size, failing int
 	for _, p := range now.pools {
-		ready, upToDate = ready+int(findings.Ready(p.GetStatus())), upToDate+int(findings.UpToDate(p.GetStatus()))
+		ready += int(findings.Ready(p.GetStatus()))
+		upToDate += int(findings.UpToDate(p.GetStatus()))
 		size += wantedSize(p)
 	}
 	subject := text.Count(len(now.pools), "pool")
@@ -149,7 +161,7 @@ func summary(now scene) string {
 		line = fmt.Sprintf("%s: %s left", subject, text.Count(len(now.machines), "machine"))
 	}
 	phases := map[provisionrv1.Phase]int{}
-	lines := now.rolloutLines()
+	lines := now.rolloutMachines()
 	for _, m := range now.machines {
 		phase, failure := m.GetStatus().GetPhase(), findings.FailureOf(m)
 		if failure != nil && !blocked(failure) && !isAwaited(lines[m.GetMetadata().GetName()]) {

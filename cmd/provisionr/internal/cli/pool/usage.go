@@ -14,7 +14,8 @@ import (
 
 const usageTimeout = time.Second
 
-// writeUsage writes what a machine uses now, or nothing if its agent or the server cannot tell.
+// writeUsage prints a machine's uptime, CPU and memory usage, and the states of its services. It prints nothing if they are
+// unavailable.
 func writeUsage(ctx context.Context, c *session.Client, d render.Details, id string) {
 	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()

@@ -64,10 +64,10 @@ a warning. The JUnit report has a failure in the same cases.`,
 	return target.Verb{Kind: target.Pool, Takes: target.Several, Optional: true}.Bind(o, cmd)
 }
 
-// matrix prints a pool's proofs.
+// A matrix is a pool's proof results, by machine and assumption, with the methods that print them.
 type matrix struct {
 	findings.Sheet
-	// folded prints equal machines once.
+	// folded merges machines with equal results into one row.
 	folded bool
 }
 
@@ -119,7 +119,8 @@ func writeMatrices(s render.Streams, format string, matrices []matrix) error {
 	switch format {
 	case "json":
 		for _, m := range matrices {
-			// The proofs alone would not explain the exit code.
+			// Print a problem of the pool as a whole, such as missing machines, because the proofs alone would not explain the exit
+			// code.
 			if objection := m.PoolObjection(); objection != "" {
 				fmt.Fprintln(s.Err, render.Clean(objection))
 			}
@@ -159,7 +160,7 @@ const (
 )
 
 func (m matrix) write(w io.Writer) error {
-	writeAnswer(w, m.answer())
+	writeHeadline(w, m.headline())
 	if err := m.writeTables(w); err != nil {
 		return err
 	}
@@ -190,7 +191,8 @@ func (m matrix) writeTables(w io.Writer) error {
 	return nil
 }
 
-// foldedTable has a row for the machines with equal results, which names the assumptions that are not proven.
+// foldedTable returns a table with one row for each group of machines with equal results. A row names its failed and unprovable
+// assumptions.
 func (m matrix) foldedTable() *render.Table {
 	results := func(machine *provisionrv1.Machine) string {
 		var by [findings.Failed + 1][]string
@@ -209,11 +211,11 @@ func (m matrix) foldedTable() *render.Table {
 		}
 		return line
 	}
-	wrong := func(machine *provisionrv1.Machine) bool { return !m.Totals(machine).Hold() }
+	failsVerify := func(machine *provisionrv1.Machine) bool { return !m.Totals(machine).Hold() }
 	t := &render.Table{Header: []string{strings.ToUpper(m.Pool.GetMetadata().GetName()), "COUNT", "RESULTS"}}
-	for _, g := range fold.Last(fold.By(m.Machines, findings.Name, results), wrong) {
+	for _, g := range fold.Last(fold.By(m.Machines, findings.Name, results), failsVerify) {
 		cell := render.Cell{Text: results(g.Items[0]), Style: render.Green}
-		if wrong(g.Items[0]) {
+		if failsVerify(g.Items[0]) {
 			cell.Style = render.Red
 		}
 		t.Add(g.Cell(), render.Decimal(len(g.Items)), cell)
@@ -234,13 +236,13 @@ func (m matrix) tables(width int) []*render.Table {
 		at = func(row, column int) render.Cell { return proofCell(m.Result(m.Machines[row], m.Assumptions[column])) }
 	}
 	title := strings.ToUpper(m.Pool.GetMetadata().GetName())
-	first := utf8.RuneCountInString(title)
+	firstColumnWidth := utf8.RuneCountInString(title)
 	for _, r := range rows {
-		first = max(first, utf8.RuneCountInString(r))
+		firstColumnWidth = max(firstColumnWidth, utf8.RuneCountInString(r))
 	}
 	var out []*render.Table
 	for from := 0; from < len(columns) || len(out) == 0; {
-		to, used := from, first
+		to, used := from, firstColumnWidth
 		for to < len(columns) && (to == from || used+columnWidth(columns[to]) <= width) {
 			used += columnWidth(columns[to])
 			to++

@@ -16,7 +16,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// writeObjections prints what speaks against the pool and its machines, unless the results say it already.
+// writeObjections prints the objections: the reasons other than proof results why the pool fails `verify`, such as a machine that is
+// not ready. It skips an objection that the proof results already show. It also lists the machines that are on hold.
 func (m matrix) writeObjections(w io.Writer) {
 	if objection := m.PoolObjection(); objection != "" {
 		fmt.Fprintln(w, render.Red.Paint(render.Clean(objection), render.Colours(w)))
@@ -41,25 +42,27 @@ func (m matrix) writeObjections(w io.Writer) {
 	}
 }
 
-// explains reports whether a machine's results show a failure.
+// explains reports whether a machine's proof results already show its failure f, so that f need not be printed separately.
 func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure) bool {
 	totals := m.Totals(machine)
 	switch f.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_SILENT:
 		return totals[findings.Missing] > 0 && f.GetNext() == "" // A missing proof does not say what happens to the machine.
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP:
-		return false // A proof shows what the step has not achieved, but not why.
+		return false // A proof shows the effect of a failed configuration step, but not its cause.
 	case provisionrv1.FailureKind_FAILURE_KIND_UNIT:
-		// A service that has rejected a change may be starting with its earlier files.
+		// Require a proof with the same kind of failure, because a service that rejected a change may be starting with its earlier
+		// files.
 		shows := func(p *provisionrv1.Proof) bool { return p.GetFailure().GetKind() == f.GetKind() }
 		return slices.ContainsFunc(m.Assumptions, func(a string) bool { return slices.ContainsFunc(m.Proofs(machine, a), shows) })
 	}
 	return totals[findings.Failed] > 0
 }
 
-// writeResults explains the results that are not proven. Failures like one that is already shown get a single line.
+// writeResults prints the details of the results that are not proven. A failure that resembles one in shown, or one printed earlier,
+// gets only a single line.
 func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
-	var unprovable, noted []*provisionrv1.Proof
+	var unprovable, provenWithRemedy []*provisionrv1.Proof
 	for _, a := range m.Assumptions {
 		var failed []*provisionrv1.Proof
 		for _, machine := range m.Machines {
@@ -71,12 +74,12 @@ func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
 					unprovable = append(unprovable, p)
 				case findings.Proven:
 					if p.GetRemedy() != "" {
-						noted = append(noted, p)
+						provenWithRemedy = append(provenWithRemedy, p)
 					}
 				}
 			}
 		}
-		for _, g := range fold.Alike(failed, m.subject, finding, m.folded) {
+		for _, g := range fold.Alike(failed, m.subject, failureText, m.folded) {
 			failure := g.Items[0].GetFailure()
 			repeated := slices.ContainsFunc(shown, func(f *provisionrv1.Failure) bool { return findings.Alike(f, failure) })
 			m.writeFailed(w, g, repeated)
@@ -93,7 +96,7 @@ func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
 		}
 		fmt.Fprintf(w, "n/a %s (%s)\n", g.Say(reason), names)
 	}
-	for _, g := range fold.Alike(noted, m.subject, reason, true) {
+	for _, g := range fold.Alike(provenWithRemedy, m.subject, reason, true) {
 		fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("note: %s %s", g.Title(), g.Say(reason)), render.Colours(w)))
 		render.WriteDetail(w, "remedy", g.Items[0].GetRemedy())
 	}
@@ -109,8 +112,8 @@ func (m matrix) writeResults(w io.Writer, shown ...*provisionrv1.Failure) {
 // subject names the machine that a proof is about.
 func (m matrix) subject(p *provisionrv1.Proof) string { return m.Name(p.GetMachine()) }
 
-// finding is what tells one failed proof of an assumption from another.
-func finding(p *provisionrv1.Proof) string {
+// failureText returns the text by which the failed proofs of an assumption are grouped.
+func failureText(p *provisionrv1.Proof) string {
 	return cmp.Or(findings.Line(p.GetFailure()), p.GetExpected()+"\n"+p.GetFound())
 }
 
@@ -128,7 +131,8 @@ func gapText(gap findings.Gap) string {
 
 func (m matrix) writeFailed(w io.Writer, g fold.Group[*provisionrv1.Proof], repeated bool) {
 	p := g.Items[0]
-	title, cause := "FAIL "+g.Title()+" "+p.GetAssumption(), g.Say(func(p *provisionrv1.Proof) string { return p.GetFailure().GetCause() })
+	title := "FAIL " + g.Title() + " " + p.GetAssumption()
+	cause := g.Say(func(p *provisionrv1.Proof) string { return p.GetFailure().GetCause() })
 	if repeated {
 		render.WriteFailure(w, title, &provisionrv1.Failure{Subject: p.GetFailure().GetSubject(), Cause: cause})
 		return
@@ -195,7 +199,8 @@ func (m matrix) writeDifferences(w io.Writer) {
 func (m matrix) writeTotals(w io.Writer) {
 	totals := m.Totals(m.Machines...)
 	fmt.Fprintf(w, "pool %s: %s\n", m.Pool.GetMetadata().GetName(), totals)
-	// A machine that refuses a change proves what it had before. The last line must not read as a success then.
+	// A machine that rejected a change still passes the proofs of its earlier configuration. The last line must not look like a success
+	// then.
 	if totals.Hold() && !m.Holds() {
 		fmt.Fprintln(w, render.Red.Paint("the pool is not as its manifest says: see above", render.Colours(w)))
 	}

@@ -73,22 +73,26 @@ is connected and it has no failure, turn, reboot or quarantine.`,
 	return cmd
 }
 
+// runWait watches the selected objects until they meet the condition of --for. For "ready" pools, it first waits for the pools to
+// exist, and then follows their rollouts.
 func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditionFlags, r object.Resource, names []string) error {
 	v, fields := r.View(), f.condition
-	deleted, rollout := fields == "deleted" || fields == "delete", fields == "ready" && r.Name == "pools"
+	deleted := fields == "deleted" || fields == "delete"
+	readyPools := fields == "ready" && r.Name == "pools"
 	readyMachines := fields == "ready" && r.Name == "machines"
-	if deleted || rollout {
+	if deleted || readyPools {
 		fields = ""
 	} else if readyMachines {
-		// A machine keeps its phase for a while when it is interrupted, distrusted or deleted.
+		// The phase alone is not enough: a machine stays in phase ready for a while when it is interrupted, quarantined or deleted.
 		fields = "status.phase=ready,!status.failure,!status.turn,!status.reboot,!status.quarantined,!metadata.deleted"
 	}
 	condition, err := query.NewSelector(r.Message.ProtoReflect().Descriptor(), "", fields)
 	if err != nil {
 		return conditionError(r, f.condition, err)
 	}
-	bounded, cancel := f.wait.bound(ctx)
+	bounded, cancel := f.wait.withTimeout(ctx)
 	defer cancel()
+	// subjects are the objects that must meet the condition. For "deleted", they are the objects that existed at the start.
 	var subjects object.Set
 	pending := []string{"an answer from a server"}
 	meter := progress.Start(s.Err)
@@ -97,12 +101,13 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		if subjects == nil || !deleted {
 			subjects = maps.Clone(now)
 		}
-		if pending = nil; !deleted {
-			pending = absent(v, now, names)
+		pending = nil
+		if !deleted {
+			pending = missingObjects(v, now, names)
 		}
 		total := len(subjects) + len(pending)
 		for id, m := range subjects {
-			if deleted && now[id] != nil || !condition.Matches(m) {
+			if (deleted && now[id] != nil) || !condition.Matches(m) {
 				pending = append(pending, v.Name(m))
 			}
 		}
@@ -121,8 +126,8 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		if err = object.Watch(bounded, c, r, f.selection, names, met); err != nil || !readyMachines {
 			break
 		}
-		// A connection is not part of a machine's record, so the watch cannot tell.
-		if pending, err = doubtedAmong(bounded, c, subjects); err != nil || len(pending) == 0 {
+		// Check separately that the agents are connected, because the watched records of machines do not show that.
+		if pending, err = silentAmong(bounded, c, subjects); err != nil || len(pending) == 0 {
 			break
 		}
 		times.Sleep(bounded, time.Second)
@@ -143,20 +148,21 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	if err != nil {
 		return err
 	}
-	if rollout {
+	if readyPools {
 		return untilReady(bounded, c, s, f.wait, goalsOf(slices.Sorted(maps.Keys(subjects)))...)
 	}
 	fmt.Fprintf(s.Out, "%s: %s\n", text.Count(len(subjects), v.Kind), f.condition)
 	return nil
 }
 
-// conditionError words the error of a field selector for --for, which also takes words.
+// conditionError converts the parse error of a field selector into an error about --for, which also accepts keywords such as "ready".
 func conditionError(r object.Resource, condition string, err error) error {
 	words := []string{"deleted"}
 	if r.Name == "pools" || r.Name == "machines" {
 		words = []string{"ready", "deleted"}
 	}
-	if strings.ContainsAny(condition, ".!(,") || strings.Contains(condition, "=") && !strings.HasPrefix(condition, "condition=") {
+	comparesField := strings.Contains(condition, "=") && !strings.HasPrefix(condition, "condition=")
+	if strings.ContainsAny(condition, ".!(,") || comparesField {
 		return errs.New(errs.Invalid, "cannot wait for %q: %s", condition, strings.TrimPrefix(err.Error(), "cannot use the field selector: ")).
 			WithHint("%s", errs.HintOf(err))
 	}
@@ -168,15 +174,16 @@ func conditionError(r object.Resource, condition string, err error) error {
 }
 
 func failuresAmong(machines object.Set) []progress.Failure {
-	var s scene
+	var s poolSnapshot
 	for _, m := range machines {
 		s.machines = append(s.machines, m.(*provisionrv1.Machine))
 	}
 	return s.failures()
 }
 
-// doubtedAmong names those of the machines that are [findings.ReadyButSilent].
-func doubtedAmong(ctx context.Context, c *session.Client, machines object.Set) ([]string, error) {
+// silentAmong returns the names of the machines that are recorded as ready but whose agent does not respond. See
+// [findings.ReadyButSilent].
+func silentAmong(ctx context.Context, c *session.Client, machines object.Set) ([]string, error) {
 	slots := map[string][]string{}
 	for _, object := range machines {
 		m := object.(*provisionrv1.Machine)
@@ -188,14 +195,14 @@ func doubtedAmong(ctx context.Context, c *session.Client, machines object.Set) (
 		if err != nil {
 			return nil, err
 		}
-		doubted := findings.ReadyButSilent(proofs)
-		all = append(all, slices.DeleteFunc(doubted, func(name string) bool { return !slices.Contains(wanted, name) })...)
+		silent := findings.ReadyButSilent(proofs)
+		all = append(all, slices.DeleteFunc(silent, func(name string) bool { return !slices.Contains(wanted, name) })...)
 	}
 	return all, nil
 }
 
-// absent describes the objects that must still appear: those that are named, or else at least one.
-func absent(v render.View, objects object.Set, names []string) []string {
+// missingObjects describes the awaited objects that do not exist yet. If no names are given, at least one object must exist.
+func missingObjects(v render.View, objects object.Set, names []string) []string {
 	if len(objects)+len(names) == 0 {
 		return []string{"a matching " + v.Kind}
 	}

@@ -56,7 +56,7 @@ func writeExplanation(w io.Writer, r *provisionrv1.MachineExplanation) {
 		}
 		t.Add(when, index, step.GetStage(), render.OrDash(step.GetBy()), what)
 	}
-	writeAnswer(w, r.GetSummary())
+	writeHeadline(w, r.GetSummary())
 	if len(r.GetRemedies()) > 0 {
 		fmt.Fprintln(w, "What you can do")
 		writeRemedies(w, r.GetRemedies())
