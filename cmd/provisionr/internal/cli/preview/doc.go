@@ -1,2 +1,2 @@
-// Package preview shows what a change would do and cost, before a command asks whether to make it.
+// Package preview shows what a change would do and which data it would destroy, before a command asks for confirmation.
 package preview

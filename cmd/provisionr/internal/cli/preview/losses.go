@@ -16,11 +16,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// lossesTimeout bounds the wait for a plan, which asks providers that may be down.
+// lossesTimeout limits the wait for a plan, because planning calls providers that may be down.
 const lossesTimeout = 20 * time.Second
 
-// ShowLosses prints the plan of a deletion or a shrink ahead of a question, and returns it. Without a plan, as from older servers,
-// it says so and returns nil: the operator can still go ahead. It fails if the servers would refuse the request.
+// ShowLosses requests, prints and returns the plan of a deletion or a shrink. It returns an error if the servers would reject the
+// request. If no plan is available, for example from older servers, it prints a notice and returns nil, so that the operator can still
+// proceed.
 func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text Text,
 	req *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lossesTimeout)
@@ -39,8 +40,9 @@ func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text T
 	return plan, nil
 }
 
-// withoutErrors drops the errors that need not stop a deletion or a shrink: an earlier deletion may end an object's use, and a shrink
-// needs nothing from a provider. The commands report those that do.
+// withoutErrors returns copies of the changes without their errors, which do not necessarily prevent a deletion or a shrink: an earlier
+// deletion may free an object that is in use, and a shrink needs no capacity from a provider. The commands report the errors that
+// matter.
 func withoutErrors(changes []*provisionrv1.Change) (out []*provisionrv1.Change) {
 	for _, c := range changes {
 		c = proto.CloneOf(c)
@@ -50,17 +52,17 @@ func withoutErrors(changes []*provisionrv1.Change) (out []*provisionrv1.Change) 
 	return out
 }
 
-// Approved returns the fingerprint that binds a request to the plan that a person has confirmed. If the cluster
-// cannot bind it, Approved returns none, and checks as well as a client can that the plan still holds.
+// Approved returns the fingerprint of the plan that the user has confirmed. The servers reject a request with this fingerprint if its
+// effects have changed since. For older servers, Approved returns "" and instead plans again to check that the plan is unchanged.
 func Approved(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, shown *provisionrv1.PlanResponse) (string, error) {
 	if shown.Binding {
 		return shown.GetFingerprint(), nil
 	}
-	return "", stillPlanned(ctx, c, req, shown)
+	return "", checkPlanUnchanged(ctx, c, req, shown)
 }
 
-// stillPlanned plans again, and fails if the request would now do something else.
-func stillPlanned(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, shown *provisionrv1.PlanResponse) error {
+// checkPlanUnchanged plans again, and fails if the request would now do something else.
+func checkPlanUnchanged(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, shown *provisionrv1.PlanResponse) error {
 	plan, err := c.Manifests.Plan(ctx, req)
 	if err != nil {
 		return err
@@ -68,7 +70,7 @@ func stillPlanned(ctx context.Context, c *session.Client, req *provisionrv1.Plan
 	for i, now := range plan.Changes {
 		was := shown.Changes[i]
 		same := now.Fingerprint == was.Fingerprint
-		if !shown.Binding { // Servers before 0.4.0 tell losses only in words.
+		if !shown.Binding { // Servers before 0.4.0 have no fingerprints, so compare the losses and fields.
 			newLoss := slices.ContainsFunc(now.Losses, func(loss string) bool { return !slices.Contains(was.Losses, loss) })
 			same = !newLoss && proto.Equal(&provisionrv1.Change{Fields: now.Fields}, &provisionrv1.Change{Fields: was.Fields})
 		}
@@ -100,14 +102,17 @@ func Request(ctx context.Context, c *session.Client, objects []*provisionrv1.Obj
 	return response, nil
 }
 
-// Refusal is the error for n changes that have errors. Each of those names its own cause, which need not be a provider.
+// Refusal returns the error for a plan in which n changes have errors. It gives no cause, because the printed plan shows each one.
 func Refusal(n int) error {
 	return errs.New(errs.Invalid, "cannot apply this manifest: the plan has errors in %s", text.Count(n, "change")).
 		WithHint("see the error lines above; nothing was changed")
 }
 
-// ConfirmDeletion prints what goes with objects, and asks unless yes is set. It fails if one cannot be deleted, unless freed says that an
-// earlier deletion will end its use. It returns a fingerprint for each deletion, which is empty if that is not bound to the plan.
+// ConfirmDeletion prints the losses that the deletions would cause, and asks for confirmation unless yes is set. It fails if an object
+// cannot be deleted, unless freed reports that an earlier deletion removes whatever uses the object.
+//
+// It returns the fingerprint to send with each deletion. A fingerprint is empty if the servers should not check that deletion against
+// the plan.
 func ConfirmDeletion(ctx context.Context, c *session.Client, s render.Streams, text Text, deletions []*provisionrv1.Deletion,
 	freed func(kind, name string) bool, yes bool, question string) ([]string, error) {
 	if len(deletions) == 0 {
@@ -131,6 +136,6 @@ func ConfirmDeletion(ctx context.Context, c *session.Client, s render.Streams, t
 	if err := session.Confirm(ctx, s, yes, question); err != nil || yes || plan == nil {
 		return fingerprints, err
 	}
-	// Each deletion is a request of its own, and none should be made if a later one is stale already.
-	return fingerprints, stillPlanned(ctx, c, req, plan)
+	// Each deletion is a separate request. Check all of them now, so that none is sent if the plan of a later one is already stale.
+	return fingerprints, checkPlanUnchanged(ctx, c, req, plan)
 }

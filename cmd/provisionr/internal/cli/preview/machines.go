@@ -11,13 +11,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Static reports whether a provider is known to adopt its machines.
+// Static reports whether the named provider is static, which means that it adopts existing machines instead of launching them. It
+// returns false if the provider cannot be read.
 func Static(ctx context.Context, c *session.Client, provider string) bool {
 	p, _ := c.Infra.GetProvider(ctx, &provisionrv1.GetObjectRequest{Name: provider})
 	return p.GetSpec().GetStatic() != nil
 }
 
-// Adopted reports whether all of some machines are known to be adopted, so that no data goes with them. If so, it says what stays.
+// Adopted reports whether all the machines belong to static providers, so that deleting them destroys no data. If so, it warns that the
+// machines keep running.
 func Adopted(ctx context.Context, c *session.Client, w io.Writer, machines []string) bool {
 	for _, name := range machines {
 		m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
@@ -29,7 +31,8 @@ func Adopted(ctx context.Context, c *session.Client, w io.Writer, machines []str
 	return true
 }
 
-// Backups says how old the backups are of machines that are about to lose their data. The request that follows reports any error.
+// Backups prints the state of the backups of each pool whose machines are about to lose their data. It ignores errors, because the
+// caller's next request reports them.
 func Backups(ctx context.Context, c *session.Client, w io.Writer, machines []string) {
 	seen := map[string]bool{"": true}
 	for _, name := range machines {

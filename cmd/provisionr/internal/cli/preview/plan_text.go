@@ -16,7 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Text prints plans for people. --full shows whatever it leaves out.
+// Text prints plans in human-readable form. Full, which is the flag --full, includes all details.
 type Text struct{ Full bool }
 
 // Register adds the flags that choose how much is printed.
@@ -24,7 +24,7 @@ func (p *Text) Register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&p.Full, "full", false, "show defaults, provider details and each machine, and shorten nothing")
 }
 
-func (p Text) words() plantext.Writer {
+func (p Text) writer() plantext.Writer {
 	return plantext.Writer{Whole: p.Full, Details: p.Full, Unfolded: p.Full}
 }
 
@@ -39,15 +39,16 @@ func write(w io.Writer, lines ...plantext.Line) {
 
 // Losses prints what the changes remove or expose.
 func (p Text) Losses(w io.Writer, changes []*provisionrv1.Change) {
-	write(w, p.words().Losses(changes)...)
+	write(w, p.writer().Losses(changes)...)
 }
 
 // Changes prints the changes of a plan.
 func (p Text) Changes(w io.Writer, changes []*provisionrv1.Change) {
-	write(w, p.words().Plan(changes).Lines()...)
+	write(w, p.writer().Plan(changes).Lines()...)
 }
 
-// Reminder returns the losses to put before a question if the plan went to a file or a pipe, where the person may not see it.
+// Reminder returns the plan's losses, to be repeated before a confirmation prompt, if standard output is a file or pipe that the user
+// may not see. Otherwise it returns "".
 func (p Text) Reminder(s render.Streams, changes []*provisionrv1.Change) string {
 	var losses strings.Builder
 	if !render.IsTerminal(s.Out) {
@@ -59,7 +60,8 @@ func (p Text) Reminder(s render.Streams, changes []*provisionrv1.Change) string 
 // Machines prints what each machine would do.
 func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 	on := render.Colours(w)
-	// Differences must be equal to the letter: an address or a name in them is what the reader checks.
+	// Group machines only if their diffs are identical. The hash keeps fold.Alike from ignoring names and addresses, which the reader
+	// must check.
 	groups := fold.Alike(machines, (*provisionrv1.MachinePlan).GetMachine, func(m *provisionrv1.MachinePlan) string {
 		return fmt.Sprintf("%s %d %x", m.Error, m.Checked, sha256.Sum256(fmt.Append(nil, m.Resources, m.Losses)))
 	}, render.Folds(len(machines), p.Full))
@@ -74,7 +76,8 @@ func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 			fmt.Fprintf(w, "  machine %s: no change, %s compared\n", render.Clean(m.Machine), text.Count(int(m.Checked), "resource"))
 			continue
 		}
-		fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("~ machine %s: %d of %s would change", render.Clean(m.Machine), len(m.Resources), text.Count(int(m.Checked), "resource")), on))
+		title := fmt.Sprintf("~ machine %s: %d of %s would change", render.Clean(m.Machine), len(m.Resources), text.Count(int(m.Checked), "resource"))
+		fmt.Fprintln(w, render.Yellow.Paint(title, on))
 		for _, loss := range m.Losses {
 			fmt.Fprintln(w, render.Red.Paint("  ! if enforced: "+render.Clean(loss), on))
 		}
@@ -83,7 +86,7 @@ func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 			if r.Interrupts != "" {
 				fmt.Fprintln(w, render.Yellow.Paint("      interrupts: "+render.Clean(r.Interrupts), on))
 			}
-			write(w, p.words().Diff(r.Diff)...)
+			write(w, p.writer().Diff(r.Diff)...)
 			if r.Error != "" {
 				fmt.Fprintln(w, render.Red.Paint("      error: "+render.Clean(r.Error), on))
 			}
@@ -100,7 +103,7 @@ func (p Text) Generations(w io.Writer, pool string, r *provisionrv1.DiffRevision
 		return
 	}
 	fmt.Fprintln(w, render.Yellow.Paint(fmt.Sprintf("~ pool %s: from generation %d to %d", pool, r.GetFrom(), r.GetTo()), render.Colours(w)))
-	write(w, p.words().Fields(r.GetFields())...)
+	write(w, p.writer().Fields(r.GetFields())...)
 }
 
 // CountPlans counts the machines that would change, those that did not answer, and the resources that could not be checked.
