@@ -1,5 +1,6 @@
-// Package progress shows how a wait goes. On a terminal it redraws a few lines in place, below what must stay. In a log it prints a
-// summary at growing intervals. In both it prints each distinct failure at once, and the further machines that have it at the intervals.
+// Package progress displays the progress of a command that waits for machines. On a terminal, it redraws a few status lines below the
+// permanent output. In a log, it prints a summary at growing intervals. In both cases it prints each distinct failure immediately, and
+// lists further machines with the same failure at the end of each interval.
 package progress
 
 import (
@@ -15,7 +16,8 @@ import (
 	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
-// The time between two summaries is as long as the wait has been, within these bounds. CI systems end jobs that are silent for longer.
+// The interval between summaries equals the time waited so far, within these bounds. CI systems kill jobs that print nothing for too
+// long.
 const (
 	minInterval = 15 * time.Second
 	maxInterval = 2 * time.Minute
@@ -23,7 +25,7 @@ const (
 
 // Status is the state of a wait.
 type Status struct {
-	// Summary has the counts, and Stage the current wave or what else the wait is at.
+	// Summary contains the counts of machines, and Stage the current step, such as "wave 2 of 6".
 	Summary, Stage string
 	// Details are shown on a terminal only. If they do not fit, the first ones are left out.
 	Details     []string
@@ -34,7 +36,7 @@ type Status struct {
 // A Failure is one line about a machine. It is printed once for each ID.
 type Failure struct{ ID, Machine, Text string }
 
-// A Meter owns its stream until it is closed.
+// A Meter displays a Status and failures. Nothing else may write to its stream until it is closed.
 type Meter struct {
 	out   io.Writer
 	begun time.Time
@@ -47,12 +49,13 @@ type Meter struct {
 	status Status
 	// due is when the next interval ends, counted from the start.
 	due time.Duration
-	// known holds by likeness the IDs of the machines that have had a failure.
-	known   map[string]map[string]bool
+	// known maps each kind of failure, as given by fold.Likeness, to the IDs of the machines that have had it.
+	known map[string]map[string]bool
+	// pending are repetitions of known failures on further machines, to be printed at the end of the interval.
 	pending []Failure
 }
 
-// Start returns a meter that shows nothing before it is told a status.
+// Start returns a running meter, which shows no status until Show is called.
 func Start(out io.Writer) *Meter {
 	size := func() (int, int, bool) { return render.TerminalSize(out) }
 	if _, _, ok := size(); !ok || os.Getenv("TERM") == "dumb" {
@@ -87,14 +90,14 @@ func (m *Meter) Show(s Status) {
 	m.write()
 }
 
-// Print adds lines that stay.
+// Print prints permanent lines, which are not erased by redrawing.
 func (m *Meter) Print(lines ...string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.write(lines...)
 }
 
-// Aside calls print with a clear screen, so that it may write to another stream.
+// Aside erases the status and calls print, which can then write to another stream on the same terminal.
 func (m *Meter) Aside(print func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -103,7 +106,7 @@ func (m *Meter) Aside(print func()) {
 	print()
 }
 
-// Fail reports failures. It ignores those that it has been told before.
+// Fail reports failures. It ignores a failure that it has already seen for the same machine.
 func (m *Meter) Fail(failures ...Failure) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,7 +129,7 @@ func (m *Meter) Fail(failures ...Failure) {
 	m.write(m.failureLines("", novel)...)
 }
 
-// Close prints the failures that are still held back, and erases the status.
+// Close prints the failures that are still pending, and erases the status.
 func (m *Meter) Close() {
 	close(m.stop)
 	m.clock.Wait()
@@ -162,7 +165,7 @@ func (m *Meter) failureLines(prefix string, failures []Failure) (lines []string)
 	return lines
 }
 
-// timing is as in "wave 2 of 6, 45s so far, about 3m left".
+// timing returns a text such as "wave 2 of 6, 45s so far, about 3m left".
 func (m *Meter) timing() string {
 	now := time.Now()
 	parts := []string{m.status.Stage, now.Sub(m.begun).Truncate(time.Second).String() + " so far", m.status.Estimate.text(now)}
@@ -197,7 +200,7 @@ func (m *Meter) frame(width, height int) []string {
 	return append(slices.Clone(details), render.Clean(s.Summary), bar(s.Done, s.Total, width)+timing)
 }
 
-// bar returns "" on a narrow terminal, where the words matter more.
+// bar returns a progress bar. It returns "" on a narrow terminal, to leave room for the text.
 func bar(done, total, width int) string {
 	const length, narrow = 20, 70
 	if width < narrow || total == 0 {

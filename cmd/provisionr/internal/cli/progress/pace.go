@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// An Estimate is when a wait will end. The zero value is none.
+// An Estimate predicts when a wait will end. The zero value means that there is no estimate.
 type Estimate struct {
 	End time.Time
-	// Expires is when the estimate is wrong unless there has been more progress.
+	// Expires is when the estimate should stop being shown, if there has been no further progress.
 	Expires time.Time
 }
 
-// Later returns the estimate for two waits together.
+// Later combines the estimates of two concurrent waits: it returns the later end and the earlier expiry.
 func (e Estimate) Later(other Estimate) Estimate {
 	if other.End.After(e.End) {
 		e.End = other.End
@@ -23,7 +23,7 @@ func (e Estimate) Later(other Estimate) Estimate {
 	return e
 }
 
-// text rounds up, and claims no more precision than there is.
+// text returns the remaining time, coarsely rounded, such as "about 3m left". It returns "" if the estimate has expired.
 func (e Estimate) text(now time.Time) string {
 	left := e.End.Sub(now)
 	units := func(unit time.Duration) int { return int((left + unit - 1) / unit) }
@@ -41,11 +41,12 @@ func (e Estimate) text(now time.Time) string {
 const (
 	// minSpan is the least time over which a pace is measured.
 	minSpan = 5 * time.Second
-	// maxUnsteady is the factor by which the pace may vary.
+	// maxUnsteady is the largest factor by which the pace may vary and still be considered steady.
 	maxUnsteady = 2
 )
 
-// Pace measures how fast a number of machines falls to zero. It keeps at most one sample for each machine.
+// Pace estimates the remaining time from the rate at which the number of unfinished machines falls. It stores at most one sample per
+// machine.
 type Pace struct{ samples []sample }
 
 type sample struct {
@@ -53,31 +54,34 @@ type sample struct {
 	left int
 }
 
-// Observe records how many machines are left. Only a new low is progress.
+// Observe records how many machines are left, if that is fewer than ever before.
 func (p *Pace) Observe(now time.Time, left int) {
 	if n := len(p.samples); n == 0 || left < p.samples[n-1].left {
 		p.samples = append(p.samples, sample{now, left})
 	}
 }
 
-// Estimate extrapolates the later half of the progress, provided that it was steady. The first sample does not count, because it is
-// where the watching began and not a step. Machines that boot together for a minute and then all arrive at once get no estimate.
+// Estimate extrapolates from the newer half of the samples, provided that their pace is steady. It ignores the first sample, which
+// marks the start of the wait and not a finished machine.
+//
+// For example, if a machine finishes every 10 s and 96 are left, the estimate is 16 minutes. If machines boot together for a minute and
+// then all finish at once, there is no estimate.
 func (p *Pace) Estimate() Estimate {
-	const least = 3
+	const minSamples = 3
 	n := len(p.samples)
-	if n <= least {
+	if n <= minSamples {
 		return Estimate{}
 	}
-	recent := p.samples[min(n/2, n-least):]
+	recent := p.samples[min(n/2, n-minSamples):]
 	first, middle, last := recent[0], recent[len(recent)/2], recent[len(recent)-1]
-	each := func(from, to sample) time.Duration { return to.at.Sub(from.at) / time.Duration(from.left-to.left) }
-	before, after := each(first, middle), each(middle, last)
+	timePerMachine := func(from, to sample) time.Duration { return to.at.Sub(from.at) / time.Duration(from.left-to.left) }
+	before, after := timePerMachine(first, middle), timePerMachine(middle, last)
 	if last.at.Sub(first.at) < minSpan || max(before, after) > maxUnsteady*min(before, after) {
 		return Estimate{}
 	}
-	pause := time.Second
+	longestGap := time.Second
 	for i := range recent[1:] {
-		pause = max(pause, recent[i+1].at.Sub(recent[i].at))
+		longestGap = max(longestGap, recent[i+1].at.Sub(recent[i].at))
 	}
-	return Estimate{End: last.at.Add(each(first, last) * time.Duration(last.left)), Expires: last.at.Add(maxUnsteady * pause)}
+	return Estimate{End: last.at.Add(timePerMachine(first, last) * time.Duration(last.left)), Expires: last.at.Add(maxUnsteady * longestGap)}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
-// terminal keeps the rows that a terminal would show, without colours.
+// terminal is a minimal terminal emulator. It wraps and erases lines, ignores colours, and records the resulting rows.
 type terminal struct {
 	width, height int
 	rows          []string
@@ -85,6 +85,7 @@ func TestANarrowedTerminalIsErasedWhole(t *testing.T) {
 	}
 }
 
+// An estimate of the remaining time is shown only after enough steady and recent progress.
 func TestTimeLeftIsHonest(t *testing.T) {
 	for name, c := range map[string]struct {
 		// steps are the seconds at which one more of 100 machines is done.

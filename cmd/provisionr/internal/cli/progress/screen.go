@@ -7,20 +7,23 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
-// A line of wide characters is longer than it counts. Without wrapping (DECAWM) it still takes one row.
+// These sequences turn the terminal's line wrapping (DECAWM) off and on. With wrapping off, a line takes one row even if double-width
+// characters make it wider than its count of characters.
 const (
 	wrapOff = "\x1b[?7l"
 	wrapOn  = "\x1b[?7h"
 )
 
-// screen is the last lines of a terminal. It stays within the height, because lines that have scrolled off cannot be erased.
+// screen is the area at the bottom of a terminal that is redrawn in place. It never exceeds the terminal's height, because lines that
+// have scrolled off cannot be erased.
 type screen struct {
 	size  func() (width, height int, ok bool)
 	drawn []string
 }
 
-// redraw returns what erases the last frame, prints kept, and draws the next frame. It returns "" if nothing would change.
-func (s *screen) redraw(kept string, frame func(width, height int) []string) string {
+// redraw returns the output that erases the previous frame, prints the permanent text, and draws the next frame. It returns "" if
+// nothing would change.
+func (s *screen) redraw(permanent string, frame func(width, height int) []string) string {
 	width, height, _ := s.size()
 	// The cursor needs a row, and some terminals wrap as soon as the last column is written.
 	columns, rows := max(width-1, 1), max(height-1, 1)
@@ -29,16 +32,16 @@ func (s *screen) redraw(kept string, frame func(width, height int) []string) str
 	for i := range lines {
 		lines[i] = render.Clip(lines[i], columns)
 	}
-	if kept == "" && slices.Equal(lines, s.drawn) {
+	if permanent == "" && slices.Equal(lines, s.drawn) {
 		return ""
 	}
-	taken := 0
+	rowsToErase := 0
 	for _, line := range s.drawn {
-		taken += 1 + max(render.Width(line)-1, 0)/(columns+1) // A terminal that was narrowed has wrapped it.
+		rowsToErase += 1 + max(render.Width(line)-1, 0)/(columns+1) // A terminal that was narrowed has wrapped it.
 	}
 	s.drawn = lines
 	if len(lines) == 0 {
-		return render.EraseLines(taken) + kept
+		return render.EraseLines(rowsToErase) + permanent
 	}
-	return render.EraseLines(taken) + kept + wrapOff + strings.Join(lines, "\n") + wrapOn + "\n"
+	return render.EraseLines(rowsToErase) + permanent + wrapOff + strings.Join(lines, "\n") + wrapOn + "\n"
 }
