@@ -13,25 +13,27 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// RegisterFull adds the flag that turns folding off.
+// RegisterFull adds the flag --full, which turns off folding. Folded output shows similar machines on one line, with a range of names
+// such as web-[1-200].
 func RegisterFull(cmd *cobra.Command, full *bool) {
 	cmd.Flags().BoolVar(full, "full", false, "show each machine, instead of folding equal ones")
 }
 
-// Folds reports whether so many machines are folded.
+// Folds reports whether the output about this number of machines should be folded. full is the value of --full.
 func Folds(machines int, full bool) bool { return machines > fold.Few && !full }
 
-// WriteFolded prints a table of folded machines, and how to unfold it.
+// WriteFolded prints a table of folded machines, followed by a hint about --full.
 func (t *Table) WriteFolded(w io.Writer) error {
 	on := Colours(w)
 	_, err := fmt.Fprintf(w, "%s\n%s\n", strings.Join(t.Lines(on), "\n"), Dim.Paint("(--full shows each machine)", on))
 	return err
 }
 
-// maxDetailed bounds the folded failures that keep their evidence and remedies. They mostly have one cause.
+// maxDetailed is how many folded failures keep their evidence and remedies. More would add little, because failures usually share a
+// cause.
 const maxDetailed = 3
 
-// FoldFailures returns one failure for all machines that have it, with their folded names as its slot.
+// FoldFailures merges similar failures if folded is true. The Slot of a merged failure is the range of its machines' names.
 func FoldFailures(failures []*provisionrv1.SlotFailure, folded bool) []*provisionrv1.SlotFailure {
 	var out []*provisionrv1.SlotFailure
 	line := func(f *provisionrv1.SlotFailure) string { return findings.Line(f.GetFailure()) }

@@ -135,7 +135,7 @@ func ObjectOf(m proto.Message) *provisionrv1.Object {
 	return o
 }
 
-// Decimal writes a number.
+// Decimal formats a number in base 10.
 func Decimal[T uint32 | uint64 | int](n T) string { return strconv.FormatUint(uint64(n), 10) }
 
 // Message writes m as JSON or YAML, or calls text for any other format.
@@ -184,11 +184,12 @@ func RowOf[T proto.Message](row func(T) []any) func(proto.Message) []any {
 	}
 }
 
-// HasName also accepts a machine's ID, its FQDN, and pool/NAME for its pool.
+// HasName reports whether name refers to m. A machine also matches its ID, its FQDN, and pool/NAME of its pool.
 func (v View) HasName(m proto.Message, name string) bool {
 	machine, ok := m.(*provisionrv1.Machine)
 	if pool, isPool := strings.CutPrefix(name, "pool/"); ok && isPool {
 		return machine.GetSpec().GetPool() == pool
 	}
-	return v.Name(m) == name || ok && (machine.GetMetadata().GetName() == name || machine.GetSpec().GetFqdn() == name)
+	isIDOrFQDN := ok && (machine.GetMetadata().GetName() == name || machine.GetSpec().GetFqdn() == name)
+	return v.Name(m) == name || isIDOrFQDN
 }

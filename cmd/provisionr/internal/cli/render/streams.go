@@ -82,10 +82,10 @@ func EraseLines(n int) string {
 // styles matches what [Style.Paint] adds.
 var styles = regexp.MustCompile("\x1b\\[[0-9]*m")
 
-// Width counts the characters of a line that may be painted.
+// Width returns the number of characters in a line, ignoring colour codes.
 func Width(line string) int { return utf8.RuneCountInString(styles.ReplaceAllString(line, "")) }
 
-// Clip is [Short] for a line that may be painted.
+// Clip truncates a line to n characters like [Short], but preserves its colour codes.
 func Clip(line string, n int) string {
 	if Width(line) <= n {
 		return line

@@ -25,7 +25,7 @@ type Table struct {
 	Rows   [][]Cell
 }
 
-// Add appends a row.
+// Add appends a row. Each cell must be a string or a Cell.
 func (t *Table) Add(cells ...any) {
 	row := make([]Cell, 0, len(cells))
 	for _, c := range cells {

@@ -17,17 +17,17 @@ func TestAge(t *testing.T) {
 		}
 	}
 	if Age(nil) != "-" {
-		t.Error("no time has an age")
+		t.Errorf("Age(nil) = %q, want a dash", Age(nil))
 	}
 }
 
-// What machines say cannot take over the terminal.
-func TestCleanAndHarmless(t *testing.T) {
+// Control characters are removed, so that text from a machine cannot manipulate the user's terminal.
+func TestControlCharactersAreRemoved(t *testing.T) {
 	if got := Clean("a\x1b]0;owned\x07\nb\u009bc\td"); got != "a]0;owned bc d" {
-		t.Errorf("got %q", got)
+		t.Errorf("Clean = %q, want one line without control characters", got)
 	}
 	if got := StripControls("one\r\n\x1b[2Jtwo"); got != "one\n[2Jtwo" {
-		t.Errorf("got %q", got)
+		t.Errorf("StripControls = %q, want two lines without control characters", got)
 	}
 }
 
@@ -37,9 +37,9 @@ func TestTableAlignsByCharacters(t *testing.T) {
 	table.Add(Cell{"ok", Green}, "y")
 	want := "A       B\ngröße   x\nok      y"
 	if got := strings.Join(table.Lines(false), "\n"); got != want {
-		t.Errorf("got\n%s", got)
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	if got := table.Lines(true)[2]; got != "\x1b[32mok\x1b[0m      y" {
-		t.Errorf("got %q", got)
+		t.Errorf("coloured row = %q, want the same padding as without colours", got)
 	}
 }

@@ -47,7 +47,7 @@ func PoolCell(state string) Cell {
 	return Cell{OrDash(state), Yellow}
 }
 
-// MachineMessage is the one line that says how a machine is doing.
+// MachineMessage returns a one-line description of a machine's state, including any interruption by a rollout.
 func MachineMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	healthy := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && s.GetFailure() == nil
@@ -137,16 +137,17 @@ func grantDetails(g *provisionrv1.Grant) string {
 	return "(" + strings.Join(parts, " ") + ")"
 }
 
-// TokenRolesText says what a token may do.
+// TokenRolesText formats a token's role like [RolesText]: cluster-wide, or for each pool to which the token is restricted.
 func TokenRolesText(t *provisionrv1.Token) string {
 	role, grants := t.GetRole(), []*provisionrv1.Grant(nil)
 	for _, pool := range t.GetPools() {
-		role, grants = provisionrv1.Role_ROLE_UNSPECIFIED, append(grants, &provisionrv1.Grant{Pool: pool, Role: t.GetRole()})
+		role = provisionrv1.Role_ROLE_UNSPECIFIED
+		grants = append(grants, &provisionrv1.Grant{Pool: pool, Role: t.GetRole()})
 	}
 	return RolesText(role, grants)
 }
 
-// UserText adds the person who acts as a user, if there is one.
+// UserText returns "user/person" if a person has signed in as the user, and otherwise only the user.
 func UserText(user, person string) string {
 	if person == "" {
 		return OrDash(user)
