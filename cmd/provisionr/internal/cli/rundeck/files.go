@@ -26,7 +26,8 @@ const (
 	jobsFile       = "jobs.yaml"
 )
 
-// launcher is what Rundeck runs. A node source gets only RD_ variables, and a step gets whatever Rundeck itself was started with.
+// launcher is the wrapper script through which Rundeck runs provisionr. It sets its own environment, because Rundeck passes only RD_
+// variables to a node source, and its own arbitrary environment to a job's step.
 const launcher = `#!/bin/sh
 # Runs provisionr with the credentials in this directory. Written by "provisionr rundeck setup".
 unset PROVISIONR_CONTEXT PROVISIONR_TOKEN
@@ -34,7 +35,8 @@ export PROVISIONR_CONFIG="${0%%/*}/` + configFile + `" PATH=/usr/local/bin:/usr/
 exec %s "$@"
 `
 
-// properties names no node executor or file copier. The nodes bring their own, so that the project's other nodes keep theirs.
+// properties configures the project's node sources. It sets no default node executor or file copier: our nodes specify their own, so
+// that the project's other nodes are unaffected.
 const properties = `# Rundeck reads node sources from number 1 to the first gap. Source 1 is its own host, where the jobs run.
 resources.source.1.type=local
 resources.source.2.type=script
@@ -48,8 +50,9 @@ func (s *setup) certificateFile() string { return s.user + ".pem" }
 // installedLauncher returns the launcher's path on Rundeck's host.
 func (s *setup) installedLauncher() string { return s.installDir + "/" + launcherFile }
 
-// checkOut refuses a directory that is in other use, such as the one with the caller's own credentials.
-func (s *setup) checkOut() error {
+// checkOutDir returns an error unless --out is empty or contains an earlier setup for the same user. That protects other files, such as
+// the caller's own credentials.
+func (s *setup) checkOutDir() error {
 	entries, err := os.ReadDir(s.out)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return errs.New(errs.Invalid, "cannot use --out: %w", err)
@@ -93,7 +96,7 @@ func (s *setup) writeFiles(
 			context.Servers = append(context.Servers, server)
 		}
 	}
-	// This comes first, because checkOut recognizes the directory by it.
+	// Write this file first, because checkOutDir recognizes an interrupted setup by it.
 	config := contexts.File{Current: context.Name, Contexts: []*contexts.Context{context}}
 	if err := config.Save(filepath.Join(s.out, configFile)); err != nil {
 		return nil, err

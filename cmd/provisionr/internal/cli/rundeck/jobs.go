@@ -22,7 +22,7 @@ type job struct {
 	Name        quoted `yaml:"name"`
 	Description quoted `yaml:"description"`
 	LogLevel    quoted `yaml:"loglevel"`
-	// Concurrent leaves it to the cluster to keep runs apart.
+	// Concurrent lets Rundeck run the job several times at once. The cluster itself prevents conflicting runs.
 	Concurrent bool     `yaml:"multipleExecutions"`
 	Options    []option `yaml:"options,omitempty"`
 	Sequence   struct {
@@ -56,7 +56,8 @@ type logFilter struct {
 	Config map[string]quoted `yaml:"config"`
 }
 
-// quoted is always written in quotes. Rundeck reads YAML 1.1, which takes more words for numbers and booleans than our encoder does.
+// quoted is a string that is always written in quotes. Rundeck parses YAML 1.1, which reads more unquoted strings as numbers or
+// booleans than our encoder expects.
 type quoted string
 
 func (q quoted) MarshalYAML() (any, error) {
@@ -78,14 +79,14 @@ func (s *setup) jobs(workflows []*provisionrv1.Workflow) (string, error) {
 
 func (s *setup) job(w *provisionrv1.Workflow) job {
 	name := w.GetMetadata().GetName()
-	// A UUID is unique across Rundeck's projects. The directory tells the jobs of two clusters apart.
+	// A job's UUID must be unique across Rundeck's projects. Including the directory distinguishes the jobs of two clusters.
 	id := uuid.NewSHA1(uuid.NameSpaceURL, fmt.Appendf(nil, "provisionr:%s?project=%s&workflow=%s", s.installDir, s.project, name))
 	j := job{UUID: quoted(id.String()), Group: "provisionr", Name: quoted(name), LogLevel: "INFO", Concurrent: true}
 	// Only the first line is shown as plain text.
 	j.Description = quoted(cmp.Or(oneLine(w.GetSpec().GetDescription()), "Runs the workflow "+name+"."))
 
-	// Rundeck gives the line to sh, and after an abort waits only for that process. There is no --key: a job that another job calls
-	// twice has the same execution ID both times, and would start only one run.
+	// Use exec, because Rundeck passes the line to sh and after an abort waits only for that process. The execution ID is not passed as
+	// --key (the idempotency key): a job that another job calls twice has the same ID both times, and would start only one run.
 	words := []string{"exec", s.installedLauncher(), "workflow", "run", name, "--follow", "--cancel-on-signal"}
 	parameters := w.GetSpec().GetParameters()
 	for i, optionName := range optionNames(parameters) {
@@ -105,7 +106,8 @@ func (s *setup) job(w *provisionrv1.Workflow) job {
 	return j
 }
 
-// optionNames returns the parameters' names, numbered where they would share a variable, whose name is in upper case.
+// optionNames returns a Rundeck option name for each parameter. Rundeck passes options in upper-case environment variables, so names
+// that differ only in case get a suffix: "id" and "ID" become "id" and "ID_2".
 func optionNames(parameters []*provisionrv1.WorkflowParameter) []string {
 	// A workflow's step of the kind rundeck sets this option itself.
 	taken := map[string]bool{"PROVISIONR": true}
@@ -121,7 +123,7 @@ func optionNames(parameters []*provisionrv1.WorkflowParameter) []string {
 	return names
 }
 
-// markup matches what has a meaning within a line of Markdown, as which Rundeck shows an option's description.
+// markup matches the characters that must be escaped in an option's description, which Rundeck renders as Markdown.
 var markup = regexp.MustCompile("[\\\\`*_\\[\\]<>#&]")
 
 // optionOf maps a parameter to an option. A default or choices that Rundeck would alter are left for the cluster to apply.
@@ -139,7 +141,7 @@ func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
 	case value == "":
 	case p.GetType() == "secret":
 		description += fmt.Sprintf(" If empty: the stored secret %s.", value)
-	case altered(value), len(choices) > 0 && !slices.Contains(choices, value):
+	case rundeckMayAlter(value), len(choices) > 0 && !slices.Contains(choices, value):
 		description += fmt.Sprintf(" If empty: %q.", value)
 	default:
 		o.Default = quoted(value)
@@ -155,7 +157,7 @@ func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
 
 // enforce restricts the option to the choices, if Rundeck can store them. It joins them with a delimiter that has no escape.
 func (o *option) enforce(choices []string) {
-	if len(choices) == 0 || slices.ContainsFunc(choices, altered) {
+	if len(choices) == 0 || slices.ContainsFunc(choices, rundeckMayAlter) {
 		return
 	}
 	for _, delimiter := range ",;|~" {
@@ -171,9 +173,9 @@ func (o *option) enforce(choices []string) {
 	}
 }
 
-// altered reports whether a value might not get through Rundeck as it is. Rundeck drops empty values, trims the others, shows them in
+// rundeckMayAlter reports whether a value might not get through Rundeck as it is. Rundeck drops empty values, trims the others, shows them in
 // a field of one line, and expands ${DATE:...} and ${globals.NAME} in them.
-func altered(value string) bool {
+func rundeckMayAlter(value string) bool {
 	trimmed := value == "" || value != strings.TrimSpace(value)
 	return trimmed || strings.ContainsFunc(value, unicode.IsControl) || strings.Contains(value, "${")
 }

@@ -47,6 +47,7 @@ func TestParametersBecomeOptions(t *testing.T) {
 	}
 }
 
+// Rundeck passes options in upper-case environment variables, so names that would collide there get a numeric suffix.
 func TestOptionsShareNoVariable(t *testing.T) {
 	got := optionNames([]*parameter{{Name: "host"}, {Name: "Host"}, {Name: "host_2"}, {Name: "provisionr"}})
 	if diff := cmp.Diff([]string{"host", "Host_2", "host_2_2", "provisionr_2"}, got); diff != "" {

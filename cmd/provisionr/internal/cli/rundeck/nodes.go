@@ -29,7 +29,7 @@ const (
 	maxNodeList = 256 << 20
 )
 
-// nodes holds the attributes of each node, by its name. This is Rundeck's format resourcejson.
+// nodes maps each node's name to its attributes. This is Rundeck's format resourcejson.
 type nodes map[string]map[string]string
 
 func newNodes(o *session.Options) *cobra.Command {
@@ -48,7 +48,7 @@ labels, and provisionr:NAME for id, pool, roles, phase, fqdn, generation and hos
 				return err
 			}
 			for name, attributes := range all {
-				maps.Copy(attributes, access(c.Context.Path(launcherFile), name))
+				maps.Copy(attributes, accessAttributes(c.Context.Path(launcherFile), name))
 			}
 			return json.NewEncoder(o.Streams.Out).Encode(all)
 		}),
@@ -57,11 +57,12 @@ labels, and provisionr:NAME for id, pool, roles, phase, fqdn, generation and hos
 	return cmd
 }
 
-// access returns the attributes that tell Rundeck how to reach a node.
+// accessAttributes returns the attributes that tell Rundeck how to run commands on a node and copy files to it.
 //
-// Rundeck splits a "shell" at blanks, and adds the expanded command as one argument. Ours are not shells, so nothing in that argument
-// acts on Rundeck's host. Without them a real shell in the project's settings would apply, which a node cannot unset.
-func access(launcher, node string) map[string]string {
+// Rundeck splits a "-shell" attribute at blanks, and appends the expanded command as one argument. These attributes name provisionr
+// instead of a real shell, so that argument is never evaluated on Rundeck's host. They must be set, because otherwise a real shell from
+// the project's settings would apply, and a node cannot unset it.
+func accessAttributes(launcher, node string) map[string]string {
 	return map[string]string{
 		"node-executor":               "script-exec",
 		"script-exec-shell":           fmt.Sprintf("%s ssh %s --", launcher, node),
@@ -73,7 +74,8 @@ func access(launcher, node string) map[string]string {
 	}
 }
 
-// listNodes returns the list of the first server that has one. It has no gRPC method, because it is made for a node source of type url.
+// listNodes fetches the nodes from the first server that returns them. It uses HTTP instead of gRPC, because the endpoint is designed
+// for Rundeck's node source of type url.
 func listNodes(ctx context.Context, from *contexts.Context, pool string) (nodes, error) {
 	connection, err := from.Connection(from.Learned())
 	if err != nil {

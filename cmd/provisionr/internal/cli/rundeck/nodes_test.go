@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
+// The HTTP client must use the context's Dial function (its SSH tunnel), even if the server is directly reachable.
 func TestNodesAreListedThroughTheTunnel(t *testing.T) {
 	authority, err := pki.NewAuthority("c1", time.Now())
 	if err != nil {

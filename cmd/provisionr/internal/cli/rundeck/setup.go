@@ -23,14 +23,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// undoWithin bounds the removal of a user that a failed setup has created.
-const undoWithin = 10 * time.Second
+// undoTimeout bounds the removal of a user that a failed setup has created.
+const undoTimeout = 10 * time.Second
 
 var (
 	// projectName is Rundeck's own rule (FrameworkResource).
 	projectName = regexp.MustCompile(`^[-\w+][-\w+.]*$`)
 	userName    = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
-	// plainPath needs no quotes. Rundeck splits commands at every blank, and has no way to quote one.
+	// plainPath matches paths that need no quoting. Rundeck splits commands at every blank, and cannot quote a blank.
 	plainPath = regexp.MustCompile(`^(/[-\w+.]+)+$`)
 )
 
@@ -39,7 +39,7 @@ func New(o *session.Options) *cobra.Command {
 	return session.Group("rundeck", "Connect a Rundeck server", newSetup(o), newNodes(o), newCopy(o))
 }
 
-// setup is what `rundeck setup` was asked for.
+// setup contains the flags of `rundeck setup`.
 type setup struct {
 	out, project, user string
 	// installDir and program are paths on Rundeck's host.
@@ -93,9 +93,10 @@ func (s *setup) checkFlags() error {
 	return nil
 }
 
-// run checks everything before it changes anything.
+// run writes the files for Rundeck, creates its user if needed, and issues a certificate. It validates its input before it changes
+// anything.
 func (s *setup) run(ctx context.Context, c *session.Client, streams render.Streams, names []string) error {
-	if err := s.checkOut(); err != nil {
+	if err := s.checkOutDir(); err != nil {
 		return err
 	}
 	users, err := c.Access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
@@ -141,7 +142,8 @@ func (s *setup) run(ctx context.Context, c *session.Client, streams render.Strea
 	return nil
 }
 
-// checkRole refuses what the user could not do. A user that is nil will be an operator, which logins and runs both need.
+// checkRole returns an error if Rundeck's user would lack the role to log in to machines or to run the workflows. user is nil if it
+// does not exist yet, and will then be created as an operator.
 func (s *setup) checkRole(warnings io.Writer, user *provisionrv1.User, workflows []*provisionrv1.Workflow) error {
 	role := provisionrv1.Role_ROLE_OPERATOR
 	if user != nil {
@@ -205,7 +207,7 @@ func (s *setup) createUser(ctx context.Context, c *session.Client) error {
 }
 
 func (s *setup) deleteUser(ctx context.Context, c *session.Client) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoWithin)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	_, err := c.Access.DeleteUser(ctx, &provisionrv1.DeleteUserRequest{Name: s.user})
 	return err
