@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// launchWait is how long a launcher has to fail. Some run for as long as the browser does.
+// launchWait is how long to wait for the browser's launcher to fail. Some launchers do not exit until the browser does.
 const launchWait = time.Second
 
 // OpenBrowser shows a page with $BROWSER or the desktop's browser, and reports whether that seems to have worked.

@@ -22,7 +22,7 @@ type Options struct {
 	Streams render.Streams
 	Context string
 	Servers []string
-	// running is the connection of the Run in progress, which those inside it share.
+	// running is the connection of the Run in progress. Nested calls of Run reuse it.
 	running *Client
 }
 
@@ -124,7 +124,7 @@ func (c *Client) Explain(err error) error {
 	return err
 }
 
-// Group is a command that only has commands below it.
+// Group returns a command that only contains subcommands.
 func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	c.AddCommand(commands...)

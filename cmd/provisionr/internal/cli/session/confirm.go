@@ -40,20 +40,20 @@ func Confirm(ctx context.Context, s render.Streams, yes bool, question string) e
 	return ExitError
 }
 
-// Typed reports whether a person typed the command. A script that was started from a terminal has that as its input too, but only an
-// interactive shell makes a command the leader of its process group.
-func Typed(s render.Streams) bool {
+// IsInteractive reports whether a person typed the command, as opposed to a script running it. Checking for a terminal is not enough,
+// because a script inherits the terminal as its input. Only an interactive shell makes the command the leader of its process group.
+func IsInteractive(s render.Streams) bool {
 	return render.IsTerminal(s.In) && syscall.Getpgrp() == syscall.Getpid()
 }
 
-// Asking makes a command ask a question about its first argument, but only if it was [Typed]: scripts run it without --yes,
-// and their logs get the loss instead.
-func (o *Options) Asking(cmd *cobra.Command, verb, kind, loss string) *cobra.Command {
+// WithConfirmation makes cmd ask for confirmation if it is run interactively, with a prompt such as "revoke token ci? LOSS.". A script
+// can run the command without --yes, and then gets the loss as a warning on standard error.
+func (o *Options) WithConfirmation(cmd *cobra.Command, verb, kind, loss string) *cobra.Command {
 	var yes bool
 	RegisterYes(cmd, &yes)
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		script := !Typed(o.Streams)
+		script := !IsInteractive(o.Streams)
 		question := fmt.Sprintf("%s %s %s? %s.", verb, kind, args[0], strings.ToUpper(loss[:1])+loss[1:])
 		if err := Confirm(cmd.Context(), o.Streams, yes || script, question); err != nil {
 			return err

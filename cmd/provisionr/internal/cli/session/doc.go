@@ -1,3 +1,3 @@
-// Package session is what every command runs in: the global flags, the connection to the chosen context, questions to the user,
-// interrupts and exit codes.
+// Package session provides what all commands share: the global flags, the connection to the selected context, confirmation prompts, the
+// handling of interrupts, and exit codes.
 package session

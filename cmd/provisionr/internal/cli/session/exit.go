@@ -18,8 +18,8 @@ const (
 	ExitNotRun      Exit = 255
 )
 
-// Interruptible returns the result of work that cannot be cancelled, such as reading a pipe, or [ExitInterrupted] as soon as ctx ends.
-// The work then ends with the process, so it must change nothing.
+// Interruptible runs work that cannot be cancelled, such as reading a pipe, and returns its result. If ctx ends first, it returns
+// [ExitInterrupted] and abandons the work, which must therefore have no side effects.
 func Interruptible[T any](ctx context.Context, work func() (T, error)) (T, error) {
 	var (
 		result, none T

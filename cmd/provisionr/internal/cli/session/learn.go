@@ -15,7 +15,8 @@ import (
 const (
 	// learnEvery is how often the CLI refreshes its list of servers.
 	learnEvery = 10 * time.Minute
-	// fullCluster is how many servers survive a failure. A smaller cluster may be growing, so every command asks for its servers.
+	// fullCluster is the smallest cluster that survives a server's failure. A smaller cluster may be growing, so every command
+	// refreshes its list.
 	fullCluster = 3
 	// learnTimeout limits the delay that a refresh adds to a command.
 	learnTimeout = time.Second
@@ -32,7 +33,7 @@ func (c *Client) refreshServers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
 	defer cancel()
 	r, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_STALE})
-	if err != nil || fresh && slices.Equal(known.Servers, r.GetServers()) {
+	if err != nil || (fresh && slices.Equal(known.Servers, r.GetServers())) {
 		return
 	}
 	_ = c.Context.Learn(contexts.Learned{Servers: r.GetServers(), CA: Roots(r), At: time.Now()})
@@ -46,7 +47,8 @@ func (c *Client) warnOfExpiry(w io.Writer) {
 	if c.certificate == nil || time.Until(c.certificate.Leaf.NotAfter) > certificateSoon {
 		return
 	}
-	fmt.Fprintf(w, "your certificate expires on %s: ask an admin to run `provisionr user issue-cert` before then\n", c.certificate.Leaf.NotAfter.Local().Format(time.DateOnly))
+	day := c.certificate.Leaf.NotAfter.Local().Format(time.DateOnly)
+	fmt.Fprintf(w, "your certificate expires on %s: ask an admin to run `provisionr user issue-cert` before then\n", day)
 }
 
 // Roots returns the cluster's TLS CA certificates in PEM, or "" if the server reports none.

@@ -14,31 +14,32 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// patience is the pause between two looks at the cluster, and the time limit of each. Together they stay below two seconds.
-const patience = 800 * time.Millisecond
+// probeInterval is both the pause between probes of the cluster and the timeout of each, so the user gets a message within two seconds.
+const probeInterval = 800 * time.Millisecond
 
-// explainWaits says what keeps the cluster from answering the calls in progress, once for each outage, until ctx ends.
+// explainWaits runs in the background until ctx ends. If an API call is blocked because no server answers or there is no leader, it
+// prints that reason, once for each outage.
 func (c *Client) explainWaits(ctx context.Context, w io.Writer) {
-	var said string
-	for times.Sleep(ctx, patience) {
+	var lastPrinted string
+	for times.Sleep(ctx, probeInterval) {
 		if !c.Busy() {
 			continue // The command waits for something else, such as its user.
 		}
-		obstacle := c.obstacle(ctx)
-		if obstacle != "" && obstacle != said && ctx.Err() == nil {
+		obstacle := c.probeCluster(ctx)
+		if obstacle != "" && obstacle != lastPrinted && ctx.Err() == nil {
 			fmt.Fprintln(w, obstacle)
 		}
-		said = obstacle
+		lastPrinted = obstacle
 	}
 }
 
-// obstacle returns what calls have to wait for, or "" if nothing is known to be wrong.
-func (c *Client) obstacle(ctx context.Context) string {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// probeCluster returns a message that explains why calls are blocked, or "" if it finds nothing wrong.
+func (c *Client) probeCluster(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, probeInterval)
 	defer cancel()
 	var server peer.Peer
-	own := &provisionrv1.GetClusterRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_STALE}
-	switch r, err := c.Cluster.GetCluster(ctx, own, grpc.Peer(&server)); {
+	staleRead := &provisionrv1.GetClusterRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_STALE}
+	switch r, err := c.Cluster.GetCluster(ctx, staleRead, grpc.Peer(&server)); {
 	case server.Addr == nil:
 		return "waiting for a server to answer at " + strings.Join(c.Context.Servers, ", ")
 	case err == nil && r.GetLeader() == "":
