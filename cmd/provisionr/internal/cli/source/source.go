@@ -1,6 +1,7 @@
-// Package source reads the files and folders that manifests name as a file's source.
+// Package source reads the local files and folders that manifests name as a file's source.
 //
-// A manifest may be someone else's, so it reaches only its own directory, or one that the user names. Links cannot lead out of these.
+// A manifest may come from someone else, so it can read only from its own directory and from a directory that the user names. Symbolic
+// links cannot lead out of these directories.
 package source
 
 import (
@@ -44,7 +45,7 @@ func (r Reader) Read(manifest, source string) ([]compose.File, error) {
 	}
 	root, err := os.OpenRoot(top)
 	if err != nil {
-		return nil, unreadable(shown, err)
+		return nil, readError(shown, err)
 	}
 	defer root.Close()
 	return readAll(root.FS(), name, shown)
@@ -81,11 +82,12 @@ func resolve(dir string) (string, error) {
 		resolved, err = filepath.EvalSymlinks(resolved)
 	}
 	if err != nil {
-		return "", unreadable(dir, err)
+		return "", readError(dir, err)
 	}
 	return resolved, nil
 }
 
+// readAll reads the file or directory tree at top in root. shown is the path of top as the user knows it, for messages.
 func readAll(root fs.FS, top, shown string) (files []compose.File, err error) {
 	size := 0
 	err = fs.WalkDir(root, top, func(name string, entry fs.DirEntry, err error) error {
@@ -97,7 +99,7 @@ func readAll(root fs.FS, top, shown string) (files []compose.File, err error) {
 		skipped := name != top && (path.Base(name) == ".git" || path.Base(name) == ".DS_Store")
 		switch {
 		case err != nil:
-			return unreadable(f.Name, err)
+			return readError(f.Name, err)
 		case skipped && entry.IsDir():
 			return fs.SkipDir
 		case skipped || entry.IsDir():
@@ -108,7 +110,9 @@ func readAll(root fs.FS, top, shown string) (files []compose.File, err error) {
 		if f.Data, f.Executable, err = readFile(root, name, f.Name); err != nil {
 			return err
 		}
-		if files, size = append(files, f), size+len(f.Data); len(files) > compose.MaxFiles || size > compose.MaxPoolBytes {
+		files = append(files, f)
+		size += len(f.Data)
+		if len(files) > compose.MaxFiles || size > compose.MaxPoolBytes {
 			return errs.New(errs.Invalid, "%s has more than %d files or %d MiB", shown, compose.MaxFiles, compose.MaxPoolBytes>>20).
 				WithHint(compose.TooLargeHint)
 		}
@@ -125,7 +129,7 @@ func readFile(root fs.FS, name, shown string) (data []byte, executable bool, err
 	info, err := fs.Stat(root, name) // Opening a pipe would block.
 	switch {
 	case err != nil:
-		return nil, false, unreadable(shown, err)
+		return nil, false, readError(shown, err)
 	case info.IsDir():
 		return nil, false, errs.New(errs.Invalid, "%s is a link to a folder", shown).WithHint("give that folder an entry of its own")
 	case !info.Mode().IsRegular():
@@ -133,11 +137,11 @@ func readFile(root fs.FS, name, shown string) (data []byte, executable bool, err
 	}
 	f, err := root.Open(name)
 	if err != nil {
-		return nil, false, unreadable(shown, err)
+		return nil, false, readError(shown, err)
 	}
 	defer f.Close()
 	if data, err = io.ReadAll(io.LimitReader(f, compose.MaxFileBytes+1)); err != nil {
-		return nil, false, unreadable(shown, err)
+		return nil, false, readError(shown, err)
 	}
 	if len(data) > compose.MaxFileBytes {
 		return nil, false, errs.New(errs.Invalid, "%s is larger than %d MiB", shown, compose.MaxFileBytes>>20).WithHint(compose.TooLargeHint)
@@ -145,7 +149,7 @@ func readFile(root fs.FS, name, shown string) (data []byte, executable bool, err
 	return data, info.Mode()&0o100 != 0, nil
 }
 
-func unreadable(shown string, err error) error {
+func readError(shown string, err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		err = e.Err
 	}
@@ -156,6 +160,6 @@ func unreadable(shown string, err error) error {
 	case errors.Is(err, fs.ErrPermission):
 		return failure
 	}
-	// Package os has no value for a path that escapes from its root.
+	// Assume that a link escapes from the root, because package os has no sentinel error for that case.
 	return failure.WithHint("a link must be relative, and stay in the manifest's directory or in that of --source-root")
 }
