@@ -10,7 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// deletedBy names what stands behind each permission that needs no person.
+// deletedBy describes each cause for which Provisionr may delete a machine without a person's approval.
 var deletedBy = map[provisionrv1.Permission]string{
 	provisionrv1.Permission_PERMISSION_REPAIR:   "by repair",
 	provisionrv1.Permission_PERMISSION_SCALING:  "by automatic scaling",
@@ -23,8 +23,8 @@ var deletedBy = map[provisionrv1.Permission]string{
 	provisionrv1.Permission_PERMISSION_STRAY:    "for not being on record",
 }
 
-// deleted returns an item for each pool and cause of automatic deletions, the latest first.
-func deleted(all []*provisionrv1.AutomaticDeletion) []item {
+// deletionItems returns the entries of the section "Deleted automatically" of `status`: one for each pool and cause, the latest first.
+func deletionItems(all []*provisionrv1.AutomaticDeletion) []item {
 	items := []item{}
 	for _, d := range slices.Backward(all) {
 		names := slices.Compact(slices.Sorted(slices.Values(d.GetMachines())))
@@ -44,7 +44,7 @@ func deleted(all []*provisionrv1.AutomaticDeletion) []item {
 	return items
 }
 
-// deletionReason returns the recorded reason. That of an expired pool does not say why the pool was deleted, so this adds it.
+// deletionReason returns the recorded reason for a deletion. For an expired pool it mentions the ttl, which the recorded reason omits.
 func deletionReason(d *provisionrv1.AutomaticDeletion) string {
 	if d.GetPermission() == provisionrv1.Permission_PERMISSION_LIFETIME && d.GetReason() == "the pool was deleted" {
 		return "the ttl of pool " + d.GetPool() + " had passed, so the whole pool was deleted"

@@ -1,2 +1,2 @@
-// Package start has the commands that a day or a project begins with: status, open and init.
+// Package start implements the commands that users typically run first: status, open and init.
 package start

@@ -24,8 +24,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// askTimeout bounds the wait for a cluster that a command can do without.
-const askTimeout = 3 * time.Second
+// optionalCallTimeout limits an API call without whose response the command can still proceed.
+const optionalCallTimeout = 3 * time.Second
 
 type initFlags struct {
 	provider, name, out string
@@ -110,7 +110,7 @@ func (f initFlags) run(ctx context.Context, o *session.Options, name string) err
 	return nil
 }
 
-// existingProvider returns the cluster's provider of the name, or nil if the name is to be taken as a kind.
+// existingProvider returns the cluster's provider that --provider names, or nil if the flag names a kind of provider, such as aws.
 func (f initFlags) existingProvider(ctx context.Context, o *session.Options) (*provisionrv1.Provider, error) {
 	if f.provider == "local" {
 		return nil, nil
@@ -144,7 +144,7 @@ func listProviders(ctx context.Context, o *session.Options) ([]*provisionrv1.Pro
 		return nil, err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, optionalCallTimeout)
 	defer cancel()
 	list, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
 	return list.GetProviders(), c.Explain(err)
@@ -172,7 +172,7 @@ func printSteps(o *session.Options, file, manifest, kind string) {
 	if n := strings.Count(manifest, examples.FillIn); n > 0 {
 		fmt.Fprintf(w, "  edit the %s marked %s\n", text.Count(n, "line"), examples.FillIn)
 	}
-	account, pools := permissions.Accounts[kind], poolsOf(manifest)
+	account, pools := permissions.Accounts[kind], poolRequirements(manifest)
 	if account.Credentials != "" {
 		fmt.Fprintf(w, "  give the servers %s\n", account.Credentials)
 	}
@@ -204,9 +204,9 @@ func printSteps(o *session.Options, file, manifest, kind string) {
 	}
 }
 
-// poolsOf returns what the pools of a recipe ask of their provider.
-func poolsOf(manifest string) (pools []*provisionrv1.Wish) {
-	objects, _ := spec.Parse("", []byte(manifest)) // The tests of package examples hold every recipe valid.
+// poolRequirements returns the features that each pool in a recipe requires of its provider.
+func poolRequirements(manifest string) (pools []*provisionrv1.Wish) {
+	objects, _ := spec.Parse("", []byte(manifest)) // The tests of package examples ensure that every recipe is valid.
 	for _, o := range objects {
 		if p := o.GetPool().GetSpec(); p != nil {
 			pools = append(pools, &provisionrv1.Wish{Hardware: p.GetHardware(), Placement: p.GetPlacement(), Spot: p.GetSpot(), Bakes: p.GetBake()})
@@ -215,7 +215,7 @@ func poolsOf(manifest string) (pools []*provisionrv1.Wish) {
 	return pools
 }
 
-// withFeatures returns the flag of `provider policy` for the pools and their check, or "".
+// withFeatures returns the --with flag of `provider policy` that covers the pools' features and `provider check`, or "".
 func withFeatures(table permissions.Table, pools []*provisionrv1.Wish) string {
 	var names []string
 	for _, f := range table.Features() {

@@ -57,7 +57,8 @@ unspent links and sessions.`,
 	return target.Verb{Kind: target.Machine, Takes: target.Joined, Optional: true}.Bind(o, cmd)
 }
 
-// pageOf returns the console's page for the joined targets. It checks that the target exists, so that a slip is told in the terminal.
+// pageOf returns the path of the console's page for the target in args. It checks that the target exists, so that a typo is reported in
+// the terminal.
 func pageOf(ctx context.Context, c *session.Client, args []string) (string, error) {
 	if len(args) == 0 {
 		return "", nil
@@ -92,7 +93,8 @@ func signInLink(ctx context.Context, c *session.Client, page string) (string, er
 	return console + link.GetPath(), err
 }
 
-// nameOfServer returns the name that the context has for the address that answered: it is up, and certificates and cookies go by names.
+// nameOfServer returns the entry of servers that resolves to address, the server that just responded. The link uses that server because
+// it is known to be up, and uses its name because certificates and cookies are tied to host names.
 func nameOfServer(ctx context.Context, servers []string, address string) string {
 	for _, server := range servers {
 		host, port, _ := net.SplitHostPort(server) // The connection has checked it.

@@ -16,7 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// namedRanges bounds the ranges of machines in a title.
+// namedRanges is the maximum number of ranges of machine names, such as web-[1-5], in a title.
 const namedRanges = 3
 
 // A report is what `status` prints. Scripts rely on its JSON.
@@ -27,12 +27,13 @@ type report struct {
 	Concerns []item     `json:"concerns"`
 	Changing []item     `json:"changing"`
 	Pools    []poolLine `json:"pools"`
-	// Deleted is what Provisionr has deleted by itself within a day, the latest first.
+	// Deleted lists the machines that Provisionr deleted automatically within the last day, the latest first.
 	Deleted []item `json:"deleted"`
-	// partial is true for a caller who has only grants.
+	// partial is true if the caller has no cluster-wide role, and so sees only the pools granted to it.
 	partial bool
 }
 
+// An item is an entry in the report: a problem that needs a person, a change in progress, or an automatic deletion.
 type item struct {
 	State    string    `json:"state"`
 	Title    string    `json:"title"`
@@ -66,7 +67,7 @@ func (s survey) report(now time.Time) report {
 			Detail: "Machines keep running. Start servers until a majority is up.", Command: "provisionr cluster members",
 		})
 	}
-	r.Concerns = append(r.Concerns, folded("", s.cluster.Concerns(s.deliveries, now))...)
+	r.Concerns = append(r.Concerns, mergeConcerns("", s.cluster.Concerns(s.deliveries, now))...)
 	machines, rollouts := map[string][]*provisionrv1.Machine{}, map[string]*provisionrv1.RolloutStatus{}
 	for _, m := range s.machines {
 		machines[m.GetSpec().GetPool()] = append(machines[m.GetSpec().GetPool()], m)
@@ -76,8 +77,8 @@ func (s survey) report(now time.Time) report {
 	}
 	for _, pool := range s.pools {
 		name, status := pool.GetMetadata().GetName(), pool.GetStatus()
-		r.Concerns = append(r.Concerns, folded(name, attention.InPool(pool, rollouts[name], machines[name], now))...)
-		r.Changing = append(r.Changing, underWay(pool, rollouts[name])...)
+		r.Concerns = append(r.Concerns, mergeConcerns(name, attention.InPool(pool, rollouts[name], machines[name], now))...)
+		r.Changing = append(r.Changing, changeInProgress(pool, rollouts[name])...)
 		r.Pools = append(r.Pools, poolLine{
 			Name: name, State: status.GetState(), Size: pool.GetSpec().GetSize(), Ready: findings.Ready(status), UpToDate: findings.UpToDate(status),
 			Message: cmp.Or(status.GetMessage(), strings.Join(status.GetOutlook(), "; ")),
@@ -91,8 +92,8 @@ func (s survey) report(now time.Time) report {
 			})
 		}
 	}
-	r.Deleted = deleted(s.info.GetCluster().GetAutomaticDeletions())
-	// A list may be cut, so warnings come last, and what is about single machines after what is about more.
+	r.Deleted = deletionItems(s.info.GetCluster().GetAutomaticDeletions())
+	// The printed list may be truncated, so sort by importance: broad problems, then problems of single machines, then warnings.
 	slices.SortStableFunc(r.Concerns, func(a, b item) int { return cmp.Compare(a.rank(), b.rank()) })
 	return r
 }
@@ -107,8 +108,9 @@ func (i item) rank() int {
 	return 0
 }
 
-// underWay returns what is under way in a pool without waiting for a person, if anything. The rollout may be nil.
-func underWay(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus) []item {
+// changeInProgress returns an item for the pool's ongoing change, or nil if there is none or it is waiting for a person. rollout may be
+// nil.
+func changeInProgress(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus) []item {
 	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
 	change := item{State: status.GetState(), Title: "Pool " + name, Detail: status.GetMessage(), Pool: name, Command: "provisionr describe pool " + name}
 	switch {
@@ -126,8 +128,9 @@ func underWay(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus) []it
 	return []item{change}
 }
 
-// folded makes one item of the concerns about machines that fail alike. It has the details of the first, and the earliest time.
-func folded(pool string, concerns []attention.Concern) (items []item) {
+// mergeConcerns converts concerns to items, merging the machines that fail in the same way. A merged item has the details of its first
+// concern and the earliest start time.
+func mergeConcerns(pool string, concerns []attention.Concern) (items []item) {
 	type likeness struct {
 		predicate, subject string
 		kind               provisionrv1.FailureKind
@@ -144,7 +147,9 @@ func folded(pool string, concerns []attention.Concern) (items []item) {
 				items[i].Detail = findings.Headline(c.Failure.GetSlot(), f)
 			}
 		}
-		if since := timeOf(c.Since); items[i].Since.IsZero() || !since.IsZero() && since.Before(items[i].Since) {
+		since := timeOf(c.Since)
+		isEarlier := !since.IsZero() && since.Before(items[i].Since)
+		if items[i].Since.IsZero() || isEarlier {
 			items[i].Since = since
 		}
 		if c.Machine != "" {

@@ -11,7 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// addPool adds a pool whose machines all have a failure, which is three hours old on the last.
+// addPool adds a pool to the input of `status`. If f is not nil, all its machines have that failure, the last one since three hours
+// ago.
 func (s *survey) addPool(name, state string, size int, f *provisionrv1.Failure) {
 	s.pools = append(s.pools, &provisionrv1.Pool{
 		Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.PoolSpec{Size: uint32(size)}, Status: &provisionrv1.PoolStatus{State: state},
@@ -26,6 +27,7 @@ func (s *survey) addPool(name, state string, size int, f *provisionrv1.Failure) 
 	}
 }
 
+// text returns the output of `status`.
 func (s survey) text(full bool) string {
 	var b strings.Builder
 	s.report(time.Now()).write(&b, full)
@@ -110,6 +112,6 @@ func TestAConcernWithoutACommandHasNoLineForIt(t *testing.T) {
 	var b strings.Builder
 	screen{Writer: &b}.concerns([]item{{Title: "After the restore: slot db-1", Detail: "it has no machine"}})
 	if !strings.HasSuffix(b.String(), "why:  it has no machine\n") {
-		t.Errorf("got:\n%s", &b)
+		t.Errorf("want the output to end with the reason, got:\n%s", &b)
 	}
 }

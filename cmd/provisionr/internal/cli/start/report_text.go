@@ -13,9 +13,11 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// These limits keep a report to about one screen. Only lists are cut: the end of a sentence often has the remedy or a deadline.
+// These limits keep the output of `status` to about one screen. Only lists are truncated, never sentences, because the end of a
+// sentence often has the remedy or a deadline.
 const maxConcerns, maxChanges, maxPools = 5, 5, 12
 
+// screen prints the sections of a status report as text.
 type screen struct {
 	io.Writer
 	full, colour bool
@@ -38,15 +40,15 @@ func (r report) write(w io.Writer, full bool) {
 	s.pools(r.Pools, r.partial)
 }
 
-// section prints a title, and as many of n entries as may be shown.
-func (s screen) section(title string, n, most int, show func(n int)) {
+// section prints a title, and calls show with the number of entries to print: all n with --full, and otherwise at most limit.
+func (s screen) section(title string, n, limit int, show func(n int)) {
 	render.Details{Out: s.Writer}.Title(title)
-	if s.full || n <= most {
+	if s.full || n <= limit {
 		show(n)
 		return
 	}
-	show(most)
-	fmt.Fprintf(s, "  and %d more, which --full shows\n", n-most)
+	show(limit)
+	fmt.Fprintf(s, "  and %d more, which --full shows\n", n-limit)
 }
 
 func (i item) age() string {

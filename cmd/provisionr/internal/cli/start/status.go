@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// own is the consistency of the reads. One read through the leader precedes them.
-	own = provisionrv1.Consistency_CONSISTENCY_STALE
+	// localRead reads the connected server's own copy of the state. One read through the leader precedes these reads.
+	localRead = provisionrv1.Consistency_CONSISTENCY_STALE
 	// maxSelected bounds the pools in one selector, which must fit 4096 bytes. With more, all machines are read.
 	maxSelected = 60
 )
@@ -41,7 +41,7 @@ It exits with 0 whenever it could read the state. For scripts, -o json has every
 Its fields are cluster, leader, and the lists concerns, changing, deleted and pools.`,
 		Args: cobra.NoArgs,
 		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
-			s, err := read(ctx, c)
+			s, err := readSurvey(ctx, c)
 			if err != nil {
 				return err
 			}
@@ -61,34 +61,35 @@ Its fields are cluster, leader, and the lists concerns, changing, deleted and po
 	return cmd
 }
 
-// A survey is what the status is derived from.
+// A survey contains the API responses from which `status` builds its report.
 type survey struct {
 	info *provisionrv1.GetClusterResponse
 	// leaderless is true if the state may be old, because no leader answered.
 	leaderless bool
 	pools      []*provisionrv1.Pool
 	rollouts   []*provisionrv1.RolloutStatus
-	// machines are those of the pools that are not calm.
+	// machines contains the machines of the pools that may need attention. See attention.Calm.
 	machines []*provisionrv1.Machine
-	// For a caller who has only grants, cluster has at most an owner's workflows and runs, and deliveries is empty.
+	// cluster and deliveries (the events about sent and failed notifications) need a cluster-wide role. Without one, cluster contains
+	// at most the workflows and runs of a pool's owner, and deliveries is empty.
 	cluster    attention.Cluster
 	deliveries []*provisionrv1.Event
 }
 
-// read makes at most ten calls, however many pools and machines there are.
-func read(ctx context.Context, c *session.Client) (s survey, err error) {
-	limited, cancel := context.WithTimeout(ctx, askTimeout)
+// readSurvey fetches the data for `status`. It makes at most ten calls, however many pools and machines there are.
+func readSurvey(ctx context.Context, c *session.Client) (s survey, err error) {
+	limited, cancel := context.WithTimeout(ctx, optionalCallTimeout)
 	defer cancel()
 	s.info, err = c.Cluster.GetCluster(limited, &provisionrv1.GetClusterRequest{})
 	if kind := errs.KindOf(errs.FromRPC(err)); kind == errs.Unavailable || kind == errs.Timeout {
 		s.leaderless = true
-		s.info, err = c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: own})
+		s.info, err = c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: localRead})
 	}
 	if err != nil {
 		return s, err
 	}
-	pools, errPools := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: own})
-	rollouts, errRollouts := c.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{Consistency: own, FieldSelector: "state!=done"})
+	pools, errPools := c.Pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: localRead})
+	rollouts, errRollouts := c.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{Consistency: localRead, FieldSelector: "state!=done"})
 	s.pools, s.rollouts = pools.GetPools(), rollouts.GetRollouts()
 	return s, cmp.Or(errPools, errRollouts, s.readMachines(ctx, c), s.readCluster(ctx, c))
 }
@@ -98,7 +99,7 @@ func (s *survey) readMachines(ctx context.Context, c *session.Client) error {
 	for _, pool := range slices.DeleteFunc(slices.Clone(s.pools), attention.Calm) {
 		names = append(names, pool.GetMetadata().GetName())
 	}
-	request := &provisionrv1.ListMachinesRequest{Consistency: own}
+	request := &provisionrv1.ListMachinesRequest{Consistency: localRead}
 	if len(names) == 0 {
 		return nil
 	} else if len(names) <= maxSelected {
