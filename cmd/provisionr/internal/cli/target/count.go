@@ -12,23 +12,25 @@ import (
 	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
-// leading counts the targets that other words follow. After the first, a word is a target only if it cannot be anything else:
-// it is pool/NAME or machine/NAME, or names machines that exist.
-func (r *Resolver) leading(ctx context.Context, args []string) int {
-	n := r.first(ctx, args)
+// countLeadingTargets returns how many of the leading arguments are targets (names of pools or machines), for commands such as exec and
+// logs that take other arguments after them. After the first target, a word is a target only if it is unambiguous: pool/NAME,
+// machine/NAME, or the name of an existing machine. For "web-1 db-2 uptime" it returns 2.
+func (r *Resolver) countLeadingTargets(ctx context.Context, args []string) int {
+	n := r.firstTargetLen(ctx, args)
 	for n < len(args) && n != r.cmd.ArgsLenAtDash() && r.isTarget(ctx, args[n]) {
 		n++
 	}
 	return n
 }
 
-// First is a [Verb.Count] for one target that is followed by words which may also be the names of pools, such as packages.
+// First is a [Verb.Count] for exactly one target. It is for commands whose other arguments, such as packages, could be mistaken for
+// pools.
 func First(ctx context.Context, r *Resolver, args []string) (int, error) {
-	return r.first(ctx, args), nil
+	return r.firstTargetLen(ctx, args), nil
 }
 
-// first returns the number of arguments that name the first target.
-func (r *Resolver) first(ctx context.Context, args []string) int {
+// firstTargetLen returns how many arguments name the first target: 1 for "web", 2 for "pool web", and 0 with --selector.
+func (r *Resolver) firstTargetLen(ctx context.Context, args []string) int {
 	switch {
 	case Selects(r.cmd):
 		return 0
@@ -38,27 +40,31 @@ func (r *Resolver) first(ctx context.Context, args []string) int {
 	return 1
 }
 
-// BeforeWords is a [Verb.Count] for targets that any words may follow.
+// BeforeWords is a [Verb.Count] for targets that are followed by arbitrary arguments.
 func BeforeWords(ctx context.Context, r *Resolver, args []string) (int, error) {
-	return r.leading(ctx, args), nil
+	return r.countLeadingTargets(ctx, args), nil
 }
 
-// BeforeUnits is a [Verb.Count] for targets that units follow. It refuses a first unit that looks like a machine, unless the journal knows it,
-// as it may postgresql-16 in a pool postgresql.
+// BeforeUnits is a [Verb.Count] for targets that are followed by systemd units. It rejects a first unit that looks like a mistyped
+// machine, unless the unit is in the journal. For example, postgresql-16 looks like a machine of the pool postgresql, but may be a
+// unit.
 func BeforeUnits(ctx context.Context, r *Resolver, args []string) (int, error) {
-	n := r.leading(ctx, args)
-	if n == len(args) || n == r.cmd.ArgsLenAtDash() || !r.likeSlot(ctx, args[n]) || n == 1 && r.logged(ctx, args[0], args[1]) {
+	n := r.countLeadingTargets(ctx, args)
+	if n == len(args) || n == r.cmd.ArgsLenAtDash() || !r.resemblesSlot(ctx, args[n]) {
 		return n, nil
 	}
-	return 0, r.slip(ctx, args[n], "for a unit, write "+args[n]+".service")
+	if n == 1 && r.mayBeInJournal(ctx, args[0], args[1]) {
+		return n, nil
+	}
+	return 0, r.ambiguousWordError(ctx, args[n], "for a unit, write "+args[n]+".service")
 }
 
-// logged reports whether a unit may be in the journal of a target's first machine.
-func (r *Resolver) logged(ctx context.Context, target, unit string) bool {
+// mayBeInJournal reports whether a unit may be in the journal of a target's first machine.
+func (r *Resolver) mayBeInJournal(ctx context.Context, target, unit string) bool {
 	if r.KindOf(ctx, target) == Pool {
 		target = "pool/" + target
 	}
-	machines, _ := Machines(ctx, r.client, strings.TrimPrefix(target, "machine/")) // The command meets the same failure.
+	machines, _ := Machines(ctx, r.client, strings.TrimPrefix(target, "machine/")) // The command will report the same error.
 	if len(machines) == 0 {
 		return false
 	}
@@ -67,50 +73,56 @@ func (r *Resolver) logged(ctx context.Context, target, unit string) bool {
 	return !unknown
 }
 
-// BeforeCommand is a [Verb.Count] for targets that a remote command follows, with or without "--". After a single machine or pool/NAME
-// and other words, a "--" is the remote command's, as in "exec web-1 git checkout -- file", unless the command looks like a target.
+// BeforeCommand is a [Verb.Count] for targets that are followed by a remote command, with or without "--" between them.
+//
+// A "--" can also belong to the remote command, as in "exec web-1 git checkout -- file". That is assumed if a single machine or
+// pool/NAME is followed by other words. If these words look like mistyped targets, BeforeCommand returns an error instead.
 func BeforeCommand(ctx context.Context, r *Resolver, args []string) (int, error) {
-	dash, n := slices.Index(args, "--"), r.leading(ctx, args)
+	dash, n := slices.Index(args, "--"), r.countLeadingTargets(ctx, args)
 	barePool := args[0] != All && !strings.ContainsAny(args[0], "/,[") && !machineLike(args[0])
-	if dash > 0 && (n > 1 || barePool && !Selects(r.cmd)) {
+	dashEndsTargets := n > 1 || (barePool && !Selects(r.cmd))
+	if dash > 0 && dashEndsTargets {
 		return dash, nil
 	}
 	if dash <= n || n == r.cmd.ArgsLenAtDash() {
 		return n, nil
 	}
 	// Pools are often named after programs, so a pool's name is a command if an ordinary argument follows it.
-	ordinary := func(word string) bool { return !r.likePool(ctx, word) && !r.likeSlot(ctx, word) }
-	if r.likeSlot(ctx, args[n]) || !slices.ContainsFunc(args[n:dash], ordinary) {
-		return 0, r.slip(ctx, args[n], "for a command, put -- before "+args[n])
+	ordinary := func(word string) bool { return !r.resemblesPool(ctx, word) && !r.resemblesSlot(ctx, word) }
+	if r.resemblesSlot(ctx, args[n]) || !slices.ContainsFunc(args[n:dash], ordinary) {
+		return 0, r.ambiguousWordError(ctx, args[n], "for a command, put -- before "+args[n])
 	}
 	return n, nil
 }
 
-// likeSlot reports whether a word, or the first name in it, is NAME-NUMBER with about the name of a pool.
-func (r *Resolver) likeSlot(ctx context.Context, word string) bool {
+// resemblesSlot reports whether a word, or the first name in it, has the form NAME-NUMBER with NAME at most one typo away from a pool's
+// name.
+func (r *Resolver) resemblesSlot(ctx context.Context, word string) bool {
 	names, err := Unfold([]string{word})
 	return err == nil && poolOf(names[0]) != "" && r.nearPool(ctx, poolOf(names[0]), func(string) bool { return true })
 }
 
-// likePool reports whether a word is about the name of a pool. In short words only swapped letters count: ls is no slip for lb.
-func (r *Resolver) likePool(ctx context.Context, word string) bool {
+// resemblesPool reports whether a word is at most one typo away from a pool's name. In short words only swapped letters are considered
+// a typo, so that the command ls is not mistaken for a pool lb.
+func (r *Resolver) resemblesPool(ctx context.Context, word string) bool {
 	letters := func(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
 	return r.nearPool(ctx, word, func(pool string) bool { return len(word) > 5 || slices.Equal(letters(word), letters(pool)) })
 }
 
-// nearPool reports whether a pool that counts is at most one edit away from a name.
-func (r *Resolver) nearPool(ctx context.Context, name string, counts func(pool string) bool) bool {
-	pools, _ := r.listPools(ctx) // The resolver keeps the failure.
+// nearPool reports whether name is at most one edit away from the name of a pool for which eligible returns true.
+func (r *Resolver) nearPool(ctx context.Context, name string, eligible func(pool string) bool) bool {
+	pools, _ := r.listPools(ctx) // An error is recorded in r.failure.
 	for _, p := range pools {
-		if pool := p.GetMetadata().GetName(); counts(pool) && text.Edits(text.Loose(name), text.Loose(pool)) <= 1 {
+		if pool := p.GetMetadata().GetName(); eligible(pool) && text.Edits(text.Loose(name), text.Loose(pool)) <= 1 {
 			return true
 		}
 	}
 	return false
 }
 
-// slip is the error for a word that looks like a target and is none. The last argument says how to pass it as what else it could be.
-func (r *Resolver) slip(ctx context.Context, word, otherwise string) error {
+// ambiguousWordError returns the error for a word that looks like a target but cannot be used as one. otherwise is a hint on how to
+// pass the word as a unit or command instead.
+func (r *Resolver) ambiguousWordError(ctx context.Context, word, otherwise string) error {
 	if r.pool(ctx, word) != nil {
 		return errs.New(errs.Invalid, "cannot tell whether %q is the pool or a command", word).WithHint("write pool/%s; %s", word, otherwise)
 	}
@@ -120,7 +132,7 @@ func (r *Resolver) slip(ctx context.Context, word, otherwise string) error {
 	if r.failure != nil {
 		return r.failure
 	}
-	if meant := r.meant(ctx, Machine, word); meant != "" {
+	if meant := r.suggest(ctx, Machine, word); meant != "" {
 		otherwise = meant + " (" + otherwise + ")"
 	}
 	return errs.New(errs.NotFound, "cannot find machine %q", word).WithHint("%s", otherwise)

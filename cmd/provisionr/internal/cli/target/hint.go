@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
-// Hint adds what was probably meant to a command's error, if that is about its only target, which does not exist.
+// Hint adds a "did you mean" hint to a command's NotFound error, if the command has a single target and that pool or machine does not
+// exist. It returns other errors unchanged.
 func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err error) error {
 	if len(names) != 1 || names[0] == All || !errs.Is(errs.FromRPC(err), errs.NotFound) {
 		return err
@@ -19,10 +20,11 @@ func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err erro
 	if isPool {
 		kind = Pool
 	}
-	if exists := kind == Pool && r.pool(ctx, name) != nil || kind == Machine && r.machine(ctx, name) != nil; exists || r.failure != nil {
+	exists := (kind == Pool && r.pool(ctx, name) != nil) || (kind == Machine && r.machine(ctx, name) != nil)
+	if exists || r.failure != nil {
 		return err
 	}
-	if hint := r.meant(ctx, kind, name); hint != "" {
+	if hint := r.suggest(ctx, kind, name); hint != "" {
 		return errs.New(errs.NotFound, "%s", errs.FromRPC(err)).WithHint("%s", hint)
 	}
 	if err = errs.FromRPC(err); errs.HintOf(err) != "" {
@@ -31,7 +33,7 @@ func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err erro
 	return errs.New(errs.NotFound, "%s", err).WithHint("`provisionr get %ss` lists them", kind)
 }
 
-// notFound is the error for a name that the resolver has not found, or the failure that kept it from looking.
+// notFound returns the error for a name that was not found. If the lookup itself failed, it returns that error instead.
 func (r *Resolver) notFound(ctx context.Context, kind Kind, name string) error {
 	if r.failure != nil {
 		return r.failure
@@ -39,7 +41,8 @@ func (r *Resolver) notFound(ctx context.Context, kind Kind, name string) error {
 	return r.Hint(ctx, kind, []string{name}, errs.New(errs.NotFound, "cannot find %s %q", kind, name))
 }
 
-func (r *Resolver) meant(ctx context.Context, kind Kind, name string) string {
+// suggest returns a hint about what the user may have meant by a name that does not exist, or "".
+func (r *Resolver) suggest(ctx context.Context, kind Kind, name string) string {
 	if kind == Pool {
 		name = strings.TrimPrefix(name, "machine/")
 		if m := r.machine(ctx, name); m != nil {

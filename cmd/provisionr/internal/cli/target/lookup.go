@@ -15,15 +15,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Resolver looks names up for one run of a command. It lists the pools once, and the machines only of pools that are named.
+// A Resolver looks up the names of pools and machines for one run of a command, and caches the results. It lists the pools at most
+// once, and lists only the machines of pools that are named.
 type Resolver struct {
 	client *session.Client
 	cmd    *cobra.Command
 	pools  *provisionrv1.ListPoolsResponse
-	// failure is the first call that failed, after which no more are made.
+	// failure is the first error from the API. After it, no more calls are made, and lookups find nothing new.
 	failure  error
 	machines map[string][]*provisionrv1.Machine
-	// bySlot holds the machines that have been listed or found.
+	// bySlot caches the machines that have been listed or fetched, by name.
 	bySlot map[string]*provisionrv1.Machine
 }
 
@@ -39,7 +40,7 @@ func (r *Resolver) listPools(ctx context.Context) ([]*provisionrv1.Pool, error) 
 	return r.pools.GetPools(), r.failure
 }
 
-// pool returns nil also if the pools cannot be listed, which notFound reports.
+// pool returns the named pool, or nil if it does not exist or the pools cannot be listed.
 func (r *Resolver) pool(ctx context.Context, name string) *provisionrv1.Pool {
 	pools, _ := r.listPools(ctx)
 	if i := slices.IndexFunc(pools, func(p *provisionrv1.Pool) bool { return p.GetMetadata().GetName() == name }); i >= 0 {
@@ -63,7 +64,8 @@ func (r *Resolver) machinesOf(ctx context.Context, pool string) ([]*provisionrv1
 	return r.machines[pool], nil
 }
 
-// Named returns the machine that has the name of each slot of a pool, or of all pools if it is "", sorted.
+// Named returns the current machine of each slot of a pool, or of all pools if pool is "", sorted. During a replacement a slot has two
+// machines, and Named returns the one that has the slot's name.
 func Named(ctx context.Context, c *session.Client, pool string) ([]*provisionrv1.Machine, error) {
 	list, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
 	if err != nil {
@@ -94,7 +96,7 @@ func (r *Resolver) machine(ctx context.Context, name string) *provisionrv1.Machi
 	return r.bySlot[name]
 }
 
-// KindOf says what a bare name is: a pool only if there is one, and no machine, of that name.
+// KindOf returns the kind of a name without a prefix: Pool if a pool but no machine has that name, and otherwise Machine.
 func (r *Resolver) KindOf(ctx context.Context, name string) Kind {
 	if r.machine(ctx, name) == nil && r.pool(ctx, name) != nil && r.failure == nil {
 		return Pool
@@ -102,14 +104,20 @@ func (r *Resolver) KindOf(ctx context.Context, name string) Kind {
 	return Machine
 }
 
-// Lacks reports whether the servers have answered that a bare name is neither a pool's nor a machine's.
+// Lacks reports whether the servers have confirmed that no pool or machine has this name.
 func (r *Resolver) Lacks(ctx context.Context, name string) bool {
 	return r.machine(ctx, name) == nil && r.pool(ctx, name) == nil && r.failure == nil
 }
 
 func (r *Resolver) isTarget(ctx context.Context, word string) bool {
 	names, err := Parse([]string{word}, "")
-	return err == nil && (names[0].Kind != "" || poolOf(names[0].Name) != "" && r.machine(ctx, names[0].Name) != nil)
+	if err != nil {
+		return false
+	}
+	if names[0].Kind != "" {
+		return true
+	}
+	return poolOf(names[0].Name) != "" && r.machine(ctx, names[0].Name) != nil
 }
 
 // poolOf returns the pool in a name such as web-1, or "".
@@ -125,15 +133,15 @@ func machineLike(name string) bool {
 	return poolOf(name) != "" || strings.Contains(name, ".") || strings.HasPrefix(name, "m-")
 }
 
-// Machines returns the machines in the argument of a [Joined] verb, by the names that label their results: the slot's, or the ID of a
-// second machine in one slot.
+// Machines returns the machines that a comma-separated list of targets selects. The keys are the labels of their results: the slot's
+// name or, for the second machine in a slot, its ID.
 func Machines(ctx context.Context, c *session.Client, joined string) (map[string]*provisionrv1.Machine, error) {
 	r := NewResolver(c, nil)
 	found := map[string]*provisionrv1.Machine{}
 	for name := range strings.SplitSeq(joined, ",") {
 		var machines []*provisionrv1.Machine
 		if _, pool, isPool := strings.Cut(name, "/"); isPool || name == All {
-			machines, _ = r.machinesOf(ctx, pool) // The resolver keeps the failure.
+			machines, _ = r.machinesOf(ctx, pool) // An error is recorded in r.failure.
 		} else if m := r.machine(ctx, name); m != nil {
 			machines = append(machines, m)
 		}

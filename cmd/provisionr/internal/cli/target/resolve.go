@@ -15,7 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// All stands for every machine.
+// All is the target that selects every machine.
 const All = "all"
 
 // Name is a target as it was typed. A bare name has no Kind.
@@ -24,7 +24,7 @@ type Name struct {
 	Name string
 }
 
-// String writes a name as the servers' selectors do.
+// String formats n in the syntax of the API's selectors.
 func (n Name) String() string {
 	if n.Kind == Pool {
 		return "pool/" + n.Name
@@ -34,7 +34,7 @@ func (n Name) String() string {
 
 var kinds = map[string]Kind{"pool": Pool, "pools": Pool, "machine": Machine, "machines": Machine}
 
-// Unfold reads arguments that are names, lists or ranges.
+// Unfold expands lists and ranges into single names: "web-[1-2],db-1" becomes web-1, web-2 and db-1.
 func Unfold(words []string) ([]string, error) {
 	var all []string
 	for _, word := range words {
@@ -47,7 +47,7 @@ func Unfold(words []string) ([]string, error) {
 	return all, nil
 }
 
-// Parse reads targets, and gives the kind to those that name none.
+// Parse parses targets. A target without a prefix such as pool/ gets the given kind.
 func Parse(words []string, kind Kind) ([]Name, error) {
 	items, err := Unfold(words)
 	var names []Name
@@ -72,6 +72,7 @@ func (r *Resolver) Read(ctx context.Context, words []string) ([]Name, error) {
 	return Parse(words, kind)
 }
 
+// kindWord returns the kind that the first word names, as in "pool web", or "". A pool that is itself named "pool" takes precedence.
 func (r *Resolver) kindWord(ctx context.Context, words []string) Kind {
 	if len(words) == 0 || kinds[words[0]] == "" || r.pool(ctx, words[0]) != nil {
 		return ""
@@ -82,10 +83,10 @@ func (r *Resolver) kindWord(ctx context.Context, words []string) Kind {
 	return kinds[words[0]]
 }
 
-// Resolve returns the names that words and --selector stand for, each once. With both, the selector narrows the words.
+// Resolve returns the distinct names that words and --selector select. If both are given, the selector filters the words.
 //
-// All names of a list must exist, so that a slip stops a command before its first target. A single name is left to the command,
-// unless the verb is Checked.
+// If there are several targets, all must exist, so that a typo stops the command before it acts on any. A single name is checked only
+// if v.Checked is set.
 func (v Verb) Resolve(ctx context.Context, r *Resolver, words []string) ([]string, error) {
 	targets, err := r.Read(ctx, words)
 	if err != nil {
@@ -120,7 +121,11 @@ func (v Verb) Resolve(ctx context.Context, r *Resolver, words []string) ([]strin
 		}
 	}
 	seen := map[string]bool{}
-	names = slices.DeleteFunc(names, func(name string) bool { was := seen[name]; seen[name] = true; return was })
+	names = slices.DeleteFunc(names, func(name string) bool {
+		duplicate := seen[name]
+		seen[name] = true
+		return duplicate
+	})
 	verb := strings.TrimPrefix(r.cmd.CommandPath(), r.cmd.Root().Name()+" ")
 	switch {
 	case len(names) == 0:
@@ -131,7 +136,7 @@ func (v Verb) Resolve(ctx context.Context, r *Resolver, words []string) ([]strin
 	return names, nil
 }
 
-// classify gives a target its kind. A name that is both a pool's and a machine's is of the verb's kind. [All] has none.
+// classify determines a target's kind. A name that belongs to both a pool and a machine gets the verb's kind. [All] gets no kind.
 func (v Verb) classify(ctx context.Context, r *Resolver, t Name) (Name, error) {
 	switch {
 	case v.Kind == Pool && t.Kind == Machine:
@@ -153,7 +158,8 @@ func (v Verb) classify(ctx context.Context, r *Resolver, t Name) (Name, error) {
 	return t, nil
 }
 
-// narrow checks that targets exist, and keeps those that the selector matches. No targets, or All, stand for the pools that it matches.
+// narrow checks that the targets exist, and returns the ones that match --selector. Without targets, or with All, it returns all
+// matching pools.
 func (r *Resolver) narrow(ctx context.Context, targets []Name) ([]Name, error) {
 	selector, err := Selector(r.cmd, &provisionrv1.Pool{})
 	if err != nil {
@@ -163,7 +169,7 @@ func (r *Resolver) narrow(ctx context.Context, targets []Name) ([]Name, error) {
 	if err != nil {
 		return nil, err
 	}
-	var kept []Name
+	var matched []Name
 	everything := len(targets) == 0
 	for _, t := range targets {
 		pool := t.Name
@@ -177,25 +183,25 @@ func (r *Resolver) narrow(ctx context.Context, targets []Name) ([]Name, error) {
 		if p := r.pool(ctx, pool); p == nil {
 			return nil, r.notFound(ctx, t.Kind, t.Name)
 		} else if selector.Matches(p) {
-			kept = append(kept, t)
+			matched = append(matched, t)
 		}
 	}
 	if everything {
-		kept = nil
+		matched = nil
 		for _, p := range pools {
 			if selector.Matches(p) && p.GetMetadata().GetDeleted() == nil {
-				kept = append(kept, Name{Pool, p.GetMetadata().GetName()})
+				matched = append(matched, Name{Pool, p.GetMetadata().GetName()})
 			}
 		}
 	}
-	if len(kept) == 0 && Selects(r.cmd) {
+	if len(matched) == 0 && Selects(r.cmd) {
 		return nil, errs.New(errs.NotFound, "nothing matches the selector %q", r.cmd.Flag("selector").Value).
 			WithHint("`provisionr get pools -o manifest` shows the labels")
 	}
-	return kept, nil
+	return matched, nil
 }
 
-// Selector returns a command's --selector for objects like the example. It refuses to be empty.
+// Selector parses a command's --selector for objects of the same type as example. It rejects an empty value.
 func Selector(cmd *cobra.Command, example proto.Message) (query.Selector, error) {
 	labels, _ := cmd.Flags().GetString("selector") // Without the flag, everything matches.
 	if Selects(cmd) && strings.TrimSpace(labels) == "" {

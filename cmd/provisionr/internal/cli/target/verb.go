@@ -1,7 +1,9 @@
-// Package target is the one way to name pools and machines on the command line: NAME, pool/NAME, machine/NAME or KIND NAME; several of
-// them as arguments, with commas, or as big-[1-3]; and --selector.
+// Package target parses and resolves the targets of commands: the pools and machines that they act on. A target is written as NAME,
+// pool/NAME, machine/NAME or KIND NAME. Several can be given as separate arguments, with commas, as a range such as big-[1-3], or with
+// --selector.
 //
-// Nothing that is empty means everything: an empty name, an empty selector, and a selector or pool that matches nothing are errors.
+// An empty selection never means "everything": an empty name, an empty selector, and a selector or pool that matches nothing are
+// errors.
 package target
 
 import (
@@ -38,7 +40,7 @@ const (
 	Several
 	// Each calls RunE for each name.
 	Each
-	// Joined passes one argument for [Selectors], and leaves it to the servers to expand pools.
+	// Joined passes the targets as one comma-separated argument, for [Selectors]. The servers expand pools into machines.
 	Joined
 )
 
@@ -51,15 +53,16 @@ type Verb struct {
 	Takes Takes
 	// Optional runs the command without arguments if it has no targets.
 	Optional bool
-	// Disrupts refuses `all`, and a pool's bare name for its machines: either may be a slip. Each then stops at the first failure.
+	// Disrupts marks a destructive command. It rejects `all`, and a pool's name without "pool/" in place of machines, because either
+	// may be a mistake. With Each, the command also stops at the first failure.
 	Disrupts bool
 	// Checked makes sure that even a single target exists.
 	Checked bool
-	// Ask returns an error to stop the command before its first target.
+	// Ask, if not nil, is called with the resolved names to ask for confirmation. An error stops the command before it acts.
 	Ask func(ctx context.Context, c *session.Client, names []string) error
 	// Count returns how many of the arguments are targets. Default: all.
 	Count func(ctx context.Context, r *Resolver, args []string) (int, error)
-	// Then is the number of other arguments that the command requires.
+	// Then is the number of arguments that the command requires after its targets.
 	Then int
 }
 
@@ -76,7 +79,7 @@ func (v Verb) Register(cmd *cobra.Command) {
 	cmd.Annotations = map[string]string{Annotation: string(v.Kind)}
 }
 
-// Bind makes a finished command read its targets, and returns it.
+// Bind wraps cmd.RunE, which must already be set, so that it receives resolved targets. It also adds --selector, and returns cmd.
 func (v Verb) Bind(o *session.Options, cmd *cobra.Command) *cobra.Command {
 	v.Register(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -153,8 +156,8 @@ func Describe(kind Kind, names []string) string {
 	return fmt.Sprintf("%d %ss (%s)", len(names), kind, fold.Names(names))
 }
 
-// Selectors splits the argument of a [Joined] verb into the fields selector and selectors of a request. A list leaves the first empty,
-// so that servers which do not know the second refuse it.
+// Selectors splits the argument of a [Joined] verb into the values for a request's fields selector and selectors. For a list it leaves
+// selector empty, so that older servers, which do not know selectors, reject the request.
 func Selectors(joined string) (one string, several []string) {
 	if strings.Contains(joined, ",") {
 		return "", strings.Split(joined, ",")
