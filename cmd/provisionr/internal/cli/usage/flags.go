@@ -13,24 +13,25 @@ import (
 	"github.com/provisionr/provisionr/internal/text/moment"
 )
 
-// Formerly is the annotation of a flag that holds its earlier name.
+// Formerly is the key of the flag annotation that contains a flag's earlier name.
 const Formerly = "formerly"
 
-// Renamed keeps another name of a flag working, hidden.
+// Renamed adds a hidden alias, so that a flag's earlier name keeps working.
 func Renamed(cmd *cobra.Command, earlier, name string) {
 	f := cmd.Flags().Lookup(name)
 	f.Annotations = map[string][]string{Formerly: {earlier}}
 	cmd.Flags().AddFlag(&pflag.Flag{Name: earlier, Value: f.Value, DefValue: f.DefValue, NoOptDefVal: f.NoOptDefVal, Hidden: true})
 }
 
-// Moment adds a flag such as --since. The help reads "only calls after", for example. Without the flag, t is zero.
+// Moment adds a flag whose value is a point in time, such as --since. help is the start of its help text, such as "only calls after". t
+// stays zero if the flag is not given.
 func Moment(cmd *cobra.Command, t *time.Time, name, help string) {
 	cmd.Flags().Var((*momentValue)(t), name, help+" this `TIME`: 2h or 7d ago, 14:30, or 2026-01-31")
 }
 
 type momentValue time.Time
 
-// Type is that of the releases in which these flags took only durations.
+// Type returns "duration", for compatibility with the releases in which these flags accepted only durations.
 func (*momentValue) Type() string { return "duration" }
 
 func (v *momentValue) String() string {
@@ -66,7 +67,7 @@ func acceptDays(f *pflag.Flag) {
 		return
 	}
 	if f.Value = (withDays{f.Value}); f.DefValue == "0s" {
-		f.DefValue = "0" // The help leaves out this default only.
+		f.DefValue = "0" // For a custom type, pflag omits the default from the help if it is "0", but not "0s".
 	}
 }
 
@@ -76,9 +77,9 @@ var expected = map[string]string{
 	"uint64": "a whole number, 0 or more", "stringToString": "NAME=VALUE", "stringSlice": "values separated by commas",
 }
 
-// flagSlip rewords an error of pflag.
-func flagSlip(cmd *cobra.Command, err error) error {
-	// The flags of a misspelt subcommand are unknown too.
+// explainFlagError converts an error of pflag into a clearer error with a hint.
+func explainFlagError(cmd *cobra.Command, err error) error {
+	// If a subcommand is misspelt, report that instead, because it is the reason why its flags are unknown.
 	if words := cmd.Flags().Args(); len(words) > 0 && cmd.HasSubCommands() && cmd.ValidateArgs(words) != nil {
 		return cmd.ValidateArgs(words)
 	}
@@ -98,22 +99,22 @@ func flagSlip(cmd *cobra.Command, err error) error {
 		return errs.New(errs.Invalid, "cannot use --%s: its value is missing", missing.GetFlag().Name).WithHint("%s", meaning)
 	}
 	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
-		if meant := flagMeant(cmd, unknown); meant != "" {
+		if meant := suggestFlag(cmd, unknown); meant != "" {
 			help = "did you mean --" + meant + "?"
 		}
 	}
 	return errs.New(errs.Invalid, "cannot read the command line: %w", err).WithHint("%s", help)
 }
 
-// elsewhere maps what other verbs and programs call a flag to our name.
-var elsewhere = map[string]string{
+// flagSynonyms maps flags that users may know from other commands and programs to the equivalent flag here.
+var flagSynonyms = map[string]string{
 	"f": "follow", "F": "follow", "w": "follow", "watch": "follow", "m": "reason", "message": "reason", "comment": "reason",
 	"force": "yes", "auto-approve": "yes", "format": "output", "json": "output", "label": "selector", "labels": "selector", "tail": "lines",
 }
 
-func flagMeant(cmd *cobra.Command, unknown *pflag.NotExistError) string {
+func suggestFlag(cmd *cobra.Command, unknown *pflag.NotExistError) string {
 	typed := unknown.GetSpecifiedName()
-	if name := elsewhere[typed]; cmd.Flags().Lookup(name) != nil {
+	if name := flagSynonyms[typed]; cmd.Flags().Lookup(name) != nil {
 		return name
 	}
 	if unknown.GetSpecifiedShortnames() != "" {

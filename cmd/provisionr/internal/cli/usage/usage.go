@@ -1,5 +1,5 @@
-// Package usage gives all commands the same habits and the same answers to slips. It words those from each command's Use line, in which
-// capitals are placeholders and brackets are optional.
+// Package usage gives all commands consistent flags, and helpful errors for mistakes on the command line. It builds these errors from
+// each command's Use line, in which words in capitals are placeholders and brackets mark optional parts.
 package usage
 
 import (
@@ -15,9 +15,10 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// Apply gives the habits to a finished command and all below it.
+// Apply installs this package's error messages in cmd and all its subcommands, and makes their duration flags accept days. Call it
+// after the commands have been fully defined.
 func Apply(cmd *cobra.Command) {
-	cmd.SetFlagErrorFunc(flagSlip)
+	cmd.SetFlagErrorFunc(explainFlagError)
 	cmd.Flags().VisitAll(acceptDays)
 	if accepts := cmd.Args; accepts != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error { return check(cmd, accepts, args) }
@@ -30,7 +31,8 @@ func Apply(cmd *cobra.Command) {
 // maxRequired is more than the arguments that any command requires.
 const maxRequired = 4
 
-// check rewords what accepts has against the arguments, unless that has a hint already.
+// check validates args with accepts, and replaces cobra's generic error with one that names the missing or unexpected argument. It
+// finds that argument by trying longer and shorter lists. An error that already has a hint is returned unchanged.
 func check(cmd *cobra.Command, accepts cobra.PositionalArgs, args []string) error {
 	if err := forgottenFile(cmd, args); err != nil {
 		return err
@@ -41,7 +43,7 @@ func check(cmd *cobra.Command, accepts cobra.PositionalArgs, args []string) erro
 	}
 	for n := len(args) + 1; n <= maxRequired; n++ {
 		if accepts(cmd, append(slices.Clone(args), make([]string, n-len(args))...)) == nil {
-			return Missing(cmd, lacking(cmd, len(args)))
+			return Missing(cmd, firstMissingArg(cmd, len(args)))
 		}
 	}
 	n := len(args) - 1
@@ -52,13 +54,15 @@ func check(cmd *cobra.Command, accepts cobra.PositionalArgs, args []string) erro
 	case n == 0 && cmd.HasSubCommands():
 		return Unknown(cmd, args[0])
 	case n == 0 && len(cmd.ValidArgs) > 0:
-		return slip(cmd, "%q is not one of %s", args[0], strings.Join(cmd.ValidArgs, ", "))
+		return usageError(cmd, "%q is not one of %s", args[0], strings.Join(cmd.ValidArgs, ", "))
 	}
-	return slip(cmd, "it does not expect %q", args[n])
+	return usageError(cmd, "it does not expect %q", args[n])
 }
 
-// forgottenFile catches a manifest that is given without -f. The names of objects have no dots.
+// forgottenFile returns an error if a manifest is passed without -f. A file's extension identifies it, because names of objects have no
+// dots.
 func forgottenFile(cmd *cobra.Command, args []string) error {
+	// Only commands that read manifests have --base.
 	if cmd.Flags().Lookup("base") == nil {
 		return nil
 	}
@@ -70,7 +74,7 @@ func forgottenFile(cmd *cobra.Command, args []string) error {
 		isFile := arg == "-" || slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(arg))
 		isFolder := strings.HasSuffix(arg, "/") && !cmd.HasSubCommands()
 		if !takesNames || isFile || isFolder {
-			files, _ := cmd.Flags().GetStringArray("file") // It comes with --base.
+			files, _ := cmd.Flags().GetStringArray("file") // Every command with --base has --file.
 			return errs.New(errs.Invalid, "cannot run %s: a manifest needs -f before its name", name(cmd)).
 				WithHint("%s -f %s", cmd.CommandPath(), strings.Join(append(files, args...), " -f "))
 		}
@@ -80,10 +84,10 @@ func forgottenFile(cmd *cobra.Command, args []string) error {
 
 // Missing is the error for an argument that is required.
 func Missing(cmd *cobra.Command, placeholder string) error {
-	return slip(cmd, "%s is missing", placeholder)
+	return usageError(cmd, "%s is missing", placeholder)
 }
 
-func slip(cmd *cobra.Command, format string, args ...any) error {
+func usageError(cmd *cobra.Command, format string, args ...any) error {
 	return errs.New(errs.Invalid, "cannot run "+name(cmd)+": "+format, args...).
 		WithHint("usage: %s %s\n      for example: %s", cmd.Parent().CommandPath(), cmd.Use, Example(cmd))
 }
@@ -105,8 +109,8 @@ func required(cmd *cobra.Command) []string {
 	return strings.Fields(strings.ReplaceAll(form, "...", ""))[1:]
 }
 
-// lacking names the first argument that is missing, if a command has some and needs more.
-func lacking(cmd *cobra.Command, has int) string {
+// firstMissingArg returns the placeholder of the first missing argument, such as SIZE, if the command was given has arguments.
+func firstMissingArg(cmd *cobra.Command, has int) string {
 	words := required(cmd)
 	var placeholders []string
 	for i, word := range words {
@@ -116,7 +120,7 @@ func lacking(cmd *cobra.Command, has int) string {
 		}
 	}
 	if cmd.Flags().Changed("selector") && !slices.Contains(placeholders, "KIND") {
-		has++ // It stands for the first.
+		has++ // The selector replaces the first argument.
 	}
 	if has < len(placeholders) {
 		return placeholders[has]
