@@ -14,12 +14,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newWorkflowAnswer returns the command `workflow approve` or `workflow reject`, which answers a run's open approval request (its
+// gate). The answer includes the text that the user was shown, so that it applies only to that request.
 func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 	use, done, short := "approve RUN", "approved", "Approve a run that is waiting"
 	if !approve {
 		use, done, short = "reject RUN --reason REASON", "rejected", "Reject a run that is waiting, which ends it"
 	}
-	var comment, reviewed string
+	var comment, reviewedFingerprint string
 	var yes bool
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflow-runs"),
@@ -29,13 +31,13 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 				return err
 			}
 			gate := openGate(r)
-			asked := gate.GetShown()
-			if len(asked) == 0 {
+			shown := gate.GetShown()
+			if len(shown) == 0 {
 				return errs.New(errs.Conflict, "run %s is not waiting for approval: its state is %s", args[0], r.GetState()).
 					WithHint("`provisionr workflow show %s` lists who has answered", args[0])
 			}
-			if reviewed != "" && reviewed != runplan.Shown(gate) {
-				return errs.New(errs.Conflict, "cannot approve run %s: its plan does not have the fingerprint %s", args[0], reviewed).
+			if reviewedFingerprint != "" && reviewedFingerprint != runplan.Shown(gate) {
+				return errs.New(errs.Conflict, "cannot approve run %s: its plan does not have the fingerprint %s", args[0], reviewedFingerprint).
 					WithHint("review it again with `provisionr workflow show %s`", args[0])
 			}
 			printGate(o.Streams.Out, gate)
@@ -44,12 +46,13 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 					return err
 				}
 			}
-			r, err = c.Workflows.AnswerApproval(ctx, &provisionrv1.AnswerApprovalRequest{Name: args[0], Approve: approve, Comment: comment, Shown: asked})
+			r, err = c.Workflows.AnswerApproval(ctx,
+				&provisionrv1.AnswerApprovalRequest{Name: args[0], Approve: approve, Comment: comment, Shown: shown})
 			if err != nil {
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "%s run %s\n", done, r.GetMetadata().GetName())
-			fmt.Fprint(o.Streams.Out, stillPaused(r))
+			fmt.Fprint(o.Streams.Out, stillPausedNotice(r))
 			return nil
 		}),
 	}
@@ -57,7 +60,7 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 	usage.Renamed(cmd, "message", "reason")
 	if approve {
 		session.RegisterYes(cmd, &yes)
-		cmd.Flags().StringVar(&reviewed, "plan", "", "approve only if the plan has this fingerprint, which workflow show prints")
+		cmd.Flags().StringVar(&reviewedFingerprint, "plan", "", "approve only if the plan has this fingerprint, which workflow show prints")
 	}
 	return cmd
 }

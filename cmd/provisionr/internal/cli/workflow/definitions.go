@@ -31,18 +31,19 @@ func newWorkflowList(o *session.Options) *cobra.Command {
 				return err
 			}
 			t := render.Table{Header: []string{"NAME", "LAST RUN", "STATE", "NEXT", "DESCRIPTION"}}
-			known := map[string]bool{}
+			installed := map[string]bool{}
 			for _, w := range r.GetWorkflows() {
-				known[w.GetWorkflow().GetMetadata().GetName()] = true
+				installed[w.GetWorkflow().GetMetadata().GetName()] = true
 				next := nextCell(w.GetWorkflow(), w.GetNext().AsTime())
-				t.Add(w.GetWorkflow().GetMetadata().GetName(), render.OrDash(w.GetLast()), render.StateCell(w.GetLastState()), next, render.Clean(w.GetWorkflow().GetSpec().GetDescription()))
+				t.Add(w.GetWorkflow().GetMetadata().GetName(), render.OrDash(w.GetLast()), render.StateCell(w.GetLastState()),
+					next, render.Clean(w.GetWorkflow().GetSpec().GetDescription()))
 			}
 			shipped, err := workflows.All()
 			if err != nil {
 				return err
 			}
 			for _, w := range shipped {
-				if !known[w.Name] {
+				if !installed[w.Name] {
 					t.Add(w.Name, "-", "not installed", "-", w.Description)
 				}
 			}
@@ -149,7 +150,7 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			req := &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: session.RequestID()}
 			printer, deletions := preview.Text{Full: true}, []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
-			if !yes && session.Typed(o.Streams) {
+			if !yes && session.IsInteractive(o.Streams) {
 				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
 				approved, err := preview.ConfirmDeletion(ctx, c, o.Streams, printer, deletions, nil, false, question)
 				if err != nil {
@@ -157,7 +158,7 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 				}
 				req.Fingerprint = approved[0]
 			} else if !yes {
-				// Only the deletion itself may fail a script.
+				// In a script, only log the losses. An error in doing so must not fail the script.
 				_, _ = preview.ShowLosses(ctx, c, o.Streams, printer, &provisionrv1.PlanRequest{Deletions: deletions})
 			}
 			if _, err := c.Workflows.DeleteWorkflow(ctx, req); err != nil {

@@ -1,2 +1,2 @@
-// Package workflow has the command that installs, starts, follows and steers workflows.
+// Package workflow has the command that installs, starts, follows and controls workflows.
 package workflow

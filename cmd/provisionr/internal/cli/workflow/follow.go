@@ -18,8 +18,8 @@ import (
 const (
 	// maxOutage is how long following a run continues without an answer from any server.
 	maxOutage = 5 * time.Minute
-	// cancelWithin bounds the calls that are made after an interrupt.
-	cancelWithin = 10 * time.Second
+	// cancelTimeout bounds the calls that are made after an interrupt.
+	cancelTimeout = 10 * time.Second
 )
 
 // followFlags control how a run is followed.
@@ -41,14 +41,14 @@ func (f followFlags) startContext(ctx context.Context) (context.Context, context
 		return context.WithCancel(ctx)
 	}
 	call, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cancelWithin, cancel) })
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(cancelTimeout, cancel) })
 	return call, func() {
 		stop()
 		cancel()
 	}
 }
 
-// followRun shows a run until it ends, and turns its end into an exit code.
+// followRun shows a run until it ends, and converts its final state into an exit code.
 func (f followFlags) followRun(ctx context.Context, c *session.Client, s render.Streams, name string) error {
 	if f.detach {
 		fmt.Fprintf(s.Out, "run %s continues in the background: `provisionr workflow show %s`\n", name, name)
@@ -72,9 +72,10 @@ func (f followFlags) interrupted(c *session.Client, s render.Streams, name strin
 		fmt.Fprintf(s.Err, "stopped following: run %s continues\nhint: `provisionr workflow cancel %s` ends it\n", name, name)
 		return session.ExitInterrupted
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), cancelWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), cancelTimeout)
 	defer cancel()
-	if _, err := c.Workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "cancel", Reason: "the command that followed it was interrupted"}); err != nil {
+	request := &provisionrv1.SteerWorkflowRunRequest{Name: name, Action: "cancel", Reason: "the command that followed it was interrupted"}
+	if _, err := c.Workflows.SteerWorkflowRun(ctx, request); err != nil {
 		fmt.Fprintf(s.Err, "cannot cancel run %s: %v\n", name, errs.FromRPC(err))
 		return exitLost
 	}
@@ -123,7 +124,7 @@ func renderRun(r *provisionrv1.WorkflowRun, colour, full bool) []string {
 	return slices.Concat(lines, t.Lines(colour), approvalRequest(r))
 }
 
-// addMachines adds the machines of a step. Of folded ones it shows the time that the first took.
+// addMachines adds a row for each machine of a step. If folded is true, similar machines share a row with the first one's duration.
 func addMachines(t *render.Table, machines []*provisionrv1.MachineRun, folded bool) {
 	outcome := func(m *provisionrv1.MachineRun) string { return m.GetState() + " " + m.GetReason() }
 	groups := fold.Alike(machines, (*provisionrv1.MachineRun).GetName, outcome, folded)

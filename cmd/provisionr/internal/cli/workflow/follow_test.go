@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// In the state of a run with 200 machines, the successful machines share one row, and the failed machine is listed last.
 func TestARunOnManyMachinesIsFolded(t *testing.T) {
 	step := &provisionrv1.StepRun{Name: "patch", State: runstate.Failed}
 	for i := range 200 {

@@ -53,7 +53,8 @@ func newWorkflowLogs(o *session.Options) *cobra.Command {
 	return cmd
 }
 
-// printPieces prints output as its exact bytes, of which none may be missing, or as one JSON object for each piece.
+// printPieces prints a run's output as one JSON object for each chunk or, if raw is true, as the exact bytes. Incomplete raw output is
+// an error, unless --tail was given.
 func printPieces(ctx context.Context, c *session.Client, s render.Streams, req *provisionrv1.GetWorkflowOutputRequest, raw bool) error {
 	var failed, missing error
 	err := watchOutput(ctx, c, req, func(p *provisionrv1.WorkflowOutput) {

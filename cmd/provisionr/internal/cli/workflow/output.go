@@ -11,7 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A line without its end is printed after maxPartial frames, or when it has maxLine bytes.
+// An unfinished line is printed after maxPartial frames (calls of tick), or when it reaches maxLine bytes.
 const (
 	maxPartial = 10
 	maxLine    = 64 << 10
@@ -25,8 +25,9 @@ type partialLine struct {
 	frames       int
 }
 
-// expects reports whether everything that precedes a piece has been printed.
-func (l *runLog) expects(p *provisionrv1.WorkflowOutput) bool {
+// readyFor reports whether a piece (a chunk of a command's output) can be printed yet. The first piece of a command must wait until the
+// start of its step and the result of the machine's previous command have been printed.
+func (l *runLog) readyFor(p *provisionrv1.WorkflowOutput) bool {
 	if p.GetCommand() == "" {
 		return true
 	}
@@ -35,16 +36,16 @@ func (l *runLog) expects(p *provisionrv1.WorkflowOutput) bool {
 	return l.begun[step] && l.awaited[machine] == ""
 }
 
-// piece adds the lines of a piece of output.
-func (l *runLog) piece(p *provisionrv1.WorkflowOutput) {
-	if strings.HasPrefix(p.GetLog(), runstate.StoredLog) { // It is printed from the run, as it is from a server of 0.2.0.
+// addPiece adds the lines of a piece of output.
+func (l *runLog) addPiece(p *provisionrv1.WorkflowOutput) {
+	if strings.HasPrefix(p.GetLog(), runstate.StoredLog) { // This output is stored in the run, as in 0.2.0, and printed from there.
 		return
 	}
 	ofLog := func(line *partialLine) bool { return line.log == p.GetLog() }
 	if p.GetCommand() != "" {
 		at := place{p.GetStep(), p.GetUndoes(), p.GetMachine()}
 		l.awaited[at] = p.GetLog()
-		l.about(at, " $ "+firstLine(p.GetCommand()))
+		l.addMachineLine(at, " $ "+firstLine(p.GetCommand()))
 	}
 	if p.GetMissing() != "" {
 		l.flush(ofLog)
@@ -55,14 +56,16 @@ func (l *runLog) piece(p *provisionrv1.WorkflowOutput) {
 	}
 	if p.GetEnded() {
 		l.flush(ofLog)
-		l.ended[p.GetLog()], l.behind = true, true
+		l.ended[p.GetLog()], l.needsUpdate = true, true
 	}
 }
 
+// write appends a piece's data to its stream's unfinished line, and prints the lines that are then complete.
 func (l *runLog) write(p *provisionrv1.WorkflowOutput) {
 	i := slices.IndexFunc(l.partial, func(line *partialLine) bool { return line.log == p.GetLog() && line.stderr == p.GetStderr() })
 	if i < 0 {
-		i, l.partial = len(l.partial), append(l.partial, &partialLine{log: p.GetLog(), machine: p.GetMachine(), stderr: p.GetStderr()})
+		i = len(l.partial)
+		l.partial = append(l.partial, &partialLine{log: p.GetLog(), machine: p.GetMachine(), stderr: p.GetStderr()})
 	}
 	line := l.partial[i]
 	line.data = append(line.data, p.GetData()...)
@@ -79,7 +82,7 @@ func (l *runLog) write(p *provisionrv1.WorkflowOutput) {
 	}
 }
 
-// print adds lines of output. Of a line that was redrawn, as progress bars are, it keeps the last version.
+// print adds lines of output. If a line was redrawn with carriage returns, like a progress bar, it keeps only the last version.
 func (l *runLog) print(of *partialLine, data []byte) {
 	label := of.machine + ":"
 	if of.stderr {
@@ -102,8 +105,8 @@ func (l *runLog) flush(selected func(*partialLine) bool) {
 	})
 }
 
-// tick prints prompts and progress, which have no end of line. It counts frames instead of time, because the rest of a line may
-// have been waiting for a pager.
+// tick is called once per frame. It prints lines that have stayed unfinished, such as prompts. It counts frames instead of time,
+// because while a pager blocks the output, the rest of a line may already be waiting.
 func (l *runLog) tick() {
 	l.add(l.repeats.due()...)
 	l.flush(func(line *partialLine) bool {
@@ -112,8 +115,8 @@ func (l *runLog) tick() {
 	})
 }
 
-// endOutput says that no further piece will come.
+// endOutput records that no more pieces will arrive, and prints all unfinished lines.
 func (l *runLog) endOutput() {
 	l.flush(func(*partialLine) bool { return true })
-	l.outputOver, l.behind = true, true
+	l.outputOver, l.needsUpdate = true, true
 }

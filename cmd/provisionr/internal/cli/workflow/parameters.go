@@ -32,7 +32,7 @@ func (f *parameterFlags) fill(ctx context.Context, c *session.Client, s render.S
 		}
 		req.Parameters[name] = value
 	}
-	// Starting the run reports why there is no definition.
+	// An error is ignored, because starting the run reports it.
 	w, _ := c.Workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: req.GetName()})
 	var required []string
 	for _, p := range w.GetSpec().GetParameters() {

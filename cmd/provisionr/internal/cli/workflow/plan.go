@@ -17,7 +17,8 @@ import (
 // planWidth is the column at which a plan's prose is wrapped. Commands and scripts are neither wrapped nor cut.
 const planWidth = 80
 
-// planText prints the plan of a run. Every line of a user's text begins with "|", so that none can pose as a part of the plan.
+// planText prints the plan of a workflow run. It prefixes each line of user-supplied text with "|", so that such text cannot pose as
+// part of the plan.
 type planText struct {
 	w      io.Writer
 	indent string
@@ -45,12 +46,12 @@ func printGate(w io.Writer, gate *provisionrv1.Gate) {
 	printPlan(w, runplan.Ahead(gate))
 	line := runplan.Line(gate.GetPlan())
 	if runplan.Shown(gate) != "" {
-		line = gate.Shown[len(gate.Shown)-1] // It also covers the parts of the plan that are hidden from the caller.
+		line = gate.Shown[len(gate.Shown)-1] // The server's fingerprint also covers the parts of the plan that are hidden from the caller.
 	}
 	fmt.Fprintln(w, "\n"+runplan.Visible(line))
 }
 
-// printLastPlan prints the plan that a run asks about, or the last one that it asked about.
+// printLastPlan prints the plan of the run's latest approval request, whether or not it is still open.
 func printLastPlan(w io.Writer, r *provisionrv1.WorkflowRun) {
 	for _, s := range slices.Backward(r.GetSteps()) {
 		if plan := s.GetGate().GetPlan(); len(plan) > 0 {
@@ -125,7 +126,7 @@ func (p planText) quote(text string) {
 	}
 }
 
-// prose prints a text in lines of whole words, of which all but the first are indented further.
+// prose prints text wrapped at planWidth, with continuation lines indented.
 func (p planText) prose(style render.Style, text string) {
 	line := p.indent
 	for i, word := range strings.Fields(runplan.Visible(text)) {

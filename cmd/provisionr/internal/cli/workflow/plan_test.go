@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A printed plan escapes control characters, so that a script cannot hide text from an approver, and repeats all losses at its end.
 func TestPlanEndsWithLossesAndHidesNothing(t *testing.T) {
 	var out strings.Builder
 	printPlan(&out, []*provisionrv1.StepPlan{{

@@ -7,17 +7,20 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The interval between two reports of repeats doubles from the first to the longest.
+// The interval between summaries of repeated lines starts at firstInterval, and doubles up to longestInterval.
 const (
 	firstInterval   = 15 * time.Second
 	longestInterval = 2 * time.Minute
 )
 
-// repeats holds back the lines of a large step that another machine has had already. A nil one holds nothing.
+// repeats shortens the log of a workflow step that runs on many machines. A line such as "web-1 succeeded" is printed for the first
+// machine only. Its repetitions are collected, and summarised periodically as "also web-[2-200] succeeded". A nil *repeats defers
+// nothing.
 type repeats struct {
+	// large records which steps have enough machines for their lines to be summarised.
 	large map[place]bool
-	// held has an entry for each line that has been printed, with the machines that have had it since the last report.
-	held     map[repeated][]string
+	// deferred maps each line that has been printed to the machines that have repeated it since the last summary.
+	deferred map[repeated][]string
 	order    []repeated
 	interval time.Duration
 	next     time.Time
@@ -30,45 +33,45 @@ type repeated struct {
 }
 
 func newRepeats() *repeats {
-	return &repeats{large: map[place]bool{}, held: map[repeated][]string{}, interval: firstInterval, next: time.Now().Add(firstInterval)}
+	return &repeats{large: map[place]bool{}, deferred: map[repeated][]string{}, interval: firstInterval, next: time.Now().Add(firstInterval)}
 }
 
-func (r *repeats) expect(s *provisionrv1.StepRun) {
+func (r *repeats) registerStep(s *provisionrv1.StepRun) {
 	if r != nil {
 		r.large[place{step: s.GetName(), undoes: s.GetUndoes()}] = len(s.GetMachines()) > fold.Few
 	}
 }
 
-// hold reports whether a line is left to the next report.
-func (r *repeats) hold(at place, rest string) bool {
+// deferIfRepeated records a machine's line, and reports whether it is a repetition that is left for the next summary.
+func (r *repeats) deferIfRepeated(at place, rest string) bool {
 	line := repeated{place{step: at.step, undoes: at.undoes}, rest}
 	if r == nil || !r.large[line.step] {
 		return false
 	}
-	machines, seen := r.held[line]
+	machines, seen := r.deferred[line]
 	if seen {
 		if machines = append(machines, at.machine); len(machines) == 1 {
 			r.order = append(r.order, line)
 		}
 	}
-	r.held[line] = machines
+	r.deferred[line] = machines
 	return seen
 }
 
-// take reports what is held.
+// take returns the summary of the deferred lines, and clears them.
 func (r *repeats) take() (lines []string) {
 	if r == nil {
 		return nil
 	}
 	for _, line := range r.order {
-		lines = append(lines, "also "+fold.Names(r.held[line])+line.rest)
-		r.held[line] = nil
+		lines = append(lines, "also "+fold.Names(r.deferred[line])+line.rest)
+		r.deferred[line] = nil
 	}
 	r.order = nil
 	return lines
 }
 
-// due is take, once the interval has passed.
+// due returns the result of take if the interval has passed, and otherwise nil.
 func (r *repeats) due() []string {
 	if r == nil || time.Now().Before(r.next) {
 		return nil

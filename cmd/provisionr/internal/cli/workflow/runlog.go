@@ -10,10 +10,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// runLog turns successive revisions of a run, and the pieces of its output, into lines. Each is printed once, and what a revision says
-// of a command waits for the end of the command's output.
+// runLog merges two streams into the lines of a workflow run's log: successive revisions of the run's record, and the pieces (chunks)
+// of its commands' output. It prints each event once, and delays a command's result until all of the command's output has been printed.
 type runLog struct {
-	only   *provisionrv1.GetWorkflowOutputRequest
+	filter *provisionrv1.GetWorkflowOutputRequest
 	colour bool
 	// stateShown means that the run's state and its approval request are shown elsewhere.
 	stateShown bool
@@ -24,18 +24,19 @@ type runLog struct {
 	printed map[string]bool
 	// done has the machines of this revision that have nothing left to print.
 	done map[*provisionrv1.MachineRun]bool
-	// tails holds the output last seen of each attempt at a step. That of a Rundeck job is a moving window over its log.
+	// tails contains the last seen output of each attempt at a step. A Rundeck job's output is a sliding window, so only new lines are
+	// printed.
 	tails map[string][]string
-	// awaited has the log of each machine's latest command, by place, until its result is printed.
+	// awaited contains the log ID of each machine's latest command, until the command's result is printed.
 	awaited map[place]string
 	begun   map[place]bool
-	// ended has the logs whose output is complete. With outputOver, all are.
+	// ended contains the IDs of the logs whose output is complete. outputOver means that no more output will arrive for any log.
 	ended      map[string]bool
 	outputOver bool
-	// behind means that output has ended since the run was last looked at.
-	behind  bool
-	partial []*partialLine
-	lines   []string
+	// needsUpdate is true if some output has ended since the last update, so that delayed results can be printed.
+	needsUpdate bool
+	partial     []*partialLine
+	lines       []string
 }
 
 // place is a machine in a step, or the step itself.
@@ -47,7 +48,7 @@ type place struct {
 
 func newRunLog(only *provisionrv1.GetWorkflowOutputRequest, colour bool) *runLog {
 	return &runLog{
-		only: only, colour: colour, printed: map[string]bool{}, tails: map[string][]string{},
+		filter: only, colour: colour, printed: map[string]bool{}, tails: map[string][]string{},
 		awaited: map[place]string{}, begun: map[place]bool{}, ended: map[string]bool{},
 	}
 }
@@ -60,23 +61,23 @@ func (l *runLog) take() (lines []string) {
 }
 
 func (l *runLog) catchUp() {
-	if l.behind && l.run != nil {
+	if l.needsUpdate && l.run != nil {
 		l.update(l.run)
 	}
 }
 
-// update adds the lines of a revision, as far as the output has come.
+// update adds the new lines of a revision. It stops at a step whose output is still incomplete.
 func (l *runLog) update(r *provisionrv1.WorkflowRun) {
 	if r != l.run {
 		l.done = map[*provisionrv1.MachineRun]bool{}
 	}
-	l.run, l.behind = r, false
+	l.run, l.needsUpdate = r, false
 	for i, s := range r.GetSteps() {
-		if selects(l.only.GetStep(), s.GetName()) && !l.step(i, s) {
+		if selects(l.filter.GetStep(), s.GetName()) && !l.addStep(i, s) {
 			return
 		}
 	}
-	if !l.stateShown && (l.only.GetFollow() || l.outputOver) {
+	if !l.stateShown && (l.filter.GetFollow() || l.outputOver) {
 		l.once("state "+r.GetState()+r.GetSince().String(), runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))
 		l.once("asked "+openGate(r).GetAsked().String(), approvalRequest(r)...)
 	}
@@ -92,17 +93,18 @@ func (l *runLog) once(key string, lines ...string) {
 	}
 }
 
-// about adds a line that begins with a machine's name, unless it is folded. Commands' output never is.
-func (l *runLog) about(at place, rest string) {
-	if !l.repeats.hold(at, rest) {
+// addMachineLine adds a status line that begins with a machine's name, unless l.repeats defers it. The output of commands is never
+// deferred.
+func (l *runLog) addMachineLine(at place, rest string) {
+	if !l.repeats.deferIfRepeated(at, rest) {
 		l.add(at.machine + rest)
 	}
 }
 
-func (l *runLog) onceAbout(key string, at place, rest string) {
+func (l *runLog) addMachineLineOnce(key string, at place, rest string) {
 	if !l.printed[key] {
 		l.printed[key] = true
-		l.about(at, rest)
+		l.addMachineLine(at, rest)
 	}
 }
 
@@ -112,8 +114,8 @@ func (l *runLog) add(lines ...string) {
 	}
 }
 
-// step reports whether all that is known of a step has been printed.
-func (l *runLog) step(index int, s *provisionrv1.StepRun) bool {
+// addStep adds the new lines about a step. It returns false if some of them must wait for more output.
+func (l *runLog) addStep(index int, s *provisionrv1.StepRun) bool {
 	attempt, name := fmt.Sprint(index, s.GetAttempt()), "step "+s.GetName()
 	if s.GetUndoes() {
 		name = "undo of " + name
@@ -123,11 +125,11 @@ func (l *runLog) step(index int, s *provisionrv1.StepRun) bool {
 		l.once(name+warning, "warning: "+name+": "+warning)
 	}
 	l.begun[place{step: s.GetName(), undoes: s.GetUndoes()}] = true
-	l.repeats.expect(s)
+	l.repeats.registerStep(s)
 	complete := true
 	for _, m := range s.GetMachines() {
-		if selects(l.only.GetMachine(), m.GetName()) && !l.done[m] {
-			l.done[m] = l.machine(place{s.GetName(), s.GetUndoes(), m.GetName()}, m)
+		if selects(l.filter.GetMachine(), m.GetName()) && !l.done[m] {
+			l.done[m] = l.addMachine(place{s.GetName(), s.GetUndoes(), m.GetName()}, m)
 			complete = complete && l.done[m]
 		}
 	}
@@ -137,10 +139,12 @@ func (l *runLog) step(index int, s *provisionrv1.StepRun) bool {
 	for _, a := range s.GetGate().GetAnswers() {
 		l.once(name+answerLine(a), name+" "+answerLine(a))
 	}
-	if defined := l.run.GetSpec().GetSteps(); s.GetHandle() != "" && int(s.GetStep()) < len(defined) && defined[s.GetStep()].GetWorkflow() != nil {
+	defined := l.run.GetSpec().GetSteps()
+	runsWorkflow := int(s.GetStep()) < len(defined) && defined[s.GetStep()].GetWorkflow() != nil
+	if s.GetHandle() != "" && runsWorkflow {
 		l.once(name+s.GetHandle(), fmt.Sprintf("%s has its own log: provisionr workflow logs %s", name, s.GetHandle()))
 	}
-	if len(s.GetMachines()) == 0 && l.only.GetMachine() == "" {
+	if len(s.GetMachines()) == 0 && l.filter.GetMachine() == "" {
 		seen, tail := l.tails[attempt], labelLines(s.GetName(), s.GetOutput())
 		overlap := min(len(seen), len(tail))
 		for !slices.Equal(seen[len(seen)-overlap:], tail[:overlap]) {
@@ -155,8 +159,8 @@ func (l *runLog) step(index int, s *provisionrv1.StepRun) bool {
 	return true
 }
 
-// machine reports whether all that is known of a machine has been printed.
-func (l *runLog) machine(at place, m *provisionrv1.MachineRun) bool {
+// addMachine adds the new lines about a machine. It returns false if some of them must wait for more output.
+func (l *runLog) addMachine(at place, m *provisionrv1.MachineRun) bool {
 	for i, c := range m.GetResults() {
 		key := fmt.Sprint(at, i)
 		if l.printed[key] {
@@ -164,29 +168,30 @@ func (l *runLog) machine(at place, m *provisionrv1.MachineRun) bool {
 		}
 		switch header := " $ " + firstLine(c.GetCommand()); {
 		case c.GetLog() == "":
-			l.about(at, header)
+			l.addMachineLine(at, header)
 			l.add(labelLines(m.GetName(), c.GetOutput())...)
 		case l.ended[c.GetLog()]:
 		case !l.outputOver:
 			return false
 		case l.awaited[at] != c.GetLog():
-			l.about(at, header)
-			l.about(at, " [its output was not received]")
+			l.addMachineLine(at, header)
+			l.addMachineLine(at, " [its output was not received]")
 		}
-		if l.printed[key] = true; c.GetError() != "" {
-			l.about(at, ": "+c.GetError())
+		l.printed[key] = true
+		if c.GetError() != "" {
+			l.addMachineLine(at, ": "+c.GetError())
 		} else if c.GetExit() != 0 {
-			l.about(at, fmt.Sprint(": exit ", c.GetExit()))
+			l.addMachineLine(at, fmt.Sprint(": exit ", c.GetExit()))
 		}
 		if l.awaited[at] == c.GetLog() {
 			delete(l.awaited, at)
 		}
 	}
 	if m.GetState() == runstate.Waiting && m.GetReason() != "" {
-		l.onceAbout(fmt.Sprint(at, m.GetReason()), at, " waits: "+m.GetReason())
+		l.addMachineLineOnce(fmt.Sprint(at, m.GetReason()), at, " waits: "+m.GetReason())
 	}
 	if m.GetEnded() != nil && m.GetState() != runstate.Settling {
-		l.onceAbout(fmt.Sprint(at, m.GetState(), m.GetEnded()), at, fmt.Sprintf(" %s: %s", m.GetState(), m.GetReason()))
+		l.addMachineLineOnce(fmt.Sprint(at, m.GetState(), m.GetEnded()), at, fmt.Sprintf(" %s: %s", m.GetState(), m.GetReason()))
 	}
 	return true
 }

@@ -64,6 +64,7 @@ func newWorkflowShow(o *session.Options) *cobra.Command {
 	return cmd
 }
 
+// newWorkflowSteer returns the command that sends an action to a run: pause, resume, retry, skip or cancel.
 func newWorkflowSteer(o *session.Options, action, short string) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
@@ -74,7 +75,7 @@ func newWorkflowSteer(o *session.Options, action, short string) *cobra.Command {
 				return err
 			}
 			fmt.Fprintln(o.Streams.Out, render.Clean(runstate.Describe(args[0], r.GetState(), r.GetReason())))
-			fmt.Fprint(o.Streams.Out, takenOver(r))
+			fmt.Fprint(o.Streams.Out, takeoverNotice(r))
 			return nil
 		}),
 	}

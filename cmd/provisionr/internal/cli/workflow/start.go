@@ -58,6 +58,7 @@ func newWorkflowRun(o *session.Options) *cobra.Command {
 			if key != "" && !r.GetStarted() {
 				fmt.Fprintf(o.Streams.Err, "attaching to run %s, which has this key\n", name)
 			}
+			// Inside a Rundeck job, print the run's name in the format that the job's log filter captures.
 			if os.Getenv("RD_JOB_EXECID") != "" {
 				fmt.Fprintf(o.Streams.Out, "RUNDECK:DATA:run=%s\n", name)
 			}

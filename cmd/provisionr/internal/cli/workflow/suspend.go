@@ -34,7 +34,8 @@ func newWorkflowAcknowledge(o *session.Options) *cobra.Command {
 		"Clear the failure of a workflow's triggered runs, until the next one", "needs no person until it fails again")
 }
 
-// newTriggerSteer returns the command for an action of SteerWorkflow. result says what then holds, unless the status does.
+// newTriggerSteer returns a command that sends an action about a workflow's triggers to SteerWorkflow. result completes the success
+// message "workflow NAME ...". It is empty if the printed state of the triggers says enough.
 func newTriggerSteer(o *session.Options, verb, action, short, result string) *cobra.Command {
 	var (
 		f        render.Output
@@ -80,7 +81,7 @@ func printTriggerState(out io.Writer, w *provisionrv1.Workflow) {
 	}
 }
 
-// printWorkflows prints a table of workflows, and then on standard error what is unusual about their triggers.
+// printWorkflows prints a table of workflows, and then their suspensions and failures on standard error.
 func printWorkflows(s render.Streams, t render.Table, workflows []*provisionrv1.WorkflowInfo) error {
 	if err := t.Write(s.Out); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// stillPaused returns the lines that tell an approver that the run does not go on yet.
-func stillPaused(r *provisionrv1.WorkflowRun) string {
+// stillPausedNotice returns a notice for an approver if the run remains paused despite the answer, and otherwise "".
+func stillPausedNotice(r *provisionrv1.WorkflowRun) string {
 	if r.GetState() != runstate.Paused {
 		return ""
 	}
@@ -20,8 +20,9 @@ func stillPaused(r *provisionrv1.WorkflowRun) string {
 	return note
 }
 
-// takenOver returns the lines that say who has taken a run over, and what that means for its open approval.
-func takenOver(r *provisionrv1.WorkflowRun) string {
+// takeoverNotice returns a notice if another user has taken the run over, and otherwise "". That user becomes the run's starter, and so
+// cannot approve a step that requires someone other than the starter.
+func takeoverNotice(r *provisionrv1.WorkflowRun) string {
 	if r.GetTakenOver() == nil {
 		return ""
 	}

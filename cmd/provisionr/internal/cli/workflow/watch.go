@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	// frame is the time between two updates of the screen, unless maxBuffered lines have come before.
+	// frame is the time between updates of the screen. It is updated earlier if more than maxBuffered lines are waiting.
 	frame       = 50 * time.Millisecond
 	maxBuffered = 1000
-	// maxHeld is how long output waits for the revision of the run that it should follow.
-	maxHeld = 5 * time.Second
+	// maxOutputDelay is how long a piece of output waits for the revision of the run that should be printed before it.
+	maxOutputDelay = 5 * time.Second
 )
 
 // transient reports whether another attempt, perhaps at another server, may succeed.
@@ -32,18 +32,19 @@ func transient(err error) bool {
 	return errs.Is(errs.FromRPC(err), errs.Unavailable) || errs.Is(errs.FromRPC(err), errs.Timeout)
 }
 
-// watchRun passes on each revision of a run until it ends or, unless it follows, the present one.
+// watchRun calls each with the current revision of a run and, if follow is true, with later revisions until the run ends.
 func watchRun(ctx context.Context, c *session.Client, name string, follow bool, each func(*provisionrv1.WorkflowRun)) error {
 	req := &provisionrv1.GetWorkflowRunRequest{Name: name, Wait: durationpb.New(20 * time.Second), OmitOutput: true}
-	for reached := time.Now(); ; {
+	for lastContact := time.Now(); ; {
 		r, err := c.Workflows.GetWorkflowRun(ctx, req)
 		switch {
 		case err == nil:
-			req.Revision, reached = r.GetRevision(), time.Now()
-			if each(r); r.GetEnded() != nil || !follow {
+			req.Revision, lastContact = r.GetRevision(), time.Now()
+			each(r)
+			if r.GetEnded() != nil || !follow {
 				return nil
 			}
-		case !follow || !transient(err) || ctx.Err() != nil || time.Since(reached) > maxOutage:
+		case !follow || !transient(err) || ctx.Err() != nil || time.Since(lastContact) > maxOutage:
 			return err
 		default:
 			times.Sleep(ctx, time.Second)
@@ -51,12 +52,13 @@ func watchRun(ctx context.Context, c *session.Client, name string, follow bool, 
 	}
 }
 
-// watchOutput passes on each piece of a run's output once. If it follows, it continues where it was when a server fails.
+// watchOutput calls each once for every piece (chunk) of a run's output. When following, it resumes from the last offsets if a server
+// fails.
 func watchOutput(ctx context.Context, c *session.Client, req *provisionrv1.GetWorkflowOutputRequest, each func(*provisionrv1.WorkflowOutput)) error {
 	req = proto.CloneOf(req)
 	req.Offsets = map[string]uint64{}
 	ended := map[string]bool{}
-	for reached := time.Now(); ; {
+	for lastContact := time.Now(); ; {
 		began := time.Now()
 		stream, err := c.Workflows.GetWorkflowOutput(ctx, proto.CloneOf(req))
 		for err == nil {
@@ -64,20 +66,24 @@ func watchOutput(ctx context.Context, c *session.Client, req *provisionrv1.GetWo
 			if p, err = stream.Recv(); err != nil {
 				break
 			}
+			// After a reconnection, skip finished logs and the repeated first piece, which names the command.
 			_, begun := req.Offsets[p.GetLog()]
-			if !ended[p.GetLog()] && (!begun || p.GetCommand() == "") {
+			repeatsHeader := begun && p.GetCommand() != ""
+			if !ended[p.GetLog()] && !repeatsHeader {
 				each(p)
 			}
-			req.Offsets[p.GetLog()], ended[p.GetLog()] = p.GetOffset(), ended[p.GetLog()] || p.GetEnded()
-			req.Tail, reached = 0, time.Now() // A tail would skip what is printed during an outage.
+			req.Offsets[p.GetLog()] = p.GetOffset()
+			ended[p.GetLog()] = ended[p.GetLog()] || p.GetEnded()
+			req.Tail = 0 // When resuming, a tail would skip the output from during the outage.
+			lastContact = time.Now()
 		}
-		if time.Since(began) > time.Minute { // It was connected, and nothing was printed.
-			reached = time.Now()
+		if time.Since(began) > time.Minute { // A stream that lasted this long was connected, even if it was idle.
+			lastContact = time.Now()
 		}
 		switch {
 		case errors.Is(err, io.EOF):
 			return nil
-		case !req.GetFollow() || !transient(err) || ctx.Err() != nil || time.Since(reached) > maxOutage:
+		case !req.GetFollow() || !transient(err) || ctx.Err() != nil || time.Since(lastContact) > maxOutage:
 			return err
 		}
 		times.Sleep(ctx, time.Second)
@@ -114,16 +120,16 @@ func (f followFlags) watch(ctx context.Context, c *session.Client, s render.Stre
 	}()
 	frames := time.NewTicker(frame)
 	defer frames.Stop()
-	// held is a piece that has overtaken the run's revisions.
-	var held *provisionrv1.WorkflowOutput
-	var heldSince time.Time
+	// pending is a piece of output that may have arrived before the revision that precedes it. No more output is read while it waits.
+	var pending *provisionrv1.WorkflowOutput
+	var pendingSince time.Time
 	for runs, output := revisions, pieces; runs != nil || output != nil; {
-		if held != nil && (log.expects(held) || runs == nil || time.Since(heldSince) > maxHeld) {
-			log.piece(held)
-			held = nil
+		if pending != nil && (log.readyFor(pending) || runs == nil || time.Since(pendingSince) > maxOutputDelay) {
+			log.addPiece(pending)
+			pending = nil
 		}
 		next := output
-		if held != nil {
+		if pending != nil {
 			next = nil
 		}
 		select {
@@ -134,7 +140,8 @@ func (f followFlags) watch(ctx context.Context, c *session.Client, s render.Stre
 				return nil, errRun
 			}
 		case p, ok := <-next:
-			if held, heldSince = p, time.Now(); ok {
+			pending, pendingSince = p, time.Now()
+			if ok {
 				break
 			}
 			switch kind := errs.KindOf(errs.FromRPC(errOutput)); {
@@ -176,7 +183,7 @@ func (f followFlags) screen(s render.Streams, log *runLog) func() {
 	var status []string
 	return func() {
 		lines, erase := log.take(), render.EraseLines(len(status))
-		if log.run == nil || len(lines) == 0 && drawn == log.run {
+		if log.run == nil || (len(lines) == 0 && drawn == log.run) {
 			return
 		}
 		if drawn != log.run {
@@ -186,7 +193,8 @@ func (f followFlags) screen(s render.Streams, log *runLog) func() {
 	}
 }
 
-// statusLines renders a run so that it can be erased again, and leaves half of the terminal to the output unless the run asks for approval.
+// statusLines renders a run's state, clipped to the terminal so that it can be erased again. It uses at most half of the terminal's
+// height, unless the run is waiting for approval.
 func (f followFlags) statusLines(s render.Streams, r *provisionrv1.WorkflowRun) []string {
 	lines := append([]string{""}, renderRun(r, render.Colours(s.Out), f.full)...)
 	width, height, ok := render.TerminalSize(s.Out)
