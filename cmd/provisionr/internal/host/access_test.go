@@ -29,14 +29,14 @@ const teamPool = `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web},
 func (s *site) refusesWith(command, message string) {
 	s.Helper()
 	if out, err := s.command(strings.Fields(command)...).CombinedOutput(); err == nil || !strings.Contains(string(out), message) {
-		s.Errorf("provisionr %s: %v\n%s", command, err, out)
+		s.Errorf("provisionr %s: got %v, want a failure with %q:\n%s", command, err, message, out)
 	}
 }
 
 // shutDown stops a server gracefully, so that it removes the directories of its simulated machines.
 func (s *site) shutDown(name string) {
 	_ = s.servers[name].Process.Signal(os.Interrupt)
-	for range s.servers[name].said {
+	for range s.servers[name].stdout {
 	}
 }
 
@@ -81,39 +81,43 @@ func (s *site) tryLogin(issuer loginPage, person, line string) (string, error) {
 func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	t.Parallel()
 	s, issuer := newSite(t), issuertest.Start(t)
-	s.add("s1", "--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID)
+	s.addServer("s1", "--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID)
 	defer s.shutDown("s1")
 	s.run(twoTeams, "apply", "--yes", "-f", "-")
 	s.refusesWith("login", "already has a certificate")
 
-	s.login(issuer, "bob+web", s.doc("how-to/servers/access.md: login --context", "prod", "sso", "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem"))
-	s.shows("whoami --context sso", `team +bob@example.com +web=operator +token session-`)
-	s.shows("get pools --context sso", `^NAME.*\nweb .*\n$`)
+	s.login(issuer, "bob+web", s.manualCommand("how-to/servers/access.md: login --context",
+		"prod", "sso", "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem"))
+	// Bob is in the group web, so he can see and operate that pool only.
+	s.eventuallyPrints("whoami --context sso", `team +bob@example.com +web=operator +token session-`)
+	s.eventuallyPrints("get pools --context sso", `^NAME.*\nweb .*\n$`)
 	s.run(strings.Replace(teamPool, "size: 0", "size: 1", 1), "apply", "--context", "sso", "--yes", "-f", "-")
 	for _, command := range []string{"describe pool web", "describe machine web-1", "verify", "events", "rollout status web", "scale web 2"} {
 		s.run("", strings.Fields(command+" --context sso")...)
 	}
 	s.refusesWith("rollout pause payroll --context sso", "needs the role operator")
-	s.shows("audit trail --user bob@example.com --outcome denied --text payroll", `team/bob@example.com +\w+ +denied +pool=payroll`)
+	s.eventuallyPrints("audit trail --user bob@example.com --outcome denied --text payroll", `team/bob@example.com +\w+ +denied +pool=payroll`)
 
-	s.shows("status --context sso", `in 1 pool\n`)
+	s.eventuallyPrints("status --context sso", `in 1 pool\n`)
+	// Signing out also ends the console's session.
 	console := s.open("provisionr open --context sso", "bob@example.com", "<title>Overview")
 
-	s.shows("logout --context sso", "signed out")
-	console.sees("Your session has ended", "https://"+s.api("s1"), nil)
+	s.eventuallyPrints("logout --context sso", "signed out")
+	console.expectPage("Your session has ended", "https://"+s.api("s1"), nil)
 	s.refusesWith("whoami --context sso", "provisionr login")
 	s.login(issuer, "bob+web", "provisionr login --context sso")
-	s.shows("token create ci --user team --role operator --pool web", "^pvr_ci_")
+	// A token cannot have more rights than its user.
+	s.eventuallyPrints("token create ci --user team --role operator --pool web", "^pvr_ci_")
 	s.refusesWith("token create ci2 --user team --pool payroll", "lacks the role viewer on pool payroll")
-	s.shows("token list", `ci +team +web=operator .*\nsession-\w+ +team/bob@example.com`)
+	s.eventuallyPrints("token list", `ci +team +web=operator .*\nsession-\w+ +team/bob@example.com`)
 }
 
 func TestAuditExportShowsTampering(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.run(someone, "apply", "--yes", "-f", "-")
+	s.addServer("s1")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
 	_, head, _ := strings.Cut(s.run("", "audit", "verify"), "head ")
-	s.shows("audit verify s1 --head "+head, "s1: intact")
+	s.eventuallyPrints("audit verify s1 --head "+head, "s1: intact")
 	forged := strings.Replace(s.run("", "audit", "export", "s1"), "user/ann", "user/bob", 1)
 	if err := os.WriteFile(s.data("export"), []byte(forged), 0o600); err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/internal/api/contexts"
 )
 
+// If `server admin` has issued new credentials (ana.pem), selectAdmin uses them instead of the initial cert.pem.
 func TestSetupSelectsTheLatestAdmin(t *testing.T) {
 	dir, config := t.TempDir(), filepath.Join(t.TempDir(), "config.yaml")
 	t.Setenv("PROVISIONR_CONFIG", config)
@@ -22,6 +23,6 @@ func TestSetupSelectsTheLatestAdmin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c := saved.Find("prod"); c.Certificate != filepath.Join(dir, "ana.pem") || c.Key != filepath.Join(dir, "ana.key") {
-		t.Errorf("the context uses %s and %s", c.Certificate, c.Key)
+		t.Errorf("the context uses %s and %s, want ana.pem and ana.key", c.Certificate, c.Key)
 	}
 }

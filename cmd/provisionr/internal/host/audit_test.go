@@ -6,13 +6,13 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
-// Only s2 makes backups, and only s1 has recorded the apply.
+// Backups and snapshots contain the audit trails of all servers. Here only s2 makes backups, and only s1 has recorded the apply.
 func TestAuditTrailsComeBackFromBackups(t *testing.T) {
 	need.Program(t, "age-keygen")
 	s, dir := newSite(t), t.TempDir()
-	s.add("s1")
-	s.run(someone, "apply", "--yes", "-f", "-")
-	s.add("s2", "--non-voting", "--backup-to", dir, "--backup-recipient", s.expect(`age1\w+`, "age-keygen -o backup.key"))
+	s.addServer("s1")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.addServer("s2", "--non-voting", "--backup-to", dir, "--backup-recipient", s.expect(`age1\w+`, "age-keygen -o backup.key"))
 	open := "provisionr server open-backup " + dir + "/*.age --key backup.key"
 	s.eventually(`audit trail s1: verified`, open)
 	s.eventually(`(?s)s1.jsonl.*s2.jsonl`, "provisionr cluster snapshot save state")
@@ -27,18 +27,19 @@ func TestAuditTrailsComeBackFromBackups(t *testing.T) {
 
 func TestStrictAuditRefusesWhatItCannotRecord(t *testing.T) {
 	s := newSite(t)
-	s.add("s1", "--audit-strict")
-	s.run(someone, "apply", "--yes", "-f", "-")
+	s.addServer("s1", "--audit-strict")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
 	s.kill("s1")
+	// Replace the trail's directory with a file, so that the server cannot write to it.
 	trail := s.data("s1") + "/audit"
 	s.expect(`renamed`, "mv -v "+trail+" earlier && touch "+trail)
 	s.launch("provisionr server --name s1 --advertise 127.0.0.1", "s1", "127.0.0.1", "--audit-strict")
 	s.await("s1", "serves")
 
 	for _, call := range []string{"token create ci --role viewer", "cluster snapshot save state"} {
-		s.shows(call, `cannot be recorded in the audit trail`)
+		s.eventuallyPrints(call, `cannot be recorded in the audit trail`)
 	}
-	s.shows("status", `cannot write its audit trail`)
+	s.eventuallyPrints("status", `cannot write its audit trail`)
 
 	s.expect(`removed`, "rm -v "+trail)
 	s.expect(`pvr_ci_`, "provisionr token create ci --role viewer")

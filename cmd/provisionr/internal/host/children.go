@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// runChildren runs each server of a development cluster as a child process until ctx ends. Program is this executable.
+// runChildren runs each server of a development cluster as a child process until ctx ends. program is the path of this executable.
 func (f *devFlags) runChildren(ctx context.Context, s render.Streams, program string) error {
 	children := newSupervisor(s, program)
 	running, stop := context.WithCancel(ctx)

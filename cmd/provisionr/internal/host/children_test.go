@@ -20,7 +20,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
-// TestMain lets the test's own binary stand for provisionr where a test runs it as a server.
+// TestMain lets tests run the test binary as a subprocess: as the real provisionr if REAL_PROVISIONR is set, and as a fake server if
+// PLAY_SERVER is set.
 func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv("REAL_PROVISIONR") != "":
@@ -31,12 +32,13 @@ func TestMain(m *testing.M) {
 	case slices.Contains(os.Args, "join-token"):
 		fmt.Println("token: pvj_one_time")
 	default:
-		os.Exit(playServer(os.Args[1:]))
+		os.Exit(runFakeServer(os.Args[1:]))
 	}
 }
 
-// playServer is ready when as many servers have started as a majority needs, like a real one.
-func playServer(args []string) int {
+// runFakeServer imitates `provisionr server`. A new server becomes ready immediately, but an existing member waits until a majority has
+// started.
+func runFakeServer(args []string) int {
 	value := func(flag string) string {
 		if i := slices.Index(args, flag); i >= 0 {
 			return args[i+1]
@@ -77,8 +79,9 @@ func playServer(args []string) int {
 	return 0
 }
 
-// dev runs a cluster of three players until it is ready, or returns its error.
-func dev(t *testing.T, data, play string) error {
+// startFakeCluster runs `provisionr dev` with three fake servers until it is ready, and stops it again. If play is "fail", the servers
+// exit early.
+func startFakeCluster(t *testing.T, data, play string) error {
 	t.Helper()
 	t.Setenv("PLAY_SERVER", play)
 	self, err := os.Executable()
@@ -107,32 +110,31 @@ func dev(t *testing.T, data, play string) error {
 	return os.Remove(f.file("ready"))
 }
 
-// TestChildren: new servers join one by one; a cluster that is there already starts again, although none of its servers
-// serves without another.
-func TestChildren(t *testing.T) {
+// On the first start, new servers join one by one. On the second, they must start together, because none becomes ready alone.
+func TestDevStartsAndRestartsItsServers(t *testing.T) {
 	data := t.TempDir()
 	for _, start := range []string{"first", "second"} {
-		if err := dev(t, data, "well"); err != nil {
+		if err := startFakeCluster(t, data, "well"); err != nil {
 			t.Fatalf("%s start: %v", start, err)
 		}
 	}
 	if err := os.RemoveAll(filepath.Join(data, "s1")); err != nil {
 		t.Fatal(err)
 	}
-	if err := dev(t, data, "well"); !errs.Is(err, errs.Conflict) {
-		t.Errorf("without the first server: %v", err)
+	if err := startFakeCluster(t, data, "well"); !errs.Is(err, errs.Conflict) {
+		t.Errorf("without the first server: got %v, want a conflict", err)
 	}
 }
 
 func TestChildThatEnds(t *testing.T) {
-	err := dev(t, t.TempDir(), "fail")
+	err := startFakeCluster(t, t.TempDir(), "fail")
 	if err == nil || !strings.Contains(err.Error(), "the server s1 exited before it was ready: exit status 5") {
-		t.Errorf("error %v", err)
+		t.Errorf("got %v, want an error that s1 exited", err)
 	}
 }
 
-// TestClaim: a second dev on a directory changes nothing there.
-func TestClaim(t *testing.T) {
+// Locking the data directory removes a stale ready file. A second `provisionr dev` fails to get the lock, and changes nothing.
+func TestDevLocksItsDataDirectory(t *testing.T) {
 	f := &devFlags{data: t.TempDir()}
 	if err := os.WriteFile(f.file("ready"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -142,7 +144,7 @@ func TestClaim(t *testing.T) {
 		t.Fatal(err)
 	}
 	if exists(f.file("ready")) {
-		t.Error("what a crash left says that the cluster serves")
+		t.Error("the stale ready file was not removed")
 	}
 	if err := os.WriteFile(f.file("ready"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -152,14 +154,14 @@ func TestClaim(t *testing.T) {
 		t.Fatalf("pid %q, %v", before, err)
 	}
 	if _, err := (&devFlags{data: f.data}).lockData(); !errs.Is(err, errs.Conflict) {
-		t.Errorf("second: %v", err)
+		t.Errorf("second lock: got %v, want a conflict", err)
 	}
 	if after, _ := os.ReadFile(f.file(pidFile)); !bytes.Equal(before, after) || !exists(f.file("ready")) {
-		t.Error("the second dev took the first one's marks")
+		t.Error("the second dev changed the pid file or removed the ready file")
 	}
 	release()
 	if exists(f.file("ready")) {
-		t.Error("ready after the end")
+		t.Error("the ready file remains after the release")
 	}
 	again, err := f.lockData()
 	if err != nil {

@@ -25,21 +25,21 @@ import (
 )
 
 const (
-	// hidden is in every secret of these tests.
-	hidden    = "hunter2"
-	scaleSpan = "provisionr.v1.PoolService/ScalePool"
-	outage    = "cannot export traces"
+	// secretMarker is part of every secret in these tests, so that a leak is easy to detect.
+	secretMarker = "hunter2"
+	scaleSpan    = "provisionr.v1.PoolService/ScalePool"
+	outage       = "cannot export traces"
 )
 
 // collectorConfig takes the receiver's address, its further settings, and the URL to pass spans on to.
 const collectorConfig = `
-extensions: {bearertokenauth: {token: ` + hidden + `}}
+extensions: {bearertokenauth: {token: ` + secretMarker + `}}
 receivers: {otlp: {protocols: {http: {endpoint: %q, %s}}}}
 exporters: {otlp_http: {endpoint: %q, compression: none}}
 service: {extensions: [bearertokenauth], pipelines: {traces: {receivers: [otlp], exporters: [otlp_http]}}}
 `
 
-// traced is a site whose server s1 exports to a real collector.
+// traced is a test cluster whose server s1 exports spans to a real OpenTelemetry Collector.
 type traced struct {
 	*site
 	program, address string
@@ -71,7 +71,7 @@ func TestCollector(t *testing.T) {
 func (s *traced) testSpans() {
 	s.startCollector("")
 	s.startServer("http://" + s.address)
-	s.run(hidden, "secret", "set", "password", "-")
+	s.run(secretMarker, "secret", "set", "password", "-")
 	s.scale("web", http.StatusOK)
 	resource, span := s.awaitSpan(scaleSpan)
 	s.has(resource, "service.name", "provisionr")
@@ -83,7 +83,7 @@ func (s *traced) testSpans() {
 	if span.Kind != otlp.Span_SPAN_KIND_SERVER || span.Status.GetCode() != otlp.Status_STATUS_CODE_UNSET {
 		s.Errorf("got %v, want a server's span without an error", span)
 	}
-	s.scale(hidden, http.StatusNotFound)
+	s.scale(secretMarker, http.StatusNotFound)
 	if _, span := s.awaitSpan(scaleSpan); span.Status.GetCode() != otlp.Status_STATUS_CODE_ERROR || span.Status.GetMessage() == "" {
 		s.Errorf("got the status %v, want the kind of error", span.Status)
 	}
@@ -94,7 +94,7 @@ func (s *traced) testSettings() {
 	s.startCollector(`traces_url_path: /otlp/spans, auth: {authenticator: bearertokenauth},
   tls: {cert_file: cert.pem, key_file: key.pem, client_ca_file: cert.pem}`)
 	s.startServer("https://"+s.address+"/otlp/spans",
-		"OTEL_EXPORTER_OTLP_HEADERS=Authorization=Bearer%20"+hidden, "OTEL_EXPORTER_OTLP_CERTIFICATE=cert.pem",
+		"OTEL_EXPORTER_OTLP_HEADERS=Authorization=Bearer%20"+secretMarker, "OTEL_EXPORTER_OTLP_CERTIFICATE=cert.pem",
 		"OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE=cert.pem", "OTEL_EXPORTER_OTLP_CLIENT_KEY=key.pem",
 		"OTEL_EXPORTER_OTLP_PROTOCOL=http/json", "OTEL_EXPORTER_OTLP_COMPRESSION=gzip",
 		"OTEL_SERVICE_NAME=fleet", "OTEL_RESOURCE_ATTRIBUTES=deployment.environment.name=prod")
@@ -130,7 +130,7 @@ func (s *traced) testOutage() {
 	}
 }
 
-// A collector that accepts connections and never answers would hold a call, or the server's exit, for the export's timeout.
+// A collector that accepts connections but never responds must not block API calls or the server's exit.
 func (s *traced) testSilence() {
 	listener, err := net.Listen("tcp", s.address)
 	s.must(err)
@@ -148,9 +148,9 @@ func (s *traced) testSilence() {
 
 func (s *traced) testMalformedHeader() {
 	s.startCollector("auth: {authenticator: bearertokenauth}")
-	s.startServer("http://"+s.address, "OTEL_EXPORTER_OTLP_HEADERS=Authorization: Bearer "+hidden)
+	s.startServer("http://"+s.address, "OTEL_EXPORTER_OTLP_HEADERS=Authorization: Bearer "+secretMarker)
 	s.logs("parse headers")
-	if log := s.logs(outage + ".*401"); strings.Contains(log, hidden) {
+	if log := s.logs(outage + ".*401"); strings.Contains(log, secretMarker) {
 		s.Error("the log shows the header")
 	}
 }
@@ -159,7 +159,7 @@ func (s *traced) startCollector(settings string) {
 	backend := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var data otlp.TracesData
 		body, _ := io.ReadAll(r.Body)
-		if bytes.Contains(body, []byte(hidden)) || bytes.Contains(body, []byte("pvr_")) {
+		if bytes.Contains(body, []byte(secretMarker)) || bytes.Contains(body, []byte("pvr_")) {
 			s.Error("a span has a secret")
 		}
 		_ = proto.Unmarshal(body, &data) // Fails only if the collector stops while it sends.

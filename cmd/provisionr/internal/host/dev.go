@@ -95,7 +95,7 @@ func (f *devFlags) run(ctx context.Context, s render.Streams) error {
 		return err
 	}
 	defer release()
-	if more := f.member(f.servers + 1); more.joined() {
+	if nextServer := f.member(f.servers + 1); nextServer.joined() {
 		return errs.New(errs.Conflict, "cannot run %d servers: %s holds a larger cluster", f.servers, f.data).
 			WithHint("pass the same --servers as before, or remove the cluster with `provisionr dev down`")
 	}
@@ -135,7 +135,7 @@ func (f *devFlags) run(ctx context.Context, s render.Streams) error {
 	return cmp.Or(err, readyErr)
 }
 
-// pidFile is locked by the process that runs the cluster, and holds its id.
+// pidFile is locked by the process that runs the cluster, and contains its process ID.
 const pidFile = "dev.pid"
 
 // lockData locks the data directory for this process, and removes a ready file that a crash left behind.
@@ -149,7 +149,7 @@ func (f *devFlags) lockData() (release func(), err error) {
 		return nil, errs.New(errs.Conflict, "cannot start: another process runs the cluster of %s", f.data).
 			WithHint("stop it, or give another --data")
 	}
-	unready := func() error {
+	removeReadyFile := func() error {
 		if err := os.Remove(f.file("ready")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -159,13 +159,13 @@ func (f *devFlags) lockData() (release func(), err error) {
 	if err == nil {
 		_, err = fmt.Fprintln(file, os.Getpid())
 	}
-	if err = errors.Join(err, unready()); err != nil {
+	if err = errors.Join(err, removeReadyFile()); err != nil {
 		file.Close()
 		return nil, errs.New(errs.Internal, "cannot write to the data directory: %w", err)
 	}
 	return func() {
 		// `dev down` may have removed the directory already.
-		_ = unready()
+		_ = removeReadyFile()
 		file.Close()
 	}, nil
 }
@@ -175,7 +175,7 @@ func (f *devFlags) member(n int) *serverFlags {
 	shift := uint16(10 * (n - 1))
 	m := &serverFlags{
 		kinds: f.kinds, plugins: f.plugins,
-		// The first is firstServer.
+		// For n = 1, the name must equal firstServer.
 		name: "s" + strconv.Itoa(n), data: f.file("s" + strconv.Itoa(n)), advertise: "127.0.0.1",
 		clusterName: f.name, domain: f.domain, agentDir: f.agentDir, cidr: f.cidr, cache: f.cache, access: f.access,
 		listen: []string{"127.0.0.1"}, bootstrap: n == 1, local: n == 1 && !f.noLocal, networkHosts: map[string]string{}, notify: f.notify,

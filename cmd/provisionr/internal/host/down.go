@@ -68,7 +68,7 @@ func globIn(dir string, pattern ...string) []string {
 // checkData rejects a directory that `provisionr dev` did not create.
 func checkData(data string) error {
 	entries, err := os.ReadDir(data)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(entries) == 0) {
 		return nil
 	}
 	if err != nil {
@@ -104,7 +104,7 @@ func removeData(data string, s render.Streams) error {
 	return nil
 }
 
-// mountIn returns a mount point below dir, or "". The kernel lists them without links.
+// mountIn returns a mount point below dir, or "". It resolves symbolic links in dir, because the kernel lists resolved paths.
 func mountIn(mounts, dir string) string {
 	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = resolved
@@ -167,7 +167,7 @@ func stopProcess(ctx context.Context, file, data string) error {
 		return nil
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	// This process has left its own ID in the lock file of a server whose data it has read.
+	// Skip this process, which wrote its own ID to a server's lock file if it has read that server's data.
 	if err != nil || pid == os.Getpid() || !runsCluster(pid, file, data) {
 		return nil
 	}
@@ -207,7 +207,7 @@ func exitsWithin(ctx context.Context, pidfd int, timeout time.Duration) bool {
 // runsCluster reports whether a process serves the data directory, and has not merely reused the process ID.
 func runsCluster(pid int, file, data string) bool {
 	link, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-	if err != nil || !strings.HasPrefix(filepath.Base(link), "provisionr") && !hasOpen(pid, file) {
+	if err != nil || (!strings.HasPrefix(filepath.Base(link), "provisionr") && !hasOpen(pid, file)) {
 		return false
 	}
 	if text, err := os.ReadFile(filepath.Join(data, pidFile)); err == nil && strings.TrimSpace(string(text)) == strconv.Itoa(pid) {
@@ -217,7 +217,8 @@ func runsCluster(pid int, file, data string) bool {
 	return err == nil && strings.Contains(string(command), data)
 }
 
-// hasOpen reports whether a process has a file open. One that runs a cluster has its pid file, whatever its program is called.
+// hasOpen reports whether a process has a file open. A server keeps its pid file open, which identifies it even if its binary was
+// renamed.
 func hasOpen(pid int, file string) bool {
 	wanted, err := os.Stat(file)
 	return err == nil && slices.ContainsFunc(globIn(fmt.Sprintf("/proc/%d/fd", pid), "*"), func(fd string) bool {

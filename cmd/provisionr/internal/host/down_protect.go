@@ -19,16 +19,16 @@ import (
 // listTimeout is how long `dev down` waits for running servers to list their pools.
 const listTimeout = 5 * time.Second
 
-// checkUnprotected fails if the cluster in a data directory has a protected pool, or if that cannot be found out. Servers that answer keep
-// running. Others are stopped, so that their data can be read.
+// checkUnprotected returns an error if the cluster in a data directory has a pool with safety.protect, or if it cannot find that out.
+// It first queries the running servers. If they do not respond, it stops them and reads their data from disk.
 func checkUnprotected(ctx context.Context, data string) error {
 	pools, err := listedPools(ctx, data)
-	start := ""
+	startHint := ""
 	if err != nil {
 		if err := stopServers(ctx, data); err != nil {
 			return err
 		}
-		start = "start it with `provisionr dev` and "
+		startHint = "start it with `provisionr dev` and "
 		if pools, err = storedPools(data); err != nil {
 			return errs.New(errs.Conflict, "cannot tell whether the cluster of %s has protected pools: %v", data, err).
 				WithHint("to remove it with all its data anyway, add --delete-protected")
@@ -44,10 +44,10 @@ func checkUnprotected(ctx context.Context, data string) error {
 		return nil
 	}
 	return errs.New(errs.Conflict, "cannot remove the cluster of %s: safety.protect is set for %s", data, strings.Join(protected, ", ")).
-		WithHint("first %srun `provisionr unprotect %s`, or add --delete-protected", start, strings.Join(protected, " "))
+		WithHint("first %srun `provisionr unprotect %s`, or add --delete-protected", startHint, strings.Join(protected, " "))
 }
 
-// listedPools asks the running cluster of a data directory, whatever the user's current context is.
+// listedPools lists the pools through the API of the cluster in a data directory, regardless of the user's current context.
 func listedPools(ctx context.Context, data string) ([]*provisionrv1.Pool, error) {
 	if _, err := os.Stat(filepath.Join(data, "ready")); err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func storedPools(data string) (pools []*provisionrv1.Pool, failure error) {
 			}
 			continue
 		}
-		if index, _ := server.Holds(); index > newest {
+		if index, _ := server.LastChange(); index > newest {
 			newest, pools = index, server.Pools()
 		}
 		_ = server.Close() // It was only read.

@@ -20,12 +20,12 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// TestDownRemovesOnlyACluster: a --data that is wrong, or a folder that has more than the cluster, costs nobody's files.
+// The user's own files survive a wrong --data, and a data directory that also contains other files.
 // Safeguard: Removing a development cluster deletes only what provisionr dev created.
 func TestDownRemovesOnlyACluster(t *testing.T) {
 	t.Setenv("PROVISIONR_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))
 	dir := t.TempDir()
-	theirs, server := filepath.Join(dir, "thesis"), filepath.Join(dir, "s1")
+	userFile, server := filepath.Join(dir, "thesis"), filepath.Join(dir, "s1")
 	write := func(name string) {
 		t.Helper()
 		if err := os.WriteFile(name, nil, 0o600); err != nil {
@@ -42,23 +42,23 @@ func TestDownRemovesOnlyACluster(t *testing.T) {
 		_, err := os.Stat(name)
 		return err == nil
 	}
-	write(theirs)
+	write(userFile)
 	if err := os.Mkdir(server, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	t.Chdir(dir)
-	if err := run(""); !errs.Is(err, errs.Invalid) || !there(theirs) {
-		t.Errorf("no directory: %v", err)
+	if err := run(""); !errs.Is(err, errs.Invalid) || !there(userFile) {
+		t.Errorf("empty --data: got %v, want it rejected and nothing deleted", err)
 	}
-	if err := run(dir); !errs.Is(err, errs.Conflict) || !there(theirs) || !there(server) {
-		t.Errorf("a directory without a cluster: %v", err)
+	if err := run(dir); !errs.Is(err, errs.Conflict) || !there(userFile) || !there(server) {
+		t.Errorf("a directory without a cluster: got %v, want a conflict and nothing deleted", err)
 	}
 	write(filepath.Join(dir, pidFile))
-	if err := run(dir); err != nil || !there(theirs) || there(server) {
-		t.Errorf("a directory with more than a cluster: %v", err)
+	if err := run(dir); err != nil || !there(userFile) || there(server) {
+		t.Errorf("a directory with more than a cluster: got %v, want only the cluster deleted", err)
 	}
 	if err := run(filepath.Join(dir, "none")); err != nil {
-		t.Errorf("nothing is left: %v", err)
+		t.Errorf("a missing directory: got %v, want success", err)
 	}
 }
 
@@ -72,7 +72,7 @@ func TestDownTakesItsDirectoryLiterally(t *testing.T) {
 		t.Fatal(err)
 	}
 	if own, other := exists(dir+"/a[1]"), exists(dir+"/a1/s1/log"); own || !other {
-		t.Errorf("the named cluster exists: %t, the other one: %t", own, other)
+		t.Errorf("the named cluster exists: %t, the other one: %t; want only the other", own, other)
 	}
 }
 
@@ -106,7 +106,7 @@ func TestDownSeesMountsThroughALink(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := mountIn("tmpfs "+data+"/s1/disk tmpfs rw 0 0\n", link); got != data+"/s1/disk" {
-		t.Errorf("found the mount point %q", got)
+		t.Errorf("found the mount point %q, want s1/disk", got)
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// exceptions lists what breaks a habit, by rule and place, and why.
+// exceptions lists the accepted violations of the CLI's conventions, as "rule: command", with the reason for each.
 var exceptions = map[string]string{
 	"targets: inventory":         "Ansible defines --host, and selects by group",
 	"targets: rundeck copy":      "Rundeck calls it for one node",
@@ -36,10 +36,10 @@ var exceptions = map[string]string{
 	"meaning -l: ssh":            "-l is the login, as in ssh(1)",
 }
 
-// habits collects the breaches of the rules.
-type habits map[string]bool
+// violations is the set of broken conventions, as "rule: command".
+type violations map[string]bool
 
-func (h habits) hold(ok bool, rule, place string) {
+func (h violations) require(ok bool, rule, place string) {
 	if !ok {
 		h[rule+": "+place] = true
 	}
@@ -55,16 +55,17 @@ func everyCommand(c *cobra.Command) []*cobra.Command {
 	return all
 }
 
+// All commands follow the same conventions for targets, flags and kinds, apart from the listed exceptions.
 func TestHabits(t *testing.T) {
-	h, root := habits{}, commandTree()
+	h, root := violations{}, commandTree()
 	for _, c := range everyCommand(root)[1:] {
-		h.targets(c)
-		c.LocalFlags().VisitAll(func(f *pflag.Flag) { h.flag(c, f) })
+		h.checkTargets(c)
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) { h.checkFlag(c, f) })
 	}
-	h.kinds(root)
+	h.checkKinds(root)
 	for _, breach := range slices.Sorted(maps.Keys(h)) {
 		if exceptions[breach] == "" {
-			t.Errorf("%s", breach)
+			t.Errorf("%s breaks a convention, and is not listed in exceptions", breach)
 		}
 	}
 	for exception := range exceptions {
@@ -76,70 +77,71 @@ func TestHabits(t *testing.T) {
 
 var namesTargets = regexp.MustCompile(`\b(POOL|MACHINE|TARGET|SELECTOR|SLOT)\b`)
 
-// targets: a command that takes pools or machines uses the one resolver.
-func (h habits) targets(c *cobra.Command) {
+// checkTargets checks that a command that takes pools or machines resolves them with package target.
+func (h violations) checkTargets(c *cobra.Command) {
 	if namesTargets.MatchString(c.Use) || c.Parent().Name() == "machine" || c.Parent().Name() == "rollout" {
-		h.hold(c.Annotations[target.Annotation] != "", "targets", shortPath(c))
+		h.require(c.Annotations[target.Annotation] != "", "targets", shortPath(c))
 	}
 	if f := c.Flags().Lookup("selector"); f != nil {
-		h.hold(f.Shorthand == "l", "short -l", shortPath(c))
+		h.require(f.Shorthand == "l", "short -l", shortPath(c))
 	}
 }
 
 var (
-	// synonyms are other names for --follow, --yes, --reason, --since, --output and --selector.
+	// synonyms are names that flags must not have, because the CLI uses --follow, --yes, --reason, --since, --output and --selector
+	// instead.
 	synonyms = strings.Fields(`watch tail force assume-yes auto-approve no-confirm message comment why note after from newer-than
 		format json yaml label labels`)
 	letters = map[string]string{"y": "yes", "o": "output", "l": "selector", "f": "file", "w": "follow", "F": "follow", "m": "reason"}
 )
 
-// flag: a concept has one visible name, a letter has one meaning, and times are read alike.
-func (h habits) flag(c *cobra.Command, f *pflag.Flag) {
+// checkFlag checks that a concept has one visible flag name, a shorthand has one meaning, and all times are parsed alike.
+func (h violations) checkFlag(c *cobra.Command, f *pflag.Flag) {
 	place := shortPath(c)
-	h.hold(f.Hidden || !slices.Contains(synonyms, f.Name), "name --"+f.Name, place)
-	h.hold(letters[f.Shorthand] == "" || letters[f.Shorthand] == f.Name, "meaning -"+f.Shorthand, place)
-	h.hold(!strings.Contains(f.Usage, "confirmation") || f.Name == "yes", "name --"+f.Name, place)
-	h.hold(!strings.HasPrefix(f.Usage, "reason") || f.Name == "reason", "name --"+f.Name, place)
+	h.require(f.Hidden || !slices.Contains(synonyms, f.Name), "name --"+f.Name, place)
+	h.require(letters[f.Shorthand] == "" || letters[f.Shorthand] == f.Name, "meaning -"+f.Shorthand, place)
+	h.require(!strings.Contains(f.Usage, "confirmation") || f.Name == "yes", "name --"+f.Name, place)
+	h.require(!strings.HasPrefix(f.Usage, "reason") || f.Name == "reason", "name --"+f.Name, place)
 	switch f.Name {
 	case "yes", "output":
-		h.hold(f.Shorthand == f.Name[:1], "short --"+f.Name, place)
+		h.require(f.Shorthand == f.Name[:1], "short --"+f.Name, place)
 	case "since", "until":
-		h.hold(f.Value.Set("14:30") == nil && f.Value.Set("2026-01-31") == nil, "times --"+f.Name, place)
+		h.require(f.Value.Set("14:30") == nil && f.Value.Set("2026-01-31") == nil, "times --"+f.Name, place)
 	}
 	if f.Value.Type() == "duration" {
-		h.hold(f.Value.Set("2d") == nil, "days --"+f.Name, place)
+		h.require(f.Value.Set("2d") == nil, "days --"+f.Name, place)
 	}
 }
 
-// kinds: get and delete know the same kinds, and all that manifests declare, and select them alike.
-func (h habits) kinds(root *cobra.Command) {
+// checkKinds checks that `get` and `delete` support the same kinds, including all kinds of manifests, and select them alike.
+func (h violations) checkKinds(root *cobra.Command) {
 	get, _, _ := root.Find([]string{"get"})
 	del, _, _ := root.Find([]string{"delete"})
 	for _, kind := range spec.Kinds() {
-		h.hold(object.Kind(kind).Name != "", "get", kind)
+		h.require(object.Kind(kind).Name != "", "get", kind)
 	}
 	for _, c := range del.Commands() {
-		h.hold(object.Kind(c.Name()).Name != "", "get", c.Name())
-		h.hold(c.Flags().Lookup("yes") != nil, "asks", shortPath(c))
-		h.hold(c.Flags().Lookup("selector") != nil == object.Kind(c.Name()).Labelled(), "selects", shortPath(c))
+		h.require(object.Kind(c.Name()).Name != "", "get", c.Name())
+		h.require(c.Flags().Lookup("yes") != nil, "asks", shortPath(c))
+		h.require(c.Flags().Lookup("selector") != nil == object.Kind(c.Name()).Labelled(), "selects", shortPath(c))
 	}
 	for _, c := range get.Commands() {
 		for _, name := range append([]string{c.Name()}, c.Aliases...) {
 			found, _, _ := del.Find([]string{name})
-			h.hold(found != del, "delete", c.Name())
+			h.require(found != del, "delete", c.Name())
 		}
 	}
 }
 
-var goWords = regexp.MustCompile(`arg\(s\)|strconv|time: |Parse|an argument is`)
+var rawGoError = regexp.MustCompile(`arg\(s\)|strconv|time: |Parse|an argument is`)
 
-// TestEveryCommandExplainsSlips gives each command too few and too many arguments, and each flag that is not text a word.
-func TestEveryCommandExplainsSlips(t *testing.T) {
+// Too few or too many arguments, and a bad value for a flag, must give a readable error with a hint, for every command.
+func TestEveryCommandExplainsMistakes(t *testing.T) {
 	placeholder := regexp.MustCompile(`\b[A-Z]{3,}\b`)
 	for _, c := range everyCommand(commandTree())[1:] {
 		for n := range 6 {
 			err := c.ValidateArgs(slices.Repeat([]string{"x"}, n))
-			if err != nil && (goWords.MatchString(err.Error()) || errs.HintOf(err) == "") {
+			if err != nil && (rawGoError.MatchString(err.Error()) || errs.HintOf(err) == "") {
 				t.Errorf("%s with %d arguments: %v; hint: %s", shortPath(c), n, err, errs.HintOf(err))
 			}
 		}
@@ -151,14 +153,14 @@ func TestEveryCommandExplainsSlips(t *testing.T) {
 				return
 			}
 			err := c.FlagErrorFunc()(c, c.ParseFlags([]string{"--" + f.Name + "=soon"}))
-			if hint := errs.HintOf(err); goWords.MatchString(err.Error()) || hint == "" || strings.Contains(hint, "--help") {
+			if hint := errs.HintOf(err); rawGoError.MatchString(err.Error()) || hint == "" || strings.Contains(hint, "--help") {
 				t.Errorf("%s --%s=soon: %v; hint: %s", shortPath(c), f.Name, err, hint)
 			}
 		})
 	}
 }
 
-func TestSlips(t *testing.T) {
+func TestHintsForCommonMistakes(t *testing.T) {
 	for line, want := range map[string]string{
 		"apply web.yaml":               "hint: provisionr apply -f web.yaml\n",
 		"apply -f a.yaml b.yaml":       "hint: provisionr apply -f a.yaml -f b.yaml\n",
@@ -180,10 +182,10 @@ func TestSlips(t *testing.T) {
 		"logs web-1 --since yesterday": "is neither a duration nor a time",
 		"logs web-1 -n many":           "cannot use \"many\" for --lines\nhint: it takes a whole number",
 	} {
-		var talk strings.Builder
-		s := render.Streams{In: strings.NewReader(""), Out: io.Discard, Err: &talk}
-		if code := cli.Main(NewRoot(s), s, strings.Fields(line)); code != 1 || !strings.Contains(talk.String(), want) {
-			t.Errorf("%s: exit code %d, got\n%swant\n%s", line, code, talk.String(), want)
+		var stderr strings.Builder
+		s := render.Streams{In: strings.NewReader(""), Out: io.Discard, Err: &stderr}
+		if code := cli.Main(NewRoot(s), s, strings.Fields(line)); code != 1 || !strings.Contains(stderr.String(), want) {
+			t.Errorf("%s: exit code %d, got\n%swant\n%s", line, code, stderr.String(), want)
 		}
 	}
 }

@@ -71,6 +71,7 @@ func hasFlag(cmd *cobra.Command, name string) bool {
 	return cmd.Flag(name) != nil || slices.ContainsFunc(cmd.Commands(), func(c *cobra.Command) bool { return hasFlag(c, name) })
 }
 
+// Every command and flag that a message or hint in the source code suggests must exist.
 func TestMessagesSuggestWhatExists(t *testing.T) {
 	root, commands, hints := commandTree(), 0, 0
 	inspectSources(t, func(path string, n ast.Node) {
@@ -80,7 +81,8 @@ func TestMessagesSuggestWhatExists(t *testing.T) {
 				commands++
 				own, _, _ := strings.Cut(m[1], " -- ")
 				cmd, rest, err := root.Find(strings.Fields(own))
-				if err != nil || cmd.HasSubCommands() && len(rest) > 0 && rest[0][0] != '-' && plainWord.MatchString(rest[0]) && cmd.ValidateArgs(rest[:1]) != nil {
+				endsInWord := len(rest) > 0 && rest[0][0] != '-' && plainWord.MatchString(rest[0])
+				if err != nil || (cmd.HasSubCommands() && endsInWord && cmd.ValidateArgs(rest[:1]) != nil) {
 					t.Errorf("%s: there is no command %q", path, own)
 				} else if unknown := unknownFlags(cmd, own); unknown != nil {
 					t.Errorf("%s: %s has no flags %q", path, cmd.CommandPath(), unknown)
@@ -116,6 +118,6 @@ func TestDevSuggestsItsOwnFlagsForATakenPort(t *testing.T) {
 	root.SetArgs([]string{"dev", "--no-local", "--port", port, "--dns-port", dnsPort, "--data", t.TempDir(), "--agent-dir", agents})
 	dev, err := root.ExecuteContextC(t.Context())
 	if hint := errs.HintOf(err); !strings.Contains(hint, "--port") || unknownFlags(dev, hint) != nil {
-		t.Errorf("%v, with the hint %q", err, hint)
+		t.Errorf("%v, with the hint %q; want it to suggest --port, and only flags of dev", err, hint)
 	}
 }

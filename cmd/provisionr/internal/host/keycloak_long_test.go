@@ -43,7 +43,7 @@ const keycloakUsers = `
 func TestKeycloak(t *testing.T) {
 	s, k := newSite(t), keycloak("127.0.0.1:"+port(porttest.Reserve(t)))
 	issuer := "http://" + string(k) + "/realms/example"
-	s.add("s1", "--oidc-issuer", issuer, "--oidc-client-id", "public")
+	s.addServer("s1", "--oidc-issuer", issuer, "--oidc-client-id", "public")
 	s.run(keycloakUsers, "apply", "--yes", "-f", "-")
 	k.start(s)
 	realm, err := os.ReadFile("testdata/realm.json")
@@ -51,7 +51,8 @@ func TestKeycloak(t *testing.T) {
 	k.create(s, "realms", strings.ReplaceAll(string(realm), "SERVER", s.api("s1")))
 
 	line := func(person string) string {
-		return s.doc("how-to/servers/access.md: login --context", "prod", person, "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem")
+		return s.manualCommand("how-to/servers/access.md: login --context",
+			"prod", person, "s1.example.com:7443", s.api("s1"), "ca.pem", "s1/admin/ca.pem")
 	}
 	admits := func(person, whoami string) {
 		t.Helper()
@@ -70,20 +71,20 @@ func TestKeycloak(t *testing.T) {
 	admits("carl", `carl +carl \(`+carlsSubject+`\) +viewer`)
 	admits("bob", `by-path +bob@example.com +operator`)
 	refuses("dora", `(?s)"dora@example.com" does not count, because the issuer does not mark it as verified.*"/sales"`)
-	s.shows("audit trail --outcome denied -o yaml", `(?s)dora.*does\s+not\s+count`)
-	s.shows("audit trail --user carl", `carl/carl \(`)
-	s.shows("audit trail --user "+carlsSubject, `carl/carl \(`)
+	s.eventuallyPrints("audit trail --outcome denied -o yaml", `(?s)dora.*does\s+not\s+count`)
+	s.eventuallyPrints("audit trail --user carl", `carl/carl \(`)
+	s.eventuallyPrints("audit trail --user "+carlsSubject, `carl/carl \(`)
 
 	t.Log("a second person approves")
 	s.expect(`ask-1`, "provisionr workflow run ask --context ann --detach")
-	s.shows("workflow runs", `ask-1 .*waiting`)
+	s.eventuallyPrints("workflow runs", `ask-1 .*waiting`)
 	s.refusesWith("workflow approve ask-1 --yes --context ann", "someone other than the starter")
 	s.run("", "workflow", "approve", "ask-1", "--yes", "--context", "bob")
-	s.shows("workflow runs", `ask-1 .*succeeded`)
-	s.shows("audit trail --user bob@example.com --text ask-1", `by-path/bob@example.com +\w+ +ok`)
+	s.eventuallyPrints("workflow runs", `ask-1 .*succeeded`)
+	s.eventuallyPrints("audit trail --user bob@example.com --text ask-1", `by-path/bob@example.com +\w+ +ok`)
 
 	t.Log("signing in and out")
-	s.shows("logout --context bob", "signed out")
+	s.eventuallyPrints("logout --context bob", "signed out")
 	s.refusesWith("whoami --context bob", "provisionr login")
 	s.visitConsole(k, "bob")
 
@@ -96,7 +97,7 @@ func TestKeycloak(t *testing.T) {
 	restartWith := func(secret string) {
 		s.kill("s1")
 		s.write("secret", []byte(secret+"\n"))
-		s.begin("s1", "127.0.0.1", "--oidc-issuer", issuer, "--oidc-client-id", "confidential", "--oidc-client-secret-file", "secret")
+		s.restartServer("s1", "127.0.0.1", "--oidc-issuer", issuer, "--oidc-client-id", "confidential", "--oidc-client-secret-file", "secret")
 		s.await("s1", "serves")
 	}
 	restartWith("a+secret/with:signs%")
@@ -120,7 +121,7 @@ func (s *site) visitConsole(k keycloak, person string) {
 	if body := bodyOf(s)(browser.Get(console)); !strings.Contains(body, "Use single sign-on") {
 		s.Errorf("the console does not ask to sign in again:\n%s", body)
 	}
-	s.shows("audit trail --method EndSession --user "+person+"@example.com", `(?s)ok.*ok`)
+	s.eventuallyPrints("audit trail --method EndSession --user "+person+"@example.com", `(?s)ok.*ok`)
 }
 
 // keycloak is the address of a Keycloak.

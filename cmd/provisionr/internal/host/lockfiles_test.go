@@ -40,20 +40,23 @@ func addLock(t *testing.T, snapshot, content string) []byte {
 	return files.Bytes()
 }
 
+// The files of package locks (pinned packages that the servers store) are saved and restored with snapshots and scheduled backups.
 func TestLockFilesComeBackFromBackups(t *testing.T) {
 	need.Program(t, "age-keygen")
 	s, dir := newSite(t), t.TempDir()
 	snapshot := filepath.Join(dir, "state.snapshot")
-	s.add("s1")
+	s.addServer("s1")
 	s.run("", "cluster", "snapshot", "save", snapshot)
+	// Restore a state that has a lock but not its file. The cluster reports that until the file is restored with --only-files.
 	s.write("earlier.files", addLock(t, snapshot, "a locked package"))
 	s.run("", "cluster", "snapshot", "restore", "--yes", snapshot)
-	s.shows("status", `(?s)lacks files of package locks.*--only-files`)
-	s.shows("cluster snapshot save incomplete", `the state is saved, but not all files`)
-	s.expect(`restored`, s.doc("how-to/servers/recover.md: cluster snapshot restore --only-files", "unpacked/state.snapshot", "earlier"))
+	s.eventuallyPrints("status", `(?s)lacks files of package locks.*--only-files`)
+	s.eventuallyPrints("cluster snapshot save incomplete", `the state is saved, but not all files`)
+	s.expect(`restored`, s.manualCommand("how-to/servers/recover.md: cluster snapshot restore --only-files", "unpacked/state.snapshot", "earlier"))
 	s.expect(`to complete.files`, "provisionr cluster snapshot save complete")
 	s.expect(`a locked package`, "tar -xOf complete.files")
 
+	// A scheduled backup includes the file, and a rebuilt server gets it.
 	s.kill("s1")
 	key := s.expect(`age1\w+`, "age-keygen -o backup.key")
 	s.launch("provisionr server --name s1 --advertise 127.0.0.1", "s1", "127.0.0.1", "--backup-to", dir, "--backup-recipient", key)
@@ -64,6 +67,7 @@ func TestLockFilesComeBackFromBackups(t *testing.T) {
 	s.expect(`restored`, "provisionr server restore unpacked/state.snapshot --identity unpacked/identity --yes --data "+s.data("new"))
 	s.expect(`a locked package`, "cat "+s.data("new")+"/files/*")
 
+	// Without its folder of files, the backup is reported as incomplete.
 	if err := os.RemoveAll(filepath.Join(dir, "files")); err != nil {
 		t.Fatal(err)
 	}

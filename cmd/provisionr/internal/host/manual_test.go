@@ -10,8 +10,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/doctest"
 )
 
-// doc returns a command line of the manual; see doctest.Line.
-func (s *site) doc(ref string, oldnew ...string) string {
+// manualCommand returns a command line from the manual, so that tests run what the manual shows. ref is "page: start of the command", and oldnew
+// are replacements for its placeholders. See doctest.Line.
+func (s *site) manualCommand(ref string, oldnew ...string) string {
 	s.Helper()
 	return doctest.Line(s.T, ref, oldnew...)
 }
@@ -35,7 +36,7 @@ func (s *site) expect(pattern, line string, args ...string) string {
 	return string(want.Find(out))
 }
 
-// confirm is expect for a command that must ask first.
+// confirm checks that a command refuses to run without confirmation, and then runs it with --yes like expect.
 func (s *site) confirm(pattern, line string, args ...string) string {
 	s.Helper()
 	if out, err := s.shell(line, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--yes") {
@@ -55,34 +56,35 @@ func (s *site) write(name string, content []byte) {
 func TestDocsKeptDisk(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	s.run(strings.Replace(poolOnS1, "size: 1,", "size: 1, hardware: {disks: [{sizeGib: 1, keep: true}]},", 1), "apply", "--yes", "--no-wait", "-f", "-")
-	s.shows("get machines", `(?i)web-1 .*booting`)
-	s.expect(`\nweb `, s.doc("how-to/servers/providers.md: get pools"))
-	id := s.expect(`\bm-\w+`, s.doc("explanation/concepts.md: describe machine", "NAME", "web-1"))
-	s.expect(`web was created`, s.doc("explanation/repair.md: why", "NAME", "web-1"))
-	s.confirm(`web-1`, s.doc("how-to/pools/scale.md: delete machine", "NAME", "web-1"))
+	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
+	s.expect(`\nweb `, s.manualCommand("how-to/servers/providers.md: get pools"))
+	id := s.expect(`\bm-\w+`, s.manualCommand("explanation/concepts.md: describe machine", "NAME", "web-1"))
+	s.expect(`web was created`, s.manualCommand("explanation/repair.md: why", "NAME", "web-1"))
+	s.confirm(`web-1`, s.manualCommand("how-to/pools/scale.md: delete machine", "NAME", "web-1"))
 	s.run("", "wait", "machine", id, "--for", "deleted")
 	s.run("", "delete", "pool", "web", "--yes", "--wait")
-	disk := s.eventually(`lab/\S+`, s.doc("explanation/kept-disks.md: audit cloud"))
+	// The disk outlives its machine and pool, and blocks the deletion of the provider until it is deleted itself.
+	disk := s.eventually(`lab/\S+`, s.manualCommand("explanation/kept-disks.md: audit cloud"))
 	s.expect(disk, "provisionr get disks")
 	s.run("", "delete", "network", "lab", "--yes")
-	s.eventually(`would abandon the kept disks `+disk, s.doc("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
+	s.eventually(`would abandon the kept disks `+disk, s.manualCommand("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
 	s.eventually(`web-1 is a slot`, "provisionr delete disk lab/web-1", "--yes")
 	s.eventually(`(?s)1 GiB, of web-1 is deleted.*No backup of web-1`, "provisionr delete disk "+disk)
 	s.eventually(`no slot "web-2" has its data`, "provisionr delete disk lab/web-2 --abandon", "--yes")
 	s.eventually(`(?s)of web-1 is deleted.*is being deleted|is being deleted.*of web-1 is deleted`,
-		s.doc("explanation/kept-disks.md: delete disk", "PROVIDER/ID", disk), "--yes")
-	s.eventually(`is being deleted`, s.doc("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
+		s.manualCommand("explanation/kept-disks.md: delete disk", "PROVIDER/ID", disk), "--yes")
+	s.eventually(`is being deleted`, s.manualCommand("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
 }
 
 func TestDocsPinnedImage(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
-	s.shows("get machines", `(?i)web-1 .*booting`)
-	s.expect(`ACCOUNT`, s.doc("reference/providers/README.md: get providers -o wide"))
-	adopt := s.doc("how-to/pools/images.md: rollout image", "POOL", "web")
+	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
+	s.expect(`ACCOUNT`, s.manualCommand("reference/providers/README.md: get providers -o wide"))
+	adopt := s.manualCommand("how-to/pools/images.md: rollout image", "POOL", "web")
 	s.expect(`get image debian-12-amd64 already`, adopt)
 	s.expect(`get image debian-11-amd64, and none is replaced; to go back: .* --id debian-12-amd64`, adopt, "--id", "debian-11-amd64")
 	s.write("pool.yaml", []byte(poolOnS1))
@@ -91,21 +93,21 @@ func TestDocsPinnedImage(t *testing.T) {
 
 func TestDocsCredentials(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.run(someone, "apply", "--yes", "-f", "-")
-	s.expect(`(?m)^pvr_prometheus_\S+\n\z`, s.doc("how-to/servers/monitoring.md: token create")+" && cat token")
-	s.expect(`rundeck`, "echo value | "+s.doc("how-to/tools/rundeck.md: secret set"), "-")
-	s.expect(`jenkins-password`, "echo value | "+s.doc("how-to/recipes/README.md: secret set jenkins-password"), "-")
-	s.expect(`jenkins-token`, s.doc("how-to/recipes/README.md: echo"))
+	s.addServer("s1")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.expect(`(?m)^pvr_prometheus_\S+\n\z`, s.manualCommand("how-to/servers/monitoring.md: token create")+" && cat token")
+	s.expect(`rundeck`, "echo value | "+s.manualCommand("how-to/tools/rundeck.md: secret set"), "-")
+	s.expect(`jenkins-password`, "echo value | "+s.manualCommand("how-to/recipes/README.md: secret set jenkins-password"), "-")
+	s.expect(`jenkins-token`, s.manualCommand("how-to/recipes/README.md: echo"))
 
-	s.expect(`ann`, s.doc("how-to/tools/command-line.md: user issue-cert"), "ann", "--out", ".")
-	s.expect(`prod`, s.doc("how-to/tools/command-line.md: context add", "s1.example.com:7443", s.api("s1")))
-	s.expect(`^$`, s.doc("how-to/tools/command-line.md: context use"))
+	s.expect(`ann`, s.manualCommand("how-to/tools/command-line.md: user issue-cert"), "ann", "--out", ".")
+	s.expect(`prod`, s.manualCommand("how-to/tools/command-line.md: context add", "s1.example.com:7443", s.api("s1")))
+	s.expect(`^$`, s.manualCommand("how-to/tools/command-line.md: context use"))
 	s.expect(`ann .*viewer`, "provisionr whoami")
 }
 
 func TestDocsShellSetup(t *testing.T) {
 	s := newSite(t)
-	s.expect(`-F \S+ provisionr`, s.doc("how-to/tools/command-line.md: source")+" && complete -p provisionr")
-	s.expect(`provisionr-apply\.1`, s.doc("how-to/tools/command-line.md: man", "~", "home")+" && find home")
+	s.expect(`-F \S+ provisionr`, s.manualCommand("how-to/tools/command-line.md: source")+" && complete -p provisionr")
+	s.expect(`provisionr-apply\.1`, s.manualCommand("how-to/tools/command-line.md: man", "~", "home")+" && find home")
 }

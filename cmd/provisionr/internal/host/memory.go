@@ -15,11 +15,16 @@ import (
 	"github.com/provisionr/provisionr/server"
 )
 
-// The server tunes the garbage collector in four ways. While it allocates fast, a small heap gets room to grow, because it would
-// otherwise be collected dozens of times a second. A large heap, which is mostly idle connections, gets less than the usual.
-// When it is quiet again, it returns the garbage of a start, a restore or a burst
-// to the system: that is several times the live heap, and the runtime would keep it. And it spares a large heap with little garbage
-// the collection that the runtime makes every two minutes, which takes seconds.
+// The server tunes the garbage collector in four ways:
+//
+//   - While it allocates fast, a small heap gets a higher GOGC, because it would otherwise be collected dozens of times a second.
+//
+//   - A large heap, which is mostly idle connections, gets a lower GOGC than the default.
+//
+//   - When the server becomes quiet, it returns the garbage of a start, a restore or a burst to the system. That can be several times
+//     the live heap, and the runtime would keep it.
+//
+//   - For a large heap with little garbage, it turns off the runtime's forced collection every two minutes, which takes seconds.
 const (
 	// quietBytes and busyBytes are allocations per second.
 	quietBytes, busyBytes = 512 << 10, 16 << 20
@@ -29,7 +34,7 @@ const (
 	// A heap of more than largeHeap bytes may grow by that many, and at least by minGOGC percent.
 	largeHeap, minGOGC = 256 << 20, 50
 	// Memory is returned after at least minGarbage bytes were allocated, and at most once per releaseInterval. That takes a whole
-	// collection, so the interval is repeated for each releaseStep live bytes.
+	// collection, so the interval is multiplied by the live heap's size in units of releaseStep.
 	minGarbage, releaseInterval, releaseStep = 16 << 20, time.Minute, 64 << 20
 	// A large heap is left alone while it has less than idleGarbage bytes of garbage. That is less than it may grow in any case.
 	idleGarbage = largeHeap * 3 / 4
@@ -68,11 +73,13 @@ func tuneMemory(ctx context.Context) {
 			return
 		case now := <-tick:
 			metrics.Read(samples)
-			percent, release := history.sample(now, samples[0].Value.Uint64(), samples[1].Value.Uint64())
-			if history.needsNoCollection(samples[1].Value.Uint64(), samples[3].Value.Uint64()) {
+			allocated, live := samples[0].Value.Uint64(), samples[1].Value.Uint64()
+			currentPercent, used := samples[2].Value.Uint64(), samples[3].Value.Uint64()
+			percent, release := history.sample(now, allocated, live)
+			if history.needsNoCollection(live, used) {
 				percent = collectorOff
 			}
-			if percent != samples[2].Value.Uint64() && os.Getenv("GOGC") == "" {
+			if percent != currentPercent && os.Getenv("GOGC") == "" {
 				debug.SetGCPercent(int(percent))
 			}
 			if release {
@@ -99,15 +106,20 @@ func (h *heapHistory) needsNoCollection(live, used uint64) bool {
 // sample takes the bytes allocated since the start and those that are live. It returns the GOGC to use, and whether to release memory.
 func (h *heapHistory) sample(now time.Time, allocated, live uint64) (percent uint64, release bool) {
 	h.rate = allocated - h.atSample
-	h.atSample, percent = allocated, min(max(100*largeHeap/max(live, 1), minGOGC), 100)
+	h.atSample = allocated
+	percent = min(max(100*largeHeap/max(live, 1), minGOGC), 100)
 	if h.rate >= busyBytes {
 		h.busy = now
 	}
 	if now.Sub(h.busy) < busyFor {
 		percent = min(max(percent, 100*busyHeadroom/max(live, 1)), maxGOGC)
 	}
-	if release = h.rate <= quietBytes && allocated-h.atRelease >= max(minGarbage, live) && !now.Before(h.nextRelease); release {
-		h.atRelease, h.nextRelease = allocated, now.Add(releaseInterval*time.Duration(max(1, live/releaseStep)))
+	isQuiet := h.rate <= quietBytes
+	hasEnoughGarbage := allocated-h.atRelease >= max(minGarbage, live)
+	release = isQuiet && hasEnoughGarbage && !now.Before(h.nextRelease)
+	if release {
+		h.atRelease = allocated
+		h.nextRelease = now.Add(releaseInterval * time.Duration(max(1, live/releaseStep)))
 	}
 	return percent, release
 }

@@ -14,21 +14,21 @@ func TestMemoryIsReleasedAfterABurst(t *testing.T) {
 		allocated, alive uint64
 		want             bool
 	}{
-		{time.Second, 10 * mib, 4 * mib, false},   // a start
-		{time.Second, 10 * mib, 4 * mib, false},   // of which too little is left
-		{time.Second, 100 * mib, 40 * mib, false}, // names, still coming
+		{time.Second, 10 * mib, 4 * mib, false},   // The server starts.
+		{time.Second, 10 * mib, 4 * mib, false},   // It is quiet, but has too little garbage.
+		{time.Second, 100 * mib, 40 * mib, false}, // A burst is in progress.
 		{time.Second, 101 * mib, 40 * mib, false},
 		{time.Second, 101*mib + quietBytes, 40 * mib, true},
 		{time.Second, 101*mib + quietBytes, 40 * mib, false},
 		{time.Second, 300 * mib, 40 * mib, false},
-		{time.Second, 300 * mib, 40 * mib, false},      // too soon
-		{releaseInterval, 300 * mib, 300 * mib, false}, // most of it is alive
+		{time.Second, 300 * mib, 40 * mib, false},      // The last release is too recent.
+		{releaseInterval, 300 * mib, 300 * mib, false}, // Most of the heap is live.
 		{time.Second, 300 * mib, 40 * mib, true},
-		{releaseInterval, 300*mib + quietBytes, 40 * mib, false}, // nothing happens
+		{releaseInterval, 300*mib + quietBytes, 40 * mib, false}, // There is almost no new garbage.
 	} {
 		now = now.Add(step.after)
 		if _, got := h.sample(now, step.allocated, step.alive); got != step.want {
-			t.Errorf("step %d: %v", i, got)
+			t.Errorf("step %d: release = %v, want %v", i, got, step.want)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/monitoring/notify"
 )
 
-// notifyVariable holds notification targets, separated by spaces.
+// notifyVariable is the environment variable that lists notification targets, separated by spaces.
 const notifyVariable = "PROVISIONR_NOTIFY"
 
 // directTargets returns the notification targets of the command line and the environment.

@@ -19,6 +19,6 @@ func TestTargetsFromFlagsEnvironmentAndFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c, err := f.config(render.Streams{}); err != nil || strings.Join(c.Notify, " ") != "https://a.test https://b.test https://c.test https://d.test" {
-		t.Errorf("got %q, %v", c.Notify, err)
+		t.Errorf("got %q, %v; want the targets a, b, c and d in order", c.Notify, err)
 	}
 }

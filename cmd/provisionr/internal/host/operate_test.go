@@ -16,13 +16,13 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
-// shows repeats a command until its output or error message matches a pattern.
-func (s *site) shows(command, pattern string) {
+// eventuallyPrints repeats a command until its output or error message matches a pattern.
+func (s *site) eventuallyPrints(command, pattern string) {
 	s.Helper()
 	s.eventually(pattern, "provisionr", strings.Fields(command)...)
 }
 
-// eventually is shows for a shell line. It returns the match.
+// eventually repeats a shell line until its output matches pattern, and returns the match.
 func (s *site) eventually(pattern, line string, args ...string) string {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
@@ -71,88 +71,89 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 	need.Program(t, "age-keygen")
 	s := newSite(t)
 	endpoint, download := s.startS3()
-	publicKey := s.expect(`age1\w+`, s.doc("how-to/servers/back-up.md: age-keygen"))
-	s.add("s2")
-	s.run(someone, "apply", "--yes", "-f", "-")
-	s.add("s1", "--non-voting")
+	publicKey := s.expect(`age1\w+`, s.manualCommand("how-to/servers/back-up.md: age-keygen"))
+	s.addServer("s2")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.addServer("s1", "--non-voting")
 	s.kill("s1")
-	withBackups := s.doc("how-to/servers/back-up.md: server --name",
+	withBackups := s.manualCommand("how-to/servers/back-up.md: server --name",
 		"s1.example.com", "127.0.0.1", "PUBLIC_KEY", publicKey, "eu-west-1'", "eu-west-1&endpoint="+endpoint+"'")
 	s.launch(withBackups, "s1", "127.0.0.1", "--non-voting")
 	s.await("s1", "serves")
-	s.eventually(`s1 +non-voter .* \d+s\n`, s.doc("how-to/servers/members.md: cluster members"))
+	s.eventually(`s1 +non-voter .* \d+s\n`, s.manualCommand("how-to/servers/members.md: cluster members"))
 	s.killAll()
 
 	backup := download("backups")
-	s.expect(`intact backup`, s.doc("how-to/servers/back-up.md: server open-backup BACKUP --key backup.key", "BACKUP", backup))
-	s.expect(`intact backup`, s.doc("how-to/servers/recover.md: server open-backup BACKUP --key backup.key --out", "BACKUP", backup))
-	start := s.confirm(`provisionr server .* HOST`, s.doc("how-to/servers/recover.md: server restore"), "--data", s.data("new"))
+	s.expect(`intact backup`, s.manualCommand("how-to/servers/back-up.md: server open-backup BACKUP --key backup.key", "BACKUP", backup))
+	s.expect(`intact backup`, s.manualCommand("how-to/servers/recover.md: server open-backup BACKUP --key backup.key --out", "BACKUP", backup))
+	start := s.confirm(`provisionr server .* HOST`, s.manualCommand("how-to/servers/recover.md: server restore"), "--data", s.data("new"))
 	s.launch(strings.Replace(start, " HOST", " 127.0.0.1", 1), "s1", "127.0.0.1", "--data", s.data("new"))
 	s.await("s1", "serves")
-	s.intact("from a backup", "--server", s.api("s1"))
+	s.checkIntact("from a backup", "--server", s.api("s1"))
 }
 
 // Safeguard: Restoring a snapshot into a running cluster asks first, and brings a deleted user back.
 func TestRestoreRunningCluster(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.run(someone, "apply", "--yes", "-f", "-")
-	s.expect(`saved`, s.doc("how-to/servers/back-up.md: cluster snapshot save"))
+	s.addServer("s1")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.expect(`saved`, s.manualCommand("how-to/servers/back-up.md: cluster snapshot save"))
 	s.run("", "delete", "user", "ann", "--yes")
-	s.confirm(`restored`, s.doc("how-to/servers/recover.md: cluster snapshot restore state.snapshot"))
-	s.shows("get users", `\nann `)
-	s.shows("cluster resume --dry-run", `user ann: .* back but disabled`)
+	s.confirm(`restored`, s.manualCommand("how-to/servers/recover.md: cluster snapshot restore state.snapshot"))
+	s.eventuallyPrints("get users", `\nann `)
+	s.eventuallyPrints("cluster resume --dry-run", `user ann: .* back but disabled`)
 	s.confirm(`the cluster has resumed`, "provisionr cluster resume")
-	s.shows("cluster resume", `is not waiting`)
+	s.eventuallyPrints("cluster resume", `is not waiting`)
 }
 
-// TestAuditTrailIgnoresLogLevel also checks that both commands reach every server.
+// Calls are audited even at the log level error. `cluster log-level` and `audit trail` both reach every server.
 func TestAuditTrailIgnoresLogLevel(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.add("s2", "--non-voting", "--log-level", "warn")
-	s.shows("cluster log-level error", `s1: log level error \(was info\)\ns2: log level error \(was warn\)`)
-	s.run(someone, "apply", "--yes", "-f", "-", "--server", s.api("s2"))
+	s.addServer("s1")
+	s.addServer("s2", "--non-voting", "--log-level", "warn")
+	s.eventuallyPrints("cluster log-level error", `s1: log level error \(was info\)\ns2: log level error \(was warn\)`)
+	s.run(userAnn, "apply", "--yes", "-f", "-", "--server", s.api("s2"))
 	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
-	s.shows("audit trail --since 1h --user admin -o wide", `Apply +ok +user/ann +certificate .* s2\n.*IssueCertificate +ok +user=ann issued=certificate/\w+ .* s1\n`)
-	s.eventually(`^s2: log level debug .*\n$`, s.doc("how-to/servers/monitoring.md: cluster log-level debug"))
-	s.eventually(`s1: log level info .*\ns2: log level info`, s.doc("how-to/servers/monitoring.md: cluster log-level info"))
-	s.eventually(`removed s2`, s.doc("how-to/servers/members.md: cluster remove s2"), "--yes")
+	s.eventuallyPrints("audit trail --since 1h --user admin -o wide",
+		`Apply +ok +user/ann +certificate .* s2\n.*IssueCertificate +ok +user=ann issued=certificate/\w+ .* s1\n`)
+	s.eventually(`^s2: log level debug .*\n$`, s.manualCommand("how-to/servers/monitoring.md: cluster log-level debug"))
+	s.eventually(`s1: log level info .*\ns2: log level info`, s.manualCommand("how-to/servers/monitoring.md: cluster log-level info"))
+	s.eventually(`removed s2`, s.manualCommand("how-to/servers/members.md: cluster remove s2"), "--yes")
 }
 
 func TestProfileIsSavedAndAudited(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.expect(`saved cpu.pprof`, s.doc("how-to/servers/monitoring.md: cluster profile cpu", "30s", "1ms"))
-	s.shows("audit trail --method profile", `CaptureProfile +ok +kind=cpu`)
+	s.addServer("s1")
+	s.expect(`saved cpu.pprof`, s.manualCommand("how-to/servers/monitoring.md: cluster profile cpu", "30s", "1ms"))
+	s.eventuallyPrints("audit trail --method profile", `CaptureProfile +ok +kind=cpu`)
 }
 
 // TestRespondToTheft runs the commands of docs/how-to/servers/keys.md that revoke access and rotate keys.
 func TestRespondToTheft(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.run(someone, "apply", "--yes", "-f", "-")
+	s.addServer("s1")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
 	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
 	_, issued, _ := strings.Cut(s.run("", "audit", "trail"), "issued=certificate/")
 	serial, _, _ := strings.Cut(issued, "\n")
-	s.expect(`revoked`, s.doc("how-to/servers/keys.md: user revoke-cert", "SERIAL", serial))
-	s.expect(`pvr_ci_`, s.doc("how-to/servers/keys.md: token create"), "ci")
-	s.expect(`\nci `, s.doc("how-to/servers/keys.md: token list"))
-	s.expect(`deleted token ci`, s.doc("how-to/servers/keys.md: token delete", "NAME", "ci"))
+	s.expect(`revoked`, s.manualCommand("how-to/servers/keys.md: user revoke-cert", "SERIAL", serial))
+	s.expect(`pvr_ci_`, s.manualCommand("how-to/servers/keys.md: token create"), "ci")
+	s.expect(`\nci `, s.manualCommand("how-to/servers/keys.md: token list"))
+	s.expect(`deleted token ci`, s.manualCommand("how-to/servers/keys.md: token delete", "NAME", "ci"))
 	s.run("", "token", "create", "rundeck-nodes")
-	s.expect(`deleted token`, s.doc("how-to/servers/upgrade.md: token delete"))
-	s.confirm(`user/ann`, s.doc("how-to/servers/keys.md: delete user", "NAME", "ann"))
+	s.expect(`deleted token`, s.manualCommand("how-to/servers/upgrade.md: token delete"))
+	s.confirm(`user/ann`, s.manualCommand("how-to/servers/keys.md: delete user", "NAME", "ann"))
 	s.run("apiVersion: provisionr/v1\nkind: User\nmetadata: {name: bob}\nspec: {role: operator}\n", "apply", "--yes", "-f", "-")
-	s.confirm(`this stays: whatever bob read`, s.doc("how-to/servers/leaving.md: delete user NAME", "NAME", "bob"))
-	s.expect(`provisionr ssh status bob`, s.doc("how-to/servers/leaving.md: user leftovers", "NAME", "bob"))
-	s.confirm(`new key is now signing`, s.doc("how-to/servers/keys.md: cluster rotate-authority"))
-	s.confirm(`machines now trust the new key`, s.doc("how-to/servers/keys.md: cluster rotate-authority ssh"))
-	s.confirm(`join key is replaced`, s.doc("how-to/servers/keys.md: cluster rotate-authority join"))
+	s.confirm(`this stays: whatever bob read`, s.manualCommand("how-to/servers/leaving.md: delete user NAME", "NAME", "bob"))
+	s.expect(`provisionr ssh status bob`, s.manualCommand("how-to/servers/leaving.md: user leftovers", "NAME", "bob"))
+	s.confirm(`new key is now signing`, s.manualCommand("how-to/servers/keys.md: cluster rotate-authority"))
+	s.confirm(`machines now trust the new key`, s.manualCommand("how-to/servers/keys.md: cluster rotate-authority ssh"))
+	s.confirm(`join key is replaced`, s.manualCommand("how-to/servers/keys.md: cluster rotate-authority join"))
 	joinToken := strings.Split(s.run("", "cluster", "join-token"), "_")[1]
-	s.expect(joinToken+` +a server +admin`, s.doc("how-to/servers/keys.md: cluster join-token list"))
-	s.expect(`deleted join token`, s.doc("how-to/servers/keys.md: cluster join-token delete", "ID", joinToken))
-	s.expect(`(authority: .*\n){4}`, s.doc("how-to/servers/keys.md: cluster info"))
-	s.shows("audit trail", `(?s)ok +serial=`+serial+`.*issued=token/ci.*name=ann.*RotateAuthority +ok.*ok +purpose=ssh`)
+	s.expect(joinToken+` +a server +admin`, s.manualCommand("how-to/servers/keys.md: cluster join-token list"))
+	s.expect(`deleted join token`, s.manualCommand("how-to/servers/keys.md: cluster join-token delete", "ID", joinToken))
+	s.expect(`(authority: .*\n){4}`, s.manualCommand("how-to/servers/keys.md: cluster info"))
+	s.eventuallyPrints("audit trail", `(?s)ok +serial=`+serial+`.*issued=token/ci.*name=ann.*RotateAuthority +ok.*ok +purpose=ssh`)
 }
 
 const poolOnS1 = `
@@ -168,30 +169,30 @@ func TestHostNeverReturnsFromMaintenance(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	for _, name := range []string{"s1", "s2", "s3"} {
-		s.add(name)
+		s.addServer(name)
 	}
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
-	s.shows("get machines", `(?i)web-1 .*booting`)
-	s.shows("cluster transfer s3", "s3 leads")
-	s.eventually(`s2 leads`, s.doc("how-to/servers/members.md: cluster transfer"))
+	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
+	s.eventuallyPrints("cluster transfer s3", "s3 leads")
+	s.eventually(`s2 leads`, s.manualCommand("how-to/servers/members.md: cluster transfer"))
 
 	s.kill("s1")
 	viaS2 := " --server 127.0.0.1:" + s.servers["s2"].flags[1]
-	s.shows("cluster transfer s1"+viaS2, "no server s1 is reachable")
-	s.eventually(`gave up`, s.doc("how-to/servers/recover.md: provider lost", "NAME", "lab")+viaS2, "--yes")
-	s.shows("delete pool web --yes"+viaS2, "web")
-	s.shows("get pool web"+viaS2, "cannot find pool")
-	s.eventually(`removed s1`, s.doc("how-to/servers/recover.md: cluster remove NAME", "NAME", "s1")+viaS2, "--yes")
+	s.eventuallyPrints("cluster transfer s1"+viaS2, "no server s1 is reachable")
+	s.eventually(`gave up`, s.manualCommand("how-to/servers/recover.md: provider lost", "NAME", "lab")+viaS2, "--yes")
+	s.eventuallyPrints("delete pool web --yes"+viaS2, "web")
+	s.eventuallyPrints("get pool web"+viaS2, "cannot find pool")
+	s.eventually(`removed s1`, s.manualCommand("how-to/servers/recover.md: cluster remove NAME", "NAME", "s1")+viaS2, "--yes")
 }
 
 // Safeguard: A server that alone reaches some machines is removed only if they are explicitly abandoned.
 func TestRemoveOwnerOfMachines(t *testing.T) {
 	s := newSite(t)
-	s.add("s2")
-	s.add("s1", "--non-voting")
+	s.addServer("s2")
+	s.addServer("s1", "--non-voting")
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
-	s.shows("get machines", `(?i)web-1 .*booting`)
+	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
 	s.kill("s1")
 	s.refusesWith("cluster remove s1 --yes", "web-1")
-	s.confirm(`removed s1`, s.doc("how-to/servers/providers.md: cluster remove", "NAME", "s1"))
+	s.confirm(`removed s1`, s.manualCommand("how-to/servers/providers.md: cluster remove", "NAME", "s1"))
 }

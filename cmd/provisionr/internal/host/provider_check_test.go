@@ -34,22 +34,22 @@ func reportMatches(t *testing.T, path, pattern string) {
 func TestProviderCheckLeavesOnlyWhatWasThere(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	defer s.shutDown("s1")
 	s.run(labWithDisk, "apply", "--yes", "-f", "-")
-	s.expect(`ok +offer +debian 12`, s.doc("how-to/servers/providers.md: provider check NAME", "NAME", "lab"))
+	s.expect(`ok +offer +debian 12`, s.manualCommand("how-to/servers/providers.md: provider check NAME", "NAME", "lab"))
 	s.refusesWith("provider check lab --launch", "pass --yes")
 
 	report := filepath.Join(t.TempDir(), "report.txt")
 	s.run("", "provider", "check", "lab", "--launch", "--yes", "--report", report)
 	reportMatches(t, report, `(?s)provider lab: sim\n.*ok +launch +firewall: .*group has it.*ok +launch +kept disk.*ok +launch +nothing left`)
-	s.shows("audit cloud", `\A.*\n.* db-1 .* matched\n.* db-1 .* kept\n1 matched`)
+	s.eventuallyPrints("audit cloud", `\A.*\n.* db-1 .* matched\n.* db-1 .* kept\n1 matched`)
 }
 
 func TestInterruptedProviderCheckCleansUp(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	defer s.shutDown("s1")
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 
@@ -68,5 +68,5 @@ func TestInterruptedProviderCheckCleansUp(t *testing.T) {
 		t.Errorf("the check ended with %v, want exit status 130", err)
 	}
 	reportMatches(t, report, `(?s)unknown +launch +join: interrupted.*ok +launch +nothing left.*\nevents:\n.`)
-	s.shows("get pools -o name", `\Apool/web\n\z`)
+	s.eventuallyPrints("get pools -o name", `\Apool/web\n\z`)
 }

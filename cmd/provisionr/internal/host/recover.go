@@ -21,7 +21,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/filestore"
 )
 
-// repair holds the flags of the commands that work on a server's data directory.
+// repair contains the flags of the commands that work on a server's data directory.
 type repair struct {
 	streams render.Streams
 	data    string
@@ -46,7 +46,7 @@ func (r *repair) withOffline(do func(o *cluster.Offline) error) error {
 	if err != nil {
 		return err
 	}
-	index, written := o.Holds()
+	index, written := o.LastChange()
 	at := "at an unknown time"
 	if !written.IsZero() {
 		at = written.Local().Format(time.DateTime)
@@ -231,14 +231,15 @@ unless you revoke them with "provisionr user revoke-cert" or delete the user fir
 			if ownConfig {
 				out = filepath.Join(r.data, "admin")
 			}
-			by, err := cluster.ContextOf(r.data)
+			serverContext, err := cluster.ContextOf(r.data)
 			if err != nil {
 				return err
 			}
-			if err := session.Confirm(cmd.Context(), s, r.yes, fmt.Sprintf("make user %s an administrator of cluster %s, with a new certificate?", user, by.Cluster)); err != nil {
+			question := fmt.Sprintf("make user %s an administrator of cluster %s, with a new certificate?", user, serverContext.Cluster)
+			if err := session.Confirm(cmd.Context(), s, r.yes, question); err != nil {
 				return err
 			}
-			return access.Reinstate(cmd.Context(), s, by, user, out, ownConfig)
+			return access.Reinstate(cmd.Context(), s, serverContext, user, out, ownConfig)
 		},
 	})
 	cmd.Flags().StringVar(&out, "out", "", "directory for the files (default: admin in the data directory)")

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
-// site is a cluster whose servers are processes, which are killed and repaired as an operator would.
+// A site is a test cluster whose servers run as real processes, so that tests can kill and repair them as an operator would.
 type site struct {
 	*testing.T
 	dir     string
@@ -22,12 +22,12 @@ type site struct {
 	servers map[string]*process
 }
 
-// process is a server; its flags are those of its next start.
+// A process is one server of a site. flags are its ports, which it keeps across restarts.
 type process struct {
 	*exec.Cmd
 	flags []string
-	// said gets each line that it prints, and is closed at its end.
-	said chan string
+	// stdout receives each line that the server prints, and is closed when it exits.
+	stdout chan string
 }
 
 func newSite(t *testing.T) *site {
@@ -72,15 +72,15 @@ func (s *site) data(name string) string { return filepath.Join(s.dir, name) }
 
 func (s *site) api(name string) string { return "127.0.0.1:" + s.servers[name].flags[1] }
 
-// add starts one more server. The first creates the cluster and the others join it.
-func (s *site) add(name string, flags ...string) {
+// addServer starts one more server. The first creates the cluster and the others join it.
+func (s *site) addServer(name string, flags ...string) {
 	s.Helper()
-	line := s.doc("how-to/servers/install.md: server --bootstrap --name s1 --advertise s1.example.com",
+	line := s.manualCommand("how-to/servers/install.md: server --bootstrap --name s1 --advertise s1.example.com",
 		"s1.example.com", "127.0.0.1", "s1", name)
 	for other, server := range s.servers {
 		if server.Cmd != nil {
-			token := s.expect(`^\S+`, s.doc("how-to/servers/install.md: cluster join-token"))
-			line = s.doc("how-to/servers/install.md: server --join",
+			token := s.expect(`^\S+`, s.manualCommand("how-to/servers/install.md: cluster join-token"))
+			line = s.manualCommand("how-to/servers/install.md: server --join",
 				"s1.example.com:7443", s.api(other), "TOKEN", token, "s2.example.com", "127.0.0.1", "s2", name)
 			break
 		}
@@ -100,8 +100,8 @@ func (s *site) startNew(line, name string, flags ...string) {
 	s.await(name, "serves")
 }
 
-// begin restarts a server at an address.
-func (s *site) begin(name, address string, flags ...string) {
+// restartServer restarts a server at an address.
+func (s *site) restartServer(name, address string, flags ...string) {
 	s.Helper()
 	s.launch("provisionr server --name "+name+" --advertise "+address, name, address, flags...)
 }
@@ -121,7 +121,7 @@ func (s *site) launch(line, name, address string, flags ...string) {
 		s.Fatal(err)
 	}
 	said := make(chan string, 100)
-	p.said = said
+	p.stdout = said
 	go func() {
 		defer close(said)
 		for lines := bufio.NewScanner(out); lines.Scan(); {
@@ -130,11 +130,11 @@ func (s *site) launch(line, name, address string, flags ...string) {
 	}()
 }
 
-// await waits until a server says something.
+// await waits until a server prints a line that contains text.
 func (s *site) await(name, text string) {
 	s.Helper()
 	var all []string
-	for line := range s.servers[name].said {
+	for line := range s.servers[name].stdout {
 		if all = append(all, line); strings.Contains(line, text) {
 			return
 		}
@@ -142,13 +142,13 @@ func (s *site) await(name, text string) {
 	s.Fatalf("%s ended and did not say %q: %q", name, text, all)
 }
 
-// kill ends a server as a loss of power does.
+// kill stops servers abruptly, like a loss of power.
 func (s *site) kill(names ...string) {
 	s.Helper()
 	for _, name := range names {
 		if p := s.servers[name]; p.Cmd != nil {
 			_ = p.Process.Kill()
-			for range p.said {
+			for range p.stdout {
 			}
 			_ = p.Wait()
 			p.Cmd = nil
@@ -162,10 +162,10 @@ func (s *site) killAll() {
 	}
 }
 
-const someone = "apiVersion: provisionr/v1\nkind: User\nmetadata: {name: ann}\nspec: {role: viewer}\n"
+const userAnn = "apiVersion: provisionr/v1\nkind: User\nmetadata: {name: ann}\nspec: {role: viewer}\n"
 
-// intact fails unless the cluster has what was written before, and can sign.
-func (s *site) intact(what string, flags ...string) {
+// checkIntact checks that the cluster still has the user ann, and can still issue certificates.
+func (s *site) checkIntact(what string, flags ...string) {
 	s.Helper()
 	if users := s.run("", append(flags, "get", "users")...); !strings.Contains(users, "ann") {
 		s.Errorf("%s: what was written is lost:\n%s", what, users)
@@ -173,8 +173,8 @@ func (s *site) intact(what string, flags ...string) {
 	s.run("", append(flags, "user", "issue-cert", "ann", "--out", s.TempDir())...)
 }
 
-// waits runs a command until it says something on standard error.
-func (s *site) waits(text string, args ...string) {
+// awaitStderr runs a command until it prints text on standard error, and then kills it.
+func (s *site) awaitStderr(text string, args ...string) {
 	s.Helper()
 	cmd := s.command(args...)
 	stderr, err := cmd.StderrPipe()
@@ -190,70 +190,70 @@ func (s *site) waits(text string, args ...string) {
 	s.Errorf("provisionr %s ended and did not say %q", strings.Join(args, " "), text)
 }
 
-// TestMajorityIsGone kills all servers, of which one is left. Its cluster goes on, takes new servers, and sends away one that comes back.
+// After the majority is lost, one server is recovered alone. It accepts new servers, and rejects an old server that comes back.
 // Safeguard: Recovery is refused while another server answers, asks first, and keeps the state.
 func TestMajorityIsGone(t *testing.T) {
 	s := newSite(t)
 	for _, name := range []string{"s1", "s2", "s3"} {
-		s.add(name)
+		s.addServer(name)
 	}
-	s.run(someone, "apply", "--yes", "-f", "-")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
 	s.kill("s1", "s3")
-	s.waits("waiting for a leader", "--server", s.api("s2"), "cluster", "join-token")
-	keeps := func(of, running string) {
+	s.awaitStderr("waiting for a leader", "--server", s.api("s2"), "cluster", "join-token")
+	recoveryIsRefused := func(of, running string) {
 		t.Helper()
 		out, err := s.command("server", "recover", "--yes", "--data", s.data(of)).CombinedOutput()
 		if err == nil || !bytes.Contains(out, []byte("other servers are running: "+running)) {
 			t.Errorf("%s gives up %s, which runs: %v\n%s", of, running, err, out)
 		}
 	}
-	keeps("s1", "s2")
+	recoveryIsRefused("s1", "s2")
 	s.kill("s2")
 
 	refused := s.command("server", "recover", "--data", s.data("s1"))
 	if out, err := refused.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("s2, s3 will be removed from the cluster")) || !bytes.Contains(out, []byte("--yes")) {
 		t.Errorf("it does not ask: %v\n%s", err, out)
 	}
-	s.expect(`last change is number \d+`, s.doc("how-to/servers/recover.md: server recover"), "--data", s.data("s1"), "--yes")
-	s.begin("s1", "127.0.0.1")
+	s.expect(`last change is number \d+`, s.manualCommand("how-to/servers/recover.md: server recover"), "--data", s.data("s1"), "--yes")
+	s.restartServer("s1", "127.0.0.1")
 	s.await("s1", "serves")
-	s.intact("one server is left")
-	s.begin("s2", "127.0.0.1")
+	s.checkIntact("one server is left")
+	s.restartServer("s2", "127.0.0.1")
 	s.await("s2", "was removed from the cluster")
 	s.kill("s2")
-	s.add("s4")
-	s.intact("a new server joined")
+	s.addServer("s4")
+	s.checkIntact("a new server joined")
 
-	keeps("s2", "s1")
+	recoveryIsRefused("s2", "s1")
 
 	// The last disk that is left may be that of a server that was removed.
 	s.kill("s1", "s4")
-	s.expect(`only server`, s.doc("how-to/servers/recover.md: server recover"), "--data", s.data("s2"), "--yes")
-	s.begin("s2", "127.0.0.1")
+	s.expect(`only server`, s.manualCommand("how-to/servers/recover.md: server recover"), "--data", s.data("s2"), "--yes")
+	s.restartServer("s2", "127.0.0.1")
 	s.await("s2", "serves")
-	s.intact("the removed server is all that is left", "--server", s.api("s2"))
+	s.checkIntact("the removed server is all that is left", "--server", s.api("s2"))
 }
 
-// TestAllServersAreLost has a snapshot and a copy of one server's identity left.
+// Only a snapshot and a copy of one server's identity survive.
 // Safeguard: A cluster can be rebuilt from a snapshot, but not over an existing one.
 func TestAllServersAreLost(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.add("s2")
-	s.run(someone, "apply", "--yes", "-f", "-")
+	s.addServer("s1")
+	s.addServer("s2")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
 	file := s.data("state.snapshot")
-	s.expect(`saved \d+ bytes`, s.doc("how-to/servers/back-up.md: cluster snapshot save"))
+	s.expect(`saved \d+ bytes`, s.manualCommand("how-to/servers/back-up.md: cluster snapshot save"))
 	s.killAll()
 	foreign := newSite(t)
-	foreign.add("s1")
+	foreign.addServer("s1")
 	if out, err := s.command("server", "restore", file, "--yes", "--data", s.data("new"), "--identity", filepath.Join(foreign.data("s1"), "identity")).CombinedOutput(); err == nil || !bytes.Contains(out, []byte("of one of: s1, s2")) {
 		t.Errorf("another cluster's server opens the snapshot: %v\n%s", err, out)
 	}
 	s.refusesWith("server restore "+file+" --yes --data "+s.data("s1"), "holds the data of a cluster")
 	s.run("", "server", "restore", file, "--yes", "--data", s.data("new"), "--identity", filepath.Join(s.data("s1"), "identity"))
-	s.begin("s1", "127.0.0.1", "--data", s.data("new"))
+	s.restartServer("s1", "127.0.0.1", "--data", s.data("new"))
 	s.await("s1", "serves")
-	s.intact("from a snapshot")
+	s.checkIntact("from a snapshot")
 }
 
 // TestAddressesChange moves one server, and then all.
@@ -261,53 +261,54 @@ func TestAddressesChange(t *testing.T) {
 	s := newSite(t)
 	names := []string{"s1", "s2", "s3"}
 	for _, name := range names {
-		s.add(name)
+		s.addServer(name)
 	}
-	s.run(someone, "apply", "--yes", "-f", "-")
+	s.run(userAnn, "apply", "--yes", "-f", "-")
 	s.kill("s3")
-	s.begin("s3", "127.0.0.3")
+	s.restartServer("s3", "127.0.0.3")
 	s.await("s3", "serves")
 
 	s.kill(names...)
 	for _, name := range names {
-		s.confirm("start "+name, s.doc("how-to/servers/members.md: server moved",
+		s.confirm("start "+name, s.manualCommand("how-to/servers/members.md: server moved",
 			"10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.data(name))
 	}
 	for _, name := range names {
-		s.begin(name, "127.0.0.2")
+		s.restartServer(name, "127.0.0.2")
 	}
 	for _, name := range names {
 		s.await(name, "serves")
 	}
-	s.intact("all moved", "--server", "127.0.0.2:"+s.servers["s2"].flags[1])
+	s.checkIntact("all moved", "--server", "127.0.0.2:"+s.servers["s2"].flags[1])
 }
 
-// TestLostCredentials: whoever may read a server's data directory makes an administrator, also where the user is none any more. That the
-// credentials of the first cannot be written where the command line looks for them keeps no cluster from beginning.
+// Anyone who can read a server's data directory can issue new admin credentials. A cluster also starts even if the first admin's
+// context cannot be written.
 func TestLostCredentials(t *testing.T) {
 	s := newSite(t)
 	config := filepath.Join(s.dir, "config.yaml")
 	if err := os.Mkdir(config, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s.add("s1")
+	s.addServer("s1")
 	if err := os.Remove(config); err != nil {
 		t.Fatal(err)
 	}
-	asService := s.doc("how-to/servers/install.md: PROVISIONR_CONFIG=/var/lib/provisionr/admin/config.yaml", "/var/lib/provisionr", s.data("s1"))
+	asService := s.manualCommand("how-to/servers/install.md: PROVISIONR_CONFIG=/var/lib/provisionr/admin/config.yaml",
+		"/var/lib/provisionr", s.data("s1"))
 	s.expect(`user admin, admin`, asService)
 	if err := os.RemoveAll(s.data("s1/admin")); err != nil {
 		t.Fatal(err)
 	}
-	s.confirm(`admin`, s.doc("how-to/servers/recover.md: server admin"), "--data", s.data("s1"))
+	s.confirm(`admin`, s.manualCommand("how-to/servers/recover.md: server admin"), "--data", s.data("s1"))
 	s.expect(`user admin, admin`, "provisionr cluster info")
 	s.expect(`user admin, admin`, asService)
 
 	s.run("", "server", "admin", "ann", "--data", s.data("s1"), "--yes")
 	if who := s.run("", "cluster", "info"); !strings.Contains(who, "user ann, admin") {
-		t.Errorf("who are you?\n%s", who)
+		t.Errorf("want to be the admin ann, got:\n%s", who)
 	}
-	withSignOn := strings.Replace(someone, "role: viewer", "role: admin, oidc: {groups: [ops]}", 1)
+	withSignOn := strings.Replace(userAnn, "role: viewer", "role: admin, oidc: {groups: [ops]}", 1)
 	s.run(withSignOn, "apply", "--yes", "-f", "-")
 	s.run("", "server", "admin", "ann", "--data", s.data("s1"), "--yes")
 	s.run(withSignOn, "plan", "-f", "-") // Fails if the user has changed.

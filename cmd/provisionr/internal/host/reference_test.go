@@ -22,7 +22,8 @@ const (
 	referenceMark = "<!-- The rest of this page is written by `make generate` from the help texts. -->\n"
 )
 
-// The generator is a test so that it adds nothing to the program.
+// TestCommandReference checks that docs/reference/commands.md matches the help texts, or rewrites it with -update. The generator is a
+// test so that it adds nothing to the program.
 func TestCommandReference(t *testing.T) {
 	t.Setenv("PROVISIONR_CONTEXT", "") // It is a flag's default.
 	page, err := os.ReadFile(referencePage)

@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/hosting"
 )
 
-// newReleaseHost is for packaging/preremove. A purge cannot do this itself, because the program is gone by then.
+// newReleaseHost returns the hidden command `server release-host`, which the package's preremove script runs. The cleanup cannot wait
+// until the package is purged, because the binary has been deleted by then.
 func newReleaseHost() *cobra.Command {
 	var data string
 	cmd := &cobra.Command{

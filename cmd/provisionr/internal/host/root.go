@@ -28,8 +28,8 @@ func NewRoot(s render.Streams, kinds ...provider.Kind) *cobra.Command {
 // aliasOf begins the description of an alias. The command reference recognises aliases by it.
 const aliasOf = "Alias of "
 
-// clusterAliases returns the names below `cluster` that version 0.2.0 gave to forms of `server`. Cobra's own aliases can neither have
-// another parent nor other flags, so these are commands, hidden from help and completion.
+// clusterAliases returns `cluster init`, `cluster join` and `cluster recover`, the names that version 0.2.0 used for forms of `server`.
+// They are hidden commands, because Cobra's own aliases cannot have another parent or other flags.
 func clusterAliases(s render.Streams, kinds []provider.Kind) []*cobra.Command {
 	alias := func(cmd *cobra.Command, meaning string) *cobra.Command {
 		cmd.Hidden, cmd.Short, cmd.Long = true, aliasOf+meaning, ""

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The other tests use the names that the manual teaches.
+// The hidden aliases from version 0.2.0, such as `cluster init`, still work. The other tests use the names in the manual.
 func TestAliasesWork(t *testing.T) {
 	s := newSite(t)
 	s.startNew("provisionr cluster init --name s1 --advertise 127.0.0.1", "s1")

@@ -15,10 +15,10 @@ const notForRundeck = `
 // Safeguard: Rundeck's setup overwrites no foreign directory, changes no existing user and never grants the role admin.
 func TestRundeckSetup(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	s.run(notForRundeck, "apply", "--yes", "-f", "-")
 	s.run("", "workflow", "install", "rolling-restart")
-	setup := s.doc("how-to/tools/rundeck.md: rundeck setup")
+	setup := s.manualCommand("how-to/tools/rundeck.md: rundeck setup")
 
 	for args, want := range map[string]string{
 		"missing":              `cannot find workflow`,
@@ -35,6 +35,7 @@ func TestRundeckSetup(t *testing.T) {
 	}
 	s.expect(`^$`, "test ! -e rundeck && ! provisionr get users | grep rundeck")
 
+	// The first setup creates the user and private files. Repeating it renews only the certificate.
 	s.expect(`(?s)created user rundeck with the role operator.*expires on .*rd jobs load`, setup)
 	s.expect(`^rundeck 700\nrundeck/cli 700\n$`, `find rundeck ! -perm 600 -printf '%p %m\n'`)
 	s.expect(`^wrote`, "cp -R rundeck before && "+setup)

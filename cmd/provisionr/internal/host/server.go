@@ -113,7 +113,7 @@ func (f *serverFlags) run(ctx context.Context, s render.Streams) error {
 	}
 	err = serve(ctx, config)
 	if served {
-		// Otherwise the file may belong to another process that uses the directory.
+		// Remove the file only if this process wrote it, because it may belong to another server that uses the directory.
 		_ = os.Remove(f.readyFile())
 	}
 	return err
@@ -219,7 +219,8 @@ func (f *serverFlags) config(s render.Streams) (server.Config, error) {
 	return c, nil
 }
 
-// parsePlugins returns the paths by name. A program may be missing: that must not keep a server from its other work.
+// parsePlugins parses NAME=PATH flags into a map. It does not check that the programs exist, so that a missing plugin does not stop the
+// server.
 func parsePlugins(flags []string) (map[string]string, error) {
 	paths := map[string]string{}
 	for _, flag := range flags {

@@ -119,7 +119,7 @@ func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s render.Streams) error {
 	case !f.local && (anyFile(local.Dir(f.data)+"/machines/*") || anyFile(qemu.Dir(f.data)+"/*")):
 		// systemd would give all files of those machines to the service's user.
 		return errs.New(errs.Conflict, "cannot set up the service: %s holds machines, which need root", f.data).WithHint("pass --local")
-	case exists(f.readyFile()) || f.joined() && exec.Command("systemctl", "is-enabled", serviceUnit).Run() == nil:
+	case exists(f.readyFile()) || (f.joined() && exec.Command("systemctl", "is-enabled", serviceUnit).Run() == nil):
 		return errs.New(errs.Conflict, "cannot set up the service: a server already uses %s", f.data).
 			WithHint("edit %s and run `systemctl restart provisionr`; `provisionr server admin` issues credentials", settingsFile)
 	case f.name == "" || f.advertise == "":
@@ -213,7 +213,7 @@ func (f *serverFlags) startService(ctx context.Context) error {
 			return errs.New(errs.Timeout, "stopped waiting: the service continues to start").WithHint("once it serves, `provisionr server admin` issues credentials")
 		}
 	}
-	// Both commands only add to the report of a failure.
+	// Errors of these two commands are ignored, because the failure of the service is the error to report.
 	_ = exec.CommandContext(ctx, "systemctl", "disable", "--now", serviceUnit).Run()
 	log, _ := exec.CommandContext(ctx, "journalctl", "--identifier=provisionr", "--lines=10", "--output=cat").Output()
 	return errs.New(errs.Unavailable, "the service failed to start:\n%s", log).WithHint("correct the cause and repeat the command")

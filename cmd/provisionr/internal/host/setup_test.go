@@ -44,7 +44,7 @@ func TestSetupCreatesOrJoins(t *testing.T) {
 		}
 		f.data = t.TempDir()
 		if err := f.checkSetup(cmd.LocalFlags(), render.Streams{}); (err == nil) != accepted {
-			t.Errorf("%q: %v", flags, err)
+			t.Errorf("%q: got %v, want it accepted: %v", flags, err, accepted)
 		}
 	}
 }

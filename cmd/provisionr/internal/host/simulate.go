@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// simulatedDir holds the files of simulated machines, below the data directory. Backups do not include it.
+// simulatedDir contains the files of simulated machines, below the data directory. Backups do not include it.
 const simulatedDir = "simulated"
 
 // SimKind returns the provider sim, with machines that run the real agent code. This is the only link between server and agent code.
@@ -37,7 +37,7 @@ func removeSimulated(data string) error {
 	if len(left) == 0 {
 		return nil
 	}
-	unlock, err := cluster.Lock(data) // They may be those of a server that runs.
+	unlock, err := cluster.Lock(data) // The lock fails if the files belong to a running server.
 	if err != nil {
 		return err
 	}

@@ -20,8 +20,8 @@ func (s *site) newBrowser() browser {
 	return browser{s, &http.Client{Transport: s.transport(), Jar: jar}}
 }
 
-// sees gets a page, or posts a form to it, and expects a text.
-func (b browser) sees(text, address string, form url.Values) {
+// expectPage gets a page, or posts a form to it, and checks that the response contains text.
+func (b browser) expectPage(text, address string, form url.Values) {
 	b.Helper()
 	send := b.client.Get
 	if form != nil {
@@ -43,47 +43,47 @@ func (s *site) open(line, holder, text string) browser {
 	b, link := s.newBrowser(), s.expect(`https://\S+`, line)
 	address, query, _ := strings.Cut(link, "?")
 	form, _ := url.ParseQuery(query)
-	b.sees("Continue as "+holder, link, nil)
-	b.sees(text, address, form)
-	s.newBrowser().sees("the link has been used", address, form)
+	b.expectPage("Continue as "+holder, link, nil)
+	b.expectPage(text, address, form)
+	s.newBrowser().expectPage("the link has been used", address, form)
 	return b
 }
 
 func TestOpenSignsInUntilTheCredentialIsRevoked(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
-	s.run(someone+"---"+poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.addServer("s1")
+	s.run(userAnn+"---"+poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 	s.refusesWith("open wbe", "did you mean pool/web?")
 	s.refusesWith("console", "provisionr open")
 	console := "https://" + s.api("s1")
 
 	s.run("", "user", "issue-cert", "ann", "--out", s.dir)
-	s.expect(`prod`, s.doc("how-to/tools/command-line.md: context add", "s1.example.com:7443", s.api("s1")))
+	s.expect(`prod`, s.manualCommand("how-to/tools/command-line.md: context add", "s1.example.com:7443", s.api("s1")))
 	ann := s.open("provisionr open web --context prod", "ann", "<title>web")
-	ann.sees("Forbidden", console+"/access", nil)
-	s.shows("audit trail --user ann -o wide", `(?s)CreateSignInLink .*issued=token/link-.*SignIn .*issued=token/session-`)
+	ann.expectPage("Forbidden", console+"/access", nil)
+	s.eventuallyPrints("audit trail --user ann -o wide", `(?s)CreateSignInLink .*issued=token/link-.*SignIn .*issued=token/session-`)
 	s.run("", "user", "revoke-cert", s.data("ann.pem"), "--context", "provisionr")
-	ann.sees("Your session has ended", console, nil)
+	ann.expectPage("Your session has ended", console, nil)
 
 	token := "PROVISIONR_TOKEN=" + s.expect(`pvr_\S+`, "provisionr token create ci --pool web")
-	s.shows("get machines", "web-1")
+	s.eventuallyPrints("get machines", "web-1")
 	s.expect(`^opened the console[^/]*$`, "BROWSER=true provisionr open")
 	ci := s.open(token+" BROWSER=false provisionr open web-1", "admin", "<title>web-1")
-	ci.sees("Forbidden", console+"/cluster", nil)
+	ci.expectPage("Forbidden", console+"/cluster", nil)
 	s.run("", "token", "delete", "ci")
-	ci.sees("Your session has ended", console, nil)
+	ci.expectPage("Your session has ended", console, nil)
 }
 
 func TestFromInitToStatus(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.add("s1")
-	s.add("s2")
+	s.addServer("s1")
+	s.addServer("s2")
 	s.expect(`(?s)Nothing needs a person.*provisionr init`, "provisionr status")
 	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
-	s.expect(`wrote app.yaml`, s.doc("tutorial/first-pool.md: init"), "--provider", "lab")
-	s.expect(`valid`, s.doc("how-to/servers/upgrade.md: validate", "FILE", "app.yaml"))
-	s.expect(`app`, s.doc("how-to/servers/providers.md: apply -f app.yaml"), "--yes", "--no-wait")
+	s.expect(`wrote app.yaml`, s.manualCommand("tutorial/first-pool.md: init"), "--provider", "lab")
+	s.expect(`valid`, s.manualCommand("how-to/servers/upgrade.md: validate", "FILE", "app.yaml"))
+	s.expect(`app`, s.manualCommand("how-to/servers/providers.md: apply -f app.yaml"), "--yes", "--no-wait")
 	s.expect(`(?s)Changing\n  Pool app.*app +progressing +0/2`, "provisionr status")
 	s.run("", "rollout", "pause", "web")
 	s.expect(`"command": "provisionr rollout resume web"`, "provisionr status -o json")
@@ -91,7 +91,7 @@ func TestFromInitToStatus(t *testing.T) {
 	token := "PROVISIONR_TOKEN=" + s.expect(`pvr_\S+`, "provisionr token create ci --pool web")
 	s.expect(`(?s)in 1 pool\n.*The rollout of web is paused`, token+" provisionr status")
 
-	s.shows("cluster members", `s2 +follower`)
+	s.eventuallyPrints("cluster members", `s2 +follower`)
 	s.kill("s2")
 	s.eventually(`(?s)No leader answers.*The rollout of web is paused.*app +progressing`, "provisionr status")
 }
@@ -99,7 +99,7 @@ func TestFromInitToStatus(t *testing.T) {
 func TestOnlyAppliesAProviderBeforeItsPools(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	s.run(poolOnS1, "apply", "--yes", "-f", "-", "--only", "Provider,Network")
 	s.expect(`lab`, "provisionr get networks")
 	s.expect(`(?s)Nothing needs a person.*provisionr init`, "provisionr status")
@@ -108,10 +108,10 @@ func TestOnlyAppliesAProviderBeforeItsPools(t *testing.T) {
 func TestManualOnPolicies(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.expect(`provider policy vsphere`, s.doc("how-to/servers/providers.md: init", "KIND", "vsphere"))
-	s.expect(`govc role.create provisionr-port-group`, s.doc("how-to/servers/providers.md: provider policy KIND", "KIND", "vsphere"))
-	s.expect(`ec2:RunInstances`, s.doc("reference/providers/aws.md: provider policy aws"))
-	s.expect(`ec2:CreateImage`, s.doc("how-to/servers/providers.md: provider policy aws --with", " > policy.json", ""))
-	s.expect(`includedPermissions`, s.doc("reference/providers/gce.md: provider policy gce"))
-	s.expect(`--role member`, s.doc("reference/providers/openstack.md: provider policy openstack"))
+	s.expect(`provider policy vsphere`, s.manualCommand("how-to/servers/providers.md: init", "KIND", "vsphere"))
+	s.expect(`govc role.create provisionr-port-group`, s.manualCommand("how-to/servers/providers.md: provider policy KIND", "KIND", "vsphere"))
+	s.expect(`ec2:RunInstances`, s.manualCommand("reference/providers/aws.md: provider policy aws"))
+	s.expect(`ec2:CreateImage`, s.manualCommand("how-to/servers/providers.md: provider policy aws --with", " > policy.json", ""))
+	s.expect(`includedPermissions`, s.manualCommand("reference/providers/gce.md: provider policy gce"))
+	s.expect(`--role member`, s.manualCommand("reference/providers/openstack.md: provider policy openstack"))
 }

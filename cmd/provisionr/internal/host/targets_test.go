@@ -26,8 +26,8 @@ const estate = `
 {apiVersion: provisionr/v1, kind: Pool, metadata: {name: db}, spec: {size: 1, provider: lab, network: lab, os: {distribution: debian, release: "12"}}}
 `
 
-// says runs "provisionr LINE" in a shell for each pair of a line and a pattern. A line that begins with ! must fail.
-func (s *site) says(pairs ...string) {
+// expectOutputs runs "provisionr LINE" in a shell for each pair of a line and a pattern. A line that begins with ! must fail.
+func (s *site) expectOutputs(pairs ...string) {
 	s.Helper()
 	for i := 0; i < len(pairs); i += 2 {
 		line, fails := strings.CutPrefix(pairs[i], "! ")
@@ -42,15 +42,15 @@ func (s *site) says(pairs ...string) {
 func TestTargetsAndDeletion(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	s.write("estate.yaml", []byte(estate))
 	s.run(estate, "apply", "--yes", "--no-wait", "-f", "-")
-	s.shows("get machines", `(?is)(booting.*){4}`)
+	s.eventuallyPrints("get machines", `(?is)(booting.*){4}`)
 
 	for _, web := range []string{"web", "pool/web", "pool web", "-l env=test", "web db --selector env=test"} {
-		s.says("rollout history "+web, `^GENERATION`, "describe "+web, `\bweb\b`, "get machines -o name "+web, `^(machine/web-\d\n){3}$`)
+		s.expectOutputs("rollout history "+web, `^GENERATION`, "describe "+web, `\bweb\b`, "get machines -o name "+web, `^(machine/web-\d\n){3}$`)
 	}
-	s.says(
+	s.expectOutputs(
 		"get machines 'web-[1-2],db-1' -o name", `^machine/web-1\nmachine/web-2\nmachine/db-1\n$`,
 		"get pool/web -o name", `^pool/web\n$`,
 		"get VpnPeer -o name", `^vpn-peer/laptop\n$`,
@@ -81,7 +81,8 @@ func TestTargetsAndDeletion(t *testing.T) {
 		"! agents upgrade web-1,db-1", `-1: failed`,
 	)
 
-	s.says(
+	// Each of these deletions must be refused, and leave all machines in place.
+	s.expectOutputs(
 		"! delete machine pool/web", `^delete 3 machines \(web-\[1-3\]\), at once.*\n.*confirmation`,
 		"! delete machine web --yes", `that is a pool`,
 		"! delete machine all --yes", `cannot do this to all machines`,
@@ -96,12 +97,12 @@ func TestTargetsAndDeletion(t *testing.T) {
 	)
 
 	s.run(strings.Replace(estate, "env: test", "env: prod", 1), "apply", "--yes", "--no-wait", "-f", "-")
-	s.says("get machines -l env=prod -o name", `^(machine/web-\d\n){3}$`, "get machines -l env=test", `there is no machine`)
+	s.expectOutputs("get machines -l env=prod -o name", `^(machine/web-\d\n){3}$`, "get machines -l env=test", `there is no machine`)
 
 	s.run("value", "secret", "set", "key", "-")
 	s.run("", "token", "create", "ci")
 	s.run("", "workflow", "install", "security-updates")
-	s.says(
+	s.expectOutputs(
 		"delete secret/key token/ci workflow/security-updates record/www.shop.test --yes", `(?s)record/www.*workflow/security-updates.*secret/key.*token/ci is being`,
 		"delete -f estate.yaml --yes", `(?s)^delete vpn-peer laptop.*\ndelete 2 pools \(db,web\), with all machines\n.*! pool web.*`+
 			`vpn-peer/laptop is.*pool/db is.*zone/shop is.*network/lab is.*provider/lab is.*user/ann is`,

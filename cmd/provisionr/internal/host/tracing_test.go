@@ -53,7 +53,7 @@ func (s *site) transport() *http.Transport {
 func (s *site) postTraced(server, path, body string, status int) {
 	s.Helper()
 	token := s.run("", "token", "create", "", "--role", "operator")
-	s.shows("get tokens --server "+s.api(server), "operator") // Waits until that server has the token.
+	s.eventuallyPrints("get tokens --server "+s.api(server), "operator") // Waits until that server has the token.
 	req, err := http.NewRequestWithContext(s.Context(), http.MethodPost, "https://"+s.api(server)+path, strings.NewReader(body))
 	if err != nil {
 		s.Fatal(err)
@@ -67,17 +67,17 @@ func (s *site) postTraced(server, path, body string, status int) {
 	resp.Body.Close()
 }
 
-// The call goes to a follower, so the trace reaches the leader only through the log.
+// The call goes to a follower, so the trace context can reach the leader only through the Raft log.
 func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
 	t.Parallel()
 	url, spans := collectSpans(t)
 	s := newSite(t)
-	s.add("s1", "--otlp-endpoint", url)
+	s.addServer("s1", "--otlp-endpoint", url)
 	defer s.shutDown("s1")
-	s.add("s2", "--otlp-endpoint", url, "--non-voting")
+	s.addServer("s2", "--otlp-endpoint", url, "--non-voting")
 	s.run(twoTeams, "apply", "--yes", "-f", "-")
 	s.postTraced("s2", "/v1/pools/web:scale", `{"size": 1}`, http.StatusOK)
-	s.shows("get machines", `web-1 .*ready`)
+	s.eventuallyPrints("get machines", `web-1 .*ready`)
 	s.postTraced("s2", "/v1/pools/web:verify", `{}`, http.StatusOK)
 
 	const scale, verify = "provisionr.v1.PoolService/ScalePool", "provisionr.v1.PoolService/VerifyPool"
@@ -97,7 +97,7 @@ func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
 	}
 	for name, span := range got {
 		if parent := names[hex.EncodeToString(span.ParentSpanId)]; parent != parents[name] {
-			t.Errorf("the parent of %s is %q", name, parent)
+			t.Errorf("the parent of %s is %q, want %q", name, parent, parents[name])
 		}
 	}
 	if index := got["raft.commit"].Attributes[0]; index.Key != "provisionr.log.index" || index.Value.GetIntValue() == 0 {

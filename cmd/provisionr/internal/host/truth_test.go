@@ -145,7 +145,7 @@ metadata: {name: cloud}
 spec: {provider: cloud, cidr: 127.93.7.0/24, managed: true}
 `
 
-// TestMembersShowTheirAgents asks the server that the agents are connected to.
+// ListMembers reports how many agents are connected to each server.
 func TestMembersShowTheirAgents(t *testing.T) {
 	c := startCluster(t)
 	c.apply(cloud + `---
@@ -157,7 +157,7 @@ spec: {size: 2, provider: cloud, network: cloud, os: {distribution: debian, rele
 	c.until("ready", func(*provisionrv1.Pool) {})
 	r, err := c.members.ListMembers(t.Context(), &provisionrv1.ListMembersRequest{})
 	if err != nil || len(r.GetMembers()) != 1 || r.GetMembers()[0].GetSessions() != 2 {
-		t.Errorf("%v, %v", r, err)
+		t.Errorf("got %v, %v; want one server with 2 sessions", r, err)
 	}
 }
 
@@ -172,8 +172,8 @@ func TestEverywhere(t *testing.T) {
 	c.until("ready", func(*provisionrv1.Pool) {})
 }
 
-// TestReadyIsTrue changes ready pools. What asks nothing of their machines leaves them ready; of a change that fails on them,
-// nobody is told that it is ready, not even for a moment.
+// A change that does not affect the machines leaves their pools ready. After a change that fails on the machines, a pool is never
+// reported as ready, not even for a moment.
 func TestReadyIsTrue(t *testing.T) {
 	t.Parallel()
 	tries := 20
@@ -188,11 +188,11 @@ func TestReadyIsTrue(t *testing.T) {
 		}
 		return all
 	}
-	any := func(*provisionrv1.Pool) {}
+	ignore := func(*provisionrv1.Pool) {}
 	c.apply(cloud + pools(""))
-	c.until("ready", any)
+	c.until("ready", ignore)
 	c.apply(pools("  safety: {silentAfter: 5m}\n"))
-	c.until("ready", any)
+	c.until("ready", ignore)
 	c.apply(pools("  files: [{path: /etc/passwd/below, content: x}]\n"))
 	c.until("degraded", func(p *provisionrv1.Pool) {
 		if p.GetStatus().GetState() == "ready" || p.GetStatus().GetReady() > 0 {

@@ -8,7 +8,7 @@ import (
 // Safeguard: Installing a built-in workflow over an adapted one shows the difference and asks.
 func TestInstallKeepsAnAdaptedWorkflow(t *testing.T) {
 	s := newSite(t)
-	s.add("s1")
+	s.addServer("s1")
 	builtIn := s.run("", "workflow", "install", "--show", "rolling-restart", "retire-machine")
 	adapted := strings.Replace(builtIn, "[systemctl, restart,", "[systemctl, reload,", 1)
 	s.run(adapted, "apply", "--yes", "-f", "-")
