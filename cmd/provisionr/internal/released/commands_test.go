@@ -15,12 +15,12 @@ import (
 )
 
 // commandLine is provisionr itself.
-func commandLine(in io.Reader, out, talk io.Writer) *cobra.Command {
-	s := render.Streams{In: in, Out: out, Err: talk}
+func commandLine(in io.Reader, out, stderr io.Writer) *cobra.Command {
+	s := render.Streams{In: in, Out: out, Err: stderr}
 	return host.NewRoot(s)
 }
 
-// commands adds a command and those below it.
+// commands adds a command and its subcommands to the surface: the list of public names that later releases must keep.
 func (s surface) commands(c *cobra.Command) {
 	// Each name counts as a command, so that a name and its alias may change places.
 	names := append([]string{c.Name()}, c.Aliases...)

@@ -29,7 +29,8 @@ import (
 	"github.com/provisionr/provisionr/agent/link/identity"
 )
 
-// Folders in cluster.txtar; its other files are what the command line of their name printed.
+// The names of the recorded data in cluster.txtar. Each of its other files is named after a command line, and contains that command's
+// output.
 const (
 	serverFolder = "server.tar.gz"
 	stateFolder  = "state.tar.gz"
@@ -37,10 +38,10 @@ const (
 	agentState   = "agent.json"
 )
 
-// agentParts of a machine's disk are the agent's.
+// agentParts are the directories of a machine that belong to the agent.
 var agentParts = []string{"etc/provisionr", "var/lib/provisionr-agent"}
 
-// TestServerFolder opens the data folder of a server of each release: everything that the release printed of it is there.
+// The current server starts on the data directory of each release, and still prints everything that the release printed.
 func TestServerFolder(t *testing.T) {
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
@@ -48,13 +49,13 @@ func TestServerFolder(t *testing.T) {
 			dir := t.TempDir()
 			unpack(t, kept, serverFolder, dir)
 			m := start(t, dir, t.TempDir())
-			m.replayed(kept)
+			m.checkReplayedState(kept)
 			for _, f := range kept.Files {
 				if command, ok := strings.CutPrefix(f.Name, "provisionr "); ok {
 					was, is := surface{}, surface{}
 					was.printed(t, f.Name, string(f.Data))
 					is.printed(t, f.Name, m.run("", strings.Fields(command)...))
-					for _, what := range was.taken(is) {
+					for _, what := range was.breakingChanges(is) {
 						t.Error(what)
 					}
 				}
@@ -62,15 +63,16 @@ func TestServerFolder(t *testing.T) {
 			// The first pool of the history is unchanged. A plan with changes fails.
 			documents := strings.Split(history(t, "first.yaml"), "---\n")
 			m.run(documents[slices.IndexFunc(documents, func(d string) bool { return strings.Contains(d, "kind: Pool") })], "plan", "-f", "-")
-			m.transfer()
+			m.checkZoneTransfer()
 			// The authority signs.
 			m.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
 		})
 	}
 }
 
-// transfer asks for a signed zone with a key whose value is a secret: only who opens the secret gives it.
-func (m *member) transfer() {
+// checkZoneTransfer transfers a signed zone with a TSIG key that is stored as a secret, which shows that the server can still decrypt
+// secrets.
+func (m *member) checkZoneTransfer() {
 	m.Helper()
 	const name, key, value = "lab.example.org.", "ns2.example.org.", transferKey
 	query := new(dns.Msg).SetAxfr(name)
@@ -94,7 +96,7 @@ func (m *member) transfer() {
 	}
 }
 
-// TestAgentFolder opens the folder of a machine's agent of each release, which has to converge to it without any server.
+// The current agent reads the identity and the cached desired state that each release's agent stored, without a server.
 func TestAgentFolder(t *testing.T) {
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
@@ -108,7 +110,7 @@ func TestAgentFolder(t *testing.T) {
 			was, is := surface{}, surface{}
 			was.printed(t, "the desired state", string(file(t, kept, agentState)))
 			is.printed(t, "the desired state", stateOf(t, dir))
-			for _, what := range was.taken(is) {
+			for _, what := range was.breakingChanges(is) {
 				t.Error(what)
 			}
 		})

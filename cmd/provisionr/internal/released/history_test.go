@@ -20,7 +20,7 @@ const (
 `
 )
 
-// printed are the commands whose output is recorded. It is the same when the server starts again, but for rows of tables.
+// printed returns the commands whose output is recorded. Apart from the rows of tables, their output is the same after a restart.
 func printed() []string {
 	lines := []string{"get events -o wide", "cluster members -o wide", "dns records -o wide", "dns keys -o wide", "dns ds lab.example.org"}
 	for _, kind := range []string{
@@ -35,7 +35,8 @@ func printed() []string {
 	return lines
 }
 
-// recordFolders has a cluster live through what users do, and keeps what is on the disks then.
+// recordFolders runs a cluster through many user actions, and records the resulting data of the server and of an agent for later
+// releases to open.
 func recordFolders(t *testing.T) {
 	dir, machines := t.TempDir(), t.TempDir()
 	m := start(t, dir, machines)
@@ -64,7 +65,7 @@ func recordFolders(t *testing.T) {
 	m.maintenance()
 
 	m.run("", "machine", "reboot", "web-1", "--reason", "a new kernel")
-	index := m.quiet()
+	index := m.awaitQuiet()
 	kept := &txtar.Archive{Comment: []byte(comment)}
 	for _, line := range printed() {
 		out := []byte(m.run("", strings.Fields(line)...))
@@ -89,12 +90,12 @@ func recordFolders(t *testing.T) {
 	pack(t, kept, agentFolder, agent)
 	kept.Files = append(kept.Files, txtar.File{Name: agentState, Data: compact(t, []byte(stateOf(t, agent)))})
 	pack(t, kept, stateFolder, m.saveState())
-	if now := m.quiet(); now != index {
+	if now := m.awaitQuiet(); now != index {
 		t.Fatalf("the state changed from %s to %s meanwhile: record again", index, now)
 	}
 	m.stop()
 	pack(t, kept, serverFolder, dir)
-	keep(t, "cluster.txtar", txtar.Format(kept))
+	writeRecording(t, "cluster.txtar", txtar.Format(kept))
 }
 
 // rollouts leaves one rollout done, one halted, one rolled back and one waiting for approval. On the way, machines are replaced
@@ -171,8 +172,8 @@ func (m *member) maintenance() {
 	m.run("", "machine", "hold", "spread-1", "--for", "1m", "--reason", "checking the file system")
 }
 
-// quiet waits until nothing changes any more, and returns the last change.
-func (m *member) quiet() string {
+// awaitQuiet waits until the state has stopped changing, and returns the log index.
+func (m *member) awaitQuiet() string {
 	m.Helper()
 	last := ""
 	for same := 0; same < 20; same++ {

@@ -26,7 +26,7 @@ var loopback = netip.MustParseAddr("127.0.0.1")
 type member struct {
 	*testing.T
 	ports server.Ports
-	// act lets it decide and change things by itself.
+	// act lets the server start making changes by itself. Until then it only answers requests.
 	act func()
 	// stop ends it.
 	stop func()
@@ -75,7 +75,7 @@ func start(t *testing.T, dir, machines string) *member {
 	return m
 }
 
-// context has the command line show the server's own certificate: those of users end within a year.
+// context makes the CLI authenticate with the server's own certificate, because recorded user certificates expire within a year.
 func (m *member) context(identity string) {
 	m.Helper()
 	path := filepath.Join(m.TempDir(), "config.yaml")
@@ -91,13 +91,13 @@ func (m *member) context(identity string) {
 // run runs a command line, and returns what it prints.
 func (m *member) run(in string, args ...string) string {
 	m.Helper()
-	var out, talk bytes.Buffer
+	var out, stderr bytes.Buffer
 	ctx, cancel := context.WithTimeout(m.Context(), 2*time.Minute)
 	defer cancel()
-	root := commandLine(strings.NewReader(in), &out, &talk)
+	root := commandLine(strings.NewReader(in), &out, &stderr)
 	root.SetArgs(args)
 	if err := root.ExecuteContext(ctx); err != nil {
-		m.Fatalf("provisionr %s: %v\n%s%s", strings.Join(args, " "), err, out.String(), talk.String())
+		m.Fatalf("provisionr %s: %v\n%s%s", strings.Join(args, " "), err, out.String(), stderr.String())
 	}
 	return out.String()
 }

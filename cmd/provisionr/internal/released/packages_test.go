@@ -70,7 +70,7 @@ func (s surface) library(p *types.Package) {
 		}
 		what, _, _ := strings.Cut(o.String(), " ")
 		if generated {
-			// What it is follows from the protocols, and messages are there already.
+			// The types of generated names follow from the .proto files, and protocols already records the messages.
 			if types.NewMethodSet(types.NewPointer(o.Type())).Lookup(p, "ProtoReflect") == nil {
 				s.add(thing, name, what)
 			}
@@ -112,7 +112,8 @@ func unnamed(t types.Type) types.Type {
 	return types.NewSignatureType(nil, nil, nil, tuple(f.Params()), tuple(f.Results()), f.Variadic())
 }
 
-// methods adds those of a type; an interface has them in its type: whoever implements it misses a new one.
+// methods adds the exported methods of a type. An interface is recorded as a whole instead, because a new method breaks its
+// implementers.
 func (s surface) methods(thing string, named *types.Named, text func(types.Type) string) {
 	if types.IsInterface(named) {
 		return

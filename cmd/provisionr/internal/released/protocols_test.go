@@ -14,8 +14,8 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// protocols adds messages, enums, calls and REST routes: the formats of the API, of manifests, of what is stored, and of what
-// servers and agents of two versions say to each other.
+// protocols adds all messages, enums, RPCs and REST routes to the surface: the list of public names that later releases must keep. They
+// define the API, manifests, stored data, and the protocols between servers and agents.
 func (s surface) protocols() {
 	seen := map[string]bool{}
 	var file func(protoreflect.FileDescriptor)
@@ -61,7 +61,7 @@ func (s surface) types(in interface {
 	}
 }
 
-// field says number, presence, type and, where it is not the usual one, the name in JSON.
+// field describes a field's number, presence and type, and its JSON name if that is not the default.
 func field(f protoreflect.FieldDescriptor) string {
 	text := fmt.Sprint(f.Number(), " ")
 	switch {

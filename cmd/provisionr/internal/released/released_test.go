@@ -17,12 +17,12 @@ import (
 
 const (
 	repository = "../../../.."
-	remedy     = "Whoever relies on it finds it missing after an upgrade: give it back, beside what takes its place."
+	remedy     = "This breaks users who upgrade. Restore it, and keep it alongside its replacement."
 )
 
-var record = flag.String("record", "", "record this tree as the release of the name")
+var record = flag.String("record", "", "record this tree as the release with this name")
 
-// releases are the folders of those that are recorded.
+// releases returns the directories of the recorded releases.
 func releases(t *testing.T) []string {
 	t.Helper()
 	files, err := filepath.Glob("testdata/*/surface.txt")
@@ -35,8 +35,8 @@ func releases(t *testing.T) []string {
 	return files
 }
 
-// keep writes a file of the release that is recorded.
-func keep(t *testing.T, name string, data []byte) {
+// writeRecording writes a file of the release that is being recorded.
+func writeRecording(t *testing.T, name string, data []byte) {
 	t.Helper()
 	dir := filepath.Join("testdata", *record)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -56,8 +56,8 @@ func archive(t *testing.T, path string) *txtar.Archive {
 	return a
 }
 
-// offered is the surface of this tree, given the manifests of a release.
-func offered(t *testing.T, manifests *txtar.Archive) surface {
+// currentSurface lists the public API of this tree: protocols, commands, libraries, and the defaults that the given manifests get.
+func currentSurface(t *testing.T, manifests *txtar.Archive) surface {
 	t.Helper()
 	// Completing a flag would otherwise ask the cluster that the user has running.
 	t.Setenv("PROVISIONR_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))
@@ -71,15 +71,15 @@ func offered(t *testing.T, manifests *txtar.Archive) surface {
 	return s
 }
 
-// agents are the defaults that machines fill in: they know what was there before.
-var agents = regexp.MustCompile(`^spec\.(files\[.*\]\.(mode|owner|group)|users\[.*\]\.shell)$`)
+// agentDefaults matches the fields whose defaults the agent fills in, because only it knows their previous values on the machine.
+var agentDefaults = regexp.MustCompile(`^spec\.(files\[.*\]\.(mode|owner|group)|users\[.*\]\.shell)$`)
 
-// defaults adds what a manifest leaves out and gets.
+// defaults adds the default values of the fields that a manifest omits.
 func (s surface) defaults(t *testing.T, f txtar.File) {
 	t.Helper()
 	objects, err := spec.Parse(f.Name, f.Data)
 	if err != nil {
-		t.Errorf("a manifest is refused that was taken:\n%v", err)
+		t.Errorf("a manifest that a release accepted is now rejected:\n%v", err)
 	}
 	bare, _ := spec.Parse(f.Name, f.Data)
 	for i, o := range objects {
@@ -87,14 +87,14 @@ func (s surface) defaults(t *testing.T, f txtar.File) {
 		s.add(thing, "", "")
 		spec.Default(o)
 		for _, c := range spec.Diff(bare[i], o) {
-			if !agents.MatchString(c.Path) {
+			if !agentDefaults.MatchString(c.Path) {
 				s.add(thing, c.Path, c.After)
 			}
 		}
 	}
 }
 
-// TestSurface fails when something is taken away that a release offered.
+// TestSurface fails if any part of a release's public API has been removed or changed.
 func TestSurface(t *testing.T) {
 	if *record != "" {
 		recordFolders(t)
@@ -105,7 +105,7 @@ func TestSurface(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, what := range parseSurface(string(text)).taken(offered(t, archive(t, filepath.Join(release, "manifests.txtar")))) {
+		for _, what := range parseSurface(string(text)).breakingChanges(currentSurface(t, archive(t, filepath.Join(release, "manifests.txtar")))) {
 			t.Errorf("%s had it: %s\n%s", filepath.Base(release), what, remedy)
 		}
 	}
@@ -125,11 +125,11 @@ func recordSurface(t *testing.T) {
 		}
 		manifests.Files = append(manifests.Files, txtar.File{Name: filepath.Base(file), Data: data})
 	}
-	keep(t, "manifests.txtar", txtar.Format(manifests))
-	keep(t, "surface.txt", []byte(offered(t, manifests).String()))
+	writeRecording(t, "manifests.txtar", txtar.Format(manifests))
+	writeRecording(t, "surface.txt", []byte(currentSurface(t, manifests).String()))
 }
 
-// TestTaken takes away one thing of each kind.
+// Removing an item of any kind counts as a breaking change, and so does changing a type. Adding an item does not.
 func TestTaken(t *testing.T) {
 	release := releases(t)[0]
 	text, err := os.ReadFile(filepath.Join(release, "surface.txt"))
@@ -152,15 +152,16 @@ func TestTaken(t *testing.T) {
 		} else {
 			delete(now[c.thing], c.part)
 		}
-		if got := was.taken(now); len(got) != 1 || !strings.HasPrefix(got[0], c.thing) {
-			t.Errorf("without %s %s: %q", c.thing, c.part, got)
+		if got := was.breakingChanges(now); len(got) != 1 || !strings.HasPrefix(got[0], c.thing) {
+			t.Errorf("after removing %s %s: got %q, want one breaking change", c.thing, c.part, got)
 		}
-		if got := now.taken(was); len(got) != 0 {
-			t.Errorf("with %s %s anew: %q", c.thing, c.part, got)
+		if got := now.breakingChanges(was); len(got) != 0 {
+			t.Errorf("after adding %s %s: got %q, want no breaking change", c.thing, c.part, got)
 		}
 	}
 	is := surface{"message M": {"f": "1 string"}}
-	if got := (surface{"message M": {"f": "1 bytes"}}).taken(is); !slices.Equal(got, []string{`message M: f was "1 bytes", and is "1 string"`}) {
-		t.Errorf("another type: %q", got)
+	if got := (surface{"message M": {"f": "1 bytes"}}).breakingChanges(is); !slices.Equal(got,
+		[]string{`message M: f was "1 bytes", and is "1 string"`}) {
+		t.Errorf("after changing a type: got %q, want that change reported", got)
 	}
 }

@@ -28,12 +28,12 @@ func (m *member) saveState() (dir string) {
 	return dir
 }
 
-// replayed fails unless the log of a release has given the member exactly the state that it gave the release. Servers of
-// two releases would otherwise drift apart in one cluster.
-func (m *member) replayed(kept *txtar.Archive) {
+// checkReplayedState checks that replaying a release's Raft log gave the member exactly the state that the release recorded. Otherwise,
+// servers of two releases would diverge in one cluster.
+func (m *member) checkReplayedState(kept *txtar.Archive) {
 	m.Helper()
 	if !slices.ContainsFunc(kept.Files, func(f txtar.File) bool { return f.Name == stateFolder }) {
-		return // The oldest recording has none.
+		return // The oldest recording has no snapshot.
 	}
 	dir := m.TempDir()
 	unpack(m.T, kept, stateFolder, dir)

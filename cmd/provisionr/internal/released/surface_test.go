@@ -7,20 +7,21 @@ import (
 	"strings"
 )
 
-// surface is what a release offers: by thing, as a message or a command, its parts, and of each what it is.
+// A surface is the public API of a release. It maps each item, such as a message or a command, to its parts, such as fields or flags,
+// and each part to its description.
 type surface map[string]map[string]string
 
-func (s surface) add(thing, part, is string) {
+func (s surface) add(thing, part, description string) {
 	if s[thing] == nil {
 		s[thing] = map[string]string{}
 	}
 	if part != "" {
-		s[thing][part] = is
+		s[thing][part] = description
 	}
 }
 
-// taken says what a release offered and today does not, or otherwise. What is new does not matter.
-func (s surface) taken(today surface) []string {
+// breakingChanges lists everything in s that is missing or different in today. It ignores additions.
+func (s surface) breakingChanges(today surface) []string {
 	var out []string
 	for _, thing := range slices.Sorted(maps.Keys(s)) {
 		if today[thing] == nil {
@@ -40,7 +41,7 @@ func (s surface) taken(today surface) []string {
 	return out
 }
 
-// String has a line for each thing, and below it, indented, one for each part.
+// String returns one line for each item, followed by an indented line for each of its parts.
 func (s surface) String() string {
 	var b strings.Builder
 	for _, thing := range slices.Sorted(maps.Keys(s)) {
@@ -57,12 +58,12 @@ func parseSurface(text string) surface {
 	s, thing := surface{}, ""
 	for line := range strings.Lines(text) {
 		line = strings.TrimSuffix(line, "\n")
-		part, below := strings.CutPrefix(line, "\t")
-		if !below {
+		part, indented := strings.CutPrefix(line, "\t")
+		if !indented {
 			thing = line
 		}
 		name, is, _ := strings.Cut(part, "\t")
-		if !below {
+		if !indented {
 			name = ""
 		}
 		s.add(thing, name, is)
