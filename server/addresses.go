@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// lookupTimeout bounds the delay that a resolver adds to a start. It may depend on this very server.
+// lookupTimeout limits the DNS lookup at startup, because the host's resolver may depend on this server.
 const lookupTimeout = 5 * time.Second
 
-// ownAddresses returns those of the host that others may reach.
+// ownAddresses returns the global unicast addresses of the host's interfaces.
 func ownAddresses() (own []netip.Addr) {
 	addresses, _ := net.InterfaceAddrs() // Callers handle an empty result.
 	for _, address := range addresses {
@@ -26,8 +26,8 @@ func ownAddresses() (own []netip.Addr) {
 	return own
 }
 
-// advertisedAddress looks the advertised name up, because machines' resolvers and firewalls need an address. It returns the name if
-// there is none.
+// advertisedAddress resolves the advertised host name, because machines' resolvers and firewalls need an IP address. It returns the
+// name unchanged if it finds no address.
 func (c *Config) advertisedAddress() string {
 	if _, err := netip.ParseAddr(c.Advertise); err == nil || c.Advertise == "localhost" {
 		return c.Advertise
@@ -48,21 +48,23 @@ func (c *Config) advertisedAddress() string {
 	return c.Advertise
 }
 
-// listenDNS falls back on those of the host's addresses that are free, unless the operator chose some. The wildcard cannot be had
-// beside systemd-resolved, and a cloud's public address is on no interface.
+// listenDNS serves DNS on hosts. If they cannot be bound and the operator configured no listen addresses, it falls back to those of the
+// host's own addresses that are free. That is needed because systemd-resolved prevents binding the wildcard address, and because a
+// cloud's public address is on no interface.
 func (s *Server) listenDNS(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
-	err := s.names.Listen(ctx, group, hosts)
-	shared := errors.Is(err, syscall.EADDRINUSE) && hosts[0].IsUnspecified()
-	if len(s.config.Listen) > 0 || !shared && !errors.Is(err, syscall.EADDRNOTAVAIL) {
+	err := s.dns.Listen(ctx, group, hosts)
+	wildcardInUse := errors.Is(err, syscall.EADDRINUSE) && hosts[0].IsUnspecified()
+	canFallBack := wildcardInUse || errors.Is(err, syscall.EADDRNOTAVAIL)
+	if len(s.config.Listen) > 0 || !canFallBack {
 		return err
 	}
 	var served []netip.Addr
 	for _, address := range ownAddresses() {
-		switch err := s.names.Listen(ctx, group, []netip.Addr{address}); {
+		switch err := s.dns.Listen(ctx, group, []netip.Addr{address}); {
 		case err == nil:
 			served = append(served, address)
 		case address.String() == s.address, slices.Contains(hosts, address):
-			return err // Machines would ask another program there.
+			return err // Machines would send their queries to another program at this address.
 		}
 	}
 	if len(served) == 0 {

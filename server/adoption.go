@@ -17,7 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// adoption returns this member's URL for a machine's join script, with the tokens and the key pin that the download needs.
+// adoption returns the data that an existing machine needs to join a pool: the URL of its join script on this server, its tokens, and
+// the pin of this server's key.
 func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (api.Adoption, error) {
 	id := m.GetMetadata().GetName()
 	token, err := s.ca.MachineToken(id, m.GetStatus().GetAttempt())
@@ -32,7 +33,8 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 	if err != nil {
 		return api.Adoption{}, err
 	}
-	// A slot may have waited for months. The agents, authorities and servers of its launch request may all be gone.
+	// Recompute the seed, because the slot may have waited for months, and the agent binaries, CAs and servers in its launch request
+	// may be gone.
 	request := proto.CloneOf(m.GetStatus().GetLaunch())
 	if request == nil {
 		return api.Adoption{}, errs.New(errs.Unavailable, "machine %s is not ready for adoption yet", m.GetSpec().GetSlot())

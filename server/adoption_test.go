@@ -21,8 +21,10 @@ objects {pool {
 	spec {size: 1 provider: "metal" network: "rack" os {distribution: "debian" release: "12"}}
 }}`
 
+// A slot waits for an existing machine to be adopted, and meanwhile the server is upgraded. The join script and the user-data must then
+// have the hashes of the new agent binaries.
 func TestSlotThatWaitedThroughAnUpgradeGetsTheNewAgents(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	config := c.config("a")
 	config.NetworkHosts = map[string]string{"rack": "198.51.100.1"}
 	config.Kinds = []provider.Kind{static.Kind()}

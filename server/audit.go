@@ -7,7 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// auditStart returns what must record a call before it begins, or nil unless auditing is strict.
+// auditStart returns the function that must record a call in the audit trail before the call begins, or nil unless auditing is strict.
 func (s *Server) auditStart() func(*provisionrv1.AuditRecord) error {
 	if !s.config.AuditStrict {
 		return nil

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// TestRotationLocksNobodyOut: an authority whose time has come is trusted until the server is back that was off when another followed.
-// Then all change over, and still know each other, even after a start from an older snapshot.
+// After a CA rotation, the old CA stays trusted until a server that was down has returned. Then all servers switch to the new CA, and
+// still accept each other, even after a restart from an older snapshot.
 func TestRotationLocksNobodyOut(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	a, b, away := c.join("a"), c.join("b"), c.join("c")
 	// A restore leaves a snapshot with only the first authority on every disk.
 	var snapshot bytes.Buffer

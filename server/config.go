@@ -20,7 +20,7 @@ import (
 // DefaultAuditDays covers a yearly review with a month to spare.
 const DefaultAuditDays = 400
 
-// Ports of a member, one purpose each.
+// Ports lists the ports on which a server listens.
 type Ports struct {
 	// API serves gRPC, REST, the console and booting machines. Default: 7443.
 	API uint16
@@ -34,17 +34,17 @@ type Ports struct {
 
 // Local configures the provider of system containers on this member's host.
 type Local struct {
-	// CIDR of the machines' network, used when the cluster begins. Default: 10.213.0.0/24.
+	// CIDR of the machines' network, used when the cluster is created. Default: 10.213.0.0/24.
 	CIDR netip.Prefix
 }
 
-// Config of a member.
+// Config configures one server, which is a member of its cluster.
 type Config struct {
 	// Name of the member, a DNS label. Required.
 	Name string
-	// ClusterName is used when the cluster begins. Default: provisionr.
+	// ClusterName is used when the cluster is created. Default: provisionr.
 	ClusterName string
-	// Domain of the default zone, used when the cluster begins. Default: provisionr.internal.
+	// Domain of the default zone, used when the cluster is created. Default: provisionr.internal.
 	Domain string
 	// DataDir is created if it is missing. Required.
 	DataDir string
@@ -64,19 +64,19 @@ type Config struct {
 	AgentDir string
 	// NetworkHosts maps a network's name to this host's address in it, if that differs from Advertise.
 	NetworkHosts map[string]string
-	// Admin gets the credentials of the first user, in PEM, when a cluster begins. Required with Bootstrap.
+	// Admin gets the credentials of the first user, in PEM, when a cluster is created. Required with Bootstrap.
 	Admin func(Credentials) error
 	// Ready is called once, when the member serves. The control loops start after it returns. Default: nothing.
 	Ready func()
 	// CacheDir holds providers' reproducible data, shared by all clusters on the host. Default: /var/cache/provisionr.
 	CacheDir string
-	// Kinds are the kinds of providers that this member can create. The machines of any other count as unknown.
+	// Kinds are the kinds of providers that this member supports. The machines of other providers are treated as unknown.
 	Kinds []provider.Kind
 	// Plugins has the absolute path of each program that a Provider of kind plugin may name. Default: none.
 	Plugins map[string]string
 	// Local switches the local provider on; nil leaves it off.
 	Local *Local
-	// Notify lists the targets to notify of what needs a person, while this member leads; see notify.Parse.
+	// Notify lists the targets that this member notifies, while it leads, of problems that need an operator. See notify.Parse.
 	Notify []string
 	// NonVoting makes this member replicate the log and serve clients without voting or leading.
 	NonVoting bool
@@ -113,6 +113,7 @@ type Credentials struct {
 	Certificate, Key, Roots []byte
 }
 
+// check fills in the defaults and validates the configuration.
 func (c *Config) check() error {
 	c.Ports = Ports{
 		API: cmp.Or(c.Ports.API, port.API), Agent: cmp.Or(c.Ports.Agent, port.Agents),

@@ -18,7 +18,7 @@ func TestCheckNetwork(t *testing.T) {
 		t.Error(err)
 	}
 	if err := other.checkNetwork(network); !errs.Is(err, errs.Invalid) || errs.HintOf(err) == "" {
-		t.Errorf("another range than the cluster's: %v", err)
+		t.Errorf("another range than the cluster's: %v, want Invalid with a hint", err)
 	}
 }
 

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestEnd: what a member's parts say when it ends, each at another moment, is no error of the member.
-func TestEnd(t *testing.T) {
-	c := newTrio(t)
+// The errors that components return because the server is being stopped are not returned by run.
+func TestStopDuringStartupIsNotAnError(t *testing.T) {
+	c := newTestCluster(t)
 	a := c.join("a")
 	a.stop()
 	s, release, err := open(a.config)
@@ -18,6 +18,6 @@ func TestEnd(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := s.run(ctx); err != nil {
-		t.Errorf("ended before it began: %v", err)
+		t.Errorf("run with a cancelled context = %v, want nil", err)
 	}
 }

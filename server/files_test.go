@@ -19,8 +19,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// The files of a package lock are replicated to all servers, and survive damage and the removal of a server.
 func TestLockFilesOutliveServers(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	a, b, ctx := c.join("a"), c.join("b"), t.Context()
 	check := func(err error) {
 		t.Helper()
@@ -31,8 +32,10 @@ func TestLockFilesOutliveServers(t *testing.T) {
 	content := bytes.Repeat([]byte("package "), 200_000)
 	digest, size, err := b.files.Put(ctx, bytes.NewReader(content))
 	check(err)
-	path := func(m *running) string { return filepath.Join(m.config.DataDir, "files", hex.EncodeToString(digest)) }
-	has := func(m *running) error {
+	path := func(m *runningServer) string {
+		return filepath.Join(m.config.DataDir, "files", hex.EncodeToString(digest))
+	}
+	has := func(m *runningServer) error {
 		if got, err := os.ReadFile(path(m)); !bytes.Equal(got, content) {
 			return fmt.Errorf("server %s has %d bytes: %v", m.config.Name, len(got), err)
 		}
@@ -63,7 +66,7 @@ func TestLockFilesOutliveServers(t *testing.T) {
 	// A file that no server has shows in the status until it is restored.
 	check(errors.Join(os.Remove(path(a)), os.Remove(path(b))))
 	if _, err := a.files.Open(ctx, digest); !errs.Is(err, errs.NotFound) {
-		t.Fatalf("a lost file: %v", err)
+		t.Fatalf("a lost file: %v, want NotFound", err)
 	}
 	awaitStatus := func(lost bool) {
 		c.eventually("the status follows", func() error {
@@ -85,6 +88,6 @@ func TestLockFilesOutliveServers(t *testing.T) {
 
 	b.stop()
 	if err := a.files.Replicate(ctx, [][]byte{digest}); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("one of two servers is taken for a majority: %v", err)
+		t.Errorf("one of two servers is taken for a majority: %v, want Unavailable", err)
 	}
 }

@@ -8,17 +8,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestLeadershipIsHandedOver: a leader that is asked to, or stops, has another lead at once. The others would wait for minutes before
-// they stood for election by themselves.
+// A leader transfers its leadership immediately, both on request and when it stops. The other servers' election timeout is set to
+// minutes, so an ordinary election cannot make the test pass.
 func TestLeadershipIsHandedOver(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	a := c.join("a")
-	c.patience = 5 * time.Minute
+	c.raftTimeout = 5 * time.Minute
 	c.join("b")
 	third := c.join("c")
 	r, err := provisionrv1.NewClusterServiceClient(third.api).TransferLeadership(t.Context(), &provisionrv1.TransferLeadershipRequest{To: "b"})
 	if err != nil || r.GetLeader() != "b" {
-		t.Fatalf("%v leads: %v", r, err)
+		t.Fatalf("TransferLeadership = %v, %v; want the leader b", r, err)
 	}
 	c.leader().stop()
 	c.eventually("another leads", func() error {

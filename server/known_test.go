@@ -17,8 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
-// expire gives a member that is stopped the certificate that it would have after months on a shelf.
-func (m *running) expire(t *testing.T) {
+// expireCertificate replaces a stopped server's certificate with an expired one.
+func (m *runningServer) expireCertificate(t *testing.T) {
 	t.Helper()
 	dir := filepath.Join(m.config.DataDir, "identity")
 	store, err := pki.OpenStore(dir)
@@ -29,12 +29,12 @@ func (m *running) expire(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	long := func() time.Time { return time.Now().Add(-30 * time.Minute) }
-	authority, err := ca.New(ca.Config{State: func() ca.Records { return m.store.Read() }, Member: m.config.Name, Key: key, Now: long})
+	halfAnHourAgo := func() time.Time { return time.Now().Add(-30 * time.Minute) }
+	authority, err := ca.New(ca.Config{State: func() ca.Records { return m.store.Read() }, Member: m.config.Name, Key: key, Now: halfAnHourAgo})
 	if err != nil {
 		t.Fatal(err)
 	}
-	id := pki.ID{Cluster: m.cluster(), Kind: pki.Server, Name: m.config.Name}
+	id := pki.ID{Cluster: m.clusterID(), Kind: pki.Server, Name: m.config.Name}
 	chain, err := authority.Issue(id, store.Key().Public(), 10*time.Minute)
 	if err == nil {
 		err = store.Put(chain, m.ca.RootsPEM())
@@ -44,12 +44,12 @@ func (m *running) expire(t *testing.T) {
 	}
 }
 
-// TestOffForLong: neither a member nor a whole cluster is locked out because its certificates ended while it was off, and each has
-// a good one as soon as it serves.
+// Neither one server nor the whole cluster is locked out by certificates that expired during downtime. Each server has a valid
+// certificate by the time it serves.
 func TestOffForLong(t *testing.T) {
-	c := newTrio(t)
-	all := []*running{c.join("a"), c.join("b"), c.join("c")}
-	renewed := func(m *running) {
+	c := newTestCluster(t)
+	all := []*runningServer{c.join("a"), c.join("b"), c.join("c")}
+	renewed := func(m *runningServer) {
 		t.Helper()
 		cert, err := m.member.Certificate()
 		if err != nil || pki.Expired(cert.Leaf, time.Now()) {
@@ -58,14 +58,14 @@ func TestOffForLong(t *testing.T) {
 	}
 	one := all[1]
 	one.stop()
-	one.expire(t)
+	one.expireCertificate(t)
 	all[1] = c.start(one.config)
 	renewed(all[1])
 
 	var configs []Config
 	for _, m := range all {
 		m.stop()
-		m.expire(t)
+		m.expireCertificate(t)
 		configs = append(configs, m.config)
 	}
 	for _, m := range c.startAll(configs...) {
@@ -74,7 +74,7 @@ func TestOffForLong(t *testing.T) {
 }
 
 // raftStream opens a Raft stream from one member to another.
-func (m *running) raftStream(t *testing.T, to *running) net.Conn {
+func (m *runningServer) raftStream(t *testing.T, to *runningServer) net.Conn {
 	t.Helper()
 	conn, err := m.member.Conns.DialRaft(t.Context(), to.config.Name, to.config.hostPort(to.config.Ports.Member))
 	if err != nil {
@@ -84,8 +84,8 @@ func (m *running) raftStream(t *testing.T, to *running) net.Conn {
 	return conn
 }
 
-// closed fails if the other side leaves a connection open.
-func closed(t *testing.T, what string, conn net.Conn) {
+// checkClosedByPeer fails if the other side leaves a connection open.
+func checkClosedByPeer(t *testing.T, what string, conn net.Conn) {
 	t.Helper()
 	if err := conn.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		t.Fatal(err)
@@ -95,10 +95,10 @@ func closed(t *testing.T, what string, conn net.Conn) {
 	}
 }
 
-// TestRemovedServer: the certificate of a server that was removed opens no Raft stream, and what it had open ends. The server ends
-// by itself, also if it was off then, and does not start again.
+// A removed server cannot open a Raft stream, and its open streams are closed. It stops by itself, even if it was down during the
+// removal, and refuses to start again.
 func TestRemovedServer(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	a, b, off := c.join("a"), c.join("b"), c.join("c")
 	remove := func(name string) {
 		t.Helper()
@@ -109,16 +109,16 @@ func TestRemovedServer(t *testing.T) {
 	}
 	off.stop()
 	remove("c")
-	closed(t, "a new Raft stream of a removed server", off.raftStream(t, a))
+	checkClosedByPeer(t, "a new Raft stream of a removed server", off.raftStream(t, a))
 	late, _ := c.launch(off.config)
-	c.ends(late)
+	c.waitForExit(late)
 	if _, _, err := open(off.config); !errs.Is(err, errs.Conflict) {
-		t.Errorf("a removed server starts again: %v", err)
+		t.Errorf("a removed server starts again: %v, want Conflict", err)
 	}
 	stream := b.raftStream(t, a)
 	remove("b")
-	closed(t, "the Raft stream of a server that is removed", stream)
-	c.ends(b)
+	checkClosedByPeer(t, "the Raft stream of a server that is removed", stream)
+	c.waitForExit(b)
 }
 
 // TestRemovalFromAPairKeepsTheMajority: the removal needs the leaving server after its record is deleted, to commit the change as the
@@ -127,16 +127,16 @@ func TestRemovalFromAPairKeepsTheMajority(t *testing.T) {
 	t.Parallel()
 	for name, leaving := range map[string]string{"the leader": "a", "the called server": "b"} {
 		t.Run(name, func(t *testing.T) {
-			c := newTrio(t)
+			c := newTestCluster(t)
 			a, b := c.join("a"), c.join("b")
-			c.lead("b") // Now it has its vote.
-			c.lead("a")
+			c.makeLeader("b") // Now it has its vote.
+			c.makeLeader("a")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			if _, err := provisionrv1.NewClusterServiceClient(b.api).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: leaving}); err != nil {
 				t.Log("the response may be lost when the server is disconnected:", err)
 			}
-			remaining := map[string]*running{"a": b, "b": a}[leaving]
+			remaining := map[string]*runningServer{"a": b, "b": a}[leaving]
 			c.eventually("the other server leads alone", func() error {
 				if servers := remaining.node.Servers(); len(servers) != 1 || !remaining.node.IsLeader() {
 					return fmt.Errorf("the servers are %v, and %q leads", servers, remaining.node.Leader())

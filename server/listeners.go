@@ -9,9 +9,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// merged accepts from several listeners.
-type merged struct {
-	accepted chan accepted
+// multiListener is a net.Listener that accepts connections from several listeners.
+type multiListener struct {
+	accepted chan acceptResult
 	closed   chan struct{}
 
 	// mu guards what follows.
@@ -20,14 +20,14 @@ type merged struct {
 	err error
 }
 
-type accepted struct {
+type acceptResult struct {
 	conn net.Conn
 	err  error
 }
 
 // listen opens a TCP port on all hosts as one listener. More can be added while it serves.
-func (s *Server) listen(hosts []netip.Addr, port uint16) (*merged, error) {
-	all := &merged{accepted: make(chan accepted), closed: make(chan struct{})}
+func (s *Server) listen(hosts []netip.Addr, port uint16) (*multiListener, error) {
+	all := &multiListener{accepted: make(chan acceptResult), closed: make(chan struct{})}
 	for _, host := range hosts {
 		l, err := s.config.Simulation.Listen("tcp", netip.AddrPortFrom(host, port).String())
 		if err != nil {
@@ -41,7 +41,7 @@ func (s *Server) listen(hosts []netip.Addr, port uint16) (*merged, error) {
 }
 
 // add adds a listener, which is closed with the others.
-func (m *merged) add(l net.Listener) {
+func (m *multiListener) add(l net.Listener) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	select {
@@ -54,11 +54,11 @@ func (m *merged) add(l net.Listener) {
 	go m.accept(l)
 }
 
-func (m *merged) accept(l net.Listener) {
+func (m *multiListener) accept(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		select {
-		case m.accepted <- accepted{conn, err}:
+		case m.accepted <- acceptResult{conn, err}:
 		case <-m.closed:
 			if conn != nil {
 				conn.Close()
@@ -71,7 +71,7 @@ func (m *merged) accept(l net.Listener) {
 	}
 }
 
-func (m *merged) Accept() (net.Conn, error) {
+func (m *multiListener) Accept() (net.Conn, error) {
 	select {
 	case a := <-m.accepted:
 		return a.conn, a.err
@@ -80,7 +80,7 @@ func (m *merged) Accept() (net.Conn, error) {
 	}
 }
 
-func (m *merged) Close() error {
+func (m *multiListener) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	select {
@@ -95,8 +95,8 @@ func (m *merged) Close() error {
 	return m.err
 }
 
-// Addr is that of the first listener.
-func (m *merged) Addr() net.Addr {
+// Addr returns the address of the first listener.
+func (m *multiListener) Addr() net.Addr {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.all[0].Addr()

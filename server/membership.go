@@ -19,7 +19,7 @@ import (
 func (s *Server) openMember() (*cluster.Member, error) {
 	c := &s.config
 	config := cluster.Config{
-		Name: c.Name, DataDir: c.DataDir, Store: s.store, Record: s.self, Hosts: s.certificateHosts,
+		Name: c.Name, DataDir: c.DataDir, Store: s.store, Record: s.memberRecord, Hosts: s.certificateHosts,
 		JoinToken: c.JoinToken, JoinAddress: c.JoinAddress,
 		NonVoting: c.NonVoting, HoldFeatureLevel: c.HoldFeatureLevel, RemoveDeadAfter: c.RemoveDeadAfter,
 		Listen: func() (net.Listener, error) { return s.listen(c.hosts(), c.Ports.Member) },
@@ -77,7 +77,7 @@ type membership struct {
 // Status is the member's view of itself.
 func (m membership) Status() *provisionrv1.MemberStatus {
 	status := m.Node.Status()
-	m.complete(status)
+	m.addLocalStatus(status)
 	return status
 }
 
@@ -86,17 +86,18 @@ func (m membership) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, 
 	all, err := m.Node.Members(ctx)
 	for _, status := range all {
 		if status.GetMember().GetMetadata().GetName() == m.server.config.Name {
-			m.complete(status)
+			m.addLocalStatus(status)
 		}
 	}
 	return all, err
 }
 
-func (m membership) complete(status *provisionrv1.MemberStatus) {
+// addLocalStatus fills in the parts of this server's status that Raft does not know.
+func (m membership) addLocalStatus(status *provisionrv1.MemberStatus) {
 	_, machines := m.server.hub.Sessions()
 	status.Sessions = uint32(len(machines))
 	status.Behind = m.server.hub.Behind()
-	status.DnsQueries = m.server.names.QueriesPerMinute()
+	status.DnsQueries = m.server.dns.QueriesPerMinute()
 	status.FilesError, status.FilesBytes = m.server.files.Problem(), uint64(m.server.files.Size())
 	var disk unix.Statfs_t
 	if err := unix.Statfs(m.server.config.DataDir, &disk); err == nil {

@@ -18,19 +18,20 @@ import (
 	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
-// serveMembers creates the hub of agents, and serves it, Raft, the files and the providers to the other members.
+// serveMembers creates the agent hub, the store of locked package files and the providers. It serves them, and the Raft node's API, to
+// the cluster's other servers on listener.
 func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listener net.Listener, options []grpc.ServerOption) (err error) {
 	s.node = s.member.Node
 	s.hub, err = session.New(session.Config{
-		Member: s.config.Name, Cluster: s.cluster(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca, Keys: s.ca,
+		Member: s.config.Name, Cluster: s.clusterID(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca, Keys: s.ca,
 		Peers: func() session.Peers { return s.router }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca, Programs: s.agents,
-		Dial: s.config.Simulation.Dial, Differs: s.differs, Logger: s.config.Logger.With("part", "session"),
+		Dial: s.config.Simulation.Dial, Differs: s.reportMissedChange, Logger: s.config.Logger.With("part", "session"),
 	})
 	if err != nil {
 		return err
 	}
 	service := transport.NewService(membership{s.node, s}, s.hub)
-	service.ReadCopy = s.copies().Read
+	service.ReadCopy = s.runLogCopies().Read
 	service.Trail = s.trail
 	rpc := transport.NewServer(service, options...)
 	c := &s.config
@@ -43,7 +44,7 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	s.providers, err = hosting.New(hosting.Config{
 		Kinds: c.Kinds, Store: s.store, Conns: s.member.Conns, Leads: s.node.IsLeader,
 		Env: provider.Env{
-			Member: c.Name, ClusterID: s.cluster(), DataDir: c.DataDir, CacheDir: c.CacheDir, Plugins: c.Plugins,
+			Member: c.Name, ClusterID: s.clusterID(), DataDir: c.DataDir, CacheDir: c.CacheDir, Plugins: c.Plugins,
 			Progress: c.Progress, Logger: c.Logger,
 		},
 		Record: func(ctx context.Context, e *provisionrv1.Event) error { return s.member.Commit(ctx, eventCommand(e)) },
@@ -55,8 +56,8 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	return nil
 }
 
-// copies is where this member keeps the output of workflow commands.
-func (s *Server) copies() runlog.Copies {
+// runLogCopies returns the directory in which this server stores the output of workflow commands.
+func (s *Server) runLogCopies() runlog.Copies {
 	return runlog.Copies(filepath.Join(s.config.DataDir, "output"))
 }
 

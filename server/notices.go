@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// newWarner parses the notification targets, and logs what is likely to keep one from working.
+// newWarner returns the Warner that sends warnings to the configured notification targets. It logs any target that is unlikely to work.
 func (s *Server) newWarner() (*notify.Warner, error) {
 	targets, err := notify.Parse(s.config.Notify...)
 	if err != nil {
@@ -31,7 +31,7 @@ func (s *Server) newWarner() (*notify.Warner, error) {
 	}, nil
 }
 
-// startNotices tells each target what needs an operator, while this member leads.
+// startNotices starts a notifier for each target. While this server leads, the notifiers report the problems that need an operator.
 func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
 	rollouts := func(snapshot *state.Snapshot) []*provisionrv1.RolloutStatus {
 		return why.HaltedOrUnapproved(snapshot, time.Now())

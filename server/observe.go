@@ -30,7 +30,7 @@ func (s *Server) traceLaunch(ctx context.Context, m *provisionrv1.Machine) func(
 
 func (s *Server) newMetrics() *metrics.Metrics {
 	return metrics.New(metrics.Config{
-		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.names.Stats, Ask: s.router.Ask,
+		State: s.store.Read, Status: membership{s.node, s}.Status, Leader: s.node.Leader, Rollouts: api.Rollouts, DNS: s.dns.Stats, Ask: s.router.Ask,
 		Connected: s.router.Connected, Commands: s.node.Commands, Plans: s.plans.Load, Differences: s.differences.Load,
 	})
 }
@@ -48,8 +48,8 @@ func (s *Server) newObservedAPI(m *metrics.Metrics, c api.Config) (*api.API, err
 	return api.New(c)
 }
 
-// differs notes that what was kept from change to change was not what planning or compiling everything gives.
-func (s *Server) differs(subjects []string) {
+// reportMissedChange counts and logs a bug: an incrementally maintained plan or desired state differed from a full recomputation.
+func (s *Server) reportMissedChange(subjects []string) {
 	s.differences.Add(1)
 	s.config.Logger.Error("a change was missed and has now been taken up; please report this", "in", text.Few(subjects))
 	if audit := s.config.Simulation.AuditPlans; audit != nil {

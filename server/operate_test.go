@@ -10,8 +10,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A server that restarts as non-voting loses its vote. It cannot replace the only voter, and writes do not need it.
 func TestNonVotingMember(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	a, b := c.join("a"), c.join("b")
 	b.stop()
 	config := b.config
@@ -20,7 +21,7 @@ func TestNonVotingMember(t *testing.T) {
 
 	_, err := provisionrv1.NewClusterServiceClient(b.api).RemoveMember(t.Context(), &provisionrv1.RemoveMemberRequest{Name: "a"})
 	if !errs.Is(errs.FromRPC(err), errs.Conflict) || a.store.Read().Member("a") == nil {
-		t.Errorf("removing the only voter: %v", err)
+		t.Errorf("removing the only voter: %v, want Conflict and a still a member", err)
 	}
 	b.stop()
 	if _, err := provisionrv1.NewClusterServiceClient(a.api).CreateJoinToken(t.Context(), &provisionrv1.CreateJoinTokenRequest{}); err != nil {
@@ -30,7 +31,7 @@ func TestNonVotingMember(t *testing.T) {
 
 // Safeguard: A dead server that is removed automatically loses its copy of the data key.
 func TestDeadMemberIsRemoved(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	a := c.join("a")
 	c.nonVoting = true
 	c.join("b").stop()
@@ -38,7 +39,7 @@ func TestDeadMemberIsRemoved(t *testing.T) {
 	config := a.config
 	config.RemoveDeadAfter = 100 * time.Millisecond
 	a = c.start(config)
-	c.said("DeadMemberRemoved", "server b")
+	c.waitForEvent("DeadMemberRemoved", "server b")
 	c.eventually("b is gone", func() error {
 		if slices.Contains(a.node.Servers(), "b") || a.store.Read().SealedKey().GetWrapped()["b"] != nil {
 			return errors.New("it is in the Raft configuration or has the data key")
@@ -48,7 +49,7 @@ func TestDeadMemberIsRemoved(t *testing.T) {
 }
 
 func TestWarningIsNotRepeated(t *testing.T) {
-	a := newTrio(t).join("a")
+	a := newTestCluster(t).join("a")
 	var got []string
 	for _, message := range []string{"one", "two", "one"} {
 		a.warner.Raise(t.Context(), "Test", message)
@@ -59,6 +60,6 @@ func TestWarningIsNotRepeated(t *testing.T) {
 		}
 	}
 	if !slices.Equal(got, []string{"one", "two"}) {
-		t.Errorf("events %q", got)
+		t.Errorf("events %q, want each message once", got)
 	}
 }

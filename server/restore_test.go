@@ -28,32 +28,32 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
-// trio is a cluster whose members run in this process.
-type trio struct {
+// testCluster is a cluster whose members run in this process.
+type testCluster struct {
 	t       *testing.T
 	agents  string
-	members map[string]*running
+	members map[string]*runningServer
 	admin   Credentials
-	// patience is that of the members which join from now on. A change of leader during a restore stops a member, which is not what is
-	// tested there: it is long.
-	patience time.Duration
+	// raftTimeout is the heartbeat, election and lease timeout of the members that join from now on. It is long, because an unintended
+	// election during a restore would stop a member.
+	raftTimeout time.Duration
 	// nonVoting applies to the members that join from now on.
 	nonVoting bool
 }
 
-// running is a member, and how to end it.
-type running struct {
+// runningServer is a member of a testCluster, with an API connection and a function that stops it.
+type runningServer struct {
 	*Server
 	api  *grpc.ClientConn
 	stop func()
-	// ended gets the member's error at its end.
+	// ended receives the result of Server.run.
 	ended chan error
 }
 
-// newTrio makes its test parallel, because members mostly wait for each other.
-func newTrio(t *testing.T) *trio {
+// newTestCluster returns a cluster with no members yet. It marks the test as parallel, because members mostly wait for each other.
+func newTestCluster(t *testing.T) *testCluster {
 	t.Parallel()
-	c := &trio{t: t, agents: t.TempDir(), members: map[string]*running{}, patience: 2 * time.Second}
+	c := &testCluster{t: t, agents: t.TempDir(), members: map[string]*runningServer{}, raftTimeout: 2 * time.Second}
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
 		if err := os.WriteFile(filepath.Join(c.agents, name), []byte(name), 0o755); err != nil {
 			t.Fatal(err)
@@ -67,14 +67,14 @@ func newTrio(t *testing.T) *trio {
 	return c
 }
 
-// join starts a further member, which begins the cluster if it is the first.
-func (c *trio) join(name string) *running {
+// join starts a new member. The first member creates the cluster.
+func (c *testCluster) join(name string) *runningServer {
 	c.t.Helper()
 	return c.start(c.config(name))
 }
 
 // config returns the configuration of a further member.
-func (c *trio) config(name string) Config {
+func (c *testCluster) config(name string) Config {
 	c.t.Helper()
 	config := Config{
 		Name: name, DataDir: c.t.TempDir(), CacheDir: c.t.TempDir(), AgentDir: c.agents, Advertise: "127.0.0.1",
@@ -83,9 +83,9 @@ func (c *trio) config(name string) Config {
 		Admin:     func(admin Credentials) error { c.admin = admin; return nil },
 		NonVoting: c.nonVoting,
 	}
-	patience := c.patience
+	timeout := c.raftTimeout
 	config.Simulation.Raft = func(raft *consensus.Config) {
-		raft.HeartbeatTimeout, raft.ElectionTimeout, raft.LeaseTimeout = patience, patience, patience
+		raft.HeartbeatTimeout, raft.ElectionTimeout, raft.LeaseTimeout = timeout, timeout, timeout
 	}
 	for _, m := range c.members {
 		config.JoinToken, config.JoinAddress = m.joinToken(c.t), m.config.hostPort(m.config.Ports.API)
@@ -95,7 +95,7 @@ func (c *trio) config(name string) Config {
 	return config
 }
 
-func (m *running) joinToken(t *testing.T) string {
+func (m *runningServer) joinToken(t *testing.T) string {
 	t.Helper()
 	token, err := provisionrv1.NewClusterServiceClient(m.api).CreateJoinToken(t.Context(), &provisionrv1.CreateJoinTokenRequest{})
 	if err != nil {
@@ -105,13 +105,13 @@ func (m *running) joinToken(t *testing.T) string {
 }
 
 // start runs a member until it is ready.
-func (c *trio) start(config Config) *running {
+func (c *testCluster) start(config Config) *runningServer {
 	c.t.Helper()
 	return c.startAll(config)[0]
 }
 
-// startAll runs members together until they are ready: none of them may be able to without the others.
-func (c *trio) startAll(configs ...Config) (started []*running) {
+// startAll starts several members before it waits for any to be ready, because they may need each other for a quorum.
+func (c *testCluster) startAll(configs ...Config) (started []*runningServer) {
 	c.t.Helper()
 	var awaits []func()
 	for _, config := range configs {
@@ -125,7 +125,7 @@ func (c *trio) startAll(configs ...Config) (started []*running) {
 }
 
 // launch begins to run a member; await returns when it is ready.
-func (c *trio) launch(config Config) (m *running, await func()) {
+func (c *testCluster) launch(config Config) (m *runningServer, await func()) {
 	c.t.Helper()
 	ready := make(chan struct{})
 	config.Ready = func() { close(ready) }
@@ -140,7 +140,7 @@ func (c *trio) launch(config Config) (m *running, await func()) {
 		release()
 		ended <- err
 	}()
-	m = &running{Server: s, ended: ended, stop: func() {
+	m = &runningServer{Server: s, ended: ended, stop: func() {
 		delete(c.members, config.Name)
 		cancel()
 		if err := <-ended; err != nil {
@@ -168,8 +168,8 @@ func (c *trio) launch(config Config) (m *running, await func()) {
 	}
 }
 
-// ends waits until a member ends by itself.
-func (c *trio) ends(m *running) {
+// waitForExit waits until a member ends by itself.
+func (c *testCluster) waitForExit(m *runningServer) {
 	c.t.Helper()
 	select {
 	case err := <-m.ended:
@@ -184,7 +184,7 @@ func (c *trio) ends(m *running) {
 }
 
 // leader returns the member that leads.
-func (c *trio) leader() (leader *running) {
+func (c *testCluster) leader() (leader *runningServer) {
 	c.t.Helper()
 	c.eventually("a leader", func() error {
 		for _, m := range c.members {
@@ -198,8 +198,8 @@ func (c *trio) leader() (leader *running) {
 	return leader
 }
 
-// lead transfers the leadership to a member.
-func (c *trio) lead(name string) {
+// makeLeader transfers the leadership to a member.
+func (c *testCluster) makeLeader(name string) {
 	c.t.Helper()
 	c.eventually(name+" leads", func() error {
 		if leader, err := c.leader().node.Transfer(c.t.Context(), name); leader != name {
@@ -209,13 +209,13 @@ func (c *trio) lead(name string) {
 	})
 }
 
-func (c *trio) eventually(what string, holds func() error) {
+func (c *testCluster) eventually(what string, condition func() error) {
 	c.t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
 	deadline := time.After(30 * time.Second)
 	for {
-		err := holds()
+		err := condition()
 		if err == nil {
 			return
 		}
@@ -227,8 +227,8 @@ func (c *trio) eventually(what string, holds func() error) {
 	}
 }
 
-// save returns a snapshot of now.
-func (c *trio) save() []byte {
+// save returns a snapshot of the current state.
+func (c *testCluster) save() []byte {
 	c.t.Helper()
 	var saved bytes.Buffer
 	if err := c.leader().node.SaveSnapshot(&saved); err != nil {
@@ -237,13 +237,14 @@ func (c *trio) save() []byte {
 	return saved.Bytes()
 }
 
-// healthy waits until all members answer the same octets, signed, and each can sign certificates.
-func (c *trio) healthy(what string) {
+// waitUntilHealthy waits until all members give the same signed DNS response, each can sign certificates, and exactly these members
+// have the current data key.
+func (c *testCluster) waitUntilHealthy(what string) {
 	c.t.Helper()
 	c.eventually(what, func() error {
 		var same []byte
 		for name, m := range c.members {
-			answer, err := signed(m.config.Ports.DNS)
+			answer, err := querySigned(m.config.Ports.DNS)
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
@@ -268,8 +269,8 @@ func (c *trio) healthy(what string) {
 	})
 }
 
-// said reports whether an event of a reason has all of the words.
-func (c *trio) said(reason string, words ...string) {
+// waitForEvent waits for an event that has the given reason and contains all of the words.
+func (c *testCluster) waitForEvent(reason string, words ...string) {
 	c.t.Helper()
 	c.eventually("event "+reason, func() error {
 		var all []string
@@ -284,8 +285,8 @@ func (c *trio) said(reason string, words ...string) {
 	})
 }
 
-// signed asks for www.lab.example with DNSSEC; an answer without a signature is an error.
-func signed(port uint16) ([]byte, error) {
+// querySigned asks for www.lab.example with DNSSEC; an answer without a signature is an error.
+func querySigned(port uint16) ([]byte, error) {
 	const doFlag = 1 << 15
 	name := dnsmessage.MustNewName("www.lab.example.")
 	query := dnsmessage.Message{
@@ -330,10 +331,10 @@ func signed(port uint16) ([]byte, error) {
 	return answer, nil
 }
 
-// TestRestoreOlderThanMember: a snapshot of before a member's join leaves nobody without the data key, whoever leads, and one
-// that holds a removed member gives it nothing.
+// Restoring a snapshot from before a member joined leaves every member with the data key, whichever member leads. Restoring a snapshot
+// that includes a removed member gives that member neither a record nor the key.
 func TestRestoreOlderThanMember(t *testing.T) {
-	c := newTrio(t)
+	c := newTestCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	c.join("a")
@@ -347,60 +348,61 @@ func TestRestoreOlderThanMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.join("b")
-	c.healthy("before the snapshot")
-	two := c.save()
+	c.waitUntilHealthy("before the snapshot")
+	snapshotOfTwo := c.save()
 	c.join("c")
-	c.healthy("three members")
-	three := c.save()
+	c.waitUntilHealthy("three members")
+	snapshotOfThree := c.save()
 
-	// Through a member that does not lead, as an operator might.
+	// Restore through a follower, as an operator might.
 	via := c.members["a"]
 	if via.node.IsLeader() {
 		via = c.members["b"]
 	}
-	if err := via.node.RestoreSnapshot(ctx, bytes.NewReader(two)); err != nil {
+	if err := via.node.RestoreSnapshot(ctx, bytes.NewReader(snapshotOfTwo)); err != nil {
 		t.Fatal(err)
 	}
 	if m := via.store.Read().Member("c"); m == nil {
 		t.Error("the third member has no record after the restore")
 	}
-	c.healthy("the first restore")
-	c.said("SnapshotRestored", "remain: c")
-	c.said("DataKeyWrapped", "for server c")
+	c.waitUntilHealthy("the first restore")
+	c.waitForEvent("SnapshotRestored", "remain: c")
+	c.waitForEvent("DataKeyWrapped", "for server c")
 	if !depth.Full() {
 		return
 	}
 
-	c.lead("c")
-	c.healthy("the third member leads")
+	c.makeLeader("c")
+	c.waitUntilHealthy("the third member leads")
 	if _, err := provisionrv1.NewClusterServiceClient(c.members["c"].api).CreateJoinToken(ctx, &provisionrv1.CreateJoinTokenRequest{}); err != nil {
 		t.Error(err)
 	}
-	if err := c.leader().node.RestoreSnapshot(ctx, bytes.NewReader(two)); err != nil {
+	if err := c.leader().node.RestoreSnapshot(ctx, bytes.NewReader(snapshotOfTwo)); err != nil {
 		t.Fatal(err)
 	}
-	c.healthy("a restore by one that the snapshot does not know")
+	c.waitUntilHealthy("a restore by one that the snapshot does not know")
 
-	c.lead("b")
+	// Remove the third member, and restore a snapshot that includes it.
+	c.makeLeader("b")
 	before := c.members["a"].store.Read().SealedKey().GetNewest()
 	_, err = provisionrv1.NewClusterServiceClient(c.members["a"].api).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: "c"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.members["c"].stop()
-	c.healthy("the third member is removed")
-	if err := c.leader().node.RestoreSnapshot(ctx, bytes.NewReader(three)); err != nil {
+	c.waitUntilHealthy("the third member is removed")
+	if err := c.leader().node.RestoreSnapshot(ctx, bytes.NewReader(snapshotOfThree)); err != nil {
 		t.Fatal(err)
 	}
-	c.healthy("a restore that knows of a removed member")
-	c.said("DataKeyReplaced", "known to", " c, which is not a member")
+	c.waitUntilHealthy("a restore that knows of a removed member")
+	c.waitForEvent("DataKeyReplaced", "known to", " c, which is not a member")
 	s := c.leader().store.Read()
 	if key := s.SealedKey(); s.Member("c") != nil || key.GetWrapped()["c"] != nil || key.GetNewest() <= before {
 		t.Errorf("the removed member has a record or the key: %v, data key %d after %d", s.Member("c"), key.GetNewest(), before)
 	}
 
-	// The leader leaves too: the one that is left has no other to ask.
-	c.lead("a")
+	// Remove the leader too. The last member must work alone.
+	c.makeLeader("a")
 	_, err = provisionrv1.NewClusterServiceClient(c.members["b"].api).RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: "a"})
 	if err != nil {
 		t.Fatal(err)
@@ -409,5 +411,5 @@ func TestRestoreOlderThanMember(t *testing.T) {
 	if _, err := provisionrv1.NewClusterServiceClient(c.members["b"].api).CreateJoinToken(ctx, &provisionrv1.CreateJoinTokenRequest{}); err != nil {
 		t.Error(err)
 	}
-	c.healthy("one member")
+	c.waitUntilHealthy("one member")
 }

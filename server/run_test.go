@@ -21,7 +21,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestRun has one member begin a cluster, and uses what it is composed of.
+// TestRun is a smoke test of the wiring: one server creates a cluster and answers calls to several services.
 func TestRun(t *testing.T) {
 	agents := t.TempDir()
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
@@ -60,15 +60,15 @@ func TestRun(t *testing.T) {
 		t.Errorf("put secret: %v", err)
 	}
 	if r, err := secrets.ListSecrets(call, &provisionrv1.ListSecretsRequest{}); err != nil || len(r.GetSecrets()) != 1 {
-		t.Errorf("secrets: %v, %v", r, err)
+		t.Errorf("secrets: %v, %v, want one", r, err)
 	}
 	if _, err := provisionrv1.NewVpnServiceClient(conn).ListVpns(call, &provisionrv1.ListInfraRequest{}); err != nil {
 		t.Errorf("vpns: %v", err)
 	}
 	if r, err := provisionrv1.NewManifestServiceClient(conn).PlanMachines(call, &provisionrv1.PlanMachinesRequest{}); err != nil || len(r.GetMachines()) != 0 {
-		t.Errorf("plan of machines: %v, %v", r, err)
+		t.Errorf("plan of machines: %v, %v, want an empty plan", r, err)
 	}
-	// The leader makes the authority for ssh by itself.
+	// The leader creates the SSH certificate authority without being asked.
 	access := provisionrv1.NewAccessServiceClient(conn)
 	for {
 		r, err := access.GetSshAuthorities(call, &provisionrv1.GetSshAuthoritiesRequest{})
@@ -77,7 +77,7 @@ func TestRun(t *testing.T) {
 		}
 		if len(r.GetPublicKeys()) > 0 {
 			if !strings.HasPrefix(r.GetPublicKeys()[0], "ssh-ed25519 ") {
-				t.Errorf("authority %q", r.GetPublicKeys())
+				t.Errorf("authority %q, want an Ed25519 key", r.GetPublicKeys())
 			}
 			return
 		}

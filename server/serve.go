@@ -46,10 +46,10 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	if err != nil {
 		return err
 	}
-	s.logs = runlog.New(runlog.Config{Copies: s.copies(), State: s.store, Fleet: s.router, Logger: s.config.Logger.With("part", "output")})
+	s.logs = runlog.New(runlog.Config{Copies: s.runLogCopies(), State: s.store, Fleet: s.router, Logger: s.config.Logger.With("part", "output")})
 	group.Go(func() error { return s.router.Run(ctx) })
 	group.Go(func() error { return s.hub.Spread(ctx, s.router.Surplus) })
-	// Agents stay connected until the hub has sent them its last names.
+	// Keep the agent port open at shutdown until the hub has sent the agents the latest DNS names.
 	hubRuns, hubEnded := context.WithCancel(context.WithoutCancel(ctx))
 	group.Go(func() error {
 		defer hubEnded()
@@ -61,7 +61,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	if err := s.listenDNS(ctx, group, s.config.dnsHosts(gateways...)); err != nil {
 		return err
 	}
-	group.Go(func() error { return s.names.Run(ctx) })
+	group.Go(func() error { return s.dns.Run(ctx) })
 	group.Go(func() error { return s.zoneKeys.Follow(ctx, s.online) })
 	if s.warner, err = s.newWarner(); err != nil {
 		return err
@@ -69,12 +69,13 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	if err := s.serveAPI(ctx, group, hosts); err != nil {
 		return err
 	}
-	later := &hosting.Gateways{
+	// Also listen on the gateways of networks that are created later.
+	newGateways := &hosting.Gateways{
 		Member: s.config.Name, Store: s.store, Current: s.member.Current, Register: s.member.Register,
 		Ports:     map[uint16]func(net.Listener){s.config.Ports.API: s.apiPort.add, s.config.Ports.Agent: s.agentPort.add},
-		Listening: s.config.listensOn, ListenDNS: s.names.Listen, Logger: s.config.Logger,
+		Listening: s.config.listensOn, ListenDNS: s.dns.Listen, Logger: s.config.Logger,
 	}
-	group.Go(func() error { return later.Run(ctx, gateways) })
+	group.Go(func() error { return newGateways.Run(ctx, gateways) })
 	return s.member.Maintain(ctx, group, cluster.Hooks{
 		Check: func(current *state.Snapshot) error { return s.config.checkNetwork(current.Network(localName)) },
 		Ready: func() error {
@@ -85,12 +86,13 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	})
 }
 
-// catchUpFirst is how long a starting server keeps agents waiting at most: less than they wait before they try another.
-const catchUpFirst = 12 * time.Second
+// maxAgentWait limits how long a starting server delays agents while it catches up. It is less than the time after which they try
+// another server.
+const maxAgentWait = 12 * time.Second
 
 func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	config, err := pki.ServerTLS(pki.ServerConfig{
-		Certificate: s.member.Certificate, Roots: s.member.Roots, Cluster: s.cluster(), Clients: []pki.Kind{pki.Agent},
+		Certificate: s.member.Certificate, Roots: s.member.Roots, Cluster: s.clusterID(), Clients: []pki.Kind{pki.Agent},
 		Optional: true, ExpiredGrace: session.RenewGrace, Protocols: []string{"h2"},
 	})
 	if err != nil {
@@ -111,7 +113,7 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 		case <-ctx.Done():
 			return listener.Close()
 		case <-s.member.CaughtUp():
-		case <-time.After(catchUpFirst):
+		case <-time.After(maxAgentWait):
 		}
 		serveGRPC(ctx, group, rpc, listener)
 		return nil
@@ -122,7 +124,7 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []netip.Addr) error {
 	log := s.config.Logger.With("part", "api")
 	metrics := s.newMetrics()
-	door, err := auth.New(auth.Config{
+	authenticator, err := auth.New(auth.Config{
 		State: func() auth.Records { return s.store.Read() }, Roots: s.member.Roots, RateLimit: s.config.APIRateLimit,
 		Public:  []string{api.JoinMethod, provisionrv1.SignInService_BeginSignIn_FullMethodName, provisionrv1.SignInService_FinishSignIn_FullMethodName},
 		Current: s.member.Current, Audit: s.trail.Append, AuditStart: s.auditStart(), Rejected: metrics.CountRejection, Logger: log,
@@ -133,29 +135,29 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	if err != nil {
 		return err
 	}
-	sessions := signin.New(signin.Config{Door: door, Log: s.node, State: s.store.Read, OIDC: s.config.OIDC})
-	page := func(conn grpc.ClientConnInterface) (http.Handler, error) {
-		return console.New(console.Config{API: conn, Door: door, Sessions: sessions, Logger: log})
+	sessions := signin.New(signin.Config{Door: authenticator, Log: s.node, State: s.store.Read, OIDC: s.config.OIDC})
+	newConsole := func(conn grpc.ClientConnInterface) (http.Handler, error) {
+		return console.New(console.Config{API: conn, Door: authenticator, Sessions: sessions, Logger: log})
 	}
 	bootHandler, err := s.bootHandler()
 	if err != nil {
 		return err
 	}
 	service, err := s.newObservedAPI(metrics, api.Config{
-		Proposer: s.node, Syncer: s.node, State: s.store, Door: door, SignIn: sessions, Authority: s.ca,
+		Proposer: s.node, Syncer: s.node, State: s.store, Door: authenticator, SignIn: sessions, Authority: s.ca,
 		Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node, Files: s.files, Locks: s.lockResolver(),
 		Agents: s.router, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, NewHasher: s.newHasher,
 		AgentProgram: s.agents.Agent, LocalBackups: local.BackupsDir(s.config.DataDir),
 		SignInLink: sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
-		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: page, Version: s.config.Version, Logger: log,
+		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: newConsole, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {
 		return err
 	}
 	s.actor = service.Actor()
 	config, err := pki.ServerTLS(pki.ServerConfig{
-		Certificate: s.member.Certificate, Roots: s.member.Roots, Cluster: s.cluster(),
+		Certificate: s.member.Certificate, Roots: s.member.Roots, Cluster: s.clusterID(),
 		Optional: true, Protocols: api.Protocols(),
 	})
 	if err != nil {
@@ -170,7 +172,8 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 	return nil
 }
 
-// newHasher gives a wait its own compiler. A shared one would lose its cache whenever a wait came with an older snapshot.
+// newHasher returns a function that hashes desired states, for one caller that waits for a pool. Each gets its own compiler, because a
+// shared compiler would lose its cache whenever a caller passed an older snapshot.
 func (s *Server) newHasher() func(*state.Snapshot, string) string {
 	return (&desired.Compiler{Programs: s.agents.Helpers()}).Hash
 }
@@ -206,7 +209,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	compiler := &desired.Compiler{Programs: s.agents.Helpers()}
 	loop, err := reconcile.New(reconcile.Config{
 		NotUndone: plan.NotUndone,
-		Planned:   func() { s.plans.Add(1) }, Audit: s.config.Simulation.AuditPlans, Differs: s.differs, CheckDesired: compiler.Check,
+		Planned:   func() { s.plans.Add(1) }, Audit: s.config.Simulation.AuditPlans, Differs: s.reportMissedChange, CheckDesired: compiler.Check,
 		DesiredChanges: func(before, after *state.Snapshot) (map[string]bool, bool) {
 			c := compiler.Changes(before, after)
 			return c.Machines, c.Shared
@@ -230,7 +233,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	whileLeading(s.lockResolver().Run)
 	runs := workflow.New(workflow.Config{
 		Store: s.store, Agents: s.router, Actor: s.actor, Secret: s.ca.OpenSecret, VerifyLeader: s.node.VerifyLeader, Logger: s.config.Logger.With("part", "workflow"),
-		Commit: s.member.Commit, Notify: s.warner.TellOfRun, Logs: s.logs, Seal: s.ca.SealSecret, NewHasher: s.newHasher,
+		Commit: s.member.Commit, Notify: s.warner.SendRunMessage, Logs: s.logs, Seal: s.ca.SealSecret, NewHasher: s.newHasher,
 	})
 	group.Go(func() error { return s.logs.Run(ctx) })
 	whileLeading(runs.Run)
@@ -240,7 +243,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	s.startNotices(ctx, group)
 	whileLeading(s.warner.Run)
 	if s.backups != nil {
-		source := backup.Source{Cluster: s.cluster(), Server: s.config.Name, Files: s.backupFiles, LockFiles: s.files}
+		source := backup.Source{Cluster: s.clusterID(), Server: s.config.Name, Files: s.backupFiles, LockFiles: s.files}
 		source.Trails, source.TrailDays = auditTrails{s}, s.config.AuditDays
 		source.Recovering = func() bool { return s.store.Read().Recovering() }
 		group.Go(func() error { return s.backups.Run(ctx, source) })

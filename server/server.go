@@ -37,21 +37,21 @@ import (
 	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
-// Server is one member while it runs.
+// Server is a running member of a cluster, with all its components.
 type Server struct {
 	config Config
-	// address is what the advertised name led to at the start.
+	// address is the IP address that the advertised name resolved to at startup.
 	address string
 	store   *state.Store
 	member  *cluster.Member
-	// ca and node are the member's.
+	// ca and node are shortcuts for member.CA and member.Node.
 	ca   *ca.CA
 	node *consensus.Node
 	// zoneKeys are the DNSSEC and TSIG keys of zones.
 	zoneKeys *zonekeys.Keeper
-	// online signs the answers of names.
+	// online signs DNS responses at query time.
 	online    *dnssec.Online
-	names     *dnszone.Service
+	dns       *dnszone.Service
 	hub       *session.Hub
 	router    *session.Router
 	logs      *runlog.Logs
@@ -68,8 +68,8 @@ type Server struct {
 	backups *backup.Scheduler
 	warner  *notify.Warner
 	// apiPort and agentPort are the listeners, which get the gateways of networks that appear later.
-	apiPort, agentPort *merged
-	// plans counts those of the control loop, and differences the calls of [Server.differs].
+	apiPort, agentPort *multiListener
+	// plans counts the planner's runs, and differences the calls of [Server.reportMissedChange].
 	plans, differences atomic.Uint64
 }
 
@@ -124,17 +124,17 @@ func (s *Server) run(ctx context.Context) error {
 }
 
 // runParts starts the components in dependency order, and returns when the first one fails.
-func (s *Server) runParts(asked context.Context) error {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(asked))
+func (s *Server) runParts(parent context.Context) error {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	// Until there is a node that may lead, a stop request takes effect immediately.
-	early := context.AfterFunc(asked, cancel)
+	stopEarlyCancel := context.AfterFunc(parent, cancel)
 	group, ctx := errgroup.WithContext(ctx)
 	defer s.close(cancel, group)
 
 	if err := s.startTracing(); err != nil {
 		return err
 	}
-	if err := s.makeNames(); err != nil {
+	if err := s.createDNS(); err != nil {
 		return err
 	}
 	err := s.member.Start(ctx, group, func(listener net.Listener, options ...grpc.ServerOption) error {
@@ -143,8 +143,9 @@ func (s *Server) runParts(asked context.Context) error {
 	if err != nil {
 		return err
 	}
-	if early() {
-		defer context.AfterFunc(asked, func() {
+	// From here on, a stop request first transfers the leadership to another server.
+	if stopEarlyCancel() {
+		defer context.AfterFunc(parent, func() {
 			s.node.HandOver()
 			cancel()
 		})()
@@ -177,11 +178,11 @@ func (s *Server) close(cancel context.CancelFunc, group *errgroup.Group) {
 	}
 }
 
-// cluster returns the cluster's id.
-func (s *Server) cluster() string { return s.member.ClusterID() }
+// clusterID returns the cluster's id.
+func (s *Server) clusterID() string { return s.member.ClusterID() }
 
-// self returns the addresses and the version for this member's record.
-func (s *Server) self() *provisionrv1.Member {
+// memberRecord returns the addresses and the version for this member's record.
+func (s *Server) memberRecord() *provisionrv1.Member {
 	c := &s.config
 	hosts := map[string]string{}
 	for network, gateway := range hosting.GatewaysOf(s.store.Read(), c.Name) {
@@ -205,20 +206,20 @@ func (s *Server) self() *provisionrv1.Member {
 // certificateHosts are the names and addresses that clients may know this member by.
 func (s *Server) certificateHosts() []string {
 	hosts := []string{s.config.Advertise, "localhost", "127.0.0.1", "::1"}
-	hosts = slices.AppendSeq(hosts, maps.Values(s.self().NetworkHosts))
+	hosts = slices.AppendSeq(hosts, maps.Values(s.memberRecord().NetworkHosts))
 	slices.Sort(hosts)
 	return slices.Compact(hosts)
 }
 
-// makeNames creates the DNS service and the keeper of its keys.
-func (s *Server) makeNames() (err error) {
+// createDNS creates the DNS service and the keeper of its keys.
+func (s *Server) createDNS() (err error) {
 	c, log := &s.config, s.config.Logger.With("part", "dns")
 	if s.zoneKeys, err = zonekeys.New(zonekeys.Config{State: s.store, Sealer: s.ca, Logger: log, Put: s.member.Commit}); err != nil {
 		return err
 	}
 	workers := max(1, runtime.GOMAXPROCS(0)/2) // The other half answers queries.
 	s.online = dnssec.NewOnline(dnssec.OnlineConfig{Workers: workers})
-	s.names, err = dnszone.NewService(dnszone.ServiceConfig{
+	s.dns, err = dnszone.NewService(dnszone.ServiceConfig{
 		Name: c.Name, Port: c.Ports.DNS, RateLimit: c.DNSRateLimit, State: s.store, CaughtUp: s.member.CaughtUp(),
 		Keys: s.zoneKeys, Online: s.online, CookieSecrets: s.ca.CookieSecrets, Divert: c.Simulation.Zones, Logger: log,
 	})

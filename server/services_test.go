@@ -13,10 +13,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestServiceCertificatesGiveNoAccess: every port refuses a service's certificate, and the bundle of services verifies no server.
+// TestServiceCertificatesGiveNoAccess: every port rejects the certificate of a user's service, and the services' CA verifies no server.
 // Safeguard: A service's certificate gives no access to the cluster.
 func TestServiceCertificatesGiveNoAccess(t *testing.T) {
-	a := newTrio(t).join("a")
+	a := newTestCluster(t).join("a")
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -32,11 +32,11 @@ func TestServiceCertificatesGiveNoAccess(t *testing.T) {
 	must(err)
 	cert, err := pki.TLSCertificate(chain, key)
 	must(err)
-	own, bundle := x509.NewCertPool(), x509.NewCertPool()
-	own.AppendCertsFromPEM(a.ca.RootsPEM())
-	bundle.AddCert(state.ServiceAuthorities(a.store.Read().Authorities())[0].Root)
+	clusterRoots, serviceRoots := x509.NewCertPool(), x509.NewCertPool()
+	clusterRoots.AppendCertsFromPEM(a.ca.RootsPEM())
+	serviceRoots.AddCert(state.ServiceAuthorities(a.store.Read().Authorities())[0].Root)
 	for name, port := range map[string]uint16{"API": a.config.Ports.API, "agent": a.config.Ports.Agent, "member": a.config.Ports.Member} {
-		greet := func(roots *x509.CertPool) error {
+		handshake := func(roots *x509.CertPool) error {
 			conn, err := tls.Dial("tcp", a.config.hostPort(port), &tls.Config{
 				RootCAs: roots, NextProtos: []string{"h2", transport.ProtocolGRPC},
 				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil },
@@ -49,10 +49,10 @@ func TestServiceCertificatesGiveNoAccess(t *testing.T) {
 			_, err = conn.Read(make([]byte, 1)) // In TLS 1.3 the server's refusal follows the client's handshake.
 			return err
 		}
-		if err := greet(own); err == nil || !strings.Contains(err.Error(), "bad certificate") {
+		if err := handshake(clusterRoots); err == nil || !strings.Contains(err.Error(), "bad certificate") {
 			t.Errorf("%s port: got %v, want the certificate refused", name, err)
 		}
-		if _, unknown := errors.AsType[x509.UnknownAuthorityError](greet(bundle)); !unknown {
+		if _, unknown := errors.AsType[x509.UnknownAuthorityError](handshake(serviceRoots)); !unknown {
 			t.Errorf("%s port: the bundle of services verifies the server", name)
 		}
 	}

@@ -21,7 +21,7 @@ type Simulation struct {
 	Raft func(*consensus.Config)
 	// FleetInterval is how often members ask each other for their agents.
 	FleetInterval time.Duration
-	// AuditPlans is told of each plan that differs from one over all machines.
+	// AuditPlans is called whenever an incremental result of the planner differs from a full recomputation.
 	AuditPlans func(difference string)
 }
 
