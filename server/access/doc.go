@@ -1,4 +1,4 @@
-// Package access is the room that owns who may do what: authentication, roles, sign-in and the audit trail.
+// Package access is the layer (or "room") of the server for access control: authentication, roles, sign-in and the audit trail.
 //
 // Package grant decides what the operator of one pool may change in it. The lifetimes of tokens are decided in server/api/access.go.
 //

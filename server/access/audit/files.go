@@ -48,7 +48,8 @@ func (t *Trail) describe(name string) (*memberv1.AuditFile, error) {
 		return nil, err
 	}
 	if current {
-		// A power loss must not take back bytes that a backup has. If the disk is failing, the backup matters all the more.
+		// Sync, so that a power loss cannot remove bytes that a backup already has. An error is ignored, because a failing disk makes
+		// the backup more important.
 		_ = f.Sync()
 	}
 	lines := auditchain.Lines(f)

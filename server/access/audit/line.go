@@ -7,7 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// line is an AuditRecord in the JSON mapping of Protocol Buffers. Every write needs one, and protojson takes several times as long.
+// line mirrors the protobuf JSON form of an AuditRecord, for use with encoding/json. Every API write is audited, and protojson is
+// several times slower.
 type line struct {
 	Time       time.Time   `json:"time"`
 	Server     string      `json:"server,omitempty"`

@@ -29,6 +29,7 @@ func setEveryField(m protoreflect.Message) {
 	}
 }
 
+// The hand-written JSON encoding must cover every field of AuditRecord.
 func TestLineHasEveryField(t *testing.T) {
 	want, got := &provisionrv1.AuditRecord{}, &provisionrv1.AuditRecord{}
 	setEveryField(want.ProtoReflect())

@@ -84,7 +84,7 @@ func (t *Trail) eachLine(name string, visit func(line []byte) error) error {
 	return lines.Err()
 }
 
-// headOf returns the hash of the last record in a file, or "".
+// headOf returns the head of a file's hash chain, which is the hash of its last record, or "".
 func (t *Trail) headOf(name string) (string, error) {
 	const tail = 2 * auditchain.MaxLine // The last record, and a partial one after it.
 	f, err := os.Open(filepath.Join(t.dir, name))

@@ -61,7 +61,7 @@ func New(dir, server string, days int, log *slog.Logger) *Trail {
 func (t *Trail) Append(r *provisionrv1.AuditRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.noteResult(t.write(r))
+	t.recordResult(t.write(r))
 }
 
 // Commit is like Append, but waits until the record is on the disk, and fails if it is not.
@@ -72,11 +72,11 @@ func (t *Trail) Commit(r *provisionrv1.AuditRecord) error {
 	if err == nil {
 		err = t.file.Sync()
 	}
-	t.noteResult(err)
+	t.recordResult(err)
 	return err
 }
 
-func (t *Trail) noteResult(err error) {
+func (t *Trail) recordResult(err error) {
 	if errors.Is(err, errQuota) {
 		return // It says nothing about the disk.
 	}
@@ -167,7 +167,8 @@ func terminateLastLine(f *os.File) error {
 	return err
 }
 
-// deleteExpired counts files instead of comparing dates, so that a clock that jumps ahead cannot erase the trail.
+// deleteExpired deletes the files of past days except the newest t.days. It counts files instead of comparing dates, so that a clock
+// that jumps ahead cannot erase the trail.
 func (t *Trail) deleteExpired() error {
 	names, err := t.files(time.Time{})
 	names = slices.DeleteFunc(names, func(name string) bool { return name >= t.today })

@@ -95,7 +95,7 @@ func TestChainSurvivesDaysCrashesAndClockChanges(t *testing.T) {
 				t.Fatal("cannot export", err)
 			}
 			if got, err := auditchain.Verify(&export, trail.head); err != nil || got.Records != 3*(restarts+1) || got.Damaged != restarts+1 {
-				t.Errorf("%+v, %v", got, err)
+				t.Errorf("%+v, %v, want 3 records and 1 damaged line for each start", got, err)
 			}
 		})
 	}
@@ -110,7 +110,7 @@ func TestSearch(t *testing.T) {
 			{User: "bob@example.com"}, {Method: "scale"}, {Outcome: "denied"}, {Text: "web"}, {Text: "192.0.2.1"}, {Until: timestamppb.Now()},
 		} {
 			if got, err := trail.List(query); len(got) != 1 || got[0].GetOutcome() != "denied" {
-				t.Errorf("%v: %v, %v", query, got, err)
+				t.Errorf("%v: %v, %v, want only the denied call", query, got, err)
 			}
 		}
 	})
@@ -121,7 +121,7 @@ func TestCommitFailsOverTheQuota(t *testing.T) {
 		trail.Append(byAnn("ok"))
 		trail.used["ann"] = callerQuota
 		if err := trail.Commit(byAnn("started")); err == nil || trail.Err() != nil {
-			t.Errorf("Commit returned %v, and the trail reports %v", err, trail.Err())
+			t.Errorf("Commit returned %v, and the trail reports %v, want an error only from Commit", err, trail.Err())
 		}
 	})
 }

@@ -49,7 +49,7 @@ func (d *Door) Audited(method string) bool {
 // AuditSignIn records an attempt to create a session, which is nil if no user was identified.
 func (d *Door) AuditSignIn(session *provisionrv1.Token, remote string, err error) {
 	if session == nil && errs.Is(err, errs.Exhausted) {
-		return // As in recordRejection, a flood costs no records.
+		return // As in recordRejection, rate-limited requests are not recorded.
 	}
 	d.config.Audit(signInRecord(session, remote, err))
 }
@@ -64,7 +64,7 @@ func (d *Door) RequireSignInRecord(session *provisionrv1.Token, remote string) e
 	return d.recordStart(r)
 }
 
-// requireRecord fails if auditing is strict and the start of an audited call cannot be recorded. It spares callers without a session, such
+// requireRecord fails if auditing is strict and the start of an audited call cannot be recorded. It exempts callers without a session, such
 // as a joining server, because anybody could use up their shared quota.
 func (d *Door) requireRecord(ctx context.Context, method string, req any) error {
 	if d.config.AuditStart == nil || !d.Audited(method) || FromContext(ctx) == nil {
@@ -82,7 +82,7 @@ func (d *Door) auditStreamStart(ctx context.Context, method string, req any) err
 	return nil
 }
 
-// recordStart fails with the kind Unavailable, so that clients try another server.
+// recordStart stores the record of a call that is about to begin. Its error has kind Unavailable, so that clients try another server.
 func (d *Door) recordStart(r *provisionrv1.AuditRecord) error {
 	if err := d.config.AuditStart(r); err != nil {
 		return errs.New(errs.Unavailable, "the call is refused because it cannot be recorded in the audit trail: %w", err).
@@ -148,7 +148,8 @@ func callRecord(ctx context.Context, method string, target []string, outcome str
 	return r
 }
 
-// target is [targetOf], after the slot of a machine that the request names otherwise. An ID means nothing once its machine is gone.
+// target returns [targetOf] for a request. If the request names a machine by something other than its slot, it prepends the slot,
+// because a machine's ID is meaningless once the machine is gone.
 func (d *Door) target(method string, req any) []string {
 	var name string
 	if r, ok := req.(interface{ GetName() string }); ok && scopeOf(method) == provisionrv1.MethodScope_METHOD_SCOPE_MACHINE_NAME {
@@ -180,7 +181,7 @@ func targetOf(req any) (target []string) {
 			target = append(target, string(name)+"="+m.Get(f).String())
 		}
 	}
-	if r, ok := req.(selecting); ok && len(r.GetSelectors()) > 0 {
+	if r, ok := req.(selectorRequest); ok && len(r.GetSelectors()) > 0 {
 		// Half of the room is left for the command.
 		target = append(target, "selector="+text.Clip(fold.Names(r.GetSelectors()), maxTarget/2))
 	}

@@ -26,7 +26,7 @@ func TestTargetNamesObjectsButNoSecrets(t *testing.T) {
 }
 
 // oneMachine knows the machine web-1 by any name.
-type oneMachine struct{ *records }
+type oneMachine struct{ *fakeRecords }
 
 func (oneMachine) MachineNamed(string) *provisionrv1.Machine {
 	return &provisionrv1.Machine{Spec: &provisionrv1.MachineSpec{Slot: "web-1"}}
@@ -39,6 +39,6 @@ func TestRecordNamesTheSlotAndACancellation(t *testing.T) {
 	req := &provisionrv1.RebootMachineRequest{Name: "m-7"}
 	d.auditResult(t.Context(), provisionrv1.MachineService_RebootMachine_FullMethodName, req, nil, nil, context.Canceled)
 	if got.GetTarget() != "machine=web-1 name=m-7" || got.GetOutcome() != "canceled" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the slot in the target and the outcome canceled", got)
 	}
 }

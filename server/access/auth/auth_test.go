@@ -24,18 +24,18 @@ import (
 
 var now = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-type records struct {
+type fakeRecords struct {
 	users  map[string]*provisionrv1.User
 	tokens map[string]*provisionrv1.Token
 }
 
-func (r *records) Cluster() *provisionrv1.Cluster            { return &provisionrv1.Cluster{Id: "c-1"} }
-func (r *records) User(name string) *provisionrv1.User       { return r.users[name] }
-func (r *records) Token(name string) *provisionrv1.Token     { return r.tokens[name] }
-func (r *records) Revoked(string, string) bool               { return false }
-func (r *records) Member(string) *provisionrv1.Member        { return nil }
-func (r *records) MachineNamed(string) *provisionrv1.Machine { return nil }
-func (r *records) user(name string, role provisionrv1.Role)  { r.users[name] = user(name, role) }
+func (r *fakeRecords) Cluster() *provisionrv1.Cluster              { return &provisionrv1.Cluster{Id: "c-1"} }
+func (r *fakeRecords) User(name string) *provisionrv1.User         { return r.users[name] }
+func (r *fakeRecords) Token(name string) *provisionrv1.Token       { return r.tokens[name] }
+func (r *fakeRecords) Revoked(string, string) bool                 { return false }
+func (r *fakeRecords) Member(string) *provisionrv1.Member          { return nil }
+func (r *fakeRecords) MachineNamed(string) *provisionrv1.Machine   { return nil }
+func (r *fakeRecords) addUser(name string, role provisionrv1.Role) { r.users[name] = user(name, role) }
 
 func user(name string, role provisionrv1.Role) *provisionrv1.User {
 	return &provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.UserSpec{Role: role}}
@@ -47,9 +47,9 @@ const (
 	admin    = provisionrv1.Role_ROLE_ADMIN
 )
 
-func newDoor(t testing.TB) (*Door, *records, *bytes.Buffer) {
+func newDoor(t testing.TB) (*Door, *fakeRecords, *bytes.Buffer) {
 	t.Helper()
-	r := &records{users: map[string]*provisionrv1.User{}, tokens: map[string]*provisionrv1.Token{}}
+	r := &fakeRecords{users: map[string]*provisionrv1.User{}, tokens: map[string]*provisionrv1.Token{}}
 	var log bytes.Buffer
 	d, err := New(Config{
 		State: func() Records { return r }, Roots: func() []*x509.Certificate { return nil },
@@ -62,7 +62,7 @@ func newDoor(t testing.TB) (*Door, *records, *bytes.Buffer) {
 	return d, r, &log
 }
 
-func (r *records) token(name, user string, role provisionrv1.Role, ttl time.Duration) string {
+func (r *fakeRecords) addToken(name, user string, role provisionrv1.Role, ttl time.Duration) string {
 	secret, sum := NewToken(name)
 	r.tokens[name] = &provisionrv1.Token{User: user, Role: role, SecretSha256: sum, Expires: timestamppb.New(now.Add(ttl))}
 	return secret
@@ -98,12 +98,12 @@ func TestEveryMethodHasARole(t *testing.T) {
 
 func TestTokens(t *testing.T) {
 	d, r, log := newDoor(t)
-	r.user("ann", operator)
-	r.user("off", admin)
+	r.addUser("ann", operator)
+	r.addUser("off", admin)
 	r.users["off"].Spec.Disabled = true
-	good := r.token("good", "ann", 0, time.Hour)
-	low := r.token("low", "ann", viewer, time.Hour)
-	high := r.token("high", "ann", admin, time.Hour)
+	good := r.addToken("good", "ann", 0, time.Hour)
+	low := r.addToken("low", "ann", viewer, time.Hour)
+	high := r.addToken("high", "ann", admin, time.Hour)
 	other, _ := NewToken("good")
 	tests := []struct {
 		name   string
@@ -115,9 +115,9 @@ func TestTokens(t *testing.T) {
 		{"scheme in lower case", "bearer " + good, "", operator},
 		{"a lower role", "Bearer " + low, "", viewer},
 		{"not above the user's role", "Bearer " + high, "", operator},
-		{"expired", "Bearer " + r.token("old", "ann", 0, -time.Second), errs.Unauthenticated, 0},
-		{"disabled user", "Bearer " + r.token("off", "off", 0, time.Hour), errs.Denied, 0},
-		{"no such user", "Bearer " + r.token("lost", "bob", 0, time.Hour), errs.Denied, 0},
+		{"expired", "Bearer " + r.addToken("old", "ann", 0, -time.Second), errs.Unauthenticated, 0},
+		{"disabled user", "Bearer " + r.addToken("off", "off", 0, time.Hour), errs.Denied, 0},
+		{"no such user", "Bearer " + r.addToken("lost", "bob", 0, time.Hour), errs.Denied, 0},
 		{"wrong secret", "Bearer " + other, errs.Unauthenticated, 0},
 		{"unknown name", "Bearer " + strings.Replace(good, "good", "none", 1), errs.Unauthenticated, 0},
 		{"no secret", "Bearer pvr_good_", errs.Unauthenticated, 0},
@@ -131,10 +131,10 @@ func TestTokens(t *testing.T) {
 			req.Header.Set("Authorization", tt.header)
 			s, err := d.Authenticate(req)
 			if errs.KindOf(err) != tt.kind {
-				t.Fatalf("kind %q: %v", errs.KindOf(err), err)
+				t.Fatalf("kind %q: %v, want kind %q", errs.KindOf(err), err, tt.kind)
 			}
 			if (s == nil) != (err != nil) || err == nil && s.Caller.GetRole() != tt.role {
-				t.Fatalf("caller %v", s)
+				t.Fatalf("caller %v, want role %v", s, tt.role)
 			}
 			if err == nil && !s.Expires.After(d.config.Now()) {
 				t.Errorf("the token ends at %v", s.Expires)
@@ -154,7 +154,7 @@ func TestTokens(t *testing.T) {
 	w := httptest.NewRecorder()
 	d.Handler(http.NotFoundHandler()).ServeHTTP(w, refused)
 	if w.Code != http.StatusUnauthorized || !strings.Contains(w.Body.String(), `"kind":"unauthenticated"`) {
-		t.Errorf("%d %s", w.Code, w.Body)
+		t.Errorf("%d %s, want 401 with the kind unauthenticated", w.Code, w.Body)
 	}
 	_, secret, _ := strings.Cut(strings.TrimPrefix(other, tokenPrefix), "_")
 	if log.Len() == 0 || strings.Contains(log.String(), secret) {
@@ -162,12 +162,12 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// Until the state is current, a caller that is not known is told to come back, and one that is known is let in.
+// Until the server's state has caught up, an unknown caller gets Unavailable, so that it retries. A known caller is accepted.
 func TestBeforeTheStateIsCurrent(t *testing.T) {
 	d, r, _ := newDoor(t)
 	current := false
 	d.config.Current = func() bool { return current }
-	token := r.token("t", "ann", 0, time.Hour)
+	token := r.addToken("t", "ann", 0, time.Hour)
 	req := httptest.NewRequest(http.MethodGet, "/v1/pools", nil)
 	req.Header.Set("Authorization", "Bearer "+token)
 	if _, err := d.Authenticate(req); !errs.Is(err, errs.Unavailable) || errs.HintOf(err) == "" {
@@ -175,10 +175,10 @@ func TestBeforeTheStateIsCurrent(t *testing.T) {
 	}
 	current = true
 	if _, err := d.Authenticate(req); !errs.Is(err, errs.Denied) {
-		t.Errorf("an unknown user: %v", err)
+		t.Errorf("an unknown user: %v, want Denied", err)
 	}
 	current = false
-	r.user("ann", viewer)
+	r.addUser("ann", viewer)
 	if _, err := d.Authenticate(req); err != nil {
 		t.Errorf("a known user while the state is not current: %v", err)
 	}
@@ -198,7 +198,7 @@ func FuzzParseToken(f *testing.F) {
 
 func TestUnaryDoor(t *testing.T) {
 	d, r, log := newDoor(t)
-	r.user("ann", viewer)
+	r.addUser("ann", viewer)
 	const (
 		read  = provisionrv1.PoolService_ListPools_FullMethodName
 		write = provisionrv1.PoolService_ScalePool_FullMethodName
@@ -234,10 +234,10 @@ func TestUnaryDoor(t *testing.T) {
 				return nil, nil
 			})
 			if errs.KindOf(err) != tt.kind || called != (tt.kind == "") {
-				t.Errorf("%v, called %v", err, called)
+				t.Errorf("error %v, handler called %v; want kind %q", err, called, tt.kind)
 			}
 			if tt.log == "" && log.Len() > 0 || !strings.Contains(log.String(), tt.log) {
-				t.Errorf("log: %s", log)
+				t.Errorf("log: %s, want %q", log, tt.log)
 			}
 		})
 	}
@@ -254,11 +254,11 @@ func (s fakeStream) SendMsg(any) error        { return nil }
 // A stream ends when its caller loses the right to it.
 func TestStreamIsCheckedAgain(t *testing.T) {
 	d, r, _ := newDoor(t)
-	r.user("ann", viewer)
+	r.addUser("ann", viewer)
 	clock := now
 	d.config.Now = func() time.Time { return clock }
 	req := httptest.NewRequest(http.MethodGet, "/", nil)
-	req.Header.Set("Authorization", "Bearer "+r.token("t", "ann", 0, time.Hour))
+	req.Header.Set("Authorization", "Bearer "+r.addToken("t", "ann", 0, time.Hour))
 	session, err := d.Authenticate(req)
 	if err != nil {
 		t.Fatal(err)
@@ -267,13 +267,13 @@ func TestStreamIsCheckedAgain(t *testing.T) {
 	err = d.Stream(nil, fakeStream{ctx: NewContext(t.Context(), session)}, info, func(_ any, ss grpc.ServerStream) error {
 		clock = clock.Add(recheckEvery)
 		if err := ss.SendMsg(nil); err != nil {
-			t.Errorf("while the user is in order: %v", err)
+			t.Errorf("while the user is enabled: %v", err)
 		}
 		r.users["ann"].Spec.Disabled = true
 		clock = clock.Add(recheckEvery)
 		return ss.SendMsg(nil)
 	})
 	if !errs.Is(err, errs.Denied) {
-		t.Errorf("after the user was disabled: %v", err)
+		t.Errorf("after the user was disabled: %v, want Denied", err)
 	}
 }

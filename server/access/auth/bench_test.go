@@ -22,8 +22,8 @@ func BenchmarkWrite(b *testing.B) {
 	trail := audit.New(b.TempDir(), "s1", 1, d.config.Logger)
 	defer trail.Close()
 	d.config.Audit, d.callers = trail.Append, newLimiter(math.MaxInt32)
-	r.user("ann", operator)
-	token, req := r.token("t", "ann", 0, time.Hour), &provisionrv1.ScalePoolRequest{Name: "web"}
+	r.addUser("ann", operator)
+	token, req := r.addToken("t", "ann", 0, time.Hour), &provisionrv1.ScalePoolRequest{Name: "web"}
 	info := &grpc.UnaryServerInfo{FullMethod: provisionrv1.PoolService_ScalePool_FullMethodName}
 	for b.Loop() {
 		s, err := d.AuthenticateToken(token, "127.0.0.1:1")

@@ -52,7 +52,7 @@ type Config struct {
 	Now func() time.Time
 }
 
-// Door authenticates and authorises calls. Its methods may be called concurrently.
+// Door is the API's entry check: it authenticates, authorises, rate-limits and audits calls. Its methods may be called concurrently.
 type Door struct {
 	config Config
 	roles  map[string]provisionrv1.Role
@@ -159,7 +159,7 @@ func holderSession(records Records, id pki.ID, cert *x509.Certificate) (*Session
 	switch id.Kind {
 	case pki.User:
 		s, err := userSession(records, id.Name)
-		if err == nil && !holds(records.User(id.Name), cert) {
+		if err == nil && !ownsCertificate(records.User(id.Name), cert) {
 			return nil, errs.New(errs.Denied, "cannot let user %q in: the certificate belongs to a deleted user of the same name", id.Name).
 				WithHint("an admin can issue a new one with: provisionr user issue-cert")
 		}
@@ -175,20 +175,21 @@ func holderSession(records Records, id pki.ID, cert *x509.Certificate) (*Session
 		WithHint("agents connect to port 7444")
 }
 
-// issuedEarly is how much older than its user's record a certificate without a holder may be. A cluster's first certificate precedes the
-// record, and clocks differ.
-const issuedEarly = 5 * time.Minute
+// maxIssuedEarly is how long before the creation of its user a certificate without a user's UID may have been issued. A cluster's first
+// certificate precedes its user's record, and clocks differ.
+const maxIssuedEarly = 5 * time.Minute
 
-// holds reports whether a certificate belongs to this user and not to a deleted one of the same name. Certificates of earlier releases name
-// no holder.
-func holds(user *provisionrv1.User, cert *x509.Certificate) bool {
+// ownsCertificate reports whether a certificate belongs to this user and not to a deleted user of the same name. Certificates from
+// earlier releases contain no UID, so their time of issue decides.
+func ownsCertificate(user *provisionrv1.User, cert *x509.Certificate) bool {
 	if holder := pki.Holder(cert); holder != "" {
 		return holder == user.GetMetadata().GetUid()
 	}
-	return !pki.Issued(cert).Add(issuedEarly).Before(user.GetMetadata().GetCreated().AsTime())
+	return !pki.Issued(cert).Add(maxIssuedEarly).Before(user.GetMetadata().GetCreated().AsTime())
 }
 
-// tokenSession returns the rights of a token, or else of the code of a sign-in link. Neither passes for the other.
+// tokenSession returns the session for an API token or, if link is set, for the code of a sign-in link. Neither is accepted in place of
+// the other.
 func (d *Door) tokenSession(name string, sum [32]byte, link bool) (*Session, error) {
 	const renew = "sign in with `provisionr login`, or ask an admin to run `provisionr token create`"
 	records := d.config.State()

@@ -12,8 +12,9 @@ const (
 	secretName  = provisionrv1.MethodScope_METHOD_SCOPE_SECRET_NAME
 )
 
-// needsOwner refuses a request unless the caller owns its pool. For a nil request, owning any pool is enough.
-func (s *Session) needsOwner(method string, req any) error {
+// requireOwner refuses a request unless one of the caller's grants (per-pool permissions) makes the caller the owner of the request's
+// pool. For a nil request, owning any pool is enough.
+func (s *Session) requireOwner(method string, req any) error {
 	allowed := slices.ContainsFunc(s.Grants(), (*provisionrv1.Grant).GetOwner)
 	if req != nil {
 		allowed = s.Rights().Owns(req.(interface{ GetPool() string }).GetPool())
@@ -25,8 +26,8 @@ func (s *Session) needsOwner(method string, req any) error {
 		WithHint("ask an admin to add `owner: true` to your grant on it")
 }
 
-// needsSecret refuses a request unless a grant lists its secret. For a nil request, any secret is enough.
-func (s *Session) needsSecret(method string, req any) error {
+// requireSecret refuses a request unless a grant lists its secret. For a nil request, any secret is enough.
+func (s *Session) requireSecret(method string, req any) error {
 	allowed := slices.ContainsFunc(s.Grants(), func(g *provisionrv1.Grant) bool { return len(g.Secrets) > 0 })
 	if req != nil {
 		allowed = s.Rights().MayUseSecret(req.(interface{ GetName() string }).GetName())

@@ -63,18 +63,19 @@ func (d *Door) Admit(r *http.Request) (context.Context, error) {
 	return NewContext(r.Context(), session), err
 }
 
-// recordRejection only counts requests over a rate limit, which bounds the cost of a flood.
+// recordRejection counts, logs and audits a rejected request. Requests over a rate limit are only counted, which limits the cost of a
+// flood.
 func (d *Door) recordRejection(r *http.Request, err error) {
 	kind := errs.KindOf(err)
 	if d.config.Rejected(kind); kind == errs.Exhausted {
 		return
 	}
-	const most = 128 // Bytes that an unauthenticated caller can put into a field.
+	const maxFieldBytes = 128 // Bytes that an unauthenticated caller can put into a field.
 	d.config.Logger.LogAttrs(r.Context(), slog.LevelWarn, "caller refused", slog.String("remote", r.RemoteAddr),
-		slog.String("http_method", r.Method), slog.String("path", text.Head(r.URL.Path, most)),
+		slog.String("http_method", r.Method), slog.String("path", text.Head(r.URL.Path, maxFieldBytes)),
 		slog.String("outcome", string(kind)), slog.String("error", err.Error()))
 	d.config.Audit(&provisionrv1.AuditRecord{
-		Remote: r.RemoteAddr, Method: text.Head(r.URL.EscapedPath(), most), Target: text.Head(err.Error(), most), Outcome: string(kind),
+		Remote: r.RemoteAddr, Method: text.Head(r.URL.EscapedPath(), maxFieldBytes), Target: text.Head(err.Error(), maxFieldBytes), Outcome: string(kind),
 	})
 }
 
@@ -86,7 +87,7 @@ func IsGRPC(r *http.Request) bool {
 // ProblemJSON is the media type of a [Body].
 const ProblemJSON = "application/problem+json"
 
-// Body is what REST answers to a call that failed: problem details (RFC 9457).
+// Body is the REST response to a failed call, in the format of problem details (RFC 9457).
 type Body struct {
 	Type   string `json:"type"`
 	Title  string `json:"title"`

@@ -16,9 +16,9 @@ import (
 // recheckEvery is how long a stream may run on a credential before it is checked again.
 const recheckEvery = 5 * time.Second
 
-// Unary authorises and audits calls of one request and one answer.
+// Unary is the gRPC interceptor that authorises and audits unary calls.
 func (d *Door) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if err := d.enter(ctx, info.FullMethod, req); err != nil {
+	if err := d.checkAccess(ctx, info.FullMethod, req); err != nil {
 		return nil, err
 	}
 	if err := d.requireRecord(ctx, info.FullMethod, req); err != nil {
@@ -39,12 +39,12 @@ func (d *Door) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, h
 
 // Stream authorises and audits streams. A stream whose caller loses the right to it ends.
 func (d *Door) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if err := d.enter(ss.Context(), info.FullMethod, nil); err != nil {
+	if err := d.checkAccess(ss.Context(), info.FullMethod, nil); err != nil {
 		return err
 	}
 	ctx, end := context.WithCancelCause(ss.Context())
 	defer end(nil)
-	g := &guarded{ServerStream: ss, ctx: ctx, door: d, session: FromContext(ctx), method: info.FullMethod, checked: d.config.Now()}
+	g := &guardedStream{ServerStream: ss, ctx: ctx, door: d, session: FromContext(ctx), method: info.FullMethod, checked: d.config.Now()}
 	if d.config.Changed != nil && g.session != nil {
 		go g.endWhenRevoked(end)
 	}
@@ -58,7 +58,8 @@ func (d *Door) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo
 	return err
 }
 
-func (d *Door) enter(ctx context.Context, method string, req any) error {
+// checkAccess authorises a call unless its method is public, and audits a refusal.
+func (d *Door) checkAccess(ctx context.Context, method string, req any) error {
 	if slices.Contains(d.config.Public, method) {
 		return nil
 	}
@@ -74,18 +75,21 @@ func (d *Door) stillAllowed(s *Session, method string) error {
 	if s == nil || s.check == nil {
 		return nil // No credential was involved.
 	}
-	now, err := s.check()
+	current, err := s.check()
 	// An admin's watch has the events about users, which a lower role must not get.
 	adminWatches := Filtered(method) && s.RoleOn("") == provisionrv1.Role_ROLE_ADMIN
-	if err != nil || now.covers(s) || now.RoleOn("") >= d.roles[method] && !adminWatches {
+	if err != nil || current.covers(s) {
 		return err
+	}
+	if current.RoleOn("") >= d.roles[method] && !adminWatches {
+		return nil
 	}
 	return errs.New(errs.Denied, "cannot continue %s: user %q has lost a role", method, s.Caller.GetName()).
 		WithHint("`provisionr whoami` shows the current roles")
 }
 
-// guarded is a stream that authorises its request and checks the caller again now and then.
-type guarded struct {
+// guardedStream is a stream that authorises its request and checks the caller again now and then.
+type guardedStream struct {
 	grpc.ServerStream
 	// ctx ends when the caller loses the right to the stream.
 	ctx     context.Context
@@ -102,10 +106,10 @@ type guarded struct {
 	checked time.Time
 }
 
-func (g *guarded) Context() context.Context { return g.ctx }
+func (g *guardedStream) Context() context.Context { return g.ctx }
 
 // endWhenRevoked ends the stream as soon as its caller loses the right to it, or the credential expires.
-func (g *guarded) endWhenRevoked(end context.CancelCauseFunc) {
+func (g *guardedStream) endWhenRevoked(end context.CancelCauseFunc) {
 	for {
 		changed := g.door.config.Changed()
 		if err := g.door.stillAllowed(g.session, g.method); err != nil {
@@ -125,7 +129,7 @@ func (g *guarded) endWhenRevoked(end context.CancelCauseFunc) {
 	}
 }
 
-func (g *guarded) SendMsg(m any) error {
+func (g *guardedStream) SendMsg(m any) error {
 	if err := g.recheck(); err != nil {
 		return err
 	}
@@ -133,14 +137,14 @@ func (g *guarded) SendMsg(m any) error {
 	return g.ServerStream.SendMsg(m)
 }
 
-func (g *guarded) RecvMsg(m any) error {
+func (g *guardedStream) RecvMsg(m any) error {
 	if err := g.recheck(); err != nil {
 		return err
 	}
 	if err := g.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	if err := g.door.enter(g.ctx, g.method, m); err != nil {
+	if err := g.door.checkAccess(g.ctx, g.method, m); err != nil {
 		g.refused = true
 		return err
 	}
@@ -152,7 +156,7 @@ func (g *guarded) RecvMsg(m any) error {
 	return nil
 }
 
-func (g *guarded) recheck() error {
+func (g *guardedStream) recheck() error {
 	if err := context.Cause(g.ctx); err != nil {
 		return err
 	}

@@ -16,9 +16,9 @@ import (
 )
 
 // signedIn returns the context of a viewer's call with the token t, which lasts an hour.
-func signedIn(t *testing.T, d *Door, r *records) context.Context {
-	r.user("ann", viewer)
-	s, err := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+func signedIn(t *testing.T, d *Door, r *fakeRecords) context.Context {
+	r.addUser("ann", viewer)
+	s, err := d.AuthenticateToken(r.addToken("t", "ann", 0, time.Hour), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestIdleStreamEndsAtExpiry(t *testing.T) {
 			return nil
 		})
 		if !errs.Is(err, errs.Unauthenticated) || time.Since(now) != time.Hour {
-			t.Errorf("after %s: %v", time.Since(now), err)
+			t.Errorf("after %s: %v, want Unauthenticated after an hour", time.Since(now), err)
 		}
 	})
 }
@@ -49,16 +49,16 @@ func TestLongPollReturnsNothingAfterRevocation(t *testing.T) {
 		return &provisionrv1.ListPoolsResponse{}, nil
 	})
 	if resp != nil || !errs.Is(err, errs.Unauthenticated) {
-		t.Errorf("%v, %v", resp, err)
+		t.Errorf("%v, %v, want no response and Unauthenticated", resp, err)
 	}
 }
 
 func TestCommandEndsWhenItsGrantIsLowered(t *testing.T) {
 	d, r, _ := newDoor(t)
-	r.user("ann", viewer)
+	r.addUser("ann", viewer)
 	grant := &provisionrv1.Grant{Pool: "web", Role: operator}
 	r.users["ann"].Spec.Grants = []*provisionrv1.Grant{grant}
-	s, err := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+	s, err := d.AuthenticateToken(r.addToken("t", "ann", 0, time.Hour), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,17 +95,17 @@ func TestMay(t *testing.T) {
 		{provisionrv1.WorkflowService_RunWorkflow_FullMethodName, "web", false},
 	} {
 		if d.May(s, test.method, test.pool) != test.want || d.May(nil, test.method, test.pool) {
-			t.Errorf("%+v", test)
+			t.Errorf("May(%s, %q): want %t with the grants, and false without a session", test.method, test.pool, test.want)
 		}
 	}
 }
 
 func (fakeStream) RecvMsg(any) error { return nil }
 
-func TestTrailTellsWhatBecameOfACommand(t *testing.T) {
+func TestAuditTrailRecordsTheOutcomeOfACommand(t *testing.T) {
 	d, r, _ := newDoor(t)
-	r.user("ann", provisionrv1.Role_ROLE_ADMIN)
-	session, _ := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+	r.addUser("ann", provisionrv1.Role_ROLE_ADMIN)
+	session, _ := d.AuthenticateToken(r.addToken("t", "ann", 0, time.Hour), "")
 	var got string
 	d.config.Audit = func(r *provisionrv1.AuditRecord) { got = r.Outcome + " " + r.Target }
 	exit := func(code int32) *provisionrv1.ExecResponse {

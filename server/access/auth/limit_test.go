@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
+// Each credential has its own rate limit, and failed authentications have a separate limit that does not lock out valid callers.
 func TestRateLimits(t *testing.T) {
 	d, r, _ := newDoor(t)
 	d.callers = newLimiter(1)
-	r.user("ann", viewer)
+	r.addUser("ann", viewer)
 	send := func(token string, times, want int) {
 		t.Helper()
 		for i := range times {
@@ -23,12 +24,12 @@ func TestRateLimits(t *testing.T) {
 			}
 		}
 	}
-	busy := r.token("busy", "ann", 0, time.Hour)
+	busy := r.addToken("busy", "ann", 0, time.Hour)
 	send(busy, burstSeconds, http.StatusOK)
 	send(busy, 1, http.StatusTooManyRequests)
 	send("wrong", burstSeconds*anonymousRateLimit, http.StatusUnauthorized)
 	send("wrong", 1, http.StatusTooManyRequests)
-	send(r.token("other", "ann", 0, time.Hour), 1, http.StatusOK)
+	send(r.addToken("other", "ann", 0, time.Hour), 1, http.StatusOK)
 	d.config.Now = func() time.Time { return now.Add(time.Second) }
 	send(busy, 1, http.StatusOK)
 }

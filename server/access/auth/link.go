@@ -9,7 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// CheckLink returns the record of a sign-in link's code, if the link and the credential behind it are still valid. It spends nothing.
+// CheckLink returns the record of a one-time sign-in link's code, if the link and the credential that created it are still valid. It
+// does not use the link up.
 func (d *Door) CheckLink(code, remote string) (*provisionrv1.Token, error) {
 	name, sum, _ := parseToken(code)
 	s, err := d.authenticate(remote, func() (*Session, error) {
@@ -37,7 +38,8 @@ func (d *Door) CertificateOf(s *Session) (*provisionrv1.CertificateOrigin, error
 	return nil, errs.New(errs.Unauthenticated, "cannot accept %s: its authority is retired", s.Credential)
 }
 
-// originEnded says why a session has lost what it began with, or returns "". The state machine deletes the sessions of a deleted token.
+// originEnded returns why the certificate or parent session from which a session was created is no longer valid, or "". Deleted tokens
+// need no check here, because the state machine deletes their sessions.
 func (d *Door) originEnded(records Records, token *provisionrv1.Token) string {
 	cert := token.GetSession().GetCertificate()
 	issuer := func(root *x509.Certificate) bool { return pki.SPKIPin(root) == cert.GetAuthority() }

@@ -58,10 +58,13 @@ func (d *Door) May(s *Session, method, pool string) bool {
 	case secretName, ownWorkflows:
 		return true
 	}
-	return s.RoleOn(pool) >= d.roles[method] || scopeOf(method) == noPool || scopeOf(method) == filtered && pool == ""
+	isScopeExempt := scopeOf(method) == noPool
+	listsAllPools := scopeOf(method) == filtered && pool == ""
+	return s.RoleOn(pool) >= d.roles[method] || isScopeExempt || listsAllPools
 }
 
-// authorise decides whether the caller may make a request. For a nil request it decides whether any could be allowed.
+// authorise returns an error unless the caller may make a request, either through its role on the whole cluster or through grants,
+// which are roles on single pools. For a nil request, it checks whether any request to the method could be allowed.
 func (d *Door) authorise(s *Session, method string, req any) error {
 	if s == nil {
 		return errs.New(errs.Unauthenticated, "cannot call %s: nobody was authenticated", method)
@@ -78,23 +81,23 @@ func (d *Door) authorise(s *Session, method string, req any) error {
 			method, roleName(required), s.Caller.GetKind(), s.Caller.GetName(), roleName(s.RoleOn(""))).
 			WithHint("ask an admin to raise the user's or the token's role")
 	case (onlyForOwners(method) || scopeOf(method) == ownWorkflows) && !slices.ContainsFunc(s.Grants(), (*provisionrv1.Grant).GetOwner):
-		return s.lacks(method, required, "the whole cluster, or a grant with owner: true")
+		return s.errNeedsRole(method, required, "the whole cluster, or a grant with owner: true")
 	case scopeOf(method) == ownerOfPool:
-		return s.needsOwner(method, req)
+		return s.requireOwner(method, req)
 	case scopeOf(method) == secretName:
-		return s.needsSecret(method, req)
+		return s.requireSecret(method, req)
 	case scopeOf(method) == ownWorkflows, s.plansOwnSecrets(req):
 		return nil
 	case scopeOf(method) == wholeCluster:
-		return s.lacks(method, required, "the whole cluster")
+		return s.errNeedsRole(method, required, "the whole cluster")
 	case req != nil && slices.ContainsFunc(d.poolsOf(method, req), func(pool string) bool { return s.RoleOn(pool) < required }):
 		// The message is the same whether or not the target exists.
-		return s.lacks(method, required, "everything that the request names")
+		return s.errNeedsRole(method, required, "everything that the request names")
 	}
 	return nil
 }
 
-func (s *Session) lacks(method string, required provisionrv1.Role, where string) error {
+func (s *Session) errNeedsRole(method string, required provisionrv1.Role, where string) error {
 	return errs.New(errs.Denied, "cannot call %s: user %q needs the role %s on %s", method, s.Caller.GetName(), roleName(required), where).
 		WithHint("`provisionr whoami` lists the pools that you may use; an admin can grant more")
 }

@@ -15,8 +15,9 @@ func RunSession(who *provisionrv1.Caller, rights state.Rights) *Session {
 
 const ownWorkflows = provisionrv1.MethodScope_METHOD_SCOPE_WORKFLOW
 
-// withoutWorkflows returns what is left to authorise of an owner's manifest, or nil if it has only workflows. The handlers check those,
-// because who owns a workflow follows from its steps.
+// withoutWorkflows removes the workflows from a manifest that a pool's owner submits, and returns the rest to be authorised here, or
+// nil if nothing is left. The handlers authorise workflows, because a workflow's steps determine who owns it. Other requests are
+// returned unchanged.
 func (s *Session) withoutWorkflows(req any) any {
 	manifest, ok := req.(interface{ GetObjects() []*provisionrv1.Object })
 	if !ok || s.Rights().Scope() == nil {

@@ -10,7 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// scopeOf returns the option scope of a method, given by its gRPC name. An unknown method needs the whole cluster.
+// scopeOf returns the proto option "scope" of a method, given its gRPC name. The scope says how to find the pools on which the caller
+// needs a role. An unknown method needs a role on the whole cluster.
 func scopeOf(method string) provisionrv1.MethodScope {
 	name := strings.ReplaceAll(strings.TrimPrefix(method, "/"), "/", ".")
 	d, _ := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(name))
@@ -26,8 +27,8 @@ const (
 	filtered     = provisionrv1.MethodScope_METHOD_SCOPE_FILTERED
 )
 
-// selecting is a request that names machines or pools.
-type selecting interface {
+// selectorRequest is a request that names machines or pools.
+type selectorRequest interface {
 	GetSelector() string
 	GetSelectors() []string
 }
@@ -48,7 +49,7 @@ func (d *Door) poolsOf(method string, req any) (pools []string) {
 	case provisionrv1.MethodScope_METHOD_SCOPE_MACHINE_NAME:
 		pools = append(pools, poolOfMachine(req.(interface{ GetName() string }).GetName()))
 	case provisionrv1.MethodScope_METHOD_SCOPE_SELECTOR:
-		r := req.(selecting)
+		r := req.(selectorRequest)
 		selectors := r.GetSelectors()
 		if r.GetSelector() != "" {
 			selectors = append([]string{r.GetSelector()}, selectors...)

@@ -33,7 +33,7 @@ type Session struct {
 	check func() (*Session, error)
 }
 
-// Who names the person or else the user, whichever of their credentials they showed. It is "" for a nil session.
+// Who returns the name of the person who signed in, or else of the user, regardless of the credential. It returns "" for a nil session.
 func (s *Session) Who() string {
 	if s == nil {
 		return ""
@@ -81,7 +81,7 @@ func FromContext(ctx context.Context) *Session {
 	return s
 }
 
-// CallerOf returns who makes the call; nil where nobody was authenticated.
+// CallerOf returns the authenticated caller of a call, or nil.
 func CallerOf(ctx context.Context) *provisionrv1.Caller {
 	if s := FromContext(ctx); s != nil {
 		return s.Caller

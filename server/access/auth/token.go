@@ -12,7 +12,7 @@ import (
 const (
 	tokenPrefix = "pvr_"
 	secretSize  = 32
-	// maxToken bounds what is looked at as a token: prefix, name, secret and room to spare.
+	// maxToken is the longest string that is parsed as a token, in bytes.
 	maxToken = 256
 )
 

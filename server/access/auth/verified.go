@@ -12,8 +12,9 @@ import (
 // maxVerified bounds the connections whose chains are remembered. Further ones are verified at every call.
 const maxVerified = 4096
 
-// verifiedChains saves a busy connection from a signature check at every call. Validity periods are whole seconds, so a result
-// holds for the rest of the current second unless the roots change. Revocations and roles are never cached.
+// verifiedChains caches verified client certificate chains, so that a busy connection does not need a signature check for every call.
+// Validity periods are whole seconds, so a result is valid for the rest of the current second unless the roots change. Revocations and
+// roles are never cached.
 type verifiedChains struct {
 	mu     sync.Mutex
 	second int64

@@ -23,9 +23,16 @@ func TestCachedChainEndsWithItsRootOrValidity(t *testing.T) {
 		roots []*x509.Certificate
 		at    time.Time
 		valid bool
-	}{{roots, now, true}, {roots, now, true}, {nil, now, false}, {nil, now, false}, {roots, lastSecond, true}, {roots, lastSecond.Add(time.Second), false}} {
+	}{
+		{roots, now, true},
+		{roots, now, true}, // From the cache.
+		{nil, now, false},  // The root is not trusted any more.
+		{nil, now, false},
+		{roots, lastSecond, true},
+		{roots, lastSecond.Add(time.Second), false}, // The certificate has expired.
+	} {
 		if id, err := cache.verify([]*x509.Certificate{leaf}, call.roots, call.at); (err == nil && id.Name == "ann") != call.valid {
-			t.Errorf("call %d: %v, %v", i, id, err)
+			t.Errorf("call %d: %v, %v; want valid = %t", i, id, err, call.valid)
 		}
 	}
 }

@@ -11,22 +11,24 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// checkBackups guards the settings by which machines get the password of another pool's repository.
+// checkBackups refuses changes that would give the pool's machines the password of another pool's backup repository: restoring that
+// pool's backup in a drill (a test restore), or starting from it without the operator role on that pool.
 func (c change) checkBackups() error {
 	was, is := c.before.GetSpec().GetBackups(), c.after.GetSpec().GetBackups()
 	joinsDefault := spec.TakesDefaultRepository(c.after.GetSpec()) && !spec.TakesDefaultRepository(c.before.GetSpec())
 	if of := is.GetDrill().GetOf(); of != was.GetDrill().GetOf() || of != "" && joinsDefault {
-		return c.needsCluster("changing spec.backups.drill.of")
+		return c.errNeedsClusterRole("changing spec.backups.drill.of")
 	}
 	from := is.GetStartFrom()
-	foreign := from != "" && from != "self" && !c.operates(from)
-	if foreign && (from != was.GetStartFrom() || joinsDefault) {
-		return c.needsPool("spec.backups.startFrom", from)
+	fromForeignPool := from != "" && from != "self" && !c.operates(from)
+	if fromForeignPool && (from != was.GetStartFrom() || joinsDefault) {
+		return c.errNeedsPoolRole("spec.backups.startFrom", from)
 	}
 	return c.checkStorage(joinsDefault)
 }
 
-// checkStorage keeps the default repository's credentials, which can delete the snapshots of all pools, from a pool that lacks them.
+// checkStorage refuses to give a pool the storage credentials of the cluster's default repository if it does not have them yet, because
+// they can delete the snapshots of all pools. joins is set if the change makes the pool use that repository.
 func (c change) checkStorage(joins bool) error {
 	storage := repository.Pool(c.snapshot, c.name).GetDefaultRepository()
 	if storage == nil && joins {
@@ -40,10 +42,10 @@ func (c change) checkStorage(joins bool) error {
 	}
 	const action = "getting the credentials of the default repository, which all pools share,"
 	if joins && len(tmpl.Secrets(storage.GetUrl())) > 0 {
-		return c.needsCluster(action).WithHint("set backups.repository and backups.secret, or ask such an operator to turn the backups on")
+		return c.errNeedsClusterRole(action).WithHint("set backups.repository and backups.secret, or ask such an operator to turn the backups on")
 	}
-	if gained := without(inherited(c.after), inherited(c.before)); len(gained) > 0 {
-		return c.needsCluster(action).
+	if gained := subtract(inherited(c.after), inherited(c.before)); len(gained) > 0 {
+		return c.errNeedsClusterRole(action).
 			WithHint("set your own %s in backups.environment, or ask such an operator to make this change", strings.Join(gained, " and "))
 	}
 	return nil

@@ -12,11 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// checkPlaces guards where machines run, and what they get of the account there.
+// checkPlaces refuses providers and networks that the caller's grant on the pool does not list, and changes to the resources that the
+// pool uses in a provider's account.
 func (c change) checkPlaces() error {
 	for _, provider := range spec.Providers(c.after.GetSpec()) {
-		if !uses(c.before, provider) && !state.GrantLists(c.grant.Providers, provider) {
-			return c.needsField("using the provider "+provider, "providers: ["+provider+"]")
+		if !usesProvider(c.before, provider) && !state.GrantLists(c.grant.Providers, provider) {
+			return c.errNeedsGrantField("using the provider "+provider, "providers: ["+provider+"]")
 		}
 		if err := cmp.Or(c.checkNetwork(provider), c.checkAccount(provider)); err != nil {
 			return err
@@ -31,8 +32,12 @@ func (c change) checkPlaces() error {
 	return nil
 }
 
-func uses(p *provisionrv1.Pool, provider string) bool { return p != nil && state.Names(p, provider) }
+func usesProvider(p *provisionrv1.Pool, provider string) bool {
+	return p != nil && state.Names(p, provider)
+}
 
+// checkNetwork refuses a change of network unless the grant lists the new one. A grant that lists no networks allows the default
+// network of each provider that it lists.
 func (c change) checkNetwork(provider string) error {
 	networkOf := func(p *provisionrv1.Pool) string {
 		p = state.At(p, provider)
@@ -42,10 +47,10 @@ func (c change) checkNetwork(provider string) error {
 	if len(allowed) == 0 && state.GrantLists(c.grant.Providers, provider) {
 		allowed = []string{networkOf(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Provider: provider}})}
 	}
-	if state.GrantLists(allowed, network) || uses(c.before, provider) && networkOf(c.before) == network {
+	if state.GrantLists(allowed, network) || usesProvider(c.before, provider) && networkOf(c.before) == network {
 		return nil
 	}
-	return c.needsField("using the network "+network, "networks: ["+network+"]")
+	return c.errNeedsGrantField("using the network "+network, "networks: ["+network+"]")
 }
 
 // checkAccount refuses a change to what a pool takes from a provider's account, such as an identity or another team's image.
@@ -56,8 +61,8 @@ func (c change) checkAccount(provider string) error {
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		changed := was.Has(f) != is.Has(f) || is.Has(f) && !was.Get(f).Equal(is.Get(f))
-		if changed && (is.Has(f) || uses(c.after, provider)) {
-			return c.needsCluster("changing spec." + f.JSONName() + " at provider " + provider)
+		if changed && (is.Has(f) || usesProvider(c.after, provider)) {
+			return c.errNeedsClusterRole("changing spec." + f.JSONName() + " at provider " + provider)
 		}
 	}
 	return nil
@@ -66,7 +71,7 @@ func (c change) checkAccount(provider string) error {
 // accountSettings returns a pool's image, load balancers and placement at a provider, without the choice of availability zones.
 func accountSettings(p *provisionrv1.Pool, provider string) *provisionrv1.ProviderSettings {
 	there := &provisionrv1.PoolSpec{PerProvider: p.GetSpec().GetPerProvider()}
-	if uses(p, provider) {
+	if usesProvider(p, provider) {
 		there = p.GetSpec()
 	}
 	there = spec.At(there, provider)

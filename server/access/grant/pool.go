@@ -18,7 +18,8 @@ var ownersFields = []string{
 	"aliases", "roles", "records", "scaling", "backups", "bake", "rebakeAfter",
 }
 
-// change is a pool before and after an apply. For a new pool, before is nil.
+// change is a pool before and after an apply, with the caller's rights and its grant (its permissions on this pool). For a new pool,
+// before is nil.
 type change struct {
 	snapshot      *state.Snapshot
 	rights        state.Rights
@@ -55,31 +56,32 @@ func (c change) operates(pool string) bool {
 	return c.rights.RoleOn(pool) >= provisionrv1.Role_ROLE_OPERATOR
 }
 
-// needsField refuses an action that a field of the grant could allow.
-func (c change) needsField(action, field string) error {
+// errNeedsGrantField returns the error for an action that a field of the grant could allow.
+func (c change) errNeedsGrantField(action, field string) error {
 	return errs.New(errs.Denied, "cannot apply Pool %q: your grant does not allow %s", c.name, action).
 		WithHint("ask an admin to add `%s` to your grant on this pool", field)
 }
 
-// needsPool refuses an action that reaches into another pool.
-func (c change) needsPool(action, pool string) error {
+// errNeedsPoolRole returns the error for an action that needs the operator role on another pool.
+func (c change) errNeedsPoolRole(action, pool string) error {
 	return errs.New(errs.Denied, "cannot apply Pool %q: %s needs the role operator on pool %s", c.name, action, pool).
 		WithHint("ask an admin to add `{pool: %s, role: operator}` to your grants", pool)
 }
 
-// needsCluster refuses an action that no grant allows.
-func (c change) needsCluster(action string) *errs.Error {
+// errNeedsClusterRole returns the error for an action that no grant can allow.
+func (c change) errNeedsClusterRole(action string) *errs.Error {
 	return errs.New(errs.Denied, "cannot apply Pool %q: %s needs the role operator on the whole cluster", c.name, action).
 		WithHint("ask such an operator to make this change; you can then apply manifests that keep it")
 }
 
+// checkFields allows changes only to grantable fields and, for an owner, to ownersFields.
 func (c change) checkFields() error {
 	if c.before == nil && !c.grant.Owner {
-		return c.needsField("creating it", "owner: true")
+		return c.errNeedsGrantField("creating it", "owner: true")
 	}
 	// Workflows select machines by label and send them secrets.
 	if !maps.Equal(c.before.GetMetadata().GetLabels(), c.after.GetMetadata().GetLabels()) {
-		return c.needsCluster("changing metadata.labels")
+		return c.errNeedsClusterRole("changing metadata.labels")
 	}
 	was, is := cmp.Or(c.before.GetSpec(), &provisionrv1.PoolSpec{Zone: "default"}).ProtoReflect(), c.after.GetSpec().ProtoReflect()
 	fields := is.Descriptor().Fields()
@@ -88,20 +90,21 @@ func (c change) checkFields() error {
 		case proto.GetExtension(f.Options(), provisionrv1.E_Grantable).(bool):
 		case was.Has(f) == is.Has(f) && was.Get(f).Equal(is.Get(f)):
 		case !slices.Contains(ownersFields, f.JSONName()):
-			return c.needsCluster("changing spec." + f.JSONName())
+			return c.errNeedsClusterRole("changing spec." + f.JSONName())
 		case !c.grant.Owner:
-			return c.needsField("changing spec."+f.JSONName(), "owner: true")
+			return c.errNeedsGrantField("changing spec."+f.JSONName(), "owner: true")
 		}
 	}
 	return nil
 }
 
-// checkNames guards the names that all pools share. Other pools' firewalls admit or drop by role, so giving up a name counts too.
+// checkNames refuses changes to aliases, roles and DNS records that the grant does not list, because all pools share these names.
+// Removals are checked too, because other pools' firewalls allow or drop traffic by role.
 func (c change) checkNames() error {
 	was, is := c.before.GetSpec(), c.after.GetSpec()
 	for _, name := range slices.Concat(namesOnlyIn(is, was), namesOnlyIn(was, is)) {
 		if !state.GrantLists(c.grant.Names, name) {
-			return c.needsField("changing the alias, role or record "+name, "names: ["+name+"]")
+			return c.errNeedsGrantField("changing the alias, role or record "+name, "names: ["+name+"]")
 		}
 	}
 	return nil
@@ -109,7 +112,7 @@ func (c change) checkNames() error {
 
 // namesOnlyIn returns the names of the aliases, roles and records that one spec has and the other lacks.
 func namesOnlyIn(has, lacks *provisionrv1.PoolSpec) []string {
-	names := slices.Concat(without(has.GetAliases(), lacks.GetAliases()), without(has.GetRoles(), lacks.GetRoles()))
+	names := slices.Concat(subtract(has.GetAliases(), lacks.GetAliases()), subtract(has.GetRoles(), lacks.GetRoles()))
 	for _, record := range has.GetRecords() {
 		if !slices.ContainsFunc(lacks.GetRecords(), func(other *provisionrv1.StaticRecord) bool { return proto.Equal(record, other) }) {
 			names = append(names, record.GetName())
@@ -118,21 +121,22 @@ func namesOnlyIn(has, lacks *provisionrv1.PoolSpec) []string {
 	return names
 }
 
-func without(all, some []string) []string {
+func subtract(all, some []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(some, s) })
 }
 
 // checkSecrets allows the secrets that the grants list, and those that the pool's machines have already.
 func (c change) checkSecrets(names ...string) error {
-	for _, name := range without(names, state.SecretsOf(c.before)) {
+	for _, name := range subtract(names, state.SecretsOf(c.before)) {
 		if !c.rights.MayUseSecret(name) {
-			return c.needsField("using the secret "+name, "secrets: ["+name+"]")
+			return c.errNeedsGrantField("using the secret "+name, "secrets: ["+name+"]")
 		}
 	}
 	return nil
 }
 
-// checkDemand guards the sources of scaling rules. A command runs as root, and a URL is requested from inside the servers' network.
+// checkDemand checks changes to the source of autoscaling demand, because a command runs as root, and a URL is requested from inside
+// the servers' network.
 func (c change) checkDemand() error {
 	was, is := c.before.GetSpec().GetScaling().GetDemand(), c.after.GetSpec().GetScaling().GetDemand()
 	sameCommand := was.GetPool() == is.GetPool() && slices.Equal(was.GetCommand(), is.GetCommand())
@@ -141,18 +145,19 @@ func (c change) checkDemand() error {
 	}
 	switch {
 	case !sameCommand && !c.operates(cmp.Or(is.GetPool(), c.name)):
-		return c.needsPool("running spec.scaling.demand.command", is.GetPool())
+		return c.errNeedsPoolRole("running spec.scaling.demand.command", is.GetPool())
 	case is.GetUrl() == "" || request(was) == request(is):
 		return nil
 	case !state.GrantLists(c.grant.DemandUrls, is.Url):
-		return c.needsField("requesting spec.scaling.demand.url", "demandUrls: [URL]")
+		return c.errNeedsGrantField("requesting spec.scaling.demand.url", "demandUrls: [URL]")
 	case is.Secret != "":
 		return c.checkSecrets(is.Secret)
 	}
 	return nil
 }
 
-// checkLock guards a lock that is named by its ID, because machines get its files. Those of the distribution alone are public.
+// checkLock refuses a package lock named by its ID unless a pool that the caller operates has used it, because machines receive the
+// lock's files. Without downloads or extra repositories any lock is allowed, because the distribution's packages are public.
 func (c change) checkLock() error {
 	is := c.after.GetSpec()
 	if !state.Locked(is) || is.PackageLock == "auto" || len(is.Downloads)+len(is.Repositories) == 0 {
@@ -165,5 +170,5 @@ func (c change) checkLock() error {
 			}
 		}
 	}
-	return c.needsCluster("using a package lock that none of your pools has")
+	return c.errNeedsClusterRole("using a package lock that none of your pools has")
 }

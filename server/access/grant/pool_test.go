@@ -40,6 +40,7 @@ func TestWhatAnOwnerMayChange(t *testing.T) {
 		ownKey          = "backups: {paths: [/a], environment: {KEY: own}"
 		download        = "downloads: [{path: /a}], "
 	)
+	// Each case changes the spec of pool "web" from before to after. want is part of the expected error or hint.
 	for _, test := range []struct{ before, after, want string }{
 		{absent, "size: 5, bake: true, aliases: [www], placement: {zones: [a]}, files: [{path: /a, secret: web-key}]", allowed},
 		{absent, "provider: other", "providers: [other]"},

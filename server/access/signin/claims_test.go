@@ -22,20 +22,20 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// scripted is an issuer that says what the client asks it to: a code is the JSON of a script.
-type scripted struct{ *httptest.Server }
+// fakeIssuer is an OpenID Connect issuer whose responses the test dictates: the authorization code is a script, encoded as JSON.
+type fakeIssuer struct{ *httptest.Server }
 
 // script has the claims of the ID token, and those of the UserInfo endpoint, which fails if there are none.
 type script struct{ ID, Info claims }
 
-// startScripted serves the tenants "contoso" and "common" at the paths of Entra ID.
-func startScripted(t *testing.T) *scripted {
+// startFakeIssuer serves the tenants "contoso" and "common" at the paths of Entra ID.
+func startFakeIssuer(t *testing.T) *fakeIssuer {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	mux := http.NewServeMux()
-	s := &scripted{httptest.NewServer(mux)}
+	s := &fakeIssuer{httptest.NewServer(mux)}
 	t.Cleanup(s.Close)
 	reply := func(w http.ResponseWriter, c claims) {
 		w.Header().Set("Content-Type", "application/json")
@@ -64,22 +64,22 @@ func startScripted(t *testing.T) *scripted {
 	return s
 }
 
-func (s *scripted) issuer(tenant string) string { return s.URL + "/" + tenant + "/v2.0" }
+func (s *fakeIssuer) issuer(tenant string) string { return s.URL + "/" + tenant + "/v2.0" }
 
-func (s *scripted) rig(t *testing.T) *rig {
-	r := newRig(t, OIDC{Issuer: s.issuer("contoso"), ClientID: "app"})
-	r.user("sre", "role: operator, oidc: {groups: [sre], subjects: [carl]}")
+func (s *fakeIssuer) newFixture(t *testing.T) *fixture {
+	r := newFixture(t, OIDC{Issuer: s.issuer("contoso"), ClientID: "app"})
+	r.applyUser("sre", "role: operator, oidc: {groups: [sre], subjects: [carl]}")
 	return r
 }
 
 // outcome signs in, and returns "USER as PERSON", or the error's kind, message and hint.
-func (s *scripted) outcome(r *rig, says script) string {
+func (s *fakeIssuer) outcome(r *fixture, responses script) string {
 	attempt := strings.Repeat("a", minAttempt)
 	id := claims{"iss": s.issuer("contoso"), "aud": "app", "sub": "x7", "nonce": derive("nonce", attempt)}
 	id["exp"] = time.Now().Add(time.Hour).Unix()
-	maps.Copy(id, says.ID)
-	code, err := json.Marshal(script{id, says.Info})
-	r.ok(err)
+	maps.Copy(id, responses.ID)
+	code, err := json.Marshal(script{id, responses.Info})
+	r.must(err)
 	query := url.Values{"code": {string(code)}, "state": {derive("state", attempt)}}
 	req := &provisionrv1.FinishSignInRequest{RedirectUrl: redirect, Attempt: attempt, Query: query.Encode()}
 	session, err := r.Finish(r.t.Context(), req, remote)
@@ -93,7 +93,7 @@ func (s *scripted) outcome(r *rig, says script) string {
 // Safeguard: An address that the issuer has not marked as verified matches no user.
 func TestEntraTokens(t *testing.T) {
 	const ann = "ann@example.com"
-	issuer := startScripted(t)
+	issuer := startFakeIssuer(t)
 	overage, graph := claims{"groups": "src1"}, claims{"src1": claims{"endpoint": issuer.URL + "/getMemberObjects"}}
 	for _, test := range []struct {
 		name string
@@ -114,16 +114,16 @@ func TestEntraTokens(t *testing.T) {
 		{"another tenant", claims{"iss": issuer.issuer("fabrikam"), "email": ann, "xms_edov": true}, "issued by a different provider"},
 	} {
 		maps.Copy(test.id, claims{"ver": "2.0", "tid": "contoso", "uti": "u1", "oid": "o1"})
-		if got := issuer.outcome(issuer.rig(t), script{ID: test.id}); !strings.Contains(got, test.want) {
+		if got := issuer.outcome(issuer.newFixture(t), script{ID: test.id}); !strings.Contains(got, test.want) {
 			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
 		}
 	}
 }
 
 func TestIssuerUnderAnotherName(t *testing.T) {
-	issuer := startScripted(t)
+	issuer := startFakeIssuer(t)
 	for address, want := range map[string]string{issuer.issuer("common"): "every tenant", issuer.issuer("contoso") + "/": "calls itself"} {
-		if _, _, err := newRig(t, OIDC{Issuer: address}).Begin(t.Context(), redirect); err == nil || !strings.Contains(err.Error(), want) {
+		if _, _, err := newFixture(t, OIDC{Issuer: address}).Begin(t.Context(), redirect); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", address, err, want)
 		}
 	}
@@ -132,10 +132,10 @@ func TestIssuerUnderAnotherName(t *testing.T) {
 // Safeguard: A failing UserInfo endpoint lets nobody become another user or get past a disabled one.
 func TestUserInfo(t *testing.T) {
 	const ann, refused = "ann@example.com", "unavailable: "
-	issuer, sre := startScripted(t), []string{"sre"}
+	issuer, sre := startFakeIssuer(t), []string{"sre"}
 	for _, test := range []struct {
 		name, otherUser string
-		says            script
+		responses       script
 		want            string
 	}{
 		{"fails, address is verified", "", script{ID: claims{"email": ann, "email_verified": true}}, "ann as "},
@@ -151,11 +151,11 @@ func TestUserInfo(t *testing.T) {
 		{"adds an address to a mark", "", script{claims{"email_verified": true}, claims{"sub": "x7", "email": ann}}, "denied: "},
 		{"does not overrule the token", "", script{claims{"groups": []string{}}, claims{"sub": "x7", "groups": sre}}, "denied: "},
 	} {
-		r := issuer.rig(t)
+		r := issuer.newFixture(t)
 		if test.otherUser != "" {
-			r.user("other", test.otherUser)
+			r.applyUser("other", test.otherUser)
 		}
-		if got := issuer.outcome(r, test.says); !strings.HasPrefix(got, test.want) || strings.Contains(got, "secret") {
+		if got := issuer.outcome(r, test.responses); !strings.HasPrefix(got, test.want) || strings.Contains(got, "secret") {
 			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
 		}
 	}
@@ -168,8 +168,8 @@ func FuzzClaims(f *testing.F) {
 		if json.Unmarshal([]byte(token), &who.claims) != nil {
 			return
 		}
-		if name := who.String(); len(name) > maxText || strings.ContainsFunc(name+who.unmatched().Error(), unicode.IsControl) {
-			t.Errorf("name %q, refusal %q", name, who.unmatched())
+		if name := who.String(); len(name) > maxText || strings.ContainsFunc(name+who.errNoMatchingUser().Error(), unicode.IsControl) {
+			t.Errorf("name %q, refusal %q", name, who.errNoMatchingUser())
 		}
 	})
 }

@@ -41,7 +41,7 @@ func (s *Service) admit(ctx context.Context, req *provisionrv1.FinishSignInReque
 	if err != nil {
 		return nil, err
 	}
-	return choose(s.config.State(), who, req.GetUser())
+	return chooseSession(s.config.State(), who, req.GetUser())
 }
 
 // BeginSignIn is [Service.Begin] for gRPC clients.

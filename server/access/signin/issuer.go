@@ -50,13 +50,13 @@ func (o OIDC) Check() error {
 	if (o.Issuer == "") != (o.ClientID == "") {
 		return errs.New(errs.Invalid, "--oidc-issuer and --oidc-client-id must be used together").WithHint("give both or neither")
 	}
-	if o.Issuer != "" && !secure(o.Issuer) {
+	if o.Issuer != "" && !isSecureURL(o.Issuer) {
 		return errs.New(errs.Invalid, "--oidc-issuer: not an https URL").WithHint("for example https://accounts.example.com; http works only on a loopback address")
 	}
 	return nil
 }
 
-func secure(address string) bool {
+func isSecureURL(address string) bool {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.User != nil {
 		return false
@@ -96,7 +96,7 @@ func (i *issuer) discover(ctx context.Context, redirectURL string) (*oidc.Provid
 	if provider == nil {
 		var err error
 		if provider, err = oidc.NewProvider(oidc.ClientContext(ctx, i.http), i.Issuer); err != nil {
-			return nil, nil, i.undiscovered(err)
+			return nil, nil, i.discoveryError(err)
 		}
 		i.provider.Store(provider)
 	}
@@ -110,12 +110,12 @@ func (i *issuer) discover(ctx context.Context, redirectURL string) (*oidc.Provid
 	}, nil
 }
 
-// undiscovered explains why the issuer's discovery document is of no use.
-func (i *issuer) undiscovered(err error) error {
+// discoveryError converts a failed OpenID Connect discovery into an error with a hint.
+func (i *issuer) discoveryError(err error) error {
 	mismatch, ok := errors.AsType[*oidc.IssuerMismatchError](err)
 	switch {
 	case !ok:
-		return i.unreachable(err)
+		return i.errUnreachable(err)
 	case strings.Contains(mismatch.Discovered, "{tenantid}"):
 		return errs.New(errs.Unsupported, "cannot use the issuer %s: it stands for every tenant of Entra ID", i.Issuer).
 			WithHint("start the servers with your own tenant's issuer: --oidc-issuer https://login.microsoftonline.com/TENANT-ID/v2.0")
@@ -124,16 +124,17 @@ func (i *issuer) undiscovered(err error) error {
 		WithHint("make --oidc-issuer and the issuer's own URL the same, to the last character")
 }
 
-func (i *issuer) unreachable(err error) error {
+func (i *issuer) errUnreachable(err error) error {
 	return errs.New(errs.Unavailable, "cannot use the issuer %s: %s", i.Issuer, text.Clip(err.Error(), maxText)).
 		WithHint("check --oidc-issuer and that the server can reach it; tokens and certificates still work")
 }
 
-func rejected(reason string) error {
+func errRejected(reason string) error {
 	return errs.New(errs.Unauthenticated, "cannot sign in: %s", text.Clip(reason, maxText)).WithHint("start the sign-in again")
 }
 
-// derive returns a public value that only the holder of the attempt can have chosen.
+// derive computes the OAuth state or nonce from attempt, which is the client's secret PKCE code verifier. Only that client can have
+// chosen the result.
 func derive(purpose, attempt string) string {
 	sum := sha256.Sum256([]byte(purpose + " " + attempt))
 	return base64.RawURLEncoding.EncodeToString(sum[:])
@@ -152,9 +153,9 @@ func codeOf(query, attempt string) (string, error) {
 	values, err := url.ParseQuery(query)
 	switch {
 	case err != nil || len(attempt) < minAttempt || values.Get("state") != derive("state", attempt):
-		return "", rejected("the response belongs to another sign-in")
+		return "", errRejected("the response belongs to another sign-in")
 	case values.Get("code") == "":
-		return "", rejected("the issuer refused: " + cmp.Or(values.Get("error_description"), values.Get("error"), "no reason given"))
+		return "", errRejected("the issuer refused: " + cmp.Or(values.Get("error_description"), values.Get("error"), "no reason given"))
 	}
 	return values.Get("code"), nil
 }
@@ -172,24 +173,24 @@ func (i *issuer) identify(ctx context.Context, req *provisionrv1.FinishSignInReq
 	ctx = oidc.ClientContext(ctx, i.http)
 	tokens, err := client.Exchange(ctx, code, oauth2.VerifierOption(req.GetAttempt()))
 	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-		return person{}, refusedCode(refusal)
+		return person{}, tokenEndpointError(refusal)
 	} else if err != nil {
-		return person{}, i.unreachable(err)
+		return person{}, i.errUnreachable(err)
 	}
 	raw, _ := tokens.Extra("id_token").(string)
 	id, err := provider.Verifier(&oidc.Config{ClientID: i.ClientID}).Verify(ctx, raw)
 	if err != nil {
-		return person{}, rejected(err.Error())
+		return person{}, errRejected(err.Error())
 	}
 	who := person{groupsClaim: cmp.Or(i.GroupsClaim, "groups")}
 	if id.Nonce != derive("nonce", req.GetAttempt()) || id.Claims(&who.claims) != nil {
-		return person{}, rejected("the ID token belongs to another sign-in")
+		return person{}, errRejected("the ID token belongs to another sign-in")
 	}
-	// Strict issuers return these claims only from the UserInfo endpoint (section 5.4). That of Entra ID has neither.
-	lacking := who.emailUnsettled() || who.claims[who.groupsClaim] == nil
+	// Strict issuers return these claims only from the UserInfo endpoint (section 5.4). Entra ID's endpoint returns neither.
+	lacking := who.lacksEmailClaims() || who.claims[who.groupsClaim] == nil
 	if lacking && provider.UserInfoEndpoint() != "" && !who.fromEntra() {
 		var info claims
-		info, who.userInfo = userInfo(ctx, provider, tokens, id.Subject)
+		info, who.userInfoErr = userInfo(ctx, provider, tokens, id.Subject)
 		who.complete(info, who.groupsClaim)
 	}
 	return who, nil
@@ -210,12 +211,12 @@ func userInfo(ctx context.Context, provider *oidc.Provider, tokens *oauth2.Token
 	return info, nil
 }
 
-// refusedCode explains an error of the token endpoint (RFC 6749 section 5.2).
-func refusedCode(refusal *oauth2.RetrieveError) error {
+// tokenEndpointError explains an error of the token endpoint (RFC 6749 section 5.2).
+func tokenEndpointError(refusal *oauth2.RetrieveError) error {
 	if code := refusal.ErrorCode; code == "invalid_client" || code == "unauthorized_client" {
 		reason := text.Clip(refusal.ErrorDescription, maxText)
 		return errs.New(errs.Unauthenticated, "cannot sign in: the issuer refused this server: %s %q", code, reason).
 			WithHint("ask an admin to check --oidc-client-id and --oidc-client-secret-file; the secret may have expired")
 	}
-	return rejected("the issuer refused the code: " + cmp.Or(refusal.ErrorCode, refusal.Response.Status))
+	return errRejected("the issuer refused the code: " + cmp.Or(refusal.ErrorCode, refusal.Response.Status))
 }

@@ -28,15 +28,15 @@ func (s *Service) CreateLink(ctx context.Context, page string) (*provisionrv1.Cr
 		return nil, errs.New(errs.Invalid, "cannot sign a browser in as server %s: only users have sessions", caller.Caller.GetName()).
 			WithHint("use the context of a user")
 	case caller.Token.GetParent() != "":
-		// One step is all that the door follows to see whether a session has ended.
+		// Authentication checks only a session's direct parent, so longer chains are not allowed.
 		return nil, errs.New(errs.Invalid, "cannot make a link: this session was itself opened by another").WithHint("run `provisionr login`")
 	}
 	link, err := s.sessionLike(caller)
 	if err != nil {
 		return nil, err
 	}
-	link.Link = &provisionrv1.SignInLink{SessionExpires: within(Lifetime, link.Expires)}
-	link.Expires = within(linkLife, link.Expires)
+	link.Link = &provisionrv1.SignInLink{SessionExpires: cappedExpiry(Lifetime, link.Expires)}
+	link.Expires = cappedExpiry(linkLife, link.Expires)
 	code, err := s.commit(ctx, "link", link, "")
 	if err != nil {
 		return nil, err
@@ -48,13 +48,13 @@ func (s *Service) CreateLink(ctx context.Context, page string) (*provisionrv1.Cr
 	return &provisionrv1.CreateSignInLinkResponse{Path: LinkPath + "?" + query.Encode(), Expires: link.Expires, Name: link.Metadata.Name}, nil
 }
 
-// LinkHolder returns as whom a link would sign a browser in, without spending it.
+// LinkHolder returns the person or user that a link would sign in, without using the link up.
 func (s *Service) LinkHolder(ctx context.Context, code, remote string) (string, error) {
 	link, err := s.checkLink(ctx, code, remote)
 	return cmp.Or(link.GetSession().GetPerson(), link.GetUser()), err
 }
 
-// WithLink spends a link and returns its session.
+// WithLink exchanges a link for a session. The link cannot be used again.
 func (s *Service) WithLink(ctx context.Context, code, remote string) (*provisionrv1.NewSession, error) {
 	link, err := s.checkLink(ctx, code, remote)
 	if err != nil {
@@ -78,8 +78,8 @@ func (s *Service) checkLink(ctx context.Context, code, remote string) (*provisio
 	return s.config.Door.CheckLink(code, remote)
 }
 
-// within returns the earlier of the end of a lifetime that begins now and a limit, which may be nil.
-func within(life time.Duration, limit *timestamppb.Timestamp) *timestamppb.Timestamp {
+// cappedExpiry returns the earlier of the end of a lifetime that begins now and a limit, which may be nil.
+func cappedExpiry(life time.Duration, limit *timestamppb.Timestamp) *timestamppb.Timestamp {
 	if end := time.Now().Add(life); limit == nil || limit.AsTime().After(end) {
 		return timestamppb.New(end)
 	}

@@ -8,19 +8,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// choose returns the session of the user that fits a person best, or of the wanted user, or says why there is none.
-func choose(snapshot *state.Snapshot, who person, wanted string) (*provisionrv1.Token, error) {
+// chooseSession maps a person who has signed in through OpenID Connect to the Provisionr user that fits best, and returns a session for
+// it. If wanted is set, only the user with that name is considered. It fails if no user matches, or if a failed UserInfo request leaves
+// the choice uncertain.
+func chooseSession(snapshot *state.Snapshot, who person, wanted string) (*provisionrv1.Token, error) {
 	best, err := match(snapshot, who, wanted)
 	switch {
 	case err != nil:
 		return nil, err
-	case who.userInfo != nil && (best == nil || who.emailUnsettled() && emailCouldChange(snapshot, who, wanted, best)):
-		return nil, who.incomplete()
+	case who.userInfoErr != nil && (best == nil || who.lacksEmailClaims() && emailCouldChange(snapshot, who, wanted, best)):
+		return nil, who.errIncompleteClaims()
 	case best == nil && wanted != "":
-		refusal := who.unmatched()
+		refusal := who.errNoMatchingUser()
 		return nil, errs.New(errs.Denied, "%w", refusal).WithHint("leave out --user, which allows only that user, or %s", errs.HintOf(refusal))
 	case best == nil:
-		return nil, who.unmatched()
+		return nil, who.errNoMatchingUser()
 	}
 	return best, nil
 }
@@ -31,7 +33,7 @@ func match(snapshot *state.Snapshot, who person, wanted string) (best *provision
 	for _, tier := range []struct {
 		claims   []string
 		personal bool
-	}{{who.own(), true}, {who.shared(), false}} {
+	}{{who.personalClaims(), true}, {who.groupClaims(), false}} {
 		for user := range snapshot.Users() {
 			name, role, disabled := user.GetMetadata().GetName(), state.HighestRole(user), user.GetSpec().GetDisabled()
 			for _, claim := range tier.claims {
@@ -54,13 +56,14 @@ func match(snapshot *state.Snapshot, who person, wanted string) (best *provision
 // emailCouldChange reports whether any verified address would block the person, or make another user the best match. Unknown groups need
 // no such check: without them only a user that names the person can have matched, and no group outranks that.
 func emailCouldChange(snapshot *state.Snapshot, who person, wanted string, best *provisionrv1.Token) bool {
-	byGroup := !slices.Contains(who.own(), best.GetSession().GetClaim())
+	byGroup := !slices.Contains(who.personalClaims(), best.GetSession().GetClaim())
 	for user := range snapshot.Users() {
 		name, role := user.GetMetadata().GetName(), state.HighestRole(user)
 		if name == best.GetUser() || len(user.GetSpec().GetOidc().GetEmails()) == 0 {
 			continue
 		}
-		outranks := byGroup || role > best.GetRole() || role == best.GetRole() && name < best.GetUser()
+		winsTie := role == best.GetRole() && name < best.GetUser()
+		outranks := byGroup || role > best.GetRole() || winsTie
 		if user.GetSpec().GetDisabled() || wanted == "" && outranks {
 			return true
 		}

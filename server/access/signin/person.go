@@ -21,14 +21,15 @@ func (c claims) text(name string) string {
 	return s
 }
 
-// fromEntra recognises a token of Microsoft Entra ID by its tenant and token IDs. It only chooses hints and spares a request.
+// fromEntra recognises a token of Microsoft Entra ID by its tenant and token IDs. It is used only to choose hints and to skip a useless
+// request.
 func (c claims) fromEntra() bool { return c["tid"] != nil && c["uti"] != nil }
 
-// emailMark returns the issuer's word on whether the email address is verified, or nil. Entra ID sends no email_verified, but on
+// emailVerifiedClaim returns the claim that says whether the email address is verified, or nil. Entra ID sends no email_verified, but on
 // request xms_edov, "email domain owner verified". Without it, Microsoft warns that the address can be anything, and that
 // preferred_username and upn must not authorise either ("Migrate away from using email claims"). A guest from another tenant brings such
 // an address into a single-tenant application too.
-func (c claims) emailMark() any {
+func (c claims) emailVerifiedClaim() any {
 	if mark := c["email_verified"]; mark != nil {
 		return mark
 	}
@@ -37,7 +38,7 @@ func (c claims) emailMark() any {
 
 // verifiedEmail returns the address if it is marked as verified. Amazon Cognito and Entra ID may send the mark as a string.
 func (c claims) verifiedEmail() string {
-	if mark := c.emailMark(); mark == true || mark == "true" || mark == "1" {
+	if mark := c.emailVerifiedClaim(); mark == true || mark == "true" || mark == "1" {
 		return c.text("email")
 	}
 	return ""
@@ -45,7 +46,7 @@ func (c claims) verifiedEmail() string {
 
 // complete adds what the UserInfo endpoint says and the ID token does not. An address and its mark always come from one source.
 func (c claims) complete(info claims, groupsClaim string) {
-	if c.emailUnsettled() && info.text("email") != "" {
+	if c.lacksEmailClaims() && info.text("email") != "" {
 		c["email"], c["email_verified"], c["xms_edov"] = info["email"], info["email_verified"], nil
 	}
 	for _, name := range []string{groupsClaim, "preferred_username"} {
@@ -55,7 +56,9 @@ func (c claims) complete(info claims, groupsClaim string) {
 	}
 }
 
-func (c claims) emailUnsettled() bool { return c.text("email") == "" || c.emailMark() == nil }
+func (c claims) lacksEmailClaims() bool {
+	return c.text("email") == "" || c.emailVerifiedClaim() == nil
+}
 
 // overage reports whether the token only points to the groups, as Entra ID does above 200 ("ID token claims reference").
 func (c claims) overage(groupsClaim string) bool {
@@ -93,8 +96,8 @@ func (c claims) groups(groupsClaim string) (names []string) {
 type person struct {
 	claims
 	groupsClaim string
-	// userInfo is why the UserInfo endpoint could not complete the claims, if it was asked and failed.
-	userInfo error
+	// userInfoErr is why the UserInfo endpoint could not complete the claims, if it was asked and failed.
+	userInfoErr error
 }
 
 // String names the person in sessions, the audit trail and errors.
@@ -107,8 +110,8 @@ func (p person) String() string {
 	}, p.name()), maxText)
 }
 
-// own returns the claims that name the person, in the form that state.Admits takes.
-func (p person) own() []string {
+// personalClaims returns the claims that name the person, in the form that state.Admits takes.
+func (p person) personalClaims() []string {
 	own := []string{"subject:" + p.text("sub")}
 	if email := p.verifiedEmail(); email != "" {
 		own = append(own, "email:"+email)
@@ -116,25 +119,26 @@ func (p person) own() []string {
 	return own
 }
 
-// shared returns the person's groups, in the form that state.Admits takes.
-func (p person) shared() (shared []string) {
+// groupClaims returns the person's groups, in the form that state.Admits takes.
+func (p person) groupClaims() (shared []string) {
 	for _, name := range p.groups(p.groupsClaim) {
 		shared = append(shared, "group:"+name)
 	}
 	return shared
 }
 
-// unmatched is the refusal of a person whom no user lists. It tells what the issuer sent, never what the users list.
-func (p person) unmatched() error {
+// errNoMatchingUser returns the error for a person whom no user lists. It reveals the claims that the issuer sent, but never the users'
+// settings.
+func (p person) errNoMatchingUser() error {
 	causes := []string{"no user matches"}
-	remedies := []string{fmt.Sprintf("ask an admin to add one of %q to spec.oidc of a User", p.own())}
+	remedies := []string{fmt.Sprintf("ask an admin to add one of %q to spec.oidc of a User", p.personalClaims())}
 	explain := func(cause, remedy string) { causes, remedies = append(causes, cause), append(remedies, remedy) }
 
 	switch email := text.Clip(p.text("email"), maxText); {
 	case p.verifiedEmail() != "":
 	case email == "":
 		causes = append(causes, "the issuer sent no email address")
-	case p.emailMark() == nil && p.fromEntra():
+	case p.emailVerifiedClaim() == nil && p.fromEntra():
 		explain(fmt.Sprintf("the address %q does not count, because the ID token lacks the claim xms_edov", email),
 			"or to add the optional claim xms_edov to the application's ID token in Entra ID")
 	default:
@@ -154,9 +158,9 @@ func (p person) unmatched() error {
 	return errs.New(errs.Denied, "cannot sign in as %q: %s", p, strings.Join(causes, "; ")).WithHint("%s", strings.Join(remedies, ", "))
 }
 
-// incomplete is the refusal of a person whose user cannot be told without the UserInfo endpoint.
-func (p person) incomplete() error {
+// errIncompleteClaims returns the error for a person whose user cannot be determined because the UserInfo request failed.
+func (p person) errIncompleteClaims() error {
 	return errs.New(errs.Unavailable, "cannot sign in as %q: the ID token does not settle your user, and the UserInfo endpoint failed: %q",
-		p, text.Clip(p.userInfo.Error(), maxText)).
+		p, text.Clip(p.userInfoErr.Error(), maxText)).
 		WithHint("try again, or ask an admin to have the issuer put email, email_verified and %s in the ID token", p.groupsClaim)
 }

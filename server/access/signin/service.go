@@ -48,7 +48,7 @@ func New(c Config) *Service { return &Service{config: c, issuer: newIssuer(c.OID
 // extend itself.
 func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provisionrv1.NewSession, error) {
 	// Catch up first, in case the token was just created or replaced. A wrong token is reported even without a quorum.
-	behind := s.config.Log.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	syncErr := s.config.Log.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	caller, err := s.config.Door.AuthenticateToken(secret, remote)
 	if err != nil {
 		s.config.Door.AuditSignIn(nil, remote, err)
@@ -58,8 +58,8 @@ func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provis
 	if parent.GetSession() != nil {
 		return &provisionrv1.NewSession{Secret: secret, Expires: parent.GetExpires(), User: parent.GetUser()}, nil
 	}
-	if behind != nil {
-		return nil, behind
+	if syncErr != nil {
+		return nil, syncErr
 	}
 	token, err := s.sessionLike(caller)
 	if err != nil {
@@ -89,12 +89,13 @@ func (s *Service) sessionLike(caller *auth.Session) (_ *provisionrv1.Token, err 
 	return token, err
 }
 
-// create bounds the lifetime of a session, and commits and audits it. It spends a link, unless that is "".
+// create limits the lifetime of a session, and commits and audits it. If link is not empty, the same command deletes that one-time
+// link.
 func (s *Service) create(ctx context.Context, remote, link string, token *provisionrv1.Token) (*provisionrv1.NewSession, error) {
 	if err := s.config.Door.RequireSignInRecord(token, remote); err != nil {
 		return nil, err
 	}
-	token.Expires = within(Lifetime, token.Expires)
+	token.Expires = cappedExpiry(Lifetime, token.Expires)
 	secret, err := s.commit(ctx, "session", token, link)
 	s.config.Door.AuditSignIn(token, remote, err)
 	if err != nil {

@@ -31,8 +31,8 @@ import (
 // Nothing connects to these addresses.
 const remote, redirect = "127.0.0.1:1", "http://127.0.0.1:1/callback"
 
-// rig is a Service over a real door and state machine.
-type rig struct {
+// fixture is a Service with real authentication and a real state machine. It implements Log, and collects the audit records in trail.
+type fixture struct {
 	*Service
 	t     *testing.T
 	fsm   *fsm.FSM
@@ -41,27 +41,27 @@ type rig struct {
 	trail []*provisionrv1.AuditRecord
 }
 
-func newRig(t *testing.T, o OIDC) *rig {
+func newFixture(t *testing.T, o OIDC) *fixture {
 	store, log := state.New(), slog.New(slog.DiscardHandler)
-	r := &rig{t: t, fsm: fsm.New(store, fsm.Level, log)}
+	r := &fixture{t: t, fsm: fsm.New(store, fsm.Level, log)}
 	door, err := auth.New(auth.Config{
 		State: func() auth.Records { return store.Read() }, Roots: func() []*x509.Certificate { return r.roots }, Logger: log,
 		Audit: func(record *provisionrv1.AuditRecord) { r.trail = append(r.trail, record) },
 	})
-	r.ok(err)
+	r.must(err)
 	r.Service = New(Config{Door: door, Log: r, State: store.Read, OIDC: o})
 	r.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
 		Cluster: &provisionrv1.Cluster{Id: "c-1", Name: "test", FeatureLevel: fsm.Level},
 	}}})
-	r.user("ann", "role: viewer, oidc: {emails: [Ann@example.com, unverified@example.com]}")
+	r.applyUser("ann", "role: viewer, oidc: {emails: [Ann@example.com, unverified@example.com]}")
 	return r
 }
 
-func (r *rig) Sync(context.Context, provisionrv1.Consistency) error { return nil }
+func (r *fixture) Sync(context.Context, provisionrv1.Consistency) error { return nil }
 
-func (r *rig) Do(_ context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+func (r *fixture) Do(_ context.Context, caller *provisionrv1.Caller, id string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Id: id, Time: timestamppb.Now(), Caller: caller, FeatureLevel: fsm.Level, Command: cmd}}})
-	r.ok(err)
+	r.must(err)
 	r.index++
 	result := r.fsm.Apply(r.index, entry)[0]
 	if result.Err != nil {
@@ -70,30 +70,30 @@ func (r *rig) Do(_ context.Context, caller *provisionrv1.Caller, id string, cmd 
 	return result.Version, nil
 }
 
-func (r *rig) ok(err error) {
+func (r *fixture) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *rig) commit(cmd *raftlogv1.Command) {
+func (r *fixture) commit(cmd *raftlogv1.Command) {
 	_, err := r.Do(r.t.Context(), nil, rand.Text(), cmd)
-	r.ok(err)
+	r.must(err)
 }
 
-func (r *rig) apply(objects ...*provisionrv1.Object) {
+func (r *fixture) apply(objects ...*provisionrv1.Object) {
 	r.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}})
 }
 
-func (r *rig) user(name, fields string) {
+func (r *fixture) applyUser(name, fields string) {
 	objects, err := spec.Parse("user", fmt.Appendf(nil, "{apiVersion: provisionr/v1, kind: User, metadata: {name: %s}, spec: {%s}}", name, fields))
-	r.ok(err)
+	r.must(err)
 	r.apply(objects...)
 }
 
 // token creates ann's token ci for the pool web.
-func (r *rig) token(ttl time.Duration) string {
+func (r *fixture) token(ttl time.Duration) string {
 	secret, sum := auth.NewToken("ci")
 	r.apply(state.ObjectOf(&provisionrv1.Token{
 		Metadata: &provisionrv1.Metadata{Name: "ci"}, User: "ann", Role: provisionrv1.Role_ROLE_VIEWER, Pools: []string{"web"},
@@ -102,21 +102,22 @@ func (r *rig) token(ttl time.Duration) string {
 	return secret
 }
 
-func (r *rig) withToken(secret string) string {
+func (r *fixture) withToken(secret string) string {
 	session, err := r.WithToken(r.t.Context(), secret, remote)
-	r.ok(err)
+	r.must(err)
 	return session.GetSecret()
 }
 
 // session returns nil for a secret that is not valid.
-func (r *rig) session(secret string) *auth.Session {
+func (r *fixture) session(secret string) *auth.Session {
 	s, _ := r.config.Door.AuthenticateToken(secret, remote)
 	return s
 }
 
-func (r *rig) visit(issuer *issuertest.Issuer, login string) *provisionrv1.FinishSignInRequest {
+// visit begins a sign-in, logs in at the issuer, and returns the request that would finish the sign-in.
+func (r *fixture) visit(issuer *issuertest.Issuer, login string) *provisionrv1.FinishSignInRequest {
 	page, attempt, err := r.Begin(r.t.Context(), redirect)
-	r.ok(err)
+	r.must(err)
 	return &provisionrv1.FinishSignInRequest{RedirectUrl: redirect, Attempt: attempt, Query: issuer.SignIn(r.t, page, login).RawQuery}
 }
 
@@ -125,10 +126,12 @@ func TestRealIssuer(t *testing.T) {
 	public := OIDC{Issuer: issuer.URL, ClientID: issuertest.ClientID}
 
 	t.Run("people match users", func(t *testing.T) {
-		r := newRig(t, public)
-		r.user("dev", "role: viewer, oidc: {groups: [dev], subjects: [carl]}")
-		r.user("sre", "role: operator, oidc: {groups: [sre]}")
-		r.user("eve", "role: viewer, disabled: true, oidc: {emails: [eve@example.com]}")
+		r := newFixture(t, public)
+		r.applyUser("dev", "role: viewer, oidc: {groups: [dev], subjects: [carl]}")
+		r.applyUser("sre", "role: operator, oidc: {groups: [sre]}")
+		r.applyUser("eve", "role: viewer, disabled: true, oidc: {emails: [eve@example.com]}")
+		// A login has the form PERSON+GROUP+GROUP. as is the requested user, and want is the resulting user, or "" if the sign-in is
+		// denied.
 		for _, test := range []struct{ login, as, want string }{
 			{"ann", "", "ann"}, {"carl", "", "dev"}, {"ann+sre", "", "ann"}, {"ann+sre", "sre", "sre"}, {"bob+dev+sre", "", "sre"},
 			{"ann", "sre", ""}, {"bob", "", ""}, {"unverified", "", ""}, {"eve+sre", "sre", ""},
@@ -140,35 +143,35 @@ func TestRealIssuer(t *testing.T) {
 			}
 		}
 		if got := r.trail[4]; got.GetPerson() != "bob@example.com" || got.GetCaller().GetName() != "sre" || r.trail[6].GetOutcome() != "denied" {
-			t.Errorf("audit trail: %v", r.trail)
+			t.Errorf("audit trail: %v, want bob's sign-in as sre and a denial", r.trail)
 		}
 	})
 
 	t.Run("a session ends with its claim", func(t *testing.T) {
-		r := newRig(t, OIDC{Issuer: issuer.URL, ClientID: issuertest.ConfidentialClientID, ClientSecret: issuertest.ClientSecret})
+		r := newFixture(t, OIDC{Issuer: issuer.URL, ClientID: issuertest.ConfidentialClientID, ClientSecret: issuertest.ClientSecret})
 		got, err := r.Finish(t.Context(), r.visit(issuer, "ann"), remote)
-		r.ok(err)
+		r.must(err)
 		before := r.session(got.Secret)
-		r.user("ann", "role: viewer")
+		r.applyUser("ann", "role: viewer")
 		if after := r.session(got.Secret); before == nil || after != nil {
-			t.Errorf("before %v, after %v", before, after)
+			t.Errorf("before %v, after %v, want a session only before", before, after)
 		}
 	})
 
 	t.Run("a response counts once, for its own attempt", func(t *testing.T) {
-		r := newRig(t, public)
+		r := newFixture(t, public)
 		used, otherState, otherCode, otherNonce := r.visit(issuer, "ann"), r.visit(issuer, "ann"), r.visit(issuer, "ann"), r.visit(issuer, "ann")
 		_, err := r.Finish(t.Context(), used, remote)
-		r.ok(err)
+		r.must(err)
 		otherState.Query = strings.Replace(otherState.Query, "state=", "state=x", 1)
 		otherCode.Query = strings.Replace(otherCode.Query, derive("state", otherCode.Attempt), derive("state", used.Attempt), 1)
 		otherCode.Attempt = used.Attempt
 		page, err := r.issuer.authURL(t.Context(), redirect, otherNonce.Attempt)
-		r.ok(err)
+		r.must(err)
 		otherNonce.Query = issuer.SignIn(t, strings.Replace(page, "nonce=", "nonce=x", 1), "ann").RawQuery
 		for name, req := range map[string]*provisionrv1.FinishSignInRequest{"used": used, "state": otherState, "code": otherCode, "nonce": otherNonce} {
 			if _, err := r.Finish(t.Context(), req, remote); !errs.Is(err, errs.Unauthenticated) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: %v, want Unauthenticated", name, err)
 			}
 		}
 	})
@@ -178,8 +181,8 @@ func TestWithoutAWorkingIssuer(t *testing.T) {
 	broken := httptest.NewServer(http.NotFoundHandler())
 	defer broken.Close()
 	for issuer, want := range map[string]errs.Kind{"": errs.Unsupported, broken.URL: errs.Unavailable} {
-		if _, _, err := newRig(t, OIDC{Issuer: issuer}).Begin(t.Context(), redirect); !errs.Is(err, want) || errs.HintOf(err) == "" {
-			t.Errorf("issuer %q: %v", issuer, err)
+		if _, _, err := newFixture(t, OIDC{Issuer: issuer}).Begin(t.Context(), redirect); !errs.Is(err, want) || errs.HintOf(err) == "" {
+			t.Errorf("issuer %q: %v, want %s with a hint", issuer, err, want)
 		}
 	}
 }
@@ -187,17 +190,17 @@ func TestWithoutAWorkingIssuer(t *testing.T) {
 func TestIssuerMustUseTLS(t *testing.T) {
 	for issuer, valid := range map[string]bool{"https://id.example": true, "http://[::1]:80": true, "http://id.example": false, "id.example": false, "": false} {
 		if err := (OIDC{Issuer: issuer, ClientID: "c"}).Check(); (err == nil) != valid {
-			t.Errorf("%q: %v", issuer, err)
+			t.Errorf("%q: %v, want valid = %t", issuer, err, valid)
 		}
 	}
 }
 
 func TestSessionHasTheLimitsOfItsToken(t *testing.T) {
-	r := newRig(t, OIDC{})
+	r := newFixture(t, OIDC{})
 	token := r.token(time.Hour)
 	secret := r.withToken(token)
 	if s := r.session(secret); s.RoleOn("web") == 0 || s.RoleOn("db") != 0 || !s.Expires.Equal(r.session(token).Expires) {
-		t.Errorf("session %+v", s)
+		t.Errorf("session %+v, want the token's pools and expiry", s)
 	}
 	if r.withToken(secret) != secret {
 		t.Error("a session created another session")
@@ -211,7 +214,7 @@ func TestSessionHasTheLimitsOfItsToken(t *testing.T) {
 // Safeguard: A caller's sessions are limited to 64, the newest stays valid, and a sign-in deletes the expired ones.
 func TestSessionsDoNotAccumulate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, OIDC{})
+		r := newFixture(t, OIDC{})
 		token := r.token(10 * Lifetime)
 		var last string
 		for range 100 {
@@ -219,14 +222,14 @@ func TestSessionsDoNotAccumulate(t *testing.T) {
 		}
 		sessions := func() int { return len(slices.Collect(r.config.State().Tokens())) - 1 }
 		if sessions() != 64 || r.session(last) == nil {
-			t.Errorf("%d sessions; the newest is %v", sessions(), r.session(last))
+			t.Errorf("%d sessions; the newest is %v, want 64 including the newest", sessions(), r.session(last))
 		}
 		<-time.After(Lifetime + time.Second)
 		if r.session(last) != nil {
 			t.Error("the session did not expire")
 		}
 		if r.withToken(token); sessions() != 1 {
-			t.Errorf("%d sessions after the others expired", sessions())
+			t.Errorf("%d sessions after the others expired, want 1", sessions())
 		}
 	})
 }
@@ -245,7 +248,7 @@ func FuzzCodeOf(f *testing.F) {
 
 func TestSignInsOverTheRateLimitAreNotAudited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, OIDC{})
+		r := newFixture(t, OIDC{})
 		for r.config.Door.LimitAnonymous(remote) == nil {
 		}
 		if _, err := r.WithToken(t.Context(), "wrong", remote); !errs.Is(err, errs.Exhausted) || len(r.trail) > 0 {
