@@ -11,27 +11,29 @@ import (
 	"github.com/provisionr/provisionr/agent/prove"
 )
 
-// Kind is all that the agent knows about one kind of resource.
+// Kind describes one kind of resource, such as files or users, to the agent: how to validate its part of the desired state, build its
+// resources, prove that they are in effect, and undo them. Each resource package exports a Kind.
 type Kind struct {
-	// Name is what the names of its resources start with, up to the slash.
+	// Name is the prefix of the kind's resource names, such as "group" in "group/hdfs".
 	Name string
-	// Field is the field of the pool's component that has its settings, if any. A simulated resource changes when it does.
+	// Field is the field of PoolComponent that contains the kind's settings, if any. A simulated resource changes when this field does.
 	Field protoreflect.Name
 	// BeforeServices says that its resources are in place before a service is initialized or started.
 	BeforeServices bool
-	// New builds its resources for a valid state.
+	// New builds the kind's resources from a validated desired state.
 	New func(*desired.State, *host.Host) []converge.Resource
-	// Adopt, if set, takes over what an earlier release of the agent made for a state.
+	// Adopt, if set, takes ownership of the things that an earlier release of the agent created for the given desired state.
 	Adopt func(*desired.State, *host.Host) error
-	// Validate, if set, refuses values that would escape from a path, a command line or a configuration file. It must accept all that
-	// servers do: a refusal stops the whole state.
+	// Validate, if set, rejects values that would escape from a path, a command line or a configuration file. It must accept every
+	// value that servers accept, because one rejected value blocks the whole desired state.
 	Validate func(*desired.State, *desired.Validator)
-	Proofs   []prove.Proof
-	// Losses, if set, says who could no longer reach the machine if the state were enforced, one sentence each. It changes nothing.
+	// Proofs are the checks that confirm that the kind's settings are in effect on the machine.
+	Proofs []prove.Proof
+	// Losses, if set, describes who would lose access to the machine if the state were enforced, one sentence each. It changes nothing.
 	Losses func(context.Context, *desired.State, *host.Host) ([]string, error)
-	// Lockouts, if set, returns those losses that leave somebody no way to log in.
+	// Lockouts, if set, returns the subset of Losses that would leave somebody unable to log in at all.
 	Lockouts func(context.Context, *desired.State, *host.Host) ([]string, error)
-	// Leave is unset for a kind whose resources stay when the machine leaves its cluster.
+	// Leave undoes the kind's changes when the machine leaves its cluster. If it is nil, the changes stay.
 	Leave Leave
 }
 

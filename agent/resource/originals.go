@@ -15,18 +15,19 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// originalsDir outlasts the agent.
+// originalsDir is outside the agent's state directory, so that the backups survive uninstalling the agent.
 const originalsDir = "/var/backups/provisionr-originals"
 
-// SaveOriginals moves the originals of the files that the agent has replaced out of its state, before that is deleted. It returns their
-// directory, or "" if there are none.
+// SaveOriginals moves the backups of the files that the agent replaced from the agent's state directory, which is about to be deleted,
+// to a new subdirectory of originalsDir. It returns that subdirectory, or "" if there are no backups.
 func SaveOriginals(ctx context.Context, h *host.Host) (string, error) {
-	kept, found := filepath.Join(h.Root, conffile.KeptDir), false
-	err := filepath.WalkDir(kept, func(name string, e fs.DirEntry, err error) error {
+	backupDir, found := filepath.Join(h.Root, conffile.KeptDir), false
+	err := filepath.WalkDir(backupDir, func(name string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
 		}
-		original := strings.TrimSuffix(strings.TrimPrefix(name, kept), "~")
+		// The backup of /etc/motd is named etc/motd~. Delete placeholder entries, which contain no original.
+		original := strings.TrimSuffix(strings.TrimPrefix(name, backupDir), "~")
 		if !conffile.Kept(h, original) {
 			return conffile.Forget(h, original)
 		}
@@ -39,8 +40,8 @@ func SaveOriginals(ctx context.Context, h *host.Host) (string, error) {
 	if err := cmp.Or(err, h.MkdirAll(path.Dir(originalsDir), 0o755), h.MkdirAll(originalsDir, 0o700)); err != nil {
 		return "", err
 	}
-	// The directory may be on another file system.
+	// Use mv instead of os.Rename, because the destination may be on another file system.
 	to := originalsDir + "/" + time.Now().UTC().Format("2006-01-02T150405")
-	_, err = command.Run(ctx, h, host.Command{Path: "mv", Args: []string{kept, filepath.Join(h.Root, to)}})
+	_, err = command.Run(ctx, h, host.Command{Path: "mv", Args: []string{backupDir, filepath.Join(h.Root, to)}})
 	return to, err
 }

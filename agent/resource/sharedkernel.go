@@ -7,22 +7,23 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// NeedsOwnKernel stands in for a kernel-wide setting in a container, where it would affect the host and its other containers. It always
-// fails with errs.Unsupported. Field is the manifest's, such as sysctl.vm.swappiness.
-func NeedsOwnKernel(name, field string) converge.Resource { return refused{name, field} }
+// NeedsOwnKernel returns a placeholder resource that always fails with errs.Unsupported. It replaces a kernel-wide setting in a
+// container, where the setting would affect the host and its other containers. field names the manifest's field, such as
+// sysctl.vm.swappiness.
+func NeedsOwnKernel(name, field string) converge.Resource { return unsupported{name, field} }
 
-type refused struct{ name, field string }
+type unsupported struct{ name, field string }
 
 // Name implements converge.Resource.
-func (r refused) Name() string { return r.name }
+func (r unsupported) Name() string { return r.name }
 
 // Check implements converge.Resource.
-func (r refused) Check(context.Context) (converge.Diff, error) {
+func (r unsupported) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{}, SharedKernelError(r.field)
 }
 
 // Apply implements converge.Resource.
-func (r refused) Apply(context.Context) error { return SharedKernelError(r.field) }
+func (r unsupported) Apply(context.Context) error { return SharedKernelError(r.field) }
 
 // SharedKernelError returns the error for a field that containers do not support.
 func SharedKernelError(field string) error {
