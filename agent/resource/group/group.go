@@ -50,6 +50,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return append(list, newUnlisted(group{host: h, accounts: db}, s.Pool))
 }
 
+// group is the resource that creates or removes one group.
 type group struct {
 	host     *host.Host
 	accounts *accounts.Reader
@@ -63,7 +64,8 @@ func (g *group) Name() string { return "group/" + g.want.Name }
 // After implements converge.Ordered.
 func (g *group) After() []string { return g.after }
 
-// Regardless implements converge.Protecting. Accounts wait for their groups, and people must be able to log in without the disks.
+// Regardless implements converge.Protecting. The group is created even if restoring the IDs of the file owners on kept disks fails,
+// because accounts depend on their groups, and people must be able to log in without those disks.
 func (g *group) Regardless() []string { return []string{owners.Resource} }
 
 // Triggers implements converge.Triggered.
@@ -75,15 +77,15 @@ func (g *group) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	now, exists := db.Group(g.want.Name)
+	current, exists := db.Group(g.want.Name)
 	switch {
 	case g.want.Absent && exists:
 		return converge.Diff{Text: "group exists, wanted absent"}, nil
 	case g.want.Absent:
 	case !exists:
 		return converge.Diff{Text: "group is missing"}, nil
-	case g.want.Gid != 0 && now.GID != int(g.want.Gid):
-		return converge.Diff{}, errs.New(errs.Conflict, "cannot give group %s the number %d: it has %d", now.Name, g.want.Gid, now.GID).
+	case g.want.Gid != 0 && current.GID != int(g.want.Gid):
+		return converge.Diff{}, errs.New(errs.Conflict, "cannot give group %s the number %d: it has %d", current.Name, g.want.Gid, current.GID).
 			WithHint("existing files use the gid: change it with groupmod(8) and update those files, or remove gid from the manifest")
 	}
 	return converge.Diff{}, nil

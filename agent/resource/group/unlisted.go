@@ -11,7 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// unlisted removes groups that the agent created and that are neither listed nor in use.
+// unlisted is the resource that removes groups that the agent created, once the manifest does not mention them and no account uses
+// them.
 type unlisted struct {
 	group
 	listed map[string]bool
@@ -48,13 +49,15 @@ func (l *unlisted) After() []string {
 	return []string{"account", "user", "file", "download", "service"}
 }
 
-// New implements converge.Newcomer, so that removal waits whenever a predecessor waits for its turn.
+// New implements converge.Newcomer. It always returns true, so that no group is removed while a resource in After is still waiting for
+// permission to interrupt a service.
 func (l *unlisted) New(context.Context) (bool, error) { return true, nil }
 
 // Triggers overrides the embedded group's method: the periodic check is enough.
 func (l *unlisted) Triggers() []converge.Trigger { return nil }
 
-func (l *unlisted) find() ([]string, error) {
+// removableGroups returns the sorted names of the groups to remove. It skips a group whose GID has changed since the agent created it.
+func (l *unlisted) removableGroups() ([]string, error) {
 	made, err := accounts.MadeGroups(l.host)
 	if err != nil || len(made) == 0 {
 		return nil, err
@@ -65,7 +68,9 @@ func (l *unlisted) find() ([]string, error) {
 	}
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(made)) {
-		if g, ok := db.Group(name); ok && g.GID == made[name] && !l.listed[name] && db.Uses(g) == "" {
+		g, exists := db.Group(name)
+		createdByAgent := exists && g.GID == made[name]
+		if createdByAgent && !l.listed[name] && db.Uses(g) == "" {
 			names = append(names, name)
 		}
 	}
@@ -74,7 +79,7 @@ func (l *unlisted) find() ([]string, error) {
 
 // Check implements converge.Resource.
 func (l *unlisted) Check(context.Context) (converge.Diff, error) {
-	names, err := l.find()
+	names, err := l.removableGroups()
 	if err != nil || len(names) == 0 {
 		return converge.Diff{}, err
 	}
@@ -83,7 +88,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource.
 func (l *unlisted) Apply(ctx context.Context) error {
-	names, err := l.find()
+	names, err := l.removableGroups()
 	for _, name := range names {
 		if err := l.remove(ctx, name); err != nil {
 			return err
