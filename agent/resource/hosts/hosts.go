@@ -36,7 +36,7 @@ var Kind = resource.Kind{Name: "hosts", BeforeServices: true, New: New, Leave: l
 // New returns the resources for the host name and /etc/hosts.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	if s.Pool.GetKeepHostname() {
-		return []converge.Resource{keptName{h}, &table{host: h, fqdn: s.Machine.GetFqdn(), address: s.Machine.GetAddress()}}
+		return []converge.Resource{originalName{h}, &hostsFile{host: h, fqdn: s.Machine.GetFqdn(), address: s.Machine.GetAddress()}}
 	}
 	name := s.Machine.GetName()
 	return []converge.Resource{
@@ -44,10 +44,11 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 			host: h, name: name,
 			file: conffile.File{Path: namePath, Content: []byte(name + "\n")},
 		},
-		&table{host: h, name: name, fqdn: s.Machine.GetFqdn(), address: s.Machine.GetAddress()},
+		&hostsFile{host: h, name: name, fqdn: s.Machine.GetFqdn(), address: s.Machine.GetAddress()},
 	}
 }
 
+// hostname is the resource that sets the host name, in /etc/hostname and in the kernel.
 type hostname struct {
 	host *host.Host
 	name string
@@ -101,19 +102,19 @@ func setKernelName(h *host.Host, name string) error {
 	return nil
 }
 
-// table is /etc/hosts. Its name is empty if the machine keeps its own.
-type table struct {
+// hostsFile is the resource that manages /etc/hosts. Its name field is empty if the pool sets keepHostname.
+type hostsFile struct {
 	host                *host.Host
 	name, fqdn, address string
 }
 
-func (r *table) Name() string { return "hosts/" + hostsPath }
+func (r *hostsFile) Name() string { return "hosts/" + hostsPath }
 
 // Triggers implements converge.Triggered.
-func (r *table) Triggers() []converge.Trigger { return resource.OnFiles(hostsPath) }
+func (r *hostsFile) Triggers() []converge.Trigger { return resource.OnFiles(hostsPath) }
 
-func (r *table) Check(context.Context) (converge.Diff, error) {
-	f, err := r.want()
+func (r *hostsFile) Check(context.Context) (converge.Diff, error) {
+	f, err := r.desiredFile()
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -121,8 +122,8 @@ func (r *table) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: text}, err
 }
 
-func (r *table) Apply(context.Context) error {
-	f, err := r.want()
+func (r *hostsFile) Apply(context.Context) error {
+	f, err := r.desiredFile()
 	if err == nil && r.name != "" {
 		err = rememberName(r.host)
 	}
@@ -132,7 +133,7 @@ func (r *table) Apply(context.Context) error {
 	return conffile.Apply(r.host, f)
 }
 
-func (r *table) want() (*conffile.File, error) {
+func (r *hostsFile) desiredFile() (*conffile.File, error) {
 	if _, err := netip.ParseAddr(r.address); err != nil {
 		return nil, errs.New(errs.Invalid, "cannot write %s: the machine has no address yet", hostsPath)
 	}
@@ -147,47 +148,48 @@ func (r *table) want() (*conffile.File, error) {
 }
 
 // render returns the desired /etc/hosts, including the existing lines that must be kept.
-func render(now, address, fqdn, name string) []byte {
+func render(current, address, fqdn, name string) []byte {
 	var b strings.Builder
 	b.WriteString(header + loopback + strings.TrimSpace(address+" "+fqdn+" "+name) + "\n\n" +
 		"::1 localhost ip6-localhost ip6-loopback\nff02::1 ip6-allnodes\nff02::2 ip6-allrouters\n" + marker + "\n")
-	for _, line := range foreign(now, address, fqdn, name) {
+	for _, line := range preservedLines(current, address, fqdn, name) {
 		b.WriteString(line + "\n")
 	}
 	return []byte(b.String())
 }
 
-// standard are the names that distributions write themselves.
-var standard = []string{
+// standardNames are the names that distributions put into /etc/hosts by default.
+var standardNames = []string{
 	"localhost", "localhost.localdomain", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback", "ip6-localnet", "ip6-mcastprefix",
 	"ip6-allnodes", "ip6-allrouters", "ip6-allhosts",
 }
 
-// foreign returns the lines to preserve: those below the marker or, without a marker, those with non-standard names. The slot's names are taken
-// out of lines that give them another address.
-func foreign(now, address, fqdn, name string) []string {
-	above, below, ours := strings.Cut(now, marker+"\n")
-	if !ours {
-		above, below = "", now
+// preservedLines returns the lines of the current /etc/hosts that the agent must keep: the lines below the marker or, if there is no
+// marker, the lines with non-standard names. It removes the machine's own names from lines that map them to another address. On the
+// machine zk-1, for example, "127.0.1.1 zk-1 shop" becomes "127.0.1.1 shop".
+func preservedLines(current, address, fqdn, name string) []string {
+	above, below, hasMarker := strings.Cut(current, marker+"\n")
+	if !hasMarker {
+		above, below = "", current
 	}
-	own := func(n string) bool { return strings.EqualFold(n, fqdn) || strings.EqualFold(n, name) }
+	isOwnName := func(n string) bool { return strings.EqualFold(n, fqdn) || strings.EqualFold(n, name) }
 	keep := addedAliases(above, address, fqdn)
 	for line := range strings.Lines(below) {
 		line = strings.TrimRight(line, " \t\r\n")
 		mapping, _, _ := strings.Cut(line, "#")
 		f := strings.Fields(mapping)
-		if len(f) > 1 && f[0] != address && slices.ContainsFunc(f[1:], own) {
-			if f = append(f[:1], slices.DeleteFunc(f[1:], own)...); len(f) == 1 {
+		if len(f) > 1 && f[0] != address && slices.ContainsFunc(f[1:], isOwnName) {
+			if f = append(f[:1], slices.DeleteFunc(f[1:], isOwnName)...); len(f) == 1 {
 				continue
 			}
 			line = strings.TrimSpace(strings.Join(f, " ") + " " + line[len(mapping):])
 		}
 		switch {
 		case len(f) == 0:
-			if !ours {
+			if !hasMarker {
 				continue
 			}
-		case !ours && !slices.ContainsFunc(f[1:], func(n string) bool { return !slices.Contains(standard, n) }):
+		case !hasMarker && !slices.ContainsFunc(f[1:], func(n string) bool { return !slices.Contains(standardNames, n) }):
 			continue
 		}
 		keep = append(keep, line)

@@ -13,45 +13,46 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// notePath stores the machine's own /etc/hostname and running host name, in this order.
-const notePath = conffile.StateDir + "/hostname.json"
+// savedNamePath stores the machine's original /etc/hostname and running host name, in this order.
+const savedNamePath = conffile.StateDir + "/hostname.json"
 
-// ownLine returns the agent's entry in /etc/hosts. name is empty unless the agent has also set the host name.
-func ownLine(hosts string) (address, fqdn, name string) {
+// parseManagedEntry parses the line that the agent wrote for this machine in /etc/hosts. name is empty unless the agent has also set
+// the host name.
+func parseManagedEntry(hosts string) (address, fqdn, name string) {
 	if rest, ours := strings.CutPrefix(hosts, header+loopback); ours {
-		_, _ = fmt.Sscanln(rest, &address, &fqdn, &name) // What is missing stays empty.
+		_, _ = fmt.Sscanln(rest, &address, &fqdn, &name) // Missing fields stay empty.
 	}
 	return address, fqdn, name
 }
 
-// rememberName saves the machine's own name, unless an agent has replaced it already.
+// rememberName saves the machine's original host name, unless an agent has already replaced it.
 func rememberName(h *host.Host) error {
 	now, err := conffile.ReadOptional(h, hostsPath, maxHosts)
-	if _, _, name := ownLine(string(now)); err != nil || name != "" {
+	if _, _, name := parseManagedEntry(string(now)); err != nil || name != "" {
 		return err
 	}
-	return conffile.Remember(h, notePath, namePath, kernelName)
+	return conffile.Remember(h, savedNamePath, namePath, kernelName)
 }
 
-// keptName gives the machine its own name back if keepHostname is set after it was renamed.
-type keptName struct{ host *host.Host }
+// originalName is the resource that restores the original host name if keepHostname is set after the agent renamed the machine.
+type originalName struct{ host *host.Host }
 
-func (keptName) Name() string { return "hosts/hostname" }
+func (originalName) Name() string { return "hosts/hostname" }
 
-func (r keptName) Check(context.Context) (converge.Diff, error) {
+func (r originalName) Check(context.Context) (converge.Diff, error) {
 	now, err := conffile.ReadOptional(r.host, hostsPath, maxHosts)
-	if _, _, name := ownLine(string(now)); name == "" && !conffile.Exists(r.host, notePath) {
+	if _, _, name := parseManagedEntry(string(now)); name == "" && !conffile.Exists(r.host, savedNamePath) {
 		return converge.Diff{}, err
 	}
 	return converge.Diff{Text: "the machine's own host name is restored"}, err
 }
 
-func (r keptName) Apply(ctx context.Context) error {
+func (r originalName) Apply(ctx context.Context) error {
 	_, err := leave(ctx, nil, r.host)
 	return err
 }
 
-// leave restores the host name and /etc/hosts. The records go last.
+// leave restores the original host name and /etc/hosts. It deletes the backups last, so that it can be retried after an interruption.
 func leave(_ context.Context, _ *desired.State, h *host.Host) (string, error) {
 	now, err := conffile.ReadOptional(h, hostsPath, maxHosts)
 	if err != nil {
@@ -68,7 +69,7 @@ func leave(_ context.Context, _ *desired.State, h *host.Host) (string, error) {
 		return "", err
 	}
 	switch {
-	case !strings.Contains(string(now), marker):
+	case !strings.Contains(string(now), marker): // The file is not managed, or is already restored.
 	case conffile.Kept(h, hostsPath) && conffile.IsLink(h, conffile.KeptPath(hostsPath)):
 		err = conffile.GiveBack(h, hostsPath)
 	default:
@@ -77,19 +78,20 @@ func leave(_ context.Context, _ *desired.State, h *host.Host) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return note, errors.Join(conffile.Forget(h, hostsPath), conffile.Remove(h, notePath))
+	return note, errors.Join(conffile.Forget(h, hostsPath), conffile.Remove(h, savedNamePath))
 }
 
-// restoreName falls back on the original /etc/hosts, because agents before 0.4.0 did not record the name.
-func restoreName(h *host.Host, original, now string) (note string, err error) {
-	saved, err := conffile.Remembered(h, notePath)
+// restoreName restores the saved host name. Agents before 0.4.0 did not save it, so the fallback is the name in the original
+// /etc/hosts, and note explains this to the operator. original and current are contents of /etc/hosts.
+func restoreName(h *host.Host, original, current string) (note string, err error) {
+	saved, err := conffile.Remembered(h, savedNamePath)
 	if err != nil {
 		return "", err
 	}
 	if len(saved) == 2 {
 		return "", errors.Join(conffile.Restore(h, saved[0]), setKernelName(h, strings.TrimSpace(string(saved[1].Content))))
 	}
-	address, _, given := ownLine(now)
+	address, _, given := parseManagedEntry(current)
 	if given == "" {
 		return "", nil
 	}
@@ -107,19 +109,20 @@ func restoreName(h *host.Host, original, now string) (note string, err error) {
 
 // withEdits returns the original /etc/hosts with the changes that people have made below the marker since.
 func withEdits(original, now string) []byte {
-	address, fqdn, name := ownLine(now)
-	carried, present := foreign(original, address, fqdn, name), foreign(now, address, fqdn, name)
+	address, fqdn, name := parseManagedEntry(now)
+	initiallyPreserved, present := preservedLines(original, address, fqdn, name), preservedLines(now, address, fqdn, name)
 	var result []byte
 	for line := range strings.Lines(original) {
 		entry, f := strings.TrimRight(line, " \t\r\n"), strings.Fields(line)
 		// Agents before 0.5.0 deleted the machine's own lines, so their absence is not a person's edit.
-		ofMachine := name != "" && len(f) > 0 && (f[0] == debianLoopback || f[0] == address)
-		if ofMachine || !slices.Contains(carried, entry) || slices.Contains(present, entry) {
+		isMachineEntry := name != "" && len(f) > 0 && (f[0] == debianLoopback || f[0] == address)
+		deletedByUser := slices.Contains(initiallyPreserved, entry) && !slices.Contains(present, entry)
+		if isMachineEntry || !deletedByUser {
 			result = append(result, line...)
 		}
 	}
 	for _, entry := range present {
-		if !slices.Contains(carried, entry) {
+		if !slices.Contains(initiallyPreserved, entry) {
 			result = conffile.WithLine(string(result), strings.TrimSpace(entry))
 		}
 	}

@@ -11,22 +11,24 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const ownHosts = "127.0.0.1\tlocalhost\n127.0.1.1\tshop.example.com shop\n# Ours\n10.9.9.8 old\n10.9.9.9 db\n"
+const originalHosts = "127.0.0.1\tlocalhost\n127.0.1.1\tshop.example.com shop\n# Ours\n10.9.9.8 old\n10.9.9.9 db\n"
 
-func applyAll(t *testing.T, h *host.Host, keep bool) {
+func applyAll(t *testing.T, h *host.Host, keepHostname bool) {
 	t.Helper()
 	s := &desired.State{
 		Machine: &agentv1.MachineComponent{Name: "zk-1", Fqdn: "zk-1.example.internal", Address: "10.0.0.7"},
-		Pool:    &agentv1.PoolComponent{KeepHostname: keep},
+		Pool:    &agentv1.PoolComponent{KeepHostname: keepHostname},
 	}
 	if _, err := resource.Unlist(New)(t.Context(), s, h); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func renamed(t *testing.T) *host.Host {
+// newRenamedHost returns a fake host that the agent has renamed to zk-1. Its original name was "running" in the kernel and "static" in
+// /etc/hostname.
+func newRenamedHost(t *testing.T) *host.Host {
 	h, _, _ := hosttest.New(t)
-	for name, content := range map[string]string{kernelName: "running\n", namePath: "static\n", hostsPath: ownHosts} {
+	for name, content := range map[string]string{kernelName: "running\n", namePath: "static\n", hostsPath: originalHosts} {
 		hosttest.Write(t, h, name, content)
 	}
 	applyAll(t, &h, false)
@@ -43,19 +45,19 @@ func contentOf(h *host.Host, names ...string) (all string) {
 
 // Safeguard: Leaving keeps the edits that others made to /etc/hosts after the adoption.
 func TestLeaveKeepsLaterEdits(t *testing.T) {
-	h := renamed(t)
-	hosttest.Write(t, *h, hostsPath, head+"10.9.9.9 db\n10.9.9.7 new\n")
-	want := strings.Replace(ownHosts, "10.9.9.8 old\n", "", 1) + "10.9.9.7 new\nstatic\nrunning"
+	h := newRenamedHost(t)
+	hosttest.Write(t, *h, hostsPath, managedSection+"10.9.9.9 db\n10.9.9.7 new\n")
+	want := strings.Replace(originalHosts, "10.9.9.8 old\n", "", 1) + "10.9.9.7 new\nstatic\nrunning"
 	for range 2 {
 		note, err := leave(t.Context(), nil, h)
 		if got := contentOf(h, hostsPath, namePath, kernelName); got != want || note != "" || err != nil {
-			t.Errorf("%q, %v:\n%s", note, err, got)
+			t.Errorf("leave = %q, %v, want no note or error; files:\n%s\nwant:\n%s", note, err, got, want)
 		}
 	}
 }
 
 func TestKeepHostnameAfterRenaming(t *testing.T) {
-	h := renamed(t)
+	h := newRenamedHost(t)
 	applyAll(t, h, true)
 	got := contentOf(h, hostsPath, namePath, kernelName)
 	for _, want := range []string{"10.0.0.7 zk-1.example.internal\n", "shop.example.com shop\n", "static\nrunning"} {
@@ -66,10 +68,10 @@ func TestKeepHostnameAfterRenaming(t *testing.T) {
 }
 
 func FuzzUneditedHostsComeBack(f *testing.F) {
-	f.Add(ownHosts, true)
+	f.Add(originalHosts, true)
 	f.Add("10.0.0.7 www \r\n 10.1.1.1 a", false)
-	f.Fuzz(func(t *testing.T, original string, keep bool) {
-		now := render(original, "10.0.0.7", "zk-1.example.internal", map[bool]string{false: "zk-1"}[keep])
+	f.Fuzz(func(t *testing.T, original string, keepHostname bool) {
+		now := render(original, "10.0.0.7", "zk-1.example.internal", map[bool]string{false: "zk-1"}[keepHostname])
 		if got := string(withEdits(original, string(now))); got != original {
 			t.Errorf("%q became %q", original, got)
 		}

@@ -11,7 +11,8 @@ import (
 
 var proofs = []prove.Proof{{Name: agentv1.Proof_HOSTNAME, Covers: []string{"hosts"}, Judge: judge}}
 
-// judge proves the machine's own name, in the kernel and in its files.
+// judge checks that the kernel has the expected host name, and that /etc/hostname and /etc/hosts are as desired. With keepHostname, any
+// host name is accepted.
 func judge(_ context.Context, p *prove.Round) prove.Verdict {
 	name := p.State.Machine.GetName()
 	now, err := p.Host.ReadFile("/proc/sys/kernel/hostname")
