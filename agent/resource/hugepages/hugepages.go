@@ -37,29 +37,29 @@ func validate(s *desired.State, v *desired.Validator) {
 // New returns the resource for the mode, if there is one to set or to remove.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	mode := s.Pool.GetTransparentHugePages()
-	r := &hugePages{host: h, mode: mode, boot: conffile.File{Path: bootPath, Absent: mode == ""}}
+	r := &hugePages{host: h, mode: mode, tmpfilesConfig: conffile.File{Path: bootPath, Absent: mode == ""}}
 	switch {
 	case mode == "" && !conffile.Exists(h, bootPath):
 		return nil
-	case mode == "":
+	case mode == "": // Only the tmpfiles.d entry has to be removed.
 	case s.Machine.GetSharedKernel():
 		return []converge.Resource{resource.NeedsOwnKernel(name, "transparentHugePages")}
 	case mode == "never":
-		r.settings = []string{kernelDir + "enabled", kernelDir + "defrag"}
+		r.sysfsPaths = []string{kernelDir + "enabled", kernelDir + "defrag"}
 	default: // defrag=always would stall allocations, so it stays as it is.
-		r.settings = []string{kernelDir + "enabled"}
+		r.sysfsPaths = []string{kernelDir + "enabled"}
 	}
-	for _, path := range r.settings {
-		r.boot.Content = fmt.Appendf(r.boot.Content, "w %s - - - - %s\n", path, mode)
+	for _, path := range r.sysfsPaths {
+		r.tmpfilesConfig.Content = fmt.Appendf(r.tmpfilesConfig.Content, "w %s - - - - %s\n", path, mode)
 	}
 	return []converge.Resource{r}
 }
 
 type hugePages struct {
-	host     *host.Host
-	mode     string
-	settings []string
-	boot     conffile.File
+	host           *host.Host
+	mode           string
+	sysfsPaths     []string
+	tmpfilesConfig conffile.File
 }
 
 // Name implements converge.Resource.
@@ -67,11 +67,11 @@ func (r *hugePages) Name() string { return name }
 
 // Check implements converge.Resource.
 func (r *hugePages) Check(context.Context) (converge.Diff, error) {
-	text, err := conffile.Check(r.host, &r.boot)
+	text, err := conffile.Check(r.host, &r.tmpfilesConfig)
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	for _, path := range r.settings {
+	for _, path := range r.sysfsPaths {
 		modes, err := r.host.ReadFile(path)
 		if err != nil {
 			return converge.Diff{}, fmt.Errorf("cannot read the mode of transparent huge pages: %w", err)
@@ -85,10 +85,10 @@ func (r *hugePages) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource.
 func (r *hugePages) Apply(context.Context) error {
-	for _, path := range r.settings {
+	for _, path := range r.sysfsPaths {
 		if err := os.WriteFile(filepath.Join(r.host.Root, path), []byte(r.mode), 0o644); err != nil {
 			return fmt.Errorf("cannot set the mode of transparent huge pages: %w", err)
 		}
 	}
-	return conffile.Apply(r.host, &r.boot)
+	return conffile.Apply(r.host, &r.tmpfilesConfig)
 }

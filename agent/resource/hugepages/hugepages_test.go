@@ -15,14 +15,14 @@ func TestSetAndRemove(t *testing.T) {
 	hosttest.Write(t, h, kernelDir+"defrag", "always madvise [never]\n")
 	r := New(&desired.State{Pool: &agentv1.PoolComponent{TransparentHugePages: "never"}}, &h)[0]
 	if diff, err := r.Check(t.Context()); err != nil || strings.Count(diff.Text, "wanted never") != 1 {
-		t.Errorf("before: %q, %v", diff.Text, err)
+		t.Errorf("Check = %q, %v, want exactly one mode to differ", diff.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{kernelDir + "enabled": "never", bootPath: "w " + kernelDir + "enabled - - - - never\n"} {
 		if got, err := h.ReadFile(path); err != nil || !strings.HasPrefix(string(got), want) {
-			t.Errorf("%s: %q, %v", path, got, err)
+			t.Errorf("%s: %q, %v, want prefix %q", path, got, err, want)
 		}
 	}
 	if err := New(&desired.State{}, &h)[0].Apply(t.Context()); err != nil || New(&desired.State{}, &h) != nil {
