@@ -1,5 +1,5 @@
-// Package accounts reads the machine's local accounts: passwd(5) and group(5). It reads files and never asks NSS, because
-// what resources manage is what these files hold.
+// Package accounts reads the machine's local accounts from passwd(5) and group(5). It reads the files directly instead of querying NSS,
+// because the agent manages only the accounts in these files.
 package accounts
 
 import (
@@ -17,7 +17,7 @@ import (
 // maxFile bounds each database: some ten thousand accounts.
 const maxFile = 4 << 20
 
-// DB is a snapshot of both files.
+// DB is a snapshot of /etc/passwd and /etc/group.
 type DB struct {
 	users  map[string]User
 	groups map[string]Group
@@ -37,7 +37,7 @@ type Group struct {
 	Members []string
 }
 
-// Reader parses the databases again only when they change. It is safe for concurrent use.
+// Reader reads /etc/passwd and /etc/group, and caches the parsed result until they change. It is safe for concurrent use.
 type Reader struct {
 	host *host.Host
 
@@ -119,7 +119,7 @@ func (db *DB) Group(name string) (Group, bool) {
 	return g, ok
 }
 
-// UID returns the UID of an account, or the one that name spells, which needs no account. Root is 0 even without a passwd file.
+// UID resolves a user name or a numeric ID, such as "999", which needs no account. Root is 0 even without a passwd file.
 func (db *DB) UID(name string) (int, bool) {
 	if u, ok := db.users[name]; ok {
 		return u.UID, true
@@ -127,7 +127,7 @@ func (db *DB) UID(name string) (int, bool) {
 	return unlistedID(name)
 }
 
-// GID returns the GID of a group, or the one that name spells, which needs no group. Root is 0 even without a group file.
+// GID resolves a group name or a numeric ID, such as "999", which needs no group. Root is 0 even without a group file.
 func (db *DB) GID(name string) (int, bool) {
 	if g, ok := db.groups[name]; ok {
 		return g.GID, true
@@ -135,7 +135,7 @@ func (db *DB) GID(name string) (int, bool) {
 	return unlistedID(name)
 }
 
-// unlistedID returns the ID of root or of a number.
+// unlistedID resolves the names that need no database entry: "root" and numeric IDs.
 func unlistedID(name string) (int, bool) {
 	if !desired.IsID(name) {
 		return 0, name == "root"

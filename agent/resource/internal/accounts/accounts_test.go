@@ -26,11 +26,11 @@ broken:x::
 func TestParse(t *testing.T) {
 	db := parse(passwd, group)
 	if len(db.users) != 2 || len(db.groups) != 3 {
-		t.Errorf("%d users, %d groups", len(db.users), len(db.groups))
+		t.Errorf("%d users, %d groups, want 2 and 3", len(db.users), len(db.groups))
 	}
 	ada, ok := db.User("ada")
 	if want := (User{"ada", 1000, 1000, "/home/ada", "/bin/zsh"}); !ok || ada != want {
-		t.Errorf("ada is %+v", ada)
+		t.Errorf("ada is %+v, want %+v", ada, want)
 	}
 	for name, want := range map[string]bool{"sudo": true, "ada": true, "root": false, "none": false} {
 		if db.Belongs(ada, name) != want {
@@ -38,7 +38,7 @@ func TestParse(t *testing.T) {
 		}
 	}
 	if uid, ok := parse("", "").UID("root"); uid != 0 || !ok {
-		t.Errorf("root is %d, %v", uid, ok)
+		t.Errorf("root is %d, %v, want 0, true", uid, ok)
 	}
 }
 
@@ -48,7 +48,7 @@ func FuzzParse(f *testing.F) {
 		db := parse(passwd, group)
 		for name, u := range db.users {
 			if name != u.Name || u.UID < 0 || u.GID < 0 {
-				t.Errorf("user %q: %+v", name, u)
+				t.Errorf("user %q: %+v, want the same name and non-negative IDs", name, u)
 			}
 		}
 	})
@@ -68,7 +68,7 @@ func TestReaderSeesChanges(t *testing.T) {
 		return u && g
 	}
 	if has("ada", "sudo") {
-		t.Error("accounts without files")
+		t.Error("found accounts before the files exist")
 	}
 	etc := filepath.Join(h.Root, "etc")
 	if err := errors.Join(os.Mkdir(etc, 0o755), os.WriteFile(filepath.Join(etc, "passwd"), []byte(passwd), 0o644), os.WriteFile(filepath.Join(etc, "group"), []byte(group), 0o644)); err != nil {
@@ -81,7 +81,7 @@ func TestReaderSeesChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	if has("ada", "sudo") {
-		t.Error("the removed file still counts")
+		t.Error("found a group after /etc/group was removed")
 	}
 }
 

@@ -13,10 +13,10 @@ const (
 	FirstRegularID = 1000
 )
 
-// Numbers holds either UIDs or GIDs, by name.
+// Numbers maps user names to UIDs, or group names to GIDs.
 type Numbers map[string]int
 
-// IDs holds the numbers of accounts and groups.
+// IDs contains the UIDs of accounts and the GIDs of groups.
 type IDs struct {
 	Users  Numbers `json:"users,omitempty"`
 	Groups Numbers `json:"groups,omitempty"`
@@ -52,7 +52,8 @@ func (n Numbers) Has(id int) bool {
 	return false
 }
 
-// FreeID returns a number that is not taken. A system account gets a regular number only if its own range is full.
+// FreeID returns an unused UID or GID. For a system account it searches downwards from 999. For a regular account, or if the system
+// range is full, it searches upwards from 1000.
 func FreeID(system bool, taken func(id int) bool) int {
 	for id := FirstRegularID - 1; system && id >= firstSystemID; id-- {
 		if !taken(id) {

@@ -10,8 +10,8 @@ import (
 // madePath stores the GIDs of the groups that the agent created, by name.
 const madePath = conffile.StateDir + "/groups.json"
 
-// making guards madePath, which both group and user resources update.
-var making sync.Mutex
+// madeMu guards madePath, which both group and user resources update.
+var madeMu sync.Mutex
 
 // MadeGroups returns the GIDs of the groups that the agent created. A corrupt record counts as empty, so its groups are kept.
 func MadeGroups(h *host.Host) (map[string]int, error) {
@@ -20,10 +20,10 @@ func MadeGroups(h *host.Host) (map[string]int, error) {
 	return made, err
 }
 
-// NoteGroup records whether the agent manages a group.
+// NoteGroup adds a group to the record of the groups that the agent created, or removes it from the record if ours is false.
 func (r *Reader) NoteGroup(name string, ours bool) error {
-	making.Lock()
-	defer making.Unlock()
+	madeMu.Lock()
+	defer madeMu.Unlock()
 	made, err := MadeGroups(r.host)
 	if err != nil {
 		return err

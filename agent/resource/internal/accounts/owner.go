@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Owner looks up the owner for a new file at path. User and group default to root. One that does not exist has kind NotFound.
+// Owner resolves the user and group of a new file at path to numeric IDs. Both default to root. If either does not exist, the error has
+// kind NotFound.
 func (r *Reader) Owner(path, user, group string) (host.Owner, error) {
 	user, group = cmp.Or(user, "root"), cmp.Or(group, "root")
 	if user == "root" && group == "root" {

@@ -14,10 +14,10 @@ func TestRun(t *testing.T) {
 	c.Answer("good", "out")
 	c.Fail("bad", 3, "first\nlast\n")
 	if out, err := command.Run(t.Context(), &h, host.Command{Path: "good"}); err != nil || string(out) != "out" {
-		t.Errorf("good: %q, %v", out, err)
+		t.Errorf("good: %q, %v, want out", out, err)
 	}
 	if _, err := command.Run(t.Context(), &h, host.Command{Path: "bad"}); err == nil || err.Error() != "cannot run bad: exit 3: first; last" {
-		t.Errorf("bad: %v", err)
+		t.Errorf("bad: %v, want an error with the exit code and stderr", err)
 	}
 	if _, err := command.Run(t.Context(), &h, host.Command{Path: "missing"}); err == nil {
 		t.Error("missing: no error")
@@ -27,6 +27,6 @@ func TestRun(t *testing.T) {
 func TestTailIsBounded(t *testing.T) {
 	long := strings.Repeat("ä", 1000)
 	if got := command.Tail(host.Result{Stdout: []byte(long)}); len(got) > 600 || !strings.HasSuffix(long, strings.TrimLeft(got, "�")) {
-		t.Errorf("tail of %d bytes: %q", len(got), got)
+		t.Errorf("tail of %d bytes: %q, want a suffix of at most 600 bytes", len(got), got)
 	}
 }

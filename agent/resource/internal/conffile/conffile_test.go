@@ -35,7 +35,7 @@ func TestApplyThenCheckIsEmpty(t *testing.T) {
 	} {
 		before := check(t, &h, &f)
 		if (before == "") != (f.Path == "/never/was") {
-			t.Errorf("%s: diff before is %q", f.Path, before)
+			t.Errorf("%s: diff before Apply is %q, want it empty only for /never/was", f.Path, before)
 		}
 		if err := conffile.Apply(&h, &f); err != nil {
 			t.Fatal(err)
@@ -45,31 +45,31 @@ func TestApplyThenCheckIsEmpty(t *testing.T) {
 		}
 	}
 	if info, err := os.Stat(filepath.Join(h.Root, "deep/below")); err != nil || info.Mode().Perm() != 0o755 {
-		t.Errorf("parent directory: %v, %v", info, err)
+		t.Errorf("parent directory: %v, %v, want mode 0755", info, err)
 	}
 }
 
 func TestCheckFindsEveryDifference(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	f := conffile.File{Path: "/f", Content: []byte("wanted\n")}
-	on := filepath.Join(h.Root, "f")
+	onDisk := filepath.Join(h.Root, "f")
 	for _, c := range []struct {
 		name, want string
-		spoil      func() error
+		tamper     func() error
 	}{
-		{"content", "+wanted", func() error { return os.WriteFile(on, []byte("other\n"), 0o644) }},
-		{"mode", "mode 0600, wanted 0644", func() error { return os.Chmod(on, 0o600) }},
-		{"removed", "missing", func() error { return os.Remove(on) }},
-		{"link", "not a regular file", func() error { return errors.Join(os.Remove(on), os.Symlink("g", on)) }},
-		{"pipe", "not a regular file", func() error { return errors.Join(os.Remove(on), syscall.Mkfifo(on, 0o644)) }},
+		{"content", "+wanted", func() error { return os.WriteFile(onDisk, []byte("other\n"), 0o644) }},
+		{"mode", "mode 0600, wanted 0644", func() error { return os.Chmod(onDisk, 0o600) }},
+		{"removed", "missing", func() error { return os.Remove(onDisk) }},
+		{"link", "not a regular file", func() error { return errors.Join(os.Remove(onDisk), os.Symlink("g", onDisk)) }},
+		{"pipe", "not a regular file", func() error { return errors.Join(os.Remove(onDisk), syscall.Mkfifo(onDisk, 0o644)) }},
 	} {
 		if err := conffile.Apply(&h, &f); err != nil {
 			t.Fatal(err)
 		}
 		if d := check(t, &h, &f); d != "" {
-			t.Fatalf("%s: %s", c.name, d)
+			t.Fatalf("%s: unexpected diff after Apply: %s", c.name, d)
 		}
-		if err := c.spoil(); err != nil {
+		if err := c.tamper(); err != nil {
 			t.Fatal(err)
 		}
 		if d := check(t, &h, &f); !strings.Contains(d, c.want) {
@@ -84,14 +84,14 @@ func TestCheckSeesThroughAForgedModificationTime(t *testing.T) {
 	if err := conffile.Apply(&h, &f); err != nil {
 		t.Fatal(err)
 	}
-	on, past := filepath.Join(h.Root, "f"), time.Now().Add(-time.Hour)
-	if err := os.Chtimes(on, past, past); err != nil {
+	onDisk, past := filepath.Join(h.Root, "f"), time.Now().Add(-time.Hour)
+	if err := os.Chtimes(onDisk, past, past); err != nil {
 		t.Fatal(err)
 	}
 	if d := check(t, &h, &f); d != "" {
-		t.Fatal(d)
+		t.Fatalf("diff = %q, want none", d)
 	}
-	if err := errors.Join(os.WriteFile(on, []byte("bbbb"), 0o644), os.Chtimes(on, past, past)); err != nil {
+	if err := errors.Join(os.WriteFile(onDisk, []byte("bbbb"), 0o644), os.Chtimes(onDisk, past, past)); err != nil {
 		t.Fatal(err)
 	}
 	if check(t, &h, &f) == "" {
@@ -99,7 +99,7 @@ func TestCheckSeesThroughAForgedModificationTime(t *testing.T) {
 	}
 }
 
-func TestLinks(t *testing.T) {
+func TestSymlinksAreResolvedWithinTheRoot(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	link := func(target, name string) {
 		t.Helper()
@@ -107,7 +107,7 @@ func TestLinks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// As update-alternatives(1) makes them: absolute, and below the root for us.
+	// Absolute links, as update-alternatives(1) creates them, must resolve relative to the fake host's root.
 	link("/etc/alternatives/app", "etc/app/conf")
 	link("/etc/app/real", "etc/alternatives/app")
 	link("../../outside", "etc/up")
@@ -140,10 +140,10 @@ func TestSetRemembersAReloadThatFailed(t *testing.T) {
 	s := conffile.NewSet(&h, "thing", conffile.File{Path: "/etc/a", Content: []byte("a\n")}, conffile.File{Path: "/etc/b", Absent: true})
 	broken := errors.New("broken")
 	if err := s.Apply(func() error { return broken }); !errors.Is(err, broken) {
-		t.Fatalf("got %v", err)
+		t.Fatalf("Apply = %v, want the reload's error", err)
 	}
 	if d, err := s.Check(); err != nil || !strings.Contains(d, "not in effect") {
-		t.Errorf("after a failed reload: %q, %v", d, err)
+		t.Errorf("after a failed reload: %q, %v, want the change reported as not in effect", d, err)
 	}
 	reloads := 0
 	for range 2 {
@@ -152,7 +152,7 @@ func TestSetRemembersAReloadThatFailed(t *testing.T) {
 		}
 	}
 	if d, err := s.Check(); err != nil || d != "" || reloads != 1 {
-		t.Errorf("in the end: %q, %v, %d reloads", d, err, reloads)
+		t.Errorf("in the end: %q, %v, %d reloads, want no diff and 1 reload", d, err, reloads)
 	}
 }
 
@@ -167,16 +167,16 @@ func TestAnOwnerWithAnotherNumberIsADifference(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := check(t, &h, &f); d != "" {
-		t.Fatal(d)
+		t.Fatalf("diff = %q, want none", d)
 	}
 	f.Owner = &host.Owner{UID: os.Geteuid() + 1, GID: os.Getegid()}
 	if d := check(t, &h, &f); !strings.Contains(d, "owner") {
-		t.Errorf("diff %q", d)
+		t.Errorf("diff = %q, want it to mention the owner", d)
 	}
 }
 
-// TestFoldersBelongToTheOwner: who has a file in a folder that was made for it may add to it. Nobody but root can give files away, so
-// others see their own number.
+// A directory that is created for a file belongs to the file's owner, so that the owner can add files to it. Only root can chown to
+// another user, so otherwise the test uses its own UID.
 func TestFoldersBelongToTheOwner(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	uid := os.Geteuid()
@@ -202,6 +202,6 @@ func TestWhatWasSecretIsNotShown(t *testing.T) {
 	}
 	d := check(t, &h, &conffile.File{Path: "/f", Content: []byte("public\n")})
 	if !strings.Contains(d, "content differs") || strings.Contains(d, "password") {
-		t.Errorf("diff %q", d)
+		t.Errorf("diff = %q, want a difference without the old content", d)
 	}
 }

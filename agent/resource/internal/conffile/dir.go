@@ -70,7 +70,8 @@ func openDirDirect(h *host.Host, name string) (*os.Root, error) {
 	if err != nil {
 		return nil, err
 	}
-	// An os.Root can only be opened by name, and a link may have got into the path meanwhile. The slash admits only a directory.
+	// An os.Root can only be opened by name, and a symbolic link may have been put into the path in the meantime, so verify that it is
+	// the same directory. The trailing slash makes opening anything but a directory fail.
 	dir, err := os.OpenRoot(f.Name() + "/")
 	if err != nil {
 		return nil, host.ErrIndirect
@@ -91,6 +92,7 @@ type walk struct {
 	owner *host.Owner
 }
 
+// step resolves one path element. If create is set, it creates a missing directory.
 func (w *walk) step(element string, create bool) error {
 	if element == ".." {
 		w.todo = slices.Concat(w.done[:max(0, len(w.done)-1)], w.todo)

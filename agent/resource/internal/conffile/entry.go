@@ -50,7 +50,7 @@ func CheckDir(h *host.Host, f *File) (string, error) {
 	case st.Mode&syscall.S_IFMT != syscall.S_IFDIR:
 		return "", errs.New(errs.Conflict, "cannot make directory %s: another kind of file is in the way", f.Path)
 	}
-	return textdiff.Join(f.attributes(&st, f.dirMode())...), nil
+	return textdiff.Join(f.attributeDiffs(&st, f.dirMode())...), nil
 }
 
 // ApplyDir makes a directory, and gives it its mode and owner.
@@ -187,12 +187,13 @@ func SaveAll(h *host.Host, names ...string) (saved []converge.SavedFile, err err
 	return saved, nil
 }
 
-// Restorable reports whether Restore would give exactly what Save found. A file without any permission would get the default ones.
+// Restorable reports whether Restore can reproduce the saved file exactly. It cannot if Save truncated the content, or if the mode is
+// 0, which Restore would replace with the default mode.
 func Restorable(f converge.SavedFile) bool {
 	return len(f.Content) <= maxRead && (f.Absent || f.Link != "" || f.Mode != 0)
 }
 
-// Restore puts back what Save found.
+// Restore returns a file to the state that Save recorded.
 func Restore(h *host.Host, f converge.SavedFile) error {
 	if f.Link != "" {
 		return ApplyLink(h, f.Path, f.Link, nil)

@@ -15,8 +15,8 @@ import (
 
 func TestSaveAndRestore(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	on := func(name string) string { return filepath.Join(h.Root, name) }
-	if err := errors.Join(os.WriteFile(on("f"), []byte("before"), 0o600), os.Symlink("f", on("l"))); err != nil {
+	onDisk := func(name string) string { return filepath.Join(h.Root, name) }
+	if err := errors.Join(os.WriteFile(onDisk("f"), []byte("before"), 0o600), os.Symlink("f", onDisk("l"))); err != nil {
 		t.Fatal(err)
 	}
 	var saved []converge.SavedFile
@@ -34,7 +34,8 @@ func TestSaveAndRestore(t *testing.T) {
 	if diff := cmp.Diff(want, saved); diff != "" {
 		t.Error(diff)
 	}
-	if err := errors.Join(os.WriteFile(on("f"), []byte("after"), 0o644), os.Remove(on("l")), os.WriteFile(on("l"), nil, 0o644), os.WriteFile(on("none"), nil, 0o644)); err != nil {
+	if err := errors.Join(os.WriteFile(onDisk("f"), []byte("after"), 0o644), os.Remove(onDisk("l")), os.WriteFile(onDisk("l"), nil, 0o644),
+		os.WriteFile(onDisk("none"), nil, 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range saved {
@@ -44,7 +45,7 @@ func TestSaveAndRestore(t *testing.T) {
 	}
 	for i, path := range []string{"/f", "/l", "/none"} {
 		if f, err := conffile.Save(&h, path); err != nil || !cmp.Equal(f, want[i]) {
-			t.Errorf("%s: %+v, %v", path, f, err)
+			t.Errorf("%s: %+v, %v, want %+v", path, f, err, want[i])
 		}
 	}
 	if _, err := conffile.Save(&h, "/"); err == nil {

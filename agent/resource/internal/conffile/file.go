@@ -17,7 +17,7 @@ import (
 // maxRead bounds how much of a file is read for a comparison. No managed file is larger.
 const maxRead = 1 << 20
 
-// File is one file as desired.
+// File is the desired state of one file.
 type File struct {
 	// Path is absolute.
 	Path    string
@@ -49,7 +49,7 @@ func (f *File) owner() host.Owner {
 	return *f.Owner
 }
 
-// Check returns what is different, or "". It changes nothing on the machine.
+// Check describes how the file on disk differs from f, or returns "" if they match. It changes nothing on the machine.
 func Check(h *host.Host, f *File) (string, error) {
 	dir, base, info, err := lookup(h, f.Path)
 	defer closeDir(dir)
@@ -57,7 +57,7 @@ func Check(h *host.Host, f *File) (string, error) {
 	case err != nil:
 		return "", err
 	case info == nil:
-		return missing(f), nil
+		return missingDiff(f), nil
 	case f.Absent && info.IsDir():
 		return "", fmt.Errorf("cannot remove %s: it is a directory", f.Path)
 	case f.Absent:
@@ -76,23 +76,25 @@ func Check(h *host.Host, f *File) (string, error) {
 
 func ownerOf(st *syscall.Stat_t) host.Owner { return host.Owner{UID: int(st.Uid), GID: int(st.Gid)} }
 
-func missing(f *File) string {
+func missingDiff(f *File) string {
 	if f.Absent {
 		return ""
 	}
-	return textdiff.Bound(f.Path + ": missing\n" + f.contents(nil, 0o644))
+	return textdiff.Bound(f.Path + ": missing\n" + f.contentDiff(nil, 0o644))
 }
 
-// contents returns the diff from the current content. It hides a file that is not world-readable, now or after the change.
-func (f *File) contents(now []byte, mode fs.FileMode) string {
+// contentDiff returns the diff from the current content. It hides a file that is not world-readable, now or after the change.
+func (f *File) contentDiff(now []byte, mode fs.FileMode) string {
 	if f.Secret != "" && !bytes.Equal(now, f.Content) {
 		return f.Path + ": content differs (" + f.Secret + ")"
 	}
-	return textdiff.Contents(f.Path, now, f.Content, !f.Public && f.mode()&mode&0o004 == 0)
+	worldReadable := f.mode()&mode&0o004 != 0
+	hide := !f.Public && !worldReadable
+	return textdiff.Contents(f.Path, now, f.Content, hide)
 }
 
-// attributes returns how a file's owner and mode differ from the desired ones.
-func (f *File) attributes(st *syscall.Stat_t, mode fs.FileMode) (diffs []string) {
+// attributeDiffs returns how a file's owner and mode differ from the desired ones.
+func (f *File) attributeDiffs(st *syscall.Stat_t, mode fs.FileMode) (diffs []string) {
 	if own := f.owner(); own != ownerOf(st) {
 		diffs = append(diffs, fmt.Sprintf("%s: owner %d:%d, wanted %d:%d", f.Path, st.Uid, st.Gid, own.UID, own.GID))
 	}
@@ -103,15 +105,15 @@ func (f *File) attributes(st *syscall.Stat_t, mode fs.FileMode) (diffs []string)
 }
 
 func compare(st *syscall.Stat_t, content []byte, f *File) string {
-	diffs := f.attributes(st, f.mode())
+	diffs := f.attributeDiffs(st, f.mode())
 	if !bytes.Equal(content, f.Content) {
-		diffs = append(diffs, f.contents(content, Mode(uint32(st.Mode))))
+		diffs = append(diffs, f.contentDiff(content, Mode(uint32(st.Mode))))
 	}
 	return textdiff.Join(diffs...)
 }
 
-// special maps the setuid, setgid and sticky bits of chmod(1) to those of fs.FileMode.
-var special = [...]struct {
+// specialBits maps the setuid, setgid and sticky bits of chmod(1) to those of fs.FileMode.
+var specialBits = [...]struct {
 	flag uint32
 	bit  fs.FileMode
 }{{0o4000, fs.ModeSetuid}, {0o2000, fs.ModeSetgid}, {0o1000, fs.ModeSticky}}
@@ -119,7 +121,7 @@ var special = [...]struct {
 // unixMode is the inverse of Mode.
 func unixMode(m fs.FileMode) uint32 {
 	u := uint32(m.Perm())
-	for _, s := range special {
+	for _, s := range specialBits {
 		if m&s.bit != 0 {
 			u |= s.flag
 		}
@@ -130,7 +132,7 @@ func unixMode(m fs.FileMode) uint32 {
 // Mode returns the bits of chmod(1) as an fs.FileMode.
 func Mode(unix uint32) fs.FileMode {
 	m := fs.FileMode(unix & 0o777)
-	for _, s := range special {
+	for _, s := range specialBits {
 		if unix&s.flag != 0 {
 			m |= s.bit
 		}
@@ -150,7 +152,7 @@ func Apply(h *host.Host, f *File) error {
 	defer dir.Close()
 	if f.Absent {
 		if f.Keep {
-			if back, err := putBack(h, f.Path); back || err != nil {
+			if back, err := restoreBackup(h, f.Path); back || err != nil {
 				return err
 			}
 		}

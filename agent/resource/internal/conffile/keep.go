@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// KeptDir holds the originals of files that the agent replaced: /etc/motd is kept as etc/motd~. A link to "nothing" means that
-	// there was no original, and a link to "unknown" that none was recorded.
-	KeptDir = StateDir + "/before"
-	nothing = "nothing"
-	unknown = "unknown"
+	// KeptDir contains backups of the files that the agent replaced: the original /etc/motd is stored as etc/motd~. An entry may also
+	// be a placeholder: a symbolic link to "nothing" if the path did not exist, or to "unknown" if its original was not recorded.
+	KeptDir         = StateDir + "/before"
+	noOriginal      = "nothing"
+	unknownOriginal = "unknown"
 	// maxCopy bounds an original that must be copied because KeptDir is on another file system. Others are hard-linked.
 	maxCopy = 64 << 20
-	// ownHead starts files that the agent wrote. They never count as originals.
-	ownHead = "# Managed by provisionr-agent"
+	// managedHeader starts the files that the agent wrote. Such a file is never backed up as an original.
+	managedHeader = "# Managed by provisionr-agent"
 )
 
 // KeptPath returns the entry of KeptDir for a path.
@@ -34,39 +34,43 @@ func KeptPath(name string) string { return KeptDir + path.Clean("/"+name) + "~" 
 func Keep(h *host.Host, name string) error {
 	dir, base, info, err := lookup(h, name)
 	defer closeDir(dir)
-	if err != nil || info != nil && !info.Mode().IsRegular() && info.Mode()&fs.ModeSymlink == 0 {
+	if err != nil {
 		return err
+	}
+	if info != nil && !info.Mode().IsRegular() && info.Mode()&fs.ModeSymlink == 0 {
+		return nil // Only regular files and symbolic links are backed up.
 	}
 	if Exists(h, KeptPath(name)) {
 		return nil
 	}
 	if info != nil && info.Mode().IsRegular() {
-		head, err := read(dir, base, name, int64(len(ownHead))-1)
+		head, err := read(dir, base, name, int64(len(managedHeader))-1)
 		if err != nil {
 			return err
 		}
-		if string(head) == ownHead {
+		if string(head) == managedHeader {
 			info = nil
 		}
 	}
-	if err := keep(h, dir, base, info, KeptPath(name)); err != nil {
+	if err := writeBackup(h, dir, base, info, KeptPath(name)); err != nil {
 		return fmt.Errorf("cannot back up %s: %w", name, err)
 	}
 	return nil
 }
 
-func keep(h *host.Host, dir *os.Root, base string, info fs.FileInfo, place string) error {
+// writeBackup hard-links or copies the file base in dir to backupPath. If info is nil, it writes the noOriginal placeholder instead.
+func writeBackup(h *host.Host, dir *os.Root, base string, info fs.FileInfo, backupPath string) error {
 	// Only root may enter, because an original may have been protected by its directory's mode.
 	if err := h.MkdirAll(KeptDir, 0o700); err != nil {
 		return err
 	}
-	to, kept, err := Parent(h, place, true)
+	to, kept, err := Parent(h, backupPath, true)
 	if err != nil {
 		return err
 	}
 	defer to.Close()
 	if info == nil {
-		return to.Symlink(nothing, kept)
+		return to.Symlink(noOriginal, kept)
 	}
 	if err := link(dir, base, to, kept); err == nil {
 		return nil
@@ -87,7 +91,7 @@ func keep(h *host.Host, dir *os.Root, base string, info fs.FileInfo, place strin
 
 // link creates a hard link.
 func link(dir *os.Root, base string, to *os.Root, name string) error {
-	return between(dir, to, func(from, there int) error { return unix.Linkat(from, base, there, name, 0) })
+	return withDirFDs(dir, to, func(from, there int) error { return unix.Linkat(from, base, there, name, 0) })
 }
 
 // Before returns the status of a path's original: the backup, or the file itself if the agent never changed it. If there was no
@@ -98,25 +102,25 @@ func Before(h *host.Host, name string) (syscall.Stat_t, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return Stat(h, name)
 	}
-	if err == nil && isNothing(h, kept, &st) {
+	if err == nil && isPlaceholder(h, kept, &st) {
 		err = &fs.PathError{Op: "stat", Path: name, Err: fs.ErrNotExist}
 	}
 	return st, err
 }
 
-func isNothing(h *host.Host, kept string, st *syscall.Stat_t) bool {
+func isPlaceholder(h *host.Host, kept string, st *syscall.Stat_t) bool {
 	if st.Mode&syscall.S_IFMT != syscall.S_IFLNK {
 		return false
 	}
 	was, err := Save(h, kept)
-	return err == nil && (was.Link == nothing || was.Link == unknown)
+	return err == nil && (was.Link == noOriginal || was.Link == unknownOriginal)
 }
 
 // Kept reports whether a path's original has been backed up.
 func Kept(h *host.Host, name string) bool {
 	kept := KeptPath(name)
 	st, err := Stat(h, kept)
-	return err == nil && !isNothing(h, kept, &st)
+	return err == nil && !isPlaceholder(h, kept, &st)
 }
 
 // Original returns where a path's original is: in its backup, or else at the path.
@@ -127,7 +131,7 @@ func Original(h *host.Host, name string) string {
 	return name
 }
 
-// Forget drops what is known about a path's original, so GiveBack will leave it.
+// Forget deletes a path's backup or placeholder, so that GiveBack will leave the path unchanged.
 func Forget(h *host.Host, name string) error { return Remove(h, KeptPath(name)) }
 
 // Replaced returns the names in a directory for which KeptDir has an entry.
@@ -140,16 +144,16 @@ func Replaced(h *host.Host, dir string) ([]string, error) {
 }
 
 // Ours records that a path has no original, so GiveBack will remove it.
-func Ours(h *host.Host, name string) error { return note(h, name, nothing) }
+func Ours(h *host.Host, name string) error { return writePlaceholder(h, name, noOriginal) }
 
 // Taken records that a path's original is unknown, so GiveBack will leave it.
-func Taken(h *host.Host, name string) error { return note(h, name, unknown) }
+func Taken(h *host.Host, name string) error { return writePlaceholder(h, name, unknownOriginal) }
 
-func note(h *host.Host, name, what string) error {
+func writePlaceholder(h *host.Host, name, placeholder string) error {
 	if Exists(h, KeptPath(name)) {
 		return nil
 	}
-	return ApplyLink(h, KeptPath(name), what, nil)
+	return ApplyLink(h, KeptPath(name), placeholder, nil)
 }
 
 // GiveBack restores a path's original, or removes the path if there was none. It leaves a non-empty directory, and a file whose
@@ -157,13 +161,13 @@ func note(h *host.Host, name, what string) error {
 func GiveBack(h *host.Host, name string) error {
 	kept := KeptPath(name)
 	was, err := Save(h, kept)
-	if err == nil && was.Link == unknown {
+	if err == nil && was.Link == unknownOriginal {
 		return Remove(h, kept)
 	}
 	if !Exists(h, kept) {
 		return nil
 	}
-	if back, err := putBack(h, name); back || err != nil {
+	if back, err := restoreBackup(h, name); back || err != nil {
 		return err
 	}
 	dir, base, info, err := lookup(h, name)
@@ -184,10 +188,10 @@ func Returns(h *host.Host, name string) string {
 	switch {
 	case err != nil:
 		return ""
-	case !isNothing(h, kept, &st):
+	case !isPlaceholder(h, kept, &st):
 		return "the original is restored"
 	}
-	if was, err := Save(h, kept); err != nil || was.Link == unknown {
+	if was, err := Save(h, kept); err != nil || was.Link == unknownOriginal {
 		return "it stays: the original is unknown"
 	}
 	now, err := Stat(h, name)
@@ -203,8 +207,8 @@ func Returns(h *host.Host, name string) string {
 	return "it is removed"
 }
 
-// putBack restores a file's original and reports whether there was one.
-func putBack(h *host.Host, name string) (bool, error) {
+// restoreBackup restores a file's original and reports whether there was one.
+func restoreBackup(h *host.Host, name string) (bool, error) {
 	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -213,13 +217,13 @@ func putBack(h *host.Host, name string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	there := !isNothing(h, kept, &st)
-	if there {
+	hasOriginal := !isPlaceholder(h, kept, &st)
+	if hasOriginal {
 		if err := move(h, kept, name); err != nil {
 			return false, fmt.Errorf("cannot restore %s: %w", name, err)
 		}
 	}
-	return there, Remove(h, kept)
+	return hasOriginal, Remove(h, kept)
 }
 
 // move renames a backup to its original path, or copies it across file systems.
@@ -255,11 +259,11 @@ func move(h *host.Host, kept, name string) error {
 }
 
 func rename(from *os.Root, base string, to *os.Root, place string) error {
-	return between(from, to, func(old, new int) error { return unix.Renameat(old, base, new, place) })
+	return withDirFDs(from, to, func(old, new int) error { return unix.Renameat(old, base, new, place) })
 }
 
-// between calls do with the descriptors of two directories.
-func between(from, to *os.Root, do func(from, to int) error) error {
+// withDirFDs calls do with the descriptors of two directories.
+func withDirFDs(from, to *os.Root, do func(from, to int) error) error {
 	old, err := from.Open(".")
 	if err != nil {
 		return err

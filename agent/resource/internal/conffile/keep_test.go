@@ -13,11 +13,12 @@ import (
 // Safeguard: An overwritten file's original is restored when its entry leaves the manifest.
 func TestTheFirstOriginalIsKeptAndComesBack(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	on := func(name string) string { return filepath.Join(h.Root, name) }
+	onDisk := func(name string) string { return filepath.Join(h.Root, name) }
 	hosttest.Write(t, h, "etc/f", "theirs")
-	if err := errors.Join(os.Chmod(on("etc/f"), 0o640), os.Symlink("f", on("etc/l"))); err != nil {
+	if err := errors.Join(os.Chmod(onDisk("etc/f"), 0o640), os.Symlink("f", onDisk("etc/l"))); err != nil {
 		t.Fatal(err)
 	}
+	// Overwrite a file, a link and a missing path twice. Only the state before the first write is backed up.
 	for _, path := range []string{"/etc/f", "/etc/l", "/etc/new"} {
 		for _, content := range []string{"ours", "ours, later"} {
 			if err := conffile.Apply(&h, &conffile.File{Path: path, Content: []byte(content), Keep: true}); err != nil {
@@ -25,27 +26,28 @@ func TestTheFirstOriginalIsKeptAndComesBack(t *testing.T) {
 			}
 		}
 	}
-	if b, err := os.ReadFile(on("var/lib/provisionr-agent/before/etc/f~")); err != nil || string(b) != "theirs" {
-		t.Errorf("kept: %q, %v", b, err)
+	if b, err := os.ReadFile(onDisk("var/lib/provisionr-agent/before/etc/f~")); err != nil || string(b) != "theirs" {
+		t.Errorf("backup = %q, %v, want theirs", b, err)
 	}
 	if st, err := conffile.Before(&h, "/etc/f"); err != nil || st.Mode&0o777 != 0o640 {
-		t.Errorf("before: mode %o, %v", st.Mode, err)
+		t.Errorf("Before = mode %o, %v, want 640", st.Mode, err)
 	}
 	if _, err := conffile.Before(&h, "/etc/new"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("before, where nothing was: %v", err)
+		t.Errorf("Before of a new file = %v, want ErrNotExist", err)
 	}
+	// Removing the managed files restores the originals.
 	for _, path := range []string{"/etc/f", "/etc/l", "/etc/new"} {
 		if err := conffile.Apply(&h, &conffile.File{Path: path, Absent: true, Keep: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if b, err := os.ReadFile(on("etc/f")); err != nil || string(b) != "theirs" {
-		t.Errorf("back: %q, %v", b, err)
+	if b, err := os.ReadFile(onDisk("etc/f")); err != nil || string(b) != "theirs" {
+		t.Errorf("restored content = %q, %v, want theirs", b, err)
 	}
-	if target, err := os.Readlink(on("etc/l")); err != nil || target != "f" {
-		t.Errorf("back: link to %q, %v", target, err)
+	if target, err := os.Readlink(onDisk("etc/l")); err != nil || target != "f" {
+		t.Errorf("restored link target = %q, %v, want f", target, err)
 	}
-	if _, err := os.Lstat(on("etc/new")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("ours: %v", err)
+	if _, err := os.Lstat(onDisk("etc/new")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("file without an original: %v, want ErrNotExist", err)
 	}
 }

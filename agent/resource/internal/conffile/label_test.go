@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// With SELinux, restorecon runs on every new file, link and directory outside the agent's state directory.
 func TestFilesGetTheirLabels(t *testing.T) {
 	h, commands, _ := hosttest.New(t)
 	commands.Answer("restorecon", "")
@@ -27,7 +28,7 @@ func TestFilesGetTheirLabels(t *testing.T) {
 	}
 	apply()
 	if got := commands.Lines(); len(got) > 0 {
-		t.Errorf("without SELinux %q", got)
+		t.Errorf("without SELinux: ran %q, want no commands", got)
 	}
 	hosttest.Write(t, h, "/sys/fs/selinux/enforce", "1")
 	if err := conffile.Apply(&h, &conffile.File{Path: "/srv/a/b"}); err != nil {
@@ -36,6 +37,6 @@ func TestFilesGetTheirLabels(t *testing.T) {
 	apply()
 	want := []string{"restorecon /srv", "restorecon /srv/a", "restorecon /srv/a/b", "restorecon /etc/new/file", "restorecon /etc/link", "restorecon /etc/dir"}
 	if got := commands.Lines(); !slices.Equal(got, want) {
-		t.Errorf("with SELinux %q", got)
+		t.Errorf("with SELinux: ran %q, want %q", got, want)
 	}
 }

@@ -9,24 +9,25 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// maxNote bounds the file that Remember writes.
-const maxNote = 8 << 20
+// maxRemembered bounds the file that Remember writes.
+const maxRemembered = 8 << 20
 
-// Remember saves the current state of the paths in the file note, unless that already exists.
-func Remember(h *host.Host, note string, paths ...string) error {
-	if Exists(h, note) {
+// Remember saves the current state of the paths as JSON in stateFile. It does nothing if stateFile already exists.
+func Remember(h *host.Host, stateFile string, paths ...string) error {
+	if Exists(h, stateFile) {
 		return nil
 	}
 	saved, err := SaveAll(h, paths...)
 	if err != nil {
 		return err
 	}
-	return SaveJSON(h, note, saved)
+	return SaveJSON(h, stateFile, saved)
 }
 
-// Remembered returns the files that Remember saved, in order. It is nil if the note is missing, and empty if they are unknown.
-func Remembered(h *host.Host, note string) ([]converge.SavedFile, error) {
-	b, err := Read(h, note, maxNote)
+// Remembered returns the files that Remember saved, in order. The result is nil if stateFile is missing, and empty but not nil if it
+// cannot be read or parsed.
+func Remembered(h *host.Host, stateFile string) ([]converge.SavedFile, error) {
+	b, err := Read(h, stateFile, maxRemembered)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -17,22 +17,22 @@ import (
 // StateDir holds the agent's persistent state.
 const StateDir = "/var/lib/provisionr-agent"
 
-// Set is several files that some program reads together.
+// Set is a group of configuration files that one program reads, and that take effect when the program reloads.
 type Set struct {
-	host    *host.Host
-	files   []File
-	pending string
+	host          *host.Host
+	files         []File
+	pendingMarker string
 }
 
-// NewSet creates a set of files. Pending names their reader, such as "resolver", which must reload after a change; see [Set.Apply].
-func NewSet(h *host.Host, pending string, files ...File) *Set {
-	return &Set{host: h, files: files, pending: StateDir + "/" + pending + ".pending"}
+// NewSet creates a set of files. program names their reader, such as "resolver". It is used to name the marker file of [Set.Apply].
+func NewSet(h *host.Host, program string, files ...File) *Set {
+	return &Set{host: h, files: files, pendingMarker: StateDir + "/" + program + ".pending"}
 }
 
 // Check returns what is different in any of the files, or "".
 func (s *Set) Check() (string, error) {
 	diff, err := CheckAll(s.host, s.files...)
-	if err == nil && len(s.files) > 0 && s.interrupted() {
+	if err == nil && len(s.files) > 0 && s.reloadPending() {
 		diff = textdiff.Join(diff, "the last change of "+s.files[0].Path+" is not in effect yet")
 	}
 	return diff, err
@@ -51,13 +51,13 @@ func (s *Set) Apply(reload func() error) error {
 			differ = append(differ, s.files[i])
 		}
 	}
-	if len(differ) == 0 && !s.interrupted() {
+	if len(differ) == 0 && !s.reloadPending() {
 		return nil
 	}
 	if reload == nil {
 		return ApplyAll(s.host, differ...)
 	}
-	if err := Apply(s.host, &File{Path: s.pending, Mode: 0o600}); err != nil {
+	if err := Apply(s.host, &File{Path: s.pendingMarker, Mode: 0o600}); err != nil {
 		return err
 	}
 	if err := ApplyAll(s.host, differ...); err != nil {
@@ -66,10 +66,10 @@ func (s *Set) Apply(reload func() error) error {
 	if err := reload(); err != nil {
 		return err
 	}
-	return Remove(s.host, s.pending)
+	return Remove(s.host, s.pendingMarker)
 }
 
-func (s *Set) interrupted() bool { return Exists(s.host, s.pending) }
+func (s *Set) reloadPending() bool { return Exists(s.host, s.pendingMarker) }
 
 // CheckAll returns what is different in any of the files, or "".
 func CheckAll(h *host.Host, files ...File) (_ string, err error) {
@@ -92,7 +92,7 @@ func ApplyAll(h *host.Host, files ...File) error {
 	return nil
 }
 
-// Exists reports whether a path exists. A dangling link does.
+// Exists reports whether a path exists. It is true for a dangling symbolic link.
 func Exists(h *host.Host, name string) bool {
 	_, err := Stat(h, name)
 	return err == nil
@@ -113,7 +113,7 @@ func Dirs(h *host.Host, dir, pattern string) ([]string, error) {
 	return list(h, dir, pattern, fs.DirEntry.IsDir)
 }
 
-func list(h *host.Host, dir, pattern string, counts func(fs.DirEntry) bool) ([]string, error) {
+func list(h *host.Host, dir, pattern string, include func(fs.DirEntry) bool) ([]string, error) {
 	entries, err := readDir(h, dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -123,7 +123,7 @@ func list(h *host.Host, dir, pattern string, counts func(fs.DirEntry) bool) ([]s
 	}
 	var names []string
 	for _, e := range entries {
-		if ok, err := path.Match(pattern, e.Name()); err == nil && ok && counts(e) {
+		if ok, err := path.Match(pattern, e.Name()); err == nil && ok && include(e) {
 			names = append(names, e.Name())
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// The private server redirects only if it gets the credentials. The other server responds 204 only if it gets neither them nor a
+// Referer.
 func TestCredentialsGoOnlyToTheirServer(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") == "" && r.Referer() == "" {
@@ -33,7 +35,7 @@ func TestCredentialsGoOnlyToTheirServer(t *testing.T) {
 	}
 }
 
-func TestErrorsHoldNoCredentials(t *testing.T) {
+func TestErrorsContainNoCredentials(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/round?signature=hunter2", http.StatusFound)
 	}))

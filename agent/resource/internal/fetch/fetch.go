@@ -21,27 +21,28 @@ import (
 )
 
 const (
-	// silence is how long a transfer may go without receiving data.
-	silence         = 45 * time.Second
+	// idleTimeout is how long a transfer may go without receiving data.
+	idleTimeout = 45 * time.Second
+	// maxValidator is the longest ETag that is stored for resuming a download, in a file whose name ends in validatorSuffix.
 	maxValidator    = 512
 	validatorSuffix = ".validator"
 )
 
 // Client downloads files. It is safe for concurrent use.
 type Client struct {
-	// routes are tried in turn until a server answers.
-	routes  []*http.Client
-	silence time.Duration
+	// routes are the direct and the proxied client. They are tried in order until one gets a response.
+	routes      []*http.Client
+	idleTimeout time.Duration
 }
 
-// New returns a Client for a machine. A proxy for all programs is used for every host not in noProxy. A proxy for packages only is
-// used as a fallback.
+// New returns a Client with a machine's proxy settings. If the proxy is meant for all programs (ProxyEnvironment), it is used for every
+// host not in NoProxy. If it is meant only for the package manager, it is used only when a direct request gets no response.
 func New(m *agentv1.MachineComponent) (*Client, error) {
 	proxy := m.GetHttpProxy()
 	if _, err := url.Parse(proxy); err != nil {
 		return nil, errs.New(errs.Invalid, "cannot use the proxy: %w", withoutURL(err))
 	}
-	c := &Client{silence: silence}
+	c := &Client{idleTimeout: idleTimeout}
 	if proxy == "" || !m.GetProxyEnvironment() {
 		c.routes = append(c.routes, newRoute("", nil))
 	}
@@ -51,18 +52,18 @@ func New(m *agentv1.MachineComponent) (*Client, error) {
 	return c, nil
 }
 
-// Bytes fetches at most max bytes whose hash is sum.
+// Bytes downloads a file of at most max bytes into memory, from the first URL that serves content with the SHA-256 digest sum.
 func (c *Client) Bytes(ctx context.Context, urls []string, sum []byte, max int64) (content []byte, err error) {
 	receive := func(resp *http.Response) error {
 		if resp.StatusCode != http.StatusOK {
-			return status(resp)
+			return statusError(resp)
 		}
 		var b bytes.Buffer
 		if err := copyLimited(&b, resp.Body, max); err != nil {
 			return err
 		}
 		if got := sha256.Sum256(b.Bytes()); !bytes.Equal(got[:], sum) {
-			return mismatch(got[:], sum)
+			return digestError(got[:], sum)
 		}
 		content = b.Bytes()
 		return nil
@@ -88,7 +89,7 @@ func tryEach(urls []string, f func(string) error) error {
 	return errs.New(kind, "cannot fetch: %w", errors.Join(failed...))
 }
 
-// Redacted is a URL without its password and its query, which may hold a signature.
+// Redacted returns a URL without its password and its query, which may contain a signature.
 func Redacted(raw string) string {
 	u, err := url.Parse(raw)
 	if err != nil {
@@ -98,11 +99,11 @@ func Redacted(raw string) string {
 	return u.Redacted()
 }
 
-func mismatch(got, want []byte) error {
+func digestError(got, want []byte) error {
 	return errs.New(errs.Denied, "its SHA-%d is %x, wanted %x", 8*len(got), got, want)
 }
 
-func status(resp *http.Response) error {
+func statusError(resp *http.Response) error {
 	kind := errs.Unavailable
 	if resp.StatusCode == http.StatusNotFound || resp.StatusCode == http.StatusGone {
 		kind = errs.NotFound
@@ -137,7 +138,7 @@ func (c *Client) transfer(ctx context.Context, u string, offset int64, validator
 func (c *Client) send(route *http.Client, req *http.Request, f func(*http.Response) error) (answered bool, _ error) {
 	ctx, cancel := context.WithCancelCause(req.Context())
 	defer cancel(nil)
-	stalled := time.AfterFunc(c.silence, func() { cancel(fmt.Errorf("no data received for %s", c.silence)) })
+	stalled := time.AfterFunc(c.idleTimeout, func() { cancel(fmt.Errorf("no data received for %s", c.idleTimeout)) })
 	defer stalled.Stop()
 	resp, err := route.Do(req.WithContext(ctx))
 	if err != nil {
@@ -147,7 +148,7 @@ func (c *Client) send(route *http.Client, req *http.Request, f func(*http.Respon
 	body := resp.Body
 	resp.Body = io.NopCloser(readerFunc(func(p []byte) (int, error) {
 		n, err := body.Read(p)
-		stalled.Reset(c.silence)
+		stalled.Reset(c.idleTimeout)
 		if err != nil && err != io.EOF && context.Cause(ctx) != nil {
 			err = context.Cause(ctx)
 		}
@@ -176,11 +177,11 @@ func (c *Client) File(ctx context.Context, root *os.Root, name string, urls []st
 		return err
 	}
 	defer f.Close()
-	p := &part{client: c, root: root, name: name + validatorSuffix, file: f, hash: h, sum: sum, max: max}
+	p := &partialDownload{client: c, root: root, validatorFile: name + validatorSuffix, file: f, hash: h, sum: sum, max: max}
 	if err := tryEach(urls, func(u string) error { return p.fetchFrom(ctx, u) }); err != nil {
 		return err
 	}
-	if err := root.Remove(p.name); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := root.Remove(p.validatorFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return f.Sync()

@@ -20,8 +20,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func TestDirect(t *testing.T) {
-	none := []string{"mirror.example", ".internal", "*.corp", "10.0.0.0/8", "odd.example:8080"}
+func TestNoProxyHostsBypassTheProxy(t *testing.T) {
+	noProxy := []string{"mirror.example", ".internal", "*.corp", "10.0.0.0/8", "odd.example:8080"}
 	for raw, want := range map[string]bool{
 		"http://mirror.example/x": true, "http://MIRROR.example:80/x": true, "http://a.mirror.example/": true, "http://notmirror.example/": false,
 		"https://x.internal/": true, "http://a.corp/": true, "http://10.1.2.3/": true, "http://11.1.2.3/": false,
@@ -31,9 +31,9 @@ func TestDirect(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		via, err := newRoute("http://proxy.example", none).Transport.(*http.Transport).Proxy(&http.Request{URL: u})
+		via, err := newRoute("http://proxy.example", noProxy).Transport.(*http.Transport).Proxy(&http.Request{URL: u})
 		if err != nil || (via == nil) != want {
-			t.Errorf("%s: proxy %v, %v", raw, via, err)
+			t.Errorf("%s: proxy %v, %v, want direct = %t", raw, via, err, want)
 		}
 	}
 }
@@ -51,14 +51,14 @@ func TestBytesBoundsAndProxy(t *testing.T) {
 	}
 	sum := sha256.Sum256([]byte(strings.Repeat("x", 100)))
 	if got, err := c.Bytes(t.Context(), []string{"http://files.example/x"}, sum[:], 100); err != nil || len(got) != 100 || proxied != 1 {
-		t.Errorf("%d bytes, proxied %d, %v", len(got), proxied, err)
+		t.Errorf("%d bytes, proxied %d, %v, want 100 bytes in 1 proxied request", len(got), proxied, err)
 	}
 	if _, err := c.Bytes(t.Context(), []string{"http://files.example/x"}, sum[:], 99); !errs.Is(err, errs.Exhausted) {
-		t.Error(err)
+		t.Errorf("over the size limit: %v, want Exhausted", err)
 	}
 }
 
-func TestSilence(t *testing.T) {
+func TestStalledTransferTimesOut(t *testing.T) {
 	release := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Write([]byte("x"))
@@ -71,19 +71,19 @@ func TestSilence(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.silence = 50 * time.Millisecond
+	c.idleTimeout = 50 * time.Millisecond
 	if _, err := c.Bytes(t.Context(), []string{s.URL}, nil, 100); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "no data received for") {
-		t.Error(err)
+		t.Errorf("got %v, want an idle timeout of kind Unavailable", err)
 	}
 }
 
-// tunnels is a proxy that only opens tunnels, all to one server, for who has its password, and counts them.
-type tunnels struct {
+// connectProxy is a fake proxy that accepts only authenticated CONNECT requests, tunnels them all to one address, and counts them.
+type connectProxy struct {
 	to     string
 	opened int
 }
 
-func (p *tunnels) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *connectProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if user, password, _ := (&http.Request{Header: http.Header{"Authorization": r.Header["Proxy-Authorization"]}}).BasicAuth(); user != "u" || password != "p" {
 		w.WriteHeader(http.StatusProxyAuthRequired)
 		return
@@ -104,16 +104,16 @@ func (p *tunnels) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	go func() {
-		_, _ = io.Copy(there, read) // what came early too
+		_, _ = io.Copy(there, read) // includes bytes that are already buffered
 		_ = there.Close()
 	}()
 	_, _ = io.Copy(here, there)
 	_ = here.Close()
 }
 
-// TestWays fetches over TLS: directly, by a tunnel where the proxy is for all, and by the package manager's proxy where the
-// server cannot be reached in another way; and follows redirections, but not out of TLS.
-func TestWays(t *testing.T) {
+// Downloads over TLS work directly, through a proxy for all programs, and through the package manager's proxy as a fallback. Redirects
+// are followed, except from HTTPS to HTTP.
+func TestTLSRoutesAndRedirects(t *testing.T) {
 	content := []byte("content")
 	sum := sha256.Sum256(content)
 	plain := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(content) }))
@@ -131,7 +131,7 @@ func TestWays(t *testing.T) {
 		}
 	}))
 	defer secure.Close()
-	counter := &tunnels{to: secure.Listener.Addr().String()}
+	counter := &connectProxy{to: secure.Listener.Addr().String()}
 	proxy := httptest.NewServer(counter)
 	defer proxy.Close()
 	via := strings.Replace(proxy.URL, "//", "//u:p@", 1)
@@ -146,7 +146,7 @@ func TestWays(t *testing.T) {
 		"in circles":       {&agentv1.MachineComponent{}, "https://example.com/round", 0, "redirections"},
 		"out of TLS":       {&agentv1.MachineComponent{}, "https://example.com/out", 0, "a redirection leads to"},
 		"through a tunnel": {&agentv1.MachineComponent{HttpProxy: via, ProxyEnvironment: true}, "https://example.com/x", 1, ""},
-		"second way":       {&agentv1.MachineComponent{HttpProxy: via}, "https://example.com/x", 1, ""},
+		"proxy fallback":   {&agentv1.MachineComponent{HttpProxy: via}, "https://example.com/x", 1, ""},
 		"wrong password":   {&agentv1.MachineComponent{HttpProxy: proxy.URL, ProxyEnvironment: true}, "https://example.com/x", 0, "407"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,7 +161,7 @@ func TestWays(t *testing.T) {
 					switch {
 					case address == proxy.Listener.Addr().String():
 						return net.Dial(network, address)
-					case name == "second way":
+					case name == "proxy fallback":
 						return nil, errors.New("unreachable")
 					}
 					return net.Dial(network, counter.to)
@@ -176,7 +176,7 @@ func TestWays(t *testing.T) {
 				return
 			}
 			if err != nil || string(got) != string(content) || counter.opened != c.opened {
-				t.Errorf("%q, %d tunnels, %v", got, counter.opened, err)
+				t.Errorf("%q, %d tunnels, %v, want %q and %d tunnels", got, counter.opened, err, content, c.opened)
 			}
 		})
 	}
@@ -198,7 +198,7 @@ func TestOnlyTheHeaderIsLimited(t *testing.T) {
 	sum := sha256.Sum256([]byte(large))
 	for path, fails := range map[string]bool{"/header": true, "/body": false} {
 		if _, err := c.Bytes(t.Context(), []string{s.URL + path}, sum[:], 4<<20); (err != nil) != fails {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("%s: %v, want failure = %t", path, err, fails)
 		}
 	}
 }
@@ -244,7 +244,7 @@ type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-func TestStalledRouteLeavesTheNextItsTime(t *testing.T) {
+func TestEachRouteHasItsOwnIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		answersAfter := func(delay time.Duration) *http.Client {
 			return &http.Client{Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
@@ -256,7 +256,7 @@ func TestStalledRouteLeavesTheNextItsTime(t *testing.T) {
 				}
 			})}
 		}
-		c := &Client{silence: silence, routes: []*http.Client{answersAfter(time.Hour), answersAfter(silence / 2)}}
+		c := &Client{idleTimeout: idleTimeout, routes: []*http.Client{answersAfter(time.Hour), answersAfter(idleTimeout / 2)}}
 		sum := sha256.Sum256(nil)
 		if _, err := c.Bytes(t.Context(), []string{"http://files.example/x"}, sum[:], 1); err != nil {
 			t.Error(err)

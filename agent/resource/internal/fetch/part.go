@@ -14,20 +14,22 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// part is a partial download. The URL and the server's validator are stored next to it. A download from another server resumes
-// without a validator, since the hash is checked at the end.
-type part struct {
-	client *Client
-	root   *os.Root
-	name   string
-	file   *os.File
-	hash   hash.Hash
-	sum    []byte
-	max    int64
+// partialDownload is a download that can be resumed. The URL and the server's validator (its ETag) are stored in a file next to it. A
+// download from another server resumes without a validator, which is safe because the hash is checked at the end.
+//
+// Errors of kind Denied include a wrong hash, and Exhausted means that the file is larger than max.
+type partialDownload struct {
+	client        *Client
+	root          *os.Root
+	validatorFile string
+	file          *os.File
+	hash          hash.Hash
+	sum           []byte
+	max           int64
 }
 
 // fetchFrom fetches the missing bytes from one URL. If bytes from different sources do not match the hash, it starts over once.
-func (p *part) fetchFrom(ctx context.Context, u string) error {
+func (p *partialDownload) fetchFrom(ctx context.Context, u string) error {
 	have, err := p.size()
 	if err != nil {
 		return err
@@ -45,7 +47,7 @@ func (p *part) fetchFrom(ctx context.Context, u string) error {
 	return err
 }
 
-func (p *part) size() (int64, error) {
+func (p *partialDownload) size() (int64, error) {
 	info, err := p.file.Stat()
 	if err != nil {
 		return 0, err
@@ -56,29 +58,31 @@ func (p *part) size() (int64, error) {
 	return info.Size(), nil
 }
 
-func (p *part) resume(ctx context.Context, u string, have int64) error {
+// resume downloads u from offset onwards, and verifies the whole file. It starts over if the server sends the whole content.
+func (p *partialDownload) resume(ctx context.Context, u string, offset int64) error {
 	// The file may be complete if the agent died before installing it.
-	if have > 0 && p.verify() == nil {
+	if offset > 0 && p.verify() == nil {
 		return nil
 	}
 	validator, err := p.validator(u)
 	if err != nil {
 		return err
 	}
-	err = p.client.transfer(ctx, u, have, validator, func(resp *http.Response) error {
+	err = p.client.transfer(ctx, u, offset, validator, func(resp *http.Response) error {
+		startsAtOffset := strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset))
 		switch {
-		case resp.StatusCode == http.StatusRequestedRangeNotSatisfiable && have > 0:
+		case resp.StatusCode == http.StatusRequestedRangeNotSatisfiable && offset > 0:
 			return errs.New(errs.Denied, "the server has fewer bytes than were fetched")
-		case resp.StatusCode == http.StatusPartialContent && have > 0 && strings.HasPrefix(resp.Header.Get("Content-Range"), fmt.Sprintf("bytes %d-", have)):
+		case resp.StatusCode == http.StatusPartialContent && offset > 0 && startsAtOffset:
 		case resp.StatusCode == http.StatusOK:
-			have = 0
+			offset = 0
 		default:
-			return status(resp)
+			return statusError(resp)
 		}
-		if err := p.file.Truncate(have); err != nil {
+		if err := p.file.Truncate(offset); err != nil {
 			return err
 		}
-		if _, err := p.file.Seek(have, io.SeekStart); err != nil {
+		if _, err := p.file.Seek(offset, io.SeekStart); err != nil {
 			return err
 		}
 		// A weak validator does not promise the same bytes (RFC 9110, section 13.1.5).
@@ -86,10 +90,10 @@ func (p *part) resume(ctx context.Context, u string, have int64) error {
 		if strings.HasPrefix(tag, "W/") || len(tag) > maxValidator {
 			tag = ""
 		}
-		if err := p.root.WriteFile(p.name, []byte(u+"\n"+tag), 0o600); err != nil {
+		if err := p.root.WriteFile(p.validatorFile, []byte(u+"\n"+tag), 0o600); err != nil {
 			return err
 		}
-		return copyLimited(p.file, resp.Body, p.max-have)
+		return copyLimited(p.file, resp.Body, p.max-offset)
 	})
 	if err != nil {
 		return err
@@ -98,8 +102,8 @@ func (p *part) resume(ctx context.Context, u string, have int64) error {
 }
 
 // validator returns the ETag of the partial content if it came from u.
-func (p *part) validator(u string) (string, error) {
-	content, err := p.root.ReadFile(p.name)
+func (p *partialDownload) validator(u string) (string, error) {
+	content, err := p.root.ReadFile(p.validatorFile)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return "", err
 	}
@@ -109,7 +113,7 @@ func (p *part) validator(u string) (string, error) {
 	return "", nil
 }
 
-func (p *part) verify() error {
+func (p *partialDownload) verify() error {
 	if _, err := p.file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -118,7 +122,7 @@ func (p *part) verify() error {
 		return err
 	}
 	if got := p.hash.Sum(nil); !bytes.Equal(got, p.sum) {
-		return mismatch(got, p.sum)
+		return digestError(got, p.sum)
 	}
 	return nil
 }

@@ -17,15 +17,16 @@ import (
 // ErrOtherContent means that a stored file is not the one that was wanted.
 var ErrOtherContent = errors.New("the servers' file has another digest")
 
-// StoredBytes returns a small file that the servers keep for the pool's package lock.
+// StoredBytes downloads a small file of the pool's package lock from the Provisionr servers. The package lock pins the pool's package
+// versions, and the servers store its files by SHA-256 digest.
 func StoredBytes(ctx context.Context, h *host.Host, sha256 []byte) ([]byte, error) {
 	var content bytes.Buffer
 	err := getStored(ctx, h, sha256, &content)
 	return content.Bytes(), err
 }
 
-// StoredFile copies a file that the servers keep to a file below root, unless it is there already. The content must have the digest sum
-// under the hash check. The copy is not synced.
+// StoredFile downloads the stored file with the digest sha256 to name below root, unless the right content is already there. It hashes
+// the content with check, and returns ErrOtherContent if the result is not sum. It does not fsync the file.
 func StoredFile(ctx context.Context, h *host.Host, sha256 []byte, root *os.Root, name string, check hash.Hash, sum []byte) (err error) {
 	f, err := root.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_APPEND|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -49,7 +50,7 @@ func StoredFile(ctx context.Context, h *host.Host, sha256 []byte, root *os.Root,
 	return nil
 }
 
-// getStored fails with errs.Exhausted if the disk is full, and otherwise with errs.Unavailable.
+// getStored writes a stored file to w. Its error has kind Exhausted if the disk is full, and otherwise Unavailable.
 func getStored(ctx context.Context, h *host.Host, sha256 []byte, w io.Writer) error {
 	if h.Stored == nil {
 		return errs.New(errs.Unavailable, "cannot fetch the files of the package lock without a connection to the servers")

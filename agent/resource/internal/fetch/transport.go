@@ -46,17 +46,18 @@ func checkRedirect(next *http.Request, via []*http.Request) error {
 		return fmt.Errorf("more than %d redirections", maxRedirects)
 	}
 	from, to := via[len(via)-1].URL.Scheme, next.URL.Scheme
-	if to != "https" && (to != "http" || from == "https") {
+	allowed := to == "https" || (to == "http" && from != "https")
+	if !allowed {
 		return errs.New(errs.Denied, "a redirection leads to %s", Redacted(next.URL.String()))
 	}
-	// It would show the next server the previous URL's query, which may hold a signature.
+	// Referer would reveal the previous URL's query, which may contain a signature, to the next server.
 	next.Header.Del("Referer")
 	// net/url escapes a space in the path, but not in the query.
 	next.URL.RawQuery = strings.ReplaceAll(next.URL.RawQuery, " ", "%20")
 	return nil
 }
 
-// checkTunnel names the proxy and its status code, which net/http's own error omits.
+// checkTunnel turns a refused CONNECT into an error that mentions the proxy and the status code, which net/http's own error omits.
 func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, resp *http.Response) error {
 	if resp.StatusCode != http.StatusOK {
 		return errs.New(errs.Unavailable, "the proxy answers %s", resp.Status)

@@ -1,5 +1,5 @@
-// Package formertime records how a machine kept its time before the agent installed chrony. On Debian and Ubuntu, that removes the
-// machine's own time daemon, but not that one's configuration.
+// Package formertime records which time daemon and NTP servers a machine used before the agent installed chrony. On Debian and Ubuntu,
+// installing chrony removes the previous daemon but leaves its configuration.
 package formertime
 
 import (
@@ -45,7 +45,7 @@ func Load(h *host.Host) (r Record) {
 	return r
 }
 
-// Sources returns the servers that the daemons of some packages are told to use, as lines of chrony.conf(5).
+// Sources returns the NTP servers that are configured for the given time daemon packages, as lines of chrony.conf(5).
 func Sources(h *host.Host, packages []string) (sources string) {
 	if slices.ContainsFunc(packages, func(name string) bool { return name != timesyncd }) {
 		sources = cmp.Or(ntpdSources(h, "run/ntpsec/ntp.conf.dhcp"), ntpdSources(h, "etc/ntpsec/ntp.conf", "etc/ntpsec/ntp.d/*.conf"),
@@ -70,12 +70,14 @@ func ntpdSources(h *host.Host, patterns ...string) (sources string) {
 	return sources
 }
 
-// timesyncdSources follows timesyncd.conf(5). The state of systemd-networkd has the servers of the links, such as those from DHCP.
+// timesyncdSources returns the servers of systemd-timesyncd, according to timesyncd.conf(5). It includes the per-link servers, such as
+// those from DHCP, which are in the state file of systemd-networkd.
 func timesyncdSources(h *host.Host) (sources string) {
 	lists := map[string][]string{}
 	const dropIns = "/systemd/timesyncd.conf.d/*.conf"
 	for _, f := range fields(h, "etc/systemd/timesyncd.conf", "usr/lib"+dropIns, "run"+dropIns, "etc"+dropIns, "run/systemd/netif/state") {
-		if lists[f[0]] = append(lists[f[0]], f[1:]...); len(f) == 1 {
+		lists[f[0]] = append(lists[f[0]], f[1:]...)
+		if len(f) == 1 { // An empty assignment resets the list.
 			lists[f[0]] = nil
 		}
 	}

@@ -36,7 +36,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, table string) {
 		for _, e := range fstab.Parse(table) {
 			if e.Source == "" || e.Target == "" || e.Type == "" || strings.HasPrefix(e.Source, "#") {
-				t.Errorf("%+v", e)
+				t.Errorf("entry %+v is incomplete or a comment", e)
 			}
 		}
 	})

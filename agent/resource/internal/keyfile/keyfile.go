@@ -15,7 +15,7 @@ import (
 // maxFile is the size of the largest file that is searched. A bundle of all public authorities has about 220 KiB.
 const maxFile = 1 << 20
 
-// Deadline returns the deadline of a file that may have any content. A file that cannot be read has none.
+// Deadline returns when the keys or certificates in a file expire. It returns the zero Deadline if the file has none or cannot be read.
 func Deadline(h *host.Host, path string) expiry.Deadline {
 	content, err := conffile.Read(h, path, maxFile)
 	if err != nil || len(content) > maxFile {

@@ -20,8 +20,8 @@ type key struct {
 	*packet.PublicKey
 	// expires is zero if the key does not expire.
 	expires time.Time
-	// delegates is set on a primary key that has a subkey for signing, which GnuPG then prefers.
-	delegates bool
+	// hasSigningSubkey is set on a primary key that has a subkey for signing, which GnuPG then prefers.
+	hasSigningSubkey bool
 }
 
 // ParseKeyring reads binary keys, or any number of armoured blocks. It leaves out the keys that it cannot read.
@@ -50,7 +50,7 @@ func signingKeys(e *openpgp.Entity, now time.Time) []key {
 		}
 	}
 	if maySign(e.PrimaryKey, self) {
-		keys = append(keys, key{PublicKey: e.PrimaryKey, expires: primaryExpires, delegates: len(keys) > 0})
+		keys = append(keys, key{PublicKey: e.PrimaryKey, expires: primaryExpires, hasSigningSubkey: len(keys) > 0})
 	}
 	return keys
 }
@@ -75,9 +75,9 @@ func compareExpiry(a, b time.Time) int {
 	return a.Compare(b)
 }
 
-// Deadline returns when the last key expires. It is for a repository of which it is not known which key signs it.
+// Deadline returns when the last signing key expires. Use it when it is unknown which of the keys signs the repository.
 func (r Keyring) Deadline() expiry.Deadline {
-	return r.lastOf(func(k key) bool { return !k.delegates })
+	return r.latestDeadline(func(k key) bool { return !k.hasSigningSubkey })
 }
 
 // DeadlineFor returns when the keys that have signed an InRelease or Release.gpg file, and their successors, have all expired. A
@@ -93,12 +93,15 @@ func (r Keyring) DeadlineFor(signed []byte) expiry.Deadline {
 	if newest.IsZero() {
 		return expiry.Deadline{}
 	}
-	return r.lastOf(func(k key) bool { return signers[k.KeyId] || k.CreationTime.After(newest) && !k.delegates })
+	return r.latestDeadline(func(k key) bool {
+		isSuccessor := k.CreationTime.After(newest) && !k.hasSigningSubkey
+		return signers[k.KeyId] || isSuccessor
+	})
 }
 
-// lastOf returns the deadline of the key that expires last among those that count.
-func (r Keyring) lastOf(counts func(key) bool) expiry.Deadline {
-	keys := slices.DeleteFunc(slices.Clone(r), func(k key) bool { return !counts(k) })
+// latestDeadline returns the deadline of the key that expires last among the keys that include selects.
+func (r Keyring) latestDeadline(include func(key) bool) expiry.Deadline {
+	keys := slices.DeleteFunc(slices.Clone(r), func(k key) bool { return !include(k) })
 	if len(keys) == 0 {
 		return expiry.Deadline{}
 	}

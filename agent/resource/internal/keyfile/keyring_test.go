@@ -8,6 +8,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/expirytest"
 )
 
+// A keyring is due for a warning when its signing key expires within 30 days and has no successor. Validity periods are given in days
+// from today.
 func TestWhichKeysAreDue(t *testing.T) {
 	const never = expirytest.Never
 	key := func(from, until int) expirytest.Key { return expirytest.NewKey(t, from, until) }
@@ -59,7 +61,7 @@ func FuzzKeyring(f *testing.F) {
 	f.Fuzz(func(t *testing.T, content, signed []byte) {
 		ring := ParseKeyring(content, time.Now())
 		if names := ring.Deadline().What + ring.DeadlineFor(signed).What; !harmless.MatchString(names) {
-			t.Errorf("got %q", names)
+			t.Errorf("got %q, want only key IDs", names)
 		}
 	})
 }

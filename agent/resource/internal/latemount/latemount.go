@@ -17,9 +17,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Order has the lines for the [Unit] section of a mount or swap unit below a late mount. They replace its default dependencies
-// (systemd.mount(5), systemd.swap(5)), so that the boot waits for it together with the network's file systems. The agent waits too, or
-// it would take the unit for lost, and make another swap file in the directory that the late mount is about to cover.
+// Order contains the lines for the [Unit] section of a mount or swap unit below a late mount. They replace its default dependencies
+// (systemd.mount(5), systemd.swap(5)), so that the boot waits for it together with the network file systems. The agent also starts
+// after the unit. Otherwise it would consider the swap file lost, and create another in the directory that the late mount is about to
+// hide.
 const Order = "DefaultDependencies=no\nConflicts=umount.target\nBefore=umount.target remote-fs.target " + cloudinit.AgentUnit + "\n"
 
 // maxTable bounds what is read of fstab.

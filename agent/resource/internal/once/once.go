@@ -1,4 +1,5 @@
-// Package once keeps track of work that must not be done twice, nor be taken for done when it stopped half-way.
+// Package once records the progress of one-time work, such as initializing a database, so that the work is neither repeated nor
+// considered complete after an interruption.
 package once
 
 import (
@@ -16,17 +17,18 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// The beginnings of the notes that Attempt writes.
+// These are the prefixes of the texts that Attempt writes to a Note.
 const (
-	// Unfinished notes that the work has begun and not succeeded.
+	// Unfinished means that the work has started but has not succeeded.
 	Unfinished = "unfinished\n"
-	// Misplaced notes that the work succeeded without its result. That may be somewhere else, where a second run could overwrite it.
+	// Misplaced means that the work succeeded, but its result is not at the expected path. The result may be elsewhere, where a second
+	// run could overwrite it.
 	Misplaced = "nothing in "
 )
 
 const maxNote = 4 << 10
 
-// Note is a file that says how far some work has got.
+// Note is a small state file that records the progress of one piece of work.
 type Note struct {
 	Host *host.Host
 	Path string
@@ -46,22 +48,22 @@ func (n Note) Write(text string) error {
 // Remove removes the note, if there is one.
 func (n Note) Remove() error { return conffile.Remove(n.Host, n.Path) }
 
-// Attempt does the work and reports whether its result is there. The note is Unfinished+attempt from the start, and becomes
-// Misplaced+target if the result is missing. After a success the caller replaces it.
-func (n Note) Attempt(attempt, target string, work func() error, there func() (bool, error)) (bool, error) {
+// Attempt runs work, and reports whether its result exists afterwards. It first sets the note to Unfinished+attempt. If work succeeds
+// but resultExists returns false, it sets the note to Misplaced+target. After a success, the caller must replace or remove the note.
+func (n Note) Attempt(attempt, target string, work func() error, resultExists func() (bool, error)) (bool, error) {
 	if err := n.Write(Unfinished + attempt); err != nil {
 		return false, err
 	}
 	if err := work(); err != nil {
 		return false, err
 	}
-	if is, err := there(); is || err != nil {
-		return is, err
+	if exists, err := resultExists(); exists || err != nil {
+		return exists, err
 	}
 	return false, n.Write(Misplaced + target)
 }
 
-// HasData reports whether a path is anything but missing or an empty directory. A new file system counts as empty.
+// HasData reports whether a path exists and is not an empty directory. A directory that contains only lost+found is considered empty.
 func HasData(h *host.Host, name string) (bool, error) {
 	name = filepath.Join(h.Root, name)
 	if _, err := os.Lstat(name); errors.Is(err, fs.ErrNotExist) {
@@ -82,7 +84,8 @@ func HasData(h *host.Host, name string) (bool, error) {
 	return !slices.Equal(entries, []string{"lost+found"}), err
 }
 
-// Predecessor returns the member of the machine's pool with the next lower number, or nil on the first, which does the work of the pool.
+// Predecessor returns the member of the machine's pool with the next lower index. It returns nil on the first member, which runs the
+// work that is done once per pool.
 func Predecessor(s *desired.State) *agentv1.Member {
 	return roster.Predecessor(s.Members[s.Machine.GetPool()], s.Machine.GetIndex())
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// idKind tells UIDs from GIDs. Its values are the manifest's field names.
+// idKind distinguishes UIDs from GIDs. Its values are the manifest's field names.
 type idKind string
 
 const (
@@ -23,21 +23,22 @@ func (k idKind) of(ids accounts.IDs) accounts.Numbers {
 	return ids.Groups
 }
 
-// disk is a file system with a record.
+// disk is a file system on which a machine has recorded its UIDs and GIDs.
 type disk struct {
 	mount    string
 	recorded accounts.IDs
-	// hasFiles reports whether a number owns anything there. The first call reads the whole file system.
+	// hasFiles reports whether an ID owns any file on the disk. The first call scans the whole file system.
 	hasFiles func(kind idKind, id int) bool
 }
 
-// claim is the demand of a disk, or else of the manifest, that a name has a number.
+// claim is a requirement that an account or group has a certain ID. It comes from a disk's record, or from the manifest if disk is nil.
 type claim struct {
 	name string
 	id   int
 	disk *disk
 }
 
+// contradicts reports whether two claims give one name two IDs, or one ID to two names.
 func (c claim) contradicts(other claim) bool { return (c.name == other.name) != (c.id == other.id) }
 
 func (c claim) source() string {
@@ -47,8 +48,11 @@ func (c claim) source() string {
 	return "on " + c.disk.mount
 }
 
-// wantedNumbers returns the numbers that names must have. Listed has the manifest's names, with 0 where it leaves the number open.
-// A disk is only searched if following its record would change or contradict something.
+// wantedNumbers returns the IDs that the manifest and the disks require, or an error if they conflict. present contains the machine's
+// current IDs. listed contains the manifest's names, with 0 where it specifies no ID.
+//
+// A disk's claim that would cause a renumbering or a conflict is dropped if the ID owns no file on the disk. The disk is scanned only
+// for such claims.
 func wantedNumbers(kind idKind, present, listed accounts.Numbers, disks []*disk) (accounts.Numbers, error) {
 	var claims []claim
 	for _, name := range listed.Names() {
@@ -65,7 +69,8 @@ func wantedNumbers(kind idKind, present, listed accounts.Numbers, disks []*disk)
 		}
 	}
 	binding := slices.DeleteFunc(slices.Clone(claims), func(c claim) bool {
-		fits := present[c.name] == c.id || present[c.name] == 0 && !present.Has(c.id)
+		canCreate := present[c.name] == 0 && !present.Has(c.id)
+		fits := present[c.name] == c.id || canCreate
 		harmless := fits && !slices.ContainsFunc(claims, c.contradicts)
 		return c.disk != nil && !harmless && !c.disk.hasFiles(kind, c.id)
 	})
@@ -82,7 +87,8 @@ func wantedNumbers(kind idKind, present, listed accounts.Numbers, disks []*disk)
 	return wanted, nil
 }
 
-// changedNumbers maps present numbers to new ones, so that each wanted number belongs to its name or is free. Root stays as it is.
+// changedNumbers maps current IDs to new ones, so that each wanted ID either belongs to its name or is free. Root is never changed. For
+// example, if db has 101 but needs 102, which web has, the result is {101: 102, 102: 999}.
 func changedNumbers(kind idKind, present, wanted accounts.Numbers, disks []*disk) map[int]int {
 	targets := map[int]int{}
 	for name, id := range wanted {

@@ -53,8 +53,9 @@ func (m *machine) walk(ctx context.Context, top string, visit func(path string, 
 	})
 }
 
-// file is a file that gets another owner. It includes what chown(2) clears.
-type file struct {
+// ownerChange is a planned change of one file's owner. It includes the mode and the capabilities, because chown(2) clears setuid,
+// setgid and capabilities.
+type ownerChange struct {
 	Path         string     `json:"path"`
 	From         host.Owner `json:"from"`
 	To           host.Owner `json:"to"`
@@ -65,9 +66,9 @@ type file struct {
 func ownerOf(st *syscall.Stat_t) host.Owner { return host.Owner{UID: int(st.Uid), GID: int(st.Gid)} }
 
 // affectedFiles returns the files of the operating system whose owner or group changes.
-func (m *machine) affectedFiles(ctx context.Context, c changes) (files []file, err error) {
+func (m *machine) affectedFiles(ctx context.Context, c changes) (files []ownerChange, err error) {
 	err = m.walk(ctx, "/", func(path string, st *syscall.Stat_t) {
-		f := file{Path: path, From: ownerOf(st), To: c.apply(ownerOf(st)), Mode: uint32(st.Mode)}
+		f := ownerChange{Path: path, From: ownerOf(st), To: c.apply(ownerOf(st)), Mode: uint32(st.Mode)}
 		if f.From == f.To {
 			return
 		}
@@ -81,7 +82,7 @@ func (m *machine) affectedFiles(ctx context.Context, c changes) (files []file, e
 }
 
 // chown gives the file its new owner, unless somebody else's file has taken its place.
-func (f file) chown(h *host.Host) error {
+func (f ownerChange) chown(h *host.Host) error {
 	dir, base, err := conffile.Parent(h, f.Path, false)
 	if err != nil {
 		return err

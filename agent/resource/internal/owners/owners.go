@@ -18,10 +18,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Resource names the resource that renumbers accounts. Because of its kind, all that waits for the file systems waits for it too.
+// Resource is the name of the resource that renumbers accounts. Its kind is "filesystem", so every resource that waits for the file
+// systems waits for it too.
 const Resource = "filesystem/owners"
 
-// machine is what the two resources share.
+// machine contains the fields that the matcher and recorder resources share.
 type machine struct {
 	host     *host.Host
 	accounts *accounts.Reader
@@ -30,9 +31,9 @@ type machine struct {
 	mounts []string
 }
 
-// New returns the resources for a pool that has file systems or explicit IDs. They call noteUID, perhaps more than once, for each account
-// that gets another UID.
-func New(s *desired.State, h *host.Host, db *accounts.Reader, noteUID func(name string, uid int) error) []converge.Resource {
+// New returns the resources that keep UIDs and GIDs stable when disks pass to a replacement machine. They are needed if the pool has
+// file systems or explicit IDs. They call onUIDChange, perhaps more than once, for each account that gets another UID.
+func New(s *desired.State, h *host.Host, db *accounts.Reader, onUIDChange func(name string, uid int) error) []converge.Resource {
 	m := &machine{host: h, accounts: db, pool: s.Pool}
 	for _, f := range s.Pool.GetFilesystems() {
 		if f.Type != "vfat" && !s.Machine.GetSharedKernel() {
@@ -43,9 +44,9 @@ func New(s *desired.State, h *host.Host, db *accounts.Reader, noteUID func(name 
 	hasGID := slices.ContainsFunc(s.Pool.GetGroups(), func(g *agentv1.Group) bool { return g.Gid != 0 })
 	switch {
 	case len(m.mounts) > 0:
-		return []converge.Resource{matcher{m, noteUID}, recorder{m}}
+		return []converge.Resource{matcher{m, onUIDChange}, recorder{m}}
 	case hasUID, hasGID, conffile.Exists(h, statePath):
-		return []converge.Resource{matcher{m, noteUID}}
+		return []converge.Resource{matcher{m, onUIDChange}}
 	}
 	return nil
 }
@@ -58,8 +59,8 @@ func (m *machine) filesystems() (names []string) {
 	return names
 }
 
-// listed returns the accounts and groups that the manifest creates, with 0 where it leaves the number open.
-func (m *machine) listed() accounts.IDs {
+// manifestIDs returns the accounts and groups that the manifest creates, with 0 where it specifies no ID.
+func (m *machine) manifestIDs() accounts.IDs {
 	ids := accounts.NewIDs()
 	for _, u := range m.pool.GetUsers() {
 		if u.Absent {
@@ -78,10 +79,11 @@ func (m *machine) listed() accounts.IDs {
 	return ids
 }
 
-// matcher makes the machine's accounts match the manifest and the disks.
+// matcher is the resource that renumbers the machine's accounts to match the manifest and the IDs that the previous machine recorded on
+// the disks.
 type matcher struct {
 	*machine
-	noteUID func(name string, uid int) error
+	onUIDChange func(name string, uid int) error
 }
 
 // Name implements converge.Resource.
@@ -90,7 +92,7 @@ func (matcher) Name() string { return Resource }
 // After implements converge.Ordered.
 func (m matcher) After() []string { return append(m.filesystems(), "package") }
 
-// Baseline implements converge.Baselined.
+// Baseline implements converge.Baselined. During the first boot, it marks the machine as new, which permits renumbering.
 func (m matcher) Baseline() error {
 	if !conffile.Exists(m.host, cloudinit.FirstBootPath) {
 		return nil
@@ -139,13 +141,14 @@ func (m matcher) Apply(ctx context.Context) error {
 	return conffile.SaveJSON(m.host, statePath, s)
 }
 
-// plan adds to s what has to be done. It changes nothing on the machine.
+// plan stores the required IDs in s.Reserved, and the renumbering that they need, if any, in s.Unfinished. It changes nothing on the
+// machine.
 func (m matcher) plan(ctx context.Context, s *state) error {
 	db, err := m.accounts.Load()
 	if err != nil {
 		return err
 	}
-	// A search that fails cancels the context.
+	// The disks are scanned lazily. A failed scan cancels the context with its error.
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	disks, err := m.disks(ctx, fail)
@@ -157,7 +160,7 @@ func (m matcher) plan(ctx context.Context, s *state) error {
 	changes := changes{}
 	for _, kind := range []idKind{uids, gids} {
 		present := kind.of(db.IDs())
-		wanted, err := wantedNumbers(kind, present, kind.of(m.listed()), disks)
+		wanted, err := wantedNumbers(kind, present, kind.of(m.manifestIDs()), disks)
 		if err != nil {
 			return err
 		}
@@ -177,7 +180,8 @@ func (m matcher) plan(ctx context.Context, s *state) error {
 	return errors.Join(err, context.Cause(ctx))
 }
 
-// disks returns the file systems that have a record. If one cannot be searched later on, it calls fail.
+// disks returns the file systems that have a record of IDs. Each is scanned on the first call of its hasFiles, and a failed scan calls
+// fail.
 func (m matcher) disks(ctx context.Context, fail func(error)) (disks []*disk, err error) {
 	for _, mount := range m.mounts {
 		record, err := readRecord(m.host, mount)

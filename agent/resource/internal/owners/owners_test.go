@@ -32,6 +32,8 @@ func TestChoiceOfNumbers(t *testing.T) {
 	type numbers = accounts.Numbers
 	present := numbers{"db": 101, "web": 102}
 	for name, c := range map[string]struct {
+		// listed has the UIDs in the manifest, recorded the UIDs that the disk records, and files the UIDs that own files on the disk.
+		// want maps old UIDs to new ones.
 		listed, recorded numbers
 		files            []int
 		want             map[int]int
@@ -83,7 +85,7 @@ func TestInterruptedRenumberingIsFinished(t *testing.T) {
 		t.Fatal("the renumbering was not interrupted")
 	}
 	commands.Answer("sync", "")
-	// The reboot removes the mark, and loses one of the changes.
+	// Simulate a reboot, which removes the first-boot marker and loses one unsynced chown. Then apply again.
 	must(t, h.Remove(cloudinit.FirstBootPath), os.Chown(h.Root+"/var/db", 101, 101), m.Apply(t.Context()))
 
 	if got, _ := h.ReadFile(passwdPath); string(got) != strings.NewReplacer("101", "102", "102", "101").Replace(passwd) {
@@ -113,7 +115,7 @@ func TestMachineInUseKeepsItsNumbers(t *testing.T) {
 	must(t, m.Baseline())
 	err := m.Apply(t.Context())
 	if got, _ := h.ReadFile(passwdPath); !errs.Is(err, errs.Conflict) || string(got) != passwd {
-		t.Errorf("got error %v and the accounts\n%s", err, got)
+		t.Errorf("want a Conflict and unchanged accounts, got %v and\n%s", err, got)
 	}
 }
 
@@ -123,6 +125,6 @@ func TestFullRecordKeepsSystemAccounts(t *testing.T) {
 		ids.Users[fmt.Sprint("person", uid)] = uid
 	}
 	if record := encode(ids); len(record) > maxRecord || decode(record).Users["zookeeper"] != 999 {
-		t.Errorf("the record has %d bytes:\n%s", len(record), record)
+		t.Errorf("want a record within the limit that includes zookeeper, got %d bytes:\n%s", len(record), record)
 	}
 }

@@ -84,13 +84,14 @@ func writeRecord(h *host.Host, mount, record string) error {
 	return dir.Sync()
 }
 
-// recorder keeps this machine's IDs on the pool's file systems.
+// recorder is the resource that writes the record, a table of this machine's UIDs and GIDs, to an extended attribute of each of the
+// pool's file systems. A replacement machine reads it to give its accounts the same IDs.
 type recorder struct{ *machine }
 
 // Name implements converge.Resource. Services do not depend on this kind, so a full disk does not keep them from starting.
 func (recorder) Name() string { return "mount/owners" }
 
-// After implements converge.Ordered. The last machine's record must stay until all its accounts exist here.
+// After implements converge.Ordered. The previous machine's record must not be overwritten until its accounts exist on this machine.
 func (r recorder) After() []string { return append(r.filesystems(), Resource, "group", "user") }
 
 // Triggers implements converge.Triggered.
@@ -118,7 +119,8 @@ func (r recorder) outdated() (record string, mounts []string, err error) {
 		if err != nil {
 			return "", nil, err
 		}
-		if found != record && (found == "" || slices.Contains(s.Adopted, mount)) {
+		mayOverwrite := found == "" || slices.Contains(s.Adopted, mount)
+		if found != record && mayOverwrite {
 			mounts = append(mounts, mount)
 		}
 	}

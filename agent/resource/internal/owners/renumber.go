@@ -28,7 +28,7 @@ const (
 	groupPath  = "/etc/group"
 	// lockPath is the lock of lckpwdf(3).
 	lockPath = "/etc/.pwd.lock"
-	// commandTimeout covers writing out all that is cached, and the restart of daemons.
+	// commandTimeout allows enough time to sync the file systems or to restart daemons.
 	commandTimeout = 5 * time.Minute
 )
 
@@ -39,17 +39,19 @@ func (c changes) apply(o host.Owner) host.Owner {
 	return host.Owner{UID: cmp.Or(c[uids][o.UID], o.UID), GID: cmp.Or(c[gids][o.GID], o.GID)}
 }
 
-// renumbering lists results instead of changes, so it can be repeated even if two accounts swap their numbers.
+// renumbering is a saved plan to change UIDs and GIDs. It lists the final IDs instead of a mapping from old to new, so that it is
+// idempotent even if two accounts swap their IDs.
 type renumbering struct {
 	// Users has the UID and primary GID of each account that changes, and Groups the GID of each group.
 	Users  map[string][]int `json:"users"`
 	Groups map[string][]int `json:"groups"`
-	Files  []file           `json:"files"`
-	// Units run with an old number. On a new machine, those are daemons of the operating system.
+	Files  []ownerChange    `json:"files"`
+	// Units lists the systemd units that run under an old ID and need a restart. On a new machine, they are daemons of the operating
+	// system.
 	Units []string `json:"units"`
 }
 
-// prepare finds everything that has one of the old numbers.
+// prepare builds a renumbering from the accounts, groups, running units and files that use one of the old IDs.
 func (m matcher) prepare(ctx context.Context, db *accounts.DB, c changes) (*renumbering, error) {
 	r, ids := &renumbering{Users: map[string][]int{}, Groups: map[string][]int{}}, db.IDs()
 	for name := range ids.Users {
@@ -83,12 +85,12 @@ func (m matcher) prepare(ctx context.Context, db *accounts.DB, c changes) (*renu
 	return r, err
 }
 
-// renumber carries out a renumbering, or the rest of one.
+// renumber executes a renumbering, or completes an interrupted one.
 func (m matcher) renumber(ctx context.Context, r *renumbering) error {
 	if err := errors.Join(setNumbers(m.host, groupPath, r.Groups), setNumbers(m.host, passwdPath, r.Users)); err != nil {
 		return fmt.Errorf("cannot renumber accounts: %w", err)
 	}
-	if err := m.updateNotes(r); err != nil {
+	if err := m.updateAgentRecords(r); err != nil {
 		return err
 	}
 	for _, f := range r.Files {
@@ -105,7 +107,7 @@ func (m matcher) renumber(ctx context.Context, r *renumbering) error {
 	return m.restart(ctx, r.Units)
 }
 
-// restart brings the new numbers to running daemons.
+// restart restarts the given units, so that they run under their new IDs.
 func (m matcher) restart(ctx context.Context, units []string) error {
 	bus := slices.IndexFunc(units, func(unit string) bool { return unit == "dbus.service" || unit == "dbus-broker.service" })
 	if bus < 0 {
@@ -123,7 +125,7 @@ func (m matcher) restart(ctx context.Context, units []string) error {
 	return errors.Join(m.systemctl(ctx, "restart", units[bus]), m.systemctl(ctx, "try-restart", others...))
 }
 
-// systemctl, unlike the agent's own connection to systemd, works while the system bus restarts.
+// systemctl runs systemctl(1) on the units. Unlike the agent's own connection to systemd, it works while the system bus restarts.
 func (m matcher) systemctl(ctx context.Context, verb string, units ...string) error {
 	if len(units) == 0 {
 		return nil
@@ -132,8 +134,9 @@ func (m matcher) systemctl(ctx context.Context, verb string, units ...string) er
 	return err
 }
 
-// updateNotes keeps the agent from taking the accounts and groups that it created for somebody else's.
-func (m matcher) updateNotes(r *renumbering) error {
+// updateAgentRecords writes the new IDs to the agent's records of the accounts and groups that it created, so that it still recognises
+// them.
+func (m matcher) updateAgentRecords(r *renumbering) error {
 	made, err := accounts.MadeGroups(m.host)
 	for name := range r.Groups {
 		if _, ours := made[name]; ours {
@@ -141,7 +144,7 @@ func (m matcher) updateNotes(r *renumbering) error {
 		}
 	}
 	for name, ids := range r.Users {
-		err = errors.Join(err, m.noteUID(name, ids[0]))
+		err = errors.Join(err, m.onUIDChange(name, ids[0]))
 	}
 	return err
 }

@@ -14,11 +14,12 @@ const (
 	maxState = 256 << 20
 )
 
-// state is what the machine remembers. If the file is corrupt, the disks are compared with the accounts again.
+// state is the persistent progress of matching the machine's UIDs and GIDs to the IDs that are recorded on its disks. If the file is
+// corrupt, the disks are compared with the accounts again.
 type state struct {
-	// New means that the accounts may be renumbered. Unlike the mark of the first boot, it survives a reboot.
+	// New means that the accounts may be renumbered. Unlike the first-boot marker file, it survives a reboot.
 	New bool `json:"new,omitempty"`
-	// Adopted lists the mount points whose records follow this machine's accounts.
+	// Adopted lists the mount points whose recorded IDs this machine has taken over, and keeps up to date.
 	Adopted []string `json:"adopted,omitempty"`
 	// Reserved has the IDs that the manifest and the disks expect.
 	Reserved accounts.IDs `json:"reserved"`
@@ -44,8 +45,9 @@ func updateState(h *host.Host, change func(*state)) error {
 	return conffile.SaveJSON(h, statePath, s)
 }
 
-// NewUID returns the UID for an account that is about to be created: the one reserved for it, or else one that is not reserved, if
-// possible the preferred one. It returns 0 if any free UID will do.
+// NewUID returns the UID for an account that is about to be created. That is the UID reserved for the account, if it is free. Otherwise
+// it is a free, unreserved UID, which is preferred if possible. NewUID returns 0, meaning any free UID, if all reserved UIDs are
+// already in use.
 func NewUID(h *host.Host, name string, system bool, preferred int) (int, error) {
 	return newID(h, uids, name, system, preferred)
 }
@@ -68,7 +70,8 @@ func newID(h *host.Host, kind idKind, name string, system bool, preferred int) (
 	if id := reserved[name]; id != 0 && !present.Has(id) {
 		return id, nil
 	}
-	if !slices.ContainsFunc(reserved.Names(), func(name string) bool { return !present.Has(reserved[name]) }) {
+	hasUnusedReservation := slices.ContainsFunc(reserved.Names(), func(name string) bool { return !present.Has(reserved[name]) })
+	if !hasUnusedReservation {
 		return 0, nil
 	}
 	taken := func(id int) bool { return present.Has(id) || reserved.Has(id) }

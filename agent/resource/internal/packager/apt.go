@@ -19,13 +19,13 @@ const (
 	PinnedPath = "/etc/apt/apt.conf.d/99provisionr-pinned-packages"
 	// ListsDir holds apt's package lists.
 	ListsDir = "/var/lib/apt/lists"
-	// stampPath is written after a successful update. answerPath is written after every update, and holds apt's complaint about the
-	// sources, if any. The proof of package repo reads it.
+	// stampPath is written after a successful update. resultPath is written after every update, and contains apt's error about the
+	// sources, if any. Package repo reads it to prove that the repositories work.
 	stampPath  = conffile.StateDir + "/apt-updated"
-	answerPath = conffile.StateDir + "/apt-answer"
+	resultPath = conffile.StateDir + "/apt-answer"
 	// outagePath exists while the last update could not reach an archive, and says why.
 	outagePath = conffile.StateDir + "/apt-outage"
-	maxAnswer  = 64 << 10
+	maxResult  = 64 << 10
 )
 
 // aptEnv is the environment of apt and dpkg. DPKG_FRONTEND_LOCKED tells dpkg that we hold its frontend's lock (dpkg(1)).
@@ -74,43 +74,43 @@ func Update(ctx context.Context, h *host.Host, timeout time.Duration) error {
 	if err == nil {
 		return errors.Join(
 			conffile.Apply(h, &conffile.File{Path: stampPath, Content: []byte("apt-get update succeeded when this file was written\n")}),
-			conffile.Apply(h, &conffile.File{Path: answerPath}))
+			conffile.Apply(h, &conffile.File{Path: resultPath}))
 	}
 	answer := []byte(err.Error())
 	if errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Exhausted) {
 		// The sources are not at fault, so keep the previous result.
-		last, err2 := Asked(h)
+		last, err2 := LastUpdate(h)
 		if err2 != nil {
 			return errors.Join(err, err2)
 		}
 		answer = []byte(last.Refusal)
 	}
-	return errors.Join(err, conffile.Apply(h, &conffile.File{Path: answerPath, Content: answer}))
+	return errors.Join(err, conffile.Apply(h, &conffile.File{Path: resultPath, Content: answer}))
 }
 
-// Answer is the result of apt's last update.
-type Answer struct {
-	// Refusal is apt's complaint about the sources, or "".
+// UpdateResult is the result of apt's last update.
+type UpdateResult struct {
+	// Refusal is apt's error about the configured sources, or "".
 	Refusal string
 	// Outage says why an archive could not be reached, or is "".
 	Outage string
-	// At is the time of the last attempt and Read of the last success, or zero.
+	// At is the time of the last attempt, and Read is the time of the last success. Each is zero if there was none.
 	At, Read time.Time
 }
 
-// Asked returns the result of apt's last update.
-func Asked(h *host.Host) (Answer, error) {
-	var a Answer
-	content, err := conffile.ReadOptional(h, answerPath, maxAnswer)
+// LastUpdate returns the result of apt's last update.
+func LastUpdate(h *host.Host) (UpdateResult, error) {
+	var a UpdateResult
+	content, err := conffile.ReadOptional(h, resultPath, maxResult)
 	if err != nil {
 		return a, err
 	}
-	outage, err := conffile.ReadOptional(h, outagePath, maxAnswer)
+	outage, err := conffile.ReadOptional(h, outagePath, maxResult)
 	if err != nil {
 		return a, err
 	}
 	a.Refusal, a.Outage = string(content), string(outage)
-	for name, at := range map[string]*time.Time{answerPath: &a.At, stampPath: &a.Read} {
+	for name, at := range map[string]*time.Time{resultPath: &a.At, stampPath: &a.Read} {
 		st, err := conffile.Stat(h, name)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return a, err
@@ -151,6 +151,9 @@ func trialError(r host.Result, err error) error {
 
 // TryDnf tests one repository in a directory, with a separate cache. By default dnf would silently skip an unreadable one.
 func TryDnf(ctx context.Context, h *host.Host, name, dir string, timeout time.Duration) error {
-	return trialError(h.Commands.Run(ctx, host.Command{Path: "dnf", Timeout: timeout, Args: []string{"-y", "-q", "--setopt=timeout=30", "--setopt=retries=3", "--setopt=skip_if_unavailable=False",
-		"--setopt=reposdir=" + dir, "--setopt=cachedir=" + dir + "/cache", "--disablerepo=*", "--enablerepo=" + name, "makecache"}}))
+	args := []string{
+		"-y", "-q", "--setopt=timeout=30", "--setopt=retries=3", "--setopt=skip_if_unavailable=False",
+		"--setopt=reposdir=" + dir, "--setopt=cachedir=" + dir + "/cache", "--disablerepo=*", "--enablerepo=" + name, "makecache",
+	}
+	return trialError(h.Commands.Run(ctx, host.Command{Path: "dnf", Timeout: timeout, Args: args}))
 }

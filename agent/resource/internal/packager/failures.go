@@ -19,10 +19,10 @@ func Unsigned(err error) bool { return err != nil && strings.Contains(err.Error(
 
 // failures maps output of apt, dpkg and dnf to errors. The first match wins.
 var failures = []struct {
-	words string
-	kind  errs.Kind
-	means string
-	hint  string
+	substring   string
+	kind        errs.Kind
+	explanation string
+	hint        string
 }{
 	{"Could not get lock", errs.Unavailable, "another program holds the package manager's lock", "the agent retries; find the holder with: fuser -v /var/lib/dpkg/lock-frontend"},
 	{"was locked by another process", errs.Unavailable, "another program holds the package manager's lock", "the agent retries; find the holder with: fuser -v /var/lib/dpkg/lock-frontend"},
@@ -68,10 +68,10 @@ var failures = []struct {
 
 // Classify converts the output of a failed apt-get, dpkg or dnf to an error with a kind.
 func Classify(verb string, r host.Result) error {
-	said := string(r.Stderr) + string(r.Stdout)
+	output := string(r.Stderr) + string(r.Stdout)
 	for _, f := range failures {
-		if strings.Contains(said, f.words) {
-			return errs.New(f.kind, "cannot %s: %s: %s", verb, f.means, failureDetail(r)).WithHint("%s", f.hint)
+		if strings.Contains(output, f.substring) {
+			return errs.New(f.kind, "cannot %s: %s: %s", verb, f.explanation, failureDetail(r)).WithHint("%s", f.hint)
 		}
 	}
 	return errs.New(errs.Internal, "cannot %s: exit %d: %s", verb, r.Exit, command.Tail(r))

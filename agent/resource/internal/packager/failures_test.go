@@ -15,6 +15,6 @@ func TestUnmetDependencyIsNamed(t *testing.T) {
 			" zookeeper : Depends: libzookeeper-java (= 3.8.0-1) but 3.8.0-2 is to be installed\n"),
 	})
 	if !errs.Is(err, errs.Conflict) || !strings.HasSuffix(err.Error(), "zookeeper : Depends: libzookeeper-java (= 3.8.0-1) but 3.8.0-2 is to be installed") {
-		t.Error(err)
+		t.Errorf("got %v, want a Conflict that ends with the unmet dependency", err)
 	}
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/internal/linux"
 )
 
-// Stale reports whether the package lists are missing or older than the sources. A list's mtime comes from the archive, so its ctime
-// and our stamp give the time of the fetch.
+// Stale reports whether apt's package lists are missing or older than the sources. apt copies a list's mtime from the archive, so the
+// time of the download is taken from the ctime of the lists and of stampPath instead.
 func Stale(h *host.Host) (bool, error) {
 	fetched, err := newest(h, ListsDir, "*Release", changeTime)
 	if err != nil || fetched.IsZero() {

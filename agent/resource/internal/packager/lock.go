@@ -19,14 +19,14 @@ import (
 const (
 	// dpkg's frontends hold FrontendLock during a transaction (dpkg(1)), and apt holds listsLock during an update. apt can be
 	// configured to wait for the first, but never waits for the second.
-	FrontendLock = "/var/lib/dpkg/lock-frontend"
-	listsLock    = ListsDir + "/lock"
-	lockEvery    = 200 * time.Millisecond
-	maxComm      = 64
+	FrontendLock      = "/var/lib/dpkg/lock-frontend"
+	listsLock         = ListsDir + "/lock"
+	lockRetryInterval = 200 * time.Millisecond
+	maxComm           = 64
 )
 
 // Lock waits for a package manager's fcntl(2) lock and takes it. The kernel releases it if the agent dies.
-func Lock(ctx context.Context, h *host.Host, name string, within time.Duration) (unlock func() error, err error) {
+func Lock(ctx context.Context, h *host.Host, name string, timeout time.Duration) (unlock func() error, err error) {
 	dir, base, err := conffile.Parent(h, name, false)
 	if err != nil {
 		return nil, fmt.Errorf("cannot lock the package manager: %w", err)
@@ -36,7 +36,7 @@ func Lock(ctx context.Context, h *host.Host, name string, within time.Duration) 
 	if err != nil {
 		return nil, fmt.Errorf("cannot lock the package manager: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		want := syscall.Flock_t{Type: syscall.F_WRLCK, Whence: io.SeekStart}
@@ -49,11 +49,12 @@ func Lock(ctx context.Context, h *host.Host, name string, within time.Duration) 
 			return nil, fmt.Errorf("cannot lock the package manager: %w", err)
 		}
 		select {
-		case <-time.After(lockEvery):
+		case <-time.After(lockRetryInterval):
 		case <-ctx.Done():
 			by := holder(h, file, name)
 			file.Close()
-			return nil, errs.New(errs.Unavailable, "cannot lock the package manager within %s: %s", within, by).WithHint("the agent retries; wait for that program, or stop it")
+			return nil, errs.New(errs.Unavailable, "cannot lock the package manager within %s: %s", timeout, by).
+				WithHint("the agent retries; wait for that program, or stop it")
 		}
 	}
 }
@@ -72,8 +73,8 @@ func holder(h *host.Host, file *os.File, lock string) string {
 }
 
 // waitForLists waits for a concurrent update to finish, because apt-get would fail instead of waiting.
-func waitForLists(ctx context.Context, h *host.Host, within time.Duration) error {
-	unlock, err := Lock(ctx, h, listsLock, within)
+func waitForLists(ctx context.Context, h *host.Host, timeout time.Duration) error {
+	unlock, err := Lock(ctx, h, listsLock, timeout)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // apt-get makes the directory
 	}

@@ -21,15 +21,15 @@ const maxSimulations = 64
 // Apt runs apt-get or apt-cache, with the caller's options before the given arguments.
 type Apt func(ctx context.Context, program string, args ...string) (host.Result, error)
 
-// PinDependencies returns the further arguments that `apt-get install` needs to accept targets such as "app=1.0", "tool" and
-// "unwanted-". apt considers only the newest version of a package unless it is told another, so it refuses an older package whose library
-// must match it. This function reads apt's objections to a simulation, names versions that meet them, and simulates again. Installed
-// packages that apt would remove get a matching version instead, if there is one.
+// PinDependencies returns the extra arguments that `apt-get install` needs to accept targets such as "app=1.0", "tool" and "unwanted-".
+// apt considers only the newest version of a package unless a version is given, so it rejects app=1.0 if that depends on lib 1.0 and
+// lib 2.0 exists. This function simulates the installation, adds versions that satisfy the unmet dependencies ("lib=1.0"), and repeats.
+// Installed packages that apt would remove get a matching version instead, if there is one.
 //
-// Each result is NAME=VERSION, or NAME where apt's own choice fits. It takes the place of a target of that name without a version. Nothing on
-// the machine changes. The error is errs.NotFound or errs.Conflict if apt still refuses.
+// Each result is NAME=VERSION, or NAME if apt's default version works. It replaces an unversioned target of the same name. Nothing on
+// the machine changes. The error is errs.NotFound or errs.Conflict if apt still rejects the request.
 func PinDependencies(ctx context.Context, apt Apt, targets []string) ([]string, error) {
-	s := &pinSearch{apt: apt, targets: targets, offered: map[string][]string{}}
+	s := &pinSearch{apt: apt, targets: targets, available: map[string][]string{}}
 	plan, err := s.solve(ctx)
 	if err != nil {
 		return nil, err
@@ -42,10 +42,11 @@ func PinDependencies(ctx context.Context, apt Apt, targets []string) ([]string, 
 		if slices.Contains(targets, name+"-") || s.version(name) != "" {
 			continue
 		}
-		limits, named := slices.Clone(s.limits), s.named
-		s.named = append(s.named, name)
+		// Try to keep the package by requesting it, and backtrack if that has no solution.
+		limits, named := slices.Clone(s.limits), s.requested
+		s.requested = append(s.requested, name)
 		if _, err := s.solve(ctx); errs.Is(err, errs.Conflict) || errs.Is(err, errs.NotFound) {
-			s.limits, s.named = limits, named
+			s.limits, s.requested = limits, named
 		} else if err != nil {
 			return nil, err
 		}
@@ -57,12 +58,12 @@ func PinDependencies(ctx context.Context, apt Apt, targets []string) ([]string, 
 type pinSearch struct {
 	apt     Apt
 	targets []string
-	// offered caches the versions of packages, with the one that apt prefers first.
-	offered map[string][]string
+	// available caches the versions of packages, with the one that apt prefers first.
+	available map[string][]string
 	// limits are the conditions that decide the versions of packages that the caller has not pinned.
 	limits []versionLimit
-	// named lists packages that are asked for without a version, so that apt says why it cannot have them.
-	named       []string
+	// requested lists packages that are added to the request without a version, so that apt reports why it cannot install them.
+	requested   []string
 	simulations int
 }
 
@@ -99,7 +100,7 @@ func (s *pinSearch) solve(ctx context.Context) (string, error) {
 			return string(r.Stdout), nil
 		}
 		refusal = Classify(verb, r)
-		progress, err := s.answer(ctx, unmetDependencies(string(r.Stdout)))
+		progress, err := s.resolveUnmet(ctx, unmetDependencies(string(r.Stdout)))
 		if err != nil || !progress {
 			return "", cmp.Or(err, refusal)
 		}
@@ -108,8 +109,8 @@ func (s *pinSearch) solve(ctx context.Context) (string, error) {
 		WithHint("list the dependencies under packages, with their versions")
 }
 
-// answer changes the request to meet apt's objections, and reports whether it could change anything.
-func (s *pinSearch) answer(ctx context.Context, unmet [][]versionLimit) (progress bool, err error) {
+// resolveUnmet changes the request to satisfy the unmet dependencies, and reports whether it changed anything.
+func (s *pinSearch) resolveUnmet(ctx context.Context, unmet [][]versionLimit) (progress bool, err error) {
 	simulated := map[string]string{}
 	for _, l := range slices.Concat(unmet...) {
 		for _, name := range []string{l.owner, l.name} {
@@ -124,44 +125,47 @@ func (s *pinSearch) answer(ctx context.Context, unmet [][]versionLimit) (progres
 	}
 	for _, alternatives := range unmet {
 		if slices.ContainsFunc(alternatives, outdated) {
-			continue // The answer to an earlier objection may have met this one.
+			continue // An earlier change in this loop may have satisfied this dependency.
 		}
-		if slices.ContainsFunc(alternatives, s.moveDependency) || slices.ContainsFunc(alternatives, s.moveOwner) ||
-			slices.ContainsFunc(alternatives, s.askFor) {
+		if slices.ContainsFunc(alternatives, s.pinDependency) || slices.ContainsFunc(alternatives, s.repinOwner) ||
+			slices.ContainsFunc(alternatives, s.requestDependency) {
 			progress = true
 		}
 	}
 	return progress, nil
 }
 
-// moveDependency gives a dependency the version that its owner needs, if the owner's own version follows from a pin.
-func (s *pinSearch) moveDependency(l versionLimit) bool {
+// pinDependency gives a dependency the version that its owner needs, if the owner's own version follows from a pin.
+func (s *pinSearch) pinDependency(l versionLimit) bool {
 	return l.operator != "" && s.version(l.owner) != "" && s.restrict(l)
 }
 
-// moveOwner gives up the version of a package that does not fit a pin. Packages of one source share their version, so that is tried first.
-func (s *pinSearch) moveOwner(l versionLimit) bool {
+// repinOwner picks another version of a package whose dependency conflicts with a pin. For an exact dependency it first tries the
+// dependency's version, because packages built from one source share their version.
+func (s *pinSearch) repinOwner(l versionLimit) bool {
 	own, other := s.version(l.owner), s.version(l.name)
-	if l.operator == "" || own == "" && other == "" || len(s.offered[l.owner]) == 0 {
+	neitherPinned := own == "" && other == ""
+	if l.operator == "" || neitherPinned || len(s.available[l.owner]) == 0 {
 		return false
 	}
 	if l.operator == "=" && s.restrict(versionLimit{owner: l.name, name: l.owner, operator: "=", version: other}) {
 		return true
 	}
-	return s.restrict(versionLimit{name: l.owner, operator: "=", version: cmp.Or(own, s.offered[l.owner][0]), excludes: true})
+	return s.restrict(versionLimit{name: l.owner, operator: "=", version: cmp.Or(own, s.available[l.owner][0]), excludes: true})
 }
 
-// askFor names a dependency of which apt says only that it is not going to be installed.
-func (s *pinSearch) askFor(l versionLimit) bool {
-	asked := s.version(l.name) != "" || slices.Contains(s.named, l.name) || slices.Contains(s.targets, l.name)
-	if l.excludes || asked || s.fixed(l.name) || len(s.offered[l.name]) == 0 {
+// requestDependency adds a dependency to the request. It is for the case where apt reports only that it "is not going to be installed".
+func (s *pinSearch) requestDependency(l versionLimit) bool {
+	asked := s.version(l.name) != "" || slices.Contains(s.requested, l.name) || slices.Contains(s.targets, l.name)
+	if l.excludes || asked || s.fixed(l.name) || len(s.available[l.name]) == 0 {
 		return false
 	}
-	s.named = append(s.named, l.name)
+	s.requested = append(s.requested, l.name)
 	return true
 }
 
-// restrict adds a limit if that leads to another version, and then forgets what the previous version needed.
+// restrict adds a limit if that selects a different version of the package, and reports whether it did. It then drops the limits that
+// the package's previous version imposed on other packages.
 func (s *pinSearch) restrict(l versionLimit) bool {
 	if s.fixed(l.name) {
 		return false
@@ -191,7 +195,7 @@ func (s *pinSearch) version(name string) string {
 	if !slices.ContainsFunc(s.limits, func(l versionLimit) bool { return l.name == name }) {
 		return ""
 	}
-	for _, version := range s.offered[name] {
+	for _, version := range s.available[name] {
 		if !slices.ContainsFunc(s.limits, func(l versionLimit) bool { return l.name == name && !l.allows(version) }) {
 			return version
 		}
@@ -201,8 +205,8 @@ func (s *pinSearch) version(name string) string {
 
 // chosen returns the arguments that the search has added.
 func (s *pinSearch) chosen() []string {
-	args := slices.DeleteFunc(slices.Clone(s.named), func(name string) bool { return s.version(name) != "" })
-	for _, name := range slices.Sorted(maps.Keys(s.offered)) {
+	args := slices.DeleteFunc(slices.Clone(s.requested), func(name string) bool { return s.version(name) != "" })
+	for _, name := range slices.Sorted(maps.Keys(s.available)) {
 		if version := s.version(name); version != "" && !s.fixed(name) {
 			args = append(args, name+"="+version)
 		}
@@ -212,7 +216,7 @@ func (s *pinSearch) chosen() []string {
 
 // lookUp reads the versions of a package, except those that apt's preferences forbid.
 func (s *pinSearch) lookUp(ctx context.Context, name string) error {
-	if _, known := s.offered[name]; known {
+	if _, known := s.available[name]; known {
 		return nil
 	}
 	r, err := s.apt(ctx, "apt-cache", "-o", "APT::Cmd::Pattern-Only=true", "policy", name)
@@ -229,7 +233,7 @@ func (s *pinSearch) lookUp(ctx context.Context, name string) error {
 		priorities[row[1]], _ = strconv.Atoi(row[2]) // The pattern admits only digits.
 	}
 	slices.SortStableFunc(versions, func(a, b string) int { return cmp.Compare(priorities[b], priorities[a]) })
-	s.offered[name] = versions
+	s.available[name] = versions
 	return nil
 }
 

@@ -13,6 +13,6 @@ func TestMembersOfAnotherPool(t *testing.T) {
 		Members: map[string][]*agentv1.Member{"db": {{Name: "db-1", Index: 1}, {Name: "db-2", Index: 2, Leaving: true}, {Name: "db-3", Index: 3}}},
 	})
 	if got, _, err := c.Template(t.Context(), "/etc/peers", `{{ join (members "db") "," }}`); err != nil || string(got) != "db-1,db-3" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("got %q, %v, want db-1,db-3, without the leaving member", got, err)
 	}
 }

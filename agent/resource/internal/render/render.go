@@ -14,12 +14,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Renderer has what the templates of one desired state can see.
+// Renderer renders templates with the variables, pool members and secrets of one desired state.
 type Renderer struct {
 	data      tmpl.Data
 	secrets   desired.Secrets
 	revisions map[string]uint64
-	// members lists the machine's pool, which may be large, once a template is rendered.
+	// members lists the machine's pool. It is evaluated lazily, because the pool may be large.
 	members func() []tmpl.Member
 }
 
@@ -37,7 +37,7 @@ func New(s *desired.State) *Renderer {
 		secrets: s.Secrets, revisions: make(map[string]uint64),
 	}
 	for name, text := range s.Pool.GetStructuredVariables() {
-		_ = r.data.AddStructured(name, text) // The server has checked it. One that is invalid is missing, and fails its templates.
+		_ = r.data.AddStructured(name, text) // The server validated it. An invalid variable stays unset, so its templates fail.
 	}
 	r.members = sync.OnceValue(func() []tmpl.Member { return membersOf(s, m.GetPool()) })
 	r.data.Members = func(pool string) []tmpl.Member { return membersOf(s, pool) }
@@ -50,25 +50,28 @@ func New(s *desired.State) *Renderer {
 // membersOf lists a pool for templates. Members that are being removed are left out, except on such a member itself.
 func membersOf(s *desired.State, pool string) (list []tmpl.Member) {
 	members := s.Members[pool]
-	leaves := pool == s.Machine.GetPool() && slices.ContainsFunc(members, func(m *agentv1.Member) bool { return m.Leaving && m.Index == s.Machine.GetIndex() })
+	selfLeaving := pool == s.Machine.GetPool() && slices.ContainsFunc(members, func(m *agentv1.Member) bool {
+		return m.Leaving && m.Index == s.Machine.GetIndex()
+	})
 	for _, m := range members {
-		if !m.Leaving || leaves {
+		if !m.Leaving || selfLeaving {
 			list = append(list, tmpl.Member{Name: m.Name, FQDN: m.Fqdn, Index: int(m.Index), Address: m.Address})
 		}
 	}
 	return list
 }
 
-// Secret returns a secret's value, and a label that names it. What is the thing that needs it.
-func (r *Renderer) Secret(ctx context.Context, what, name string) (value []byte, label string, err error) {
+// Secret returns a secret's value, and a label with its name and revision. subject names the consumer, such as a file, in errors.
+func (r *Renderer) Secret(ctx context.Context, subject, name string) (value []byte, label string, err error) {
 	if value, err = r.secret(ctx, name); err != nil {
-		return nil, "", wrap(err, "cannot write %s", what)
+		return nil, "", wrap(err, "cannot write %s", subject)
 	}
 	return value, r.label(name), nil
 }
 
-// Template renders the template of what. The label names the secrets in the result, and is empty if there are none. No error shows one.
-func (r *Renderer) Template(ctx context.Context, what, template string) (text []byte, label string, err error) {
+// Template renders a template. subject names its destination, such as a file, in errors. The label names the secrets that were used,
+// and is empty if there are none. Errors never contain a secret's value.
+func (r *Renderer) Template(ctx context.Context, subject, template string) (text []byte, label string, err error) {
 	var used []string
 	var failed error
 	data := r.data
@@ -88,17 +91,17 @@ func (r *Renderer) Template(ctx context.Context, what, template string) (text []
 	switch {
 	case failed != nil:
 		// Report why the secret is unavailable; the template is not at fault.
-		return nil, "", wrap(failed, "cannot render the template of %s", what)
+		return nil, "", wrap(failed, "cannot render the template of %s", subject)
 	case err != nil && len(used) > 0:
 		// A template's error may quote secret values.
-		return nil, "", errs.New(errs.Invalid, "cannot render the template of %s: it fails after it asked for %s", what, r.label(used...))
+		return nil, "", errs.New(errs.Invalid, "cannot render the template of %s: it fails after it asked for %s", subject, r.label(used...))
 	case err != nil:
-		return nil, "", errs.New(errs.Invalid, "cannot render the template of %s: %w", what, err)
+		return nil, "", errs.New(errs.Invalid, "cannot render the template of %s: %w", subject, err)
 	}
 	return content, r.label(used...), nil
 }
 
-// WithGoQuotes returns a renderer whose quote is that of 0.2.0.
+// WithGoQuotes returns a renderer whose template function "quote" uses Go syntax, as in release 0.2.0.
 func (r *Renderer) WithGoQuotes() *Renderer {
 	earlier := *r
 	earlier.data.GoQuotes = true

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Script is what a command and a timer have in common.
+// Script is the part that the manifest's commands and timers have in common: each runs a script as a user, with an environment.
 type Script interface {
 	GetName() string
 	GetUser() string
@@ -28,7 +28,7 @@ func ValidateScript(v *desired.Validator, kind string, e Script) {
 	v.Each("variable of "+kind+" "+e.GetName(), desired.Made("_"), slices.Collect(maps.Keys(e.GetEnvironment()))...)
 }
 
-// Text returns one of a script's texts as the machine gets it.
+// Text renders text as a template if the script has render set, and otherwise returns it unchanged.
 func (r *Renderer) Text(ctx context.Context, e Script, text string) (string, error) {
 	if !e.GetRender() {
 		return text, nil

@@ -127,6 +127,7 @@ func exclusions(h *host.Host) (func(name string) bool, error) {
 			}
 		}
 	}
+	// Replace the slashes so that the wildcards of path.Match cross them, and convert [!...] to Go's syntax.
 	flat := strings.NewReplacer("/", "\x00", "[!", "[^").Replace
 	return func(name string) bool {
 		for _, filter := range slices.Backward(filters) {

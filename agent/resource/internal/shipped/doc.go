@@ -1,5 +1,5 @@
-// Package shipped compares the programs and libraries of Debian packages with what the packages shipped.
+// Package shipped compares the installed programs and libraries of Debian packages with the files that the packages shipped.
 //
-// A [Watch] records the change time of each file, and hashes a file only when that time moves. A file that already differs when its
-// package is first seen stays as it is: the package's own scripts may have changed it, or a person before the agent watched it.
+// A [Watch] records the ctime of each file, and hashes a file only when its ctime changes. A file that already differs when its package
+// is first seen is not repaired, because the package's own scripts or a person may have changed it on purpose.
 package shipped

@@ -16,36 +16,36 @@ import (
 	"github.com/provisionr/provisionr/internal/linux"
 )
 
-// missing stands for the change time of a file that is not there.
+// missing is the sentinel ctime of a file that does not exist.
 const missing = -1
 
-// A reason says why a file stays although it differs.
-type reason string
+// A keepReason explains why a file is not repaired although it differs from its package.
+type keepReason string
 
 const (
-	foundChanged reason = "found"
-	byCommand    reason = "command"
+	foundChanged keepReason = "found"   // It already differed when the agent first saw the package.
+	byCommand    keepReason = "command" // One of the manifest's commands changed it.
 )
 
-// file is one entry of a package.
+// file is one file, link or directory of a Debian package, with the result of its last comparison against the package's digest.
 type file struct {
 	Path string `json:"path"`
 	// MD5 is dpkg's digest. Links and directories have none, so they differ only if they are missing.
 	MD5 string `json:"md5,omitempty"`
 	// Ctime is the change time, in nanoseconds, at which Differs was determined.
-	Ctime   int64  `json:"ctime"`
-	Differs bool   `json:"differs,omitempty"`
-	Stays   reason `json:"stays,omitempty"`
+	Ctime   int64      `json:"ctime"`
+	Differs bool       `json:"differs,omitempty"`
+	Stays   keepReason `json:"stays,omitempty"`
 	// Repairs counts how often this version of the file has been restored.
 	Repairs int `json:"repairs,omitempty"`
 }
 
-func (f *file) place(h *host.Host) string { return strings.TrimSuffix(h.Root, "/") + f.Path }
+func (f *file) diskPath(h *host.Host) string { return strings.TrimSuffix(h.Root, "/") + f.Path }
 
 // stat returns the file's change time and mode.
 func (f *file) stat(h *host.Host) (ctime int64, mode uint32, err error) {
 	var st syscall.Stat_t
-	switch err := syscall.Lstat(f.place(h), &st); {
+	switch err := syscall.Lstat(f.diskPath(h), &st); {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 		return missing, 0, nil
 	case err != nil:
@@ -54,15 +54,16 @@ func (f *file) stat(h *host.Host) (ctime int64, mode uint32, err error) {
 	return linux.Ctime(&st).UnixNano(), uint32(st.Mode), nil
 }
 
-// look compares the file again if it has been touched, and reports whether it was.
-func (f *file) look(h *host.Host) (touched bool, err error) {
+// recheck compares the file with its digest again if its ctime has changed, and reports whether the ctime had changed.
+func (f *file) recheck(h *host.Host) (touched bool, err error) {
 	ctime, mode, err := f.stat(h)
 	if err != nil || ctime == f.Ctime {
 		return false, err
 	}
-	differs := ctime == missing || f.MD5 != "" && mode&syscall.S_IFMT != syscall.S_IFREG
+	wrongType := f.MD5 != "" && mode&syscall.S_IFMT != syscall.S_IFREG
+	differs := ctime == missing || wrongType
 	if !differs && f.MD5 != "" {
-		sum, err := digest(f.place(h))
+		sum, err := digest(f.diskPath(h))
 		if err != nil {
 			return false, err
 		}
@@ -94,11 +95,12 @@ var (
 	settings = regexp.MustCompile(`^\.(conf|cfg|ini|json|properties|toml|xml|ya?ml)$`)
 )
 
-// isCode tells programs and libraries from settings and data, which people and services may change.
+// isCode reports whether a file is a program or library, as opposed to settings or data, which people and services may change.
 func isCode(name string, mode uint32) bool {
 	if !software.MatchString(name) || notCode.MatchString(name) || mode&syscall.S_IFMT == syscall.S_IFDIR {
 		return false
 	}
 	executable := mode&syscall.S_IFMT == syscall.S_IFREG && mode&0o111 != 0
-	return executable && !settings.MatchString(path.Ext(name)) || codeName.MatchString(name)
+	isProgram := executable && !settings.MatchString(path.Ext(name))
+	return isProgram || codeName.MatchString(name)
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// intent knows which paths are meant to differ from their packages.
+// intent identifies the paths that differ from their packages on purpose and must not be repaired: paths that dpkg excludes or diverts,
+// and paths that the manifest manages.
 type intent struct {
 	host       *host.Host
 	excluded   func(name string) bool
 	diversions []Diversion
-	// places are the paths that the manifest fills or removes, with all that is below them.
-	places []string
+	// managedPaths are the paths that the manifest writes or removes. Each includes everything below it.
+	managedPaths []string
 }
 
 func (w *Watch) readIntent() (*intent, error) {
@@ -24,14 +25,14 @@ func (w *Watch) readIntent() (*intent, error) {
 	in := &intent{host: w.host, excluded: excluded, diversions: diversions}
 	for _, f := range w.pool.GetFiles() {
 		if !f.GetDirectory() {
-			in.places = append(in.places, w.host.Resolve(f.Path))
+			in.managedPaths = append(in.managedPaths, w.host.Resolve(f.Path))
 		}
 	}
 	for _, d := range w.pool.GetDownloads() {
-		in.places = append(in.places, w.host.Resolve(d.Path))
+		in.managedPaths = append(in.managedPaths, w.host.Resolve(d.Path))
 	}
 	for _, f := range w.pool.GetFilesystems() {
-		in.places = append(in.places, w.host.Resolve(f.Path))
+		in.managedPaths = append(in.managedPaths, w.host.Resolve(f.Path))
 	}
 	return in, errors.Join(excludedErr, err)
 }
@@ -40,10 +41,10 @@ func (in *intent) diverted(name string) bool {
 	return slices.ContainsFunc(in.diversions, func(d Diversion) bool { return d.From == name })
 }
 
-// managed includes a file that has left the manifest and has yet to get its original back.
+// managed reports whether the manifest manages a path, or has dropped it but the agent has not restored the original yet.
 func (in *intent) managed(name string) bool {
 	covered := func(name string) bool {
-		return slices.ContainsFunc(in.places, func(place string) bool { return strings.HasPrefix(name+"/", place+"/") })
+		return slices.ContainsFunc(in.managedPaths, func(place string) bool { return strings.HasPrefix(name+"/", place+"/") })
 	}
 	return covered(name) || covered(in.host.Resolve(name)) || conffile.Kept(in.host, name)
 }

@@ -9,7 +9,7 @@ import (
 
 const recordPath = conffile.StateDir + "/package-files.json"
 
-// record holds the watched packages by name.
+// record is the stored state of the packages whose files are watched for tampering, by package name.
 type record map[string]*installation
 
 // installation holds the programs and libraries of a package since it was last unpacked.
@@ -24,9 +24,9 @@ func load(h *host.Host) (r record, err error) {
 	return r, err
 }
 
-// follow returns the record for the listed packages as they are installed now. A package without code, such as postgresql, stands for
-// its dependencies.
-func (r record) follow(db Database, listed []string) (record, error) {
+// updated returns a new record for the listed packages as they are currently installed. For a package without code, such as the
+// metapackage postgresql, it also includes the dependencies.
+func (r record) updated(db Database, listed []string) (record, error) {
 	now := make(record)
 	for queue := append([]string(nil), listed...); len(queue) > 0; queue = queue[1:] {
 		name := queue[0]
@@ -44,7 +44,8 @@ func (r record) follow(db Database, listed []string) (record, error) {
 	return now, nil
 }
 
-// installation returns the earlier one, which may be nil, unless the package has been unpacked since.
+// installation returns the state of a package's code files. It reuses earlier, which may be nil, unless dpkg has unpacked the package
+// again.
 func (db Database) installation(name string, earlier *installation) (*installation, error) {
 	in := &installation{Version: db.Packages[name].Version, Unpacked: db.Unpacked(name).UnixNano()}
 	before := make(map[string]file)
@@ -66,15 +67,16 @@ func (db Database) installation(name string, earlier *installation) (*installati
 			return nil, err
 		}
 		was, known := before[f.Path]
+		untouched := known && was.Ctime == ctime
 		switch {
-		case known && was.Ctime == ctime && ctime != missing, known && was.Ctime == ctime && was.Stays != "":
+		case untouched && (ctime != missing || was.Stays != ""):
 			f = was
 		case !isCode(f.Path, mode):
 			continue
 		case ctime != missing && ctime < in.Unpacked:
 			f.Ctime = ctime // dpkg has just written it, so a new machine hashes nothing.
 		default:
-			if _, err := f.look(db.host); err != nil {
+			if _, err := f.recheck(db.host); err != nil {
 				return nil, err
 			}
 			if f.Differs {
@@ -90,12 +92,13 @@ func (db Database) installation(name string, earlier *installation) (*installati
 	return in, nil
 }
 
-// lookAtAll compares all files that have been touched, and gives a reason to those that differ and have none.
-func (r record) lookAtAll(h *host.Host, why reason) error {
+// recheckAll rechecks every file whose ctime has changed. If such a file differs, why becomes the reason to leave it unrepaired, unless
+// it already has a reason.
+func (r record) recheckAll(h *host.Host, why keepReason) error {
 	for _, in := range r {
 		for i := range in.Files {
 			f := &in.Files[i]
-			touched, err := f.look(h)
+			touched, err := f.recheck(h)
 			if err != nil {
 				return err
 			}
@@ -107,17 +110,18 @@ func (r record) lookAtAll(h *host.Host, why reason) error {
 	return nil
 }
 
-// Accepting runs one of the manifest's commands. What that does to the files of packages is intended, and stays.
+// Accepting calls run, which executes one of the manifest's commands, and marks the command's changes to packaged files as intended, so
+// that they are not repaired.
 func Accepting(h *host.Host, run func() error) error {
 	r, err := load(h)
 	if err == nil {
-		err = r.lookAtAll(h, "")
+		err = r.recheckAll(h, "")
 	}
 	if err != nil {
 		return err
 	}
 	failure := run()
-	if err := errors.Join(r.lookAtAll(h, byCommand), conffile.SaveJSON(h, recordPath, r)); failure == nil {
+	if err := errors.Join(r.recheckAll(h, byCommand), conffile.SaveJSON(h, recordPath, r)); failure == nil {
 		return err
 	}
 	return failure

@@ -15,40 +15,40 @@ import (
 )
 
 const (
-	// maxLooks bounds the intact files that one comparison looks at. If there are more, they take turns.
-	maxLooks = 1000
-	// maxRepairs ends a fight with something that edits a file again and again, as a unit may at each start.
+	// maxChecks is the approximate number of intact files that one comparison checks. Larger sets are spread over several comparisons.
+	maxChecks = 1000
+	// maxRepairs is how often an edited file is restored before the agent gives up. A unit may, for example, edit it at each start.
 	maxRepairs = 3
 	// unrepairedPath holds the result of [Unrepaired], so that proofs need not read the whole record.
 	unrepairedPath = conffile.StateDir + "/package-files-unrepaired.json"
 )
 
-// Watch follows the programs and libraries of a pool's packages. It is safe for concurrent use.
+// Watch detects edited or removed programs and libraries of a pool's packages. It is safe for concurrent use.
 type Watch struct {
 	host *host.Host
 	pool *agentv1.PoolComponent
 
 	mu     sync.Mutex
 	record record
-	// stored identifies the file that record was loaded from, and database is the [Changed] that it follows.
-	stored     [2]int64
-	database   time.Time
-	saves      bool
-	round      int
-	unrepaired map[string]string
+	// recordStamp and databaseTime are the results of statRecord and [Changed] for which the cached record is valid.
+	recordStamp  [2]int64
+	databaseTime time.Time
+	saves        bool
+	round        int
+	unrepaired   map[string]string
 }
 
 // NewWatch returns a Watch that writes nothing until [Watch.Save] is called.
 func NewWatch(h *host.Host, pool *agentv1.PoolComponent) *Watch { return &Watch{host: h, pool: pool} }
 
-// Save makes all later comparisons store what they learn.
+// Save makes all later comparisons persist their results.
 func (w *Watch) Save() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.saves, w.record, w.unrepaired = true, nil, nil
 }
 
-// Forget drops all records, so that edits stay which are made while nothing is watched.
+// Forget deletes all records, so that edits made while watching is disabled are not reverted later.
 func Forget(h *host.Host) error {
 	return errors.Join(conffile.Remove(h, recordPath), conffile.Remove(h, unrepairedPath))
 }
@@ -66,14 +66,14 @@ func (d Damage) String() string {
 	return d.Path + " of " + d.Package + " was edited"
 }
 
-// Unrepaired describes the files that differ from their packages and stay, although the manifest does not ask for that.
+// Unrepaired describes the files that differ from their packages for no reason in the manifest, but that the agent does not repair.
 func Unrepaired(h *host.Host) ([]string, error) {
 	var all map[string]string
 	err := conffile.LoadJSON(h, unrepairedPath, maxList, &all)
 	return slices.Sorted(maps.Values(all)), err
 }
 
-// Compare returns the damage, sorted by package. Do not call it in the middle of a transaction.
+// Compare returns the files that need to be restored, sorted by package. Do not call it during a dpkg transaction.
 func (w *Watch) Compare() (damage []Damage, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -110,36 +110,37 @@ func (w *Watch) Compare() (damage []Damage, err error) {
 	return damage, nil
 }
 
-// storedNow identifies the record's file, which is replaced at each write.
-func (w *Watch) storedNow() [2]int64 {
+// statRecord returns the size and mtime of the record's file, to detect that it was rewritten.
+func (w *Watch) statRecord() [2]int64 {
 	st, _ := conffile.Stat(w.host, recordPath) // A missing file reads as zero.
 	return [2]int64{st.Size, modified(w.host, recordPath).UnixNano()}
 }
 
-// refresh brings the record up to date with dpkg's database and with the files whose turn it is.
+// refresh updates the record from dpkg's database and from this round's sample of files.
 func (w *Watch) refresh() error {
 	changed := false
-	if stored, database := w.storedNow(), Changed(w.host); w.record == nil || stored != w.stored || !database.Equal(w.database) {
+	if stored, database := w.statRecord(), Changed(w.host); w.record == nil || stored != w.recordStamp || !database.Equal(w.databaseTime) {
 		earlier, loadErr := load(w.host)
 		db, err := Read(w.host)
 		if err := errors.Join(loadErr, err); err != nil {
 			return err
 		}
-		if w.record, err = earlier.follow(db, w.listed()); err != nil {
+		if w.record, err = earlier.updated(db, w.listed()); err != nil {
 			return err
 		}
-		w.stored, w.database, changed = stored, database, !maps.Equal(earlier, w.record)
+		w.recordStamp, w.databaseTime, changed = stored, database, !maps.Equal(earlier, w.record)
 	}
-	touched, err := w.lookAtSome()
+	touched, err := w.recheckSample()
 	if err == nil && touched {
-		// One repair should cover all that has happened.
-		err = w.record.lookAtAll(w.host, "")
+		// Check all other files too, so that one repair covers all the damage.
+		err = w.record.recheckAll(w.host, "")
 	}
-	if err != nil || !w.saves || !changed && !touched {
+	needsSave := w.saves && (changed || touched)
+	if err != nil || !needsSave {
 		return err
 	}
 	err = conffile.SaveJSON(w.host, recordPath, w.record)
-	w.stored = w.storedNow()
+	w.recordStamp = w.statRecord()
 	return err
 }
 
@@ -152,18 +153,21 @@ func (w *Watch) listed() (names []string) {
 	return names
 }
 
-// lookAtSome reports whether a file has been touched. The first round looks at all files, and every round at the commands.
-func (w *Watch) lookAtSome() (bool, error) {
+// recheckSample rechecks a rotating sample of the files, and reports whether any ctime has changed. The first round includes all files.
+// Every round includes the files that differ and the files in bin directories.
+func (w *Watch) recheckSample() (bool, error) {
 	total := 0
 	for _, in := range w.record {
 		total += len(in.Files)
 	}
 	w.round++
-	rounds := total/maxLooks + 1
+	rounds := total/maxChecks + 1
 	for _, in := range w.record {
 		for i := range in.Files {
-			if f := &in.Files[i]; w.round == 1 || (i+w.round)%rounds == 0 || f.Differs || strings.Contains(f.Path, "bin/") {
-				if touched, err := f.look(w.host); touched || err != nil {
+			f := &in.Files[i]
+			inSample := w.round == 1 || (i+w.round)%rounds == 0
+			if inSample || f.Differs || strings.Contains(f.Path, "bin/") {
+				if touched, err := f.recheck(w.host); touched || err != nil {
 					return touched, err
 				}
 			}
@@ -172,7 +176,8 @@ func (w *Watch) lookAtSome() (bool, error) {
 	return false, nil
 }
 
-// Spared returns the other paths of the damaged packages that a reinstallation would overwrite or bring back. It hashes all their files.
+// Spared returns the paths that must be protected while the damaged packages are reinstalled: paths with intended local changes, which
+// dpkg would overwrite or recreate. It hashes all files of those packages.
 func (w *Watch) Spared(damage []Damage) (paths []string, err error) {
 	db, dbErr := Read(w.host)
 	intent, err := w.readIntent()
@@ -198,7 +203,7 @@ func (w *Watch) Spared(damage []Damage) (paths []string, err error) {
 		}
 		for _, f := range files {
 			_, mode, statErr := f.stat(w.host)
-			_, err := f.look(w.host)
+			_, err := f.recheck(w.host)
 			if err := errors.Join(statErr, err); err != nil {
 				return nil, err
 			}
@@ -207,7 +212,7 @@ func (w *Watch) Spared(damage []Damage) (paths []string, err error) {
 			case damaged[f.Path], intent.diverted(f.Path):
 				continue
 			case f.Ctime == missing:
-				// Missing data comes back, because a program may have been removed together with it.
+				// Missing data files are restored, because they may have been removed together with a program.
 				spared = !intent.excluded(f.Path) && (stays[f.Path] || intent.managed(f.Path))
 			case mode&syscall.S_IFMT != syscall.S_IFDIR:
 				// There is no digest to compare a link with.

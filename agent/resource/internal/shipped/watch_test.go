@@ -14,7 +14,7 @@ import (
 
 const libraries = "/usr/lib/jvm/java-17-openjdk-amd64/lib/"
 
-// watchLibraries watches a package that only depends on one with many empty libraries.
+// watchLibraries returns a Watch of a metapackage whose dependency has n empty libraries.
 func watchLibraries(t testing.TB, n int) *Watch {
 	h, _, _ := hosttest.New(t)
 	if err := os.MkdirAll(h.Root+libraries, 0o755); err != nil {
@@ -36,13 +36,13 @@ func watchLibraries(t testing.TB, n int) *Watch {
 	w := NewWatch(&h, &agentv1.PoolComponent{Packages: []*agentv1.Package{{Name: "default-jdk"}}})
 	w.Save()
 	if damage, err := w.Compare(); err != nil || len(damage) > 0 {
-		t.Fatal(damage, err)
+		t.Fatalf("Compare = %v, %v, want no damage", damage, err)
 	}
 	return w
 }
 
-func TestEveryFileOfALargePackageHasItsTurn(t *testing.T) {
-	w := watchLibraries(t, maxLooks+1)
+func TestLargePackageIsFullyCheckedInTwoRounds(t *testing.T) {
+	w := watchLibraries(t, maxChecks+1)
 	for i := range 2 {
 		if err := w.host.Remove(fmt.Sprintf("%s%d.so", libraries, i)); err != nil {
 			t.Fatal(err)
@@ -51,7 +51,7 @@ func TestEveryFileOfALargePackageHasItsTurn(t *testing.T) {
 			t.Fatal(err)
 		}
 		if damage, err := w.Compare(); err != nil || len(damage) != i+1 {
-			t.Errorf("after %d removals: %v, %v", i+1, damage, err)
+			t.Errorf("after %d removals: %v, %v, want one damaged file per removal", i+1, damage, err)
 		}
 	}
 }
@@ -62,7 +62,7 @@ func TestSettingsAndDataAreNoCode(t *testing.T) {
 		"/usr/share/nginx/html/index.html": false, "/opt/app/conf/env.sh": false, "/opt/app/rows": false, "/var/www/index.php": false,
 	} {
 		if got := isCode(name, syscall.S_IFREG|0o644); got != want {
-			t.Errorf("%s: got %v", name, got)
+			t.Errorf("isCode(%s) = %v, want %v", name, got, want)
 		}
 	}
 }

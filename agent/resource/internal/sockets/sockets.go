@@ -50,11 +50,11 @@ func Listening(h *host.Host) (all []Socket, err error) {
 	return all, nil
 }
 
-// parse reads a line of /proc/net/tcp or udp (proc(5)). It rejects connections.
+// parse parses a line of /proc/net/tcp or udp (proc(5)). It reports false unless the socket is listening or, for UDP, unconnected.
 func parse(protocol, line string) (Socket, bool) {
-	waiting := map[string]string{"tcp": "0A", "udp": "07"}
+	listenState := map[string]string{"tcp": "0A", "udp": "07"}
 	f := strings.Fields(line)
-	if len(f) < 10 || f[3] != waiting[protocol] {
+	if len(f) < 10 || f[3] != listenState[protocol] {
 		return Socket{}, false
 	}
 	var raw []byte
@@ -79,6 +79,7 @@ func Owners(h *host.Host, all []Socket) map[Socket]Owner {
 		wanted[s.link] = s
 	}
 	processes, _ := filepath.Glob(filepath.Join(h.Root, "/proc/[0-9]*"))
+	// Glob sorts lexically, so a stable sort by length puts the PIDs in numeric order.
 	slices.SortStableFunc(processes, func(a, b string) int { return cmp.Compare(len(a), len(b)) })
 	for _, process := range processes {
 		if len(wanted) == 0 {

@@ -17,21 +17,22 @@ const (
 	maxRecord          = 4 << 10
 )
 
-// Admitted lists the [Extra] ports of a loaded table.
+// Admitted lists the [Extra] ports that the loaded nftables table allows.
 type Admitted struct {
 	SSHPorts []uint16 `json:"sshPorts,omitempty"`
 }
 
-// Extra returns the ports that the firewall opens to sshFrom beside the wanted one: the one that sshd has yet to leave, and the
-// machine's own. Port 22 closes when the pool names another, and a port that has a rule of its own keeps the sources of that rule.
+// Extra returns the SSH ports, besides [Wanted], that the firewall opens to the sources in sshFrom: the old port while sshd moves to a
+// new one, and the ports in the machine's own sshd configuration. Of the latter it omits port 22, which closes when the pool sets
+// another port, and any port with a dedicated firewall rule, which keeps that rule's sources.
 func Extra(s *desired.State, h *host.Host) (ports []uint16) {
 	if Moving(s, h) {
 		ports = append(ports, Current(h))
 	}
 	for _, number := range Own(s, h) {
 		hasRule := slices.ContainsFunc(s.Pool.GetFirewall().GetRules(), func(r *agentv1.FirewallRule) bool {
-			alone := func(p *agentv1.PortRange) bool { return p.First == uint32(number) && p.Last == p.First }
-			return !r.Drop && r.Protocol == "tcp" && slices.ContainsFunc(r.Ports, alone)
+			isExactPort := func(p *agentv1.PortRange) bool { return p.First == uint32(number) && p.Last == p.First }
+			return !r.Drop && r.Protocol == "tcp" && slices.ContainsFunc(r.Ports, isExactPort)
 		})
 		if number != port.SSH && !hasRule {
 			ports = append(ports, number)
@@ -40,7 +41,8 @@ func Extra(s *desired.State, h *host.Host) (ports []uint16) {
 	return ports
 }
 
-// Blocked reports whether the loaded firewall closes one of the machine's own ports: it is older than the port, or a rule drops everybody.
+// Blocked reports whether the firewall blocks a port from the machine's own sshd configuration, either because the table was loaded
+// before the port was configured, or because a rule drops all sources.
 func Blocked(s *desired.State, h *host.Host, number uint16) bool {
 	if number == Wanted(s) || !conffile.Exists(h, FirewallRecordPath) {
 		return false

@@ -26,8 +26,8 @@ const (
 
 var portOption = regexp.MustCompile(`(?:-p ?|-o ?Port=)(\d+)`)
 
-// Own returns the ports on which sshd serves other hosts without the pool's ssh.port. There is at least one. It reads the configuration
-// and not the open sockets, so that the answer stays the same while sshd restarts, and only root can change it.
+// Own returns the non-loopback ports on which sshd would listen if the pool did not set ssh.port. There is at least one. It reads the
+// configuration instead of the open sockets, so that the result is stable while sshd restarts, and only root can influence it.
 func Own(s *desired.State, h *host.Host) []uint16 {
 	for _, addresses := range [][]string{socketAddresses(h), daemonAddresses(s, h)} {
 		var ports []uint16
@@ -76,7 +76,8 @@ func socketAddresses(h *host.Host) (addresses []string) {
 	return addresses
 }
 
-// daemonAddresses follows sshd(8): a ListenAddress with a port overrides the command line, and that overrides Port.
+// daemonAddresses returns the addresses in sshd's configuration, with the precedence of sshd(8): a ListenAddress with a port overrides
+// the command line, which overrides Port.
 func daemonAddresses(s *desired.State, h *host.Host) (addresses []string) {
 	var text string
 	for keyword, value := range s.Pool.GetSsh().GetSettings() {
@@ -123,7 +124,7 @@ func withIncludes(h *host.Host, config string, depth int) string {
 	return config
 }
 
-// readAll joins the files that match the patterns, except the agent's own. What cannot be read sets no port.
+// readAll concatenates the files that match the patterns. It skips the agent's own files and unreadable ones.
 func readAll(h *host.Host, patterns ...string) (text string) {
 	for _, pattern := range patterns {
 		names, _ := fs.Glob(os.DirFS(h.Root), path.Clean(pattern)[1:])

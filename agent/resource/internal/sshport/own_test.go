@@ -12,6 +12,7 @@ import (
 func TestExtraPortsFollowTheMachine(t *testing.T) {
 	const socket = "/etc/systemd/system/ssh.socket"
 	for name, c := range map[string]struct {
+		// config is the content of sshd_config. path and content describe an optional second file.
 		config, path, content string
 		want                  []uint16
 	}{

@@ -1,11 +1,11 @@
-// Package sshport says which port sshd is on and which it is wanted on.
+// Package sshport tracks the current and the desired port of sshd.
 //
-// sshd moves in four steps, each of which is confirmed or undone, so that a port that worked stays open until the next one works:
+// The port changes in four steps. Each is confirmed or rolled back, so that the old port stays open until the new one works:
 //
-//  1. [Opening] lets the firewall admit both ports.
-//  2. [Listening] lets sshd listen on both, and the new one must answer.
-//  3. sshd's own resource leaves the old port, and writes the [Note].
-//  4. The firewall's own resource closes the old port.
+//   - [Opening] makes the firewall allow both ports.
+//   - [Listening] makes sshd listen on both, and checks that the new port responds.
+//   - The main sshd resource stops listening on the old port, and records the new one with [Note].
+//   - The main firewall resource closes the old port.
 package sshport
 
 import (
@@ -57,7 +57,7 @@ func Moving(s *desired.State, h *host.Host) bool {
 	return s.Pool.GetSsh().GetPort() != 0 || !slices.Contains(Own(s, h), Current(h))
 }
 
-// Note returns the file that makes a port the current one.
+// Note returns the state file that records number as the current port.
 func Note(number uint16) conffile.File {
 	return conffile.File{Path: NotePath, Content: fmt.Appendln(nil, number), Mode: 0o600, Absent: number == port.SSH}
 }

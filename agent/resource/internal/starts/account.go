@@ -10,10 +10,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// AccountStamps has a file for each unit, which gets new content when its processes need a restart to take on a change of an account.
+// AccountStamps is a directory with one stamp file per unit. A stamp is rewritten when the unit must restart to pick up a change of an
+// account.
 const AccountStamps = conffile.StateDir + "/account-of/"
 
-// AccountChanged makes a restart of units due. It waits for the machine's turn.
+// AccountChanged marks units as needing a restart, which happens once the machine is permitted to interrupt its services.
 func AccountChanged(h *host.Host, units []string) (err error) {
 	for _, unit := range units {
 		err = errors.Join(err, conffile.Apply(h, &conffile.File{Path: AccountStamps + unit, Content: []byte(rand.Text()), Mode: 0o600}))
@@ -21,8 +22,8 @@ func AccountChanged(h *host.Host, units []string) (err error) {
 	return err
 }
 
-// Holding returns the services that should run and are one of the units, or have one as a part.
-func (p *Pool) Holding(ctx context.Context, units ...string) (services []string, err error) {
+// ServicesContaining returns the pool's services that should run and that either are one of the units or have one as a part (PartOf=).
+func (p *Pool) ServicesContaining(ctx context.Context, units ...string) (services []string, err error) {
 	for _, want := range p.services {
 		if len(units) == 0 || !want.Running || host.IsTemplate(want.Name) {
 			continue

@@ -9,8 +9,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Complete saves recorded hashes together with the present ones of the paths that they lack, if there are any. Such a path then
-// counts as changed only once it changes, and not because an upgrade has begun to watch it.
+// Complete adds the current hashes of the paths that recorded lacks, and passes the result to save. It does nothing if no path is
+// missing. This keeps a path from appearing changed merely because an upgraded agent has started to watch it.
 func Complete(h *host.Host, recorded map[string]string, paths []string, save func(map[string]string) error) error {
 	all, err := Hash(h, slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return recorded[path] != "" }))
 	if err != nil || len(all) == 0 {
@@ -20,7 +20,8 @@ func Complete(h *host.Host, recorded map[string]string, paths []string, save fun
 	return save(all)
 }
 
-// Baseline completes the records of a service that has been started with the paths that earlier releases did not watch.
+// Baseline records the current hashes of a started service's AlsoReloadOn and AlsoRestartOn paths, which earlier releases did not
+// watch.
 func (r *Record) Baseline(want *agentv1.Service) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,10 +11,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
 )
 
-// transactionsPath stores for each unit the time of the last package transaction that is no reason to restart it.
+// transactionsPath stores, for each unit, the time of the last dpkg transaction that does not require restarting the unit.
 const transactionsPath = conffile.StateDir + "/started-after.json"
 
-// Code tells whether one of the pool's services runs outdated code. It is safe for concurrent use.
+// Code detects whether a running service uses code that has been replaced on disk, such as by a package upgrade. It is safe for
+// concurrent use.
 type Code struct {
 	host *host.Host
 	unit string
@@ -33,7 +34,8 @@ func (c *Code) transactions() (map[string]time.Time, error) {
 	return all, err
 }
 
-// Baseline excuses what happened before the agent first watched the unit, so that an upgrade of the agent restarts nothing.
+// Baseline makes Replaced ignore the dpkg transactions from before the agent first watched the unit, so that upgrading the agent
+// restarts nothing.
 func (c *Code) Baseline() error {
 	if all, err := c.transactions(); err != nil || !all[c.unit].IsZero() {
 		return err
@@ -41,7 +43,7 @@ func (c *Code) Baseline() error {
 	return c.Started()
 }
 
-// Started records that the unit runs the installed packages. A clock that is set later then causes no restart.
+// Started records that the unit runs the currently installed packages, so that a later adjustment of the clock causes no restart.
 func (c *Code) Started() error {
 	all, err := c.transactions()
 	last := shipped.Changed(c.host)
@@ -52,8 +54,8 @@ func (c *Code) Started() error {
 	return conffile.SaveJSON(c.host, transactionsPath, all)
 }
 
-// Replaced returns a file that the unit runs or depends on and that has been replaced since its start, or "". A restart counts
-// whoever made it, so none is added to that of a package's own script.
+// Replaced returns a file that the unit runs or depends on and that has been replaced since the unit started, or "". It does not matter
+// who started the unit, so the agent does not restart it again after a package's own script has.
 func (c *Code) Replaced(ctx context.Context, u host.Unit) (string, error) {
 	if file, err := Replaced(c.host, u.MainPID); err != nil || file != "" || !u.Runs() {
 		return file, err
@@ -77,7 +79,8 @@ func (c *Code) Replaced(ctx context.Context, u host.Unit) (string, error) {
 	return "", nil
 }
 
-// upgradedAfter looks at the unit and, if it only wraps others, at those.
+// upgradedAfter returns a file that the unit needs and that was upgraded after the given time, or "". For a wrapper unit without a main
+// process, it also checks the units that it wraps.
 func (c *Code) upgradedAfter(ctx context.Context, u host.Unit, after time.Time) (string, error) {
 	units := []string{c.unit}
 	if u.MainPID == 0 {
@@ -88,7 +91,7 @@ func (c *Code) upgradedAfter(ctx context.Context, u host.Unit, after time.Time) 
 		units = append(units, slices.DeleteFunc(slices.Clone(d.Parts), func(part string) bool { return !slices.Contains(d.Wants, part) })...)
 	}
 	for _, unit := range units {
-		if found, err := upgradeUnder(ctx, c.host, unit, after); err != nil || found.needed != "" {
+		if found, err := findUpgrade(ctx, c.host, unit, after); err != nil || found.needed != "" {
 			return found.needed, err
 		}
 	}

@@ -19,8 +19,8 @@ type Pool struct {
 	host     *host.Host
 	services []*agentv1.Service
 	vitals   *vitals.Monitor
-	// ofTimers is how many of the services are the units of the pool's timers.
-	ofTimers int
+	// timerUnits is how many of the services belong to the pool's timers. Each timer has two units.
+	timerUnits int
 	// attempt identifies the state for [Trial.Attempt].
 	attempt func() string
 }
@@ -28,7 +28,7 @@ type Pool struct {
 // Of returns the services of a desired state.
 func Of(s *desired.State, h *host.Host) *Pool {
 	return &Pool{
-		host: h, services: s.Pool.GetServices(), vitals: s.Monitor(h), ofTimers: 2 * len(s.Pool.GetTimers()),
+		host: h, services: s.Pool.GetServices(), vitals: s.Monitor(h), timerUnits: 2 * len(s.Pool.GetTimers()),
 		attempt: sync.OnceValue(func() string { return attemptOf(s) }),
 	}
 }
@@ -38,7 +38,7 @@ func Serves(unit string) bool { return !slices.Contains([]string{".timer", ".pat
 
 // Running describes the pool's running services, or returns "". A pool that lists no services is assumed to be running some.
 func (p *Pool) Running(ctx context.Context) (string, error) {
-	if len(p.services) == p.ofTimers {
+	if len(p.services) == p.timerUnits {
 		return "what the machine serves", nil
 	}
 	units, err := p.running(ctx, func(*agentv1.Service, host.Unit) (bool, error) { return true, nil })
@@ -54,7 +54,7 @@ func summarizeUnits(units []string) string {
 	return strings.Join(units, ", ")
 }
 
-// Under describes a change that affects all running services. It returns "" if none is running.
+// Under describes a change that affects all running services, as "WHAT under nginx.service: WHY". It returns "" if none is running.
 func (p *Pool) Under(ctx context.Context, what, why string) (string, error) {
 	running, err := p.Running(ctx)
 	if err != nil || running == "" {
@@ -71,16 +71,16 @@ func (p *Pool) Watches(file string) bool {
 // Restarted returns the running units that would restart if the file's hash became sum. It omits units whose change has already begun,
 // since that must be completed.
 func (p *Pool) Restarted(ctx context.Context, file, sum string) ([]string, error) {
-	changed, err := p.changed(file, sum)
+	changed, err := p.outdatedBy(file, sum)
 	if err != nil || len(changed) == 0 {
 		return nil, err
 	}
 	return p.running(ctx, func(want *agentv1.Service, _ host.Unit) (bool, error) { return slices.Contains(changed, want), nil })
 }
 
-// With returns all watched files of the units, running or not, that would be affected if the file's hash became sum.
-func (p *Pool) With(file, sum string) ([]string, error) {
-	changed, err := p.changed(file, sum)
+// RelatedFiles returns all watched files of the units, running or not, that would be affected if the file's hash became sum.
+func (p *Pool) RelatedFiles(file, sum string) ([]string, error) {
+	changed, err := p.outdatedBy(file, sum)
 	if err != nil {
 		return nil, err
 	}
@@ -101,8 +101,8 @@ func (p *Pool) With(file, sum string) ([]string, error) {
 	return files, nil
 }
 
-// changed returns the services that writing content with hash sum would make outdated, except those whose change has begun.
-func (p *Pool) changed(file, sum string) ([]*agentv1.Service, error) {
+// outdatedBy returns the services that writing content with hash sum would make outdated, except those whose change has begun.
+func (p *Pool) outdatedBy(file, sum string) ([]*agentv1.Service, error) {
 	now, err := Hash(p.host, []string{file})
 	if err != nil || now[file] == sum {
 		return nil, err
@@ -180,8 +180,9 @@ func restartedFor(want *agentv1.Service, file string) bool {
 	return want.Running && slices.Contains(want.RestartOn, file)
 }
 
-// running returns the services that pass a filter and serve: a crash loop does not, nor a wrapper whose parts are all down.
-func (p *Pool) running(ctx context.Context, wanted func(*agentv1.Service, host.Unit) (bool, error)) ([]string, error) {
+// running returns the names of the services that pass the filter and are serving. A unit in a crash loop is not serving, nor is a
+// wrapper unit whose parts are all down.
+func (p *Pool) running(ctx context.Context, filter func(*agentv1.Service, host.Unit) (bool, error)) ([]string, error) {
 	var units []string
 	for _, want := range p.services {
 		if !Serves(want.Name) {
@@ -194,11 +195,11 @@ func (p *Pool) running(ctx context.Context, wanted func(*agentv1.Service, host.U
 		if !u.Runs() {
 			continue
 		}
-		is, err := wanted(want, u)
+		matches, err := filter(want, u)
 		if err != nil {
 			return nil, err
 		}
-		if !is {
+		if !matches {
 			continue
 		}
 		status, err := p.vitals.Look(ctx, want.Name)

@@ -13,31 +13,31 @@ import (
 )
 
 const (
-	unit = "zookeeper.service"
-	conf = "/etc/zoo.cfg"
-	more = "/etc/zoo.log"
+	unit      = "zookeeper.service"
+	conf      = "/etc/zoo.cfg"
+	otherConf = "/etc/zoo.log"
 )
 
 var up, down = host.Unit{Load: "loaded", Active: "active"}, host.Unit{Load: "loaded", Active: "failed"}
 
-// started is a machine on which the unit runs with two files that hold "old".
-func started(t *testing.T) (*host.Host, *hosttest.Units, *starts.Pool) {
+// newRunningUnit returns a fake host on which the unit was started with two files that contain "old".
+func newRunningUnit(t *testing.T) (*host.Host, *hosttest.Units, *starts.Pool) {
 	t.Helper()
 	h, _, u := hosttest.New(t)
 	u.Set(unit, up)
 	hosttest.Write(t, h, conf, "old")
-	hosttest.Write(t, h, more, "old")
-	put(t, &h)
+	hosttest.Write(t, h, otherConf, "old")
+	recordStart(t, &h)
 	return &h, u, starts.Of(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{
-		{Name: unit, Running: true, RestartOn: []string{conf, more}},
-		{Name: "zookeeper.timer", Running: true, RestartOn: []string{conf, more}},
+		{Name: unit, Running: true, RestartOn: []string{conf, otherConf}},
+		{Name: "zookeeper.timer", Running: true, RestartOn: []string{conf, otherConf}},
 	}}}, &h)
 }
 
-// put records that the unit was started with what is there.
-func put(t *testing.T, h *host.Host) {
+// recordStart records that the unit was started with the current files.
+func recordStart(t *testing.T, h *host.Host) {
 	t.Helper()
-	now, err := starts.Hash(h, []string{conf, more})
+	now, err := starts.Hash(h, []string{conf, otherConf})
 	if err == nil {
 		err = starts.New(h).Put(unit, now)
 	}
@@ -56,16 +56,16 @@ func restarted(t *testing.T, p *starts.Pool, file, content string) string {
 }
 
 func TestWhatAFileRestarts(t *testing.T) {
-	h, u, p := started(t)
+	h, u, p := newRunningUnit(t)
 	if got := restarted(t, p, conf, "new"); got != unit {
-		t.Errorf("new content restarts %q", got)
+		t.Errorf("new content restarts %q, want %s", got, unit)
 	}
 	if got := restarted(t, p, "/etc/other", "new"); got != "" {
-		t.Errorf("a file that nobody names restarts %q", got)
+		t.Errorf("an unwatched file restarts %q, want nothing", got)
 	}
 	hosttest.Write(t, *h, conf, "edited by hand")
 	if got := restarted(t, p, conf, "old"); got != "" {
-		t.Errorf("what the unit runs with restarts %q", got)
+		t.Errorf("restoring the content that the unit started with restarts %q, want nothing", got)
 	}
 	u.Set(unit, down)
 	if got := restarted(t, p, conf, "new"); got != "" {
@@ -73,55 +73,56 @@ func TestWhatAFileRestarts(t *testing.T) {
 	}
 }
 
-// A unit that is down may come up while the files of one change are written.
-func TestAChangeThatHasBegunEnds(t *testing.T) {
-	h, u, p := started(t)
+// A stopped unit may start while the files of one change are being written. Once the first file is written, the remaining files must
+// not wait for permission to restart the unit.
+func TestPartlyWrittenChangeIsCompleted(t *testing.T) {
+	h, u, p := newRunningUnit(t)
 	u.Set(unit, down)
 	if err := p.Begin(conf, starts.Sum([]byte("new"))); err != nil {
 		t.Fatal(err)
 	}
 	u.Set(unit, up)
-	if got := restarted(t, p, more, "new"); got != unit {
-		t.Errorf("before anything was written: %q", got)
+	if got := restarted(t, p, otherConf, "new"); got != unit {
+		t.Errorf("before anything was written: restarts %q, want %s", got, unit)
 	}
 	hosttest.Write(t, *h, conf, "new")
-	if got := restarted(t, p, more, "new"); got != "" {
+	if got := restarted(t, p, otherConf, "new"); got != "" {
 		t.Errorf("half of the change is on the disk, and the rest waits for %q", got)
 	}
-	if begun, err := starts.New(h).Begun(unit, []string{more}); begun || err != nil {
-		t.Errorf("a file that the unit no longer names counts: %v, %v", begun, err)
+	if begun, err := starts.New(h).Begun(unit, []string{otherConf}); begun || err != nil {
+		t.Errorf("Begun without the written file = %v, %v, want false", begun, err)
 	}
-	put(t, h)
-	if got := restarted(t, p, more, "new"); got != unit {
-		t.Errorf("after the restart: %q", got)
+	recordStart(t, h)
+	if got := restarted(t, p, otherConf, "new"); got != unit {
+		t.Errorf("after the restart: restarts %q, want %s", got, unit)
 	}
 	if conffile.Exists(h, "/var/lib/provisionr-agent/begun.json") {
-		t.Error("the note stays")
+		t.Error("begun.json still exists after the restart")
 	}
 }
 
 func TestWhatRuns(t *testing.T) {
-	_, u, p := started(t)
+	_, u, p := newRunningUnit(t)
 	if got, err := p.Running(t.Context()); got != unit || err != nil {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("Running = %q, %v, want %s", got, err, unit)
 	}
 	u.Set(unit, down)
 	if got, err := p.Running(t.Context()); got != "" || err != nil {
-		t.Errorf("with the unit down: %q, %v", got, err)
+		t.Errorf("with the unit down: %q, %v, want none", got, err)
 	}
 	none := starts.Of(&desired.State{Pool: &agentv1.PoolComponent{}}, nil)
 	if got, err := none.Running(t.Context()); got == "" || err != nil {
-		t.Errorf("a pool without services: %q, %v", got, err)
+		t.Errorf("a pool without services: %q, %v, want it assumed to run something", got, err)
 	}
 }
 
 func TestWhoRunsCodeFromADownload(t *testing.T) {
-	h, u, p := started(t)
+	h, u, p := newRunningUnit(t)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", MainPID: 42})
 	hosttest.Write(t, *h, "/proc/42/maps", "5581-5582 r-xp 00000000 fe:00 12 /opt/zk/bin/zk\n7f00-7f01 r--p 00000000 fe:00 12 /opt/data/x\n")
 	for path, want := range map[string]int{"/opt/zk/bin/zk": 1, "/opt/zk": 1, "/opt/z": 0, "/opt/data": 0} {
 		if units, err := p.Using(t.Context(), path); len(units) != want || err != nil {
-			t.Errorf("%s: %q, %v", path, units, err)
+			t.Errorf("Using(%s) = %q, %v, want %d units", path, units, err, want)
 		}
 	}
 }

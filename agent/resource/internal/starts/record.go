@@ -26,8 +26,8 @@ const (
 	Absent = "absent"
 )
 
-// contents are hashes by unit and file.
-type contents map[string]map[string]string
+// hashesByUnit maps a unit name and then a file path to the file's hash.
+type hashesByUnit map[string]map[string]string
 
 // Record stores the file contents that each unit was started with. All services share one writer; readers create a new Record for
 // each use.
@@ -35,7 +35,7 @@ type Record struct {
 	host *host.Host
 
 	mu    sync.Mutex
-	units contents
+	units hashesByUnit
 }
 
 // New returns a machine's record, which is loaded on first use.
@@ -49,17 +49,17 @@ func (r *Record) load() (err error) {
 }
 
 // read loads stored hashes. A corrupt file counts as empty, so the units restart once.
-func read(h *host.Host, path string) (contents, error) {
-	units := make(contents)
+func read(h *host.Host, path string) (hashesByUnit, error) {
+	units := make(hashesByUnit)
 	if err := conffile.LoadJSON(h, path, maxStarts, &units); err != nil {
 		return nil, fmt.Errorf("cannot read what units were started with: %w", err)
 	}
 	return units, nil
 }
 
-// Changed returns the files whose hash in now differs from the one that the unit was started with. A file that is no longer in now counts
-// only if it is listed in own.
-func (r *Record) Changed(unit string, now map[string]string, own ...string) ([]string, error) {
+// Changed returns the files whose hash in current differs from the hash that the unit was started with. A recorded file that is missing
+// from current is reported only if it is listed in own.
+func (r *Record) Changed(unit string, current map[string]string, own ...string) ([]string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err := r.load(); err != nil {
@@ -68,12 +68,12 @@ func (r *Record) Changed(unit string, now map[string]string, own ...string) ([]s
 	var changed []string
 	for _, f := range own {
 		_, had := r.units[unit][f]
-		if _, has := now[f]; had && !has {
+		if _, has := current[f]; had && !has {
 			changed = append(changed, f)
 		}
 	}
-	for _, f := range slices.Sorted(maps.Keys(now)) {
-		if r.units[unit][f] != now[f] {
+	for _, f := range slices.Sorted(maps.Keys(current)) {
+		if r.units[unit][f] != current[f] {
 			changed = append(changed, f)
 		}
 	}

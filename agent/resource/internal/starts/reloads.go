@@ -9,7 +9,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// rewritten stands for the hash of a file that was written after the unit last read it.
+// rewritten is a sentinel hash for a file that was written after the unit last read it. It matches no content, and so forces a reload.
 const rewritten = "rewritten"
 
 func loadedPath(unit string) string { return conffile.StateDir + "/reloads/" + unit }
@@ -20,7 +20,7 @@ func Loaded(h *host.Host, unit string) (files map[string]string, err error) {
 	return files, err
 }
 
-// PutLoaded replaces what Loaded returns.
+// PutLoaded records the hashes of the reloadOn files that a unit has loaded.
 func PutLoaded(h *host.Host, unit string, files map[string]string) error {
 	return conffile.SaveJSON(h, loadedPath(unit), files)
 }
@@ -29,7 +29,7 @@ func reloadedFor(want *agentv1.Service, file string) bool {
 	return want.Running && slices.Contains(want.ReloadOn, file)
 }
 
-// BeginReloads makes a reload due for the units that have loaded a file. Begin includes it.
+// BeginReloads marks the units that have loaded a file as needing a reload. [Pool.Begin] calls it.
 func (p *Pool) BeginReloads(file string) error {
 	for _, want := range p.services {
 		if !reloadedFor(want, file) {
@@ -71,7 +71,8 @@ func (p *Pool) ReloadsWithout(ctx context.Context, file string) (string, error) 
 	return Reload(units, file+" is not listed any more"), err
 }
 
-// Reload describes a reload of units, or returns "" if there are none. Plans tell it from an interruption by its first word.
+// Reload describes a reload of units, or returns "" if there are none. Plans rely on the prefix "reload" to distinguish it from an
+// interruption.
 func Reload(units []string, why string) string {
 	if len(units) == 0 {
 		return ""

@@ -56,7 +56,9 @@ func findMappedCode(h *host.Host, pid int, wanted func(path string, gone bool) b
 			continue
 		}
 		f := strings.Fields(line[:at])
-		if path := line[at:]; len(f) >= 2 && (strings.Contains(f[1], "x") || strings.HasSuffix(path, ".jar")) && wanted(path, gone) {
+		path := line[at:]
+		isCode := len(f) >= 2 && (strings.Contains(f[1], "x") || strings.HasSuffix(path, ".jar"))
+		if isCode && wanted(path, gone) {
 			return path, nil
 		}
 	}

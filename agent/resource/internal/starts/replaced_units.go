@@ -19,13 +19,14 @@ import (
 // maxUnits and maxName bound the result of UnitsWithReplacedCode.
 const maxUnits, maxName = 256, 255
 
-// UnitsWithReplacedCode returns the services and scopes in which any process runs a replaced file or may have loaded one, by name.
+// UnitsWithReplacedCode returns the systemd services and scopes, sorted by name, with a process that runs or may have loaded a file
+// that has since been replaced on disk.
 func UnitsWithReplacedCode(ctx context.Context, h *host.Host) (units []*agentv1.ReplacedCode, err error) {
 	pids, err := conffile.Dirs(h, "/proc", "[0-9]*")
 	if err != nil {
 		return nil, fmt.Errorf("cannot list the processes: %w", err)
 	}
-	files, asked := map[string]string{}, map[string]bool{}
+	files, checkedUpgrades := map[string]string{}, map[string]bool{}
 	for _, name := range pids {
 		groups, _ := h.ReadFile("/proc/" + name + "/cgroup") // The process may have exited.
 		unit := unitOf(string(groups))
@@ -34,11 +35,12 @@ func UnitsWithReplacedCode(ctx context.Context, h *host.Host) (units []*agentv1.
 			continue
 		}
 		file, err := Replaced(h, pid)
-		if err == nil && file == "" && !asked[unit] && strings.HasSuffix(unit, ".service") {
-			if endings, _ := loadable(h, pid); len(endings) > 0 {
+		// Interpreted code does not appear in /proc/PID/maps, so check once per service whether its packages were upgraded.
+		if err == nil && file == "" && !checkedUpgrades[unit] && strings.HasSuffix(unit, ".service") {
+			if endings, _ := loadableExtensions(h, pid); len(endings) > 0 {
 				var found upgrade
-				found, err = upgradeUnder(ctx, h, unit, time.Time{})
-				file, asked[unit] = cmp.Or(found.needed, found.possible), true
+				found, err = findUpgrade(ctx, h, unit, time.Time{})
+				file, checkedUpgrades[unit] = cmp.Or(found.needed, found.possible), true
 			}
 		}
 		if err != nil {

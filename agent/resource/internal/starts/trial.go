@@ -21,14 +21,16 @@ import (
 const (
 	trialDir = conffile.StateDir + "/trials/"
 	maxTrial = 64 << 20
-	// trialLasts is how long after a unit got new files its failure is blamed on them. Later it may have done work that the previous
-	// files know nothing of.
-	trialLasts = 2 * time.Minute
+	// trialDuration is how long after a unit got new files its failure causes a rollback. Later, the unit may have done work that is
+	// incompatible with the previous files.
+	trialDuration = 2 * time.Minute
 )
 
-// Trial is the latest change of the files of a unit that served. The zero value is none.
+// Trial is the rollback record for the latest change to the files of a working unit. If the unit fails soon after it gets the new
+// files, the change is rejected and the previous files are restored. The zero value means that there is no trial.
 type Trial struct {
-	// Accepted holds what the change has replaced. Started and Loaded are the unit's records of that time, and Run is its run.
+	// Accepted contains the last working version of each changed file, by path. Started and Loaded are the unit's recorded file hashes
+	// from before the change, and Run identifies the unit's run at that time.
 	Accepted map[string]conffile.Snapshot `json:"accepted,omitempty"`
 	Started  map[string]string            `json:"started,omitempty"`
 	Loaded   map[string]string            `json:"loaded,omitempty"`
@@ -36,16 +38,17 @@ type Trial struct {
 	// Given is when the unit was first started or reloaded with the change.
 	Given time.Time `json:"given,omitzero"`
 
-	// Rejection is why the change was taken back. It stands while the machine's desired state is the same Attempt.
+	// Rejection is why the change was rolled back. It stays in force as long as the desired state has the fingerprint in Attempt.
 	Rejection *converge.Failure `json:"rejection,omitempty"`
 	Attempt   string            `json:"attempt,omitempty"`
-	// ReloadOwed and RestartOwed mean that the unit has yet to take the restored files.
+	// ReloadOwed and RestartOwed mean that the unit must still be reloaded or restarted with the restored files.
 	ReloadOwed  bool `json:"reloadOwed,omitempty"`
 	RestartOwed bool `json:"restartOwed,omitempty"`
 	// Tainted is the last run that began before the files were restored.
 	Tainted string `json:"tainted,omitempty"`
 
-	// Suspects are the hashes of the files with which a reload has failed. They outlast the trial, until the unit takes a change.
+	// Suspects are the hashes of the files with which a reload has failed. They are kept after the trial, until the unit accepts a
+	// change.
 	Suspects map[string]string `json:"suspects,omitempty"`
 }
 
@@ -65,10 +68,10 @@ func (t *Trial) Save(h *host.Host, unit string) error {
 
 // Open reports whether a failure of the unit would be blamed on the change.
 func (t *Trial) Open() bool {
-	return len(t.Accepted) > 0 && t.Rejection == nil && (t.Given.IsZero() || time.Since(t.Given) < trialLasts)
+	return len(t.Accepted) > 0 && t.Rejection == nil && (t.Given.IsZero() || time.Since(t.Given) < trialDuration)
 }
 
-// Replaced returns the accepted files that are not in place.
+// Replaced returns the snapshots in Accepted that differ from the files on disk.
 func (t *Trial) Replaced(h *host.Host) (list []conffile.Snapshot) {
 	for _, snapshot := range t.Accepted {
 		if snapshot.Differs(h) {
@@ -78,7 +81,7 @@ func (t *Trial) Replaced(h *host.Host) (list []conffile.Snapshot) {
 	return list
 }
 
-// PruneTrials removes the trials that are over, whose copies may hold earlier secrets. The machine must be as desired.
+// PruneTrials removes finished trials, because their snapshots may contain old secrets. Call it only when the machine has converged.
 func PruneTrials(h *host.Host) error {
 	units, err := conffile.List(h, trialDir, "*")
 	for _, unit := range units {
@@ -89,7 +92,8 @@ func PruneTrials(h *host.Host) error {
 	return err
 }
 
-// Keep saves a path that is about to change, for the units that watch it and for those named.
+// Keep takes a rollback snapshot of a path that is about to change. It adds it to the trials of the units that watch the path, and of
+// the named units.
 func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 	if strings.HasPrefix(path, "/run/") || strings.HasPrefix(path, "/dev/shm/") {
 		return nil // It may be a secret that is meant to stay off the disk.
@@ -103,16 +107,16 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 		if err != nil {
 			return err
 		}
-		had := cmp.Or(loaded[path], started[want.Name][path])
-		watches := had != "" || restartedFor(want, path) || reloadedFor(want, path) || slices.Contains(named, want.Name)
+		recordedHash := cmp.Or(loaded[path], started[want.Name][path])
+		watches := recordedHash != "" || restartedFor(want, path) || reloadedFor(want, path) || slices.Contains(named, want.Name)
 		if !watches || !want.Running || !Serves(want.Name) || host.IsTemplate(want.Name) {
 			continue
 		}
 		snapshot, ok := conffile.TakeSnapshot(p.host, path)
-		if !ok || drifted(snapshot.File, had) {
+		if !ok || drifted(snapshot.File, recordedHash) {
 			continue
 		}
-		if err := p.keep(ctx, want.Name, snapshot, Trial{Started: started[want.Name], Loaded: loaded}); err != nil {
+		if err := p.addToTrial(ctx, want.Name, snapshot, Trial{Started: started[want.Name], Loaded: loaded}); err != nil {
 			return fmt.Errorf("cannot save %s for %s: %w", path, want.Name, err)
 		}
 	}
@@ -132,19 +136,20 @@ func (p *Pool) Users(paths []string) (units []string, err error) {
 	return units, err
 }
 
-// drifted reports whether a file is not the one that a unit had. The hash of a link is that of its target, and says nothing.
-func drifted(f converge.SavedFile, had string) bool {
+// drifted reports whether a file differs from the hash recorded for a unit. It is false for a link, whose recorded hash is that of its
+// target.
+func drifted(f converge.SavedFile, recordedHash string) bool {
 	switch {
-	case had == "", f.Link != "":
+	case recordedHash == "", f.Link != "":
 		return false
 	case f.Absent:
-		return had != Absent
+		return recordedHash != Absent
 	}
-	return had != Sum(f.Content)
+	return recordedHash != Sum(f.Content)
 }
 
-// keep adds a snapshot to a unit's trial, or to the fresh one if the unit has accepted its present files.
-func (p *Pool) keep(ctx context.Context, unit string, snapshot conffile.Snapshot, fresh Trial) error {
+// addToTrial adds a snapshot to a unit's open trial. If the unit works with its current files, it starts the trial fresh instead.
+func (p *Pool) addToTrial(ctx context.Context, unit string, snapshot conffile.Snapshot, fresh Trial) error {
 	if u, err := p.host.Units.Unit(ctx, unit); err != nil || u.Load == "not-found" && !u.Runs() {
 		return err
 	}
@@ -154,7 +159,7 @@ func (p *Pool) keep(ctx context.Context, unit string, snapshot conffile.Snapshot
 	}
 	status, err := p.vitals.Look(ctx, unit)
 	switch {
-	case err != nil, p.Stands(t):
+	case err != nil, p.StillRejected(t):
 		return err
 	case t.Open() && (t.Given.IsZero() || !status.Sound()):
 		t.Given = time.Time{}
@@ -173,15 +178,15 @@ func (p *Pool) keep(ctx context.Context, unit string, snapshot conffile.Snapshot
 // Reject ends a trial with a failure.
 func (p *Pool) Reject(t *Trial, why converge.Failure) { t.Rejection, t.Attempt = &why, p.attempt() }
 
-// Stands reports whether a trial has ended in a rejection of what is still desired.
-func (p *Pool) Stands(t Trial) bool { return t.Rejection != nil && t.Attempt == p.attempt() }
+// StillRejected reports whether a trial was rejected and the desired state has not changed since.
+func (p *Pool) StillRejected(t Trial) bool { return t.Rejection != nil && t.Attempt == p.attempt() }
 
-// Refusal returns the error with which a rejection fails the machine's runs.
+// Refusal returns the error that converging reports while the trial's rejection is in force.
 func (t *Trial) Refusal(unit string) error {
 	return &converge.Refusal{Subject: "service/" + unit, Why: *t.Rejection, Final: true}
 }
 
-// Refusal returns why a path must keep its accepted content, or nil.
+// Refusal returns an error if a change to the path was rolled back and must not be retried yet, and otherwise nil.
 func (p *Pool) Refusal(path string) error {
 	units, err := conffile.List(p.host, trialDir, "*")
 	for _, unit := range units {
@@ -189,15 +194,16 @@ func (p *Pool) Refusal(path string) error {
 		if err != nil {
 			return err
 		}
-		if _, kept := t.Accepted[path]; kept && p.Stands(t) {
+		if _, kept := t.Accepted[path]; kept && p.StillRejected(t) {
 			return t.Refusal(unit)
 		}
 	}
 	return err
 }
 
-// attemptOf identifies all that could make a unit accept what it has rejected: any change of the pool, since the cure may be a package
-// or a directory, a request to retry, and the members if templates list them, since a new one may have had no address yet.
+// attemptOf returns a fingerprint of everything that justifies retrying a rejected change. It covers all of the pool's settings,
+// because the fix may be a package or a directory, and the operator's requests to retry. If templates list pool members, it covers the
+// members too, because a new member may have had no address yet.
 func attemptOf(s *desired.State) string {
 	var templates []string
 	for _, f := range s.Pool.GetFiles() {

@@ -11,27 +11,28 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// Unpacked records which archive a directory was unpacked from. For restartOn, that is the directory's content.
+// Unpacked records the digest of the archive that a directory was unpacked from. A service with the directory in restartOn restarts
+// when the digest changes.
 func Unpacked(h *host.Host, dir, digest string) error {
 	return conffile.Apply(h, &conffile.File{Path: unpackedPath(dir), Content: []byte(digest + "\n"), Mode: 0o600})
 }
 
 func unpackedPath(dir string) string { return conffile.StateDir + "/unpacked/" + Sum([]byte(dir)) }
 
-// Linked records that the agent writes a link. Only then does a link to a directory count by its target: releases before 0.4.0
-// recorded it as absent, and that must not look like a change.
+// Linked records that the agent writes a symbolic link. Only after that is a link to a directory hashed by its target's name. Releases
+// before 0.4.0 recorded such a link as absent, and an upgrade must not make it appear changed.
 func Linked(h *host.Host, link string) error { return Unpacked(h, link, "link") }
 
 // LinkSum returns the hash that a path has once it is a link to target.
 func LinkSum(h *host.Host, link, target string) (string, error) {
-	read := filepath.Join(filepath.Dir(link), target)
-	if is, _ := os.Readlink(filepath.Join(h.Root, link)); is == target {
-		read = link
-	} else if !filepath.IsLocal(target) || isDir(h, read) {
+	hashedPath := filepath.Join(filepath.Dir(link), target)
+	if currentTarget, _ := os.Readlink(filepath.Join(h.Root, link)); currentTarget == target {
+		hashedPath = link
+	} else if !filepath.IsLocal(target) || isDir(h, hashedPath) {
 		return Sum([]byte(target)), nil
 	}
-	now, err := Hash(h, []string{read})
-	return now[read], err
+	now, err := Hash(h, []string{hashedPath})
+	return now[hashedPath], err
 }
 
 func isDir(h *host.Host, path string) bool {
@@ -39,7 +40,8 @@ func isDir(h *host.Host, path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// readWatched returns the content of a watched path. For a link to a directory, or out of its own, that is its target.
+// readWatched returns the bytes to hash for a watched path: the content of a file, or the digest recorded for an unpacked directory.
+// For a link that points to a directory or outside its own directory, it returns the target's name.
 func readWatched(h *host.Host, path string) ([]byte, error) {
 	content, err := conffile.Read(h, path, maxFile)
 	if err == nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
 )
 
-// modules has the endings of the files that each interpreter loads. Such files leave no trace in a process's memory map.
-var modules = map[string][]string{
+// moduleExtensions lists the extensions of the files that each interpreter loads. Such files do not appear in a process's memory map.
+var moduleExtensions = map[string][]string{
 	"perl": {".pm", ".pl"}, "python": {".py"}, "ruby": {".rb"}, "php": {".php"}, "node": {".js", ".cjs", ".mjs"},
 	"jvm": {".jar", ".war"}, "lua": {".lua"}, "tcl": {".tcl"}, "beam": {".beam"},
 }
@@ -27,20 +27,22 @@ var modules = map[string][]string{
 var (
 	// interpreter matches names such as python3.11, libjvm.so and php-fpm8.2.
 	interpreter = regexp.MustCompile(`^(?:lib)?(perl|python|ruby|php|node|jvm|lua|tcl|beam)(?:jit|js|-fpm)?(?:$|\.|-?[0-9])`)
-	// searched matches the directories in which interpreters find modules without being told.
-	searched = regexp.MustCompile(`^/usr/(lib|share)/([^/]+/)?(dist-packages|perl5?|ruby|rubygems-integration|nodejs|php|lua)/`)
-	shells   = []string{"sh", "dash", "bash"}
+	// defaultModulePath matches the directories in which interpreters search for modules by default.
+	defaultModulePath = regexp.MustCompile(`^/usr/(lib|share)/([^/]+/)?(dist-packages|perl5?|ruby|rubygems-integration|nodejs|php|lua)/`)
+	shells            = []string{"sh", "dash", "bash"}
 )
 
-// program is what a unit runs.
+// program describes the code that a systemd unit runs. It is used to decide whether a package upgrade has replaced scripts or modules
+// of the running unit.
 type program struct {
 	// files are its unit file and the files on its command lines.
 	files []string
-	// endings are those of the modules that it can load.
-	endings []string
+	// extensions are the file extensions of the modules that its interpreters can load.
+	extensions []string
 }
 
-// programOf looks at a unit's main process. Others may be jobs or logins, so they count only if that is a shell or is not known.
+// programOf describes a unit's program by inspecting its main process. The other processes may be jobs or logins, so they are inspected
+// only if the main process is a shell or is unknown.
 func programOf(h *host.Host, d host.Detail, mainPID int) (p program, err error) {
 	pids := []string{strconv.Itoa(mainPID)}
 	if mainPID == 0 || slices.Contains(shells, path.Base(executable(h, pids[0]))) {
@@ -58,11 +60,11 @@ func programOf(h *host.Host, d host.Detail, mainPID int) (p program, err error) 
 			}
 		}
 		number, _ := strconv.Atoi(pid)
-		endings, err := loadable(h, number)
+		endings, err := loadableExtensions(h, number)
 		if err != nil {
 			return p, err
 		}
-		p.endings = append(p.endings, endings...)
+		p.extensions = append(p.extensions, endings...)
 	}
 	return p, nil
 }
@@ -72,36 +74,37 @@ func executable(h *host.Host, pid string) string {
 	return strings.TrimSuffix(name, deleted)
 }
 
-// loadable returns the endings of the modules for the interpreters in a process.
-func loadable(h *host.Host, pid int) (endings []string, err error) {
+// loadableExtensions returns the module extensions of the interpreters that a process has mapped.
+func loadableExtensions(h *host.Host, pid int) (endings []string, err error) {
 	_, err = findMappedCode(h, pid, func(name string, _ bool) bool {
 		if match := interpreter.FindStringSubmatch(path.Base(name)); match != nil {
-			endings = append(endings, modules[match[1]]...)
+			endings = append(endings, moduleExtensions[match[1]]...)
 		}
 		return false
 	})
 	return endings, err
 }
 
-// has ignores the difference between /lib and /usr/lib, where packages may name either.
+// has reports whether name is one of the program's files. It treats /lib and /usr/lib as the same, because packages may use either.
 func (p program) has(name string) bool {
 	return slices.ContainsFunc(p.files, func(own string) bool { return strings.TrimPrefix(own, "/usr") == strings.TrimPrefix(name, "/usr") })
 }
 
 func (p program) canLoad(name string) bool {
-	return slices.Contains(p.endings, path.Ext(name)) && !strings.HasPrefix(name, "/usr/share/doc/")
+	return slices.Contains(p.extensions, path.Ext(name)) && !strings.HasPrefix(name, "/usr/share/doc/")
 }
 
 // upgrade names files of packages that were unpacked while a unit ran.
 type upgrade struct {
 	// needed belongs to the unit's own packages, or is a module of their dependencies.
 	needed string
-	// possible is a module that a unit from no package may have loaded. Nothing declares what such a unit needs.
+	// possible is a module that the unit may have loaded. It is set only for a unit that no package ships, whose dependencies are
+	// unknown.
 	possible string
 }
 
-// upgradeUnder considers the packages that were unpacked after both the unit's start and a given time.
-func upgradeUnder(ctx context.Context, h *host.Host, unit string, after time.Time) (upgrade, error) {
+// findUpgrade looks for a running unit's code in the packages that were unpacked after both the unit's start and the given time.
+func findUpgrade(ctx context.Context, h *host.Host, unit string, after time.Time) (upgrade, error) {
 	last := shipped.Changed(h)
 	if !last.After(after) {
 		return upgrade{}, nil
@@ -127,9 +130,10 @@ func upgradeUnder(ctx context.Context, h *host.Host, unit string, after time.Tim
 	return p.upgradeAmong(h, db, fresh)
 }
 
+// upgradeAmong looks for the program's files and modules in the freshly unpacked packages.
 func (p program) upgradeAmong(h *host.Host, db shipped.Database, fresh []string) (found upgrade, err error) {
-	var own []string
-	packaged := false
+	var ownPackages []string
+	unitIsPackaged := false
 	for name := range db.Packages {
 		paths, err := db.Paths(name)
 		if err != nil {
@@ -137,11 +141,12 @@ func (p program) upgradeAmong(h *host.Host, db shipped.Database, fresh []string)
 		}
 		for _, file := range paths {
 			if p.has(file) {
-				own, packaged = append(own, name), packaged || path.Ext(file) == ".service"
+				ownPackages = append(ownPackages, name)
+				unitIsPackaged = unitIsPackaged || path.Ext(file) == ".service"
 			}
 		}
 	}
-	needed := db.Closure(own...)
+	needed := db.Closure(ownPackages...)
 	for _, name := range fresh {
 		paths, err := db.Paths(name)
 		if err != nil {
@@ -151,15 +156,15 @@ func (p program) upgradeAmong(h *host.Host, db shipped.Database, fresh []string)
 		if i >= 0 && slices.Contains(needed, name) {
 			return upgrade{needed: strings.Clone(paths[i])}, nil
 		}
-		i = slices.IndexFunc(paths, func(file string) bool { return p.canLoad(file) && searched.MatchString(file) })
-		if i >= 0 && !packaged && found.possible == "" && wasUpgraded(h, name) {
+		i = slices.IndexFunc(paths, func(file string) bool { return p.canLoad(file) && defaultModulePath.MatchString(file) })
+		if i >= 0 && !unitIsPackaged && found.possible == "" && wasUpgraded(h, name) {
 			found.possible = strings.Clone(paths[i])
 		}
 	}
 	return found, nil
 }
 
-// wasUpgraded tells an upgrade from a first installation, as far as dpkg's log goes back.
+// wasUpgraded reports whether dpkg's recent logs show an upgrade of the package, as opposed to a first installation.
 func wasUpgraded(h *host.Host, name string) bool {
 	return slices.ContainsFunc([]string{"/var/log/dpkg.log", "/var/log/dpkg.log.1"}, func(log string) bool {
 		content, _ := conffile.Read(h, log, maxFile)

@@ -33,7 +33,8 @@ func Writers(h *host.Host, name string) map[string]Writer {
 	descriptors, _ := filepath.Glob(filepath.Join(h.Root, "proc/[0-9]*/fd/*"))
 	for _, fd := range descriptors {
 		target, err := os.Readlink(fd)
-		if err != nil || target != place && !strings.HasPrefix(target, place+"/") {
+		isWithin := target == place || strings.HasPrefix(target, place+"/")
+		if err != nil || !isWithin {
 			continue
 		}
 		// The link's mode shows how the file was opened (proc_pid_fd(5)).

@@ -11,21 +11,22 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// reloadDue exists from before a change of systemd's files until the reload, so that neither a failure nor a crash loses that.
+// reloadDue is a marker file. It exists from before a change of systemd's files until the daemon-reload, so that the reload is retried
+// after a failure or a crash.
 const reloadDue = conffile.StateDir + "/reload-due"
 
-// readDirs begin the paths that systemd reads at a reload: units, drop-ins, generators and its own settings.
-var readDirs = []string{
+// systemdPrefixes are the prefixes of the paths that systemd reads at a reload: units, drop-ins, generators and its own settings.
+var systemdPrefixes = []string{
 	"/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system",
 }
 
-func isRead(path string) bool {
-	return slices.ContainsFunc(readDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })
+func isReadBySystemd(path string) bool {
+	return slices.ContainsFunc(systemdPrefixes, func(dir string) bool { return strings.HasPrefix(path, dir) })
 }
 
 // Change calls change, which writes or removes path, and then reloads systemd if it reads that path. A reload interrupts nothing.
 func Change(ctx context.Context, h *host.Host, path string, change func() error) error {
-	if !isRead(path) {
+	if !isReadBySystemd(path) {
 		return change()
 	}
 	if err := conffile.Apply(h, &conffile.File{Path: reloadDue}); err != nil {
@@ -38,9 +39,9 @@ func Change(ctx context.Context, h *host.Host, path string, change func() error)
 	return errors.Join(failure, conffile.Remove(h, reloadDue))
 }
 
-// Unread returns a difference if a Change of path may have been left without its reload.
+// Unread returns a non-empty Diff if systemd may not have been reloaded after a [Change] of path.
 func Unread(h *host.Host, path string) converge.Diff {
-	if isRead(path) && conffile.Exists(h, reloadDue) {
+	if isReadBySystemd(path) && conffile.Exists(h, reloadDue) {
 		return converge.Diff{Text: path + ": systemd has yet to be reloaded"}
 	}
 	return converge.Diff{}

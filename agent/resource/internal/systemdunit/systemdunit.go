@@ -40,15 +40,16 @@ func Begins(h *host.Host, path, head string) (bool, error) {
 	return bytes.HasPrefix(b, []byte(head)), err
 }
 
-// Left returns the unwanted units of the given types, such as "mount", whose files start with head.
-func Left(h *host.Host, head string, wanted map[string]bool, endings ...string) ([]string, error) {
+// Left returns leftover units: units in Dir that are not wanted, have one of the given types, such as "mount", and whose files start
+// with head.
+func Left(h *host.Host, head string, wanted map[string]bool, types ...string) ([]string, error) {
 	names, err := conffile.Regular(h, Dir, "*.*")
 	if err != nil {
 		return nil, err
 	}
 	var left []string
 	for _, name := range names {
-		if wanted[name] || !slices.Contains(endings, strings.TrimPrefix(path.Ext(name), ".")) {
+		if wanted[name] || !slices.Contains(types, strings.TrimPrefix(path.Ext(name), ".")) {
 			continue
 		}
 		ours, err := Begins(h, Dir+name, head)
@@ -73,11 +74,11 @@ func Stops(ctx context.Context, h *host.Host, name string) (bool, error) {
 
 // definedOnlyByAgent reports whether only the agent defines the unit. It is false for a template, which cannot run.
 func definedOnlyByAgent(h *host.Host, name string) bool {
-	vendor := conffile.Kept(h, Dir+name)
+	definedElsewhere := conffile.Kept(h, Dir+name)
 	for _, dir := range vendorDirs {
-		vendor = vendor || conffile.Exists(h, dir+name)
+		definedElsewhere = definedElsewhere || conffile.Exists(h, dir+name)
 	}
-	return !vendor && !host.IsTemplate(name)
+	return !definedElsewhere && !host.IsTemplate(name)
 }
 
 // Enable enables a unit unless it already is.

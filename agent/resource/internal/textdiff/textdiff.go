@@ -1,7 +1,6 @@
-// Package textdiff shows people what a change does to a text file, within a bound.
+// Package textdiff formats changes to text files for operators.
 //
-// A diff begins with a line that names the file, never is longer than [Max], and never shows content that not everybody on
-// the machine may read.
+// A diff begins with a line that names the file, is at most [Max] bytes long, and never shows content that is not world-readable.
 package textdiff
 
 import (
@@ -24,12 +23,12 @@ func Contents(path string, before, after []byte, secret bool) string {
 		return ""
 	case secret:
 		return fmt.Sprintf("%s: content differs (%d bytes, wanted %d); not shown, because the file is not world-readable", path, len(before), len(after))
-	case !text(before) || !text(after):
+	case !isText(before) || !isText(after):
 		return fmt.Sprintf("%s: content differs (%d bytes, wanted %d); not text", path, len(before), len(after))
 	}
 	lines := []string{path + ":"}
 	for line := range strings.Lines(linediff.Unified(string(before), string(after))) {
-		// Context would crowd the differences out of events and proofs, and send lines that nobody has changed off the machine.
+		// Omit context lines. They would use up the limited space in events and proofs, and send unchanged content off the machine.
 		if line[0] != ' ' && line[0] != '@' {
 			lines = append(lines, strings.TrimSuffix(line, "\n"))
 		}
@@ -62,4 +61,4 @@ func Join(diffs ...string) string {
 	return Bound(strings.Join(parts, "\n"))
 }
 
-func text(b []byte) bool { return utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 }
+func isText(b []byte) bool { return utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 }

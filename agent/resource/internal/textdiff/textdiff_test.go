@@ -37,10 +37,10 @@ func TestDiffIsBoundedAndTellsEveryChange(t *testing.T) {
 		after := strings.Join(lines.Draw(t, "after"), "\n")
 		got := textdiff.Contents("/f", []byte(before), []byte(after), false)
 		if (got == "") != (before == after) {
-			t.Fatalf("diff %q of %q and %q", got, before, after)
+			t.Fatalf("diff %q of %q and %q, want it empty exactly if they are equal", got, before, after)
 		}
 		if len(got) > textdiff.Max || !utf8.ValidString(got) {
-			t.Fatalf("diff of %d bytes, valid %v", len(got), utf8.ValidString(got))
+			t.Fatalf("diff of %d bytes, valid %v, want valid UTF-8 within Max", len(got), utf8.ValidString(got))
 		}
 	})
 }
