@@ -18,8 +18,8 @@ const (
 	maxNames = 1 << 20
 )
 
-// archived reports whether a locale archive contains the name. An invalid archive counts as empty.
-func archived(r io.ReaderAt, name string) (bool, error) {
+// archiveContains reports whether a locale archive contains the name. An invalid archive counts as empty.
+func archiveContains(r io.ReaderAt, name string) (bool, error) {
 	head := make([]byte, headSize)
 	n, err := r.ReadAt(head, 0)
 	if err != nil && err != io.EOF {

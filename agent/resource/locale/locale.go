@@ -39,7 +39,7 @@ var Kind = resource.Kind{
 
 func validate(s *desired.State, v *desired.Validator) {
 	name := s.Pool.Locale
-	v.Require(name == "" || desired.Made("_-.@")(name) && name[0] != '.', "locale %q", name)
+	v.Require(name == "" || (desired.Made("_-.@")(name) && name[0] != '.'), "locale %q", name)
 }
 
 // New returns a resource that sets the locale or restores the original.
@@ -51,6 +51,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return []converge.Resource{&locale{host: h, name: name, distribution: s.Machine.GetOs().GetDistribution()}}
 }
 
+// locale is the resource that generates a locale and sets LANG to it.
 type locale struct {
 	host               *host.Host
 	name, distribution string
@@ -65,7 +66,7 @@ func (r *locale) After() []string { return []string{"package/locale"} }
 // Triggers implements converge.Triggered.
 func (r *locale) Triggers() []converge.Trigger { return resource.OnFiles(r.path()) }
 
-// path is where the system reads the locale from. Newer Debians make the old place a link to the new one.
+// path returns the file that the system reads the locale from. On newer Debian releases, debianPath is a link to systemdPath.
 func (r *locale) path() string {
 	if !distro.UsesDnf(r.distribution) && !conffile.IsLink(r.host, debianPath) {
 		return debianPath
@@ -77,27 +78,29 @@ func (r *locale) path() string {
 func (r *locale) files() ([]conffile.File, error) {
 	paths := []string{r.path()}
 	other, err := conffile.ReadOptional(r.host, systemdPath, maxGen)
-	if lang, _ := split(other); err == nil && lang != "" && r.path() != systemdPath && !conffile.IsLink(r.host, systemdPath) {
+	lang, _ := splitLang(other)
+	systemdSetsLang := err == nil && lang != ""
+	if systemdSetsLang && r.path() != systemdPath && !conffile.IsLink(r.host, systemdPath) {
 		paths = append(paths, systemdPath)
 	}
 	files := make([]conffile.File, len(paths))
 	for i, path := range paths {
-		if files[i], err = edited(r.host, path, "LANG="+r.name+"\n"); err != nil {
+		if files[i], err = withLang(r.host, path, "LANG="+r.name+"\n"); err != nil {
 			return nil, err
 		}
 	}
 	return files, nil
 }
 
-// edited returns the file with its LANG lines replaced. Other settings, such as LC_TIME, are kept.
-func edited(h *host.Host, path, lang string) (conffile.File, error) {
+// withLang returns the file with its LANG lines replaced. Other settings, such as LC_TIME, are kept.
+func withLang(h *host.Host, path, lang string) (conffile.File, error) {
 	now, err := conffile.ReadOptional(h, path, maxGen)
 	if err != nil {
 		return conffile.File{}, err
 	}
-	has, others := split(now)
+	has, others := splitLang(now)
 	if has == lang {
-		return conffile.Edited(h, path, now) // The order of the lines means nothing.
+		return conffile.Edited(h, path, now) // Keep the existing order of the lines.
 	}
 	return conffile.Edited(h, path, []byte(lang+others))
 }
@@ -112,8 +115,8 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	there, err := isGenerated(r.host, r.name)
-	if err == nil && !there {
+	generated, err := isGenerated(r.host, r.name)
+	if err == nil && !generated {
 		text = textdiff.Join(text, "locale "+r.name+" is not generated")
 	}
 	return converge.Diff{Text: text}, err
@@ -121,11 +124,11 @@ func (r *locale) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. It generates the locale before selecting it.
 func (r *locale) Apply(ctx context.Context) error {
-	there, err := isGenerated(r.host, r.name)
+	generated, err := isGenerated(r.host, r.name)
 	if err != nil {
 		return err
 	}
-	if !there {
+	if !generated {
 		if err := r.generate(ctx); err != nil {
 			return err
 		}
@@ -138,7 +141,7 @@ func (r *locale) Apply(ctx context.Context) error {
 	for _, f := range files {
 		paths = append(paths, f.Path)
 	}
-	if err := conffile.Remember(r.host, notePath, paths...); err != nil {
+	if err := conffile.Remember(r.host, savedLocalePath, paths...); err != nil {
 		return err
 	}
 	for i := range files {
@@ -186,7 +189,7 @@ func isGenerated(h *host.Host, locale string) (bool, error) {
 		return false, err
 	}
 	defer f.Close()
-	return archived(f, name)
+	return archiveContains(f, name)
 }
 
 // generate compiles the locale from the distribution's sources.
@@ -197,7 +200,7 @@ func (r *locale) generate(ctx context.Context) error {
 		return errs.New(errs.NotFound, "cannot generate locale %s: %w", r.name, err).
 			WithHint("list the package that provides it under packages: locales on Debian and Ubuntu, glibc-langpack-%s elsewhere", language)
 	}
-	line := entry(supported, r.name)
+	line := supportedEntry(supported, r.name)
 	if line == "" {
 		return errs.New(errs.NotFound, "cannot generate locale %s: the system has no such locale", r.name).WithHint("see %s on the machine", supportedPath)
 	}
@@ -211,16 +214,16 @@ func (r *locale) generate(ctx context.Context) error {
 	if _, err := command.Run(ctx, r.host, host.Command{Path: "locale-gen", Timeout: genTimeout}); err != nil {
 		return errs.New(errs.Internal, "cannot generate locale %s: %w", r.name, err)
 	}
-	there, err := isGenerated(r.host, r.name)
-	if err == nil && !there {
+	generated, err := isGenerated(r.host, r.name)
+	if err == nil && !generated {
 		err = errs.New(errs.Internal, "cannot generate locale %s: locale-gen did not make it", r.name)
 	}
 	return err
 }
 
-// entry returns a locale's line in SUPPORTED, such as "de_DE.UTF-8 UTF-8", or "". An entry such as "sr_RS@latin UTF-8" matches the name
+// supportedEntry returns a locale's line in SUPPORTED, such as "de_DE.UTF-8 UTF-8", or "". An entry such as "sr_RS@latin UTF-8" matches the name
 // with or without its character set.
-func entry(supported []byte, name string) string {
+func supportedEntry(supported []byte, name string) string {
 	for line := range strings.Lines(string(supported)) {
 		f := strings.Fields(line)
 		if len(f) != 2 {

@@ -16,7 +16,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// archive is one as locale-gen makes it, of the names alone.
+// archive returns a minimal locale archive that has only a header and a name table.
 func archive(names ...string) []byte {
 	b := make([]byte, headSize)
 	binary.NativeEndian.PutUint32(b, archiveMagic)
@@ -102,41 +102,41 @@ func TestConverge(t *testing.T) {
 			}
 			r := m.resource(c.distribution, c.locale)
 			if d, err := r.Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Text, "not generated") != (c.ran != "") {
-				t.Errorf("before: %q, %v", d.Text, err)
+				t.Errorf("Check before Apply = %q, %v, want a diff that says whether the locale must be generated", d.Text, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after: %q, %v", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
 			if got := m.read(c.path); got != "LANG="+c.locale+"\n" {
-				t.Errorf("%s: %q", c.path, got)
+				t.Errorf("%s: %q, want LANG=%s", c.path, got, c.locale)
 			}
 			if got := strings.Join(m.commands.Lines(), "; "); got != c.ran {
 				t.Errorf("ran %q, want %q", got, c.ran)
 			}
 			if got := r.(converge.Triggered).Triggers(); len(got) != 1 || got[0].Name != "/"+c.path {
-				t.Errorf("triggers %v", got)
+				t.Errorf("triggers = %v, want only /%s", got, c.path)
 			}
 		})
 	}
 }
 
-func TestLocaleThatCannotBe(t *testing.T) {
+func TestUnavailableLocaleFailsAndIsNotSet(t *testing.T) {
 	m := newMachine(t)
 	if err := m.resource("debian", "xx_XX.UTF-8").Apply(t.Context()); !errs.Is(err, errs.NotFound) {
-		t.Errorf("unknown: %v", err)
+		t.Errorf("unknown locale: %v, want NotFound", err)
 	}
 	m.commands.Answer("locale-gen", "")
 	if err := m.resource("debian", "de_DE.UTF-8").Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "did not make it") {
-		t.Errorf("not made: %v", err)
+		t.Errorf("got %v, want an error that locale-gen did not generate the locale", err)
 	}
 	if err := os.Remove(filepath.Join(m.host.Root, "usr/share/i18n/SUPPORTED")); err != nil {
 		t.Fatal(err)
 	}
 	if err := m.resource("fedora", "de_DE.UTF-8").Apply(t.Context()); !errs.Is(err, errs.NotFound) || !strings.Contains(errs.HintOf(err), "glibc-langpack-de") {
-		t.Errorf("no sources: %v", err)
+		t.Errorf("no sources: %v, want NotFound with a hint about the language pack", err)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/default/locale")); !os.IsNotExist(err) {
 		t.Errorf("a locale that is not there was set: %v", err)
@@ -147,9 +147,9 @@ func FuzzArchived(f *testing.F) {
 	f.Add(archive("C.utf8", "de_DE.utf8"), "de_DE.utf8")
 	f.Add(archive()[:20], "x")
 	f.Fuzz(func(t *testing.T, data []byte, name string) {
-		has, err := archived(bytes.NewReader(data), name)
+		has, err := archiveContains(bytes.NewReader(data), name)
 		if err != nil || has && !bytes.Contains(data, []byte(name)) {
-			t.Errorf("%v, %v", has, err)
+			t.Errorf("got %v, %v, want no error, and true only if the data contains the name", has, err)
 		}
 	})
 }
@@ -162,10 +162,10 @@ func TestOtherSettingsStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := m.read("etc/default/locale"); got != "LANG=C.UTF-8\nLC_TIME=de_DE.UTF-8\n" {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want the new LANG and the old LC_TIME", got)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 }
 
@@ -177,7 +177,7 @@ func TestSettingBeforeLangIsNoDrift(t *testing.T) {
 	}
 }
 
-func TestItsOwnComesBack(t *testing.T) {
+func TestOriginalLangIsRestored(t *testing.T) {
 	for before, after := range map[string]string{"": "", "LANG=en_US.UTF-8\nLC_TIME=C\n": "LANG=en_US.UTF-8\nLC_TIME=C\nLC_PAPER=C\n"} {
 		m := newMachine(t)
 		if before != "" {
@@ -197,7 +197,7 @@ func TestItsOwnComesBack(t *testing.T) {
 		}
 		now, err := os.ReadFile(filepath.Join(m.host.Root, "etc/default/locale"))
 		if string(now) != after || (after == "") != os.IsNotExist(err) {
-			t.Errorf("back: %q, %v", now, err)
+			t.Errorf("restored file = %q, %v, want %q", now, err, after)
 		}
 	}
 }

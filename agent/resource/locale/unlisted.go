@@ -10,10 +10,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// notePath stores the machine's original locale file.
-const notePath = conffile.StateDir + "/locale.json"
+// savedLocalePath stores the machine's original locale file.
+const savedLocalePath = conffile.StateDir + "/locale.json"
 
-// unlisted restores the original LANG. The generated locale stays, since it may be in use.
+// unlisted is the resource that restores the original LANG once the manifest sets no locale. The generated locale stays, because it may
+// be in use.
 type unlisted struct{ host *host.Host }
 
 // Name implements converge.Resource.
@@ -21,7 +22,7 @@ func (l *unlisted) Name() string { return "locale/LANG" }
 
 // Check implements converge.Resource.
 func (l *unlisted) Check(context.Context) (converge.Diff, error) {
-	was, err := conffile.Remembered(l.host, notePath)
+	was, err := conffile.Remembered(l.host, savedLocalePath)
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
 	}
@@ -30,13 +31,13 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource.
 func (l *unlisted) Apply(context.Context) error {
-	was, err := conffile.Remembered(l.host, notePath)
+	was, err := conffile.Remembered(l.host, savedLocalePath)
 	if err != nil {
 		return err
 	}
 	for _, before := range was {
-		lang, _ := split(before.Content)
-		f, err := edited(l.host, before.Path, lang)
+		lang, _ := splitLang(before.Content)
+		f, err := withLang(l.host, before.Path, lang)
 		if err != nil {
 			return err
 		}
@@ -45,11 +46,11 @@ func (l *unlisted) Apply(context.Context) error {
 			return err
 		}
 	}
-	return conffile.Remove(l.host, notePath)
+	return conffile.Remove(l.host, savedLocalePath)
 }
 
-// split separates the lines that set LANG from the others.
-func split(content []byte) (lang, others string) {
+// splitLang separates the lines that set LANG from the others.
+func splitLang(content []byte) (lang, others string) {
 	for line := range strings.Lines(string(content)) {
 		line = strings.TrimSuffix(line, "\n") + "\n"
 		if strings.HasPrefix(strings.TrimSpace(line), "LANG=") {
@@ -69,5 +70,5 @@ func Adopt(s *desired.State, h *host.Host) error {
 	if d, err := New(s, h)[0].Check(context.Background()); err != nil || !d.Empty() {
 		return err
 	}
-	return conffile.Remember(h, notePath)
+	return conffile.Remember(h, savedLocalePath)
 }
