@@ -71,6 +71,7 @@ func newModule(m *agentv1.KernelModule, h *host.Host) *module {
 	return &module{host: h, want: m, files: []conffile.File{load, probe}}
 }
 
+// module is the resource that loads or blocks one kernel module.
 type module struct {
 	host  *host.Host
 	want  *agentv1.KernelModule
@@ -138,7 +139,7 @@ type moduleState int
 
 const (
 	unloaded moduleState = iota
-	idle
+	idle                 // loaded, but unused
 	// inUse includes built-in modules, which cannot be unloaded either.
 	inUse
 )

@@ -54,9 +54,9 @@ func (m *machine) resources(want ...*agentv1.KernelModule) []converge.Resource {
 
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
-		want      *agentv1.KernelModule
-		ran       string
-		load, has string
+		want                   *agentv1.KernelModule
+		ran                    string
+		loadConf, modprobeConf string
 	}{
 		{&agentv1.KernelModule{Name: "ip-vs"}, "modprobe ip-vs", "ip-vs\n", ""},
 		{&agentv1.KernelModule{Name: "br-netfilter", Options: "x=1 y=2"}, "", "br-netfilter\n", "options br-netfilter x=1 y=2\n"},
@@ -68,21 +68,21 @@ func TestConverge(t *testing.T) {
 			m := newMachine(t)
 			r := m.resources(c.want)[0]
 			if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-				t.Errorf("before: %q, %v", d.Text, err)
+				t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after: %q, %v", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
 			if got := strings.Join(m.commands.Lines(), "; "); got != c.ran {
 				t.Errorf("ran %q, want %q", got, c.ran)
 			}
-			for dir, want := range map[string]string{loadDir: c.load, probeDir: c.has} {
+			for dir, want := range map[string]string{loadDir: c.loadConf, probeDir: c.modprobeConf} {
 				b, err := os.ReadFile(filepath.Join(m.host.Root, dir, "provisionr-"+c.want.Name+".conf"))
 				if string(b) != want || (err != nil) != (want == "") {
-					t.Errorf("%s: %q, %v", dir, b, err)
+					t.Errorf("%s: %q, %v, want %q", dir, b, err, want)
 				}
 			}
 		})
@@ -97,24 +97,24 @@ func TestUnloadedByHandIsDrift(t *testing.T) {
 	}
 	m.write("proc/modules", "")
 	if d, err := r.Check(t.Context()); err != nil || d.Text != "is not loaded" {
-		t.Errorf("got %q, %v", d.Text, err)
+		t.Errorf("got %q, %v, want: is not loaded", d.Text, err)
 	}
 }
 
-func TestStrays(t *testing.T) {
+func TestFilesOfUnlistedModulesAreRemoved(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/modules-load.d/provisionr-old.conf", "old\n")
 	m.write("etc/modprobe.d/provisionr-old.conf", "options old\n")
 	m.write("etc/modprobe.d/mine.conf", "options x\n")
 	r := m.resources()[0]
 	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "/etc/modprobe.d/provisionr-old.conf") {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want the leftover file", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/modprobe.d/mine.conf")); err != nil {
 		t.Error(err)
@@ -125,10 +125,10 @@ func TestSharedKernel(t *testing.T) {
 	m := newMachine(t)
 	s := &desired.State{Machine: &agentv1.MachineComponent{SharedKernel: true}, Pool: &agentv1.PoolComponent{Modules: []*agentv1.KernelModule{{Name: "x"}}}}
 	if err := New(s, &m.host)[0].Apply(t.Context()); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want Unsupported", err)
 	}
 	if len(m.commands.Lines()) > 0 {
-		t.Errorf("ran %q", m.commands.Lines())
+		t.Errorf("ran %q, want no commands", m.commands.Lines())
 	}
 }
 
@@ -137,6 +137,6 @@ func TestModprobeThatFails(t *testing.T) {
 	m.commands.Fail("modprobe", 1, "FATAL: Module nothing not found")
 	err := m.resources(&agentv1.KernelModule{Name: "nothing"})[0].Apply(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "not found") || !strings.Contains(errs.HintOf(err), "6.1.0-18") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want modprobe's message and a hint with the kernel release", err)
 	}
 }

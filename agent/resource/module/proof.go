@@ -15,7 +15,8 @@ var proofs = []prove.Proof{{
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetModules()) > 0 },
 }}
 
-// observe reads which modules are loaded, or built in. Hyphens and underscores are the same to the kernel.
+// observe checks that the pool's kernel modules are loaded or built in, and that modules marked absent are unloaded unless they are in
+// use. The kernel treats hyphens and underscores in names as the same.
 func observe(p *prove.Round) prove.Verdict {
 	const expected = "modules as desired"
 	if p.State.Machine.GetSharedKernel() {
@@ -26,7 +27,7 @@ func observe(p *prove.Round) prove.Verdict {
 	if err != nil {
 		return prove.Unprovable(expected, "the kernel does not list its modules", "use a kernel with modules")
 	}
-	// removable has the loaded modules, and says of each whether nothing uses it (proc_modules(5)).
+	// removable has an entry for each loaded module, which is true if the module is unused (proc_modules(5)).
 	removable := make(map[string]bool)
 	for line := range strings.Lines(string(content)) {
 		if f := strings.Fields(line); len(f) >= 4 {
@@ -40,7 +41,7 @@ func observe(p *prove.Round) prove.Verdict {
 		name, _, _ := strings.Cut(path.Base(strings.TrimSpace(line)), ".")
 		removable[canonical(name)] = false
 	}
-	var wrong, stay []string
+	var wrong, stillLoaded []string
 	for _, m := range p.State.Pool.GetModules() {
 		idle, loaded := removable[canonical(m.Name)]
 		shown, _ := p.Glob("sys/module/" + canonical(m.Name))
@@ -48,10 +49,10 @@ func observe(p *prove.Round) prove.Verdict {
 		case m.Absent && idle:
 			wrong = append(wrong, m.Name+" is loaded")
 		case m.Absent && loaded:
-			stay = append(stay, m.Name)
+			stillLoaded = append(stillLoaded, m.Name)
 		case !m.Absent && !loaded:
 			wrong = append(wrong, m.Name+" is not loaded")
 		}
 	}
-	return prove.Mismatch(expected, wrong, prove.Repairs).Noting("still loaded, because in use or built in", stay)
+	return prove.Mismatch(expected, wrong, prove.Repairs).Noting("still loaded, because in use or built in", stillLoaded)
 }
