@@ -64,38 +64,39 @@ func (r route) ipArgs(link string) []string {
 	return w
 }
 
-// note records the agent's additions to an interface.
-type note struct {
+// record lists the agent's additions to an interface. It is stored on disk, so that exactly these can be removed later.
+type record struct {
 	Link string `json:"link"`
 	// File is the configuration written for the network manager.
 	File string `json:"file,omitempty"`
 	// OldMTU is the original MTU.
 	OldMTU int `json:"old_mtu,omitempty"`
-	// Placed are those of Routes that the agent has put in place. Unlike the others, they cannot have displaced anything.
+	// Placed are the Routes that the agent has added successfully. They are known not to conflict with another route, so it is safe to
+	// replace them.
 	Placed []route `json:"placed,omitempty"`
 	config
 }
 
 const (
-	notePath = conffile.StateDir + "/network.json"
-	maxNote  = 256 << 10
+	recordPath = conffile.StateDir + "/network.json"
+	maxRecord  = 256 << 10
 )
 
-// readNote treats a corrupt note as empty, so earlier additions to the interface stay until the next boot.
-func readNote(h *host.Host) (n note, err error) {
-	err = conffile.LoadJSON(h, notePath, maxNote, &n)
+// readRecord loads the record. It treats a corrupt file as empty, so earlier additions to the interface stay until the next boot.
+func readRecord(h *host.Host) (n record, err error) {
+	err = conffile.LoadJSON(h, recordPath, maxRecord, &n)
 	return n, err
 }
 
-func writeNote(h *host.Host, n note) error {
+func writeRecord(h *host.Host, n record) error {
 	if n.Link == "" {
-		return conffile.Remove(h, notePath)
+		return conffile.Remove(h, recordPath)
 	}
-	return conffile.SaveJSON(h, notePath, n)
+	return conffile.SaveJSON(h, recordPath, n)
 }
 
-// live is an interface's current state.
-type live struct {
+// linkState is an interface's current state.
+type linkState struct {
 	link      rtnl.Link
 	addresses []netip.Prefix
 	routes    []rtnl.Route
@@ -109,8 +110,8 @@ type change struct {
 	newRoutes, oldRoutes       []route
 }
 
-// diff computes the required change. It removes only what the note records as the agent's.
-func diff(now live, want config, before note) change {
+// diff computes the required change. It removes only addresses and routes that the record lists as the agent's.
+func diff(now linkState, want config, before record) change {
 	var c change
 	mtu := want.MTU
 	if mtu == 0 && before.MTU != 0 && now.link.MTU == before.MTU {
@@ -119,7 +120,7 @@ func diff(now live, want config, before note) change {
 	if mtu != 0 && mtu != now.link.MTU {
 		c.mtu = mtu
 	}
-	c.newAddresses = without(want.Addresses, now.addresses)
+	c.newAddresses = subtract(want.Addresses, now.addresses)
 	for _, a := range before.Addresses {
 		if !slices.Contains(want.Addresses, a) && slices.Contains(now.addresses, a) {
 			c.oldAddresses = append(c.oldAddresses, a)
@@ -139,7 +140,7 @@ func diff(now live, want config, before note) change {
 	return c
 }
 
-func (c change) text(now live) string {
+func (c change) text(now linkState) string {
 	var lines []string
 	if c.mtu != 0 {
 		lines = append(lines, fmt.Sprintf("-mtu %d", now.link.MTU), fmt.Sprintf("+mtu %d", c.mtu))
@@ -163,7 +164,7 @@ func (c change) text(now live) string {
 }
 
 // undo returns the commands that revert the change.
-func (c change) undo(now live) [][]string {
+func (c change) undo(now linkState) [][]string {
 	var all [][]string
 	name := now.link.Name
 	for _, r := range c.newRoutes {
@@ -184,8 +185,8 @@ func (c change) undo(now live) [][]string {
 	return all
 }
 
-// apply makes the change. It deletes routes first, and adds routes last, when their gateways are reachable. A route that
-// was placed before takes its place back; any other displaces nothing.
+// apply makes the change. It deletes routes first, and adds routes last, when their gateways are reachable. A route in placed replaces
+// any conflicting route. For other routes, a conflict is an error.
 func (c change) apply(link int, placed []route) error {
 	for _, r := range c.oldRoutes {
 		if err := rtnl.DeleteRoute(r.on(link)); err != nil {
@@ -214,14 +215,14 @@ func (c change) apply(link int, placed []route) error {
 		}
 		if err := add(r.on(link)); err != nil {
 			addresses, _ := rtnl.Addresses() // They only improve the message.
-			return r.refusal(err, link, addresses)
+			return r.explainError(err, link, addresses)
 		}
 	}
 	return nil
 }
 
-// refusal explains why the kernel has refused the route on an interface. The message has the remedy, because reports may omit hints.
-func (r route) refusal(err error, link int, addresses []rtnl.Address) error {
+// explainError explains why the kernel has refused the route on an interface. The message has the remedy, because reports may omit hints.
+func (r route) explainError(err error, link int, addresses []rtnl.Address) error {
 	var subnets []string
 	reachable := false
 	for _, a := range addresses {

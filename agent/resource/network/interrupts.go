@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// Interrupts implements converge.Interrupting.
+// Interrupts implements converge.Interrupting. Changing the interface's settings may interrupt all running services, but repairing
+// drift does not.
 func (n *network) Interrupts(ctx context.Context) (string, error) {
 	s, err := n.readSituation()
 	if err != nil {
@@ -20,15 +21,15 @@ func (n *network) Interrupts(ctx context.Context) (string, error) {
 }
 
 // withoutRepairs returns the change without the parts that only repair drift.
-func (c change) withoutRepairs(before note) change {
+func (c change) withoutRepairs(before record) change {
 	if c.mtu == before.MTU {
 		c.mtu = 0
 	}
-	c.newAddresses = without(c.newAddresses, before.Addresses)
-	c.newRoutes = without(c.newRoutes, before.Routes)
+	c.newAddresses = subtract(c.newAddresses, before.Addresses)
+	c.newRoutes = subtract(c.newRoutes, before.Routes)
 	return c
 }
 
-func without[T comparable](list, known []T) []T {
+func subtract[T comparable](list, known []T) []T {
 	return slices.DeleteFunc(slices.Clone(list), func(x T) bool { return slices.Contains(known, x) })
 }

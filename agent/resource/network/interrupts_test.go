@@ -8,10 +8,11 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
-// What was lost of ours is put back at once; what is new, or goes, may cut off who is served.
-func TestWhatIsPutBackInterruptsNothing(t *testing.T) {
+// Restoring settings that the agent had already applied is not an interruption. Adding or removing settings is, because it may
+// disconnect clients.
+func TestRepairsAreNotInterruptions(t *testing.T) {
 	old, fresh := netip.MustParsePrefix("192.0.2.7/24"), netip.MustParsePrefix("192.0.2.8/24")
-	before := note{config: config{MTU: 1400, Addresses: []netip.Prefix{old}}}
+	before := record{config: config{MTU: 1400, Addresses: []netip.Prefix{old}}}
 	lost := change{mtu: 1400, newAddresses: []netip.Prefix{old}}
 	compare := cmp.Options{cmp.AllowUnexported(change{}), cmpopts.EquateEmpty(), cmpopts.EquateComparable(netip.Prefix{})}
 	if diff := cmp.Diff(change{}, lost.withoutRepairs(before), compare); diff != "" {

@@ -13,7 +13,9 @@ var Kind = resource.Kind{
 
 func validate(s *desired.State, v *desired.Validator) {
 	n := s.Pool.Networking
-	v.Require(n.GetMtu() == 0 || n.Mtu >= 1280 && n.Mtu <= 9216, "mtu %d", n.GetMtu())
+	mtu := n.GetMtu()
+	mtuInRange := mtu >= 1280 && mtu <= 9216
+	v.Require(mtu == 0 || mtuInRange, "mtu %d", mtu)
 	v.Each("further address", desired.IsRange, n.GetAddresses()...)
 	for _, r := range n.GetRoutes() {
 		v.Require(desired.IsRange(r.To) && desired.IsAddress(r.Via), "route to %q through %q", r.To, r.Via)

@@ -21,7 +21,7 @@ const (
 
 // facts holds the inputs of detect.
 type facts struct {
-	name string
+	linkName string
 	// networkd is the content of /run/systemd/netif/links/INDEX.
 	networkd string
 	// networkManager is the content of /run/NetworkManager/devices/INDEX.
@@ -40,7 +40,7 @@ func detect(f facts) (manager, string) {
 	if value(f.networkManager, "managed") == "true" {
 		return networkManager, ""
 	}
-	if inIfstate(f.ifstate, f.name) || configured(f.interfaces, f.name) {
+	if inIfstate(f.ifstate, f.linkName) || configured(f.interfaces, f.linkName) {
 		return ifupdown, ""
 	}
 	return none, ""
@@ -95,7 +95,7 @@ const (
 	hookPath       = "/etc/network/if-up.d/provisionr"
 )
 
-// dropIn is for systemd.network(5).
+// dropIn renders the configuration as a drop-in for systemd.network(5).
 func dropIn(c config) []byte {
 	var b strings.Builder
 	b.WriteString("# Managed by provisionr-agent.\n")
@@ -106,7 +106,8 @@ func dropIn(c config) []byte {
 		fmt.Fprintf(&b, "[Address]\nAddress=%s\n", a)
 	}
 	for _, r := range c.Routes {
-		// At a boot, networkd may add the route before DHCP has answered. Refused, it would give up the whole interface (systemd#9001).
+		// GatewayOnLink is needed because networkd may add the route at boot before DHCP has finished. If the kernel rejected the
+		// route, networkd would fail the whole interface (systemd#9001).
 		fmt.Fprintf(&b, "[Route]\nDestination=%s\nGateway=%s\nGatewayOnLink=yes\n", r.To, r.Via)
 		if r.Metric > 0 {
 			fmt.Fprintf(&b, "Metric=%d\n", r.Metric)

@@ -15,17 +15,23 @@ func TestDetect(t *testing.T) {
 		want  manager
 		file  string
 	}{
-		{"Ubuntu with netplan", facts{name: "eth0", networkd: cloudNetworkd}, networkd, "10-netplan-eth0.network"},
-		{"Debian with cloud-init's networkd renderer", facts{name: "eth0", networkd: "ADMIN_STATE=configuring\nNETWORK_FILE=/etc/systemd/network/10-cloud-init-eth0.network\n"}, networkd, "10-cloud-init-eth0.network"},
-		{"networkd runs and leaves it alone", facts{name: "eth0", networkd: "ADMIN_STATE=unmanaged\n"}, none, ""},
-		{"networkd was told to leave it alone", facts{name: "eth0", networkd: "ADMIN_STATE=unmanaged\nNETWORK_FILE=/etc/systemd/network/x.network\n"}, none, ""},
-		{"Fedora and Rocky", facts{name: "eth0", networkManager: "[device]\nmanaged=true\nconnection-uuid=1\n"}, networkManager, ""},
-		{"netplan with NetworkManager beside networkd", facts{name: "eth0", networkd: "ADMIN_STATE=unmanaged\n", networkManager: "managed=true\n"}, networkManager, ""},
-		{"NetworkManager leaves it to ifupdown", facts{name: "eth0", networkManager: "[device]\nmanaged=false\n", ifstate: "lo=lo\neth0=eth0\n"}, ifupdown, ""},
-		{"Debian's cloud image with ifupdown, not up yet", facts{name: "ens3", interfaces: "auto lo\niface lo inet loopback\n\nauto ens3\niface ens3 inet dhcp\n"}, ifupdown, ""},
-		{"ifupdown knows another", facts{name: "eth1", interfaces: "iface eth0 inet dhcp\n", ifstate: "eth0=eth0\n"}, none, ""},
-		{"ifupdown by hand", facts{name: "eth0", interfaces: "iface eth0 inet manual\n"}, none, ""},
-		{"nobody", facts{name: "eth0"}, none, ""},
+		{"Ubuntu with netplan", facts{linkName: "eth0", networkd: cloudNetworkd}, networkd, "10-netplan-eth0.network"},
+		{"Debian with cloud-init's networkd renderer", facts{linkName: "eth0",
+			networkd: "ADMIN_STATE=configuring\nNETWORK_FILE=/etc/systemd/network/10-cloud-init-eth0.network\n"}, networkd,
+			"10-cloud-init-eth0.network"},
+		{"networkd runs and leaves it alone", facts{linkName: "eth0", networkd: "ADMIN_STATE=unmanaged\n"}, none, ""},
+		{"networkd was told to leave it alone", facts{linkName: "eth0",
+			networkd: "ADMIN_STATE=unmanaged\nNETWORK_FILE=/etc/systemd/network/x.network\n"}, none, ""},
+		{"Fedora and Rocky", facts{linkName: "eth0", networkManager: "[device]\nmanaged=true\nconnection-uuid=1\n"}, networkManager, ""},
+		{"netplan with NetworkManager beside networkd", facts{linkName: "eth0", networkd: "ADMIN_STATE=unmanaged\n",
+			networkManager: "managed=true\n"}, networkManager, ""},
+		{"NetworkManager leaves it to ifupdown", facts{linkName: "eth0", networkManager: "[device]\nmanaged=false\n",
+			ifstate: "lo=lo\neth0=eth0\n"}, ifupdown, ""},
+		{"Debian's cloud image with ifupdown, not up yet",
+			facts{linkName: "ens3", interfaces: "auto lo\niface lo inet loopback\n\nauto ens3\niface ens3 inet dhcp\n"}, ifupdown, ""},
+		{"ifupdown knows another", facts{linkName: "eth1", interfaces: "iface eth0 inet dhcp\n", ifstate: "eth0=eth0\n"}, none, ""},
+		{"ifupdown by hand", facts{linkName: "eth0", interfaces: "iface eth0 inet manual\n"}, none, ""},
+		{"unmanaged", facts{linkName: "eth0"}, none, ""},
 	} {
 		if got, file := detect(c.facts); got != c.want || file != c.file {
 			t.Errorf("%v: %v, %q; want %v, %q", c.name, got, file, c.want, c.file)
@@ -50,10 +56,10 @@ func TestFiles(t *testing.T) {
 			t.Errorf("%v: absent %v\n%s", m, f.Absent, diff)
 		}
 		if !m.file("10-x.network", "eth0", config{}).Absent {
-			t.Errorf("%v keeps a file for nothing", m)
+			t.Errorf("manager %v keeps a file for an empty configuration", m)
 		}
 	}
 	if f := none.file("", "eth0", c); f != nil {
-		t.Errorf("nobody has file %s", f.Path)
+		t.Errorf("an unmanaged interface has file %s, want none", f.Path)
 	}
 }

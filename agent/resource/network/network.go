@@ -24,13 +24,14 @@ const maxFact = 256 << 10
 // New returns the resource for the primary interface, if there are settings to apply or remove.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	want, err := parse(s.Pool.GetNetworking())
-	if err == nil && want.empty() && !conffile.Exists(h, notePath) {
+	if err == nil && want.empty() && !conffile.Exists(h, recordPath) {
 		return nil
 	}
-	return []converge.Resource{&network{host: h, address: s.Machine.GetAddress(), want: want, pool: starts.Of(s, h), broken: err}}
+	return []converge.Resource{&network{host: h, address: s.Machine.GetAddress(), want: want, pool: starts.Of(s, h), parseErr: err}}
 }
 
-// losses warns of a host that may have been adopted by mistake. One behind NAT lacks its address too, so this is no error.
+// losses warns if no interface has the machine's address, because the wrong host may have been adopted. It is not an error, because the
+// same is true behind NAT.
 func losses(_ context.Context, s *desired.State, _ *host.Host) ([]string, error) {
 	address := s.Machine.GetAddress()
 	own, err := rtnl.Addresses()
@@ -40,14 +41,15 @@ func losses(_ context.Context, s *desired.State, _ *host.Host) ([]string, error)
 	return []string{"this host does not have address " + address + ": unless it is behind NAT, the wrong host is changed"}, nil
 }
 
+// network is the resource that manages the MTU, extra addresses and routes of the primary interface.
 type network struct {
 	host *host.Host
 	// address identifies the machine's primary interface.
 	address string
 	want    config
 	pool    *starts.Pool
-	// broken is the error from parsing want.
-	broken error
+	// parseErr is the error from parsing want.
+	parseErr error
 }
 
 // Name implements converge.Resource.
@@ -55,22 +57,23 @@ func (n *network) Name() string { return "network/own" }
 
 // Triggers implements converge.Triggered.
 func (n *network) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnNetwork}, {Kind: converge.OnFile, Name: notePath}}
+	return []converge.Trigger{{Kind: converge.OnNetwork}, {Kind: converge.OnFile, Name: recordPath}}
 }
 
-// situation holds the current state and the required change.
+// situation combines the interface's current state, the stored record of the agent's additions, the desired file for the network
+// manager (nil if there is none), and the required change.
 type situation struct {
-	now    live
-	before note
+	now    linkState
+	before record
 	file   *conffile.File
 	change change
 }
 
 func (n *network) readSituation() (*situation, error) {
-	if n.broken != nil {
-		return nil, n.broken
+	if n.parseErr != nil {
+		return nil, n.parseErr
 	}
-	before, err := readNote(n.host)
+	before, err := readRecord(n.host)
 	if err != nil {
 		return nil, err
 	}
@@ -87,21 +90,26 @@ func (n *network) readSituation() (*situation, error) {
 }
 
 // primaryLink finds the interface that has the machine's address, or the one that was changed before.
-func primaryLink(address, name string) (live, error) {
+func primaryLink(address, name string) (linkState, error) {
 	links, err := rtnl.Links()
 	if err != nil {
-		return live{}, err
+		return linkState{}, err
 	}
 	addresses, err := rtnl.Addresses()
 	if err != nil {
-		return live{}, err
+		return linkState{}, err
 	}
 	i := slices.IndexFunc(addresses, func(a rtnl.Address) bool { return a.Prefix.Addr().String() == address })
-	l := slices.IndexFunc(links, func(l rtnl.Link) bool { return i >= 0 && l.Index == addresses[i].Link || i < 0 && l.Name == name })
+	l := slices.IndexFunc(links, func(l rtnl.Link) bool {
+		if i >= 0 {
+			return l.Index == addresses[i].Link
+		}
+		return l.Name == name
+	})
 	if l < 0 {
-		return live{}, errs.New(errs.Unavailable, "cannot find the machine's own interface: none has address %q", address)
+		return linkState{}, errs.New(errs.Unavailable, "cannot find the machine's own interface: none has address %q", address)
 	}
-	now := live{link: links[l]}
+	now := linkState{link: links[l]}
 	for _, a := range addresses {
 		if a.Link == now.link.Index {
 			now.addresses = append(now.addresses, a.Prefix)
@@ -112,7 +120,7 @@ func primaryLink(address, name string) (live, error) {
 }
 
 func (n *network) facts(l rtnl.Link) (facts, error) {
-	f := facts{name: l.Name}
+	f := facts{linkName: l.Name}
 	for path, to := range map[string]*string{
 		fmt.Sprintf("/run/systemd/netif/links/%d", l.Index):    &f.networkd,
 		fmt.Sprintf("/run/NetworkManager/devices/%d", l.Index): &f.networkManager,
@@ -153,68 +161,68 @@ func (n *network) Check(context.Context) (converge.Diff, error) {
 		}
 		diffs = append(diffs, d)
 	}
-	if s.stray() {
+	if s.hasStaleFile() {
 		diffs = append(diffs, s.before.File+": exists, wanted absent")
 	}
-	if len(strings.Join(diffs, "")) == 0 && !s.noteIsCurrent(n.want) {
+	if len(strings.Join(diffs, "")) == 0 && !s.recordIsCurrent(n.want) {
 		diffs = append(diffs, "the additions to the interface are not recorded")
 	}
 	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
 }
 
-// stray reports whether a file is left from another manager.
-func (s *situation) stray() bool {
+// hasStaleFile reports whether a file is left from another manager.
+func (s *situation) hasStaleFile() bool {
 	return s.before.File != "" && (s.file == nil || s.file.Path != s.before.File)
 }
 
-// noteIsCurrent reports whether the stored note is up to date.
-func (s *situation) noteIsCurrent(want config) bool {
-	after := s.noteAfter(want)
+// recordIsCurrent reports whether the stored record is up to date.
+func (s *situation) recordIsCurrent(want config) bool {
+	after := s.recordAfter(want)
 	b := s.before
 	return b.Link == after.Link && b.File == after.File && b.OldMTU == after.OldMTU && b.MTU == after.MTU &&
 		slices.Equal(b.Addresses, after.Addresses) && slices.Equal(b.Routes, after.Routes)
 }
 
-// noteAfter returns the note for the completed change. It omits pre-existing addresses and routes, so that they are never removed.
-func (s *situation) noteAfter(want config) note {
+// recordAfter returns the record for the completed change. It omits pre-existing addresses and routes, so that they are never removed.
+func (s *situation) recordAfter(want config) record {
 	if want.empty() {
-		return note{}
+		return record{}
 	}
-	a := note{Link: s.now.link.Name, config: config{MTU: want.MTU}}
+	after := record{Link: s.now.link.Name, config: config{MTU: want.MTU}}
 	if s.file != nil {
-		a.File = s.file.Path
+		after.File = s.file.Path
 	}
 	if want.MTU != 0 {
-		a.OldMTU = cmp.Or(s.before.OldMTU, s.now.link.MTU)
+		after.OldMTU = cmp.Or(s.before.OldMTU, s.now.link.MTU)
 	}
-	d := s.noteDuring(want)
+	during := s.recordDuring(want)
 	for _, x := range want.Addresses {
-		if slices.Contains(d.Addresses, x) {
-			a.Addresses = append(a.Addresses, x)
+		if slices.Contains(during.Addresses, x) {
+			after.Addresses = append(after.Addresses, x)
 		}
 	}
 	for _, x := range want.Routes {
-		if slices.Contains(d.Routes, x) {
-			a.Routes = append(a.Routes, x)
+		if slices.Contains(during.Routes, x) {
+			after.Routes = append(after.Routes, x)
 		}
 	}
-	a.Placed = a.Routes
-	return a
+	after.Placed = after.Routes
+	return after
 }
 
-// noteDuring returns the note for a change in progress, which covers both old and new additions.
-func (s *situation) noteDuring(want config) note {
-	d := note{Link: s.now.link.Name, File: s.before.File, OldMTU: s.before.OldMTU, config: config{MTU: cmp.Or(want.MTU, s.before.MTU)}}
-	if d.MTU != 0 && d.OldMTU == 0 {
-		d.OldMTU = s.now.link.MTU
+// recordDuring returns the record for a change in progress, which covers both old and new additions.
+func (s *situation) recordDuring(want config) record {
+	during := record{Link: s.now.link.Name, File: s.before.File, OldMTU: s.before.OldMTU, config: config{MTU: cmp.Or(want.MTU, s.before.MTU)}}
+	if during.MTU != 0 && during.OldMTU == 0 {
+		during.OldMTU = s.now.link.MTU
 	}
-	if d.File == "" && s.file != nil {
-		d.File = s.file.Path
+	if during.File == "" && s.file != nil {
+		during.File = s.file.Path
 	}
-	d.Addresses = slices.Concat(s.before.Addresses, without(s.change.newAddresses, s.before.Addresses))
-	d.Routes = slices.Concat(s.before.Routes, without(s.change.newRoutes, s.before.Routes))
-	d.Placed = s.before.Placed
-	return d
+	during.Addresses = slices.Concat(s.before.Addresses, subtract(s.change.newAddresses, s.before.Addresses))
+	during.Routes = slices.Concat(s.before.Routes, subtract(s.change.newRoutes, s.before.Routes))
+	during.Placed = s.before.Placed
+	return during
 }
 
 // Apply implements converge.Resource.
@@ -223,13 +231,13 @@ func (n *network) Apply(context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := writeNote(n.host, s.noteDuring(n.want)); err != nil {
+	if err := writeRecord(n.host, s.recordDuring(n.want)); err != nil {
 		return err
 	}
 	if err := s.change.apply(s.now.link.Index, s.before.Placed); err != nil {
 		return err
 	}
-	if s.stray() {
+	if s.hasStaleFile() {
 		if err := conffile.Remove(n.host, s.before.File); err != nil {
 			return err
 		}
@@ -239,7 +247,7 @@ func (n *network) Apply(context.Context) error {
 			return err
 		}
 	}
-	return writeNote(n.host, s.noteAfter(n.want))
+	return writeRecord(n.host, s.recordAfter(n.want))
 }
 
 // Guard implements converge.Guarded.
@@ -254,11 +262,11 @@ func (n *network) Undo(context.Context) (converge.Undo, error) {
 	if err != nil {
 		return converge.Undo{}, err
 	}
-	paths := []string{notePath}
+	paths := []string{recordPath}
 	if s.file != nil {
 		paths = append(paths, s.file.Path)
 	}
-	if s.stray() {
+	if s.hasStaleFile() {
 		paths = append(paths, s.before.File)
 	}
 	saved, err := conffile.SaveAll(n.host, paths...)

@@ -23,12 +23,13 @@ func state(n *agentv1.Networking) *desired.State {
 	return &desired.State{Machine: &agentv1.MachineComponent{Address: "10.0.0.1"}, Pool: &agentv1.PoolComponent{Networking: n}}
 }
 
-func settle(t *testing.T, h *host.Host, n *agentv1.Networking, want ...string) {
+// mustConverge checks that the diff contains each of want, applies it, and checks that no diff remains.
+func mustConverge(t *testing.T, h *host.Host, n *agentv1.Networking, want ...string) {
 	t.Helper()
 	r := New(state(n), h)[0]
 	d, err := r.Check(t.Context())
 	if err != nil || d.Empty() {
-		t.Fatalf("before: %q, %v", d.Text, err)
+		t.Fatalf("Check before Apply = %q, %v, want a diff", d.Text, err)
 	}
 	for _, w := range want {
 		if !strings.Contains(d.Text, w) {
@@ -39,7 +40,7 @@ func settle(t *testing.T, h *host.Host, n *agentv1.Networking, want ...string) {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 }
 
@@ -69,8 +70,9 @@ func TestKernel(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(New(state(nil), &h)) != 0 {
-		t.Error("nothing asked for is a resource")
+		t.Error("got a resource without any networking settings")
 	}
+	// Apply a full configuration.
 	full := &agentv1.Networking{Mtu: 1400, Addresses: []string{"192.0.2.7/24", "fd00::7/64", "10.0.0.1/24"}, Routes: []*agentv1.Route{
 		{To: "10.9.0.0/16", Via: "10.0.0.9"}, {To: "10.8.0.0/16", Via: "192.0.2.1", Metric: 5}, {To: "fd09::/64", Via: "fd00::1"},
 	}}
@@ -80,11 +82,13 @@ func TestKernel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	settle(t, &h, full, "-mtu 1500", "+mtu 1400", "+address 192.0.2.7/24", "+route 10.8.0.0/16 via 192.0.2.1 dev eth0 metric 5", "50-provisionr.conf: missing")
+	mustConverge(t, &h, full, "-mtu 1500", "+mtu 1400", "+address 192.0.2.7/24", "+route 10.8.0.0/16 via 192.0.2.1 dev eth0 metric 5",
+		"50-provisionr.conf: missing")
 	if out := sh(t, "ip address show eth0; ip route show; ip -6 route show"); !strings.Contains(out, "mtu 1400") || !strings.Contains(out, "192.0.2.7/24") ||
 		!strings.Contains(out, "10.8.0.0/16 via 192.0.2.1 dev eth0 proto static metric 5") || !strings.Contains(out, "fd09::/64 via fd00::1") {
-		t.Errorf("the kernel has\n%s", out)
+		t.Errorf("the kernel lacks some of the settings:\n%s", out)
 	}
+	// The undo commands restore the original state.
 	for _, c := range undo.Commands {
 		if out, err := exec.Command(c[0], c[1:]...).CombinedOutput(); err != nil {
 			t.Errorf("%v: %v: %s", c, err, out)
@@ -93,21 +97,23 @@ func TestKernel(t *testing.T) {
 	if after := sh(t, "ip address show; ip route show; ip -6 route show"); after != before {
 		t.Errorf("after the undo:\n%s\nbefore:\n%s", after, before)
 	}
-	// The undo put the files back as well on a real machine; here the note says what was ours.
-	settle(t, &h, full, "+address 192.0.2.7/24")
+	// A real undo also restores the files. Here the record of the agent's additions remains, so the next two runs repair drift.
+	mustConverge(t, &h, full, "+address 192.0.2.7/24")
 	sh(t, "ip address del 192.0.2.7/24 dev eth0")
-	settle(t, &h, full, "+address 192.0.2.7/24")
-	settle(t, &h, &agentv1.Networking{Addresses: []string{"fd00::7/64"}}, "-mtu 1400", "+mtu 1500", "-address 192.0.2.7/24", "-route 10.9.0.0/16")
-	settle(t, &h, nil, "-address fd00::7/64", "50-provisionr.conf: exists, wanted absent")
+	mustConverge(t, &h, full, "+address 192.0.2.7/24")
+	// Settings that leave the manifest are removed.
+	mustConverge(t, &h, &agentv1.Networking{Addresses: []string{"fd00::7/64"}}, "-mtu 1400", "+mtu 1500", "-address 192.0.2.7/24",
+		"-route 10.9.0.0/16")
+	mustConverge(t, &h, nil, "-address fd00::7/64", "50-provisionr.conf: exists, wanted absent")
 	if after := sh(t, "ip address show; ip route show; ip -6 route show"); after != before {
 		t.Errorf("after all was taken out:\n%s\nbefore:\n%s", after, before)
 	}
 	if len(New(state(nil), &h)) != 0 {
-		t.Error("a note was left")
+		t.Error("the record of additions was not deleted")
 	}
 	unreachable := New(state(&agentv1.Networking{Routes: []*agentv1.Route{{To: "10.9.0.0/16", Via: "203.0.113.1"}}}), &h)[0]
 	if err := unreachable.Apply(t.Context()); err == nil {
-		t.Error("a route over a router that is no neighbour")
+		t.Error("Apply accepted a route with an unreachable gateway")
 	}
 }
 
@@ -142,19 +148,19 @@ func TestOnlyAReplacedRouteIsTakenBack(t *testing.T) {
 		}
 	}
 	sh(t, "ip route del 10.9.0.0/16")
-	settle(t, &h, n)
+	mustConverge(t, &h, n)
 	for _, other := range []string{"10.9.0.0/16 via 10.0.0.5", "blackhole 10.9.0.0/16"} {
 		sh(t, "ip route replace "+other)
-		settle(t, &h, n, "+route 10.9.0.0/16 via 10.0.0.9")
+		mustConverge(t, &h, n, "+route 10.9.0.0/16 via 10.0.0.9")
 	}
 }
 
 func TestRefusedRouteNamesAGatewayOutsideTheSubnets(t *testing.T) {
 	addresses := []rtnl.Address{{Link: 2, Prefix: netip.MustParsePrefix("10.0.0.4/24")}, {Link: 3, Prefix: netip.MustParsePrefix("10.8.0.4/24")}}
 	for via, outside := range map[string]bool{"10.8.0.1": true, "10.0.0.1": false} {
-		err := route{Via: netip.MustParseAddr(via)}.refusal(errors.New("refused"), 2, addresses)
+		err := route{Via: netip.MustParseAddr(via)}.explainError(errors.New("refused"), 2, addresses)
 		if strings.Contains(err.Error(), via+" is outside the machine's subnets (10.0.0.0/24)") != outside {
-			t.Errorf("via %s: %v", via, err)
+			t.Errorf("via %s: %v, want the gateway reported as outside the subnets: %t", via, err, outside)
 		}
 	}
 }

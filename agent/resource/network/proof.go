@@ -24,7 +24,7 @@ var proofs = []prove.Proof{{
 	},
 }}
 
-// observe looks at the machine's interface and at the kernel's routes.
+// observe checks that the primary interface has the desired MTU and addresses, and that the kernel has the desired routes.
 func observe(p *prove.Round) prove.Verdict {
 	const expected = "network as desired"
 	want := p.State.Pool.GetNetworking()
@@ -46,10 +46,10 @@ func observe(p *prove.Round) prove.Verdict {
 		for _, r := range want.GetRoutes() {
 			to, err := netip.ParsePrefix(r.To)
 			via, err2 := netip.ParseAddr(r.Via)
-			right := func(is procRoute) bool {
-				return is.to == to.Masked() && is.via == via && (r.Metric == 0 || is.metric == r.Metric)
+			matches := func(actual procRoute) bool {
+				return actual.to == to.Masked() && actual.via == via && (r.Metric == 0 || actual.metric == r.Metric)
 			}
-			if err != nil || err2 != nil || !slices.ContainsFunc(present, right) {
+			if err != nil || err2 != nil || !slices.ContainsFunc(present, matches) {
 				wrong = append(wrong, fmt.Sprintf("no route to %s via %s", r.To, r.Via))
 			}
 		}
