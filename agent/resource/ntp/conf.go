@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// sources renders the agent's part of chrony.conf(5). Servers are polled often; pools are public, so they get the default rate.
-// With outrank they count before any source of the image, which then only serves while none of them answers.
+// sources renders the agent's part of chrony.conf(5). Servers are polled often; pools are public, so they get the default rate. If
+// outrank is set, they take precedence over the image's sources, which are then used only while none of them responds.
 func sources(servers, pools []string, outrank bool) []byte {
 	options := ""
 	if outrank {
@@ -28,20 +28,24 @@ func sources(servers, pools []string, outrank bool) []byte {
 	return []byte(b.String())
 }
 
-// prefers reports whether a configuration has a source that chronyd would choose over ordinary servers: one with the option prefer,
+// hasPreferredSource reports whether a configuration has a source that chronyd would choose over ordinary servers: one with the option prefer,
 // or a reference clock, which is nearer than any server.
-func prefers(conf string) bool {
+func hasPreferredSource(conf string) bool {
 	for line := range strings.Lines(conf) {
 		f := strings.Fields(line)
-		if len(f) > 0 && f[0] == "refclock" || slices.Contains(f, "prefer") && slices.Contains([]string{"server", "pool", "peer"}, f[0]) {
+		if len(f) == 0 {
+			continue
+		}
+		isPreferred := slices.Contains([]string{"server", "pool", "peer"}, f[0]) && slices.Contains(f, "prefer")
+		if isPreferred || f[0] == "refclock" {
 			return true
 		}
 	}
 	return false
 }
 
-// reads reports whether a configuration has a confdir or include directive that covers a file.
-func reads(conf, file string) bool {
+// includesFile reports whether a configuration has a confdir or include directive that covers a file.
+func includesFile(conf, file string) bool {
 	for line := range strings.Lines(conf) {
 		switch f := strings.Fields(line); {
 		case len(f) < 2:
@@ -64,28 +68,30 @@ func timesyncdConf(servers, pools []string) []byte {
 	return []byte("# Managed by provisionr-agent.\n[Time]\nNTP=\nNTP=" + all + "\nFallbackNTP=\nPollIntervalMaxSec=64\n")
 }
 
-// editMainConf comments out the lines of chrony.conf that conflict with the agent's, including the sourcedir named by sources, and adds the
-// include line unless its file is read already. Both may be empty. With off false, it reverts these edits.
-func editMainConf(now []byte, off bool, include, sources string) []byte {
+// editMainConf returns an edited chrony.conf. If managed is true, it comments out the lines that conflict with the agent's settings,
+// including the sourcedir directive for sourceDir, and appends the include line unless that file is already included. include and
+// sourceDir may be empty. If managed is false, it reverts these edits.
+func editMainConf(now []byte, managed bool, include, sourceDir string) []byte {
 	var b strings.Builder
 	for line := range strings.Lines(string(now)) {
 		rest, marked := strings.CutPrefix(line, mark)
 		f := strings.Fields(rest)
-		contends := len(f) > 0 && (f[0] == "pool" || f[0] == "server" || f[0] == "makestep") ||
-			len(f) == 2 && f[0] == "sourcedir" && path.Clean(f[1]) == sources
+		isOverridden := len(f) > 0 && (f[0] == "pool" || f[0] == "server" || f[0] == "makestep")
+		isSourceDir := len(f) == 2 && f[0] == "sourcedir" && path.Clean(f[1]) == sourceDir
+		conflicts := isOverridden || isSourceDir
 		switch {
 		case include != "" && strings.TrimSpace(line) == include:
-			if !off {
+			if !managed {
 				continue
 			}
-		case marked && !off, marked && !contends:
+		case marked && !managed, marked && !conflicts:
 			line = rest
-		case !marked && off && contends:
+		case !marked && managed && conflicts:
 			line = mark + line
 		}
 		b.WriteString(line)
 	}
-	if off && include != "" && !reads(string(now), strings.TrimPrefix(include, "include ")) {
+	if managed && include != "" && !includesFile(string(now), strings.TrimPrefix(include, "include ")) {
 		return conffile.WithLine(b.String(), include)
 	}
 	return []byte(b.String())

@@ -9,7 +9,8 @@ import (
 // daemon describes a time daemon as a distribution packages it.
 type daemon struct {
 	name, unit string
-	// mainPath is the distribution's own configuration of chrony; ownPath is ours, dropInPath changes the unit.
+	// mainPath is the distribution's chrony.conf, ownPath is the agent's configuration file, and dropInPath is the agent's drop-in for
+	// the unit.
 	mainPath, ownPath, dropInPath string
 	// include is the line that makes mainPath read ownPath. It is added unless mainPath reads that directory.
 	include string

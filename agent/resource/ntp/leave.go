@@ -11,10 +11,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/formertime"
 )
 
-// formerPath keeps the machine's former time servers for a chrony that stays.
+// formerPath receives the machine's original time servers if chrony stays installed after the machine leaves the cluster.
 const formerPath = "/etc/chrony/conf.d/former-servers.conf"
 
-// leave gives each daemon its own sources back.
+// leave removes the agent's settings from every time daemon when the machine leaves its cluster. It restarts an affected daemon that is
+// running or enabled.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (note string, err error) {
 	for _, d := range []daemon{debianChrony, fedoraChrony, timesyncd} {
 		files, err := unmanaged(h, d)
@@ -32,7 +33,9 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (note string, er
 			if err := h.Units.DaemonReload(ctx); err != nil {
 				return err
 			}
-			if u, err := h.Units.Unit(ctx, d.unit); err != nil || !u.Runs() && u.File != "enabled" {
+			u, err := h.Units.Unit(ctx, d.unit)
+			inUse := u.Runs() || u.File == "enabled"
+			if err != nil || !inUse {
 				return err
 			}
 			return h.Units.Restart(ctx, d.unit)

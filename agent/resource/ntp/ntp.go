@@ -29,7 +29,7 @@ const (
 	maxMain = 1 << 20
 )
 
-// dropIn runs chronyd in a machine that may not set the clock. The condition and command replace those of the unit.
+// dropIn is the systemd drop-in for a machine that may not set the clock. It replaces the unit's condition and command.
 const dropIn = `# Managed by provisionr-agent: this machine may not set the clock, so that chronyd only observes it.
 [Unit]
 ConditionCapability=
@@ -53,7 +53,7 @@ func validate(s *desired.State, v *desired.Validator) {
 
 // New returns the time resource. It chooses the daemon at each check, because packages are installed first.
 func New(s *desired.State, h *host.Host) []converge.Resource {
-	c := &clock{host: h, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools(), listed: s.Pool.GetFiles()}
+	c := &clock{host: h, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools(), manifestFiles: s.Pool.GetFiles()}
 	c.wanted, c.unwanted = listed(s.Pool.GetPackages(), "chrony")
 	c.ownSources = slices.ContainsFunc(s.Pool.GetFiles(), func(f *agentv1.File) bool {
 		return !f.GetAbsent() && path.Dir(f.Path) == debianChrony.sources
@@ -61,14 +61,16 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return []converge.Resource{c}
 }
 
+// clock is the resource that configures the time daemon and keeps it running.
 type clock struct {
-	host             *host.Host
-	servers, pools   []string
+	host           *host.Host
+	servers, pools []string
+	// wanted and unwanted mean that the manifest lists the package chrony as present or as absent.
 	wanted, unwanted bool
 	// ownSources means that the manifest has files in sources.d, so that directory stays enabled.
 	ownSources bool
-	// listed are the manifest's files.
-	listed []*agentv1.File
+	// manifestFiles are the manifest's files.
+	manifestFiles []*agentv1.File
 }
 
 // Name implements converge.Resource.
@@ -93,16 +95,17 @@ func (c *clock) Triggers() []converge.Trigger {
 func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
 	f := facts{wanted: c.wanted, unwanted: c.unwanted}
 	units := make(map[daemon]host.Unit)
-	for _, ask := range []struct {
+	for _, candidate := range []struct {
 		daemon daemon
-		there  *bool
+		exists *bool
 	}{{debianChrony, &f.debian}, {fedoraChrony, &f.fedora}, {timesyncd, &f.timesyncd}} {
-		u, err := c.host.Units.Unit(ctx, ask.daemon.unit)
+		u, err := c.host.Units.Unit(ctx, candidate.daemon.unit)
 		if err != nil {
 			return daemon{}, host.Unit{}, err
 		}
-		units[ask.daemon] = u
-		if *ask.there = u.Load != "not-found" && u.Load != "masked"; *ask.there && !c.unwanted {
+		units[candidate.daemon] = u
+		*candidate.exists = u.Load != "not-found" && u.Load != "masked"
+		if *candidate.exists && !c.unwanted {
 			break
 		}
 	}
@@ -113,37 +116,37 @@ func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
 
 // files returns the daemon's desired files and whether it should run. systemd-timesyncd runs only if it may set the clock.
 func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
-	given := len(c.servers)+len(c.pools) > 0
-	may, err := c.host.MaySetClock()
+	hasSources := len(c.servers)+len(c.pools) > 0
+	maySetClock, err := c.host.MaySetClock()
 	if err != nil {
 		return nil, false, err
 	}
 	if d == timesyncd {
-		own := conffile.File{Path: d.ownPath, Content: timesyncdConf(c.servers, c.pools), Absent: !given}
-		return conffile.NewSet(c.host, "ntp", own), may, nil
+		own := conffile.File{Path: d.ownPath, Content: timesyncdConf(c.servers, c.pools), Absent: !hasSources}
+		return conffile.NewSet(c.host, "ntp", own), maySetClock, nil
 	}
 	outrank, err := c.imagePrefers(d)
 	if err != nil {
 		return nil, false, err
 	}
 	own := sources(c.servers, c.pools, outrank)
-	if former := c.formerSources(); !given && former != "" {
-		own, given = append(own, former...), true
+	if former := c.formerSources(); !hasSources && former != "" {
+		own, hasSources = append(own, former...), true
 	}
 	files := []conffile.File{
-		{Path: d.ownPath, Content: own, Absent: !given},
-		{Path: d.dropInPath, Content: fmt.Appendf(nil, dropIn, d.command), Absent: may},
+		{Path: d.ownPath, Content: own, Absent: !hasSources},
+		{Path: d.dropInPath, Content: fmt.Appendf(nil, dropIn, d.command), Absent: maySetClock},
 	}
 	if c.ownSources {
 		d.sources = ""
 	}
-	if c.lists(d.mainPath) {
+	if c.manifestHasFile(d.mainPath) {
 		d.include = "" // The file's own resource would remove the line again.
 	}
 	now, err := conffile.Read(c.host, d.mainPath, maxMain)
 	switch {
 	case err == nil:
-		main, err := conffile.Edited(c.host, d.mainPath, editMainConf(now, given, d.include, d.sources))
+		main, err := conffile.Edited(c.host, d.mainPath, editMainConf(now, hasSources, d.include, d.sources))
 		if err != nil {
 			return nil, false, err
 		}
@@ -156,28 +159,29 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 
 // formerSources returns the servers of the daemon that chrony has replaced, unless the manifest has its own files for chrony.
 func (c *clock) formerSources() string {
-	if slices.ContainsFunc(c.listed, func(f *agentv1.File) bool { return strings.HasPrefix(f.Path, "/etc/chrony") }) {
+	if slices.ContainsFunc(c.manifestFiles, func(f *agentv1.File) bool { return strings.HasPrefix(f.Path, "/etc/chrony") }) {
 		return ""
 	}
 	return formertime.Load(c.host).Sources
 }
 
-// lists reports whether the manifest has a file at a path.
-func (c *clock) lists(name string) bool {
-	return slices.ContainsFunc(c.listed, func(f *agentv1.File) bool { return f.Path == name })
+// manifestHasFile reports whether the manifest has a file at a path.
+func (c *clock) manifestHasFile(name string) bool {
+	return slices.ContainsFunc(c.manifestFiles, func(f *agentv1.File) bool { return f.Path == name })
 }
 
-// imagePrefers reports whether the image has a preferred source in a file that the agent leaves in force. Cloud images name their cloud's
-// so: Ubuntu in conf.d, and Amazon Linux in /run/chrony.d. Azure's have the hypervisor's clock in chrony.conf. The machine would
-// follow that source, but be proven against the pool's servers.
+// imagePrefers reports whether the image configures a preferred source in a file that the agent leaves active. Cloud images do this for
+// their cloud's time service: Ubuntu in conf.d, and Amazon Linux in /run/chrony.d. Azure's images have the hypervisor's clock in
+// chrony.conf. Unless the pool's servers outrank it, the machine would follow that source while its clock is checked against the pool's
+// servers.
 func (c *clock) imagePrefers(d daemon) (bool, error) {
 	main, err := conffile.ReadOptional(c.host, d.mainPath, maxMain)
 	if err != nil {
 		return false, err
 	}
-	// Servers that an earlier agent has put in force stay as they are, because an upgrade must not restart chronyd.
-	inForce := reads(string(main), d.ownPath) && c.writtenWithoutRank(d)
-	if !inForce && !c.lists(d.mainPath) && prefers(string(editMainConf(main, true, "", ""))) {
+	// Keep the server lines of an earlier agent unchanged, because upgrading the agent must not restart chronyd.
+	inForce := includesFile(string(main), d.ownPath) && c.writtenWithoutPrefer(d)
+	if !inForce && !c.manifestHasFile(d.mainPath) && hasPreferredSource(string(editMainConf(main, true, "", ""))) {
 		return true, nil
 	}
 	dirs := []string{path.Dir(d.ownPath), "/run/chrony.d"}
@@ -191,7 +195,7 @@ func (c *clock) imagePrefers(d daemon) (bool, error) {
 		}
 		for _, name := range names {
 			name = dir + "/" + name
-			if name == d.ownPath || c.lists(name) {
+			if name == d.ownPath || c.manifestHasFile(name) {
 				continue
 			}
 			// A link to nothing or to a directory is no source for chronyd either.
@@ -199,7 +203,7 @@ func (c *clock) imagePrefers(d daemon) (bool, error) {
 			if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EISDIR) {
 				return false, err
 			}
-			if prefers(string(conf)) && !c.writtenBeside(d, name) {
+			if hasPreferredSource(string(conf)) && !c.writtenDespitePreferred(d, name) {
 				return true, nil
 			}
 		}
@@ -207,10 +211,11 @@ func (c *clock) imagePrefers(d daemon) (bool, error) {
 	return false, nil
 }
 
-// writtenBeside reports whether the pool's present servers were written without rank although a preferred source was there, as agents
-// of 0.2.0 did. They stay so until they change, because an upgrade must not restart chronyd.
-func (c *clock) writtenBeside(d daemon, preferred string) bool {
-	if !c.writtenWithoutRank(d) {
+// writtenDespitePreferred reports whether the agent's file was written without "prefer trust" although the file with a preferred source
+// already existed, as agent 0.2.0 did. Such a file is kept until the servers change, because upgrading the agent must not restart
+// chronyd.
+func (c *clock) writtenDespitePreferred(d daemon, preferred string) bool {
+	if !c.writtenWithoutPrefer(d) {
 		return false
 	}
 	own, ownErr := conffile.Stat(c.host, d.ownPath)
@@ -218,8 +223,8 @@ func (c *clock) writtenBeside(d daemon, preferred string) bool {
 	return ownErr == nil && otherErr == nil && linux.Mtime(&own).After(linux.Mtime(&other))
 }
 
-// writtenWithoutRank reports whether the agent's file has the pool's present servers, and does not put them before other sources.
-func (c *clock) writtenWithoutRank(d daemon) bool {
+// writtenWithoutPrefer reports whether the agent's file lists the pool's current servers without "prefer trust".
+func (c *clock) writtenWithoutPrefer(d daemon) bool {
 	now, err := c.host.ReadFile(d.ownPath)
 	return err == nil && slices.Equal(now, sources(c.servers, c.pools, false))
 }
@@ -241,10 +246,10 @@ func (c *clock) Check(ctx context.Context) (converge.Diff, error) {
 	if !runs {
 		return converge.Diff{Text: diff}, nil
 	}
-	return converge.Diff{Text: textdiff.Join(diff, state(d.unit, u))}, nil
+	return converge.Diff{Text: textdiff.Join(diff, unitDiff(d.unit, u))}, nil
 }
 
-func state(unit string, u host.Unit) string {
+func unitDiff(unit string, u host.Unit) string {
 	switch {
 	case u.Load == "not-found":
 		return unit + ": not installed"

@@ -33,7 +33,7 @@ sourcedir /run/chrony-dhcp
 #provisionr# makestep 1 3
 `
 
-func TestDisableAndBack(t *testing.T) {
+func TestMainConfEditIsIdempotentAndReversible(t *testing.T) {
 	if diff := cmp.Diff(disabled, string(editMainConf([]byte(debian), true, "", ""))); diff != "" {
 		t.Error(diff)
 	}
@@ -45,16 +45,16 @@ func TestDisableAndBack(t *testing.T) {
 			t.Fatalf("not stable: %q", got)
 		}
 		if got := editMainConf(off, false, "", ""); string(got) != string(text) {
-			t.Fatalf("not the same again: %q of %q", got, text)
+			t.Fatalf("reverted to %q, want %q", got, text)
 		}
 	})
 }
 
-// TestFurtherSources: Ubuntu has its own time servers in a directory, which the manifest may add to.
+// Ubuntu keeps its default time servers in sources.d. The agent disables that directory unless the manifest puts a file there.
 func TestFurtherSources(t *testing.T) {
 	const further = "sourcedir /etc/chrony/sources.d\n"
 	for name, off := range map[string]bool{"/etc/chrony/sources.d/own.sources": false, "/etc/motd": true} {
-		h, u := machine(t, "000001ffffffffff")
+		h, u := newHost(t, "000001ffffffffff")
 		u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 		hosttest.Write(t, *h, mainPath, further)
 		s := &desired.State{Machine: &agentv1.MachineComponent{NtpServers: []string{"10.0.0.1"}}, Pool: &agentv1.PoolComponent{Files: []*agentv1.File{{Path: name}}}}
@@ -62,11 +62,11 @@ func TestFurtherSources(t *testing.T) {
 			t.Fatal(err)
 		}
 		if b, err := os.ReadFile(filepath.Join(h.Root, mainPath)); err != nil || strings.HasPrefix(string(b), mark) != off {
-			t.Errorf("with file %s: %s, %v", name, b, err)
+			t.Errorf("with file %s: %s, %v, want commented out: %t", name, b, err, off)
 		}
-		settle(t, h)
+		mustConverge(t, h)
 		if b, err := os.ReadFile(filepath.Join(h.Root, mainPath)); err != nil || string(b) != further {
-			t.Errorf("without servers: %s, %v", b, err)
+			t.Errorf("without servers: %s, %v, want the original", b, err)
 		}
 	}
 }
@@ -109,10 +109,10 @@ func TestFedoraIncludesOurPart(t *testing.T) {
 		t.Error(diff)
 	}
 	if again := editMainConf(on, true, fedoraChrony.include, ""); string(again) != after {
-		t.Errorf("again: %q", again)
+		t.Errorf("a second edit changed the file: %q", again)
 	}
 	if off := editMainConf(on, false, fedoraChrony.include, ""); string(off) != before+"\n" {
-		t.Errorf("off: %q", off)
+		t.Errorf("reverted to %q, want the original", off)
 	}
 }
 
@@ -120,12 +120,12 @@ func TestTimesyncd(t *testing.T) {
 	for capabilities, log := range map[string][]string{
 		"000001ffffffffff": {"daemon-reload", "restart " + timesyncd.unit}, "00000000a80425fb": {"daemon-reload"},
 	} {
-		h, u := machine(t, capabilities)
+		h, u := newHost(t, capabilities)
 		u.Set(timesyncd.unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
-		settle(t, h, "10.0.0.1", "ntp.example")
+		mustConverge(t, h, "10.0.0.1", "ntp.example")
 		own, err := os.ReadFile(filepath.Join(h.Root, timesyncd.ownPath))
 		if want := "# Managed by provisionr-agent.\n[Time]\nNTP=\nNTP=10.0.0.1 ntp.example\nFallbackNTP=\nPollIntervalMaxSec=64\n"; err != nil || string(own) != want {
-			t.Errorf("our part %q, %v", own, err)
+			t.Errorf("agent's file = %q, %v, want %q", own, err, want)
 		}
 		if got := u.Log(); !slices.Equal(got, log) {
 			t.Errorf("units: %v, want %v", got, log)
@@ -136,7 +136,7 @@ func TestTimesyncd(t *testing.T) {
 func TestPools(t *testing.T) {
 	want := "# Managed by provisionr-agent.\nserver a iburst minpoll 4 maxpoll 6\npool b iburst\nmakestep 0.1 3\n"
 	if got := string(sources([]string{"a"}, []string{"b"}, false)); got != want {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 		{"/etc/chrony/conf.d/00-cpc.conf", "\n# " + preferred + "server a iburst\n", false},
 		{listed, preferred, false},
 	} {
-		h, u := machine(t, "000001ffffffffff")
+		h, u := newHost(t, "000001ffffffffff")
 		u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 		hosttest.Write(t, *h, c.file, c.content)
 		pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: listed}}}
@@ -161,8 +161,9 @@ func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if own, err := h.ReadFile(ownPath); err != nil || strings.Contains(string(own), " prefer trust\n") != c.want {
-			t.Errorf("beside %s with %q: %q, %v", c.file, c.content, own, err)
+			t.Errorf("beside %s with %q: %q, %v, want prefer trust: %t", c.file, c.content, own, err, c.want)
 		}
+		// A file that agent 0.2.0 wrote without "prefer trust" must stay unchanged.
 		hosttest.Write(t, *h, ownPath, string(sources([]string{"10.0.0.1"}, nil, false)))
 		if err := os.Chtimes(filepath.Join(h.Root, c.file), time.Time{}, time.Unix(1, 0)); err != nil {
 			t.Fatal(err)
@@ -173,7 +174,9 @@ func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 	}
 }
 
-func machine(t *testing.T, capabilities string) (*host.Host, *hosttest.Units) {
+// newHost returns a fake Debian host with the given capability bounding set. 000001ffffffffff is a virtual machine's set, and
+// 00000000a80425fb is a container's, without CAP_SYS_TIME.
+func newHost(t *testing.T, capabilities string) (*host.Host, *hosttest.Units) {
 	t.Helper()
 	h, _, u := hosttest.New(t)
 	for name, content := range map[string]string{
@@ -187,17 +190,17 @@ func machine(t *testing.T, capabilities string) (*host.Host, *hosttest.Units) {
 	return &h, u
 }
 
-func settle(t *testing.T, h *host.Host, servers ...string) {
+func mustConverge(t *testing.T, h *host.Host, servers ...string) {
 	t.Helper()
 	r := New(&desired.State{Machine: &agentv1.MachineComponent{NtpServers: servers}, Pool: &agentv1.PoolComponent{}}, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 }
 
@@ -207,49 +210,49 @@ func TestConverge(t *testing.T) {
 		observes           bool
 	}{{"virtual machine", "000001ffffffffff", false}, {"container", "00000000a80425fb", true}} {
 		t.Run(c.name, func(t *testing.T) {
-			h, u := machine(t, c.capabilities)
+			h, u := newHost(t, c.capabilities)
 			u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "disabled"})
-			settle(t, h, "10.0.0.1", "ntp.example")
+			mustConverge(t, h, "10.0.0.1", "ntp.example")
 			own, err := os.ReadFile(filepath.Join(h.Root, ownPath))
 			want := "# Managed by provisionr-agent.\nserver 10.0.0.1 iburst minpoll 4 maxpoll 6\nserver ntp.example iburst minpoll 4 maxpoll 6\nmakestep 0.1 3\n"
 			if err != nil || string(own) != want {
-				t.Errorf("our part %q, %v", own, err)
+				t.Errorf("agent's file = %q, %v, want %q", own, err, want)
 			}
 			if _, err := os.Stat(filepath.Join(h.Root, dropInPath)); (err == nil) != c.observes {
-				t.Errorf("drop-in: %v", err)
+				t.Errorf("drop-in: %v, want it to exist: %t", err, c.observes)
 			}
 			if got := u.Log(); !slices.Equal(got, []string{"daemon-reload", "restart " + unit, "enable " + unit}) {
-				t.Errorf("units: %v", got)
+				t.Errorf("units: %v, want daemon-reload, restart and enable", got)
 			}
-			// No servers any more: the distribution's own are back.
-			settle(t, h)
+			// Removing the servers restores the distribution's configuration.
+			mustConverge(t, h)
 			if b, err := os.ReadFile(filepath.Join(h.Root, mainPath)); err != nil || string(b) != debian {
-				t.Errorf("chrony.conf %q, %v", b, err)
+				t.Errorf("chrony.conf = %q, %v, want the original", b, err)
 			}
 		})
 	}
 }
 
 func TestStoppedServiceIsDrift(t *testing.T) {
-	h, u := machine(t, "000001ffffffffff")
+	h, u := newHost(t, "000001ffffffffff")
 	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
-	settle(t, h, "10.0.0.1")
+	mustConverge(t, h, "10.0.0.1")
 	u.Set(unit, host.Unit{Load: "loaded", Active: "failed", File: "enabled"})
-	settle(t, h, "10.0.0.1")
+	mustConverge(t, h, "10.0.0.1")
 	if got := u.Log(); got[len(got)-1] != "start "+unit {
-		t.Errorf("units: %v", got)
+		t.Errorf("units: %v, want a start at the end", got)
 	}
 }
 
 func TestModeOfTheDistributionsFileStays(t *testing.T) {
-	h, u := machine(t, "000001ffffffffff")
+	h, u := newHost(t, "000001ffffffffff")
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	if err := os.Chmod(filepath.Join(h.Root, mainPath), 0o640); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, h, "10.0.0.1")
+	mustConverge(t, h, "10.0.0.1")
 	if st, err := os.Stat(filepath.Join(h.Root, mainPath)); err != nil || st.Mode() != 0o640 {
-		t.Errorf("mode %v, %v", st.Mode(), err)
+		t.Errorf("mode %v, %v, want 0640", st.Mode(), err)
 	}
 }
 
@@ -260,14 +263,14 @@ func TestChronyReadsOurFileExactlyOnce(t *testing.T) {
 		"confdir /run/chrony.d /etc/chrony/conf.d/\n": false,
 		"include /etc/chrony/conf.d/*.conf\n":         false,
 	} {
-		h, u := machine(t, "000001ffffffffff")
+		h, u := newHost(t, "000001ffffffffff")
 		u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 		hosttest.Write(t, *h, mainPath, conf)
-		settle(t, h, "10.0.0.1")
+		mustConverge(t, h, "10.0.0.1")
 		if got, err := h.ReadFile(mainPath); err != nil || strings.Contains(string(got), "include "+ownPath) != added {
 			t.Errorf("%q became %q, %v", conf, got, err)
 		}
-		settle(t, h)
+		mustConverge(t, h)
 		if got, err := h.ReadFile(mainPath); err != nil || string(got) != conf {
 			t.Errorf("%q came back as %q, %v", conf, got, err)
 		}
@@ -275,18 +278,18 @@ func TestChronyReadsOurFileExactlyOnce(t *testing.T) {
 }
 
 func TestNamedServersOutrankTheHypervisor(t *testing.T) {
-	h, u := machine(t, "000001ffffffffff")
+	h, u := newHost(t, "000001ffffffffff")
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	hosttest.Write(t, *h, mainPath, "refclock PHC /dev/ptp_hyperv poll 3 dpoll -2\n")
-	settle(t, h, "10.0.0.1")
+	mustConverge(t, h, "10.0.0.1")
 	if own, err := h.ReadFile(ownPath); err != nil || !strings.Contains(string(own), " prefer trust\n") {
-		t.Errorf("our part: %q, %v", own, err)
+		t.Errorf("agent's file = %q, %v, want prefer trust", own, err)
 	}
 }
 
 func TestTheManifestsOwnConfigurationGetsNoInclude(t *testing.T) {
 	const conf = "refclock PHC /dev/ptp0\n"
-	h, u := machine(t, "000001ffffffffff")
+	h, u := newHost(t, "000001ffffffffff")
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	hosttest.Write(t, *h, mainPath, conf)
 	pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: mainPath}}}
@@ -295,16 +298,16 @@ func TestTheManifestsOwnConfigurationGetsNoInclude(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := h.ReadFile(mainPath); err != nil || string(got) != conf {
-		t.Errorf("chrony.conf: %q, %v", got, err)
+		t.Errorf("chrony.conf: %q, %v, want it unchanged", got, err)
 	}
 }
 
 func TestFormerServersCountUntilThePoolNamesSome(t *testing.T) {
-	h, u := machine(t, "000001ffffffffff")
+	h, u := newHost(t, "000001ffffffffff")
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	hosttest.Write(t, *h, formertime.Path, `{"sources":"server former\n"}`)
 	for _, named := range [][]string{nil, {"10.0.0.1"}} {
-		settle(t, h, named...)
+		mustConverge(t, h, named...)
 		own, _ := h.ReadFile(ownPath)
 		main, _ := h.ReadFile(mainPath)
 		if strings.Contains(string(own), "server former") != (named == nil) || string(main) != disabled {
