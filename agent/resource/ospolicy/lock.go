@@ -10,7 +10,8 @@ import (
 // lockPath sorts after the numbered files with which an image turns unattended upgrades on.
 const lockPath = "/etc/apt/apt.conf.d/zz-provisionr-package-lock"
 
-// lockedUpgrades keeps apt's daily timer from upgrading packages for as long as the pool has a package lock.
+// lockedUpgrades is the resource that stops apt's daily timer from upgrading packages while the pool has a package lock, which pins its
+// package versions.
 type lockedUpgrades struct{ upgrades }
 
 func newLockedUpgrades(s *desired.State, h *host.Host) []converge.Resource {
@@ -25,5 +26,5 @@ func newLockedUpgrades(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (*lockedUpgrades) Name() string { return "ospolicy/package-lock" }
 
-// After implements converge.Ordered. The file needs no package, and must not wait for a pending lock.
+// After implements converge.Ordered. The file needs no package, and must not wait until the locked packages are installed.
 func (*lockedUpgrades) After() []string { return nil }

@@ -9,13 +9,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// While a package lock pins the pool's package versions, neither the agent nor apt's timer may install upgrades.
 func TestMachineUpgradesItselfOnlyWithoutALock(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	for _, lock := range []*agentv1.PackageLock{{Id: "1"}, nil} {
 		pool := &agentv1.PoolComponent{PackageLock: lock, OsPolicy: &agentv1.OsPolicy{UnattendedUpgrades: "security"}}
 		agentUpgrades := false
 		for _, r := range New(&desired.State{Pool: pool}, &h) {
-			if _, ok := r.(*pending); ok {
+			if _, ok := r.(*pendingUpgrades); ok {
 				agentUpgrades = true
 			} else if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)

@@ -36,9 +36,9 @@ func readValue(h *host.Host, path string) (string, error) {
 
 // selinux manages SELinux's mode for the next boot and, if possible, in the running kernel.
 type selinux struct {
-	host   *host.Host
-	mode   string
-	shared bool
+	host         *host.Host
+	mode         string
+	sharedKernel bool
 }
 
 // Name implements converge.Resource.
@@ -52,7 +52,7 @@ func (s *selinux) Triggers() []converge.Trigger { return resource.OnFiles(selinu
 
 // read returns the running mode, the configured mode and the configuration's text.
 func (s *selinux) read() (running, configured, text string, err error) {
-	if s.shared {
+	if s.sharedKernel {
 		return "", "", "", resource.SharedKernelError("osPolicy.selinux")
 	}
 	enforce, err := readValue(s.host, selinuxEnforce)
@@ -125,9 +125,9 @@ func (s *selinux) Apply(ctx context.Context) error {
 
 // apparmor enables or disables AppArmor on the kernel command line, which takes effect at the next boot.
 type apparmor struct {
-	host    *host.Host
-	enabled bool
-	shared  bool
+	host         *host.Host
+	enabled      bool
+	sharedKernel bool
 	// unlisted means that the setting is no longer listed, so the parameter is removed.
 	unlisted bool
 }
@@ -153,7 +153,7 @@ func (a *apparmor) file() *conffile.File {
 }
 
 func (a *apparmor) running() (bool, error) {
-	if a.shared {
+	if a.sharedKernel {
 		return false, resource.SharedKernelError("osPolicy.apparmor")
 	}
 	param, err := readValue(a.host, apparmorParam)
@@ -168,7 +168,8 @@ func (a *apparmor) Check(context.Context) (converge.Diff, error) {
 	running, err := a.running()
 	// A managed file with the opposite setting takes effect at the next boot.
 	configured := conffile.Exists(a.host, apparmorGrub)
-	if err != nil || running == a.enabled && !configured || a.unlisted && !configured {
+	needsNoFile := running == a.enabled || a.unlisted
+	if err != nil || (needsNoFile && !configured) {
 		return converge.Diff{}, err
 	}
 	if !conffile.Exists(a.host, "/etc/default/grub") && !configured {

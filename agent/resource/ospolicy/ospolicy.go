@@ -50,10 +50,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		list = append(list, u)
 	}
 	if mode := p.GetSelinux(); mode != "" {
-		list = append(list, &selinux{host: h, mode: mode, shared: shared})
+		list = append(list, &selinux{host: h, mode: mode, sharedKernel: shared})
 	}
 	if state := p.GetApparmor(); state != "" {
-		list = append(list, &apparmor{host: h, enabled: state == "enabled", shared: shared})
+		list = append(list, &apparmor{host: h, enabled: state == "enabled", sharedKernel: shared})
 	} else if conffile.Exists(h, apparmorGrub) {
 		list = append(list, &apparmor{host: h, unlisted: true})
 	}
@@ -105,8 +105,8 @@ func (u *upgrades) checkFile() (string, error) {
 	return conffile.Check(u.host, &u.file)
 }
 
-// periodic configures apt's daily timer (/usr/lib/apt/apt.systemd.daily) to install nothing, since all machines would do so within the
-// same hour. See pending.
+// periodic configures apt's daily timer (/usr/lib/apt/apt.systemd.daily) to install nothing, because all machines would upgrade within
+// the same hour. The pendingUpgrades resource installs the upgrades instead.
 func periodic(enabled bool) []byte {
 	flag := map[bool]string{true: "1", false: "0"}[enabled]
 	return []byte(header + "APT::Periodic::Update-Package-Lists \"" + flag + "\";\nAPT::Periodic::Unattended-Upgrade \"0\";\n")
@@ -161,7 +161,9 @@ func (u *upgrades) Check(ctx context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	if running := unit.Active == "active" && unit.File == "enabled"; running != u.enabled && (u.enabled || unit.Load != "not-found") {
+	running := unit.Active == "active" && unit.File == "enabled"
+	nothingToStop := !u.enabled && unit.Load == "not-found"
+	if running != u.enabled && !nothingToStop {
 		wanted := map[bool]string{true: "active, enabled", false: "inactive, disabled"}[u.enabled]
 		text = textdiff.Join(text, u.timer+":\n-"+unit.Active+", "+unit.File+"\n+"+wanted)
 	}

@@ -28,8 +28,8 @@ func read(h *host.Host, name string) string {
 	return string(content)
 }
 
-// settle converges and returns what the first check found.
-func settle(t *testing.T, h *host.Host, m *agentv1.MachineComponent, p *agentv1.OsPolicy) string {
+// mustConverge converges and returns what the first check found.
+func mustConverge(t *testing.T, h *host.Host, m *agentv1.MachineComponent, p *agentv1.OsPolicy) string {
 	t.Helper()
 	var found []string
 	for _, r := range ospolicy.New(&desired.State{Machine: m, Pool: &agentv1.PoolComponent{OsPolicy: p}}, h) {
@@ -45,7 +45,7 @@ func settle(t *testing.T, h *host.Host, m *agentv1.MachineComponent, p *agentv1.
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("after: %q, %v", d.Text, err)
+			t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 		}
 	}
 	return strings.Join(found, "\n")
@@ -54,7 +54,7 @@ func settle(t *testing.T, h *host.Host, m *agentv1.MachineComponent, p *agentv1.
 func TestUpgrades(t *testing.T) {
 	h, _, units := hosttest.New(t)
 	debian := &agentv1.MachineComponent{}
-	settle(t, &h, debian, &agentv1.OsPolicy{UnattendedUpgrades: "security"})
+	mustConverge(t, &h, debian, &agentv1.OsPolicy{UnattendedUpgrades: "security"})
 	conf := read(&h, "etc/apt/apt.conf.d/52provisionr-unattended-upgrades")
 	for _, origin := range []string{"Debian-Security", "origin=Ubuntu,archive=${distro_codename}-security", "origin=UbuntuESM,archive=${distro_codename}-infra-security"} {
 		if !strings.Contains(conf, origin) {
@@ -62,39 +62,41 @@ func TestUpgrades(t *testing.T) {
 		}
 	}
 	if strings.Contains(conf, "origin=*") || !strings.Contains(conf, `Automatic-Reboot "false"`) {
-		t.Error(conf)
+		t.Errorf("want only security origins and no reboot:\n%s", conf)
 	}
-	settle(t, &h, debian, &agentv1.OsPolicy{UnattendedUpgrades: "all"})
+	mustConverge(t, &h, debian, &agentv1.OsPolicy{UnattendedUpgrades: "all"})
 	if conf := read(&h, "etc/apt/apt.conf.d/52provisionr-unattended-upgrades"); !strings.Contains(conf, "origin=*") {
-		t.Error(conf)
+		t.Errorf("want all origins:\n%s", conf)
 	}
-	settle(t, &h, debian, &agentv1.OsPolicy{UnattendedUpgrades: "off"})
+	mustConverge(t, &h, debian, &agentv1.OsPolicy{UnattendedUpgrades: "off"})
 	if conf := read(&h, "etc/apt/apt.conf.d/52provisionr-unattended-upgrades"); !strings.Contains(conf, `Unattended-Upgrade "0"`) || strings.Contains(conf, "Origins") {
-		t.Error(conf)
+		t.Errorf("want upgrades disabled and no origins:\n%s", conf)
 	}
-	// No longer asked for: the system's own settings count again.
-	if found := settle(t, &h, debian, &agentv1.OsPolicy{}); found == "" || read(&h, "etc/apt/apt.conf.d/52provisionr-unattended-upgrades") != "" {
-		t.Errorf("left: %q", found)
+	// Removing the policy removes the agent's file, so the system's settings apply again.
+	if found := mustConverge(t, &h, debian, &agentv1.OsPolicy{}); found == "" ||
+		read(&h, "etc/apt/apt.conf.d/52provisionr-unattended-upgrades") != "" {
+		t.Errorf("diff = %q, want the agent's file removed", found)
 	}
-	if found := settle(t, &h, debian, nil); found != "" {
-		t.Errorf("left for good: %q", found)
+	if found := mustConverge(t, &h, debian, nil); found != "" {
+		t.Errorf("diff after the removal = %q, want none", found)
 	}
 
+	// On Fedora, the agent configures dnf-automatic, and restores its original file afterwards.
 	fedora := &agentv1.MachineComponent{Os: &agentv1.OperatingSystem{Distribution: "fedora"}}
-	if found := settle(t, &h, fedora, &agentv1.OsPolicy{UnattendedUpgrades: "off"}); found != "" {
-		t.Errorf("off, and not there: %q", found)
+	if found := mustConverge(t, &h, fedora, &agentv1.OsPolicy{UnattendedUpgrades: "off"}); found != "" {
+		t.Errorf("off without dnf-automatic: diff = %q, want none", found)
 	}
 	units.Set("dnf-automatic.timer", host.Unit{Load: "loaded", Active: "inactive", File: "disabled"})
 	write(t, &h, "etc/dnf/automatic.conf", "the package's")
-	settle(t, &h, fedora, &agentv1.OsPolicy{UnattendedUpgrades: "security"})
+	mustConverge(t, &h, fedora, &agentv1.OsPolicy{UnattendedUpgrades: "security"})
 	if conf := read(&h, "etc/dnf/automatic.conf"); !strings.Contains(conf, "upgrade_type = security") {
-		t.Error(conf)
+		t.Errorf("want security upgrades:\n%s", conf)
 	}
-	settle(t, &h, fedora, nil)
+	mustConverge(t, &h, fedora, nil)
 	if unit, err := units.Unit(t.Context(), "dnf-automatic.timer"); err != nil || unit.Active != "inactive" || unit.File != "disabled" || read(&h, "etc/dnf/automatic.conf") != "the package's" {
-		t.Errorf("left: %v, %v", unit, err)
+		t.Errorf("timer = %v, %v, want it off and the original file restored", unit, err)
 	}
-	settle(t, &h, fedora, &agentv1.OsPolicy{UnattendedUpgrades: "off"})
+	mustConverge(t, &h, fedora, &agentv1.OsPolicy{UnattendedUpgrades: "off"})
 }
 
 func TestSELinux(t *testing.T) {
@@ -110,30 +112,30 @@ func TestSELinux(t *testing.T) {
 		return err
 	}
 	if err := check("enforcing"); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("a system without it: %v", err)
+		t.Errorf("a system without SELinux: %v, want Unsupported", err)
 	}
 	if err := check("disabled"); err != nil {
 		t.Error(err)
 	}
 	write(t, &h, "etc/selinux/config", "# comment\nSELINUX=permissive\nSELINUXTYPE=targeted\n")
 	write(t, &h, "sys/fs/selinux/enforce", "0")
-	settle(t, &h, m, &agentv1.OsPolicy{Selinux: "enforcing"})
+	mustConverge(t, &h, m, &agentv1.OsPolicy{Selinux: "enforcing"})
 	if read(&h, "sys/fs/selinux/enforce") != "1" || read(&h, "etc/selinux/config") != "# comment\nSELINUXTYPE=targeted\nSELINUX=enforcing\n" {
-		t.Error(read(&h, "etc/selinux/config"))
+		t.Errorf("want enforcing in the kernel and in the configuration:\n%s", read(&h, "etc/selinux/config"))
 	}
-	settle(t, &h, m, &agentv1.OsPolicy{Selinux: "disabled"})
+	mustConverge(t, &h, m, &agentv1.OsPolicy{Selinux: "disabled"})
 	if got := ospolicy.RebootRequired(&h); got != "SELinux will be disabled" {
-		t.Error(got)
+		t.Errorf("RebootRequired = %q, want: SELinux will be disabled", got)
 	}
-	// It was switched off for a while: files are labelled before it is enforced again.
+	// After SELinux was disabled, the files must be relabelled before it is enforced again.
 	write(t, &h, "sys/fs/selinux/enforce", "")
-	settle(t, &h, m, &agentv1.OsPolicy{Selinux: "enforcing"})
+	mustConverge(t, &h, m, &agentv1.OsPolicy{Selinux: "enforcing"})
 	if _, err := os.Stat(filepath.Join(h.Root, ".autorelabel")); err != nil {
 		t.Error(err)
 	}
 	m.SharedKernel = true
 	if err := check("enforcing"); !errs.Is(err, errs.Unsupported) || !strings.Contains(errs.HintOf(err), "use provider qemu") {
-		t.Error(err)
+		t.Errorf("shared kernel: %v, want Unsupported with a hint about qemu", err)
 	}
 }
 
@@ -143,21 +145,21 @@ func TestAppArmor(t *testing.T) {
 	write(t, &h, "sys/module/apparmor/parameters/enabled", "Y\n")
 	write(t, &h, "etc/default/grub", "")
 	m := &agentv1.MachineComponent{}
-	if found := settle(t, &h, m, &agentv1.OsPolicy{Apparmor: "enabled"}); found != "" {
-		t.Error(found)
+	if found := mustConverge(t, &h, m, &agentv1.OsPolicy{Apparmor: "enabled"}); found != "" {
+		t.Errorf("diff = %q, want none", found)
 	}
-	settle(t, &h, m, &agentv1.OsPolicy{Apparmor: "disabled"})
+	mustConverge(t, &h, m, &agentv1.OsPolicy{Apparmor: "disabled"})
 	if got := ospolicy.RebootRequired(&h); got != "AppArmor will be disabled" {
-		t.Error(got)
+		t.Errorf("RebootRequired = %q, want: AppArmor will be disabled", got)
 	}
-	// Another mind before the boot: what the boot loader was told is taken back.
-	settle(t, &h, m, &agentv1.OsPolicy{Apparmor: "enabled"})
+	// Reverting the setting before the reboot makes the reboot unnecessary.
+	mustConverge(t, &h, m, &agentv1.OsPolicy{Apparmor: "enabled"})
 	if got := ospolicy.RebootRequired(&h); got != "" {
-		t.Error(got)
+		t.Errorf("RebootRequired = %q, want none", got)
 	}
-	settle(t, &h, m, &agentv1.OsPolicy{})
+	mustConverge(t, &h, m, &agentv1.OsPolicy{})
 	if got := read(&h, "etc/default/grub.d/90-provisionr-apparmor.cfg"); got != "" || len(c.Lines()) != 3 {
-		t.Errorf("left: %q, ran %q", got, c.Lines())
+		t.Errorf("file = %q, ran %q, want no file and three runs of update-grub", got, c.Lines())
 	}
 }
 
@@ -173,7 +175,7 @@ func TestRebootRequired(t *testing.T) {
 	}{
 		{"nothing", nil, ""},
 		{"packages", map[string]string{"run/reboot-required": "***\n", "run/reboot-required.pkgs": "linux-base\ndbus\ndbus\n"}, "dbus, linux-base ask for it"},
-		{"nobody says who", map[string]string{"run/reboot-required": "***\n"}, "packages ask for it"},
+		{"no list of packages", map[string]string{"run/reboot-required": "***\n"}, "packages ask for it"},
 		{"a newer kernel of the same flavour", kernels, "kernel 6.10.0-1-cloud-amd64 is installed, 6.1.0-18-cloud-amd64 is running"},
 		{"the kernel of RHEL's next minor version", map[string]string{
 			"proc/sys/kernel/osrelease": "5.14.0-427.13.1.el9_4.x86_64\n", "lib/modules/5.14.0-503.11.1.el9_5.x86_64/modules.builtin": "",
@@ -201,12 +203,12 @@ func TestRebootRequired(t *testing.T) {
 			if got := ospolicy.RebootRequired(&h); got != test.want {
 				t.Errorf("%q, want %q", got, test.want)
 			}
-			// What was so before the machine booted does not change by another boot.
+			// Changes from before the last boot are no reason for another reboot.
 			write(t, &h, "proc/uptime", "0.00 0.00\n")
 			if got := ospolicy.RebootRequired(&h); got != "" && !strings.HasSuffix(got, "ask for it") {
 				t.Errorf("after a boot: %q", got)
 			}
-			// A container has its host's kernel, which no boot of it changes.
+			// A container uses its host's kernel, which rebooting the container does not change.
 			write(t, &h, "proc/uptime", "1000.00 0.00\n")
 			write(t, &h, "run/systemd/container", "systemd-nspawn")
 			if got := ospolicy.RebootRequired(&h); got != "" && !strings.HasSuffix(got, "ask for it") {

@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	// answerPath holds the output of the last query for upgrades. Its mtime is the time of that query.
-	answerPath = conffile.StateDir + "/upgrades"
-	// answerScript atomically writes a command's output to a file.
-	answerScript = `"$@" >"$0.new" 2>&1; mv "$0.new" "$0"`
-	maxAnswer    = 64 << 10
-	askUnit      = "provisionr-ask-upgrades"
-	applyUnit    = "provisionr-upgrade"
+	// queryOutputPath holds the output of the last query for upgrades. Its mtime is the time of that query.
+	queryOutputPath = conffile.StateDir + "/upgrades"
+	// queryScript atomically writes a command's output to a file.
+	queryScript    = `"$@" >"$0.new" 2>&1; mv "$0.new" "$0"`
+	maxQueryOutput = 64 << 10
+	queryUnit      = "provisionr-ask-upgrades"
+	applyUnit      = "provisionr-upgrade"
 	// logPath holds the output of the last upgrade. Fedora's SELinux policy does not let D-Bus pass on the pipes of systemd-run --pipe.
 	logPath   = conffile.StateDir + "/upgrade.log"
 	logScript = `exec "$@" >"$0" 2>&1`
-	// askEvery and askAnyway are the minimum and maximum time between queries. Upgrade rules may depend on the day.
-	askEvery  = time.Hour
-	askAnyway = 24 * time.Hour
+	// These are the minimum and maximum time between queries. There is a maximum because upgrade rules may depend on the day.
+	minQueryInterval = time.Hour
+	maxQueryInterval = 24 * time.Hour
 	// upgradeTimeout bounds the wait for an upgrade, which continues in the background afterwards.
 	upgradeTimeout = time.Hour
 	// maxNamed bounds the package names in a diff.
@@ -40,14 +40,15 @@ const (
 	dnfReleasePath = "/etc/dnf/vars/releasever"
 )
 
-// pending installs outstanding upgrades in the machine's turn. The system's own tool selects and installs them. Finding and
-// downloading them is slow, so that runs in a separate unit, whose output file triggers a check.
-type pending struct {
+// pendingUpgrades is the resource that installs outstanding upgrades during the machine's turn, when it may interrupt its services. The
+// distribution's own tool selects and installs them. Finding and downloading them is slow, so that query runs in a separate unit, whose
+// output file triggers a check.
+type pendingUpgrades struct {
 	host *host.Host
 	// conf is the policy's file. No query runs until it exists.
 	conf string
-	// ask and install are commands. They do not exist until their package is installed.
-	ask, install []string
+	// query and install are command lines. Their programs do not exist until their package is installed.
+	query, install []string
 	// inputs matches the files whose change calls for a new query.
 	inputs []string
 	// names extracts package names from a query's output.
@@ -56,28 +57,36 @@ type pending struct {
 	versioned bool
 }
 
-func newPending(h *host.Host, mode, distribution string) *pending {
+func newPending(h *host.Host, mode, distribution string) *pendingUpgrades {
 	if distro.UsesDnf(distribution) {
-		p := &pending{host: h, conf: dnfAutoPath, ask: []string{"/usr/bin/dnf", "--quiet", "check-update"}, install: []string{"dnf-automatic", "--installupdates"}, names: dnfNames,
-			inputs: []string{"/var/cache/dnf/*", "/var/cache/libdnf5/*"}}
+		p := &pendingUpgrades{
+			host: h, conf: dnfAutoPath, names: dnfNames,
+			query:   []string{"/usr/bin/dnf", "--quiet", "check-update"},
+			install: []string{"dnf-automatic", "--installupdates"},
+			inputs:  []string{"/var/cache/dnf/*", "/var/cache/libdnf5/*"},
+		}
 		if mode == "security" {
-			p.ask = append(p.ask, "--security")
+			p.query = append(p.query, "--security")
 		}
 		if distribution == distro.Amazon {
 			p.versioned = true
 			p.inputs = append(p.inputs, dnfReleasePath)
-			p.install = append([]string{p.ask[0], "--assumeyes", "upgrade"}, p.ask[3:]...)
+			p.install = append([]string{p.query[0], "--assumeyes", "upgrade"}, p.query[3:]...)
 		}
 		return p
 	}
-	return &pending{host: h, conf: aptPath, ask: []string{"/usr/bin/unattended-upgrade", "--dry-run", "--verbose"}, install: []string{"/usr/bin/unattended-upgrade", "--verbose"}, names: aptNames,
-		inputs: []string{packager.ListsDir + "/*", "/var/lib/dpkg/status", packager.PinnedPath}}
+	return &pendingUpgrades{
+		host: h, conf: aptPath, names: aptNames,
+		query:   []string{"/usr/bin/unattended-upgrade", "--dry-run", "--verbose"},
+		install: []string{"/usr/bin/unattended-upgrade", "--verbose"},
+		inputs:  []string{packager.ListsDir + "/*", "/var/lib/dpkg/status", packager.PinnedPath},
+	}
 }
 
 // releaseFlags returns the flags that select the release to upgrade to. Amazon advises naming a release that one has tested (Amazon
 // Linux 2023 User Guide, "Updating AL2023"), so one in dnfReleasePath is never overridden. Without it dnf stays at the image's release,
 // and a pool that asks for upgrades would never get any ("Deterministic upgrades through versioned repositories").
-func (p *pending) releaseFlags() []string {
+func (p *pendingUpgrades) releaseFlags() []string {
 	if !p.versioned || conffile.Exists(p.host, dnfReleasePath) {
 		return nil
 	}
@@ -85,20 +94,22 @@ func (p *pending) releaseFlags() []string {
 }
 
 // Name implements converge.Resource. No proof covers this kind, so a pending upgrade does not make a machine unready.
-func (p *pending) Name() string { return "upgrade/packages" }
+func (p *pendingUpgrades) Name() string { return "upgrade/packages" }
 
 // After implements converge.Ordered.
-func (p *pending) After() []string { return []string{"ospolicy/upgrades", "upgrade/pins", "package"} }
+func (p *pendingUpgrades) After() []string {
+	return []string{"ospolicy/upgrades", "upgrade/pins", "package"}
+}
 
 // Regardless implements converge.Protecting: an unavailable package must not block security updates.
-func (p *pending) Regardless() []string { return []string{"package"} }
+func (p *pendingUpgrades) Regardless() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
-func (p *pending) Triggers() []converge.Trigger { return resource.OnFiles(answerPath) }
+func (p *pendingUpgrades) Triggers() []converge.Trigger { return resource.OnFiles(queryOutputPath) }
 
 // Check implements converge.Resource.
-func (p *pending) Check(ctx context.Context) (converge.Diff, error) {
-	if !conffile.Exists(p.host, p.conf) || !conffile.Exists(p.host, p.ask[0]) {
+func (p *pendingUpgrades) Check(ctx context.Context) (converge.Diff, error) {
+	if !conffile.Exists(p.host, p.conf) || !conffile.Exists(p.host, p.query[0]) {
 		return converge.Diff{}, nil
 	}
 	due, err := p.due()
@@ -111,24 +122,24 @@ func (p *pending) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: p.describe()}, nil
 }
 
-// due reports whether a query should run. A new machine waits for askEvery first.
-func (p *pending) due() (bool, error) {
-	asked, never := p.modTime(answerPath), false
-	if asked.IsZero() {
-		asked, never = p.modTime(p.conf), true
+// due reports whether a query should run. A new machine waits for minQueryInterval first.
+func (p *pendingUpgrades) due() (bool, error) {
+	lastQuery, neverQueried := p.modTime(queryOutputPath), false
+	if lastQuery.IsZero() {
+		lastQuery, neverQueried = p.modTime(p.conf), true
 	}
-	switch age := time.Since(asked); {
-	case age < askEvery:
+	switch age := time.Since(lastQuery); {
+	case age < minQueryInterval:
 		return false, nil
-	case never, age > askAnyway, p.modTime(p.conf).After(asked):
+	case neverQueried, age > maxQueryInterval, p.modTime(p.conf).After(lastQuery):
 		return true, nil
 	}
-	news, err := packager.Newest(p.host, p.inputs...)
-	return news.After(asked), err
+	inputsChanged, err := packager.Newest(p.host, p.inputs...)
+	return inputsChanged.After(lastQuery), err
 }
 
 // modTime returns a file's modification time, or zero if it does not exist.
-func (p *pending) modTime(name string) time.Time {
+func (p *pendingUpgrades) modTime(name string) time.Time {
 	st, err := conffile.Stat(p.host, name)
 	if err != nil {
 		return time.Time{}
@@ -137,18 +148,19 @@ func (p *pending) modTime(name string) time.Time {
 }
 
 // startQuery starts a background query. It runs at normal priority, because it holds the package manager's lock.
-func (p *pending) startQuery(ctx context.Context) error {
-	if u, err := p.host.Units.Unit(ctx, askUnit+".service"); err != nil || u.Active == "active" || u.Active == "activating" {
+func (p *pendingUpgrades) startQuery(ctx context.Context) error {
+	if u, err := p.host.Units.Unit(ctx, queryUnit+".service"); err != nil || u.Active == "active" || u.Active == "activating" {
 		return err
 	}
-	args := []string{"--quiet", "--collect", "--no-block", "--unit=" + askUnit, "--setenv=LC_ALL=C.UTF-8", "sh", "-c", answerScript, answerPath}
-	_, err := command.Run(ctx, p.host, host.Command{Path: "systemd-run", Args: slices.Concat(args, p.ask, p.releaseFlags())})
+	args := []string{"--quiet", "--collect", "--no-block", "--unit=" + queryUnit, "--setenv=LC_ALL=C.UTF-8", "sh", "-c", queryScript,
+		queryOutputPath}
+	_, err := command.Run(ctx, p.host, host.Command{Path: "systemd-run", Args: slices.Concat(args, p.query, p.releaseFlags())})
 	return err
 }
 
 // describe describes the pending upgrades, or returns "".
-func (p *pending) describe() string {
-	answer, err := conffile.Read(p.host, answerPath, maxAnswer)
+func (p *pendingUpgrades) describe() string {
+	answer, err := conffile.Read(p.host, queryOutputPath, maxQueryOutput)
 	if err != nil {
 		return "" // there is none yet
 	}
@@ -166,10 +178,10 @@ func (p *pending) describe() string {
 }
 
 // Interrupts implements converge.Interrupting: any upgrade may restart services.
-func (p *pending) Interrupts(context.Context) (string, error) { return p.describe(), nil }
+func (p *pendingUpgrades) Interrupts(context.Context) (string, error) { return p.describe(), nil }
 
 // Apply implements converge.Resource. Skipped and failed upgrades wait for the next query, so that they do not keep taking turns.
-func (p *pending) Apply(ctx context.Context) error {
+func (p *pendingUpgrades) Apply(ctx context.Context) error {
 	// A separate unit lets the upgrade finish even if the agent stops.
 	args := []string{"--quiet", "--collect", "--wait", "--unit=" + applyUnit, "--setenv=LC_ALL=C.UTF-8", "sh", "-c", logScript, logPath}
 	args = slices.Concat(args, p.install, p.releaseFlags())
@@ -178,15 +190,15 @@ func (p *pending) Apply(ctx context.Context) error {
 		return err
 	}
 	r.Stdout, _ = p.host.ReadFile(logPath) // If the unit did not start, standard error says why, and takes precedence.
-	said := command.Tail(r)
-	if r.Exit != 0 && (strings.Contains(said, "Lock") || strings.Contains(said, applyUnit)) {
-		return errs.New(errs.Unavailable, "cannot upgrade packages yet: %s", said)
+	output := command.Tail(r)
+	if r.Exit != 0 && (strings.Contains(output, "Lock") || strings.Contains(output, applyUnit)) {
+		return errs.New(errs.Unavailable, "cannot upgrade packages yet: %s", output)
 	}
-	if err := p.host.WriteFile(answerPath, nil, host.Attributes{Mode: 0o600}); err != nil {
+	if err := p.host.WriteFile(queryOutputPath, nil, host.Attributes{Mode: 0o600}); err != nil {
 		return err
 	}
 	if r.Exit != 0 {
-		return errs.New(errs.Internal, "cannot upgrade all packages: exit %d: %s", r.Exit, said)
+		return errs.New(errs.Internal, "cannot upgrade all packages: exit %d: %s", r.Exit, output)
 	}
 	return nil
 }

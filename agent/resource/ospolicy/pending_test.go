@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	answer = "var/lib/provisionr-agent/upgrades"
-	conf   = "etc/apt/apt.conf.d/52provisionr-unattended-upgrades"
+	queryOutput = "var/lib/provisionr-agent/upgrades"
+	conf        = "etc/apt/apt.conf.d/52provisionr-unattended-upgrades"
 )
 
-// upgrading is a machine with a policy, and what it has of upgrades.
-func upgrading(t *testing.T, distribution string) (host.Host, *hosttest.Commands, converge.Resource) {
+// newUpgradeHost returns a fake host with automatic security upgrades, and the resource that installs pending upgrades.
+func newUpgradeHost(t *testing.T, distribution string) (host.Host, *hosttest.Commands, converge.Resource) {
 	t.Helper()
 	h, c, _ := hosttest.New(t)
 	s := &desired.State{Machine: &agentv1.MachineComponent{Os: &agentv1.OperatingSystem{Distribution: distribution}}, Pool: &agentv1.PoolComponent{OsPolicy: &agentv1.OsPolicy{UnattendedUpgrades: "security"}}}
@@ -38,7 +38,7 @@ func upgrading(t *testing.T, distribution string) (host.Host, *hosttest.Commands
 	return h, c, list[1]
 }
 
-func age(t *testing.T, h host.Host, name string, by time.Duration) {
+func backdate(t *testing.T, h host.Host, name string, by time.Duration) {
 	t.Helper()
 	at := time.Now().Add(-by)
 	if err := os.Chtimes(filepath.Join(h.Root, name), at, at); err != nil {
@@ -46,13 +46,13 @@ func age(t *testing.T, h host.Host, name string, by time.Duration) {
 	}
 }
 
-// The question costs seconds: it is asked when the answer may be another, and at most once an hour.
-func TestUpgradesAreAskedForSeldom(t *testing.T) {
+// Querying for upgrades takes seconds, so it runs only when the result may have changed, and at most once an hour.
+func TestUpgradeQueriesAreRateLimited(t *testing.T) {
 	for _, c := range []struct {
-		name             string
-		conf, answer     time.Duration
-		unasked, refresh bool
-		asks             int
+		name                  string
+		policyAge, queryAge   time.Duration
+		neverQueried, refresh bool
+		wantQueries           int
 	}{
 		{"a machine that was just made", time.Minute, 0, true, true, 0},
 		{"never asked", 2 * time.Hour, 0, true, false, 1},
@@ -63,12 +63,12 @@ func TestUpgradesAreAskedForSeldom(t *testing.T) {
 		{"another policy", time.Hour, 2 * time.Hour, false, false, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h, commands, r := upgrading(t, "debian")
+			h, commands, r := newUpgradeHost(t, "debian")
 			commands.Answer("systemd-run", "")
-			age(t, h, conf, c.conf)
-			if !c.unasked {
-				write(t, &h, answer, "")
-				age(t, h, answer, c.answer)
+			backdate(t, h, conf, c.policyAge)
+			if !c.neverQueried {
+				write(t, &h, queryOutput, "")
+				backdate(t, h, queryOutput, c.queryAge)
 			}
 			if c.refresh {
 				write(t, &h, "var/lib/apt/lists/deb_Packages", "")
@@ -76,14 +76,15 @@ func TestUpgradesAreAskedForSeldom(t *testing.T) {
 			if _, err := r.Check(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if got := commands.Lines(); len(got) != c.asks {
-				t.Errorf("ran %q", got)
+			if got := commands.Lines(); len(got) != c.wantQueries {
+				t.Errorf("ran %q, want %d queries", got, c.wantQueries)
 			}
 		})
 	}
 }
 
-// What is pending is told before it is installed, and what cannot be upgraded is no reason to try for ever.
+// Pending upgrades are reported as an interruption before they are installed. They are retried if the package manager is locked, but
+// not after a real failure.
 func TestUpgradesTakeTheirTurn(t *testing.T) {
 	for _, test := range []struct{ distribution, answer, what, install string }{
 		{"debian", "Starting unattended upgrades script\nPackages that will be upgraded: libssl3 openssl\nWriting dpkg log\n", "upgrade 2 packages: libssl3, openssl", "/usr/bin/unattended-upgrade --verbose"},
@@ -92,51 +93,51 @@ func TestUpgradesTakeTheirTurn(t *testing.T) {
 		{"amzn", "\nopenssl.x86_64   1:3.2.2-1.amzn2023   amazonlinux\n", "upgrade openssl", "dnf --assumeyes upgrade --security --releasever=latest"},
 	} {
 		t.Run(test.distribution, func(t *testing.T) {
-			h, commands, r := upgrading(t, test.distribution)
-			said := "Lock could not be acquired"
+			h, commands, r := newUpgradeHost(t, test.distribution)
+			output := "Lock could not be acquired"
 			commands.On("systemd-run", func(c hosttest.Call) (host.Result, error) {
 				const log = "var/lib/provisionr-agent/upgrade.log"
 				if strings.Contains(c.Line, "--pipe") || !strings.Contains(c.Line, log) {
 					t.Errorf("ran %q, want the output in %s", c.Line, log)
 				}
-				write(t, &h, log, said)
+				write(t, &h, log, output)
 				return host.Result{Exit: 1}, nil
 			})
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 				t.Errorf("before an answer: %v, %v", d, err)
 			}
-			write(t, &h, answer, test.answer)
+			write(t, &h, queryOutput, test.answer)
 			d, err := r.Check(t.Context())
 			what, err2 := r.(converge.Interrupting).Interrupts(t.Context())
 			if err != nil || err2 != nil || d.Text != test.what || what != test.what {
 				t.Errorf("pending: %q, %v; interrupts %q, %v", d.Text, err, what, err2)
 			}
 			if err := r.Apply(t.Context()); !errs.Is(err, errs.Unavailable) {
-				t.Errorf("while another installs: %v", err)
+				t.Errorf("Apply while locked = %v, want Unavailable", err)
 			}
 			if d, _ := r.Check(t.Context()); d.Empty() {
-				t.Error("forgotten while another installs")
+				t.Error("the upgrade is not pending after a lock failure")
 			}
-			said = "Package a has conffile prompt and needs to be upgraded manually"
+			output = "Package a has conffile prompt and needs to be upgraded manually"
 			if err := r.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "needs to be upgraded manually") {
-				t.Errorf("what a person has to do: %v", err)
+				t.Errorf("Apply = %v, want the message about upgrading manually", err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after: %v, %v", d, err)
+				t.Errorf("Check after the failure = %v, %v, want no diff", d, err)
 			}
 			if got := commands.Lines(); !strings.HasSuffix(got[len(got)-1], test.install) {
-				t.Errorf("ran %q", got)
+				t.Errorf("ran %q, want %q last", got, test.install)
 			}
 		})
 	}
 }
 
 func TestAmazonLinuxStaysAtANamedRelease(t *testing.T) {
-	h, commands, r := upgrading(t, "amzn")
+	h, commands, r := newUpgradeHost(t, "amzn")
 	commands.Answer("systemd-run", "")
 	write(t, &h, "etc/dnf/vars/releasever", "2023.9.20251117\n")
-	write(t, &h, answer, "")
-	age(t, h, answer, 2*time.Hour)
+	write(t, &h, queryOutput, "")
+	backdate(t, h, queryOutput, 2*time.Hour)
 	if _, err := r.Check(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/distro"
 )
 
-// pins keeps unattended-upgrades away from packages that have a version, whether the agent or the image's own timer runs it. With dnf, the
-// resource for packages holds them instead.
+// pins is the resource that stops unattended-upgrades from upgrading packages whose version the manifest pins, whether the agent or the
+// image's own timer runs it. With dnf, the package resource protects those versions instead.
 type pins struct {
 	host *host.Host
 	file conffile.File

@@ -23,7 +23,7 @@ func TestUpgradesSkipPinnedPackages(t *testing.T) {
 	}
 	applyPackages(&agentv1.Package{Name: "g++", Version: "1"}, &agentv1.Package{Name: "curl"})
 	if got, err := h.ReadFile(packager.PinnedPath); err != nil || !strings.HasSuffix(string(got), "Package-Blacklist {\n\t\"g[+][+]$\";\n};\n") {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("got %q, %v, want only g++ in the blacklist", got, err)
 	}
 	applyPackages(&agentv1.Package{Name: "g++"})
 	if conffile.Exists(&h, packager.PinnedPath) {

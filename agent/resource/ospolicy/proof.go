@@ -18,7 +18,8 @@ var proofs = []prove.Proof{{
 	},
 }}
 
-// observe reads the state of the security modules; upgrades are files, which the resource compares.
+// observe checks that SELinux and AppArmor are running in the desired modes. The upgrade policy needs no check here, because its
+// resource compares the configuration files.
 func observe(p *prove.Round) prove.Verdict {
 	policy := p.State.Pool.GetOsPolicy()
 	if policy.GetSelinux() == "" && policy.GetApparmor() == "" {

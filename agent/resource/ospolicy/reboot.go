@@ -80,7 +80,7 @@ func newestKernel(h *host.Host, running string, booted time.Time) string {
 	best := running
 	for _, name := range names {
 		// The leftover directory of a removed kernel has no modules.builtin.
-		if flavour(name) == flavour(running) && compare(name, best) > 0 && changedSince(h, modulesDir+"/"+name+"/modules.builtin", booted) {
+		if flavour(name) == flavour(running) && compareReleases(name, best) > 0 && changedSince(h, modulesDir+"/"+name+"/modules.builtin", booted) {
 			best = name
 		}
 	}
@@ -105,8 +105,8 @@ func flavour(release string) string {
 	}), "-")
 }
 
-// compare orders releases by their numbers.
-func compare(a, b string) int {
+// compareReleases orders releases by their numbers.
+func compareReleases(a, b string) int {
 	return slices.CompareFunc(numbers(a), numbers(b), func(x, y string) int {
 		x, y = strings.TrimLeft(x, "0"), strings.TrimLeft(y, "0")
 		return cmp.Or(len(x)-len(y), strings.Compare(x, y))
@@ -117,10 +117,13 @@ func numbers(s string) []string {
 	return strings.FieldsFunc(s, func(r rune) bool { return r < '0' || r > '9' })
 }
 
+// lsmReasons returns the AppArmor and SELinux changes made since boot that need a reboot to take effect.
 func lsmReasons(h *host.Host, booted time.Time) []string {
 	var reasons []string
 	grub, err := readValue(h, apparmorGrub)
-	if param, err2 := readValue(h, apparmorParam); err == nil && err2 == nil && grub != "" && changedSince(h, apparmorGrub, booted) {
+	param, paramErr := readValue(h, apparmorParam)
+	apparmorConfigured := err == nil && paramErr == nil && grub != ""
+	if apparmorConfigured && changedSince(h, apparmorGrub, booted) {
 		if on := strings.Contains(grub, "apparmor=1"); on != (param == "Y") {
 			reasons = append(reasons, map[bool]string{true: "AppArmor will be enabled", false: "AppArmor will be disabled"}[on])
 		}
@@ -134,7 +137,10 @@ func lsmReasons(h *host.Host, booted time.Time) []string {
 		return reasons
 	}
 	for line := range strings.Lines(conf) {
-		if mode, ok := strings.CutPrefix(strings.TrimSpace(line), "SELINUX="); ok && (strings.TrimSpace(mode) == "disabled") != (enforce == "") {
+		mode, ok := strings.CutPrefix(strings.TrimSpace(line), "SELINUX=")
+		willBeDisabled := strings.TrimSpace(mode) == "disabled"
+		isDisabled := enforce == ""
+		if ok && willBeDisabled != isDisabled {
 			reasons = append(reasons, "SELinux will be "+strings.TrimSpace(mode))
 		}
 	}
