@@ -16,11 +16,11 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// ownLock stops apt-get from taking the lock that the agent already holds.
-var ownLock = []string{"-o", "Debug::NoLocking=1"}
+// noLocking stops apt-get from taking the lock that the agent already holds.
+var noLocking = []string{"-o", "Debug::NoLocking=1"}
 
-// synced has dpkg sync each unpacked file, even where the image's dpkg.cfg says otherwise. unsynced is for a machine that has never
-// served.
+// These are apt-get options. synced makes dpkg fsync each unpacked file, even if the image's dpkg.cfg says otherwise. unsynced skips
+// the fsync, and is used only during a machine's first boot.
 var (
 	synced   = []string{"-o", "Dpkg::Options::=--refuse-unsafe-io"}
 	unsynced = []string{"-o", "Dpkg::Options::=--force-unsafe-io", "-o", "Dpkg::Use-Pty=0"}
@@ -31,7 +31,7 @@ type apt struct {
 	host   *host.Host
 	limits limits
 	status status
-	// lock is the only source of packages, unless it is nil.
+	// lock is the pool's package lock (its pinned package versions), or nil. If set, it is the only source of packages.
 	lock *packageLock
 }
 
@@ -156,9 +156,9 @@ func (a *apt) installArgs(c *change, options ...string) []string {
 }
 
 func (a *apt) installOptions(c *change, options ...string) []string {
-	args := packager.Options(ownLock...)
+	args := packager.Options(noLocking...)
 	args = append(args, "--no-install-recommends", "--allow-downgrades", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold")
-	// Only what is named changes: a name is no regular expression, and unused packages stay.
+	// Change only the named packages: do not treat names as regular expressions, and do not autoremove.
 	args = append(args, "-o", "APT::Cmd::Pattern-Only=true", "-o", "APT::Get::AutomaticRemove=false")
 	args = append(args, options...)
 	if c.reinstall {

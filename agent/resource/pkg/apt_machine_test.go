@@ -81,7 +81,7 @@ func TestNewestVersionOfTheRepository(t *testing.T) {
 	}
 }
 
-// TestHooksRun does so in a machine's first boot, where the agent is in a hurry.
+// apt's hooks must run even during the first boot, when the agent skips fsync for speed.
 func TestHooksRun(t *testing.T) {
 	h := withArchives(t)
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
@@ -92,10 +92,10 @@ func TestHooksRun(t *testing.T) {
 	}
 }
 
-// traced records the calls of fsync, with their files, in a log.
-type traced struct{ root, log string }
+// fsyncTracer records the calls of fsync, with their files, in a log.
+type fsyncTracer struct{ root, log string }
 
-func (c traced) Run(ctx context.Context, cmd host.Command) (host.Result, error) {
+func (c fsyncTracer) Run(ctx context.Context, cmd host.Command) (host.Result, error) {
 	cmd.Args = append([]string{"-f", "-y", "-A", "--seccomp-bpf", "-e", "trace=fsync", "-o", c.log, "chroot", c.root, cmd.Path}, cmd.Args...)
 	cmd.Path = "strace"
 	return host.Processes{}.Run(ctx, cmd)
@@ -112,7 +112,7 @@ func TestAdoptedMachineSyncs(t *testing.T) {
 		} else {
 			hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
 		}
-		h.Commands = traced{h.Root, log}
+		h.Commands = fsyncTracer{h.Root, log}
 		apply(t, h, wantTool(""))
 		calls, err := os.ReadFile(log)
 		if err != nil {

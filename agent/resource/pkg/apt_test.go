@@ -24,7 +24,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestOnlyTheFirstBootIsUnsynced shows that dpkg skips syncs only where cloud-init has left its mark, and only under a note.
+// dpkg skips fsync only if the first-boot marker exists, and unsyncedPath exists for exactly that transaction.
 func TestOnlyTheFirstBootIsUnsynced(t *testing.T) {
 	for first, option := range map[bool]string{true: "--force-unsafe-io", false: "--refuse-unsafe-io"} {
 		m := newMachine(t)
@@ -38,20 +38,20 @@ func TestOnlyTheFirstBootIsUnsynced(t *testing.T) {
 			return host.Result{}, nil
 		})
 		if err := m.resource("vim").Apply(t.Context()); err != nil || conffile.Exists(&m.host, unsyncedPath) {
-			t.Errorf("first boot %v: the note stayed, or %v", first, err)
+			t.Errorf("first boot %v: Apply = %v, want success and unsyncedPath removed", first, err)
 		}
 	}
 }
 
-// answers has the commands whose output goes through a file print a text.
-func (m *machine) answers(text string) {
+// fakeOutput sets the output of the commands that write their output to a file.
+func (m *machine) fakeOutput(text string) {
 	m.commands.On("sh", func(hosttest.Call) (host.Result, error) {
-		m.write(answerPath, text)
+		m.write(outputPath, text)
 		return host.Result{}, nil
 	})
 }
 
-// TestHungAptGet runs a real program that never ends: it and its children are killed, the lock and the policy are given back.
+// An apt-get that hangs is killed together with its children, and the agent's policy-rc.d is removed.
 func TestHungAptGet(t *testing.T) {
 	m := newMachine(t)
 	pids := m.path("/pids")
@@ -59,13 +59,13 @@ func TestHungAptGet(t *testing.T) {
 	if err := os.WriteFile(fake, []byte("#!/bin/sh\nsleep 1000 &\necho $! $$ >"+pids+"\nwait\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	m.host.Commands = replaced{"apt-get", fake}
+	m.host.Commands = programSubstitute{"apt-get", fake}
 	s := &desired.State{Pool: &agentv1.PoolComponent{Packages: []*agentv1.Package{{Name: "vim"}}}}
 	l := defaultLimits
 	l.transaction = 300 * time.Millisecond
 	err := newPackages(s, &m.host, l).Apply(t.Context())
 	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "killed with its process group") {
-		t.Errorf("kind %s: %v", errs.KindOf(err), err)
+		t.Errorf("kind %s: %v, want Unavailable because it was killed", errs.KindOf(err), err)
 	}
 	for pid := range strings.FieldsSeq(m.read("/pids")) {
 		alive := func() bool {
@@ -75,7 +75,7 @@ func TestHungAptGet(t *testing.T) {
 		for end := time.After(10 * time.Second); alive(); {
 			select {
 			case <-end:
-				t.Fatalf("process %s lives", pid)
+				t.Fatalf("process %s was not killed", pid)
 			case <-time.After(time.Millisecond):
 			}
 		}
@@ -85,33 +85,33 @@ func TestHungAptGet(t *testing.T) {
 	}
 }
 
-// replaced runs another program in the place of one.
-type replaced struct{ name, by string }
+// programSubstitute runs another program in the place of one.
+type programSubstitute struct{ name, by string }
 
-func (r replaced) Run(ctx context.Context, c host.Command) (host.Result, error) {
+func (r programSubstitute) Run(ctx context.Context, c host.Command) (host.Result, error) {
 	if c.Path == r.name {
 		c.Path = r.by
 	}
 	return host.Processes{}.Run(ctx, c)
 }
 
-// TestLocksAreWaitedFor has another process hold a lock of the package manager: who it is is told.
+// While another process holds a lock of the package manager, Apply times out with an error that names the process.
 func TestLocksAreWaitedFor(t *testing.T) {
 	short := defaultLimits
 	short.lock, short.update = 50*time.Millisecond, 50*time.Millisecond
 	for _, lock := range []string{packager.FrontendLock, packager.ListsDir + "/lock"} {
 		t.Run(filepath.Base(lock), func(t *testing.T) {
 			m := newMachine(t)
-			if err := os.RemoveAll(m.path(packager.ListsDir)); err != nil { // they are to be fetched
+			if err := os.RemoveAll(m.path(packager.ListsDir)); err != nil { // forces an update of the lists
 				t.Fatal(err)
 			}
 			m.write(lock, "")
-			pid, free := hold(t, m.path(lock))
+			pid, free := lockInOtherProcess(t, m.path(lock))
 			m.write(fmt.Sprintf("/proc/%d/comm", pid), "unattended-upgr\n")
 			r := newPackages(&desired.State{Pool: &agentv1.PoolComponent{Packages: []*agentv1.Package{{Name: "vim"}}}}, &m.host, short)
 			err := r.Apply(t.Context())
 			if want := fmt.Sprintf("unattended-upgr (process %d) holds %s", pid, lock); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), want) {
-				t.Errorf("kind %s: %v", errs.KindOf(err), err)
+				t.Errorf("kind %s: %v, want Unavailable with %q", errs.KindOf(err), err, want)
 			}
 			free()
 			if err := r.Apply(t.Context()); err != nil {
@@ -121,8 +121,8 @@ func TestLocksAreWaitedFor(t *testing.T) {
 	}
 }
 
-// hold has another process hold a lock until it is freed.
-func hold(t *testing.T, path string) (pid int, free func()) {
+// lockInOtherProcess starts a process that locks the file until free is called.
+func lockInOtherProcess(t *testing.T, path string) (pid int, free func()) {
 	t.Helper()
 	holder := exec.Command("perl", "-e", `use Fcntl; open(F, "+<", $ARGV[0]) or die; my $p = pack("ssx4qqlx4", F_WRLCK, 0, 0, 0, 0); fcntl(F, F_SETLK, $p) or die; $|=1; print "x"; <STDIN>`, path)
 	in, err := holder.StdinPipe()
@@ -156,38 +156,39 @@ func TestHoldAndRepository(t *testing.T) {
 		}
 		return host.Result{}, nil
 	})
-	m.answers("nano | 7.10-1 | https://own.example/deb x/main amd64 Packages\nnano | 7.2-1 | https://own.example/deb x/main amd64 Packages\n")
+	m.fakeOutput("nano | 7.10-1 | https://own.example/deb x/main amd64 Packages\nnano | 7.2-1 | https://own.example/deb x/main amd64 Packages\n")
 	s := &desired.State{Pool: &agentv1.PoolComponent{
 		Repositories: []*agentv1.Repository{{Name: "own", Uris: []string{"https://user:pw@own.example/deb/"}, Suites: []string{"x"}, Components: []string{"main"}}},
 		Packages:     []*agentv1.Package{{Name: "nano", Hold: true, Repository: "own"}, {Name: "chrony"}},
 	}}
+	// The repository has the installed version, so only the apt hold is added.
 	r := New(s, &m.host)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Text != "nano 7.2-1: not known to come from repository own\n+nano held" {
-		t.Errorf("%q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want an unknown origin and a missing apt hold", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if lines := m.commands.Lines(); !slices.Equal(lines[1:], []string{"dpkg --set-selections"}) {
-		t.Errorf("an installed version of the repository: ran %q", lines)
+		t.Errorf("ran %q, want only the query and dpkg --set-selections", lines)
 	}
-	// A new agent remembers, and releases only what is ours.
+	// A restarted agent remembers the origin, and releases only its own apt holds.
 	if d, err := New(s, &m.host)[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("%q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want no diff", d.Text, err)
 	}
 	s.Pool.Packages[0].Hold = false
 	r = New(s, &m.host)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Text != "-nano held" {
-		t.Errorf("%q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want -nano held", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s.Pool.Packages[0].Repository = "none"
 	if err := New(s, &m.host)[0].Apply(t.Context()); !errs.Is(err, errs.Invalid) {
-		t.Error(err)
+		t.Errorf("unknown repository: %v, want Invalid", err)
 	}
-	// Another definition under the name asks again, and its newest version is taken.
+	// Redefining the repository triggers a new query, and its newest version replaces a version that it does not have.
 	s.Pool.Packages[0].Repository = "own"
 	s.Pool.Repositories[0].Uris = append(s.Pool.Repositories[0].Uris, "https://own.example/deb")
 	m.write(statusPath, strings.Replace(m.read(statusPath), "Version: 7.2-1", "Version: 9", 1))

@@ -13,22 +13,23 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 )
 
-// A check waits for the transaction of another program for at most busyFor, and looks every busyEvery.
+// A check waits at most busyTimeout for another program's dpkg transaction, and polls every busyPollInterval.
 const (
-	busyFor   = 10 * time.Second
-	busyEvery = 100 * time.Millisecond
+	busyTimeout      = 10 * time.Second
+	busyPollInterval = 100 * time.Millisecond
 )
 
-// compareAtRest is like compare, but does not mistake the running transaction of another program for an interrupted one.
-func (p *packages) compareAtRest(ctx context.Context) (*change, error) {
+// compareWhenIdle is like compare, but if dpkg's database appears to need a repair, it first waits for any other program that has
+// locked it. A running transaction looks the same as an interrupted one.
+func (p *packages) compareWhenIdle(ctx context.Context) (*change, error) {
 	c, err := p.compare(ctx)
 	if err != nil || !c.repair {
 		return c, err
 	}
-	giveUp := time.After(busyFor)
+	giveUp := time.After(busyTimeout)
 	for lockedByAnother(filepath.Join(p.host.Root, packager.FrontendLock)) {
 		select {
-		case <-time.After(busyEvery):
+		case <-time.After(busyPollInterval):
 		case <-giveUp:
 			return &change{lines: []string{"another program is changing packages, and the agent waits for it"}}, nil
 		case <-ctx.Done():

@@ -11,15 +11,16 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 )
 
+// While another program holds dpkg's lock, Check waits for it instead of reporting an interrupted transaction.
 func TestRunningDpkgIsNotInterrupted(t *testing.T) {
 	m := newMachine(t)
 	m.write(packager.FrontendLock, "")
 	m.write(updatesPath+"/0001", "")
-	_, free := hold(t, m.path(packager.FrontendLock))
+	_, free := lockInOtherProcess(t, m.path(packager.FrontendLock))
 	defer free()
 	synctest.Test(t, func(t *testing.T) {
 		if d, err := m.resource("nano").Check(t.Context()); err != nil || !strings.HasPrefix(d.Text, "another program") {
-			t.Errorf("during a long transaction: %q, %v", d.Text, err)
+			t.Errorf("during a long transaction: %q, %v, want a diff about the other program", d.Text, err)
 		}
 		time.AfterFunc(time.Second, func() {
 			if err := errors.Join(os.Remove(m.path(updatesPath+"/0001")), os.Remove(m.path(packager.FrontendLock))); err != nil {
@@ -27,7 +28,7 @@ func TestRunningDpkgIsNotInterrupted(t *testing.T) {
 			}
 		})
 		if d, err := m.resource("nano").Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("during a short transaction: %q, %v", d.Text, err)
+			t.Errorf("during a short transaction: %q, %v, want no diff", d.Text, err)
 		}
 	})
 }

@@ -18,7 +18,7 @@ type installed struct {
 	provided map[string]bool
 	// provides has the same names by the package that provides them.
 	provides map[string][]string
-	// held are the packages that keep their version.
+	// held are the packages with an apt hold or a dnf exclusion, which keeps their version.
 	held map[string]bool
 	// broken describes partly installed packages, as "name is half-configured".
 	broken []string
@@ -43,7 +43,7 @@ type target struct {
 	repository string
 	// have is the installed version that will be replaced; empty for a new package.
 	have string
-	// dependency means that only the package lock names it.
+	// dependency means that the manifest does not list the package, and only the package lock (the pool's pinned versions) does.
 	dependency bool
 }
 
@@ -63,7 +63,7 @@ type change struct {
 	remove  []string
 	// keep lists wanted packages that are already correct and must not be removed.
 	keep []target
-	// hold and release are holds to add and remove; blocked are held packages that must change anyway.
+	// hold and release are the apt holds to add and remove. blocked are packages with an apt hold that must change anyway.
 	hold, release, blocked []string
 	// pinned are the installed packages that have the version that the pool asks for, and held are all that have a hold.
 	pinned, held []target
@@ -71,13 +71,13 @@ type change struct {
 	from map[string]string
 	// repair says that a transaction was interrupted.
 	repair bool
-	// reinstall unpacks the packages in install although they have that version.
+	// reinstall unpacks the packages in install even if that version is already installed.
 	reinstall bool
 	// onlyAdditions skips the transaction if it would change any installed package.
 	onlyAdditions bool
 	// obsolete lists the dependencies of earlier package locks, which may be removed.
 	obsolete []string
-	// completesLock means that the machine has the whole lock afterwards.
+	// completesLock means that all packages of the package lock are installed after this change.
 	completesLock bool
 }
 
@@ -88,9 +88,9 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 	c.lines = append(c.lines, in.troubles...)
 	c.lines = append(c.lines, in.broken[:min(len(in.broken), maxBroken)]...)
 	for _, w := range p.want {
-		version, real := in.versions[w.Name]
+		version, isInstalled := in.versions[w.Name]
 		if w.Absent {
-			if real {
+			if isInstalled {
 				c.lines = append(c.lines, "-"+w.Name+" "+version)
 				c.remove = append(c.remove, w.Name)
 				c.block(in, w.Name)
@@ -118,15 +118,17 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 	return c
 }
 
+// diffPresent adds to c the operations for one package that should be installed.
 func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w *agentv1.Package) {
-	version, real := in.versions[w.Name]
+	version, isInstalled := in.versions[w.Name]
 	t := target{name: w.Name, version: w.Version, repository: w.Repository, have: version}
 	wrong := w.Version != "" && !p.manager.matches(w.Version, version)
+	// A virtual package is enough unless a version, repository or apt hold is requested.
+	acceptsVirtual := w.Version == "" && w.Repository == "" && !w.Hold
 	switch {
-	// A virtual package is enough unless a version, repository or hold is requested.
-	case !real && w.Version == "" && w.Repository == "" && !w.Hold && in.provided[w.Name]:
+	case !isInstalled && acceptsVirtual && in.provided[w.Name]:
 		return
-	case !real:
+	case !isInstalled:
 		c.lines = append(c.lines, "+"+describePackage(w.Name, w.Version, w.Repository))
 	case wrong:
 		c.lines = append(c.lines, "-"+w.Name+" "+version, "+"+describePackage(w.Name, w.Version, w.Repository))

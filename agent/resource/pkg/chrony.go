@@ -16,8 +16,8 @@ import (
 
 const chrony = "chrony"
 
-// noteTimeDaemon records how the machine keeps its time, before the first change that installs chrony.
-func (p *packages) noteTimeDaemon(ctx context.Context, c *change) error {
+// recordTimeDaemon saves the machine's current time daemon and servers before the first change that installs chrony.
+func (p *packages) recordTimeDaemon(ctx context.Context, c *change) error {
 	adds := slices.ContainsFunc(c.install, func(t target) bool { return t.name == chrony && t.have == "" })
 	if !adds || len(formertime.Load(p.host).Packages) > 0 {
 		return nil
@@ -33,8 +33,9 @@ func (p *packages) noteTimeDaemon(ctx context.Context, c *change) error {
 	})
 }
 
-// restoreTimeDaemon replaces a chrony that the agent has brought with the machine's earlier daemon. A machine must be able to leave
-// without its repositories, so a failed exchange is only a note.
+// restoreTimeDaemon reinstates the machine's original time daemon when the machine leaves its cluster, if the agent installed chrony
+// without the manifest listing it. A failed exchange is returned as a note for the operator and not as an error, because leaving must
+// work even if the repositories are unreachable.
 func (p *packages) restoreTimeDaemon(ctx context.Context) (note string, err error) {
 	former := formertime.Load(p.host)
 	if !former.Implied {

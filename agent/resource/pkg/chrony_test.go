@@ -14,8 +14,10 @@ import (
 func TestLeaveRemovesOnlyOurChrony(t *testing.T) {
 	const ours = `{"implied":true,"packages":["ntpsec"]}`
 	for name, c := range map[string]struct {
+		// record is the saved formertime.Record, plan is extra output of apt-get's simulation, and note is the expected message.
 		record, plan, note string
-		exchanged          bool
+		// exchanged means that chrony should be purged and ntpsec started.
+		exchanged bool
 	}{
 		"the agent brought it": {record: ours, exchanged: true},
 		"the pool lists it":    {record: `{"packages":["ntpsec"]}`},
@@ -32,7 +34,7 @@ func TestLeaveRemovesOnlyOurChrony(t *testing.T) {
 		purged := slices.ContainsFunc(commands.Lines(), func(line string) bool { return strings.Contains(line, "--purge") })
 		u, _ := units.Unit(t.Context(), "ntpsec.service")
 		if err != nil || !strings.Contains(note, c.note) || purged != c.exchanged || u.Runs() != c.exchanged {
-			t.Errorf("%s: %q, %v; ntpsec is %s after %q", name, note, err, u.Active, commands.Lines())
+			t.Errorf("%s: %q, %v; ntpsec is %s after %q; want %+v", name, note, err, u.Active, commands.Lines(), c)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func (p *packages) consequences(ctx context.Context, c *change) (lines []string)
 	}
 	slices.SortStableFunc(operations, func(a, b operation) int { return cmp.Compare(a.name, b.name) })
 	for _, o := range slices.Compact(operations) {
-		if c.names(o.name) {
+		if c.mentions(o.name) {
 			continue
 		}
 		if have := in.versions[o.name]; have != "" || o.version == "" {
@@ -49,9 +49,10 @@ func (p *packages) consequences(ctx context.Context, c *change) (lines []string)
 	return slices.Insert(lines, 0, "because of dependencies and conflicts:")
 }
 
+// foresee simulates a change with apt-get, and returns all of its operations.
 func (a *apt) foresee(ctx context.Context, c *change) (all []operation, err error) {
-	said, err := a.simulateWithDependencies(ctx, c)
-	for _, step := range packager.ParseAptSimulation(said) {
+	output, err := a.simulateWithDependencies(ctx, c)
+	for _, step := range packager.ParseAptSimulation(output) {
 		if step.Action != packager.AptPurge {
 			all = append(all, operation{name: step.Name, version: step.NewVersion})
 		}
@@ -59,7 +60,7 @@ func (a *apt) foresee(ctx context.Context, c *change) (all []operation, err erro
 	return all, err
 }
 
-// foresee has dnf show its transactions, and declines them.
+// foresee runs dnf with --assumeno, and returns the operations of the transactions that it proposes.
 func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err error) {
 	const verb = "ask dnf what it would change"
 	options := slices.DeleteFunc(d.args(), func(arg string) bool { return arg == "-y" || arg == "-q" })

@@ -13,17 +13,17 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// daemons starts the packaged units that policy-rc.d blocked, as the next boot would. It leaves the pool's services to their own
-// resources.
+// daemons is the resource that starts the units of newly installed packages, as the next boot would. The agent's policy-rc.d blocked
+// them during the installation. Services that the pool lists are left to their own resources.
 type daemons struct {
 	host   *host.Host
 	listed []string
-	// later is set while the machine waits for its data.
-	later bool
+	// awaitsData is set while the machine is receiving a copy of its data from another machine. No daemon is started meanwhile.
+	awaitsData bool
 }
 
 func newDaemons(s *desired.State, h *host.Host) *daemons {
-	d := &daemons{host: h, later: s.Machine.GetCopy().GetReceives()}
+	d := &daemons{host: h, awaitsData: s.Machine.GetCopy().GetReceives()}
 	for _, service := range s.Pool.GetServices() {
 		d.listed = append(d.listed, unitName(service.Name))
 	}
@@ -55,7 +55,7 @@ func (d *daemons) Regardless() []string { return []string{"service"} }
 
 // waiting returns the blocked units that the pool does not list.
 func (d *daemons) waiting() ([]string, error) {
-	if d.later {
+	if d.awaitsData {
 		return nil, nil
 	}
 	names, err := conffile.List(d.host, deniedDir, "*")
@@ -83,8 +83,10 @@ func (d *daemons) Apply(ctx context.Context) error {
 			return err
 		}
 		u, err := d.host.Units.Unit(ctx, unitName(name))
-		// Debian does not start other units, such as static ones, either.
-		if err == nil && u.Load == "loaded" && u.Active == "inactive" && slices.Contains([]string{"enabled", "enabled-runtime", "generated"}, u.File) {
+		// Like Debian, start only enabled units, and not static ones.
+		enabled := slices.Contains([]string{"enabled", "enabled-runtime", "generated"}, u.File)
+		stopped := u.Load == "loaded" && u.Active == "inactive"
+		if err == nil && stopped && enabled {
 			err = d.host.Units.Start(ctx, unitName(name))
 		}
 		failed = append(failed, err)

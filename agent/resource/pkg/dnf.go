@@ -101,7 +101,8 @@ func (d *dnf) transact(ctx context.Context, c *change) error {
 		}
 	}
 	err := d.install(ctx, conf, c.install)
-	if len(c.remove) == 0 || err != nil && !errs.Is(err, errs.Conflict) {
+	failedWithoutConflict := err != nil && !errs.Is(err, errs.Conflict)
+	if len(c.remove) == 0 || failedWithoutConflict {
 		return err
 	}
 	if err == nil {
@@ -111,15 +112,15 @@ func (d *dnf) transact(ctx context.Context, c *change) error {
 	if err != nil {
 		return err
 	}
-	var back []target
+	var rollback []target
 	for _, name := range c.remove {
-		back = append(back, target{name: name, version: in.versions[name]})
+		rollback = append(rollback, target{name: name, version: in.versions[name]})
 	}
 	if err := d.remove(ctx, conf, c); err != nil {
 		return err
 	}
 	if err := d.install(ctx, conf, c.install); err != nil {
-		return errors.Join(err, d.install(ctx, conf, back))
+		return errors.Join(err, d.install(ctx, conf, rollback))
 	}
 	return nil
 }
@@ -131,7 +132,8 @@ func (d *dnf) remove(ctx context.Context, conf string, c *change) error {
 		wanted = append(wanted, t.name)
 	}
 	args := d.argsWith(conf, append([]string{"--setopt=clean_requirements_on_remove=False", "remove"}, c.remove...)...)
-	// This needs a dry run, because in dnf 4 the option replaces the system's own protected packages. Declining counts as errs.Internal.
+	// Protect the wanted packages in a dry run only, because in dnf 4 the option replaces the system's own protected packages. A
+	// successful dry run returns errs.Internal, because --assumeno aborts it.
 	dryRun := append([]string{"--assumeno", "--setopt=protected_packages=" + strings.Join(wanted, ",")}, args...)
 	if err := d.run(ctx, "remove packages", slices.DeleteFunc(dryRun, func(arg string) bool { return arg == "-y" })); err != nil && !errs.Is(err, errs.Internal) {
 		return err
@@ -154,15 +156,16 @@ func (d *dnf) install(ctx context.Context, conf string, targets []target) error 
 	return d.run(ctx, "change packages", d.argsWith(conf, append([]string{"--refresh"}, specs...)...))
 }
 
+// offers returns the versions of the named packages that a repository has, newest first.
 func (d *dnf) offers(ctx context.Context, repository *agentv1.Repository, names []string) (map[string][]string, error) {
 	found := make(map[string][]string)
 	args := d.args(append([]string{"repoquery", "--disablerepo=*", "--enablerepo=" + repository.Name, "--setopt=excludepkgs=",
 		"--qf", "%{name} %{evr} %{arch}\n"}, names...)...)
-	said, err := packager.Output(ctx, d.host, "ask repository "+repository.Name, host.Command{Path: "dnf", Args: args, Timeout: d.limits.update})
+	output, err := packager.Output(ctx, d.host, "ask repository "+repository.Name, host.Command{Path: "dnf", Args: args, Timeout: d.limits.update})
 	if err != nil {
 		return nil, err
 	}
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		if f := strings.Fields(line); len(f) == 3 && f[2] != "src" {
 			found[f[0]] = append(found[f[0]], strings.TrimPrefix(f[1], "0:"))
 		}

@@ -78,7 +78,7 @@ func (a *archive) build(versions ...[2]string) {
 	run(a.T, "gpg", "--batch", "--detach-sign", "--armor", repo+"/repodata/repomd.xml")
 }
 
-// root returns an installroot that knows the repository by a key.
+// root returns a host in a new installroot that uses the repository and trusts the given key.
 func (a *archive) root(key string) *host.Host {
 	a.Helper()
 	root := a.TempDir()
@@ -122,7 +122,7 @@ func TestDnf(t *testing.T) {
 	expect := func(step, one, two string) {
 		t.Helper()
 		if version("one") != one || version("two") != two {
-			t.Errorf("%s: one %q, two %q", step, version("one"), version("two"))
+			t.Errorf("%s: one %q, two %q, want %q and %q", step, version("one"), version("two"), one, two)
 		}
 	}
 	apply(t, h, fedora(&agentv1.Package{Name: "one", Hold: true}, &agentv1.Package{Name: "two", Repository: "own"}))
@@ -139,22 +139,22 @@ func TestDnf(t *testing.T) {
 	expect("versions up and down", "2.0", "1.0")
 	conf, err := os.ReadFile(h.Root + dnfConf)
 	if err != nil || !strings.Contains(string(conf), "excludepkgs=never-this one two\n") {
-		t.Errorf("%s %v", conf, err)
+		t.Errorf("dnf.conf = %q, %v, want both packages excluded", conf, err)
 	}
 
 	apply(t, h, fedora(&agentv1.Package{Name: "one"}, &agentv1.Package{Name: "two", Absent: true}))
 	expect("released and removed", "2.0", "")
 	if conf, err := os.ReadFile(h.Root + dnfConf); err != nil || string(conf) != "[main]\nexclude=never-this\n" {
-		t.Errorf("%s %v", conf, err)
+		t.Errorf("dnf.conf = %q, %v, want the original", conf, err)
 	}
 
 	err = New(fedora(&agentv1.Package{Name: "three"}), h)[0].Apply(t.Context())
 	if !errs.Is(err, errs.NotFound) {
-		t.Errorf("kind %s: %v", errs.KindOf(err), err)
+		t.Errorf("kind %s: %v, want NotFound", errs.KindOf(err), err)
 	}
 }
 
-// TestDnfRemovesNothingForAnInstallThatFails also where the package that is removed would have to go first.
+// TestDnfRemovesNothingForAnInstallThatFails includes a conflict, where the old package must be removed before the installation.
 // Safeguard: With dnf, an installation that fails removes nothing.
 func TestDnfRemovesNothingForAnInstallThatFails(t *testing.T) {
 	a := newArchive(t)
@@ -191,7 +191,7 @@ func TestDnfRefusesOtherKey(t *testing.T) {
 	h := a.root(other.key)
 	err := New(fedora(&agentv1.Package{Name: "one"}), h)[0].Apply(t.Context())
 	if !errs.Is(err, errs.Denied) {
-		t.Errorf("kind %s: %v", errs.KindOf(err), err)
+		t.Errorf("kind %s: %v, want Denied", errs.KindOf(err), err)
 	}
 	if _, err := os.Stat(h.Root + "/opt/one"); err == nil {
 		t.Error("it was installed")

@@ -17,13 +17,13 @@ func TestWithHolds(t *testing.T) {
 	} {
 		got := withHolds(c.before, c.held)
 		if got != c.after {
-			t.Errorf("%q", got)
+			t.Errorf("got %q, want %q", got, c.after)
 		}
 		if again := withHolds(got, c.held); again != got {
-			t.Errorf("again: %q", again)
+			t.Errorf("a second call changed the file: %q", again)
 		}
 		if back := withHolds(got, nil); back != c.before && back != "[main]\n" {
-			t.Errorf("back: %q", back)
+			t.Errorf("without exclusions: %q, want %q", back, c.before)
 		}
 	}
 }
@@ -38,7 +38,7 @@ func TestRPMVersions(t *testing.T) {
 		{"1:1.0", "1:1.0-1", true}, {"1.0", "1:1.0-1", false}, {"1:1.0", "1.0-1", false}, {"1.0", "", false},
 	} {
 		if got := d.matches(c.want, c.have); got != c.same {
-			t.Errorf("%s and %s: %v", c.want, c.have, got)
+			t.Errorf("matches(%s, %s) = %v, want %v", c.want, c.have, got, c.same)
 		}
 	}
 	in := parseRPM([]byte("bash\t0:5.2-1\tbash /bin/sh libx()(64bit) \nkernel\t0:6.1-1\tkernel \nkernel\t0:6.10-1\tkernel \ngpg-pubkey\t0:1-1\t\n"))

@@ -19,7 +19,7 @@ const (
 	changeConf = conffile.StateDir + "/dnf.conf"
 )
 
-// excluded returns the packages that our line of dnf.conf holds.
+// excluded returns the packages that the agent has excluded from upgrades in dnf.conf. An exclusion is dnf's equivalent of an apt hold.
 func (d *dnf) excluded() ([]string, error) {
 	content, err := conffile.ReadOptional(d.host, dnfConf, maxDnfConf)
 	for line := range strings.Lines(string(content)) {
@@ -59,25 +59,25 @@ func (d *dnf) writeHolds(path string, hold, release []string) error {
 // withHolds puts the agent's excludepkgs at the top of [main]. Only the last such line counts, so existing exclusions are merged into it
 // and commented out until no holds remain.
 func withHolds(content string, held []string) string {
-	const aside = "#provisionr# "
+	const commentPrefix = "#provisionr# "
 	var others []string
 	var lines []string
-	ours := false
+	afterMark := false
 	for line := range strings.Lines(content) {
 		line = strings.TrimRight(line, "\n")
-		if ours {
-			ours = false
+		if afterMark {
+			afterMark = false
 			continue // the option below our mark
 		}
 		if strings.HasPrefix(line, holdMark) {
-			ours = true
+			afterMark = true
 			continue
 		}
-		line = strings.TrimPrefix(line, aside)
+		line = strings.TrimPrefix(line, commentPrefix)
 		key, value, ok := strings.Cut(line, "=")
 		if ok && slices.Contains([]string{"exclude", "excludepkgs"}, strings.TrimSpace(key)) && len(held) > 0 {
 			others = append(others, strings.FieldsFunc(value, func(r rune) bool { return r == ' ' || r == ',' })...)
-			line = aside + line
+			line = commentPrefix + line
 		}
 		lines = append(lines, line)
 	}

@@ -13,7 +13,7 @@
 //   - dpkg keeps existing configuration files and never prompts.
 //   - Packages that other resources need (chrony, nftables, sudo, unattended-upgrades) are implied.
 //   - Packages are configured under the pool's locale. If that needs a package, a smaller transaction comes first (locale.go).
-//   - A hold is a dpkg selection or an exclusion in dnf.conf. The agent releases only its own holds, and all holds survive a
+//   - An apt hold is a dpkg selection or an exclusion in dnf.conf. The agent releases only its own holds, and all holds survive a
 //     transaction, even a failed or interrupted one.
 //   - A package tied to a repository gets a version from that repository. This is recorded, so Check need not read lists.
 //   - Replacing or removing a package can interrupt services, so it waits for the machine's turn. A pure addition does not.
@@ -21,7 +21,7 @@
 //   - A listed package whose programs or libraries were edited or removed is installed again in the machine's turn (reinstall.go).
 //   - Every command has a timeout, which kills its process group.
 //
-// [Updates] is no resource: it tells a server which updates are pending, and which packages are older than a version (inventory.go).
+// [Updates] is not a resource. It reports which updates are pending, and which packages are older than a version (inventory.go).
 //
 // # Package locks
 //

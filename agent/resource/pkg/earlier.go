@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/internal/linux"
 )
 
-// This file cleans up after an agent of feature level 5 or lower that was interrupted in a transaction.
+// This file recovers from a dpkg transaction that an older agent (feature level 5 or lower) left unfinished. Such agents could run dpkg
+// without any fsync, so a power cut may have corrupted its database.
 
 const (
 	infoDir         = "/var/lib/dpkg/info"
@@ -23,13 +24,13 @@ const (
 	manDBFlag  = "/var/lib/man-db/auto-update"
 )
 
-// journal is what such an agent wrote to unsyncedPath.
+// journal is the record of a transaction that an older agent wrote to unsyncedPath.
 type journal struct {
 	Began time.Time `json:"began,omitzero"`
 	// Targets are the requested packages, and Packages those with their dependencies.
 	Targets  []string `json:"targets,omitempty"`
 	Packages []string `json:"packages,omitempty"`
-	// Before is a copy of dpkg's database, status file first. It is set if dpkg did not even sync that.
+	// Before is a copy of dpkg's database, status file first. It is set if dpkg ran without syncing its database.
 	Before []converge.SavedFile `json:"before,omitempty"`
 }
 
@@ -62,7 +63,7 @@ func (a *apt) rollBack(ctx context.Context, j *journal) error {
 			err = errors.Join(err, a.removeAll(infoDir, name+"."+kind), a.removeAll(infoDir, name+":*."+kind))
 		}
 	}
-	alternatives, unlisted := conffile.List(a.host, alternativesDir, "*")
+	alternatives, listErr := conffile.List(a.host, alternativesDir, "*")
 	for _, name := range alternatives {
 		if !a.intact(alternativesDir + "/" + name) {
 			err = errors.Join(err, conffile.Remove(a.host, alternativesDir+"/"+name))
@@ -74,7 +75,7 @@ func (a *apt) rollBack(ctx context.Context, j *journal) error {
 			err = errors.Join(err, conffile.Restore(a.host, saved))
 		}
 	}
-	if err := errors.Join(err, unlisted); err != nil {
+	if err := errors.Join(err, listErr); err != nil {
 		return err
 	}
 	var targets []target
@@ -87,8 +88,8 @@ func (a *apt) rollBack(ctx context.Context, j *journal) error {
 // usedSince reports whether an intact status file shows that a package outside the transaction was installed, upgraded or held.
 func (a *apt) usedSince(j *journal) bool {
 	before, err := parseStatus(bytes.NewReader(j.Before[0].Content))
-	now, unread := a.status.read()
-	if err != nil || unread != nil || !a.intact(statusPath) {
+	now, readErr := a.status.read()
+	if err != nil || readErr != nil || !a.intact(statusPath) {
 		return false
 	}
 	for name, version := range now.versions {

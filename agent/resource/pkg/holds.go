@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// keepHolds records all holds before a transaction, because dpkg drops a hold when it starts to unpack the package, even if that fails.
-// Holds that an earlier transaction did not restore stay recorded.
-func (p *packages) keepHolds(ctx context.Context) error {
+// saveHolds records all apt holds before a transaction, because dpkg drops an apt hold when it starts to unpack the package, even if
+// that fails. Entries that an earlier transaction did not restore stay recorded.
+func (p *packages) saveHolds(ctx context.Context) error {
 	in, notes, err := p.state(ctx)
 	if err != nil {
 		return err

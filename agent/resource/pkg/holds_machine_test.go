@@ -14,8 +14,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestHoldsOutliveChanges changes held packages with the real apt-get and dpkg: whoever made a hold, and whatever becomes of the
-// change, the package is held afterwards.
+// TestHoldsOutliveChanges uses the real apt-get and dpkg. An apt hold survives a change of its package, whether the agent ("own") or an
+// administrator ("theirs", "needed") set it, and even if the change fails.
 func TestHoldsOutliveChanges(t *testing.T) {
 	h := hosttest.Debian(t)
 	a := hosttest.NewArchive(t, h.Root+"/archive")
@@ -39,7 +39,7 @@ func TestHoldsOutliveChanges(t *testing.T) {
 		t.Helper()
 		got := run(t, "chroot", h.Root, "dpkg-query", "-W", "-f", "${Package} ${Version} ${db:Status-Want}\n")
 		if !slices.Equal(strings.Fields(got), strings.Fields(strings.Join(lines, " "))) {
-			t.Errorf("%s:\n%s", step, got)
+			t.Errorf("%s: want %q, got:\n%s", step, lines, got)
 		}
 	}
 	if err := wanted("1", "1").Apply(t.Context()); err != nil {
@@ -65,10 +65,10 @@ func TestHoldsOutliveChanges(t *testing.T) {
 		expect(c.why, "needed 1 hold", "own 2 hold", "theirs 2 hold")
 	}
 
-	// The agent dies when dpkg has unpacked.
+	// The agent crashes after the transaction, before it restores the apt holds. The next agent restores them.
 	died := wanted("1", "1")
 	commands := h.Commands
-	h.Commands = watched{commands, func(c host.Command) {
+	h.Commands = hookedCommands{commands, func(c host.Command) {
 		if c.Path == "dpkg" {
 			panic("killed")
 		}
@@ -81,19 +81,18 @@ func TestHoldsOutliveChanges(t *testing.T) {
 	expect("killed", "needed 1 hold", "own 1 install", "theirs 1 install")
 	next := wanted("1", "1")
 	if d, err := next.Check(t.Context()); err != nil || !strings.Contains(d.Text, "released the holds on needed, own, theirs") {
-		t.Errorf("%q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want a diff about the released apt holds", d.Text, err)
 	}
 	if err := next.Apply(t.Context()); err != nil {
 		t.Error(err)
 	}
 	expect("started again", "needed 1 hold", "own 1 hold", "theirs 1 hold")
 	if d, err := next.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("%q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want no diff", d.Text, err)
 	}
 }
 
-// TestNothingThatIsWantedIsRemoved: the real apt-get lets a package take the place of another, or of what needs it, only where
-// the pool does not want that one.
+// The real apt-get may remove a conflicting package and its dependents only if the pool does not list them. "-name" means absent.
 // Safeguard: A package that the pool lists is never removed as a side effect.
 func TestNothingThatIsWantedIsRemoved(t *testing.T) {
 	h := hosttest.Debian(t)
@@ -130,7 +129,7 @@ func TestNothingThatIsWantedIsRemoved(t *testing.T) {
 			}
 		}
 		if strings.Join(has, " ") != step.has {
-			t.Errorf("%s: installed are %q", step.wanted, has)
+			t.Errorf("%s: installed are %q, want %q", step.wanted, has, step.has)
 		}
 	}
 }

@@ -19,23 +19,24 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// heldPath has the heldUnits of a baked image.
-const heldPath = conffile.StateDir + "/image-units.json"
+// deferredUnitsPath stores the deferredUnits of a baked image.
+const deferredUnitsPath = conffile.StateDir + "/image-units.json"
 
-// heldUnits keep an image's daemons from starting at its first boot.
-type heldUnits struct {
-	// Links would start units at boot. They are keyed by path.
+// deferredUnits records the units that were disabled in a baked image (an image with the pool's packages preinstalled), so that they do
+// not start at its first boot, before they are configured.
+type deferredUnits struct {
+	// Links maps the path of each removed link that enables a unit to its target.
 	Links map[string]string `json:"links"`
-	// Denied are the names that were in deniedDir.
+	// Denied are the units whose start policy-rc.d blocked, as listed in deniedDir.
 	Denied []string `json:"denied"`
 }
 
-// imageUnits leaves a machine that has booted from a baked image as the transaction would have: the units are enabled, and wait for
-// their own resources or for daemons to start them.
+// imageUnits is the resource that enables the deferred units on a machine that has booted from a baked image. As after a normal
+// installation, their service resources or the daemons resource then start them.
 type imageUnits struct{ host *host.Host }
 
 func newImageUnits(h *host.Host) []converge.Resource {
-	if !conffile.Exists(h, heldPath) {
+	if !conffile.Exists(h, deferredUnitsPath) {
 		return nil
 	}
 	return []converge.Resource{imageUnits{h}}
@@ -46,7 +47,7 @@ func (imageUnits) Name() string { return "package/image" }
 
 // Check implements converge.Resource.
 func (u imageUnits) Check(context.Context) (converge.Diff, error) {
-	if !conffile.Exists(u.host, heldPath) {
+	if !conffile.Exists(u.host, deferredUnitsPath) {
 		return converge.Diff{}, nil
 	}
 	return converge.Diff{Text: "the units of the image's packages are not enabled yet"}, nil
@@ -54,24 +55,24 @@ func (u imageUnits) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource.
 func (u imageUnits) Apply(ctx context.Context) error {
-	var held heldUnits
-	err := conffile.LoadJSON(u.host, heldPath, maxNote, &held)
-	for name, target := range held.Links {
+	var deferred deferredUnits
+	err := conffile.LoadJSON(u.host, deferredUnitsPath, maxNote, &deferred)
+	for name, target := range deferred.Links {
 		err = errors.Join(err, conffile.ApplyLink(u.host, name, target, nil))
 	}
-	for _, name := range held.Denied {
+	for _, name := range deferred.Denied {
 		err = errors.Join(err, conffile.Apply(u.host, &conffile.File{Path: deniedDir + "/" + name}))
 	}
-	if err == nil && len(held.Links) > 0 {
+	if err == nil && len(deferred.Links) > 0 {
 		err = u.host.Units.DaemonReload(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	return conffile.Remove(u.host, heldPath)
+	return conffile.Remove(u.host, deferredUnitsPath)
 }
 
-// Baking is what a baking machine needs of its package manager, beyond the resources.
+// Baking provides the additional package operations that are needed on the machine that builds an image.
 type Baking struct {
 	host    *host.Host
 	manager manager
@@ -79,7 +80,7 @@ type Baking struct {
 	base map[string]string
 }
 
-// NewBaking must be called before anything is installed.
+// NewBaking records the packages of the base image. It must be called before anything is installed.
 func NewBaking(ctx context.Context, s *desired.State, h *host.Host) (*Baking, error) {
 	b := &Baking{host: h, manager: newPackages(s, h, defaultLimits).manager}
 	in, err := b.manager.read(ctx)
@@ -141,7 +142,9 @@ func (b *Baking) Purge(ctx context.Context, names []string) (gone []string, err 
 		return nil, err
 	}
 	gone = slices.DeleteFunc(slices.Sorted(maps.Keys(before.versions)), after.has)
-	if len(after.versions) != len(before.versions)-len(gone) || slices.ContainsFunc(gone, func(name string) bool { return b.base[name] != "" }) {
+	addedPackages := len(after.versions) != len(before.versions)-len(gone)
+	removedFromBase := slices.ContainsFunc(gone, func(name string) bool { return b.base[name] != "" })
+	if addedPackages || removedFromBase {
 		return nil, errs.New(errs.Conflict, "cannot leave %s out of the image without changing other packages", text.Few(names))
 	}
 	archives, err := conffile.List(b.host, archivesDir, "*.deb")
@@ -158,24 +161,24 @@ func (a *apt) purge(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	args := slices.Concat(packager.Options(ownLock...), unsynced,
+	args := slices.Concat(packager.Options(noLocking...), unsynced,
 		[]string{"-o", "APT::Get::AutomaticRemove=false", "--allow-change-held-packages", "purge"}, names)
 	return errors.Join(a.run(ctx, "leave packages out of the image", host.Command{Path: "apt-get", Args: args, Timeout: a.limits.transaction}), end())
 }
 
-// HoldUnits removes links that start units at boot. The first agent that runs from the image puts them back.
-func (b *Baking) HoldUnits(links []string) (err error) {
-	held := heldUnits{Links: map[string]string{}}
-	if held.Denied, err = conffile.List(b.host, deniedDir, "*"); err != nil {
+// DeferUnits removes links that start units at boot. The first agent that runs from the image puts them back.
+func (b *Baking) DeferUnits(links []string) (err error) {
+	deferred := deferredUnits{Links: map[string]string{}}
+	if deferred.Denied, err = conffile.List(b.host, deniedDir, "*"); err != nil {
 		return err
 	}
 	for _, name := range links {
-		if held.Links[name], err = os.Readlink(filepath.Join(b.host.Root, name)); err != nil {
+		if deferred.Links[name], err = os.Readlink(filepath.Join(b.host.Root, name)); err != nil {
 			return err
 		}
 		if err := b.host.Remove(name); err != nil {
 			return err
 		}
 	}
-	return conffile.SaveJSON(b.host, heldPath, &held)
+	return conffile.SaveJSON(b.host, deferredUnitsPath, &deferred)
 }

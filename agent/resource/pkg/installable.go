@@ -55,7 +55,8 @@ func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv
 	}
 	_, err := packager.PinDependencies(ctx, a.simulator(c, nothingInstalled...), c.aptTargets())
 	// A dependency that the repositories lack is no obstacle if the image has it.
-	if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) && !slices.ContainsFunc(strings.Fields(err.Error()), inImage) {
+	realConflict := errs.Is(err, errs.Conflict) && !slices.ContainsFunc(strings.Fields(err.Error()), inImage)
+	if errs.Is(err, errs.NotFound) || realConflict {
 		_, reason, _ := strings.Cut(err.Error(), ": ")
 		return reason, nil
 	}
@@ -66,7 +67,10 @@ func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv
 func (d *dnf) installObstacle(ctx context.Context, in *installed, want []*agentv1.Package) (string, error) {
 	refresh := []string{"--refresh"}
 	for _, w := range want {
-		if w.Version == "" || d.matches(w.Version, in.versions[w.Name]) && d.mayBeInImage(ctx, w.Name) {
+		if w.Version == "" {
+			continue
+		}
+		if d.matches(w.Version, in.versions[w.Name]) && d.mayBeInImage(ctx, w.Name) {
 			continue
 		}
 		args := d.args(append(refresh, ignoreHolds, "--setopt=*.skip_if_unavailable=False", "repoquery", w.Name+"-"+w.Version)...)
@@ -85,7 +89,7 @@ func (d *dnf) installObstacle(ctx context.Context, in *installed, want []*agentv
 // mayBeInImage is false only for a package that is known to have been installed after the first boot.
 func (d *dnf) mayBeInImage(ctx context.Context, name string) bool {
 	args := append(d.rootArgs("--root="), "--query", "--queryformat", `%{INSTALLTIME}\n`, name)
-	said, err := packager.Output(ctx, d.host, "ask rpm about "+name, host.Command{Path: "rpm", Args: args})
-	seconds, unreadable := strconv.ParseInt(strings.TrimSpace(said), 10, 64)
-	return err != nil || unreadable != nil || time.Unix(seconds, 0).Before(lastModified(d.host, machineIDPath))
+	output, err := packager.Output(ctx, d.host, "ask rpm about "+name, host.Command{Path: "rpm", Args: args})
+	seconds, parseErr := strconv.ParseInt(strings.TrimSpace(output), 10, 64)
+	return err != nil || parseErr != nil || time.Unix(seconds, 0).Before(lastModified(d.host, machineIDPath))
 }

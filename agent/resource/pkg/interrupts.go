@@ -14,7 +14,8 @@ import (
 // Interrupts implements converge.Interrupting: replacing or removing a package may restart or stop its services.
 func (p *packages) Interrupts(ctx context.Context) (string, error) { return p.interrupts(ctx, whole) }
 
-// interrupts describes what the portion of the required change that part selects would interrupt.
+// interrupts describes the services that a package change would interrupt, or returns "". part selects the portion of the change to
+// consider.
 func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (string, error) {
 	running, err := p.pool.Running(ctx)
 	if err != nil || running == "" {
@@ -70,16 +71,16 @@ func (p *packages) ApplyRest(ctx context.Context) error {
 
 // replaced describes the packages that change version or are removed.
 func (c *change) replaced() []string {
-	var words []string
+	var phrases []string
 	for _, t := range c.install {
 		if t.have != "" {
-			words = append(words, t.name+" "+t.have+" to "+cmp.Or(t.version, "another version"))
+			phrases = append(phrases, t.name+" "+t.have+" to "+cmp.Or(t.version, "another version"))
 		}
 	}
 	for _, name := range c.remove {
-		words = append(words, name+" is removed")
+		phrases = append(phrases, name+" is removed")
 	}
-	return words
+	return phrases
 }
 
 // additions returns the part of a change that only adds packages.
@@ -103,14 +104,15 @@ func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
 		return a.lockedSideEffects(ctx, c)
 	}
 	simulate := host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update}
-	said, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
+	output, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
 	if errs.Is(err, errs.Conflict) {
-		said, err = a.simulateWithDependencies(ctx, c)
+		output, err = a.simulateWithDependencies(ctx, c)
 	}
-	return describeReplacedAndRemoved(said), err
+	return describeReplacedAndRemoved(output), err
 }
 
-// simulateWithDependencies returns what apt-get says that it would do once the pins have their dependencies.
+// simulateWithDependencies adds the dependency versions that pinned packages need to a change, and returns the output of apt-get
+// --simulate.
 func (a *apt) simulateWithDependencies(ctx context.Context, c *change) (string, error) {
 	c, err := a.withDependencies(ctx, c)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestNothingThatIsThereChangesWithoutATurn goes through additions and upgrades with the real apt-get and dpkg.
+// Until the machine has its turn (permission to interrupt services), ApplyRest may add packages, but must not upgrade or remove any.
+// The test uses the real apt-get and dpkg.
 func TestNothingThatIsThereChangesWithoutATurn(t *testing.T) {
 	h := hosttest.Debian(t)
 	a := hosttest.NewArchive(t, h.Root+"/archive")
@@ -26,15 +27,15 @@ func TestNothingThatIsThereChangesWithoutATurn(t *testing.T) {
 	if err := wanted(&agentv1.Package{Name: "db"}, &agentv1.Package{Name: "lib"}).Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// What comes now is in no list that the machine has.
+	// Publish versions that the machine's package lists do not have yet.
 	a.Add("main", "db", "2", "", nil)
 	a.Add("main", "lib", "2", "", nil)
 	a.Add("main", "tool", "1", "", nil)
 	a.Add("main", "heavy", "1", "Depends: lib (>= 2)\n", nil)
 	a.Publish()
 	for _, c := range []struct {
-		name, says, there string
-		want              []*agentv1.Package
+		name, wantInterruption, wantInstalled string
+		want                                  []*agentv1.Package
 	}{
 		{"an upgrade and an addition", "db 1 to 2", "db 1 lib 1 tool 1", []*agentv1.Package{{Name: "db", Version: "2"}, {Name: "tool"}}},
 		{"an addition that upgrades another", "lib 1 to 2", "db 1 lib 1 tool 1", []*agentv1.Package{{Name: "heavy"}}},
@@ -44,11 +45,12 @@ func TestNothingThatIsThereChangesWithoutATurn(t *testing.T) {
 		if err := r.ApplyRest(t.Context()); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		if got, err := r.Interrupts(t.Context()); err != nil || !strings.HasSuffix(got, ": "+c.says) {
-			t.Errorf("%s interrupts %q, want %q, %v", c.name, got, c.says, err)
+		if got, err := r.Interrupts(t.Context()); err != nil || !strings.HasSuffix(got, ": "+c.wantInterruption) {
+			t.Errorf("%s interrupts %q, want %q, %v", c.name, got, c.wantInterruption, err)
 		}
-		if got := strings.Join(strings.Fields(run(t, "chroot", h.Root, "dpkg-query", "-W", "-f", "${Package} ${Version} ")), " "); got != c.there {
-			t.Errorf("%s: the machine has %q, want %q", c.name, got, c.there)
+		if got := strings.Join(strings.Fields(run(t, "chroot", h.Root, "dpkg-query", "-W", "-f", "${Package} ${Version} ")), " "); got !=
+			c.wantInstalled {
+			t.Errorf("%s: the machine has %q, want %q", c.name, got, c.wantInstalled)
 		}
 	}
 	if err := wanted(&agentv1.Package{Name: "heavy"}).Apply(t.Context()); err != nil {

@@ -12,12 +12,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// simulates has apt-get say what it would do, and records whether it was done.
-func (m *machine) simulates(said string) (installed *string) {
+// fakeSimulation makes apt-get --simulate print output. The result points to the targets of the last real installation.
+func (m *machine) fakeSimulation(output string) (installed *string) {
 	installed = new(string)
 	m.commands.On("apt-get", func(call hosttest.Call) (host.Result, error) {
 		if strings.Contains(call.Line, "--simulate") {
-			return host.Result{Stdout: []byte(said)}, nil
+			return host.Result{Stdout: []byte(output)}, nil
 		}
 		if _, targets, ok := strings.Cut(call.Line, " install "); ok {
 			*installed = targets
@@ -34,10 +34,10 @@ func TestWhatPackagesInterrupt(t *testing.T) {
 	const under = "change packages under what the machine serves: "
 	const plain = "Inst vim (2:9.0 Debian:12/stable [amd64])\nConf vim (2:9.0 Debian:12/stable [amd64])\n"
 	for _, c := range []struct {
-		name string
-		want []*agentv1.Package
-		said string
-		says string
+		name             string
+		want             []*agentv1.Package
+		simulation       string
+		wantInterruption string
 	}{
 		{"new", []*agentv1.Package{{Name: "vim"}}, plain, ""},
 		{"new, with others", []*agentv1.Package{{Name: "vim"}}, "Remv nano [7.2-1]\nInst libc6 [2.36-1] (2.36-2 Debian:12/stable [amd64])\n" + plain, under + "libc6 2.36-1 to 2.36-2, nano is removed"},
@@ -46,23 +46,23 @@ func TestWhatPackagesInterrupt(t *testing.T) {
 		{"held", []*agentv1.Package{{Name: "nano", Hold: true}}, "", ""},
 	} {
 		m := newMachine(t)
-		m.simulates(c.said)
+		m.fakeSimulation(c.simulation)
 		r := m.resource()
 		r.want = c.want
-		if got, err := r.Interrupts(t.Context()); got != c.says || err != nil {
-			t.Errorf("%s: %q, %v", c.name, got, err)
+		if got, err := r.Interrupts(t.Context()); got != c.wantInterruption || err != nil {
+			t.Errorf("%s: %q, %v, want %q", c.name, got, err, c.wantInterruption)
 		}
 		if slices.ContainsFunc(m.commands.Lines(), func(line string) bool { return !strings.Contains(line, "--simulate") }) {
-			t.Errorf("%s: ran %q", c.name, m.commands.Lines())
+			t.Errorf("%s: ran %q, want only simulations", c.name, m.commands.Lines())
 		}
 	}
 }
 
-func TestWhatIsOnlyNewDoesNotWait(t *testing.T) {
+func TestApplyRestInstallsOnlyPureAdditions(t *testing.T) {
 	want := []*agentv1.Package{{Name: "nano", Version: "7.2-2"}, {Name: "chrony", Absent: true}, {Name: "vim"}}
-	for said, installs := range map[string]string{"Inst vim (2:9.0 Debian:12/stable [amd64])\n": "vim", "Remv nano [7.2-1]\n": ""} {
+	for simulation, installs := range map[string]string{"Inst vim (2:9.0 Debian:12/stable [amd64])\n": "vim", "Remv nano [7.2-1]\n": ""} {
 		m := newMachine(t)
-		installed := m.simulates(said)
+		installed := m.fakeSimulation(simulation)
 		r := m.resource()
 		r.want = want
 		if err := r.ApplyRest(t.Context()); err != nil || *installed != installs {
@@ -70,11 +70,11 @@ func TestWhatIsOnlyNewDoesNotWait(t *testing.T) {
 		}
 		d, err := r.Check(t.Context())
 		if diff := cmp.Diff(installs == "", strings.Contains(d.Text, "+vim")); diff != "" || !strings.Contains(d.Text, "-chrony") || err != nil {
-			t.Errorf("what is left: %q, %v", d.Text, err)
+			t.Errorf("Check = %q, %v, want the changes that were not applied", d.Text, err)
 		}
 		before := len(m.commands.Lines())
 		if err := r.ApplyRest(t.Context()); err != nil || installs != "" && len(m.commands.Lines()) != before {
-			t.Errorf("again: ran %q, %v", m.commands.Lines()[before:], err)
+			t.Errorf("second ApplyRest ran %q, %v, want no further commands", m.commands.Lines()[before:], err)
 		}
 	}
 }

@@ -32,7 +32,8 @@ type inventory struct {
 	compare func(a, b string) (int, error)
 	// refreshed is when the oldest package list was last known to be current, or zero.
 	refreshed time.Time
-	// failure is why the lists could not be read, and caveat why they do not tell all. The installed versions hold regardless.
+	// failure is the error from reading the package lists, and caveat explains why they are incomplete. The installed versions are
+	// valid in either case.
 	failure error
 	caveat  string
 }
@@ -41,11 +42,13 @@ type inventory struct {
 type item struct {
 	name, arch, version   string
 	source, sourceVersion string
-	available             string
-	security, held        bool
+	// available is the version of a pending update, or "".
+	available string
+	// security means that the update is a security update. held means that an apt hold, a pin or a dnf exclusion prevents it.
+	security, held bool
 }
 
-// list answers a question. Nil asks for all pending updates.
+// list builds the response to a server's ListUpdates request. A nil request selects all pending updates.
 func (in *inventory) list(q *agentv1.ListUpdates) (*agentv1.UpdateList, error) {
 	list := &agentv1.UpdateList{Error: in.caveat}
 	if in.failure != nil {
@@ -85,16 +88,17 @@ func (in *inventory) list(q *agentv1.ListUpdates) (*agentv1.UpdateList, error) {
 	return list, nil
 }
 
+// older reports whether a package's version is lower than the request's OlderThan.
 func (in *inventory) older(p item, q *agentv1.ListUpdates) (bool, error) {
 	have, want := p.version, q.GetOlderThan()
 	if want == "" {
 		return false, nil
 	}
-	// A binary package may be numbered apart from its source, as dmsetup is from lvm2.
+	// A binary package's version may differ from its source package's, as with dmsetup and lvm2.
 	if q.GetPackage() != p.name {
 		have = p.sourceVersion
 	}
-	// Advisories often leave the epoch out, and 1:3.0.1 must not pass for newer than 3.0.7.
+	// Advisories often omit the epoch, and 1:3.0.1 must not be considered newer than 3.0.7.
 	if !strings.Contains(want, ":") {
 		have = withoutEpoch(have)
 	}
@@ -117,7 +121,7 @@ func statAll(h *host.Host, patterns ...string) (all []*syscall.Stat_t) {
 	return all
 }
 
-// fingerprint changes with the files that match the patterns.
+// fingerprint returns a string that changes whenever a file that matches the patterns changes.
 func fingerprint(h *host.Host, patterns []string) string {
 	var b strings.Builder
 	for _, st := range statAll(h, patterns...) {

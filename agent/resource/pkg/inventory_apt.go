@@ -23,6 +23,7 @@ const remoteReleases = packager.ListsDir + "/[^_]*Release"
 // aptInputs match the files that an inventory depends on.
 var aptInputs = []string{statusPath, updatesPath, packager.ListsDir + "/*_*", "/etc/apt/*", "/etc/apt/*.d/*"}
 
+// aptInventory lists the installed packages and their pending updates with dpkg-query and apt-cache.
 func aptInventory(ctx context.Context, h *host.Host) (*inventory, error) {
 	out, err := query(ctx, "dpkg-query", "--show", "--showformat", dpkgFormat)
 	if err != nil {
@@ -52,8 +53,8 @@ func parseDpkgQuery(output string) (packages []item) {
 // newerVersions are those above the installed one: apt's candidate, and the highest in a security suite. Either may be empty.
 type newerVersions struct{ candidate, security string }
 
-// addPolicy adds the updates in the output of apt-cache policy. Unlike a simulated upgrade, that shows a security update that a pin
-// keeps out, or that a later version in another suite includes.
+// addPolicy fills in the pending updates from the output of apt-cache policy. Unlike a simulated upgrade, that output also shows a
+// security update that a pin blocks, or that a later version in another suite supersedes.
 func (in *inventory) addPolicy(output string) {
 	newer, hasSecurity := parseAptPolicy(output)
 	if !hasSecurity && !in.refreshed.IsZero() {
@@ -75,24 +76,24 @@ func parseAptPolicy(output string) (newer map[string]*newerVersions, hasSecurity
 	newer = map[string]*newerVersions{}
 	current := &newerVersions{}
 	var candidate, version string
-	var above bool
+	var newerThanInstalled bool
 	for line := range strings.Lines(output) {
 		switch f := strings.Fields(line); {
 		case len(f) == 1:
-			current, above = &newerVersions{}, true
+			current, newerThanInstalled = &newerVersions{}, true
 			newer[strings.TrimSuffix(f[0], ":")] = current
 		case len(f) == 0:
 		case f[0] == "Candidate:":
 			candidate = f[1]
 		case f[0] == "***":
-			above = false
+			newerThanInstalled = false
 		case len(f) > 2 && f[len(f)-1] == "Packages": // PRIORITY URI SUITE/COMPONENT ARCHITECTURE Packages
 			security := strings.Contains(f[2], "-security/")
 			hasSecurity = hasSecurity || security
-			if above && security {
+			if newerThanInstalled && security {
 				current.security = cmp.Or(current.security, version)
 			}
-			if above && version == candidate {
+			if newerThanInstalled && version == candidate {
 				current.candidate = version
 			}
 		default:
@@ -102,8 +103,9 @@ func parseAptPolicy(output string) (newer map[string]*newerVersions, hasSecurity
 	return newer, hasSecurity
 }
 
-// aptRefreshed relies on apt changing the ctime of each Release file that it could check, even if it was current. Copying an image
-// does so too, and a mirror may be stuck, so the security suite's mtime counts as well: that is the archive's, and changes every few days.
+// aptRefreshed returns when the oldest package list was last known to be current. apt updates the ctime of every Release file that it
+// checks, even an unchanged one. Copying an image also does that, and a mirror may be stale, so the mtime of the security suite is
+// considered too. That mtime comes from the archive, and changes every few days.
 func aptRefreshed(h *host.Host) time.Time {
 	var times []time.Time
 	for _, st := range statAll(h, remoteReleases) {

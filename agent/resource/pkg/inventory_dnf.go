@@ -27,7 +27,8 @@ func rpmDatabase() (files []string) {
 	return files
 }
 
-// dnfInventory works in a throwaway copy of the machine's files, because even queries write logs, locks and caches.
+// dnfInventory lists the installed packages and their pending updates. It runs rpm and dnf in a throwaway copy of the machine's files,
+// because even queries write logs, locks and caches.
 func dnfInventory(ctx context.Context, h *host.Host) (*inventory, error) {
 	d := &dnf{host: h}
 	in := &inventory{compare: func(a, b string) (int, error) { return compareRPM(a, b), nil }}
@@ -50,7 +51,7 @@ func dnfInventory(ctx context.Context, h *host.Host) (*inventory, error) {
 func parseRPMQuery(output string) (packages []item) {
 	for _, f := range rows(output, 4) {
 		p := item{name: f[0], arch: f[1], version: f[2], source: f[0], sourceVersion: f[2]}
-		// NAME-VERSION-RELEASE.src.rpm has no epoch, so the package's own stands in if the rest is equal.
+		// NAME-VERSION-RELEASE.src.rpm has no epoch, so keep the binary package's version if the two differ only in the epoch.
 		if parts := strings.Split(strings.TrimSuffix(f[3], ".src.rpm"), "-"); len(parts) > 2 {
 			p.source = strings.Join(parts[:len(parts)-2], "-")
 			if version := strings.Join(parts[len(parts)-2:], "-"); version != withoutEpoch(p.version) {
@@ -100,7 +101,8 @@ func highestUpgrade(p *item, upgrades [][]string) (highest string) {
 	return highest
 }
 
-// dnfRefreshed takes the output of dnf repolist. dnf touches a repository's primary list whenever it finds it current.
+// dnfRefreshed returns when the oldest repository cache was last known to be current. repositories is the output of dnf repolist. dnf
+// touches a repository's primary list whenever it finds it up to date.
 func dnfRefreshed(h *host.Host, repositories string) time.Time {
 	var times []time.Time
 	_, table, _ := strings.Cut(repositories, "repo name")

@@ -17,6 +17,7 @@ import (
 const advisory = `<updates><update type="security"><id>TEST-1</id><pkglist><collection>
 <package name="one-libs" epoch="1" version="1.10" release="1" arch="noarch"/></collection></pkglist></update></updates>`
 
+// TestDnfUpdates lists pending updates with the real dnf, with fresh, old and missing package lists. Listing must not change any file.
 func TestDnfUpdates(t *testing.T) {
 	a := newArchive(t)
 	a.spec = "Epoch: 1\n" + spec + "%%package libs\nSummary: Libraries\n%%description libs\n%%files libs\n"
@@ -61,21 +62,21 @@ func TestDnfUpdates(t *testing.T) {
 	var versions Versions
 	err := versions.Refresh(t.Context(), fedora(&agentv1.Package{Name: "one"}), h)
 	if got, _ := versions.Get(); err != nil || len(got) != 1 || got["one"] != "1:1.9-1" {
-		t.Errorf("the versions to compare are %v: %v", got, err)
+		t.Errorf("versions = %v, %v, want only one 1:1.9-1", got, err)
 	}
 	write(h.Root+dnfConf, withHolds("", []string{"one"}))
 	expectUpdates(t, ask(nil), pendingUpdate{"one", "1:1.11-1", false, true}, pendingUpdate{"one-libs", "1:1.11-1", true, false})
 
 	run(t, "find", h.Root+"/var/cache", "-exec", "touch", "-d", "9 days ago", "{}", "+")
 	if list := ask(nil); list.ListsAge.AsDuration() < 8*24*time.Hour {
-		t.Errorf("with old lists: %v", list)
+		t.Errorf("with old lists: %v, want an age of over 8 days", list)
 	}
 	runDnf("makecache")
 	if list := ask(nil); list.ListsAge == nil || list.ListsAge.AsDuration() > time.Hour {
-		t.Errorf("with lists that were found current: %v", list)
+		t.Errorf("with lists that were found current: %v, want an age of under an hour", list)
 	}
 	runDnf("clean", "all")
 	if list := ask(&agentv1.ListUpdates{Package: "one", OlderThan: "1.10"}); list.Older != 2 || list.Error == "" || list.ListsAge != nil {
-		t.Errorf("without lists: %v", list)
+		t.Errorf("without lists: %v, want 2 older packages, an error and no age", list)
 	}
 }

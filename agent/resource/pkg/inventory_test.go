@@ -84,7 +84,7 @@ func TestHoldsAndLaterVersionsHideNoSecurityUpdate(t *testing.T) {
 	expectUpdates(t, list,
 		pendingUpdate{"libssl3", "3.0.11-1", true, true}, pendingUpdate{"dmsetup", "2:1.02.185-3", false, false}, pendingUpdate{"pinned", "1.0", true, true})
 	if list, _ = in.list(&agentv1.ListUpdates{Security: true}); list.Pending != 2 || list.Security != 2 {
-		t.Errorf("security updates: %v", list)
+		t.Errorf("security updates: %v, want 2", list)
 	}
 }
 
@@ -117,7 +117,7 @@ func TestCopiedListsAreAsOldAsTheirSecuritySuite(t *testing.T) {
 		}
 	}
 	if got := aptRefreshed(h); !got.Equal(published) {
-		t.Errorf("refreshed at %s", got)
+		t.Errorf("refreshed at %s, want %s", got, published)
 	}
 }
 
@@ -126,9 +126,9 @@ func TestScrapesSurveyOnlyEveryTenMinutes(t *testing.T) {
 		u, old := NewUpdates(&host.Host{Root: t.TempDir()}), &survey{at: time.Now().Add(-age), inventory: &inventory{}}
 		u.last.Store(old)
 		list := u.Count(t.Context(), "debian")
-		u.busy <- struct{}{}
+		u.busy <- struct{}{} // Wait for the background survey.
 		if now := u.last.Load(); list == nil || (now != old) != surveys || now.inventory != old.inventory {
-			t.Errorf("after %s: counted %v, surveyed %+v", age, list, now)
+			t.Errorf("after %s: counted %v, surveyed %+v, want a new survey: %t", age, list, now, surveys)
 		}
 	}
 }

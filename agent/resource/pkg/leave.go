@@ -12,18 +12,19 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
 )
 
-// leaveLimits are short where giving up does no harm, because a person waits.
+// leaveLimits are the timeouts for leave. An operator is waiting, so they are short for the steps that are safe to abort.
 var leaveLimits = limits{update: time.Minute, lock: time.Minute, transaction: defaultLimits.transaction, configure: defaultLimits.configure}
 
-// leave gives the machine its time daemon back, and lets unattended-upgrades move pinned packages again. It also cleans up after a
-// transaction that the end of the agent has cut short, but does not complete it, which may need the network.
+// leave runs when the machine leaves its cluster. It restores the original time daemon, and lets unattended-upgrades upgrade pinned
+// packages again. It also cleans up after a transaction that was interrupted when the agent stopped, but does not complete it, because
+// that may need the network.
 func leave(ctx context.Context, blank *desired.State, h *host.Host) (string, error) {
 	if err := errors.Join(allowServices(h), shipped.Forget(h), conffile.Remove(h, packager.PinnedPath)); err != nil {
 		return "", err
 	}
 	p := newPackages(blank, h, leaveLimits)
 	if !conffile.Exists(h, statusPath) {
-		p.manager = &dnf{host: h, limits: leaveLimits} // Without a cache, the state does not name the distribution.
+		p.manager = &dnf{host: h, limits: leaveLimits} // The distribution is unknown if no desired state was cached.
 	} else if c, err := p.compare(ctx); err == nil && c.repair {
 		return "an installation of packages is unfinished: run `dpkg --configure -a` and `apt-get -f install`", nil
 	}

@@ -12,11 +12,12 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/implied"
 )
 
-// allLocales are the packages that a pool may list in place of the implied one.
+// allLocales are packages that contain every locale. A pool may list one instead of the locale package that the agent would add.
 var allLocales = []string{"locales-all", "glibc-all-langpacks"}
 
-// localePackages installs what the locale is made from, ahead of the pool's packages. The other implied packages come with it, so that
-// a misspelt locale does not leave the machine without a firewall.
+// localePackages is the resource that installs the packages needed for the pool's locale, before the pool's other packages. It also
+// installs the other implied packages (those that the agent itself needs, such as nftables), so that a misspelt locale does not leave
+// the machine without a firewall.
 type localePackages struct{ all *packages }
 
 func newLocalePackages(s *desired.State, all *packages) []converge.Resource {
@@ -30,9 +31,10 @@ func newLocalePackages(s *desired.State, all *packages) []converge.Resource {
 func (localePackages) Name() string { return "package/locale" }
 
 // After implements converge.Ordered.
-func (localePackages) After() []string { return needed }
+func (localePackages) After() []string { return prerequisites }
 
-// part selects the missing packages. Their versions and holds are left to the resource of all packages.
+// part reduces a change to the missing implied and locale packages. Version changes and apt holds are left to the main package
+// resource.
 func (l localePackages) part(c *change) *change {
 	later := func(name string) bool {
 		return !slices.Contains(l.all.implied, name) && !slices.Contains(allLocales, name)
@@ -76,17 +78,17 @@ func localized(h *host.Host, locale string) *host.Host {
 		return h
 	}
 	under := *h
-	under.Commands = localCommands{h, locale}
+	under.Commands = localizedCommands{h, locale}
 	return &under
 }
 
-type localCommands struct {
+type localizedCommands struct {
 	host   *host.Host
 	locale string
 }
 
 // Run implements host.Commands. Messages stay English, because failures are classified by them.
-func (l localCommands) Run(ctx context.Context, c host.Command) (host.Result, error) {
+func (l localizedCommands) Run(ctx context.Context, c host.Command) (host.Result, error) {
 	if slices.ContainsFunc([]string{"/etc/default/locale", "/etc/locale.conf"}, l.selectedIn) {
 		c.Env = slices.Concat([]string{"LANG=" + l.locale, "LC_MESSAGES=C.UTF-8"}, c.Env)
 	}
@@ -94,7 +96,7 @@ func (l localCommands) Run(ctx context.Context, c host.Command) (host.Result, er
 }
 
 // selectedIn reports whether a file selects the locale, which happens only once it has been generated.
-func (l localCommands) selectedIn(path string) bool {
+func (l localizedCommands) selectedIn(path string) bool {
 	content, err := l.host.ReadFile(path)
 	return err == nil && slices.Contains(strings.Fields(string(content)), "LANG="+l.locale)
 }

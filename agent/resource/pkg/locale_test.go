@@ -19,7 +19,7 @@ func TestLocaleIsInstalledAheadOfThePoolsPackages(t *testing.T) {
 	}
 	for _, pool.Locale = range []string{"", "C.UTF-8"} {
 		if got := len(New(&desired.State{Pool: pool}, &h)); got != 3 {
-			t.Errorf("locale %q: got %d resources, want no further one", pool.Locale, got)
+			t.Errorf("locale %q: got %d resources, want 3, without one for locale packages", pool.Locale, got)
 		}
 	}
 }

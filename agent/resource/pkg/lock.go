@@ -14,10 +14,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// packageLock is the resolved lock of the machine's pool.
+// packageLock is the pool's package lock: the exact versions of its packages and their dependencies. The servers resolve the lock and
+// store the package files, so that all machines install the same versions.
 type packageLock struct {
 	*agentv1.PackageLock
-	// byName has the packages that have a file. dpkg keeps all architectures of a package at one version, so one entry stands for all.
+	// byName indexes the packages that have a stored file. dpkg keeps all architectures of a package at one version, so one entry per
+	// name is enough.
 	byName map[string]*agentv1.LockedPackage
 	// wanted has the listed and implied packages, and unwanted those that are absent or that chrony replaces.
 	wanted, unwanted map[string]bool
@@ -67,7 +69,7 @@ func (p *packages) useLock(lock *agentv1.PackageLock) {
 	}
 }
 
-// Vet implements converge.Vetted: no package changes while the lock is pending.
+// Vet implements converge.Vetted. It blocks all package changes until the servers have resolved the lock.
 func (p *packages) Vet(context.Context) error {
 	if p.lockPending {
 		return converge.LockPending{FirstBoot: conffile.Exists(p.host, cloudinit.FirstBootPath)}
@@ -78,7 +80,7 @@ func (p *packages) Vet(context.Context) error {
 // Vet implements converge.Vetted.
 func (l localePackages) Vet(ctx context.Context) error { return l.all.Vet(ctx) }
 
-// diffLock adds to a change what the lock asks for beyond the listed and implied packages.
+// diffLock adds the operations for the lock's other packages to a change that already covers the listed and implied packages.
 func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 	if p.lockPending {
 		c.lines = append(c.lines, "exact versions and dependencies are known once the pool's package lock is resolved")
@@ -90,8 +92,12 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 	lacksRequired := false
 	for _, locked := range l.Packages {
 		name, have := locked.Name, in.versions[locked.Name]
-		lacksRequired = lacksRequired || locked.Required && have == ""
-		if have == locked.Version || l.byName[name] != locked || l.wanted[name] || l.unwanted[name] {
+		if locked.Required && have == "" {
+			lacksRequired = true
+		}
+		isIndexed := l.byName[name] == locked
+		handledByCaller := l.wanted[name] || l.unwanted[name]
+		if have == locked.Version || !isIndexed || handledByCaller {
 			continue
 		}
 		if !locked.Required && (have == "" || keepsNewer(locked, have)) {
@@ -118,8 +124,8 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 	c.completesLock = true
 }
 
-// bootsMachine reports whether a package is part of a kernel or a boot loader.
-func bootsMachine(name string) bool {
+// isBootPackage reports whether a package is part of a kernel or a boot loader.
+func isBootPackage(name string) bool {
 	if name == "linux-libc-dev" {
 		return false
 	}
@@ -129,7 +135,7 @@ func bootsMachine(name string) bool {
 
 // keepsNewer reports whether the image's kernel or boot loader stays, because the locked version is older.
 func keepsNewer(locked *agentv1.LockedPackage, have string) bool {
-	if locked.Required || !bootsMachine(locked.Name) {
+	if locked.Required || !isBootPackage(locked.Name) {
 		return false
 	}
 	order, err := compareDeb(have, locked.Version)

@@ -27,14 +27,15 @@ var noSources = []string{
 	"-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache=",
 }
 
-// lockSource runs apt-get with the lock as its only source.
+// lockSource runs apt-get against a temporary local repository that contains only the pool's package lock: the exact package versions
+// that the servers have resolved and stored.
 type lockSource struct {
 	apt *apt
 	// dir has the source's settings and list. Each use has its own, because a preview may run beside a transaction.
 	dir string
 }
 
-// withLockSource sets a source up for the duration of a call.
+// withLockSource creates a temporary lockSource, calls use, and removes it again.
 func (a *apt) withLockSource(ctx context.Context, use func(lockSource) error) (err error) {
 	index, err := fetch.StoredBytes(ctx, a.host, a.lock.IndexSha256)
 	if err != nil {
@@ -67,7 +68,7 @@ func (s lockSource) args(c *change, options ...string) []string {
 	})...)
 }
 
-// simulate returns what apt-get says that it would do. That may be too long for a host.Result, so it goes through a file.
+// simulate returns the output of apt-get --simulate. The output may be too long for a host.Result, so it goes through a file.
 func (s lockSource) simulate(ctx context.Context, c *change, options ...string) (string, error) {
 	const script = `apt-get --simulate "$@" >"$0" || { cat "$0"; exit 100; }`
 	a, output := s.apt, s.dir+"/simulation"
@@ -80,41 +81,42 @@ func (s lockSource) simulate(ctx context.Context, c *change, options ...string) 
 	if err != nil {
 		return "", err
 	}
-	said, err := conffile.Read(a.host, output, maxAnswer)
-	return string(said), err
+	content, err := conffile.Read(a.host, output, maxOutput)
+	return string(content), err
 }
 
-// simulateLocked returns what apt-get would do for a change. It fails if that goes beyond the lock.
-func (a *apt) simulateLocked(ctx context.Context, c *change) (said string, err error) {
+// simulateLocked returns the output of simulating a change against the lock. Unless the change only adds packages, it fails if apt-get
+// would remove a package unexpectedly.
+func (a *apt) simulateLocked(ctx context.Context, c *change) (simulation string, err error) {
 	err = a.withLockSource(ctx, func(s lockSource) error {
-		if said, err = s.simulate(ctx, c); err != nil || c.onlyAdditions {
+		if simulation, err = s.simulate(ctx, c); err != nil || c.onlyAdditions {
 			return err
 		}
-		return a.lock.checkRemovals(c, said)
+		return a.lock.checkRemovals(c, simulation)
 	})
-	return said, err
+	return simulation, err
 }
 
 // lockedSideEffects is sideEffects under a lock. Additions that are impossible by themselves wait for the rest of the lock.
 func (a *apt) lockedSideEffects(ctx context.Context, c *change) ([]string, error) {
-	said, err := a.simulateLocked(ctx, c)
+	simulation, err := a.simulateLocked(ctx, c)
 	if c.onlyAdditions && errs.Is(err, errs.Conflict) {
 		return []string{"other packages of the lock change"}, nil
 	}
-	return describeReplacedAndRemoved(said), err
+	return describeReplacedAndRemoved(simulation), err
 }
 
 // getLocked runs a transaction with the files of the lock, and fetches only those that apt-get is going to install.
 func (a *apt) getLocked(ctx context.Context, c *change, options ...string) error {
 	return a.withLockSource(ctx, func(s lockSource) error {
-		said, err := s.simulate(ctx, c, options...)
+		simulation, err := s.simulate(ctx, c, options...)
 		if err != nil {
 			return err
 		}
-		if err := a.lock.checkRemovals(c, said); err != nil {
+		if err := a.lock.checkRemovals(c, simulation); err != nil {
 			return err
 		}
-		needed, err := a.lock.installedBy(said)
+		needed, err := a.lock.installedBy(simulation)
 		if err != nil {
 			return err
 		}
@@ -152,8 +154,8 @@ func (a *apt) fetchPackages(ctx context.Context, needed []*agentv1.LockedPackage
 }
 
 // installedBy returns the packages that a simulation installs.
-func (l *packageLock) installedBy(said string) (needed []*agentv1.LockedPackage, err error) {
-	for _, step := range packager.ParseAptSimulation(said) {
+func (l *packageLock) installedBy(simulation string) (needed []*agentv1.LockedPackage, err error) {
+	for _, step := range packager.ParseAptSimulation(simulation) {
 		if step.Action != packager.AptInstall {
 			continue
 		}
@@ -173,8 +175,8 @@ func (l *packageLock) installedBy(said string) (needed []*agentv1.LockedPackage,
 }
 
 // removedBy returns the names of the packages that a simulation removes.
-func removedBy(said string) (names []string) {
-	for _, step := range packager.ParseAptSimulation(said) {
+func removedBy(simulation string) (names []string) {
+	for _, step := range packager.ParseAptSimulation(simulation) {
 		if step.Action == packager.AptRemove {
 			name, _, _ := strings.Cut(step.Name, ":")
 			names = append(names, name)
@@ -184,8 +186,8 @@ func removedBy(said string) (names []string) {
 }
 
 // checkRemovals fails if a simulation removes a package that nobody asked to remove.
-func (l *packageLock) checkRemovals(c *change, said string) error {
-	lost := slices.DeleteFunc(removedBy(said), func(name string) bool { return l.unwanted[name] || slices.Contains(c.obsolete, name) })
+func (l *packageLock) checkRemovals(c *change, simulation string) error {
+	lost := slices.DeleteFunc(removedBy(simulation), func(name string) bool { return l.unwanted[name] || slices.Contains(c.obsolete, name) })
 	if len(lost) == 0 {
 		return nil
 	}

@@ -14,8 +14,9 @@ import (
 // marksPath is where apt records which packages were installed automatically (apt-mark(8)).
 const marksPath = "/var/lib/apt/extended_states"
 
-// lockNotes remember what locks have done, so that a machine that has had other locks ends up like a new one.
-type lockNotes struct {
+// lockRecord tracks the dependencies that package locks (the pool's pinned sets of package versions) have installed. It lets the agent
+// remove them when a later lock does not need them, so that an old machine ends up with the same packages as a new one.
+type lockRecord struct {
 	// Installed is the ID of the lock that was last installed completely. It is empty during a change.
 	Installed string `json:"installed,omitempty"`
 	// Adding lists the locked packages that were missing when the change began.
@@ -27,12 +28,12 @@ type lockNotes struct {
 }
 
 // awaitsMark reports whether a package is to be marked as automatic at the end of the change.
-func (n *lockNotes) awaitsMark(name string) bool {
+func (n *lockRecord) awaitsMark(name string) bool {
 	return slices.Contains(n.Adding, name) || slices.Contains(n.Automatic, name)
 }
 
-// dependencies returns a copy of Dependencies, with what the current change has added and without what is gone.
-func (n *lockNotes) dependencies(in *installed) map[string]bool {
+// dependencies returns a copy of Dependencies that includes the packages in Adding and omits the packages that are not installed.
+func (n *lockRecord) dependencies(in *installed) map[string]bool {
 	all := map[string]bool{}
 	maps.Copy(all, n.Dependencies)
 	for _, name := range n.Adding {
@@ -45,7 +46,8 @@ func (n *lockNotes) dependencies(in *installed) map[string]bool {
 // obsolete returns the installed dependencies of earlier locks that this one does not require.
 func (l *packageLock) obsolete(in *installed, notes *packageNotes) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(notes.Lock.dependencies(in))), func(name string) bool {
-		return l.requires(name) || l.wanted[name] || l.unwanted[name] || in.held[name] || bootsMachine(name)
+		decidedByPool := l.requires(name) || l.wanted[name] || l.unwanted[name]
+		return decidedByPool || in.held[name] || isBootPackage(name)
 	})
 }
 
@@ -63,30 +65,30 @@ func (p *packages) removeUnneeded(ctx context.Context, c *change) error {
 	if err != nil {
 		return err
 	}
-	// A package that someone has marked as manual is theirs.
+	// Never remove a package that someone has marked as manually installed.
 	c.obsolete = slices.DeleteFunc(c.obsolete, func(name string) bool { return !marks[name] && !notes.Lock.awaitsMark(name) })
-	brought := notes.Lock.dependencies(in)
+	installedByLock := notes.Lock.dependencies(in)
 	rest := *c
 	rest.install = slices.DeleteFunc(slices.Clone(c.install), func(t target) bool { return slices.Contains(c.obsolete, t.name) })
 	return p.manager.(*apt).withLockSource(ctx, func(s lockSource) error {
-		said, err := s.simulate(ctx, &rest, "--auto-remove")
+		simulation, err := s.simulate(ctx, &rest, "--auto-remove")
 		if err != nil {
 			return err
 		}
-		unused := removedBy(said)
+		unused := removedBy(simulation)
 		candidates := conffile.File{Path: s.dir + "/marks"}
 		for _, name := range c.obsolete {
-			// What the image brought is on new machines too, so a mere recommendation is enough to keep it.
-			if brought[name] || slices.Contains(unused, name) {
+			// A package that came with the image is on new machines too, so it stays even if other packages only recommend it.
+			if installedByLock[name] || slices.Contains(unused, name) {
 				candidates.Content = append(candidates.Content, "Package: "+name+"\nAuto-Installed: 1\n\n"...)
 			}
 		}
 		if err := conffile.Apply(p.host, &candidates); err != nil {
 			return err
 		}
-		said, err = s.simulate(ctx, &rest, "--auto-remove", "-o", "Dir::State::extended_states="+candidates.Path,
+		simulation, err = s.simulate(ctx, &rest, "--auto-remove", "-o", "Dir::State::extended_states="+candidates.Path,
 			"-o", "APT::AutoRemove::RecommendsImportant=false", "-o", "APT::AutoRemove::SuggestsImportant=false")
-		for _, name := range removedBy(said) {
+		for _, name := range removedBy(simulation) {
 			if slices.Contains(c.obsolete, name) {
 				c.remove = append(c.remove, name)
 			}
@@ -98,7 +100,7 @@ func (p *packages) removeUnneeded(ctx context.Context, c *change) error {
 
 // automaticMarks returns the packages that apt has marked as automatic.
 func automaticMarks(h *host.Host) (map[string]bool, error) {
-	content, err := conffile.ReadOptional(h, marksPath, maxAnswer)
+	content, err := conffile.ReadOptional(h, marksPath, maxOutput)
 	marks := map[string]bool{}
 	for stanza := range strings.SplitSeq(string(content), "\n\n") {
 		if f := strings.Fields(stanza); len(f) > 1 && strings.Contains(stanza, "Auto-Installed: 1") {
@@ -114,7 +116,7 @@ func (p *packages) applyLocked(ctx context.Context, c *change) error {
 		return err
 	}
 	if slices.ContainsFunc(c.install, func(t target) bool { return t.have != t.version }) {
-		if err := p.noteLockChange(ctx, c); err != nil {
+		if err := p.beginLockChange(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -124,8 +126,8 @@ func (p *packages) applyLocked(ctx context.Context, c *change) error {
 	return p.recordLock(ctx)
 }
 
-// noteLockChange records beforehand what recordLock needs to know, so that a crash does not lose track of any dependency.
-func (p *packages) noteLockChange(ctx context.Context, c *change) error {
+// beginLockChange records beforehand what recordLock needs to know, so that a crash does not lose track of any dependency.
+func (p *packages) beginLockChange(ctx context.Context, c *change) error {
 	in, notes, err := p.state(ctx)
 	if err != nil {
 		return err
@@ -134,7 +136,7 @@ func (p *packages) noteLockChange(ctx context.Context, c *change) error {
 	if err != nil {
 		return err
 	}
-	next := lockNotes{Adding: slices.Clone(notes.Lock.Adding), Automatic: slices.Clone(notes.Lock.Automatic), Dependencies: notes.Lock.Dependencies}
+	next := lockRecord{Adding: slices.Clone(notes.Lock.Adding), Automatic: slices.Clone(notes.Lock.Automatic), Dependencies: notes.Lock.Dependencies}
 	for name := range p.lock.byName {
 		if !in.has(name) && !p.lock.wanted[name] && !next.awaitsMark(name) {
 			next.Adding = append(next.Adding, name)
@@ -158,25 +160,25 @@ func (p *packages) recordLock(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	dependencies, remark := notes.Lock.dependencies(in), map[string][]string{}
+	dependencies, namesByMark := notes.Lock.dependencies(in), map[string][]string{}
 	for name := range in.versions {
 		switch {
-		case p.lock.wanted[name] || p.lock.standsIn(in, name):
+		case p.lock.wanted[name] || p.lock.providesWantedVirtual(in, name):
 			delete(dependencies, name)
 			if marks[name] {
-				remark["manual"] = append(remark["manual"], name)
+				namesByMark["manual"] = append(namesByMark["manual"], name)
 			}
 		case marks[name] || notes.Lock.awaitsMark(name):
 			if !marks[name] {
-				remark["auto"] = append(remark["auto"], name)
+				namesByMark["auto"] = append(namesByMark["auto"], name)
 			}
 			if _, known := dependencies[name]; !known && p.lock.requires(name) {
 				dependencies[name] = false
 			}
 		}
 	}
-	for mark, names := range remark {
-		command := host.Command{Path: "apt-mark", Args: slices.Concat(noSources, ownLock, []string{mark}, names)}
+	for mark, names := range namesByMark {
+		command := host.Command{Path: "apt-mark", Args: slices.Concat(noSources, noLocking, []string{mark}, names)}
 		if err := packager.Run(ctx, p.host, "mark packages as "+mark, command); err != nil {
 			return err
 		}
@@ -184,11 +186,11 @@ func (p *packages) recordLock(ctx context.Context) error {
 	if err := conffile.RemoveAll(p.host, packager.LockFilesDir); err != nil {
 		return err
 	}
-	return p.updateNotes(func(n *packageNotes) { n.Lock = lockNotes{Installed: p.lock.Id, Dependencies: dependencies} })
+	return p.updateNotes(func(n *packageNotes) { n.Lock = lockRecord{Installed: p.lock.Id, Dependencies: dependencies} })
 }
 
-// standsIn reports whether the lock has chosen a package to provide a virtual one that the pool lists.
-func (l *packageLock) standsIn(in *installed, name string) bool {
+// providesWantedVirtual reports whether the lock has chosen a package to provide a virtual one that the pool lists.
+func (l *packageLock) providesWantedVirtual(in *installed, name string) bool {
 	listed := func(virtual string) bool { return l.wanted[virtual] && !in.has(virtual) }
 	return l.requires(name) && slices.ContainsFunc(in.provides[name], listed)
 }

@@ -16,7 +16,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// lockedMachine runs the real apt-get and dpkg. Its only repository is gone.
+// lockedMachine runs the real apt-get and dpkg. Its only repository does not exist, so it can install only from a package lock: the
+// exact package files that the servers store for a pool.
 type lockedMachine struct {
 	*testing.T
 	host    host.Host
@@ -44,7 +45,8 @@ func (m *lockedMachine) build(name, version, fields string) {
 
 func debPath(file string) string { return "/archive/pool/main/" + file + "_all.deb" }
 
-// pool returns a state that lists some names, with a lock of files given as NAME_VERSION. A question mark follows those not required.
+// pool returns a desired state that lists the named packages and has a lock of the files, which are given as NAME_VERSION. A trailing
+// "?" marks a package as optional: it gets the locked version only where it is installed.
 func (m *lockedMachine) pool(listed, files string) *desired.State {
 	lock, index := &agentv1.PackageLock{Id: listed + ": " + files}, []byte{}
 	for _, file := range strings.Fields(files) {
@@ -71,7 +73,7 @@ func (m *lockedMachine) apply(s *desired.State) {
 	apply(m.T, &m.host, s)
 }
 
-func (m *lockedMachine) fails(s *desired.State, with string) {
+func (m *lockedMachine) expectFailure(s *desired.State, with string) {
 	m.Helper()
 	if err := New(s, &m.host)[0].Apply(m.Context()); err == nil || !strings.Contains(err.Error(), with) {
 		m.Fatalf("the error is %v, want %q", err, with)
@@ -83,16 +85,16 @@ func (m *lockedMachine) run(command ...string) string {
 	return strings.Join(strings.Fields(run(m.T, "chroot", append([]string{m.host.Root}, command...)...)), " ")
 }
 
-func (m *lockedMachine) prints(want string, command ...string) {
+func (m *lockedMachine) expectOutput(want string, command ...string) {
 	m.Helper()
 	if got := m.run(command...); got != want {
 		m.Errorf("%v prints %q, want %q", command, got, want)
 	}
 }
 
-func (m *lockedMachine) has(want string) {
+func (m *lockedMachine) expectInstalled(want string) {
 	m.Helper()
-	m.prints(want, "dpkg-query", "-W", "-f", "${Package}_${Version} ")
+	m.expectOutput(want, "dpkg-query", "-W", "-f", "${Package}_${Version} ")
 }
 
 func TestLockIsInstalledUpgradedAndUndone(t *testing.T) {
@@ -101,15 +103,16 @@ func TestLockIsInstalledUpgradedAndUndone(t *testing.T) {
 	first.Pool.Packages[0].Hold, second.Pool.Packages[0].Hold, first.Pool.Packages[0].Repository = true, true, "gone"
 	m.apply(first)
 	m.apply(second)
-	m.has("app_2 extra_1 lib_2")
-	m.prints("extra lib", "apt-mark", "showauto")
+	m.expectInstalled("app_2 extra_1 lib_2")
+	m.expectOutput("extra lib", "apt-mark", "showauto")
 	m.apply(first)
-	m.has("app_1 lib_1")
-	m.prints("lib", "apt-mark", "showauto")
-	m.prints("app", "apt-mark", "showhold")
-	m.prints("", "find", "/run", "/var/cache", packager.ListsDir, "-name", "*provisionr-apt-*", "-o", "-name", "*provisionr-packages*")
+	m.expectInstalled("app_1 lib_1")
+	m.expectOutput("lib", "apt-mark", "showauto")
+	m.expectOutput("app", "apt-mark", "showhold")
+	m.expectOutput("", "find", "/run", "/var/cache", packager.ListsDir, "-name", "*provisionr-apt-*", "-o", "-name", "*provisionr-packages*")
 }
 
+// Without a turn (permission to interrupt services), packages are added but not downgraded.
 func TestLockedVersionsReturnOnlyInATurn(t *testing.T) {
 	m := newLockedMachine(t)
 	m.build("tool", "1", "")
@@ -119,19 +122,19 @@ func TestLockedVersionsReturnOnlyInATurn(t *testing.T) {
 	if err := r.ApplyRest(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m.has("app_2 extra_1 lib_2 tool_1")
+	m.expectInstalled("app_2 extra_1 lib_2 tool_1")
 	if got, err := r.Interrupts(t.Context()); err != nil || !strings.HasSuffix(got, "app 2 to 1, lib 2 to 1") {
-		t.Errorf("it interrupts %q, %v", got, err)
+		t.Errorf("Interrupts = %q, %v, want the downgrades of app and lib", got, err)
 	}
 	m.apply(s)
-	m.has("app_1 extra_1 lib_1 tool_1")
+	m.expectInstalled("app_1 extra_1 lib_1 tool_1")
 }
 
 func TestLockLeavesADroppedPackageWithItsDependencies(t *testing.T) {
 	m := newLockedMachine(t)
 	m.apply(m.pool("app", "app_1 lib_1"))
 	m.apply(m.pool("extra", "extra_1"))
-	m.has("app_1 extra_1 lib_1")
+	m.expectInstalled("app_1 extra_1 lib_1")
 }
 
 func TestLockRemovesADependencyFromBeforeTheFirstLock(t *testing.T) {
@@ -141,16 +144,16 @@ func TestLockRemovesADependencyFromBeforeTheFirstLock(t *testing.T) {
 	m.run("apt-mark", "auto", "lib")
 	m.apply(m.pool("app", "app_1 lib_1"))
 	m.apply(m.pool("app", "app_3 lib_2?"))
-	m.has("app_3")
+	m.expectInstalled("app_3")
 }
 
-func TestLockMovesOtherPackagesOnlyWhereTheyAre(t *testing.T) {
+func TestLockUpdatesOptionalPackagesOnlyIfInstalled(t *testing.T) {
 	m := newLockedMachine(t)
 	m.run("dpkg", "-i", debPath("lib_1"))
 	s := m.pool("", "extra_1? lib_2?")
 	m.store.Replace(s.Pool.PackageLock.Packages[0].Sha256, nil) // Fetching extra would fail.
 	m.apply(s)
-	m.has("lib_2")
+	m.expectInstalled("lib_2")
 }
 
 func TestLockChoosesTheProviderOfAVirtualPackage(t *testing.T) {
@@ -158,27 +161,27 @@ func TestLockChoosesTheProviderOfAVirtualPackage(t *testing.T) {
 	m.build("exim", "1", "Provides: mailer\n")
 	m.build("postfix", "1", "Provides: mailer\n")
 	m.apply(m.pool("mailer", "exim_1? postfix_1"))
-	m.has("postfix_1")
-	m.prints("", "apt-mark", "showauto")
+	m.expectInstalled("postfix_1")
+	m.expectOutput("", "apt-mark", "showauto")
 }
 
-func TestLockNamesWhatStandsInItsWay(t *testing.T) {
+func TestLockFailuresNameTheirCause(t *testing.T) {
 	m := newLockedMachine(t)
 	m.run("dpkg", "-i", debPath("app_1"), debPath("lib_1"))
-	m.fails(m.pool("lib", "lib_2"), "would remove app")
-	m.fails(m.pool("app", "app_2 lib_2"), "Depends: extra")
+	m.expectFailure(m.pool("lib", "lib_2"), "would remove app")
+	m.expectFailure(m.pool("app", "app_2 lib_2"), "Depends: extra")
 	damaged := m.pool("extra", "extra_1")
 	m.store.Replace(damaged.Pool.PackageLock.Packages[0].Sha256, []byte("damaged"))
-	m.fails(damaged, "another digest")
-	m.has("app_1 lib_1")
+	m.expectFailure(damaged, "another digest")
+	m.expectInstalled("app_1 lib_1")
 }
 
 func TestLockUndoesAVersionThatCannotBeConfigured(t *testing.T) {
 	m := newLockedMachine(t)
 	m.archive.Add("main", "app", "3", "Depends: lib (= 2), extra\n", map[string]string{"postinst": "exit 1"})
-	m.fails(m.pool("app", "app_3 extra_1 lib_2"), "cannot change packages")
+	m.expectFailure(m.pool("app", "app_3 extra_1 lib_2"), "cannot change packages")
 	m.apply(m.pool("app", "app_1 lib_1"))
-	m.has("app_1 lib_1")
+	m.expectInstalled("app_1 lib_1")
 }
 
 func TestLockRepairsAfterAPowerCut(t *testing.T) {
@@ -192,8 +195,8 @@ func TestLockRepairsAfterAPowerCut(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.apply(s)
-	m.prints("1", "cat", "/opt/lib")
-	m.prints("lib", "apt-mark", "showauto")
+	m.expectOutput("1", "cat", "/opt/lib")
+	m.expectOutput("lib", "apt-mark", "showauto")
 }
 
 func TestLockInstallsLocalesFirst(t *testing.T) {
@@ -206,7 +209,7 @@ func TestLockInstallsLocalesFirst(t *testing.T) {
 	if err := (localePackages{newPackages(s, &m.host, defaultLimits)}).Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m.has("app_2 extra_1 lib_2 locales_2")
+	m.expectInstalled("app_2 extra_1 lib_2 locales_2")
 	m.apply(s)
-	m.has("app_2 database_1 extra_1 lib_2 locales_2")
+	m.expectInstalled("app_2 database_1 extra_1 lib_2 locales_2")
 }

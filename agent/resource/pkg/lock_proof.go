@@ -10,7 +10,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// observeLock compares dpkg's database with a lock. It names the packages that the lock does not decide, kernels first.
+// observeLock checks that the installed packages have the versions in the pool's package lock. On success, the result also lists the
+// installed packages that the lock does not cover, kernels first.
 func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Verdict {
 	expected := "the versions of package lock " + lock.Id
 	var wrong []string
@@ -33,7 +34,7 @@ func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Ve
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		switch got := found[name]; {
 		case !got.installed, matching[name]:
-		case bootsMachine(name):
+		case isBootPackage(name):
 			kernels = append(kernels, name+" "+got.version)
 		default:
 			others = append(others, name+" "+got.version)

@@ -6,6 +6,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Each case maps the expected message of observeLock to the installed packages. A newer kernel and a package without a stored file may
+// differ from the lock.
 func TestProofComparesLockedVersions(t *testing.T) {
 	file := []byte{1}
 	lock := &agentv1.PackageLock{Id: "a1", Packages: []*agentv1.LockedPackage{

@@ -19,10 +19,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// ten are small packages that a Debian standard system lacks.
-var ten = []string{"tree", "jq", "ncdu", "rsync", "unzip", "strace", "socat", "pv", "htop", "bc"}
+// smallPackages are small packages that a Debian standard system lacks.
+var smallPackages = []string{"tree", "jq", "ncdu", "rsync", "unzip", "strace", "socat", "pv", "htop", "bc"}
 
-// basePath is a Debian standard system with the archive's lists and the ten packages in apt's cache. It is kept.
+// basePath is a Debian standard system with package lists, and with smallPackages in apt's cache. It is reused between test runs.
 const basePath = "/var/cache/provisionr/standard-2"
 
 // chrooted runs programs within a root directory.
@@ -34,7 +34,7 @@ func (c chrooted) Run(ctx context.Context, cmd host.Command) (host.Result, error
 	return host.Processes{}.Run(ctx, cmd)
 }
 
-func base(t *testing.T) string {
+func ensureBaseSystem(t *testing.T) string {
 	t.Helper()
 	if _, err := os.Stat(basePath); err == nil {
 		return basePath
@@ -45,7 +45,7 @@ func base(t *testing.T) string {
 	run(t, "mmdebstrap", "--variant=standard", "--include=ca-certificates,systemd,openssh-server,nftables,sudo",
 		"--skip=cleanup/apt/lists,cleanup/apt/cache",
 		"--customize-hook=chroot \"$1\" apt-get -qq update", "--customize-hook=chroot \"$1\" apt-get clean",
-		"--customize-hook=chroot \"$1\" apt-get -y --download-only install "+strings.Join(ten, " "), "bookworm", temp)
+		"--customize-hook=chroot \"$1\" apt-get -y --download-only install "+strings.Join(smallPackages, " "), "bookworm", temp)
 	run(t, "mv", temp, basePath)
 	return basePath
 }
@@ -61,20 +61,20 @@ func run(t *testing.T, name string, args ...string) string {
 	return string(out)
 }
 
-// fresh mounts a new copy of the base, whose changes stay in memory.
-func fresh(t *testing.T) *host.Host {
+// newDebianHost mounts a new copy of the base, whose changes stay in memory.
+func newDebianHost(t *testing.T) *host.Host {
 	t.Helper()
 	dir := t.TempDir()
 	mount(t, "tmpfs", dir, "tmpfs", "size=1G")
-	return copyTo(t, dir, base(t))
+	return mountOverlay(t, dir, ensureBaseSystem(t))
 }
 
-// again is a copy of a machine that fresh returned, as it is now. That one must not change any more.
-func again(t *testing.T, h *host.Host) *host.Host {
+// cloneHost returns a copy of a host from newDebianHost. The original must not change afterwards.
+func cloneHost(t *testing.T, h *host.Host) *host.Host {
 	t.Helper()
 	dir := t.TempDir()
 	mount(t, "tmpfs", dir, "tmpfs", "size=1G")
-	return copyTo(t, dir, filepath.Join(filepath.Dir(h.Root), "upper")+":"+base(t))
+	return mountOverlay(t, dir, filepath.Join(filepath.Dir(h.Root), "upper")+":"+ensureBaseSystem(t))
 }
 
 func mount(t *testing.T, source, at, kind, options string) {
@@ -93,8 +93,8 @@ func unmountLater(t *testing.T, at string) {
 	})
 }
 
-// copyTo mounts a machine made of layers, the uppermost first, with its changes in a directory.
-func copyTo(t *testing.T, dir, layers string) *host.Host {
+// mountOverlay mounts a machine made of layers, the uppermost first, with its changes in a directory.
+func mountOverlay(t *testing.T, dir, layers string) *host.Host {
 	t.Helper()
 	for _, sub := range []string{"upper", "work"} {
 		if err := os.Mkdir(filepath.Join(dir, sub), 0o755); err != nil {
@@ -121,7 +121,7 @@ func tenPackages() *desired.State {
 	s := &desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{
 		Packages: []*agentv1.Package{{Name: "chrony", Absent: true}},
 	}}
-	for _, name := range ten {
+	for _, name := range smallPackages {
 		s.Pool.Packages = append(s.Pool.Packages, &agentv1.Package{Name: name})
 	}
 	return s
@@ -131,30 +131,30 @@ func apply(t *testing.T, h *host.Host, s *desired.State) {
 	t.Helper()
 	r := New(s, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Fatalf("before: %q, %v", d.Text, err)
+		t.Fatalf("Check before Apply = %q, %v, want a diff", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Fatalf("after: %q, %v", d.Text, err)
+		t.Fatalf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 }
 
-// TestHoldAndRemove goes through holds, versions, a virtual package and a removal with the real dpkg and apt-get.
+// TestHoldAndRemove sets and releases apt holds, and removes a package that has one, with the real dpkg and apt-get.
 func TestHoldAndRemove(t *testing.T) {
-	h := fresh(t)
+	h := newDebianHost(t)
 	s := tenPackages()
 	s.Pool.Packages[1].Hold = true
 	apply(t, h, s)
 	if held := run(t, "chroot", h.Root, "apt-mark", "showhold"); held != "tree\n" {
-		t.Errorf("held: %q", held)
+		t.Errorf("apt holds = %q, want tree", held)
 	}
 	s.Pool.Packages[1].Absent, s.Pool.Packages[1].Hold = true, false
 	s.Pool.Packages[2].Hold = true
 	apply(t, h, s)
 	if held := run(t, "chroot", h.Root, "apt-mark", "showhold"); held != "jq\n" {
-		t.Errorf("held: %q", held)
+		t.Errorf("apt holds = %q, want jq", held)
 	}
 	if _, err := os.Stat(h.Root + "/usr/bin/tree"); err == nil {
 		t.Error("tree was not removed")
@@ -162,7 +162,7 @@ func TestHoldAndRemove(t *testing.T) {
 	s.Pool.Packages[2].Hold = false
 	apply(t, h, s)
 	if held := run(t, "chroot", h.Root, "apt-mark", "showhold"); held != "" {
-		t.Errorf("held: %q", held)
+		t.Errorf("apt holds = %q, want none", held)
 	}
 }
 

@@ -13,11 +13,12 @@ import (
 
 const (
 	offersSource = conffile.StateDir + "/offers.sources"
-	answerPath   = conffile.StateDir + "/packages-answer"
-	maxAnswer    = 16 << 20
+	outputPath   = conffile.StateDir + "/packages-answer"
+	maxOutput    = 16 << 20
 )
 
-// offers asks apt-cache, with the repository as its only source. It prints lines of "NAME | VERSION | ARCHIVE", newest first.
+// offers returns the versions of the named packages in one repository, newest first. It runs apt-cache madison with that repository as
+// the only source, which prints lines of "NAME | VERSION | ARCHIVE".
 func (a *apt) offers(ctx context.Context, r *agentv1.Repository, names []string) (found map[string][]string, err error) {
 	if err := a.updateIfStale(ctx); err != nil {
 		return nil, err
@@ -28,7 +29,7 @@ func (a *apt) offers(ctx context.Context, r *agentv1.Repository, names []string)
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, conffile.Remove(a.host, offersSource)) }()
-	answer, err := a.ask(ctx, "list the packages of repository "+r.Name, append([]string{"apt-cache",
+	answer, err := a.commandOutput(ctx, "list the packages of repository "+r.Name, append([]string{"apt-cache",
 		"-o", "Dir::Etc::sourcelist=" + offersSource, "-o", "Dir::Etc::sourceparts=-",
 		"-o", "Dir::Cache::pkgcache=", "-o", "Dir::Cache::srcpkgcache=", "madison"}, names...)...)
 	found = make(map[string][]string)
@@ -40,9 +41,10 @@ func (a *apt) offers(ctx context.Context, r *agentv1.Repository, names []string)
 	return found, err
 }
 
-// ask returns a command's output. That may be too long for a host.Result, so it goes through a file.
-func (a *apt) ask(ctx context.Context, verb string, command ...string) (string, error) {
-	err := a.run(ctx, verb, host.Command{Path: "sh", Args: append([]string{"-c", `exec "$@" >"$0"`, answerPath}, command...), Timeout: a.limits.update})
-	answer, unread := conffile.ReadOptional(a.host, answerPath, maxAnswer)
-	return string(answer), errors.Join(err, unread, conffile.Remove(a.host, answerPath))
+// commandOutput returns a command's output. That may be too long for a host.Result, so it goes through a file.
+func (a *apt) commandOutput(ctx context.Context, verb string, command ...string) (string, error) {
+	err := a.run(ctx, verb, host.Command{Path: "sh", Args: append([]string{"-c", `exec "$@" >"$0"`, outputPath}, command...),
+		Timeout: a.limits.update})
+	answer, readErr := conffile.ReadOptional(a.host, outputPath, maxOutput)
+	return string(answer), errors.Join(err, readErr, conffile.Remove(a.host, outputPath))
 }

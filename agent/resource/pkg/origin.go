@@ -19,16 +19,16 @@ const (
 	maxLedger  = 4 << 20
 )
 
-// packageNotes is the state that the package manager does not track.
+// packageNotes is the agent's persistent record of facts about packages that the package manager does not track.
 type packageNotes struct {
-	// Holds lists the holds that the agent added.
+	// Holds lists the apt holds (or dnf exclusions) that the agent added.
 	Holds []string `json:"holds,omitempty"`
-	// Kept lists all holds from before the current transaction; see keepHolds.
+	// Kept lists all holds from before the current transaction; see saveHolds.
 	Kept []string `json:"kept,omitempty"`
 	// Origins maps a package to its version and repository; see origin.
 	Origins map[string]string `json:"origins,omitempty"`
 	// Lock is shared between copies of the notes, so its fields are replaced and never changed in place.
-	Lock lockNotes `json:"lock,omitzero"`
+	Lock lockRecord `json:"lock,omitzero"`
 }
 
 // ledger caches the notes, which only this resource writes.

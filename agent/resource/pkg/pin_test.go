@@ -7,7 +7,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func TestPinHoldsWhenTheRepositoryLacksIt(t *testing.T) {
+// If a package's repository lacks the pinned version, choosing a version must fail instead of picking another.
+func TestPinIsNotReplacedWhenTheRepositoryLacksIt(t *testing.T) {
 	p := &packages{manager: &apt{}, want: []*agentv1.Package{{Name: "db", Version: "1.0", Repository: "vendor"}}}
 	in := &installed{versions: map[string]string{"db": "1.0"}}
 	c := p.diff(in, &packageNotes{})

@@ -11,12 +11,13 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// wantsHold reports whether the agent holds a listed package.
+// wantsHold reports whether a listed package should have an apt hold or a dnf exclusion.
 func (p *packages) wantsHold(w *agentv1.Package) bool {
-	return w.Hold || p.holdsPins && w.Version != ""
+	return w.Hold || (p.holdsPins && w.Version != "")
 }
 
-// immovable returns the installed packages that must not change for the sake of another.
+// immovable returns the installed packages that must not change as a side effect: the packages at their pinned version, and the
+// packages with an apt hold.
 func (p *packages) immovable(in *installed) (pinned, held []target) {
 	for _, w := range p.want {
 		if have := in.versions[w.Name]; !w.Absent && w.Version != "" && p.manager.matches(w.Version, have) {
@@ -31,14 +32,14 @@ func (p *packages) immovable(in *installed) (pinned, held []target) {
 	return pinned, held
 }
 
-// names reports whether a change installs or removes a package by name.
-func (c *change) names(name string) bool {
+// mentions reports whether a change installs or removes a package by name.
+func (c *change) mentions(name string) bool {
 	return slices.Contains(c.remove, name) || slices.ContainsFunc(c.install, func(t target) bool { return t.name == name })
 }
 
 // untouched returns the targets that a change neither installs nor removes.
 func (c *change) untouched(targets []target) []target {
-	return slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return c.names(t.name) })
+	return slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return c.mentions(t.name) })
 }
 
 // withDependencies returns a change that also installs the versions of other packages that its pins need.

@@ -22,11 +22,11 @@ type pinLab struct {
 func newPinLab(t *testing.T) *pinLab {
 	l := &pinLab{t, hosttest.Debian(t)}
 	hosttest.Write(t, l.host, "/etc/apt/sources.list", "deb [trusted=yes] copy:/archive stable main\n")
-	l.offer("1", "2", "3")
+	l.publish("1", "2", "3")
 	return l
 }
 
-func (l *pinLab) offer(versions ...string) {
+func (l *pinLab) publish(versions ...string) {
 	a := hosttest.NewArchive(l.T, l.host.Root+"/archive")
 	for _, v := range versions {
 		a.Add("main", "app", v, "Depends: missing | lib (= "+v+")\n", nil)
@@ -93,7 +93,7 @@ func TestPreviewNamesAllThatAptWouldDo(t *testing.T) {
 	s.Consequences = true
 	const want = "+app 1\nbecause of dependencies and conflicts:\n-base 3\n+base 1\n+lib 1\n-modern 1"
 	if d, err := New(s, &l.host)[0].Check(t.Context()); err != nil || d.Text != want {
-		t.Errorf("got %q, %v", d.Text, err)
+		t.Errorf("got %q, %v, want %q", d.Text, err, want)
 	}
 	l.expect("base=3 modern=1")
 	apply(t, &l.host, s)
@@ -106,20 +106,20 @@ func TestWithdrawnVersionIsAnObstacle(t *testing.T) {
 	apply(t, &l.host, s)
 	check := func() (string, error) { return InstallObstacle(t.Context(), s, &l.host, s.Pool.Packages[1:]) }
 	if got, err := check(); got != "" || err != nil {
-		t.Errorf("while it is on offer: %q, %v", got, err)
+		t.Errorf("while it is on offer: %q, %v, want no obstacle", got, err)
 	}
-	l.offer("2")
+	l.publish("2")
 	run(t, "touch", "--date=+1 minute", l.host.Root+"/archive/dists/stable/InRelease") // apt compares whole seconds.
 	if got, err := check(); !strings.Contains(got, "'1' for 'app'") || err != nil {
-		t.Errorf("after it is withdrawn: %q, %v", got, err)
+		t.Errorf("after it is withdrawn: %q, %v, want the missing version", got, err)
 	}
 	run(t, "rm", "-r", l.host.Root+"/archive/dists")
 	if got, err := check(); got != "" || err == nil {
-		t.Errorf("while the repository cannot be read: %q, %v", got, err)
+		t.Errorf("while the repository cannot be read: %q, %v, want only an error", got, err)
 	}
 	hosttest.Write(t, l.host, machineIDPath, "booted after the installation")
 	if got, err := check(); got != "" || err != nil {
-		t.Errorf("if it came with the image: %q, %v", got, err)
+		t.Errorf("if it came with the image: %q, %v, want no obstacle", got, err)
 	}
 }
 
@@ -138,11 +138,11 @@ func TestPinWithDnf(t *testing.T) {
 	next := fedora(&agentv1.Package{Name: "app", Version: "2.0"})
 	next.Consequences = true
 	if diff, err := New(next, h)[0].Check(t.Context()); err != nil || !strings.HasSuffix(diff.Text, "-lib 1.0-1\n+lib 2.0-1") {
-		t.Errorf("the preview is %q, %v", diff.Text, err)
+		t.Errorf("the preview is %q, %v, want the upgrade of lib", diff.Text, err)
 	}
 	for version, want := range map[string]string{"1.0": "", "0.9": "version 0.9 of app is in no repository"} {
 		if got, err := InstallObstacle(t.Context(), next, h, []*agentv1.Package{{Name: "app", Version: version}}); got != want || err != nil {
-			t.Errorf("the obstacle to version %s is %q, %v", version, got, err)
+			t.Errorf("the obstacle to version %s is %q, %v, want %q", version, got, err, want)
 		}
 	}
 }

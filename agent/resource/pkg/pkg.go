@@ -89,6 +89,7 @@ func wanted(s *desired.State) []*agentv1.Package {
 	return want
 }
 
+// packages is the resource that installs, upgrades and removes all of the pool's packages.
 type packages struct {
 	host    *host.Host
 	manager manager
@@ -103,7 +104,8 @@ type packages struct {
 	repositories map[string]*agentv1.Repository
 	locale       string
 	listsChrony  bool
-	// lock is nil if the pool has no package lock, or if that is pending.
+	// lock is the pool's package lock (its pinned package versions). It is nil if there is none, or if the servers have not resolved it
+	// yet, in which case lockPending is set.
 	lock        *packageLock
 	lockPending bool
 
@@ -115,18 +117,19 @@ type packages struct {
 // Name implements converge.Resource.
 func (p *packages) Name() string { return "package/all" }
 
-// needed precede every transaction: sources must be reachable, and maintainer scripts need the host name.
-var needed = []string{"proxy", "repository", "resolver", "hosts/hostname"}
+// prerequisites are the resources that come before every transaction: sources must be reachable, and maintainer scripts need the host
+// name.
+var prerequisites = []string{"proxy", "repository", "resolver", "hosts/hostname"}
 
 // After implements converge.Ordered. Maintainer scripts create data under the locale, as PostgreSQL's do.
-func (p *packages) After() []string { return append(slices.Clone(needed), "locale/"+p.locale) }
+func (p *packages) After() []string { return append(slices.Clone(prerequisites), "locale/"+p.locale) }
 
 // Triggers implements converge.Triggered.
 func (p *packages) Triggers() []converge.Trigger { return p.manager.triggers() }
 
 // Check implements converge.Resource.
 func (p *packages) Check(ctx context.Context) (converge.Diff, error) {
-	c, err := p.compareAtRest(ctx)
+	c, err := p.compareWhenIdle(ctx)
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -161,7 +164,8 @@ func (p *packages) Apply(ctx context.Context) error {
 	return p.apply(ctx, whole)
 }
 
-// FetchFailed implements converge.Fetching. Package managers fetch everything first, so what counts is that nothing is half installed.
+// FetchFailed implements converge.Fetching. Package managers download everything before they install, so a failure is treated as a
+// download failure if nothing is half installed and the disk is not full.
 func (p *packages) FetchFailed(ctx context.Context, failure error) bool {
 	c, err := p.compare(ctx)
 	return err == nil && !c.repair && !errs.Is(failure, errs.Exhausted)
@@ -174,14 +178,14 @@ func (p *packages) apply(ctx context.Context, part func(*change) *change) error 
 	return p.inTransaction(ctx, func() error { return p.applyPart(ctx, part) })
 }
 
-// inTransaction does some work while it has the package manager to itself. All holds survive it.
+// inTransaction calls work with exclusive access to the package manager, and restores all apt holds afterwards.
 func (p *packages) inTransaction(ctx context.Context, work func() error) (err error) {
 	end, err := p.manager.begin(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, end()) }()
-	if err := p.keepHolds(ctx); err != nil {
+	if err := p.saveHolds(ctx); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, p.restoreHolds(ctx)) }()
@@ -205,7 +209,7 @@ func (p *packages) applyPart(ctx context.Context, part func(*change) *change) er
 	if err := p.chooseVersions(ctx, c); err != nil {
 		return err
 	}
-	if err := p.noteTimeDaemon(ctx, c); err != nil {
+	if err := p.recordTimeDaemon(ctx, c); err != nil {
 		return err
 	}
 	if p.lock != nil {
@@ -217,17 +221,17 @@ func (p *packages) applyPart(ctx context.Context, part func(*change) *change) er
 // installImplied installs only the implied packages after a transaction was rejected, so that a misspelt name does not leave the machine without
 // a firewall.
 func (p *packages) installImplied(ctx context.Context, c *change, cause error) error {
-	alone := &change{keep: c.keep}
+	impliedOnly := &change{keep: c.keep}
 	for _, t := range c.install {
 		if slices.Contains(p.implied, t.name) && t.have == "" {
-			alone.install = append(alone.install, t)
+			impliedOnly.install = append(impliedOnly.install, t)
 		}
 	}
 	refused := errs.Is(cause, errs.NotFound) || errs.Is(cause, errs.Conflict)
-	if !refused || len(alone.install) == 0 || len(alone.install) == len(c.install)+len(c.remove) {
+	if !refused || len(impliedOnly.install) == 0 || len(impliedOnly.install) == len(c.install)+len(c.remove) {
 		return nil
 	}
-	return p.manager.transact(ctx, alone)
+	return p.manager.transact(ctx, impliedOnly)
 }
 
 // applyChange applies the planned change.

@@ -80,7 +80,7 @@ func TestDiff(t *testing.T) {
 			targets = append(targets, name+"-")
 		}
 		if strings.Join(got.lines, "\n") != c.lines || strings.Join(targets, " ") != c.targets {
-			t.Errorf("%s: %q %q", c.name, got.lines, targets)
+			t.Errorf("%s: diff %q and targets %q, want %q and %q", c.name, got.lines, targets, c.lines, c.targets)
 		}
 		if got.repair != (strings.Contains(c.lines, "half") || strings.Contains(c.lines, "triggers") || c.interrupted) {
 			t.Errorf("%s: repair %v", c.name, got.repair)
@@ -114,11 +114,12 @@ func TestImplied(t *testing.T) {
 		got = append(got, p.Name+p.Version)
 	}
 	if want := []string{"chrony4.3-2", "nftables", "sudo"}; !slices.Equal(got, want) {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
-// machine has a status file, a scripted apt-get that installs what it is told, and a policy check in it.
+// machine is a fake host with a dpkg status file. Its fake apt-get adds the requested packages to that file, and checks that the
+// agent's policy-rc.d is in place.
 type machine struct {
 	*testing.T
 	host     host.Host
@@ -129,7 +130,7 @@ func newMachine(t *testing.T) *machine {
 	h, c, _ := hosttest.New(t)
 	m := &machine{t, h, c}
 	m.write(statusPath, statusFile)
-	m.answers("")
+	m.fakeOutput("")
 	m.write(packager.ListsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", "")
 	m.commands.On("apt-get", func(call hosttest.Call) (host.Result, error) {
 		mine, err := policyIsOurs(&m.host)
@@ -189,19 +190,19 @@ func TestOneTransaction(t *testing.T) {
 	m := newMachine(t)
 	r := m.resource("vim", "curl", "nano")
 	if d, err := r.Check(t.Context()); err != nil || d.Text != "+vim\n+curl" {
-		t.Fatalf("before: %q, %v", d.Text, err)
+		t.Fatalf("Check before Apply = %q, %v, want +vim and +curl", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 	if diff := cmp.Diff([]string{"install vim curl"}, m.verbs()); diff != "" {
 		t.Error(diff)
 	}
 	if hasStalePolicy(&m.host) {
-		t.Error("the policy stayed")
+		t.Error("policy-rc.d was not removed")
 	}
 	m.commands.Reset()
 	if err := r.Apply(t.Context()); err != nil || len(m.commands.Lines()) > 0 {
@@ -244,7 +245,7 @@ func TestUpdateOnlyWhenNeeded(t *testing.T) {
 	}
 }
 
-// A package that is in no repository does not keep back what protects the machine.
+// nftables is installed even though a misspelt package fails the transaction.
 // Safeguard: A package that fails to install does not block those that the machine's protection needs.
 func TestWhatIsImpliedComesAlone(t *testing.T) {
 	m := newMachine(t)
@@ -256,10 +257,10 @@ func TestWhatIsImpliedComesAlone(t *testing.T) {
 	})
 	s := &desired.State{Pool: &agentv1.PoolComponent{Packages: []*agentv1.Package{{Name: "vmi"}}, Firewall: &agentv1.Firewall{Enabled: true}}}
 	if err := New(s, &m.host)[0].Apply(t.Context()); !errs.Is(err, errs.NotFound) {
-		t.Errorf("got %v", err)
+		t.Errorf("Apply = %v, want NotFound", err)
 	}
 	if got := m.verbs(); got[len(got)-1] != "install nftables" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want install nftables last", got)
 	}
 }
 
@@ -279,7 +280,7 @@ func TestFailuresAreNamed(t *testing.T) {
 		m.commands.Fail("apt-get", 100, stderr)
 		err := m.resource("vim").Apply(t.Context())
 		if !errs.Is(err, want) {
-			t.Errorf("%s: kind %s: %v", stderr, errs.KindOf(err), err)
+			t.Errorf("%s: kind %s: %v, want %s", stderr, errs.KindOf(err), err, want)
 		}
 		if want != errs.Internal && errs.HintOf(err) == "" {
 			t.Errorf("%s: no hint", stderr)
@@ -293,7 +294,7 @@ func TestFailuresAreNamed(t *testing.T) {
 func TestAfterACrash(t *testing.T) {
 	m := newMachine(t)
 	m.write(policyPath, "#!/bin/sh\n# of the admin\nexit 0\n")
-	if err := denyServices(&m.host); err != nil { // and never taken away
+	if err := denyServices(&m.host); err != nil { // The agent crashes before it removes its policy.
 		t.Fatal(err)
 	}
 	m.write(updatesPath+"/0001", "")
@@ -303,13 +304,13 @@ func TestAfterACrash(t *testing.T) {
 	r := m.resource("nano")
 	d, err := r.Check(t.Context())
 	if err != nil || !strings.Contains(d.Text, "dpkg was interrupted") || !strings.Contains(d.Text, "services cannot start") {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want the interruption and the stale policy", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 	if diff := cmp.Diff([]string{"--configure -a"}, m.verbs()); diff != "" {
 		t.Error(diff)
@@ -319,7 +320,7 @@ func TestAfterACrash(t *testing.T) {
 	}
 }
 
-// TestPolicyOfTheAdmin shows that it comes back also where the agent died before its own took its place.
+// The administrator's policy-rc.d is restored even if the agent crashed between saving and replacing it.
 func TestPolicyOfTheAdmin(t *testing.T) {
 	m := newMachine(t)
 	m.write(policyPath, "#!/bin/sh\n# of the admin\nexit 0\n")
@@ -333,7 +334,7 @@ func TestPolicyOfTheAdmin(t *testing.T) {
 		t.Fatal(err)
 	}
 	if hasStalePolicy(&m.host) || !strings.Contains(m.read(policyPath), "of the admin") {
-		t.Error("it is not as it was")
+		t.Error("the administrator's policy was not restored")
 	}
 }
 
@@ -371,6 +372,6 @@ func TestHoldsKeepDnfConfPrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 	if st, err := conffile.Stat(&h, dnfConf); err != nil || st.Mode&0o777 != 0o600 {
-		t.Errorf("mode %o, %v", st.Mode, err)
+		t.Errorf("mode %o, %v, want 600", st.Mode, err)
 	}
 }

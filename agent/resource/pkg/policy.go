@@ -64,7 +64,7 @@ func policyIsOurs(h *host.Host) (bool, error) {
 // hasStalePolicy reports whether an interrupted transaction left its policy behind.
 func hasStalePolicy(h *host.Host) bool {
 	mine, err := policyIsOurs(h)
-	return mine || err == nil && conffile.Exists(h, policySaved)
+	return mine || (err == nil && conffile.Exists(h, policySaved))
 }
 
 // denyServices installs the agent's policy, after cleaning up any interrupted transaction's.

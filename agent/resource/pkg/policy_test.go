@@ -14,7 +14,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestPolicy runs the script itself, with a systemctl for which only running.service is active.
+// TestPolicy runs the agent's policy-rc.d script, with a fake systemctl for which only running.service is active. Exit code 101 denies
+// an action.
 func TestPolicy(t *testing.T) {
 	dir := t.TempDir()
 	script := strings.NewReplacer(ranDir, filepath.Join(dir, "ran"), deniedDir, filepath.Join(dir, "denied")).Replace(policy)
@@ -41,7 +42,7 @@ func TestPolicy(t *testing.T) {
 			t.Errorf("%s %s: exit %d, want %d", c.action, c.unit, got, c.want)
 		}
 	}
-	noted := func(want ...string) {
+	expectDenied := func(want ...string) {
 		t.Helper()
 		entries, err := os.ReadDir(filepath.Join(dir, "denied"))
 		var got []string
@@ -52,8 +53,8 @@ func TestPolicy(t *testing.T) {
 			t.Errorf("noted as denied: %q, want %q, %v", got, want, err)
 		}
 	}
-	noted("new.service")
-	// As deb-systemd-invoke does it, which asks by way of a shell and ends at the first denial.
+	expectDenied("new.service")
+	// Imitate deb-systemd-invoke with several units: it calls the policy through a shell, and stops at the first denial.
 	invoke := filepath.Join(dir, "deb-systemd-invoke")
 	if err := os.WriteFile(invoke, []byte("#!/bin/sh\nsh -c \""+dir+"/policy $2 $1; exit\"\n:\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -65,11 +66,11 @@ func TestPolicy(t *testing.T) {
 			t.Errorf("%s of several units: %v %s", action, err, out)
 		}
 	}
-	noted("new.service", "two.service", "two.socket")
+	expectDenied("new.service", "two.service", "two.socket")
 	if restarted, err := os.ReadFile(filepath.Join(dir, "restarted")); err != nil || string(restarted) != "two.socket\ntwo.service\n" {
-		t.Errorf("restarted where they run: %q, %v", restarted, err)
+		t.Errorf("try-restart ran for %q, %v, want both units", restarted, err)
 	}
-	// It was stopped by its own upgrade: it may start again.
+	// A unit that its own upgrade has stopped may start again.
 	if err := os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\nexit 3\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,7 @@ func TestPolicy(t *testing.T) {
 	}
 }
 
-// TestDaemons shows that what packages brought runs in the end, except where the pool or an administrator has decided on it.
+// Units that policy-rc.d blocked are started afterwards, unless they are disabled, static, or listed as the pool's services.
 func TestDaemons(t *testing.T) {
 	h, _, units := hosttest.New(t)
 	for name, file := range map[string]string{"web.service": "enabled", "old8.2": "generated", "off.service": "disabled", "own.service": "enabled", "part.service": "static"} {
@@ -89,17 +90,17 @@ func TestDaemons(t *testing.T) {
 	}
 	d := newDaemons(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "own"}}}}, &h)
 	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "installed, and not started yet: off.service, old8.2, part.service, web.service" {
-		t.Errorf("%q, %v", diff.Text, err)
+		t.Errorf("Check = %q, %v, want all units but own.service", diff.Text, err)
 	}
 	if err := d.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]string{"web.service": "active", "old8.2.service": "active", "off.service": "inactive", "own.service": "inactive", "part.service": "inactive"} {
 		if u, err := h.Units.Unit(t.Context(), name); err != nil || u.Active != want {
-			t.Errorf("%s is %s, %v", name, u.Active, err)
+			t.Errorf("%s is %s, %v, want %s", name, u.Active, err, want)
 		}
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("%q, %v", diff.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", diff.Text, err)
 	}
 }

@@ -15,7 +15,7 @@ import (
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_PACKAGES, Covers: []string{"package", "reinstall"}, Waits: true,
 	Judge: func(_ context.Context, p *prove.Round) prove.Verdict {
-		return p.UnlessFailing("proxy", noteUnrepaired(p.Host, prove.Both(p.Resources("packages", "package", "reinstall"), observe(p))))
+		return p.UnlessFailing("proxy", adviseUnrepaired(p.Host, prove.Both(p.Resources("packages", "package", "reinstall"), observe(p))))
 	},
 }}
 
@@ -25,12 +25,14 @@ type dpkgEntry struct {
 	installed, held bool
 }
 
-// observe checks presence, version and hold in dpkg's database. On systems without dpkg, the resource's check decides. So it does
-// for the origin, which it records at installation: a repository may since have dropped the installed version.
+// observe checks each package's presence, version and apt hold in dpkg's database. Systems without dpkg rely on the resource's own
+// check. A package's origin is not checked here either. The resource records it at installation, because the repository may later drop
+// the installed version.
 func observe(p *prove.Round) prove.Verdict {
 	wanted, lock := p.State.Pool.GetPackages(), p.State.Pool.GetPackageLock()
 	content, err := p.Host.ReadFile("/var/lib/dpkg/status")
-	if errors.Is(err, fs.ErrNotExist) || len(wanted) == 0 && lock == nil {
+	nothingWanted := len(wanted) == 0 && lock == nil
+	if errors.Is(err, fs.ErrNotExist) || nothingWanted {
 		return prove.Nothing
 	}
 	const expected = "packages as desired"
@@ -82,7 +84,7 @@ func dpkgEntries(content []byte) (map[string]dpkgEntry, map[string]bool) {
 				p.held = strings.HasPrefix(text, "hold ")
 			}
 		}
-		if old, second := found[name]; name == "" || second && old.installed {
+		if name == "" || found[name].installed {
 			continue // a second architecture
 		}
 		found[name] = p

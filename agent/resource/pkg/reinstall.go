@@ -21,16 +21,17 @@ import (
 const (
 	// asideSuffix ends the names under which a reinstallation unpacks the files that it must not overwrite.
 	asideSuffix = ".provisionr-aside"
-	// searchEvery is how often the lists are fetched for a version that they lack.
-	searchEvery = time.Hour
+	// listRefreshInterval is the minimum time between updates of the package lists when they lack the version to reinstall.
+	listRefreshInterval = time.Hour
 )
 
-// reinstaller restores the programs and libraries of the listed packages. It is a kind of its own, so that its failure blocks nothing.
+// reinstaller is the resource that reinstalls a listed package whose programs or libraries were edited or removed. Its kind is not
+// "package", so that its failure does not block the resources that depend on packages.
 type reinstaller struct {
-	all      *packages
-	apt      *apt
-	watch    *shipped.Watch
-	searched time.Time
+	all            *packages
+	apt            *apt
+	watch          *shipped.Watch
+	listsRefreshed time.Time
 }
 
 func newReinstaller(s *desired.State, all *packages) []converge.Resource {
@@ -56,7 +57,8 @@ func (r *reinstaller) Baseline() error {
 	return nil
 }
 
-// damage finds none during a transaction, nor in a package that is about to get another version.
+// damage returns the files that need to be restored. It returns none during a transaction, and omits packages that are about to get
+// another version.
 func (r *reinstaller) damage(ctx context.Context) ([]shipped.Damage, error) {
 	c, err := r.all.compare(ctx)
 	if err != nil || c.repair {
@@ -71,7 +73,7 @@ func (r *reinstaller) damage(ctx context.Context) ([]shipped.Damage, error) {
 // Check implements converge.Resource.
 func (r *reinstaller) Check(ctx context.Context) (converge.Diff, error) {
 	damage, damageErr := r.damage(ctx)
-	left, err := r.setAside()
+	left, err := r.ownDiversions()
 	var lines []string
 	for _, d := range damage {
 		lines = append(lines, d.String())
@@ -94,24 +96,25 @@ func reinstallation(damage []shipped.Damage) *change {
 	return c
 }
 
-// Vet implements converge.Vetted: a repair that cannot succeed takes no turn.
+// Vet implements converge.Vetted. It fails early if the packages are unavailable, so that the machine does not request permission to
+// interrupt its services in vain.
 func (r *reinstaller) Vet(ctx context.Context) error {
 	damage, err := r.damage(ctx)
 	if err != nil || len(damage) == 0 {
 		return err
 	}
-	if err = r.offered(ctx, damage); !errs.Is(err, errs.NotFound) || time.Since(r.searched) < searchEvery {
+	if err = r.checkAvailable(ctx, damage); !errs.Is(err, errs.NotFound) || time.Since(r.listsRefreshed) < listRefreshInterval {
 		return err
 	}
 	if err := r.apt.update(ctx); err != nil {
 		return err
 	}
-	r.searched = time.Now()
-	return r.offered(ctx, damage)
+	r.listsRefreshed = time.Now()
+	return r.checkAvailable(ctx, damage)
 }
 
-// offered fails if none of the damaged packages can be had. apt-get itself skips such packages and reports success.
-func (r *reinstaller) offered(ctx context.Context, damage []shipped.Damage) error {
+// checkAvailable returns an error if no repository has any of the damaged packages. apt-get itself would skip them and report success.
+func (r *reinstaller) checkAvailable(ctx context.Context, damage []shipped.Damage) error {
 	if effects, err := r.apt.sideEffects(ctx, reinstallation(damage)); err != nil || len(effects) > 0 {
 		return err
 	}
@@ -158,22 +161,22 @@ func (r *reinstaller) divert(ctx context.Context, action, name string) error {
 	return r.apt.run(ctx, "keep "+name+" through a reinstallation", host.Command{Path: "dpkg-divert", Args: args})
 }
 
-// setAside returns the diversions that Apply has made.
-func (r *reinstaller) setAside() ([]shipped.Diversion, error) {
+// ownDiversions returns the diversions that Apply has made.
+func (r *reinstaller) ownDiversions() ([]shipped.Diversion, error) {
 	all, err := shipped.Diversions(r.all.host)
 	return slices.DeleteFunc(all, func(d shipped.Diversion) bool { return d.To != d.From+asideSuffix }), err
 }
 
 func (r *reinstaller) endDiversions(ctx context.Context) error {
-	own, err := r.setAside()
+	own, err := r.ownDiversions()
 	for _, d := range own {
 		err = errors.Join(err, conffile.RemoveAll(r.all.host, d.To), r.divert(ctx, "--remove", d.From))
 	}
 	return err
 }
 
-// noteUnrepaired adds the changed files that stay to a verdict.
-func noteUnrepaired(h *host.Host, v prove.Verdict) prove.Verdict {
+// adviseUnrepaired adds advice about the modified files that the agent does not restore to the result of a proof.
+func adviseUnrepaired(h *host.Host, v prove.Verdict) prove.Verdict {
 	files, _ := shipped.Unrepaired(h) // The resource fails if it cannot keep this list.
 	if len(files) == 0 {
 		return v

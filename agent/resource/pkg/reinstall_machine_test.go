@@ -14,7 +14,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// watchedApp is a machine with version 1 of a held package, whose script copies the programs that a restarted service would see.
+// watchedApp is a machine with version 1 of the package app, which has an apt hold. Its postinst copies the package's files to /seen,
+// to record what a restarted service would see.
 type watchedApp struct {
 	*reinstaller
 	t       *testing.T
@@ -44,21 +45,21 @@ func (m *watchedApp) sh(script string) string {
 	return run(m.t, "chroot", m.host.Root, "sh", "-ec", "cd /lib/app; "+script)
 }
 
-func (m *watchedApp) startAgent(diff string) {
+func (m *watchedApp) startAgent(wantDiff string) {
 	m.t.Helper()
 	m.reinstaller = newReinstaller(m.state, newPackages(m.state, &m.host, defaultLimits))[0].(*reinstaller)
 	m.watch.Save()
-	m.finds(diff)
+	m.expectDiff(wantDiff)
 }
 
-func (m *watchedApp) finds(want string) {
+func (m *watchedApp) expectDiff(want string) {
 	m.t.Helper()
 	if d, err := m.Check(m.t.Context()); err != nil || d.Text != want {
 		m.t.Fatalf("got %q, %v; want %q", d.Text, err, want)
 	}
 }
 
-func (m *watchedApp) repairs() {
+func (m *watchedApp) mustRepair() {
 	m.t.Helper()
 	if err := m.Vet(m.t.Context()); err != nil {
 		m.t.Fatal(err)
@@ -66,10 +67,10 @@ func (m *watchedApp) repairs() {
 	if err := m.Apply(m.t.Context()); err != nil {
 		m.t.Fatal(err)
 	}
-	m.finds("")
+	m.expectDiff("")
 }
 
-func (m *watchedApp) reports(want string) {
+func (m *watchedApp) expectUnrepaired(want string) {
 	m.t.Helper()
 	if got, err := shipped.Unrepaired(&m.host); err != nil || strings.Join(got, ", ") != want {
 		m.t.Errorf("got %q, %v; want %q", got, err, want)
@@ -84,11 +85,11 @@ func TestReinstallRestoresTheSameVersionInATurn(t *testing.T) {
 	m.sh("apt-get update; cp -p main /was; printf 'changed ' >main; touch -r /was main command; rm /opt/app")
 	m.startAgent("/lib/app/main of app was edited\n/opt/app of app was removed")
 	if what, err := m.Interrupts(t.Context()); err != nil || !strings.HasPrefix(what, "reinstall app under") {
-		t.Errorf("interrupts %q, %v", what, err)
+		t.Errorf("interrupts %q, %v, want a reinstallation of app", what, err)
 	}
-	m.repairs()
+	m.mustRepair()
 	if got := m.sh("cat main /opt/app; apt-mark showhold"); got != "shipped 1\napp\n" {
-		t.Errorf("got %q", got)
+		t.Errorf("got %q, want the files of version 1 and the apt hold", got)
 	}
 }
 
@@ -102,25 +103,25 @@ func TestReinstallKeepsIntendedAndEarlierChanges(t *testing.T) {
 	if err := shipped.Accepting(&m.host, func() error { m.sh("printf 'command ' >command; rm unwanted"); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	m.finds("/lib/app/main of app was edited")
-	m.repairs()
+	m.expectDiff("/lib/app/main of app was edited")
+	m.mustRepair()
 	const want = "command conffile data.json diverted earlier shipped manifest "
 	if now, seen := m.sh("cat *"), m.sh("cat /seen"); now != want || seen != want {
 		t.Errorf("the files have %q, and the script saw %q; want %q", now, seen, want)
 	}
-	m.reports("/lib/app/earlier of app was edited before the agent watched it")
+	m.expectUnrepaired("/lib/app/earlier of app was edited before the agent watched it")
 }
 
-func TestReinstallEndsAFight(t *testing.T) {
+func TestReinstallGivesUpAfterThreeRepairs(t *testing.T) {
 	m := newWatchedApp(t)
 	m.startAgent("")
 	for range 3 {
 		m.sh("echo >main")
-		m.repairs()
+		m.mustRepair()
 	}
 	m.sh("echo >main")
-	m.finds("")
-	m.reports("/lib/app/main of app was edited again after each repair")
+	m.expectDiff("")
+	m.expectUnrepaired("/lib/app/main of app was edited again after each repair")
 }
 
 func TestReinstallCleansUpAfterACrash(t *testing.T) {
@@ -130,7 +131,7 @@ func TestReinstallCleansUpAfterACrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.startAgent("a reinstallation was interrupted")
-	m.repairs()
+	m.mustRepair()
 }
 
 func TestReinstallNamesAWithdrawnVersion(t *testing.T) {
@@ -138,6 +139,6 @@ func TestReinstallNamesAWithdrawnVersion(t *testing.T) {
 	m.startAgent("")
 	m.sh("rm main; : >/etc/apt/sources.list")
 	if err := m.Vet(t.Context()); !errs.Is(err, errs.NotFound) || !strings.Contains(err.Error(), "no repository offers version 1") {
-		t.Errorf("got %v", err)
+		t.Errorf("Vet = %v, want NotFound for version 1", err)
 	}
 }

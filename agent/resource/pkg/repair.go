@@ -18,30 +18,30 @@ const (
 	maxEmptied = 1 << 20
 )
 
-// repair completes an interrupted transaction. If that was unsynced and began in an earlier boot, power was cut: its packages are all
-// installed again, because the files that their scripts wrote cannot be checked.
+// repair completes an interrupted dpkg transaction. If the transaction ran without fsync and began in an earlier boot, repair assumes a
+// power cut and reinstalls all of its packages, because the files that their scripts wrote cannot be verified.
 func (a *apt) repair(ctx context.Context) error {
 	var note unsyncedNote
 	if err := conffile.LoadJSON(a.host, unsyncedPath, maxNote, &note); err != nil {
 		return err
 	}
-	cut := conffile.Exists(a.host, unsyncedPath) && (note.Boot == "" || note.Boot != bootID(a.host))
-	if cut {
+	powerCut := conffile.Exists(a.host, unsyncedPath) && (note.Boot == "" || note.Boot != bootID(a.host))
+	if powerCut {
 		if err := a.rollBack(ctx, &note.journal); err != nil {
 			return err
 		}
 	}
 	// apt-get refuses to run until dpkg has done this.
-	unconfigured := a.run(ctx, "complete the interrupted package transaction",
+	configureErr := a.run(ctx, "complete the interrupted package transaction",
 		host.Command{Path: "dpkg", Args: []string{"--force-confdef", "--force-confold", "--configure", "-a"}, Timeout: a.limits.configure})
-	again, err := a.damaged(ctx, &note, cut)
+	toReinstall, err := a.damaged(ctx, &note, powerCut)
 	if err != nil {
-		return errors.Join(unconfigured, err)
+		return errors.Join(configureErr, err)
 	}
-	if len(again) == 0 {
-		err = unconfigured
+	if len(toReinstall) == 0 {
+		err = configureErr
 	} else {
-		err = a.reinstall(ctx, again)
+		err = a.reinstall(ctx, toReinstall)
 	}
 	if err != nil {
 		return err
@@ -51,13 +51,13 @@ func (a *apt) repair(ctx context.Context) error {
 
 // damaged returns the packages that dpkg did not finish unpacking and, after a power cut, all that the transaction unpacked. Held
 // ones keep their version.
-func (a *apt) damaged(ctx context.Context, note *unsyncedNote, cut bool) ([]target, error) {
-	answer, err := a.ask(ctx, "list the packages", "dpkg-query", "--show", "--showformat",
+func (a *apt) damaged(ctx context.Context, note *unsyncedNote, powerCut bool) ([]target, error) {
+	answer, err := a.commandOutput(ctx, "list the packages", "dpkg-query", "--show", "--showformat",
 		`${Package}\t${binary:Package}\t${Version}\t${db:Status-Want}\t${db:Status-Status}\t${Conffiles}\r`)
 	if err != nil {
 		return nil, err
 	}
-	var again []target
+	var toReinstall []target
 	for record := range strings.SplitSeq(answer, "\r") {
 		f := strings.SplitN(record, "\t", 6)
 		if len(f) < 6 {
@@ -65,7 +65,9 @@ func (a *apt) damaged(ctx context.Context, note *unsyncedNote, cut bool) ([]targ
 		}
 		name, qualified, version, selection, state, conffiles := f[0], f[1], f[2], f[3], f[4], f[5]
 		present := state != "not-installed" && state != "config-files"
-		unpacked := cut && present && note.Had[name] != version && (note.Had != nil || a.unpackedSince(qualified, note.Began))
+		mayBeDamaged := powerCut && present && note.Had[name] != version
+		// The journals of older agents lack Had, so file times decide.
+		unpacked := mayBeDamaged && (note.Had != nil || a.unpackedSince(qualified, note.Began))
 		if unpacked {
 			if err := a.removeEmptied(conffiles); err != nil {
 				return nil, err
@@ -77,10 +79,10 @@ func (a *apt) damaged(ctx context.Context, note *unsyncedNote, cut bool) ([]targ
 			version = ""
 		}
 		if unpacked || superseded || state == "half-installed" {
-			again = append(again, target{name: qualified, version: version})
+			toReinstall = append(toReinstall, target{name: qualified, version: version})
 		}
 	}
-	return again, nil
+	return toReinstall, nil
 }
 
 // removeEmptied removes the configuration files, given as lines of path and MD5, that lost their content. dpkg reinstalls missing ones

@@ -16,29 +16,29 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
-// watched calls a function before each command.
-type watched struct {
+// hookedCommands calls a function before each command.
+type hookedCommands struct {
 	host.Commands
 	before func(host.Command)
 }
 
-func (w watched) Run(ctx context.Context, c host.Command) (host.Result, error) {
+func (w hookedCommands) Run(ctx context.Context, c host.Command) (host.Result, error) {
 	w.before(c)
 	return w.Commands.Run(ctx, c)
 }
 
-// TestPowerCut shows that what a power cut took from the files of a first transaction is brought back: files emptied or filled with
+// TestPowerCut shows that damage from a power cut in the first transaction is repaired: files emptied or filled with
 // zeros, a configuration file lost, and a package that dpkg had only unpacked.
 // Safeguard: Packages that a power cut damaged during the first boot are installed again.
 func TestPowerCut(t *testing.T) {
-	h, s := fresh(t), tenPackages()
+	h, s := newDebianHost(t), tenPackages()
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
 	var note []byte
 	commands := h.Commands
-	h.Commands = watched{commands, func(host.Command) { note, _ = os.ReadFile(h.Root + unsyncedPath) }}
+	h.Commands = hookedCommands{commands, func(host.Command) { note, _ = os.ReadFile(h.Root + unsyncedPath) }}
 	apply(t, h, s)
 	h.Commands = commands
-	want := state(t, h)
+	want := packageState(t, h)
 
 	run(t, "chroot", h.Root, "dpkg", "--unpack", archivesDir+"/"+firstDeb(t, h, "tree"))
 	run(t, "rm", h.Root+cloudinit.FirstBootPath)
@@ -48,26 +48,27 @@ func TestPowerCut(t *testing.T) {
 	put(t, h, "/usr/share/doc/libonig5/copyright", nil) // of a dependency
 	put(t, h, unsyncedPath, bytes.Replace(note, []byte(`"boot":"`), []byte(`"boot":"another`), 1))
 	apply(t, h, s)
-	if diff := cmp.Diff(want, state(t, h)); diff != "" {
+	if diff := cmp.Diff(want, packageState(t, h)); diff != "" {
 		t.Errorf("-before +after: %s", diff)
 	}
 }
 
-// TestTornDatabase tears dpkg's own database, as a power cut may under an earlier agent, which synced nothing in its first transaction.
-// The next start brings the same packages, marks and files back, with the real dpkg and apt-get.
+// TestTornDatabase corrupts dpkg's database as a power cut could under an older agent, whose first transaction used no fsync. The next
+// run must restore the same packages, marks and files. It uses the real dpkg and apt-get.
 func TestTornDatabase(t *testing.T) {
 	const statesPath = "/var/lib/apt/extended_states"
-	first, s := fresh(t), tenPackages()
+	first, s := newDebianHost(t), tenPackages()
 	status, marks := read(t, first, statusPath), read(t, first, statesPath)
 	var added []string
-	for line := range strings.Lines(run(t, "chroot", append([]string{first.Root, "apt-get", "-s", "--no-install-recommends", "install"}, ten...)...)) {
+	for line := range strings.Lines(run(t, "chroot", append([]string{first.Root, "apt-get", "-s", "--no-install-recommends", "install"},
+		smallPackages...)...)) {
 		if f := strings.Fields(line); len(f) > 1 && f[0] == "Inst" {
 			added = append(added, f[1])
 		}
 	}
-	interrupted := earlierJournal(t, first, ten, added)
+	interrupted := earlierJournal(t, first, smallPackages, added)
 	apply(t, first, s)
-	want := state(t, first)
+	want := packageState(t, first)
 
 	for name, tear := range map[string]func(t *testing.T, h *host.Host){
 		"status emptied": func(t *testing.T, h *host.Host) { put(t, h, statusPath, nil) },
@@ -85,19 +86,19 @@ func TestTornDatabase(t *testing.T) {
 		"an update of the status zeroed": func(t *testing.T, h *host.Host) { put(t, h, updatesPath+"/0000", make([]byte, 300)) },
 		"nothing but a file":             func(t *testing.T, h *host.Host) { put(t, h, "/usr/bin/jq", nil) },
 	} {
-		// Each installs ten packages: in short, the one that most goes wrong with.
+		// Each case installs ten packages, so -short runs only the case with the most damage.
 		if testing.Short() && name != "files of packages torn" {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			h := again(t, first)
+			h := cloneHost(t, first)
 			tear(t, h)
 			put(t, h, "/etc/init.d/rsync", nil)
 			put(t, h, "/usr/bin/htop", make([]byte, 1000))
 			hosttest.Write(t, *h, unsyncedPath, string(interrupted))
 			put(t, h, statesPath, marks)
 			apply(t, h, s)
-			if diff := cmp.Diff(want, state(t, h)); diff != "" {
+			if diff := cmp.Diff(want, packageState(t, h)); diff != "" {
 				t.Errorf("-before +after: %s", diff)
 			}
 			if len(read(t, h, "/etc/init.d/rsync")) == 0 {
@@ -114,8 +115,8 @@ func put(t *testing.T, h *host.Host, name string, content []byte) {
 	}
 }
 
-// state is what dpkg and apt say of the machine, and what differs from what was unpacked.
-func state(t *testing.T, h *host.Host) []string {
+// packageState returns the output of dpkg's and apt's listing and verification commands.
+func packageState(t *testing.T, h *host.Host) []string {
 	t.Helper()
 	var all []string
 	for _, command := range [][]string{

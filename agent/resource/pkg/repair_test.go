@@ -19,7 +19,8 @@ import (
 
 const other = "\nPackage: other\nStatus: install ok installed\nVersion: 1\n"
 
-// TestPowerCutJournal shows which packages a note of an earlier boot has installed again, and that one of this boot is merely ended.
+// Each case maps the record of an unsynced transaction to the expected repair. A record from an earlier boot means a power cut, so all
+// packages that the transaction unpacked are reinstalled. Otherwise only the half-installed package is.
 func TestPowerCutJournal(t *testing.T) {
 	const had = `"had":{"nano":"7.2-1","upgraded":"1"}`
 	for note, want := range map[string]string{
@@ -38,18 +39,18 @@ func TestPowerCutJournal(t *testing.T) {
 			answer.WriteString(name + "\t" + strings.ReplaceAll(p, " ", "\t") + "\t\r")
 			m.write(infoDir+"/"+name+".list", "/.\n")
 		}
-		m.answers(answer.String())
+		m.fakeOutput(answer.String())
 		m.commands.Answer("dpkg", "")
 		m.commands.Answer("apt-get", "")
 		r := m.resource("nano")
 		if d, err := r.Check(t.Context()); err != nil || d.Text != "a package transaction was interrupted" {
-			t.Errorf("%s: before: %q, %v", note, d.Text, err)
+			t.Errorf("%s: Check before Apply = %q, %v, want an interrupted transaction", note, d.Text, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: after: %q, %v", note, d.Text, err)
+			t.Errorf("%s: Check after Apply = %q, %v, want no diff", note, d.Text, err)
 		}
 		if got := strings.Join(m.verbs(), "; "); got != want {
 			t.Errorf("%s: ran %q, want %q", note, got, want)
@@ -61,7 +62,7 @@ func TestManIndexThatAnEarlierAgentPutOffReturns(t *testing.T) {
 	m := newMachine(t)
 	m.write(manDBSaved, "")
 	if err := m.resource("vim").Apply(t.Context()); err != nil || !conffile.Exists(&m.host, manDBFlag) || conffile.Exists(&m.host, manDBSaved) {
-		t.Errorf("the index stays off, or %v", err)
+		t.Errorf("Apply = %v, want success and man-db's flag restored", err)
 	}
 }
 
@@ -98,8 +99,8 @@ func earlierJournal(t *testing.T, h *host.Host, targets, packages []string) []by
 	return content
 }
 
-// TestTorn tears dpkg's database in every way that a power cut may, in an earlier agent's transaction, and shows that the
-// database from before is put back, and that the packages are then added again.
+// TestTorn corrupts dpkg's database in the ways that a power cut could during an older agent's transaction. The saved database must be
+// restored, and the packages installed again. The content "gone" deletes a file.
 func TestTorn(t *testing.T) {
 	const added = "\nPackage: vim\nStatus: install ok installed\nVersion: 1\n"
 	before := map[string]string{
@@ -133,7 +134,7 @@ func TestTorn(t *testing.T) {
 		{"pending triggers emptied", pendingPath, "", true},
 		{"another package's", infoDir + "/vim-runtime.list", "", true},
 	} {
-		// Each syncs the file system: in short, one of each kind.
+		// Each case syncs the file system, so a quick run has only one case of each kind.
 		if !depth.Full() && !slices.Contains([]string{"a package installed since", "status zeroed", "alternative zeroed"}, c.name) {
 			continue
 		}
@@ -166,7 +167,7 @@ func TestTorn(t *testing.T) {
 				_, err := os.Stat(m.path(name))
 				_, was := before[name]
 				if stays := was || name == alternativesDir+"/vi" || strings.Contains(name, "vim.tiny") || strings.Contains(name, "-runtime"); (err == nil) != stays {
-					t.Errorf("%s: %s: %v", c.name, name, err)
+					t.Errorf("%s: %s: %v, want it to exist: %t", c.name, name, err, stays)
 				}
 			}
 			m.write(infoDir+"/vim.list", "/.\n")
@@ -177,10 +178,10 @@ func TestTorn(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 		if got := strings.Join(m.verbs(), "; "); got != map[bool]string{true: "install vim; --configure -a", false: "--configure -a"}[c.rolledBack] {
-			t.Errorf("%s: ran %q", c.name, got)
+			t.Errorf("%s: ran %q, want a rollback: %t", c.name, got, c.rolledBack)
 		}
 		if d, err := m.resource("vim").Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: after: %q, %v", c.name, d.Text, err)
+			t.Errorf("%s: Check after Apply = %q, %v, want no diff", c.name, d.Text, err)
 		}
 	}
 }

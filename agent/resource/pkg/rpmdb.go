@@ -18,6 +18,7 @@ import (
 )
 
 const (
+	// rpmCopy caches the list of installed packages. Its first line is the cache key.
 	rpmCopy    = conffile.StateDir + "/rpm-packages"
 	maxRPMCopy = 16 << 20
 )
@@ -95,7 +96,7 @@ func (d *dnf) queryRPM(ctx context.Context) ([]byte, error) {
 	return content, conffile.Remove(d.host, raw)
 }
 
-// key identifies a state of the database; it is empty if there is none.
+// key returns a cache key that changes with rpm's database files. It is empty if there is no database.
 func (d *dnf) key() (string, error) {
 	var b strings.Builder
 	for _, name := range rpmDirs {

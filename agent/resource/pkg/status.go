@@ -51,7 +51,8 @@ func (s *status) read() (*installed, error) {
 	return s.last, nil
 }
 
-// unchanged compares what changes with every write: dpkg renames a new status file into place.
+// unchanged reports whether two stat results describe the same version of the status file. dpkg renames a new file into place at each
+// write.
 func unchanged(a, b *syscall.Stat_t) bool {
 	return a.Ino == b.Ino && a.Size == b.Size && linux.Mtime(a).Equal(linux.Mtime(b)) && linux.Ctime(a).Equal(linux.Ctime(b))
 }
@@ -68,7 +69,7 @@ func (s *status) interrupted() (bool, error) {
 // entry holds the fields of a package in the status file that the agent needs (dpkg(1), deb-control(5)).
 type entry struct{ name, status, version, provides string }
 
-// parseStatus reads dpkg's status file, which costs a check far less than starting dpkg-query.
+// parseStatus parses dpkg's status file, which is much faster than running dpkg-query.
 func parseStatus(r io.Reader) (*installed, error) {
 	in := &installed{versions: make(map[string]string, 256), provided: make(map[string]bool), held: make(map[string]bool)}
 	in.provides = make(map[string][]string)

@@ -14,18 +14,20 @@ import (
 )
 
 const (
-	// unsyncedPath holds an unsyncedNote from before an unsynced transaction until its files are on disk.
+	// unsyncedPath stores an unsyncedNote from the start of an unsynced transaction until its files are on disk.
 	unsyncedPath = conffile.StateDir + "/packages-journal.json"
 	maxNote      = 64 << 20
 	bootIDPath   = "/proc/sys/kernel/random/boot_id"
 )
 
-// unsyncedNote tells which packages a power cut may have damaged.
+// unsyncedNote marks a dpkg transaction that runs without fsync, which is done for speed during a machine's first boot. After a power
+// cut, it shows which packages may be damaged.
 type unsyncedNote struct {
 	// Boot is the kernel's ID of the boot in which the transaction began.
 	Boot string `json:"boot"`
 	// Had maps the packages from before the transaction to their versions.
 	Had map[string]string `json:"had"`
+	// journal contains the fields that older agents wrote.
 	journal
 }
 
@@ -38,7 +40,7 @@ func bootID(h *host.Host) string {
 	return strings.TrimSpace(string(id))
 }
 
-// beginUnsynced writes the note, after the package lists that a repair would need.
+// beginUnsynced syncs the file systems, because a repair would need intact package lists, and then writes the note.
 func (a *apt) beginUnsynced() error {
 	if err := a.sync(); err != nil {
 		return err

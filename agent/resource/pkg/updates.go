@@ -20,8 +20,9 @@ const (
 	surveyTimeout = 2 * time.Minute
 )
 
-// Updates answers which updates are pending. It does nothing unless asked, and runs the package manager only if its files have
-// changed. It writes no file and fetches no lists, except on a locked machine. It is safe for concurrent use.
+// Updates reports pending package updates on request. It caches the result, and runs the package manager only if its files have
+// changed. It writes no file and fetches no package lists, unless the pool has a package lock (pinned versions). It is safe for
+// concurrent use.
 type Updates struct {
 	host *host.Host
 	// busy is held during a survey.
@@ -30,7 +31,7 @@ type Updates struct {
 	locked atomic.Bool
 }
 
-// A survey is one look at the packages and the processes. It is immutable.
+// A survey is an immutable snapshot of the installed packages, their pending updates, and the processes that run replaced code.
 type survey struct {
 	at time.Time
 	// key identifies the files from which the inventory was made.
@@ -38,14 +39,15 @@ type survey struct {
 	inventory *inventory
 	restarts  []*agentv1.ReplacedCode
 	err       error
-	// unread says why a repository could not be read.
-	unread string
+	// repositoryError says why a repository could not be read.
+	repositoryError string
 }
 
 // NewUpdates returns the Updates of a real machine.
 func NewUpdates(h *host.Host) *Updates { return &Updates{host: h, busy: make(chan struct{}, 1)} }
 
-// List answers from a survey that begins after the call. If ctx ends first the survey goes on, so that the next one is quick.
+// List runs a new survey and returns the updates that q selects. If ctx ends first, the survey continues in the background, so that the
+// next call is fast.
 func (u *Updates) List(ctx context.Context, distribution string, q *agentv1.ListUpdates) (*agentv1.UpdateList, error) {
 	select {
 	case u.busy <- struct{}{}:
@@ -60,7 +62,8 @@ func (u *Updates) List(ctx context.Context, distribution string, q *agentv1.List
 	}
 }
 
-// Count never waits. It answers without packages from a recent survey, and returns nil if there is none.
+// Count returns the totals of a recent survey, without the list of packages, or nil if there is no recent survey. It never blocks, and
+// starts a new survey in the background when one is due.
 func (u *Updates) Count(ctx context.Context, distribution string) *agentv1.UpdateList {
 	s := cmp.Or(u.last.Load(), &survey{})
 	if time.Since(s.at) >= recountAfter {
@@ -101,10 +104,12 @@ func (u *Updates) survey(ctx context.Context, distribution string) *survey {
 	if distro.UsesDnf(distribution) {
 		inputs, read = dnfInputs(), dnfInventory
 	} else {
-		s.unread = u.checkAptLists(ctx)
+		s.repositoryError = u.checkAptLists(ctx)
 	}
 	s.key = fingerprint(u.host, inputs)
-	if last := u.last.Load(); last != nil && last.key == s.key && last.err == nil && last.inventory.failure == nil {
+	last := u.last.Load()
+	lastSucceeded := last != nil && last.err == nil && last.inventory.failure == nil
+	if lastSucceeded && last.key == s.key {
 		s.inventory = last.inventory
 	} else {
 		if s.inventory, s.err = read(ctx, u.host); s.err != nil {
@@ -127,6 +132,6 @@ func (s *survey) answer(q *agentv1.ListUpdates) (*agentv1.UpdateList, error) {
 		return nil, err
 	}
 	list.Restarts = s.restarts
-	list.Error = cmp.Or(strings.ToValidUTF8(s.unread, "?"), list.Error)
+	list.Error = cmp.Or(strings.ToValidUTF8(s.repositoryError, "?"), list.Error)
 	return list, nil
 }

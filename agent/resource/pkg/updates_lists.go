@@ -13,20 +13,21 @@ import (
 )
 
 const (
-	// refetchAfter is the age of the last attempt from which a survey of a locked machine fetches the package lists.
+	// refetchAfter is how long after the last attempt a machine with a package lock fetches its package lists again.
 	refetchAfter = 24 * time.Hour
-	// fetchListsTimeout applies to the wait for another update and to the fetch. Together they leave a part of surveyTimeout.
+	// fetchListsTimeout applies both to waiting for another update and to the fetch. Twice its value is less than surveyTimeout.
 	fetchListsTimeout = 50 * time.Second
-	// retriedWithin is longer than the agent waits before it repeats a failed update, if it repeats it at all.
+	// retriedWithin is an upper bound on the time until the agent retries a failed update, if it retries at all.
 	retriedWithin = 2 * time.Hour
 )
 
-// SetLocked says whether the machine installs from a lock. It may then be ready before it has fetched any package list.
+// SetLocked sets whether the machine installs from a package lock, whose files come from the servers. Such a machine may become ready
+// without ever having fetched a package list.
 func (u *Updates) SetLocked(locked bool) { u.locked.Store(locked) }
 
 // checkAptLists returns why apt could not read a repository, or "". On a locked machine it first fetches the lists if that is due.
 func (u *Updates) checkAptLists(ctx context.Context) string {
-	if last, err := packager.Asked(u.host); err == nil && u.locked.Load() && time.Since(last.At) > refetchAfter {
+	if last, err := packager.LastUpdate(u.host); err == nil && u.locked.Load() && time.Since(last.At) > refetchAfter {
 		if err := packager.Update(ctx, u.host, fetchListsTimeout); err != nil {
 			return err.Error()
 		}
@@ -34,9 +35,10 @@ func (u *Updates) checkAptLists(ctx context.Context) string {
 	return failedAptUpdate(u.host)
 }
 
-// failedAptUpdate returns why the agent's last update failed, or "". An old failure ends when another program has checked all lists.
+// failedAptUpdate returns why the agent's last apt-get update failed, or "". It ignores an old failure if another program has since
+// refreshed all lists.
 func failedAptUpdate(h *host.Host) string {
-	last, err := packager.Asked(h)
+	last, err := packager.LastUpdate(h)
 	if err != nil {
 		return err.Error()
 	}

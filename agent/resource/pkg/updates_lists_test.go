@@ -20,20 +20,22 @@ func (a *aptWithExpiredKey) Run(context.Context, host.Command) (host.Result, err
 	return host.Result{Exit: 100, Stderr: []byte("E: EXPKEYSIG 0123")}, nil
 }
 
+// checkAptLists runs apt-get update only on a machine with a package lock, and remembers the failure instead of running it again.
 func TestOnlyALockedMachineFetchesListsForAnAnswer(t *testing.T) {
 	apt := &aptWithExpiredKey{}
 	u := NewUpdates(&host.Host{Root: t.TempDir(), Commands: apt})
 	if why := u.checkAptLists(t.Context()); why != "" || apt.runs != 0 {
-		t.Errorf("without a lock: %q after %d runs", why, apt.runs)
+		t.Errorf("without a lock: %q after %d runs, want no error and no run", why, apt.runs)
 	}
 	u.SetLocked(true)
 	for range 2 {
 		if why := u.checkAptLists(t.Context()); !strings.Contains(why, "key has expired") || apt.runs != 1 {
-			t.Errorf("with a lock: %q after %d runs", why, apt.runs)
+			t.Errorf("with a lock: %q after %d runs, want an expired key after 1 run", why, apt.runs)
 		}
 	}
 }
 
+// Newer package lists clear the error of a failed update only once that failure is old.
 func TestOnlyAnOldFailureEndsWithNewerLists(t *testing.T) {
 	const answer = conffile.StateDir + "/apt-answer"
 	h := &host.Host{Root: t.TempDir()}

@@ -34,8 +34,8 @@ func (v *Versions) Get() (versions map[string]string, digest string) {
 	return nil, ""
 }
 
-// Refresh reads the package database if it or the listed packages have changed. After an error there are no versions. There are none
-// with a lock either, because the proof of packages then compares each machine with the lock.
+// Refresh rereads the package database if it or the listed packages have changed. It clears the versions after an error. It also clears
+// them if the pool has a package lock, because each machine is then compared with the lock's pinned versions instead.
 func (v *Versions) Refresh(ctx context.Context, s *desired.State, h *host.Host) error {
 	var listed []string
 	for _, p := range s.Pool.GetPackages() {
@@ -98,7 +98,7 @@ func parseRPMDependencies(output string) dpkg.Packages {
 		if other, twice := all[name]; twice && compareRPM(other.Version, p.Version) >= 0 {
 			continue
 		}
-		// Every name in an expression such as "(a or perl(B))" counts.
+		// Treat every name in an expression such as "(a or perl(B))" as a dependency.
 		for word := range strings.FieldsSeq(f[2]) {
 			word = strings.TrimLeft(word, "(")
 			unmatched := max(0, strings.Count(word, ")")-strings.Count(word, "("))

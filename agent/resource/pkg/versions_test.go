@@ -46,6 +46,6 @@ func TestRPMDependencies(t *testing.T) {
 	all := parseRPMDependencies("app\t1-1\tlibz.so.1()(64bit) /usr/bin/python3 (none or perl(B)) \t\t\n" +
 		"zlib\t1-1\t\tlibz.so.1()(64bit) \t\npython3\t1-1\t\t\t/usr/bin/python3 \nperl-B\t1-1\t\tperl(B) \t\nother\t1-1\tapp \t\t\n")
 	if got := fmt.Sprint(all.Closure("app")); got != "[app perl-B python3 zlib]" {
-		t.Errorf("got %s", got)
+		t.Errorf("dependencies = %s, want [app perl-B python3 zlib]", got)
 	}
 }

@@ -89,14 +89,14 @@ func (j *job) updateLists(ctx context.Context) error {
 
 // index is a repository's list of packages on this machine.
 type index struct {
-	// prefix is what the names of its file and of its Release file begin with.
+	// file is the path of the list. prefix is the common prefix of that path and the path of its Release file.
 	file, prefix          string
 	uri, suite, component string
 }
 
 func (x *index) isSecurity() bool { return strings.HasSuffix(x.suite, "-security") }
 
-// readOffers reads all lists of packages.
+// readOffers fills j.offers with the versions in all package lists, newest first.
 func (j *job) readOffers(ctx context.Context) error {
 	r, err := j.apt(ctx, "apt-get", "indextargets", "Identifier: Packages")
 	if err := failure("find the package lists", r, err); err != nil {

@@ -15,7 +15,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// previousIndex is the previous lock as a source for apt, which knows its format by the name.
+// previousIndex is the index of the previous package lock, which apt reads as an extra source. apt infers the format from the file's
+// name.
 const previousIndex = "previous/Packages"
 
 // listed returns the pool's entry for a package, or nil.
@@ -38,7 +39,8 @@ func (j *job) wanted() (names []string) {
 	return append(names, j.unlisted(implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs(), SharedKernel: true}, j.pool))...)
 }
 
-// needed adds to the wanted packages those that only some machines have: those with their own kernel, and those that copy a disk for a move.
+// needed returns the wanted packages, plus the packages that only some machines need: machines with their own kernel, and machines that
+// copy a disk when they move.
 func (j *job) needed() []string {
 	some := implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs()}, j.pool)
 	if len(j.pool.Filesystems) > 0 {
@@ -102,8 +104,9 @@ func (j *job) readInstalled() (set, error) {
 	})
 }
 
-// writeBase writes the status that the machine would have under the previous lock. apt refuses to start from a status that has conflicts
-// or unmet dependencies, so the packages that cause them are left out.
+// writeBase computes j.base, the packages that the machine would have under the previous package lock, and writes them as the dpkg
+// status file from which apt's simulations start. apt rejects a status with conflicts or unmet dependencies, so the packages that cause
+// them are omitted.
 func (j *job) writeBase() error {
 	installed, err := j.readInstalled()
 	if err != nil {
@@ -132,7 +135,8 @@ func (j *job) writeBase() error {
 	return os.WriteFile(j.path("status"), status, 0o644)
 }
 
-// isHeld reports whether apt must leave a package alone unless it is told a version. A hold that somebody set on the machine counts too.
+// isHeld reports whether a package gets an apt hold in the simulations, so that apt changes it only when given a version. An unlisted
+// package keeps an apt hold that it has on the machine.
 func (j *job) isHeld(name string, installed *version) bool {
 	if p := j.listed(name); p != nil {
 		return p.Hold || p.Version != "" || p.Repository != ""

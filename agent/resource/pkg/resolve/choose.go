@@ -18,71 +18,73 @@ import (
 // targets holds the arguments of apt-get install, by package name.
 type targets map[string]string
 
-// choose returns the packages that the machine has under the new lock. All needed ones and their dependencies have a file.
+// choose selects the versions for the new package lock by simulating apt-get install, starting from the packages in j.base. It fails
+// unless every needed package and dependency has a .deb file, in a repository or in the previous lock.
 func (j *job) choose(ctx context.Context) (set, error) {
-	asked, err := j.upgradeTargets(ctx)
+	requested, err := j.upgradeTargets(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := j.addListed(asked); err != nil {
+	if err := j.addListed(requested); err != nil {
 		return nil, err
 	}
 	// apt upgrades whatever is named, so a package is named only once it turns out to be missing or to have no file.
-	chosen := j.after("")
+	chosen := j.applySimulation("")
 	for simulated := 0; ; {
-		j.addMissing(asked, chosen)
-		if len(asked) == simulated {
+		j.addMissing(requested, chosen)
+		if len(requested) == simulated {
 			return chosen, j.checkFiles(chosen)
 		}
-		simulated = len(asked)
-		if chosen, err = j.simulate(ctx, asked); err != nil {
+		simulated = len(requested)
+		if chosen, err = j.simulate(ctx, requested); err != nil {
 			return nil, err
 		}
 	}
 }
 
 // addListed adds the removals and the versions that the manifest asks for.
-func (j *job) addListed(asked targets) error {
+func (j *job) addListed(requested targets) error {
 	for _, p := range j.pool.Packages {
 		have := j.base[p.Name]
 		switch {
 		case p.Absent:
 			if have != nil || j.previous[p.Name] != nil || len(j.offers[p.Name]) > 0 {
-				asked[p.Name] = p.Name + "-"
+				requested[p.Name] = p.Name + "-"
 			}
 		case p.Repository != "":
 			v, err := j.fromRepository(p)
 			if err != nil {
 				return err
 			}
-			asked[p.Name] = v.target()
+			requested[p.Name] = v.target()
 		case p.Version != "":
-			asked[p.Name] = p.Name + "=" + p.Version
+			requested[p.Name] = p.Name + "=" + p.Version
 		case p.Hold && have != nil:
-			asked[p.Name] = have.target()
+			requested[p.Name] = have.target()
 		}
 	}
 	return nil
 }
 
-// addMissing adds the needed packages that a choice lacks, and those that must change because their version is on offer nowhere.
-func (j *job) addMissing(asked targets, chosen set) {
+// addMissing requests the needed packages that chosen lacks, and another version of each package whose chosen version has no file.
+func (j *job) addMissing(requested targets, chosen set) {
 	for _, name := range j.needed() {
-		if asked[name] == "" && !chosen.has(name) {
-			asked[name] = name
-			if v := j.withFile(name, j.lockedBefore(name).GetVersion()); v != nil && j.base[name] == nil {
-				asked[name] = v.target()
+		if requested[name] == "" && !chosen.has(name) {
+			requested[name] = name
+			if v := j.findAvailable(name, j.lockedBefore(name).GetVersion()); v != nil && j.base[name] == nil {
+				requested[name] = v.target()
 			}
 		}
 	}
 	for name, v := range chosen.closure(j.needed()) {
 		switch offers := j.offers[name]; {
-		case v.SHA256 != "" || asked[name] != "" || len(offers) == 0:
+		case v.SHA256 != "" || requested[name] != "" || len(offers) == 0:
 		case debindex.Compare(offers[0].Version, v.Version) > 0:
-			asked[name] = name
+			requested[name] = name
 		case j.lockedBefore(name) != nil:
-			// Its repository has left the manifest. A newer version that somebody installed on purpose is never taken back.
-			asked[name] = offers[0].target()
+			// The package's repository was removed from the manifest, so downgrade it. Only previously locked packages are downgraded,
+			// never a newer version that somebody installed on purpose.
+			requested[name] = offers[0].target()
 		}
 	}
 }
@@ -101,11 +103,11 @@ func (j *job) checkFiles(chosen set) error {
 func (j *job) fromRepository(p *agentv1.Package) (*version, error) {
 	offers := j.permittedOffers(p.Name)
 	if p.Version != "" {
-		if v := j.withFile(p.Name, p.Version); v != nil {
+		if v := j.findAvailable(p.Name, p.Version); v != nil {
 			return v, nil
 		}
-	} else if have := j.base[p.Name]; have != nil && j.withFile(have.Name, have.Version) != nil {
-		if !p.Hold && len(offers) > 0 && j.takes(offers[0]) {
+	} else if have := j.base[p.Name]; have != nil && j.findAvailable(have.Name, have.Version) != nil {
+		if !p.Hold && len(offers) > 0 && j.isRequestedUpgrade(offers[0]) {
 			return offers[0], nil
 		}
 		return have, nil
@@ -135,12 +137,13 @@ func (x *index) belongsTo(r *agentv1.Repository) bool {
 		return u.Host + strings.TrimRight(u.Path, "/")
 	}
 	sameSuite := func(suite string) bool { return strings.Trim(suite, "./") == strings.Trim(x.suite, "./") }
-	return slices.ContainsFunc(r.Uris, func(uri string) bool { return place(uri) == place(x.uri) }) &&
-		slices.ContainsFunc(r.Suites, sameSuite) && (len(r.Components) == 0 || slices.Contains(r.Components, x.component))
+	hasURI := slices.ContainsFunc(r.Uris, func(uri string) bool { return place(uri) == place(x.uri) })
+	hasComponent := len(r.Components) == 0 || slices.Contains(r.Components, x.component)
+	return hasURI && slices.ContainsFunc(r.Suites, sameSuite) && hasComponent
 }
 
-// withFile returns a version from the previous lock or else from the repositories, or nil.
-func (j *job) withFile(name, number string) *version {
+// findAvailable returns a version from the previous lock or else from the repositories, or nil.
+func (j *job) findAvailable(name, number string) *version {
 	if v := j.previous[name]; v != nil && v.Version == number {
 		return v
 	}
@@ -152,8 +155,8 @@ func (j *job) withFile(name, number string) *version {
 	return nil
 }
 
-// simulate has apt install the targets on the base.
-func (j *job) simulate(ctx context.Context, asked targets) (set, error) {
+// simulate simulates installing the targets on j.base, and returns the resulting packages.
+func (j *job) simulate(ctx context.Context, requested targets) (set, error) {
 	var plan string
 	apt := func(ctx context.Context, program string, args ...string) (host.Result, error) {
 		if len(j.previous) > 0 {
@@ -165,28 +168,28 @@ func (j *job) simulate(ctx context.Context, asked targets) (set, error) {
 		}
 		return r, err
 	}
-	args := slices.Sorted(maps.Values(asked))
+	args := slices.Sorted(maps.Values(requested))
 	if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "=") }) {
 		_, err := packager.PinDependencies(ctx, apt, args)
-		return j.after(plan), err
+		return j.applySimulation(plan), err
 	}
 	r, err := apt(ctx, "apt-get", append([]string{"--simulate", "install"}, args...)...)
-	return j.after(plan), failure("resolve the packages", r, err)
+	return j.applySimulation(plan), failure("resolve the packages", r, err)
 }
 
-// after returns the base as a simulation leaves it, with the files of its versions. The plan has lines such as
-// "Inst app [1.0] (2.0 stable [amd64])" and "Remv tool [1.0]".
-func (j *job) after(plan string) set {
+// applySimulation returns the packages of j.base after the steps in plan, each with its file if one is available. The plan has lines
+// such as "Inst app [1.0] (2.0 stable [amd64])" and "Remv tool [1.0]".
+func (j *job) applySimulation(plan string) set {
 	result := set{}
 	for name, v := range j.base {
-		result[name] = cmp.Or(j.withFile(name, v.Version), v)
+		result[name] = cmp.Or(j.findAvailable(name, v.Version), v)
 	}
 	for _, step := range packager.ParseAptSimulation(plan) {
 		name, number := step.Name, step.NewVersion
 		if number == "" {
 			delete(result, name)
 		} else {
-			result[name] = cmp.Or(j.withFile(name, number), &version{Package: debindex.Package{Name: name, Version: number}})
+			result[name] = cmp.Or(j.findAvailable(name, number), &version{Package: debindex.Package{Name: name, Version: number}})
 		}
 	}
 	return result

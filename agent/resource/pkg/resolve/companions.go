@@ -18,26 +18,28 @@ const (
 	maxCompanions = 64 << 20
 )
 
-// forDevelopers matches packages that images do not have.
+// forDevelopers matches development, debug and documentation packages, which images are assumed not to have.
 var forDevelopers = regexp.MustCompile(`^libx?32|-(dev|doc|dbg|dbgsym|debug|nopie|tests?|testsuite|source)$`)
 
-// isTied reports whether a version is bound to the version that a set has of another package from the same source. It names that version
-// exactly, or has the same one and sets an upper limit.
+// isTied reports whether v depends on the specific version that s has of another package from the same source. That is the case if v
+// requires exactly that version, or if v has the same version and sets an upper bound on it.
 func isTied(v *version, s set) bool {
 	if !strings.Contains(v.Depends, "(=") && !strings.Contains(v.Depends, "(<") {
 		return false
 	}
 	return slices.ContainsFunc(debindex.Relations(v.Depends), func(group []debindex.Relation) bool {
 		r, other := group[0], s[group[0].Name]
-		if other == nil || other.Source != v.Source || !other.meets(r) {
+		if other == nil || other.Source != v.Source || !other.satisfies(r) {
 			return false
 		}
-		return r.Operator == "=" || strings.HasPrefix(r.Operator, "<") && other.Version == v.Version
+		boundedAtSameVersion := strings.HasPrefix(r.Operator, "<") && other.Version == v.Version
+		return r.Operator == "=" || boundedAtSameVersion
 	})
 }
 
-// addCompanions adds packages that are tied to locked ones, as udev is to libudev1, and then those that are tied to these. An image that
-// has another version of a companion could not install the lock without it.
+// addCompanions adds companions to a package lock, transitively. A companion is a package whose version is tied to a locked package, as
+// udev requires the exact version of libudev1. A machine whose image has another version of udev could not install the locked libudev1
+// unless the lock also contains the matching udev.
 func (j *job) addCompanions(locked set) {
 	var total int64
 	for before := -1; before != len(locked); {
@@ -80,8 +82,8 @@ func (j *job) companions(locked set) []*version {
 	return slices.Concat(standard, small)
 }
 
-// withSiblings returns a package and what it needs from its own source, as far as they can be added to the locked ones. An image that has
-// the package has its other dependencies already.
+// withSiblings returns a package and its dependencies from the same source package, if they are compatible with the locked packages. An
+// image that has the package already has its other dependencies.
 func (j *job) withSiblings(v *version, locked set) set {
 	group := set{}
 	for queue := []*version{v}; len(queue) > 0; queue = queue[1:] {
@@ -91,7 +93,7 @@ func (j *job) withSiblings(v *version, locked set) set {
 		}
 		group[next.Name] = next
 		for _, alternatives := range locked.unmet(next) {
-			queue = append(queue, j.withFile(alternatives[0].Name, v.Version))
+			queue = append(queue, j.findAvailable(alternatives[0].Name, v.Version))
 		}
 	}
 	return group

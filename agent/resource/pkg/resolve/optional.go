@@ -11,17 +11,18 @@ import (
 // bootSource matches the source packages of kernels, firmware and boot loaders. They are large, and differ between images.
 var bootSource = regexp.MustCompile(`^(linux|grub2?|shim|firmware)(-|$)`)
 
-// lockedWith returns all packages of the lock: the chosen ones, and those that machines with other images may have.
-// A request that names packages, as all do for adopted machines, brings none of the machine's unrelated packages into the lock.
-func (j *job) lockedWith(chosen set) set {
+// lockContents returns all packages of the new package lock: the packages chosen for this machine, and optional packages that machines
+// with other images may have. If the request names packages, as it always does for adopted machines, this machine's unrelated packages
+// are omitted.
+func (j *job) lockContents(chosen set) set {
 	locked, needed := maps.Clone(chosen), chosen.closure(j.needed())
 	for name, v := range chosen {
 		switch {
-		case needed[name] != nil || j.changes(v) || j.previous[name] != nil:
+		case needed[name] != nil || j.differsFromBase(v) || j.previous[name] != nil:
 		case len(j.request.GetNames()) > 0 && j.lockedBefore(name) == nil && !isTied(v, needed):
 			delete(locked, name)
 		case bootSource.MatchString(v.Source):
-			locked[name] = j.base[name] // It has no file.
+			locked[name] = j.base[name] // Record the installed version without storing its file.
 		}
 	}
 	j.addPrevious(locked)
@@ -29,8 +30,8 @@ func (j *job) lockedWith(chosen set) set {
 	return locked
 }
 
-// changes reports whether a version is not the one in the base.
-func (j *job) changes(v *version) bool {
+// differsFromBase reports whether a package is new or has another version than in j.base, the state that the resolution starts from.
+func (j *job) differsFromBase(v *version) bool {
 	return j.base[v.Name] == nil || j.base[v.Name].Version != v.Version
 }
 
@@ -57,7 +58,7 @@ func (j *job) addPrevious(locked set) {
 			add(j.previous[group[0].Name])
 		}
 		offers := j.offers[old.Name]
-		fixes := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !v.index.isSecurity() || !j.takes(v) })
+		fixes := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !v.index.isSecurity() || !j.isRequestedUpgrade(v) })
 		tied := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !isTied(v, locked) })
 		for _, v := range slices.Concat(fixes, []*version{old}, tied) {
 			if j.mayAdd(v, locked) {

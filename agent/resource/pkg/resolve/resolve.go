@@ -26,7 +26,7 @@ const (
 	architecture = runtime.GOARCH
 )
 
-// Resolver resolves packages, one request at a time.
+// Resolver computes package locks, the exact package versions for a pool, on behalf of the servers. It handles one request at a time.
 type Resolver struct {
 	Host *host.Host
 	// WriteSources fills a directory with apt's sources for a desired state, and returns the keys of the pool's repositories.
@@ -45,10 +45,10 @@ type job struct {
 	// offers holds the versions in the repositories by name, newest first. previous holds those of the previous lock that have a file.
 	offers   map[string][]*version
 	previous set
-	// base is what apt is told is installed.
+	// base is the set of installed packages from which apt's simulations start.
 	base set
 
-	// mu guards possessions, which becomes that field of the resolution.
+	// mu guards possessions, the HMACs that prove to the servers that this machine has the files' contents.
 	mu          sync.Mutex
 	possessions [][]byte
 }
@@ -76,13 +76,14 @@ func (r *Resolver) Resolve(ctx context.Context, m *agentv1.MachineComponent, q *
 		return nil, err
 	}
 	// A change that needs nothing new, such as dropping a package, works while the repositories are gone.
-	unreachable := j.updateLists(ctx)
-	if unreachable != nil && (q.GetPrevious() == nil || j.upgrades() || errs.Is(unreachable, errs.Denied)) {
-		return nil, unreachable
+	updateErr := j.updateLists(ctx)
+	needsLists := q.GetPrevious() == nil || j.upgradeRequested()
+	if updateErr != nil && (needsLists || errs.Is(updateErr, errs.Denied)) {
+		return nil, updateErr
 	}
 	resolution, err := j.resolve(ctx, keys)
 	if err != nil {
-		return nil, errors.Join(unreachable, err)
+		return nil, errors.Join(updateErr, err)
 	}
 	return resolution, nil
 }
@@ -95,7 +96,7 @@ func (j *job) resolve(ctx context.Context, keys [][]byte) (*agentv1.Resolution, 
 	if err != nil {
 		return nil, err
 	}
-	required, locked := chosen.closure(j.wanted()), j.lockedWith(chosen)
+	required, locked := chosen.closure(j.wanted()), j.lockContents(chosen)
 	out := &agentv1.Resolution{Architecture: architecture}
 	for _, v := range locked.sorted() {
 		out.Packages = append(out.Packages, &agentv1.ResolvedPackage{

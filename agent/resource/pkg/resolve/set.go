@@ -9,10 +9,11 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/debindex"
 )
 
-// version is one version of a package: on offer, in the previous lock, or installed.
+// version is one version of a Debian package. It comes from a repository, from the previous package lock, or from the installed
+// packages.
 type version struct {
 	debindex.Package
-	// index is set for a version on offer, and stanza for the others.
+	// index is the repository list that has the version. stanza is the control paragraph of a version from any other origin.
 	index  *index
 	stanza []byte
 }
@@ -22,8 +23,8 @@ func (v *version) isNative() bool { return v.Architecture == architecture || v.A
 // target is the version as an argument of apt-get.
 func (v *version) target() string { return v.Name + "=" + v.Version }
 
-// meets reports whether the version is, or provides, what a relation names.
-func (v *version) meets(r debindex.Relation) bool {
+// satisfies reports whether the version satisfies a dependency relation, directly or through Provides.
+func (v *version) satisfies(r debindex.Relation) bool {
 	if v.Name == r.Name {
 		return r.Allows(v.Version)
 	}
@@ -35,7 +36,7 @@ func (v *version) meets(r debindex.Relation) bool {
 // excludes reports whether the version conflicts with another package, or breaks it.
 func (v *version) excludes(other *version) bool {
 	mayMatch := v.Name != other.Name && (other.Provides != "" || strings.Contains(v.Conflicts, other.Name))
-	return mayMatch && slices.ContainsFunc(slices.Concat(debindex.Relations(v.Conflicts)...), other.meets)
+	return mayMatch && slices.ContainsFunc(slices.Concat(debindex.Relations(v.Conflicts)...), other.satisfies)
 }
 
 // set has one version of each of its packages, by name.
@@ -48,11 +49,11 @@ func (s set) sorted() []*version {
 // find returns the package that meets the first possible alternative, or nil. Of several providers, it is the first by name.
 func (s set) find(alternatives ...debindex.Relation) (found *version) {
 	for _, r := range alternatives {
-		if v := s[r.Name]; v != nil && v.meets(r) {
+		if v := s[r.Name]; v != nil && v.satisfies(r) {
 			return v
 		}
 		for _, v := range s {
-			if v.meets(r) && (found == nil || v.Name < found.Name) {
+			if v.satisfies(r) && (found == nil || v.Name < found.Name) {
 				found = v
 			}
 		}

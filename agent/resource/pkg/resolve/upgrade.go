@@ -9,14 +9,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func (j *job) upgrades() bool {
+func (j *job) upgradeRequested() bool {
 	return j.request.GetUpgrade() != agentv1.ResolvePackages_UPGRADE_UNSPECIFIED
 }
 
-// upgradeTargets returns the requested upgrades, as far as apt can make them without moving a held package or losing a needed one.
+// upgradeTargets returns the apt-get targets for the upgrades that the server requested. It includes only upgrades that neither change
+// a package with an apt hold nor remove a package that the pool needs.
 func (j *job) upgradeTargets(ctx context.Context) (targets, error) {
 	asked := targets{}
-	if !j.upgrades() {
+	if !j.upgradeRequested() {
 		return asked, nil
 	}
 	// A full upgrade can exchange a library for one with another name, but it may also remove what the pool needs.
@@ -26,23 +27,24 @@ func (j *job) upgradeTargets(ctx context.Context) (targets, error) {
 		if err := failure("find the upgrades", r, err); err != nil {
 			return nil, err
 		}
-		upgraded = j.after(string(r.Stdout))
+		upgraded = j.applySimulation(string(r.Stdout))
 		if !slices.ContainsFunc(j.needed(), func(name string) bool { return j.base.has(name) && !upgraded.has(name) }) {
 			break
 		}
 	}
 	for name, v := range upgraded {
-		if j.base[name] != nil && j.takes(v) {
+		if j.base[name] != nil && j.isRequestedUpgrade(v) {
 			asked[name] = name
 		}
 	}
 	return asked, nil
 }
 
-// takes reports whether a version is an upgrade of the kind that was requested.
-func (j *job) takes(v *version) bool {
+// isRequestedUpgrade reports whether a version is an upgrade of the kind that was requested.
+func (j *job) isRequestedUpgrade(v *version) bool {
 	names := j.request.GetNames()
-	if !j.upgrades() || len(names) > 0 && !slices.Contains(names, v.Name) || debindex.Compare(v.Version, j.versionBefore(v)) <= 0 {
+	selected := len(names) == 0 || slices.Contains(names, v.Name)
+	if !j.upgradeRequested() || !selected || debindex.Compare(v.Version, j.versionBefore(v)) <= 0 {
 		return false
 	}
 	return j.request.GetUpgrade() == agentv1.ResolvePackages_UPGRADE_ALL || j.isSecurityFix(v)
@@ -53,7 +55,8 @@ func (j *job) versionBefore(v *version) string {
 	return cmp.Or(j.base[v.Name], j.previous[v.Name], v).Version
 }
 
-// isSecurityFix reports whether a security suite has a version, or one that the step to it passes over.
+// isSecurityFix reports whether upgrading to v includes a version from a security suite. For example, an upgrade from 1.0 to 1.2 does
+// if the security suite has 1.1 or 1.2.
 func (j *job) isSecurityFix(v *version) bool {
 	return slices.ContainsFunc(j.offers[v.Name], func(fix *version) bool {
 		passedOver := debindex.Compare(j.versionBefore(v), fix.Version) < 0 && debindex.Compare(fix.Version, v.Version) < 0

@@ -30,7 +30,8 @@ import (
 // maxDownload is the size of the largest file that the servers keep.
 const maxDownload = 1 << 30
 
-// upload gives the servers a file unless they have it, records that this machine has it, and returns its SHA-256.
+// upload sends a file to the servers unless they have it, and returns its SHA-256. It also records a proof of possession: an HMAC of
+// the content, keyed with the pool's name.
 func (j *job) upload(ctx context.Context, content io.ReadSeeker) ([]byte, error) {
 	possession := hmac.New(sha256.New, []byte(j.pool.GetName()))
 	digest, err := j.send(ctx, content, possession)
@@ -69,7 +70,8 @@ func (j *job) uploadFile(ctx context.Context, name string) ([]byte, error) {
 	return j.upload(ctx, f)
 }
 
-// uploadPackage is uploadFile for a package. Those of the distribution are public, so the machine need not show that it has them.
+// uploadPackage is like uploadFile, but skips the proof of possession if the pool has no repositories of its own, because the
+// distribution's packages are public.
 func (j *job) uploadPackage(ctx context.Context, name string) ([]byte, error) {
 	if len(j.pool.GetRepositories()) > 0 {
 		return j.uploadFile(ctx, name)
@@ -82,7 +84,8 @@ func (j *job) uploadPackage(ctx context.Context, name string) ([]byte, error) {
 	return j.send(ctx, f, io.Discard)
 }
 
-// uploadPackages fetches and uploads the packages that the servers lack. Those that this machine is about to install stay on it.
+// uploadPackages downloads the locked packages that the servers lack, and uploads them. It keeps the files that this machine is about
+// to install.
 func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
 	var digests [][]byte
 	byDigest := map[string]*version{}
@@ -97,7 +100,7 @@ func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
 	}
 	var names []string
 	for digest, v := range byDigest {
-		if j.mustShow(v) || slices.ContainsFunc(missing, func(other []byte) bool { return string(other) == digest }) {
+		if j.needsProofOfPossession(v) || slices.ContainsFunc(missing, func(other []byte) bool { return string(other) == digest }) {
 			names = append(names, v.target())
 		}
 	}
@@ -108,15 +111,18 @@ func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
 	if err != nil {
 		return err
 	}
-	// Pools that resolve at the same time have most packages in common. In the same order, each of them would upload every file.
+	// Shuffle the files, because pools that resolve at the same time have most packages in common. With the same order, each would
+	// upload every file.
 	rand.Shuffle(len(files), func(a, b int) { files[a], files[b] = files[b], files[a] })
 	uploads, ctx := errgroup.WithContext(ctx)
 	uploads.SetLimit(stored.Parallel)
 	for _, name := range files {
 		uploads.Go(func() error {
 			digest, err := j.uploadPackage(ctx, name)
-			if v := byDigest[string(digest)]; err == nil && v != nil && required[v.Name] != nil && j.changes(v) && !j.upgrades() {
-				j.keep(name, fmt.Sprintf("%x.deb", digest))
+			v := byDigest[string(digest)]
+			willInstall := v != nil && required[v.Name] != nil && j.differsFromBase(v)
+			if err == nil && willInstall && !j.upgradeRequested() {
+				j.cacheForInstall(name, fmt.Sprintf("%x.deb", digest))
 			}
 			return err
 		})
@@ -124,9 +130,9 @@ func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
 	return uploads.Wait()
 }
 
-// mustShow reports whether a package must be fetched even if the servers have it. They may have it from another pool's private repository,
-// and so add it to this pool's lock only if the machine could get it itself.
-func (j *job) mustShow(v *version) bool {
+// needsProofOfPossession reports whether a package must be fetched even if the servers have it. They may have it from another pool's
+// private repository, and so add it to this pool's lock only if the machine could get it itself.
+func (j *job) needsProofOfPossession(v *version) bool {
 	if had := j.previous[v.Name]; had != nil && had.SHA256 == v.SHA256 {
 		return false
 	}
@@ -139,8 +145,8 @@ func (j *job) mustShow(v *version) bool {
 	})
 }
 
-// keep moves a file to where the installation looks first. If that fails, the installation gets the file from the servers.
-func (j *job) keep(file, name string) {
+// cacheForInstall moves a file to where the installation looks first. If that fails, the installation gets the file from the servers.
+func (j *job) cacheForInstall(file, name string) {
 	if dir := filepath.Join(j.host.Root, packager.LockFilesDir); os.MkdirAll(dir, 0o755) == nil {
 		_ = os.Rename(file, filepath.Join(dir, name))
 	}
