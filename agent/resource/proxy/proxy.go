@@ -34,7 +34,8 @@ var Kind = resource.Kind{Name: "proxy", New: New, Leave: resource.Unlist(New), V
 func validate(s *desired.State, v *desired.Validator) {
 	// The address may contain a password.
 	address := s.Machine.HttpProxy
-	v.Require(address == "" || desired.IsWord(address) && !strings.ContainsAny(address, `";`), "proxy address")
+	isSafe := desired.IsWord(address) && !strings.ContainsAny(address, `";`)
+	v.Require(address == "" || isSafe, "proxy address")
 	v.Each("host without proxy", desired.Made(".:/*-"), s.Machine.NoProxy...)
 }
 
@@ -42,13 +43,13 @@ func validate(s *desired.State, v *desired.Validator) {
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	m := s.Machine
 	p := &proxy{host: h, url: m.GetHttpProxy(), dnf: distro.UsesDnf(m.GetOs().GetDistribution())}
-	none, vars := fetch.NoProxy(m), fetch.Environment(m)
-	everyone := len(vars) > 0
+	noProxy, vars := fetch.NoProxy(m), fetch.Environment(m)
+	forAllPrograms := len(vars) > 0
 	p.set = conffile.NewSet(h, "proxy",
-		p.file(aptPath, p.url != "" && !p.dnf, aptConf(p.url, none)),
-		p.file(userPath, everyone, header+strings.Join(vars, "\n")+"\n"),
-		p.file(profilePath, everyone, header+exports(vars)),
-		p.file(systemPath, everyone, header+"[Manager]\nDefaultEnvironment="+quoted(vars)+"\n"),
+		p.file(aptPath, p.url != "" && !p.dnf, aptConf(p.url, noProxy)),
+		p.file(userPath, forAllPrograms, header+strings.Join(vars, "\n")+"\n"),
+		p.file(profilePath, forAllPrograms, header+exports(vars)),
+		p.file(systemPath, forAllPrograms, header+"[Manager]\nDefaultEnvironment="+quoted(vars)+"\n"),
 	)
 	return []converge.Resource{p}
 }
@@ -83,13 +84,15 @@ func quoted(vars []string) string {
 	return strings.Join(parts, " ")
 }
 
-// aptConf proxies all hosts except those in none. Apt can exempt only hosts, not ranges or domains (apt-transport-http(1)).
-func aptConf(url string, none []string) string {
+// aptConf returns apt's settings for proxying all hosts except those in noProxy. apt can exempt only hosts, not ranges or domains
+// (apt-transport-http(1)).
+func aptConf(url string, noProxy []string) string {
 	var b strings.Builder
 	b.WriteString("// Managed by provisionr-agent.\nAcquire::http::Proxy " + strconv.Quote(url) + ";\n")
-	for _, n := range none {
+	for _, n := range noProxy {
 		_, err := netip.ParseAddr(n)
-		noHost := err != nil && strings.ContainsAny(n, "/*:") || strings.HasPrefix(n, ".")
+		isRangeOrPattern := err != nil && strings.ContainsAny(n, "/*:")
+		noHost := isRangeOrPattern || strings.HasPrefix(n, ".")
 		loopback := n == "localhost" || n == "127.0.0.1" || n == "::1"
 		if noHost || loopback {
 			continue
@@ -124,8 +127,8 @@ func (p *proxy) Check(context.Context) (converge.Diff, error) {
 	if err != nil || !p.dnf {
 		return converge.Diff{Text: text}, err
 	}
-	is, want, err := p.dnfConf()
-	if err == nil && is != want {
+	current, want, err := p.dnfConf()
+	if err == nil && current != want {
 		text = strings.TrimPrefix(text+"\n"+dnfPath+": the proxy differs\n+proxy="+fetch.Redacted(p.url), "\n")
 	}
 	return converge.Diff{Text: text}, err
@@ -137,29 +140,29 @@ func (p *proxy) Apply(ctx context.Context) error {
 	if err != nil || !p.dnf {
 		return err
 	}
-	is, want, err := p.dnfConf()
-	if err != nil || is == want {
+	current, want, err := p.dnfConf()
+	if err != nil || current == want {
 		return err
 	}
 	return conffile.Rewrite(p.host, dnfPath, []byte(want))
 }
 
 // dnfConf returns the current and desired dnf.conf. The proxy goes below a marker in [main].
-func (p *proxy) dnfConf() (is, want string, err error) {
+func (p *proxy) dnfConf() (current, want string, err error) {
 	content, err := conffile.ReadOptional(p.host, dnfPath, maxDnf)
 	if err != nil {
 		return "", "", err
 	}
-	is = string(content)
+	current = string(content)
 	var lines []string
-	ours := false
-	for line := range strings.Lines(is) {
+	afterMark := false
+	for line := range strings.Lines(current) {
 		line = strings.TrimRight(line, "\n")
 		switch {
-		case ours:
-			ours = false
+		case afterMark:
+			afterMark = false
 		case line == mark:
-			ours = true
+			afterMark = true
 		default:
 			lines = append(lines, line)
 		}
@@ -172,7 +175,7 @@ func (p *proxy) dnfConf() (is, want string, err error) {
 		lines = slices.Insert(lines, at+1, mark, "proxy="+p.url)
 	}
 	if len(lines) == 0 {
-		return is, "", nil
+		return current, "", nil
 	}
-	return is, strings.Join(lines, "\n") + "\n", nil
+	return current, strings.Join(lines, "\n") + "\n", nil
 }

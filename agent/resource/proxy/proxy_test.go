@@ -31,12 +31,13 @@ func TestConverge(t *testing.T) {
 		t.Fatal(err)
 	}
 	debian, fedora := &agentv1.OperatingSystem{Distribution: "debian"}, &agentv1.OperatingSystem{Distribution: "fedora"}
+	// The cases run in order on one host, so reloads is cumulative.
 	for _, c := range []struct {
-		name    string
-		machine *agentv1.MachineComponent
-		has     map[string]string
-		none    []string
-		reloads int
+		name        string
+		machine     *agentv1.MachineComponent
+		wantContent map[string]string
+		wantAbsent  []string
+		reloads     int
 	}{
 		{"package manager only", &agentv1.MachineComponent{HttpProxy: url, Os: debian, NoProxy: []string{"mirror.example", "10.1.0.0/16"}},
 			map[string]string{"etc/apt/apt.conf.d/90provisionr": "// Managed by provisionr-agent.\nAcquire::http::Proxy \"http://10.0.0.1:3142\";\nAcquire::http::Proxy::mirror.example \"DIRECT\";\n"},
@@ -54,22 +55,22 @@ func TestConverge(t *testing.T) {
 	} {
 		r := proxy.New(&desired.State{Machine: c.machine}, &h)[0]
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s: before: %q, %v", c.name, d.Text, err)
+			t.Errorf("%s: Check before Apply = %q, %v, want a diff", c.name, d.Text, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: after: %q, %v", c.name, d.Text, err)
+			t.Errorf("%s: Check after Apply = %q, %v, want no diff", c.name, d.Text, err)
 		}
-		for name, want := range c.has {
+		for name, want := range c.wantContent {
 			if got := read(name); !strings.Contains(got, want) {
-				t.Errorf("%s: %s is %q", c.name, name, got)
+				t.Errorf("%s: %s is %q, want it to contain %q", c.name, name, got, want)
 			}
 		}
-		for _, name := range c.none {
+		for _, name := range c.wantAbsent {
 			if got := read(name); got != "" {
-				t.Errorf("%s: %s is %q", c.name, name, got)
+				t.Errorf("%s: %s is %q, want no file", c.name, name, got)
 			}
 		}
 		if n := len(units.Log()); n != c.reloads {
@@ -84,7 +85,7 @@ func TestAPasswordIsNotShown(t *testing.T) {
 		m := &agentv1.MachineComponent{HttpProxy: "http://me:hunter2@10.0.0.1:3142", ProxyEnvironment: true, Os: &agentv1.OperatingSystem{Distribution: distribution}}
 		d, err := proxy.New(&desired.State{Machine: m}, &h)[0].Check(t.Context())
 		if err != nil || d.Empty() || strings.Contains(d.Text, "hunter2") || !strings.Contains(d.Text, "me:xxxxx@10.0.0.1") {
-			t.Errorf("%s: %q, %v", distribution, d.Text, err)
+			t.Errorf("%s: %q, %v, want a diff with the password redacted", distribution, d.Text, err)
 		}
 	}
 }
