@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// askEvery is the interval of apt updates when no source changes, plus a per-machine offset of up to askSpread. The system's own
-	// daily update does not report failures.
-	askEvery  = 24 * time.Hour
-	askSpread = 6 * time.Hour
-	// askAgain is the retry interval after apt rejects unchanged sources.
-	askAgain = 10 * time.Minute
+	// updateInterval is the time between apt updates when no source changes. Each machine adds an offset of up to updateJitter. The
+	// agent runs its own updates because the system's daily update does not report failures.
+	updateInterval = 24 * time.Hour
+	updateJitter   = 6 * time.Hour
+	// retryInterval is the retry interval after apt rejects unchanged sources.
+	retryInterval = 10 * time.Minute
 )
 
-// Time alone brings these reasons for an update, so they are not drift.
+// These reasons for an update arise only because time has passed, so they are not reported as drift.
 const (
 	rereadDue = "apt has not read every source for a day"
 	retryDue  = "apt could not reach every source at its last update"
@@ -37,7 +37,7 @@ type archives struct {
 func newArchives(s *desired.State, h *host.Host) *archives {
 	sum := fnv.New64a()
 	sum.Write([]byte(s.Machine.GetMachineId()))
-	return &archives{host: h, every: askEvery + time.Duration(sum.Sum64()%uint64(askSpread))}
+	return &archives{host: h, every: updateInterval + time.Duration(sum.Sum64()%uint64(updateJitter))}
 }
 
 // Name implements converge.Resource.
@@ -53,8 +53,8 @@ func (a *archives) Check(context.Context) (converge.Diff, error) {
 }
 
 // updateReason returns why an update is needed, or "", and the result of the last one.
-func (a *archives) updateReason() (string, packager.Answer, error) {
-	last, err := packager.Asked(a.host)
+func (a *archives) updateReason() (string, packager.UpdateResult, error) {
+	last, err := packager.LastUpdate(a.host)
 	if err != nil {
 		return "", last, err
 	}
@@ -82,8 +82,8 @@ func (a *archives) Apply(ctx context.Context) error {
 	if err != nil || why == "" {
 		return err
 	}
-	if why == last.Refusal && time.Since(last.At) < askAgain {
-		return errs.New(errs.Conflict, "%s", last.Refusal).WithHint("the agent retries within %s; to try now, run: apt-get update", askAgain)
+	if why == last.Refusal && time.Since(last.At) < retryInterval {
+		return errs.New(errs.Conflict, "%s", last.Refusal).WithHint("the agent retries within %s; to try now, run: apt-get update", retryInterval)
 	}
 	err = packager.Update(ctx, a.host, trialTimeout)
 	if still, _, err2 := a.updateReason(); err2 == nil && still == "" {

@@ -14,7 +14,7 @@ import (
 // maxRelease bounds a release file that is read for its signatures. Those of whole distributions have about 300 KiB.
 const maxRelease = 4 << 20
 
-// expiries returns the deadlines of the repositories' installed keys.
+// expiries returns when the installed signing keys of the pool's repositories expire, so that operators can be warned in advance.
 func expiries(p *prove.Round) []prove.Expiry {
 	var all []prove.Expiry
 	for _, r := range p.State.Pool.GetRepositories() {

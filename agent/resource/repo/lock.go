@@ -15,7 +15,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// startupTime is how long a new machine with a package lock leaves its processors to its services, before it fetches lists unasked.
+// startupTime is how long a new machine with a package lock postpones background updates, to leave the CPU to its starting services.
 const startupTime = 5 * time.Minute
 
 // fetchKey fetches a key that is given by URL. Under a package lock, the servers have a copy.
@@ -28,13 +28,14 @@ func (r *sources) fetchKey(ctx context.Context, repo *agentv1.Repository) ([]byt
 	return r.client.Bytes(ctx, []string{repo.SignedByUrl}, repo.SignedBySha256, maxKey)
 }
 
-// backgroundArchives replaces archives under a package lock. Only `provisionr updates` reads apt's lists then, so they are fetched
-// in the background, where an archive that never answers delays nothing.
+// backgroundArchives is the resource that updates apt's lists if the pool has a package lock, which means that it installs pinned
+// packages from the Provisionr servers. Only `provisionr updates` then reads the lists, so they are fetched in the background, where an
+// unresponsive archive delays nothing.
 type backgroundArchives struct {
 	*archives
 
 	mu sync.Mutex
-	// next is the earliest time for another update. It is zero in previews and on baking machines, which fetch nothing.
+	// next is the earliest time for another update. It is zero in previews and on machines that build an image, which fetch nothing.
 	next time.Time
 }
 
@@ -68,10 +69,11 @@ func (a *backgroundArchives) machineIsNew() bool {
 	return err == nil && time.Since(created).Abs() < startupTime
 }
 
-// observeLocked only warns of a source that apt cannot read, because the machine installs nothing from it.
+// observeLocked is the proof of repositories under a package lock. An unreadable source is only a warning, because the machine installs
+// nothing from it.
 func observeLocked(p *prove.Round) prove.Verdict {
 	v := prove.Proven("repositories as desired", "configured; packages come from the lock")
-	last, err := packager.Asked(p.Host)
+	last, err := packager.LastUpdate(p.Host)
 	if cause := cmp.Or(last.Outage, last.Refusal); err == nil && cause != "" {
 		warning := converge.Failure{
 			Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Cause: cause,

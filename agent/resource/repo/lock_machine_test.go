@@ -15,8 +15,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// With a package lock, the repository's key comes from the Provisionr servers, and the repository gets no request.
 func TestLockedRepositoryIsConfiguredWithoutAskingIt(t *testing.T) {
-	b, store := newBox(t), &hosttest.Store{}
+	b, store := newAptMachine(t), &hosttest.Store{}
 	b.Stored = store
 	vendor := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("%s was requested", r.URL) }))
 	defer vendor.Close()

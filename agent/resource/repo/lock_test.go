@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// A machine with a package lock starts no background apt update just after its first boot, which /etc/machine-id dates.
 func TestNewLockedMachineDoesNotFetchListsUnasked(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	due := time.Now()
@@ -16,6 +17,6 @@ func TestNewLockedMachineDoesNotFetchListsUnasked(t *testing.T) {
 	}
 	hosttest.Write(t, h, "/etc/machine-id", "1\n")
 	if _, err := a.Check(t.Context()); err != nil || a.next != due {
-		t.Errorf("an update has started, or the check has failed: %v", err)
+		t.Errorf("Check = %v, want no error and no update started", err)
 	}
 }

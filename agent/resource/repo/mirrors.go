@@ -23,8 +23,8 @@ const (
 	maxFile   = 1 << 20
 )
 
-// saved holds a source's original content and the hash of its rewritten form.
-type saved struct {
+// savedSource holds a source's original content and the hash of its rewritten form.
+type savedSource struct {
 	Original string `json:"original"`
 	Written  string `json:"written"`
 }
@@ -56,28 +56,29 @@ func (m *mirrors) Check(context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource. It saves the originals first. It changes nothing if apt would reject the result, as when two
 // archives with different keys share a mirror.
 func (m *mirrors) Apply(ctx context.Context) error {
-	files, keep, err := m.plan()
+	files, originals, err := m.plan()
 	if err != nil {
 		return err
 	}
 	if err := testTogether(ctx, m.host, m.layout, files); err != nil {
 		return errs.New(errs.KindOf(err), "the system's sources stay as they were, without the network's package mirrors: %w", err).WithHint("%s", errs.HintOf(err))
 	}
-	if len(keep) > 0 {
-		if err := conffile.SaveJSON(m.host, savedPath, keep); err != nil {
+	if len(originals) > 0 {
+		if err := conffile.SaveJSON(m.host, savedPath, originals); err != nil {
 			return err
 		}
 	}
-	if err := conffile.ApplyAll(m.host, files...); err != nil || len(keep) > 0 {
+	if err := conffile.ApplyAll(m.host, files...); err != nil || len(originals) > 0 {
 		return err
 	}
 	return conffile.Remove(m.host, savedPath)
 }
 
 // plan returns the required edits and the originals to save.
-func (m *mirrors) plan() ([]file, map[string]saved, error) {
-	was, err := m.saved()
-	if err != nil || len(was) == 0 && len(m.prefixes) == 0 {
+func (m *mirrors) plan() ([]file, map[string]savedSource, error) {
+	was, err := m.loadOriginals()
+	nothingToDo := len(was) == 0 && len(m.prefixes) == 0
+	if err != nil || nothingToDo {
 		return nil, nil, err
 	}
 	paths, err := m.files()
@@ -85,7 +86,7 @@ func (m *mirrors) plan() ([]file, map[string]saved, error) {
 		return nil, nil, err
 	}
 	var edits []file
-	keep := make(map[string]saved)
+	originals := make(map[string]savedSource)
 	for _, path := range paths {
 		content, err := conffile.Read(m.host, path, maxFile)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -94,19 +95,19 @@ func (m *mirrors) plan() ([]file, map[string]saved, error) {
 		if err != nil {
 			return nil, nil, err
 		}
-		is := string(content)
-		if strings.HasPrefix(is, header) || len(is) > maxFile {
+		current := string(content)
+		if strings.HasPrefix(current, header) || len(current) > maxFile {
 			continue
 		}
-		original := is
-		if old, ok := was[path]; ok && old.Written == digest(is) {
+		original := current
+		if old, ok := was[path]; ok && old.Written == digest(current) {
 			original = old.Original
 		}
 		want := m.rewrite(original)
 		if want != original {
-			keep[path] = saved{original, digest(want)}
+			originals[path] = savedSource{original, digest(want)}
 		}
-		if want != is {
+		if want != current {
 			// Keep the mode, because sources may contain passwords.
 			f, err := conffile.Edited(m.host, path, []byte(want))
 			if err != nil {
@@ -115,7 +116,7 @@ func (m *mirrors) plan() ([]file, map[string]saved, error) {
 			edits = append(edits, f)
 		}
 	}
-	return edits, keep, nil
+	return edits, originals, nil
 }
 
 func digest(s string) string {
@@ -123,8 +124,8 @@ func digest(s string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// saved treats a corrupt record as empty, so the sources count as original as they are now.
-func (m *mirrors) saved() (was map[string]saved, err error) {
+// loadOriginals returns the saved sources by path. It treats a corrupt record as empty, so the current sources become the originals.
+func (m *mirrors) loadOriginals() (was map[string]savedSource, err error) {
 	err = conffile.LoadJSON(m.host, savedPath, maxSaved, &was)
 	return was, err
 }

@@ -7,9 +7,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// warnOfOutage adds a warning to a proven verdict if apt's last update could not reach an archive.
+// warnOfOutage adds a warning to the result of a successful proof if apt's last update could not reach an archive.
 func warnOfOutage(p *prove.Round, v prove.Verdict) prove.Verdict {
-	last, err := packager.Asked(p.Host)
+	last, err := packager.LastUpdate(p.Host)
 	if err != nil || last.Outage == "" || v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 		return v
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
 )
 
-// WriteAptSources fills a directory with what sources.list.d would hold in a desired state, and leaves the machine's own sources alone.
-// It returns the repositories' keys, exactly as the manifest gives them.
+// WriteAptSources writes the files that sources.list.d would contain under a desired state to dir, without changing the machine's own
+// sources. It returns the repositories' keys, exactly as the manifest gives them.
 func WriteAptSources(ctx context.Context, s *desired.State, h *host.Host, dir string) (keys [][]byte, err error) {
 	client, err := fetch.New(s.Machine)
 	if err != nil {

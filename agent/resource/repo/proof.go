@@ -16,8 +16,8 @@ var proofs = []prove.Proof{{
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetRepositories()) > 0 },
 }}
 
-// aptAnswer holds the errors of the last apt update. agent/resource/internal/packager writes it.
-const aptAnswer = "/var/lib/provisionr-agent/apt-answer"
+// aptResultPath holds the errors of the last apt update. agent/resource/internal/packager writes it.
+const aptResultPath = "/var/lib/provisionr-agent/apt-answer"
 
 // observe reports the result of apt's last update of all sources. It also checks that apt kept each repository's lists, which
 // shows that their signatures were valid.
@@ -29,7 +29,7 @@ func observe(p *prove.Round) prove.Verdict {
 	if _, err := p.Host.ReadFile("/var/lib/dpkg/status"); errors.Is(err, fs.ErrNotExist) {
 		return prove.Nothing
 	}
-	answer, err := p.Host.ReadFile(aptAnswer)
+	answer, err := p.Host.ReadFile(aptResultPath)
 	if err != nil {
 		return prove.Unprovable(expected, "apt has not been asked yet", "wait for the agent's next run")
 	}

@@ -11,7 +11,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// part is the selection to read from one suite of an archive.
+// part lists the components to read from one suite of one apt archive.
 type part struct {
 	uri, suite string
 	components []string
@@ -21,31 +21,35 @@ type part struct {
 
 // renderApt renders a repository's source without the parts that other sources cover. It reuses the key of the first source for the same
 // archive and suite, because apt rejects all sources if the keys differ.
-func (r *sources) renderApt(w *wanted, others []aptsources.Entry) {
+func (r *sources) renderApt(w *wantedRepo, others []aptsources.Entry) {
 	if len(w.repo.Uris) == 0 || len(w.repo.Suites) == 0 {
 		w.err = errs.New(errs.Invalid, "apt needs both uris and suites").WithHint("add them to the repository, for example suites: [bookworm]")
 		return
 	}
 	var parts []part
-	whole := true
+	// A single stanza is enough if every combination of URI and suite has the same components and key.
+	singleStanza := true
 	for _, uri := range w.repo.Uris {
 		for _, suite := range w.repo.Suites {
 			p := part{uri, suite, w.repo.Components, " " + w.key.Path}
-			if first := r.first(others, uri, suite); first != nil {
-				p.signedBy, w.beside = first.SignedBy, first.Path
+			if first := r.firstSourceFor(others, uri, suite); first != nil {
+				p.signedBy, w.overlappingSource = first.SignedBy, first.Path
 				r.shareKey(w, first)
 			}
-			p.components = missing(w.repo, &p, others)
+			p.components = uncoveredComponents(w.repo, &p, others)
 			if len(p.components) == 0 && covered(&p, others) {
-				whole = false
+				singleStanza = false
 				continue
 			}
-			whole = whole && (len(parts) == 0 || slices.Equal(p.components, parts[0].components) && p.signedBy == parts[0].signedBy)
+			if len(parts) > 0 {
+				sameAsFirst := slices.Equal(p.components, parts[0].components) && p.signedBy == parts[0].signedBy
+				singleStanza = singleStanza && sameAsFirst
+			}
 			parts = append(parts, p)
 		}
 	}
 	text := header
-	if whole {
+	if singleStanza {
 		text += stanza(w.repo.Uris, w.repo.Suites, parts[0].components, parts[0].signedBy)
 	} else {
 		var stanzas []string
@@ -55,13 +59,13 @@ func (r *sources) renderApt(w *wanted, others []aptsources.Entry) {
 		text += strings.Join(stanzas, "\n")
 	}
 	if len(parts) == 0 {
-		text += "# " + w.beside + " reads all of it.\n"
+		text += "# " + w.overlappingSource + " reads all of it.\n"
 	}
 	w.source.Content = []byte(text)
 }
 
-// first returns the first source that reads an archive's suite, directly or through a mirror, or nil.
-func (r *sources) first(others []aptsources.Entry, uri, suite string) *aptsources.Entry {
+// firstSourceFor returns the first source that reads an archive's suite, directly or through a mirror, or nil.
+func (r *sources) firstSourceFor(others []aptsources.Entry, uri, suite string) *aptsources.Entry {
 	mirror := r.mirrors.rewrite(uri)
 	at := slices.IndexFunc(others, func(o aptsources.Entry) bool { return o.Has(uri, suite) || o.Has(mirror, suite) })
 	if at < 0 {
@@ -71,8 +75,8 @@ func (r *sources) first(others []aptsources.Entry, uri, suite string) *aptsource
 }
 
 // shareKey makes w depend on the key file of another repository with the same archive. Different keys are an error.
-func (r *sources) shareKey(w *wanted, first *aptsources.Entry) {
-	at := slices.IndexFunc(r.wanted, func(o *wanted) bool { return o.source.Path == first.Path })
+func (r *sources) shareKey(w *wantedRepo, first *aptsources.Entry) {
+	at := slices.IndexFunc(r.wanted, func(o *wantedRepo) bool { return o.source.Path == first.Path })
 	if at < 0 {
 		return
 	}
@@ -86,18 +90,18 @@ func (r *sources) shareKey(w *wanted, first *aptsources.Entry) {
 	}
 }
 
-// missing returns the components that no other source reads.
-func missing(repo *agentv1.Repository, p *part, others []aptsources.Entry) []string {
+// uncoveredComponents returns the components that no other source reads.
+func uncoveredComponents(repo *agentv1.Repository, p *part, others []aptsources.Entry) []string {
 	return slices.DeleteFunc(slices.Clone(repo.Components), func(component string) bool {
 		return slices.ContainsFunc(others, func(o aptsources.Entry) bool {
-			return o.Whole() && o.Has(p.uri, p.suite) && slices.Contains(o.Components, component)
+			return o.HasAllBinaryPackages() && o.Has(p.uri, p.suite) && slices.Contains(o.Components, component)
 		})
 	})
 }
 
 // covered reports whether other sources read a whole suite.
 func covered(p *part, others []aptsources.Entry) bool {
-	return slices.ContainsFunc(others, func(o aptsources.Entry) bool { return o.Whole() && o.Has(p.uri, p.suite) })
+	return slices.ContainsFunc(others, func(o aptsources.Entry) bool { return o.HasAllBinaryPackages() && o.Has(p.uri, p.suite) })
 }
 
 // foreignSources returns the sources that are not ours.

@@ -50,7 +50,8 @@ func layoutOf(s *desired.State) layout {
 	return aptLayout
 }
 
-// onlyMirrors leaves out the pool's repositories, which stay with their packages when a machine leaves.
+// onlyMirrors returns only the resource for mirrors. It is used when a machine leaves its cluster, because the pool's repositories
+// stay, like their packages.
 func onlyMirrors(s *desired.State, h *host.Host) []converge.Resource {
 	return slices.DeleteFunc(New(s, h), func(r converge.Resource) bool { _, ok := r.(*mirrors); return !ok })
 }
@@ -60,7 +61,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	l := layoutOf(s)
 	client, err := fetch.New(s.Machine)
 	m := &mirrors{host: h, layout: l, prefixes: s.Machine.GetPackageMirrors()}
-	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, broken: err, keys: make(map[string][]byte)}
+	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, clientErr: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
 	r.locked = s.Pool.GetPackageLock().GetId() != ""
 	if r.locked && !s.Pool.GetAudit() {
@@ -78,35 +79,36 @@ func renderDnf(repo *agentv1.Repository, key string, lists bool) []byte {
 		"\nenabled=1\ngpgcheck=1\nrepo_gpgcheck=" + signed + "\ngpgkey=file://" + key + "\n")
 }
 
+// sources is the resource that manages the source files and keys of the pool's repositories.
 type sources struct {
-	host    *host.Host
-	layout  layout
-	repos   []*agentv1.Repository
-	mirrors *mirrors
-	client  *fetch.Client
-	broken  error
+	host      *host.Host
+	layout    layout
+	repos     []*agentv1.Repository
+	mirrors   *mirrors
+	client    *fetch.Client
+	clientErr error
 	// locked means that the repositories were read when the pool's package lock was resolved, and may be gone by now.
 	locked bool
 	// keys caches keys by repository. Those given by URL are absent until read from disk or fetched.
 	keys map[string][]byte
 	// wanted are the repositories whose keys are known; files has their files, and those to be removed.
-	wanted []*wanted
+	wanted []*wantedRepo
 	files  []conffile.File
 }
 
-// wanted is the desired state of a repository.
-type wanted struct {
+// wantedRepo is the desired state of a repository.
+type wantedRepo struct {
 	repo *agentv1.Repository
 	// key and source are its files; shared are keys of other repositories that it needs as well.
 	key, source conffile.File
 	shared      []conffile.File
-	// beside is another source file for the same archive, if any.
-	beside string
+	// overlappingSource is another source file for the same archive, if any.
+	overlappingSource string
 	// err is why the repository cannot be installed.
 	err error
 }
 
-func (w *wanted) files() []conffile.File {
+func (w *wantedRepo) files() []conffile.File {
 	return append([]conffile.File{w.key, w.source}, w.shared...)
 }
 
@@ -144,8 +146,8 @@ func (r *sources) Check(context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource. An unavailable key or archive blocks only its own repository. After a change, the package resource
 // updates the lists.
 func (r *sources) Apply(ctx context.Context) error {
-	if r.broken != nil {
-		return r.broken
+	if r.clientErr != nil {
+		return r.clientErr
 	}
 	if err := r.refresh(); err != nil {
 		return err
@@ -168,7 +170,8 @@ func (r *sources) Apply(ctx context.Context) error {
 	return errors.Join(append(failed, r.installReadable(ctx))...)
 }
 
-// FetchFailed implements converge.Fetching. A conflict with another source does not count, because removing that file may be the cure.
+// FetchFailed implements converge.Fetching. A conflict with another source is not a download failure, because removing that file may
+// fix it.
 func (r *sources) FetchFailed(_ context.Context, err error) bool { return !errs.Is(err, errs.Conflict) }
 
 // keyPath returns the path of a key. apt infers from the extension whether it is armoured (sources.list(5), Signed-By).
@@ -221,7 +224,7 @@ func (r *sources) renderWanted() error {
 		if key == nil {
 			continue
 		}
-		w := &wanted{repo: repo, key: conffile.File{Path: r.keyPath(repo.Name, key), Content: key}}
+		w := &wantedRepo{repo: repo, key: conffile.File{Path: r.keyPath(repo.Name, key), Content: key}}
 		w.source.Path = r.layout.sources + "/" + repo.Name + r.layout.ending
 		if r.layout == aptLayout {
 			r.renderApt(w, others)

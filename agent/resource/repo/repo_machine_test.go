@@ -15,8 +15,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// box is a machine whose own source reads the component main of an archive that has contrib as well.
-type box struct {
+// aptMachine runs the real apt. Its archive has the package "one" in the component main, and "two" in contrib.
+type aptMachine struct {
 	*testing.T
 	host.Host
 	archive *hosttest.Archive
@@ -28,17 +28,17 @@ const (
 	deb822       = "Types: deb\nURIs: file:/archive/\nSuites: stable\nComponents: main\n"
 )
 
-func newBox(t *testing.T) *box {
+func newAptMachine(t *testing.T) *aptMachine {
 	h := hosttest.Debian(t)
 	a := hosttest.NewArchive(t, h.Root+"/archive")
 	a.Add("main", "one", "1", "", nil)
 	a.Add("contrib", "two", "1", "", nil)
 	a.Publish()
 	hosttest.Write(t, h, systemKey, a.Key)
-	return &box{t, h, a}
+	return &aptMachine{t, h, a}
 }
 
-func (b *box) apt(args ...string) (string, bool) {
+func (b *aptMachine) apt(args ...string) (string, bool) {
 	b.Helper()
 	r, err := b.Commands.Run(b.Context(), host.Command{Path: args[0], Args: args[1:]})
 	if err != nil {
@@ -47,7 +47,7 @@ func (b *box) apt(args ...string) (string, bool) {
 	return string(r.Stdout) + string(r.Stderr), r.Exit == 0
 }
 
-func (b *box) apply(repos ...*agentv1.Repository) error {
+func (b *aptMachine) apply(repos ...*agentv1.Repository) error {
 	b.Helper()
 	all := repo.New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Repositories: repos}}, &b.Host)
 	for _, r := range all {
@@ -55,20 +55,20 @@ func (b *box) apply(repos ...*agentv1.Repository) error {
 			return err
 		}
 		if d, err := r.Check(b.Context()); err != nil || !d.Empty() {
-			b.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
+			b.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Text, err)
 		}
 	}
 	return nil
 }
 
-// reads expects that apt reads its sources without a warning, and knows packages.
-func (b *box) reads(step string, names ...string) {
+// expectPackages checks that apt-get update succeeds without a warning, and that apt knows as many packages as there are names.
+func (b *aptMachine) expectPackages(step string, names ...string) {
 	b.Helper()
 	if out, ok := b.apt("apt-get", "update"); !ok || strings.Contains(out, "W: ") {
 		b.Errorf("%s: apt reads no source: %s", step, out)
 	}
 	if out, _ := b.apt("apt-cache", "pkgnames"); len(strings.Fields(out)) != len(names) {
-		b.Errorf("%s: apt knows %q", step, out)
+		b.Errorf("%s: apt knows %q, want %q", step, out, names)
 	}
 }
 
@@ -76,9 +76,9 @@ func component(name, key string, components ...string) *agentv1.Repository {
 	return &agentv1.Repository{Name: name, Uris: []string{"file:/archive"}, Suites: []string{"stable"}, Components: components, SignedBy: key}
 }
 
-// TestAFurtherComponent adds a component of an archive that the system reads, however that says whose signature counts.
+// A repository can add a component to an archive that the system already uses, however the system's source specifies its key.
 func TestAFurtherComponent(t *testing.T) {
-	b := newBox(t)
+	b := newAptMachine(t)
 	embedded := " " + strings.ReplaceAll(strings.ReplaceAll(strings.TrimSpace(b.archive.Key), "\n\n", "\n.\n"), "\n", "\n ")
 	for _, c := range []struct{ name, path, source string }{
 		{"deb822", systemSource, deb822 + "Signed-By: " + systemKey + "\n"},
@@ -94,85 +94,86 @@ func TestAFurtherComponent(t *testing.T) {
 			if err := b.apply(component("more", b.archive.Key, "main", "contrib")); err != nil {
 				t.Fatal(err)
 			}
-			b.reads("added", "one", "two")
+			b.expectPackages("added", "one", "two")
 			if err := b.apply(component("more", b.archive.Key, "contrib"), component("same", b.archive.Key, "contrib", "main")); err != nil {
 				t.Fatal(err)
 			}
-			b.reads("twice", "one", "two")
-			// Somebody else's source comes to read what ours does, with another key.
+			b.expectPackages("twice", "one", "two")
+			// The agent's source names another key than the system's source for the same archive. Applying fixes it.
 			hosttest.Write(t, b.Host, "/etc/apt/sources.list.d/more.sources", "# Managed by provisionr-agent.\n"+strings.Replace(deb822, "main", "contrib", 1)+"Signed-By: /etc/apt/keyrings/provisionr-more.asc\n")
 			if err := b.apply(component("more", b.archive.Key, "contrib")); err != nil {
 				t.Fatal(err)
 			}
-			b.reads("mended", "one", "two")
+			b.expectPackages("mended", "one", "two")
 			if err := b.apply(); err != nil {
 				t.Fatal(err)
 			}
-			b.reads("removed", "one")
+			b.expectPackages("removed", "one")
 		})
 	}
 }
 
-// TestRefusedSources shows that what apt does not read does not get in place, so that apt reads the others still.
+// TestRefusedSources shows that a source that apt rejects is not installed, so that the other sources keep working.
 // Safeguard: The package manager tries a repository before it is put in place.
 func TestRefusedSources(t *testing.T) {
-	b := newBox(t)
+	b := newAptMachine(t)
 	hosttest.Write(t, b.Host, systemSource, deb822+"Signed-By: "+systemKey+"\n")
 	other := hosttest.NewArchive(t, b.Root+"/other")
 	for _, c := range []struct {
-		name  string
-		repos []*agentv1.Repository
-		kind  errs.Kind
-		says  string
+		name        string
+		repos       []*agentv1.Repository
+		kind        errs.Kind
+		wantMessage string
 	}{
 		{"another archive's key", []*agentv1.Repository{component("bad", other.Key, "contrib")}, errs.Denied, systemSource},
 		{"a component that is none", []*agentv1.Repository{component("bad", b.archive.Key, "contirb")}, errs.NotFound, "contirb"},
 		{"two keys for one archive", []*agentv1.Repository{component("good", b.archive.Key, "contrib"), component("bad", other.Key, "contrib")}, errs.Denied, "NO_PUBKEY"},
 	} {
-		if err := b.apply(c.repos...); !errs.Is(err, c.kind) || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), "repository bad") {
-			t.Errorf("%s: kind %s: %v", c.name, errs.KindOf(err), err)
+		if err := b.apply(c.repos...); !errs.Is(err, c.kind) || !strings.Contains(err.Error(), c.wantMessage) ||
+			!strings.Contains(err.Error(), "repository bad") {
+			t.Errorf("%s: kind %s: %v, want %s with %q", c.name, errs.KindOf(err), err, c.kind, c.wantMessage)
 		}
 		if _, err := os.Stat(b.Root + "/etc/apt/sources.list.d/bad.sources"); err == nil {
-			t.Errorf("%s: it is in place", c.name)
+			t.Errorf("%s: the rejected source was installed", c.name)
 		}
 	}
-	b.reads("all refused but one", "one", "two")
+	b.expectPackages("all refused but one", "one", "two")
 
 	hosttest.Write(t, b.Host, systemSource, deb822+"Trusted: yes\nSigned-By: "+systemKey+"\n")
 	err := b.apply(component("clash", b.archive.Key, "contrib"))
 	if !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), systemSource) || !strings.Contains(err.Error(), "clash.sources") {
-		t.Errorf("another option: kind %s: %v", errs.KindOf(err), err)
+		t.Errorf("another option: kind %s: %v, want a Conflict that names both sources", errs.KindOf(err), err)
 	}
 }
 
 // TestAMirrorThatWouldBlindApt shows that the system's sources stay as they are where apt could read none of them afterwards.
 // Safeguard: A mirror is refused if apt could no longer read its sources.
 func TestAMirrorThatWouldBlindApt(t *testing.T) {
-	b := newBox(t)
+	b := newAptMachine(t)
 	hosttest.Write(t, b.Host, systemSource, deb822+"Signed-By: "+systemKey+"\n")
 	hosttest.Write(t, b.Host, "/etc/apt/sources.list", "deb [trusted=yes] file:/else stable main\n")
 	r := repo.New(&desired.State{Machine: &agentv1.MachineComponent{PackageMirrors: map[string]string{"file:/else": "file:/archive"}}, Pool: &agentv1.PoolComponent{}}, &b.Host)[1]
 	if err := r.Apply(b.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("kind %s: %v", errs.KindOf(err), err)
+		t.Errorf("kind %s: %v, want Conflict", errs.KindOf(err), err)
 	}
 	if list, err := os.ReadFile(b.Root + "/etc/apt/sources.list"); err != nil || !strings.Contains(string(list), "file:/else") {
-		t.Errorf("the list is %q, %v", list, err)
+		t.Errorf("the list is %q, %v, want it unchanged", list, err)
 	}
 }
 
-// TestArchivesAreProven shows that the answer about the repositories is apt's, about all sources.
+// A broken source of the system is reported too, not only the pool's repositories.
 func TestArchivesAreProven(t *testing.T) {
-	b := newBox(t)
+	b := newAptMachine(t)
 	hosttest.Write(t, b.Host, systemSource, deb822+"Signed-By: "+systemKey+"\n")
 	if err := b.apply(component("more", b.archive.Key, "contrib")); err != nil {
 		t.Fatal(err)
 	}
 	hosttest.Write(t, b.Host, systemSource, strings.Replace(deb822, "stable", "gone", 1)+"Signed-By: "+systemKey+"\n")
 	if err := b.apply(component("more", b.archive.Key, "contrib")); !errs.Is(err, errs.NotFound) || !strings.Contains(err.Error(), "gone") {
-		t.Errorf("kind %s: %v", errs.KindOf(err), err)
+		t.Errorf("kind %s: %v, want NotFound for the missing suite", errs.KindOf(err), err)
 	}
 	all := repo.New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Repositories: []*agentv1.Repository{component("more", b.archive.Key, "contrib")}}}, &b.Host)
 	if d, err := all[2].Check(t.Context()); err != nil || !strings.Contains(d.Text, "gone") {
-		t.Errorf("%q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want the missing suite", d.Text, err)
 	}
 }

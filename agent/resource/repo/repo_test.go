@@ -19,8 +19,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// scripted has apt and dnf read everything.
-func scripted(h *host.Host) {
+// fakePackageManagers makes every call of apt-get and dnf succeed.
+func fakePackageManagers(h *host.Host) {
 	for _, program := range []string{"apt-get", "dnf"} {
 		h.Commands.(*hosttest.Commands).Answer(program, "")
 	}
@@ -32,21 +32,21 @@ func converge(t *testing.T, h *host.Host, repos ...*agentv1.Repository) {
 		Machine: &agentv1.MachineComponent{},
 		Pool:    &agentv1.PoolComponent{Repositories: repos},
 	}
-	scripted(h)
+	fakePackageManagers(h)
 	r := repo.New(s, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 }
 
-// apt returns all files below /etc/apt.
-func apt(t *testing.T, h *host.Host) map[string]string {
+// aptFiles returns all files below /etc/apt.
+func aptFiles(t *testing.T, h *host.Host) map[string]string {
 	t.Helper()
 	files := make(map[string]string)
 	root := filepath.Join(h.Root, "etc/apt")
@@ -85,14 +85,14 @@ func TestConverge(t *testing.T) {
 		"keyrings/provisionr-a.asc":     key + "\n",
 		"keyrings/provisionr-b.asc":     key + "\n",
 	}
-	if diff := cmp.Diff(want, apt(t, &h)); diff != "" {
+	if diff := cmp.Diff(want, aptFiles(t, &h)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	converge(t, &h, b)
 	for _, gone := range []string{"sources.list.d/a.sources", "keyrings/provisionr-a.asc"} {
 		delete(want, gone)
 	}
-	if diff := cmp.Diff(want, apt(t, &h)); diff != "" {
+	if diff := cmp.Diff(want, aptFiles(t, &h)); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 }
@@ -113,15 +113,15 @@ func TestASourceOfTheSystemIsKept(t *testing.T) {
 	own := &agentv1.Repository{Name: "debian", Uris: []string{"https://a.example/deb"}, Suites: []string{"bookworm"}, SignedBy: "key"}
 	r := repo.New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Repositories: []*agentv1.Repository{own}}}, &h)[0]
 	if _, err := r.Check(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("check: %v", err)
+		t.Errorf("check: %v, want Conflict", err)
 	}
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("apply: %v", err)
+		t.Errorf("apply: %v, want Conflict", err)
 	}
 	if b, err := os.ReadFile(path); err != nil || string(b) != "Types: deb\n" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("system's source = %q, %v, want it unchanged", b, err)
 	}
-	// One of ours that somebody wrote anew is drift.
+	// If somebody overwrites a source that the agent created, that is drift, and is repaired.
 	if err := os.Remove(path); err != nil {
 		t.Fatal(err)
 	}
@@ -142,22 +142,22 @@ func TestKeyByURL(t *testing.T) {
 	sum := sha256.Sum256(key)
 	r := &agentv1.Repository{Name: "a", Uris: []string{"https://a.example/deb"}, Suites: []string{"x"}, Components: []string{"main"}, SignedByUrl: site.URL, SignedBySha256: sum[:]}
 	converge(t, &h, r)
-	files := apt(t, &h)
+	files := aptFiles(t, &h)
 	if files["keyrings/provisionr-a.gpg"] != string(key) || !strings.Contains(files["sources.list.d/a.sources"], "provisionr-a.gpg") {
-		t.Errorf("%q", files)
+		t.Errorf("files = %q, want the key and a source that uses it", files)
 	}
-	// A new agent needs not fetch it, and an evil server changes nothing.
+	// A restarted agent does not fetch the key again, and a key with the wrong digest is rejected.
 	key = []byte("-----BEGIN PGP PUBLIC KEY BLOCK----- evil")
 	s := &desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Repositories: []*agentv1.Repository{r}}}
 	if d, err := repo.New(s, &h)[0].Check(t.Context()); err != nil || !d.Empty() || served != 1 {
-		t.Errorf("%q, %v, served %d times", d.Text, err, served)
+		t.Errorf("%q, %v, served %d times, want no diff and 1 request", d.Text, err, served)
 	}
 	r.Name = "b"
 	if err := repo.New(s, &h)[0].Apply(t.Context()); !errs.Is(err, errs.Denied) {
-		t.Error(err)
+		t.Errorf("Apply = %v, want Denied", err)
 	}
-	if files := apt(t, &h); files["sources.list.d/b.sources"] != "" || files["keyrings/provisionr-b.asc"] != "" {
-		t.Errorf("%q", files)
+	if files := aptFiles(t, &h); files["sources.list.d/b.sources"] != "" || files["keyrings/provisionr-b.asc"] != "" {
+		t.Errorf("files = %q, want none for repository b", files)
 	}
 }
 
@@ -167,18 +167,18 @@ func TestDnf(t *testing.T) {
 		Machine: &agentv1.MachineComponent{Os: &agentv1.OperatingSystem{Distribution: "fedora"}},
 		Pool:    &agentv1.PoolComponent{Repositories: []*agentv1.Repository{{Name: "a", Uris: []string{"https://a.example/rpm", "https://b.example/rpm"}, SignedBy: "-----BEGIN PGP PUBLIC KEY BLOCK-----"}}},
 	}
-	scripted(&h)
+	fakePackageManagers(&h)
 	if err := repo.New(s, &h)[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile(filepath.Join(h.Root, "etc/yum.repos.d/a.repo"))
 	want := "# Managed by provisionr-agent.\n[a]\nname=a\nbaseurl=https://a.example/rpm https://b.example/rpm\nenabled=1\ngpgcheck=1\nrepo_gpgcheck=1\ngpgkey=file:///etc/pki/rpm-gpg/provisionr-a.asc\n"
 	if err != nil || string(got) != want {
-		t.Errorf("%s %v", got, err)
+		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }
 
-// TestMetadataWithoutASignature takes a repository that signs its packages alone, as most do, and one with a wrong signature for none.
+// A dnf repository that signs only its packages, as most do, is accepted. A repository with a bad metadata signature is rejected.
 func TestMetadataWithoutASignature(t *testing.T) {
 	for says, want := range map[string]string{
 		"GPG verification is enabled, but GPG signature is not available.": "repo_gpgcheck=0",
@@ -201,7 +201,7 @@ func TestMetadataWithoutASignature(t *testing.T) {
 		}
 		got, _ := os.ReadFile(filepath.Join(h.Root, "etc/yum.repos.d/a.repo"))
 		if want == "" && len(got) > 0 || !strings.Contains(string(got), want) {
-			t.Errorf("%s: %s", says, got)
+			t.Errorf("%s: got %q, want %q", says, got, want)
 		}
 		if d, err := repo.New(s, &h)[0].Check(t.Context()); err != nil || d.Empty() != (want != "") {
 			t.Errorf("%s: after: %q, %v", says, d.Text, err)
@@ -222,15 +222,15 @@ func TestUnreadable(t *testing.T) {
 			Pool:    &agentv1.PoolComponent{Repositories: []*agentv1.Repository{{Name: "a", Uris: []string{"https://a.example"}, Suites: []string{"x"}, Components: []string{"main"}, SignedBy: "key"}}},
 		}, &h)[0]
 		if err := r.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v", c.distribution, err)
+			t.Errorf("%s: %v, want %q", c.distribution, err, c.says)
 		}
 		if _, err := os.Stat(filepath.Join(h.Root, c.source)); err == nil {
-			t.Errorf("%s: it is in place", c.distribution)
+			t.Errorf("%s: the unreadable source was installed", c.distribution)
 		}
 	}
 }
 
-// TestOneKeyForOneArchive writes a repository beside sources that read a part of it.
+// If an existing source covers part of a repository, the new source reuses its key and lists only the missing components.
 func TestOneKeyForOneArchive(t *testing.T) {
 	for _, c := range []struct{ name, path, system, want string }{
 		{"deb822", "etc/apt/sources.list.d/s.sources", "# x\nTypes: deb\nURIs: http://a.example/deb/\nSuites: x x-updates\nComponents: main\nSigned-By: /s.gpg\n",
@@ -246,8 +246,8 @@ func TestOneKeyForOneArchive(t *testing.T) {
 		h, _, _ := hosttest.New(t)
 		hosttest.Write(t, h, c.path, c.system)
 		converge(t, &h, &agentv1.Repository{Name: "a", Uris: []string{"http://a.example/deb"}, Suites: []string{"x"}, Components: []string{"main", "contrib"}, SignedBy: "key"})
-		if got := apt(t, &h)["sources.list.d/a.sources"]; !strings.HasSuffix(got, c.want) {
-			t.Errorf("%s: %s", c.name, got)
+		if got := aptFiles(t, &h)["sources.list.d/a.sources"]; !strings.HasSuffix(got, c.want) {
+			t.Errorf("%s: got %q, want suffix %q", c.name, got, c.want)
 		}
 	}
 }
@@ -255,7 +255,7 @@ func TestOneKeyForOneArchive(t *testing.T) {
 // Safeguard: Sources that a mirror rewrote are restored when the mirror is removed.
 func TestMirrors(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	scripted(&h)
+	fakePackageManagers(&h)
 	const (
 		oneLine = "# deb http://deb.debian.org/debian old main\ndeb [arch=amd64 signed-by=/k.gpg] http://deb.debian.org/debian bookworm main\ndeb http://deb.debian.org/debian-security bookworm-security main\n"
 		deb822  = "Types: deb\nURIs: http://deb.debian.org/debian/ https://other.example/x\nSuites: bookworm\nSigned-By: /k.gpg\n"
@@ -294,20 +294,20 @@ func TestMirrors(t *testing.T) {
 		}
 		r := repo.New(&desired.State{Machine: &agentv1.MachineComponent{PackageMirrors: step.mirrors}, Pool: &agentv1.PoolComponent{}}, &h)[1]
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s: before: %q, %v", step.name, d.Text, err)
+			t.Errorf("%s: Check before Apply = %q, %v, want a diff", step.name, d.Text, err)
 		}
 		for range 2 {
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("%s: after: %q, %v", step.name, d.Text, err)
+				t.Errorf("%s: Check after Apply = %q, %v, want no diff", step.name, d.Text, err)
 			}
 		}
 		if st, err := os.Stat(filepath.Join(h.Root, "etc/apt/sources.list.d/debian.sources")); err != nil || st.Mode() != 0o640 {
 			t.Errorf("%s: mode %v, %v", step.name, st.Mode(), err)
 		}
-		if diff := cmp.Diff(step.want, apt(t, &h)); diff != "" {
+		if diff := cmp.Diff(step.want, aptFiles(t, &h)); diff != "" {
 			t.Errorf("%s: (-want +got):\n%s", step.name, diff)
 		}
 	}
@@ -321,7 +321,7 @@ func TestMirrorDiffHidesPrivateSources(t *testing.T) {
 	}
 	s := &desired.State{Machine: &agentv1.MachineComponent{PackageMirrors: map[string]string{"http://a.example": "http://m.example"}}}
 	if d, err := repo.New(s, &h)[1].Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Text, "hunter2") {
-		t.Errorf("%q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want a diff without the password", d.Text, err)
 	}
 }
 

@@ -41,8 +41,8 @@ func (r *sources) installReadable(ctx context.Context) error {
 			files = append(files, w.files()...)
 			continue
 		}
-		if w.beside != "" {
-			err = fmt.Errorf("%w; %s reads the archive too", err, w.beside)
+		if w.overlappingSource != "" {
+			err = fmt.Errorf("%w; %s reads the archive too", err, w.overlappingSource)
 		}
 		refused[w.repo.Name] = true
 		failed = append(failed, fmt.Errorf("repository %s stays as it was: %w", w.repo.Name, err))
@@ -82,8 +82,8 @@ func (r *sources) owner(name string) string {
 }
 
 // testRepository tests a repository in isolation with its own key. One already in use is skipped, so that other changes need no network.
-func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
-	if read, err := r.isInstalled(w); err != nil || read {
+func (r *sources) testRepository(ctx context.Context, w *wantedRepo) (err error) {
+	if installed, err := r.isInstalled(w); err != nil || installed {
 		return err
 	}
 	dir := trialDir
@@ -107,7 +107,7 @@ func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
 }
 
 // tryDnf tests a repository with signed metadata, and without only if it has no signature. An invalid signature is an error.
-func (r *sources) tryDnf(ctx context.Context, w *wanted, source file, key string) error {
+func (r *sources) tryDnf(ctx context.Context, w *wantedRepo, source file, key string) error {
 	for _, signed := range []bool{true, false} {
 		source.Content, w.source.Content = renderDnf(w.repo, key, signed), renderDnf(w.repo, w.key.Path, signed)
 		if err := conffile.Apply(r.host, &source); err != nil {
@@ -122,7 +122,7 @@ func (r *sources) tryDnf(ctx context.Context, w *wanted, source file, key string
 }
 
 // isInstalled reports whether the repository's key is installed and the current sources cover all of it.
-func (r *sources) isInstalled(w *wanted) (bool, error) {
+func (r *sources) isInstalled(w *wantedRepo) (bool, error) {
 	if key, err := conffile.ReadOptional(r.host, w.key.Path, maxKey); err != nil || !bytes.Equal(key, w.key.Content) {
 		return false, err
 	}
@@ -134,11 +134,11 @@ func (r *sources) isInstalled(w *wanted) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	there := append(others, aptsources.Parse(w.source.Path, string(source))...)
+	allSources := append(others, aptsources.Parse(w.source.Path, string(source))...)
 	for _, uri := range w.repo.Uris {
 		for _, suite := range w.repo.Suites {
 			p := part{uri: uri, suite: suite}
-			if !covered(&p, there) || len(missing(w.repo, &p, there)) > 0 {
+			if !covered(&p, allSources) || len(uncoveredComponents(w.repo, &p, allSources)) > 0 {
 				return false, nil
 			}
 		}
@@ -154,8 +154,8 @@ func (r *sources) testTogether(ctx context.Context, files []file) error {
 	}
 	var beside []string
 	for _, w := range r.wanted {
-		if w.beside != "" {
-			beside = append(beside, fmt.Sprintf("%s reads an archive of %s", w.source.Path, w.beside))
+		if w.overlappingSource != "" {
+			beside = append(beside, fmt.Sprintf("%s reads an archive of %s", w.source.Path, w.overlappingSource))
 		}
 	}
 	return errs.New(errs.KindOf(err), "the repositories stay as they were: %w; %s", err, strings.Join(beside, ", ")).WithHint("%s", errs.HintOf(err))
