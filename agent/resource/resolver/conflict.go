@@ -14,17 +14,19 @@ import (
 	"github.com/provisionr/provisionr/internal/port"
 )
 
-// rivalPath names the DNS server that was found on the stub's port. The port stays free for it while it restarts or the machine boots.
+// rivalPath stores the name of the DNS server that was found on port 53, so that the agent leaves the port free while that server
+// restarts or the machine boots.
 const rivalPath = conffile.StateDir + "/port-53"
 
 // wildcardServers listen on all addresses unless they are configured otherwise.
 var wildcardServers = []string{"dnsmasq.service", "pdns.service"}
 
-// rival is another DNS server that needs the stub's port.
+// rival is another DNS server that listens on port 53 of all addresses. It conflicts with the relay, the agent's process that serves
+// the cluster's names on port 53 of a loopback address (stub).
 type rival struct {
 	// name is its service, or else its program.
 	name string
-	// listens is false while it is away and expected back.
+	// listens is false if the server is not listening at the moment, but is expected to start.
 	listens bool
 }
 
@@ -67,7 +69,8 @@ func (r *resolver) findRival(ctx context.Context) (*rival, error) {
 	return r.absentRival(ctx, harmless)
 }
 
-// absentRival returns a server that may come back for the port, or nil. The harmless ones are listening on their own addresses.
+// absentRival returns a server that is not listening but is expected to need the port, or nil. harmless lists the servers that listen
+// only on specific addresses.
 func (r *resolver) absentRival(ctx context.Context, harmless []string) (*rival, error) {
 	known, err := r.read(rivalPath)
 	if err != nil {
@@ -79,15 +82,17 @@ func (r *resolver) absentRival(ctx context.Context, harmless []string) (*rival, 
 			return &rival{name: known}, err
 		}
 	}
-	// The rest are guesses, which must not cost a machine the names that it already relies on.
+	// The remaining checks are heuristics. Skip them if the machine already uses the stub, because a wrong guess would break its DNS.
 	if used, err := r.usesStub(ctx); err != nil || used {
 		return nil, err
 	}
 	if away && !isService {
 		return &rival{name: known}, nil
 	}
-	for _, name := range without(wildcardServers, harmless) {
-		if u, err := r.host.Units.Unit(ctx, name); err != nil || u.File == "enabled" && (u.Active == "inactive" || u.Changing()) {
+	for _, name := range subtract(wildcardServers, harmless) {
+		u, err := r.host.Units.Unit(ctx, name)
+		mayStart := u.File == "enabled" && (u.Active == "inactive" || u.Changing())
+		if err != nil || mayStart {
 			return &rival{name: name}, err
 		}
 	}
@@ -114,7 +119,7 @@ func (r *resolver) claimPort(ctx context.Context) error {
 	return errs.New(errs.Conflict, "%s", v.problem()).WithHint("%s", v.remedy())
 }
 
-// losses names a conflict over the port before the machine is enforced.
+// losses reports a conflict over port 53 in advance, before the agent starts to change the machine.
 func losses(ctx context.Context, _ *desired.State, h *host.Host) ([]string, error) {
 	v, err := (&resolver{host: h}).findRival(ctx)
 	if err != nil || v == nil {

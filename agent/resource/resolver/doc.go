@@ -1,4 +1,4 @@
-// Package resolver routes queries for the cluster's forward and reverse zones to the agent's loopback stub. All other names
+// Package resolver routes queries for the cluster's forward and reverse zones to the agent's stub, a DNS server on loopback. All other names
 // go to the machine's original name servers.
 //
 // Port 53 of the stub's address belongs to a systemd socket, which opens before any service starts. The relay behind it is a process of its

@@ -37,9 +37,10 @@ func (r *resolver) earlierSettings() (settings string) {
 	return settings
 }
 
-// displaced returns the servers that the stub replaces in systemd-resolved's global list. Resolved keeps to one server of a list for as
-// long as it answers, so a stub behind them would never be asked. There are none if the stub cannot ask them as resolved does: over TLS,
-// at another port or through one interface.
+// displaced returns the global DNS servers in systemd-resolved's settings that the stub (the agent's DNS server on loopback) replaces
+// and forwards to. They must be replaced because resolved sticks to one server for as long as it responds, so it would never query a
+// stub listed after them. The result is nil if the stub cannot query them as resolved does: over TLS, at another port or through one
+// interface.
 func displaced(settings string) (servers []netip.Addr) {
 	var words []string
 	encrypted := false
@@ -60,7 +61,7 @@ func displaced(settings string) (servers []netip.Addr) {
 		if err != nil || encrypted {
 			return nil
 		}
-		if server != stub && !ofResolved(server) {
+		if server != stub && !isResolvedAddress(server) {
 			servers = append(servers, server)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// leave takes the stub out of every mechanism, since the machine may have changed from one to another.
+// leave restores name resolution when the machine leaves its cluster. It removes the stub (the agent's DNS server on loopback) from the
+// configuration of every supported resolver, because the machine may have switched between them.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
 	r := &resolver{host: h}
 	f, err := r.facts(ctx)
@@ -27,7 +28,7 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 	}
 	err = errors.Join(
 		r.restoreConf(f),
-		removeDropIn(dropInPath, unit, f.resolvedRuns),
+		removeDropIn(dropInPath, resolvedUnit, f.resolvedRuns),
 		removeDropIn(managerConf, managerUnit, f.managerRuns),
 		r.removeLines(ctx, f),
 	)
@@ -41,9 +42,9 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 	return lostSearchNote(f.conf, after.conf), r.removeRelay(ctx)
 }
 
-// lostSearchNote names the search domains that ended when resolv.conf went back to the program that generates it.
+// lostSearchNote returns a message about the search domains that were lost when another program took over resolv.conf again, or "".
 func lostSearchNote(before, after string) string {
-	lost := without(searchDomains(before), append(searchDomains(after), "."))
+	lost := subtract(searchDomains(before), append(searchDomains(after), "."))
 	if len(lost) == 0 || !strings.HasPrefix(before, string(plainConf(""))) {
 		return ""
 	}
@@ -53,8 +54,8 @@ func lostSearchNote(before, after string) string {
 // restoreConf restores resolv.conf. If the machine was given other servers meanwhile, as by DHCP, it gets those instead of the original's.
 // Changes to the search list and the options stay too.
 func (r *resolver) restoreConf(f facts) error {
-	kept := conffile.Kept(r.host, confPath)
-	if f.target == stubLink && kept && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
+	hasBackup := conffile.Kept(r.host, confPath)
+	if f.target == stubLink && hasBackup && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
 		return conffile.GiveBack(r.host, confPath)
 	}
 	rest, ours := strings.CutPrefix(f.conf, string(plainConf("")))
@@ -73,12 +74,13 @@ func (r *resolver) restoreConf(f facts) error {
 	for server := range strings.FieldsSeq(recorded) {
 		servers += "nameserver " + server + "\n"
 	}
-	current := len(without(nameservers(servers), nameservers(string(original.Content)))) == 0
+	serversUnchanged := len(subtract(nameservers(servers), nameservers(string(original.Content)))) == 0
 	unedited := string(plainConf(string(original.Content))) == f.conf
+	backupIsCurrent := serversUnchanged && unedited
 	switch {
-	case kept && (original.Link != "" || current && unedited):
+	case hasBackup && (original.Link != "" || backupIsCurrent):
 		return conffile.GiveBack(r.host, confPath)
-	case kept && current:
+	case hasBackup && serversUnchanged:
 		servers = withoutSettings(string(original.Content))
 	}
 	return conffile.Rewrite(r.host, confPath, []byte(servers+rest))

@@ -18,7 +18,9 @@ import (
 )
 
 const (
-	// RelaySocket is the unit that holds port 53 of the stub's address. relayService answers on it.
+	// RelaySocket is the systemd socket on port 53 of the stub, the loopback address at which the machine resolves the cluster's names.
+	// relayService runs the relay, which answers on that socket. It is a separate process, so that DNS does not depend on a running
+	// agent.
 	RelaySocket  = "provisionr-names.socket"
 	relayService = "provisionr-names.service"
 
@@ -54,7 +56,8 @@ func (r *resolver) checkRelay(ctx context.Context) (string, error) {
 	return r.relayFiles().Check()
 }
 
-// startRelay installs and starts the relay. Only a socket that got its port is enabled: at boot it would take it from the owner.
+// startRelay installs and starts the relay. It enables the socket only after binding has succeeded, because an enabled socket would
+// take the port from another DNS server at the next boot.
 func (r *resolver) startRelay(ctx context.Context) error {
 	if diff, err := r.checkRelay(ctx); err != nil || diff == "" {
 		return err
@@ -108,8 +111,8 @@ func UpgradeRelay(ctx context.Context, h *host.Host) error {
 	return h.Units.Restart(ctx, relayService)
 }
 
-// adopt starts the relay on a machine whose earlier agent answered on port 53 itself. This cannot be left to the resource, because a
-// machine that is held or audits would be without names.
+// adopt starts the relay on a machine whose older agent served port 53 itself. This cannot be left to the resource, which is not
+// applied while the machine is on hold or in audit mode, so the machine would have no DNS.
 func adopt(_ *desired.State, h *host.Host) error {
 	if conffile.Exists(h, systemdunit.Dir+RelaySocket) {
 		return nil
@@ -129,7 +132,7 @@ func (r *resolver) usesStub(ctx context.Context) (bool, error) {
 	return slices.Contains(nameservers(f.conf), stub) || conffile.Exists(r.host, dropInPath), err
 }
 
-// removeRelay stops the relay and removes its units. Its program goes with the agent's.
+// removeRelay stops the relay and removes its units. Its program is removed together with the agent's.
 func (r *resolver) removeRelay(ctx context.Context) error {
 	var files []conffile.File
 	for _, name := range []string{RelaySocket, relayService} {

@@ -31,7 +31,7 @@ func TestResolverStaysIfTheRelayDoesNotStart(t *testing.T) {
 	units.Fail("start "+RelaySocket, errors.New("address in use"))
 	err := withZones(h, "").Apply(t.Context())
 	if err == nil || read(t, h, confPath) != siteConf || slices.Contains(units.Log(), "enable "+RelaySocket) {
-		t.Errorf("%v: %q after %v", err, read(t, h, confPath), units.Log())
+		t.Errorf("%v: %q after %v, want an error, resolv.conf unchanged and the socket not enabled", err, read(t, h, confPath), units.Log())
 	}
 }
 
@@ -39,22 +39,22 @@ func TestUpgradeStartsTheRelayOnlyWhereTheStubIsUsed(t *testing.T) {
 	for conf, want := range map[string]bool{siteConf: false, string(plainConf("")): true} {
 		h, units := withoutRelay(t, conf)
 		if err := adopt(nil, h); err != nil || slices.Contains(units.Log(), "start "+RelaySocket) != want {
-			t.Errorf("with %q: %v, %v", conf, units.Log(), err)
+			t.Errorf("with %q: %v, %v, want the relay started: %t", conf, units.Log(), err, want)
 		}
 	}
 }
 
 func TestRelayKeepsItsProgramUntilItIsUpgraded(t *testing.T) {
 	h, units := withoutRelay(t, siteConf)
-	settle(t, h)
+	mustConverge(t, h)
 	before := len(units.Log())
 	err := errors.Join(h.WriteFile(agentProgram, []byte("second"), host.Attributes{}), withZones(h, "").Apply(t.Context()))
 	if got := read(t, h, relayProgram); err != nil || got != "first" {
-		t.Errorf("before: %q, %v", got, err)
+		t.Errorf("relay before UpgradeRelay = %q, %v, want first", got, err)
 	}
 	err = errors.Join(UpgradeRelay(t.Context(), h), UpgradeRelay(t.Context(), h))
 	if got := read(t, h, relayProgram); err != nil || got != "second" || !slices.Equal(units.Log()[before:], []string{"restart " + relayService}) {
-		t.Errorf("after %v: %q, %v", units.Log(), got, err)
+		t.Errorf("after %v: relay = %q, %v, want second and one restart", units.Log(), got, err)
 	}
 }
 
@@ -66,16 +66,17 @@ func TestAnotherServerKeepsItsPort(t *testing.T) {
 	if err := errors.Join(os.Mkdir(descriptors, 0o755), os.Symlink("socket:[77]", descriptors+"/3")); err != nil {
 		t.Fatal(err)
 	}
+	// These are contents of /proc/net/udp. The agent may take port 53 only once CoreDNS listens on a specific address.
 	const everywhere, restarting, onLoopback = "0: 00000000:0035 0:0 07 0 0 0 0 0 77", "", "0: 0100007F:0035 0:0 07 0 0 0 0 0 77"
 	for _, table := range []string{everywhere, restarting} {
 		hosttest.Write(t, *h, "/proc/net/udp", table)
 		err := withZones(h, "").Apply(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "coredns.service") || len(units.Log()) > 0 || read(t, h, confPath) != siteConf {
-			t.Fatalf("with sockets %q: %v after %v", table, err, units.Log())
+			t.Fatalf("with sockets %q: %v after %v, want an error about coredns and no change", table, err, units.Log())
 		}
 	}
 	hosttest.Write(t, *h, "/proc/net/udp", onLoopback)
-	settle(t, h)
+	mustConverge(t, h)
 }
 
 func TestStoppedDnsmasqIsNamedBeforeEnforcing(t *testing.T) {
@@ -83,7 +84,7 @@ func TestStoppedDnsmasqIsNamedBeforeEnforcing(t *testing.T) {
 		h, units := withoutRelay(t, siteConf)
 		units.Set("dnsmasq.service", host.Unit{Load: "loaded", Active: "inactive", File: file})
 		if lost, err := losses(t.Context(), nil, h); err != nil || len(lost) != want {
-			t.Errorf("%s: %q, %v", file, lost, err)
+			t.Errorf("%s: %q, %v, want %d warnings", file, lost, err, want)
 		}
 	}
 }

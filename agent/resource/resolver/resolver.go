@@ -23,11 +23,11 @@ import (
 const UpstreamsPath = conffile.UpstreamsPath
 
 const (
-	confPath   = "/etc/resolv.conf"
-	uplinkPath = "/run/systemd/resolve/resolv.conf"
-	stubLink   = "../run/systemd/resolve/stub-resolv.conf"
-	dropInPath = "/etc/systemd/resolved.conf.d/provisionr.conf"
-	unit       = "systemd-resolved.service"
+	confPath     = "/etc/resolv.conf"
+	uplinkPath   = "/run/systemd/resolve/resolv.conf"
+	stubLink     = "../run/systemd/resolve/stub-resolv.conf"
+	dropInPath   = "/etc/systemd/resolved.conf.d/provisionr.conf"
+	resolvedUnit = "systemd-resolved.service"
 
 	managerDir   = "/run/NetworkManager"
 	managerUnit  = "NetworkManager.service"
@@ -56,6 +56,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return []converge.Resource{&resolver{host: h, state: s, zones: zones}}
 }
 
+// resolver is the resource that routes the machine's queries for the cluster's zones to the stub, the agent's DNS server on loopback.
 type resolver struct {
 	host  *host.Host
 	state *desired.State
@@ -68,25 +69,25 @@ func (r *resolver) Name() string { return "resolver/system" }
 // Triggers implements converge.Triggered.
 func (r *resolver) Triggers() []converge.Trigger {
 	all := resource.OnFiles(confPath, uplinkPath, dropInPath, UpstreamsPath, managerConf, headPath, settingsPath)
-	for _, name := range append([]string{unit, RelaySocket}, wildcardServers...) {
+	for _, name := range append([]string{resolvedUnit, RelaySocket}, wildcardServers...) {
 		all = append(all, converge.Trigger{Kind: converge.OnUnit, Name: name})
 	}
 	return all
 }
 
-// plan holds the steps required on a machine with these facts.
+// plan lists the changes that the machine's resolver configuration needs.
 type plan struct {
 	// record is the file of upstreams; nil where none are known.
 	record *conffile.File
-	// quiet are files that change without a reload, in order.
-	quiet []conffile.File
+	// noReloadFiles are files that change without a reload, in order.
+	noReloadFiles []conffile.File
 	// settings holds the configuration of the resolver or of the program that writes resolv.conf, if any. A reload applies it.
 	settings *conffile.Set
 	reload   func(ctx context.Context) error
 	// stale means that this configuration was written but is not in effect.
 	stale string
-	// needed is a zone whose route is worth a restart of systemd-resolved.
-	needed string
+	// neededZone, if set, is a zone that the machine uses and that systemd-resolved must be restarted to route.
+	neededZone string
 	// conf is /etc/resolv.conf, or nil if another program writes it.
 	conf *conffile.File
 	// relink says that /etc/resolv.conf must lead to systemd-resolved.
@@ -99,7 +100,7 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 		return nil, err
 	}
 	m := detect(f)
-	p := &plan{relink: m == resolvedAround}
+	p := &plan{relink: m == resolvedBypassed}
 	if up := upstreams(f, m); len(up) > 0 {
 		var b strings.Builder
 		for _, a := range up {
@@ -111,12 +112,12 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 		p.settings = conffile.NewSet(r.host, "resolver", conffile.File{Path: path, Content: content})
 	}
 	switch m {
-	case resolved, resolvedAround:
+	case resolved, resolvedBypassed:
 		if err := r.planRoutes(p, f); err != nil {
 			return nil, err
 		}
 	case networkManager:
-		configure(managerConf, []byte(leaveConf))
+		configure(managerConf, []byte(unmanagedConf))
 		p.reload = func(ctx context.Context) error { return r.host.Units.ReloadOrRestart(ctx, managerUnit) }
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	case debianResolvconf:
@@ -128,7 +129,10 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 	default:
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	}
-	if servers := nameservers(f.conf); (m == debianResolvconf || m == openresolv) && (len(servers) == 0 || servers[0] != stub) {
+	servers := nameservers(f.conf)
+	usesResolvconf := m == debianResolvconf || m == openresolv
+	stubIsFirst := len(servers) > 0 && servers[0] == stub
+	if usesResolvconf && !stubIsFirst {
 		p.stale = confPath + ": does not have " + stub.String() + " as its first server"
 	}
 	return p, nil
@@ -176,13 +180,13 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale, relay)...)}, err
 }
 
-// Interrupts implements converge.Interrupting. Setting the resolver up and repairing it wait for no turn.
+// Interrupts implements converge.Interrupting. Only a restart for a new zone is an interruption. The initial setup and repairs are not.
 func (r *resolver) Interrupts(ctx context.Context) (string, error) {
 	p, err := r.plan(ctx)
-	if err != nil || p.needed == "" {
+	if err != nil || p.neededZone == "" {
 		return "", err
 	}
-	return "restart " + unit + ": this machine now uses the zone " + p.needed, nil
+	return "restart " + resolvedUnit + ": this machine now uses the zone " + p.neededZone, nil
 }
 
 // ApplyRest implements converge.Divisible.
@@ -206,10 +210,10 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 	if err := r.claimPort(ctx); err != nil {
 		return err
 	}
-	if err := conffile.NewSet(r.host, "resolver-zones", p.quiet...).Apply(nil); err != nil {
+	if err := conffile.NewSet(r.host, "resolver-zones", p.noReloadFiles...).Apply(nil); err != nil {
 		return err
 	}
-	if p.settings != nil && (mayInterrupt || p.needed == "") {
+	if p.settings != nil && (mayInterrupt || p.neededZone == "") {
 		reloaded := false
 		err := p.settings.Apply(func() error {
 			reloaded = true
@@ -238,7 +242,7 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 
 func (r *resolver) facts(ctx context.Context) (facts, error) {
 	var f facts
-	for name, runs := range map[string]*bool{unit: &f.resolvedRuns, managerUnit: &f.managerRuns} {
+	for name, runs := range map[string]*bool{resolvedUnit: &f.resolvedRuns, managerUnit: &f.managerRuns} {
 		if name == managerUnit && !conffile.Exists(r.host, managerDir) {
 			continue // it has not run since the boot
 		}

@@ -28,7 +28,8 @@ func TestDetect(t *testing.T) {
 		{"absolute link", facts{resolvedRuns: true, target: "/run/systemd/resolve/stub-resolv.conf", conf: "", uplinks: "nameserver 10.0.0.1\n"}, resolved, "10.0.0.1"},
 		{"static resolved file", facts{resolvedRuns: true, target: "/usr/lib/systemd/resolv.conf", conf: "nameserver 127.0.0.53\n", uplinks: ""}, resolved, ""},
 		{"copied stub file", facts{resolvedRuns: true, target: "", conf: "nameserver 127.0.0.53\noptions edns0\n", uplinks: "nameserver 10.0.0.1\n"}, resolved, "10.0.0.1"},
-		{"uplinks linked", facts{resolvedRuns: true, target: "/run/systemd/resolve/resolv.conf", conf: "nameserver 10.0.0.1\n", uplinks: "nameserver 10.0.0.1\n"}, resolvedAround, "10.0.0.1"},
+		{"uplinks linked", facts{resolvedRuns: true, target: "/run/systemd/resolve/resolv.conf", conf: "nameserver 10.0.0.1\n",
+			uplinks: "nameserver 10.0.0.1\n"}, resolvedBypassed, "10.0.0.1"},
 		{"resolved runs, nobody asks it", facts{resolvedRuns: true, target: "", conf: "nameserver 10.0.0.1\n", uplinks: "nameserver 10.0.0.1\n"}, plain, "10.0.0.1"},
 		{"resolved runs beside ours", facts{resolvedRuns: true, target: "", conf: "nameserver 127.0.0.62\n", uplinks: "nameserver 10.0.0.1\n"}, plain, ""},
 		{"plain file", facts{resolvedRuns: false, target: "", conf: "search a b\nnameserver 10.0.0.1\nnameserver fd00::1\nnameserver 10.0.0.1\n", uplinks: ""}, plain, "10.0.0.1 fd00::1"},
@@ -64,7 +65,7 @@ func FuzzNameservers(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		once := string(plainConf(text))
 		if got := nameservers(once); !slices.Equal(got, []netip.Addr{stub}) {
-			t.Errorf("servers %v", got)
+			t.Errorf("servers %v, want only the stub", got)
 		}
 		if twice := string(plainConf(once)); twice != once {
 			t.Errorf("again: %q, first %q", twice, once)
@@ -72,10 +73,11 @@ func FuzzNameservers(f *testing.F) {
 	})
 }
 
-func machine(t *testing.T, active string) (*host.Host, *hosttest.Units, func(name, content string)) {
+// newHost returns a fake host with a running relay and with systemd-resolved in the given state, and a function that writes its files.
+func newHost(t *testing.T, active string) (*host.Host, *hosttest.Units, func(name, content string)) {
 	t.Helper()
 	h, _, u := hosttest.New(t)
-	u.Set(unit, host.Unit{Load: "loaded", Active: active})
+	u.Set(resolvedUnit, host.Unit{Load: "loaded", Active: active})
 	write := func(name, content string) {
 		t.Helper()
 		on := filepath.Join(h.Root, name)
@@ -91,18 +93,18 @@ func machine(t *testing.T, active string) (*host.Host, *hosttest.Units, func(nam
 	return &h, u, write
 }
 
-func settle(t *testing.T, h *host.Host) {
+func mustConverge(t *testing.T, h *host.Host) {
 	t.Helper()
 	s := &desired.State{Machine: &agentv1.MachineComponent{Zones: []string{"example.internal", "0.0.10.in-addr.arpa"}}}
 	r := New(s, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 }
 
@@ -116,65 +118,65 @@ func read(t *testing.T, h *host.Host, name string) string {
 }
 
 func TestConvergeResolved(t *testing.T) {
-	h, u, write := machine(t, "active")
+	h, u, write := newHost(t, "active")
 	write("run/systemd/resolve/resolv.conf", "nameserver 10.0.0.1\nsearch .\n")
 	if err := os.Symlink("../run/systemd/resolve/resolv.conf", filepath.Join(h.Root, "etc/resolv.conf")); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, h)
+	mustConverge(t, h)
 	want := "# Managed by provisionr-agent.\n[Resolve]\nDNS=127.0.0.62\nDomains=~0.0.10.in-addr.arpa\nDomains=~example.internal\n"
 	if diff := cmp.Diff(want, read(t, h, dropInPath)); diff != "" {
 		t.Error(diff)
 	}
 	if got := read(t, h, UpstreamsPath); got != "10.0.0.1\n" {
-		t.Errorf("upstreams %q", got)
+		t.Errorf("upstreams = %q, want 10.0.0.1", got)
 	}
 	if got, err := os.Readlink(filepath.Join(h.Root, confPath)); err != nil || got != stubLink {
-		t.Errorf("link to %q, %v", got, err)
+		t.Errorf("link to %q, %v, want %q", got, err, stubLink)
 	}
-	if got := u.Log(); !slices.Equal(got, []string{"reload-or-restart " + unit}) {
-		t.Errorf("units: %v", got)
+	if got := u.Log(); !slices.Equal(got, []string{"reload-or-restart " + resolvedUnit}) {
+		t.Errorf("units: %v, want one reload of systemd-resolved", got)
 	}
 }
 
 func TestConvergePlain(t *testing.T) {
-	h, _, write := machine(t, "inactive")
+	h, _, write := newHost(t, "inactive")
 	write("etc/resolv.conf", "search corp\nnameserver 10.0.0.1\nnameserver 10.0.0.2\n")
-	settle(t, h)
+	mustConverge(t, h)
 	if got := read(t, h, confPath); !strings.HasSuffix(got, "\nnameserver 127.0.0.62\nsearch corp\n") {
-		t.Errorf("resolv.conf %q", got)
+		t.Errorf("resolv.conf = %q, want the stub and the search domain", got)
 	}
 	if got := read(t, h, UpstreamsPath); got != "10.0.0.1\n10.0.0.2\n" {
-		t.Errorf("upstreams %q", got)
+		t.Errorf("upstreams = %q, want both original servers", got)
 	}
 	// A DHCP client writes the file anew: its servers are the new upstreams.
 	write("etc/resolv.conf", "nameserver 10.0.0.9\n")
-	settle(t, h)
+	mustConverge(t, h)
 	if got := read(t, h, UpstreamsPath); got != "10.0.0.9\n" {
-		t.Errorf("upstreams %q", got)
+		t.Errorf("upstreams = %q, want 10.0.0.9", got)
 	}
 }
 
 func TestConvergeNetworkManager(t *testing.T) {
-	h, u, write := machine(t, "inactive")
+	h, u, write := newHost(t, "inactive")
 	u.Set(managerUnit, host.Unit{Load: "loaded", Active: "active"})
 	write("etc/resolv.conf", "# Generated by NetworkManager\nsearch corp\nnameserver 10.0.0.1\n")
 	write("run/NetworkManager/no-stub-resolv.conf", "nameserver 10.0.0.1\n")
-	settle(t, h)
-	if got := read(t, h, managerConf); got != leaveConf {
-		t.Errorf("told %q", got)
+	mustConverge(t, h)
+	if got := read(t, h, managerConf); got != unmanagedConf {
+		t.Errorf("NetworkManager's drop-in = %q, want rc-manager=unmanaged", got)
 	}
 	if got := read(t, h, confPath); !strings.HasSuffix(got, "\nnameserver 127.0.0.62\nsearch corp\n") {
-		t.Errorf("resolv.conf %q", got)
+		t.Errorf("resolv.conf = %q, want the stub and the search domain", got)
 	}
 	if got := u.Log(); !slices.Equal(got, []string{"reload-or-restart " + managerUnit}) {
-		t.Errorf("units: %v", got)
+		t.Errorf("units: %v, want one reload of NetworkManager", got)
 	}
-	// A new lease: the servers are in its own copy.
+	// After a new DHCP lease, the upstreams come from NetworkManager's private copy of resolv.conf.
 	write("run/NetworkManager/no-stub-resolv.conf", "nameserver 10.0.0.9\n")
-	settle(t, h)
+	mustConverge(t, h)
 	if got := read(t, h, UpstreamsPath); got != "10.0.0.9\n" {
-		t.Errorf("upstreams %q", got)
+		t.Errorf("upstreams = %q, want 10.0.0.9", got)
 	}
 }
 
@@ -186,7 +188,7 @@ func TestConvergeResolvconf(t *testing.T) {
 		{"openresolv", settingsPath, "resolv_conf=/etc/resolv.conf", "resolv_conf=/etc/resolv.conf\n" + settingsLine + "\n", "interfaces/eth0.dhcp", "# Generated by resolvconf\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h, _, write := machine(t, "inactive")
+			h, _, write := newHost(t, "inactive")
 			write(strings.TrimPrefix(c.path, "/"), c.before)
 			write("run/resolvconf/"+c.dir, "nameserver 10.0.0.1\n")
 			write("etc/resolv.conf", c.conf+"nameserver 10.0.0.1\n")
@@ -195,15 +197,16 @@ func TestConvergeResolvconf(t *testing.T) {
 				write("etc/resolv.conf", c.conf+"nameserver 127.0.0.62\nnameserver 10.0.0.1\n")
 				return host.Result{}, nil
 			})
-			settle(t, h)
+			mustConverge(t, h)
 			if got := read(t, h, c.path); got != c.after {
-				t.Errorf("%s is %q", c.path, got)
+				t.Errorf("%s is %q, want %q", c.path, got, c.after)
 			}
 			if got := read(t, h, UpstreamsPath); got != "10.0.0.1\n" {
-				t.Errorf("upstreams %q", got)
+				t.Errorf("upstreams = %q, want 10.0.0.1", got)
 			}
+			// If the stub disappears from resolv.conf, resolvconf runs again.
 			write("etc/resolv.conf", c.conf+"nameserver 10.0.0.1\n")
-			settle(t, h)
+			mustConverge(t, h)
 			if got := read(t, h, c.path); got != c.after || len(commands.Calls()) != 2 {
 				t.Errorf("again: %s is %q after %v", c.path, got, commands.Lines())
 			}

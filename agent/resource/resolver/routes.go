@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// unroutedPath lists the zones of the drop-in that the running systemd-resolved has not read. A boot empties both /run and that list.
+// unroutedPath lists the zones in the drop-in that the running systemd-resolved has not loaded. It is in /run, because a boot loads all
+// zones.
 const unroutedPath = "/run/provisionr-agent/unrouted-zones"
 
 const (
@@ -21,7 +22,7 @@ const (
 	maxDropIn = 4 << 20
 )
 
-// dropIn renders the resolved.conf(5) that routes the zones to the stub.
+// dropIn renders the resolved.conf(5) that routes the zones to the stub, the agent's DNS server on loopback.
 func dropIn(f facts, zones []string) []byte {
 	var b strings.Builder
 	b.WriteString(dropInHead)
@@ -47,7 +48,7 @@ func (r *resolver) routedZones(f facts) (zones []string, ok bool, err error) {
 		return nil, false, nil
 	}
 	text, err = r.read(unroutedPath)
-	return without(zones, strings.Fields(text)), true, err
+	return subtract(zones, strings.Fields(text)), true, err
 }
 
 // read returns a file's text, which is empty if the file is missing.
@@ -56,7 +57,7 @@ func (r *resolver) read(path string) (string, error) {
 	return string(b), err
 }
 
-func without[T comparable](list, others []T) []T {
+func subtract[T comparable](list, others []T) []T {
 	return slices.DeleteFunc(slices.Clone(list), func(s T) bool { return slices.Contains(others, s) })
 }
 
@@ -69,7 +70,7 @@ func (r *resolver) planRoutes(p *plan, f facts) error {
 	}
 	p.settings = conffile.NewSet(r.host, "resolver", conffile.File{Path: dropInPath, Content: dropIn(f, r.zones)})
 	p.reload = func(ctx context.Context) error {
-		if err := r.host.Units.ReloadOrRestart(ctx, unit); err != nil {
+		if err := r.host.Units.ReloadOrRestart(ctx, resolvedUnit); err != nil {
 			return err
 		}
 		return conffile.Remove(r.host, unroutedPath)
@@ -77,23 +78,23 @@ func (r *resolver) planRoutes(p *plan, f facts) error {
 	if !known {
 		return nil
 	}
-	unrouted := without(r.zones, routed)
-	p.quiet = []conffile.File{
+	unrouted := subtract(r.zones, routed)
+	p.noReloadFiles = []conffile.File{
 		{Path: unroutedPath, Content: []byte(strings.Join(unrouted, "\n")), Absent: len(unrouted) == 0},
 		{Path: dropInPath, Content: dropIn(f, r.zones)},
 	}
 	if len(unrouted) > 0 {
-		p.needed = r.neededZone(routed, unrouted, searchDomains(f.uplinks))
+		p.neededZone = r.neededZone(routed, unrouted, searchDomains(f.uplinks))
 	}
-	if p.needed != "" {
-		p.stale = unit + ": does not route " + p.needed + " to the stub"
+	if p.neededZone != "" {
+		p.stale = resolvedUnit + ": does not route " + p.neededZone + " to the stub"
 	}
 	return nil
 }
 
-// neededZone returns an unrouted zone for which the default route does not do, or "". That route leads to the stub and to the links'
-// servers, and the first answer wins (systemd-resolved.service(8), "Protocols and Routing"). So a cloud's own name for a peer's address
-// could win, and a name below a link's search domain goes to that link alone.
+// neededZone returns an unrouted zone that cannot rely on resolved's default route, or "". The default route queries both the stub and
+// the links' servers, and the first answer wins (systemd-resolved.service(8), "Protocols and Routing"). A cloud's own name for a peer's
+// address could therefore win. Also, a name below a link's search domain is sent only to that link.
 func (r *resolver) neededZone(routed, unrouted, search []string) string {
 	for _, z := range unrouted {
 		if enclosing(search, z) != "" && enclosing(routed, z) == "" {
@@ -108,7 +109,7 @@ func (r *resolver) neededZone(routed, unrouted, search []string) string {
 	return ""
 }
 
-// enclosing returns the first of the domains that holds the name, or "".
+// enclosing returns the first of the domains that contains the name, or "".
 func enclosing(domains []string, name string) string {
 	for _, d := range domains {
 		if rest, ok := strings.CutSuffix(name, d); ok && (rest == "" || strings.HasSuffix(rest, ".")) {

@@ -14,9 +14,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// routedMachine returns a machine whose systemd-resolved has been running since it got the routes of settle's zones.
+// routedMachine returns a machine whose running systemd-resolved already routes example.internal and its reverse zone.
 func routedMachine(t *testing.T) (*host.Host, *hosttest.Units) {
-	h, units, write := machine(t, "active")
+	h, units, write := newHost(t, "active")
 	write("etc/resolv.conf", "nameserver 127.0.0.53\n")
 	write("run/systemd/resolve/resolv.conf", "nameserver 10.0.0.1\nsearch corp.example\n")
 	write(dropInPath, string(dropIn(facts{}, []string{"0.0.10.in-addr.arpa", "example.internal"})))
@@ -58,6 +58,7 @@ func TestZonesComeAndGoWithoutARestart(t *testing.T) {
 	}
 }
 
+// A new zone that the machine uses needs a restart of systemd-resolved, which waits for the machine's turn to interrupt services.
 func TestZoneInUseIsRoutedInTheMachinesTurn(t *testing.T) {
 	for zone, peer := range map[string]string{"1.0.10.in-addr.arpa": "10.0.1.3", "lab.corp.example": "10.0.0.3"} {
 		h, units := routedMachine(t)
@@ -68,7 +69,7 @@ func TestZoneInUseIsRoutedInTheMachinesTurn(t *testing.T) {
 		if what, err := r.Interrupts(t.Context()); err != nil || !strings.Contains(what, zone) {
 			t.Errorf("%s: interrupts %q, %v", zone, what, err)
 		}
-		if err := r.Apply(t.Context()); err != nil || !converged(t, r) || !slices.Equal(units.Log(), []string{"reload-or-restart " + unit}) {
+		if err := r.Apply(t.Context()); err != nil || !converged(t, r) || !slices.Equal(units.Log(), []string{"reload-or-restart " + resolvedUnit}) {
 			t.Errorf("%s, in the turn: %v, units %v; want one restart", zone, err, units.Log())
 		}
 	}
@@ -102,13 +103,13 @@ func TestNeighboursDoNotDecideWhichZonesAreUsed(t *testing.T) {
 
 // An earlier agent has added its stub to the list that Hetzner's first boot wrote.
 func TestGlobalServersStayUpstreamsBehindTheStub(t *testing.T) {
-	h, units, write := machine(t, "active")
+	h, units, write := newHost(t, "active")
 	write("etc/resolv.conf", "nameserver 127.0.0.53\n")
 	write("usr/lib/systemd/resolved.conf.d/hetzner.conf", "[Resolve]\nDNS=192.0.2.9\n")
 	write("etc/systemd/resolved.conf.d/hetzner.conf", "[Resolve]\nDNS=192.0.2.1\n")
 	write(dropInPath, string(dropIn(facts{}, []string{"0.0.10.in-addr.arpa", "example.internal"})))
 	write(uplinkPath, "nameserver 192.0.2.1\nnameserver 127.0.0.62\nnameserver 10.0.0.1\n")
-	settle(t, h)
+	mustConverge(t, h)
 	if got := read(t, h, dropInPath); !strings.Contains(got, "\nDNS=\nDNS=127.0.0.62\n") {
 		t.Errorf("the stub is not the only global server: %q", got)
 	}
