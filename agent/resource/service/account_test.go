@@ -20,62 +20,64 @@ import (
 
 // runningAsApp returns a machine whose service web runs as the account app, and is required by a unit that the pool does not list.
 func runningAsApp(t *testing.T) (*rig, *agentv1.User) {
-	r, app := serving(t), &agentv1.User{Name: "app"}
+	r, app := newWebRig(t), &agentv1.User{Name: "app"}
 	r.pool.Users = []*agentv1.User{app}
-	r.edit("web.service", func(d *host.Detail) { d.RequiredBy = []string{"front.service"} })
-	r.edit("front.service", func(d *host.Detail) { d.Load, d.Active = "loaded", "active" })
+	r.editUnit("web.service", func(d *host.Detail) { d.RequiredBy = []string{"front.service"} })
+	r.editUnit("front.service", func(d *host.Detail) { d.Load, d.Active = "loaded", "active" })
 	hosttest.Write(t, r.host, "/etc/passwd", "app:x:900:900::/old:/bin/sh\n")
 	hosttest.Write(t, r.host, "/etc/group", "adm:x:4:\n")
 	hosttest.Write(t, r.host, "/new/data", "")
-	r.process("/system.slice/web.service", "900")
+	r.fakeProcess("/system.slice/web.service", "900")
 	return r, app
 }
 
-func (r *rig) process(cgroup, groups string) {
+func (r *rig) fakeProcess(cgroup, groups string) {
 	hosttest.Write(r.t, r.host, "/proc/7/status", "Name: web\nUid: 900\nGid: 900\nGroups: "+groups+"\n")
 	hosttest.Write(r.t, r.host, "/proc/7/cgroup", "0::"+cgroup+"\n")
 }
 
-func (r *rig) writes(program, file, content string) {
+// fakeCommandWrites makes a fake program write content to a file.
+func (r *rig) fakeCommandWrites(program, file, content string) {
 	r.commands.On(program, func(hosttest.Call) (host.Result, error) {
 		hosttest.Write(r.t, r.host, file, content)
 		return host.Result{}, nil
 	})
 }
 
-// foreseen checks that a preview names the restart of web, and that the jobs wait for the machine's turn.
-func (r *rig) foreseen(jobs string) {
+// expectRestartInTurn checks that a preview announces the restart of web, and that the systemd jobs run only once the machine has its
+// turn (permission to interrupt services).
+func (r *rig) expectRestartInTurn(jobs string) {
 	r.t.Helper()
 	restarts := func(o converge.Outcome) bool { return strings.HasPrefix(o.Interrupts, "restart web.service") }
 	if run, err := converge.Check(r.t.Context(), r.resources()); err != nil || !slices.ContainsFunc(run.Outcomes, restarts) {
 		r.t.Errorf("the preview names no restart: %+v, %v", run, err)
 	}
-	r.wait = true
-	r.run("")
-	r.wait = false
-	r.run(jobs)
-	r.run("")
+	r.awaitsTurn = true
+	r.runExpecting("")
+	r.awaitsTurn = false
+	r.runExpecting(jobs)
+	r.runExpecting("")
 }
 
 func TestNewHomeRestartsInATurn(t *testing.T) {
 	r, app := runningAsApp(t)
 	app.Home = "/new"
-	r.writes("usermod", "/etc/passwd", "app:x:900:900::/new:/bin/sh\n")
-	r.foreseen("stop front, stop web, start web, start front")
+	r.fakeCommandWrites("usermod", "/etc/passwd", "app:x:900:900::/new:/bin/sh\n")
+	r.expectRestartInTurn("stop front, stop web, start web, start front")
 }
 
 func TestFailedMoveLeavesTheServiceRunning(t *testing.T) {
 	for cgroup, want := range map[string]int{"/system.slice/web.service": 4, "/user.slice/session-1.scope": 0} {
 		r, app := runningAsApp(t)
 		app.Home = "/new"
-		r.process(cgroup, "900")
+		r.fakeProcess(cgroup, "900")
 		r.commands.On("usermod", func(hosttest.Call) (host.Result, error) { return host.Result{Exit: 8}, nil })
 		all, before := r.resources(), len(r.units.Log())
 		account := all[slices.IndexFunc(all, func(one converge.Resource) bool { return one.Name() == "user/app" })]
 		for range 2 {
 			err := account.Apply(t.Context())
 			if u, _ := r.units.Unit(t.Context(), "web.service"); err == nil || !u.Runs() || len(r.units.Log())-before != want {
-				t.Errorf("%s: got %v after %q", cgroup, err, r.units.Log()[before:])
+				t.Errorf("%s: got %v after %q, want an error, %d jobs and web running", cgroup, err, r.units.Log()[before:], want)
 			}
 		}
 	}
@@ -83,25 +85,25 @@ func TestFailedMoveLeavesTheServiceRunning(t *testing.T) {
 
 func TestGroupsRestartInATurnButTheirRepairDoesNot(t *testing.T) {
 	r, app := runningAsApp(t)
-	r.writes("usermod", "/etc/group", "adm:x:4:app\n")
-	r.writes("gpasswd", "/etc/group", "adm:x:4:\n")
+	r.fakeCommandWrites("usermod", "/etc/group", "adm:x:4:app\n")
+	r.fakeCommandWrites("gpasswd", "/etc/group", "adm:x:4:\n")
 	app.Groups = []string{"adm"}
-	r.foreseen("restart web")
-	r.process("/system.slice/web.service", "4 900")
+	r.expectRestartInTurn("restart web")
+	r.fakeProcess("/system.slice/web.service", "4 900")
 	hosttest.Write(t, r.host, "/etc/group", "adm:x:4:\n")
-	r.run("")
+	r.runExpecting("")
 	app.Groups = nil
-	r.foreseen("restart web")
+	r.expectRestartInTurn("restart web")
 }
 
 func TestProofNamesSettingsThatARunningServiceLacks(t *testing.T) {
-	r := serving(t)
-	run := r.run("")
+	r := newWebRig(t)
+	run := r.runExpecting("")
 	round := &prove.Round{
 		Prover: &prove.Prover{Config: prove.Config{Host: &r.host}}, State: &desired.State{Pool: r.pool},
 		Run: func() (*converge.Run, error) { return run, nil },
 	}
-	r.edit("web.service", func(d *host.Detail) {
+	r.editUnit("web.service", func(d *host.Detail) {
 		d.Sub, d.Since, d.Files = "running", time.Now().Add(-time.Hour), []string{"/etc/site", "/etc/port"}
 	})
 	for age, lacks := range map[time.Duration]bool{time.Minute: true, 2 * time.Hour: false} {
@@ -109,19 +111,19 @@ func TestProofNamesSettingsThatARunningServiceLacks(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v := service.Kind(nil).Proofs[0].Judge(t.Context(), round); strings.Contains(v.Found, "web.service (/etc/site)") != lacks {
-			t.Errorf("written %s ago: got %q", age, v.Found)
+			t.Errorf("written %s ago: got %q, want /etc/site reported: %t", age, v.Found, lacks)
 		}
 	}
 }
 
 func TestNewHomeDoesNotStopAServiceWithRejectedFiles(t *testing.T) {
 	r, app := runningAsApp(t)
-	app.Home, r.wait = "/new", false
+	app.Home, r.awaitsTurn = "/new", false
 	trial := starts.Trial{Suspects: map[string]string{"/etc/site": starts.Sum([]byte("a"))}}
 	if err := trial.Save(&r.host, "web.service"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.run("").Err(); !errs.Is(err, errs.Conflict) {
+	if err := r.runExpecting("").Err(); !errs.Is(err, errs.Conflict) {
 		t.Errorf("got %v, want a conflict", err)
 	}
 }

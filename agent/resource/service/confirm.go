@@ -16,15 +16,16 @@ import (
 )
 
 const (
-	// confirmWithin is how long after a reload its command is repeated, with pauses of confirmPause.
+	// After a reload, the confirm command is retried every confirmPause, for up to confirmWithin.
 	confirmWithin = 15 * time.Second
 	confirmPause  = 500 * time.Millisecond
-	// unconfirmedDir has a file for each unit whose last reload nothing confirmed, with the run in which that was.
+	// unconfirmedDir has a file for each unit whose last reload was not confirmed. It contains the unit's invocation ID at that time.
 	unconfirmedDir = conffile.StateDir + "/unconfirmed/"
 )
 
-// confirm returns nil once the unit's command says that a reload has taken effect. The unit had the given processes when it was asked.
-func (s *service) confirm(ctx context.Context, d host.Detail, asked time.Time, before []string) error {
+// confirm runs the service's confirm command until it succeeds, which shows that a reload has taken effect, or until confirmWithin has
+// passed. pidsBefore are the unit's processes before the reload.
+func (s *service) confirm(ctx context.Context, d host.Detail, reloadedAt time.Time, pidsBefore []string) error {
 	deadline := time.Now().Add(confirmWithin)
 	for {
 		// A signal is delivered before the program has acted on it.
@@ -33,23 +34,24 @@ func (s *service) confirm(ctx context.Context, d host.Detail, asked time.Time, b
 		if err != nil {
 			return err
 		}
-		began := slices.DeleteFunc(s.host.Processes(d.Group), func(pid string) bool { return slices.Contains(before, pid) })
+		newPIDs := slices.DeleteFunc(s.host.Processes(d.Group), func(pid string) bool { return slices.Contains(pidsBefore, pid) })
 		r, err := s.host.Commands.Run(ctx, host.Command{
 			Path: "sh", Args: []string{"-ec", s.want.Confirm},
-			Env: []string{fmt.Sprint("MAINPID=", u.MainPID), "NEW_PIDS=" + strings.Join(began, " ")},
+			Env: []string{fmt.Sprint("MAINPID=", u.MainPID), "NEW_PIDS=" + strings.Join(newPIDs, " ")},
 		})
 		if err == nil && r.Exit == 0 {
 			return nil
 		}
 		if err != nil || !u.Runs() || time.Now().After(deadline) {
 			result := cmp.Or(err, fmt.Errorf("confirm exited with status %d", r.Exit))
-			return s.notTaken(s.vitals.ExplainReload(ctx, s.want.Name, d, asked), string(r.Stdout)+"\n"+string(r.Stderr), result.Error())
+			return s.reloadFailure(s.vitals.ExplainReload(ctx, s.want.Name, d, reloadedAt), string(r.Stdout)+"\n"+string(r.Stderr), result.Error())
 		}
 	}
 }
 
-// notTaken words the failure of a reload by the output of its command or, if that is quiet, by the unit's journal.
-func (s *service) notTaken(f *converge.Failure, output, result string) error {
+// reloadFailure builds the error for a reload that did not take effect. It quotes the command's output or, if there is none, the
+// journal lines in f.
+func (s *service) reloadFailure(f *converge.Failure, output, result string) error {
 	lines := strings.FieldsFunc(strings.ToValidUTF8(output, "?"), func(r rune) bool { return r == '\n' })
 	if len(lines) > 0 {
 		f.Evidence = lines

@@ -3,30 +3,30 @@ package service
 import "time"
 
 const (
-	// After maxGuesses restarts in a row of a unit that systemd calls active, the next waits for guessPause.
+	// A unit whose daemon appears to be gone is restarted at most maxGuesses times in a row. Further restarts wait for guessPause.
 	maxGuesses = 5
 	guessPause = 10 * time.Minute
 )
 
-// situation is all that decides what may be done to a unit that should run.
+// situation contains the facts from which decide chooses the actions for a systemd unit that should be running.
 type situation struct {
 	// down means that it needs a start, and partsDown that one of its parts does.
 	down, partsDown bool
-	// serves means that stopping it would interrupt something, and turn that the machine may do so.
+	// serves means that stopping the unit would interrupt a working service, and turn that the machine has permission to do so.
 	serves, turn bool
-	// outdated means that it needs a restart to take a change, and unread that it needs a reload.
-	outdated, unread bool
+	// outdated means that the unit needs a restart to pick up a change, and needsReload that it needs a reload.
+	outdated, needsReload bool
 	// suspect means that a reload has failed with one of the files that are in place.
 	suspect bool
 	// fails means that its start or reload has just failed, or that it is in a crash loop.
 	fails bool
-	// onTrial means that it served until its files changed a moment ago, and can have the earlier ones back.
+	// onTrial means that the unit worked until its files changed a moment ago, and that the change can be rolled back.
 	onTrial bool
-	// hollow means that its daemon seems gone although systemd calls it active, which is a guess. guesses counts how often in a row,
-	// and age is the time since its start.
-	hollow  bool
-	guesses int
-	age     time.Duration
+	// daemonGone means that the unit's daemon appears to have exited although systemd reports the unit as active. This is a heuristic.
+	// guesses counts how often in a row it has happened, and age is the time since the unit's start.
+	daemonGone bool
+	guesses    int
+	age        time.Duration
 }
 
 // steps is a set of things to do to a unit. They are done in this order, and a failure cancels the rest, except startParts.
@@ -38,30 +38,32 @@ const (
 	start
 	restart
 	startParts
-	// awaitTurn does nothing but ask for a turn, and refrain nothing but report the unit.
+	// awaitTurn only requests permission to interrupt the service. refrain only reports the unit's problem.
 	awaitTurn
 	refrain
 )
 
 func (s steps) has(step steps) bool { return s&step != 0 }
 
-// decide says whether a unit may be started, reloaded or restarted now. One that serves is stopped only in a turn, never on a guess,
-// and never into files that it is known to reject. The first case that fits counts:
+// decide returns the steps to take for a unit. A serving unit is stopped only during the machine's turn, never because of the daemonGone
+// heuristic, and never to start it with files that it is known to reject. The first matching row applies:
 //
-//	the unit                                    steps            why
-//	fails with files on trial                   fallBack         neither a crash nor a reboot must meet them
-//	is down                                     start            there is nothing to lose, whatever its files
-//	serves, is outdated, has no turn            awaitTurn        a reload would give it half of the change
-//	serves, is outdated, has suspect files      reload, restart  the reload shows whether it still rejects them
-//	is outdated                                 restart          that includes the reload
-//	has unread files, and no daemon to read     restart          they may be the cure
-//	has unread files                            reload           it is never restarted instead
-//	is hollow, and a part serves                refrain          the restart would stop that part
-//	is hollow, and restarts have not helped     refrain          it may have no daemon, and its stop may undo its work
-//	is hollow                                   restart          systemd starts no unit that it calls active
+//	condition                            steps            reason
+//	fails after a recent change          fallBack         the bad files must be gone before a crash or reboot
+//	down                                 start            starting interrupts nothing, whatever the files
+//	serving, outdated, no turn           awaitTurn        a reload would apply only half of the change
+//	serving, outdated, suspect files     reload, restart  the reload tests whether the files are still rejected
+//	outdated                             restart          a restart also loads the reloadOn files
+//	needs a reload, but has no daemon    restart          the new files may fix it
+//	needs a reload                       reload           a restart is never used instead
+//	daemon gone, but a part is serving   refrain          a restart would stop that part
+//	daemon gone, restarts did not help   refrain          it may never have a daemon, and stopping may undo its work
+//	daemon gone                          restart          systemd does not start a unit that it considers active
 //
-// Parts that are down are started in any case but the first.
+// Except in the first case, the unit's parts (the units that it wraps) are started if they are down.
 func decide(u situation) (todo steps) {
+	hasNoDaemon := !u.serves && (u.fails || u.daemonGone)
+	restartsExhausted := u.guesses >= maxGuesses && u.age < guessPause
 	switch {
 	case u.fails && u.onTrial:
 		return fallBack
@@ -69,15 +71,15 @@ func decide(u situation) (todo steps) {
 		todo = start
 	case u.outdated && u.serves && !u.turn:
 		todo = awaitTurn
-	case u.outdated && u.serves && u.unread && u.suspect:
+	case u.outdated && u.serves && u.needsReload && u.suspect:
 		todo = reload | restart
-	case u.outdated, u.unread && !u.serves && (u.fails || u.hollow):
+	case u.outdated, u.needsReload && hasNoDaemon:
 		todo = restart
-	case u.unread:
+	case u.needsReload:
 		todo = reload
-	case u.hollow && u.serves, u.hollow && u.guesses >= maxGuesses && u.age < guessPause:
+	case u.daemonGone && (u.serves || restartsExhausted):
 		todo = refrain
-	case u.hollow:
+	case u.daemonGone:
 		todo = restart
 	}
 	// A start shows only afterwards which parts have not come up.

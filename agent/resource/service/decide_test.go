@@ -2,17 +2,18 @@ package service
 
 import "testing"
 
-// everySituation yields all combinations.
+// everySituation yields every combination of the inputs of decide.
 func everySituation(yield func(situation) bool) {
 	for bits := range 1 << 11 {
 		var u situation
-		var braked bool
+		var restartsExhausted bool
 		for i, fact := range []*bool{
-			&u.down, &u.partsDown, &u.serves, &u.turn, &u.outdated, &u.unread, &u.suspect, &u.fails, &u.onTrial, &u.hollow, &braked,
+			&u.down, &u.partsDown, &u.serves, &u.turn, &u.outdated, &u.needsReload, &u.suspect, &u.fails, &u.onTrial, &u.daemonGone,
+			&restartsExhausted,
 		} {
 			*fact = bits>>i&1 == 1
 		}
-		if braked {
+		if restartsExhausted {
 			u.guesses = maxGuesses
 		}
 		if !yield(u) {
@@ -25,14 +26,14 @@ func everySituation(yield func(situation) bool) {
 func TestWhatServesIsRestartedOnlyForAChangeInATurn(t *testing.T) {
 	for u := range everySituation {
 		todo := decide(u)
-		blind := u.suspect && u.unread && !todo.has(reload)
-		if u.serves && todo.has(restart) && (!u.turn || !u.outdated || blind) {
+		untestedSuspectFiles := u.suspect && u.needsReload && !todo.has(reload)
+		if u.serves && todo.has(restart) && (!u.turn || !u.outdated || untestedSuspectFiles) {
 			t.Errorf("%+v is restarted", u)
 		}
 	}
 }
 
-func TestWhatIsDownIsNeverLeftSo(t *testing.T) {
+func TestDownUnitsAreAlwaysStartedOrRolledBack(t *testing.T) {
 	for u := range everySituation {
 		if todo := decide(u); u.down && !todo.has(start|fallBack) || u.partsDown && !todo.has(startParts|fallBack) {
 			t.Errorf("%+v stays down", u)
@@ -40,12 +41,12 @@ func TestWhatIsDownIsNeverLeftSo(t *testing.T) {
 	}
 }
 
-func TestRestartsOnAGuessAreBraked(t *testing.T) {
+func TestRestartsForAMissingDaemonBackOff(t *testing.T) {
 	for u, want := range map[situation]steps{
-		{hollow: true, guesses: maxGuesses - 1}:              restart | startParts,
-		{hollow: true, guesses: maxGuesses}:                  refrain,
-		{hollow: true, guesses: maxGuesses, age: guessPause}: restart | startParts,
-		{hollow: true, guesses: maxGuesses, unread: true}:    restart | startParts,
+		{daemonGone: true, guesses: maxGuesses - 1}:                restart | startParts,
+		{daemonGone: true, guesses: maxGuesses}:                    refrain,
+		{daemonGone: true, guesses: maxGuesses, age: guessPause}:   restart | startParts,
+		{daemonGone: true, guesses: maxGuesses, needsReload: true}: restart | startParts,
 	} {
 		if got := decide(u); got != want {
 			t.Errorf("%+v: got %b, want %b", u, got, want)

@@ -19,40 +19,42 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Prune drops the copies of files that no service will get back. Call it only while the machine is as desired.
+// Prune deletes the rollback copies of files that no service needs any more. Call it only when the machine has converged.
 func Prune(h *host.Host) error { return starts.PruneTrials(h) }
 
-// inEffect returns a copy of the service with its trial. While a rejection stands, the copy watches the files that the unit had before.
-func (s *service) inEffect() (*service, error) {
+// withTrial returns a copy of the service with its trial loaded. A trial is the rollback record of the latest change to the unit's
+// files. If that change was rolled back and is still rejected, the copy watches the files that the unit had before the change.
+func (s *service) withTrial() (*service, error) {
 	trial, err := starts.TrialOf(s.host, s.want.Name)
-	is := *s
-	is.trial, is.fellBack = trial, s.pool.Stands(trial)
-	if is.fellBack {
-		is.want, is.watched = proto.CloneOf(s.want), slices.Sorted(maps.Keys(trial.Started))
-		is.want.ReloadOn, is.want.Confirm = slices.Sorted(maps.Keys(trial.Loaded)), ""
+	effective := *s
+	effective.trial, effective.fellBack = trial, s.pool.StillRejected(trial)
+	if effective.fellBack {
+		effective.want, effective.watched = proto.CloneOf(s.want), slices.Sorted(maps.Keys(trial.Started))
+		effective.want.ReloadOn, effective.want.Confirm = slices.Sorted(maps.Keys(trial.Loaded)), ""
 	}
-	return &is, err
+	return &effective, err
 }
 
 func (s *service) saveTrial() error { return s.trial.Save(s.host, s.want.Name) }
 
 func (s *service) onTrial() bool { return s.trial.Open() && len(s.trial.Replaced(s.host)) > 0 }
 
-// diesAtOnce is how soon after a unit got new files a single crash counts as their rejection.
-const diesAtOnce = 5 * time.Second
+// earlyCrashWindow is the time after a unit gets new files in which a single crash causes a rollback.
+const earlyCrashWindow = 5 * time.Second
 
 // failure returns why the unit does not stay up with the files that it has, or nil.
 func (s *service) failure(ctx context.Context, status vitals.Status) *converge.Failure {
 	switch {
 	case status.Loops():
 		return status.Failure
-	case len(status.Down) > 0 && time.Since(s.trial.Given) < diesAtOnce:
+	case len(status.Down) > 0 && time.Since(s.trial.Given) < earlyCrashWindow:
 		return s.vitals.Explain(ctx, status.Down[0])
 	}
 	return nil
 }
 
-// suspect reports whether a file is as it was in a failed reload. One that has moved to restartOn may have needed just that.
+// suspect reports whether a file still has the content with which a reload failed. It ignores a file that has since moved to restartOn,
+// because a restart may be all that it needed.
 func (s *service) suspect() bool {
 	for path, sum := range s.trial.Suspects {
 		if now, err := starts.Hash(s.host, []string{path}); !slices.Contains(s.watched, path) && (err != nil || now[path] == sum) {
@@ -62,9 +64,9 @@ func (s *service) suspect() bool {
 	return false
 }
 
-// give records that the unit is about to get the files on trial. If it also gets another program, or what a command has done, there is
-// no way back: the earlier files may not fit that, or the data.
-func (s *service) give(ctx context.Context, u host.Unit) error {
+// beginTrial records that the unit is about to load the changed files. It disables the rollback if the unit also gets a new program or
+// the effects of a command, because the old files may be incompatible with those, or with the data.
+func (s *service) beginTrial(ctx context.Context, u host.Unit) error {
 	if !s.trial.Open() || !s.trial.Given.IsZero() {
 		return nil
 	}
@@ -74,20 +76,20 @@ func (s *service) give(ctx context.Context, u host.Unit) error {
 	if err := errors.Join(hashErr, changedErr, err); err != nil {
 		return err
 	}
-	final := func(path string) bool {
+	irreversible := func(path string) bool {
 		_, kept := s.trial.Accepted[path]
 		goneForGood := !kept && now[path] == "" && !conffile.Exists(s.host, path)
 		return isStamp(path) || s.downloads[path] || goneForGood
 	}
-	if program != "" || slices.ContainsFunc(changed, final) {
+	if program != "" || slices.ContainsFunc(changed, irreversible) {
 		s.trial.Accepted = nil
 	}
 	s.trial.Given = time.Now()
 	return s.saveTrial()
 }
 
-// took records that the unit has been started or reloaded with the files that are in place.
-func (s *service) took() error {
+// recordFilesLoaded records that the unit has been started or reloaded with the files that are in place.
+func (s *service) recordFilesLoaded() error {
 	s.trial.ReloadOwed, s.trial.RestartOwed = false, false
 	if !s.fellBack {
 		s.trial.Suspects = nil
@@ -95,7 +97,7 @@ func (s *service) took() error {
 	return s.saveTrial()
 }
 
-// fallBack takes the change on trial back, and has the unit run as before.
+// fallBack rolls back the change on trial, and runs the unit with its previous files.
 func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error {
 	status, err := s.vitals.Look(ctx, s.want.Name)
 	// With its earlier records, the unit is not outdated when the change is undone.
@@ -113,14 +115,14 @@ func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error
 		return err
 	}
 	if s.trial.RestartOwed && !status.Serves {
-		s.endRestarts(ctx)
+		s.stopAutoRestarts(ctx)
 	}
 	return s.apply(ctx, !status.Serves)
 }
 
-// endRestarts keeps systemd from starting the unit while its files are restored. Such a run may have read either version, so it would be
-// interrupted again. That is all that a failure here costs.
-func (s *service) endRestarts(ctx context.Context) {
+// stopAutoRestarts keeps systemd from restarting the unit while its files are restored. Such a run could read either version, and would
+// need another restart. Errors are ignored, because that extra restart is their only consequence.
+func (s *service) stopAutoRestarts(ctx context.Context) {
 	if u, err := s.host.Units.Unit(ctx, s.want.Name); err == nil && u.Changing() {
 		_ = s.host.Units.StopAlone(ctx, s.want.Name)
 		s.host.Units.ResetFailed(ctx, s.want.Name)
@@ -134,7 +136,7 @@ func (s *service) restore(ctx context.Context) error {
 		return nil
 	}
 	s.vitals.Restored(s.want.Name)
-	// A program may have taken a part of what it rejected.
+	// Reload in any case, because the program may have applied part of the rejected configuration.
 	s.trial.ReloadOwed = true
 	err := s.saveTrial()
 	for _, snapshot := range replaced {
@@ -148,7 +150,8 @@ func (s *service) restore(ctx context.Context) error {
 	return cmp.Or(err, s.saveTrial(), s.reopenSocket(ctx))
 }
 
-// cameBack reports whether systemd has already made the restart that the unit is owed. A second one would only interrupt it.
-func (s *service) cameBack(status vitals.Status) bool {
+// alreadyRestarted reports whether systemd has restarted the unit since its files were restored, which makes the agent's pending
+// restart unnecessary.
+func (s *service) alreadyRestarted(status vitals.Status) bool {
 	return s.trial.RestartOwed && s.trial.Tainted != "" && status.Run != s.trial.Tainted && len(status.Down) == 0
 }

@@ -20,25 +20,26 @@ import (
 
 const webOverride = "/etc/systemd/system/web.service.d/60-provisionr.conf"
 
-// picky is a program that neither starts nor reloads with a typo in its files, or without /etc/site.
-type picky struct {
+// validatingUnits is a fake systemd whose restarts and reloads fail if one of the service's files contains "typo", or if /etc/site is
+// missing.
+type validatingUnits struct {
 	*hosttest.Units
 	r *rig
 }
 
-func (p picky) verdict() error {
+func (p validatingUnits) validate() error {
 	if site := p.r.read("/etc/site"); site == "" || strings.Contains(site+p.r.read("/etc/port")+p.r.read(webOverride), "typo") {
 		return errors.New("the job failed")
 	}
 	return nil
 }
 
-func (p picky) Reload(ctx context.Context, name string) error {
-	return errors.Join(p.Units.Reload(ctx, name), p.verdict())
+func (p validatingUnits) Reload(ctx context.Context, name string) error {
+	return errors.Join(p.Units.Reload(ctx, name), p.validate())
 }
 
-func (p picky) Restart(ctx context.Context, name string) error {
-	err := errors.Join(p.Units.Restart(ctx, name), p.verdict())
+func (p validatingUnits) Restart(ctx context.Context, name string) error {
+	err := errors.Join(p.Units.Restart(ctx, name), p.validate())
 	if err != nil {
 		p.r.crash()
 	}
@@ -46,7 +47,7 @@ func (p picky) Restart(ctx context.Context, name string) error {
 }
 
 func (r *rig) crash() {
-	r.edit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Result, d.Exited = "failed", "failed", "exit-code", true })
+	r.editUnit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Result, d.Exited = "failed", "failed", "exit-code", true })
 }
 
 func (r *rig) read(path string) string {
@@ -54,16 +55,18 @@ func (r *rig) read(path string) string {
 	return string(content)
 }
 
-func servingPicky(t *testing.T) *rig {
-	r := serving(t)
-	r.host.Units, r.wait = picky{r.units, r}, false
+// newValidatingRig returns a machine whose service web runs with "a" in /etc/site (reloadOn) and "80" in /etc/port (restartOn), and
+// fails with invalid files.
+func newValidatingRig(t *testing.T) *rig {
+	r := newWebRig(t)
+	r.host.Units, r.awaitsTurn = validatingUnits{r.units, r}, false
 	return r
 }
 
-// rejects converges once, which must leave the first files in place and fail with a final refusal.
-func (r *rig) rejects(jobs string) {
+// expectRollback converges once, and expects the given systemd jobs, a rolled-back change, and the original file contents.
+func (r *rig) expectRollback(jobs string) {
 	r.t.Helper()
-	run := r.run(jobs)
+	run := r.runExpecting(jobs)
 	if !run.Outcomes[len(run.Outcomes)-1].TakenBack() {
 		r.t.Errorf("the run says %v, want a change that was taken back", run.Err())
 	}
@@ -72,9 +75,9 @@ func (r *rig) rejects(jobs string) {
 	}
 }
 
-func (r *rig) succeeds(jobs string) {
+func (r *rig) expectSuccess(jobs string) {
 	r.t.Helper()
-	if err := r.run(jobs).Err(); err != nil {
+	if err := r.runExpecting(jobs).Err(); err != nil {
 		r.t.Error(err)
 	}
 }
@@ -85,34 +88,36 @@ func TestRejectedChangeIsTakenBack(t *testing.T) {
 		change func(*rig)
 		jobs   string
 	}{
-		"reload":  {func(r *rig) { r.files("/etc/site", "typo", "/etc/port", "80") }, "reload web, reload web"},
-		"restart": {func(r *rig) { r.files("/etc/site", "b", "/etc/port", "typo") }, "restart web, restart web"},
+		"reload":  {func(r *rig) { r.setFiles("/etc/site", "typo", "/etc/port", "80") }, "reload web, reload web"},
+		"restart": {func(r *rig) { r.setFiles("/etc/site", "b", "/etc/port", "typo") }, "restart web, restart web"},
 		"unit":    {func(r *rig) { r.pool.Services[0].Override = new("typo") }, "restart web, restart web"},
-		"removal": {func(r *rig) { r.files("/etc/port", "80"); r.pool.Services[0].ReloadOn = nil }, "reload web, reload web"},
+		"removal": {func(r *rig) { r.setFiles("/etc/port", "80"); r.pool.Services[0].ReloadOn = nil }, "reload web, reload web"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := servingPicky(t)
+			r := newValidatingRig(t)
 			c.change(r)
-			r.rejects(c.jobs)
-			r.rejects("")
+			r.expectRollback(c.jobs)
+			// The rejected change is not tried again, even after a crash, until an operator requests a retry.
+			r.expectRollback("")
 			r.crash()
-			r.rejects("start web")
+			r.expectRollback("start web")
 			r.retries++
-			r.rejects(c.jobs)
-			r.pool = serving(t).pool
-			r.succeeds("")
+			r.expectRollback(c.jobs)
+			// Reverting the manifest clears the failure without touching the unit.
+			r.pool = newWebRig(t).pool
+			r.expectSuccess("")
 		})
 	}
 }
 
 func TestRejectedLineIsTakenBackWithItsRecord(t *testing.T) {
 	r := newRig(t, &agentv1.Service{Name: "web.service", ReloadOn: []string{"/etc/site"}})
-	r.host.Units = picky{r.units, r}
+	r.host.Units = validatingUnits{r.units, r}
 	hosttest.Write(t, r.host, "etc/site", "packaged\n")
 	for _, step := range [][2]string{{"first", "start web"}, {"typo", "reload web, reload web"}, {"second", "reload web"}} {
 		parts := &agentv1.Parts{Parts: []*agentv1.Part{{Line: step[0]}}}
 		r.pool.Files = []*agentv1.File{{Path: "/etc/site", Source: &agentv1.File_Parts{Parts: parts}}}
-		r.run(step[1])
+		r.runExpecting(step[1])
 	}
 	if got := r.read("/etc/site"); got != "packaged\nsecond\n" {
 		t.Errorf("got %q, want only the newest line added", got)
@@ -120,30 +125,30 @@ func TestRejectedLineIsTakenBackWithItsRecord(t *testing.T) {
 }
 
 func TestNoRestartIntoAFileThatAReloadRejected(t *testing.T) {
-	r := servingPicky(t)
-	r.files("/etc/site", "typo", "/etc/port", "80")
-	r.rejects("reload web, reload web")
-	r.files("/etc/site", "typo", "/etc/port", "81")
-	r.rejects("reload web, reload web")
-	r.files("/etc/site", "b", "/etc/port", "81")
-	r.succeeds("restart web")
+	r := newValidatingRig(t)
+	r.setFiles("/etc/site", "typo", "/etc/port", "80")
+	r.expectRollback("reload web, reload web")
+	r.setFiles("/etc/site", "typo", "/etc/port", "81")
+	r.expectRollback("reload web, reload web")
+	r.setFiles("/etc/site", "b", "/etc/port", "81")
+	r.expectSuccess("restart web")
 }
 
 func TestAcceptedFilesAreKeptAgainstDrift(t *testing.T) {
-	r := servingPicky(t)
-	r.files("/etc/site", "typo", "/etc/port", "80")
-	r.rejects("reload web, reload web")
+	r := newValidatingRig(t)
+	r.setFiles("/etc/site", "typo", "/etc/port", "80")
+	r.expectRollback("reload web, reload web")
 	hosttest.Write(t, r.host, "etc/site", "by hand")
-	r.rejects("reload web")
+	r.expectRollback("reload web")
 }
 
 // Safeguard: Previous files are not restored once a command has run.
 func TestNoFallBackPastACommand(t *testing.T) {
-	r := servingPicky(t)
+	r := newValidatingRig(t)
 	r.pool.Commands = []*agentv1.Command{{Name: "migrate", Before: []string{"web.service"}}}
 	hosttest.Write(t, r.host, "var/lib/provisionr-agent/commands/migrate.ran", "1")
-	r.files("/etc/site", "a", "/etc/port", "typo")
-	if r.run("restart web"); r.read("/etc/port") != "typo" {
+	r.setFiles("/etc/site", "a", "/etc/port", "typo")
+	if r.runExpecting("restart web"); r.read("/etc/port") != "typo" {
 		t.Error("the earlier file is back, although the data may have changed")
 	}
 }
@@ -151,12 +156,12 @@ func TestNoFallBackPastACommand(t *testing.T) {
 func TestOnlyAnEarlyCrashLoopIsBlamedOnTheFiles(t *testing.T) {
 	for ran, want := range map[time.Duration]string{time.Second: "80", 130 * time.Second: "81"} {
 		synctest.Test(t, func(t *testing.T) {
-			r := servingPicky(t)
+			r := newValidatingRig(t)
 			r.monitor = r.state().Monitor(&r.host)
-			r.files("/etc/site", "a", "/etc/port", "81")
-			r.succeeds("restart web")
+			r.setFiles("/etc/site", "a", "/etc/port", "81")
+			r.expectSuccess("restart web")
 			time.Sleep(ran)
-			r.edit("web.service", func(d *host.Detail) { d.Restarts = 2 })
+			r.editUnit("web.service", func(d *host.Detail) { d.Restarts = 2 })
 			if err := r.resources()[3].Apply(t.Context()); r.read("/etc/port") != want {
 				t.Errorf("after %s: got %q, %v, want %s", ran, r.read("/etc/port"), err, want)
 			}
@@ -166,9 +171,9 @@ func TestOnlyAnEarlyCrashLoopIsBlamedOnTheFiles(t *testing.T) {
 
 func TestEarlierFilesAreNotKeptForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := serving(t)
-		r.files("/etc/site", "b", "/etc/port", "80")
-		r.succeeds("reload web")
+		r := newWebRig(t)
+		r.setFiles("/etc/site", "b", "/etc/port", "80")
+		r.expectSuccess("reload web")
 		for _, want := range []bool{true, false} {
 			time.Sleep(time.Minute)
 			err := service.Prune(&r.host)
@@ -179,28 +184,28 @@ func TestEarlierFilesAreNotKeptForLong(t *testing.T) {
 	})
 }
 
-// denies fails every command.
-type denies struct{}
+// failingCommands fails every command.
+type failingCommands struct{}
 
-func (denies) Run(context.Context, host.Command) (host.Result, error) {
+func (failingCommands) Run(context.Context, host.Command) (host.Result, error) {
 	return host.Result{Exit: 1, Stderr: []byte("bind() failed\n")}, nil
 }
 
 func TestReloadThatIsNotConfirmedIsTakenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := serving(t)
-		r.host.Commands, r.pool.Services[0].Confirm = denies{}, "ask"
-		r.files("/etc/site", "b", "/etc/port", "80")
-		r.rejects("reload web, reload web")
-		if err := r.run("").Err(); !strings.HasSuffix(err.Error(), "has not taken its new files: bind() failed") {
-			t.Errorf("got %v, want the command's words", err)
+		r := newWebRig(t)
+		r.host.Commands, r.pool.Services[0].Confirm = failingCommands{}, "ask"
+		r.setFiles("/etc/site", "b", "/etc/port", "80")
+		r.expectRollback("reload web, reload web")
+		if err := r.runExpecting("").Err(); !strings.HasSuffix(err.Error(), "has not taken its new files: bind() failed") {
+			t.Errorf("got %v, want the command's output", err)
 		}
 	})
 }
 
 func TestProofSaysThatNothingConfirmsAReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := serving(t)
+		r := newWebRig(t)
 		r.commands.Answer("sh", "")
 		noted := func(run *converge.Run) bool {
 			round := &prove.Round{
@@ -209,33 +214,33 @@ func TestProofSaysThatNothingConfirmsAReload(t *testing.T) {
 			}
 			return strings.Contains(service.Kind(nil).Proofs[0].Judge(t.Context(), round).Remedy, "`confirm`")
 		}
-		got := []bool{noted(r.run(""))}
-		r.files("/etc/site", "b", "/etc/port", "80")
-		got = append(got, noted(r.run("reload web")))
+		got := []bool{noted(r.runExpecting(""))}
+		r.setFiles("/etc/site", "b", "/etc/port", "80")
+		got = append(got, noted(r.runExpecting("reload web")))
 		r.pool.Services[0].Confirm = "ask"
-		if got = append(got, noted(r.run("reload web"))); !slices.Equal(got, []bool{false, true, false}) {
-			t.Errorf("noted after a start, a reload and a confirmed reload: %v", got)
+		if got = append(got, noted(r.runExpecting("reload web"))); !slices.Equal(got, []bool{false, true, false}) {
+			t.Errorf("advice after a start, a reload and a confirmed reload = %v, want false, true, false", got)
 		}
 	})
 }
 
 func TestAnotherModeIsReloadedAndTakenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := serving(t)
-		r.host.Commands, r.pool.Services[0].Confirm, r.pool.Files[0].Mode = denies{}, "ask", 0o600
-		r.rejects("reload web, reload web")
+		r := newWebRig(t)
+		r.host.Commands, r.pool.Services[0].Confirm, r.pool.Files[0].Mode = failingCommands{}, "ask", 0o600
+		r.expectRollback("reload web, reload web")
 		if info, err := os.Stat(r.host.Root + "/etc/site"); err != nil || info.Mode() != 0o644 {
 			t.Errorf("got %v, %v, want the earlier mode", info, err)
 		}
 	})
 }
 
-// eager is a picky program that systemd starts again by itself, soon after its files allow it.
-type eager struct{ picky }
+// autoRestartingUnits is like validatingUnits, but restarts a failed unit by itself as soon as its files are valid.
+type autoRestartingUnits struct{ validatingUnits }
 
-func (e eager) Inspect(ctx context.Context, name string) (host.Detail, error) {
+func (e autoRestartingUnits) Inspect(ctx context.Context, name string) (host.Detail, error) {
 	d, err := e.Units.Inspect(ctx, name)
-	if d.Active == "failed" && e.verdict() == nil {
+	if d.Active == "failed" && e.validate() == nil {
 		next := d
 		next.Active, next.Sub, next.Invocation = "active", "running", "by systemd"
 		e.SetDetail(name, next)
@@ -244,21 +249,21 @@ func (e eager) Inspect(ctx context.Context, name string) (host.Detail, error) {
 }
 
 func TestUnitThatCameBackByItselfIsNotRestarted(t *testing.T) {
-	r := servingPicky(t)
-	r.host.Units = eager{picky{r.units, r}}
-	r.files("/etc/site", "a", "/etc/port", "typo")
-	r.rejects("restart web")
-	r.rejects("")
+	r := newValidatingRig(t)
+	r.host.Units = autoRestartingUnits{validatingUnits{r.units, r}}
+	r.setFiles("/etc/site", "a", "/etc/port", "typo")
+	r.expectRollback("restart web")
+	r.expectRollback("")
 }
 
 func TestSystemdStartsNoRunWhileFilesAreRestored(t *testing.T) {
-	r := servingPicky(t)
+	r := newValidatingRig(t)
 	r.monitor = r.state().Monitor(&r.host)
-	r.files("/etc/site", "a", "/etc/port", "81")
-	r.succeeds("restart web")
-	r.edit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Restarts = "activating", "auto-restart", 2 })
+	r.setFiles("/etc/site", "a", "/etc/port", "81")
+	r.expectSuccess("restart web")
+	r.editUnit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Restarts = "activating", "auto-restart", 2 })
 	if _, err := r.monitor.Look(t.Context(), "web.service"); err != nil {
 		t.Fatal(err)
 	}
-	r.rejects("stop web, start web")
+	r.expectRollback("stop web, start web")
 }

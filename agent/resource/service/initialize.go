@@ -15,19 +15,21 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// initializedDir has a note for each unit: unfinished until its command succeeds, and the epoch once the data is complete.
+// initializedDir has a progress file for each unit. It contains once.Unfinished until the initialize command succeeds, and
+// completedText once the data is complete.
 const initializedDir = conffile.StateDir + "/initialized/"
 
 // addStartup returns the resources that precede the service's first start, and orders the service after them.
 func (s *service) addStartup(state *desired.State) []converge.Resource {
-	if !s.want.Running || s.broken != nil {
+	if !s.want.Running || s.renderErr != nil {
 		return nil
 	}
 	for i, want := range s.want.WaitFor {
-		s.startup = append(s.startup, &dependency{of: s, state: state, want: want, index: i})
+		s.startup = append(s.startup, &dependency{service: s, state: state, want: want, index: i})
 	}
 	if want := s.want.Initialize; want != nil && (want.PerMachine || once.Predecessor(state) == nil) {
-		s.startup = append(s.startup, &initializer{of: s, want: want, servers: state.Initializations, after: s.appendStartup(slices.Clone(s.prerequisites))})
+		s.startup = append(s.startup, &initializer{service: s, want: want, servers: state.Initializations,
+			after: s.appendStartup(slices.Clone(s.prerequisites))})
 	}
 	return s.startup
 }
@@ -50,14 +52,14 @@ func (s *service) startupPending(ctx context.Context) bool {
 
 // initializer creates a service's data. It never runs its command on existing data, and never deletes any.
 type initializer struct {
-	of      *service
+	service *service
 	want    *agentv1.Initializer
 	servers desired.Initializations
 	after   []string
 }
 
 // Name implements converge.Resource.
-func (r *initializer) Name() string { return "startup/" + r.of.want.Name + "/initialize" }
+func (r *initializer) Name() string { return "startup/" + r.service.want.Name + "/initialize" }
 
 // After implements converge.Ordered.
 func (r *initializer) After() []string { return r.after }
@@ -67,12 +69,12 @@ func (r *initializer) New(context.Context) (bool, error) { return true, nil }
 
 // Check implements converge.Resource.
 func (r *initializer) Check(context.Context) (converge.Diff, error) {
-	switch filled, note, err := r.inspect(); {
+	switch hasData, note, err := r.inspect(); {
 	case err != nil:
 		return converge.Diff{}, err
-	case !filled:
+	case !hasData:
 		return converge.Diff{Text: r.want.Creates + " has no data: " + r.want.Command[0] + " creates it"}, nil
-	case note != r.completed():
+	case note != r.completedText():
 		return converge.Diff{Text: r.want.Creates + " has data, which is kept"}, nil
 	}
 	return converge.Diff{}, nil
@@ -80,15 +82,15 @@ func (r *initializer) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource.
 func (r *initializer) Apply(ctx context.Context) error {
-	switch filled, note, err := r.inspect(); {
+	switch hasData, note, err := r.inspect(); {
 	case err != nil:
 		return err
-	case filled && note == once.Unfinished:
+	case hasData && note == once.Unfinished:
 		return errs.New(errs.Conflict, "%s failed or was interrupted, and left data in %s: empty that to try again, or remove %s to use the data",
 			r.want.Command[0], r.want.Creates, r.note().Path)
-	case !filled && note == once.Misplaced+r.want.Creates:
+	case !hasData && note == once.Misplaced+r.want.Creates:
 		return r.misplacedError()
-	case !filled:
+	case !hasData:
 		if err := r.create(ctx); err != nil {
 			return fmt.Errorf("cannot create the data in %s: %w", r.want.Creates, err)
 		}
@@ -96,17 +98,18 @@ func (r *initializer) Apply(ctx context.Context) error {
 	if err := r.commit(ctx, true); err != nil {
 		return fmt.Errorf("cannot record that %s has data: %w", r.want.Creates, err)
 	}
-	return r.note().Write(r.completed())
+	return r.note().Write(r.completedText())
 }
 
 func (r *initializer) create(ctx context.Context) error {
-	h := r.of.host
-	u, err := h.Units.Unit(ctx, r.of.want.Name)
+	h := r.service.host
+	u, err := h.Units.Unit(ctx, r.service.want.Name)
 	if err != nil {
 		return err
 	}
 	if u.Runs() {
-		return errs.New(errs.Conflict, "%s is running, so its data may be elsewhere: correct initialize.creates, or stop the service", r.of.want.Name)
+		return errs.New(errs.Conflict, "%s is running, so its data may be elsewhere: correct initialize.creates, or stop the service",
+			r.service.want.Name)
 	}
 	if err := r.commit(ctx, false); err != nil {
 		return err
@@ -119,10 +122,10 @@ func (r *initializer) create(ctx context.Context) error {
 		_, err := command.Run(ctx, h, host.Command{Path: argv[0], Args: argv[1:], Timeout: r.want.Timeout.AsDuration()})
 		return err
 	}
-	switch filled, err := r.note().Attempt("", r.want.Creates, run, r.filled); {
+	switch hasData, err := r.note().Attempt("", r.want.Creates, run, r.hasData); {
 	case err != nil:
 		return err
-	case !filled:
+	case !hasData:
 		return r.misplacedError()
 	}
 	return r.note().Remove()
@@ -141,26 +144,26 @@ func (r *initializer) commit(ctx context.Context, completed bool) error {
 	case r.servers == nil:
 		return errs.New(errs.Unavailable, "no server is reachable")
 	}
-	return r.servers.Initialize(ctx, &agentv1.InitializeRequest{Service: r.of.want.Name, Epoch: r.want.Epoch, Completed: completed})
+	return r.servers.Initialize(ctx, &agentv1.InitializeRequest{Service: r.service.want.Name, Epoch: r.want.Epoch, Completed: completed})
 }
 
 func (r *initializer) note() once.Note {
-	return once.Note{Host: r.of.host, Path: initializedDir + r.of.want.Name}
+	return once.Note{Host: r.service.host, Path: initializedDir + r.service.want.Name}
 }
 
-func (r *initializer) filled() (bool, error) { return once.HasData(r.of.host, r.want.Creates) }
+func (r *initializer) hasData() (bool, error) { return once.HasData(r.service.host, r.want.Creates) }
 
-func (r *initializer) completed() string {
+func (r *initializer) completedText() string {
 	if r.want.PerMachine {
 		return "completed\n"
 	}
 	return fmt.Sprintf("epoch %d\n", r.want.Epoch)
 }
 
-func (r *initializer) inspect() (filled bool, note string, err error) {
+func (r *initializer) inspect() (hasData bool, note string, err error) {
 	if note, err = r.note().Read(); err != nil {
 		return false, "", err
 	}
-	filled, err = r.filled()
-	return filled, note, err
+	hasData, err = r.hasData()
+	return hasData, note, err
 }

@@ -31,7 +31,7 @@ func (s *service) Interrupts(ctx context.Context) (string, error) {
 type peers struct {
 	unlisted *unlisted
 	services []*service
-	// order is set once it is known for all services.
+	// order caches the start order, once it is known for all services.
 	order *unitOrder
 }
 
@@ -39,7 +39,7 @@ type peers struct {
 func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 	for _, other := range p.services {
 		unwritten := other.want.Content != nil && !conffile.Exists(other.host, contentPath(other.want.Name))
-		if !unwritten || other.broken != nil || other.startupPending(ctx) {
+		if !unwritten || other.renderErr != nil || other.startupPending(ctx) {
 			continue
 		}
 		u, err := other.host.Units.Unit(ctx, other.want.Name)
@@ -59,7 +59,7 @@ func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 
 // ownInterruption describes the pending stop or restart of this service, or of a template's instances.
 func (s *service) ownInterruption(ctx context.Context) (string, error) {
-	if s.broken != nil {
+	if s.renderErr != nil {
 		return "", nil
 	}
 	if host.IsTemplate(s.want.Name) {
@@ -74,11 +74,11 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	if err == nil && !u.Runs() && s.want.Running {
-		behind, err := s.socketService(ctx)
-		if err != nil || behind == "" {
+		activatedService, err := s.socketService(ctx)
+		if err != nil || activatedService == "" {
 			return "", err
 		}
-		return starts.Restart([]string{behind}, s.want.Name+" starts before it"), nil
+		return starts.Restart([]string{activatedService}, s.want.Name+" starts before it"), nil
 	}
 	if err != nil || !u.Runs() || !starts.Serves(s.want.Name) {
 		return "", err
@@ -89,21 +89,21 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		}
 		return "stop " + s.want.Name + ": the manifest lists it as stopped", nil
 	}
-	if s, err = s.inEffect(); err != nil {
+	if s, err = s.withTrial(); err != nil {
 		return "", err
 	}
-	is, _, lookErr := s.look(ctx, u)
+	current, _, lookErr := s.assess(ctx, u)
 	why, whyErr := s.outdatedAfter(ctx, u)
-	// A change that has begun is completed even if the machine has lost its turn.
-	is.turn, err = s.starts.Begun(s.want.Name, s.watched)
-	is.outdated = why != ""
-	if err := errors.Join(lookErr, whyErr, err); err != nil || !decide(is).has(awaitTurn) {
+	// A change that has begun is completed even if the machine has lost its turn, which is its permission to interrupt services.
+	current.turn, err = s.starts.Begun(s.want.Name, s.watched)
+	current.outdated = why != ""
+	if err := errors.Join(lookErr, whyErr, err); err != nil || !decide(current).has(awaitTurn) {
 		return "", err
 	}
 	return starts.Restart([]string{s.want.Name}, why), nil
 }
 
-// outdatedAfter is like outdated, but for the time when the unit's own files have been written.
+// outdatedAfter returns why the unit will need a restart once its own unit files have been written, or "".
 func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error) {
 	if s.trial.RestartOwed || conffile.Exists(s.host, s.survivorsPath()) {
 		return s.outdated(ctx, u)
@@ -116,11 +116,11 @@ func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error
 	if err != nil || len(changed) > 0 {
 		return "changed since its start: " + strings.Join(changed, ", "), err
 	}
-	gone, err := s.code.Replaced(ctx, u)
-	if err != nil || gone == "" {
+	replacedFile, err := s.code.Replaced(ctx, u)
+	if err != nil || replacedFile == "" {
 		return "", err
 	}
-	return gone + " was replaced", nil
+	return replacedFile + " was replaced", nil
 }
 
 // New implements converge.Newcomer: a unit is new if it is not running and the agent has never started it.

@@ -26,23 +26,23 @@ func TestWhatAServiceInterrupts(t *testing.T) {
 	running := &agentv1.Service{Name: unit, Running: true, Enabled: true, RestartOn: []string{"/etc/f"}, Override: proto.String("[Service]\n")}
 	changed := proto.CloneOf(running)
 	changed.Override = proto.String("[Service]\nNice=5\n")
-	later := proto.CloneOf(running)
-	later.Enabled = false
-	without := proto.CloneOf(running)
-	without.Override = nil
+	disabled := proto.CloneOf(running)
+	disabled.Enabled = false
+	noOverride := proto.CloneOf(running)
+	noOverride.Override = nil
 	const dropIn = "/etc/systemd/system/zookeeper.service.d/60-provisionr.conf"
 	for _, c := range []struct {
-		name   string
-		want   *agentv1.Service
-		active string
-		file   string
-		says   string
+		name             string
+		want             *agentv1.Service
+		active           string
+		file             string
+		wantInterruption string
 	}{
 		{"as it was started", running, "active", "one", ""},
-		{"at boot no more", later, "active", "one", ""},
+		{"only disabled", disabled, "active", "one", ""},
 		{"a file that others write", running, "active", "two", "restart " + unit + ": changed since its start: /etc/f"},
-		{"its override", changed, "active", "one", "restart " + unit + ": changed since its start: " + dropIn},
-		{"its override goes", without, "active", "one", "restart " + unit + ": changed since its start: " + dropIn},
+		{"override changed", changed, "active", "one", "restart " + unit + ": changed since its start: " + dropIn},
+		{"override removed", noOverride, "active", "one", "restart " + unit + ": changed since its start: " + dropIn},
 		{"down", changed, "failed", "two", ""},
 		{"coming up", changed, "activating", "two", ""},
 		{"to be stopped", &agentv1.Service{Name: unit}, "active", "one", "stop " + unit + ": the manifest lists it as stopped"},
@@ -57,15 +57,16 @@ func TestWhatAServiceInterrupts(t *testing.T) {
 			}
 			u.Set(unit, host.Unit{Load: "loaded", Active: c.active, File: "enabled"})
 			hosttest.Write(t, h, "etc/f", c.file)
-			if got := interrupts(t, resource(&h, c.want)); got != c.says {
-				t.Errorf("says %q, want %q", got, c.says)
+			if got := interrupts(t, resource(&h, c.want)); got != c.wantInterruption {
+				t.Errorf("Interrupts = %q, want %q", got, c.wantInterruption)
 			}
 		})
 	}
 }
 
-// A new service may need the port of one that goes, and one that served before must not wait for that.
-func TestANewServiceWaitsForThoseThatGo(t *testing.T) {
+// A new service waits until a removed service is stopped, because it may need that service's port. A service that has run before and
+// crashed does not wait.
+func TestANewServiceWaitsForRemovedServices(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	const header = "# Managed by provisionr-agent.\n"
 	hosttest.Write(t, h, "etc/systemd/system/old.service", header+"[Service]\n")
@@ -76,14 +77,14 @@ func TestANewServiceWaitsForThoseThatGo(t *testing.T) {
 	}
 	const says = "stop old.service: no longer listed"
 	if list := pool(); interrupts(t, list[0]) != says || interrupts(t, list[1]) != says {
-		t.Errorf("says %q and %q", interrupts(t, list[0]), interrupts(t, list[1]))
+		t.Errorf("Interrupts = %q and %q, want the stop of old.service for both", interrupts(t, list[0]), interrupts(t, list[1]))
 	}
 	if err := pool()[1].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	u.Set(unit, host.Unit{Load: "loaded", Active: "failed", File: "enabled"})
 	if got := interrupts(t, pool()[1]); got != "" {
-		t.Errorf("one that crashed waits: %q", got)
+		t.Errorf("a crashed service waits for %q, want no wait", got)
 	}
 }
 

@@ -14,8 +14,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// noteLacks adds to a verdict the settings that running services have not taken on, and for which nothing restarts them.
-func noteLacks(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdict {
+// adviseUnappliedSettings adds advice to the result of a proof about settings that running services have not picked up, and that
+// trigger no restart: files written since a unit started, and the resource limits of its account.
+func adviseUnappliedSettings(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdict {
 	var stale, unlimited []string
 	listed := map[string]bool{}
 	for _, f := range p.State.Pool.GetFiles() {
@@ -26,7 +27,7 @@ func noteLacks(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdi
 			read := slices.DeleteFunc(slices.Clone(d.Files), func(file string) bool {
 				return !listed[file] || slices.Contains(want.RestartOn, file)
 			})
-			if files := writtenSince(p.Host, d.Since, append(read, inherited(p.State.Pool)...)); len(files) > 0 {
+			if files := writtenSince(p.Host, d.Since, append(read, inheritedSettingPaths(p.State.Pool)...)); len(files) > 0 {
 				stale = append(stale, unit+" ("+strings.Join(files, ", ")+")")
 			}
 			hasLimits := listed["/etc/security/limits.d/provisionr-"+d.User+".conf"]
@@ -42,8 +43,9 @@ func noteLacks(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdi
 		Advising("running without their account's limits", slices.Compact(unlimited), "give the unit an override with its User= line")
 }
 
-// inherited returns where the pool sets what every service starts with. systemd's defaults include the proxy.
-func inherited(pool *agentv1.PoolComponent) []string {
+// inheritedSettingPaths returns the paths of the system-wide settings that every service inherits at its start. systemd's defaults
+// include the proxy.
+func inheritedSettingPaths(pool *agentv1.PoolComponent) []string {
 	paths := []string{"/etc/systemd/system.conf.d"}
 	if pool.GetLocale() != "" {
 		paths = append(paths, "/etc/default/locale", "/etc/locale.conf")
@@ -61,7 +63,8 @@ func writtenSince(h *host.Host, since time.Time, paths []string) []string {
 	})
 }
 
-// runningUnits returns a service and its parts, as far as they have processes. The verdict already says if systemd does not answer.
+// runningUnits returns the service and the units that it wraps, if they have processes. It ignores errors, because the proof already
+// reports an unresponsive systemd.
 func runningUnits(ctx context.Context, h *host.Host, want *agentv1.Service) map[string]host.Detail {
 	if !want.Running || host.IsTemplate(want.Name) {
 		return nil
@@ -72,7 +75,8 @@ func runningUnits(ctx context.Context, h *host.Host, want *agentv1.Service) map[
 		units[part], _ = h.Units.Inspect(ctx, part)
 	}
 	maps.DeleteFunc(units, func(unit string, d host.Detail) bool {
-		return !strings.HasSuffix(unit, ".service") || d.Sub != "running" && !d.Populated
+		hasProcesses := d.Sub == "running" || d.Populated
+		return !strings.HasSuffix(unit, ".service") || !hasProcesses
 	})
 	return units
 }

@@ -16,10 +16,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// ending are units that have done their work when their start is done.
-type ending struct{ *hosttest.Units }
+// oneshotUnits is a fake systemd whose units have already finished when Start returns.
+type oneshotUnits struct{ *hosttest.Units }
 
-func (e ending) Start(ctx context.Context, name string) error {
+func (e oneshotUnits) Start(ctx context.Context, name string) error {
 	err := e.Units.Start(ctx, name)
 	e.Set(name, host.Unit{Load: "loaded", Active: "inactive", File: "enabled", Oneshot: true})
 	return err
@@ -27,7 +27,7 @@ func (e ending) Start(ctx context.Context, name string) error {
 
 func TestAOneshotRunsOnceForEachContent(t *testing.T) {
 	h, _, u := hosttest.New(t)
-	h.Units = ending{u}
+	h.Units = oneshotUnits{u}
 	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled", Oneshot: true})
 	want := &agentv1.Service{Name: unit, Running: true, Enabled: true, RestartOn: []string{"/etc/f"}}
 	for _, content := range []string{"a", "a", "b"} {
@@ -37,11 +37,11 @@ func TestAOneshotRunsOnceForEachContent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: %q, %v", content, d.Text, err)
+			t.Errorf("%s: Check = %q, %v, want no diff", content, d.Text, err)
 		}
 	}
 	if got := strings.Join(u.Log(), ", "); got != "start "+unit+", restart "+unit {
-		t.Errorf("units: %q", got)
+		t.Errorf("units: %q, want one start and one restart", got)
 	}
 }
 
@@ -52,7 +52,7 @@ func TestWhatATimerStartsIsNotInterrupted(t *testing.T) {
 		{Name: "backup.daily.timer", Running: true, Enabled: true}, {Name: "backup.daily.service"},
 	}}}, &h)
 	if d, err := list[2].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("the service: %q, %v", d.Text, err)
+		t.Errorf("the service: Check = %q, %v, want no diff", d.Text, err)
 	}
 	// The timer needs the service's unit.
 	if ordered, ok := list[1].(converge.Ordered); !ok || !slices.Contains(ordered.After(), "service/backup.daily.service") {
@@ -73,7 +73,7 @@ func TestTheAdministratorsUnitComesBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if b, err := os.ReadFile(filepath.Join(h.Root, "etc/systemd/system", unit)); err != nil || string(b) != "[Service]\nExecStart=/theirs\n" {
-		t.Errorf("got %q, %v", b, err)
+		t.Errorf("got %q, %v, want the administrator's unit file", b, err)
 	}
 	if slices.Contains(u.Log(), "stop "+unit) {
 		t.Error("it was stopped")

@@ -18,7 +18,8 @@ func isStamp(path string) bool {
 	return strings.HasPrefix(path, stampDir) || strings.HasPrefix(path, starts.AccountStamps)
 }
 
-// followCommands orders the service after the commands that precede it, and has it restarted by those that name it.
+// followCommands orders the service after the manifest's commands that precede it. If a command lists the service in Before, each
+// successful run of the command also restarts the service.
 func (s *service) followCommands(commands []*agentv1.Command) {
 	s.prerequisites = slices.Clone(s.prerequisites)
 	for _, c := range commands {
@@ -35,7 +36,7 @@ func (s *service) followCommands(commands []*agentv1.Command) {
 // Baseline implements converge.Baselined.
 func (s *service) Baseline() error { return errors.Join(s.starts.Baseline(s.want), s.code.Baseline()) }
 
-// Follows implements converge.Following.
+// Follows implements converge.Following. It returns the listed services that systemd's After= and Before= put before this one.
 func (s *service) Follows(ctx context.Context) ([]string, error) {
 	if !s.want.Running || len(s.peers.services) == 1 {
 		return nil, nil
@@ -60,8 +61,8 @@ func (s *service) Follows(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Regardless implements converge.Protecting. These kinds replace code, so the restart belongs in their turn, but their failure must not
-// keep a service down.
+// Regardless implements converge.Protecting. Reinstallations and upgrades replace code, so the service comes after them and restarts in
+// the same interruption. Their failure must not keep it from starting.
 func (s *service) Regardless() []string { return []string{"reinstall", "upgrade"} }
 
 // After implements converge.Ordered.

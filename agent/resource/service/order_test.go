@@ -13,19 +13,21 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func declares(name, lines string) *agentv1.Service {
+// unitWith returns a service whose [Unit] section has the given lines.
+func unitWith(name, lines string) *agentv1.Service {
 	return &agentv1.Service{Name: name, Content: proto.String("[Unit]\n" + lines + "\n")}
 }
 
 func TestUnitsStartInTheirDeclaredOrder(t *testing.T) {
 	for want, services := range map[string][]*agentv1.Service{
-		"start b, start a":          {declares("a.service", "After=x.service \\\n  b.service"), declares("b.service", "")},
-		"start c, start b, start a": {declares("a.service", "After=b.service"), declares("b.service", ""), declares("c.service", "Before=b.service")},
-		"start b@1, start a@1":      {{Name: "a@1.service"}, declares("a@.service", "After=b@%i.service"), {Name: "b@1.service"}},
-		"start y, start x":          {declares("x.service", "After=y.service"), declares("y.service", "After=x.service")},
-		"start a, start a.timer":    {declares("a.timer", "Before=a.service"), declares("a.service", "")},
+		"start b, start a": {unitWith("a.service", "After=x.service \\\n  b.service"), unitWith("b.service", "")},
+		"start c, start b, start a": {unitWith("a.service", "After=b.service"), unitWith("b.service", ""),
+			unitWith("c.service", "Before=b.service")},
+		"start b@1, start a@1":   {{Name: "a@1.service"}, unitWith("a@.service", "After=b@%i.service"), {Name: "b@1.service"}},
+		"start y, start x":       {unitWith("x.service", "After=y.service"), unitWith("y.service", "After=x.service")},
+		"start a, start a.timer": {unitWith("a.timer", "Before=a.service"), unitWith("a.service", "")},
 	} {
-		if err := newRig(t, services...).run(want).Err(); err != nil {
+		if err := newRig(t, services...).runExpecting(want).Err(); err != nil {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
@@ -34,18 +36,18 @@ func TestUnitsStartInTheirDeclaredOrder(t *testing.T) {
 func TestPackagedUnitsRestartInOrderThroughUnlistedOnesAndAliases(t *testing.T) {
 	on := []string{"/etc/f"}
 	r := newRig(t, &agentv1.Service{Name: "app.service", RestartOn: on}, &agentv1.Service{Name: "mysql.service", RestartOn: on})
-	r.edit("app.service", func(d *host.Detail) { d.After = []string{"data.target"} })
-	r.edit("data.target", func(d *host.Detail) { d.After = []string{"mariadb.service"} })
-	r.edit("mysql.service", func(d *host.Detail) { d.ID = "mariadb.service" })
-	r.run("start mysql, start app")
-	r.files("/etc/f", "new")
-	r.run("restart mysql, restart app")
+	r.editUnit("app.service", func(d *host.Detail) { d.After = []string{"data.target"} })
+	r.editUnit("data.target", func(d *host.Detail) { d.After = []string{"mariadb.service"} })
+	r.editUnit("mysql.service", func(d *host.Detail) { d.ID = "mariadb.service" })
+	r.runExpecting("start mysql, start app")
+	r.setFiles("/etc/f", "new")
+	r.runExpecting("restart mysql, restart app")
 }
 
 func TestEarlierUnitThatFailsBlocksNothing(t *testing.T) {
-	r := newRig(t, declares("a.service", "After=b.service"), declares("b.service", ""))
+	r := newRig(t, unitWith("a.service", "After=b.service"), unitWith("b.service", ""))
 	r.units.Fail("start b.service", errors.New("failed"))
-	r.run("start b, start a")
+	r.runExpecting("start b, start a")
 }
 
 func TestServiceComesAfterCommands(t *testing.T) {
@@ -62,12 +64,12 @@ func TestServiceComesAfterCommands(t *testing.T) {
 
 func TestCommandThatHasRunRestartsByTurn(t *testing.T) {
 	r := newRig(t, &agentv1.Service{Name: "app.service"})
-	r.run("start app")
+	r.runExpecting("start app")
 	r.pool.Commands = []*agentv1.Command{{Name: "build", Before: []string{"app.service"}}}
-	r.run("")
+	r.runExpecting("")
 	hosttest.Write(t, r.host, "var/lib/provisionr-agent/commands/build.ran", "1")
-	r.wait = true
-	r.run("")
-	r.wait = false
-	r.run("restart app")
+	r.awaitsTurn = true
+	r.runExpecting("")
+	r.awaitsTurn = false
+	r.runExpecting("restart app")
 }

@@ -9,44 +9,47 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// An upgraded agent may start to watch a path (AlsoRestartOn, AlsoReloadOn). That alone restarts nothing, but changing or removing the
+// link does.
 func TestNewlyCoveredLinkRestartsOnlyWhenItChanges(t *testing.T) {
 	for _, targets := range [][2]string{{"../v1/site", "../v2/site"}, {"../v1", "../v2"}} {
-		r := serving(t)
+		r := newWebRig(t)
 		hosttest.Write(t, r.host, "/v1/site", "")
 		hosttest.Write(t, r.host, "/v2/site", "")
 		if err := os.Symlink(targets[0], r.host.Root+"/etc/on"); err != nil {
 			t.Fatal(err)
 		}
-		inItsTurn := func(want string) {
+		expectJobsOncePermitted := func(want string) {
 			t.Helper()
-			r.wait = true
-			r.run("")
-			r.wait = false
-			r.run(want)
+			r.awaitsTurn = true
+			r.runExpecting("")
+			r.awaitsTurn = false
+			r.runExpecting(want)
 		}
 		link, web := &agentv1.File_Link{Link: targets[0]}, r.pool.Services[0]
 		r.pool.Files = append(r.pool.Files, &agentv1.File{Path: "/etc/on", Source: link})
 		web.RestartOn, web.AlsoRestartOn = []string{"/etc/port", "/etc/on"}, []string{"/etc/on"}
 		web.ReloadOn, web.AlsoReloadOn = []string{"/etc/site", "/v1/site"}, []string{"/v1/site"}
-		inItsTurn("")
+		expectJobsOncePermitted("")
 		link.Link = targets[1]
-		inItsTurn("restart web")
+		expectJobsOncePermitted("restart web")
 		r.pool.Files, web.RestartOn, web.AlsoRestartOn = r.pool.Files[:2], web.RestartOn[:1], nil
-		inItsTurn("restart web")
+		expectJobsOncePermitted("restart web")
 	}
 }
 
+// A changed download restarts the service only if the service's validate command succeeds.
 func TestValidateGuardsDownloads(t *testing.T) {
 	r := newRig(t, &agentv1.Service{Name: "web.service", RestartOn: []string{"/jar"}, Validate: "check"})
 	r.pool.Downloads = []*agentv1.Download{{Path: "/jar"}}
 	r.host.Scratch = func(f func() error) error { return f() }
-	verdict := host.Result{Exit: 1}
-	r.commands.On("sh", func(hosttest.Call) (host.Result, error) { return verdict, nil })
-	r.run("start web")
+	validateResult := host.Result{Exit: 1}
+	r.commands.On("sh", func(hosttest.Call) (host.Result, error) { return validateResult, nil })
+	r.runExpecting("start web")
 	hosttest.Write(t, r.host, "/jar", "2")
-	if run := r.run(""); !run.Outcomes[0].Refused() {
+	if run := r.runExpecting(""); !run.Outcomes[0].Refused() {
 		t.Errorf("got %v, want a refusal", run.Err())
 	}
-	verdict.Exit = 0
-	r.run("restart web")
+	validateResult.Exit = 0
+	r.runExpecting("restart web")
 }

@@ -24,14 +24,14 @@ var proofs = []prove.Proof{{
 	},
 }}
 
-// judge proves that the pool's services are as desired and stay up. Of several failures it reports the gravest.
+// judge checks that the pool's services are in the desired state and stay up. It reports the most severe failure.
 func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 	v := p.Resources("services", "service", "daemon", "timer")
 	last, err := p.Run()
 	if err != nil {
 		return v
 	}
-	// Finding the cause of a failure may take longer than the other proofs have. The monitor sets its own limit.
+	// Diagnosing a failure may exceed the proofs' deadline, so drop that deadline. The monitor has its own timeout.
 	ctx, monitor := context.WithoutCancel(ctx), p.State.Monitor(p.Host)
 	var reloaded []string
 	allUp := true
@@ -54,8 +54,9 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		if status.Failure == nil {
 			continue
 		}
-		// A change that waits for its turn has no failure. It will be excused, and must not take a failure with it.
-		if v.Failure == nil && !prove.Failing(last, "service") || vitals.Graver(status.Failure.Kind, v.Failure.GetKind()) {
+		// A change that only waits for permission to restart is excused later, so it must not hide a real failure of a unit.
+		noFailureYet := v.Failure == nil && !prove.Failing(last, "service")
+		if noFailureYet || vitals.MoreSevere(status.Failure.Kind, v.Failure.GetKind()) {
 			v = prove.FailedWith(v.Expected, status.Failure.Of(resource))
 		}
 	}
@@ -64,15 +65,16 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		v.Remedy = "give the service a `confirm` command that asks the program, or name the files in restartOn"
 	}
 	v.StillServes = allUp && v.State == agentv1.ProofState_PROOF_STATE_FAILED
-	return noteLacks(ctx, p, v)
+	return adviseUnappliedSettings(ctx, p, v)
 }
 
-// steadilyUp reports whether a unit and its parts are up, and have been for long enough to count on them. A timer's job may have failed.
+// steadilyUp reports whether a unit and its parts have been up for long enough to be considered stable. It ignores a failed job of a
+// timer.
 func steadilyUp(status vitals.Status) bool {
 	return !status.Shaky && (status.Failure == nil || status.Failure.Kind == agentv1.FailureKind_FAILURE_KIND_JOB)
 }
 
-// reached reports whether a run has dealt with a resource, instead of predating or deferring it.
+// reached reports whether a convergence run included the resource and did not defer it.
 func reached(run *converge.Run, resource string) bool {
 	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool { return o.Resource == resource && !o.Deferred() })
 }

@@ -13,10 +13,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// The proof of services depends on the unit's current state, and on the error of the last convergence run. ErrTurn means that the run
+// waited for permission to interrupt services.
 func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 	const (
-		yes      = agentv1.ProofState_PROOF_STATE_PROVEN
-		no       = agentv1.ProofState_PROOF_STATE_FAILED
+		proven   = agentv1.ProofState_PROOF_STATE_PROVEN
+		failed   = agentv1.ProofState_PROOF_STATE_FAILED
 		step     = agentv1.FailureKind_FAILURE_KIND_STEP
 		unit     = agentv1.FailureKind_FAILURE_KIND_UNIT
 		starting = agentv1.FailureKind_FAILURE_KIND_STARTING
@@ -28,15 +30,15 @@ func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 		state agentv1.ProofState
 		kind  agentv1.FailureKind
 	}{
-		{"runs", host.Unit{Active: "active"}, nil, yes, 0},
-		{"is stopped", host.Unit{Active: "inactive"}, nil, no, starting},
-		{"starts slowly", host.Unit{Active: "activating"}, nil, no, starting},
-		{"has done its work", host.Unit{Active: "inactive", Oneshot: true}, nil, yes, 0},
-		{"is at work", host.Unit{Active: "activating", Oneshot: true}, nil, yes, 0},
-		{"could not do its work", host.Unit{Active: "failed", Oneshot: true}, nil, no, step},
-		{"cannot be started", host.Unit{Active: "failed"}, &converge.Failure{Kind: unit}, no, unit},
-		{"is new and waits for a turn", host.Unit{Active: "inactive"}, converge.ErrTurn, no, 0},
-		{"has failed and waits for a turn", host.Unit{Active: "failed"}, converge.ErrTurn, no, step},
+		{"runs", host.Unit{Active: "active"}, nil, proven, 0},
+		{"is stopped", host.Unit{Active: "inactive"}, nil, failed, starting},
+		{"starts slowly", host.Unit{Active: "activating"}, nil, failed, starting},
+		{"has done its work", host.Unit{Active: "inactive", Oneshot: true}, nil, proven, 0},
+		{"is at work", host.Unit{Active: "activating", Oneshot: true}, nil, proven, 0},
+		{"could not do its work", host.Unit{Active: "failed", Oneshot: true}, nil, failed, step},
+		{"cannot be started", host.Unit{Active: "failed"}, &converge.Failure{Kind: unit}, failed, unit},
+		{"is new and waits for a turn", host.Unit{Active: "inactive"}, converge.ErrTurn, failed, 0},
+		{"has failed and waits for a turn", host.Unit{Active: "failed"}, converge.ErrTurn, failed, step},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h, _, units := hosttest.New(t)

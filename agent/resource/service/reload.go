@@ -22,12 +22,12 @@ func OnlyReloads(diff string) bool {
 	return strings.HasPrefix(diff, reloadDue) && !strings.Contains(diff, "\n")
 }
 
-// pendingReload says why the unit must be reloaded, or "". One that systemd is starting or stopping is judged after that.
+// pendingReload returns why the unit must be reloaded, or "". It returns "" while systemd is starting or stopping the unit.
 func (s *service) pendingReload(ctx context.Context, u host.Unit) (string, error) {
 	if u.Changing() {
 		return "", nil
 	}
-	switch files, err := s.unread(); {
+	switch files, err := s.changedSinceLoad(); {
 	case err != nil:
 		return "", err
 	case len(files) > 0:
@@ -40,8 +40,8 @@ func (s *service) pendingReload(ctx context.Context, u host.Unit) (string, error
 	return "", nil
 }
 
-// unread returns the hashes of the files that have changed since the unit was started or reloaded with them.
-func (s *service) unread() (map[string]string, error) {
+// changedSinceLoad returns the hashes of the files that have changed since the unit was started or reloaded with them.
+func (s *service) changedSinceLoad() (map[string]string, error) {
 	loaded, err := starts.Loaded(s.host, s.want.Name)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,8 @@ func (s *service) Reloads(ctx context.Context) (string, error) {
 	return starts.Reload([]string{s.want.Name}, "it has yet to read its files"), nil
 }
 
-// canReload reports whether the unit can reload, or need not. The reload itself reports an error.
+// canReload reports whether the unit supports reloading or has no reloadOn files. It returns true after an error, which the reload
+// itself then reports.
 func (s *service) canReload(ctx context.Context) bool {
 	if len(s.want.ReloadOn) == 0 {
 		return true
@@ -87,19 +88,20 @@ func (s *service) cannotReload() error {
 	}
 }
 
-// reload reloads the unit, and records its files as taken or as suspect.
+// reload reloads the unit. It records the unit's files as loaded on success, and as the suspected cause on failure.
 func (s *service) reload(ctx context.Context) error {
 	files, hashErr := starts.Hash(s.host, s.want.ReloadOn)
-	unread, unreadErr := s.unread()
+	unread, unreadErr := s.changedSinceLoad()
 	d, err := s.host.Units.Inspect(ctx, s.want.Name)
 	if err := errors.Join(hashErr, unreadErr, err); err != nil {
 		return err
 	}
-	err = s.reloadFamily(ctx, d)
+	err = s.reloadAndConfirm(ctx, d)
 	switch {
 	case s.fellBack:
 	case err != nil:
-		if s.trial.Suspects = unread; len(unread) == 0 {
+		s.trial.Suspects = unread
+		if len(unread) == 0 {
 			s.trial.Suspects = files
 		}
 		err = errors.Join(err, s.saveTrial())
@@ -110,11 +112,11 @@ func (s *service) reload(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.forgetRestarts(files), starts.PutLoaded(s.host, s.want.Name, files), s.took())
+	return errors.Join(s.forgetRestarts(files), starts.PutLoaded(s.host, s.want.Name, files), s.recordFilesLoaded())
 }
 
-// reloadFamily reloads the unit and those that it passes a reload on to, and has that confirmed.
-func (s *service) reloadFamily(ctx context.Context, d host.Detail) error {
+// reloadAndConfirm reloads the unit and the units to which it propagates reloads, and then runs the service's confirm command, if any.
+func (s *service) reloadAndConfirm(ctx context.Context, d host.Detail) error {
 	asked, before := time.Now(), s.host.Processes(d.Group)
 	// systemd reloads the parts of a wrapper such as postgresql.service itself, but neither waits for them nor tells how they fared.
 	for _, unit := range append([]string{s.want.Name}, d.ReloadsToo...) {

@@ -13,21 +13,22 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// rendered returns the pool's services with their units and initializers filled in, and by name why that failed for some.
-func rendered(s *desired.State) (services []*agentv1.Service, broken map[string]error) {
+// renderServices returns the pool's services with their templates rendered, and any rendering errors by service name.
+func renderServices(s *desired.State) (services []*agentv1.Service, broken map[string]error) {
 	broken = make(map[string]error)
 	renderer := sync.OnceValue(func() *render.Renderer { return render.New(s) })
 	for _, want := range s.Pool.GetServices() {
 		if want.Render {
 			want = proto.CloneOf(want)
-			broken[want.Name] = fill(renderer(), want)
+			broken[want.Name] = renderInPlace(renderer(), want)
 		}
 		services = append(services, want)
 	}
 	return services, broken
 }
 
-func fill(r *render.Renderer, want *agentv1.Service) error {
+// renderInPlace renders a service's unit file, override, confirm command and initialize command.
+func renderInPlace(r *render.Renderer, want *agentv1.Service) error {
 	texts, command := []*string{want.Content, want.Override, &want.Confirm}, want.Initialize.GetCommand()
 	for i := range command {
 		texts = append(texts, &command[i])
@@ -39,7 +40,7 @@ func fill(r *render.Renderer, want *agentv1.Service) error {
 		if len(tmpl.Secrets(*text)) > 0 {
 			return errs.New(errs.Invalid, "cannot render %s: every account could read the secret in it", want.Name)
 		}
-		// Without secrets there is nothing to wait for.
+		// Only fetching a secret can block, so no cancellable context is needed.
 		filled, _, err := r.Template(context.Background(), want.Name, *text)
 		if err != nil {
 			return err

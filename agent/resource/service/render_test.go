@@ -8,25 +8,25 @@ import (
 )
 
 func TestRenderedUnitRestartsWhenItsTextChanges(t *testing.T) {
-	app := declares("app.service", "Description={{ .Machine.Name }} {{ .Vars.port }}")
+	app := unitWith("app.service", "Description={{ .Machine.Name }} {{ .Vars.port }}")
 	app.Render = true
 	r := newRig(t, app)
 	r.pool.Variables = map[string]string{"port": "80"}
-	r.run("start app")
+	r.runExpecting("start app")
 	if got, _ := r.host.ReadFile("/etc/systemd/system/app.service"); !strings.HasSuffix(string(got), "=web-1 80\n") {
 		t.Errorf("got %q, want the name and the port", got)
 	}
 	r.pool.Variables["other"] = "x"
-	r.run("")
+	r.runExpecting("")
 	r.pool.Variables["port"] = "81"
-	r.run("restart app")
+	r.runExpecting("restart app")
 }
 
 func TestUnitThatCannotBeRenderedIsLeftAlone(t *testing.T) {
 	for _, line := range []string{`{{ index .Pool.Members 3 }}`, `{{ secret "token" }}`} {
-		app := declares("app.service", line)
+		app := unitWith("app.service", line)
 		app.Render = true
-		if err := newRig(t, app, &agentv1.Service{Name: "other.service"}).run("start other").Err(); err == nil {
+		if err := newRig(t, app, &agentv1.Service{Name: "other.service"}).runExpecting("start other").Err(); err == nil {
 			t.Errorf("%s: got no failure", line)
 		}
 	}

@@ -19,16 +19,16 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// rig is a fake machine with files and services. Each of its runs is that of a new agent.
+// rig is a fake machine with files and services. Each run builds new resources, as a restarted agent would.
 type rig struct {
 	t        *testing.T
 	host     host.Host
 	commands *hosttest.Commands
 	units    *hosttest.Units
 	pool     *agentv1.PoolComponent
-	// wait means that it is not the machine's turn.
-	wait    bool
-	retries uint32
+	// awaitsTurn means that the machine does not have its turn, so it may not interrupt services.
+	awaitsTurn bool
+	retries    uint32
 	// fetches means that the runs also apply the downloads.
 	fetches bool
 	// monitor, if set, outlasts the runs.
@@ -41,19 +41,19 @@ func newRig(t *testing.T, services ...*agentv1.Service) *rig {
 	r.host, r.commands, r.units = hosttest.New(t)
 	for _, s := range services {
 		s.Running = true
-		r.edit(s.Name, func(d *host.Detail) { d.Load, d.CanReload = "loaded", true })
+		r.editUnit(s.Name, func(d *host.Detail) { d.Load, d.CanReload = "loaded", true })
 	}
 	return r
 }
 
-func (r *rig) edit(unit string, change func(*host.Detail)) {
+func (r *rig) editUnit(unit string, change func(*host.Detail)) {
 	d, _ := r.units.Inspect(r.t.Context(), unit)
 	change(&d)
 	r.units.SetDetail(unit, d)
 }
 
-// files sets the pool's files from pairs of path and content.
-func (r *rig) files(pairs ...string) {
+// setFiles sets the pool's files from pairs of path and content.
+func (r *rig) setFiles(pairs ...string) {
 	r.pool.Files = nil
 	for pair := range slices.Chunk(pairs, 2) {
 		r.pool.Files = append(r.pool.Files, &agentv1.File{Path: pair[0], Source: &agentv1.File_Content{Content: []byte(pair[1])}})
@@ -76,8 +76,8 @@ func (r *rig) resources() []converge.Resource {
 	return append(all, service.New(s, &r.host, "download", "file", "user")...)
 }
 
-// run converges once, and checks what that did to units.
-func (r *rig) run(want string) *converge.Run {
+// runExpecting converges once, and checks the systemd jobs, such as "stop web, start web". It ignores daemon-reload.
+func (r *rig) runExpecting(want string) *converge.Run {
 	r.t.Helper()
 	before := len(r.units.Log())
 	ctx, stop := context.WithCancel(r.t.Context())
@@ -90,7 +90,7 @@ func (r *rig) run(want string) *converge.Run {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if err := runner.Set(converge.Plan{Resources: r.resources(), Wait: r.wait}); err != nil {
+	if err := runner.Set(converge.Plan{Resources: r.resources(), Wait: r.awaitsTurn}); err != nil {
 		r.t.Fatal(err)
 	}
 	if err := runner.Run(ctx); err != nil {

@@ -19,7 +19,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Kind registers the package with the agent. Services start after those of the other kinds that ask for it.
+// Kind registers the package with the agent. Services are ordered after the other kinds that set BeforeServices.
 func Kind(others []resource.Kind) resource.Kind {
 	// A service that was started with a certificate is restarted after its removal.
 	prerequisites := append(resource.BeforeServices(others), "old-certificate")
@@ -43,9 +43,9 @@ func validate(s *desired.State, v *desired.Validator) {
 // Prerequisites are the kinds of resources that are in place before a service is initialized or started.
 func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Resource {
 	record, triggered := starts.New(h), make(map[string]bool)
-	gone := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
+	cleanup := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
 	monitor, pool := s.Monitor(h), starts.Of(s, h)
-	list, others := []converge.Resource{gone}, &peers{unlisted: gone}
+	list, others := []converge.Resource{cleanup}, &peers{unlisted: cleanup}
 	for _, want := range s.Pool.GetServices() {
 		if base, ending := splitName(want.Name); want.Running && (ending == "timer" || ending == "path" || ending == "socket") {
 			triggered[base+".service"] = true
@@ -59,26 +59,26 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Res
 	for _, d := range s.Pool.GetDownloads() {
 		downloads[d.Path] = true
 	}
-	services, broken := rendered(s)
+	services, broken := renderServices(s)
 	for _, want := range services {
 		if host.IsTemplate(want.Name) {
 			templates[want.Name] = want
 		}
 	}
 	for _, want := range services {
-		gone.listed[want.Name] = true
-		one := &service{
+		cleanup.listed[want.Name] = true
+		svc := &service{
 			host: h, want: want, starts: record, vitals: monitor, triggered: triggered[want.Name], peers: others, listed: files,
 			units: []*agentv1.Service{want}, prerequisites: prerequisites, machine: s.Machine, pool: pool, downloads: downloads,
-			broken: cmp.Or(broken[want.Name], broken[templateOf(want.Name)]), code: starts.CodeOf(h, want.Name),
+			renderErr: cmp.Or(broken[want.Name], broken[templateOf(want.Name)]), code: starts.CodeOf(h, want.Name),
 		}
 		if of := templates[templateOf(want.Name)]; of != nil {
-			one.units = append(one.units, of)
+			svc.units = append(svc.units, of)
 		}
-		one.watched = watched(want, one.units)
-		one.followCommands(s.Pool.GetCommands())
-		others.services = append(others.services, one)
-		list = append(list, one)
+		svc.watched = watched(want, svc.units)
+		svc.followCommands(s.Pool.GetCommands())
+		others.services = append(others.services, svc)
+		list = append(list, svc)
 	}
 	for _, one := range others.services {
 		list = append(list, one.addStartup(s)...)
@@ -86,14 +86,17 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Res
 	return list
 }
 
+// service is the resource that manages one systemd unit: its files, and whether it is masked, enabled and running.
 type service struct {
-	host    *host.Host
-	want    *agentv1.Service
+	host *host.Host
+	want *agentv1.Service
+	// starts records the files that each unit was started with.
 	starts  *starts.Record
 	pool    *starts.Pool
 	code    *starts.Code
 	machine *agentv1.MachineComponent
-	vitals  *vitals.Monitor
+	// vitals monitors whether units are healthy, and diagnoses their failures.
+	vitals *vitals.Monitor
 	// watched lists the files whose change restarts the unit.
 	watched []string
 	// triggered means that a listed timer, path or socket activates this unit.
@@ -107,9 +110,10 @@ type service struct {
 	startup []converge.Resource
 	// prerequisites are those given to New, and the commands that come first.
 	prerequisites []string
-	// broken is why the unit's templates cannot be rendered. Nothing is done to such a unit.
-	broken error
-	// trial is the latest change of its files, and fellBack means that it was rejected. Only [service.inEffect] sets them.
+	// renderErr is why the unit's templates cannot be rendered. Nothing is done to such a unit.
+	renderErr error
+	// trial is the rollback record of the latest change to the unit's files, and fellBack means that the change was rolled back. Only
+	// [service.withTrial] sets them.
 	trial    starts.Trial
 	fellBack bool
 }
@@ -131,7 +135,7 @@ func (s *service) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (s *service) Check(ctx context.Context) (converge.Diff, error) {
-	s, err := s.inEffect()
+	s, err := s.withTrial()
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -171,7 +175,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 		}
 	}
 	loops := s.vitals.Loops(s.want.Name)
-	if s.fellBack || loops && s.onTrial() {
+	if s.fellBack || (loops && s.onTrial()) {
 		diffs = append(diffs, "rejects its new files")
 	}
 	return converge.Diff{Text: textdiff.Join(diffs...), Futile: loops}, nil
@@ -209,11 +213,11 @@ func (s *service) changed(now map[string]string) ([]string, error) {
 	for _, unit := range s.units {
 		own = append(own, contentPath(unit.Name), overridePath(unit.Name))
 	}
-	left, err := s.droppedFiles(now, own)
+	dropped, err := s.droppedFiles(now, own)
 	if err != nil {
 		return nil, err
 	}
-	own = append(own, left...)
+	own = append(own, dropped...)
 	// A command that has never run here is no reason for a restart.
 	now = maps.Clone(now)
 	maps.DeleteFunc(now, func(path, sum string) bool { return isStamp(path) && sum == starts.Absent })
@@ -226,7 +230,7 @@ func (s *service) droppedFiles(now map[string]string, own []string) ([]string, e
 	if err != nil {
 		return nil, err
 	}
-	var left []string
+	var dropped []string
 	for _, path := range slices.Sorted(maps.Keys(known[s.want.Name])) {
 		if _, named := now[path]; named || s.listed[path] || isStamp(path) || slices.Contains(own, path) {
 			continue
@@ -236,10 +240,10 @@ func (s *service) droppedFiles(now map[string]string, own []string) ([]string, e
 			return nil, err
 		}
 		if is[path] != known[s.want.Name][path] {
-			left = append(left, path)
+			dropped = append(dropped, path)
 		}
 	}
-	return left, nil
+	return dropped, nil
 }
 
 // compare describes how the unit's state differs from the desired one.
@@ -307,15 +311,16 @@ func startsAtBoot(u host.Unit) bool {
 
 func canDisable(u host.Unit) bool { return u.File == "enabled" || u.File == "enabled-runtime" }
 
-// Apply implements converge.Resource. The runner calls it outside a turn only if nothing would be interrupted.
+// Apply implements converge.Resource. The runner calls it only if the machine may interrupt its services, or if nothing would be
+// interrupted.
 func (s *service) Apply(ctx context.Context) error {
-	s.rescueService(ctx)
+	s.rollBackActivatedService(ctx)
 	return s.apply(ctx, true)
 }
 
 // Resume implements converge.Resumable.
 func (s *service) Resume(ctx context.Context) error {
-	s, err := s.inEffect()
+	s, err := s.withTrial()
 	if err != nil {
 		return err
 	}
@@ -323,28 +328,28 @@ func (s *service) Resume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return s.steer(ctx, u, false)
+	return s.ensureRunning(ctx, u, false)
 }
 
-func (s *service) apply(ctx context.Context, turn bool) error {
+func (s *service) apply(ctx context.Context, mayInterrupt bool) error {
 	if err := s.write(ctx); err != nil {
 		return err
 	}
-	s, err := s.inEffect()
+	s, err := s.withTrial()
 	switch {
 	case err != nil:
 		return err
 	case !s.fellBack:
-		return s.setState(ctx, turn)
+		return s.setState(ctx, mayInterrupt)
 	}
 	if err := s.restore(ctx); err != nil {
 		return err
 	}
-	return cmp.Or(s.setState(ctx, turn), s.trial.Refusal(s.want.Name))
+	return cmp.Or(s.setState(ctx, mayInterrupt), s.trial.Refusal(s.want.Name))
 }
 
 // setState has the unit masked, enabled and running as desired.
-func (s *service) setState(ctx context.Context, turn bool) error {
+func (s *service) setState(ctx context.Context, mayInterrupt bool) error {
 	u, err := s.find(ctx)
 	if err != nil {
 		return err
@@ -389,7 +394,7 @@ func (s *service) setState(ctx context.Context, turn bool) error {
 	if err != nil || !s.want.Running {
 		return err
 	}
-	return s.steer(ctx, u, turn)
+	return s.ensureRunning(ctx, u, mayInterrupt)
 }
 
 // find returns the unit's state. A unit whose file is new is only found once systemd has read the unit files again.

@@ -48,7 +48,7 @@ func TestConverge(t *testing.T) {
 			u.Set(unit, c.unit)
 			r := resource(&h, &agentv1.Service{Name: unit, Running: c.running, Enabled: c.enabled})
 			if d, err := r.Check(t.Context()); err != nil || d.Text != c.diff {
-				t.Errorf("before: %q, %v", d.Text, err)
+				t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, c.diff)
 			}
 			if c.diff == "" {
 				return
@@ -57,10 +57,10 @@ func TestConverge(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after: %q, %v", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
 			if got := u.Log(); !slices.Equal(got, c.log) {
-				t.Errorf("units: %q", got)
+				t.Errorf("units: %q, want %q", got, c.log)
 			}
 		})
 	}
@@ -77,54 +77,54 @@ func TestRestartsWhenAFileChanged(t *testing.T) {
 		}
 	}
 	want := &agentv1.Service{Name: unit, Running: true, Enabled: true, RestartOn: []string{"/etc/zoo.cfg", "/etc/none"}}
-	settle := func(action string) {
+	expectJob := func(action string) {
 		t.Helper()
 		before := len(u.Log())
 		r := resource(&h, want) // as after a restart of the agent
 		d, err := r.Check(t.Context())
 		if err != nil || d.Empty() != (action == "") {
-			t.Errorf("before: %q, %v", d.Text, err)
+			t.Errorf("Check before Apply = %q, %v, want a diff: %t", d.Text, err, action != "")
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("after: %q, %v", d.Text, err)
+			t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 		}
 		if got := strings.Join(u.Log()[before:], ", "); got != action {
 			t.Errorf("units: %q, want %q", got, action)
 		}
 	}
 	write("a")
-	settle("start " + unit)
-	settle("")
+	expectJob("start " + unit)
+	expectJob("")
 	write("b")
-	settle("restart " + unit)
+	expectJob("restart " + unit)
 	write("b")
-	settle("")
-	// A file that the manifest has no more may be another than the one that the unit was started with.
+	expectJob("")
+	// A file that has left the manifest causes one last restart if it differs from the content that the unit was started with.
 	want.RestartOn = nil
-	settle("")
+	expectJob("")
 	write("c")
-	settle("restart " + unit)
+	expectJob("restart " + unit)
 	write("d")
-	settle("")
+	expectJob("")
 	want.RestartOn = []string{"/etc/zoo.cfg"}
-	settle("restart " + unit)
-	// A record that was torn makes the unit restart once more.
+	expectJob("restart " + unit)
+	// A corrupt record makes the unit restart once more.
 	if err := os.WriteFile(filepath.Join(h.Root, "var/lib/provisionr-agent/restarts.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	settle("restart " + unit)
+	expectJob("restart " + unit)
 }
 
 func TestUnitThatDoesNotExist(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	r := resource(&h, &agentv1.Service{Name: unit, Running: true})
 	if d, err := r.Check(t.Context()); err != nil || d.Text != "unit does not exist" {
-		t.Errorf("check: %q, %v", d.Text, err)
+		t.Errorf("check: %q, %v, want: unit does not exist", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
-		t.Errorf("apply: %v", err)
+		t.Errorf("apply: %v, want NotFound with a hint", err)
 	}
 }

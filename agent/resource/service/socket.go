@@ -18,7 +18,8 @@ func (s *service) socketService(ctx context.Context) (string, error) {
 	return base + ".service", nil
 }
 
-// sibling returns the listed unit that should run and is named like this one but for its ending, or nil.
+// sibling returns the listed unit that should run and has this unit's name with the suffix own replaced by other, or nil. For
+// web.socket, sibling(".socket", ".service") is web.service.
 func (s *service) sibling(own, other string) *service {
 	base, ok := strings.CutSuffix(s.want.Name, own)
 	for _, peer := range s.peers.services {
@@ -29,21 +30,22 @@ func (s *service) sibling(own, other string) *service {
 	return nil
 }
 
-// rescueService has a socket's service fall back if that is due. A socket fails with its service and comes before it, so the service's
-// own resource would stay blocked. That resource reports the result.
-func (s *service) rescueService(ctx context.Context) {
-	behind := s.sibling(".socket", ".service")
-	if behind == nil {
+// rollBackActivatedService rolls back a bad change to the service that this socket activates, if necessary. The socket fails together
+// with its service and is applied first, so it would otherwise block the service's own resource. That resource reports the result.
+func (s *service) rollBackActivatedService(ctx context.Context) {
+	activated := s.sibling(".socket", ".service")
+	if activated == nil {
 		return
 	}
-	behind, _ = behind.inEffect()
-	u, _ := s.host.Units.Unit(ctx, behind.want.Name)
-	if is, status, err := behind.look(ctx, u); err == nil && decide(is).has(fallBack) {
-		_ = behind.fallBack(ctx, status.Failure)
+	activated, _ = activated.withTrial()
+	u, _ := s.host.Units.Unit(ctx, activated.want.Name)
+	if current, status, err := activated.assess(ctx, u); err == nil && decide(current).has(fallBack) {
+		_ = activated.fallBack(ctx, status.Failure)
 	}
 }
 
-// reopenSocket starts the socket that has failed with a service's rejected files. Later, that would take a stop of the service.
+// reopenSocket starts a service's socket again if it failed because of a change that is being rolled back. This must happen before the
+// service starts, because systemd does not start a socket whose service is running.
 func (s *service) reopenSocket(ctx context.Context) error {
 	socket := s.sibling(".service", ".socket")
 	if socket == nil || !s.trial.RestartOwed {

@@ -14,8 +14,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// start starts or restarts the unit, and records its files. renewed says that they are not those of its last successful start.
-func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bool) error {
+// start starts or restarts the unit, and records the hashes of its files. filesChanged means that they differ from its last successful
+// start.
+func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChanged bool) error {
 	// Hash first, so that the next check notices changes made during the start.
 	now, err := starts.Hash(s.host, s.watched)
 	if err != nil {
@@ -25,18 +26,18 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bo
 	if err != nil {
 		return err
 	}
-	if err := s.refresh(ctx, renewed); err != nil {
+	if err := s.refresh(ctx, filesChanged); err != nil {
 		return err
 	}
 	all := maps.Clone(now)
 	maps.Copy(all, loading)
-	replaced, err := s.replacedSince(ctx, u, all)
+	alreadyRestarted, err := s.replacedSince(ctx, u, all)
 	if err != nil {
 		return err
 	}
 	var before map[string]string
 	var failure error
-	if !replaced {
+	if !alreadyRestarted {
 		current, processes, err := s.daemonProcesses(ctx)
 		if err != nil {
 			return err
@@ -47,16 +48,16 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bo
 		if !startedMeanwhile {
 			before = processes
 		}
-		failure = s.launch(ctx, u, todo.has(restart), s.vitals.Starting(s.want.Name, all, renewed))
+		failure = s.launch(ctx, u, todo.has(restart), s.vitals.Starting(s.want.Name, all, filesChanged))
 	}
 	status, err := s.vitals.Look(ctx, s.want.Name)
 	if err != nil {
 		return errors.Join(failure, err)
 	}
-	if slices.Contains(status.Down, s.want.Name) || failure != nil && !s.underway(ctx) {
+	if slices.Contains(status.Down, s.want.Name) || (failure != nil && !s.underway(ctx)) {
 		return s.explain(ctx, append([]string{s.want.Name}, status.Down...), failure)
 	}
-	if renewed {
+	if filesChanged {
 		if err := s.requireNewProcess(ctx, before, all); err != nil {
 			return err
 		}
@@ -65,17 +66,19 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, renewed bo
 		loading = nil // The reload stays due, and keeps failing.
 	}
 	// Record it even if a part has failed, so that retries do not restart the parts that work.
-	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), s.code.Started(), s.took())
+	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), s.code.Started(), s.recordFilesLoaded())
 }
 
-// refresh has systemd see the unit as it would at a boot. The parts of a wrapper may come from a generator, which derives them from
-// the wrapper's configuration files at each reload (systemd.generator(7)).
+// refresh runs daemon-reload if needed, so that systemd sees the unit as it would at boot. A wrapper such as postgresql.service only
+// groups other units, its parts. They may come from a generator, which derives them from the wrapper's configuration files at each
+// daemon-reload (systemd.generator(7)).
 func (s *service) refresh(ctx context.Context, outdated bool) error {
 	before, err := s.host.Units.Inspect(ctx, s.want.Name)
-	// The unit of a SysV script remains too, but runs a daemon of its own.
+	// The unit of a SysV script also has RemainAfterExit, but runs a daemon of its own.
 	script := !before.Oneshot && before.Populated && len(before.Parts) == 0
-	wrapper := before.Remains && !script || strings.HasSuffix(s.want.Name, ".target")
-	if due := before.Stale || outdated && wrapper; err != nil || !due {
+	wrapper := (before.Remains && !script) || strings.HasSuffix(s.want.Name, ".target")
+	due := before.Stale || (outdated && wrapper)
+	if err != nil || !due {
 		return err
 	}
 	if err := s.host.Units.DaemonReload(ctx); err != nil {
@@ -95,10 +98,10 @@ func (s *service) refresh(ctx context.Context, outdated bool) error {
 }
 
 // launch has systemd start or restart the unit. changed says that its files are new to it.
-func (s *service) launch(ctx context.Context, u host.Unit, up, changed bool) error {
+func (s *service) launch(ctx context.Context, u host.Unit, wantRestart, changed bool) error {
 	// Only a restart lifts the start limit that the previous files may have run into.
-	mended := changed && u.Active == "failed" && strings.HasSuffix(s.want.Name, ".service")
-	if !up && !mended {
+	mayBeFixed := changed && u.Active == "failed" && strings.HasSuffix(s.want.Name, ".service")
+	if !wantRestart && !mayBeFixed {
 		return s.startUnit(ctx)
 	}
 	return s.host.Units.Restart(ctx, s.want.Name)
@@ -110,8 +113,9 @@ func (s *service) underway(ctx context.Context) bool {
 	return err == nil && (d.Changing() || d.Queued)
 }
 
-// revive starts the unit's parts that are down. It takes a restart to start one that systemd calls active.
-func (s *service) revive(ctx context.Context) error {
+// startDownParts starts the unit's parts that are down. It uses restart, because start does nothing for a unit that systemd considers
+// active.
+func (s *service) startDownParts(ctx context.Context) error {
 	down, err := s.vitals.Down(ctx, s.want.Name)
 	if down = s.partsOf(down); err != nil || len(down) == 0 {
 		return err
@@ -127,7 +131,8 @@ func (s *service) revive(ctx context.Context) error {
 	return s.explain(ctx, down, failures[down[0]])
 }
 
-// explain returns why units did not start: in the words of the first that ran, else in those of the job, whose error may be nil.
+// explain returns why units did not start. It prefers the diagnosis of the first unit that ran, and falls back on job, the error of
+// systemd's start job, which may be nil.
 func (s *service) explain(ctx context.Context, units []string, job error) error {
 	for _, unit := range units {
 		if f := s.vitals.Explain(ctx, unit); f != nil {
@@ -145,9 +150,9 @@ func (s *service) explain(ctx context.Context, units []string, job error) error 
 
 // startUnit starts a stopped unit. systemd does not start a socket whose service is running, so that service is restarted.
 func (s *service) startUnit(ctx context.Context) error {
-	behind, err := s.socketService(ctx)
-	if err == nil && behind != "" {
-		err = s.host.Units.Stop(ctx, behind)
+	activatedService, err := s.socketService(ctx)
+	if err == nil && activatedService != "" {
+		err = s.host.Units.Stop(ctx, activatedService)
 	}
 	if err != nil {
 		return err
@@ -155,8 +160,8 @@ func (s *service) startUnit(ctx context.Context) error {
 	if err = s.host.Units.Start(ctx, s.want.Name); err != nil {
 		err = s.retryStart(ctx, err)
 	}
-	if behind != "" {
-		err = errors.Join(err, s.host.Units.Start(ctx, behind))
+	if activatedService != "" {
+		err = errors.Join(err, s.host.Units.Start(ctx, activatedService))
 	}
 	return err
 }

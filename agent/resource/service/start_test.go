@@ -16,21 +16,21 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// ends are units of which one is left in a given state by a start whose job does not succeed.
-type ends struct {
+// failingStart is a fake systemd in which starting the named unit fails, and leaves it in the given state.
+type failingStart struct {
 	*hosttest.Units
 	name, active, sub string
 }
 
-func (e ends) Start(ctx context.Context, name string) error {
+func (e failingStart) Start(ctx context.Context, name string) error {
 	return e.end(name, e.Units.Start(ctx, name))
 }
 
-func (e ends) Restart(ctx context.Context, name string) error {
+func (e failingStart) Restart(ctx context.Context, name string) error {
 	return e.end(name, e.Units.Restart(ctx, name))
 }
 
-func (e ends) end(name string, err error) error {
+func (e failingStart) end(name string, err error) error {
 	if name != e.name {
 		return err
 	}
@@ -41,7 +41,7 @@ func (e ends) end(name string, err error) error {
 func TestFailedStartIsExplainedByItsJournal(t *testing.T) {
 	h, c, u := hosttest.New(t)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive"})
-	h.Units = ends{u, unit, "failed", "failed"}
+	h.Units = failingStart{u, unit, "failed", "failed"}
 	c.Answer("journalctl", `{"MESSAGE":"java: not found","_PID":"7"}`+"\n"+`{"MESSAGE":"Failed to start.","_PID":"1"}`)
 	s := &desired.State{
 		Machine: &agentv1.MachineComponent{Name: "zk-1"},
@@ -61,7 +61,7 @@ func TestWhatSystemdIsStillStartingIsNoFailedStep(t *testing.T) {
 	for _, sub := range []string{"start", "auto-restart"} {
 		h, _, u := hosttest.New(t)
 		u.Set(unit, host.Unit{Load: "loaded", Active: "inactive"})
-		h.Units = ends{u, unit, "activating", sub}
+		h.Units = failingStart{u, unit, "activating", sub}
 		r := resource(&h, &agentv1.Service{Name: unit, Running: true})
 		if err := r.Apply(t.Context()); err != nil {
 			t.Errorf("%s: got %v, want no error", sub, err)
@@ -77,7 +77,7 @@ func TestFailedPartFailsTheStartAndIsRetriedAlone(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	u.SetDetail(unit, host.Detail{Unit: host.Unit{Load: "loaded", Active: "inactive"}, Parts: []string{part}, Wants: []string{part}})
 	u.Set(part, host.Unit{Load: "loaded", Active: "inactive"})
-	h.Units = ends{u, part, "failed", "failed"}
+	h.Units = failingStart{u, part, "failed", "failed"}
 	r := resource(&h, &agentv1.Service{Name: unit, Running: true})
 	for range 2 {
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
@@ -92,17 +92,19 @@ func TestFailedPartFailsTheStartAndIsRetriedAlone(t *testing.T) {
 	}
 }
 
-// generates are units of which one is different after a reload.
-type generates struct {
+// generatorUnits is a fake systemd in which a daemon-reload redefines the unit, as a generator would.
+type generatorUnits struct {
 	*hosttest.Units
 	reloaded host.Detail
 }
 
-func (g generates) DaemonReload(ctx context.Context) error {
+func (g generatorUnits) DaemonReload(ctx context.Context) error {
 	g.SetDetail(unit, g.reloaded)
 	return g.Units.DaemonReload(ctx)
 }
 
+// A wrapper unit only groups other units, its parts. It gets a daemon-reload before its restart, so that it has the parts that a boot
+// would give it.
 func TestUnitIsStartedAsABootWouldStartIt(t *testing.T) {
 	const part = "zookeeper@a.service"
 	parts := []string{part}
@@ -132,7 +134,7 @@ func TestUnitIsStartedAsABootWouldStartIt(t *testing.T) {
 		h, _, u := hosttest.New(t)
 		u.SetDetail(unit, c.before)
 		u.Set(part, host.Unit{Load: "loaded", Active: c.part})
-		h.Units = generates{u, c.after}
+		h.Units = generatorUnits{u, c.after}
 		err := resource(&h, &agentv1.Service{Name: unit, Running: true, RestartOn: []string{"/etc/a.conf"}}).Apply(t.Context())
 		if got := u.Log(); err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, %v, want %q", name, got, err, c.want)

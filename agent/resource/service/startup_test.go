@@ -16,10 +16,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// record is the servers' side of an initialization.
-type record struct{ completed bool }
+// fakeServers records whether the pool's one-time initialization has completed, as the servers do.
+type fakeServers struct{ completed bool }
 
-func (r *record) Initialize(_ context.Context, req *agentv1.InitializeRequest) error {
+func (r *fakeServers) Initialize(_ context.Context, req *agentv1.InitializeRequest) error {
 	if r.completed && !req.Completed {
 		return errors.New("already initialized")
 	}
@@ -27,8 +27,8 @@ func (r *record) Initialize(_ context.Context, req *agentv1.InitializeRequest) e
 	return nil
 }
 
-// startup returns what precedes a service on a machine of pool db.
-func startup(h *host.Host, index uint32, servers *record, want *agentv1.Service) []converge.Resource {
+// startupResources returns the waitFor and initialize resources of a service on the machine of pool db with the given index.
+func startupResources(h *host.Host, index uint32, servers *fakeServers, want *agentv1.Service) []converge.Resource {
 	want.Name, want.Running = unit, true
 	return service.New(&desired.State{
 		Machine: &agentv1.MachineComponent{Pool: "db", Index: index}, Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{want}},
@@ -43,18 +43,18 @@ func TestInitialize(t *testing.T) {
 		existing, writes              string
 		exit                          int
 		recorded, perMachine, running bool
-		runs                          int
-		problem                       string
+		wantRuns                      int
+		wantErr                       string
 	}{
-		"no data":                 {writes: "/data/id", runs: 1},
-		"a new file system":       {existing: "/data/lost+found", writes: "/data/id", runs: 1},
+		"no data":                 {writes: "/data/id", wantRuns: 1},
+		"a new file system":       {existing: "/data/lost+found", writes: "/data/id", wantRuns: 1},
 		"existing data":           {existing: "/data/.hidden"},
-		"lost data":               {recorded: true, problem: "already initialized"},
-		"lost data, per machine":  {recorded: true, perMachine: true, writes: "/data/id", runs: 1},
-		"a clean failure":         {exit: 1, runs: 2, problem: "exit 1"},
-		"a failure halfway":       {exit: 1, writes: "/data/id", runs: 1, problem: "left data"},
-		"data written elsewhere":  {writes: "/other/id", runs: 1, problem: "correct initialize.creates"},
-		"under a running service": {running: true, problem: "is running"},
+		"lost data":               {recorded: true, wantErr: "already initialized"},
+		"lost data, per machine":  {recorded: true, perMachine: true, writes: "/data/id", wantRuns: 1},
+		"a clean failure":         {exit: 1, wantRuns: 2, wantErr: "exit 1"},
+		"a failure halfway":       {exit: 1, writes: "/data/id", wantRuns: 1, wantErr: "left data"},
+		"data written elsewhere":  {writes: "/other/id", wantRuns: 1, wantErr: "correct initialize.creates"},
+		"under a running service": {running: true, wantErr: "is running"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, commands, units := hosttest.New(t)
@@ -70,13 +70,15 @@ func TestInitialize(t *testing.T) {
 				}
 				return host.Result{Exit: c.exit}, nil
 			})
-			servers, want := &record{c.recorded}, &agentv1.Initializer{Command: []string{"format"}, User: "db", Creates: "/data", PerMachine: c.perMachine}
-			r := startup(&h, 1, servers, &agentv1.Service{Initialize: want})[0]
+			servers, want := &fakeServers{c.recorded}, &agentv1.Initializer{Command: []string{"format"}, User: "db", Creates: "/data",
+				PerMachine: c.perMachine}
+			r := startupResources(&h, 1, servers, &agentv1.Service{Initialize: want})[0]
 			err := errors.Join(r.Apply(t.Context()), r.Apply(t.Context()))
-			if runs := len(commands.Calls()); runs != c.runs || (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
-				t.Fatalf("%d runs and %v, want %d and %q", runs, err, c.runs, c.problem)
+			if runs := len(commands.Calls()); runs != c.wantRuns || (err == nil) != (c.wantErr == "") ||
+				err != nil && !strings.Contains(err.Error(), c.wantErr) {
+				t.Fatalf("%d runs and %v, want %d and %q", runs, err, c.wantRuns, c.wantErr)
 			}
-			if diff, err := r.Check(t.Context()); err != nil || diff.Empty() != (c.problem == "") || diff.Empty() && !servers.completed {
+			if diff, err := r.Check(t.Context()); err != nil || diff.Empty() != (c.wantErr == "") || diff.Empty() && !servers.completed {
 				t.Errorf("afterwards: %q, %v, recorded: %t", diff.Text, err, servers.completed)
 			}
 		})
@@ -85,8 +87,8 @@ func TestInitialize(t *testing.T) {
 
 func TestOnlyTheFirstMachineInitializesForThePool(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	if list := startup(&h, 2, nil, &agentv1.Service{Initialize: &agentv1.Initializer{}}); len(list) > 0 {
-		t.Errorf("db-2 has %s", list[0].Name())
+	if list := startupResources(&h, 2, nil, &agentv1.Service{Initialize: &agentv1.Initializer{}}); len(list) > 0 {
+		t.Errorf("db-2 has %s, want no initializer", list[0].Name())
 	}
 }
 
@@ -111,10 +113,10 @@ func TestWaitFor(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h, _, units := hosttest.New(t)
 			units.Set(unit, host.Unit{Load: "loaded", Active: c.active})
-			r := startup(&h, c.index, nil, &agentv1.Service{WaitFor: []*agentv1.Dependency{{Pool: c.pool, Port: c.port}}})[0]
+			r := startupResources(&h, c.index, nil, &agentv1.Service{WaitFor: []*agentv1.Dependency{{Pool: c.pool, Port: c.port}}})[0]
 			diff, err := r.Check(t.Context())
 			if err != nil || diff.Empty() == c.waits || c.waits && !errors.Is(r.Apply(t.Context()), converge.ErrPending) {
-				t.Errorf("%q, %v", diff.Text, err)
+				t.Errorf("Check = %q, %v, want it to wait: %t", diff.Text, err, c.waits)
 			}
 		})
 	}

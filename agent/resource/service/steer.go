@@ -15,8 +15,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// look returns the unit's situation outside a turn, and the monitor's judgement with [service.failure] as its failure.
-func (s *service) look(ctx context.Context, u host.Unit) (situation, vitals.Status, error) {
+// assess gathers the inputs of [decide], assuming that the machine may not interrupt services. It also returns the unit's health
+// status, with Failure replaced by the result of [service.failure].
+func (s *service) assess(ctx context.Context, u host.Unit) (situation, vitals.Status, error) {
 	up, upErr := s.up(u)
 	why, whyErr := s.outdated(ctx, u)
 	unread, unreadErr := s.pendingReload(ctx, u)
@@ -26,10 +27,10 @@ func (s *service) look(ctx context.Context, u host.Unit) (situation, vitals.Stat
 	status.Failure = s.failure(ctx, status)
 	return situation{
 		down: !up, partsDown: len(s.partsOf(status.Down)) > 0, serves: status.Serves && starts.Serves(s.want.Name),
-		outdated: why != "", unread: unread != "", suspect: s.suspect(),
-		// A loop that is older than the change says nothing about it.
+		outdated: why != "", needsReload: unread != "", suspect: s.suspect(),
+		// A crash loop that began before the unit got the change is no reason for a rollback.
 		fails: status.Failure != nil, onTrial: s.onTrial() && !s.trial.Given.IsZero(),
-		hollow: status.Hollow, guesses: status.Crashes, age: time.Since(d.Since),
+		daemonGone: status.Hollow, guesses: status.Crashes, age: time.Since(d.Since),
 	}, status, errors.Join(upErr, whyErr, unreadErr, detailErr, err)
 }
 
@@ -37,55 +38,57 @@ func (s *service) partsOf(units []string) []string {
 	return slices.DeleteFunc(slices.Clone(units), func(unit string) bool { return unit == s.want.Name })
 }
 
-// steer does what [decide] says. A unit that systemd is still starting, or will restart by itself, is left to the proof.
-func (s *service) steer(ctx context.Context, u host.Unit, turn bool) error {
-	is, status, err := s.look(ctx, u)
+// ensureRunning starts, reloads, restarts or rolls back the unit, as [decide] determines. It leaves alone a unit that systemd is still
+// starting or will restart by itself, and the proof of services reports on it.
+func (s *service) ensureRunning(ctx context.Context, u host.Unit, mayInterrupt bool) error {
+	current, status, err := s.assess(ctx, u)
 	if err != nil {
 		return err
 	}
-	if s.cameBack(status) && !is.down {
+	if s.alreadyRestarted(status) && !current.down {
 		s.vitals.Forgive(s.want.Name)
-		return s.took()
+		return s.recordFilesLoaded()
 	}
-	is.turn = turn
-	todo := decide(is)
+	current.turn = mayInterrupt
+	todo := decide(current)
 	switch {
 	case todo.has(fallBack):
 		return s.fallBack(ctx, status.Failure)
 	case todo.has(refrain):
-		return cmp.Or(s.revive(ctx), s.refrained())
+		return cmp.Or(s.startDownParts(ctx), s.daemonGoneError())
 	case todo.has(reload) && !s.canReload(ctx):
-		return cmp.Or(s.revive(ctx), s.cannotReload())
+		return cmp.Or(s.startDownParts(ctx), s.cannotReload())
 	case todo.has(reload | start | restart):
-		if err := s.give(ctx, u); err != nil {
+		if err := s.beginTrial(ctx, u); err != nil {
 			return err
 		}
 	}
-	is.onTrial = s.onTrial()
+	current.onTrial = s.onTrial()
 	if todo.has(reload) {
 		err = s.reload(ctx)
 	}
 	if todo.has(start|restart) && err == nil {
-		err = s.start(ctx, u, todo, is.outdated || is.unread || status.Unstarted)
+		err = s.start(ctx, u, todo, current.outdated || current.needsReload || status.Unstarted)
 	}
-	// A start that has failed was one of the parts too.
+	// Skip the parts after a failed start, which has already tried to start them.
 	if todo.has(startParts) && (err == nil || todo.has(reload)) {
-		err = errors.Join(err, s.revive(ctx))
+		err = errors.Join(err, s.startDownParts(ctx))
 	}
 	if _, survived := errors.AsType[survivedError](err); survived {
 		return err
 	}
 	why, failed := errors.AsType[*converge.Failure](err)
-	if is.fails = failed && ctx.Err() == nil; decide(is).has(fallBack) {
+	current.fails = failed && ctx.Err() == nil
+	if decide(current).has(fallBack) {
 		return s.fallBack(ctx, why)
 	}
 	if err == nil && todo.has(start|restart) && !s.canReload(ctx) {
-		return s.cannotReload() // now, and not only at its first change
+		return s.cannotReload() // Report this early, before a file changes.
 	}
 	return err
 }
 
-func (s *service) refrained() error {
+func (s *service) daemonGoneError() error {
 	return &converge.Failure{
 		Kind:  agentv1.FailureKind_FAILURE_KIND_UNIT,
 		Cause: "the daemon of " + s.want.Name + " seems gone, although systemd calls the unit active",

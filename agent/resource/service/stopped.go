@@ -47,7 +47,7 @@ func (s *service) Crashed(ctx context.Context, since time.Time) bool {
 	return err != nil || r.Exit != 0 || len(bytes.TrimSpace(r.Stdout)) == 0
 }
 
-// Opponent implements converge.Opposed. systemd does not record who asked for a job.
+// Opponent implements converge.Opposed. It can only describe the cause vaguely, because systemd does not record who requested a stop.
 func (s *service) Opponent(ctx context.Context) string {
 	if unit := s.firstDown(ctx); unit != "" {
 		return "something that stops " + unit

@@ -16,16 +16,17 @@ import (
 
 const maxSurvivorsBytes = 4 << 20
 
-// survivors records a restart that replaced no process. The unit is outdated for as long as the record exists.
+// survivors records a restart after which only the unit's old processes were running. The unit still needs a restart for as long as the
+// record exists.
 type survivors struct {
-	// Began has the start time of each process by its ID, which alone could be reused.
+	// Began maps each PID to its start time, because PIDs can be reused.
 	Began map[string]string `json:"began"`
-	// Run is the run that the restart began, and Files are the hashes of the files that it was meant to load.
+	// Run is the systemd invocation ID after the restart, and Files are the hashes of the files that it was meant to load.
 	Run   string            `json:"run"`
 	Files map[string]string `json:"files"`
 }
 
-// survivedError is the failure of such a restart. It is no rejection of the files, since nothing has read them.
+// survivedError is the failure of such a restart. It causes no rollback, because no process has read the new files.
 type survivedError struct{ *converge.Failure }
 
 func (e survivedError) Unwrap() error { return e.Failure }
@@ -47,7 +48,8 @@ func (s *service) daemonProcesses(ctx context.Context) (host.Detail, map[string]
 	return d, began, nil
 }
 
-// replacedSince reports whether a person or a reboot has made the restart that failed. Another one would only fail again.
+// replacedSince reports whether an operator or a reboot has since replaced the surviving processes. The agent then skips its own
+// restart, which would only fail again.
 func (s *service) replacedSince(ctx context.Context, u host.Unit, files map[string]string) (bool, error) {
 	var old survivors
 	if err := conffile.LoadJSON(s.host, s.survivorsPath(), maxSurvivorsBytes, &old); err != nil || len(old.Began) == 0 {
@@ -60,7 +62,9 @@ func (s *service) replacedSince(ctx context.Context, u host.Unit, files map[stri
 		}
 	}
 	program, codeErr := s.code.Replaced(ctx, u)
-	return d.Runs() && len(now) > 0 && d.Invocation != old.Run && maps.Equal(files, old.Files) && program == "", errors.Join(err, codeErr)
+	runsAgain := d.Runs() && len(now) > 0 && d.Invocation != old.Run
+	upToDate := maps.Equal(files, old.Files) && program == ""
+	return runsAgain && upToDate, errors.Join(err, codeErr)
 }
 
 // requireNewProcess fails if the unit has processes, and had all of them before its restart. systemd reports success when a stop script
@@ -75,7 +79,9 @@ func (s *service) requireNewProcess(ctx context.Context, before, files map[strin
 		// A worker that the surviving daemon happens to fork during a retry does not replace it.
 		parent, _ := s.host.ParentAndStart(pid)
 		worker := retried && (parent == "" || now[parent] != "")
-		replaced = replaced || before[pid] != began && !worker
+		if before[pid] != began && !worker {
+			replaced = true
+		}
 	}
 	if replaced || len(now) == 0 || !d.Runs() {
 		return conffile.Remove(s.host, s.survivorsPath())

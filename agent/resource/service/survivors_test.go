@@ -10,61 +10,63 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
-// leaving is a service manager whose restarts leave the given processes.
-type leaving struct {
+// unitsWithPIDs is a fake systemd in which the unit has the given processes after a restart.
+type unitsWithPIDs struct {
 	*hosttest.Units
 	r    *rig
 	pids string
 }
 
-func (l leaving) Restart(ctx context.Context, name string) error {
+func (l unitsWithPIDs) Restart(ctx context.Context, name string) error {
 	hosttest.Write(l.r.t, l.r.host, "/sys/fs/cgroup/web/cgroup.procs", l.pids)
 	return l.Units.Restart(ctx, name)
 }
 
 // dueForRestart returns a machine whose service runs as process 7. Process 8 would be its worker, and 9 another daemon.
 func dueForRestart(t *testing.T) *rig {
-	r := serving(t)
-	r.wait = false
-	r.edit("web.service", func(d *host.Detail) { d.Group = "/web" })
+	r := newWebRig(t)
+	r.awaitsTurn = false
+	r.editUnit("web.service", func(d *host.Detail) { d.Group = "/web" })
 	hosttest.Write(t, r.host, "/sys/fs/cgroup/web/cgroup.procs", "7")
 	for pid, parent := range map[string]string{"7": "1", "8": "7", "9": "1"} {
 		hosttest.Write(t, r.host, "/proc/"+pid+"/stat", pid+" (web) S "+parent+strings.Repeat(" 5", 18))
 	}
-	r.files("/etc/site", "a", "/etc/port", "81")
+	r.setFiles("/etc/site", "a", "/etc/port", "81")
 	return r
 }
 
-func (r *rig) restartLeaves(pids, jobs string, fails bool) {
+// convergeWithPIDs converges once with a restart that results in the given processes. It checks the systemd jobs, and whether the run
+// fails because only old processes are left.
+func (r *rig) convergeWithPIDs(pids, jobs string, fails bool) {
 	r.t.Helper()
-	r.host.Units = leaving{r.units, r, pids}
-	if err := r.run(jobs).Err(); fails != (err != nil) || fails != strings.Contains(fmt.Sprint(err), "old processes") {
+	r.host.Units = unitsWithPIDs{r.units, r, pids}
+	if err := r.runExpecting(jobs).Err(); fails != (err != nil) || fails != strings.Contains(fmt.Sprint(err), "old processes") {
 		r.t.Errorf("with processes %q: got %v, want failure: %v", pids, err, fails)
 	}
 }
 
 func TestRestartIsOwedUntilAProcessIsNew(t *testing.T) {
 	r := dueForRestart(t)
-	r.restartLeaves("7", "restart web", true)
-	r.restartLeaves("7 8", "restart web", true)
-	r.restartLeaves("9", "restart web", false)
-	r.restartLeaves("9", "", false)
+	r.convergeWithPIDs("7", "restart web", true)
+	r.convergeWithPIDs("7 8", "restart web", true)
+	r.convergeWithPIDs("9", "restart web", false)
+	r.convergeWithPIDs("9", "", false)
 }
 
 func TestOwedRestartMayBeMadeByHand(t *testing.T) {
 	r := dueForRestart(t)
-	r.restartLeaves("7", "restart web", true)
-	if err := (leaving{r.units, r, "9"}).Restart(t.Context(), "web.service"); err != nil {
+	r.convergeWithPIDs("7", "restart web", true)
+	if err := (unitsWithPIDs{r.units, r, "9"}).Restart(t.Context(), "web.service"); err != nil {
 		t.Fatal(err)
 	}
-	r.restartLeaves("9", "", false)
+	r.convergeWithPIDs("9", "", false)
 }
 
 func TestRestartMayKeepOldChildren(t *testing.T) {
 	for pids, oneshot := range map[string]bool{"7 9": false, "": false, "7": true} {
 		r := dueForRestart(t)
-		r.edit("web.service", func(d *host.Detail) { d.Oneshot, d.Remains = oneshot, oneshot })
-		r.restartLeaves(pids, "restart web", false)
+		r.editUnit("web.service", func(d *host.Detail) { d.Oneshot, d.Remains = oneshot, oneshot })
+		r.convergeWithPIDs(pids, "restart web", false)
 	}
 }
 
@@ -91,6 +93,6 @@ func (a *activatedOnStart) Start(context.Context, string) error {
 func TestProcessThatSystemdJustStartedIsNoSurvivor(t *testing.T) {
 	r := dueForRestart(t)
 	r.host.Units = &activatedOnStart{Units: r.units}
-	r.succeeds("")
-	r.succeeds("") // No restart is owed.
+	r.expectSuccess("")
+	r.expectSuccess("") // No restart is owed.
 }

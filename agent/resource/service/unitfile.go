@@ -70,7 +70,8 @@ func splitName(unit string) (base, ending string) {
 	return strings.TrimSuffix(unit, ext), strings.TrimPrefix(ext, ".")
 }
 
-// unitFiles returns the desired files of the unit or its template, without those that a unit has rejected.
+// unitFiles returns the desired files of the unit or its template. It omits files whose change was rolled back because a unit failed
+// with it.
 func (s *service) unitFiles(of *agentv1.Service) ([]conffile.File, error) {
 	files, err := unitFiles(s.host, of)
 	return slices.DeleteFunc(files, func(f conffile.File) bool {
@@ -79,8 +80,8 @@ func (s *service) unitFiles(of *agentv1.Service) ([]conffile.File, error) {
 	}), err
 }
 
-// keepUnitFiles saves those that are about to change, for the unit or for a template's instances.
-func (s *service) keepUnitFiles(ctx context.Context) error {
+// snapshotUnitFiles saves rollback copies of the unit files that are about to change, for the unit or for a template's instances.
+func (s *service) snapshotUnitFiles(ctx context.Context) error {
 	var users []string
 	for _, other := range s.peers.services {
 		if other.want.Name == s.want.Name || templateOf(other.want.Name) == s.want.Name {
@@ -98,8 +99,8 @@ func (s *service) keepUnitFiles(ctx context.Context) error {
 
 // files returns the desired unit file and drop-in, which depend on what exists.
 func (s *service) files() (*conffile.Set, error) {
-	if s.broken != nil {
-		return nil, s.broken
+	if s.renderErr != nil {
+		return nil, s.renderErr
 	}
 	files, err := s.unitFiles(s.want)
 	if err != nil {
@@ -114,14 +115,14 @@ func (s *service) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.keepUnitFiles(ctx); err != nil {
+	if err := s.snapshotUnitFiles(ctx); err != nil {
 		return err
 	}
-	before, was := s.installSection()
-	if err := set.Apply(func() error { return s.host.Units.DaemonReload(ctx) }); err != nil || !was {
+	before, existed := s.installSection()
+	if err := set.Apply(func() error { return s.host.Units.DaemonReload(ctx) }); err != nil || !existed {
 		return err
 	}
-	if now, is := s.installSection(); !is || now == before {
+	if now, exists := s.installSection(); !exists || now == before {
 		return nil
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
@@ -132,7 +133,7 @@ func (s *service) write(ctx context.Context) error {
 }
 
 // installSection returns the [Install] section of the unit file, and whether the file exists.
-func (s *service) installSection() (section string, is bool) {
+func (s *service) installSection() (section string, exists bool) {
 	text, err := s.host.ReadFile(contentPath(s.want.Name))
 	if err != nil {
 		return "", false

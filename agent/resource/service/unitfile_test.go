@@ -24,8 +24,8 @@ const (
 	dropIn  = ownFile + ".d/60-provisionr.conf"
 )
 
-// settle brings a unit to a state, and returns what was done to units for that.
-func settle(t *testing.T, h *host.Host, u *hosttest.Units, want *agentv1.Service) string {
+// convergeUnit converges one service, and returns the systemd jobs that ran.
+func convergeUnit(t *testing.T, h *host.Host, u *hosttest.Units, want *agentv1.Service) string {
 	t.Helper()
 	before := len(u.Log())
 	r := resource(h, want)
@@ -39,7 +39,7 @@ func settle(t *testing.T, h *host.Host, u *hosttest.Units, want *agentv1.Service
 		}
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 	return strings.Join(u.Log()[before:], ", ")
 }
@@ -67,11 +67,11 @@ func TestUnitFiles(t *testing.T) {
 		{"the system's own", "daemon-reload, restart " + unit, "none", "none", &agentv1.Service{}},
 	} {
 		step.want.Name, step.want.Running, step.want.Enabled = unit, true, true
-		if got := settle(t, &h, u, step.want); got != step.log {
+		if got := convergeUnit(t, &h, u, step.want); got != step.log {
 			t.Errorf("%s: units %q, want %q", step.name, got, step.log)
 		}
 		if read(ownFile) != step.content || read(dropIn) != step.override {
-			t.Errorf("%s: content %q, override %q", step.name, read(ownFile), read(dropIn))
+			t.Errorf("%s: content %q, override %q, want %q and %q", step.name, read(ownFile), read(dropIn), step.content, step.override)
 		}
 	}
 }
@@ -83,8 +83,8 @@ func TestUnitFileOfAnotherIsLeftAlone(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(on), 0o755), os.WriteFile(on, []byte("[Unit]\n"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if got := settle(t, &h, u, &agentv1.Service{Name: unit, Running: true, Enabled: true}); got != "" {
-		t.Errorf("units %q", got)
+	if got := convergeUnit(t, &h, u, &agentv1.Service{Name: unit, Running: true, Enabled: true}); got != "" {
+		t.Errorf("jobs = %q, want none", got)
 	}
 	if _, err := os.Stat(on); err != nil {
 		t.Error(err)
@@ -94,11 +94,12 @@ func TestUnitFileOfAnotherIsLeftAlone(t *testing.T) {
 func TestMasked(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
-	if got := settle(t, &h, u, &agentv1.Service{Name: unit, Masked: true}); got != "stop "+unit+", mask "+unit {
-		t.Errorf("masked: %q", got)
+	if got := convergeUnit(t, &h, u, &agentv1.Service{Name: unit, Masked: true}); got != "stop "+unit+", mask "+unit {
+		t.Errorf("masked: %q, want stop and mask", got)
 	}
-	if got := settle(t, &h, u, &agentv1.Service{Name: unit, Running: true, Enabled: true}); got != "unmask "+unit+", enable "+unit+", start "+unit {
-		t.Errorf("unmasked: %q", got)
+	if got := convergeUnit(t, &h, u, &agentv1.Service{Name: unit, Running: true, Enabled: true}); got !=
+		"unmask "+unit+", enable "+unit+", start "+unit {
+		t.Errorf("unmasked: %q, want unmask, enable and start", got)
 	}
 }
 
@@ -122,13 +123,13 @@ func TestRestartsWhenItsProgramWasReplaced(t *testing.T) {
 			r := resource(&h, &agentv1.Service{Name: unit, Running: true, Enabled: true})
 			d, err := r.Check(t.Context())
 			if err != nil || d.Empty() != (c.want == "") || !strings.HasSuffix(d.Text, c.want) {
-				t.Errorf("got %q, %v", d.Text, err)
+				t.Errorf("got %q, %v, want replaced file %q", d.Text, err, c.want)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if got := slices.Contains(u.Log(), "restart "+unit); got != (c.want != "") {
-				t.Errorf("units %q", u.Log())
+				t.Errorf("jobs = %q, want a restart: %t", u.Log(), c.want != "")
 			}
 		})
 	}
@@ -145,7 +146,7 @@ func TestTriggers(t *testing.T) {
 	r, ok := resource(&h, &agentv1.Service{Name: unit, Override: proto.String("")}).(converge.Triggered)
 	want := []converge.Trigger{{Kind: converge.OnUnit, Name: unit}, {Kind: converge.OnFile, Name: "/" + dropIn}}
 	if !ok || !slices.Equal(r.Triggers(), want) {
-		t.Errorf("triggers %v", r.Triggers())
+		t.Errorf("triggers = %v, want %v", r.Triggers(), want)
 	}
 }
 
@@ -178,27 +179,27 @@ func TestWhatLeftIsRemoved(t *testing.T) {
 	r := service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: unit}}}}, &h)[0]
 	d, err := r.Check(t.Context())
 	if want := "units and drop-ins of services that are not listed: nginx.service, old.service, old.timer, /etc/systemd/system/ssh.service.d/60-provisionr.conf"; err != nil || d.Text != want {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, want)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
-	// A package's own unit counts again, and runs on.
+	// nginx keeps running, under its package's own unit file.
 	if got := strings.Join(u.Log(), ", "); got != "daemon-reload, stop old.service, disable old.service, daemon-reload, daemon-reload, daemon-reload" {
-		t.Errorf("units %q", got)
+		t.Errorf("jobs = %q, want only old.service stopped and disabled", got)
 	}
 	for name, stays := range map[string]bool{"old.service": false, "nginx.service": false, "mine.service": true, "provisionr-firewall.service": true, "data.mount": true, "swapfile.swap": true, "ssh.service.d/mine.conf": true} {
 		if _, err := os.Stat(filepath.Join(h.Root, "etc/systemd/system", name)); (err == nil) != stays {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want it to exist: %t", name, err, stays)
 		}
 	}
 }
 
-// TestMasksOfOursGo: a mask of a unit that nobody has goes with its entry, and one that somebody made stays.
-func TestMasksOfOursGo(t *testing.T) {
+// The agent's mask of a nonexistent unit is removed with its manifest entry. An administrator's mask stays.
+func TestOnlyTheAgentsMasksAreRemoved(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	u.Set("off.service", host.Unit{Load: "not-found", Active: "inactive"})
 	list := service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "off.service", Masked: true}}}}, &h)
@@ -214,15 +215,15 @@ func TestMasksOfOursGo(t *testing.T) {
 	}
 	left := service.New(&desired.State{Pool: &agentv1.PoolComponent{}}, &h)[0]
 	if d, err := left.Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "not listed: off.service") {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want only off.service", d.Text, err)
 	}
 	if err := left.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := left.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 	if conffile.Exists(&h, "/etc/systemd/system/off.service") || !conffile.Exists(&h, "/etc/systemd/system/theirs.service") {
-		t.Error("the wrong mask went")
+		t.Error("want only the mask of off.service removed")
 	}
 }

@@ -15,7 +15,7 @@ import (
 // maxOrdered bounds the units that are asked for their order. Further ones are ignored.
 const maxOrdered = 512
 
-// earlyBoot are the targets that nearly every unit follows. What lies behind them has started long before the agent.
+// earlyBoot are the targets that nearly every unit follows. Their predecessors start long before the agent, so the search stops there.
 var earlyBoot = []string{"sysinit.target", "basic.target"}
 
 // unitOrder holds the After= and Before= of the listed units, and of the services and targets that they come after.
@@ -30,7 +30,8 @@ type unitOrder struct {
 // precedence says that one unit starts before another.
 type precedence struct{ first, then string }
 
-// readOrder combines what systemd knows with what the manifest is about to tell it.
+// readOrder builds the start order from the units that systemd has loaded, and from the manifest's unit texts, which may not be written
+// yet.
 func readOrder(ctx context.Context, h *host.Host, services []*service) (*unitOrder, error) {
 	o := &unitOrder{units: make(map[string]host.Detail), after: make(map[string][]string)}
 	var declared []precedence
@@ -70,12 +71,13 @@ func (o *unitOrder) inspect(ctx context.Context, h *host.Host, listed, others []
 	queue := slices.Concat(listed, others)
 	for i := 0; i < len(queue) && len(o.units) < maxOrdered; i++ {
 		name, isListed := queue[i], i < len(listed)
-		leadsOn := path.Ext(name) == ".service" || path.Ext(name) == ".target" && !slices.Contains(earlyBoot, name)
-		if _, seen := o.units[name]; seen || !isListed && !leadsOn {
+		isLateTarget := path.Ext(name) == ".target" && !slices.Contains(earlyBoot, name)
+		relevant := isListed || path.Ext(name) == ".service" || isLateTarget
+		if _, seen := o.units[name]; seen || !relevant {
 			continue
 		}
 		d, err := h.Units.Inspect(ctx, name)
-		// Another name may be anything that a user has typed, which systemd ignores too.
+		// An unlisted name may be invalid user input. Ignore it, as systemd does.
 		if err != nil && isListed {
 			return err
 		}
@@ -118,7 +120,7 @@ func (s *service) declaredOrder() []precedence {
 	_, instance, _ := strings.Cut(base, "@")
 	named := make(map[string][]string)
 	for _, u := range s.units {
-		// systemd complains of a text that cannot be read.
+		// Ignore syntax errors, which systemd reports.
 		options, _ := unit.DeserializeOptions(strings.NewReader(u.GetContent() + "\n" + u.GetOverride() + "\n"))
 		for _, option := range options {
 			if option.Section == "Unit" {

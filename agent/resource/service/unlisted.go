@@ -18,9 +18,9 @@ import (
 const (
 	// ownPrefix is reserved for the agent's internal units.
 	ownPrefix = "provisionr-"
-	// othersHead begins the agent's units that are not manifest services: mounts and swap files.
-	othersHead = header + "[Unit]\nDescription="
-	othersTail = " of provisionr\n"
+	// internalUnitHead begins the agent's units that are not manifest services: mounts and swap files.
+	internalUnitHead = header + "[Unit]\nDescription="
+	internalUnitTail = " of provisionr\n"
 )
 
 // unitTypes lists the unit types that a manifest may use.
@@ -104,9 +104,9 @@ func (l *unlisted) masks() ([]string, error) {
 func (l *unlisted) isInternal(name string) (bool, error) {
 	switch path.Ext(name) {
 	case ".mount":
-		return systemdunit.Begins(l.host, unitDir+name, othersHead+"File system"+othersTail)
+		return systemdunit.Begins(l.host, unitDir+name, internalUnitHead+"File system"+internalUnitTail)
 	case ".swap":
-		return systemdunit.Begins(l.host, unitDir+name, othersHead+"Swap file"+othersTail)
+		return systemdunit.Begins(l.host, unitDir+name, internalUnitHead+"Swap file"+internalUnitTail)
 	}
 	return strings.HasPrefix(name, ownPrefix), nil
 }

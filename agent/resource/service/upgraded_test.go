@@ -27,8 +27,8 @@ func newPerlRig(t *testing.T) *rig {
 	} {
 		hosttest.Write(t, r.host, name, content)
 	}
-	r.run("start app")
-	r.edit("app.service", func(d *host.Detail) { d.MainPID, d.Files = 7, []string{"/usr/lib/systemd/system/app.service"} })
+	r.runExpecting("start app")
+	r.editUnit("app.service", func(d *host.Detail) { d.MainPID, d.Files = 7, []string{"/usr/lib/systemd/system/app.service"} })
 	return r
 }
 
@@ -40,25 +40,27 @@ func (r *rig) upgradePackage(name string) {
 	}
 }
 
-func (r *rig) showsPending(want bool) {
+func (r *rig) expectPendingRestart(want bool) {
 	r.t.Helper()
 	if units, err := starts.UnitsWithReplacedCode(r.t.Context(), &r.host); err != nil || (len(units) > 0) != want {
-		r.t.Errorf("pending restarts: %v, %v", units, err)
+		r.t.Errorf("pending restarts: %v, %v, want any: %t", units, err, want)
 	}
 }
 
+// Upgrading the service's own package, or a dependency with Perl code, restarts it once the machine may interrupt services. Other
+// packages do not.
 func TestUpgradedPackageRestartsItsServiceOnceInATurn(t *testing.T) {
 	for name, want := range map[string]string{"app": "restart app", "libapp": "restart app", "tool": "", "other": ""} {
 		t.Run(name, func(t *testing.T) {
 			r := newPerlRig(t)
 			r.upgradePackage(name)
-			r.wait = true
-			r.run("")
-			r.showsPending(want != "")
-			r.wait = false
-			r.run(want)
-			r.run("")
-			r.showsPending(false)
+			r.awaitsTurn = true
+			r.runExpecting("")
+			r.expectPendingRestart(want != "")
+			r.awaitsTurn = false
+			r.runExpecting(want)
+			r.runExpecting("")
+			r.expectPendingRestart(false)
 		})
 	}
 }
@@ -66,9 +68,9 @@ func TestUpgradedPackageRestartsItsServiceOnceInATurn(t *testing.T) {
 func TestRestartByThePackageIsEnough(t *testing.T) {
 	r := newPerlRig(t)
 	r.upgradePackage("libapp")
-	r.edit("app.service", func(d *host.Detail) { d.Since = time.Now() })
+	r.editUnit("app.service", func(d *host.Detail) { d.Since = time.Now() })
 	r.upgradePackage("other")
-	r.run("")
+	r.runExpecting("")
 }
 
 func TestUpgradeUnderAnEarlierAgentIsOnlyPending(t *testing.T) {
@@ -77,14 +79,14 @@ func TestUpgradeUnderAnEarlierAgentIsOnlyPending(t *testing.T) {
 	if err := r.host.Remove(conffile.StateDir + "/started-after.json"); err != nil {
 		t.Fatal(err)
 	}
-	r.run("")
-	r.showsPending(true)
+	r.runExpecting("")
+	r.expectPendingRestart(true)
 }
 
 func TestModuleUnderAnUnpackagedUnitIsOnlyPending(t *testing.T) {
 	r := newPerlRig(t)
-	r.edit("app.service", func(d *host.Detail) { d.Files = []string{"/etc/systemd/system/app.service"} })
+	r.editUnit("app.service", func(d *host.Detail) { d.Files = []string{"/etc/systemd/system/app.service"} })
 	r.upgradePackage("other")
-	r.run("")
-	r.showsPending(true)
+	r.runExpecting("")
+	r.expectPendingRestart(true)
 }

@@ -17,26 +17,26 @@ import (
 
 const dialTimeout = time.Second
 
-// dependency holds back the first start of a service until a port in a pool accepts connections. Later starts do not wait: after an
-// outage, services that need each other must all be able to come back.
+// dependency is the resource that delays the first start of a service until a port in a pool accepts connections. Later starts do not
+// wait, because after an outage, services that need each other must all be able to start.
 type dependency struct {
-	of    *service
-	state *desired.State
-	want  *agentv1.Dependency
-	index int
+	service *service
+	state   *desired.State
+	want    *agentv1.Dependency
+	index   int
 }
 
 // Name implements converge.Resource.
 func (d *dependency) Name() string {
-	return fmt.Sprintf("startup/%s/waitFor[%d]", d.of.want.Name, d.index)
+	return fmt.Sprintf("startup/%s/waitFor[%d]", d.service.want.Name, d.index)
 }
 
 // After implements converge.Ordered.
-func (d *dependency) After() []string { return d.of.prerequisites }
+func (d *dependency) After() []string { return d.service.prerequisites }
 
 // Check implements converge.Resource.
 func (d *dependency) Check(ctx context.Context) (converge.Diff, error) {
-	if first, err := d.of.New(ctx); err != nil || !first {
+	if first, err := d.service.New(ctx); err != nil || !first {
 		return converge.Diff{}, err
 	}
 	members, where := d.targets()
