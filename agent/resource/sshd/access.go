@@ -20,11 +20,14 @@ const (
 	accessPath = conffile.StateDir + "/ssh-access.json"
 	// maxAccess bounds what is read of that file, and of a file of principals.
 	maxAccess = 32 << 20
-	// endOfHead separates the lines that SetAccess writes from those of the desired state.
+	// endOfHead divides an account's AuthorizedPrincipalsFile into the head, which SetAccess writes, and the body, which comes from the
+	// desired state.
 	endOfHead = "# The first line that matches a certificate decides. Those above are for revoked certificates and the pool's owners.\n"
-	// refusePrincipal allows no client address, and sshd then looks no further (user_cert_trusted_ca in auth2-pubkey.c).
+	// refusePrincipal is the option that rejects a principal. It allows no client address, and sshd stops at the first matching line
+	// (user_cert_trusted_ca in auth2-pubkey.c).
 	refusePrincipal = `from="!*" `
-	// refuseKey is for a file of keys, where sshd would go on to the next line. So the line accepts the certificate, and allows it nothing.
+	// refuseKey is the equivalent for the authorized_keys format, in which sshd would continue with the next line. It therefore accepts
+	// the certificate, but forces a command that only prints an error.
 	refuseKey = `restrict,command="echo This certificate is revoked. >&2; exit 255",`
 )
 
@@ -37,7 +40,8 @@ var (
 	authorityLine  = regexp.MustCompile(`^cert-authority,principals="([^"]*)" (.*)$`)
 )
 
-// access is the stored sum of the servers' messages.
+// access is the stored result of all SshAccess messages from the servers: the revoked SSH certificates, and the principal of the pool's
+// owners.
 type access struct {
 	// Revoked has the revocations by principal.
 	Revoked map[string]revocation `json:"revoked"`
@@ -81,7 +85,8 @@ func SetAccess(h *host.Host, message *agentv1.SshAccess) error {
 	return errors.Join(failed, err)
 }
 
-// with returns the access after a message. Invalid entries are left out and reported.
+// with returns a copy of a with the message merged in and expired revocations removed. It omits invalid entries, and reports them as an
+// error.
 func (a *access) with(message *agentv1.SshAccess) (next *access, invalid error) {
 	valid := func(name string) bool {
 		ok := validPrincipal.MatchString(name)
@@ -135,7 +140,9 @@ func (a *access) file(h *host.Host, account, body string) conffile.File {
 	return conffile.File{Path: path, Content: []byte(head + body)}
 }
 
-// head returns the lines that go before a body, in the same format: that of principals or, with OS Login, that of keys.
+// head returns the lines that precede a body. They reject the revoked principals, then accept the revocable forms of the body's
+// principals and the owners, and then reject the names of revoked users. They have the body's format: a list of principals or, with
+// Google's OS Login, authorized_keys.
 func (a *access) head(body string) string {
 	if len(a.Revoked) == 0 && a.Owners == "" {
 		return ""

@@ -15,11 +15,11 @@ import (
 
 const opsPrincipals = principalsDir + "/ops"
 
-// revokedMachine returns a machine that has refused the certificates of ann, and its resource for certificates.
+// revokedMachine returns a machine on which ann's certificates are revoked for the given time, and its certificates resource.
 func revokedMachine(t *testing.T, lasts time.Duration) (*machine, converge.Resource) {
 	m := newMachine(t)
 	r := newCertificates(m.state(&agentv1.Ssh{Certificates: true}, nil, &agentv1.User{Name: "ops", Admin: true}), &m.host)
-	m.settle(r)
+	m.mustConverge(r)
 	m.setAccess(&agentv1.SshAccess{Owners: "owner:web", Revoked: []*agentv1.SshRevocation{
 		{Principal: "ssh/user/ann/u/1", User: "ann", Until: timestamppb.New(time.Now().Add(lasts))},
 	}})
@@ -45,7 +45,7 @@ from="!*" ann
 		t.Errorf("a revocation counts as drift: %s", drift)
 	}
 	m.write(opsPrincipals, "damaged")
-	m.settle(r)
+	m.mustConverge(r)
 	m.write(accessPath, "damaged")
 	if got, drift := m.read(opsPrincipals), m.check(r); got != want || drift != "" {
 		t.Errorf("got\n%swith the drift %q, want\n%s", got, drift, want)
@@ -57,7 +57,7 @@ func TestRevocationThatServersForgetStaysUntilItExpires(t *testing.T) {
 		m, _ := revokedMachine(t, lasts)
 		m.setAccess(&agentv1.SshAccess{})
 		if got := m.read(opsPrincipals); strings.Contains(got, "ann") != want || strings.Contains(got, "owner:web") {
-			t.Errorf("with %s left, got\n%s", lasts, got)
+			t.Errorf("with %s left, want no owners, and ann revoked: %t; got\n%s", lasts, want, got)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestInvalidPrincipalIsNotWritten(t *testing.T) {
 	m, _ := revokedMachine(t, time.Hour)
 	err := SetAccess(&m.host, &agentv1.SshAccess{Owners: "a\nrole:operator"})
 	if got := m.read(opsPrincipals); err == nil || strings.Contains(got, "role:operator") {
-		t.Errorf("got %v and\n%s", err, got)
+		t.Errorf("want an error and no injected principal, got %v and\n%s", err, got)
 	}
 }
 

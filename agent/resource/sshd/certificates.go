@@ -50,7 +50,11 @@ func hostKeys(h *host.Host) ([]hostKey, error) {
 			return nil, err
 		}
 		f := strings.Fields(string(b))
-		if len(f) >= 2 && (f[0] == "ssh-ed25519" || f[0] == "ssh-rsa" || strings.HasPrefix(f[0], "ecdsa-sha2-")) && len(keys) < maxKeys {
+		if len(f) < 2 {
+			continue
+		}
+		supported := f[0] == "ssh-ed25519" || f[0] == "ssh-rsa" || strings.HasPrefix(f[0], "ecdsa-sha2-")
+		if supported && len(keys) < maxKeys {
 			keys = append(keys, hostKey{strings.TrimSuffix(file, ".pub"), f[0] + " " + f[1]})
 		}
 	}
@@ -66,6 +70,8 @@ type issued struct {
 	Certs map[string]string `json:"certs"`
 }
 
+// certificates is the resource that manages sshd's host certificates, its trusted user authorities, and each account's authorized
+// principals.
 type certificates struct {
 	host        *host.Host
 	enabled     bool
@@ -117,7 +123,7 @@ func (c *certificates) files(in *issued, keys []hostKey) (*conffile.Set, error) 
 			files = append(files, conffile.File{Path: k.certPath(), Content: []byte(cert + "\n"), Absent: !c.enabled})
 		}
 	}
-	taken, err := osLoginHasAuthority(c.host)
+	osLoginOwnsCAKeys, err := osLoginHasAuthority(c.host)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +132,7 @@ func (c *certificates) files(in *issued, keys []hostKey) (*conffile.Set, error) 
 		if c.enabled && !u.Absent {
 			listed[u.Name] = true
 			lines := principals(u)
-			if taken {
+			if osLoginOwnsCAKeys {
 				lines = asAuthorizedKeys(c.authorities, lines)
 			}
 			files = append(files, access.file(c.host, u.Name, strings.Join(lines, "\n")+"\n"))
@@ -156,7 +162,7 @@ func principals(u *agentv1.User) []string {
 
 // Check implements converge.Resource.
 func (c *certificates) Check(context.Context) (converge.Diff, error) {
-	in, keys, err := c.present()
+	in, keys, err := c.load()
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -170,8 +176,8 @@ func (c *certificates) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(c.due(in, keys), text)}, err
 }
 
-// present returns the stored certificates and the host keys. If the store is corrupt, certificates are requested again.
-func (c *certificates) present() (*issued, []hostKey, error) {
+// load returns the stored certificates and the host keys. If the store is corrupt, certificates are requested again.
+func (c *certificates) load() (*issued, []hostKey, error) {
 	in := &issued{}
 	if err := conffile.LoadJSON(c.host, issuedPath, 1<<20, in); err != nil {
 		return nil, nil, err
@@ -182,15 +188,15 @@ func (c *certificates) present() (*issued, []hostKey, error) {
 
 // Apply implements converge.Resource. If no server is reachable, it keeps the old certificates and applies the rest.
 func (c *certificates) Apply(ctx context.Context) error {
-	in, keys, err := c.present()
+	in, keys, err := c.load()
 	if err != nil {
 		return err
 	}
-	var asked error
+	var requestErr error
 	if c.due(in, keys) != "" {
 		fresh, err := c.requestCertificates(ctx, keys)
 		if err != nil {
-			asked = errs.New(errs.KindOf(err), "cannot certify the host keys: %w", err)
+			requestErr = errs.New(errs.KindOf(err), "cannot certify the host keys: %w", err)
 		} else {
 			in = fresh
 		}
@@ -200,7 +206,7 @@ func (c *certificates) Apply(ctx context.Context) error {
 	defer unlock()
 	set, err := c.files(in, keys)
 	if err != nil {
-		return errors.Join(asked, err)
+		return errors.Join(requestErr, err)
 	}
 	err = set.Apply(func() error {
 		unlock()
@@ -211,15 +217,15 @@ func (c *certificates) Apply(ctx context.Context) error {
 		}
 		return d.reload(ctx, c.host, false)
 	})
-	if asked != nil && err == nil {
-		return asked
+	if requestErr != nil && err == nil {
+		return requestErr
 	}
-	return errors.Join(asked, err)
+	return errors.Join(requestErr, err)
 }
 
 // requestCertificates requests certificates for the keys and stores them before they are used.
 func (c *certificates) requestCertificates(ctx context.Context, keys []hostKey) (*issued, error) {
-	if err := keepOwnCertificates(c.host, keys); err != nil {
+	if err := backUpCertificates(c.host, keys); err != nil {
 		return nil, err
 	}
 	var lines []string

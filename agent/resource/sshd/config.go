@@ -62,9 +62,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		}
 		all = append(all, newListening(s, h))
 	}
-	return append(all, config, &settings{config})
+	return append(all, config, &rejectedSettings{config})
 }
 
+// config is the resource that writes the agent's drop-in for sshd, and keeps sshd running.
 type config struct {
 	host         *host.Host
 	settings     map[string]string
@@ -73,19 +74,19 @@ type config struct {
 	port         uint16
 	// ports are written for sshd and its socket. Without any, the machine's own configuration decides.
 	ports []uint16
-	// note records the port that sshd is on with this configuration.
-	note conffile.File
+	// portRecord is the state file that records sshd's port under this configuration.
+	portRecord conffile.File
 	// listens means that the settings include a port or listen address.
-	listens bool
-	after   []string
-	broken  error
+	listens     bool
+	after       []string
+	settingsErr error
 }
 
 func newConfig(s *desired.State, h *host.Host) *config {
 	ssh := s.Pool.GetSsh()
 	c := &config{
 		host: h, settings: ssh.Settings, password: ssh.PasswordLogin, certificates: ssh.Certificates, after: []string{"package", "user"},
-		port: sshport.Wanted(s), note: sshport.Note(sshport.Wanted(s)),
+		port: sshport.Wanted(s), portRecord: sshport.Note(sshport.Wanted(s)),
 	}
 	if ssh.Port != 0 {
 		c.ports = []uint16{c.port}
@@ -98,12 +99,12 @@ func newConfig(s *desired.State, h *host.Host) *config {
 	for name, value := range ssh.Settings {
 		switch strings.ToLower(name) {
 		case "match":
-			c.broken = errs.New(errs.Invalid, "cannot configure sshd: Match starts a block and is not a setting").
+			c.settingsErr = errs.New(errs.Invalid, "cannot configure sshd: Match starts a block and is not a setting").
 				WithHint("write a file of its own below /etc/ssh/sshd_config.d, after %s", dropInPath)
 		case "port":
 			n, err := strconv.ParseUint(value, 10, 16)
 			if err != nil || n == 0 {
-				c.broken = errs.New(errs.Invalid, "cannot configure sshd: port %q", value)
+				c.settingsErr = errs.New(errs.Invalid, "cannot configure sshd: port %q", value)
 			}
 			c.port, c.listens = uint16(n), true
 		case "listenaddress", "addressfamily":
@@ -126,7 +127,7 @@ func (c *config) Regardless() []string { return []string{"package"} }
 // Triggers implements converge.Triggered.
 func (c *config) Triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnFile, Name: dropInPath}, {Kind: converge.OnFile, Name: mainPath}}
-	for _, name := range names {
+	for _, name := range unitNames {
 		triggers = append(triggers, converge.Trigger{Kind: converge.OnUnit, Name: name + ".service"}, converge.Trigger{Kind: converge.OnUnit, Name: name + ".socket"})
 	}
 	return triggers
@@ -145,11 +146,11 @@ func (c *config) render() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		taken, err := osLoginHasAuthority(c.host)
+		osLoginOwnsCAKeys, err := osLoginHasAuthority(c.host)
 		if err != nil {
 			return nil, err
 		}
-		if taken {
+		if osLoginOwnsCAKeys {
 			// The first two are sshd's default.
 			lines = append(lines, line{"AuthorizedKeysFile", ".ssh/authorized_keys .ssh/authorized_keys2 " + principalsDir + "/%u"})
 		} else {
@@ -160,23 +161,23 @@ func (c *config) render() ([]byte, error) {
 			lines = append(lines, line{"HostCertificate", k.certPath()})
 		}
 	}
-	no, err := refused(c.host)
+	rejected, err := loadRejected(c.host)
 	if err != nil {
 		return nil, err
 	}
-	set := make(map[string]bool)
+	fromManifest := make(map[string]bool)
 	for word, value := range c.settings {
-		set[strings.ToLower(word)] = no[word+" "+value] == ""
+		fromManifest[strings.ToLower(word)] = rejected[word+" "+value] == ""
 	}
 	var b strings.Builder
 	b.WriteString("# Managed by provisionr-agent.\n")
 	for _, l := range lines {
-		if !set[strings.ToLower(l.word)] {
+		if !fromManifest[strings.ToLower(l.word)] {
 			b.WriteString(l.word + " " + l.value + "\n")
 		}
 	}
 	for _, word := range slices.Sorted(maps.Keys(c.settings)) {
-		if set[strings.ToLower(word)] {
+		if fromManifest[strings.ToLower(word)] {
 			b.WriteString(word + " " + c.settings[word] + "\n")
 		}
 	}
@@ -185,8 +186,8 @@ func (c *config) render() ([]byte, error) {
 
 // files returns the drop-in, those for the port, and the main file if it needs an Include line.
 func (c *config) files() (*conffile.Set, error) {
-	if c.broken != nil {
-		return nil, c.broken
+	if c.settingsErr != nil {
+		return nil, c.settingsErr
 	}
 	content, err := c.render()
 	if err != nil {
@@ -219,16 +220,16 @@ func (c *config) Check(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{}, err
 	}
 	d, err := daemonOf(ctx, c.host)
-	return converge.Diff{Text: textdiff.Join(text, d.state())}, err
+	return converge.Diff{Text: textdiff.Join(text, d.problem())}, err
 }
 
 // Apply implements converge.Resource. A setting that sshd rejects is omitted. A configuration that it rejects is reverted at once.
 func (c *config) Apply(ctx context.Context) error {
-	if err := errors.Join(makeRunDir(c.host), noteInclude(c.host)); err != nil {
+	if err := errors.Join(makeRunDir(c.host), recordInclude(c.host)); err != nil {
 		return err
 	}
 	err := c.apply(ctx)
-	if !errs.Is(err, errs.Invalid) || c.broken != nil || len(c.settings) == 0 {
+	if !errs.Is(err, errs.Invalid) || c.settingsErr != nil || len(c.settings) == 0 {
 		return err
 	}
 	if list, err2 := c.findRejected(ctx); err2 != nil || len(list) == 0 {

@@ -17,12 +17,12 @@ type daemon struct {
 	running, enabled bool
 }
 
-// names lists sshd's unit names: ssh on Debian and Ubuntu, and sshd elsewhere and as Debian's alias.
-var names = []string{"ssh", "sshd"}
+// unitNames lists sshd's unit names: ssh on Debian and Ubuntu, and sshd elsewhere and as Debian's alias.
+var unitNames = []string{"ssh", "sshd"}
 
 // detect determines how sshd runs from the first unit name that exists.
 func detect(unit func(name string) (host.Unit, error)) (daemon, error) {
-	for _, name := range names {
+	for _, name := range unitNames {
 		service, err := unit(name + ".service")
 		if err != nil {
 			return daemon{}, err
@@ -54,8 +54,8 @@ func daemonOf(ctx context.Context, h *host.Host) (daemon, error) {
 	return detect(func(name string) (host.Unit, error) { return h.Units.Unit(ctx, name) })
 }
 
-// state says what is wrong with how sshd runs, or "".
-func (d daemon) state() string {
+// problem says what is wrong with how sshd runs, or "".
+func (d daemon) problem() string {
 	switch {
 	case d.service == "" && d.socket == "":
 		return "sshd is not installed"
@@ -84,7 +84,8 @@ func (d daemon) reload(ctx context.Context, h *host.Host, listen bool) error {
 		}
 		return h.Units.Restart(ctx, d.socket)
 	}
-	if d.service == "" || d.socket != "" && !d.running {
+	awaitsActivation := d.socket != "" && !d.running
+	if d.service == "" || awaitsActivation {
 		return nil
 	}
 	return h.Units.ReloadOrRestart(ctx, d.service)

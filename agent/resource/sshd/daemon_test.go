@@ -50,18 +50,18 @@ func TestDetect(t *testing.T) {
 			if diff := cmp.Diff(c.want, got, cmp.AllowUnexported(daemon{})); err != nil || diff != "" {
 				t.Errorf("%v\n%s", err, diff)
 			}
-			if got.state() != c.state {
-				t.Errorf("state %q", got.state())
+			if got.problem() != c.state {
+				t.Errorf("state = %q, want %q", got.problem(), c.state)
 			}
 			if err := got.reload(t.Context(), &h, true); (err != nil) != (c.units == nil) || strings.Join(u.Log(), ", ") != c.reload {
-				t.Errorf("reload: %q, %v", u.Log(), err)
+				t.Errorf("reload: %q, %v, want %q", u.Log(), err, c.reload)
 			}
 			var lines []string
 			for _, command := range got.commands() {
 				lines = append(lines, strings.Join(command, " "))
 			}
 			if strings.Join(lines, "; ") != c.commands {
-				t.Errorf("commands %q", lines)
+				t.Errorf("commands = %q, want %q", lines, c.commands)
 			}
 		})
 	}
@@ -71,7 +71,7 @@ func TestEnsure(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	u.Set("ssh.service", host.Unit{Load: "loaded"})
 	if err := (daemon{service: "ssh.service"}).ensure(t.Context(), &h); err != nil || !slices.Equal(u.Log(), []string{"enable ssh.service", "start ssh.service"}) {
-		t.Errorf("units %q, %v", u.Log(), err)
+		t.Errorf("jobs = %q, %v, want enable and start", u.Log(), err)
 	}
 }
 

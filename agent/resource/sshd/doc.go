@@ -4,7 +4,7 @@
 // sshd uses the first value of each keyword (sshd_config(5)), so the drop-in sorts first in sshd_config.d, and is included
 // explicitly if the main file ignores that directory. A setting that sshd -t rejects is omitted and reported; the others
 // still apply. sshd is reloaded only if the whole configuration passes sshd -t; otherwise the files are restored. The
-// change is guarded, because even a valid configuration can lock people out.
+// change is rolled back unless sshd stays reachable, because even a valid configuration can lock people out.
 //
 // Host certificates are issued by the cluster's authority and cached, so a modified file can be repaired without a server.
 // They are renewed when due and when host keys, names or authorities change; the old ones stay in use until then. Host keys

@@ -11,10 +11,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// includedPath exists if the agent added the Include line to sshd_config. Agents before 0.4.0 did not record that, and theirs stays.
+// includedPath exists if the agent added the Include line to sshd_config. Agents before 0.4.0 did not record that, so their line is
+// never removed.
 const includedPath = conffile.StateDir + "/sshd-included"
 
-func noteInclude(h *host.Host) error {
+func recordInclude(h *host.Host) error {
 	main, err := conffile.ReadOptional(h, mainPath, maxMain)
 	if err != nil || main == nil || included(string(main)) {
 		return err
@@ -22,8 +23,8 @@ func noteInclude(h *host.Host) error {
 	return conffile.Apply(h, &conffile.File{Path: includedPath})
 }
 
-// keepOwnCertificates saves the host certificates of another authority before the first of the cluster replace them.
-func keepOwnCertificates(h *host.Host, keys []hostKey) (err error) {
+// backUpCertificates backs up existing host certificates before the cluster's first certificates replace them.
+func backUpCertificates(h *host.Host, keys []hostKey) (err error) {
 	for _, k := range keys {
 		if !conffile.Exists(h, issuedPath) && conffile.Exists(h, k.certPath()) {
 			err = errors.Join(err, conffile.Keep(h, k.certPath()))
@@ -32,7 +33,7 @@ func keepOwnCertificates(h *host.Host, keys []hostKey) (err error) {
 	return err
 }
 
-// leave removes the agent's settings and the cluster's certificates. Sessions survive.
+// leave removes the agent's settings and the cluster's certificates when the machine leaves its cluster. Open SSH sessions survive.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
 	c := &config{host: h}
 	files, err := unmanaged(h)
@@ -41,7 +42,8 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 	}
 	err = conffile.NewSet(h, "sshd", files...).Apply(func() error {
 		d, err := daemonOf(ctx, h)
-		if err != nil || !d.running && d.socket == "" {
+		stopped := !d.running && d.socket == ""
+		if err != nil || stopped {
 			return err
 		}
 		if err := cmp.Or(makeRunDir(h), c.test(ctx)); err != nil {
@@ -60,7 +62,7 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 // unmanaged returns sshd's files without the agent's settings.
 func unmanaged(h *host.Host) ([]conffile.File, error) {
 	files := append(socketFiles(nil), conffile.File{Path: dropInPath, Absent: true}, conffile.File{Path: authoritiesPath, Absent: true})
-	in, keys, err := (&certificates{host: h}).present()
+	in, keys, err := (&certificates{host: h}).load()
 	if err != nil {
 		return nil, err
 	}

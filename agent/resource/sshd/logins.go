@@ -15,11 +15,11 @@ import (
 // maxShadow bounds what is read of shadow(5).
 const maxShadow = 4 << 20
 
-// effective is the output of sshd -T: the arguments of each keyword.
-type effective map[string][]string
+// effectiveConfig is the output of sshd -T: the arguments of each keyword.
+type effectiveConfig map[string][]string
 
-func parseEffective(text string) effective {
-	e := effective{}
+func parseEffective(text string) effectiveConfig {
+	e := effectiveConfig{}
 	for line := range strings.Lines(text) {
 		word, rest := keyword(line)
 		e[word] = append(e[word], strings.Fields(rest)...)
@@ -27,13 +27,15 @@ func parseEffective(text string) effective {
 	return e
 }
 
-func (e effective) value(word string) string { return strings.Join(e[word], " ") }
-func (e effective) on(word string) bool      { return e.value(word) == "yes" }
-func (e effective) asksPAM() bool            { return e.on("kbdinteractiveauthentication") && e.on("usepam") }
-func (e effective) takesPasswords() bool     { return e.on("passwordauthentication") || e.asksPAM() }
+func (e effectiveConfig) value(word string) string { return strings.Join(e[word], " ") }
+func (e effectiveConfig) on(word string) bool      { return e.value(word) == "yes" }
+func (e effectiveConfig) asksPAM() bool {
+	return e.on("kbdinteractiveauthentication") && e.on("usepam")
+}
+func (e effectiveConfig) takesPasswords() bool { return e.on("passwordauthentication") || e.asksPAM() }
 
-// lists reports whether one of a keyword's patterns matches one of the names, from any host.
-func (e effective) lists(word string, names ...string) bool {
+// lists reports whether a pattern of a keyword such as AllowUsers matches one of the names. It ignores the pattern's @host part.
+func (e effectiveConfig) lists(word string, names ...string) bool {
 	for _, pattern := range e[word] {
 		pattern, _, _ = strings.Cut(pattern, "@")
 		for _, name := range names {
@@ -73,8 +75,8 @@ func refusesLogin(shell string) bool {
 	return path.Base(shell) == "nologin" || path.Base(shell) == "false"
 }
 
-// keys returns the lines of the account's key files. A command that looks keys up counts as one.
-func (l login) keys(h *host.Host, e effective) (keys []string) {
+// keys returns the lines of the account's authorized keys files. An AuthorizedKeysCommand is treated as one more key.
+func (l login) keys(h *host.Host, e effectiveConfig) (keys []string) {
 	tokens := strings.NewReplacer("%%", "%", "%h", l.Home, "%u", l.Name, "%U", strconv.Itoa(l.UID))
 	for _, file := range e["authorizedkeysfile"] {
 		if file = tokens.Replace(file); !path.IsAbs(file) {
@@ -94,14 +96,15 @@ func (l login) keys(h *host.Host, e effective) (keys []string) {
 }
 
 // admitted reports whether sshd lets the account in with its password, and with a key (sshd_config(5)).
-func (l login) admitted(e effective, hasKey bool) (password, key bool) {
-	denied := e.lists("denyusers", l.Name) || e.lists("denygroups", l.groups...) || l.UID == 0 && e.value("permitrootlogin") == "no"
+func (l login) admitted(e effectiveConfig, hasKey bool) (password, key bool) {
+	rootDenied := l.UID == 0 && e.value("permitrootlogin") == "no"
+	denied := e.lists("denyusers", l.Name) || e.lists("denygroups", l.groups...) || rootDenied
 	userAllowed := e["allowusers"] == nil || e.lists("allowusers", l.Name)
 	groupAllowed := e["allowgroups"] == nil || e.lists("allowgroups", l.groups...)
 	if denied || !userAllowed || !groupAllowed {
 		return false, false
 	}
-	mayType := l.UID != 0 || e.on("permitrootlogin")
+	passwordsAllowed := l.UID != 0 || e.on("permitrootlogin")
 	alternatives := e["authenticationmethods"]
 	if e.value("authenticationmethods") == "any" {
 		alternatives = []string{"publickey", "password", "keyboard-interactive"}
@@ -110,9 +113,9 @@ func (l login) admitted(e effective, hasKey bool) (password, key bool) {
 		methods := strings.Split(strings.ReplaceAll(alternative, ":pam", ""), ",")
 		works := map[string]bool{
 			"publickey": hasKey && e.on("pubkeyauthentication"),
-			"password":  mayType && l.password && e.on("passwordauthentication"),
+			"password":  passwordsAllowed && l.password && e.on("passwordauthentication"),
 			// As a second factor, it needs no password.
-			"keyboard-interactive": mayType && (l.password || len(methods) > 1) && e.asksPAM(),
+			"keyboard-interactive": passwordsAllowed && (l.password || len(methods) > 1) && e.asksPAM(),
 		}
 		if !slices.ContainsFunc(methods, func(m string) bool { return !works[m] }) {
 			withKey := slices.Contains(methods, "publickey")
@@ -122,9 +125,9 @@ func (l login) admitted(e effective, hasKey bool) (password, key bool) {
 	return password, key
 }
 
-// loss says which of its logins the account loses to new settings and to the pool's entry for it, or returns "". It also
-// reports whether those were its last.
-func (l login) loss(h *host.Host, before, after effective, listed []*agentv1.User) (sentence string, lockedOut bool) {
+// loss describes the login methods that the account would lose through the new sshd settings and its entry in the manifest, or returns
+// "". lockedOut means that it would have none left.
+func (l login) loss(h *host.Host, before, after effectiveConfig, listed []*agentv1.User) (sentence string, lockedOut bool) {
 	var want *agentv1.User
 	if i := slices.IndexFunc(listed, func(u *agentv1.User) bool { return u.Name == l.Name }); i >= 0 {
 		want = listed[i]
@@ -138,7 +141,8 @@ func (l login) loss(h *host.Host, before, after effective, listed []*agentv1.Use
 	}
 	hadPassword, hadKey := l.admitted(before, len(had) > 0)
 	password, key := l.admitted(after, len(has) > 0)
-	if want.GetAbsent() || refusesLogin(want.GetShell()) && !refusesLogin(l.Shell) {
+	losesShell := refusesLogin(want.GetShell()) && !refusesLogin(l.Shell)
+	if want.GetAbsent() || losesShell {
 		password, key = false, false
 	}
 	var lost []string

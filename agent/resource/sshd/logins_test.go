@@ -50,7 +50,7 @@ func TestLostLogins(t *testing.T) {
 			}
 		}
 		if got != c.want {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }

@@ -30,14 +30,14 @@ func lockouts(ctx context.Context, s *desired.State, h *host.Host) ([]string, er
 	return slices.Sorted(maps.Keys(lost)), err
 }
 
-// lostLogins names the accounts that could no longer log in as they do now, and says of each loss whether it locks somebody out. sshd
-// itself evaluates both configurations, with their Match blocks.
+// lostLogins predicts which SSH logins would stop working if the desired state were applied. It maps each warning to whether that loss
+// locks somebody out. It has sshd -T evaluate the current and the planned configuration, so Match blocks are honoured.
 func lostLogins(ctx context.Context, s *desired.State, h *host.Host) (map[string]bool, error) {
-	now, err := conffile.ReadOptional(h, mainPath, maxMain)
-	if err != nil || now == nil || s.Pool.GetSsh() == nil {
+	current, err := conffile.ReadOptional(h, mainPath, maxMain)
+	if err != nil || current == nil || s.Pool.GetSsh() == nil {
 		return nil, err
 	}
-	then, err := newConfig(s, h).whole(string(now))
+	planned, err := newConfig(s, h).merged(string(current))
 	if err != nil {
 		return nil, err
 	}
@@ -50,18 +50,18 @@ func lostLogins(ctx context.Context, s *desired.State, h *host.Host) (map[string
 		lost[fmt.Sprintf("%d more accounts were not examined, and may lose their logins", len(logins)-maxLogins)] = true
 	}
 	for _, l := range logins[:min(len(logins), maxLogins)] {
-		before, err := evaluate(ctx, s, h, string(now), l.Name)
+		before, err := evaluate(ctx, s, h, string(current), l.Name)
 		if err != nil {
 			return nil, err
 		}
-		after, err := evaluate(ctx, s, h, then, l.Name)
+		after, err := evaluate(ctx, s, h, planned, l.Name)
 		if err != nil {
 			return nil, err
 		}
 		if loss, lockedOut := l.loss(h, before, after, s.Pool.GetUsers()); loss != "" {
 			lost[loss] = lockedOut
 		}
-		maps.Copy(lost, foreignLosses(h, before, after))
+		maps.Copy(lost, nonLocalLosses(h, before, after))
 	}
 	for _, f := range s.Pool.GetFiles() {
 		if strings.HasPrefix(f.Path, mainPath) {
@@ -71,8 +71,8 @@ func lostLogins(ctx context.Context, s *desired.State, h *host.Host) (map[string
 	return lost, nil
 }
 
-// whole returns one configuration that means what sshd would read with the drop-in in place.
-func (c *config) whole(main string) (string, error) {
+// merged returns a single configuration that is equivalent to the main file with the agent's drop-in installed.
+func (c *config) merged(main string) (string, error) {
 	own, err := c.render()
 	if err != nil {
 		return "", err
@@ -89,7 +89,7 @@ func (c *config) whole(main string) (string, error) {
 }
 
 // evaluate returns the settings for a user who connects from outside. The address is one for documentation (RFC 5737).
-func evaluate(ctx context.Context, s *desired.State, h *host.Host, config, user string) (effective, error) {
+func evaluate(ctx context.Context, s *desired.State, h *host.Host, config, user string) (effectiveConfig, error) {
 	connection := fmt.Sprintf("user=%s,host=client.invalid,addr=203.0.113.1,laddr=%s,lport=%d", user, s.Machine.GetAddress(), port.SSH)
 	out, err := command.Run(ctx, h, host.Command{
 		Path: "sshd", Args: []string{"-T", "-f", "/dev/stdin", "-C", connection}, Stdin: strings.NewReader(config), Timeout: testTimeout,
@@ -97,8 +97,9 @@ func evaluate(ctx context.Context, s *desired.State, h *host.Host, config, user 
 	return parseEffective(string(out)), err
 }
 
-// foreignLosses names the logins that end without a local account to show it.
-func foreignLosses(h *host.Host, before, after effective) map[string]bool {
+// nonLocalLosses is like lostLogins for logins that the local accounts do not reveal: certificates of other authorities, and directory
+// accounts.
+func nonLocalLosses(h *host.Host, before, after effectiveConfig) map[string]bool {
 	lost := map[string]bool{}
 	if was := before.value("trustedusercakeys"); was != "none" && was != after.value("trustedusercakeys") {
 		lost["certificates of the authorities in "+was+" can no longer log in"] = true

@@ -14,8 +14,8 @@ const (
 	osLoginEnd   = "#### End Google OS Login control section. ####\n"
 )
 
-// cutOSLogin splits the main file into that block, if it has one, and the rest. The block stays ahead of the drop-ins: it is how the
-// project's people log in.
+// cutOSLogin splits sshd_config into the OS Login block, if it starts with one, and the rest. The block must stay ahead of the
+// drop-ins, because the users of the Google Cloud project log in through it.
 func cutOSLogin(config string) (block, rest string) {
 	if before, after, closed := strings.Cut(config, osLoginEnd); closed && strings.HasPrefix(config, osLoginStart) {
 		return before + osLoginEnd, after

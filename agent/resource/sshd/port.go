@@ -33,19 +33,20 @@ func OwnPort(s *desired.State, h *host.Host) uint32 {
 	return uint32(own[0])
 }
 
-// listening makes sshd listen on the wanted port beside its current one. See package sshport for the steps around it.
+// listening is the resource for one step of changing sshd's port: it makes sshd listen on both the current and the new port. Package
+// sshport describes all steps.
 type listening struct {
 	*config
 	state *desired.State
-	// greets waits until sshd answers at an address.
-	greets func(ctx context.Context, address string) error
+	// waitForBanner waits until sshd answers at an address.
+	waitForBanner func(ctx context.Context, address string) error
 }
 
 func newListening(s *desired.State, h *host.Host) *listening {
 	c := newConfig(s, h)
-	c.ports, c.note = sshport.Both(s, h), sshport.Note(sshport.Current(h))
+	c.ports, c.portRecord = sshport.Both(s, h), sshport.Note(sshport.Current(h))
 	c.after = append(c.after, sshport.Opening, labelName)
-	return &listening{config: c, state: s, greets: awaitBanner}
+	return &listening{config: c, state: s, waitForBanner: awaitBanner}
 }
 
 // Name implements converge.Resource.
@@ -59,13 +60,14 @@ func (l *listening) Check(ctx context.Context) (converge.Diff, error) {
 	return l.config.Check(ctx)
 }
 
-// Apply implements converge.Resource. It tries the new port itself, because sshFrom may keep out all who could confirm it.
+// Apply implements converge.Resource. It connects to the new port itself, because the firewall's sshFrom may block every host that
+// could confirm the change.
 func (l *listening) Apply(ctx context.Context) error {
 	wanted := sshport.Wanted(l.state)
 	if err := l.config.Apply(ctx); err != nil {
 		return err
 	}
-	if err := l.greets(ctx, net.JoinHostPort(l.state.Machine.GetAddress(), strconv.Itoa(int(wanted)))); err != nil {
+	if err := l.waitForBanner(ctx, net.JoinHostPort(l.state.Machine.GetAddress(), strconv.Itoa(int(wanted)))); err != nil {
 		return errs.New(errs.Conflict, "sshd stays on port %d, because it does not answer on port %d: %w", l.ports[0], wanted, err).
 			WithHint("see with ss -ltnp whether another program has the port, or choose another ssh.port")
 	}
@@ -83,7 +85,7 @@ func (l *listening) Guard() converge.Guard {
 func awaitBanner(ctx context.Context, address string) error {
 	dialer := net.Dialer{Timeout: bannerTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
-	for began := time.Now(); err != nil && time.Since(began) < bannerTimeout && times.Sleep(ctx, reloading/10); {
+	for began := time.Now(); err != nil && time.Since(began) < bannerTimeout && times.Sleep(ctx, maxReloadTime/10); {
 		conn, err = dialer.DialContext(ctx, "tcp", address)
 	}
 	if err != nil {
@@ -106,7 +108,7 @@ func socketFiles(ports []uint16) (files []conffile.File) {
 	for _, number := range ports {
 		content = fmt.Appendf(content, "ListenStream=%d\n", number)
 	}
-	for _, name := range names {
+	for _, name := range unitNames {
 		path := "/etc/systemd/system/" + name + ".socket.d/provisionr.conf"
 		files = append(files, conffile.File{Path: path, Content: content, Absent: len(ports) == 0})
 	}
@@ -114,7 +116,7 @@ func socketFiles(ports []uint16) (files []conffile.File) {
 }
 
 // portFiles returns the files that hold ports, apart from sshd's own drop-in.
-func (c *config) portFiles() []conffile.File { return append(socketFiles(c.ports), c.note) }
+func (c *config) portFiles() []conffile.File { return append(socketFiles(c.ports), c.portRecord) }
 
 // rebinds reports whether applying the configuration changes the addresses that sshd listens on.
 func (c *config) rebinds() bool {

@@ -13,11 +13,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// move returns the two steps that take sshd to a port, on which it answers unless silent is set.
-func (m *machine) move(number uint32, silent error) (*listening, converge.Resource) {
+// portChangeSteps returns the two resources that move sshd to a port: the first listens on both ports, and the second only on the new
+// one. bannerErr is the faked result of connecting to the new port.
+func (m *machine) portChangeSteps(number uint32, bannerErr error) (*listening, converge.Resource) {
 	all := New(m.state(&agentv1.Ssh{Port: number}, nil), &m.host)
 	both := all[1].(*listening)
-	both.greets = func(context.Context, string) error { return silent }
+	both.waitForBanner = func(context.Context, string) error { return bannerErr }
 	return both, all[2]
 }
 
@@ -28,17 +29,17 @@ func TestSshdListensOnBothPortsWhileItMoves(t *testing.T) {
 		to          uint32
 		both, after string
 	}{{2222, "Port 22\nPort 2222\n", "no\nPort 2222\n"}, {0, "Port 2222\nPort 22\n", "no\n"}} {
-		both, config := m.move(c.to, nil)
-		m.settle(both)
+		both, config := m.portChangeSteps(c.to, nil)
+		m.mustConverge(both)
 		if got := m.read(dropInPath); !strings.HasSuffix(got, c.both) {
 			t.Errorf("on the way to %d: %q, want %q at the end", c.to, got, c.both)
 		}
-		m.settle(config)
+		m.mustConverge(config)
 		if got := m.read(dropInPath); !strings.HasSuffix(got, c.after) || m.check(both) != "" {
 			t.Errorf("at %d: %q, want %q at the end and nothing left to do", c.to, got, c.after)
 		}
 		if got := m.read(socketFiles(nil)[0].Path); strings.HasSuffix(got, "=\nListenStream=2222\n") != (c.to == 2222) {
-			t.Errorf("socket at %d: %q", c.to, got)
+			t.Errorf("socket at %d: %q, want ListenStream=2222 only for that port", c.to, got)
 		}
 	}
 }
@@ -46,7 +47,7 @@ func TestSshdListensOnBothPortsWhileItMoves(t *testing.T) {
 // Safeguard: A change of the ssh port is undone if the new port does not answer.
 func TestSshdStaysIfTheNewPortIsSilent(t *testing.T) {
 	m := newMachine(t)
-	both, _ := m.move(2222, errors.New("refused"))
+	both, _ := m.portChangeSteps(2222, errors.New("refused"))
 	if err := both.Apply(t.Context()); err == nil || sshport.Current(&m.host) != 22 {
 		t.Errorf("got %v and port %d, want an error and 22", err, sshport.Current(&m.host))
 	}
@@ -66,7 +67,7 @@ func TestTheNewPortIsLabelledForSELinux(t *testing.T) {
 		t.Errorf("got %v and %q, want %q", err, m.commands.Lines(), add)
 	}
 	if d, err := label.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("afterwards: %v, %v", d, err)
+		t.Errorf("Check after Apply = %v, %v, want no diff", d, err)
 	}
 	if err := both.config.Apply(t.Context()); err != nil || !slices.Contains(m.commands.Lines(), "restorecon "+runDir) {
 		t.Errorf("got %v and %q, want a label for %s", err, m.commands.Lines(), runDir)

@@ -21,7 +21,7 @@ import (
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_SSH, Patient: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
-		return p.UnlessFailing("ssh", p.UnlessFailing("sshd", prove.Both(banner(ctx, p), certified(p))))
+		return p.UnlessFailing("ssh", p.UnlessFailing("sshd", prove.Both(proveBanner(ctx, p), proveCertificates(p))))
 	},
 }}
 
@@ -29,25 +29,26 @@ const (
 	// bannerTimeout bounds the wait for sshd's first line. It starts a process for each connection, which takes more than
 	// a second on a machine that is emulated or busy.
 	bannerTimeout = 5 * time.Second
-	// reloading is the longest time that sshd's port is closed while it re-executes for a reload.
-	reloading = 2 * time.Second
+	// maxReloadTime is the longest time that sshd's port is closed while it re-executes for a reload.
+	maxReloadTime = 2 * time.Second
 )
 
-// banner proves that sshd answers on the machine's own address.
-func banner(ctx context.Context, p *prove.Round) prove.Verdict {
+// proveBanner proves that sshd answers on the machine's own address.
+func proveBanner(ctx context.Context, p *prove.Round) prove.Verdict {
 	address, port := p.State.Machine.GetAddress(), sshdPort(p)
 	expected := fmt.Sprintf("sshd answers on %s:%d", address, port)
 	if sshport.Blocked(p.State, p.Host, uint16(port)) { // The machine's own connection would pass the firewall.
 		return prove.Failed(expected, "the pool's firewall closes that port", "remove any rule that drops it, and see the firewall proof")
 	}
+	// Reuse the cached result of an earlier connection, if there is one.
 	if line, ok := prove.Recall(ctx, expected); ok {
 		return prove.Proven(expected, line)
 	}
 	const remedy = "see systemctl status ssh on the machine"
 	began := time.Now()
 	reply, line := p.Connect(ctx, address, port, bannerTimeout)
-	for reply == prove.Refused && time.Since(began) < reloading {
-		if !times.Sleep(ctx, reloading/10) {
+	for reply == prove.Refused && time.Since(began) < maxReloadTime {
+		if !times.Sleep(ctx, maxReloadTime/10) {
 			break
 		}
 		reply, line = p.Connect(ctx, address, port, bannerTimeout)
@@ -72,8 +73,8 @@ func sshdPort(p *prove.Round) uint32 {
 	return cmp.Or(p.State.Pool.GetSsh().GetPort(), OwnPort(p.State, p.Host), uint32(sshport.Wanted(p.State)))
 }
 
-// certified proves that sshd's keys are certified by the cluster, now and for the machine's name.
-func certified(p *prove.Round) prove.Verdict {
+// proveCertificates checks that sshd's host certificates are currently valid, name the machine, and are signed by the cluster.
+func proveCertificates(p *prove.Round) prove.Verdict {
 	if !p.State.Pool.GetSsh().GetCertificates() || len(p.State.Machine.GetSshAuthorities()) == 0 {
 		return prove.Nothing
 	}

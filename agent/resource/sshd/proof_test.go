@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	yes = agentv1.ProofState_PROOF_STATE_PROVEN
-	no  = agentv1.ProofState_PROOF_STATE_FAILED
+	proven = agentv1.ProofState_PROOF_STATE_PROVEN
+	failed = agentv1.ProofState_PROOF_STATE_FAILED
 )
 
-// A machine that is emulated or busy takes its time to start sshd for a connection.
+// The proof waits up to bannerTimeout for sshd's banner, because an emulated or busy machine is slow to send it.
 func TestSSHBanner(t *testing.T) {
 	for name, c := range map[string]struct {
 		after time.Duration
@@ -34,10 +34,10 @@ func TestSSHBanner(t *testing.T) {
 		found string
 		took  time.Duration
 	}{
-		"slow sshd":        {4 * time.Second, "SSH-2.0-OpenSSH_9.2\r\n", yes, "SSH-2.0-OpenSSH_9.2", 4 * time.Second},
-		"slower":           {bannerTimeout + time.Second, "SSH-2.0-OpenSSH_9.2\r\n", no, "sends nothing within 5s", bannerTimeout},
-		"half a banner":    {0, "SSH-2.0-Open", no, "sends nothing within 5s", bannerTimeout},
-		"another protocol": {3 * time.Second, "220 mail\r\n", no, "not sshd", 3 * time.Second},
+		"slow sshd":        {4 * time.Second, "SSH-2.0-OpenSSH_9.2\r\n", proven, "SSH-2.0-OpenSSH_9.2", 4 * time.Second},
+		"slower":           {bannerTimeout + time.Second, "SSH-2.0-OpenSSH_9.2\r\n", failed, "sends nothing within 5s", bannerTimeout},
+		"half a banner":    {0, "SSH-2.0-Open", failed, "sends nothing within 5s", bannerTimeout},
+		"another protocol": {3 * time.Second, "220 mail\r\n", failed, "not sshd", 3 * time.Second},
 	} {
 		w := provetest.New(t, proofs...)
 		synctest.Test(t, func(t *testing.T) {
@@ -59,16 +59,17 @@ func TestSSHBanner(t *testing.T) {
 			proofs := w.Own(t.Context(), provetest.State())
 			took := time.Since(began)
 			for _, p := range proofs {
-				if p.Assumption != "ssh" && p.State != yes {
+				if p.Assumption != "ssh" && p.State != proven {
 					t.Errorf("%s: %v", name, p)
 				}
 				if p.Assumption == "ssh" && (p.State != c.state || !strings.Contains(p.Found, c.found) || took != c.took) {
-					t.Errorf("%s: %v after %s", name, p, took)
+					t.Errorf("%s: %v after %s, want %v with %q after %s", name, p, took, c.state, c.found, c.took)
 				}
 			}
 			time.Sleep(c.after) // the other side ends
 		})
 	}
+	// The context's deadline ends the wait early.
 	synctest.Test(t, func(t *testing.T) {
 		w := provetest.New(t, proofs...)
 		here, there := net.Pipe()
@@ -83,19 +84,19 @@ func TestSSHBanner(t *testing.T) {
 	})
 }
 
-// While sshd reads its configuration again nobody listens for a moment.
+// The proof retries a refused connection, because sshd's port is closed briefly during a reload.
 func TestSSHReloads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := provetest.New(t, proofs...)
 		began := time.Now()
 		w.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			if time.Since(began) < reloading/2 {
+			if time.Since(began) < maxReloadTime/2 {
 				return nil, syscall.ECONNREFUSED
 			}
 			return w.ConnectTo(ctx, network, address)
 		}
-		if v := w.Own(t.Context(), provetest.State())[0]; v.State != yes {
-			t.Errorf("found %s", v.Found)
+		if v := w.Own(t.Context(), provetest.State())[0]; v.State != proven {
+			t.Errorf("the proof failed: %s", v.Found)
 		}
 	})
 }
@@ -143,29 +144,29 @@ func TestCertified(t *testing.T) {
 		state agentv1.ProofState
 		found string
 	}{
-		"good":          {good, yes, ""},
-		"expired":       {certificateLine(t, authority, 2, now.Add(-2*day), now.Add(-day), fqdn), no, "has expired"},
-		"future":        {certificateLine(t, authority, 2, now.Add(day), now.Add(2*day), fqdn), no, "not valid yet"},
-		"other name":    {certificateLine(t, authority, 2, now.Add(-day), now.Add(day), "zk-2.example.internal"), no, "is not for zk-1"},
-		"other signer":  {certificateLine(t, other, 2, now.Add(-day), now.Add(day), fqdn), no, "not signed by the cluster"},
-		"of a user":     {certificateLine(t, authority, 1, now.Add(-day), now.Add(day), fqdn), no, "not a host certificate"},
-		"tampered with": {good[:at] + "tampered" + good[at+len("tampered"):], no, ""},
-		"cut off":       {good[:len(good)/2], no, "not a host certificate"},
+		"good":          {good, proven, ""},
+		"expired":       {certificateLine(t, authority, 2, now.Add(-2*day), now.Add(-day), fqdn), failed, "has expired"},
+		"future":        {certificateLine(t, authority, 2, now.Add(day), now.Add(2*day), fqdn), failed, "not valid yet"},
+		"other name":    {certificateLine(t, authority, 2, now.Add(-day), now.Add(day), "zk-2.example.internal"), failed, "is not for zk-1"},
+		"other signer":  {certificateLine(t, other, 2, now.Add(-day), now.Add(day), fqdn), failed, "not signed by the cluster"},
+		"of a user":     {certificateLine(t, authority, 1, now.Add(-day), now.Add(day), fqdn), failed, "not a host certificate"},
+		"tampered with": {good[:at] + "tampered" + good[at+len("tampered"):], failed, ""},
+		"cut off":       {good[:len(good)/2], failed, "not a host certificate"},
 	} {
 		w, s := provetest.New(t, proofs...), provetest.State()
 		s.Pool.Ssh = &agentv1.Ssh{Certificates: true}
 		s.Machine.SshAuthorities = []string{"ssh-ed25519 " + base64.StdEncoding.EncodeToString(append(wireText([]byte("ssh-ed25519")), wireText(authority.Public().(ed25519.PublicKey))...)) + " cluster"}
 		w.Write(t, "etc/ssh/sshd_config.d/10-provisionr.conf", "PasswordAuthentication no\nHostCertificate /etc/ssh/ssh_host_ed25519_key-cert.pub\n")
 		w.Write(t, "etc/ssh/ssh_host_ed25519_key-cert.pub", c.line)
-		if v := certified(&prove.Round{Prover: w.Prover, State: s}); v.State != c.state || !strings.Contains(v.Found, c.found) {
-			t.Errorf("%s: %v", name, v)
+		if v := proveCertificates(&prove.Round{Prover: w.Prover, State: s}); v.State != c.state || !strings.Contains(v.Found, c.found) {
+			t.Errorf("%s: %v, want %v with %q", name, v, c.state, c.found)
 		}
 	}
 	w, s := provetest.New(t, proofs...), provetest.State()
 	s.Pool.Ssh = &agentv1.Ssh{Certificates: true}
 	s.Machine.SshAuthorities = []string{"ssh-ed25519 AAAA"}
-	if v := certified(&prove.Round{Prover: w.Prover, State: s}); v.State != no {
-		t.Errorf("without a drop-in: %v", v)
+	if v := proveCertificates(&prove.Round{Prover: w.Prover, State: s}); v.State != failed {
+		t.Errorf("without a drop-in: %v, want a failure", v)
 	}
 }
 
@@ -198,7 +199,7 @@ func TestSSHFailsWhileTheFirewallClosesItsPort(t *testing.T) {
 		w.Write(t, mainPath, "Port 2222\n")
 		w.Write(t, sshport.FirewallRecordPath, c.record)
 		s.Pool.Firewall.Rules = append(s.Pool.Firewall.Rules, &agentv1.FirewallRule{Protocol: "any", Cidrs: []string{c.dropped}, Drop: true})
-		if v := w.Own(t.Context(), s)[0]; (v.State == no) != c.closed {
+		if v := w.Own(t.Context(), s)[0]; (v.State == failed) != c.closed {
 			t.Errorf("%+v: %v", c, v)
 		}
 	}
@@ -213,8 +214,8 @@ func TestRetriesConnectOnlyUntilSSHDHasAnswered(t *testing.T) {
 		return w.ConnectTo(ctx, network, address)
 	}
 	ctx := prove.WithRecent(t.Context(), new(prove.Recent))
-	for i, want := range []agentv1.ProofState{no, yes, yes} {
-		if got := banner(ctx, &prove.Round{Prover: w.Prover, State: provetest.State()}); got.State != want {
+	for i, want := range []agentv1.ProofState{failed, proven, proven} {
+		if got := proveBanner(ctx, &prove.Round{Prover: w.Prover, State: provetest.State()}); got.State != want {
 			t.Errorf("round %d: got %v, want %v", i, got, want)
 		}
 	}

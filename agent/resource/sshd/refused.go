@@ -29,8 +29,8 @@ var refusal = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^` + regexp.QuoteMeta(trialPath) + `:? line 1: *(.*)$`)
 })
 
-// refused returns the settings that sshd was found to refuse.
-func refused(h *host.Host) (map[string]string, error) {
+// loadRejected returns the stored configuration lines that sshd rejected, with its error messages.
+func loadRejected(h *host.Host) (map[string]string, error) {
 	var list map[string]string
 	err := conffile.LoadJSON(h, refusedPath, maxRefused, &list)
 	return list, err
@@ -42,11 +42,11 @@ func (c *config) findRejected(ctx context.Context) (map[string]string, error) {
 	var rest []string
 	for _, word := range slices.Sorted(maps.Keys(c.settings)) {
 		line := word + " " + c.settings[word]
-		said, err := c.testLines(ctx, line)
+		message, err := c.testLines(ctx, line)
 		if err != nil {
 			return nil, err
 		}
-		if at := refusal().FindStringSubmatch(said); at != nil {
+		if at := refusal().FindStringSubmatch(message); at != nil {
 			list[line] = at[1]
 		} else {
 			rest = append(rest, line)
@@ -99,20 +99,20 @@ func (c *config) testLines(ctx context.Context, lines ...string) (string, error)
 	if r.Exit == 0 {
 		return "", nil
 	}
-	said, _, _ := strings.Cut(strings.TrimSpace(string(r.Stderr)), "\n")
-	return cmp.Or(strings.TrimRight(said, ".\r "), "no reason given"), nil
+	message, _, _ := strings.Cut(strings.TrimSpace(string(r.Stderr)), "\n")
+	return cmp.Or(strings.TrimRight(message, ".\r "), "no reason given"), nil
 }
 
-// settings reports the settings that were omitted because sshd rejects them.
-type settings struct{ config *config }
+// rejectedSettings is the resource that reports the settings that were omitted because sshd rejects them.
+type rejectedSettings struct{ config *config }
 
 // Name implements converge.Resource.
-func (s *settings) Name() string { return "ssh/settings" }
+func (s *rejectedSettings) Name() string { return "ssh/settings" }
 
 // After implements converge.Ordered.
-func (s *settings) After() []string { return []string{"sshd/config"} }
+func (s *rejectedSettings) After() []string { return []string{"sshd/config"} }
 
-func (s *settings) text(list map[string]string) string {
+func (s *rejectedSettings) text(list map[string]string) string {
 	var words []string
 	for _, word := range slices.Sorted(maps.Keys(s.config.settings)) {
 		if why, ok := list[word+" "+s.config.settings[word]]; ok {
@@ -123,8 +123,8 @@ func (s *settings) text(list map[string]string) string {
 }
 
 // Check implements converge.Resource.
-func (s *settings) Check(context.Context) (converge.Diff, error) {
-	list, err := refused(s.config.host)
+func (s *rejectedSettings) Check(context.Context) (converge.Diff, error) {
+	list, err := loadRejected(s.config.host)
 	if text := s.text(list); text != "" {
 		return converge.Diff{Text: "settings that sshd refuses: " + text}, err
 	}
@@ -132,7 +132,7 @@ func (s *settings) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource. It tests the settings again, since sshd may have been upgraded.
-func (s *settings) Apply(ctx context.Context) error {
+func (s *rejectedSettings) Apply(ctx context.Context) error {
 	list, err := s.config.findRejected(ctx)
 	if err != nil {
 		return err

@@ -19,8 +19,8 @@ const (
 	labelTimeout = 5 * time.Minute
 )
 
-// portLabel lets sshd bind its next port under SELinux (semanage-port(8)). It is a step of its own, because semanage writes the whole
-// policy again, which can take longer than a guarded change may.
+// portLabel is the resource that lets sshd bind its new port under SELinux (semanage-port(8)). It is separate from the port change,
+// which is rolled back unless it is confirmed in time, because semanage rebuilds the whole policy and can take longer than that.
 type portLabel struct {
 	host   *host.Host
 	number uint16

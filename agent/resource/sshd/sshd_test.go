@@ -56,21 +56,22 @@ func (m *machine) read(name string) string {
 	return string(b)
 }
 
-// certifier answers "cert N of KEY", or err.
+// certifier is a fake authority. It returns err, or certificates of the form "cert' of KEY", with one apostrophe for each request so
+// far.
 type certifier struct {
-	asked   int
-	renewAt time.Time
-	err     error
+	requests int
+	renewAt  time.Time
+	err      error
 }
 
 func (c *certifier) CertifyHost(_ context.Context, keys []string) ([]string, time.Time, error) {
 	if c.err != nil {
 		return nil, time.Time{}, c.err
 	}
-	c.asked++
+	c.requests++
 	var certs []string
 	for _, k := range keys {
-		certs = append(certs, "cert"+strings.Repeat("'", c.asked)+" of "+k)
+		certs = append(certs, "cert"+strings.Repeat("'", c.requests)+" of "+k)
 	}
 	return certs, c.renewAt, nil
 }
@@ -92,23 +93,23 @@ func (m *machine) check(r converge.Resource) string {
 	return d.Text
 }
 
-func (m *machine) settle(r converge.Resource) {
+func (m *machine) mustConverge(r converge.Resource) {
 	m.Helper()
 	if m.check(r) == "" {
-		m.Errorf("%s: nothing to do", r.Name())
+		m.Errorf("%s: no diff before Apply, want one", r.Name())
 	}
 	if err := r.Apply(m.Context()); err != nil {
 		m.Fatal(err)
 	}
 	if d := m.check(r); d != "" {
-		m.Errorf("%s after: %s", r.Name(), d)
+		m.Errorf("%s still differs after Apply: %s", r.Name(), d)
 	}
 }
 
-func TestNothingIsSaidOfSsh(t *testing.T) {
+func TestNoResourcesWithoutAnSSHSection(t *testing.T) {
 	m := newMachine(t)
 	if list := New(m.state(nil, nil), &m.host); len(list) > 0 {
-		t.Errorf("%d resources", len(list))
+		t.Errorf("%d resources, want none", len(list))
 	}
 }
 
@@ -133,64 +134,64 @@ HostCertificate /etc/ssh/ssh_host_rsa_key-cert.pub
 		t.Run(c.name, func(t *testing.T) {
 			m := newMachine(t)
 			r := New(m.state(c.ssh, nil), &m.host)[1]
-			m.settle(r)
+			m.mustConverge(r)
 			if diff := cmp.Diff("# Managed by provisionr-agent.\n"+c.want, m.read(dropInPath)); diff != "" {
 				t.Error(diff)
 			}
 			if !slices.Equal(m.units.Log(), []string{"reload-or-restart ssh.service"}) || !slices.Equal(m.commands.Lines(), []string{"sshd -t"}) {
-				t.Errorf("units %q, ran %q", m.units.Log(), m.commands.Lines())
+				t.Errorf("jobs %q, commands %q, want one reload and sshd -t", m.units.Log(), m.commands.Lines())
 			}
 			g := r.(converge.Guarded).Guard()
 			if !slices.Equal(g.Inbound, []uint16{c.port}) || len(g.Fingerprint) != 64 {
-				t.Errorf("guard %+v", g)
+				t.Errorf("guard = %+v, want port %d and a SHA-256 fingerprint", g, c.port)
 			}
 			m.write(dropInPath, "PasswordAuthentication yes\n")
-			m.settle(r)
+			m.mustConverge(r)
 		})
 	}
 }
 
-func TestDropInsAreMadeToCount(t *testing.T) {
+func TestIncludeIsAddedBeforeOtherSettings(t *testing.T) {
 	m := newMachine(t)
 	m.write(mainPath, "PasswordAuthentication yes\nInclude /etc/ssh/sshd_config.d/*.conf\n")
-	m.settle(New(m.state(&agentv1.Ssh{}, nil), &m.host)[1])
+	m.mustConverge(New(m.state(&agentv1.Ssh{}, nil), &m.host)[1])
 	if got := m.read(mainPath); got != includeLine+"\nPasswordAuthentication yes\nInclude /etc/ssh/sshd_config.d/*.conf\n" {
-		t.Errorf("main file %q", got)
+		t.Errorf("main file = %q, want the Include line first", got)
 	}
 }
 
-// One setting that sshd refuses costs neither the others nor the ways in that are closed.
+// If sshd rejects one setting, the other settings still apply, and password logins stay disabled.
 // Safeguard: A setting that sshd refuses does not keep the others from applying.
 func TestASettingThatSshdRefusesIsLeftOut(t *testing.T) {
 	m := newMachine(t)
-	taken := false
+	supported := false
 	m.commands.On("sshd -t", func(hosttest.Call) (host.Result, error) {
-		if strings.Contains(m.read(trialPath)+m.read(dropInPath), "X11Forwarding") && !taken {
+		if strings.Contains(m.read(trialPath)+m.read(dropInPath), "X11Forwarding") && !supported {
 			return host.Result{Exit: 255, Stderr: []byte(trialPath + " line 1: unsupported option \"false\".\r\n")}, nil
 		}
 		return host.Result{}, nil
 	})
 	list := New(m.state(&agentv1.Ssh{Settings: map[string]string{"X11Forwarding": "false", "MaxAuthTries": "3"}}, nil), &m.host)
-	m.settle(list[1])
+	m.mustConverge(list[1])
 	if got := m.read(dropInPath); !strings.Contains(got, "\nMaxAuthTries 3\n") || !strings.Contains(got, "\nPasswordAuthentication no\n") || strings.Contains(got, "X11") {
-		t.Errorf("drop-in %q", got)
+		t.Errorf("drop-in = %q, want all settings except X11Forwarding", got)
 	}
-	const says = "settings that sshd refuses: X11Forwarding false: unsupported option \"false\""
-	if got := m.check(list[2]); got != says {
-		t.Errorf("says %q", got)
+	const want = "settings that sshd refuses: X11Forwarding false: unsupported option \"false\""
+	if got := m.check(list[2]); got != want {
+		t.Errorf("diff = %q, want %q", got, want)
 	}
 	if err := list[2].Apply(t.Context()); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "X11Forwarding false") {
-		t.Errorf("got %v", err)
+		t.Errorf("Apply = %v, want Invalid naming the setting", err)
 	}
-	taken = true // by another version
-	m.settle(list[2])
-	m.settle(list[1])
+	supported = true // sshd is upgraded to a version that accepts the setting.
+	m.mustConverge(list[2])
+	m.mustConverge(list[1])
 	if got := m.read(dropInPath); !strings.Contains(got, "\nX11Forwarding false\n") {
-		t.Errorf("drop-in %q", got)
+		t.Errorf("drop-in = %q, want X11Forwarding", got)
 	}
 }
 
-// A setting that lacks another is named as well: sshd tells of no line then.
+// A setting that requires another setting is identified too, although sshd's error then has no line number.
 func TestASettingThatLacksAnotherIsLeftOut(t *testing.T) {
 	m := newMachine(t)
 	m.commands.On("sshd -t", func(hosttest.Call) (host.Result, error) {
@@ -200,13 +201,13 @@ func TestASettingThatLacksAnotherIsLeftOut(t *testing.T) {
 		return host.Result{}, nil
 	})
 	list := New(m.state(&agentv1.Ssh{Settings: map[string]string{"AuthorizedKeysCommand": "/bin/true", "MaxAuthTries": "3"}}, nil), &m.host)
-	m.settle(list[1])
+	m.mustConverge(list[1])
 	if got := m.read(dropInPath); !strings.Contains(got, "\nMaxAuthTries 3\n") || strings.Contains(got, "AuthorizedKeysCommand") {
-		t.Errorf("drop-in %q", got)
+		t.Errorf("drop-in = %q, want MaxAuthTries without AuthorizedKeysCommand", got)
 	}
-	const says = "settings that sshd refuses: AuthorizedKeysCommand /bin/true: AuthorizedKeysCommand set without AuthorizedKeysCommandUser"
-	if got := m.check(list[2]); got != says {
-		t.Errorf("says %q", got)
+	const want = "settings that sshd refuses: AuthorizedKeysCommand /bin/true: AuthorizedKeysCommand set without AuthorizedKeysCommandUser"
+	if got := m.check(list[2]); got != want {
+		t.Errorf("diff = %q, want %q", got, want)
 	}
 }
 
@@ -216,17 +217,17 @@ func TestConfigThatSshdRefusesIsTakenBack(t *testing.T) {
 	m.commands.Fail("sshd -t", 255, "Bad configuration option: Nonsense")
 	r := New(m.state(&agentv1.Ssh{Settings: map[string]string{"Nonsense": "1"}}, nil), &m.host)[1]
 	if err := r.Apply(t.Context()); !strings.Contains(err.Error(), "Bad configuration option") {
-		t.Errorf("got %v", err)
+		t.Errorf("Apply = %v, want sshd's message", err)
 	}
 	if got := m.read(dropInPath); got != "# as it was\n" {
-		t.Errorf("drop-in %q", got)
+		t.Errorf("drop-in = %q, want it restored", got)
 	}
 	if len(m.units.Log()) > 0 {
-		t.Errorf("units %q", m.units.Log())
+		t.Errorf("jobs = %q, want none", m.units.Log())
 	}
 	for _, bad := range []map[string]string{{"Match": "User x"}, {"Port": "0"}} {
 		if _, err := New(m.state(&agentv1.Ssh{Settings: bad}, nil), &m.host)[1].Check(t.Context()); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%v: %v", bad, err)
+			t.Errorf("%v: %v, want Invalid", bad, err)
 		}
 	}
 }
@@ -239,7 +240,7 @@ func TestUndo(t *testing.T) {
 	}
 	undo, err := r.Undo(t.Context())
 	if err != nil || len(undo.Files) != 5 || !undo.Files[0].Absent || string(undo.Files[1].Content) != m.read(mainPath) || undo.Files[1].Mode != 0o644 {
-		t.Errorf("undo %+v, %v", undo, err)
+		t.Errorf("undo = %+v, %v, want five files, first the absent drop-in and the main file", undo, err)
 	}
 	if diff := cmp.Diff([][]string{{"systemctl", "reload-or-restart", "ssh.service"}}, undo.Commands); diff != "" {
 		t.Error(diff)
@@ -252,7 +253,7 @@ func TestCertificates(t *testing.T) {
 		c := &certifier{renewAt: time.Now().Add(time.Hour)}
 		s := m.state(&agentv1.Ssh{Certificates: true}, c, &agentv1.User{Name: "ada", Admin: true}, &agentv1.User{Name: "bob"}, &agentv1.User{Name: "eve", Absent: true})
 		m.write("etc/ssh/provisionr_principals/eve", "eve\n")
-		m.settle(New(s, &m.host)[0])
+		m.mustConverge(New(s, &m.host)[0])
 		for name, want := range map[string]string{
 			"etc/ssh/ssh_host_ed25519_key-cert.pub": "cert' of ssh-ed25519 AAAAed\n", "etc/ssh/ssh_host_rsa_key-cert.pub": "cert' of ssh-rsa AAAArsa\n",
 			"etc/ssh/ssh_host_dsa_key-cert.pub": "none", "etc/ssh/provisionr_authorities.pub": "ssh-ed25519 AAAAca\n",
@@ -264,63 +265,65 @@ func TestCertificates(t *testing.T) {
 			}
 		}
 		if !slices.Equal(m.units.Log(), []string{"reload-or-restart ssh.service"}) || len(m.commands.Lines()) > 0 {
-			t.Errorf("units %q, ran %q", m.units.Log(), m.commands.Lines())
+			t.Errorf("jobs %q, commands %q, want only a reload", m.units.Log(), m.commands.Lines())
 		}
 
-		// A changed file is repaired from what is remembered, also after a restart of the agent without a server.
+		// A modified certificate is repaired from the stored copy, even by a restarted agent without a server.
 		m.write("etc/ssh/ssh_host_rsa_key-cert.pub", "evil\n")
 		s.HostCertifier = nil
-		m.settle(New(s, &m.host)[0])
+		m.mustConverge(New(s, &m.host)[0])
 		s.HostCertifier = c
 
+		// When renewal is due, the old certificate stays until a server is reachable.
 		time.Sleep(2 * time.Hour)
 		c.err = errs.New(errs.Unavailable, "not connected")
 		r := New(s, &m.host)[0]
 		if d := m.check(r); d != "host certificates are due for renewal" {
-			t.Errorf("due: %q", d)
+			t.Errorf("diff = %q, want a due renewal", d)
 		}
 		if err := r.Apply(t.Context()); !errs.Is(err, errs.Unavailable) {
-			t.Errorf("without a server: %v", err)
+			t.Errorf("without a server: %v, want Unavailable", err)
 		}
 		if got := m.read("etc/ssh/ssh_host_rsa_key-cert.pub"); got != "cert' of ssh-rsa AAAArsa\n" {
-			t.Errorf("the old certificate: %q", got)
+			t.Errorf("certificate = %q, want the first one", got)
 		}
 		c.err, c.renewAt = nil, time.Now().Add(time.Hour)
-		m.settle(r)
+		m.mustConverge(r)
 		if got := m.read("etc/ssh/ssh_host_rsa_key-cert.pub"); got != "cert'' of ssh-rsa AAAArsa\n" {
-			t.Errorf("renewed: %q", got)
+			t.Errorf("certificate = %q, want the second one", got)
 		}
 
-		// Another name, and another key.
+		// A new address and a new host key each cause a request.
 		s.Machine.Address = "10.0.0.2"
-		m.settle(New(s, &m.host)[0])
+		m.mustConverge(New(s, &m.host)[0])
 		m.write("etc/ssh/ssh_host_rsa_key.pub", "ssh-rsa AAAAnew root@x\n")
-		m.settle(New(s, &m.host)[0])
-		if c.asked != 4 {
-			t.Errorf("asked %d times", c.asked)
+		m.mustConverge(New(s, &m.host)[0])
+		if c.requests != 4 {
+			t.Errorf("%d requests, want 4", c.requests)
 		}
 
+		// Disabling certificates removes the files.
 		s.Pool.Ssh.Certificates = false
-		m.settle(New(s, &m.host)[0])
+		m.mustConverge(New(s, &m.host)[0])
 		for _, name := range []string{"etc/ssh/ssh_host_rsa_key-cert.pub", "etc/ssh/provisionr_authorities.pub", "etc/ssh/provisionr_principals/ada"} {
 			if got := m.read(name); got != "none" {
-				t.Errorf("%s: %q", name, got)
+				t.Errorf("%s: %q, want no file", name, got)
 			}
 		}
 	})
 }
 
-func TestAnswersThatMakeNoSense(t *testing.T) {
+func TestMalformedCertificatesAreRejected(t *testing.T) {
 	m := newMachine(t)
-	for _, c := range []desired.HostCertifier{answers{}, answers{"a\nb", "c"}, answers{"", "c"}} {
+	for _, c := range []desired.HostCertifier{fixedCertifier{}, fixedCertifier{"a\nb", "c"}, fixedCertifier{"", "c"}} {
 		if err := New(m.state(&agentv1.Ssh{Certificates: true}, c), &m.host)[0].Apply(t.Context()); !errs.Is(err, errs.Internal) {
-			t.Errorf("%q: %v", c, err)
+			t.Errorf("%q: %v, want Internal", c, err)
 		}
 	}
 }
 
-type answers []string
+type fixedCertifier []string
 
-func (a answers) CertifyHost(context.Context, []string) ([]string, time.Time, error) {
+func (a fixedCertifier) CertifyHost(context.Context, []string) ([]string, time.Time, error) {
 	return a, time.Now(), nil
 }

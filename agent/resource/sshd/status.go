@@ -29,7 +29,7 @@ var (
 func Status(ctx context.Context, s *desired.State, h *host.Host, message *agentv1.SshAccess) *agentv1.SshStatus {
 	problem := SetAccess(h, message)
 	if problem == nil && s != nil {
-		problem = checkPrincipalsDecide(ctx, s, h)
+		problem = checkRevocationsApply(ctx, s, h)
 	}
 	logins, err := openLogins(ctx, h)
 	status := &agentv1.SshStatus{Logins: logins}
@@ -39,9 +39,9 @@ func Status(ctx context.Context, s *desired.State, h *host.Host, message *agentv
 	return status
 }
 
-// checkPrincipalsDecide fails if sshd trusts the cluster's authority, but has settings of the machine's own that admit certificates
-// without the agent's files.
-func checkPrincipalsDecide(ctx context.Context, s *desired.State, h *host.Host) error {
+// checkRevocationsApply returns an error if sshd trusts the cluster's authority, but the machine's own settings let it accept
+// certificates without consulting the agent's principals files, which contain the revocations.
+func checkRevocationsApply(ctx context.Context, s *desired.State, h *host.Host) error {
 	config, err := conffile.ReadOptional(h, mainPath, maxMain)
 	if err != nil || config == nil {
 		return err
