@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestKernelSwapsToAFileOnBtrfs makes a file as swap files are made, and has the kernel use it.
+// TestKernelSwapsToAFileOnBtrfs checks that the kernel accepts a file from allocate on btrfs, even in a compressed directory.
 func TestKernelSwapsToAFileOnBtrfs(t *testing.T) {
 	image, at := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	run := func(args ...string) {
@@ -37,15 +37,15 @@ func TestKernelSwapsToAFileOnBtrfs(t *testing.T) {
 	run("swapon", filepath.Join(at, "swap"))
 	run("swapoff", filepath.Join(at, "swap"))
 
-	// One that was made in another way is told from it.
-	for name, copied := range map[string]bool{"swap": false, "other": true} {
+	// Only the allocated file has the NOCOW flag. An ordinary file is copy-on-write.
+	for name, copyOnWrite := range map[string]bool{"swap": false, "other": true} {
 		f, err := dir.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 		if err != nil {
 			t.Fatal(err)
 		}
 		flags, err := unix.IoctlGetInt(int(f.Fd()), unix.FS_IOC_GETFLAGS)
-		if err != nil || (flags&noCopy == 0) != copied || !onBtrfs(f) {
-			t.Errorf("%s has flags %#x, %v", name, flags, err)
+		if err != nil || (flags&noCopy == 0) != copyOnWrite || !onBtrfs(f) {
+			t.Errorf("%s has flags %#x, %v, want copy-on-write: %t", name, flags, err, copyOnWrite)
 		}
 		if err := f.Close(); err != nil {
 			t.Fatal(err)

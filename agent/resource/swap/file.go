@@ -20,8 +20,8 @@ const (
 	signature = "SWAPSPACE2"
 	// block is the write size for file systems without fallocate.
 	block = 1 << 20
-	// spare is left free on the file system.
-	spare = 64 << 20
+	// minFreeBytes is left free on the file system.
+	minFreeBytes = 64 << 20
 	// noCopy and compression are attributes of a file (FS_NOCOW_FL, FS_COMPR_FL and FS_NOCOMP_FL in linux/fs.h).
 	noCopy      = 0x800000
 	compression = 0x4 | 0x400
@@ -32,7 +32,7 @@ var pages = []int64{4 << 10, 16 << 10, 64 << 10}
 
 // swapFile describes the file at the swap path.
 type swapFile struct {
-	exists, swap bool
+	exists, isSwap bool
 	// copyOnWrite marks a copy-on-write file, which the kernel cannot swap to.
 	copyOnWrite bool
 	size        int64
@@ -68,7 +68,7 @@ func inspectFile(h *host.Host, path string) (swapFile, error) {
 	for _, page := range pages {
 		b := make([]byte, len(signature))
 		if _, err := f.ReadAt(b, page-int64(len(b))); err == nil && string(b) == signature {
-			found.swap = true
+			found.isSwap = true
 		}
 	}
 	return found, nil
@@ -80,8 +80,8 @@ func onBtrfs(f *os.File) bool {
 	return unix.Fstatfs(int(f.Fd()), &st) == nil && st.Type == linux.BTRFS_SUPER_MAGIC
 }
 
-// writeInPlace disables copy-on-write for an empty file (btrfs(5), "Swapfile support").
-func writeInPlace(f *os.File) error {
+// disableCopyOnWrite disables copy-on-write for an empty file (btrfs(5), "Swapfile support").
+func disableCopyOnWrite(f *os.File) error {
 	flags, err := unix.IoctlGetInt(int(f.Fd()), linux.FS_IOC_GETFLAGS)
 	if err != nil {
 		return err
@@ -102,12 +102,12 @@ func allocate(ctx context.Context, dir *os.Root, name string, size int64) error 
 	}
 	defer f.Close()
 	var st unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &st); err == nil && int64(st.Bavail)*int64(st.Bsize) < size+spare {
+	if err := unix.Fstatfs(int(f.Fd()), &st); err == nil && int64(st.Bavail)*int64(st.Bsize) < size+minFreeBytes {
 		return errs.New(errs.Exhausted, "its file system has %d MiB left, and %d MiB are needed",
-			int64(st.Bavail)*int64(st.Bsize)>>20, (size+spare)>>20)
+			int64(st.Bavail)*int64(st.Bsize)>>20, (size+minFreeBytes)>>20)
 	}
 	if onBtrfs(f) {
-		if err := writeInPlace(f); err != nil {
+		if err := disableCopyOnWrite(f); err != nil {
 			return err
 		}
 	}

@@ -15,22 +15,22 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
 
-// none disables all swap.
-type none struct{ host *host.Host }
+// noSwap disables all swap.
+type noSwap struct{ host *host.Host }
 
 // Name implements converge.Resource.
-func (n *none) Name() string { return "swap/none" }
+func (n *noSwap) Name() string { return "swap/none" }
 
 // After implements converge.Ordered.
-func (n *none) After() []string { return []string{"package"} }
+func (n *noSwap) After() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
-func (n *none) Triggers() []converge.Trigger {
+func (n *noSwap) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: fstabPath}, {Kind: converge.OnUnit, Name: "swap.target"}}
 }
 
 // files returns fstab with its swap entries disabled, if it has any.
-func (n *none) files() ([]conffile.File, error) {
+func (n *noSwap) files() ([]conffile.File, error) {
 	now, err := conffile.ReadOptional(n.host, fstabPath, maxTable)
 	without := withoutSwap(now)
 	if err != nil || bytes.Equal(without, now) {
@@ -53,7 +53,7 @@ func withoutSwap(table []byte) []byte {
 }
 
 // Check implements converge.Resource.
-func (n *none) Check(context.Context) (converge.Diff, error) {
+func (n *noSwap) Check(context.Context) (converge.Diff, error) {
 	files, err := n.files()
 	if err != nil {
 		return converge.Diff{}, err
@@ -62,7 +62,7 @@ func (n *none) Check(context.Context) (converge.Diff, error) {
 	if err != nil {
 		return converge.Diff{}, err
 	}
-	ours, err := n.own().text()
+	ours, err := n.cleanup().diff()
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -75,7 +75,7 @@ func (n *none) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (n *none) Apply(ctx context.Context) error {
+func (n *noSwap) Apply(ctx context.Context) error {
 	files, err := n.files()
 	if err != nil {
 		return err
@@ -91,8 +91,8 @@ func (n *none) Apply(ctx context.Context) error {
 	if err == nil && len(files) > 0 {
 		err = n.host.Units.DaemonReload(ctx)
 	}
-	return errors.Join(err, n.own().Apply(ctx))
+	return errors.Join(err, n.cleanup().Apply(ctx))
 }
 
-// own returns the resource that removes the agent's swap files, without restoring fstab.
-func (n *none) own() *unlisted { return &unlisted{host: n.host, keepTable: true} }
+// cleanup returns the resource that removes the agent's swap files, without restoring fstab.
+func (n *noSwap) cleanup() *unlisted { return &unlisted{host: n.host, keepTable: true} }

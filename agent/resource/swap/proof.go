@@ -33,7 +33,7 @@ func observe(p *prove.Round) prove.Verdict {
 	}
 	const header = 64 // KiB: the largest page
 	var found []string
-	right := want.GetSizeMib() == 0
+	asDesired := want.GetSizeMib() == 0
 	for i, line := range strings.Split(strings.TrimSpace(string(content)), "\n") {
 		fields := strings.Fields(line)
 		if i == 0 || len(fields) < 3 {
@@ -41,10 +41,12 @@ func observe(p *prove.Round) prove.Verdict {
 		}
 		kib, _ := strconv.ParseUint(fields[2], 10, 64)
 		size := uint64(want.GetSizeMib()) << 10
-		right = want.GetSizeMib() > 0 && (right || fields[0] == at && kib <= size && kib+header >= size)
+		sizeMatches := kib <= size && kib+header >= size
+		isWantedFile := fields[0] == at && sizeMatches
+		asDesired = want.GetSizeMib() > 0 && (asDesired || isWantedFile)
 		found = append(found, fmt.Sprintf("%d MiB in %s", (kib+header)>>10, fields[0]))
 	}
-	if !right {
+	if !asDesired {
 		return prove.Failed(expected, cmp.Or(strings.Join(found, ", "), "no swap"), prove.Repairs)
 	}
 	return prove.Proven(expected, expected)

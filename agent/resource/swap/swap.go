@@ -56,7 +56,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	case want == nil:
 		return []converge.Resource{&unlisted{host: h}}
 	case want.SizeMib == 0:
-		return []converge.Resource{&none{host: h}}
+		return []converge.Resource{&noSwap{host: h}}
 	}
 	path := cmp.Or(want.Path, defaultPath)
 	unit, after := host.UnitForPath(path, "swap"), []string{"package"}
@@ -86,6 +86,7 @@ func active(h *host.Host) (map[string]bool, error) {
 	return used, nil
 }
 
+// swap is the resource that creates and activates the swap file.
 type swap struct {
 	host *host.Host
 	path string
@@ -149,8 +150,8 @@ func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
 	switch {
 	case !found.exists:
 		diffs = append(diffs, s.path+": missing")
-	case !found.swap:
-		return converge.Diff{}, s.occupied()
+	case !found.isSwap:
+		return converge.Diff{}, s.notSwapError()
 	case found.size != s.size:
 		diffs = append(diffs, fmt.Sprintf("%s:\n-%d MiB\n+%d MiB", s.path, found.size>>20, s.size>>20))
 	case found.copyOnWrite:
@@ -167,7 +168,7 @@ func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
 }
 
-func (s *swap) occupied() error {
+func (s *swap) notSwapError() error {
 	return errs.New(errs.Conflict, "cannot make swap file %s: another kind of file is in the way", s.path).WithHint("remove it, or give swap another path")
 }
 
@@ -177,8 +178,8 @@ func (s *swap) Apply(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if found.exists && !found.swap {
-		return s.occupied()
+	if found.exists && !found.isSwap {
+		return s.notSwapError()
 	}
 	file, err := s.unitFile()
 	if err != nil {

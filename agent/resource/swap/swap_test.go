@@ -25,7 +25,7 @@ type machine struct {
 	units    *hosttest.Units
 }
 
-// newMachine swaps as the scripted commands and units say: starting the unit is what puts its file to use.
+// newMachine returns a fake host with an inactive swap unit, and with fakes of mkswap and swapoff.
 func newMachine(t *testing.T, unit string) *machine {
 	h, c, u := hosttest.New(t)
 	m := &machine{t, h, c, u}
@@ -64,34 +64,34 @@ func (m *machine) check(r converge.Resource) string {
 	return d.Text
 }
 
-func (m *machine) uses(path string, mib int) {
+func (m *machine) setActiveSwap(path string, mib int) {
 	m.write("proc/swaps", swapsHead+fmt.Sprintf("%s file\t%d\t0\t-2\n", path, mib<<10-4))
 }
 
-func TestFile(t *testing.T) {
+func TestSwapFileIsCreatedResizedAndRepaired(t *testing.T) {
 	m := newMachine(t, "srv-swap.swap")
 	for _, size := range []uint32{2, 1} {
 		r := m.resource(&agentv1.Swap{SizeMib: size, Path: "/srv/swap"})
 		if m.check(r) == "" {
-			t.Error("nothing to do")
+			t.Error("no diff before Apply, want one")
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		m.uses("/srv/swap", int(size))
+		m.setActiveSwap("/srv/swap", int(size))
 		if d := m.check(r); d != "" {
-			t.Errorf("after: %q", d)
+			t.Errorf("diff after Apply = %q, want none", d)
 		}
 		if st, err := os.Stat(filepath.Join(m.host.Root, "srv/swap")); err != nil || st.Size() != int64(size)<<20 || st.Mode() != 0o600 {
-			t.Errorf("file %v, %v", st, err)
+			t.Errorf("file %v, %v, want %d MiB and mode 0600", st, err, size)
 		}
 	}
 	want := "mkswap /srv/.swap.provisionr; swapoff /srv/swap; mkswap /srv/.swap.provisionr"
 	if got := strings.Join(m.commands.Lines(), "; "); got != want {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want %q", got, want)
 	}
 	if got := strings.Join(m.units.Log(), ", "); got != "daemon-reload, enable srv-swap.swap, start srv-swap.swap, daemon-reload, start srv-swap.swap" {
-		t.Errorf("units %q", got)
+		t.Errorf("jobs = %q, want the unit enabled once and started twice", got)
 	}
 	// Drift: the mode, and a swapoff by hand.
 	r := m.resource(&agentv1.Swap{SizeMib: 1, Path: "/srv/swap"})
@@ -100,14 +100,14 @@ func TestFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := m.check(r); d != "/srv/swap: mode 0644, wanted 0600\nis not active" {
-		t.Errorf("drift: %q", d)
+		t.Errorf("drift: %q, want a wrong mode and an inactive file", d)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m.uses("/srv/swap", 1)
+	m.setActiveSwap("/srv/swap", 1)
 	if d := m.check(r); d != "" {
-		t.Errorf("after: %q", d)
+		t.Errorf("diff after Apply = %q, want none", d)
 	}
 }
 
@@ -117,13 +117,13 @@ func TestWhatIsNoSwapFileIsLeftAlone(t *testing.T) {
 	m.write("swapfile", "precious")
 	r := m.resource(&agentv1.Swap{SizeMib: 1})
 	if _, err := r.Check(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("check: %v", err)
+		t.Errorf("check: %v, want Conflict", err)
 	}
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("apply: %v", err)
+		t.Errorf("apply: %v, want Conflict", err)
 	}
 	if b, err := os.ReadFile(filepath.Join(m.host.Root, "swapfile")); err != nil || string(b) != "precious" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("file = %q, %v, want it unchanged", b, err)
 	}
 }
 
@@ -131,19 +131,19 @@ func TestMkswapThatFailsLeavesNothing(t *testing.T) {
 	m := newMachine(t, "swapfile.swap")
 	m.commands.Fail("mkswap", 1, "bad")
 	if err := m.resource(&agentv1.Swap{SizeMib: 1}).Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "bad") {
-		t.Errorf("got %v", err)
+		t.Errorf("Apply = %v, want mkswap's error", err)
 	}
 	for _, name := range []string{"swapfile", ".swapfile.provisionr"} {
 		if _, err := os.Stat(filepath.Join(m.host.Root, name)); !os.IsNotExist(err) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: %v, want no file", name, err)
 		}
 	}
 	if err := m.resource(&agentv1.Swap{SizeMib: 1 << 20}).Apply(t.Context()); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("a file of 1 TiB: %v", err)
+		t.Errorf("a file of 1 TiB: %v, want Exhausted", err)
 	}
 }
 
-func TestNone(t *testing.T) {
+func TestSwapIsDisabledAndRestored(t *testing.T) {
 	m := newMachine(t, "swapfile.swap")
 	m.write("etc/fstab", "UUID=1 / ext4 defaults 0 1\n/swapfile none swap sw 0 0\n")
 	m.write("etc/systemd/system/swapfile.swap", unitHead+"\n[Swap]\nWhat=/swapfile\n")
@@ -152,45 +152,45 @@ func TestNone(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.write("etc/systemd/system/other.swap", "[Swap]\n")
-	m.uses("/swapfile", 1)
+	m.setActiveSwap("/swapfile", 1)
 	r := m.resource(&agentv1.Swap{})
 	if d := m.check(r); !strings.Contains(d, "swaps to /swapfile, wanted none") || !strings.Contains(d, "+#provisionr# /swapfile none swap sw 0 0") {
-		t.Errorf("before: %q", d)
+		t.Errorf("diff = %q, want the active area and its fstab line", d)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d := m.check(r); d != "" {
-		t.Errorf("after: %q", d)
+		t.Errorf("diff after Apply = %q, want none", d)
 	}
 	if got := strings.Join(m.commands.Lines(), "; "); got != "swapoff /swapfile" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want only swapoff", got)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/systemd/system/other.swap")); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/systemd/system/swapfile.swap")); !os.IsNotExist(err) {
-		t.Errorf("our unit: %v", err)
+		t.Errorf("our unit: %v, want it removed", err)
 	}
-	// The file was there before us, as fstab says.
+	// The swap file stays, because its fstab entry shows that it predates the agent.
 	if _, err := os.Stat(filepath.Join(m.host.Root, "swapfile")); err != nil {
 		t.Error(err)
 	}
-	// No longer asked for: the system's own swap comes back.
+	// Removing the setting restores the system's own swap.
 	m.commands.Answer("swapon", "")
 	r = m.resource(nil)
 	if d := m.check(r); !strings.Contains(d, "wanted restored") {
-		t.Errorf("left: %q", d)
+		t.Errorf("diff = %q, want fstab to be restored", d)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	table := filepath.Join(m.host.Root, "etc/fstab")
 	if b, err := os.ReadFile(table); err != nil || string(b) != "UUID=1 / ext4 defaults 0 1\n/swapfile none swap sw 0 0\n" || m.check(r) != "" {
-		t.Errorf("fstab %q, %v", b, err)
+		t.Errorf("fstab = %q, %v, want the original", b, err)
 	}
 	if st, err := os.Stat(table); err != nil || st.Mode() != 0o604 {
-		t.Errorf("fstab has mode %v, %v", st.Mode(), err)
+		t.Errorf("fstab has mode %v, %v, want 0604", st.Mode(), err)
 	}
 }
 
@@ -202,19 +202,19 @@ func TestAFileThatIsNoLongerWantedGoes(t *testing.T) {
 			if err := m.resource(&agentv1.Swap{SizeMib: 1}).Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			m.uses("/swapfile", 1)
+			m.setActiveSwap("/swapfile", 1)
 			m.write("etc/systemd/system/data-swap.swap", unitHead+"\n[Swap]\nWhat=/data/precious\n")
 			m.write("data/precious", "not a swap file")
 			list := New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Swap: want}}, &m.host)
 			r := list[len(list)-1]
 			if d := m.check(r); d != "swap files that are not wanted: data-swap.swap, swapfile.swap" {
-				t.Errorf("before: %q", d)
+				t.Errorf("diff = %q, want both unwanted units", d)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d := m.check(r); d != "" {
-				t.Errorf("after: %q", d)
+				t.Errorf("diff after Apply = %q, want none", d)
 			}
 			if _, err := os.Stat(filepath.Join(m.host.Root, "swapfile")); !os.IsNotExist(err) {
 				t.Error(err)
@@ -223,7 +223,7 @@ func TestAFileThatIsNoLongerWantedGoes(t *testing.T) {
 				t.Error(err)
 			}
 			if got := strings.Join(m.units.Log(), ", "); !strings.Contains(got, "stop swapfile.swap, disable swapfile.swap, daemon-reload") {
-				t.Errorf("units %q", got)
+				t.Errorf("jobs = %q, want swapfile.swap stopped and disabled", got)
 			}
 		})
 	}
@@ -243,15 +243,15 @@ func TestFillMakesNoHoles(t *testing.T) {
 	}
 }
 
-func TestSharedKernelAndNothingSaid(t *testing.T) {
+func TestContainerFailsOnlyIfSwapIsSet(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := &desired.State{Machine: &agentv1.MachineComponent{SharedKernel: true}, Pool: &agentv1.PoolComponent{Swap: &agentv1.Swap{}}}
 	if _, err := New(s, &h)[0].Check(t.Context()); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want Unsupported", err)
 	}
 	s.Pool.Swap = nil
 	if list := New(s, &h); len(list) > 0 {
-		t.Errorf("%d resources", len(list))
+		t.Errorf("%d resources, want none", len(list))
 	}
 }
 
@@ -260,7 +260,7 @@ func TestTheFileIsLabelledBeforeMkswapOpensIt(t *testing.T) {
 	hosttest.EnableSELinux(t, m.host, m.commands)
 	err := m.resource(&agentv1.Swap{SizeMib: 1}).Apply(t.Context())
 	if got := strings.Join(m.commands.Lines(), "; "); err != nil || !strings.Contains(got, "swapfile_t /.swapfile.provisionr; mkswap") {
-		t.Errorf("ran %q: %v", got, err)
+		t.Errorf("ran %q: %v, want the label set before mkswap", got, err)
 	}
 }
 
@@ -271,6 +271,6 @@ func TestEarlyBootDoesNotWaitForSwapOnALateMount(t *testing.T) {
 		t.Fatal(err)
 	}
 	if unit, err := m.host.ReadFile(unitDir + "mnt-swapfile.swap"); err != nil || !strings.Contains(string(unit), "DefaultDependencies=no") {
-		t.Errorf("got the unit %q, %v", unit, err)
+		t.Errorf("got the unit %q, %v, want DefaultDependencies=no", unit, err)
 	}
 }

@@ -33,11 +33,11 @@ func (l *unlisted) Name() string { return "swap/left" }
 
 // Check implements converge.Resource.
 func (l *unlisted) Check(context.Context) (converge.Diff, error) {
-	text, err := l.text()
+	text, err := l.diff()
 	return converge.Diff{Text: text}, err
 }
 
-func (l *unlisted) text() (string, error) {
+func (l *unlisted) diff() (string, error) {
 	units, err := l.units()
 	if err != nil {
 		return "", err
@@ -46,7 +46,7 @@ func (l *unlisted) text() (string, error) {
 	if len(units) > 0 {
 		diffs = append(diffs, "swap files that are not wanted: "+strings.Join(units, ", "))
 	}
-	table, err := l.table()
+	table, err := l.restoredFstab()
 	if table != nil {
 		diffs = append(diffs, fstabPath+": swap entries are commented out, wanted restored")
 	}
@@ -57,8 +57,8 @@ func (l *unlisted) units() ([]string, error) {
 	return systemdunit.Left(l.host, unitHead, l.wanted, "swap")
 }
 
-// table returns fstab with its disabled swap lines restored, or nil if there are none.
-func (l *unlisted) table() ([]byte, error) {
+// restoredFstab returns fstab with its disabled swap lines restored, or nil if there are none.
+func (l *unlisted) restoredFstab() ([]byte, error) {
 	if l.keepTable {
 		return nil, nil
 	}
@@ -85,18 +85,18 @@ func (l *unlisted) Apply(ctx context.Context) error {
 	for _, unit := range units {
 		err = errors.Join(err, l.remove(ctx, unit))
 	}
-	table, e := l.table()
+	table, fstabErr := l.restoredFstab()
 	if table == nil {
-		return errors.Join(err, e)
+		return errors.Join(err, fstabErr)
 	}
-	e = conffile.Rewrite(l.host, fstabPath, table)
-	if e == nil {
-		e = l.host.Units.DaemonReload(ctx)
+	fstabErr = conffile.Rewrite(l.host, fstabPath, table)
+	if fstabErr == nil {
+		fstabErr = l.host.Units.DaemonReload(ctx)
 	}
-	if e == nil {
-		e = l.swapOn(ctx)
+	if fstabErr == nil {
+		fstabErr = l.swapOn(ctx)
 	}
-	return errors.Join(err, e)
+	return errors.Join(err, fstabErr)
 }
 
 // swapOn enables the swap areas in fstab.
@@ -141,7 +141,7 @@ func (l *unlisted) remove(ctx context.Context, unit string) error {
 	// Remove the file first, because the unit is what marks it as ours.
 	if found, err := inspectFile(l.host, path); err != nil {
 		return err
-	} else if found.swap {
+	} else if found.isSwap {
 		if err := conffile.Remove(l.host, path); err != nil {
 			return err
 		}
