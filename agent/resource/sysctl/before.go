@@ -11,36 +11,37 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// beforePath stores the original values of parameters, by file. If it is corrupt, unlisted values stay until the next boot.
-const beforePath = conffile.StateDir + "/sysctl.json"
+// originalsPath stores the original values of parameters, by file. If it is corrupt, a parameter that leaves the manifest keeps its
+// value until the next boot.
+const originalsPath = conffile.StateDir + "/sysctl.json"
 
-// before holds a parameter's original value and the one that the agent set.
-type before struct {
+// savedValue holds a parameter's original value and the one that the agent set.
+type savedValue struct {
 	Was string `json:"was"`
 	Set string `json:"set"`
 }
 
 // restore resets unlisted parameters to their original values, unless a reboot or another program has changed them since.
-func (r *parameters) restore(noted map[string]before, listed map[string]bool) error {
+func (r *parameters) restore(saved map[string]savedValue, listed map[string]bool) error {
 	root, err := r.host.Open()
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 	var failed error
-	for _, file := range slices.Sorted(maps.Keys(noted)) {
+	for _, file := range slices.Sorted(maps.Keys(saved)) {
 		if listed[file] {
 			continue
 		}
 		now, err := root.ReadFile(procPath + "/" + file)
-		if err == nil && sameValue(strings.TrimSpace(string(now)), noted[file].Set) {
-			err = setIn(root, file, noted[file].Was)
+		if err == nil && sameValue(strings.TrimSpace(string(now)), saved[file].Set) {
+			err = setIn(root, file, saved[file].Was)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			failed = errors.Join(failed, err)
 			continue
 		}
-		delete(noted, file)
+		delete(saved, file)
 	}
 	return failed
 }

@@ -16,7 +16,7 @@ var proofs = []prove.Proof{{
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetSysctl()) > 0 },
 }}
 
-// observe reads the kernel's own parameters below /proc/sys.
+// observe checks that the running kernel's parameters below /proc/sys have the desired values.
 func observe(p *prove.Round) prove.Verdict {
 	const expected = "sysctl as desired"
 	wanted := p.State.Pool.GetSysctl()
@@ -28,13 +28,14 @@ func observe(p *prove.Round) prove.Verdict {
 		}
 		paths, err := p.Glob("proc/sys/" + name)
 		// A pattern may be meant for interfaces that do not exist yet.
-		if err != nil || len(paths) == 0 && !strings.ContainsAny(name, "*?[") {
+		isPattern := strings.ContainsAny(name, "*?[")
+		if err != nil || (len(paths) == 0 && !isPattern) {
 			wrong = append(wrong, key+" is not a parameter of this kernel")
 			continue
 		}
 		for _, at := range paths {
 			// An explicitly named parameter is excluded from patterns (sysctl.d(5)).
-			if exact := strings.TrimPrefix(at, "proc/sys/"); exact != name && named(wanted, exact) {
+			if exact := strings.TrimPrefix(at, "proc/sys/"); exact != name && isNamedExactly(wanted, exact) {
 				continue
 			}
 			content, err := p.Host.ReadFile("/" + at)
@@ -46,7 +47,7 @@ func observe(p *prove.Round) prove.Verdict {
 	return prove.Mismatch(expected, wrong, prove.Repairs)
 }
 
-func named(wanted map[string]string, at string) bool {
+func isNamedExactly(wanted map[string]string, at string) bool {
 	for key := range wanted {
 		if belowProcSys(key) == at {
 			return true

@@ -79,7 +79,7 @@ func (p parameter) path() string {
 	}, p.name))
 }
 
-func (p parameter) pattern() bool { return strings.ContainsAny(p.path(), "*?[") }
+func (p parameter) isPattern() bool { return strings.ContainsAny(p.path(), "*?[") }
 
 func render(want []parameter) []byte {
 	var b bytes.Buffer
@@ -90,6 +90,7 @@ func render(want []parameter) []byte {
 	return b.Bytes()
 }
 
+// parameters is the resource that sets all of the pool's kernel parameters, in the running kernel and in confPath.
 type parameters struct {
 	host *host.Host
 	want []parameter
@@ -139,8 +140,8 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. It records the original values first. A failing parameter does not block the others.
 func (r *parameters) Apply(context.Context) error {
-	noted := make(map[string]before)
-	err := conffile.LoadJSON(r.host, beforePath, maxMatches*maxValue, &noted)
+	saved := make(map[string]savedValue)
+	err := conffile.LoadJSON(r.host, originalsPath, maxMatches*maxValue, &saved)
 	if err != nil {
 		return err
 	}
@@ -156,19 +157,19 @@ func (r *parameters) Apply(context.Context) error {
 		case err != nil:
 			return err
 		case !sameValue(now, p.value):
-			was, ok := noted[file]
+			was, ok := saved[file]
 			if !ok {
 				was.Was = now
 			}
-			noted[file], differ[file] = before{was.Was, p.value}, p
+			saved[file], differ[file] = savedValue{was.Was, p.value}, p
 		}
 		return nil
 	})
 	if err != nil {
 		return errors.Join(failed, err)
 	}
-	failed = errors.Join(failed, r.restore(noted, listed))
-	if err := conffile.SaveJSON(r.host, beforePath, noted); err != nil {
+	failed = errors.Join(failed, r.restore(saved, listed))
+	if err := conffile.SaveJSON(r.host, originalsPath, saved); err != nil {
 		return errors.Join(failed, err)
 	}
 	// The file is the record of pending work, so it changes only after the removed settings were restored.
@@ -220,7 +221,7 @@ func (r *parameters) eachLiveValue(f func(sys *os.Root, p parameter, file, now s
 		if err != nil {
 			return err
 		}
-		if p.pattern() {
+		if p.isPattern() {
 			// An exact name overrides patterns (sysctl.d(5)).
 			files = slices.DeleteFunc(files, func(file string) bool {
 				return slices.ContainsFunc(r.want, func(o parameter) bool { return o.path() == file })
@@ -242,7 +243,7 @@ func (r *parameters) eachLiveValue(f func(sys *os.Root, p parameter, file, now s
 // expand returns the files that a parameter stands for: itself, or what its pattern matches.
 func expand(sys *os.Root, p parameter) ([]string, error) {
 	name := p.path()
-	if !p.pattern() {
+	if !p.isPattern() {
 		return []string{name}, nil
 	}
 	files, err := fs.Glob(sys.FS(), name)

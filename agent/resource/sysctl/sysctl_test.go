@@ -26,8 +26,8 @@ func machine(t *testing.T, live map[string]string) (*host.Host, *hosttest.Comman
 	return &h, c
 }
 
-func state(shared bool, want map[string]string) *desired.State {
-	return &desired.State{Machine: &agentv1.MachineComponent{SharedKernel: shared}, Pool: &agentv1.PoolComponent{Sysctl: want}}
+func state(sharedKernel bool, want map[string]string) *desired.State {
+	return &desired.State{Machine: &agentv1.MachineComponent{SharedKernel: sharedKernel}, Pool: &agentv1.PoolComponent{Sysctl: want}}
 }
 
 func read(t *testing.T, h *host.Host, name string) string {
@@ -61,28 +61,28 @@ func TestConverge(t *testing.T) {
 	}
 	list := New(state(false, want), h)
 	if len(list) != 1 {
-		t.Fatalf("%d resources", len(list))
+		t.Fatalf("%d resources, want 1", len(list))
 	}
 	d, err := list[0].Check(t.Context())
 	if err != nil || !strings.Contains(d.Text, "vm/swappiness:\n-60\n+1") || !strings.Contains(d.Text, "eth0.5/rp_filter:\n-2\n+0") || strings.Contains(d.Text, "tcp_rmem:") || strings.Contains(d.Text, "kernel/x:") {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v, want only swappiness and eth0.5/rp_filter to differ", d.Text, err)
 	}
 	if err := list[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := list[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 	if got := read(t, h, confPath); !strings.Contains(got, "vm.swappiness = 1\n") {
-		t.Errorf("file: %q", got)
+		t.Errorf("file: %q, want vm.swappiness = 1", got)
 	}
 	if err := os.WriteFile(filepath.Join(h.Root, "proc/sys/vm/swappiness"), []byte("99\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := list[0].Check(t.Context()); err != nil || d.Text != "vm/swappiness:\n-99\n+1" {
-		t.Errorf("drift: %q, %v", d.Text, err)
+		t.Errorf("drift: %q, %v, want swappiness 99 instead of 1", d.Text, err)
 	}
-	// No longer listed: the file goes, and the values are as before, where nobody else changed them.
+	// Removing the parameters deletes the file and restores the original values, except a value that somebody else has changed.
 	r := New(state(false, nil), h)[0]
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
@@ -91,27 +91,28 @@ func TestConverge(t *testing.T) {
 		t.Errorf("without any: %q, %v", d.Text, err)
 	}
 	if now, eth := read(t, h, "proc/sys/vm/swappiness"), read(t, h, "proc/sys/net/ipv4/conf/eth0.5/rp_filter"); now != "99\n" || eth != "2" {
-		t.Errorf("left: swappiness %q, rp_filter %q", now, eth)
+		t.Errorf("swappiness = %q, rp_filter = %q, want 99 and 2", now, eth)
 	}
 	if len(c.Lines()) > 0 {
-		t.Errorf("ran %q", c.Lines())
+		t.Errorf("ran %q, want no commands", c.Lines())
 	}
 }
 
-func TestParameterThatTheKernelHasNot(t *testing.T) {
+func TestUnknownParameterDoesNotBlockOthers(t *testing.T) {
 	h, _ := machine(t, map[string]string{"vm/swappiness": "60\n"})
 	r := New(state(false, map[string]string{"vm.nothing": "1", "vm.swappiness": "1"}), h)[0]
 	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "vm.nothing: the kernel has no such parameter") {
 		t.Errorf("check: %q, %v", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.NotFound) {
-		t.Errorf("apply: %v", err)
+		t.Errorf("apply: %v, want NotFound", err)
 	}
 	if got := read(t, h, "proc/sys/vm/swappiness"); got != "1" {
 		t.Errorf("the other parameter was not set: %q", got)
 	}
 }
 
+// A container can set only net.* parameters.
 func TestSharedKernel(t *testing.T) {
 	h, _ := machine(t, map[string]string{"vm/swappiness": "60\n", "net/core/somaxconn": "128\n"})
 	list := New(state(true, map[string]string{"vm.swappiness": "1", "net.core.somaxconn": "4096", "net/core/somaxconn": "4096"}), h)
@@ -119,22 +120,22 @@ func TestSharedKernel(t *testing.T) {
 		t.Fatalf("resources %v", list)
 	}
 	if _, err := list[0].Check(t.Context()); !errs.Is(err, errs.Unsupported) || !strings.Contains(errs.HintOf(err), "qemu") {
-		t.Errorf("vm.swappiness: %v", err)
+		t.Errorf("vm.swappiness: %v, want Unsupported with a hint about qemu", err)
 	}
 	if err := list[0].Apply(t.Context()); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("vm.swappiness: %v", err)
+		t.Errorf("vm.swappiness: %v, want Unsupported", err)
 	}
 	if err := list[1].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := read(t, h, confPath); strings.Contains(got, "vm.") {
-		t.Errorf("file: %q", got)
+		t.Errorf("file: %q, want no vm.* parameter", got)
 	}
 	if got := read(t, h, "proc/sys/vm/swappiness"); got != "60\n" {
 		t.Errorf("the host's value became %q", got)
 	}
 	if triggered, ok := list[1].(converge.Triggered); !ok || triggered.Triggers()[0].Name != confPath {
-		t.Error("trigger")
+		t.Error("want the configuration file as the first trigger")
 	}
 }
 
