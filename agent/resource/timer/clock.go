@@ -11,13 +11,14 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 )
 
-// clockFile is a drop-in for a timer's unit. It exists only if a change of the clocks touches the schedule.
+// clockFile returns the path of a drop-in for a timer's unit. The file exists only if a daylight saving transition affects the
+// schedule.
 func clockFile(name string) string {
 	return "/etc/systemd/system/" + job.Name(name).Timer() + ".d/clock-changes.conf"
 }
 
-// clockChanges returns the drop-in with the runs that systemd would leave out when the clocks change. They are computed here because only
-// the machine knows its time zone. They cover the present decade and two more years, so that the file seldom changes.
+// clockChanges returns the drop-in that adds the runs that systemd would skip at daylight saving transitions. The agent computes them
+// because only the machine knows its time zone. They cover the current decade and two more years, so that the file seldom changes.
 func (t *timer) clockChanges() (conffile.File, error) {
 	file := conffile.File{Path: clockFile(t.want.Name), Absent: true}
 	zone, err := t.host.Zone()

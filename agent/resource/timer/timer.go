@@ -25,8 +25,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// stamps begins the files whose modification time is that of a persistent timer's last run (systemd.timer(5)).
-const stamps = "/var/lib/systemd/timers/stamp-"
+// stampPrefix is the path prefix of the files whose mtime records a persistent timer's last run (systemd.timer(5)).
+const stampPrefix = "/var/lib/systemd/timers/stamp-"
 
 // Kind registers the package with the agent.
 var Kind = resource.Kind{Name: "timer", Field: "timers", BeforeServices: true, New: New, Adopt: openParentDir, Validate: validate}
@@ -59,6 +59,7 @@ func New(s *desired.State, h *host.Host) (list []converge.Resource) {
 	return list
 }
 
+// timer is the resource that writes one timer's script, environment and schedule.
 type timer struct {
 	host     *host.Host
 	want     *agentv1.Timer
@@ -78,8 +79,8 @@ func (t *timer) Triggers() []converge.Trigger {
 	return []converge.Trigger{{Kind: converge.OnFile, Name: name.Script()}, {Kind: converge.OnFile, Name: name.Environment()}}
 }
 
-// schedule notes the schedule to which the stamp of the last run belongs.
-func (t *timer) schedule() conffile.File {
+// scheduleFile returns the file that records the timer's schedule, so that a change of the schedule can be detected.
+func (t *timer) scheduleFile() conffile.File {
 	return conffile.File{Path: job.Name(t.want.Name).Schedule(), Content: []byte(t.want.Schedule + "\n")}
 }
 
@@ -103,7 +104,7 @@ func (t *timer) files(ctx context.Context) ([]conffile.File, error) {
 	}
 	name := job.Name(t.want.Name)
 	return []conffile.File{
-		t.schedule(),
+		t.scheduleFile(),
 		{Path: name.Environment(), Content: environment, Mode: 0o600},
 		{Path: name.Script(), Content: []byte(run), Mode: 0o500, Owner: &host.Owner{UID: user.UID, GID: user.GID}},
 	}, nil
@@ -145,10 +146,10 @@ func (t *timer) Apply(ctx context.Context) error {
 	return applyAndReload(ctx, t.host, &clock)
 }
 
-// forgetLastRun keeps systemd from catching up on the runs that a new schedule would have had since the last one. The timer's
-// service resource starts it again.
+// forgetLastRun stops the timer and resets its stamp if the schedule has changed. Otherwise systemd would catch up on the runs that the
+// new schedule would have had since the last run. The timer's service resource starts it again.
 func (t *timer) forgetLastRun(ctx context.Context) error {
-	schedule, unit := t.schedule(), job.Name(t.want.Name).Timer()
+	schedule, unit := t.scheduleFile(), job.Name(t.want.Name).Timer()
 	if diff, err := conffile.Check(t.host, &schedule); err != nil || diff == "" {
 		return err
 	}
@@ -160,7 +161,7 @@ func (t *timer) forgetLastRun(ctx context.Context) error {
 		return err
 	}
 	// Without a stamp, systemd would count from the time at which the timer was last started.
-	return conffile.Apply(t.host, &conffile.File{Path: stamps + unit})
+	return conffile.Apply(t.host, &conffile.File{Path: stampPrefix + unit})
 }
 
 // unlisted removes the files of timers that have left the manifest.
@@ -172,7 +173,7 @@ type unlisted struct {
 // Name implements converge.Resource. No timer has a dot in its name.
 func (l *unlisted) Name() string { return "timer/.left" }
 
-// After implements converge.Ordered: the units go first.
+// After implements converge.Ordered. The timers' units are removed before their scripts.
 func (l *unlisted) After() []string { return []string{"service/left"} }
 
 func (l *unlisted) find() ([]string, error) {

@@ -53,6 +53,7 @@ func TestFilesLeaveWithTheirTimer(t *testing.T) {
 	}
 }
 
+// 02:30 does not exist on the day when daylight saving time begins, so a drop-in runs the job right after the transition.
 func TestAJobInTheGapRunsAfterIt(t *testing.T) {
 	const dropIn = "/etc/systemd/system/timer-dump.timer.d/clock-changes.conf"
 	berlin, err := os.ReadFile("/usr/share/zoneinfo/Europe/Berlin")
