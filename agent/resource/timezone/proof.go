@@ -16,7 +16,7 @@ var proofs = []prove.Proof{{
 	Wanted: func(s *desired.State) bool { return s.Pool.GetTimezone() != "" },
 }}
 
-// observe reads the zone of /etc/localtime (localtime(5)).
+// observe checks that /etc/localtime links to the desired time zone (localtime(5)), and that tzdata has that zone.
 func observe(p *prove.Round) prove.Verdict {
 	zone := p.State.Pool.GetTimezone()
 	root, err := p.Host.Open()

@@ -36,7 +36,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	}
 	r := &timezone{host: h, zone: zone}
 	if distribution := s.Machine.GetOs().GetDistribution(); distribution == "debian" || distribution == "ubuntu" {
-		r.name = &conffile.File{Path: namePath, Content: []byte(zone + "\n")}
+		r.nameFile = &conffile.File{Path: namePath, Content: []byte(zone + "\n")}
 	}
 	return []converge.Resource{r}
 }
@@ -44,8 +44,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 type timezone struct {
 	host *host.Host
 	zone string
-	// name is /etc/timezone, or nil if the distribution does not use it.
-	name *conffile.File
+	// nameFile is /etc/timezone, or nil if the distribution does not use it.
+	nameFile *conffile.File
 }
 
 // Name implements converge.Resource.
@@ -57,7 +57,7 @@ func (r *timezone) After() []string { return []string{"package"} }
 // Triggers implements converge.Triggered.
 func (r *timezone) Triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnFile, Name: linkPath}}
-	if r.name != nil {
+	if r.nameFile != nil {
 		triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: namePath})
 	}
 	return triggers
@@ -70,10 +70,10 @@ func (r *timezone) Check(context.Context) (converge.Diff, error) {
 	if err == nil && text != "" {
 		text, err = conffile.CheckLink(r.host, linkPath, zoneDir+r.zone, nil)
 	}
-	if err != nil || r.name == nil {
+	if err != nil || r.nameFile == nil {
 		return converge.Diff{Text: text}, err
 	}
-	name, err := conffile.Check(r.host, r.name)
+	name, err := conffile.Check(r.host, r.nameFile)
 	return converge.Diff{Text: textdiff.Join(text, name)}, err
 }
 
@@ -83,11 +83,11 @@ func (r *timezone) Apply(context.Context) error {
 		return errs.New(errs.NotFound, "cannot set the time zone %s: %s does not exist", r.zone, zoneDir+r.zone).
 			WithHint("see ls %s on the machine; old names may be in package tzdata-legacy", zoneDir)
 	}
-	if err := conffile.Remember(r.host, notePath, linkPath, namePath); err != nil {
+	if err := conffile.Remember(r.host, savedZonePath, linkPath, namePath); err != nil {
 		return err
 	}
-	if err := conffile.ApplyLink(r.host, linkPath, zoneDir+r.zone, nil); err != nil || r.name == nil {
+	if err := conffile.ApplyLink(r.host, linkPath, zoneDir+r.zone, nil); err != nil || r.nameFile == nil {
 		return err
 	}
-	return conffile.Apply(r.host, r.name)
+	return conffile.Apply(r.host, r.nameFile)
 }

@@ -26,39 +26,41 @@ func TestConverge(t *testing.T) {
 	for _, distribution := range []string{"debian", "ubuntu", "fedora"} {
 		t.Run(distribution, func(t *testing.T) {
 			h, c, _ := hosttest.New(t)
-			on := func(name string) string { return filepath.Join(h.Root, name) }
-			if err := errors.Join(os.MkdirAll(on("usr/share/zoneinfo/Europe"), 0o755), os.Mkdir(on("etc"), 0o755),
-				os.WriteFile(on("usr/share/zoneinfo/Europe/Berlin"), nil, 0o644), os.Symlink("/usr/share/zoneinfo/Etc/UTC", on("etc/localtime"))); err != nil {
+			onDisk := func(name string) string { return filepath.Join(h.Root, name) }
+			if err := errors.Join(os.MkdirAll(onDisk("usr/share/zoneinfo/Europe"), 0o755), os.Mkdir(onDisk("etc"), 0o755),
+				os.WriteFile(onDisk("usr/share/zoneinfo/Europe/Berlin"), nil, 0o644),
+				os.Symlink("/usr/share/zoneinfo/Etc/UTC", onDisk("etc/localtime"))); err != nil {
 				t.Fatal(err)
 			}
 			r := timezone.New(state(distribution, "Europe/Berlin"), &h)[0]
 			if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "-link to /usr/share/zoneinfo/Etc/UTC\n+link to /usr/share/zoneinfo/Europe/Berlin") {
-				t.Errorf("before: %q, %v", d.Text, err)
+				t.Errorf("Check before Apply = %q, %v, want a change from UTC to Berlin", d.Text, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after: %q, %v", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
-			if target, err := os.Readlink(on("etc/localtime")); err != nil || target != "/usr/share/zoneinfo/Europe/Berlin" {
-				t.Errorf("link to %q, %v", target, err)
+			if target, err := os.Readlink(onDisk("etc/localtime")); err != nil || target != "/usr/share/zoneinfo/Europe/Berlin" {
+				t.Errorf("link to %q, %v, want Europe/Berlin", target, err)
 			}
-			if err := errors.Join(os.Remove(on("etc/localtime")), os.Symlink("../usr/share/zoneinfo/Europe/Berlin", on("etc/localtime"))); err != nil {
+			if err := errors.Join(os.Remove(onDisk("etc/localtime")),
+				os.Symlink("../usr/share/zoneinfo/Europe/Berlin", onDisk("etc/localtime"))); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("as timedatectl makes it: %q, %v", d.Text, err)
+				t.Errorf("with timedatectl's relative link: %q, %v, want no diff", d.Text, err)
 			}
-			b, err := os.ReadFile(on("etc/timezone"))
+			b, err := os.ReadFile(onDisk("etc/timezone"))
 			if has := err == nil && string(b) == "Europe/Berlin\n"; has != (distribution != "fedora") {
-				t.Errorf("/etc/timezone: %q, %v", b, err)
+				t.Errorf("/etc/timezone: %q, %v, want the zone, except on Fedora", b, err)
 			}
 			if triggered, ok := r.(converge.Triggered); !ok || len(triggered.Triggers()) == 0 {
 				t.Error("no trigger")
 			}
 			if len(c.Lines()) > 0 {
-				t.Errorf("ran %q", c.Lines())
+				t.Errorf("ran %q, want no commands", c.Lines())
 			}
 		})
 	}
@@ -67,20 +69,19 @@ func TestConverge(t *testing.T) {
 func TestZoneThatDoesNotExist(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	if err := timezone.New(state("debian", "Mars/Olympus"), &h)[0].Apply(t.Context()); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want NotFound with a hint", err)
 	}
 	if _, err := os.Lstat(filepath.Join(h.Root, "etc/localtime")); !os.IsNotExist(err) {
-		t.Errorf("the link: %v", err)
+		t.Errorf("the link: %v, want none", err)
 	}
 }
 
-// Without a time zone in the manifest the machine has its own, also after it had one of ours.
-func TestItsOwnComesBack(t *testing.T) {
+func TestOriginalTimeZoneIsRestored(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	on := func(name string) string { return filepath.Join(h.Root, name) }
+	onDisk := func(name string) string { return filepath.Join(h.Root, name) }
 	hosttest.Write(t, h, "usr/share/zoneinfo/Europe/Berlin", "")
 	hosttest.Write(t, h, "etc/timezone", "Etc/UTC\n")
-	if err := os.Symlink("/usr/share/zoneinfo/Etc/UTC", on("etc/localtime")); err != nil {
+	if err := os.Symlink("/usr/share/zoneinfo/Etc/UTC", onDisk("etc/localtime")); err != nil {
 		t.Fatal(err)
 	}
 	for _, zone := range []string{"", "Europe/Berlin", "", ""} {
@@ -99,18 +100,19 @@ func TestItsOwnComesBack(t *testing.T) {
 		if zone != "" {
 			want = zone
 		}
-		target, err := os.Readlink(on("etc/localtime"))
-		name, err2 := os.ReadFile(on("etc/timezone"))
+		target, err := os.Readlink(onDisk("etc/localtime"))
+		name, err2 := os.ReadFile(onDisk("etc/timezone"))
 		if err := errors.Join(err, err2); err != nil || target != "/usr/share/zoneinfo/"+want || string(name) != want+"\n" {
-			t.Errorf("after %q: link to %q, name %q, %v", zone, target, name, err)
+			t.Errorf("after %q: link to %q, name %q, %v, want %s", zone, target, name, err, want)
 		}
 	}
-	// An agent that kept no notes set it: nobody knows what was before.
+	// If an older agent set the zone without saving the original, nothing is restored.
 	s := state("debian", "Europe/Berlin")
-	if err := errors.Join(timezone.New(s, &h)[0].Apply(t.Context()), os.Remove(on("var/lib/provisionr-agent/timezone.json")), timezone.Adopt(s, &h)); err != nil {
+	if err := errors.Join(timezone.New(s, &h)[0].Apply(t.Context()), os.Remove(onDisk("var/lib/provisionr-agent/timezone.json")),
+		timezone.Adopt(s, &h)); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := timezone.New(state("debian", ""), &h)[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("set by another agent: %q, %v", d.Text, err)
+		t.Errorf("set by another agent: %q, %v, want no diff", d.Text, err)
 	}
 }

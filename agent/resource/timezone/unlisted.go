@@ -9,10 +9,10 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// notePath stores the machine's original time zone.
-const notePath = conffile.StateDir + "/timezone.json"
+// savedZonePath stores the machine's original time zone.
+const savedZonePath = conffile.StateDir + "/timezone.json"
 
-// unlisted restores the original time zone.
+// unlisted is the resource that restores the original time zone once the manifest sets none.
 type unlisted struct{ host *host.Host }
 
 // Name implements converge.Resource.
@@ -20,7 +20,7 @@ func (l *unlisted) Name() string { return "timezone/" + linkPath }
 
 // Check implements converge.Resource.
 func (l *unlisted) Check(context.Context) (converge.Diff, error) {
-	was, err := conffile.Remembered(l.host, notePath)
+	was, err := conffile.Remembered(l.host, savedZonePath)
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
 	}
@@ -29,7 +29,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource.
 func (l *unlisted) Apply(context.Context) error {
-	was, err := conffile.Remembered(l.host, notePath)
+	was, err := conffile.Remembered(l.host, savedZonePath)
 	if err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (l *unlisted) Apply(context.Context) error {
 			return err
 		}
 	}
-	return conffile.Remove(l.host, notePath)
+	return conffile.Remove(l.host, savedZonePath)
 }
 
 // Adopt records that the original time zone is unknown, if an earlier agent changed it without saving it.
@@ -49,5 +49,5 @@ func Adopt(s *desired.State, h *host.Host) error {
 	if d, err := New(s, h)[0].Check(context.Background()); err != nil || !d.Empty() {
 		return err
 	}
-	return conffile.Remember(h, notePath)
+	return conffile.Remember(h, savedZonePath)
 }
