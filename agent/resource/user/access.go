@@ -21,8 +21,8 @@ const maxKeys = 1 << 20
 
 func keysPath(u accounts.User) string { return u.Home + "/.ssh/authorized_keys" }
 
-// lines trims the white space around each key.
-func lines(keys []string) []string {
+// trimKeys trims the white space around each key.
+func trimKeys(keys []string) []string {
 	var list []string
 	for _, k := range keys {
 		list = append(list, strings.TrimSpace(k))
@@ -38,25 +38,26 @@ func (a *account) exclusive(known origin) bool {
 	return known.Made
 }
 
-// keys returns the desired authorized_keys(5), or nil if the file is not managed.
-func (a *account) keys(u accounts.User, known origin) (*conffile.File, error) {
+// keysFile returns the desired authorized_keys(5), or nil if the file is not managed.
+func (a *account) keysFile(u accounts.User, known origin) (*conffile.File, error) {
 	exclusive := a.exclusive(known)
-	if len(a.want.SshKeys) == 0 && (!usable(u.Home) || !exclusive && len(known.Keys) == 0) {
+	nothingToRevoke := !exclusive && len(known.Keys) == 0
+	if len(a.want.SshKeys) == 0 && (!isRealHome(u.Home) || nothingToRevoke) {
 		return nil, nil
 	}
-	if !usable(u.Home) {
+	if !isRealHome(u.Home) {
 		return nil, errs.New(errs.Conflict, "cannot write the ssh keys of %s: its home directory is %q", u.Name, u.Home)
 	}
 	if exclusive {
-		return wholeKeys(u, a.want.SshKeys), nil
+		return exclusiveKeysFile(u, a.want.SshKeys), nil
 	}
-	return merged(a.host, u, lines(a.want.SshKeys), known.Keys)
+	return mergedKeysFile(a.host, u, trimKeys(a.want.SshKeys), known.Keys)
 }
 
-// wholeKeys is authorized_keys(5) with only the listed keys. Without keys the file is absent.
-func wholeKeys(u accounts.User, keys []string) *conffile.File {
+// exclusiveKeysFile is authorized_keys(5) with only the listed keys. Without keys the file is absent.
+func exclusiveKeysFile(u accounts.User, keys []string) *conffile.File {
 	var b strings.Builder
-	for _, k := range lines(keys) {
+	for _, k := range trimKeys(keys) {
 		b.WriteString(k + "\n")
 	}
 	return &conffile.File{
@@ -64,12 +65,12 @@ func wholeKeys(u accounts.User, keys []string) *conffile.File {
 	}
 }
 
-// merged is the current authorized_keys(5) plus the listed keys, minus managed keys that are no longer listed.
-func merged(h *host.Host, u accounts.User, listed, ours []string) (*conffile.File, error) {
+// mergedKeysFile is the current authorized_keys(5) plus the listed keys, minus managed keys that are no longer listed.
+func mergedKeysFile(h *host.Host, u accounts.User, listed, ours []string) (*conffile.File, error) {
 	now, err := conffile.Read(h, keysPath(u), maxKeys)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return wholeKeys(u, listed), nil
+		return exclusiveKeysFile(u, listed), nil
 	case err != nil:
 		return nil, err
 	case len(now) > maxKeys:
@@ -98,7 +99,7 @@ func merged(h *host.Host, u accounts.User, listed, ours []string) (*conffile.Fil
 
 // checkKeys returns what differs in the keys and the directory that they are in.
 func (a *account) checkKeys(u accounts.User, known origin) (string, error) {
-	f, err := a.keys(u, known)
+	f, err := a.keysFile(u, known)
 	if err != nil || f == nil {
 		return "", err
 	}
@@ -110,28 +111,30 @@ func (a *account) checkKeys(u accounts.User, known origin) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if loose(&st, u, known) {
+	if sshDirNeedsFix(&st, u, known) {
 		return fmt.Sprintf("%s/.ssh: mode %#o of user %d, wanted 0700 of %d", u.Home, st.Mode&0o777, st.Uid, u.UID), nil
 	}
 	return "", nil
 }
 
-// loose reports whether ~/.ssh needs a new owner or mode. sshd ignores keys in a directory that others can write to (StrictModes in
+// sshDirNeedsFix reports whether ~/.ssh needs a new owner or mode. sshd ignores keys in a directory that others can write to (StrictModes in
 // sshd_config(5)). For a pre-existing account, any other mode is accepted.
-func loose(st *syscall.Stat_t, u accounts.User, known origin) bool {
+func sshDirNeedsFix(st *syscall.Stat_t, u accounts.User, known origin) bool {
 	perm := st.Mode & 0o777
-	return int(st.Uid) != u.UID || perm&0o022 != 0 || known.Made && perm != 0o700
+	writableByOthers := perm&0o022 != 0
+	notDefaultMode := known.Made && perm != 0o700
+	return int(st.Uid) != u.UID || writableByOthers || notDefaultMode
 }
 
 // writeKeys records which keys are managed and then writes them. It follows no link that the account owns.
 func (a *account) writeKeys(u accounts.User, known origin) error {
-	f, err := a.keys(u, known)
+	f, err := a.keysFile(u, known)
 	if err != nil {
 		return err
 	}
-	listed := lines(a.want.SshKeys)
+	listed := trimKeys(a.want.SshKeys)
 	if f == nil {
-		return a.origins.note(u.Name, known)
+		return a.origins.set(u.Name, known)
 	}
 	ours, err := a.ourKeys(u, known, listed)
 	if err != nil {
@@ -139,14 +142,14 @@ func (a *account) writeKeys(u accounts.User, known origin) error {
 	}
 	before := known
 	before.Keys = slices.Concat(known.Keys, ours)
-	if err := a.origins.note(u.Name, before); err != nil {
+	if err := a.origins.set(u.Name, before); err != nil {
 		return err
 	}
 	if err := a.replaceKeys(u, f, known); err != nil {
 		return err
 	}
 	known.Keys = ours
-	return a.origins.note(u.Name, known)
+	return a.origins.set(u.Name, known)
 }
 
 // ourKeys returns the listed keys that the account did not already have by other means.
@@ -158,7 +161,7 @@ func (a *account) ourKeys(u accounts.User, known origin, listed []string) ([]str
 	if err != nil {
 		return nil, err
 	}
-	theirs := lines(strings.Split(string(now), "\n"))
+	theirs := trimKeys(strings.Split(string(now), "\n"))
 	return slices.DeleteFunc(listed, func(k string) bool { return slices.Contains(theirs, k) && !slices.Contains(known.Keys, k) }), nil
 }
 
@@ -193,7 +196,7 @@ func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) e
 	if opened, err := ssh.Stat("."); err != nil || !os.SameFile(named, opened) {
 		return errors.Join(fmt.Errorf("cannot open %s/.ssh: refusing to follow a symbolic link", u.Home), err)
 	}
-	if st, ok := named.Sys().(*syscall.Stat_t); !ok || loose(st, u, known) {
+	if st, ok := named.Sys().(*syscall.Stat_t); !ok || sshDirNeedsFix(st, u, known) {
 		if err := errors.Join(ssh.Chown(".", u.UID, u.GID), ssh.Chmod(".", 0o700)); err != nil {
 			return fmt.Errorf("cannot protect %s/.ssh: %w", u.Home, err)
 		}
@@ -207,5 +210,5 @@ func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) e
 // onlyListedKeys reports whether the account with this UID and home directory may have no keys other than the manifest's.
 func onlyListedKeys(h *host.Host, want *agentv1.User, uid int, home string) (bool, error) {
 	known, err := newOrigins(h, nil, nil).of(accounts.User{Name: want.Name, UID: uid})
-	return usable(home) && (&account{want: want}).exclusive(known), err
+	return isRealHome(home) && (&account{want: want}).exclusive(known), err
 }

@@ -12,8 +12,8 @@ import (
 // homeMode is the mode of a new home directory.
 const homeMode = 0o750
 
-// usable reports whether a home directory is real, unlike the placeholders of many system accounts.
-func usable(home string) bool {
+// isRealHome reports whether a home directory is real, unlike the placeholders of many system accounts.
+func isRealHome(home string) bool {
 	return strings.HasPrefix(home, "/") && home != "/" && home != "/nonexistent" && !strings.HasPrefix(home, "/dev/")
 }
 
@@ -33,12 +33,13 @@ func (a *account) home() string {
 // wantsHome reports whether the home directory must exist. System and pre-existing accounts need one only if they have keys or the
 // manifest names it.
 func (a *account) wantsHome(known origin) bool {
-	return known.Made && !a.want.System || a.want.Home != "" || len(a.want.SshKeys) > 0
+	regularAndManaged := known.Made && !a.want.System
+	return regularAndManaged || a.want.Home != "" || len(a.want.SshKeys) > 0
 }
 
 // makeHome creates a missing home directory. It never changes an existing one.
 func (a *account) makeHome(u accounts.User, known origin) error {
-	if !a.wantsHome(known) || !usable(u.Home) || conffile.Exists(a.host, u.Home) {
+	if !a.wantsHome(known) || !isRealHome(u.Home) || conffile.Exists(a.host, u.Home) {
 		return nil
 	}
 	return conffile.ApplyDir(a.host, &conffile.File{Path: u.Home, Mode: homeMode, Owner: &host.Owner{UID: u.UID, GID: u.GID}})

@@ -17,19 +17,19 @@ import (
 
 func TestSystemAccount(t *testing.T) {
 	m := newMachine(t)
-	m.settle(m.resources(&agentv1.User{Name: "kafka", System: true, Uid: uint32(os.Getuid()), Home: "/var/lib/kafka", Group: "hadoop"})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "kafka", System: true, Uid: uint32(os.Getuid()), Home: "/var/lib/kafka", Group: "hadoop"})[0])
 	want := "useradd --no-create-home --shell /bin/bash --gid hadoop"
 	if lines := m.commands.Lines(); len(lines) != 2 || lines[0] != "groupadd hadoop" || !strings.HasPrefix(lines[1], want) || !strings.HasSuffix(lines[1], "--system --home-dir /var/lib/kafka kafka") {
-		t.Errorf("ran %q", lines)
+		t.Errorf("ran %q, want groupadd and a useradd for a system account", lines)
 	}
 	home := filepath.Join(m.host.Root, "var/lib/kafka")
 	if st, err := os.Stat(home); err != nil || st.Mode().Perm() != 0o750 {
-		t.Errorf("home: %v, %v", st, err)
+		t.Errorf("home: %v, %v, want mode 0750", st, err)
 	}
-	// Without keys or a home of its own an account of the system needs no directory.
-	m.settle(m.resources(&agentv1.User{Name: "plain", System: true})[0])
+	// A system account without keys or an explicit home gets no home directory.
+	m.mustConverge(m.resources(&agentv1.User{Name: "plain", System: true})[0])
 	if _, err := os.Stat(filepath.Join(m.host.Root, "home/plain")); !os.IsNotExist(err) {
-		t.Errorf("home of plain: %v", err)
+		t.Errorf("home of plain: %v, want none", err)
 	}
 }
 
@@ -37,7 +37,7 @@ func TestChangeOfHomeAndGroup(t *testing.T) {
 	m := newMachine(t)
 	d, err := m.resources(&agentv1.User{Name: "bob", Home: "/srv/bob", Group: "sudo"})[0].Check(t.Context())
 	if err != nil || d.Text != "home is /home/bob, wanted /srv/bob\nprimary group has GID 1001, wanted sudo" {
-		t.Errorf("diff %q, %v", d.Text, err)
+		t.Errorf("diff = %q, %v, want a change of the home and the primary group", d.Text, err)
 	}
 }
 
@@ -45,22 +45,23 @@ func TestNumberOfAnAccountIsNotChanged(t *testing.T) {
 	m := newMachine(t)
 	r := m.resources(&agentv1.User{Name: "bob", Uid: 4242})[0]
 	if _, err := r.Check(t.Context()); !errs.Is(err, errs.Conflict) || errs.HintOf(err) == "" {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want Conflict with a hint", err)
 	}
 }
 
 func TestHomeThatIsMissingIsDrift(t *testing.T) {
 	m := newMachine(t)
-	m.settle(m.resources(&agentv1.User{Name: "ada"})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "ada"})[0])
 	if err := os.RemoveAll(filepath.Join(m.host.Root, "home/ada")); err != nil {
 		t.Fatal(err)
 	}
 	d, err := m.resources(&agentv1.User{Name: "ada"})[0].Check(t.Context())
 	if err != nil || d.Text != "home directory /home/ada is missing" {
-		t.Errorf("diff %q, %v", d.Text, err)
+		t.Errorf("diff = %q, %v, want a missing home directory", d.Text, err)
 	}
 }
 
+// Each case maps a command in the manifest to its escaped form in sudoers. An empty want means that it is rejected.
 func TestSudoCommands(t *testing.T) {
 	for _, c := range []struct{ command, want string }{
 		{"/usr/bin/systemctl restart kafka", "/usr/bin/systemctl restart kafka"},
@@ -83,7 +84,7 @@ func TestSudoCommands(t *testing.T) {
 		err := r.Apply(t.Context())
 		if c.want == "" {
 			if !errs.Is(err, errs.Invalid) || len(m.commands.Lines()) > 0 {
-				t.Errorf("%q: %v", c.command, err)
+				t.Errorf("%q: %v, want Invalid and no commands", c.command, err)
 			}
 			continue
 		}
@@ -91,7 +92,7 @@ func TestSudoCommands(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := m.read("etc/sudoers.d/provisionr-bob"); got != "bob ALL=(root) NOPASSWD: "+c.want+"\n" {
-			t.Errorf("%q became %q", c.command, got)
+			t.Errorf("%q became %q, want %q", c.command, got, c.want)
 		}
 		if calls := m.commands.Calls(); calls[len(calls)-1].Stdin != m.read("etc/sudoers.d/provisionr-bob") {
 			t.Error("visudo saw something else")
@@ -107,7 +108,8 @@ func TestSudoCommands(t *testing.T) {
 	}
 }
 
-// TestSudoThatUnderstandsLess: Debian 11 and Ubuntu 22.04 have a sudo without regular expressions, Ubuntu 26.04 has sudo-rs.
+// Patterns that the installed sudo would misread are rejected. Debian 11 and Ubuntu 22.04 have a sudo without regular expressions, and
+// Ubuntu 26.04 has sudo-rs.
 func TestSudoThatUnderstandsLess(t *testing.T) {
 	for _, c := range []struct {
 		version, command string
@@ -126,7 +128,7 @@ func TestSudoThatUnderstandsLess(t *testing.T) {
 		m.commands.Answer("visudo -V", c.version+"\nvisudo grammar version 48\n")
 		err := m.resources(&agentv1.User{Name: "bob", Sudo: []string{c.command}})[0].Apply(t.Context())
 		if c.ok != (err == nil) || !c.ok && (!errs.Is(err, errs.Unsupported) || !strings.Contains(errs.HintOf(err), "list each command")) {
-			t.Errorf("%s, %s: %v", c.version, c.command, err)
+			t.Errorf("%s, %s: %v, want supported: %t", c.version, c.command, err, c.ok)
 		}
 	}
 }
@@ -138,10 +140,10 @@ func TestOrderAndTriggers(t *testing.T) {
 		Groups: []*agentv1.Group{{Name: "hdfs"}, {Name: "old", Absent: true}},
 	}}, &m.host)[0]
 	if ordered, ok := r.(converge.Ordered); !ok || !slices.Equal(ordered.After(), []string{"package", "filesystem/owners", "group/hdfs"}) {
-		t.Error("order")
+		t.Error("want the account ordered after package, filesystem/owners and group/hdfs")
 	}
 	triggered, ok := r.(converge.Triggered)
 	if !ok || !slices.Contains(triggered.Triggers(), converge.Trigger{Kind: converge.OnFile, Name: "/home/ada/.ssh/authorized_keys"}) {
-		t.Error("triggers")
+		t.Error("want a trigger on authorized_keys")
 	}
 }

@@ -17,12 +17,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// givenPath records the groups that the agent added each account to.
-const givenPath = conffile.StateDir + "/memberships.json"
+// grantedPath records the groups that the agent added each account to.
+const grantedPath = conffile.StateDir + "/memberships.json"
 
 // memberships revokes the group memberships that the agent granted and the manifest no longer lists. It leaves all others.
 type memberships struct {
-	notes    notes[[]string]
+	records  recordFile[[]string]
 	accounts *accounts.Reader
 	services services
 	wanted   map[string][]string
@@ -30,7 +30,7 @@ type memberships struct {
 }
 
 func newMemberships(h *host.Host, db *accounts.Reader, users []*agentv1.User) *memberships {
-	m := &memberships{notes: notes[[]string]{host: h, path: givenPath}, accounts: db, wanted: make(map[string][]string)}
+	m := &memberships{records: recordFile[[]string]{host: h, path: grantedPath}, accounts: db, wanted: make(map[string][]string)}
 	for _, u := range users {
 		if !u.Absent {
 			m.wanted[u.Name] = append(slices.Clone(u.Groups), u.Group)
@@ -49,7 +49,7 @@ func (m *memberships) Triggers() []converge.Trigger { return resource.OnFiles("/
 func (m *memberships) recordGroups(user string, groups []string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	given, err := m.notes.load()
+	given, err := m.records.load()
 	if err != nil {
 		return err
 	}
@@ -58,12 +58,12 @@ func (m *memberships) recordGroups(user string, groups []string) error {
 			given[user] = append(given[user], g)
 		}
 	}
-	return m.notes.save(given)
+	return m.records.save(given)
 }
 
 // read returns the accounts and, for each, the memberships that were granted and those to revoke. The caller holds the lock.
 func (m *memberships) read() (db *accounts.DB, given, stale map[string][]string, err error) {
-	if given, err = m.notes.load(); err != nil {
+	if given, err = m.records.load(); err != nil {
 		return nil, nil, nil, err
 	}
 	if db, err = m.accounts.Load(); err != nil {
@@ -103,7 +103,7 @@ func (m *memberships) Apply(ctx context.Context) error {
 	for _, user := range slices.Sorted(maps.Keys(stale)) {
 		u, _ := db.User(user)
 		for _, g := range stale[user] {
-			if err := m.services.change(ctx, u, inGroup(db, g), "gpasswd", "--delete", user, g); err != nil {
+			if err := m.services.changeGroups(ctx, u, inGroup(db, g), "gpasswd", "--delete", user, g); err != nil {
 				return fmt.Errorf("cannot remove account %s from group %s: %w", user, g, err)
 			}
 		}
@@ -114,5 +114,5 @@ func (m *memberships) Apply(ctx context.Context) error {
 			delete(given, user)
 		}
 	}
-	return m.notes.save(given)
+	return m.records.save(given)
 }

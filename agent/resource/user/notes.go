@@ -8,11 +8,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// maxNotes bounds each file of notes.
-const maxNotes = 4 << 20
+// maxRecordFile is the maximum size of a recordFile, in bytes.
+const maxRecordFile = 4 << 20
 
-// notes is a state file with one record per account name. Its owner serializes access.
-type notes[T any] struct {
+// recordFile is a state file with one record per account name. Its owner serializes access.
+type recordFile[T any] struct {
 	host *host.Host
 	path string
 	// decoded caches the records in content. Every account reads the file, so decoding it each time would take quadratic time.
@@ -21,8 +21,8 @@ type notes[T any] struct {
 }
 
 // view returns the records, which the caller must not modify. A corrupt file counts as empty, so its accounts are left alone.
-func (n *notes[T]) view() (map[string]T, error) {
-	b, err := conffile.ReadOptional(n.host, n.path, maxNotes)
+func (n *recordFile[T]) view() (map[string]T, error) {
+	b, err := conffile.ReadOptional(n.host, n.path, maxRecordFile)
 	if err != nil {
 		return nil, err
 	}
@@ -36,14 +36,14 @@ func (n *notes[T]) view() (map[string]T, error) {
 }
 
 // load is like view, but the caller owns the result.
-func (n *notes[T]) load() (map[string]T, error) {
+func (n *recordFile[T]) load() (map[string]T, error) {
 	defer func() { n.decoded = nil }()
 	return n.view()
 }
 
 // save writes the file even without records, because its existence shows that Adopt has run.
-func (n *notes[T]) save(noted map[string]T) error {
-	b, err := json.Marshal(noted)
+func (n *recordFile[T]) save(records map[string]T) error {
+	b, err := json.Marshal(records)
 	if err != nil {
 		return err
 	}

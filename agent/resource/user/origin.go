@@ -33,11 +33,11 @@ type origin struct {
 	// Home is the directory that was created with the account, if any.
 	Home string `json:"home,omitempty"`
 	// Before is set once the agent has changed a pre-existing account.
-	Before *before `json:"before,omitempty"`
+	Before *originalSettings `json:"before,omitempty"`
 }
 
-// before holds an account's original settings.
-type before struct {
+// originalSettings holds an account's original settings.
+type originalSettings struct {
 	Shell string `json:"shell"`
 	Home  string `json:"home"`
 	GID   int    `json:"gid"`
@@ -46,14 +46,14 @@ type before struct {
 // origins tracks the origin record of every account. As a resource, it immediately removes the keys that the agent wrote from
 // accounts that are no longer listed. Other keys stay.
 type origins struct {
-	notes    notes[origin]
+	records  recordFile[origin]
 	accounts *accounts.Reader
 	listed   map[string]bool
 	mu       sync.Mutex
 }
 
 func newOrigins(h *host.Host, db *accounts.Reader, users []*agentv1.User) *origins {
-	o := &origins{notes: notes[origin]{host: h, path: originsPath}, accounts: db, listed: make(map[string]bool)}
+	o := &origins{records: recordFile[origin]{host: h, path: originsPath}, accounts: db, listed: make(map[string]bool)}
 	for _, u := range users {
 		o.listed[u.Name] = true
 	}
@@ -64,50 +64,54 @@ func newOrigins(h *host.Host, db *accounts.Reader, users []*agentv1.User) *origi
 func (o *origins) of(u accounts.User) (origin, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.view()
+	noted, err := o.records.view()
 	if known := noted[u.Name]; known.UID == u.UID {
 		return known, err
 	}
 	return origin{UID: u.UID}, err
 }
 
-func (o *origins) note(name string, known origin) error {
+// set stores an account's origin, unless it is unchanged.
+func (o *origins) set(name string, known origin) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.load()
+	noted, err := o.records.load()
 	if err != nil {
 		return err
 	}
-	if was, ok := noted[name]; ok && was.UID == known.UID && was.Made == known.Made && was.Before == known.Before && slices.Equal(was.Keys, known.Keys) {
+	was, ok := noted[name]
+	sameAccount := ok && was.UID == known.UID
+	sameOrigin := was.Made == known.Made && was.Before == known.Before
+	if sameAccount && sameOrigin && slices.Equal(was.Keys, known.Keys) {
 		return nil
 	}
 	noted[name] = known
-	return o.notes.save(noted)
+	return o.records.save(noted)
 }
 
-// noteUID keeps the origin of an account that was renumbered.
-func (o *origins) noteUID(name string, uid int) error {
+// updateUID updates the record of an account that was renumbered, so that it still matches the account.
+func (o *origins) updateUID(name string, uid int) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.load()
+	noted, err := o.records.load()
 	known, ok := noted[name]
 	if err != nil || !ok {
 		return err
 	}
 	known.UID = uid
 	noted[name] = known
-	return o.notes.save(noted)
+	return o.records.save(noted)
 }
 
 func (o *origins) forget(name string) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.load()
+	noted, err := o.records.load()
 	if err != nil {
 		return err
 	}
 	delete(noted, name)
-	return o.notes.save(noted)
+	return o.records.save(noted)
 }
 
 // Name implements converge.Resource.
@@ -117,7 +121,9 @@ func (o *origins) Name() string { return "user/left" }
 func (o *origins) withStaleKeys(db *accounts.DB, noted map[string]origin) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(noted)), func(name string) bool {
 		u, ok := db.User(name)
-		return o.listed[name] || !ok || u.UID != noted[name].UID || len(noted[name].Keys) == 0 || !usable(u.Home)
+		sameAccount := ok && u.UID == noted[name].UID
+		hasManagedKeys := len(noted[name].Keys) > 0 && isRealHome(u.Home)
+		return o.listed[name] || !sameAccount || !hasManagedKeys
 	})
 }
 
@@ -125,7 +131,7 @@ func (o *origins) withStaleKeys(db *accounts.DB, noted map[string]origin) []stri
 func (o *origins) Check(context.Context) (converge.Diff, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.view()
+	noted, err := o.records.view()
 	if err != nil {
 		return converge.Diff{}, err
 	}
@@ -143,7 +149,7 @@ func (o *origins) Check(context.Context) (converge.Diff, error) {
 func (o *origins) Apply(context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	noted, err := o.notes.load()
+	noted, err := o.records.load()
 	if err != nil {
 		return err
 	}
@@ -155,9 +161,9 @@ func (o *origins) Apply(context.Context) error {
 	for _, name := range o.withStaleKeys(db, noted) {
 		u, _ := db.User(name)
 		known := noted[name]
-		f, err := merged(o.notes.host, u, nil, known.Keys)
+		f, err := mergedKeysFile(o.records.host, u, nil, known.Keys)
 		if err == nil {
-			err = conffile.Apply(o.notes.host, f)
+			err = conffile.Apply(o.records.host, f)
 		}
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("cannot revoke the ssh keys of %s: %w", name, err))
@@ -168,9 +174,10 @@ func (o *origins) Apply(context.Context) error {
 	}
 	maps.DeleteFunc(noted, func(name string, known origin) bool {
 		u, ok := db.User(name)
-		return !ok || u.UID != known.UID || !known.Made && len(known.Keys) == 0 && known.Before == nil
+		nothingToTrack := !known.Made && len(known.Keys) == 0 && known.Before == nil
+		return !ok || u.UID != known.UID || nothingToTrack
 	})
-	return errors.Join(failed, o.notes.save(noted))
+	return errors.Join(failed, o.records.save(noted))
 }
 
 // Adopt runs once and records the accounts of s that an earlier agent managed without keeping records. That agent allowed only the
@@ -187,14 +194,14 @@ func Adopt(s *desired.State, h *host.Host) error {
 	if s != nil {
 		for _, want := range s.Pool.GetUsers() {
 			u, ok := db.User(want.Name)
-			if !ok || want.Absent || !usable(u.Home) {
+			if !ok || want.Absent || !isRealHome(u.Home) {
 				continue
 			}
-			f := wholeKeys(u, want.SshKeys)
+			f := exclusiveKeysFile(u, want.SshKeys)
 			if d, err := conffile.Check(h, f); err == nil && d == "" {
-				noted[u.Name] = origin{UID: u.UID, Made: u.UID >= accounts.FirstRegularID, Keys: lines(want.SshKeys)}
+				noted[u.Name] = origin{UID: u.UID, Made: u.UID >= accounts.FirstRegularID, Keys: trimKeys(want.SshKeys)}
 			}
 		}
 	}
-	return newOrigins(h, nil, nil).notes.save(noted)
+	return newOrigins(h, nil, nil).records.save(noted)
 }

@@ -14,45 +14,45 @@ import (
 )
 
 const (
-	keys   = "home/bob/.ssh/authorized_keys"
-	theirs = "# by hand\nssh-ed25519 THEIRS bob@home\n"
+	bobKeysPath  = "home/bob/.ssh/authorized_keys"
+	originalKeys = "# by hand\nssh-ed25519 THEIRS bob@home\n"
 )
 
-// withBob makes bob, who was there before us, an account of the tests' own number.
+// withBob returns a machine with the pre-existing account bob, who has one key of his own and the UID of the test process.
 func withBob(t *testing.T) *machine {
 	m := newMachine(t)
 	m.write("etc/passwd", fmt.Sprintf("bob:x:%d:%d::/home/bob:/bin/sh\n", os.Getuid(), os.Getgid()))
-	m.write(keys, theirs)
+	m.write(bobKeysPath, originalKeys)
 	return m
 }
 
-func TestAnAccountOfBeforeKeepsWhatIsNotGiven(t *testing.T) {
+func TestExistingAccountKeepsUnspecifiedSettings(t *testing.T) {
 	m := withBob(t)
-	m.settle(m.resources(&agentv1.User{Name: "bob", Groups: []string{"sudo"}})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "bob", Groups: []string{"sudo"}})[0])
 	if got := m.commands.Lines(); len(got) != 1 || got[0] != "usermod --append --groups sudo bob" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want only the group added", got)
 	}
-	if got := m.read(keys); got != theirs {
-		t.Errorf("keys %q", got)
+	if got := m.read(bobKeysPath); got != originalKeys {
+		t.Errorf("keys = %q, want them unchanged", got)
 	}
 }
 
-func TestKeysOfBeforeStay(t *testing.T) {
+func TestExistingKeysStayUnlessExclusive(t *testing.T) {
 	m := withBob(t)
 	bob := &agentv1.User{Name: "bob", SshKeys: []string{"ssh-ed25519 OURS", "ssh-ed25519 THEIRS bob@home"}}
-	m.settle(m.resources(bob)[0])
-	if got := m.read(keys); got != theirs+"ssh-ed25519 OURS\n" {
-		t.Errorf("with ours: %q", got)
+	m.mustConverge(m.resources(bob)[0])
+	if got := m.read(bobKeysPath); got != originalKeys+"ssh-ed25519 OURS\n" {
+		t.Errorf("keys = %q, want the original and OURS", got)
 	}
 	bob.SshKeys = []string{"ssh-ed25519 NEW"}
-	m.settle(m.resources(bob)[0])
-	if got := m.read(keys); got != theirs+"ssh-ed25519 NEW\n" {
-		t.Errorf("with another: %q", got)
+	m.mustConverge(m.resources(bob)[0])
+	if got := m.read(bobKeysPath); got != originalKeys+"ssh-ed25519 NEW\n" {
+		t.Errorf("keys = %q, want the original and NEW", got)
 	}
 	bob.ExclusiveKeys = proto.Bool(true)
-	m.settle(m.resources(bob)[0])
-	if got := m.read(keys); got != "ssh-ed25519 NEW\n" {
-		t.Errorf("exclusive: %q", got)
+	m.mustConverge(m.resources(bob)[0])
+	if got := m.read(bobKeysPath); got != "ssh-ed25519 NEW\n" {
+		t.Errorf("exclusive: keys = %q, want only NEW", got)
 	}
 }
 
@@ -61,24 +61,24 @@ func TestAnAccountThatIsNoLongerListedLosesOurKeysOnly(t *testing.T) {
 	m := withBob(t)
 	users := []*agentv1.User{{Name: "bob", SshKeys: []string{"ssh-ed25519 OURS"}}, {Name: "ada", SshKeys: []string{"ssh-ed25519 OURS"}}}
 	for i := range users {
-		m.settle(m.resources(users...)[i])
+		m.mustConverge(m.resources(users...)[i])
 	}
 	left := m.resources()[0]
-	if got := m.settle(left); got != "ssh keys of accounts that are not listed: ada, bob" {
-		t.Errorf("diff %q", got)
+	if got := m.mustConverge(left); got != "ssh keys of accounts that are not listed: ada, bob" {
+		t.Errorf("diff = %q, want the keys of ada and bob", got)
 	}
-	if got := m.read(keys); got != theirs {
-		t.Errorf("bob's keys %q", got)
+	if got := m.read(bobKeysPath); got != originalKeys {
+		t.Errorf("bob's keys = %q, want the original", got)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "home/ada/.ssh/authorized_keys")); !os.IsNotExist(err) {
-		t.Errorf("ada's keys: %v", err)
+		t.Errorf("ada's keys: %v, want no file", err)
 	}
-	// Listed again, ada is still an account of ours.
+	// When ada is listed again, the agent still knows that it created the account, and so removes the foreign key.
 	m.write("home/ada/.ssh/authorized_keys", "ssh-ed25519 EVIL\n")
-	m.settle(m.resources(&agentv1.User{Name: "ada"})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "ada"})[0])
 }
 
-// The agent of the release before wrote keys without noting them.
+// An older agent wrote keys without recording them. Adopt records them, so that they can be revoked.
 func TestKeysOfAnEarlierAgentAreOurs(t *testing.T) {
 	m := withBob(t)
 	m.write("home/eve/.ssh/authorized_keys", "ssh-ed25519 OURS\n")
@@ -91,9 +91,9 @@ func TestKeysOfAnEarlierAgentAreOurs(t *testing.T) {
 		if err := user.Adopt(s, &m.host); err != nil {
 			t.Fatal(err)
 		}
-		s.Pool.Users[1].SshKeys = []string{"ssh-ed25519 THEIRS bob@home"} // the first time counts
+		s.Pool.Users[1].SshKeys = []string{"ssh-ed25519 THEIRS bob@home"} // The second Adopt must ignore this.
 	}
-	if got := m.settle(m.resources()[0]); got != "ssh keys of accounts that are not listed: eve" {
-		t.Errorf("diff %q", got)
+	if got := m.mustConverge(m.resources()[0]); got != "ssh keys of accounts that are not listed: eve" {
+		t.Errorf("diff = %q, want only the keys of eve", got)
 	}
 }

@@ -17,9 +17,10 @@ type process struct {
 	groups []int
 }
 
-func (p process) has(gid int) bool { return p.gid == gid || slices.Contains(p.groups, gid) }
+func (p process) hasGroup(gid int) bool { return p.gid == gid || slices.Contains(p.groups, gid) }
 
-// processes returns those that run as an account (proc_pid_status(5)). Root's services do not read its account, so it has none.
+// processes returns the processes that run as an account (proc_pid_status(5)). It returns none for root, because root's services do not
+// depend on its account settings.
 func processes(h *host.Host, u accounts.User) (list []process, err error) {
 	if u.UID == 0 {
 		return nil, nil
@@ -53,7 +54,7 @@ func lacksOneOf(db *accounts.DB, groups []string) func(process) bool {
 	return func(p process) bool {
 		return slices.ContainsFunc(groups, func(name string) bool {
 			g, exists := db.Group(name)
-			return !exists || !p.has(g.GID)
+			return !exists || !p.hasGroup(g.GID)
 		})
 	}
 }

@@ -45,7 +45,10 @@ func observe(p *prove.Round) prove.Verdict {
 				wrong = append(wrong, "account "+u.Name+" "+problem)
 			}
 			for _, g := range u.Groups {
-				if line := groups[g]; len(line) < 4 || !slices.Contains(strings.Split(line[3], ","), u.Name) && line[2] != account[3] {
+				line := groups[g]
+				isMember := len(line) >= 4 && slices.Contains(strings.Split(line[3], ","), u.Name)
+				isPrimary := len(line) >= 4 && line[2] == account[3]
+				if !isMember && !isPrimary {
 					wrong = append(wrong, fmt.Sprintf("account %s is not in group %s", u.Name, g))
 				}
 			}
@@ -74,8 +77,8 @@ func wrongKeys(p *prove.Round, want *agentv1.User, account []string) string {
 	if err == nil && !exclusive && len(want.SshKeys) == 0 {
 		return ""
 	}
-	content, unread := p.Host.ReadFile(path.Join(account[5], ".ssh/authorized_keys"))
-	if err != nil || unread != nil && !errors.Is(unread, fs.ErrNotExist) {
+	content, readErr := p.Host.ReadFile(path.Join(account[5], ".ssh/authorized_keys"))
+	if err != nil || readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
 		return "has keys that cannot be inspected"
 	}
 	present, listed := keyLines(string(content)), keyLines(strings.Join(want.SshKeys, "\n"))

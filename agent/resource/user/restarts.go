@@ -19,33 +19,34 @@ import (
 // resumeTimeout bounds the start of the units that were stopped for usermod.
 const resumeTimeout = 5 * time.Minute
 
-// services brings changes of accounts to the pool's services that run as them.
+// services restarts the pool's services when the account that they run as changes.
 type services struct {
 	host *host.Host
 	pool *starts.Pool
-	// failed is the failure of a usermod for which services were stopped. They are not stopped for another try with this desired state.
+	// failed is the error of a usermod for which services were stopped. It prevents stopping them again until the desired state
+	// changes.
 	failed error
 }
 
-// of returns the pool's services with a process of the account that passes a filter.
-func (s *services) of(ctx context.Context, u accounts.User, wanted func(process) bool) ([]string, error) {
+// runningAs returns the pool's services with a process of the account that passes a filter.
+func (s *services) runningAs(ctx context.Context, u accounts.User, wanted func(process) bool) ([]string, error) {
 	units, err := unitsOf(s.host, u, wanted)
 	if err != nil {
 		return nil, err
 	}
-	return s.pool.Holding(ctx, units...)
+	return s.pool.ServicesContaining(ctx, units...)
 }
 
-// restart describes the restart of those services.
-func (s *services) restart(ctx context.Context, u accounts.User, wanted func(process) bool) (string, error) {
-	units, err := s.of(ctx, u, wanted)
+// describeRestart describes the restart of the services that runningAs returns.
+func (s *services) describeRestart(ctx context.Context, u accounts.User, wanted func(process) bool) (string, error) {
+	units, err := s.runningAs(ctx, u, wanted)
 	return starts.Restart(units, "account "+u.Name+" changes"), err
 }
 
-// change runs a program that changes an account's groups. The services that it outdates restart in the machine's turn, which is
-// recorded first so that a crash cannot lose it.
-func (s *services) change(ctx context.Context, u accounts.User, outdated func(process) bool, program string, args ...string) error {
-	units, err := s.of(ctx, u, outdated)
+// changeGroups runs a program that changes an account's groups. It first marks the services with outdated processes for a restart, so
+// that a crash cannot lose it. They restart once the machine may interrupt its services.
+func (s *services) changeGroups(ctx context.Context, u accounts.User, outdated func(process) bool, program string, args ...string) error {
+	units, err := s.runningAs(ctx, u, outdated)
 	if err != nil {
 		return err
 	}
@@ -57,7 +58,7 @@ func (s *services) change(ctx context.Context, u accounts.User, outdated func(pr
 
 // moveHome gives an account another home. usermod(8) refuses that while it has processes, so its services are stopped for that moment.
 func (s *services) moveHome(ctx context.Context, u accounts.User, home string) error {
-	units, err := s.inTheWay(ctx, u)
+	units, err := s.unitsToStop(ctx, u)
 	if err != nil {
 		return err
 	}
@@ -71,7 +72,8 @@ func (s *services) moveHome(ctx context.Context, u accounts.User, home string) e
 	if err == nil {
 		err = run(ctx, s.host, "usermod", "--home", home, u.Name)
 	}
-	if s.failed = nil; err != nil {
+	s.failed = nil
+	if err != nil {
 		s.failed = errs.New(errs.Conflict, "cannot change the home of account %s: %w", u.Name, err).
 			WithHint("mend that, then have it tried again with systemctl restart provisionr-agent")
 	}
@@ -88,9 +90,9 @@ func (s *services) resume(ctx context.Context, units []string) {
 	}
 }
 
-// inTheWay returns the units that run as an account, and then those that systemd stops with them. It fails if stopping the pool's
+// unitsToStop returns the units that run as an account, and then those that systemd stops with them. It fails if stopping the pool's
 // services would leave a process.
-func (s *services) inTheWay(ctx context.Context, u accounts.User) (units []string, err error) {
+func (s *services) unitsToStop(ctx context.Context, u accounts.User) (units []string, err error) {
 	list, err := processes(s.host, u)
 	if err != nil {
 		return nil, err
@@ -100,7 +102,7 @@ func (s *services) inTheWay(ctx context.Context, u accounts.User) (units []strin
 		if slices.Contains(queue, p.unit) {
 			continue
 		}
-		holders, err := s.pool.Holding(ctx, p.unit)
+		holders, err := s.pool.ServicesContaining(ctx, p.unit)
 		if err != nil {
 			return nil, err
 		}
@@ -125,7 +127,7 @@ func (s *services) inTheWay(ctx context.Context, u accounts.User) (units []strin
 	return units, nil
 }
 
-// canStart fails if a service has files with which its reload has failed.
+// canStart returns an error if a service still has a file with which its reload failed, because it might not start again.
 func (s *services) canStart(unit string) error {
 	trial, err := starts.TrialOf(s.host, unit)
 	for path, sum := range trial.Suspects {
@@ -137,13 +139,16 @@ func (s *services) canStart(unit string) error {
 	return err
 }
 
-// moves reports whether the account gets another home.
-func (a *account) moves(u accounts.User) bool { return a.want.Home != "" && u.Home != a.want.Home }
+// homeChanges reports whether the account gets another home.
+func (a *account) homeChanges(u accounts.User) bool {
+	return a.want.Home != "" && u.Home != a.want.Home
+}
 
-// outdated selects the processes that lack a group which the account is about to get. After drift, they still have it.
+// outdated returns a filter for the processes that lack a group that the account is about to get. Repairing drift selects none, because
+// running processes keep their groups.
 func (a *account) outdated(db *accounts.DB, u accounts.User) func(process) bool {
 	lacks := lacksOneOf(db, a.missingGroups(db, u))
-	return func(p process) bool { return lacks(p) || !a.hasPrimaryGroup(db, u) && p.gid == u.GID }
+	return func(p process) bool { return lacks(p) || (!a.hasPrimaryGroup(db, u) && p.gid == u.GID) }
 }
 
 // Interrupts implements converge.Interrupting.
@@ -155,10 +160,10 @@ func (a *account) Interrupts(ctx context.Context) (string, error) {
 	switch u, exists := db.User(a.want.Name); {
 	case !exists, a.want.Absent:
 		return "", nil
-	case a.moves(u):
-		return a.services.restart(ctx, u, anyProcess)
+	case a.homeChanges(u):
+		return a.services.describeRestart(ctx, u, anyProcess)
 	default:
-		return a.services.restart(ctx, u, a.outdated(db, u))
+		return a.services.describeRestart(ctx, u, a.outdated(db, u))
 	}
 }
 
@@ -175,19 +180,19 @@ func (a *account) Apply(ctx context.Context) error {
 		return err
 	}
 	u, _ := db.User(a.want.Name)
-	if !a.moves(u) {
+	if !a.homeChanges(u) {
 		return nil
 	}
 	if err := a.services.moveHome(ctx, u, a.want.Home); err != nil {
 		return err
 	}
-	return a.apply(ctx) // for the keys
+	return a.apply(ctx) // Write the keys to the new home.
 }
 
 // inGroup selects the processes that have a supplementary group.
 func inGroup(db *accounts.DB, name string) func(process) bool {
 	g, _ := db.Group(name)
-	return func(p process) bool { return p.gid != g.GID && p.has(g.GID) }
+	return func(p process) bool { return p.gid != g.GID && p.hasGroup(g.GID) }
 }
 
 // Interrupts implements converge.Interrupting.
@@ -202,7 +207,7 @@ func (m *memberships) Interrupts(ctx context.Context) (string, error) {
 	for user, groups := range stale {
 		u, _ := db.User(user)
 		for _, g := range groups {
-			units, err := m.services.of(ctx, u, inGroup(db, g))
+			units, err := m.services.runningAs(ctx, u, inGroup(db, g))
 			if err != nil {
 				return "", err
 			}
@@ -219,21 +224,24 @@ func (m *memberships) ApplyRest(ctx context.Context) error { return m.Apply(ctx)
 // Interrupts implements converge.Interrupting.
 func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 	_, u, known, ok, err := g.find()
-	if err != nil || !ok || known.Added || known.Before.Home == u.Home && known.Before.GID == u.GID {
+	if err != nil || !ok || known.Added {
 		return "", err
 	}
-	return g.services.restart(ctx, u, anyProcess)
+	if known.Before.Home == u.Home && known.Before.GID == u.GID {
+		return "", nil
+	}
+	return g.services.describeRestart(ctx, u, anyProcess)
 }
 
 // restore gives an account its original settings. It comes after the services' resources, so it restarts them itself.
-func (g *unlisted) restore(ctx context.Context, u accounts.User, was *before) error {
+func (g *unlisted) restore(ctx context.Context, u accounts.User, was *originalSettings) error {
 	if err := run(ctx, g.host, "usermod", "--shell", was.Shell, "--gid", strconv.Itoa(was.GID), g.name); err != nil {
 		return fmt.Errorf("cannot change account %s: %w", g.name, err)
 	}
 	if u.Home != was.Home {
 		return g.services.moveHome(ctx, u, was.Home)
 	}
-	units, err := g.services.of(ctx, u, func(process) bool { return u.GID != was.GID })
+	units, err := g.services.runningAs(ctx, u, func(process) bool { return u.GID != was.GID })
 	for _, unit := range units {
 		err = errors.Join(err, g.host.Units.Restart(ctx, unit))
 	}
@@ -244,7 +252,7 @@ func (g *unlisted) restore(ctx context.Context, u accounts.User, was *before) er
 func lackingGroups(p *prove.Round) (all []string) {
 	db, err := accounts.NewReader(p.Host).Load()
 	if err != nil {
-		return nil // The proof has failed for it.
+		return nil // The proof itself reports this error.
 	}
 	for _, want := range p.State.Pool.GetUsers() {
 		if u, exists := db.User(want.Name); exists && len(want.Groups) > 0 {

@@ -24,7 +24,8 @@ func sudoersName(account string) string { return sudoersPrefix + strings.Replace
 
 // sudoers returns the account's sudoers(5) file, which needs no password and is absent if there are no rules.
 func sudoers(u *agentv1.User) (conffile.File, error) {
-	f := conffile.File{Path: sudoersDir + "/" + sudoersName(u.Name), Mode: 0o440, Public: true, Absent: u.Absent || !u.Admin && len(u.Sudo) == 0}
+	hasRules := u.Admin || len(u.Sudo) > 0
+	f := conffile.File{Path: sudoersDir + "/" + sudoersName(u.Name), Mode: 0o440, Public: true, Absent: u.Absent || !hasRules}
 	if f.Absent {
 		return f, nil
 	}
@@ -85,17 +86,17 @@ var (
 // checkSudoVersion rejects commands that the machine's sudo would misread and so never allow. Regular expressions need sudo 1.9.10.
 // Sudo-rs, whose versions begin with 0, supports neither patterns nor their escapes in arguments.
 func (a *account) checkSudoVersion(ctx context.Context) error {
-	var wild, special string
+	var withWildcard, withSpecialChars string
 	for _, c := range a.want.Sudo {
 		_, arguments, _ := strings.Cut(c, " ")
 		if strings.Contains(arguments, "*") {
-			wild = c
+			withWildcard = c
 		}
 		if strings.ContainsAny(arguments, "*?[") || strings.HasPrefix(strings.TrimSpace(arguments), "^") {
-			special = c
+			withSpecialChars = c
 		}
 	}
-	if special == "" {
+	if withSpecialChars == "" {
 		return nil
 	}
 	output, err := command.Run(ctx, a.host, host.Command{Path: "visudo", Args: []string{"-V"}, Timeout: accountTimeout})
@@ -114,9 +115,9 @@ func (a *account) checkSudoVersion(ctx context.Context) error {
 	}
 	switch {
 	case major == 0:
-		return refuse(special, "sudo-rs")
-	case wild != "" && slices.Compare([]int{major, minor, patch}, []int{1, 9, 10}) < 0:
-		return refuse(wild, "sudo")
+		return refuse(withSpecialChars, "sudo-rs")
+	case withWildcard != "" && slices.Compare([]int{major, minor, patch}, []int{1, 9, 10}) < 0:
+		return refuse(withWildcard, "sudo")
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ type unlisted struct {
 
 // unlisted returns a resource for each added or changed account that has left the manifest.
 func (o *origins) unlisted(h *host.Host, running services) []converge.Resource {
-	noted, err := o.notes.view()
+	noted, err := o.records.view()
 	if err != nil {
 		return nil // user/left reports the error
 	}
@@ -50,7 +50,8 @@ func (g *unlisted) Name() string { return "account/" + g.name }
 // After implements converge.Ordered. The account's services and files are handled first.
 func (g *unlisted) After() []string { return []string{"service", "file", "download", "user"} }
 
-// New implements converge.Newcomer, so that the account waits as long as any predecessor does.
+// New implements converge.Newcomer. It always returns true, so that the account is not touched while a resource in After is still
+// waiting for permission to interrupt a service.
 func (g *unlisted) New(context.Context) (bool, error) { return true, nil }
 
 // find returns the account and its origin. It reports false if there is nothing left to do.
@@ -99,7 +100,7 @@ func (g *unlisted) Apply(ctx context.Context) error {
 			return err
 		}
 		known.Before = nil
-		return g.origins.note(g.name, known)
+		return g.origins.set(g.name, known)
 	}
 	units, err := unitsOf(g.host, u, anyProcess)
 	if err != nil {
@@ -135,7 +136,7 @@ func (g *unlisted) userData(home string) (string, error) {
 		if err != nil {
 			return name, nil
 		}
-		if came, err := conffile.Read(g.host, skelDir+"/"+name, maxSkel); err != nil || !bytes.Equal(now, came) {
+		if skeleton, err := conffile.Read(g.host, skelDir+"/"+name, maxSkel); err != nil || !bytes.Equal(now, skeleton) {
 			return name, nil
 		}
 	}

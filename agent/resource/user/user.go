@@ -69,7 +69,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	}
 	for _, u := range s.Pool.GetUsers() {
 		file, err := sudoers(u)
-		a := &account{host: h, accounts: db, want: u, given: given, origins: origins, sudoers: file, broken: err, after: slices.Clone(after)}
+		a := &account{host: h, accounts: db, want: u, memberships: given, origins: origins, sudoers: file, sudoersErr: err,
+			after: slices.Clone(after)}
 		a.services = running
 		for _, f := range s.Pool.GetFilesystems() {
 			// A later mount would hide the home directory and its keys.
@@ -84,20 +85,21 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		Host: h, Kind: "user", What: "sudo rules of accounts", Dirs: []string{sudoersDir}, Pattern: sudoersPrefix + "*", Listed: listed,
 	}
 	list = append(list, origins, strays, given)
-	return slices.Concat(list, origins.unlisted(h, running), owners.New(s, h, db, origins.noteUID))
+	return slices.Concat(list, origins.unlisted(h, running), owners.New(s, h, db, origins.updateUID))
 }
 
+// account is the resource that manages one user account, with its groups, home directory, SSH keys and sudo rules.
 type account struct {
-	host     *host.Host
-	accounts *accounts.Reader
-	want     *agentv1.User
-	given    *memberships
-	origins  *origins
-	services services
-	sudoers  conffile.File
-	// broken is set if the sudo rules are invalid.
-	broken error
-	after  []string
+	host        *host.Host
+	accounts    *accounts.Reader
+	want        *agentv1.User
+	memberships *memberships
+	origins     *origins
+	services    services
+	sudoers     conffile.File
+	// sudoersErr is set if the sudo rules are invalid.
+	sudoersErr error
+	after      []string
 	// homeOnDisk means that the home directory is on one of the pool's file systems.
 	homeOnDisk bool
 }
@@ -108,13 +110,15 @@ func (a *account) Name() string { return "user/" + a.want.Name }
 // After implements converge.Ordered. Packages provide groups, shells and sudo.
 func (a *account) After() []string { return a.after }
 
-// Regardless implements converge.Protecting. Accounts and keys are revoked even if a package fails. An account with groups waits,
-// because the package may have to create them. People can log in without the disks, unless their home is on one.
+// Regardless implements converge.Protecting. Accounts and keys must be revoked even if installing packages fails, but an account with
+// groups waits, because a package may have to create them. A failure on the pool's disks blocks the account only if its home directory
+// is on one of them.
 func (a *account) Regardless() (names []string) {
 	if !a.homeOnDisk {
 		names = append(names, owners.Resource)
 	}
-	if a.want.Absent || a.want.Group == "" && len(a.want.Groups) == 0 {
+	hasGroups := a.want.Group != "" || len(a.want.Groups) > 0
+	if a.want.Absent || !hasGroups {
 		names = append(names, "package")
 	}
 	return names
@@ -131,8 +135,8 @@ func (a *account) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (a *account) Check(context.Context) (converge.Diff, error) {
-	if a.broken != nil {
-		return converge.Diff{}, a.broken
+	if a.sudoersErr != nil {
+		return converge.Diff{}, a.sudoersErr
 	}
 	db, err := a.accounts.Load()
 	if err != nil {
@@ -180,7 +184,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 	if shell := a.shell(known); shell != "" && u.Shell != shell {
 		diffs = append(diffs, "shell is "+u.Shell+", wanted "+shell)
 	}
-	if a.moves(u) {
+	if a.homeChanges(u) {
 		diffs = append(diffs, "home is "+u.Home+", wanted "+a.want.Home)
 	}
 	if !a.hasPrimaryGroup(db, u) {
@@ -189,7 +193,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 	if missing := a.missingGroups(db, u); len(missing) > 0 {
 		diffs = append(diffs, "not in groups "+strings.Join(missing, ", "))
 	}
-	if a.wantsHome(known) && usable(u.Home) && !conffile.Exists(a.host, u.Home) {
+	if a.wantsHome(known) && isRealHome(u.Home) && !conffile.Exists(a.host, u.Home) {
 		diffs = append(diffs, "home directory "+u.Home+" is missing")
 	}
 	return diffs, nil
@@ -215,10 +219,11 @@ func (a *account) missingGroups(db *accounts.DB, u accounts.User) []string {
 	return slices.DeleteFunc(slices.Clone(a.want.Groups), func(g string) bool { return db.Belongs(u, g) })
 }
 
-// apply changes all but the home of an existing account.
+// apply creates, changes or removes the account. It does not move the home directory of an existing account, which may require stopping
+// services.
 func (a *account) apply(ctx context.Context) error {
-	if a.broken != nil {
-		return a.broken
+	if a.sudoersErr != nil {
+		return a.sudoersErr
 	}
 	db, err := a.accounts.Load()
 	if err != nil {
@@ -268,18 +273,18 @@ func (a *account) apply(ctx context.Context) error {
 	if added {
 		known = made
 		known.UID = u.UID
-		if err := a.origins.note(u.Name, known); err != nil {
+		if err := a.origins.set(u.Name, known); err != nil {
 			return err
 		}
 	}
-	// A new home is made before the move. Otherwise a file in it would have it made for root.
+	// Create a new home directory before the account moves to it. Otherwise a managed file below it could create it, owned by root.
 	future := u
 	future.Home = a.home()
 	if err := a.makeHome(future, known); err != nil {
 		return err
 	}
-	if a.moves(u) && (!usable(u.Home) || !conffile.Exists(a.host, u.Home)) {
-		return a.writeSudoers(ctx) // The home that it leaves has no keys to revoke.
+	if a.homeChanges(u) && (!isRealHome(u.Home) || !conffile.Exists(a.host, u.Home)) {
+		return a.writeSudoers(ctx) // The old home has no keys to revoke.
 	}
 	if err := a.writeKeys(u, known); err != nil {
 		return err
@@ -330,7 +335,7 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 	}
 	args := []string{home, "--shell", a.shell(origin{Made: true})}
 	if len(a.want.Groups) > 0 {
-		if err := a.given.recordGroups(a.want.Name, a.want.Groups); err != nil {
+		if err := a.memberships.recordGroups(a.want.Name, a.want.Groups); err != nil {
 			return err
 		}
 		args = append(args, "--groups", strings.Join(a.want.Groups, ","))
@@ -345,11 +350,11 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 		return err
 	}
 	// An existing group with the account's name becomes its primary group.
-	_, own := db.Group(a.want.Name)
+	_, hasOwnGroup := db.Group(a.want.Name)
 	switch {
 	case a.want.Group != "":
 		args = append(args, "--gid", a.want.Group)
-	case own:
+	case hasOwnGroup:
 		args = append(args, "--gid", a.want.Name)
 	case gid != 0:
 		if err := a.addGroup(ctx, a.want.Name, gid); err != nil {
@@ -377,12 +382,12 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 // recordOriginal records a pre-existing account's settings before their first change.
 func (a *account) recordOriginal(db *accounts.DB, u accounts.User, known origin) (origin, error) {
 	shell := a.shell(known)
-	same := (shell == "" || u.Shell == shell) && !a.moves(u) && a.hasPrimaryGroup(db, u)
+	same := (shell == "" || u.Shell == shell) && !a.homeChanges(u) && a.hasPrimaryGroup(db, u)
 	if known.Made || known.Before != nil || same {
 		return known, nil
 	}
-	known.Before = &before{Shell: u.Shell, Home: u.Home, GID: u.GID}
-	return known, a.origins.note(u.Name, known)
+	known.Before = &originalSettings{Shell: u.Shell, Home: u.Home, GID: u.GID}
+	return known, a.origins.set(u.Name, known)
 }
 
 func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, known origin) error {
@@ -394,7 +399,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 		args = append(args, "--gid", a.want.Group)
 	}
 	if missing := a.missingGroups(db, u); len(missing) > 0 {
-		if err := a.given.recordGroups(a.want.Name, missing); err != nil {
+		if err := a.memberships.recordGroups(a.want.Name, missing); err != nil {
 			return err
 		}
 		args = append(args, "--append", "--groups", strings.Join(missing, ","))
@@ -402,7 +407,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 	if len(args) == 0 {
 		return nil
 	}
-	if err := a.services.change(ctx, u, a.outdated(db, u), "usermod", append(args, a.want.Name)...); err != nil {
+	if err := a.services.changeGroups(ctx, u, a.outdated(db, u), "usermod", append(args, a.want.Name)...); err != nil {
 		return fmt.Errorf("cannot change account %s: %w", a.want.Name, err)
 	}
 	return nil

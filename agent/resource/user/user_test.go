@@ -19,10 +19,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// groupNumber is that of every group that is made: the tests' own, so that anybody may run them.
-var groupNumber = os.Getgid()
+// testGID is the GID of every group that the fake groupadd creates. It is the test process's own, so that the tests need no root.
+var testGID = os.Getgid()
 
-// machine keeps passwd and group as the scripted useradd and its like would.
+// machine is a fake host whose useradd, usermod, userdel and groupadd edit its passwd and group files.
 type machine struct {
 	*testing.T
 	host     host.Host
@@ -36,7 +36,7 @@ func newMachine(t *testing.T) *machine {
 	m.write("etc/group", "sudo:x:27:\nbob:x:1001:\n")
 	m.write("home/bob/.profile", "")
 	c.On("groupadd", func(call hosttest.Call) (host.Result, error) {
-		m.write("etc/group", m.read("etc/group")+strings.Fields(call.Line)[1]+fmt.Sprintf(":x:%d:\n", groupNumber))
+		m.write("etc/group", m.read("etc/group")+strings.Fields(call.Line)[1]+fmt.Sprintf(":x:%d:\n", testGID))
 		return host.Result{}, nil
 	})
 	c.On("useradd", func(call hosttest.Call) (host.Result, error) {
@@ -47,11 +47,12 @@ func newMachine(t *testing.T) *machine {
 			home = f[i+1]
 		}
 		if slices.Contains(f, "--gid") {
-			gid = groupNumber
+			gid = testGID
 		}
 		m.write("etc/passwd", m.read("etc/passwd")+fmt.Sprintf("%s:x:%d:%d::%s:%s\n", name, os.Getuid(), gid, home, f[3]))
 		if f[4] == "--groups" {
-			m.write("etc/group", strings.ReplaceAll(m.read("etc/group"), fmt.Sprintf("docker:x:%d:", groupNumber), fmt.Sprintf("docker:x:%d:%s", groupNumber, name)))
+			m.write("etc/group", strings.ReplaceAll(m.read("etc/group"), fmt.Sprintf("docker:x:%d:", testGID),
+				fmt.Sprintf("docker:x:%d:%s", testGID, name)))
 		}
 		if f[1] == "--no-create-home" {
 			return host.Result{}, nil
@@ -91,17 +92,18 @@ func (m *machine) resources(users ...*agentv1.User) []converge.Resource {
 	return user.New(&desired.State{Pool: &agentv1.PoolComponent{Users: users}}, &m.host)
 }
 
-func (m *machine) settle(r converge.Resource) string {
+// mustConverge checks that a resource differs, applies it, and checks that no difference remains. It returns the initial diff.
+func (m *machine) mustConverge(r converge.Resource) string {
 	m.Helper()
 	before, err := r.Check(m.Context())
 	if err != nil || before.Empty() {
-		m.Errorf("%s before: %q, %v", r.Name(), before.Text, err)
+		m.Errorf("%s before Apply: %q, %v, want a diff", r.Name(), before.Text, err)
 	}
 	if err := r.Apply(m.Context()); err != nil {
 		m.Fatal(err)
 	}
 	if d, err := r.Check(m.Context()); err != nil || !d.Empty() {
-		m.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
+		m.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Text, err)
 	}
 	return before.Text
 }
@@ -109,48 +111,48 @@ func (m *machine) settle(r converge.Resource) string {
 func TestNewAdmin(t *testing.T) {
 	m := newMachine(t)
 	ada := &agentv1.User{Name: "ada", Admin: true, Groups: []string{"docker"}, SshKeys: []string{"ssh-ed25519 AAAA ada@x\n", "ssh-ed25519 BBBB"}}
-	m.settle(m.resources(ada)[0])
+	m.mustConverge(m.resources(ada)[0])
 	want := []string{"groupadd docker", "useradd --create-home --shell /bin/bash --groups docker --user-group ada", "visudo -c -q -f /dev/stdin"}
 	if diff := cmp.Diff(want, m.commands.Lines()); diff != "" {
 		t.Error(diff)
 	}
 	if got := m.read("home/ada/.ssh/authorized_keys"); got != "ssh-ed25519 AAAA ada@x\nssh-ed25519 BBBB\n" {
-		t.Errorf("keys %q", got)
+		t.Errorf("keys = %q, want both listed keys", got)
 	}
 	if info, err := os.Stat(filepath.Join(m.host.Root, "home/ada/.ssh")); err != nil || info.Mode().Perm() != 0o700 {
-		t.Errorf(".ssh: %v, %v", info.Mode(), err)
+		t.Errorf(".ssh: %v, %v, want 0700", info.Mode(), err)
 	}
 	if got := m.read("etc/sudoers.d/provisionr-ada"); got != "ada ALL=(ALL:ALL) NOPASSWD: ALL\n" {
-		t.Errorf("sudoers %q", got)
+		t.Errorf("sudoers = %q, want a rule for all commands", got)
 	}
 
 	// A foreign key is drift; a key that is no longer wanted goes.
 	m.write("home/ada/.ssh/authorized_keys", "ssh-ed25519 EVIL\n")
-	if d := m.settle(m.resources(ada)[0]); !strings.Contains(d, "-ssh-ed25519 EVIL") || !strings.Contains(d, "+ssh-ed25519 BBBB") {
-		t.Errorf("the event says %q", d)
+	if d := m.mustConverge(m.resources(ada)[0]); !strings.Contains(d, "-ssh-ed25519 EVIL") || !strings.Contains(d, "+ssh-ed25519 BBBB") {
+		t.Errorf("diff = %q, want the foreign key replaced by the listed ones", d)
 	}
 	ada.SshKeys, ada.Admin = nil, false
-	m.settle(m.resources(ada)[0])
+	m.mustConverge(m.resources(ada)[0])
 	for _, gone := range []string{"home/ada/.ssh/authorized_keys", "etc/sudoers.d/provisionr-ada"} {
 		if _, err := os.Stat(filepath.Join(m.host.Root, gone)); !os.IsNotExist(err) {
-			t.Errorf("%s: %v", gone, err)
+			t.Errorf("%s: %v, want no file", gone, err)
 		}
 	}
 }
 
-func TestChange(t *testing.T) {
+func TestShellAndGroupsAreChanged(t *testing.T) {
 	m := newMachine(t)
 	bob := m.resources(&agentv1.User{Name: "bob", Shell: "/bin/zsh", Groups: []string{"sudo"}})[0]
 	if err := bob.Apply(t.Context()); !errs.Is(err, errs.NotFound) || len(m.commands.Lines()) > 0 {
-		t.Errorf("a shell that does not exist: %v", err)
+		t.Errorf("a shell that does not exist: %v, want NotFound and no commands", err)
 	}
 	m.write("bin/zsh", "")
-	diff := m.settle(bob)
+	diff := m.mustConverge(bob)
 	if diff != "shell is /bin/sh, wanted /bin/zsh\nnot in groups sudo" {
-		t.Errorf("diff %q", diff)
+		t.Errorf("diff = %q, want a new shell and a missing group", diff)
 	}
 	if got := m.commands.Lines(); len(got) != 1 || got[0] != "usermod --shell /bin/zsh --append --groups sudo bob" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want one usermod for both", got)
 	}
 }
 
@@ -158,61 +160,61 @@ func TestChange(t *testing.T) {
 func TestAbsent(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/sudoers.d/provisionr-bob", "x")
-	m.settle(m.resources(&agentv1.User{Name: "bob", Absent: true, Admin: true})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "bob", Absent: true, Admin: true})[0])
 	if got := m.commands.Lines(); len(got) != 1 || got[0] != "userdel --force bob" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want userdel --force bob", got)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/sudoers.d/provisionr-bob")); !os.IsNotExist(err) {
-		t.Errorf("the right to sudo: %v", err)
+		t.Errorf("sudoers file: %v, want it removed", err)
 	}
 	if err := m.resources(&agentv1.User{Name: "root", Absent: true})[0].Apply(t.Context()); err == nil {
 		t.Error("root was removed")
 	}
 }
 
-func TestStrays(t *testing.T) {
+func TestOnlyTheAgentsSudoersFilesAreRemoved(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/sudoers.d/provisionr-old", "x")
 	m.write("etc/sudoers.d/90-cloud-init-users", "x")
 	list := m.resources(&agentv1.User{Name: "ada"})
-	m.settle(list[len(list)-2])
+	m.mustConverge(list[len(list)-2])
 	m.read("etc/sudoers.d/90-cloud-init-users")
 }
 
-func TestMembershipsThatLeft(t *testing.T) {
+func TestOnlyGrantedMembershipsAreRevoked(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/group", "sudo:x:27:\nadm:x:4:bob\nbob:x:1001:\n")
 	m.commands.On("gpasswd", func(hosttest.Call) (host.Result, error) {
 		m.write("etc/group", strings.ReplaceAll(m.read("etc/group"), "sudo:x:27:bob", "sudo:x:27:"))
 		return host.Result{}, nil
 	})
-	m.settle(m.resources(&agentv1.User{Name: "bob", Groups: []string{"sudo", "adm"}})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "bob", Groups: []string{"sudo", "adm"}})[0])
 	m.commands.Reset()
 	for _, users := range [][]*agentv1.User{{{Name: "bob"}}, nil} {
 		// Put into adm by somebody else, into sudo by us.
 		m.write("etc/group", "sudo:x:27:bob\nadm:x:4:bob\nbob:x:1001:\n")
 		m.write("var/lib/provisionr-agent/memberships.json", `{"bob":["sudo"]}`)
 		list := m.resources(users...)
-		if got := m.settle(list[len(list)-1]); got != "account bob is in groups that are not listed: sudo" {
-			t.Errorf("diff %q", got)
+		if got := m.mustConverge(list[len(list)-1]); got != "account bob is in groups that are not listed: sudo" {
+			t.Errorf("diff = %q, want only sudo revoked", got)
 		}
 	}
 	if got := strings.Join(m.commands.Lines(), "; "); got != "gpasswd --delete bob sudo; gpasswd --delete bob sudo" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want bob removed from sudo twice", got)
 	}
 	list := m.resources(&agentv1.User{Name: "bob", Groups: []string{"sudo"}})
 	m.write("etc/group", "sudo:x:27:bob\nadm:x:4:bob\n")
 	if d, err := list[len(list)-1].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("listed again: %q, %v", d.Text, err)
+		t.Errorf("listed again: %q, %v, want no diff", d.Text, err)
 	}
 }
 
-func TestAGroupThatIsAnothersStays(t *testing.T) {
+func TestPrimaryGroupOfAnotherAccountIsKept(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/passwd", m.read("etc/passwd")+"eve:x:1002:1001::/home/eve:/bin/sh\n")
-	m.settle(m.resources(&agentv1.User{Name: "bob", Absent: true})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "bob", Absent: true})[0])
 	if got := m.commands.Lines(); len(got) != 1 || got[0] != "userdel bob" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want userdel without --force", got)
 	}
 }
 
@@ -224,7 +226,7 @@ func TestHomeComesAfterItsFileSystem(t *testing.T) {
 	}}, &h)
 	for i, want := range []string{"filesystem//home", "filesystem//data"} {
 		if after := r[i].(converge.Ordered).After(); !slices.Contains(after, want) || len(after) != 3 {
-			t.Errorf("%s after %v", r[i].Name(), after)
+			t.Errorf("%s after %v, want %s as its only mount", r[i].Name(), after, want)
 		}
 	}
 }
@@ -234,7 +236,7 @@ func TestSudoersThatVisudoRefuses(t *testing.T) {
 	m.commands.Fail("visudo", 1, "syntax error")
 	r := m.resources(&agentv1.User{Name: "ada", Admin: true})[0]
 	if err := r.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "syntax error") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want visudo's error", err)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/sudoers.d/provisionr-ada")); !os.IsNotExist(err) {
 		t.Errorf("a file that visudo refuses is in place: %v", err)
@@ -260,7 +262,7 @@ func TestKeysAreNotWrittenThroughALink(t *testing.T) {
 
 func TestPrimaryGroupAmongGroupsIsAddedOnce(t *testing.T) {
 	m := newMachine(t)
-	m.settle(m.resources(&agentv1.User{Name: "app", Group: "docker", Groups: []string{"docker"}})[0])
+	m.mustConverge(m.resources(&agentv1.User{Name: "app", Group: "docker", Groups: []string{"docker"}})[0])
 	if n := strings.Count(m.read("etc/group"), "docker:"); n != 1 {
 		t.Errorf("groupadd ran %d times", n)
 	}
