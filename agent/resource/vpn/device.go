@@ -17,30 +17,30 @@ import (
 const (
 	// keepaliveEvery keeps the usual NAT mappings for UDP open.
 	keepaliveEvery = 25 * time.Second
-	// stale is WireGuard's REJECT_AFTER_TIME. A peer with a more recent handshake keeps its endpoint, since it may have roamed.
-	stale = 3 * time.Minute
+	// staleHandshake is WireGuard's REJECT_AFTER_TIME. A peer with a more recent handshake keeps its endpoint, since it may have roamed.
+	staleHandshake = 3 * time.Minute
 	// shownKey is the length of an abbreviated public key.
 	shownKey = 8
 	// deviceTimeout bounds a request to WireGuard.
 	deviceTimeout = 10 * time.Second
 )
 
-// asking holds a token while a request runs. wgctrl cannot be interrupted, so a request to a frozen user-space process is abandoned. It
-// ends when that process answers or exits, and until then no other starts.
-var asking = make(chan struct{}, 1)
+// requestLock is a semaphore that is held while a request runs. wgctrl cannot be interrupted, so a request to a frozen user-space
+// process is abandoned. It ends when that process answers or exits, and until then no other request starts.
+var requestLock = make(chan struct{}, 1)
 
-// ask runs a request to the kernel's WireGuard or the user-space process, whichever has the interface.
-func ask(timeout time.Duration, request func(*wgctrl.Client) (*wgtypes.Device, error)) (*wgtypes.Device, error) {
-	late, silent := time.After(timeout), fmt.Errorf("no answer within %s", timeout)
+// callWireGuard runs a request to the kernel's WireGuard or the user-space process, whichever has the interface.
+func callWireGuard(timeout time.Duration, request func(*wgctrl.Client) (*wgtypes.Device, error)) (*wgtypes.Device, error) {
+	deadline, errTimeout := time.After(timeout), fmt.Errorf("no answer within %s", timeout)
 	select {
-	case asking <- struct{}{}:
-	case <-late:
-		return nil, silent
+	case requestLock <- struct{}{}:
+	case <-deadline:
+		return nil, errTimeout
 	}
 	var d *wgtypes.Device
 	done := make(chan error, 1)
 	go func() {
-		defer func() { <-asking }()
+		defer func() { <-requestLock }()
 		c, err := wgctrl.New()
 		if err == nil {
 			defer c.Close()
@@ -51,13 +51,13 @@ func ask(timeout time.Duration, request func(*wgctrl.Client) (*wgtypes.Device, e
 	select {
 	case err := <-done:
 		return d, err
-	case <-late:
-		return nil, silent
+	case <-deadline:
+		return nil, errTimeout
 	}
 }
 
 func readDevice() (*wgtypes.Device, error) {
-	d, err := ask(deviceTimeout, func(c *wgctrl.Client) (*wgtypes.Device, error) { return c.Device(Link) })
+	d, err := callWireGuard(deviceTimeout, func(c *wgctrl.Client) (*wgtypes.Device, error) { return c.Device(Link) })
 	if err != nil {
 		return nil, fmt.Errorf("cannot ask WireGuard for %s: %w", Link, err)
 	}
@@ -65,7 +65,7 @@ func readDevice() (*wgtypes.Device, error) {
 }
 
 func configureDevice(change wgtypes.Config) error {
-	_, err := ask(deviceTimeout, func(c *wgctrl.Client) (*wgtypes.Device, error) { return nil, c.ConfigureDevice(Link, change) })
+	_, err := callWireGuard(deviceTimeout, func(c *wgctrl.Client) (*wgtypes.Device, error) { return nil, c.ConfigureDevice(Link, change) })
 	if err != nil {
 		return fmt.Errorf("cannot configure WireGuard on %s: %w", Link, err)
 	}
@@ -119,13 +119,14 @@ func (p *peer) compare(have *wgtypes.Peer, keepalive bool, now time.Time) (wgtyp
 	}
 	name := p.name + " " + abbreviate(p.key)
 	if have == nil {
-		return whole, []string{fmt.Sprintf("+peer %s endpoint %s allowed %s", name, text(p.endpoint), ranges(p.allowed))}
+		return whole, []string{fmt.Sprintf("+peer %s endpoint %s allowed %s", name, formatEndpoint(p.endpoint), formatRanges(p.allowed))}
 	}
 	pc := wgtypes.PeerConfig{PublicKey: p.key, UpdateOnly: true}
 	var lines []string
 	if allowed := allowedOf(have); !slices.Equal(allowed, p.allowed) {
 		pc.ReplaceAllowedIPs, pc.AllowedIPs = true, whole.AllowedIPs
-		lines = append(lines, fmt.Sprintf("-peer %s allowed %s", name, ranges(allowed)), fmt.Sprintf("+peer %s allowed %s", name, ranges(p.allowed)))
+		lines = append(lines, fmt.Sprintf("-peer %s allowed %s", name, formatRanges(allowed)),
+			fmt.Sprintf("+peer %s allowed %s", name, formatRanges(p.allowed)))
 	}
 	if was := have.PersistentKeepaliveInterval; was != interval {
 		pc.PersistentKeepaliveInterval = &interval
@@ -133,9 +134,10 @@ func (p *peer) compare(have *wgtypes.Peer, keepalive bool, now time.Time) (wgtyp
 	}
 	endpoint := have.Endpoint.AddrPort()
 	endpoint = netip.AddrPortFrom(endpoint.Addr().Unmap(), endpoint.Port())
-	if p.endpoint.IsValid() && endpoint != p.endpoint && now.Sub(have.LastHandshakeTime) > stale {
+	if p.endpoint.IsValid() && endpoint != p.endpoint && now.Sub(have.LastHandshakeTime) > staleHandshake {
 		pc.Endpoint = whole.Endpoint
-		lines = append(lines, fmt.Sprintf("-peer %s endpoint %s", name, text(endpoint)), fmt.Sprintf("+peer %s endpoint %s", name, text(p.endpoint)))
+		lines = append(lines, fmt.Sprintf("-peer %s endpoint %s", name, formatEndpoint(endpoint)),
+			fmt.Sprintf("+peer %s endpoint %s", name, formatEndpoint(p.endpoint)))
 	}
 	return pc, lines
 }
@@ -153,14 +155,14 @@ func allowedOf(p *wgtypes.Peer) []netip.Prefix {
 // abbreviate abbreviates a public key for display.
 func abbreviate(key wgtypes.Key) string { return key.String()[:shownKey] }
 
-func text(e netip.AddrPort) string {
+func formatEndpoint(e netip.AddrPort) string {
 	if !e.IsValid() {
 		return "none"
 	}
 	return e.String()
 }
 
-func ranges(list []netip.Prefix) string {
+func formatRanges(list []netip.Prefix) string {
 	var b strings.Builder
 	for i, p := range list {
 		if i > 0 {

@@ -19,8 +19,8 @@ const (
 	maxForwarded  = 4 << 10
 )
 
-// forwardSwitch returns the kernel setting (ip-sysctl) that a gateway or relay needs for its address family.
-func (c *config) forwardSwitch() string {
+// forwardingSysctl returns the kernel setting (ip-sysctl) that a gateway or relay needs for its address family.
+func (c *config) forwardingSysctl() string {
 	if c.address.Addr().Is4() {
 		return forward4
 	}
@@ -35,7 +35,7 @@ func (t *tunnel) checkForwarding() (string, error) {
 		}
 		return "", nil
 	}
-	path := t.config.forwardSwitch()
+	path := t.config.forwardingSysctl()
 	if on, err := isOn(t.host, path); err != nil || on {
 		return "", err
 	}
@@ -47,14 +47,14 @@ func (t *tunnel) applyForwarding() error {
 	if !t.config.forward {
 		return restoreForwarding(t.host)
 	}
-	path := t.config.forwardSwitch()
+	path := t.config.forwardingSysctl()
 	if on, err := isOn(t.host, path); err != nil || on {
 		return err
 	}
 	if err := conffile.Apply(t.host, &conffile.File{Path: forwardedPath, Content: []byte(path + "\n"), Mode: 0o600}); err != nil {
 		return err
 	}
-	return set(t.host, path, "1\n")
+	return writeSysctl(t.host, path, "1\n")
 }
 
 func restoreForwarding(h *host.Host) error {
@@ -67,7 +67,7 @@ func restoreForwarding(h *host.Host) error {
 	}
 	for _, path := range strings.Fields(string(list)) {
 		if path == forward4 || path == forward6 {
-			if err := set(h, path, "0\n"); err != nil {
+			if err := writeSysctl(h, path, "0\n"); err != nil {
 				return err
 			}
 		}
@@ -80,8 +80,8 @@ func isOn(h *host.Host, path string) (bool, error) {
 	return strings.TrimSpace(string(b)) == "1", err
 }
 
-// set writes a setting in place: files of the kernel cannot be replaced.
-func set(h *host.Host, path, value string) error {
+// writeSysctl writes a setting in place: files of the kernel cannot be replaced.
+func writeSysctl(h *host.Host, path, value string) error {
 	root, err := h.Open()
 	if err != nil {
 		return err

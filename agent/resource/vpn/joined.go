@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// joinedTable has one route, into the VPN. Its number and the priorities are ours only by convention.
+	// joinedTable is a routing table with one route, into the VPN. Its number and the priorities below are arbitrary, and not reserved.
 	joinedTable = 7446
-	// Rules with exemptPriority keep packets from those with joinedPriority.
+	// Rules with exemptPriority are evaluated first, and exempt packets from the rules with joinedPriority.
 	exemptPriority, joinedPriority = 7446, 7447
 )
 
-// joined sends the traffic for other networks into the VPN, with the machine's own address as its source. That takes rules instead of
-// routes, because WireGuard's own packets may be for the same addresses, and the servers must stay reachable without it.
+// joined is the policy routing for a VPN that joins several networks. It sends the traffic for the other networks into the VPN, with
+// the machine's own address as the source. Plain routes would not work, because WireGuard's own packets may go to the same addresses,
+// and the servers must stay reachable without the VPN.
 type joined struct {
 	source netip.Addr
 	rules  []rtnl.Rule
@@ -68,11 +69,12 @@ func diverting(rules []rtnl.Rule) []rtnl.Rule {
 // ruleChange lists the required changes to the rules and to their table.
 type ruleChange struct {
 	present, add, remove []rtnl.Rule
-	// exit is nil if the table needs no change.
+	// exit is the default route to set in joinedTable, or nil if it needs no change.
 	exit *rtnl.Exit
 }
 
-// differences compares the machine's rules with the desired ones. The table's route is harmless without rules, and goes with the link.
+// differences compares the machine's rules with the desired ones. It never removes the table's route, which is harmless without rules
+// and disappears with the interface.
 func (j joined) differences(link int) (c ruleChange, err error) {
 	if c.present, err = rtnl.Rules(exemptPriority, joinedPriority); err != nil {
 		return c, err

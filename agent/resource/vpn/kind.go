@@ -16,7 +16,9 @@ func validate(s *desired.State, v *desired.Validator) {
 	if own := s.Machine.Vpn; own != nil {
 		cidr, err := netip.ParsePrefix(own.Cidr)
 		v.Require(desired.Name("-")(own.Name) && err == nil, "vpn %q of %q", own.Name, own.Cidr)
-		v.Require(own.Port >= 1 && own.Port <= 65535 && own.Mtu >= 1280 && own.Mtu <= 9000, "port %d or mtu %d of vpn %s", own.Port, own.Mtu, own.Name)
+		validPort := own.Port >= 1 && own.Port <= 65535
+		validMTU := own.Mtu >= 1280 && own.Mtu <= 9000
+		v.Require(validPort && validMTU, "port %d or mtu %d of vpn %s", own.Port, own.Mtu, own.Name)
 		address, _ := netip.ParseAddr(own.Address)
 		v.Require(own.Address == "" || cidr.Contains(address), "address %q in vpn %s", own.Address, own.Name)
 		v.Each("route of the vpn", desired.IsRange, own.Routes...)

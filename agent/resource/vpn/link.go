@@ -37,7 +37,7 @@ func (t *tunnel) ensureLink(ctx context.Context) (rtnl.Link, error) {
 			err = t.startProgram(ctx)
 		}
 	} else if link.Kind == userspaceKind {
-		err = t.keepProgram(ctx)
+		err = t.ensureProgram(ctx)
 	}
 	if err != nil {
 		return rtnl.Link{}, err

@@ -25,14 +25,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// stage says which process of TestMesh this is: none, the one with the bridge, or a machine.
-const stage = "PROVISIONR_TEST_VPN"
+// roleVariable is the environment variable that selects the role of a re-executed TestMesh process: "hub", which owns the bridge and
+// drives the test, or "machine".
+const roleVariable = "PROVISIONR_TEST_VPN"
 
-// TestMesh has three machines, each in namespaces of its own: a relay, and two behind NAT that reach each other through it. A
-// fourth end gets and loses a place in the mesh. All is done by the resources, with the real program where the kernel has no
-// WireGuard.
+// TestMesh runs three machines, each in its own namespaces: a relay, and two machines behind NAT that reach each other through it. A
+// fourth peer is added later. The real resources configure everything, with the real user-space program if the kernel has no WireGuard.
 func TestMesh(t *testing.T) {
-	switch os.Getenv(stage) {
+	switch os.Getenv(roleVariable) {
 	case "":
 		need.Program(t, "ip", "nft", "mount")
 		need.UserNamespaces(t)
@@ -52,28 +52,28 @@ func TestMesh(t *testing.T) {
 			t.Fatalf("in its namespaces: %v\n%s", err, out)
 		}
 	case "hub":
-		hub(t)
+		runHub(t)
 	case "machine":
-		machine(t)
+		runMachine(t)
 	}
 }
 
 func reexec(which string) *exec.Cmd {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestMesh$", "-test.v")
-	cmd.Env = append(os.Environ(), stage+"="+which)
+	cmd.Env = append(os.Environ(), roleVariable+"="+which)
 	return cmd
 }
 
-// order is what a machine is told to do, one a line.
-type order struct {
-	// Do is settle (with State), dial or left.
+// request is an instruction from the hub to a machine, sent as one line of JSON.
+type request struct {
+	// Do names the action. See handleRequest.
 	Do    string
 	State *desired.State
 	// Address to reach.
 	Address string
 	// Routes are the ranges that must lead into the VPN now.
 	Routes []string
-	// Outer is the MTU to give the machine's network, and MTU that which the VPN must have then.
+	// Outer is the MTU to set on the machine's eth0, and MTU is the MTU expected of the VPN afterwards.
 	Outer, MTU int
 }
 
@@ -98,7 +98,7 @@ func (r *remote) read() string {
 	return ""
 }
 
-func (r *remote) do(o order) {
+func (r *remote) do(o request) {
 	r.t.Helper()
 	if err := json.NewEncoder(r.in).Encode(o); err != nil {
 		r.t.Fatal(err)
@@ -115,8 +115,8 @@ func shell(t *testing.T, script string) {
 	}
 }
 
-// hub makes the network that the machines are in, and tells them what to do.
-func hub(t *testing.T) {
+// runHub creates the bridge, starts the machines, and runs the scenario.
+func runHub(t *testing.T) {
 	shell(t, "ip link set lo up; ip link add br0 type bridge; ip link set br0 up")
 	machines := make([]*remote, 3)
 	for i := range machines {
@@ -141,18 +141,18 @@ func hub(t *testing.T) {
 	}
 	for i, m := range machines {
 		s := state(i + 1)
-		o := order{Do: "settle", State: s}
+		o := request{Do: "settle", State: s}
 		if i > 0 {
 			o.Routes = []string{"172.31.0.0/16"}
 		}
 		m.do(o)
 	}
-	machines[1].do(order{Do: "dial", Address: "10.99.0.1"})
-	machines[2].do(order{Do: "dial", Address: "10.99.0.1"})
-	machines[1].do(order{Do: "dial", Address: "10.99.0.3"})
-	machines[2].do(order{Do: "dial", Address: "10.99.0.2"})
+	machines[1].do(request{Do: "dial", Address: "10.99.0.1"})
+	machines[2].do(request{Do: "dial", Address: "10.99.0.1"})
+	machines[1].do(request{Do: "dial", Address: "10.99.0.3"})
+	machines[2].do(request{Do: "dial", Address: "10.99.0.2"})
 
-	// The two stand for networks that the VPN joins, first through the relay and then directly.
+	// Machines 2 and 3 represent two networks that the VPN joins, first through the relay and then directly.
 	for _, direct := range []bool{false, true} {
 		for i, m := range machines {
 			s := state(i + 1)
@@ -167,30 +167,30 @@ func hub(t *testing.T) {
 					member.Joined = n.Joined
 				}
 			}
-			m.do(order{Do: "join", State: s})
+			m.do(request{Do: "join", State: s})
 		}
-		machines[1].do(order{Do: "greet", Address: "10.0.0.3"})
-		machines[2].do(order{Do: "greet", Address: "10.0.0.2"})
+		machines[1].do(request{Do: "greet", Address: "10.0.0.3"})
+		machines[2].do(request{Do: "greet", Address: "10.0.0.2"})
 	}
-	machines[1].do(order{Do: "undo", State: state(2)})
-	machines[1].do(order{Do: "greet", Address: "10.0.0.3"})
-	machines[2].do(order{Do: "settle", State: state(3)})
+	machines[1].do(request{Do: "undo", State: state(2)})
+	machines[1].do(request{Do: "greet", Address: "10.0.0.3"})
+	machines[2].do(request{Do: "settle", State: state(3)})
 
 	// A smaller network lowers the MTU, and a larger one does not raise it.
-	machines[1].do(order{Do: "carry", State: state(2), Outer: 1450, MTU: 1390})
-	machines[1].do(order{Do: "carry", State: state(2), Outer: 1500, MTU: 1400})
+	machines[1].do(request{Do: "carry", State: state(2), Outer: 1450, MTU: 1390})
+	machines[1].do(request{Do: "carry", State: state(2), Outer: 1500, MTU: 1400})
 
-	// Another end comes and a range goes: the handshakes that there are stay.
+	// Adding a peer and removing a range preserves the existing handshakes.
 	s := state(2)
 	s.VPN = append(s.VPN, &agentv1.VpnNode{Name: "admin", PublicKey: "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=", Address: "10.99.0.200"})
 	s.VPN[0].Routes = nil
-	machines[1].do(order{Do: "settle", State: s})
-	machines[1].do(order{Do: "kept", Address: "10.99.0.1/32"})
-	machines[1].do(order{Do: "left"})
-	machines[0].do(order{Do: "left"})
+	machines[1].do(request{Do: "settle", State: s})
+	machines[1].do(request{Do: "kept", Address: "10.99.0.1/32"})
+	machines[1].do(request{Do: "left"})
+	machines[0].do(request{Do: "left"})
 }
 
-// launch starts a machine with an end of a cable to the bridge.
+// launch starts a machine's process, and connects it to the bridge with a veth pair.
 func launch(t *testing.T, i int) *remote {
 	t.Helper()
 	cmd := reexec("machine")
@@ -217,21 +217,21 @@ func launch(t *testing.T, i int) *remote {
 	shell(t, fmt.Sprintf("ip link add v%d type veth peer name eth0 address 02:00:00:00:00:0%[1]d netns %d; ip link set v%[1]d master br0 up", i, cmd.Process.Pid))
 	r := &remote{t: t, name: fmt.Sprintf("machine %d", i), in: in, answer: bufio.NewScanner(out)}
 	r.answer.Buffer(nil, 1<<20)
-	r.do(order{Do: "network"})
+	r.do(request{Do: "network"})
 	r.key = r.read()
 	return r
 }
 
-// machine does what it is told.
-func machine(t *testing.T) {
+// runMachine executes the requests on standard input, and prints an ANSWER line for each.
+func runMachine(t *testing.T) {
 	root := t.TempDir()
-	// A socket directory of its own: interfaces of all machines have one name.
+	// Mount a private /run, because all machines use the same interface name, and so the same socket path.
 	shell(t, "mount --make-rprivate /; mount -t tmpfs tmpfs /run; mkdir "+root+"/proc; mount --rbind /proc "+root+"/proc")
 	t.Cleanup(func() { shell(t, "umount -l "+root+"/proc") })
-	units := &programs{Units: &hosttest.Units{}, path: os.Getenv("PROGRAM")}
+	units := &wireGuardRunner{Units: &hosttest.Units{}, path: os.Getenv("PROGRAM")}
 	units.Set(unit, host.Unit{Load: "loaded", Active: "inactive"})
 	t.Cleanup(func() {
-		if err := units.end(); err != nil {
+		if err := units.terminate(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -239,11 +239,11 @@ func machine(t *testing.T) {
 	input := bufio.NewScanner(os.Stdin)
 	input.Buffer(nil, 1<<20)
 	for input.Scan() {
-		var o order
+		var o request
 		if err := json.Unmarshal(input.Bytes(), &o); err != nil {
 			t.Fatal(err)
 		}
-		if err := obey(t, h, units, o); err != nil {
+		if err := handleRequest(t, h, units, o); err != nil {
 			fmt.Println("\nANSWER", strings.ReplaceAll(err.Error(), "\n", "; "))
 			continue
 		}
@@ -258,7 +258,7 @@ func machine(t *testing.T) {
 	}
 }
 
-func obey(t *testing.T, h *host.Host, p *programs, o order) error {
+func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) error {
 	switch o.Do {
 	case "network":
 		// A new namespace begins with the host's setting.
@@ -275,7 +275,7 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 			}
 		}
 		return serve(o.State.Machine.Vpn.Address)
-	case "join":
+	case "join": // Converge with joined networks, and block TCP outside the VPN.
 		// Joined networks have routers between them, but these share a link, where strict rp_filter leaves ARP requests from a
 		// joined address unanswered.
 		shell(t, "for i in 2 3; do ip neighbour replace 10.0.0.$i lladdr 02:00:00:00:00:0$i dev eth0 nud permanent; done")
@@ -283,7 +283,7 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 			"nft 'table ip t { chain c { type filter hook input priority 0; iifname eth0 ip protocol tcp drop; }; }'")
 		o.State.Programs = p
 		return errors.Join(converged(t, New(o.State, h)), serve(o.State.Machine.Address))
-	case "greet":
+	case "greet": // Connect to a joined network, and check the source address.
 		c, err := net.DialTimeout("tcp", o.Address+":7", 20*time.Second)
 		if err != nil {
 			return err
@@ -303,7 +303,7 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 			shell(t, strings.Join(command, " "))
 		}
 		shell(t, "ip rule show | grep -c '^744' | grep -x 2")
-	case "carry":
+	case "carry": // Change the underlay's MTU, and check the VPN's.
 		shell(t, fmt.Sprint("ip link set eth0 mtu ", o.Outer))
 		o.State.Programs = p
 		if err := converged(t, New(o.State, h)); err != nil {
@@ -318,18 +318,18 @@ func obey(t *testing.T, h *host.Host, p *programs, o order) error {
 			return err
 		}
 		return c.Close()
-	case "kept":
+	case "kept": // Check that the handshake with the relay has survived.
 		d, err := readDevice()
 		if err != nil {
 			return err
 		}
 		for _, peer := range d.Peers {
-			if ranges(allowedOf(&peer)) == "10.99.0.1/32,10.99.0.3/32" && !peer.LastHandshakeTime.IsZero() {
+			if formatRanges(allowedOf(&peer)) == "10.99.0.1/32,10.99.0.3/32" && !peer.LastHandshakeTime.IsZero() {
 				return nil
 			}
 		}
 		return fmt.Errorf("no handshake with a peer for %s is left among %d", o.Address, len(d.Peers))
-	case "left":
+	case "left": // Leave the VPN, and check that nothing remains.
 		if err := converged(t, New(&desired.State{Machine: &agentv1.MachineComponent{}}, h)); err != nil {
 			return err
 		}

@@ -13,11 +13,11 @@ import (
 const (
 	// A packet grows by WireGuard's 32 bytes, UDP's 8 and an IP header (WireGuard's paper, section 5.4.6).
 	overhead4, overhead6 = 60, 80
-	// leastMTU is what IPv6 needs of a link (RFC 8200 section 5). Below it, packets are fragmented instead.
-	leastMTU = 1280
+	// minMTU is what IPv6 needs of a link (RFC 8200 section 5). Below it, packets are fragmented instead.
+	minMTU = 1280
 )
 
-// carrier is the network that the tunnel's packets travel in.
+// carrier is the underlay network that carries the tunnel's encrypted packets.
 type carrier struct {
 	// address is the machine's own.
 	address  netip.Addr
@@ -25,7 +25,7 @@ type carrier struct {
 }
 
 func carrierOf(s *desired.State) carrier {
-	address, _ := netip.ParseAddr(s.Machine.GetAddress()) // no interface has an invalid one
+	address, _ := netip.ParseAddr(s.Machine.GetAddress()) // An invalid address matches no interface.
 	if address.Is6() || slices.ContainsFunc(s.VPN, func(n *agentv1.VpnNode) bool { return strings.HasPrefix(n.Endpoint, "[") }) {
 		return carrier{address, overhead6}
 	}
@@ -33,7 +33,7 @@ func carrierOf(s *desired.State) carrier {
 }
 
 // fit lowers the tunnel's MTU to what an interface with the MTU outer can carry.
-func (c carrier) fit(mtu, outer int) int { return min(mtu, max(leastMTU, outer-c.overhead)) }
+func (c carrier) fit(mtu, outer int) int { return min(mtu, max(minMTU, outer-c.overhead)) }
 
 // limit lowers the tunnel's MTU to what the interface with the machine's address can carry, if there is one.
 func (c carrier) limit(mtu int, addresses []rtnl.Address) (int, error) {

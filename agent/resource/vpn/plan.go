@@ -20,7 +20,7 @@ const (
 	defaultMTU  = 1420
 )
 
-// config is the interface as desired.
+// config is the desired state of the WireGuard interface.
 type config struct {
 	// address has the prefix length of the VPN's range, so that the kernel routes the range itself.
 	address netip.Prefix
@@ -66,15 +66,15 @@ func plan(s *desired.State) (config, error) {
 		keepalive: m.BehindNat, forward: m.Gateway || m.Relay,
 	}
 	c.joined = joinedOf(s, c.port)
-	if err := c.mesh(s, cidr); err != nil {
+	if err := c.addPeers(s, cidr); err != nil {
 		return config{}, err
 	}
 	return c, nil
 }
 
-// mesh adds the direct peers, and then assigns relayed nodes to their relays. Each range goes to the first peer by name that claims it,
+// addPeers adds the direct peers, and then assigns relayed nodes to their relays. Each range goes to the first peer by name that claims it,
 // except the ranges behind this machine.
-func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
+func (c *config) addPeers(s *desired.State, cidr netip.Prefix) error {
 	self := s.Machine.MachineId
 	taken := make(map[netip.Prefix]bool)
 	relays := make(map[string]int)
@@ -90,13 +90,13 @@ func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
 	known := func(id string) bool {
 		return slices.ContainsFunc(nodes, func(n *agentv1.VpnNode) bool { return n.MachineId == id && n.Address != "" && n.PublicKey != "" })
 	}
-	var behind []*agentv1.VpnNode
+	var relayed []*agentv1.VpnNode
 	for _, n := range nodes {
 		switch {
 		case n.MachineId == self && self != "", n.Address == "", n.PublicKey == "":
 			continue
 		case n.Via != "" && n.Via != self && known(n.Via):
-			behind = append(behind, n)
+			relayed = append(relayed, n)
 			continue
 		}
 		p, err := newPeer(n)
@@ -111,7 +111,7 @@ func (c *config) mesh(s *desired.State, cidr netip.Prefix) error {
 		}
 		c.peers = append(c.peers, p)
 	}
-	for _, n := range behind {
+	for _, n := range relayed {
 		i, ok := relays[n.Via]
 		if !ok {
 			continue // relays do not chain, so the node is unreachable
@@ -174,7 +174,7 @@ func (c *config) allow(p *peer, n *agentv1.VpnNode, cidr netip.Prefix, taken map
 	return nil
 }
 
-// fingerprint identifies what can cut the machine off: the ranges that lead into the VPN.
+// fingerprint identifies the settings that can disconnect the machine, mainly the ranges that are routed into the VPN.
 func (c *config) fingerprint() string {
 	text := fmt.Sprintf("%s port %d mtu %d routes %v", c.address.Masked(), c.port, c.mtu, c.routes)
 	if rules := diverting(c.joined.rules); len(rules) > 0 {

@@ -28,7 +28,7 @@ func key(b byte) string {
 	return base64.StdEncoding.EncodeToString([]byte(strings.Repeat(string(rune(b)), wgtypes.KeyLen)))
 }
 
-// state is that of machine m-1 with some nodes; the first is itself.
+// state returns the desired state of machine m-1, in a VPN that consists of itself and the given nodes.
 func state(nodes ...*agentv1.VpnNode) *desired.State {
 	return &desired.State{
 		Machine: &agentv1.MachineComponent{MachineId: "m-1", Cidr: "10.0.0.0/24", Vpn: &agentv1.VpnMember{Cidr: "10.99.0.0/24", Address: "10.99.0.1"}},
@@ -36,8 +36,8 @@ func state(nodes ...*agentv1.VpnNode) *desired.State {
 	}
 }
 
-// show is the peers of a plan with what is behind them, and the routes.
-func show(t *testing.T, s *desired.State) string {
+// describePlan returns a line "NAME ENDPOINT ALLOWED-IPS" for each planned peer, followed by the routes, or else the error's text.
+func describePlan(t *testing.T, s *desired.State) string {
 	t.Helper()
 	c, err := plan(s)
 	if err != nil {
@@ -45,9 +45,9 @@ func show(t *testing.T, s *desired.State) string {
 	}
 	var b strings.Builder
 	for _, p := range c.peers {
-		b.WriteString(p.name + " " + text(p.endpoint) + " " + ranges(p.allowed) + "\n")
+		b.WriteString(p.name + " " + formatEndpoint(p.endpoint) + " " + formatRanges(p.allowed) + "\n")
 	}
-	return b.String() + "routes " + ranges(c.routes)
+	return b.String() + "routes " + formatRanges(c.routes)
 }
 
 func TestPlan(t *testing.T) {
@@ -76,13 +76,13 @@ func TestPlan(t *testing.T) {
 		"rubbish key":                    {[]*agentv1.VpnNode{{Name: "x", PublicKey: "AAAA", Address: "10.99.0.8"}}, `cannot use public key "AAAA" of VPN node x`},
 		"rubbish endpoint":               {[]*agentv1.VpnNode{{Name: "x", PublicKey: key('8'), Address: "10.99.0.8", Endpoint: "x:y"}}, `cannot use endpoint "x:y" of VPN node x`},
 	} {
-		if diff := cmp.Diff(c.want, show(t, state(c.nodes...))); diff != "" {
+		if diff := cmp.Diff(c.want, describePlan(t, state(c.nodes...))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
 	}
 }
 
-// Peers that come and go need nobody's confirmation; ranges do.
+// A change of the fingerprint must be confirmed not to disconnect the machine. A new routed range changes it, but a new peer does not.
 func TestFingerprint(t *testing.T) {
 	guard := func(s *desired.State) string {
 		h, _, _ := hosttest.New(t)
@@ -92,36 +92,36 @@ func TestFingerprint(t *testing.T) {
 	b2 := &agentv1.VpnNode{Name: "b-2", MachineId: "m-2", PublicKey: key('2'), Address: "10.99.0.2"}
 	gateway := &agentv1.VpnNode{Name: "b-2", MachineId: "m-2", PublicKey: key('2'), Address: "10.99.0.2", Routes: []string{"10.5.0.0/16"}}
 	if alone, two, routed := guard(state()), guard(state(b2)), guard(state(gateway)); alone != two || alone == routed {
-		t.Errorf("alone %q, with a peer %q, with a gateway %q", alone, two, routed)
+		t.Errorf("alone %q, with a peer %q, with a gateway %q, want only the last to differ", alone, two, routed)
 	}
 }
 
-func TestUntilThereIsAnAddress(t *testing.T) {
+func TestOnlyTheKeyIsCreatedWithoutAnAddress(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := state()
 	s.Machine.Vpn.Address = ""
 	all := New(s, &h)
 	if len(all) != 1 {
-		t.Fatalf("%d resources", len(all))
+		t.Fatalf("%d resources, want 1", len(all))
 	}
 	if k, err := PublicKey(&h); k != "" || err != nil {
-		t.Errorf("key %q, %v", k, err)
+		t.Errorf("key = %q, %v, want none yet", k, err)
 	}
 	if d, err := all[0].Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
 	}
 	if err := all[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	first, err := PublicKey(&h)
 	if err != nil || len(first) != 44 {
-		t.Errorf("key %q, %v", first, err)
+		t.Errorf("key = %q, %v, want 44 characters of base64", first, err)
 	}
 	if err := all[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if again, err := PublicKey(&h); again != first || err != nil {
-		t.Errorf("another key %q, %v", again, err)
+		t.Errorf("key after a second Apply = %q, %v, want the same", again, err)
 	}
 	raw, err := readKey(&h)
 	if err != nil || raw.PublicKey().String() != first {
@@ -139,16 +139,16 @@ func TestCompare(t *testing.T) {
 		name: "b-2", key: wgtypes.Key{2}, endpoint: netip.MustParseAddrPort("10.0.0.2:51820"), allowed: []netip.Prefix{netip.MustParsePrefix("10.99.0.2/32")},
 	}}}
 	now := time.Unix(1e9, 0)
-	right := func() *wgtypes.Device {
+	desiredDevice := func() *wgtypes.Device {
 		return &wgtypes.Device{PrivateKey: private, ListenPort: 51820, Peers: []wgtypes.Peer{{
 			PublicKey: wgtypes.Key{2}, Endpoint: &net.UDPAddr{IP: net.IPv4(10, 0, 0, 2), Port: 51820},
 			PersistentKeepaliveInterval: keepaliveEvery, LastHandshakeTime: now, AllowedIPs: []net.IPNet{*rtnl.IPNet(c.peers[0].allowed[0])},
 		}}}
 	}
 	for name, tt := range map[string]struct {
-		spoil func(*wgtypes.Device)
-		lines int
-		peers int
+		modify func(*wgtypes.Device)
+		lines  int
+		peers  int
 	}{
 		"as desired":              {func(*wgtypes.Device) {}, 0, 0},
 		"silent where it belongs": {func(d *wgtypes.Device) { d.Peers[0].LastHandshakeTime = time.Time{} }, 0, 0},
@@ -161,11 +161,11 @@ func TestCompare(t *testing.T) {
 		"other ranges behind it":  {func(d *wgtypes.Device) { d.Peers[0].AllowedIPs = nil }, 2, 1},
 		"no keepalive":            {func(d *wgtypes.Device) { d.Peers[0].PersistentKeepaliveInterval = 0 }, 2, 1},
 	} {
-		d := right()
-		tt.spoil(d)
+		d := desiredDevice()
+		tt.modify(d)
 		change, lines := c.compare(d, private, now)
 		if len(lines) != tt.lines || len(change.Peers) != tt.peers {
-			t.Errorf("%s: %q, %+v", name, lines, change)
+			t.Errorf("%s: %q, %+v, want %d diff lines and %d changed peers", name, lines, change, tt.lines, tt.peers)
 		}
 		for _, line := range lines {
 			if strings.Contains(line, private.String()) {
@@ -179,7 +179,7 @@ func TestNoProgram(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	tun := &tunnel{host: &h}
 	if err := tun.startProgram(t.Context()); err == nil || !strings.Contains(err.Error(), "no WireGuard") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error that the kernel has no WireGuard", err)
 	}
 }
 
@@ -191,7 +191,7 @@ func TestAnotherBuildRestartsNothing(t *testing.T) {
 	h, _, units := hosttest.New(t)
 	units.Set(unit, host.Unit{Load: "loaded", Active: "active", Sub: "running"})
 	tun := &tunnel{host: &h, path: "/new", programs: programAt("/new")}
-	if err := tun.keepProgram(t.Context()); err != nil {
+	if err := tun.ensureProgram(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if diff, err := tun.checkUnit(t.Context()); diff != "" || err != nil || slices.Contains(units.Log(), "restart "+unit) {
@@ -225,7 +225,7 @@ func TestForwardingGoesBackToWhatItWas(t *testing.T) {
 	}
 }
 
-func TestFrozenWireGuardHoldsOneRequest(t *testing.T) {
+func TestFrozenWireGuardBlocksAtMostOneGoroutine(t *testing.T) {
 	thaw := make(chan struct{})
 	var started atomic.Int32
 	frozen := func(*wgctrl.Client) (*wgtypes.Device, error) {
@@ -234,12 +234,12 @@ func TestFrozenWireGuardHoldsOneRequest(t *testing.T) {
 		return nil, nil
 	}
 	for range 3 {
-		if _, err := ask(10*time.Millisecond, frozen); err == nil {
+		if _, err := callWireGuard(10*time.Millisecond, frozen); err == nil {
 			t.Error("got an answer, want a time-out")
 		}
 	}
 	close(thaw)
-	if _, err := ask(deviceTimeout, frozen); err != nil || started.Load() > 2 {
+	if _, err := callWireGuard(deviceTimeout, frozen); err != nil || started.Load() > 2 {
 		t.Errorf("after the thaw: %v and %d requests in all, want no error and 2", err, started.Load())
 	}
 }
@@ -248,13 +248,13 @@ func TestAnInterfaceIsRemovedAlsoWithoutItsKey(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := &desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{}}
 	if list := New(s, &h); len(list) > 0 {
-		t.Errorf("never in one: %d resources", len(list))
+		t.Errorf("never in a VPN: %d resources, want none", len(list))
 	}
 	if err := (&tunnel{host: &h}).markInstalled(); err != nil {
 		t.Fatal(err)
 	}
 	if list := New(s, &h); len(list) != 1 {
-		t.Errorf("%d resources", len(list))
+		t.Errorf("%d resources, want 1", len(list))
 	}
 }
 
@@ -266,6 +266,6 @@ func TestTheCheckDoesNotFetchTheProgram(t *testing.T) {
 	// There is no store of programs at all.
 	tn := &tunnel{host: &h, path: programPath(s)}
 	if d, err := tn.checkUnit(t.Context()); err != nil || !strings.Contains(d, "ExecStart=/usr/local/lib/provisionr/wireguard-000000000000 %i") {
-		t.Errorf("%q, %v", d, err)
+		t.Errorf("checkUnit = %q, %v, want a diff with the program's path", d, err)
 	}
 }

@@ -75,9 +75,9 @@ func (t *tunnel) checkUnit(ctx context.Context) (string, error) {
 	return conffile.Check(t.host, unitFile(t.path))
 }
 
-// keepProgram updates the program's unit, and starts it if it does not run. A restart would interrupt the VPN, so another build takes
-// over only at the next start.
-func (t *tunnel) keepProgram(ctx context.Context) error {
+// ensureProgram updates the program's unit, and starts it if it is not running. A new build takes effect only at the next start,
+// because a restart would interrupt the VPN.
+func (t *tunnel) ensureProgram(ctx context.Context) error {
 	d, err := t.checkUnit(ctx)
 	if err != nil || d == "" {
 		return err

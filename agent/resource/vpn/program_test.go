@@ -16,17 +16,18 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
-// programs runs the real program as a unit of type notify.
-type programs struct {
+// wireGuardRunner is a fake systemd and program store for tests. It runs the real user-space WireGuard binary as a Type=notify unit
+// would, waiting for READY=1.
+type wireGuardRunner struct {
 	*hosttest.Units
 	path string
 	cmd  *exec.Cmd
 }
 
-func (p *programs) Program(context.Context, string) (string, error) { return p.path, nil }
+func (p *wireGuardRunner) Program(context.Context, string) (string, error) { return p.path, nil }
 
-func (p *programs) Restart(ctx context.Context, name string) error {
-	if err := p.end(); err != nil {
+func (p *wireGuardRunner) Restart(ctx context.Context, name string) error {
+	if err := p.terminate(); err != nil {
 		return err
 	}
 	l, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: "/run/notify", Net: "unixgram"})
@@ -54,15 +55,15 @@ func (p *programs) Restart(ctx context.Context, name string) error {
 	return p.Units.Restart(ctx, name)
 }
 
-func (p *programs) Stop(ctx context.Context, name string) error {
-	if err := p.end(); err != nil {
+func (p *wireGuardRunner) Stop(ctx context.Context, name string) error {
+	if err := p.terminate(); err != nil {
 		return err
 	}
 	return p.Units.Stop(ctx, name)
 }
 
-// end has the program end as systemd does.
-func (p *programs) end() error {
+// terminate stops the program with SIGTERM, as systemd does, and checks that it exits cleanly.
+func (p *wireGuardRunner) terminate() error {
 	if p.cmd == nil {
 		return nil
 	}

@@ -15,7 +15,7 @@ var proofs = []prove.Proof{{
 	Wanted: func(s *desired.State) bool { return s.Machine.GetVpn() != nil },
 }}
 
-// observe looks at the VPN's interface.
+// observe checks that the VPN's interface is up, and has the assigned address and the expected MTU.
 func observe(p *prove.Round) prove.Verdict {
 	want := p.State.Machine.GetVpn()
 	address, err := netip.ParseAddr(want.GetAddress())

@@ -10,10 +10,10 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
-// unlisted removes the machine from its VPN.
+// unlisted is the resource that removes the WireGuard interface and its settings when the machine should not be in a VPN.
 type unlisted struct {
 	host *host.Host
-	// keepKey says that the machine only waits for a new address.
+	// keepKey keeps the private key, because the machine is only waiting for a new VPN address.
 	keepKey bool
 }
 
@@ -31,7 +31,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 	return converge.Diff{}, nil
 }
 
-// Apply implements converge.Resource. The marker of pending removal and then the key are removed last.
+// Apply implements converge.Resource. It removes installedPath and the key last, so that an interrupted removal is retried.
 func (l *unlisted) Apply(ctx context.Context) error {
 	h := l.host
 	if conffile.Exists(h, unitPath) {

@@ -39,10 +39,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	case err == nil && !c.address.IsValid():
 		return []converge.Resource{k, &unlisted{host: h, keepKey: true}}
 	}
-	return []converge.Resource{k, &tunnel{host: h, programs: s.Programs, path: programPath(s), config: c, carrier: carrierOf(s), broken: err}}
+	return []converge.Resource{k, &tunnel{host: h, programs: s.Programs, path: programPath(s), config: c, carrier: carrierOf(s), planErr: err}}
 }
 
-// keyPair is the machine's key.
+// keyPair is the resource that generates the machine's WireGuard key.
 type keyPair struct{ host *host.Host }
 
 // Name implements converge.Resource.
@@ -69,16 +69,17 @@ func (k *keyPair) Apply(context.Context) error {
 // Triggers implements converge.Triggered.
 func (k *keyPair) Triggers() []converge.Trigger { return resource.OnFiles(keyPath) }
 
-// tunnel is the interface.
+// tunnel is the resource that manages the WireGuard interface, with its peers, addresses and routes.
 type tunnel struct {
 	host     *host.Host
 	programs desired.Programs
-	// path is the result of programPath.
+	// path is where the user-space WireGuard binary is installed, or "" if the servers have none. It is used only if the kernel lacks
+	// WireGuard.
 	path    string
 	config  config
 	carrier carrier
-	// broken is the error from planning config.
-	broken error
+	// planErr is the error from planning config.
+	planErr error
 }
 
 // Name implements converge.Resource.
@@ -94,8 +95,8 @@ func (t *tunnel) Triggers() []converge.Trigger {
 
 // Check implements converge.Resource.
 func (t *tunnel) Check(ctx context.Context) (converge.Diff, error) {
-	if t.broken != nil {
-		return converge.Diff{}, t.broken
+	if t.planErr != nil {
+		return converge.Diff{}, t.planErr
 	}
 	link, found, err := rtnl.FindLink(Link)
 	if err != nil {
@@ -150,8 +151,8 @@ func (t *tunnel) checkDevice() (wgtypes.Config, string, error) {
 
 // Apply implements converge.Resource. Routes are added after the peers, so that no traffic enters the interface before it works.
 func (t *tunnel) Apply(ctx context.Context) error {
-	if t.broken != nil {
-		return t.broken
+	if t.planErr != nil {
+		return t.planErr
 	}
 	link, err := t.ensureLink(ctx)
 	if err != nil {
@@ -176,7 +177,8 @@ func (t *tunnel) Apply(ctx context.Context) error {
 	return t.applyForwarding()
 }
 
-// Guard implements converge.Guarded. Adding or removing a peer needs no confirmation.
+// Guard implements converge.Guarded. A change of the routed ranges is rolled back unless the machine stays reachable. Adding or
+// removing a peer needs no such confirmation.
 func (t *tunnel) Guard() converge.Guard {
 	return converge.Guard{Fingerprint: t.config.fingerprint(), Inbound: []uint16{sshport.Current(t.host)}}
 }
