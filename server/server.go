@@ -220,7 +220,7 @@ func (s *Server) createDNS() (err error) {
 	workers := max(1, runtime.GOMAXPROCS(0)/2) // The other half answers queries.
 	s.online = dnssec.NewOnline(dnssec.OnlineConfig{Workers: workers})
 	s.dns, err = dnszone.NewService(dnszone.ServiceConfig{
-		Name: c.Name, Port: c.Ports.DNS, RateLimit: c.DNSRateLimit, State: s.store, CaughtUp: s.member.CaughtUp(),
+		Name: c.Name, Port: c.Ports.DNS, RateLimit: c.DNSRateLimit, State: s.store, CaughtUp: s.member.CaughtUp(), Leader: s.node.Leader,
 		Keys: s.zoneKeys, Online: s.online, CookieSecrets: s.ca.CookieSecrets, Divert: c.Simulation.Zones, Logger: log,
 	})
 	return err

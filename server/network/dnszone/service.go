@@ -22,8 +22,14 @@ import (
 // cookieRefreshInterval is how often the DNS cookie secrets are refreshed. They change once a day.
 const cookieRefreshInterval = time.Minute
 
-// catchUpTimeout is how long DNS waits for this server's state to catch up. After that, stale answers are better than none.
-const catchUpTimeout = 10 * time.Second
+const (
+	// catchUpTimeout is how long a starting server waits for its state to catch up before it answers queries. If the cluster has no
+	// leader by then, stale answers are better than none.
+	catchUpTimeout = 10 * time.Second
+	// replicationTimeout is the additional wait if there is a leader, which answers queries in the meantime. Raft pauses for up to ten
+	// seconds between its attempts to send entries to a server that was down, so catching up may only just have begun.
+	replicationTimeout = 30 * time.Second
+)
 
 // Keys are the DNSSEC and transfer keys of zones.
 type Keys interface {
@@ -41,7 +47,9 @@ type ServiceConfig struct {
 	State     *state.Store
 	// CaughtUp is closed once State has caught up with the cluster.
 	CaughtUp <-chan struct{}
-	Keys     Keys
+	// Leader returns the name of the cluster's leader, or "" if none is known.
+	Leader func() string
+	Keys   Keys
 	// Online signs responses at query time. The caller supplies its keys.
 	Online *dnssec.Online
 	// CookieSecrets returns the secrets of DNS cookies at a time.
@@ -174,16 +182,25 @@ func (r *Service) notify(zones []*zone.Zone) {
 	r.transfers.Notify(origins...)
 }
 
-// afterCatchUp delays run until the state has caught up, or for catchUpTimeout at most.
+// afterCatchUp delays run until the state has caught up, or until the timeouts for that have passed.
 func (r *Service) afterCatchUp(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		select {
-		case <-ctx.Done():
+		r.awaitCatchUp(ctx, catchUpTimeout)
+		if leader := r.config.Leader(); leader != "" && leader != r.config.Name {
+			r.awaitCatchUp(ctx, replicationTimeout)
+		}
+		if ctx.Err() != nil {
 			return nil
-		case <-r.config.CaughtUp:
-		case <-time.After(catchUpTimeout):
 		}
 		return run(ctx)
+	}
+}
+
+func (r *Service) awaitCatchUp(ctx context.Context, timeout time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-r.config.CaughtUp:
+	case <-time.After(timeout):
 	}
 }
 

@@ -51,30 +51,42 @@ func TestListeners(t *testing.T) {
 	}
 }
 
-// Zones are published once the state has caught up, or after a timeout, but not if the server stops first.
 func TestPublishingWaitsForTheStateToCatchUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, after := range []time.Duration{0, time.Second, time.Hour} {
+	for name, c := range map[string]struct {
+		leader              string
+		caughtUpAfter, want time.Duration
+	}{
+		"caught up quickly":         {leader: "s2", caughtUpAfter: time.Second, want: time.Second},
+		"no leader":                 {caughtUpAfter: time.Hour, want: catchUpTimeout},
+		"the leader retries late":   {leader: "s2", caughtUpAfter: 13 * time.Second, want: 13 * time.Second},
+		"the leader never delivers": {leader: "s2", caughtUpAfter: time.Hour, want: catchUpTimeout + replicationTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
 			caughtUp := make(chan struct{})
-			time.AfterFunc(after, func() { close(caughtUp) })
-			begin := time.Now()
-			var ran time.Duration
-			run := (&Service{config: ServiceConfig{CaughtUp: caughtUp}}).afterCatchUp(func(context.Context) error {
-				ran = time.Since(begin)
+			time.AfterFunc(c.caughtUpAfter, func() { close(caughtUp) })
+			service := &Service{config: ServiceConfig{Name: "s1", CaughtUp: caughtUp, Leader: func() string { return c.leader }}}
+			began := time.Now()
+			var got time.Duration
+			err := service.afterCatchUp(func(context.Context) error {
+				got = time.Since(began)
 				return nil
-			})
-			if err := run(t.Context()); err != nil || ran != min(after, catchUpTimeout) {
-				t.Errorf("published after %s, the state was there after %s: %v", ran, after, err)
+			})(t.Context())
+			if err != nil || got != c.want {
+				t.Errorf("%s: published after %s with error %v, want after %s", name, got, err, c.want)
 			}
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		run := (&Service{config: ServiceConfig{CaughtUp: make(chan struct{})}}).afterCatchUp(func(context.Context) error {
-			t.Error("published after the end")
-			return nil
 		})
-		if err := run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
+	}
+}
+
+func TestServerThatStopsBeforeCatchingUpPublishesNothing(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	service := &Service{config: ServiceConfig{Leader: func() string { return "" }}}
+	err := service.afterCatchUp(func(context.Context) error {
+		t.Error("the zones were published, want nothing after the server has stopped")
+		return nil
+	})(ctx)
+	if err != nil {
+		t.Error(err)
+	}
 }
