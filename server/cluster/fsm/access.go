@@ -18,23 +18,23 @@ func validRole(r provisionrv1.Role) bool {
 func (a *applier) applyUser(wanted *provisionrv1.User, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.User(name)
-	what, m, err := a.merge("user", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("user", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
+	if err != nil || change == unchanged {
 		return err
 	}
 	if !validRole(state.HighestRole(wanted)) {
 		return errs.New(errs.Invalid, "user %s has no role", name).WithHint("a role is viewer, operator or admin")
 	}
 	if present == nil && atLimit(a.Users(), maxObjects) {
-		return full("users", maxObjects)
+		return errTableFull("users", maxObjects)
 	}
 	if isAdmin(present) && !isAdmin(wanted) {
-		if err := a.checkLast(func() *errs.Error { return a.keepsAdmin(name) }); err != nil {
+		if err := a.checkLast(func() *errs.Error { return a.checkOtherAdminExists(name) }); err != nil {
 			return err
 		}
 	}
 	a.Put(&provisionrv1.User{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()})
-	a.changed(what, "User", name, "")
+	a.changeEvent(change, "User", name, "")
 	a.userChanged(present, a.User(name))
 	return nil
 }
@@ -43,8 +43,9 @@ func isAdmin(u *provisionrv1.User) bool {
 	return u.GetSpec().GetRole() == provisionrv1.Role_ROLE_ADMIN && !u.GetSpec().GetDisabled()
 }
 
-// keepsAdmin refuses to remove the last admin, because only an admin can create another.
-func (a *applier) keepsAdmin(name string) *errs.Error {
+// checkOtherAdminExists returns an error unless there is an admin besides the named user. The last admin must not be removed, because
+// only an admin can create another.
+func (a *applier) checkOtherAdminExists(name string) *errs.Error {
 	for u := range a.Users() {
 		if isAdmin(u) && u.GetMetadata().GetName() != name {
 			return nil
@@ -58,7 +59,7 @@ func (a *applier) deleteUser(name string) *errs.Error {
 	if user == nil {
 		return rules.NotFound("user", name)
 	}
-	if err := a.keepsAdmin(name); err != nil && isAdmin(user) {
+	if err := a.checkOtherAdminExists(name); err != nil && isAdmin(user) {
 		return err
 	}
 	for t := range a.TokensOf(name) {
@@ -74,7 +75,7 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 	if a.Token(name) != nil {
 		return errs.New(errs.Exists, "token %s exists already", name).WithHint("delete it, or choose another name")
 	}
-	_, m, err := a.merge("token", wanted.GetMetadata(), nil, uid, false)
+	_, m, err := a.mergeMetadata("token", wanted.GetMetadata(), nil, uid, false)
 	if err != nil {
 		return err
 	}
@@ -92,13 +93,13 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 	case len(wanted.GetSecretSha256()) != 32:
 		return errs.New(errs.Invalid, "token %s has no hash of a secret", name)
 	case atLimit(a.Tokens(), maxObjects):
-		return full("tokens", maxObjects)
+		return errTableFull("tokens", maxObjects)
 	}
 	token := proto.CloneOf(wanted)
 	token.Metadata = m
 	a.Put(token)
 	if token.GetSession() == nil {
-		a.changed(created, "Token", name, "")
+		a.changeEvent(created, "Token", name, "")
 		a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.Token, Name: name, Subject: token.User, Expires: token.Expires})
 	}
 	return nil

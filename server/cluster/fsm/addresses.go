@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// assignAddress claims an address of a managed network.
+// assignAddress allocates a free address of a managed network (one whose addresses Provisionr assigns) to a machine.
 func (a *applier) assignAddress(network *provisionrv1.Network, machine string) (string, *errs.Error) {
 	free, err := a.FreeAddress(network)
 	if err != nil {
@@ -21,7 +21,7 @@ func (a *applier) assignAddress(network *provisionrv1.Network, machine string) (
 	return a.claimAddress(network.GetMetadata().GetName(), free, machine)
 }
 
-// claimAddress gives the address to the machine, unless another has it.
+// claimAddress records that a machine has an address. It fails if another machine has it.
 func (a *applier) claimAddress(network string, addr netip.Addr, machine string) (string, *errs.Error) {
 	address := addr.String()
 	present := a.Claim(network, address)
@@ -29,11 +29,11 @@ func (a *applier) claimAddress(network string, addr netip.Addr, machine string) 
 	case holder == machine:
 		return address, nil
 	case holder != "":
-		return "", errs.New(errs.Conflict, "address %s of network %s is machine %s's", address, network, a.called(holder)).
+		return "", errs.New(errs.Conflict, "address %s of network %s is machine %s's", address, network, a.nameInErrors(holder)).
 			WithHint("an address is free when its last machine is gone")
 	}
 	if other := a.HolderElsewhere(network, address, machine); other != "" {
-		return "", errs.New(errs.Conflict, "address %s is machine %s's in another network: it can have one name only", address, a.called(other)).
+		return "", errs.New(errs.Conflict, "address %s is machine %s's in another network: it can have one name only", address, a.nameInErrors(other)).
 			WithHint("networks that have addresses in common cannot be in one cluster")
 	}
 	m := &provisionrv1.Metadata{Name: network + "/" + address, Generation: 1, Version: a.version, Created: a.now}
@@ -41,12 +41,12 @@ func (a *applier) claimAddress(network string, addr netip.Addr, machine string) 
 		m.Created = present.GetMetadata().GetCreated()
 	}
 	a.Put(&provisionrv1.AddressClaim{Metadata: m, Network: network, Address: address, Machine: machine})
-	a.names = true
+	a.dnsChanged = true
 	return address, nil
 }
 
-// releaseAddresses frees a machine's addresses. A managed network keeps the claims, to reuse them last. Others delete them, or they would
-// accumulate.
+// releaseAddresses frees a machine's addresses. In a managed network the released claims stay, so that those addresses are reused last.
+// In other networks they are deleted, or they would accumulate.
 func (a *applier) releaseAddresses(machine string) {
 	for claim := range a.ClaimsOf(machine) {
 		a.releaseAddress(claim, machine)
@@ -58,13 +58,15 @@ func (a *applier) releaseAddress(claim *provisionrv1.AddressClaim, machine strin
 	if claim.GetMachine() != machine {
 		return
 	}
-	a.names = true
+	a.dnsChanged = true
 	if !a.Network(claim.GetNetwork()).GetSpec().GetManaged() {
 		a.Delete(claim)
 		return
 	}
 	free := proto.CloneOf(claim)
-	free.Machine, free.Released, free.Metadata.Version = "", a.version.GetIndex(), a.version
+	free.Machine = ""
+	free.Released = a.version.GetIndex()
+	free.Metadata.Version = a.version
 	a.Put(free)
 }
 
@@ -135,12 +137,14 @@ func (a *applier) exchangeAddress(m *provisionrv1.Machine, before string, addr n
 
 // adoptMachine sets the address of a static machine. The address can be changed until the machine joins.
 func (a *applier) adoptMachine(c *raftlogv1.AdoptMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
 	slot, phase := m.GetSpec().GetSlot(), m.GetStatus().GetPhase()
-	if phase != provisionrv1.Phase_PHASE_LAUNCHING && phase != provisionrv1.Phase_PHASE_BOOTING || m.GetStatus().GetKeyFingerprint() != "" {
+	isStarting := phase == provisionrv1.Phase_PHASE_LAUNCHING || phase == provisionrv1.Phase_PHASE_BOOTING
+	hasJoined := m.GetStatus().GetKeyFingerprint() != ""
+	if !isStarting || hasJoined {
 		return errs.New(errs.Conflict, "%s (%s) is %s: only a machine that has not joined yet can be adopted", slot, c.GetId(), state.PhaseName(phase)).
 			WithHint("to replace the machine, delete it first: its slot then waits for another")
 	}

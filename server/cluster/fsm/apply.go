@@ -15,18 +15,18 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// applier applies one request within one transaction.
+// applier applies one request from the Raft log to the state, within one transaction.
 type applier struct {
 	*state.Tx
 	request *raftlogv1.Request
 	version *provisionrv1.Version
 	now     *timestamppb.Timestamp
-	// keep commits the command's writes even though it returns an error.
-	keep bool
-	// names says that a name, an address or a ready membership changed.
-	names bool
-	// checks wait until all objects of the request are written: see [applier.checkLast].
-	checks []func() *errs.Error
+	// commitOnError commits the command's writes even though it returns an error.
+	commitOnError bool
+	// dnsChanged is set when the request changes something that DNS serves: a name, an address, or which machines are ready.
+	dnsChanged bool
+	// deferredChecks run after all objects of the request are written: see [applier.checkLast].
+	deferredChecks []func() *errs.Error
 }
 
 func incarnation(s *state.Snapshot) uint64 { return max(1, s.Cluster().GetIncarnation()) }
@@ -42,9 +42,10 @@ func newApplier(tx *state.Tx, index uint64, sub uint32, r *raftlogv1.Request) *a
 	}
 }
 
-// finish records the request's result and advances the state's version and, if names changed, the zone index.
+// finish records the request's result and advances the state's version. If DNS changed, it also advances the index from which zone
+// serials are derived.
 func (a *applier) finish(err *errs.Error) {
-	if a.names && a.Cluster() != nil {
+	if a.dnsChanged && a.Cluster() != nil {
 		c := state.ShallowCopy(a.Cluster())
 		c.ZoneIndex = a.version.GetIndex()
 		a.PutCluster(c)
@@ -52,20 +53,23 @@ func (a *applier) finish(err *errs.Error) {
 	if id := a.request.GetId(); id != "" {
 		first := &raftlogv1.AppliedRequest{Id: state.SafeKey(id), Version: a.version, Fingerprint: a.request.GetCommand().GetFingerprint()}
 		if err != nil {
-			first.ErrorKind, first.ErrorMessage, first.ErrorHint = string(err.Kind), rules.ValidText(err.Message), rules.ValidText(err.Hint)
+			first.ErrorKind = string(err.Kind)
+			first.ErrorMessage = rules.ValidText(err.Message)
+			first.ErrorHint = rules.ValidText(err.Hint)
 		}
 		a.RememberRequest(first)
 	}
 	a.SetVersion(a.version)
 }
 
-// asPlanned applies a command, and fails unless its premises hold. Some concern its outcome, which the failure then discards.
-func (a *applier) asPlanned(c *raftlogv1.Command) *errs.Error {
+// applyIfPlanIsCurrent applies a command, and then checks its premises: the facts on which the plan that the user approved was based.
+// The check comes last because some premises concern the command's outcome. If it fails, the caller rolls the transaction back.
+func (a *applier) applyIfPlanIsCurrent(c *raftlogv1.Command) *errs.Error {
 	var before []*provisionrv1.Object
 	for _, p := range c.GetPremises() {
 		before = append(before, a.Object(p.GetKind(), p.GetName()))
 	}
-	if err := a.command(c); err != nil {
+	if err := a.dispatch(c); err != nil {
 		return err
 	}
 	for i, p := range c.GetPremises() {
@@ -77,7 +81,9 @@ func (a *applier) asPlanned(c *raftlogv1.Command) *errs.Error {
 	return nil
 }
 
-func (a *applier) command(c *raftlogv1.Command) *errs.Error {
+// dispatch calls the handler of a command. The commands in the first switch skip the checks that the cluster is initialised and is not
+// recovering from a restore.
+func (a *applier) dispatch(c *raftlogv1.Command) *errs.Error {
 	if err := rules.Precondition(&a.Snapshot, c.GetPrecondition()); err != nil {
 		return err
 	}
@@ -292,8 +298,8 @@ func (a *applier) addEvent(e *provisionrv1.Event) {
 	a.AddEvent(e, a.version)
 }
 
-// Short names of the bounds of text.
+// Short names for the length limits of stored text.
 const maxName, maxDetail, maxMessage = rules.MaxName, rules.MaxDetail, rules.MaxMessage
 
-// clip bounds text that enters the state. Its result is replicated, so changing it needs a feature level.
+// clip truncates text before it is stored. Its result is replicated, so changing it needs a feature level.
 func clip(s string, n int) string { return text.Head(s, n) }

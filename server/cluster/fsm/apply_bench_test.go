@@ -12,13 +12,13 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 )
 
-// BenchmarkApply measures requests applied in entries of so many.
+// BenchmarkApply measures the throughput of requests, for several numbers of requests per log entry.
 func BenchmarkApply(b *testing.B) {
 	for _, size := range []int{1, 64, 1024} {
 		b.Run(fmt.Sprintf("%d-requests", size), func(b *testing.B) {
-			w := initialised(b)
+			w := newCluster(b)
 			w.must(put(pool("a", 1)))
-			w.serving("m-1", "a", 1)
+			w.addReadyMachine("m-1", "a", 1)
 			next := 0
 			for b.Loop() {
 				b.StopTimer()
@@ -46,13 +46,13 @@ func BenchmarkApply(b *testing.B) {
 	}
 }
 
-// BenchmarkApplyZone measures a zone of as many records as it may have: new, with one record changed, and as it is.
+// BenchmarkApplyZone measures applying a zone with the maximum number of records: a new zone, one changed record, and no change.
 func BenchmarkApplyZone(b *testing.B) {
 	names := make([]string, rules.MaxRecords)
 	for i := range names {
 		names[i] = fmt.Sprintf("host-%06d", i)
 	}
-	w := initialised(b)
+	w := newCluster(b)
 	entry := func(o *provisionrv1.Object) []byte {
 		data, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Time: timestamppb.New(start), FeatureLevel: 1, Command: put(o)}}})
 		if err != nil {

@@ -13,13 +13,14 @@ import (
 )
 
 const (
-	// pruneAttributionsEvery is the number of new attributions after which those of things that have ended are dropped.
+	// pruneAttributionsEvery is how often, counted in rows, the attributions of things that have ended are dropped. An attribution
+	// records that a user has created or seen something, so that it can be reviewed when the user leaves.
 	pruneAttributionsEvery = 1000
 	// maxAttributions bounds the table. When it is full, the oldest rows are dropped.
 	maxAttributions = 100 * pruneAttributionsEvery
 )
 
-// attribute records something that a server handed to the caller without storing it.
+// attribute records that the caller was given something that is not itself stored in the state, such as a client certificate.
 func (a *applier) attribute(c *raftlogv1.Attribution) *errs.Error {
 	if c.GetKind() == "" || proto.Size(c) > maxMessage {
 		return errs.New(errs.Invalid, "an attribution needs a kind, and may have at most %d bytes", maxMessage)
@@ -43,14 +44,16 @@ func (a *applier) attributeTo(user string, row *raftlogv1.Attribution) {
 	if a.AttributionCount()%pruneAttributionsEvery == 0 {
 		a.pruneAttributions()
 	}
-	row.User, row.Time, row.Identity = user, a.now, lasting.Identity(&a.Snapshot, row)
+	row.User = user
+	row.Time = a.now
+	row.Identity = lasting.Identity(&a.Snapshot, row)
 	a.Put(row)
 }
 
 func (a *applier) pruneAttributions() {
 	var kept []*raftlogv1.Attribution
 	for row := range a.Attributions("") {
-		// A server is attributed shortly before it becomes a member.
+		// Always retain the attribution of a server, because it is recorded shortly before the server becomes a member.
 		if row.Kind == lasting.Server || lasting.InForce(&a.Snapshot, row, a.now.AsTime()) {
 			kept = append(kept, row)
 		} else {

@@ -17,6 +17,8 @@ const maxAuthorities = 64
 // authorityStates are in the order in which an authority passes through them.
 var authorityStates = []string{"prepared", "active", "retired"}
 
+// putAuthority creates or updates an authority: a key that signs the cluster's TLS certificates, SSH certificates or services'
+// certificates. Its private key is sealed (encrypted) with the cluster's data key.
 func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 	if id := wanted.GetId(); len(id) != 64 || state.SafeKey(id) != id {
 		return errs.New(errs.Invalid, "an authority's id is 64 hexadecimal characters")
@@ -36,7 +38,7 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 		return err
 	}
 	if present == nil && atLimit(a.Authorities(), maxAuthorities) {
-		return full("authorities", maxAuthorities)
+		return errTableFull("authorities", maxAuthorities)
 	}
 	if proto.Equal(present, wanted) {
 		return nil
@@ -75,8 +77,8 @@ func (a *applier) admitAuthority(wanted *raftlogv1.Authority) *errs.Error {
 	return nil
 }
 
-// leavesAuthorityBehind returns the first authority that the current data keys can decrypt and the given ones cannot, or "".
-func (a *applier) leavesAuthorityBehind(key *raftlogv1.SealedKey) string {
+// undecryptableAuthority returns the first authority that the current data keys can decrypt and the given ones cannot, or "".
+func (a *applier) undecryptableAuthority(key *raftlogv1.SealedKey) string {
 	if a.FeatureLevel() < state.LevelAuthorities {
 		return ""
 	}
@@ -88,8 +90,9 @@ func (a *applier) leavesAuthorityBehind(key *raftlogv1.SealedKey) string {
 	return ""
 }
 
-// checkPurpose keeps the authorities of different purposes apart. SSH keys have no validity dates to order them by, so only one may be
-// active. Of those for services, only the first may sign without having been prepared.
+// checkPurpose validates an authority's purpose ("" for TLS, "ssh" or "services"), which may never change. Only one SSH authority may
+// be active, because SSH keys have no validity dates to order them by. A new authority for services may start as active only if no
+// other is active; otherwise it must be prepared first.
 func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
 	purpose := wanted.GetPurpose()
 	if present := a.Authority(wanted.GetId()); present != nil && present.GetPurpose() != purpose {
@@ -102,7 +105,8 @@ func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
 		return errs.New(errs.Invalid, "an authority is for TLS, ssh or services, not for %q", clip(purpose, maxName))
 	}
 	for other := range a.Authorities() {
-		if other.GetPurpose() == purpose && other.GetState() == "active" && wanted.GetState() == "active" && other.GetId() != wanted.GetId() {
+		bothActive := other.GetState() == "active" && wanted.GetState() == "active"
+		if bothActive && other.GetPurpose() == purpose && other.GetId() != wanted.GetId() {
 			return errs.New(errs.Conflict, "signing key %.16s is active for %s already", other.GetId(), purpose)
 		}
 	}

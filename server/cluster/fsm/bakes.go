@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// recordBake stores or forgets a bake, unless it has changed since it was read.
+// recordBake stores or deletes a bake, which is the record of building a machine image on a temporary machine. It fails if the record
+// has changed since the caller read it.
 func (a *applier) recordBake(c *raftlogv1.RecordBake) *errs.Error {
 	b := proto.CloneOf(c.GetBake())
 	present := a.Bake(b.GetId())
@@ -48,7 +49,7 @@ func (a *applier) admitBake(b *raftlogv1.Bake) *errs.Error {
 	case a.Provider(b.GetProvider()) == nil:
 		return rules.NotFound("provider", b.GetProvider())
 	case atLimit(a.Bakes(), maxObjects):
-		return full("bakes", maxObjects)
+		return errTableFull("bakes", maxObjects)
 	}
 	b.Created, b.Key = a.now, state.SafeKey(b.GetKey())
 	network := a.Network(b.GetLaunch().GetNetwork())
@@ -97,8 +98,9 @@ func (a *applier) forgetBakes(provider string) {
 	}
 }
 
-// keepsBakes refuses to change where a provider's machines are while it has images, which would not be found any more.
-func (a *applier) keepsBakes(provider, what string) *errs.Error {
+// refuseIfHasImages refuses to change a setting that locates a provider's machines, such as its region, while the provider has baked
+// images, because they could not be found afterwards.
+func (a *applier) refuseIfHasImages(provider, what string) *errs.Error {
 	for _, b := range a.BakesAt(provider) {
 		if b.GetPhase() != raftlogv1.Bake_PHASE_CLEARED {
 			return errs.New(errs.Conflict, "%s of provider %s cannot change: it has the baked image of pool %s", what, provider, b.GetPool()).
@@ -117,7 +119,7 @@ func (a *applier) checkBaked(launch *provisionrv1.LaunchRequest) *errs.Error {
 }
 
 // distrustImage discards the baked image of a machine that has failed to come up, so that its replacement gets the base image. The
-// cause may be another, but a wrong guess costs only time.
+// image may not be at fault, but discarding a good image only loses time.
 func (a *applier) distrustImage(m *provisionrv1.Machine) {
 	present := a.Bake(m.GetStatus().GetLaunch().GetBakedFrom())
 	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_FAILED || present.GetPhase() != raftlogv1.Bake_PHASE_READY {

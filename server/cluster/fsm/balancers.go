@@ -16,24 +16,27 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// recordMemberships stores a machine's standing in its load balancers. It refuses the intent to join of a machine that has been withdrawn
-// since, which may already have been allowed to stop its services.
+// recordMemberships stores a machine's state in each of its load balancer groups. It refuses to record that the machine joins a group
+// if the machine has meanwhile been withdrawn from service, because it may already have been allowed to stop its services.
 func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
-	slot, before, warned := m.GetSpec().GetSlot(), m.Status.LoadBalancers, poolview.BalancerWarnings(m)
-	if poolview.Withdrawn(m) && slices.ContainsFunc(c.GetMemberships(), func(is *provisionrv1.Membership) bool {
-		return provider.InGroup(is) && !provider.InGroup(earlier(before, is))
-	}) {
+	slot := m.GetSpec().GetSlot()
+	before := m.Status.LoadBalancers
+	warned := poolview.BalancerWarnings(m)
+	joins := func(record *provisionrv1.Membership) bool {
+		return provider.InGroup(record) && !provider.InGroup(recordOfSameGroup(before, record))
+	}
+	if poolview.Withdrawn(m) && slices.ContainsFunc(c.GetMemberships(), joins) {
 		return errs.New(errs.Conflict, "machine %s does not join a load balancer now", slot)
 	}
 	m.Status.LoadBalancers = proto.CloneOf(c).GetMemberships()
 	a.Put(m)
-	for _, is := range m.Status.LoadBalancers {
-		switch name := is.GetGroup().GetName(); is.GetState() {
-		case earlier(before, is).GetState():
+	for _, record := range m.Status.LoadBalancers {
+		switch name := record.GetGroup().GetName(); record.GetState() {
+		case recordOfSameGroup(before, record).GetState():
 		case provisionrv1.Membership_STATE_HEALTHY:
 			a.event("BalancerJoined", fmt.Sprintf("%s is healthy in load balancer %s", slot, name), false, "", m)
 		case provisionrv1.Membership_STATE_DRAINING:
@@ -48,24 +51,26 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 	return nil
 }
 
-// earlier returns the record of the same group among others, or nil.
-func earlier(records []*provisionrv1.Membership, of *provisionrv1.Membership) *provisionrv1.Membership {
+// recordOfSameGroup returns the element of records that is for the same group as target, or nil.
+func recordOfSameGroup(records []*provisionrv1.Membership, target *provisionrv1.Membership) *provisionrv1.Membership {
 	for _, r := range records {
-		if spec.GroupName(r.GetGroup()) == spec.GroupName(of.GetGroup()) {
+		if spec.GroupName(r.GetGroup()) == spec.GroupName(target.GetGroup()) {
 			return r
 		}
 	}
 	return nil
 }
 
-// stageTurn takes a turn to another stage. Its time begins anew, so that draining does not count towards its deadline.
+// stageTurn moves a machine's turn (its permission to interrupt its services) to another stage. Except when the machine returns to its
+// load balancers, the turn's clock restarts, so that the time spent draining does not count towards its deadline.
 func (a *applier) stageTurn(c *raftlogv1.StageTurn) *errs.Error {
-	m, err := a.idleTurn(c.GetId(), c.GetSince())
+	m, err := a.machineWithIdleTurn(c.GetId(), c.GetSince())
 	if err != nil {
 		return err
 	}
 	turn := m.Status.Turn
-	if turn.Stage = c.GetStage(); turn.Stage != provisionrv1.Turn_STAGE_RETURNING {
+	turn.Stage = c.GetStage()
+	if turn.Stage != provisionrv1.Turn_STAGE_RETURNING {
 		allowed := turn.GetDeadline().AsTime().Sub(turn.GetSince().AsTime())
 		turn.Since, turn.Deadline = a.now, timestamppb.New(a.now.AsTime().Add(allowed))
 	}

@@ -8,16 +8,18 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// During its turn (when it may interrupt its services), a machine may finish joining a load balancer or leave it, but may not start
+// joining.
 func TestMachineInItsTurnJoinsNoBalancer(t *testing.T) {
 	record := func(is provisionrv1.Membership_State) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordMemberships{RecordMemberships: &raftlogv1.RecordMemberships{
 			Id: "m-1", Memberships: []*provisionrv1.Membership{{Group: &provisionrv1.LoadBalancer{Name: "web"}, State: is}},
 		}}}
 	}
-	w := serve(t)
+	w := newServingPool(t)
 	w.must(record(provisionrv1.Membership_STATE_JOINING))
-	w.must(w.turn("m-1"))
+	w.must(w.beginTurn("m-1"))
 	w.must(record(provisionrv1.Membership_STATE_HEALTHY))
 	w.must(record(provisionrv1.Membership_STATE_OUT))
-	w.refuse(errs.Conflict, record(provisionrv1.Membership_STATE_JOINING))
+	w.mustRefuse(errs.Conflict, record(provisionrv1.Membership_STATE_JOINING))
 }

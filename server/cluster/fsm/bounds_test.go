@@ -17,19 +17,19 @@ func sealedKey(version uint64, wrapped string) *raftlogv1.Command {
 		Key: &raftlogv1.SealedKey{Version: version, Wrapped: map[string][]byte{wrapped: {1}}}}}}
 }
 
-// TestSealedKeyIsNotOverwritten: of two servers that join at once, each with a key made from the present one, the second
-// is refused and must be made again.
+// Two servers that join at once each derive a new version of the data key record from the same version. The second update must be
+// refused.
 func TestSealedKeyIsNotOverwritten(t *testing.T) {
-	w := initialised(t)
-	w.refuse(errs.Invalid, sealedKey(0, "s1"))
+	w := newCluster(t)
+	w.mustRefuse(errs.Invalid, sealedKey(0, "s1"))
 	w.must(sealedKey(1, "s1"))
 	w.must(sealedKey(2, "s2"))
 	w.must(sealedKey(2, "s2"))
-	w.refuse(errs.Conflict, sealedKey(2, "s3"))
-	w.refuse(errs.Conflict, sealedKey(1, "s1"))
+	w.mustRefuse(errs.Conflict, sealedKey(2, "s3"))
+	w.mustRefuse(errs.Conflict, sealedKey(1, "s1"))
 	w.must(sealedKey(3, "s3"))
 	if key := w.store.Read().SealedKey(); key.GetVersion() != 3 || key.GetWrapped()["s3"] == nil {
-		t.Errorf("key %v", key)
+		t.Errorf("key = %v, want version 3 wrapped for s3", key)
 	}
 }
 
@@ -38,9 +38,9 @@ func putServer(name string) *raftlogv1.Command {
 		Member: &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name}, FeatureLevel: Level}}}}
 }
 
-// TestNameServersHaveNames: the names that servers have as name servers are in the registry, in every zone.
+// Each server reserves the DNS name ns-NAME in every zone, which conflicts with pools, machines, aliases and records of that name.
 func TestNameServersHaveNames(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("ns-taken", 0)))
 	w.must(put(pool("ns", 2)))
 	for _, name := range []string{"taken", "1", strings.Repeat("a", 61)} {
@@ -51,42 +51,42 @@ func TestNameServersHaveNames(t *testing.T) {
 	w.must(putServer("s1"))
 	w.must(putServer("s1"))
 	w.must(put(zone("late", "late.internal")))
-	w.refuse(errs.Conflict, put(zone("static", "static.internal", "ns-s1")))
+	w.mustRefuse(errs.Conflict, put(zone("static", "static.internal", "ns-s1")))
 	in := func(zone string, p *provisionrv1.Object) *raftlogv1.Command {
 		p.GetPool().Spec.Zone = zone
 		return put(p)
 	}
-	w.refuse(errs.Conflict, put(pool("ns-s1", 1)))
-	w.refuse(errs.Conflict, in("late", pool("web", 1, "ns-s1")))
+	w.mustRefuse(errs.Conflict, put(pool("ns-s1", 1)))
+	w.mustRefuse(errs.Conflict, in("late", pool("web", 1, "ns-s1")))
 
-	// The registry is made anew from a snapshot.
-	again := newWorld(t)
+	// The name registry is rebuilt when a snapshot is restored.
+	again := newFixture(t)
 	if err := again.fsm.Restore(bytes.NewReader(w.snapshot())); err != nil {
 		t.Fatal(err)
 	}
 	if owner := again.store.Read().NameOwner("late", "ns-s1"); owner == nil || owner.Kind != state.OwnerMember || owner.Owner != "s1" {
-		t.Errorf("owner after a restore: %v", owner)
+		t.Errorf("owner after a restore: %v, want server s1", owner)
 	}
 
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "s1"}}})
 	w.must(put(pool("ns-s1", 1)))
 }
 
-// TestLongNames: no domain is so long that a machine's name within it could not be answered.
+// A domain is refused if a machine's name within it could exceed the DNS length limit.
 func TestLongNames(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	label := strings.Repeat("a", 62)
 	w.must(put(zone("long", label+"."+label+"."+label)))
-	w.refuse(errs.Invalid, put(zone("longer", label+"."+label+"."+label+".bc")))
+	w.mustRefuse(errs.Invalid, put(zone("longer", label+"."+label+"."+label+".bc")))
 }
 
-// TestProofsOfOthers: a machine speaks of itself and of the others of its pool, and cannot fill another's table.
+// A machine may report proofs only about itself and other machines of its pool, and only up to the per-observer limits.
 func TestProofsOfOthers(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 2), pool("b", 1)))
-	w.serving("m-1", "a", 1)
-	w.serving("m-2", "a", 2)
-	w.serving("m-3", "b", 1)
+	w.addReadyMachine("m-1", "a", 1)
+	w.addReadyMachine("m-2", "a", 2)
+	w.addReadyMachine("m-3", "b", 1)
 	report := func(by, about string, from, to int) {
 		c := &raftlogv1.ReportMachine{Id: by}
 		for i := from; i < to; i++ {
@@ -102,6 +102,6 @@ func TestProofsOfOthers(t *testing.T) {
 		got[p.GetObserver()]++
 	}
 	if got["m-3"] != 0 || got["m-2"] != maxPeerProofs || got["m-1"] != maxOwnProofs {
-		t.Errorf("proofs by observer: %v", got)
+		t.Errorf("proofs by observer: %v, want maxOwnProofs by m-1, maxPeerProofs by m-2 and none by m-3", got)
 	}
 }

@@ -14,8 +14,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// checkDoubts compares the counters that spare commands the scan of their pool with that scan.
-func checkDoubts(t *rapid.T, s *state.Snapshot) {
+// checkPoolCounters checks each pool's incrementally maintained counters against a full scan. InDoubt counts the slots that may be out
+// of service, and must be an upper bound for the disruption budget's counts.
+func checkPoolCounters(t *rapid.T, s *state.Snapshot) {
 	for p := range s.Pools() {
 		name, want := p.GetMetadata().GetName(), 0
 		for slot := range s.SlotsOf(name) {
@@ -40,15 +41,15 @@ func checkDoubts(t *rapid.T, s *state.Snapshot) {
 	}
 }
 
-// readyPool returns a world with the pool a, whose machines m-1 to m-N are ready.
-func readyPool(t interface{ Fatalf(string, ...any) }, size, maxUnavailable uint32) *world {
-	w, p := initialised(t), pool("a", size)
+// readyPool returns a fixture with the pool a, whose machines m-1 to m-N are ready.
+func readyPool(t interface{ Fatalf(string, ...any) }, size, maxUnavailable uint32) *fixture {
+	w, p := newCluster(t), pool("a", size)
 	p.GetPool().Spec.Safety = &provisionrv1.Safety{MaxUnavailable: &maxUnavailable}
 	w.must(put(network("local", "10.88.0.0/16"), p))
 	for n := range size {
 		id := fmt.Sprint("m-", n+1)
-		w.serving(id, "a", n+1)
-		served := move(id, ready, ready)
+		w.addReadyMachine(id, "a", n+1)
+		served := toPhase(id, ready, ready)
 		served.GetSetPhase().ProvenGeneration = 1
 		w.apply(served, reportBoot(id, "first"))
 	}
@@ -61,7 +62,7 @@ func reportBoot(id, boot string) *raftlogv1.Command {
 	}}}
 }
 
-func TestDoubtsBoundTheBudget(t *testing.T) {
+func TestPoolCountersMatchAScanAfterRandomCommands(t *testing.T) {
 	later := timestamppb.New(start.Add(time.Hour))
 	rapid.Check(t, func(t *rapid.T) {
 		w := readyPool(t, 4, 3)
@@ -70,13 +71,13 @@ func TestDoubtsBoundTheBudget(t *testing.T) {
 			status := s.Machine(id).GetStatus()
 			boot := status.GetAgent().GetBootId()
 			commands := []*raftlogv1.Command{
-				drawCommand(t, s), w.turn(id), reportBoot(id, boot+"+"), move(id, degraded, ready), move(id, ready, degraded),
+				drawCommand(t, s), w.beginTurn(id), reportBoot(id, boot+"+"), toPhase(id, degraded, ready), toPhase(id, ready, degraded),
 				{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: id, Since: status.GetTurn().GetSince()}}},
 				{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{Id: id, BootId: boot, Deadline: later}}},
 				{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{Id: id, Reason: "a test", Until: later}}},
 			}
 			w.apply(commands[rapid.IntRange(0, len(commands)-1).Draw(t, "kind")])
-			checkDoubts(t, w.store.Read())
+			checkPoolCounters(t, w.store.Read())
 		}
 	})
 }
@@ -86,10 +87,10 @@ func TestATurnCostsTheSameInALargePool(t *testing.T) {
 		w, n := readyPool(t, size, 20), 0
 		return testing.AllocsPerRun(10, func() {
 			n++
-			w.must(w.turn(fmt.Sprint("m-", n)))
+			w.must(w.beginTurn(fmt.Sprint("m-", n)))
 		})
 	}
 	if small, large := allocations(20), allocations(200); large > 1.3*small {
-		t.Errorf("a turn takes %.0f allocations among 200 machines, and %.0f among 20", large, small)
+		t.Errorf("a turn takes %.0f allocations among 200 machines, and %.0f among 20; want at most 1.3 times as many", large, small)
 	}
 }

@@ -7,8 +7,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// carryProofs records a resize as proven on the machines that it does not affect, without writing their rows. It skips whatever has
-// changed since the leader decided, and the leader then records those machines one by one.
+// carryProofs marks a generation that has only resized a pool as proven on all machines that it does not affect. It uses an overlay
+// ([state.Carry]) instead of writing each machine's row. It skips the pool or any machine that has changed since the leader sent the
+// command; the leader later records those machines individually.
 func (a *applier) carryProofs(c *raftlogv1.RecordProven) *errs.Error {
 	if len(c.GetMachines()) > 0 || len(c.GetExcept()) > state.MaxProvenTogether {
 		return errs.New(errs.Invalid, "a record of proofs for a resize names only the machines that it skips, at most %d", state.MaxProvenTogether)
@@ -30,8 +31,10 @@ func (a *applier) carryProofs(c *raftlogv1.RecordProven) *errs.Error {
 	carry := &state.Carry{Generation: generation, At: a.now, Version: a.version, Reason: clip(c.GetReason(), maxMessage)}
 	a.CarryProofs(c.GetPool(), carry, func(m *provisionrv1.Machine) bool {
 		s := m.GetStatus()
-		atRest := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetTurn() == nil && s.GetReboot() == nil && s.GetHold() == nil
-		return atRest && sameConfiguration[s.GetProvenGeneration()] && !skipped[m.GetMetadata().GetName()]
+		isReady := s.GetPhase() == provisionrv1.Phase_PHASE_READY
+		undisturbed := s.GetTurn() == nil && s.GetReboot() == nil && s.GetHold() == nil
+		unaffected := sameConfiguration[s.GetProvenGeneration()] && !skipped[m.GetMetadata().GetName()]
+		return isReady && undisturbed && unaffected
 	})
 	return nil
 }

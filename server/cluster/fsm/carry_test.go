@@ -7,20 +7,24 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// carry returns the command that marks generation to, a resize, as proven on all machines that have proven generation from or later,
+// except the named ones.
 func carry(from, to uint64, except ...string) *raftlogv1.Command {
 	c := recordProven("zk", to)
 	c.GetRecordProven().ResizedFrom, c.GetRecordProven().Except = from, except
 	return c
 }
 
+// Each step applies its first command to one cluster, which names each proven machine, and its second to two clusters that use carry.
+// One of those is also saved and restored. All three states must be identical.
 func TestCarryGivesTheStateThatSingleRecordsGive(t *testing.T) {
-	single, carried, restored := serve(t), serve(t), serve(t)
+	single, carried, restored := newServingPool(t), newServingPool(t), newServingPool(t)
 	for i, step := range [][2]*raftlogv1.Command{
 		{scale("zk", 4), scale("zk", 4)},
 		{recordProven("zk", 2, "m-1", "m-2"), carry(1, 2, "m-3")},
 		{scale("zk", 5), scale("zk", 5)},
 		{recordProven("zk", 3, "m-1"), carry(2, 3, "m-2")},
-		{move("m-1", degraded, ready), move("m-1", degraded, ready)},
+		{toPhase("m-1", degraded, ready), toPhase("m-1", degraded, ready)},
 		{scale("zk", 6), scale("zk", 6)},
 		{recordProven("zk", 4, "m-2"), carry(2, 4)},
 	} {
@@ -39,11 +43,11 @@ func TestCarryGivesTheStateThatSingleRecordsGive(t *testing.T) {
 func TestCarryProvesNoOtherChange(t *testing.T) {
 	atOnce := &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "zk", AtOnce: true}}}
 	for name, commands := range map[string][]*raftlogv1.Command{
-		"a change on trial":       {zoned("Europe/Berlin", 4), carry(1, 2)},
-		"a resize after a change": {zoned("Europe/Berlin", 3), atOnce, scale("zk", 4), carry(1, 3)},
+		"a change on trial":       {putTimezone("Europe/Berlin", 4), carry(1, 2)},
+		"a resize after a change": {putTimezone("Europe/Berlin", 3), atOnce, scale("zk", 4), carry(1, 3)},
 		"a later resize":          {scale("zk", 4), scale("zk", 5), carry(1, 2)},
 	} {
-		w := serve(t)
+		w := newServingPool(t)
 		for _, c := range commands {
 			w.must(c)
 		}

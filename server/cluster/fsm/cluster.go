@@ -32,7 +32,7 @@ func (a *applier) initCluster(c *raftlogv1.InitCluster) *errs.Error {
 	}
 	a.version.Incarnation = cluster.GetIncarnation()
 	a.PutCluster(cluster)
-	a.names = true
+	a.dnsChanged = true
 	if err := a.applyObjects(c.GetObjects(), nil); err != nil {
 		return err
 	}
@@ -40,6 +40,7 @@ func (a *applier) initCluster(c *raftlogv1.InitCluster) *errs.Error {
 	return nil
 }
 
+// putMember adds a server to the cluster, or updates its record.
 func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 	wanted := c.GetMember()
 	name := wanted.GetMetadata().GetName()
@@ -78,7 +79,8 @@ func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 		Labels: wanted.GetMetadata().GetLabels(), Annotations: wanted.GetMetadata().GetAnnotations(),
 	}
 	if p := present.GetMetadata(); p != nil {
-		m.Metadata.Uid, m.Metadata.Generation, m.Metadata.Created, m.Metadata.Version = p.GetUid(), p.GetGeneration(), p.GetCreated(), p.GetVersion()
+		m.Metadata.Uid, m.Metadata.Created = p.GetUid(), p.GetCreated()
+		m.Metadata.Generation, m.Metadata.Version = p.GetGeneration(), p.GetVersion()
 		m.NameServer = present.GetNameServer() // It is registered in every zone.
 		if proto.Equal(m, present) {
 			return nil
@@ -91,7 +93,7 @@ func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 		a.Delete(revocation)
 	}
 	// Members appear in the zones as name servers.
-	a.names = true
+	a.dnsChanged = true
 	if present == nil {
 		a.event("MemberAdded", fmt.Sprintf("server %s is a member", name), false, "", nil)
 	}
@@ -110,12 +112,13 @@ func (a *applier) removeMember(name string) *errs.Error {
 	for z := range a.Zones() {
 		a.ReleaseName(state.MemberName(z.GetMetadata().GetName(), present))
 	}
-	a.names = true
+	a.dnsChanged = true
 	a.event("MemberRemoved", fmt.Sprintf("server %s is no longer a member", name), false, "", nil)
 	return nil
 }
 
-// setFeatureLevel turns on commands that every member understands. It never goes down.
+// setFeatureLevel raises the cluster's feature level, which enables newer commands. Every member must support the level, and it never
+// goes down.
 func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 	cluster := a.Cluster()
 	if cluster == nil {
@@ -142,6 +145,8 @@ func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 	return nil
 }
 
+// beginIncarnation starts a new incarnation (epoch) of the state after a restore, so that later versions and DNS serials exceed all
+// earlier ones.
 func (a *applier) beginIncarnation(c *raftlogv1.BeginIncarnation) *errs.Error {
 	cluster := a.Cluster()
 	if cluster == nil {
@@ -154,7 +159,7 @@ func (a *applier) beginIncarnation(c *raftlogv1.BeginIncarnation) *errs.Error {
 	cluster.Incarnation, cluster.SerialBase = c.GetIncarnation(), c.GetSerialBase()
 	a.version.Incarnation = c.GetIncarnation()
 	a.PutCluster(cluster)
-	a.names = true
+	a.dnsChanged = true
 	a.extendRestoredPools()
 	a.event("ClusterRestored", fmt.Sprintf("the state was restored from a snapshot: incarnation %d begins", c.GetIncarnation()), true, "", nil)
 	return nil

@@ -12,8 +12,11 @@ import (
 
 const byPlan, byCommand = provisionrv1.Permission_PERMISSION_PLAN, provisionrv1.Permission_PERMISSION_COMMAND
 
-// consentsFor returns the losses that a pool's new generation allows. A plan names all that are to come, so its consents replace the
-// earlier ones. A generation without a plan keeps those, and adds what its command stands for.
+// consentsFor returns the consents to store with a pool's new generation. A consent is an approval to remove a slot, replace its
+// machine or leave its disk behind. present is the stored pool, and pool is the new version.
+//
+// An approved plan lists all upcoming losses, so its consents replace the earlier ones. Without a plan, the earlier consents remain,
+// and those that the command implies are added: scaling down, for example, approves removing the surplus slots.
 func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Consents {
 	if a.FeatureLevel() < state.LevelLosses {
 		return nil
@@ -26,7 +29,8 @@ func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Co
 		}
 		shrinks := slices.ContainsFunc(consents.GetGiven(), func(c *provisionrv1.Consent) bool { return c.Kind == loss.Remove })
 		if shrinks && len(command.GetPremises()) == 0 {
-			// The caller is not bound to the plan's choice of machines, and that changes if one has failed since.
+			// Without premises, the request is not bound to the machines that the plan chose to remove. The choice changes if a machine
+			// has failed since, so approve the current choice too.
 			allowShrink(consents, byPlan, present, pool)
 		}
 		return consents
@@ -45,10 +49,11 @@ func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Co
 	return consents
 }
 
-// remainingConsents returns a copy of a pool's consents, without those to remove slots that are gone or are wanted again.
+// remainingConsents returns a copy of a pool's consents. It drops the consents to remove slots that are already gone or are wanted
+// again.
 func (a *applier) remainingConsents(pool *provisionrv1.Pool) *provisionrv1.Consents {
 	consents := proto.CloneOf(a.CurrentRevision(pool).GetConsents())
-	if consents == nil { // An earlier release stored the generation, which allows all that follows from it.
+	if consents == nil { // The generation predates consents, so everything is approved.
 		consents = &provisionrv1.Consents{}
 		a.allowInEverySlot(consents, byPlan, pool, loss.Remove, loss.Replace, loss.LeaveDisk)
 	}
@@ -80,7 +85,7 @@ func allowShrink(to *provisionrv1.Consents, permission provisionrv1.Permission, 
 	}
 }
 
-// approveRemoval records a person's consent to the removal of a slot that waited for one.
+// approveRemoval records an operator's consent to removing a slot whose removal was waiting for approval.
 func (a *applier) approveRemoval(pool *provisionrv1.Pool, number uint32) {
 	r := state.ShallowCopy(a.CurrentRevision(pool))
 	r.Consents = a.remainingConsents(pool)

@@ -14,25 +14,29 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// abortCopy returns a holder to service. Its replacement has never run the services, and a later final pass has another identity, so nothing of
-// this one can lead to a hand-over. The halt names no slot, because that slot would get another turn at once.
+// abortCopy gives up copying a machine's kept disks to its replacement at another provider. It returns the machine to service and halts
+// the rollout.
+//
+// This is safe because the replacement has never run the services, and because the final pass of a later copy has a different ID, so
+// late progress reports cannot cause a hand-over. The halt names no failed slot, because such a slot would be retried immediately.
 func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
 	s := m.Status
 	drains := a.Slot(m.GetSpec().GetSlot()).GetHolder() == c.GetId() && s.GetPhase() == provisionrv1.Phase_PHASE_DRAINING
-	if !drains || s.GetStandby() == nil && a.FeatureLevel() < state.LevelMounts {
+	hasStopped := s.GetStandby() != nil
+	if !drains || (!hasStopped && a.FeatureLevel() < state.LevelMounts) {
 		return errs.New(errs.Conflict, "machine %s has not stopped its services for a copy", c.GetId())
 	}
 	halted := fmt.Sprintf("%s stays at %s and starts its services again: %s", m.GetSpec().GetSlot(), state.PlaceOf(m), c.GetReason())
-	// A change that came during the turn may have made the replacement outdated, and has yet to be tried.
-	overtaken := a.Pool(m.GetSpec().GetPool()).GetRollout().GetSince().AsTime().After(s.GetSince().AsTime())
-	if replacement := a.Machine(a.Slot(m.GetSpec().GetSlot()).GetHeir()); replacement != nil && !overtaken {
-		overtaken = replace.Of(&a.Snapshot, replacement, time.Time{}).Differs != "" // A wave has brought an earlier one.
+	// Do not halt if the pool changed during the copy: the change may have made the replacement outdated, and has not been tried yet.
+	poolChanged := a.Pool(m.GetSpec().GetPool()).GetRollout().GetSince().AsTime().After(s.GetSince().AsTime())
+	if replacement := a.Machine(a.Slot(m.GetSpec().GetSlot()).GetHeir()); replacement != nil && !poolChanged {
+		poolChanged = replace.Of(&a.Snapshot, replacement, time.Time{}).Differs != "" // A wave may have delivered an older change.
 	}
-	if !overtaken || a.FeatureLevel() < state.LevelMounts {
+	if !poolChanged || a.FeatureLevel() < state.LevelMounts {
 		if err := a.steerRollout(&raftlogv1.SteerRollout{Pool: m.GetSpec().GetPool(), Halted: &halted}); err != nil {
 			return err
 		}
@@ -41,7 +45,8 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	return nil
 }
 
-// abandonData deletes a machine that recovers its slot's data, and its replacement, so that nothing is copied from it any more.
+// abandonData deletes a machine that was launched only to recover its slot's data for a move, and its replacement, so that the data is
+// not copied.
 func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 	if err := a.refuseIfHeld(m); err != nil {
 		return err
@@ -54,12 +59,13 @@ func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 		_ = a.deleteMachine(slot.GetHeir()) // It exists.
 		a.assignSlot(slot, slot.GetHolder(), "")
 	}
-	a.forgetDataPlace(m)
+	a.forgetDataLocation(m)
 	a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced, and starts with %s: %s", m.GetSpec().GetSlot(), next, why), false, "", m)
 	return a.deleteMachine(slot.GetHolder())
 }
 
-// claimDisks refuses a launch with a set of kept disks that would not hold the slot's data, and records a set that it begins.
+// claimDisks refuses to launch a machine with a set of kept disks that would not contain the slot's data. If the launch starts a new
+// set, claimDisks records it.
 func (a *applier) claimDisks(m *provisionrv1.Machine, set uint32) *errs.Error {
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
 	r := replace.By(&a.Snapshot, m)
@@ -78,7 +84,7 @@ func (a *applier) claimDisks(m *provisionrv1.Machine, set uint32) *errs.Error {
 	return nil
 }
 
-// recordDisks notes that a machine, which may be nil, has its slot's current data.
+// recordDisks records that the kept disks of m contain its slot's current data. m may be nil.
 func (a *applier) recordDisks(m *provisionrv1.Machine) {
 	was, home := a.DiskHome(m.GetSpec().GetSlot()), replace.DataWith(&a.Snapshot, m)
 	if home == was || a.FeatureLevel() < state.LevelMoves {
@@ -87,13 +93,14 @@ func (a *applier) recordDisks(m *provisionrv1.Machine) {
 	if a.FeatureLevel() >= state.LevelLosses {
 		home.LastBackup = poolview.LastSafeBackup(&a.Snapshot, home.GetSlot())
 	}
-	if home.Released = home.Released || m.GetStatus().GetLost(); !proto.Equal(home, was) {
+	home.Released = home.Released || m.GetStatus().GetLost()
+	if !proto.Equal(home, was) {
 		a.Put(home)
 	}
 }
 
-// releaseDisks lets a slot start empty elsewhere if its data is at a provider. The record stays while there is room, because the
-// disks may still exist.
+// releaseDisks gives up a slot's data if it is at the given provider, so that the slot may start empty elsewhere. The record stays
+// unless the table is full, because the disks may still exist.
 func (a *applier) releaseDisks(slot, provider string) {
 	switch home := a.DiskHome(slot); {
 	case home == nil, home.GetProvider() != provider:
@@ -106,8 +113,8 @@ func (a *applier) releaseDisks(slot, provider string) {
 	}
 }
 
-// dropReplacementsElsewhere deletes those at other providers if a pool's rollout.moveData changes: their disks were made for the
-// earlier policy.
+// dropReplacementsElsewhere deletes a pool's pending replacements at other providers if rollout.moveData changes, because their disks
+// were created for the earlier policy.
 func (a *applier) dropReplacementsElsewhere(present, pool *provisionrv1.Pool) {
 	if state.SkipsCopy(present) == state.SkipsCopy(pool) {
 		return

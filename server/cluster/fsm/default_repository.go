@@ -20,7 +20,8 @@ import (
 // maxDeletedPools bounds Cluster.deleted_pools. The oldest is forgotten first.
 const maxDeletedPools = 100
 
-// setDefaultRepository moves only the pools that the command names. Those that are already there get the new environment.
+// setDefaultRepository sets the cluster's default backup repository. Each pool has its own copy of the default, and only the pools that
+// the command names move to the new one. Pools that already use the same URL and secret get the new environment variables.
 func (a *applier) setDefaultRepository(c *raftlogv1.SetDefaultRepository) *errs.Error {
 	wanted := c.GetRepository()
 	for _, name := range secretsOfDefault(wanted) {
@@ -33,19 +34,19 @@ func (a *applier) setDefaultRepository(c *raftlogv1.SetDefaultRepository) *errs.
 			return err
 		}
 	}
-	follows := func(p *provisionrv1.Pool) bool {
+	needsNewEnvironment := func(p *provisionrv1.Pool) bool {
 		has := p.GetDefaultRepository()
 		samePlace := spec.RepositoryBelow(has, "") == spec.RepositoryBelow(wanted, "")
 		return samePlace && has.GetSecret() == wanted.GetSecret() && !proto.Equal(has, wanted)
 	}
 	for _, p := range slices.Collect(a.Pools()) {
-		if follows(p) {
+		if needsNewEnvironment(p) {
 			a.Put(a.withDefaultRepository(p, wanted))
 		}
 	}
 	cluster := proto.CloneOf(a.Cluster())
 	for _, p := range cluster.DeletedPools {
-		if follows(p) {
+		if needsNewEnvironment(p) {
 			p.DefaultRepository = wanted
 		}
 	}
@@ -71,11 +72,11 @@ func (a *applier) moveBackups(name string, to *provisionrv1.DefaultRepository) *
 			WithHint("give it backups without repository and secret")
 	}
 	a.Put(a.withDefaultRepository(p, to))
-	was, is := spec.RepositoryBelow(p.DefaultRepository, name), spec.RepositoryBelow(to, name)
-	if was == is {
+	oldURL, newURL := spec.RepositoryBelow(p.DefaultRepository, name), spec.RepositoryBelow(to, name)
+	if oldURL == newURL {
 		return nil
 	}
-	// The earlier backups stop counting at once, because a machine that is down cannot report that.
+	// Clear each slot's last backup here, because a machine that is down cannot report that it has none in the new repository.
 	for _, slot := range slices.Collect(a.SlotsOf(name)) {
 		if slot.GetBackup().GetTime() != nil {
 			slot = proto.CloneOf(slot)
@@ -83,12 +84,12 @@ func (a *applier) moveBackups(name string, to *provisionrv1.DefaultRepository) *
 			a.Put(slot)
 		}
 	}
-	a.event("BackupsMoved", fmt.Sprintf("pool %s now backs up to %s; its earlier snapshots stay in %s", name, is, was), false, name, nil)
+	a.event("BackupsMoved", fmt.Sprintf("pool %s now backs up to %s; its earlier snapshots stay in %s", name, newURL, oldURL), false, name, nil)
 	return nil
 }
 
-// defaultRepository returns Pool.default_repository for a pool that is about to be stored. A pool that may have snapshots stays with
-// them, even after an undo, or after it was deleted and applied again.
+// defaultRepository returns Pool.default_repository for a pool that is about to be stored. A pool that may already have backups keeps
+// their repository, even after an undo, or after it was deleted and applied again.
 func (a *applier) defaultRepository(pool *provisionrv1.Pool) *provisionrv1.DefaultRepository {
 	name := pool.GetMetadata().GetName()
 	earlier := repository.Pool(&a.Snapshot, name)
@@ -148,8 +149,8 @@ func (a *applier) defaultsInUse() (all []*provisionrv1.DefaultRepository) {
 	return all
 }
 
-// keepRepositoryKey refuses a new value for a secret from which passwords are derived.
-func (a *applier) keepRepositoryKey(secret string) *errs.Error {
+// checkRepositorySecretChange refuses a new value for a secret from which passwords are derived.
+func (a *applier) checkRepositorySecretChange(secret string) *errs.Error {
 	for _, d := range a.defaultsInUse() {
 		if d.Secret == secret && a.Secret(secret) != nil {
 			return errs.New(errs.Conflict, "cannot change secret %s: the pools could no longer open their backups in %s", secret, d.Url).
@@ -159,8 +160,8 @@ func (a *applier) keepRepositoryKey(secret string) *errs.Error {
 	return nil
 }
 
-// keepRepositorySecret refuses the deletion of a secret that a default repository needs.
-func (a *applier) keepRepositorySecret(secret string) *errs.Error {
+// checkRepositorySecretDeletion refuses the deletion of a secret that a default repository needs.
+func (a *applier) checkRepositorySecretDeletion(secret string) *errs.Error {
 	for _, d := range a.defaultsInUse() {
 		if slices.Contains(secretsOfDefault(d), secret) {
 			return inUse("secret", secret, "the backups in "+d.Url).WithHint("`provisionr backup default` shows which pools use them")

@@ -15,7 +15,8 @@ import (
 // maxCopiedDisks bounds a slot's record of verified copies. The oldest are forgotten, and count as not copied from then on.
 const maxCopiedDisks = 64
 
-// deleteDisk permits the deletion of a kept disk. The provider may still refuse it, so the slot keeps its claim to the data.
+// deleteDisk checks that a kept disk (a disk that outlives its machine) may be deleted, before the provider is called. The provider may
+// still refuse, so the slot's record of the disk stays.
 func (a *applier) deleteDisk(c *raftlogv1.DeleteDisk) *errs.Error {
 	disk := keptdisk.Disk{KeptDisk: c.GetDisk(), Provider: c.GetProvider(), HasTwin: c.GetHasTwin()}
 	if err := disk.CheckUnused(&a.Snapshot); err != nil {
@@ -25,7 +26,7 @@ func (a *applier) deleteDisk(c *raftlogv1.DeleteDisk) *errs.Error {
 	if err := a.permit(loss.OfDisk(pool, disk.GetSlot(), disk.Name()), provisionrv1.Permission_PERMISSION_COMMAND); err != nil {
 		return err
 	}
-	// The disks that were copied onto this one are now the only ones with their data.
+	// Once this disk is gone, the older disks that were copied onto it have the only copy of their data.
 	if home := a.DiskHome(disk.GetSlot()); len(home.GetCopied()) > 0 && disk.Content(&a.Snapshot) == keptdisk.Current {
 		home = state.ShallowCopy(home)
 		home.Copied = slices.DeleteFunc(slices.Clone(home.Copied), func(c *raftlogv1.CopiedDisk) bool { return c.GetOnto() == disk.GetNumber() })
@@ -47,8 +48,8 @@ func (a *applier) giveUpDisks(c *raftlogv1.ReleaseDisks) *errs.Error {
 	return nil
 }
 
-// verifiedCopies returns the disks whose data a replacement has as it takes over: those that it has copied from the slot's holder, and
-// the earlier disks that had been copied onto those.
+// verifiedCopies returns the old disks whose data a replacement has when it takes over its slot: the disks that it has copied from
+// holder, the slot's current machine, and the disks that earlier moves had copied onto those.
 func (a *applier) verifiedCopies(holder, replacement *provisionrv1.Machine) (all []*raftlogv1.CopiedDisk) {
 	if a.FeatureLevel() < state.LevelLosses || state.FinalPass(holder) == 0 || !state.CopyProgress(holder, replacement).GetDone() {
 		return nil

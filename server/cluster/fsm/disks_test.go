@@ -8,20 +8,21 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestKeptDisksHaveOneHolder: no second machine of a slot is launched with its disks, whoever plans it.
+// A slot's replacement cannot be launched with the slot's kept disks until the old machine is gone.
 // Safeguard: Only one machine has a kept disk at a time.
 func TestKeptDisksHaveOneHolder(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	db := pool("db", 1)
 	db.GetPool().Spec.Hardware = &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1, Keep: true}}}
 	w.must(put(db))
-	w.serving("m-1", "db", 1)
+	w.addReadyMachine("m-1", "db", 1)
 	w.must(createReplacement("m-2", "db", 1, 1))
 	second := launch("m-2", 1)
 	second.GetBeginLaunch().Launch.KeptDisks = []uint32{1}
-	if err := w.refuse(errs.Conflict, second); !strings.Contains(err.Error(), "cannot have the disks of db-1: machine m-1 has them, which is ready") {
-		t.Errorf("refused: %v", err)
+	if err := w.mustRefuse(errs.Conflict, second); !strings.Contains(err.Error(),
+		"cannot have the disks of db-1: machine m-1 has them, which is ready") {
+		t.Errorf("error = %v, want it to say that m-1 has the disks", err)
 	}
-	w.die("m-1", ready)
+	w.terminate("m-1", ready)
 	w.must(second)
 }

@@ -1,4 +1,4 @@
-// Package fsm applies log entries to the state. It is the only writer of the state.
+// Package fsm is the Raft state machine, which applies log entries to the state. It is the only writer of the state.
 //
 // Apply is deterministic: it uses no clock, randomness, map order or I/O. Time, ids and secrets arrive inside the commands, so
 // the same log gives the same snapshot bytes on every member. The texts of events and errors are part of that state.

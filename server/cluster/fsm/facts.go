@@ -22,24 +22,30 @@ func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	}
 	if !proto.Equal(m.GetStatus().GetFacts(), facts) {
 		m.Status.Facts = facts
-		a.noteBackup(a.Slot(m.GetSpec().GetSlot()), facts.GetBackup())
+		a.recordBackup(a.Slot(m.GetSpec().GetSlot()), facts.GetBackup())
 	}
 	a.joinVpn(a.Pool(m.GetSpec().GetPool()), m)
 }
 
-// noteBackup keeps a slot's last backup beyond the machine that made it. Either may be nil.
-func (a *applier) noteBackup(slot *provisionrv1.Slot, report *provisionrv1.BackupReport) {
-	was := slot.GetBackup()
-	newer := report.GetTime().AsTime().After(was.GetTime().AsTime()) && (report.GetSnapshot() != was.GetSnapshot() || was.GetTime() == nil)
-	if slot == nil || report == nil || was != nil && !newer && report.Repository == was.Repository {
+// recordBackup copies a machine's latest backup report into its slot, so that the report outlives the machine. Either argument may be
+// nil.
+func (a *applier) recordBackup(slot *provisionrv1.Slot, report *provisionrv1.BackupReport) {
+	previous := slot.GetBackup()
+	newer := report.GetTime().AsTime().After(previous.GetTime().AsTime()) &&
+		(report.GetSnapshot() != previous.GetSnapshot() || previous.GetTime() == nil)
+	if slot == nil || report == nil {
+		return
+	}
+	if previous != nil && !newer && report.Repository == previous.Repository {
 		return
 	}
 	slot = proto.CloneOf(slot)
 	slot.Backup = &provisionrv1.BackupReport{
-		Snapshot: cmp.Or(report.Snapshot, was.GetSnapshot()), Time: report.Time, Repository: report.Repository, Since: cmp.Or(was.GetSince(), a.now),
+		Snapshot: cmp.Or(report.Snapshot, previous.GetSnapshot()), Time: report.Time, Repository: report.Repository,
+		Since: cmp.Or(previous.GetSince(), a.now),
 	}
 	if report.GetTime().AsTime().After(a.now.AsTime()) {
-		slot.Backup.Time = a.now // A wrong clock must not keep the proof true.
+		slot.Backup.Time = a.now // A clock that is ahead must not make a backup look recent for longer.
 	}
 	slot.Metadata.Version = a.version
 	a.Put(slot)

@@ -13,11 +13,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// setFailures stores what the leader finds wrong with a machine. The caller stores m.
+// setFailures sets a machine's failure and warnings from the leader's command, and records events for some kinds of new warning. The
+// caller stores m.
 func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 	s, before := m.Status, m.GetStatus().GetWarnings()
-	a.names = a.names || s.GetStillServes() != c.GetStillServes()
-	s.Failure, s.StillServes, s.Warnings = rules.CleanFailure(c.GetFailure()), c.GetStillServes(), nil
+	a.dnsChanged = a.dnsChanged || s.GetStillServes() != c.GetStillServes()
+	s.Failure = rules.CleanFailure(c.GetFailure())
+	s.StillServes = c.GetStillServes()
+	s.Warnings = nil
 	if s.Failure != nil { // Only the leader knows this, so CleanFailure drops it from what agents report.
 		s.Failure.InstanceState = clip(c.GetFailure().GetInstanceState(), maxName)
 	}
@@ -46,8 +49,9 @@ func (a *applier) failureEvent(reason, message string, warning bool, m *provisio
 	a.addEvent(e)
 }
 
-// countRepetition counts a failure in the event that has it already, and reports whether there is one: the same resource has failed
-// on the machine with the same generation, and the machine has not become ready since.
+// countRepetition merges a repeated failure into its earlier event by incrementing that event's count, and reports whether it did. A
+// failure is a repetition if the same resource has failed on the machine with the same generation, and the machine has not become ready
+// since.
 func (a *applier) countRepetition(e *provisionrv1.Event) bool {
 	f := e.GetFailure()
 	return f != nil && a.UpdateEvent(func(earlier *provisionrv1.Event) (*provisionrv1.Event, bool) {

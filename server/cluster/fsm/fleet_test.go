@@ -19,50 +19,50 @@ func scaledPool(least, most uint32) *raftlogv1.Command {
 	return put(o)
 }
 
-func (w *world) decision(size uint32) *raftlogv1.Command {
+func (w *fixture) autoscaleTo(size uint32) *raftlogv1.Command {
 	m := w.store.Read().Pool("ci").GetMetadata()
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_Autoscale{Autoscale: &raftlogv1.Autoscale{Pool: "ci", Uid: m.GetUid(), Generation: m.GetGeneration(), Size: size}}}
 }
 
 // Safeguard: Applying keeps an automatically scaled size, unless it is outside the new min and max.
 func TestApplyKeepsTheAutomaticSize(t *testing.T) {
-	w := initialised(t)
-	leaves := func(c *raftlogv1.Command, want uint32) {
+	w := newCluster(t)
+	wantSizeAfter := func(c *raftlogv1.Command, want uint32) {
 		t.Helper()
 		w.must(c)
 		if got := w.store.Read().Pool("ci").GetSpec().GetSize(); got != want {
 			t.Errorf("size %d, want %d", got, want)
 		}
 	}
-	leaves(scaledPool(1, 9), 1)
-	stale := w.decision(2)
-	leaves(w.decision(7), 7)
-	leaves(scaledPool(1, 9), 7)
-	leaves(scaledPool(1, 4), 4)
-	w.refuse(errs.Conflict, stale)
-	w.refuse(errs.Conflict, scale("ci", 5))
+	wantSizeAfter(scaledPool(1, 9), 1)
+	stale := w.autoscaleTo(2)
+	wantSizeAfter(w.autoscaleTo(7), 7)
+	wantSizeAfter(scaledPool(1, 9), 7)
+	wantSizeAfter(scaledPool(1, 4), 4)
+	w.mustRefuse(errs.Conflict, stale)
+	w.mustRefuse(errs.Conflict, scale("ci", 5))
 }
 
 func TestAutoscalingKeepsHaltAndHistory(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(scaledPool(0, 8))
 	w.must(scaledPool(0, 9))
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken")}}})
 	for i := range uint32(2 * maxRevisions) {
-		w.must(w.decision(1 + i%2))
+		w.must(w.autoscaleTo(1 + i%2))
 	}
 	s := w.store.Read()
 	if all := slices.Collect(s.Revisions("ci")); len(all) != 3 || all[0].GetGeneration() != 1 || s.Pool("ci").GetRollout().GetHalted() == "" {
-		t.Errorf("rollout %v, revisions %v", s.Pool("ci").GetRollout(), all)
+		t.Errorf("rollout %v, revisions %v; want a halt, and 3 revisions from generation 1", s.Pool("ci").GetRollout(), all)
 	}
 }
 
 func TestAutoscalingKeepsTheFailureOfAHalt(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(scaledPool(1, 9))
 	failure := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, Cause: "the runner crashes"}
 	w.must(steer(&raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Failed: "ci-1", Failure: failure}))
-	w.must(w.decision(2))
+	w.must(w.autoscaleTo(2))
 	if got := w.store.Read().Pool("ci").GetRollout(); got.GetFailure().GetCause() != failure.Cause {
 		t.Errorf("got the rollout %v, want it to keep its failure", got)
 	}
@@ -70,7 +70,7 @@ func TestAutoscalingKeepsTheFailureOfAHalt(t *testing.T) {
 
 // Safeguard: A ttl counts from when it was set, not from the pool's creation.
 func TestTTLCountsFromItsLastChange(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	apply := func(size uint32, hours time.Duration) *raftlogv1.Command {
 		o := pool("ci", size)
 		o.GetPool().Spec.Ttl = durationpb.New(hours * time.Hour)

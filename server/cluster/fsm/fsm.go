@@ -85,14 +85,14 @@ func (f *FSM) Apply(index uint64, entry []byte) (results []Result) {
 		return nil
 	}
 	for _, r := range e.GetRequests() {
-		if err := f.understands(index, r); err != nil {
+		if err := f.checkSupported(index, r); err != nil {
 			f.Stop(err)
 			return nil
 		}
 	}
 	results = make([]Result, len(e.GetRequests()))
 	for i, r := range e.GetRequests() {
-		if results[i] = f.request(index, uint32(i), r); f.stopped.Load() != nil {
+		if results[i] = f.applyRequest(index, uint32(i), r); f.stopped.Load() != nil {
 			return nil
 		}
 	}
@@ -107,7 +107,7 @@ func (f *FSM) Apply(index uint64, entry []byte) (results []Result) {
 	return results
 }
 
-func (f *FSM) understands(index uint64, r *raftlogv1.Request) *errs.Error {
+func (f *FSM) checkSupported(index uint64, r *raftlogv1.Request) *errs.Error {
 	upgrade := "upgrade this server to the version of the others and start it again"
 	level := max(r.GetFeatureLevel(), r.GetCommand().GetSetFeatureLevel().GetLevel())
 	if level > f.level {
@@ -119,11 +119,11 @@ func (f *FSM) understands(index uint64, r *raftlogv1.Request) *errs.Error {
 	return nil
 }
 
-// request applies one request in a transaction of its own and remembers its result.
-func (f *FSM) request(index uint64, sub uint32, r *raftlogv1.Request) Result {
+// applyRequest applies one request in a transaction of its own and remembers its result.
+func (f *FSM) applyRequest(index uint64, sub uint32, r *raftlogv1.Request) Result {
 	tx := f.store.Begin()
 	a := newApplier(tx, index, sub, r)
-	if first := a.repeated(); first != nil {
+	if first := a.earlierResult(); first != nil {
 		// The version advances even so, because readers wait for it.
 		a.SetVersion(a.version)
 		if !f.commit(tx, index) {
@@ -131,10 +131,10 @@ func (f *FSM) request(index uint64, sub uint32, r *raftlogv1.Request) Result {
 		}
 		return *first
 	}
-	err := a.asPlanned(r.GetCommand())
+	err := a.applyIfPlanIsCurrent(r.GetCommand())
 	if err == nil {
-		a.releaseHeld(r.GetCommand())
-	} else if !a.keep {
+		a.releaseDeferred(r.GetCommand())
+	} else if !a.commitOnError {
 		tx.Abort()
 		tx = f.store.Begin()
 		a = newApplier(tx, index, sub, r)
@@ -155,8 +155,8 @@ func (f *FSM) commit(tx *state.Tx, index uint64) bool {
 	return true
 }
 
-// repeated returns the first result of a request id that was applied before, or nil.
-func (a *applier) repeated() *Result {
+// earlierResult returns the first result of a request id that was applied before, or nil.
+func (a *applier) earlierResult() *Result {
 	id := a.request.GetId()
 	if id == "" {
 		return nil

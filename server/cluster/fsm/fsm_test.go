@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// In each case, the second command claims a DNS name or address range that is taken. It must be refused and change no pool.
 func TestNamesHaveOneOwner(t *testing.T) {
 	for name, test := range map[string]struct {
 		first, second *raftlogv1.Command
@@ -33,7 +34,7 @@ func TestNamesHaveOneOwner(t *testing.T) {
 		"scaled into a name":      {put(pool("a", 1), pool("a-2", 1)), scale("a", 2)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := initialised(t)
+			w := newCluster(t)
 			w.must(test.first)
 			before := w.store.Read()
 			r := w.apply(test.second)
@@ -51,7 +52,7 @@ func TestNamesHaveOneOwner(t *testing.T) {
 }
 
 func TestNamesAreFreedWithTheirOwner(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 2, "web")))
 	w.must(put(pool("a", 1)))
 	w.must(put(pool("b", 1, "web", "a-2")))
@@ -61,31 +62,31 @@ func TestNamesAreFreedWithTheirOwner(t *testing.T) {
 
 // Safeguard: An object that is in use cannot be deleted, nor can the last admin.
 func TestReferences(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	p := pool("a", 1)
 	p.GetPool().Spec.Provider = "nosuch"
-	w.refuse(errs.Invalid, put(p))
+	w.mustRefuse(errs.Invalid, put(p))
 	p.GetPool().Spec.Provider, p.GetPool().Spec.Zone = "", "nosuch"
-	w.refuse(errs.Invalid, put(p))
+	w.mustRefuse(errs.Invalid, put(p))
 	p.GetPool().Spec.Zone, p.GetPool().Spec.Network = "", "nosuch"
-	w.refuse(errs.Invalid, put(p))
+	w.mustRefuse(errs.Invalid, put(p))
 	// Objects of one request may name each other in any order.
 	p.GetPool().Spec.Zone, p.GetPool().Spec.Network = "mine", ""
 	w.must(put(p, zone("mine", "example.org")))
-	w.refuse(errs.Conflict, remove("zones", "mine"))
-	w.refuse(errs.Conflict, remove("networks", "local"))
-	w.refuse(errs.Conflict, remove("providers", "local"))
-	w.refuse(errs.Conflict, remove("zones", "default"))
+	w.mustRefuse(errs.Conflict, remove("zones", "mine"))
+	w.mustRefuse(errs.Conflict, remove("networks", "local"))
+	w.mustRefuse(errs.Conflict, remove("providers", "local"))
+	w.mustRefuse(errs.Conflict, remove("zones", "default"))
 	w.must(remove("pools", "a"))
 	w.must(remove("zones", "mine"))
-	w.refuse(errs.NotFound, remove("zones", "mine"))
-	w.refuse(errs.Invalid, remove("slots", "a-1"))
-	w.refuse(errs.Conflict, remove("users", "admin"))
-	w.refuse(errs.Conflict, put(user("admin", provisionrv1.Role_ROLE_VIEWER)))
+	w.mustRefuse(errs.NotFound, remove("zones", "mine"))
+	w.mustRefuse(errs.Invalid, remove("slots", "a-1"))
+	w.mustRefuse(errs.Conflict, remove("users", "admin"))
+	w.mustRefuse(errs.Conflict, put(user("admin", provisionrv1.Role_ROLE_VIEWER)))
 }
 
 func TestGenerationAndPrecondition(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 1)))
 	first := w.store.Read().Pool("a")
 	w.must(put(pool("a", 1)))
@@ -96,7 +97,7 @@ func TestGenerationAndPrecondition(t *testing.T) {
 	labelled.GetPool().Metadata.Labels = map[string]string{"x": "y"}
 	w.must(put(labelled))
 	if m := w.store.Read().Pool("a").GetMetadata(); m.GetGeneration() != 1 || proto.Equal(m.GetVersion(), first.GetMetadata().GetVersion()) {
-		t.Errorf("a label gave %v", m)
+		t.Errorf("metadata after adding a label = %v, want generation 1 and a new version", m)
 	}
 	w.must(scale("a", 2))
 	if g := w.store.Read().Pool("a").GetMetadata().GetGeneration(); g != 2 {
@@ -104,46 +105,49 @@ func TestGenerationAndPrecondition(t *testing.T) {
 	}
 	stale := pool("a", 3)
 	stale.GetPool().Metadata.Version = first.GetMetadata().GetVersion()
-	w.refuse(errs.Conflict, put(stale))
+	w.mustRefuse(errs.Conflict, put(stale))
 }
 
 func TestLifeOfAMachine(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("zk", 1)))
-	w.refuse(errs.Conflict, create("m-a", "zk", 1, 7))
-	w.refuse(errs.Conflict, create("m-a", "zk", 2, 1))
+	// A machine is created only for the current generation, in a free slot, with a new ID.
+	w.mustRefuse(errs.Conflict, create("m-a", "zk", 1, 7))
+	w.mustRefuse(errs.Conflict, create("m-a", "zk", 2, 1))
 	w.must(create("m-a", "zk", 1, 1))
-	w.refuse(errs.Exists, create("m-a", "zk", 1, 1))
-	w.refuse(errs.Conflict, create("m-b", "zk", 1, 1))
+	w.mustRefuse(errs.Exists, create("m-a", "zk", 1, 1))
+	w.mustRefuse(errs.Conflict, create("m-b", "zk", 1, 1))
 	m := w.store.Read().MachineNamed("zk-1.provisionr.internal")
 	if m.GetMetadata().GetName() != "m-a" || m.GetStatus().GetAddress() != "10.88.0.2" {
-		t.Fatalf("machine %v", m)
+		t.Fatalf("machine = %v, want m-a at 10.88.0.2", m)
 	}
-	w.refuse(errs.Conflict, move("m-a", booting, pending))
-	w.refuse(errs.Conflict, launch("m-a", 2))
+	// Launch attempts and phases must come in order. Repeating a launch or a key binding is harmless.
+	w.mustRefuse(errs.Conflict, toPhase("m-a", booting, pending))
+	w.mustRefuse(errs.Conflict, launch("m-a", 2))
 	w.must(launch("m-a", 1))
 	w.must(launch("m-a", 1))
-	w.refuse(errs.Denied, bind("m-a", 2, "k1"))
+	w.mustRefuse(errs.Denied, bind("m-a", 2, "k1"))
 	w.must(bind("m-a", 1, "k1"))
 	w.must(bind("m-a", 1, "k1"))
-	w.refuse(errs.Conflict, move("m-a", booting, pending))
-	w.must(move("m-a", booting, launching))
-	w.must(move("m-a", ready, booting, joining, converging))
-	w.refuse(errs.Conflict, move("m-a", booting, ready))
-	w.refuse(errs.Conflict, move("m-a", gone, ready))
+	w.mustRefuse(errs.Conflict, toPhase("m-a", booting, pending))
+	w.must(toPhase("m-a", booting, launching))
+	w.must(toPhase("m-a", ready, booting, joining, converging))
+	w.mustRefuse(errs.Conflict, toPhase("m-a", booting, ready))
+	w.mustRefuse(errs.Conflict, toPhase("m-a", gone, ready))
+	// Deletion first only marks the machine and the pool. Their names and address are freed once the machine is gone.
 	w.must(remove("machines", "zk-1"))
 	w.must(remove("machines", "m-a"))
 	if w.store.Read().Machine("m-a").GetMetadata().GetDeleted() == nil {
 		t.Error("no tombstone")
 	}
 	w.must(remove("pools", "zk"))
-	w.refuse(errs.Conflict, put(pool("zk", 1)))
-	w.refuse(errs.Conflict, scale("zk", 5))
+	w.mustRefuse(errs.Conflict, put(pool("zk", 1)))
+	w.mustRefuse(errs.Conflict, scale("zk", 5))
 	zoneBefore := w.store.Read().Cluster().GetZoneIndex()
-	w.die("m-a", ready)
+	w.terminate("m-a", ready)
 	s := w.store.Read()
 	if s.Pool("zk") != nil || s.Slot("zk-1") != nil || s.Claim("local", "10.88.0.2").GetMachine() != "" || s.Cluster().GetZoneIndex() <= zoneBefore {
-		t.Errorf("left behind: %v %v %v", s.Pool("zk"), s.Slot("zk-1"), s.Claim("local", "10.88.0.2"))
+		t.Errorf("pool %v, slot %v, claim %v; want all freed and DNS updated", s.Pool("zk"), s.Slot("zk-1"), s.Claim("local", "10.88.0.2"))
 	}
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: "m-a"}}})
 	if w.store.Read().Machine("m-a") != nil {
@@ -151,19 +155,19 @@ func TestLifeOfAMachine(t *testing.T) {
 	}
 }
 
-func TestAddressesRestAsLongAsPossible(t *testing.T) {
-	w := initialised(t)
+func TestAddressesAreReusedAsLateAsPossible(t *testing.T) {
+	w := newCluster(t)
 	w.must(put(pool("a", 10)))
 	var got []string
 	next := func(id string, index uint32) {
-		w.serving(id, "a", index)
+		w.addReadyMachine(id, "a", index)
 		got = append(got, w.store.Read().Machine(id).GetStatus().GetAddress())
 	}
 	for i, id := range []string{"m-1", "m-2", "m-3"} {
 		next(id, uint32(i+1))
 	}
-	w.die("m-3", ready)
-	w.die("m-1", ready)
+	w.terminate("m-3", ready)
+	w.terminate("m-1", ready)
 	for i, id := range []string{"m-4", "m-5", "m-6", "m-7"} {
 		next(id, uint32(i+4))
 	}
@@ -174,28 +178,28 @@ func TestAddressesRestAsLongAsPossible(t *testing.T) {
 			break
 		}
 	}
-	w.refuse(errs.Exhausted, create("m-8", "a", 9, 1))
-	w.refuse(errs.Conflict, put(network("local", "10.88.0.0/30")))
+	w.mustRefuse(errs.Exhausted, create("m-8", "a", 9, 1))
+	w.mustRefuse(errs.Conflict, put(network("local", "10.88.0.0/30")))
 	w.must(put(network("local", "10.88.0.0/24")))
 	w.must(create("m-8", "a", 9, 2-1))
 }
 
 func TestSecondKeyQuarantines(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 1)))
 	w.must(create("m-1", "a", 1, 1))
 	w.must(launch("m-1", 1))
 	w.must(bind("m-1", 1, "k1"))
-	w.refuse(errs.Denied, bind("m-1", 1, "k2"))
+	w.mustRefuse(errs.Denied, bind("m-1", 1, "k2"))
 	if w.store.Read().Machine("m-1").GetStatus().GetQuarantined() == "" {
 		t.Error("not quarantined")
 	}
-	w.refuse(errs.Denied, bind("m-1", 1, "k1"))
-	w.refuse(errs.Denied, bind("m-9", 1, "k1"))
+	w.mustRefuse(errs.Denied, bind("m-1", 1, "k1"))
+	w.mustRefuse(errs.Denied, bind("m-9", 1, "k1"))
 }
 
 func TestRepeatedRequestHasItsFirstResult(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	request := func(id string, c *raftlogv1.Command) *raftlogv1.Request {
 		return &raftlogv1.Request{Id: id, Command: c}
 	}
@@ -203,17 +207,17 @@ func TestRepeatedRequestHasItsFirstResult(t *testing.T) {
 		request("x", put(pool("a", 1))), request("x", put(pool("a", 1))), request("bad", scale("nosuch", 1))}})
 	again := w.applyEntry(&raftlogv1.Entry{Requests: []*raftlogv1.Request{request("x", scale("a", 9)), request("bad", put(pool("nosuch", 1)))}})
 	if !proto.Equal(first[0].Version, first[1].Version) || !proto.Equal(first[0].Version, again[0].Version) || again[0].Err != nil {
-		t.Errorf("repetition within an entry %v, later %v, first %v", first[1], again[0], first[0])
+		t.Errorf("repetition within an entry %v, later %v, first %v; want the same result", first[1], again[0], first[0])
 	}
 	if again[1].Err == nil || again[1].Err.Kind != errs.NotFound || again[1].Err.Message != first[2].Err.Message {
-		t.Errorf("repetition of a refusal: %v, first %v", again[1].Err, first[2].Err)
+		t.Errorf("repetition of a refusal: %v, want the first error, %v", again[1].Err, first[2].Err)
 	}
 	if got := w.store.Read().Version().GetIndex(); got != w.index {
 		t.Errorf("version %d after an entry of repetitions, want %d", got, w.index)
 	}
 }
 
-func TestWhatIsNotUnderstoodStops(t *testing.T) {
+func TestUnsupportedEntryStopsTheFSM(t *testing.T) {
 	known, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Command: scale("a", 1)}}})
 	if err != nil {
 		t.Fatal(err)
@@ -225,9 +229,9 @@ func TestWhatIsNotUnderstoodStops(t *testing.T) {
 		"feature level":   {0x0a, 0x02, 0x20, 0x63},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := initialised(t)
+			w := newCluster(t)
 			if r := w.fsm.Apply(2, entry); r != nil || w.fatal == nil || errs.HintOf(w.fatal) == "" {
-				t.Fatalf("results %v, fatal %v", r, w.fatal)
+				t.Fatalf("results %v, fatal %v; want no results and a fatal error with a hint", r, w.fatal)
 			}
 			if r := w.fsm.Apply(3, known); r != nil {
 				t.Error("a stopped FSM goes on")
@@ -237,23 +241,25 @@ func TestWhatIsNotUnderstoodStops(t *testing.T) {
 			}
 		})
 	}
-	w := initialised(t)
-	w.refuse(errs.Invalid, &raftlogv1.Command{})
-	w.refuse(errs.Invalid, nil)
+	w := newCluster(t)
+	w.mustRefuse(errs.Invalid, &raftlogv1.Command{})
+	w.mustRefuse(errs.Invalid, nil)
 	if w.fatal != nil {
 		t.Errorf("an empty command stops: %v", w.fatal)
 	}
 	other := New(state.New(), 0, slog.New(slog.DiscardHandler))
 	if err := other.Restore(bytes.NewReader(w.snapshot())); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("a snapshot of a newer level: %v", err)
+		t.Errorf("a snapshot of a newer level: %v, want Unsupported", err)
 	}
 }
 
+// The proofs and events in an agent's report are attributed to the reporting machine, whatever the report claims. Its proofs are
+// deleted with it.
 func TestReports(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 2)))
-	w.serving("m-1", "a", 1)
-	w.serving("m-2", "a", 2)
+	w.addReadyMachine("m-1", "a", 1)
+	w.addReadyMachine("m-2", "a", 2)
 	report := func(state provisionrv1.ProofState) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
 			Id: "m-1", Agent: &provisionrv1.AgentStatus{PoolGeneration: 1, Converged: true},
@@ -264,7 +270,7 @@ func TestReports(t *testing.T) {
 	w.must(report(provisionrv1.ProofState_PROOF_STATE_PROVEN))
 	p := w.store.Read().Proof("m-2", "dns.forward", "m-1")
 	if p == nil {
-		t.Fatal("no proof, or by another than who reported it")
+		t.Fatal("want a proof about m-2 with the reporter m-1 as its observer")
 	}
 	w.must(report(provisionrv1.ProofState_PROOF_STATE_PROVEN))
 	if again := w.store.Read().Proof("m-2", "dns.forward", "m-1"); !proto.Equal(p.GetAt(), again.GetAt()) {
@@ -291,46 +297,48 @@ func TestReports(t *testing.T) {
 		Id: "m-1", From: []provisionrv1.Phase{ready}, To: ready, ProvenGeneration: 1,
 	}}})
 	if s := poolview.Of(w.store.Read(), w.store.Read().Pool("a")).Status(); s.GetReady() != 1 || s.GetState() != poolview.StateProgressing {
-		t.Errorf("status %v", s)
+		t.Errorf("status = %v, want a progressing pool with one ready machine", s)
 	}
-	w.die("m-1", ready)
+	w.terminate("m-1", ready)
 	if w.store.Read().Proof("m-2", "dns.forward", "m-1") != nil {
 		t.Error("the proof of a machine that is gone is there")
 	}
 }
 
+// A join token needs the right secret, admits only one server, and expires.
 func TestJoinTokens(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	secret := bytes.Repeat([]byte{1}, 32)
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_PutJoinToken{PutJoinToken: &raftlogv1.PutJoinToken{Token: &raftlogv1.JoinToken{
 		Id: "t1", SecretSha256: secret, Expires: timestamppb.New(start.Add(10e9))}}}})
 	use := func(member string, secret []byte) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_UseJoinToken{UseJoinToken: &raftlogv1.UseJoinToken{Id: "t1", SecretSha256: secret, Member: member}}}
 	}
-	w.refuse(errs.Denied, use("s2", secret[1:]))
+	w.mustRefuse(errs.Denied, use("s2", secret[1:]))
 	w.must(use("s2", secret))
 	w.must(use("s2", secret))
-	w.refuse(errs.Denied, use("s3", secret))
+	w.mustRefuse(errs.Denied, use("s3", secret))
+	// Each entry advances the clock by a second.
 	for range 10 {
 		w.apply()
 	}
-	w.refuse(errs.Denied, use("s2", secret))
+	w.mustRefuse(errs.Denied, use("s2", secret))
 }
 
 func TestIncarnationAndLevels(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	begin := &raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{Incarnation: 2, SerialBase: 77}}}
 	r := w.apply(begin)
 	if r[0].Err != nil || r[0].Version.GetIncarnation() != 2 {
-		t.Fatalf("result %v", r)
+		t.Fatalf("result = %v, want success in incarnation 2", r)
 	}
-	w.refuse(errs.Conflict, begin)
-	w.refuse(errs.Conflict, &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{}}})
-	w.refuse(errs.Unsupported, &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{
+	w.mustRefuse(errs.Conflict, begin)
+	w.mustRefuse(errs.Conflict, &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{}}})
+	w.mustRefuse(errs.Unsupported, &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{
 		Member: &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "old"}}}}})
-	w.refuse(errs.Exists, initCommand())
-	fresh := newWorld(t)
-	fresh.refuse(errs.Conflict, put(pool("a", 1)))
+	w.mustRefuse(errs.Exists, initCommand())
+	fresh := newFixture(t)
+	fresh.mustRefuse(errs.Conflict, put(pool("a", 1)))
 }
 
 func TestPhaseOrder(t *testing.T) {

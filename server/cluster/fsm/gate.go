@@ -14,7 +14,8 @@ import (
 // maxAutomaticDeletions bounds the entries of the cluster's list. Each stands for one pool and one permission.
 const maxAutomaticDeletions = 256
 
-// permit is the gate that every deletion of a machine, disk or instance passes before a provider is called.
+// permit returns an error unless the permission allows a deletion. Every deletion of a machine, disk or instance must pass this check
+// before a provider is called.
 func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.Error {
 	refusal := l.Refusal(&a.Snapshot, permission)
 	if refusal == nil {
@@ -22,13 +23,13 @@ func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.
 	}
 	why := refusal.GetCause()
 	if l.Machine != nil {
-		why = "nothing permits the deletion of " + l.Name // The state stores errors, so this must not follow the wording of plans.
+		why = "nothing permits the deletion of " + l.Name // Errors are replicated state, so avoid the plans' changeable wording.
 	}
 	return errs.New(errs.Conflict, "%s", why).WithHint("%s", refusal.GetNext())
 }
 
-// permitLeaving takes a machine through the gate as it begins to leave, and notes the permission in its record, which the caller stores.
-// Its later steps need no other: it is out of service by then.
+// permitLeaving checks that a machine may start draining or terminating, and records the permission in m, which the caller stores. The
+// later steps of its deletion need no further permission, because it is out of service by then.
 func (a *applier) permitLeaving(m *provisionrv1.Machine) *errs.Error {
 	if err := a.refuseIfHeld(m); err != nil || findings.Leaves(m) || a.FeatureLevel() < state.LevelLosses {
 		return err
@@ -39,10 +40,13 @@ func (a *applier) permitLeaving(m *provisionrv1.Machine) *errs.Error {
 	return a.permit(l, m.Status.DeletedBy)
 }
 
-// deleteInstance permits the deletion of an instance that is no machine of a pool.
+// deleteInstance permits the deletion of a provider's instance that is not a pool's machine, such as a duplicate, an orphan, or the
+// temporary machine that baked an image.
 func (a *applier) deleteInstance(c *raftlogv1.DeleteInstance) *errs.Error {
 	m, provider := a.Machine(c.GetId()), clip(c.GetProvider(), maxName)
-	l, permission, why := loss.Loss{Name: clip(c.GetId(), maxName)}, provisionrv1.Permission_PERMISSION_STRAY, ""
+	l := loss.Loss{Name: clip(c.GetId(), maxName)}
+	permission := provisionrv1.Permission_PERMISSION_STRAY
+	var why string
 	switch onRecord := m != nil && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE; {
 	case onRecord && c.GetKeep() == "":
 		return errs.New(errs.Conflict, "instance %s is not deleted: it is machine %s", l.Name, m.GetSpec().GetSlot())
@@ -83,7 +87,9 @@ func (a *applier) recordDeletion(pool, name string, permission provisionrv1.Perm
 		return // The provider's call failed, and is repeated.
 	}
 	entry.Machines = appendBounded(entry.Machines, name, maxNamed)
-	entry.Count, entry.Last, entry.Reason = entry.Count+1, a.now, clip(why, maxDetail)
+	entry.Count++
+	entry.Last = a.now
+	entry.Reason = clip(why, maxDetail)
 	cluster := state.ShallowCopy(a.Cluster())
 	cluster.AutomaticDeletions = appendBounded(all, entry, maxAutomaticDeletions)
 	a.PutCluster(cluster)

@@ -14,12 +14,12 @@ import (
 )
 
 // withProvenMachine returns a cluster at a feature level, in which machine m-1 has served as db-1.
-func withProvenMachine(t *testing.T, level uint32) *world {
-	w, first, proven := newWorld(t), initCommand(), move("m-1", ready, ready)
+func withProvenMachine(t *testing.T, level uint32) *fixture {
+	w, first, proven := newFixture(t), initCommand(), toPhase("m-1", ready, ready)
 	first.GetInitCluster().Cluster.FeatureLevel, proven.GetSetPhase().ProvenGeneration = level, 1
 	w.must(first)
 	w.must(put(pool("db", 1)))
-	w.serving("m-1", "db", 1)
+	w.addReadyMachine("m-1", "db", 1)
 	w.must(proven)
 	return w
 }
@@ -27,24 +27,24 @@ func withProvenMachine(t *testing.T, level uint32) *world {
 // Safeguard: The state machine deletes no machine that has served without a permission, whatever the leader proposes.
 func TestDeletionNeedsAPermission(t *testing.T) {
 	const silent = provisionrv1.Phase_PHASE_UNREACHABLE
-	planned := func(w *world, size uint32) { w.must(losstest.Approved(w.store.Read(), put(pool("db", size)))) }
+	planned := func(w *fixture, size uint32) { w.must(losstest.Approved(w.store.Read(), put(pool("db", size)))) }
 	pause := &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "db", Paused: new("ann")}}}
 	for name, tc := range map[string]struct {
-		before func(*world)
+		before func(*fixture)
 		want   provisionrv1.Permission
 	}{
-		"for no reason":                {func(*world) {}, loss.None},
-		"in a shrink without a plan":   {func(w *world) { w.must(put(pool("db", 0))) }, loss.None},
-		"in a planned shrink":          {func(w *world) { planned(w, 0) }, byPlan},
-		"with a withdrawn approval":    {func(w *world) { planned(w, 0); w.must(scale("db", 1)); w.must(put(pool("db", 0))) }, loss.None},
-		"after delete machine":         {func(w *world) { w.must(remove("machines", "m-1")) }, byCommand},
-		"when it is silent":            {func(w *world) { w.must(move("m-1", silent, ready)) }, provisionrv1.Permission_PERMISSION_REPAIR},
-		"when it is silent in a pause": {func(w *world) { w.must(move("m-1", silent, ready)); w.must(pause) }, loss.None},
+		"for no reason":                {func(*fixture) {}, loss.None},
+		"in a shrink without a plan":   {func(w *fixture) { w.must(put(pool("db", 0))) }, loss.None},
+		"in a planned shrink":          {func(w *fixture) { planned(w, 0) }, byPlan},
+		"with a withdrawn approval":    {func(w *fixture) { planned(w, 0); w.must(scale("db", 1)); w.must(put(pool("db", 0))) }, loss.None},
+		"after delete machine":         {func(w *fixture) { w.must(remove("machines", "m-1")) }, byCommand},
+		"when it is silent":            {func(w *fixture) { w.must(toPhase("m-1", silent, ready)) }, provisionrv1.Permission_PERMISSION_REPAIR},
+		"when it is silent in a pause": {func(w *fixture) { w.must(toPhase("m-1", silent, ready)); w.must(pause) }, loss.None},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := withProvenMachine(t, Level)
 			tc.before(w)
-			err := w.apply(move("m-1", terminating, ready, silent))[0].Err
+			err := w.apply(toPhase("m-1", terminating, ready, silent))[0].Err
 			if got := w.store.Read().Machine("m-1").GetStatus().GetDeletedBy(); got != tc.want || (err != nil) != (tc.want == loss.None) {
 				t.Errorf("got the permission %v and the error %v, want %v", got, err, tc.want)
 			}
@@ -52,18 +52,19 @@ func TestDeletionNeedsAPermission(t *testing.T) {
 	}
 }
 
+// A shrink that was applied before deletions needed a permission continues after the upgrade, even across a later generation.
 func TestShrinkOfAnEarlierReleaseGoesOn(t *testing.T) {
 	w := withProvenMachine(t, state.LevelLosses-1)
 	w.must(put(pool("db", 0)))
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
 	w.must(put(pool("db", 0, "alias")))
-	w.must(move("m-1", terminating, ready))
+	w.must(toPhase("m-1", terminating, ready))
 }
 
 func TestAutomaticDeletionIsShownForADay(t *testing.T) {
 	w := withProvenMachine(t, Level)
-	w.must(move("m-1", provisionrv1.Phase_PHASE_UNREACHABLE, ready))
-	w.must(move("m-1", terminating, provisionrv1.Phase_PHASE_UNREACHABLE))
+	w.must(toPhase("m-1", provisionrv1.Phase_PHASE_UNREACHABLE, ready))
+	w.must(toPhase("m-1", terminating, provisionrv1.Phase_PHASE_UNREACHABLE))
 
 	cluster := w.store.Read().Cluster()
 	if got := loss.RecentDeletions(cluster, start.Add(23*time.Hour)); len(got) != 1 || !slices.Equal(got[0].Machines, []string{"db-1"}) {
@@ -77,5 +78,5 @@ func TestAutomaticDeletionIsShownForADay(t *testing.T) {
 // Safeguard: A machine on record is never deleted as a stray instance.
 func TestMachineIsNoStrayInstance(t *testing.T) {
 	stray := &raftlogv1.DeleteInstance{Id: "m-1", Provider: "local"}
-	withProvenMachine(t, Level).refuse(errs.Conflict, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: stray}})
+	withProvenMachine(t, Level).mustRefuse(errs.Conflict, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: stray}})
 }

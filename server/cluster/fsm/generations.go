@@ -13,7 +13,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// startRollout records a new generation's revision and starts its rollout, before the pool is stored.
+// startRollout stores the revision of a pool's new generation and sets pool.Rollout, before the caller stores the pool. present is the
+// stored pool, or nil. leaver is the number of a slot that must be removed, or 0.
+//
+// A generation is "settled" once it is released to the whole pool. It either settles immediately, or is first tried on groups of
+// machines, called waves.
 func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) {
 	pool.Rollout = present.GetRollout()
 	name, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
@@ -30,12 +34,12 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	if present != nil {
 		r.Paused, r.HeldDomains = present.GetRollout().GetPaused(), present.GetRollout().GetHeldDomains()
 		a.recordRevision(present)
-		if next.Undo == nil && a.hasArrived(present) {
+		if next.Undo == nil && a.moveIsComplete(present) {
 			a.proveRevision(present) // An undo of the next change would otherwise take the move back too.
 		}
-		serves := a.serves(name)
-		if serves || a.holdsEmpty(present, next) {
-			if a.needsTrial(present, next) {
+		serves := a.hasServed(name)
+		if serves || a.emptyPoolMustWait(present, next) {
+			if a.needsWaves(present, next) {
 				r.Settled = state.Wanted(present, nil)
 			}
 			a.continueRollout(present, pool, next)
@@ -48,11 +52,11 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	next.Consents = a.consentsFor(present, pool)
 	a.recordEndpoints(present, next)
 	a.Put(next)
-	a.forgetRevisions(pool)
+	a.pruneRevisions(pool)
 }
 
-// hasArrived reports whether a pool's move only waits for the deletion of the old machines.
-func (a *applier) hasArrived(pool *provisionrv1.Pool) bool {
+// moveIsComplete reports whether a pool's move only waits for the deletion of the old machines.
+func (a *applier) moveIsComplete(pool *provisionrv1.Pool) bool {
 	if a.FeatureLevel() < state.LevelMounts || pool.GetRollout().GetHalted() != "" || poolview.Move(&a.Snapshot, pool) == "" {
 		return false
 	}
@@ -79,8 +83,8 @@ func (a *applier) recordRevision(pool *provisionrv1.Pool) {
 	}
 }
 
-// serves reports whether any slot of a pool has served.
-func (a *applier) serves(pool string) bool {
+// hasServed reports whether any slot of a pool has served.
+func (a *applier) hasServed(pool string) bool {
 	for slot := range a.SlotsOf(pool) {
 		if slot.GetServed() || a.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
 			return true
@@ -89,39 +93,44 @@ func (a *applier) serves(pool string) bool {
 	return false
 }
 
-// holdsEmpty reports whether a brake holds a pool in which nothing serves. Without one, its next machines get the new generation.
-func (a *applier) holdsEmpty(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
-	braked := a.Paused(present) || present.GetRollout().GetHalted() != "" || next.GetSpec().GetRollout().GetPause()
-	return braked && a.FeatureLevel() >= state.LevelBrakes && a.LastProven(next.GetPool(), 0) != nil
+// emptyPoolMustWait reports whether a pause, a halt or a required approval applies to a pool in which no machine serves. Otherwise such
+// a pool's next machines get the new generation immediately.
+func (a *applier) emptyPoolMustWait(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
+	blocked := a.Paused(present) || present.GetRollout().GetHalted() != "" || next.GetSpec().GetRollout().GetPause()
+	return blocked && a.FeatureLevel() >= state.LevelBrakes && a.LastProven(next.GetPool(), 0) != nil
 }
 
-// needsTrial reports whether a new generation must go through the waves. It need not if it gives machines what the settled generation
-// does, or what was proven on all of them before. Only the last proven generation also gets past a pause and an approval, because
-// returning to it withdraws a change. An undo is its own approval.
-func (a *applier) needsTrial(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
+// needsWaves reports whether a new generation must be rolled out in waves. It need not be if its machine configuration equals that of
+// the settled generation, or of a generation that was proven on all machines.
+//
+// While the pool is paused or needs an approval, only a return to the last proven generation skips the waves, because that withdraws a
+// change. An undo needs no approval.
+func (a *applier) needsWaves(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
 	if state.SameOnMachines(next, cmp.Or(a.Revision(next.GetPool(), state.Wanted(present, nil)), a.CurrentRevision(present))) {
 		return false
 	}
-	held := a.Paused(present) || next.GetSpec().GetRollout().GetPause() && next.GetUndo() == nil
+	needsApproval := next.GetSpec().GetRollout().GetPause() && next.GetUndo() == nil
+	blocked := a.Paused(present) || needsApproval
 	for _, r := range slices.Backward(slices.Collect(a.Revisions(next.GetPool()))) {
 		switch {
 		case !r.GetProven():
 		case state.SameOnMachines(next, r):
 			return false
-		case held && a.FeatureLevel() >= state.LevelBrakes:
+		case blocked && a.FeatureLevel() >= state.LevelBrakes:
 			return true
 		}
 	}
 	return true
 }
 
-// continueRollout carries over to a new generation what nobody asked to end. One that changes nothing on machines, such as a resize,
-// keeps the halt, the approval and the first waves. A change of a secret or network may correct a failure, but does not overrule an abort.
+// continueRollout carries the state of the previous rollout over to a new generation. A generation that changes nothing on machines,
+// such as a resize, keeps the halt, the approval and the progress of the first waves. A change of a secret or network ends a halt that
+// a failure caused, because it may be the fix, but does not end an operator's abort.
 func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provisionrv1.Revision) {
 	before, r, current := present.GetRollout(), pool.Rollout, a.CurrentRevision(present)
 	aborted := before.GetHalted() != "" && before.GetFailed() == ""
-	onTrial := r.GetSettled() != next.GetGeneration()
-	if before == nil || !onTrial && a.FeatureLevel() < state.LevelBrakes {
+	inWaves := r.GetSettled() != next.GetGeneration()
+	if before == nil || (!inWaves && a.FeatureLevel() < state.LevelBrakes) {
 		return
 	}
 	if !state.SameOnMachines(current, next) {
@@ -130,7 +139,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 		}
 		return
 	}
-	if onTrial || aborted || a.Unproven(next.GetPool())[current.GetGeneration()] {
+	if inWaves || aborted || a.Unproven(next.GetPool())[current.GetGeneration()] {
 		next.LockFailure = current.GetLockFailure()
 		r.Halted, r.Failed, r.Failure = before.GetHalted(), before.GetFailed(), before.GetFailure()
 	}
@@ -142,7 +151,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 	}
 }
 
-// keepFirstWaves gives a pool's new generation to the machines that had the one before ahead of the others.
+// keepFirstWaves releases a pool's new generation to the machines that had received the previous generation in an early wave.
 func (a *applier) keepFirstWaves(before, pool *provisionrv1.Pool) {
 	if before.GetRollout().GetSettled() == before.GetMetadata().GetGeneration() {
 		return

@@ -9,9 +9,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// recordGrowth records the new size of a kept disk. A late record never makes it smaller.
+// recordGrowth records that a kept disk (a disk that outlives its machine) was enlarged. A delayed command never lowers the recorded
+// size.
 func (a *applier) recordGrowth(c *raftlogv1.RecordGrowth) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// world is an FSM and the log that it applied.
-type world struct {
+// fixture is an FSM and the log that it has applied.
+type fixture struct {
 	t     interface{ Fatalf(string, ...any) }
 	store *state.Store
 	fsm   *FSM
@@ -26,8 +26,8 @@ type world struct {
 	fatal error
 }
 
-func newWorld(t interface{ Fatalf(string, ...any) }) *world {
-	w := &world{t: t, store: state.New()}
+func newFixture(t interface{ Fatalf(string, ...any) }) *fixture {
+	w := &fixture{t: t, store: state.New()}
 	w.fsm = New(w.store, Level, slog.New(slog.DiscardHandler))
 	w.fsm.OnFatal(func(err error) { w.fatal = err })
 	return w
@@ -37,7 +37,7 @@ func newWorld(t interface{ Fatalf(string, ...any) }) *world {
 var start = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
 // apply applies commands in one entry, each with an id of its own.
-func (w *world) apply(commands ...*raftlogv1.Command) []Result {
+func (w *fixture) apply(commands ...*raftlogv1.Command) []Result {
 	entry := &raftlogv1.Entry{}
 	for i, c := range commands {
 		entry.Requests = append(entry.Requests, &raftlogv1.Request{
@@ -48,7 +48,7 @@ func (w *world) apply(commands ...*raftlogv1.Command) []Result {
 	return w.applyEntry(entry)
 }
 
-func (w *world) applyEntry(entry *raftlogv1.Entry) []Result {
+func (w *fixture) applyEntry(entry *raftlogv1.Entry) []Result {
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(entry)
 	if err != nil {
 		w.t.Fatalf("marshal: %v", err)
@@ -59,14 +59,14 @@ func (w *world) applyEntry(entry *raftlogv1.Entry) []Result {
 }
 
 // must applies one command that has to succeed.
-func (w *world) must(c *raftlogv1.Command) {
+func (w *fixture) must(c *raftlogv1.Command) {
 	if r := w.apply(c); len(r) != 1 || r[0].Err != nil {
-		w.t.Fatalf("%v: %v", c, r)
+		w.t.Fatalf("%v: %v, want success", c, r)
 	}
 }
 
-// refuse applies one command that has to be refused with the kind.
-func (w *world) refuse(kind errs.Kind, c *raftlogv1.Command) *errs.Error {
+// mustRefuse applies one command, and fails the test unless it is refused with an error of the given kind.
+func (w *fixture) mustRefuse(kind errs.Kind, c *raftlogv1.Command) *errs.Error {
 	r := w.apply(c)
 	if len(r) != 1 || r[0].Err == nil || r[0].Err.Kind != kind {
 		w.t.Fatalf("%v: %v, want %s", c, r, kind)
@@ -74,7 +74,7 @@ func (w *world) refuse(kind errs.Kind, c *raftlogv1.Command) *errs.Error {
 	return r[0].Err
 }
 
-func (w *world) snapshot() []byte {
+func (w *fixture) snapshot() []byte {
 	s, err := w.fsm.Snapshot()
 	if err != nil {
 		w.t.Fatalf("snapshot: %v", err)
@@ -86,9 +86,9 @@ func (w *world) snapshot() []byte {
 	return b.Bytes()
 }
 
-// initialised has a zone, a provider, a managed network of six usable addresses and a user.
-func initialised(t interface{ Fatalf(string, ...any) }) *world {
-	w := newWorld(t)
+// newCluster returns an initialised cluster with a zone, a provider, a small managed network (a /29) and an admin.
+func newCluster(t interface{ Fatalf(string, ...any) }) *fixture {
+	w := newFixture(t)
 	w.must(initCommand())
 	return w
 }
@@ -151,7 +151,8 @@ func launch(id string, attempt uint32) *raftlogv1.Command {
 		Launch: &provisionrv1.LaunchRequest{MachineId: id, Attempt: attempt}}}}
 }
 
-func move(id string, to provisionrv1.Phase, from ...provisionrv1.Phase) *raftlogv1.Command {
+// toPhase returns the command that moves a machine to the phase to, if it is in one of the phases from.
+func toPhase(id string, to provisionrv1.Phase, from ...provisionrv1.Phase) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{Id: id, From: from, To: to}}}
 }
 
@@ -177,8 +178,8 @@ func adopt(id, address string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_AdoptMachine{AdoptMachine: &raftlogv1.AdoptMachine{Id: id, Address: address}}}
 }
 
-// loose is a network whose addresses its provider gives.
-func loose(name, cidr string) *provisionrv1.Object {
+// unmanagedNetwork returns a network whose addresses are assigned by its provider.
+func unmanagedNetwork(name, cidr string) *provisionrv1.Object {
 	o := network(name, cidr)
 	o.GetNetwork().Spec.Managed = false
 	return o
@@ -199,17 +200,18 @@ const (
 	failed      = provisionrv1.Phase_PHASE_FAILED
 )
 
-// serving brings a machine to ready.
-func (w *world) serving(id, pool string, index uint32) {
+// addReadyMachine creates and launches a machine, and moves it to the ready phase.
+func (w *fixture) addReadyMachine(id, pool string, index uint32) {
 	w.must(create(id, pool, index, w.store.Read().Pool(pool).GetMetadata().GetGeneration()))
 	w.must(launch(id, 1))
-	w.must(move(id, ready, launching))
+	w.must(toPhase(id, ready, launching))
 }
 
-func (w *world) die(id string, from provisionrv1.Phase) {
+// terminate takes a machine from the given phase to gone. For a ready machine, it first records the permission to delete it.
+func (w *fixture) terminate(id string, from provisionrv1.Phase) {
 	if s := w.store.Read(); from == ready && s.FeatureLevel() >= state.LevelLosses && s.Machine(id).GetMetadata().GetDeleted() == nil {
 		w.must(losstest.Replace(id))
 	}
-	w.must(move(id, terminating, from))
-	w.must(move(id, gone, terminating))
+	w.must(toPhase(id, terminating, from))
+	w.must(toPhase(id, gone, terminating))
 }

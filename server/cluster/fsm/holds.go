@@ -12,9 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/feature"
 )
 
-// holdMachine begins, changes or ends a person's hold. Ending one that does not exist changes nothing.
+// holdMachine begins, changes or ends an operator's hold, during which Provisionr does not repair or change the machine. A command
+// without an end time ends the hold, and does nothing if there is none.
 func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -38,10 +39,11 @@ func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
 
 func (a *applier) refuseHold(m *provisionrv1.Machine, c *raftlogv1.HoldMachine) *errs.Error {
 	slot, pool := m.GetSpec().GetSlot(), a.Pool(m.GetSpec().GetPool())
+	poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil
 	switch run := findings.HoldingRun(a.RunHold(m)); {
 	case !c.GetUntil().IsValid() || !c.GetUntil().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Invalid, "the hold of machine %s needs an end in the future", slot)
-	case findings.Leaves(m) || m.GetMetadata().GetDeleted() != nil || pool == nil || pool.GetMetadata().GetDeleted() != nil:
+	case findings.Leaves(m) || m.GetMetadata().GetDeleted() != nil || poolDeleted:
 		return errs.New(errs.Conflict, "cannot hold %s: it is being removed", slot)
 	case !state.Served(m):
 		return errs.New(errs.Conflict, "cannot hold %s: it has never been ready", slot).WithHint("`provisionr why %s` shows what it lacks", slot)
@@ -79,19 +81,20 @@ func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Er
 	return nil
 }
 
-// endHold takes a person's hold, if there is one, off a machine that the caller stores.
+// endHold removes the operator's hold from m, if it has one. The caller stores m.
 func (a *applier) endHold(m *provisionrv1.Machine) {
 	if m.Status.Hold != nil {
 		m.Status.Hold = nil
-		a.grantGrace(m.GetSpec().GetPool())
+		a.postponeExpiry(m.GetSpec().GetPool())
 	}
 }
 
-// refuseIfHeld refuses to disturb a machine that a person holds, unless it or its pool was deleted, or its provider reclaims it. The
-// leader may have decided before the hold began.
+// refuseIfHeld returns an error if an operator holds the machine, unless the machine or its pool was deleted, or its provider is
+// reclaiming it. The state machine must check this because the leader may have planned its action before the hold began.
 func (a *applier) refuseIfHeld(m *provisionrv1.Machine) *errs.Error {
 	hold, pool := m.GetStatus().GetHold(), a.Pool(m.GetSpec().GetPool())
-	if hold == nil || m.GetMetadata().GetDeleted() != nil || pool == nil || pool.GetMetadata().GetDeleted() != nil {
+	poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil
+	if hold == nil || m.GetMetadata().GetDeleted() != nil || poolDeleted {
 		return nil
 	}
 	if provider.Reclaims(m.GetStatus().GetNotice()) {

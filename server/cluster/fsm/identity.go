@@ -10,10 +10,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// bindKey binds a machine to the first key that uses its token, and records that key's certificates. A second key quarantines the machine;
-// this is the only refusal that changes the state.
+// bindKey binds a machine to the first agent key that presents its join token, and records that key's certificate. A second key
+// quarantines the machine; this is the only refusal that changes the state.
 func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return errs.New(errs.Denied, "machine %s is not known", clip(c.GetId(), maxName))
 	}
@@ -46,13 +46,13 @@ func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
 		return nil
 	}
 	a.putQuarantined(m, "a second key used its join token")
-	a.keep = true
+	a.commitOnError = true
 	return errs.New(errs.Denied, "%s (%s) is bound to another key and is quarantined now", slot, c.GetId()).
 		WithHint("a machine was cloned, or its user-data leaked: delete the machine; its pool replaces it")
 }
 
 func (a *applier) quarantine(id, reason string) *errs.Error {
-	m, err := a.machine(id)
+	m, err := a.editMachine(id)
 	if err != nil {
 		return err
 	}
@@ -62,17 +62,17 @@ func (a *applier) quarantine(id, reason string) *errs.Error {
 	return nil
 }
 
-// putQuarantined stores a machine as quarantined, which takes it out of its pool's shared names.
+// putQuarantined stores a machine as quarantined, which takes it out of its pool's shared DNS names.
 func (a *applier) putQuarantined(m *provisionrv1.Machine, reason string) {
 	m.Status.Quarantined = reason
 	a.Put(m)
-	a.names = a.names || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY || m.GetStatus().GetStillServes()
+	a.dnsChanged = a.dnsChanged || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY || m.GetStatus().GetStillServes()
 	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", m.GetSpec().GetSlot(), reason), true, "", m)
 }
 
 // sessionSeen invalidates the join token once the agent has shown that it holds the key.
 func (a *applier) sessionSeen(c *raftlogv1.SessionSeen) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}

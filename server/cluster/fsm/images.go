@@ -12,11 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxImages bounds the selectors whose image a pool remembers for each of its providers, for rollouts and their undoing. The oldest is
-// dropped.
+// maxImages limits the pinned images that a pool remembers per provider. Older ones are needed during a rollout and for an undo. At the
+// limit, the oldest is dropped.
 const maxImages = 8
 
-// pinImage stores the image of one selector. It changes no generation, so no machine is replaced.
+// pinImage records the image that a pool's new machines get for one selector (a provider, operating system, architecture and image
+// filter). It does not create a generation, so no machine is replaced.
 func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	name, image := c.GetPool(), c.GetImage()
 	if a.Pool(name) == nil {

@@ -12,12 +12,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxInitializations bounds the records of one pool, which outlive their services. Further services are refused.
+// maxInitializations limits a pool's records of initialized services. A record remains after its service is removed. At the limit,
+// further services are refused.
 const maxInitializations = 400
 
 // initializeService gives a machine the sole right to initialize a service, or records that the service's data exists.
 func (a *applier) initializeService(c *raftlogv1.InitializeService) *errs.Error {
-	m, err := a.machine(c.GetMachine())
+	m, err := a.editMachine(c.GetMachine())
 	if err != nil {
 		return err
 	}

@@ -41,13 +41,13 @@ func (a *applier) putJoinToken(wanted *raftlogv1.JoinToken) *errs.Error {
 		}
 	}
 	if valid >= maxJoinTokens {
-		return full("join tokens", maxJoinTokens).WithHint("wait until some expire")
+		return errTableFull("join tokens", maxJoinTokens).WithHint("wait until some expire")
 	}
 	a.Put(proto.CloneOf(wanted))
 	return nil
 }
 
-// useJoinToken admits a member once; the same member may repeat it.
+// useJoinToken spends a server's single-use join token. The same server may repeat the call.
 func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	t := a.JoinToken(c.GetId())
 	if t == nil || subtle.ConstantTimeCompare(t.GetSecretSha256(), c.GetSecretSha256()) != 1 {
@@ -76,9 +76,10 @@ func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	return nil
 }
 
-// issueAdoptionToken adds the caller to the holders of a machine's token, which it creates unless there is a valid one.
+// issueAdoptionToken records that the caller was given the token with which an existing machine is adopted into a slot. It creates the
+// token unless a valid one exists.
 func (a *applier) issueAdoptionToken(c *raftlogv1.IssueAdoptionToken) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -101,7 +102,7 @@ func (a *applier) issueAdoptionToken(c *raftlogv1.IssueAdoptionToken) *errs.Erro
 
 func (a *applier) deleteJoinToken(id string) *errs.Error {
 	t := a.JoinToken(state.SafeKey(id))
-	if t == nil || state.IsMachineToken(t) && a.AdoptionToken(id) == nil {
+	if t == nil || (state.IsMachineToken(t) && a.AdoptionToken(id) == nil) {
 		return rules.NotFound("join token", id).WithHint("`provisionr cluster join-token list` shows the IDs")
 	}
 	a.EndJoinToken(t)
@@ -109,8 +110,8 @@ func (a *applier) deleteJoinToken(id string) *errs.Error {
 	return nil
 }
 
-// endJoinTokens ends the tokens of a user who is no longer an admin. That includes used ones: a server's token can repeat its join, and
-// a machine's can get the machine quarantined.
+// endJoinTokens revokes the join tokens that were given to a user, unless the user is still an admin. It also revokes used tokens,
+// because a server's token can repeat its join, and reusing a machine's token gets the machine quarantined.
 func (a *applier) endJoinTokens(user string) {
 	if a.MayHoldJoinTokens(user) {
 		return

@@ -7,8 +7,9 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// putSealedKey replaces the key with a higher version derived from the current one. The second of two updates based on the same version
-// is refused, since it would undo the first. So is a key that cannot decrypt all secrets, zone keys and authorities.
+// putSealedKey stores a new version of the cluster's data key, which encrypts secrets and private keys, together with the values that
+// were re-encrypted with it. The second of two updates based on the same version is refused, because it would undo the first. So is a
+// key that cannot decrypt all secrets, DNSSEC keys and certificate authorities.
 func (a *applier) putSealedKey(c *raftlogv1.PutSealedKey) *errs.Error {
 	wanted, present := proto.CloneOf(c.GetKey()), a.SealedKey()
 	if wanted != nil {
@@ -30,15 +31,15 @@ func (a *applier) putSealedKey(c *raftlogv1.PutSealedKey) *errs.Error {
 	if err := a.resealZoneKeys(wanted, c.GetZoneKeys()); err != nil {
 		return err
 	}
-	if name := a.leavesBehind(wanted); name != "" {
+	if name := a.undecryptableSecret(wanted); name != "" {
 		return errs.New(errs.Conflict, "data key %d cannot decrypt secret %s", wanted.GetNewest(), name).
 			WithHint("the secret was changed while the data key was rotated: try again")
 	}
-	if name := a.leavesZoneKeyBehind(wanted); name != "" {
+	if name := a.undecryptableZoneKey(wanted); name != "" {
 		return errs.New(errs.Conflict, "data key %d cannot decrypt zone key %s", wanted.GetNewest(), name).
 			WithHint("the zone key was made while the data key was rotated: try again")
 	}
-	if id := a.leavesAuthorityBehind(wanted); id != "" {
+	if id := a.undecryptableAuthority(wanted); id != "" {
 		return errs.New(errs.Conflict, "data key %d cannot decrypt signing key %.16s", wanted.GetNewest(), id).
 			WithHint("the signing key was made while the data key was rotated: try again")
 	}

@@ -10,8 +10,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// resetLastBackup forgets the attempts of a machine that begins to leave, and notes whether it can make another. Its record does not show
-// later whether it was working, and its agent stops reporting on backups when it loses its slot. The caller stores the machine.
+// resetLastBackup is called when a machine starts to drain or terminate. It clears earlier attempts at the machine's "last backup" (the
+// final backup before its deletion), and records whether the machine can make one. That cannot be determined later: the record does not
+// show whether the machine was working, and its agent stops reporting on backups when it loses its slot. The caller stores m.
 func (a *applier) resetLastBackup(m *provisionrv1.Machine) {
 	m.Status.LastBackup = nil
 	if poolview.Works(m) && a.CanMakeLastBackup(m) {
@@ -21,11 +22,13 @@ func (a *applier) resetLastBackup(m *provisionrv1.Machine) {
 
 // recordLastBackup begins or ends an attempt to back a machine up before it leaves.
 func (a *applier) recordLastBackup(c *raftlogv1.RecordLastBackup) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
-	slot, latest, begins := m.GetSpec().GetSlot(), m.GetStatus().GetLastBackup(), c.GetDeadline() != nil
+	slot := m.GetSpec().GetSlot()
+	latest := m.GetStatus().GetLastBackup()
+	begins := c.GetDeadline() != nil
 	switch {
 	case !proto.Equal(latest.GetStarted(), c.GetLatest()), begins == state.LastBackupRuns(m):
 		return errs.New(errs.Conflict, "the last backup of %s has changed since this step was planned", slot)

@@ -7,9 +7,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
-// userChanged runs after a user was written or deleted. A user who does not exist is nil. It ends SSH certificates and join tokens, and
-// records what stays. Tokens, client certificates, runs and approvals are checked against the user whenever they are used.
-// Package lasting has the whole list.
+// userChanged is called after a user was created (before is nil), changed, or deleted (after is nil). It revokes the SSH certificates
+// and join tokens to which the user has lost the right, and stores attributions: records of access that outlasts a user, for an admin
+// to review.
+//
+// API tokens, client certificates, runs and approvals need no action here, because they are checked against the user whenever they are
+// used. Package lasting has the whole list.
 func (a *applier) userChanged(before, after *provisionrv1.User) {
 	if a.FeatureLevel() < state.LevelLeaving {
 		return
@@ -40,7 +43,8 @@ func (a *applier) attributeNewAccess(before, after *provisionrv1.User) {
 	}
 }
 
-// rememberAccess keeps what only a user's former record tells: where the user was root, and as whom else the same people can sign in.
+// rememberAccess stores attributions for facts that are lost with a user's former record: the pools on which the user had root access,
+// and the other users as whom the same people can sign in.
 func (a *applier) rememberAccess(former *provisionrv1.User) {
 	const operator = provisionrv1.Role_ROLE_OPERATOR
 	name := former.GetMetadata().GetName()

@@ -12,9 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
-// withAttributedUser returns a cluster in which tester created user old before the upgrade, and user new after it.
-func withAttributedUser(t *testing.T) *world {
-	w, first := newWorld(t), initCommand()
+// withAttributedUser returns a cluster in which "tester" created the user "old" before, and the user "new" after, the upgrade to the
+// feature level that records attributions (who created what).
+func withAttributedUser(t *testing.T) *fixture {
+	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLeaving - 1
 	w.must(first)
 	w.must(put(user("old", provisionrv1.Role_ROLE_VIEWER)))
@@ -23,7 +24,7 @@ func withAttributedUser(t *testing.T) *world {
 	return w
 }
 
-func (w *world) expectAttributions(want ...string) {
+func (w *fixture) expectAttributions(want ...string) {
 	var got []string
 	for row := range w.store.Read().Attributions("tester") {
 		got = append(got, row.Name)
@@ -34,7 +35,7 @@ func (w *world) expectAttributions(want ...string) {
 }
 
 func TestAttributionsBeginAtTheirLevelAndAreSaved(t *testing.T) {
-	restored := newWorld(t)
+	restored := newFixture(t)
 	if err := restored.fsm.Restore(bytes.NewReader(withAttributedUser(t).snapshot())); err != nil {
 		t.Fatal(err)
 	}

@@ -15,40 +15,41 @@ func TestTableOfReleasesHasThisLevel(t *testing.T) {
 	}
 }
 
-// TestBaseLevelReplay applies a log at the base level. The hash is that of the snapshot which version 0.1.0 makes of it.
+// TestBaseLevelReplay checks that a log at the base feature level gives exactly the same state as in version 0.1.0. want is the hash of
+// that version's snapshot.
 func TestBaseLevelReplay(t *testing.T) {
 	const want = "900182ba09dd97f194ce1a53e17b81e8690e5627d184ee4eaedd423f4954ab43"
-	w := newWorld(t)
+	w := newFixture(t)
 	first := initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.BaseLevel
 	w.must(first)
 	w.must(put(pool("web", 3, "www"), pool("db", 1)))
 	for i, id := range []string{"m-1", "m-2", "m-3"} {
-		w.serving(id, "web", uint32(i+1))
+		w.addReadyMachine(id, "web", uint32(i+1))
 	}
 	w.must(bind("m-1", 1, "k1"))
 	w.apply(bind("m-1", 1, "k2"))
-	w.must(put(loose("far", "10.99.0.0/24")))
+	w.must(put(unmanagedNetwork("far", "10.99.0.0/24")))
 	p := pool("far", 2)
 	p.GetPool().Spec.Network = "far"
 	w.must(put(p))
-	w.serving("m-f", "far", 1)
+	w.addReadyMachine("m-f", "far", 1)
 	for _, address := range []string{"10.99.0.7", "10.99.0.8", "10.99.0.8", "10.98.0.1"} {
-		c := move("m-f", ready, ready)
+		c := toPhase("m-f", ready, ready)
 		c.GetSetPhase().Address = address
 		w.must(c)
 	}
-	w.apply(put(loose("far", "10.99.1.0/24")), put(loose("farther", "")), put(network("far", "10.99.0.0/24")))
-	w.die("m-2", ready)
+	w.apply(put(unmanagedNetwork("far", "10.99.1.0/24")), put(unmanagedNetwork("farther", "")), put(network("far", "10.99.0.0/24")))
+	w.terminate("m-2", ready)
 	w.must(create("m-4", "web", 2, 1))
 	w.must(scale("web", 2))
-	w.die("m-3", ready)
+	w.terminate("m-3", ready)
 	w.must(remove("machines", "web-1"))
 	w.must(remove("pools", "far"))
-	w.die("m-f", ready)
+	w.terminate("m-f", ready)
 	w.must(put(zone("other", "example.org", "a", "b")))
 	sum := sha256.Sum256(w.snapshot())
 	if got := hex.EncodeToString(sum[:]); got != want {
-		t.Errorf("the log gives %s", got)
+		t.Errorf("snapshot hash = %s, want %s", got, want)
 	}
 }

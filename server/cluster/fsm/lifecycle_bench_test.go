@@ -18,13 +18,13 @@ import (
 
 func digest(of ...any) string { return fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, of...))) }
 
-// scattered names the machine of a slot. Like real IDs, the names are in no order.
-func scattered(index int) string { return "m-" + digest(index)[:16] }
+// machineID returns the ID of a slot's machine. Like real IDs, the IDs are not in slot order.
+func machineID(index int) string { return "m-" + digest(index)[:16] }
 
 // statusReport is a report without proofs.
 func statusReport(index int, hash string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
-		Id:    scattered(index),
+		Id:    machineID(index),
 		Agent: &provisionrv1.AgentStatus{Version: "1.0.0", BootId: hash[:36], DesiredHash: hash, ProvenHash: &hash, Converged: true},
 	}}}
 }
@@ -40,7 +40,7 @@ func fullReport(index, size int, hash string) *raftlogv1.Command {
 			Expected: fmt.Sprint("assumption ", i, " is as desired"), Found: "everything is as desired", DesiredHash: hash,
 		}
 		if i >= 12 {
-			p.Machine = scattered((index+i/2-6)%size + 1)
+			p.Machine = machineID((index+i/2-6)%size + 1)
 		}
 		r.Proofs = append(r.Proofs, p)
 	}
@@ -48,7 +48,7 @@ func fullReport(index, size int, hash string) *raftlogv1.Command {
 }
 
 // forAll applies one command for each slot, in entries of 16.
-func (w *world) forAll(size int, command func(index int) *raftlogv1.Command) {
+func (w *fixture) forAll(size int, command func(index int) *raftlogv1.Command) {
 	for first := 1; first <= size; first += 16 {
 		var commands []*raftlogv1.Command
 		for i := first; i < first+16 && i <= size; i++ {
@@ -89,13 +89,13 @@ func BenchmarkLifecycle(b *testing.B) {
 }
 
 func measureLifecycle(b *testing.B, size int) {
-	empty, w := liveHeap(), initialised(b)
+	empty, w := liveHeap(), newCluster(b)
 	stage := func(name string, f func()) {
 		began := processTime()
 		f()
 		b.ReportMetric(float64((processTime()-began).Microseconds())/float64(size), name+"-µs/machine")
 	}
-	each := func(name string, commands ...func(int) *raftlogv1.Command) {
+	stageForAll := func(name string, commands ...func(int) *raftlogv1.Command) {
 		stage(name, func() {
 			for _, c := range commands {
 				w.forAll(size, c)
@@ -103,16 +103,16 @@ func measureLifecycle(b *testing.B, size int) {
 		})
 	}
 	phase := func(to, from provisionrv1.Phase) func(int) *raftlogv1.Command {
-		return func(i int) *raftlogv1.Command { return move(scattered(i), to, from) }
+		return func(i int) *raftlogv1.Command { return toPhase(machineID(i), to, from) }
 	}
 	p := pool("a", uint32(size))
 	p.GetPool().Spec.Vpn = &provisionrv1.PoolVpn{Name: "mesh"}
 	w.must(put(network("local", "10.88.0.0/16"), p, &provisionrv1.Object{Kind: &provisionrv1.Object_Vpn{Vpn: &provisionrv1.Vpn{
 		Metadata: &provisionrv1.Metadata{Name: "mesh"}, Spec: &provisionrv1.VpnSpec{Cidr: "10.90.0.0/16"},
 	}}}))
-	each("create", func(i int) *raftlogv1.Command { return create(scattered(i), "a", uint32(i), 1) })
-	each("start", func(i int) *raftlogv1.Command {
-		c := launch(scattered(i), 1)
+	stageForAll("create", func(i int) *raftlogv1.Command { return create(machineID(i), "a", uint32(i), 1) })
+	stageForAll("start", func(i int) *raftlogv1.Command {
+		c := launch(machineID(i), 1)
 		c.GetBeginLaunch().Deadline = timestamppb.New(start)
 		l := c.GetBeginLaunch().GetLaunch()
 		l.Os, l.Hardware = &provisionrv1.OperatingSystem{Distribution: "debian"}, &provisionrv1.Hardware{Cpus: 2}
@@ -121,15 +121,15 @@ func measureLifecycle(b *testing.B, size int) {
 			AgentSha256: map[string]string{"amd64": digest(), "arm64": digest()},
 		}
 		return c
-	}, phase(booting, launching), func(i int) *raftlogv1.Command { return bind(scattered(i), 1, digest(i)) }, phase(converging, booting))
-	each("prove", func(i int) *raftlogv1.Command { return fullReport(i, size, digest(i, 1)) }, phase(ready, converging))
-	each("change", func(i int) *raftlogv1.Command { return statusReport(i, digest(i, 2)) })
-	each("reconnect", func(i int) *raftlogv1.Command { return fullReport(i, size, digest(i, 2)) })
+	}, phase(booting, launching), func(i int) *raftlogv1.Command { return bind(machineID(i), 1, digest(i)) }, phase(converging, booting))
+	stageForAll("prove", func(i int) *raftlogv1.Command { return fullReport(i, size, digest(i, 1)) }, phase(ready, converging))
+	stageForAll("change", func(i int) *raftlogv1.Command { return statusReport(i, digest(i, 2)) })
+	stageForAll("reconnect", func(i int) *raftlogv1.Command { return fullReport(i, size, digest(i, 2)) })
 	stage("resize", func() {
 		w.must(scale("a", uint32(size+1)))
 		var ids []string
 		for i := 1; i <= size; i++ {
-			if ids = append(ids, scattered(i)); len(ids) == state.MaxProvenTogether || i == size {
+			if ids = append(ids, machineID(i)); len(ids) == state.MaxProvenTogether || i == size {
 				w.must(recordProven("a", 2, ids...))
 				ids = nil
 			}
@@ -150,5 +150,5 @@ func measureLifecycle(b *testing.B, size int) {
 	saved.Reset()
 	b.ReportMetric((liveHeap()-empty)/1024/float64(size), "restored-KB/machine")
 	w.must(remove("pools", "a"))
-	each("delete", phase(terminating, ready), phase(gone, terminating))
+	stageForAll("delete", phase(terminating, ready), phase(gone, terminating))
 }

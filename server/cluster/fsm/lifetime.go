@@ -42,7 +42,9 @@ func (a *applier) expirePool(name string) *errs.Error {
 		return errs.New(errs.Conflict, "pool %s has not expired", clip(name, maxName))
 	}
 	if !pool.Fleet.Expired {
-		pool.Fleet.Expired, pool.Fleet.Scaling, pool.Metadata.Version = true, nil, a.version
+		pool.Fleet.Expired = true
+		pool.Fleet.Scaling = nil
+		pool.Metadata.Version = a.version
 		a.Put(pool)
 		a.event("PoolExpired", fmt.Sprintf("the ttl of pool %s has ended", name), true, name, nil)
 	}
@@ -64,8 +66,9 @@ func (a *applier) extendRestoredPools() {
 	}
 }
 
-// grantGrace leaves a pool at least its warning period when a pause or a hold ends, so that ending one never deletes it at once.
-func (a *applier) grantGrace(name string) {
+// postponeExpiry gives a pool with a TTL at least its warning period before it expires. It is called when a pause or a machine's hold
+// ends, so that the pool is never deleted immediately as a result.
+func (a *applier) postponeExpiry(name string) {
 	pool := a.Pool(name)
 	if a.FeatureLevel() < state.LevelLosses || !findings.Expiring(pool) || a.Paused(pool) {
 		return

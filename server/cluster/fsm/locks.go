@@ -18,7 +18,8 @@ import (
 // maxLockSize bounds an encoded lock, in bytes. It has room for about 10,000 packages.
 const maxLockSize = 1 << 20
 
-// storeLock adds a lock. If it exists, it keeps its content, so that no machine's desired state changes.
+// storeLock stores a package lock, which fixes the package versions that machines install. If a lock with that ID exists, only its
+// storage time is updated, so that no machine's desired state changes.
 func (a *applier) storeLock(lock *provisionrv1.PackageLock) *errs.Error {
 	id := state.LockID(lock)
 	switch {
@@ -36,7 +37,8 @@ func (a *applier) storeLock(lock *provisionrv1.PackageLock) *errs.Error {
 	return nil
 }
 
-// setLock gives a lock to the pending generations of a pool that have its inputs. A generation that has a lock never gets another.
+// setLock assigns a lock to each generation of a pool that is waiting for one and whose packages and repositories match it. A
+// generation that has a lock never gets another.
 func (a *applier) setLock(c *raftlogv1.SetLock) *errs.Error {
 	pool, lock := a.Pool(c.GetPool()), a.Lock(c.GetId())
 	if pool == nil {
@@ -63,13 +65,14 @@ func (a *applier) setLock(c *raftlogv1.SetLock) *errs.Error {
 	return nil
 }
 
-// restartDeadlines gives the rollout and the new machines of some generations their full time, now that they can install packages.
+// restartDeadlines restarts the deadlines of the rollout and of the new machines of the given generations, because they could not
+// install packages until they had a lock.
 func (a *applier) restartDeadlines(pool *provisionrv1.Pool, generations []uint64) {
 	pool = proto.CloneOf(pool)
 	if pool.Rollout != nil && slices.Contains(generations, pool.GetMetadata().GetGeneration()) {
 		pool.Rollout.Since = a.now
 	}
-	a.Put(pool) // It keeps its version, so that no conditional write fails for this.
+	a.Put(pool) // The version is not incremented, so that users' conditional writes do not fail.
 	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
 		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && slices.Contains(generations, state.Wanted(pool, m)) {
 			m = state.EditableStatus(m)
@@ -120,7 +123,8 @@ func (a *applier) nextLock(pool *provisionrv1.Pool) string {
 	if undoneTo := a.Revision(name, a.request.GetCommand().GetApplyObjects().GetUndo().GetTo()); fits(undoneTo) {
 		return undoneTo.GetPackageLock()
 	}
-	// Withdrawing an unfinished change needs no repository. Older locks are left alone, because they would bring old versions back.
+	// Reuse a matching lock from the last proven generation or later, so that withdrawing an unfinished change works without the
+	// package repositories. Older locks are not reused, because they would bring old versions back.
 	for _, r := range slices.Backward(slices.Collect(a.Revisions(name))) {
 		if fits(r) {
 			return r.GetPackageLock()

@@ -12,15 +12,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// locked is the pool zk with a value of packageLock and one package.
-func locked(lock, name string) *raftlogv1.Command {
+// applyLocked returns the command that applies the pool zk with one package. lock is the value of packageLock: "auto", or the ID of a
+// package lock, which fixes package versions.
+func applyLocked(lock, name string) *raftlogv1.Command {
 	o := pool("zk", 3)
 	o.GetPool().Spec.PackageLock, o.GetPool().Spec.Packages = lock, []*provisionrv1.Package{{Name: name}}
 	return put(o)
 }
 
 // storeLock stores a lock for the current spec of zk, and returns its ID.
-func (w *world) storeLock(version string) string {
+func (w *fixture) storeLock(version string) string {
 	lock := &provisionrv1.PackageLock{
 		Inputs: state.LockInputs(w.store.Read().Pool("zk").GetSpec()), Packages: []*provisionrv1.LockedPackage{{Name: "app", Version: version}},
 	}
@@ -29,22 +30,22 @@ func (w *world) storeLock(version string) string {
 	return lock.Id
 }
 
-func (w *world) setLock(id string) {
+func (w *fixture) setLock(id string) {
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: "zk", Id: id}}})
 }
 
-// serveLocked has the pool zk proven as generation 2, and returns the ID of its lock.
-func serveLocked(t *testing.T) (*world, string) {
-	w := serve(t)
-	w.must(locked("auto", "app"))
+// newLockedPool returns a cluster whose pool zk is proven at generation 2, and the ID of that generation's lock.
+func newLockedPool(t *testing.T) (*fixture, string) {
+	w := newServingPool(t)
+	w.must(applyLocked("auto", "app"))
 	id := w.storeLock("1")
 	w.setLock(id)
-	w.prove()
+	w.rollOutAndProve()
 	return w, id
 }
 
 // wantLock checks the lock of the current generation, and which generation all machines may have.
-func (w *world) wantLock(when, id string, settled uint64) {
+func (w *fixture) wantLock(when, id string, settled uint64) {
 	s := w.store.Read()
 	if p := s.Pool("zk"); s.LockOf(p).GetId() != id || state.Wanted(p, nil) != settled {
 		w.t.Fatalf("%s: got lock %q with generation %d settled, want %q and %d", when, s.LockOf(p).GetId(), state.Wanted(p, nil), id, settled)
@@ -52,11 +53,11 @@ func (w *world) wantLock(when, id string, settled uint64) {
 }
 
 func TestLockUpdateRollsOutAndIsUndone(t *testing.T) {
-	w, first := serveLocked(t)
+	w, first := newLockedPool(t)
 	second := w.storeLock("2")
 	w.setLock(second)
 	w.wantLock("after a late resolution", first, 2)
-	update, undo := locked("auto", "app"), locked("auto", "app")
+	update, undo := applyLocked("auto", "app"), applyLocked("auto", "app")
 	update.GetApplyObjects().PackageLocks = map[string]string{"zk": second}
 	w.must(update)
 	w.wantLock("after the update", second, 2)
@@ -64,37 +65,37 @@ func TestLockUpdateRollsOutAndIsUndone(t *testing.T) {
 	undo.GetApplyObjects().Undo = &provisionrv1.Undo{To: s.RollbackTarget(s.Pool("zk")).GetGeneration()}
 	w.must(undo)
 	w.wantLock("after the undo", first, 4)
-	w.must(locked("auto", "app"))
+	w.must(applyLocked("auto", "app"))
 	w.wantLock("after applying the manifest again", first, 4)
 }
 
 func TestNamingThePresentLockNeedsNoWaves(t *testing.T) {
-	w, id := serveLocked(t)
-	w.must(locked(id, "app"))
+	w, id := newLockedPool(t)
+	w.must(applyLocked(id, "app"))
 	w.wantLock("with the ID", id, 3)
-	w.must(locked("auto", "app"))
+	w.must(applyLocked("auto", "app"))
 	w.wantLock("with auto", id, 4)
 }
 
 func TestWithdrawnChangeReturnsToItsLock(t *testing.T) {
-	w, id := serveLocked(t)
-	w.must(locked("auto", "misspelt"))
-	w.done()
+	w, id := newLockedPool(t)
+	w.must(applyLocked("auto", "misspelt"))
+	w.finishRollout()
 	w.wantLock("while pending", "", 2)
-	w.must(locked("auto", "app"))
+	w.must(applyLocked("auto", "app"))
 	w.wantLock("after the correction", id, 4)
 }
 
 func TestNamedLockMustExistAndFit(t *testing.T) {
-	w, id := serveLocked(t)
-	w.refuse(errs.Invalid, locked("0123456789abcdef", "app"))
-	if err := w.refuse(errs.Invalid, locked(id, "other")); !strings.Contains(err.Message, "only the pool has \"package other\"") {
+	w, id := newLockedPool(t)
+	w.mustRefuse(errs.Invalid, applyLocked("0123456789abcdef", "app"))
+	if err := w.mustRefuse(errs.Invalid, applyLocked(id, "other")); !strings.Contains(err.Message, "only the pool has \"package other\"") {
 		t.Errorf("the refusal does not name the difference: %v", err)
 	}
 }
 
 func TestOnlyOldUnusedLocksExpire(t *testing.T) {
-	w, used := serveLocked(t)
+	w, used := newLockedPool(t)
 	unused := w.storeLock("2")
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ForgetLocks{ForgetLocks: &raftlogv1.ForgetLocks{Ids: []string{used, unused}}}})
 	restored := state.New()
@@ -110,8 +111,8 @@ func TestOnlyOldUnusedLocksExpire(t *testing.T) {
 
 // Safeguard: A machine never gets the locked packages of another operating system.
 func TestMachineKeepsTheLockOfItsPlatform(t *testing.T) {
-	w, id := serveLocked(t)
-	upgrade := locked("auto", "app")
+	w, id := newLockedPool(t)
+	upgrade := applyLocked("auto", "app")
 	upgrade.GetApplyObjects().Objects[0].GetPool().Spec.Os = &provisionrv1.OperatingSystem{Distribution: "ubuntu", Release: "24.04"}
 	w.must(upgrade)
 	w.setLock(w.storeLock("2"))

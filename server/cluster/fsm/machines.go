@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// createMachine records a machine for a free slot, or to replace a slot's holder, and claims the slot and an address.
+// createMachine records a new machine, assigns it to its slot, and allocates its address. The machine becomes the holder (the current
+// machine) of a free slot or, if c.Heir is set, the heir (the pending replacement) of an occupied slot.
 func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	if err := rules.Name("machine", c.GetId()); err != nil {
 		return err
@@ -49,6 +50,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	case slot.GetHeir() != "":
 		return errs.New(errs.Conflict, "slot %s has a replacement already, machine %s", name, slot.GetHeir())
 	}
+	// Release is set if the machine gets a generation that has not been released to the whole pool yet.
 	release := uint64(0)
 	if c.GetPoolGeneration() > state.Wanted(pool, nil) {
 		release = c.GetPoolGeneration()
@@ -98,11 +100,11 @@ func (a *applier) assignSlot(slot *provisionrv1.Slot, holder, replacement string
 	s := proto.CloneOf(slot)
 	s.Holder, s.Heir, s.Metadata.Version = holder, replacement, a.version
 	a.Put(s)
-	a.names = true
+	a.dnsChanged = true
 }
 
-// machine returns a mutable copy of the machine.
-func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
+// editMachine returns a mutable copy of the machine.
+func (a *applier) editMachine(id string) (*provisionrv1.Machine, *errs.Error) {
 	m := a.Machine(id)
 	if m == nil {
 		return nil, rules.NotFound("machine", id)
@@ -115,8 +117,9 @@ func (a *applier) machine(id string) (*provisionrv1.Machine, *errs.Error) {
 	return m, nil
 }
 
-// machineStatus is [applier.machine] for the frequent commands that only assign fields of the status. See [state.EditableStatus].
-func (a *applier) machineStatus(id string) (*provisionrv1.Machine, *errs.Error) {
+// editMachineStatus is a cheaper [applier.editMachine] for the frequent commands that only assign fields of the status. See
+// [state.EditableStatus].
+func (a *applier) editMachineStatus(id string) (*provisionrv1.Machine, *errs.Error) {
 	m := a.Machine(id)
 	if m == nil {
 		return nil, rules.NotFound("machine", id)
@@ -129,7 +132,7 @@ func (a *applier) machineStatus(id string) (*provisionrv1.Machine, *errs.Error) 
 // beginLaunch commits the launch request before the provider is called. It is idempotent.
 func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 	launch := c.GetLaunch()
-	m, err := a.machine(launch.GetMachineId())
+	m, err := a.editMachine(launch.GetMachineId())
 	if err != nil {
 		return err
 	}
@@ -152,11 +155,14 @@ func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 		}
 	}
 	s := m.Status
-	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_LAUNCHING, "asked of the provider", a.now, c.GetDeadline()
+	s.Phase, s.Reason = provisionrv1.Phase_PHASE_LAUNCHING, "asked of the provider"
+	s.Since, s.Deadline = a.now, c.GetDeadline()
 	s.Failure = nil
 	s.Attempt, s.Launch, s.LaunchedAt = launch.GetAttempt(), launch, a.now
-	// A key is bound to the token of one attempt.
-	s.KeyFingerprint, s.CertificateSerial, s.SessionSeen, s.BootStage = "", "", false, ""
+	// Each attempt has its own join token, so forget the agent of the previous attempt.
+	s.KeyFingerprint, s.CertificateSerial = "", ""
+	s.SessionSeen = false
+	s.BootStage = ""
 	a.Put(m)
 	a.event("MachineLaunching", fmt.Sprintf("%s is being launched, attempt %d", m.GetSpec().GetSlot(), s.GetAttempt()), false, "", m)
 	return nil
@@ -170,7 +176,7 @@ func (a *applier) deleteMachine(name string) *errs.Error {
 	if present.GetMetadata().GetDeleted() != nil {
 		return nil
 	}
-	m, err := a.machine(present.GetMetadata().GetName())
+	m, err := a.editMachine(present.GetMetadata().GetName())
 	if err != nil {
 		return err
 	}
@@ -180,8 +186,9 @@ func (a *applier) deleteMachine(name string) *errs.Error {
 	return nil
 }
 
-// release frees the resources of a machine that is gone. If it held its slot and has a replacement, that takes over.
-func (a *applier) release(m *provisionrv1.Machine) {
+// releaseResources frees the addresses, token, slot and proofs of a machine that is gone. If it has a pending replacement, the
+// replacement takes over the slot.
+func (a *applier) releaseResources(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	a.releaseAddresses(id)
 	if t := a.JoinToken(id); state.IsMachineToken(t) {
@@ -191,8 +198,8 @@ func (a *applier) release(m *provisionrv1.Machine) {
 	if slot := a.Slot(m.GetSpec().GetSlot()); slot != nil {
 		switch id {
 		case slot.GetHolder():
-			slot = a.keepDataPlace(slot, m)
-			if replacement, err := a.machine(slot.GetHeir()); err == nil {
+			slot = a.rememberDataLocation(slot, m)
+			if replacement, err := a.editMachine(slot.GetHeir()); err == nil {
 				a.promoteReplacement(slot, replacement, "it is gone")
 			} else {
 				a.assignSlot(slot, "", "")
@@ -224,7 +231,7 @@ func (a *applier) forgetMachine(id string) *errs.Error {
 }
 
 func (a *applier) bootStage(c *raftlogv1.BootStage) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -237,7 +244,7 @@ func (a *applier) bootStage(c *raftlogv1.BootStage) *errs.Error {
 	return nil
 }
 
-// setFallback records the provider of a slot's next machine, or with "" that this machine has been created.
+// setFallback records the provider at which a slot's next machine should be launched, after another had no capacity. "" clears it.
 func (a *applier) setFallback(name, provider string) {
 	slot := a.Slot(name)
 	if slot == nil || slot.GetFallback() == provider {

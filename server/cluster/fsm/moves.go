@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// announceMove records that a pool's new spec takes its machines elsewhere.
+// announceMove records an event if a pool's new spec moves its machines to another provider or network.
 func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 	name, to := pool.GetMetadata().GetName(), a.NamedPlaces(pool)
 	left := slices.DeleteFunc(a.NamedPlaces(present), func(at state.Place) bool { return slices.Contains(to, at) })
@@ -22,7 +22,8 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 	}
 }
 
-// checkHandOver refuses a hand-over that would leave data behind, or that needs a turn for which the budget has no room.
+// checkHandOver returns an error if replacement may not take over the slot from holder, its current machine: because the data has not
+// been copied, or, if inTurn is set, because the pool's disruption budget is used up.
 func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTurn bool) *errs.Error {
 	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
 	copied := state.FinalPass(holder) != 0 && state.CopyProgress(holder, replacement).GetDone()
@@ -42,9 +43,9 @@ func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTur
 	return nil
 }
 
-// keepDataPlace runs before a slot loses its holder, and returns the slot. It notes where the data is, and deletes a replacement that has only
-// a part of it.
-func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Machine) *provisionrv1.Slot {
+// rememberDataLocation is called before a slot loses its machine, and returns the updated slot. It records where the slot's kept disks
+// are, and deletes a replacement that has copied only a part of them.
+func (a *applier) rememberDataLocation(slot *provisionrv1.Slot, holder *provisionrv1.Machine) *provisionrv1.Slot {
 	if a.FeatureLevel() < state.LevelMoves || len(state.KeptDisks(holder.GetSpec().GetHardware())) == 0 {
 		return slot
 	}
@@ -62,9 +63,9 @@ func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Ma
 	return slot
 }
 
-// forgetDataPlace gives up the data of a machine's slot, if it is at that machine's provider. The next machine gets the disks of
+// forgetDataLocation gives up the data of a machine's slot, if it is at that machine's provider. The next machine gets the disks of
 // [replace.MovedFrom], or else starts empty wherever its pool is.
-func (a *applier) forgetDataPlace(m *provisionrv1.Machine) {
+func (a *applier) forgetDataLocation(m *provisionrv1.Machine) {
 	before := replace.MovedFrom(&a.Snapshot, m)
 	a.releaseDisks(m.GetSpec().GetSlot(), m.GetSpec().GetProvider())
 	a.recordDisks(before)
@@ -75,21 +76,23 @@ func (a *applier) forgetDataPlace(m *provisionrv1.Machine) {
 	}
 }
 
-// releaseToReplacement gives a generation that a machine has received to its replacement in another place, which may be what it corrects.
+// releaseToReplacement passes a generation that a machine has received on to its pending replacement at another provider or network,
+// because the generation may fix a problem of that replacement.
 func (a *applier) releaseToReplacement(holder *provisionrv1.Machine) {
-	replacement, err := a.machine(a.Slot(holder.GetSpec().GetSlot()).GetHeir())
+	replacement, err := a.editMachine(a.Slot(holder.GetSpec().GetSlot()).GetHeir())
 	if err == nil && a.FeatureLevel() >= state.LevelMoves && state.PlaceOf(replacement) != state.PlaceOf(holder) {
 		replacement.Status.Release = holder.GetStatus().GetRelease()
 		a.Put(replacement)
 	}
 }
 
-// refuseIfNeeded refuses to delete the provider or network of a place that a pool [state.Snapshot.Needs].
-func (a *applier) refuseIfNeeded(kind, name string, has func(state.Place) bool) *errs.Error {
-	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.NamedPlaces(p), has) }); pool != "" {
+// refuseIfNeeded refuses to delete a provider or network that a pool depends on: see [state.Snapshot.Needs]. matches selects the places
+// (pairs of provider and network) that would be lost.
+func (a *applier) refuseIfNeeded(kind, name string, matches func(state.Place) bool) *errs.Error {
+	if pool := a.findPool(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.NamedPlaces(p), matches) }); pool != "" {
 		return inUse(kind, name, "pool "+pool)
 	}
-	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.Needs(p), has) }); pool != "" {
+	if pool := a.findPool(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.Needs(p), matches) }); pool != "" {
 		return inUse(kind, name, "pool "+pool).WithHint("its machines or an undo need it until the move is done: `provisionr rollout status %s`", pool)
 	}
 	return nil

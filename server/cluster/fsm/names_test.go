@@ -50,7 +50,7 @@ func TestRecordsAreChecked(t *testing.T) {
 		textRecord("f.g_h", strings.Repeat("x", 1024)),
 	}
 	apex := []*provisionrv1.StaticRecord{{Name: "@", Text: []string{"x"}, Caa: []string{`0 issue ";"`}}}
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(withRecords(zone("default", "provisionr.internal"), slices.Concat(good, apex)...)))
 	w.must(put(withRecords(zone("default", "provisionr.internal"), good[0])))
 	w.must(put(withRecords(pool("b-pool", 1), good[3:4]...)))
@@ -58,63 +58,86 @@ func TestRecordsAreChecked(t *testing.T) {
 
 	long := strings.Repeat("a.", 120) + "a"
 	for name, r := range map[string]*provisionrv1.StaticRecord{
-		"nothing": {Name: "x"}, "no name": addressRecord("", "192.0.2.1"), "capitals": addressRecord("X", "192.0.2.1"), "wildcard": addressRecord("*", "192.0.2.1"),
-		"dash": addressRecord("-x", "192.0.2.1"), "dots": addressRecord("x..y", "192.0.2.1"), "final dot": addressRecord("x.", "192.0.2.1"),
-		"zero byte": addressRecord("x\x00y", "192.0.2.1"), "long label": addressRecord(strings.Repeat("a", 64), "192.0.2.1"), "long": addressRecord(long, "192.0.2.1"),
-		"role": addressRecord("web.role", "192.0.2.1"), "no address": addressRecord("x", "192.0.2"), "address with zone": addressRecord("x", "fe80::1%eth0"),
-		"addresses":      addressRecord("x", slices.Repeat([]string{"192.0.2.1"}, 65)...),
-		"alias and more": {Name: "x", Cname: "y", Text: []string{"z"}}, "alias of itself": cnameRecord("x", "x"),
-		"alias of itself, absolutely": cnameRecord("x", "x.provisionr.internal."), "alias of nothing": cnameRecord("x", "."), "alias of no name": cnameRecord("x", "a b"),
-		"long alias": cnameRecord("x", long+"."+long+"."),
-		"port 0":     serviceRecord("x", 0, "y"), "port": serviceRecord("x", 65536, "y"), "no target": serviceRecord("x", 1, ""), "bad target": serviceRecord("x", 1, "y..z"),
-		"empty text": textRecord("x", ""), "long text": textRecord("x", strings.Repeat("x", 1025)), "texts": textRecord("x", slices.Repeat([]string{"x"}, 33)...),
-		"caa": caaRecord("x", "issue x"), "caa flags": caaRecord("x", "256 issue x"), "caa tag": caaRecord("x", "0 is-sue x"), "caa quote": caaRecord("x", `0 issue "x`),
-		"caa value": caaRecord("x", "0 issue x y"), "caa control": caaRecord("x", "0 issue \"x\ny\""),
+		"no data":               {Name: "x"},
+		"no name":               addressRecord("", "192.0.2.1"),
+		"capitals":              addressRecord("X", "192.0.2.1"),
+		"wildcard":              addressRecord("*", "192.0.2.1"),
+		"leading dash":          addressRecord("-x", "192.0.2.1"),
+		"empty label":           addressRecord("x..y", "192.0.2.1"),
+		"final dot":             addressRecord("x.", "192.0.2.1"),
+		"zero byte":             addressRecord("x\x00y", "192.0.2.1"),
+		"long label":            addressRecord(strings.Repeat("a", 64), "192.0.2.1"),
+		"long name":             addressRecord(long, "192.0.2.1"),
+		"name of a role":        addressRecord("web.role", "192.0.2.1"),
+		"malformed address":     addressRecord("x", "192.0.2"),
+		"address with zone":     addressRecord("x", "fe80::1%eth0"),
+		"too many addresses":    addressRecord("x", slices.Repeat([]string{"192.0.2.1"}, 65)...),
+		"alias with other data": {Name: "x", Cname: "y", Text: []string{"z"}},
+		"alias of itself":       cnameRecord("x", "x"),
+		"alias of its own FQDN": cnameRecord("x", "x.provisionr.internal."),
+		"alias of the root":     cnameRecord("x", "."),
+		"malformed alias":       cnameRecord("x", "a b"),
+		"long alias":            cnameRecord("x", long+"."+long+"."),
+		"port 0":                serviceRecord("x", 0, "y"),
+		"port too high":         serviceRecord("x", 65536, "y"),
+		"no target":             serviceRecord("x", 1, ""),
+		"malformed target":      serviceRecord("x", 1, "y..z"),
+		"empty text":            textRecord("x", ""),
+		"long text":             textRecord("x", strings.Repeat("x", 1025)),
+		"too many texts":        textRecord("x", slices.Repeat([]string{"x"}, 33)...),
+		"CAA without flags":     caaRecord("x", "issue x"),
+		"CAA flags too high":    caaRecord("x", "256 issue x"),
+		"malformed CAA tag":     caaRecord("x", "0 is-sue x"),
+		"unclosed CAA quote":    caaRecord("x", `0 issue "x`),
+		"two CAA values":        caaRecord("x", "0 issue x y"),
+		"newline in CAA value":  caaRecord("x", "0 issue \"x\ny\""),
 	} {
 		for _, o := range []*provisionrv1.Object{zone("default", "provisionr.internal"), pool("p", 1)} {
 			if r := w.apply(put(withRecords(o, r)))[0]; r.Err == nil || r.Err.Kind != errs.Invalid {
-				t.Errorf("%s: %v", name, r.Err)
+				t.Errorf("%s: %v, want Invalid", name, r.Err)
 			}
 		}
 	}
-	w.refuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), addressRecord("@", "192.0.2.1"))))
-	w.refuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), cnameRecord("@", "a"))))
-	w.refuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), textRecord("a", "x"), textRecord("a", "y"))))
-	w.refuse(errs.Invalid, put(withRecords(pool("p", 1), textRecord("@", "x"))))
-	w.refuse(errs.Invalid, put(withRecords(pool("p", 1, "web"), textRecord("web", "x"))))
-	w.refuse(errs.Invalid, put(withRecords(pool("p", 1), textRecord("p", "x"))))
-	w.refuse(errs.Invalid, put(zone("reverse", "88.10.in-addr.arpa")))
+	w.mustRefuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), addressRecord("@", "192.0.2.1"))))
+	w.mustRefuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), cnameRecord("@", "a"))))
+	w.mustRefuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), textRecord("a", "x"), textRecord("a", "y"))))
+	w.mustRefuse(errs.Invalid, put(withRecords(pool("p", 1), textRecord("@", "x"))))
+	w.mustRefuse(errs.Invalid, put(withRecords(pool("p", 1, "web"), textRecord("web", "x"))))
+	w.mustRefuse(errs.Invalid, put(withRecords(pool("p", 1), textRecord("p", "x"))))
+	w.mustRefuse(errs.Invalid, put(zone("reverse", "88.10.in-addr.arpa")))
 }
 
-// TestNamesOfPoolsAreRegistered: what a pool has in its zone no other has, and it is free again afterwards.
+// No other object can take the DNS names of a pool's machines, records and endpoints, even after a restore, until the pool gives them
+// up.
 func TestNamesOfPoolsAreRegistered(t *testing.T) {
 	endpoints := func(o *provisionrv1.Object, endpoints ...*provisionrv1.PoolEndpoint) *provisionrv1.Object {
 		o.GetPool().Spec.Endpoints = endpoints
 		return o
 	}
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(endpoints(withRecords(pool("a", 2), textRecord("x", "1"), textRecord("y.z", "2")), &provisionrv1.PoolEndpoint{Service: "http", Port: 80})))
 	for _, taken := range []*provisionrv1.Object{
 		withRecords(pool("b", 1), textRecord("x", "1")), withRecords(pool("b", 1), textRecord("a-2", "1")), pool("x", 1), pool("b", 1, "x"),
 		withRecords(zone("default", "provisionr.internal"), textRecord("_http._tcp.a", "1")),
 		withRecords(zone("default", "provisionr.internal"), textRecord("y.z", "1")),
 	} {
-		w.refuse(errs.Conflict, put(taken))
+		w.mustRefuse(errs.Conflict, put(taken))
 	}
 	for _, bad := range []*provisionrv1.PoolEndpoint{
 		{Service: "", Port: 1}, {Service: "http", Port: 0}, {Service: "http", Port: 65536}, {Service: "http", Protocol: "sctp", Port: 1},
 		{Service: "sixteen-letters-", Port: 1}, {Service: "a_b", Port: 1},
 	} {
-		w.refuse(errs.Invalid, put(endpoints(pool("b", 1), bad)))
+		w.mustRefuse(errs.Invalid, put(endpoints(pool("b", 1), bad)))
 	}
-	w.refuse(errs.Invalid, put(endpoints(pool("b", 1), &provisionrv1.PoolEndpoint{Service: "http", Port: 1}, &provisionrv1.PoolEndpoint{Service: "http", Protocol: "tcp", Port: 2})))
+	w.mustRefuse(errs.Invalid, put(endpoints(pool("b", 1), &provisionrv1.PoolEndpoint{Service: "http", Port: 1},
+		&provisionrv1.PoolEndpoint{Service: "http", Protocol: "tcp", Port: 2})))
 
-	again := newWorld(t)
+	again := newFixture(t)
 	if err := again.fsm.Restore(bytes.NewReader(w.snapshot())); err != nil {
 		t.Fatal(err)
 	}
 	again.index = w.index
-	again.refuse(errs.Conflict, put(pool("x", 1)))
+	again.mustRefuse(errs.Conflict, put(pool("x", 1)))
 
 	w.must(put(withRecords(pool("a", 2), textRecord("y.z", "2"))))
 	w.must(put(pool("x", 1)))
@@ -122,11 +145,11 @@ func TestNamesOfPoolsAreRegistered(t *testing.T) {
 	w.must(put(withRecords(zone("default", "provisionr.internal"), textRecord("y.z", "1"), textRecord("_http._tcp.a", "1"))))
 }
 
-// TestFactsChangeNames: the serial goes on when what the machine's name says of it changes, and not otherwise.
+// The DNS serial changes exactly when a fact that DNS publishes about a machine changes, such as its kernel or SSH host keys.
 func TestFactsChangeNames(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 1)))
-	w.serving("m-1", "a", 1)
+	w.addReadyMachine("m-1", "a", 1)
 	w.must(createReplacement("m-2", "a", 1, 1))
 	const ed, rsa = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAA", "ssh-rsa AAAAB3NzaC1yc2EAAA=="
 	for i, tt := range []struct {
@@ -164,22 +187,22 @@ func TestFactsChangeNames(t *testing.T) {
 }
 
 func TestReverseIsChecked(t *testing.T) {
-	w := initialised(t)
-	in := func(cidr, reverse string) *raftlogv1.Command {
+	w := newCluster(t)
+	applyNetwork := func(cidr, reverse string) *raftlogv1.Command {
 		o := network("n", cidr)
 		o.GetNetwork().Spec.Reverse = reverse
 		return put(o)
 	}
-	w.refuse(errs.Invalid, in("10.90.0.0/25", "both"))
-	w.refuse(errs.Invalid, in("10.90.0.0/24", "classless"))
-	w.refuse(errs.Invalid, in("fd00::/120", "classless"))
-	w.must(in("10.90.0.0/25", "octet"))
-	w.must(in("10.90.0.0/25", "classless"))
+	w.mustRefuse(errs.Invalid, applyNetwork("10.90.0.0/25", "both"))
+	w.mustRefuse(errs.Invalid, applyNetwork("10.90.0.0/24", "classless"))
+	w.mustRefuse(errs.Invalid, applyNetwork("fd00::/120", "classless"))
+	w.must(applyNetwork("10.90.0.0/25", "octet"))
+	w.must(applyNetwork("10.90.0.0/25", "classless"))
 }
 
-// TestReverseOfAProvidersRange: a provider that says a large range of a network is not refused for what the user asked for.
+// Classless reverse DNS is refused for a large range that the user wrote, but not if the provider filled the range in.
 func TestReverseOfAProvidersRange(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	o := network("n", "")
 	o.GetNetwork().Spec = &provisionrv1.NetworkSpec{Provider: "local", Reverse: "classless"}
 	w.must(put(o))
@@ -189,26 +212,26 @@ func TestReverseOfAProvidersRange(t *testing.T) {
 	w.must(put(completed))
 	w.must(put(o))
 	if got := w.store.Read().Network("n").GetSpec(); got.GetCidr() != "10.90.0.0/16" || got.GetReverse() != "classless" {
-		t.Errorf("network %v", got)
+		t.Errorf("network = %v, want the provider's range and classless reverse DNS", got)
 	}
 	o.GetNetwork().Spec.Cidr = "10.90.0.0/16"
-	w.refuse(errs.Invalid, put(o))
+	w.mustRefuse(errs.Invalid, put(o))
 }
 
-// TestSignedZonesAreNotNested: neither around nor within another zone, however it comes about; what was so before stays.
+// A DNSSEC-signed zone may be neither inside nor around another zone, whichever change would cause that.
 func TestSignedZonesAreNotNested(t *testing.T) {
-	in := func(name, domain, dnssec string) *raftlogv1.Command {
+	applyZone := func(name, domain, dnssec string) *raftlogv1.Command {
 		o := zone(name, domain)
 		o.GetZone().Spec.Dnssec = dnssec
 		return put(o)
 	}
-	w := initialised(t)
-	w.must(in("beside", "xprovisionr.internal", "online"))
-	w.must(in("inner", "a.provisionr.internal", ""))
-	w.refuse(errs.Conflict, in("inner", "a.provisionr.internal", "presigned"))
-	w.refuse(errs.Conflict, in("default", "provisionr.internal", "online"))
-	w.must(in("inner", "elsewhere.example", "presigned"))
-	w.refuse(errs.Conflict, in("deep", "a.b.elsewhere.example", "off"))
-	w.must(in("default", "provisionr.internal", "presigned"))
-	w.refuse(errs.Conflict, in("inner", "a.provisionr.internal", ""))
+	w := newCluster(t)
+	w.must(applyZone("beside", "xprovisionr.internal", "online"))
+	w.must(applyZone("inner", "a.provisionr.internal", ""))
+	w.mustRefuse(errs.Conflict, applyZone("inner", "a.provisionr.internal", "presigned"))
+	w.mustRefuse(errs.Conflict, applyZone("default", "provisionr.internal", "online"))
+	w.must(applyZone("inner", "elsewhere.example", "presigned"))
+	w.mustRefuse(errs.Conflict, applyZone("deep", "a.b.elsewhere.example", "off"))
+	w.must(applyZone("default", "provisionr.internal", "presigned"))
+	w.mustRefuse(errs.Conflict, applyZone("inner", "a.provisionr.internal", ""))
 }

@@ -12,10 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pinSettings makes the revisions of a network's pools keep the settings they have, because the network is about to get others.
+// pinSettings is called before a network's settings (time sources, proxy and mirrors) change. It copies the old settings into the
+// revisions of the network's pools, so that machines get the new ones only through a rollout. A revision whose Network is nil uses the
+// network's current settings.
 func (a *applier) pinSettings(present, next *provisionrv1.Network) {
-	coming := state.Settings(nil, next)
-	if a.FeatureLevel() < state.LevelBrakes || proto.Equal(state.Settings(nil, present), coming) {
+	newSettings := state.Settings(nil, next)
+	if a.FeatureLevel() < state.LevelBrakes || proto.Equal(state.Settings(nil, present), newSettings) {
 		return
 	}
 	for pool := range a.Pools() {
@@ -28,7 +30,7 @@ func (a *applier) pinSettings(present, next *provisionrv1.Network) {
 				continue
 			}
 			r = state.ShallowCopy(r)
-			if r.Network = state.Settings(r, present); proto.Equal(r.Network, coming) {
+			if r.Network = state.Settings(r, present); proto.Equal(r.Network, newSettings) {
 				r.Network = nil
 			}
 			a.Put(r)
@@ -36,8 +38,8 @@ func (a *applier) pinSettings(present, next *provisionrv1.Network) {
 	}
 }
 
-// rollOutSettings gives a new generation to each pool that has earlier settings of a network in the request. It runs after the
-// request's pools are written, so that a pool among them gets one generation for both changes.
+// rollOutSettings starts a new generation of each pool that is still pinned to old settings of a network in the request. It runs after
+// the request's pools are written, so that such a pool gets one generation for both changes.
 func (a *applier) rollOutSettings() *errs.Error {
 	applied := a.appliedNetworks()
 	if len(applied) == 0 {
@@ -55,7 +57,8 @@ func (a *applier) rollOutSettings() *errs.Error {
 	return nil
 }
 
-// appliedNetworks names those that the request writes for a user, as opposed to a provider that completes them.
+// appliedNetworks returns the names of the networks that a user applies in this request. It omits networks that a provider is only
+// completing with its own values.
 func (a *applier) appliedNetworks() (names []string) {
 	for _, o := range a.request.GetCommand().GetApplyObjects().GetObjects() {
 		if n := o.GetNetwork(); n != nil && n.GetWritten() == nil {

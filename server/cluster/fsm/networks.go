@@ -16,8 +16,8 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 	present := a.Network(name)
 	byUser := wanted.GetWritten() == nil
 	wanted = state.WithProviderValues(present, wanted)
-	what, m, err := a.merge("network", wanted.GetMetadata(), present.GetMetadata(), uid, sameNetwork(wanted, present))
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("network", wanted.GetMetadata(), present.GetMetadata(), uid, sameNetwork(wanted, present))
+	if err != nil || change == unchanged {
 		return err
 	}
 	parsed, err := state.RangeOf(wanted)
@@ -31,10 +31,10 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 		return err
 	}
 	if present == nil && atLimit(a.Networks(), maxObjects) {
-		return full("networks", maxObjects)
+		return errTableFull("networks", maxObjects)
 	}
 	if present != nil {
-		if err := a.keepsAddresses(present, wanted, parsed); err != nil {
+		if err := a.checkAddressesFit(present, wanted, parsed); err != nil {
 			return err
 		}
 	}
@@ -45,27 +45,29 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 		ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec(), Written: wanted.GetWritten(),
 		HostRoutes: a.HostRoutes(present, wanted),
 	})
-	a.names = true
-	a.changed(what, "Network", name, "")
+	a.dnsChanged = true
+	a.changeEvent(change, "Network", name, "")
 	return nil
 }
 
-// sameNetwork compares the specs, and the Written specs if both are set.
+// sameNetwork reports whether two networks have equal specs. If both record the spec as the user wrote it (Written), those must be
+// equal too.
 func sameNetwork(a, b *provisionrv1.Network) bool {
 	return proto.Equal(a.GetSpec(), b.GetSpec()) && (a.GetWritten() == nil || b.GetWritten() == nil || proto.Equal(a.GetWritten(), b.GetWritten()))
 }
 
-// keepsAddresses refuses a change that would take an address from a machine, and drops free claims outside the new range.
-func (a *applier) keepsAddresses(present, wanted *provisionrv1.Network, parsed state.Range) *errs.Error {
+// checkAddressesFit refuses a change that would take an address from a machine, and drops free claims outside the new range.
+func (a *applier) checkAddressesFit(present, wanted *provisionrv1.Network, parsed state.Range) *errs.Error {
 	name := present.GetMetadata().GetName()
 	for claim := range a.Claims(name) {
 		addr, err := netip.ParseAddr(claim.GetAddress())
 		// The range does not apply to an additional IPv6 address.
-		if err == nil && (parsed.Usable(addr) || addr.Is6() && parsed.Prefix.Addr().Is4()) {
+		isExtraIPv6 := addr.Is6() && parsed.Prefix.Addr().Is4()
+		if err == nil && (parsed.Usable(addr) || isExtraIPv6) {
 			continue
 		}
 		if claim.GetMachine() != "" {
-			return errs.New(errs.Conflict, "network %s: machine %s has the address %s", name, a.called(claim.GetMachine()), claim.GetAddress()).
+			return errs.New(errs.Conflict, "network %s: machine %s has the address %s", name, a.nameInErrors(claim.GetMachine()), claim.GetAddress()).
 				WithHint("the range and gateway of a network with machines cannot change so that an address falls out of use")
 		}
 		a.Delete(claim)
@@ -88,12 +90,12 @@ func (a *applier) deleteNetwork(name string) *errs.Error {
 	}
 	for claim := range a.Claims(name) {
 		if claim.GetMachine() != "" {
-			return inUse("network", name, "machine "+a.called(claim.GetMachine()))
+			return inUse("network", name, "machine "+a.nameInErrors(claim.GetMachine()))
 		}
 		a.Delete(claim)
 	}
 	a.Delete(network)
-	a.names = true
+	a.dnsChanged = true
 	return nil
 }
 
@@ -101,8 +103,9 @@ func (a *applier) networkName(p *provisionrv1.Pool) string {
 	return a.NetworkOf(p).GetMetadata().GetName()
 }
 
-// called returns what a refusal calls a machine. Refusals are stored, so earlier levels keep the ID.
-func (a *applier) called(id string) string {
+// nameInErrors returns the name of a machine for an error message. Errors are part of the replicated state, so below
+// [state.LevelFailures] it must return the ID, as older servers do.
+func (a *applier) nameInErrors(id string) string {
 	if a.FeatureLevel() < state.LevelFailures {
 		return id
 	}

@@ -59,7 +59,7 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 	if err := a.rollOutSettings(); err != nil {
 		return err
 	}
-	for _, check := range a.checks {
+	for _, check := range a.deferredChecks {
 		if err := check(); err != nil {
 			return err
 		}
@@ -94,23 +94,25 @@ func (a *applier) applyObject(o *provisionrv1.Object, uid string) *errs.Error {
 		WithHint("apply pools, zones, networks, vpns, vpn peers, providers, users and workflows")
 }
 
-// change is the outcome of merge.
+// change is the effect of applying an object.
 type change int
 
 const (
 	unchanged change = iota
 	created
-	respecified
+	specChanged
 	relabelled
 )
 
-// merge completes the metadata of an object that is applied over the current one. Missing objects have nil metadata.
-func (a *applier) merge(kind string, wanted, present *provisionrv1.Metadata, uid string, sameSpec bool) (change, *provisionrv1.Metadata, *errs.Error) {
+// mergeMetadata returns the metadata to store when an object is applied, and the kind of change. present is the stored object's
+// metadata, or nil for a new object. If wanted has a version, it must match the stored version.
+func (a *applier) mergeMetadata(kind string, wanted, present *provisionrv1.Metadata,
+	uid string, sameSpec bool) (change, *provisionrv1.Metadata, *errs.Error) {
 	name := wanted.GetName()
 	if err := rules.Name(kind, name); err != nil {
 		return 0, nil, err
 	}
-	// From that level on, an empty version says that the object was not there.
+	// From LevelOrigins on, an empty version means that the caller expects the object not to exist.
 	absent := present == nil && proto.Size(wanted.GetVersion()) == 0 && a.FeatureLevel() >= state.LevelOrigins
 	if v := wanted.GetVersion(); v != nil && !absent && !proto.Equal(v, present.GetVersion()) {
 		return 0, nil, errs.New(errs.Conflict, "%s %s has changed since it was read", kind, name).WithHint("read it again and repeat the change")
@@ -126,7 +128,7 @@ func (a *applier) merge(kind string, wanted, present *provisionrv1.Metadata, uid
 	m.Uid, m.Generation, m.Created = present.GetUid(), present.GetGeneration(), present.GetCreated()
 	if !sameSpec {
 		m.Generation++
-		return respecified, m, nil
+		return specChanged, m, nil
 	}
 	same := &provisionrv1.Metadata{Labels: present.GetLabels(), Annotations: present.GetAnnotations()}
 	if proto.Equal(same, &provisionrv1.Metadata{Labels: m.GetLabels(), Annotations: m.GetAnnotations()}) {
@@ -135,12 +137,12 @@ func (a *applier) merge(kind string, wanted, present *provisionrv1.Metadata, uid
 	return relabelled, m, nil
 }
 
-// changed records an event for a change that merge found.
-func (a *applier) changed(c change, kind, name, pool string) {
+// changeEvent records an event if an object was created or its spec has changed.
+func (a *applier) changeEvent(c change, kind, name, pool string) {
 	switch c {
 	case created:
 		a.event(kind+"Created", fmt.Sprintf("%s %s was created", kind, name), false, pool, nil)
-	case respecified:
+	case specChanged:
 		a.event(kind+"Changed", fmt.Sprintf("%s %s was changed", kind, name), false, pool, nil)
 	}
 }
@@ -191,7 +193,7 @@ func inUse(kind, name, by string) *errs.Error {
 	return errs.New(errs.Conflict, "%s %s is in use by %s", kind, name, by).WithHint("delete %s first", by)
 }
 
-// atLimit reports whether there are at least so many rows.
+// atLimit reports whether there are at least limit rows.
 func atLimit[T any](rows iter.Seq[T], limit int) bool {
 	for range rows {
 		if limit--; limit == 0 {
@@ -201,7 +203,7 @@ func atLimit[T any](rows iter.Seq[T], limit int) bool {
 	return false
 }
 
-func full(kind string, limit int) *errs.Error {
+func errTableFull(kind string, limit int) *errs.Error {
 	return errs.New(errs.Exhausted, "there are %d %s, which is the limit", limit, kind)
 }
 
@@ -210,11 +212,11 @@ func (a *applier) checkLast(check func() *errs.Error) *errs.Error {
 	if a.FeatureLevel() < state.LevelWholeRequest {
 		return check()
 	}
-	a.checks = append(a.checks, check)
+	a.deferredChecks = append(a.deferredChecks, check)
 	return nil
 }
 
-// releaseDroppedNames frees the names that pools are about to lose, so that other objects of the request can take them.
+// releaseDroppedNames frees the DNS names that pools are about to lose, so that other objects of the request can take them.
 func (a *applier) releaseDroppedNames(objects []*provisionrv1.Object) {
 	for _, o := range objects {
 		pool := o.GetPool()

@@ -12,40 +12,42 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// heldSpec returns Vpn.held for a VPN that is applied. present is nil if it is new.
-func (a *applier) heldSpec(present, wanted *provisionrv1.Vpn) *provisionrv1.VpnSpec {
-	held := cmp.Or(present.GetHeld(), present.GetSpec())
-	same := proto.Equal(held, wanted.GetSpec())
+// frozenVpnSpec returns the value of Vpn.Held for a VPN that is being applied: the old spec, which machines keep using while any pool
+// in the VPN has its rollouts paused. It returns nil if the new spec takes effect immediately. present is nil for a new VPN.
+func (a *applier) frozenVpnSpec(present, wanted *provisionrv1.Vpn) *provisionrv1.VpnSpec {
+	inForce := cmp.Or(present.GetHeld(), present.GetSpec())
+	same := proto.Equal(inForce, wanted.GetSpec())
 	if same || a.FeatureLevel() < state.LevelPauses || a.PausedIn(wanted.GetMetadata().GetName()) == nil {
 		return nil
 	}
-	return held
+	return inForce
 }
 
-// holdDomain keeps the domain of a zone that is about to be stored from paused pools, because it may hide names that they use.
-func (a *applier) holdDomain(domain string) {
+// deferDomain adds the domain of a DNS zone that is about to be stored to Rollout.HeldDomains of each paused pool. Their machines then
+// do not resolve the domain through the cluster yet, because the zone may shadow external names that they use.
+func (a *applier) deferDomain(domain string) {
 	if a.FeatureLevel() < state.LevelPauses {
 		return
 	}
-	var above []string
+	var enclosing []string
 	for z := range a.Zones() {
 		if other := z.GetSpec().GetDomain(); strings.HasSuffix("."+domain, "."+other) {
-			above = append(above, other)
+			enclosing = append(enclosing, other)
 		}
 	}
 	for p := range a.Pools() {
-		held := p.GetRollout().GetHeldDomains()
-		asksAlready := slices.ContainsFunc(above, func(other string) bool { return !slices.Contains(held, other) })
-		if a.Paused(p) && !asksAlready && !slices.Contains(held, domain) {
-			a.setHeldDomains(p, append(slices.Clone(held), domain))
+		deferred := p.GetRollout().GetHeldDomains()
+		resolvesAlready := slices.ContainsFunc(enclosing, func(other string) bool { return !slices.Contains(deferred, other) })
+		if a.Paused(p) && !resolvesAlready && !slices.Contains(deferred, domain) {
+			a.setDeferredDomains(p, append(slices.Clone(deferred), domain))
 		}
 	}
 }
 
-// releaseHeld gives machines the VPN settings and the domains that nothing holds after a command.
-func (a *applier) releaseHeld(c *raftlogv1.Command) {
-	pauses := c.GetSteerRollout() != nil && c.GetSteerRollout().Paused != nil
-	if !pauses && c.GetApplyObjects() == nil && c.GetDeleteObject() == nil {
+// releaseDeferred runs after a command, and lets deferred VPN settings and domains take effect if the reason to defer them has ended.
+func (a *applier) releaseDeferred(c *raftlogv1.Command) {
+	changesPause := c.GetSteerRollout() != nil && c.GetSteerRollout().Paused != nil
+	if !changesPause && c.GetApplyObjects() == nil && c.GetDeleteObject() == nil {
 		return
 	}
 	for vpn := range a.Vpns() {
@@ -55,20 +57,21 @@ func (a *applier) releaseHeld(c *raftlogv1.Command) {
 			a.Put(vpn)
 		}
 	}
-	if a.poolOf(func(p *provisionrv1.Pool) bool { return len(p.GetRollout().GetHeldDomains()) > 0 }) == "" {
+	if a.findPool(func(p *provisionrv1.Pool) bool { return len(p.GetRollout().GetHeldDomains()) > 0 }) == "" {
 		return
 	}
 	unused := a.unusedDomains()
 	for p := range a.Pools() {
-		held := p.GetRollout().GetHeldDomains()
-		kept := slices.DeleteFunc(slices.Clone(held), func(domain string) bool { return !a.Paused(p) || !unused[domain] })
-		if len(kept) < len(held) {
-			a.setHeldDomains(p, kept)
+		deferred := p.GetRollout().GetHeldDomains()
+		stillDeferred := slices.DeleteFunc(slices.Clone(deferred), func(domain string) bool { return !a.Paused(p) || !unused[domain] })
+		if len(stillDeferred) < len(deferred) {
+			a.setDeferredDomains(p, stillDeferred)
 		}
 	}
 }
 
-// unusedDomains returns those of the zones without pools. To hold another would hide machines from each other.
+// unusedDomains returns the domains of the zones that no pool uses. Only they may be deferred, because machines must be able to resolve
+// each other's names.
 func (a *applier) unusedDomains() map[string]bool {
 	unused := map[string]bool{}
 	for z := range a.Zones() {
@@ -80,8 +83,9 @@ func (a *applier) unusedDomains() map[string]bool {
 	return unused
 }
 
-// setHeldDomains skips a pool that is being deleted. The pool keeps its version, so that no conditional write fails for it.
-func (a *applier) setHeldDomains(present *provisionrv1.Pool, domains []string) {
+// setDeferredDomains sets a pool's Rollout.HeldDomains, unless the pool is being deleted. The pool's version is not incremented, so
+// that users' conditional writes do not fail.
+func (a *applier) setDeferredDomains(present *provisionrv1.Pool, domains []string) {
 	if pool, err := a.editRollout(present.GetMetadata().GetName(), 0); err == nil {
 		pool.Metadata, pool.Rollout.HeldDomains = present.GetMetadata(), domains
 		a.Put(pool)

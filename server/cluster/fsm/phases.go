@@ -16,11 +16,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxConsole bounds the console output in evidence, in bytes. Its end is kept.
+// maxConsole limits the console output that is stored as evidence of a failed boot, in bytes. The end of the output is kept.
 const maxConsole = 16384
 
+// setPhase moves a machine to a phase of its lifecycle, and stores the other status fields in the command. It fails unless the machine
+// is in one of the phases that the leader expected, and the transition is legal.
 func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
-	m, err := a.machineStatus(c.GetId())
+	m, err := a.editMachineStatus(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -47,8 +49,10 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if before != c.GetTo() {
 		s.Since, s.Restart = a.now, nil
 	}
-	resetTimeToStart(s, c)
-	s.Phase, s.Reason, s.Deadline = c.GetTo(), clip(c.GetReason(), maxMessage), c.GetDeadline()
+	resetStartTimeout(s, c)
+	s.Phase = c.GetTo()
+	s.Reason = clip(c.GetReason(), maxMessage)
+	s.Deadline = c.GetDeadline()
 	a.setFailures(m, c)
 	if c.GetStandBy() && s.Standby == nil {
 		s.Standby = a.now
@@ -88,7 +92,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		a.Put(m)
 	}
 	if ready := provisionrv1.Phase_PHASE_READY; before != c.GetTo() {
-		a.names = a.names || before == ready || c.GetTo() == ready
+		a.dnsChanged = a.dnsChanged || before == ready || c.GetTo() == ready
 		a.phaseEvent(m)
 		if c.GetTo() == provisionrv1.Phase_PHASE_TERMINATING {
 			a.recordDeletion(m.GetSpec().GetPool(), m.GetSpec().GetSlot(), s.GetDeletedBy(), s.GetReason())
@@ -97,7 +101,8 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	return nil
 }
 
-// recordProven records a proven generation on those of the named machines that are ready and in the pool. They keep their diagnosis.
+// recordProven records a proven generation on each named machine that is ready and in the pool. Their failures and warnings are
+// unchanged.
 func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 	if c.GetGeneration() == 0 || len(c.GetMachines()) > state.MaxProvenTogether {
 		return errs.New(errs.Invalid, "a record of proofs needs a generation and at most %d machines", state.MaxProvenTogether)
@@ -135,21 +140,26 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 		return
 	}
 	slot = proto.CloneOf(slot)
-	slot.Served, slot.DisksWith, slot.Metadata.Version = true, nil, a.version
+	slot.Served = true
+	slot.DisksWith = nil
+	slot.Metadata.Version = a.version
 	a.Put(slot)
 }
 
 // putGone stores a machine that is gone, and frees its resources.
 func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
-	s.Deadline, s.Failure, s.Warnings, s.Restart, s.StillServes = nil, nil, nil, nil, false
-	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Replace = "", "", nil, nil, ""
+	s.Deadline, s.Failure, s.Warnings = nil, nil, nil
+	s.Restart, s.Reboot, s.Turn = nil, nil, nil
+	s.StillServes = false
+	s.Vpn, s.VpnAddress = "", ""
+	s.Replace = ""
 	a.endHold(m)
 	if m.GetMetadata().GetDeleted() == nil {
 		m.Metadata.Deleted = a.now
 	}
 	a.Put(m)
-	a.release(m)
+	a.releaseResources(m)
 }
 
 // loseMachines marks a provider's machines as gone without its confirmation. Machines that were never launched keep waiting.
@@ -162,18 +172,20 @@ func (a *applier) loseMachines(provider string) *errs.Error {
 		if present.GetSpec().GetProvider() != provider {
 			continue
 		}
-		a.forgetDataPlace(present)
+		a.forgetDataLocation(present)
 		if present.GetStatus().GetAttempt() == 0 || present.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 			continue
 		}
-		m, err := a.machine(present.GetMetadata().GetName())
+		m, err := a.editMachine(present.GetMetadata().GetName())
 		if err != nil {
 			return err
 		}
 		s := m.Status
-		s.Phase, s.Reason, s.Since, s.Lost = provisionrv1.Phase_PHASE_GONE, "declared lost with provider "+provider, a.now, true
+		s.Phase, s.Since = provisionrv1.Phase_PHASE_GONE, a.now
+		s.Reason = "declared lost with provider " + provider
+		s.Lost = true
 		a.putGone(m)
-		a.names = true
+		a.dnsChanged = true
 		a.phaseEvent(m)
 		lost++
 	}
@@ -196,7 +208,8 @@ func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 		message += ": " + reason
 	}
 	if warning && a.InMaintenance(m) {
-		// No trigger must mend it. The leader reports it if it stays down afterwards.
+		// Use a different event, so that no workflow is triggered to repair the machine. The leader reports the failure if the machine
+		// is still down after the maintenance.
 		a.failureEvent("DownForMaintenance", message, false, m, m.GetStatus().GetFailure())
 		return
 	}

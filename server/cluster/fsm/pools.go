@@ -18,6 +18,8 @@ import (
 // MaxPoolSize bounds the machines of one pool.
 const MaxPoolSize = 10000
 
+// applyPool creates or updates a pool. It starts a new generation if the spec, the secrets' values, the network's settings or the
+// package lock change.
 func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Pool(name)
@@ -31,8 +33,8 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	sameSecrets := maps.Equal(a.earlierSecrets(present, wanted.GetSpec()), current.GetSecrets())
 	sameSettings := proto.Equal(a.earlierSettings(present, wanted), current.GetNetwork())
 	same := proto.Equal(wanted.GetSpec(), present.GetSpec()) && sameSecrets && sameSettings && a.nextLock(wanted) == current.GetPackageLock()
-	what, m, err := a.merge("pool", wanted.GetMetadata(), present.GetMetadata(), uid, same)
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("pool", wanted.GetMetadata(), present.GetMetadata(), uid, same)
+	if err != nil || change == unchanged {
 		return err
 	}
 	pool := &provisionrv1.Pool{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
@@ -41,11 +43,12 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	if err := a.replacePool(present, pool, 0); err != nil {
 		return err
 	}
-	a.changed(what, "Pool", name, name)
+	a.changeEvent(change, "Pool", name, name)
 	return a.checkLast(func() *errs.Error { return rules.ReservedAddresses(&a.Snapshot, present, pool) })
 }
 
-// replacePool stores a pool with its slots and names. If the pool shrinks, leaver is the number of the machine to remove first, or 0.
+// replacePool validates and stores a pool with its slots and DNS names, and starts its rollout. present is the stored pool, or nil. If
+// the pool shrinks, leaver is the number of the machine to remove first, or 0.
 func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *errs.Error {
 	name, size := pool.GetMetadata().GetName(), pool.GetSpec().GetSize()
 	if size > MaxPoolSize {
@@ -67,7 +70,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 		return err
 	}
 	if present == nil && atLimit(a.Pools(), maxObjects) {
-		return full("pools", maxObjects)
+		return errTableFull("pools", maxObjects)
 	}
 	if present != nil {
 		if err := rules.KeepsPlace(&a.Snapshot, present, pool); err != nil {
@@ -80,7 +83,9 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 			return err
 		}
 	}
-	pool.Initializations, pool.Images, pool.Origin = present.GetInitializations(), present.GetImages(), present.GetOrigin()
+	pool.Initializations = present.GetInitializations()
+	pool.Images = present.GetImages()
+	pool.Origin = present.GetOrigin()
 	pool.StartsByDefault = a.startsByDefault(present, pool)
 	pool.DefaultRepository = a.defaultRepository(pool)
 	a.startRollout(present, pool, leaver)
@@ -90,10 +95,10 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 			return err
 		}
 	}
-	a.names = true
-	a.fitVpn(present, pool)
+	a.dnsChanged = true
+	a.syncVpn(present, pool)
 	a.recallDraining(present, pool)
-	return a.fitSlots(pool)
+	return a.syncSlots(pool)
 }
 
 // releaseNames frees the names that the pool's new spec no longer has.
@@ -109,8 +114,8 @@ func (a *applier) releaseNames(present, pool *provisionrv1.Pool) {
 	}
 }
 
-// fitSlots creates the slots of the pool's members and drops other free slots.
-func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
+// syncSlots creates the slots that the pool needs at its current size, and deletes surplus slots that have no machine.
+func (a *applier) syncSlots(pool *provisionrv1.Pool) *errs.Error {
 	name := pool.GetMetadata().GetName()
 	zone := a.Zone(a.ZoneName(pool))
 	if zone == nil {
@@ -133,7 +138,7 @@ func (a *applier) fitSlots(pool *provisionrv1.Pool) *errs.Error {
 			Pool:     name, Index: number, Fqdn: slot + "." + zone.GetSpec().GetDomain(),
 			DisksWith: replace.LastMachine(&a.Snapshot, pool, slot),
 		})
-		a.names = true
+		a.dnsChanged = true
 	}
 	a.dropSlots(pool, func(number uint32) bool { return !state.IsMember(pool, number) })
 	return nil
@@ -151,23 +156,23 @@ func (a *applier) dropSlots(pool *provisionrv1.Pool, unwanted func(number uint32
 func (a *applier) dropSlot(pool *provisionrv1.Pool, slot *provisionrv1.Slot) {
 	a.Delete(slot)
 	a.ReleaseName(a.SlotName(pool, slot.GetMetadata().GetName()))
-	a.names = true
+	a.dnsChanged = true
 }
 
 // claimName registers a name in the zone, or returns an error that names its owner.
 func (a *applier) claimName(n state.NameOwner) *errs.Error {
-	held := a.ClaimName(n)
-	if held == nil {
+	existing := a.ClaimName(n)
+	if existing == nil {
 		return nil
 	}
-	owner := held.Kind + " " + held.Owner
-	switch held.Kind {
+	owner := existing.Kind + " " + existing.Owner
+	switch existing.Kind {
 	case state.OwnerSlot:
-		owner = "a machine of pool " + held.Owner
+		owner = "a machine of pool " + existing.Owner
 	case state.OwnerZone:
-		owner = "a record of zone " + held.Owner
+		owner = "a record of zone " + existing.Owner
 	case state.OwnerMember:
-		owner = "server " + held.Owner + " as a name server"
+		owner = "server " + existing.Owner + " as a name server"
 	}
 	return errs.New(errs.Conflict, "%s %s cannot have the name %s in zone %s: it is the name of %s", n.Kind, n.Owner, n.Name, n.Zone, owner).
 		WithHint("names of machines, pools, aliases and records are unique within a zone")
@@ -201,13 +206,13 @@ func (a *applier) deletePool(name string) *errs.Error {
 	pool := proto.CloneOf(present)
 	pool.Metadata.Deleted, pool.Metadata.Version = a.now, a.version
 	a.Put(pool)
-	a.names = true
+	a.dnsChanged = true
 	a.event("PoolDeleting", fmt.Sprintf("pool %s is being deleted", name), false, name, nil)
 	a.removeIfEmpty(pool)
 	return nil
 }
 
-// removeIfEmpty ends a deleted pool when its last machine is gone.
+// removeIfEmpty removes the records of a deleted pool once its last machine is gone.
 func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
 	if pool.GetMetadata().GetDeleted() == nil || a.HasMachines(name) {
@@ -222,12 +227,12 @@ func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 	}
 	a.rememberRepository(pool)
 	a.Delete(pool)
-	a.names = true
+	a.dnsChanged = true
 	a.event("PoolDeleted", fmt.Sprintf("pool %s is gone", name), false, name, nil)
 }
 
-// poolOf returns the name of the first pool for which uses is true, or "".
-func (a *applier) poolOf(uses func(*provisionrv1.Pool) bool) string {
+// findPool returns the name of the first pool for which uses is true, or "".
+func (a *applier) findPool(uses func(*provisionrv1.Pool) bool) string {
 	for p := range a.Pools() {
 		if uses(p) {
 			return p.GetMetadata().GetName()
@@ -236,7 +241,8 @@ func (a *applier) poolOf(uses func(*provisionrv1.Pool) bool) string {
 	return ""
 }
 
-// recordOrigins stores where the pools of a command come from, also if it has left them as they were. An empty origin removes the pool's.
+// recordOrigins stores the tool and file from which each pool of a command was applied, even if the pool is unchanged. An empty origin
+// clears the stored one.
 func (a *applier) recordOrigins(c *raftlogv1.ApplyObjects) {
 	for _, o := range c.GetObjects() {
 		name := o.GetPool().GetMetadata().GetName()

@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// commands draws commands that mostly make sense, about few pools and machines so that they meet each other.
+// drawCommand draws a command that is usually valid. It uses few pool and machine names, so that commands interact.
 func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	poolName := rapid.SampledFrom([]string{"a", "b", "a-1", "c"}).Draw(t, "pool")
 	id := fmt.Sprintf("m-%d", rapid.IntRange(1, 12).Draw(t, "machine"))
@@ -44,14 +44,14 @@ func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	case 10:
 		return put(network(rapid.SampledFrom([]string{"local", "next"}).Draw(t, "name"), rapid.SampledFrom([]string{"10.88.0.0/29", "10.88.0.0/28", "10.89.0.0/30"}).Draw(t, "cidr")))
 	case 11:
-		c := move(id, provisionrv1.Phase(rapid.IntRange(0, 13).Draw(t, "to")), phase)
+		c := toPhase(id, provisionrv1.Phase(rapid.IntRange(0, 13).Draw(t, "to")), phase)
 		c.GetSetPhase().Address = rapid.SampledFrom([]string{"", "10.88.0.2", "10.88.0.3", "10.89.0.2", "2001:db8::3", "junk"}).Draw(t, "address")
 		c.GetSetPhase().Address6 = rapid.SampledFrom([]string{"", "2001:db8::2", "2001:db8::3", "10.88.0.2", "junk"}).Draw(t, "address6")
 		return c
 	case 12:
-		return move(id, terminating, phase)
+		return toPhase(id, terminating, phase)
 	case 13:
-		return move(id, gone, phase)
+		return toPhase(id, gone, phase)
 	case 14:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: id}}}
 	case 15, 16, 17:
@@ -68,12 +68,12 @@ func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	case 22:
 		return adopt(id, rapid.SampledFrom([]string{"10.89.0.2", "10.89.0.3", "10.88.0.2", "2001:db8::2", "junk"}).Draw(t, "address"))
 	case 23:
-		return put(loose("next", rapid.SampledFrom([]string{"", "10.89.0.0/24"}).Draw(t, "range")))
+		return put(unmanagedNetwork("next", rapid.SampledFrom([]string{"", "10.89.0.0/24"}).Draw(t, "range")))
 	}
 	return bind(id, 1, rapid.SampledFrom([]string{"k1", "k2"}).Draw(t, "key"))
 }
 
-// checkInvariants checks what must hold after every entry.
+// checkInvariants checks that slots, machines, address claims and DNS names are consistent with each other.
 func checkInvariants(t *rapid.T, s *state.Snapshot) {
 	holders, replacements := map[string]string{}, map[string]string{}
 	for slot := range s.Slots() {
@@ -148,7 +148,7 @@ func checkInvariants(t *rapid.T, s *state.Snapshot) {
 		}
 	}
 	checkNames(t, s)
-	checkDoubts(t, s)
+	checkPoolCounters(t, s)
 	if count != s.MachineCount() {
 		t.Fatalf("%d machines, counted %d", count, s.MachineCount())
 	}
@@ -179,7 +179,8 @@ func checkInvariants(t *rapid.T, s *state.Snapshot) {
 	}
 }
 
-// checkNames checks the zones: every address has one pointer at most, and that to the name which has the address.
+// checkNames checks that a slot's DNS name has exactly its machine's addresses, and that each address has at most one PTR record, which
+// points back to that name.
 func checkNames(t *rapid.T, s *state.Snapshot) {
 	pointers, addresses := map[string]string{}, map[string]map[string]bool{}
 	for _, r := range dnszone.Records(s) {
@@ -228,10 +229,11 @@ func split(s string) (string, string) {
 	return string(before), string(after)
 }
 
-// TestInvariants applies random logs; then the same log on another FSM, and a restored snapshot, must give equal bytes.
+// TestInvariants applies random logs and checks the invariants after each entry. Replaying the log on another FSM, and restoring a
+// snapshot, must both give a byte-identical state.
 func TestInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := initialised(t)
+		w := newCluster(t)
 		for range rapid.IntRange(1, 40).Draw(t, "entries") {
 			var batch []*raftlogv1.Command
 			for range rapid.IntRange(1, 3).Draw(t, "batch") {
@@ -243,37 +245,37 @@ func TestInvariants(t *testing.T) {
 			checkInvariants(t, w.store.Read())
 		}
 		want := w.snapshot()
-		other := newWorld(t)
+		other := newFixture(t)
 		for i, entry := range w.log {
 			other.fsm.Apply(uint64(i+1), entry)
 		}
 		if !bytes.Equal(want, other.snapshot()) {
 			t.Fatal("the same log gives another state")
 		}
-		restored := newWorld(t)
+		restored := newFixture(t)
 		if err := restored.fsm.Restore(bytes.NewReader(want)); err != nil {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(want, restored.snapshot()) {
-			t.Fatal("a restored state is saved otherwise")
+			t.Fatal("a restored state does not save to the same bytes")
 		}
 		checkInvariants(t, restored.store.Read())
-		// The restored state goes on as the original does: what a snapshot leaves out must be derived alike.
+		// The restored state must also behave like the original, which tests the derived data that snapshots omit.
 		next := drawCommand(t, w.store.Read())
 		restored.index = w.index
 		w.apply(next)
 		restored.apply(next)
 		if !bytes.Equal(w.snapshot(), restored.snapshot()) {
-			t.Fatalf("a restored state goes on otherwise after %v", next)
+			t.Fatalf("a restored state diverges after %v", next)
 		}
 	})
 }
 
 // TestRandomMessages applies commands filled with random values of every field: none may crash or stop the FSM.
 func TestRandomMessages(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 3)))
-	w.serving("m-1", "a", 1)
+	w.addReadyMachine("m-1", "a", 1)
 	random := rand.New(rand.NewPCG(1, 2))
 	kinds := (&raftlogv1.Command{}).ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
 	for i := range 4000 {
@@ -286,7 +288,7 @@ func TestRandomMessages(t *testing.T) {
 			t.Fatalf("%v stopped the FSM: %v", c, w.fatal)
 		}
 	}
-	restored := newWorld(t)
+	restored := newFixture(t)
 	if err := restored.fsm.Restore(bytes.NewReader(w.snapshot())); err != nil {
 		t.Fatal(err)
 	}
@@ -350,7 +352,7 @@ func scalar(random *rand.Rand, f protoreflect.FieldDescriptor) protoreflect.Valu
 	return f.Default()
 }
 
-// randomText is often a name that exists, sometimes none that may.
+// randomText returns an existing name, a plausible value, or an invalid name.
 func randomText(random *rand.Rand) string {
 	words := []string{"a", "a-1", "m-1", "m-2", "local", "default", "admin", "pools", "machines", "10.88.0.3", "10.90.0.0/24", "ff00::/8",
 		"example.org", "", "-", "a\x00b", "\u00e9", "x.y..z", "provisionr.internal", "active"}
@@ -359,16 +361,16 @@ func randomText(random *rand.Rand) string {
 
 // FuzzApply applies random bytes as a log entry.
 func FuzzApply(f *testing.F) {
-	w := initialised(f)
+	w := newCluster(f)
 	w.must(put(pool("a", 2)))
-	w.serving("m-1", "a", 1)
+	w.addReadyMachine("m-1", "a", 1)
 	for _, entry := range w.log {
 		f.Add(entry)
 	}
 	f.Add([]byte{0xff})
 	base := w.snapshot()
 	f.Fuzz(func(t *testing.T, entry []byte) {
-		w := newWorld(t)
+		w := newFixture(t)
 		if err := w.fsm.Restore(bytes.NewReader(base)); err != nil {
 			t.Fatal(err)
 		}
@@ -386,7 +388,7 @@ func FuzzApply(f *testing.F) {
 		if err := proto.Unmarshal(entry, decoded); err != nil || len(results) != len(decoded.GetRequests()) {
 			t.Fatalf("%d results for %d requests, %v", len(results), len(decoded.GetRequests()), err)
 		}
-		again := newWorld(t)
+		again := newFixture(t)
 		if err := again.fsm.Restore(bytes.NewReader(w.snapshot())); err != nil {
 			t.Fatalf("the snapshot after the entry does not restore: %v", err)
 		}

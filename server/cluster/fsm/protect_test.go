@@ -29,11 +29,11 @@ func TestProtectionRefusesLosses(t *testing.T) {
 		"a lower maximum": scaledPool(0, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := initialised(t)
+			w := newCluster(t)
 			w.must(withProtection(put(pool("ci", 2))))
-			w.serving("m1", "ci", 1)
-			if err := w.refuse(errs.Conflict, loss); !strings.Contains(err.Hint, "`provisionr unprotect ci`") {
-				t.Errorf("%v has the hint %q", err, err.Hint)
+			w.addReadyMachine("m1", "ci", 1)
+			if err := w.mustRefuse(errs.Conflict, loss); !strings.Contains(err.Hint, "`provisionr unprotect ci`") {
+				t.Errorf("%v has the hint %q, want the unprotect command", err, err.Hint)
 			}
 			w.must(put(pool("ci", 2)))
 			w.must(loss)
@@ -42,26 +42,26 @@ func TestProtectionRefusesLosses(t *testing.T) {
 }
 
 func TestOneChangeCannotShrinkAndProtect(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("ci", 2)))
-	w.refuse(errs.Conflict, withProtection(put(pool("ci", 1))))
+	w.mustRefuse(errs.Conflict, withProtection(put(pool("ci", 1))))
 }
 
 func TestProtectedPoolOnlyScalesUp(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(withProtection(scaledPool(1, 9)))
-	w.must(w.decision(3))
-	w.refuse(errs.Conflict, w.decision(2))
+	w.must(w.autoscaleTo(3))
+	w.mustRefuse(errs.Conflict, w.autoscaleTo(2))
 }
 
-func TestProtectionPassesBrakesAndKeepsThem(t *testing.T) {
-	w := initialised(t)
+func TestProtectionChangesDuringAHaltAndPauseWithoutEndingThem(t *testing.T) {
+	w := newCluster(t)
 	w.must(put(pool("ci", 1)))
-	w.serving("m1", "ci", 1)
-	brakes := &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Paused: new("night")}
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: brakes}})
+	w.addReadyMachine("m1", "ci", 1)
+	haltAndPause := &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Paused: new("night")}
+	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: haltAndPause}})
 	w.must(withProtection(put(pool("ci", 1))))
-	w.refuse(errs.Conflict, remove("machines", "m1"))
+	w.mustRefuse(errs.Conflict, remove("machines", "m1"))
 	w.must(put(pool("ci", 1)))
 	w.must(remove("machines", "m1"))
 	if r := w.store.Read().Pool("ci").GetRollout(); r.GetHalted() == "" || r.GetPaused() == "" {
@@ -71,19 +71,19 @@ func TestProtectionPassesBrakesAndKeepsThem(t *testing.T) {
 
 // Safeguard: A protected pool does not expire, and its ttl counts from the start when the protection is lifted.
 func TestProtectionSuspendsTheTTL(t *testing.T) {
-	w := initialised(t)
-	mortal := func() *raftlogv1.Command {
+	w := newCluster(t)
+	poolWithTTL := func() *raftlogv1.Command {
 		o := pool("ci", 1)
 		o.GetPool().Spec.Ttl = durationpb.New(time.Hour)
 		return put(o)
 	}
-	w.must(mortal())
+	w.must(poolWithTTL())
 	first := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime()
-	w.must(withProtection(mortal()))
+	w.must(withProtection(poolWithTTL()))
 	if end := w.store.Read().Pool("ci").GetFleet().GetExpires(); end != nil {
 		t.Errorf("the protected pool expires at %v", end.AsTime())
 	}
-	w.must(mortal())
+	w.must(poolWithTTL())
 	if end := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime(); !end.After(first) {
 		t.Errorf("the pool expires at %v, want later than %v", end, first)
 	}

@@ -18,22 +18,24 @@ func recordProven(pool string, generation uint64, machines ...string) *raftlogv1
 	}}}
 }
 
+// The batch command RecordProven must give the same state as a SetPhase for m-1 alone. It keeps m-1's warning, and skips machines that
+// are unknown, degraded or in another pool.
 func TestRecordProvenDoesWhatSetPhaseDoes(t *testing.T) {
-	warned := func() *raftlogv1.Command {
-		c := move("m-1", ready, ready)
+	readyWithWarning := func() *raftlogv1.Command {
+		c := toPhase("m-1", ready, ready)
 		c.GetSetPhase().Warnings = []*provisionrv1.Failure{{Kind: provisionrv1.FailureKind_FAILURE_KIND_DISK, Subject: "disk/root"}}
 		return c
 	}
-	single, together := initialised(t), initialised(t)
-	for _, w := range []*world{single, together} {
+	single, together := newCluster(t), newCluster(t)
+	for _, w := range []*fixture{single, together} {
 		w.must(put(pool("zk", 2), pool("other", 1)))
-		w.serving("m-1", "zk", 1)
-		w.serving("m-2", "zk", 2)
-		w.serving("m-3", "other", 1)
-		w.must(warned())
-		w.must(move("m-2", degraded, ready))
+		w.addReadyMachine("m-1", "zk", 1)
+		w.addReadyMachine("m-2", "zk", 2)
+		w.addReadyMachine("m-3", "other", 1)
+		w.must(readyWithWarning())
+		w.must(toPhase("m-2", degraded, ready))
 	}
-	c := warned()
+	c := readyWithWarning()
 	c.GetSetPhase().ProvenGeneration, c.GetSetPhase().Reason = 1, "proven"
 	single.must(c)
 	together.must(recordProven("zk", 1, "m-unknown", "m-2", "m-3", "m-1"))
@@ -48,7 +50,7 @@ func TestRecordProvenDoesWhatSetPhaseDoes(t *testing.T) {
 }
 
 func TestRecordProvenIsBounded(t *testing.T) {
-	w := serve(t)
-	w.refuse(errs.Invalid, recordProven("zk", 1, make([]string, state.MaxProvenTogether+1)...))
-	w.refuse(errs.Invalid, recordProven("zk", 0, "m-1"))
+	w := newServingPool(t)
+	w.mustRefuse(errs.Invalid, recordProven("zk", 1, make([]string, state.MaxProvenTogether+1)...))
+	w.mustRefuse(errs.Invalid, recordProven("zk", 0, "m-1"))
 }

@@ -13,22 +13,22 @@ import (
 func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Provider(name)
-	what, m, err := a.merge("provider", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("provider", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
+	if err != nil || change == unchanged {
 		return err
 	}
 	if wanted.GetSpec().GetType() == nil {
 		return errs.New(errs.Invalid, "provider %s has no type", name).WithHint("give spec.local")
 	}
 	if present == nil && atLimit(a.Providers(), maxObjects) {
-		return full("providers", maxObjects)
+		return errTableFull("providers", maxObjects)
 	}
-	if what := state.Moved(present, wanted); present != nil && what != "" {
+	if movedField := state.Moved(present, wanted); present != nil && movedField != "" {
 		if n := state.MachinesAt(&a.Snapshot, name); n > 0 {
-			return errs.New(errs.Conflict, "%s of provider %s cannot change: it has %d machines, which would not be found any more", what, name, n).
+			return errs.New(errs.Conflict, "%s of provider %s cannot change: it has %d machines, which would not be found any more", movedField, name, n).
 				WithHint("create another provider, and move the pools to it")
 		}
-		if err := a.keepsBakes(name, what); err != nil {
+		if err := a.refuseIfHasImages(name, movedField); err != nil {
 			return err
 		}
 	}
@@ -39,11 +39,12 @@ func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs
 		provider.Status = present.GetStatus()
 	}
 	a.Put(provider)
-	a.changed(what, "Provider", name, "")
+	a.changeEvent(change, "Provider", name, "")
 	return nil
 }
 
-// recordAccount records the account that holds a provider's machines, and whether the leader reaches another.
+// recordAccount records the cloud account that contains a provider's machines, and whether the leader's credentials are for a different
+// account.
 func (a *applier) recordAccount(c *raftlogv1.RecordAccount) *errs.Error {
 	present := a.Provider(c.GetProvider())
 	if present == nil {

@@ -8,9 +8,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// recordEndpoints stores in a new revision which published ports it must not break. A change answers only for what worked before it and
-// for what it adds. A revision that follows an unfinished one inherits its lists, because the first machines may be broken already.
-// present is nil for a new pool.
+// recordEndpoints stores in a new revision which of the pool's endpoints (its published ports) the change must not break. A change is
+// held responsible only for ports that worked before it and ports that it adds:
+//
+//   - EnforcedEndpoints must not listen only on wrong addresses.
+//   - OpenEndpoints must not be closed.
+//
+// A revision that follows an unfinished rollout inherits its lists, because that rollout's first machines may already be broken.
+// present is the stored pool, or nil for a new pool.
 func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1.Revision) {
 	if a.FeatureLevel() < state.LevelPublished {
 		return
@@ -42,7 +47,8 @@ func (a *applier) enforcesEndpoint(current, next *provisionrv1.Revision, name st
 	if serving == 0 {
 		return enforced
 	}
-	return proven == serving || enforced && !current.GetProven()
+	inherited := enforced && !current.GetProven()
+	return proven == serving || inherited
 }
 
 // mustStayOpen reports whether the next revision is to blame if an endpoint of the current one is closed.
@@ -58,7 +64,8 @@ func (a *applier) mustStayOpen(current, next *provisionrv1.Revision, name string
 	return serving > 0 && open == serving && !mayBeLeader
 }
 
-// countEndpoint counts a pool's serving machines, those of them on which an endpoint's proof holds, and those on which its port is open.
+// countEndpoint returns how many of a pool's machines serve, on how many of them an endpoint is proven, and on how many its port is
+// open.
 func (a *applier) countEndpoint(pool, name string) (serving, proven, open int) {
 	for m := range a.MachinesOf(pool) {
 		if !poolview.Serves(m) {

@@ -8,15 +8,16 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// A new generation of a pool records which endpoints worked before the change, so that its rollout can require them to keep working.
 func TestChangeAnswersForPortsThatWorked(t *testing.T) {
 	const proven, failed = provisionrv1.ProofState_PROOF_STATE_PROVEN, provisionrv1.ProofState_PROOF_STATE_FAILED
 	for name, tt := range map[string]struct {
-		// The port is open on the first machine. These two describe the second.
+		// The port is open on the first machine. state and open are what the second machine reports.
 		state provisionrv1.ProofState
 		open  bool
 		file  string
 		port  uint32
-		// want has the open and the enforced endpoints.
+		// want lists the revision's open endpoints, then its enforced endpoints.
 		want string
 	}{
 		"open everywhere":       {proven, true, "/new", 80, "[endpoint.80] [endpoint.80]"},
@@ -27,7 +28,7 @@ func TestChangeAnswersForPortsThatWorked(t *testing.T) {
 		"only the size changes": {proven, true, "/old", 80, "[] [endpoint.80]"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := initialised(t)
+			w := newCluster(t)
 			apply := func(size uint32, file string, port uint32) {
 				o := pool("zk", size)
 				o.GetPool().Spec.Files = []*provisionrv1.File{{Path: file}}
@@ -39,14 +40,14 @@ func TestChangeAnswersForPortsThatWorked(t *testing.T) {
 				w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: r}})
 			}
 			apply(2, "/old", 80)
-			w.serving("m1", "zk", 1)
-			w.serving("m2", "zk", 2)
-			w.done()
+			w.addReadyMachine("m1", "zk", 1)
+			w.addReadyMachine("m2", "zk", 2)
+			w.finishRollout()
 			reportPort("m1", proven, true)
 			reportPort("m2", tt.state, tt.open)
 			apply(3, tt.file, tt.port)
 			reportPort("m1", failed, false)
-			apply(4, tt.file, tt.port) // A further generation does not excuse what the first has broken.
+			apply(4, tt.file, tt.port) // Generation 3 must still require the port that generation 2 broke.
 			for _, generation := range []uint64{2, 3} {
 				r := w.store.Read().Revision("zk", generation)
 				if got := fmt.Sprint(r.GetOpenEndpoints(), r.GetEnforcedEndpoints()); got != tt.want {

@@ -12,7 +12,7 @@ import (
 
 // beginReboot records a reboot request. The boot id keeps a delayed request from causing a second reboot.
 func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	}
 	s.Reboot = &provisionrv1.Reboot{BootId: c.GetBootId(), Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
 	a.Put(m)
-	a.names = true // A rebooting machine leaves its pool's shared names.
+	a.dnsChanged = true // A rebooting machine leaves its pool's shared DNS names.
 	message := slot + " is being rebooted"
 	if s.GetReboot().GetReason() != "" {
 		message += ": " + s.GetReboot().GetReason()
@@ -53,34 +53,37 @@ func (a *applier) endReboot(m *provisionrv1.Machine) {
 	agent := m.GetStatus().GetAgent()
 	booted := agent.GetBootId() != "" && agent.GetBootId() != r.GetBootId()
 	overdue := !a.now.AsTime().Before(r.GetDeadline().AsTime())
-	// Until the agent's first round, the stored proofs are those of the last boot, and the services may still be starting.
-	proving := a.FeatureLevel() >= state.LevelAgents && agent != nil && agent.ProvenHash != nil && agent.GetProvenHash() == "" && !agent.GetFailed()
+	// Until the agent has checked the machine once, the stored proofs are from the previous boot, and services may still be starting.
+	noProofsYet := agent != nil && agent.ProvenHash != nil && agent.GetProvenHash() == ""
+	proving := a.FeatureLevel() >= state.LevelAgents && noProofsYet && !agent.GetFailed()
 	switch {
 	case booted && (!proving || overdue):
-		m.Status.Reboot, m.Status.LastReboot, a.names = nil, r, true
+		m.Status.Reboot, m.Status.LastReboot = nil, r
+		a.dnsChanged = true
 		a.event("RebootDone", fmt.Sprintf("%s has booted again", slot), false, "", m)
 	case overdue:
-		m.Status.Reboot, m.Status.LastReboot, a.names = nil, r, true
+		m.Status.Reboot, m.Status.LastReboot = nil, r
+		a.dnsChanged = true
 		a.event("RebootOverdue", fmt.Sprintf("%s did not reboot by %s", slot, r.GetDeadline().AsTime().Format("15:04:05Z")), true, "", m)
 	}
 }
 
-// recordRestart records that a silent machine is about to be restarted, or what its provider answered. A pause that was committed
-// first refuses the former.
+// recordRestart records either that an unreachable machine is about to be restarted through its provider, or the provider's response. A
+// new restart is refused if the pool is paused or the machine is held.
 func (a *applier) recordRestart(c *raftlogv1.RecordRestart) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
 	slot, s := m.GetSpec().GetSlot(), m.Status
-	switch answers := c.GetAccepted() || c.GetError() != ""; {
+	switch isResponse := c.GetAccepted() || c.GetError() != ""; {
 	case s.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE:
 		return errs.New(errs.Conflict, "machine %s is %s: it is not restarted", slot, state.PhaseName(s.GetPhase()))
-	case answers && s.GetRestart() == nil:
+	case isResponse && s.GetRestart() == nil:
 		return errs.New(errs.Conflict, "machine %s is not being restarted", slot)
 	case c.GetAccepted():
 		s.Restart.Accepted = true
-	case answers:
+	case isResponse:
 		s.Restart.Error = clip(c.GetError(), maxDetail)
 		a.event("RestartFailed", fmt.Sprintf("the provider did not restart %s: %s", slot, s.GetRestart().GetError()), true, "", m)
 	case a.Paused(a.Pool(m.GetSpec().GetPool())):

@@ -6,11 +6,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
-// recallDraining returns the draining machines of a changed pool to service if the reason for their deletion is gone, as when a person
-// takes a shrink back. A machine that has or had steps before leaving is left alone, because those may have retired it already.
+// recallDraining returns the draining machines of a changed pool to service if the reason for their deletion is gone, as when an
+// operator reverts a shrink. It skips machines with drain hooks (a beforeLeaving command, a workflow, or jobs), because the hooks may
+// already have decommissioned them.
 func (a *applier) recallDraining(present, pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
-	if retiresMachines(present) || retiresMachines(pool) || len(a.BeforeLeaving(name)) > 0 || a.FeatureLevel() < state.LevelLosses {
+	hasHooks := hasDrainHooks(present) || hasDrainHooks(pool) || len(a.BeforeLeaving(name)) > 0
+	if hasHooks || a.FeatureLevel() < state.LevelLosses {
 		return
 	}
 	if a.InDoubt(name) == 0 {
@@ -18,33 +20,37 @@ func (a *applier) recallDraining(present, pool *provisionrv1.Pool) {
 	}
 	for m := range a.MachinesOf(name) {
 		if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DRAINING && a.isWantedAgain(pool, m) {
-			m, _ = a.machine(m.GetMetadata().GetName()) // It exists.
+			m, _ = a.editMachine(m.GetMetadata().GetName()) // It exists.
 			a.returnToService(m, "its deletion was called off")
 		}
 	}
 }
 
-func retiresMachines(pool *provisionrv1.Pool) bool {
+func hasDrainHooks(pool *provisionrv1.Pool) bool {
 	return len(pool.GetSpec().GetRollout().GetBeforeLeaving()) > 0 || pool.GetSpec().GetJobs() != nil
 }
 
+// isWantedAgain reports whether a draining machine can return to service, and nothing still calls for its deletion.
 func (a *applier) isWantedAgain(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	slot, status := a.Slot(m.GetSpec().GetSlot()), m.GetStatus()
 	handsOver := slot.GetHolder() != m.GetMetadata().GetName() || slot.GetHeir() != "" || status.GetStandby() != nil
-	mayBeRetired := retiresMachines(a.PoolAt(pool, status.GetProvenGeneration()))
+	mayBeRetired := hasDrainHooks(a.PoolAt(pool, status.GetProvenGeneration()))
 	if handsOver || mayBeRetired || status.GetDeletedBy() == provisionrv1.Permission_PERMISSION_WORKFLOW {
 		return false
 	}
 	l := loss.Recorded(&a.Snapshot, m, a.now.AsTime())
-	spared := len(l.Kinds()) == 0 || l.Surplus && state.Protected(pool)
-	return spared && l.Permission(&a.Snapshot, a.now.AsTime()) == loss.None
+	matchesPool := len(l.Kinds()) == 0
+	isProtected := l.Surplus && state.Protected(pool)
+	return (matchesPool || isProtected) && l.Permission(&a.Snapshot, a.now.AsTime()) == loss.None
 }
 
 // returnToService stores a machine that was draining as one that has to be proven again.
 func (a *applier) returnToService(m *provisionrv1.Machine, why string) {
 	s := m.Status
-	s.Phase, s.Reason, s.Since, s.Deadline = provisionrv1.Phase_PHASE_CONVERGING, why, a.now, nil
-	s.Standby, s.DeletedBy, s.LastBackup = nil, loss.None, nil
+	s.Phase, s.Reason = provisionrv1.Phase_PHASE_CONVERGING, why
+	s.Since, s.Deadline = a.now, nil
+	s.Standby, s.LastBackup = nil, nil
+	s.DeletedBy = loss.None
 	a.Put(m)
 	a.phaseEvent(m)
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// beginRecovery keeps the cluster from acting on the snapshot that is being restored.
+// beginRecovery puts a cluster that is being restored from a snapshot into recovery. The snapshot may be out of date, so until the
+// recovery ends, no machine is launched, interrupted or deleted.
 func (a *applier) beginRecovery(c *raftlogv1.BeginRecovery) {
 	a.rememberRestore()
 	cluster := state.ShallowCopy(a.Cluster())
@@ -20,6 +21,7 @@ func (a *applier) beginRecovery(c *raftlogv1.BeginRecovery) {
 	a.runs().PauseRestored()
 }
 
+// recordRecovery stores the differences that the leader has found between the restored state and the real machines.
 func (a *applier) recordRecovery(c *raftlogv1.RecordRecovery) *errs.Error {
 	if !a.Recovering() || c.GetIncarnation() != a.Cluster().GetIncarnation() {
 		return errs.New(errs.Conflict, "the recovery of incarnation %d is over", c.GetIncarnation())
@@ -31,14 +33,15 @@ func (a *applier) recordRecovery(c *raftlogv1.RecordRecovery) *errs.Error {
 	return nil
 }
 
-// endRecovery lets the cluster act again. If a person sends the command, it also records that they have reviewed who has access and
-// accept the older configuration for machines that have a newer one, even if the cluster has already resumed.
+// endRecovery lets the cluster act again. If an operator sends the command, it also records that the operator has reviewed who has
+// access, and accepts that machines with a newer configuration get the restored one. That works even if the cluster has already
+// resumed.
 func (a *applier) endRecovery(c *raftlogv1.EndRecovery) *errs.Error {
 	caller := a.request.GetCaller()
 	byPerson := caller.GetKind() != "server"
 	remaining, _ := restored.Differences(&a.Snapshot)
 	stale := c.GetFingerprint() != restored.Fingerprint(&a.Snapshot) && (a.Recovering() || len(remaining) > 0)
-	if stale || !byPerson && len(remaining) > 0 {
+	if stale || (!byPerson && len(remaining) > 0) {
 		return errs.New(errs.Conflict, "cannot resume: the differences have changed since they were shown").
 			WithHint("run `provisionr cluster resume` again")
 	}
@@ -60,7 +63,7 @@ func (a *applier) endRecovery(c *raftlogv1.EndRecovery) *errs.Error {
 	return nil
 }
 
-// resume removes the record of the recovery. Time has passed since the snapshot in which nothing could progress, so deadlines begin anew.
+// resume ends the recovery. It restarts deadlines, because nothing could make progress in the time since the snapshot.
 func (a *applier) resume() {
 	cluster := state.ShallowCopy(a.Cluster())
 	ended := &provisionrv1.Recovery{Started: cluster.Recovery.GetStarted(), Ended: a.now, Review: cluster.Recovery.GetReview()}
@@ -72,7 +75,7 @@ func (a *applier) resume() {
 			pool.Rollout = state.ShallowCopy(pool.Rollout)
 			pool.Rollout.Since = a.now
 		}
-		a.Put(pool) // Its conditions change in any case, which watches learn only from a write.
+		a.Put(pool) // Write even an unchanged pool, so that watchers see its new conditions.
 	}
 	a.extendRestoredPools()
 	for m := range a.Machines() {
@@ -81,6 +84,7 @@ func (a *applier) resume() {
 	a.runs().ResumeAfterRecovery()
 }
 
+// renewDeadlines restarts each of a machine's deadlines with its original duration, and extends an expired hold.
 func (a *applier) renewDeadlines(present *provisionrv1.Machine) {
 	now := a.now.AsTime()
 	renewed := func(since, deadline *timestamppb.Timestamp) *timestamppb.Timestamp {
@@ -113,13 +117,13 @@ func (a *applier) renewDeadlines(present *provisionrv1.Machine) {
 // refuseDuringRecovery stops the commands that launch, interrupt or delete. The leader's loops send none during a recovery, but one may
 // have been on its way when the snapshot was restored.
 func (a *applier) refuseDuringRecovery(c *raftlogv1.Command) *errs.Error {
-	if a.Recovering() && acts(c) {
+	if a.Recovering() && forbiddenDuringRecovery(c) {
 		return errs.New(errs.Conflict, state.RecoveryWait).WithHint(state.RecoveryHint)
 	}
 	return nil
 }
 
-func acts(c *raftlogv1.Command) bool {
+func forbiddenDuringRecovery(c *raftlogv1.Command) bool {
 	switch c.GetKind().(type) {
 	case *raftlogv1.Command_CreateMachine, *raftlogv1.Command_BeginLaunch, *raftlogv1.Command_HandOver,
 		*raftlogv1.Command_ReleaseGeneration, *raftlogv1.Command_BeginTurn, *raftlogv1.Command_StageTurn,
@@ -128,7 +132,10 @@ func acts(c *raftlogv1.Command) bool {
 		*raftlogv1.Command_ExpirePool, *raftlogv1.Command_Autoscale, *raftlogv1.Command_AdvanceRun, *raftlogv1.Command_SeeTriggers:
 		return true
 	case *raftlogv1.Command_StartRun:
-		return c.GetStartRun().GetRun().GetParent() != "" || c.GetStartRun() != nil && c.GetStartRun().Trigger != nil
+		start := c.GetStartRun()
+		isChild := start.GetRun().GetParent() != ""
+		isTriggered := start != nil && start.Trigger != nil
+		return isChild || isTriggered
 	}
 	to := c.GetSetPhase().GetTo()
 	return to == provisionrv1.Phase_PHASE_DRAINING || to == provisionrv1.Phase_PHASE_TERMINATING || to == provisionrv1.Phase_PHASE_FAILED

@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// handOver moves a slot's name and PTR records from its holder to the replacement atomically. The former starts draining, unless it is
-// already being removed.
+// handOver atomically moves a slot, with its DNS name and PTR records, from its holder (the current machine) to its heir (the
+// replacement). The old machine starts draining, unless it is already being removed.
 func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	slot := a.Slot(c.GetSlot())
 	if slot == nil {
@@ -26,11 +26,11 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 		return errs.New(errs.Conflict, "slot %s is not held by machine %s with machine %s as its replacement",
 			name, clip(c.GetHolder(), maxName), clip(c.GetHeir(), maxName))
 	}
-	holder, err := a.machine(c.GetHolder())
+	holder, err := a.editMachine(c.GetHolder())
 	if err != nil {
 		return err
 	}
-	replacement, err := a.machine(c.GetHeir())
+	replacement, err := a.editMachine(c.GetHeir())
 	if err != nil {
 		return err
 	}
@@ -54,12 +54,13 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 		a.Put(proto.CloneOf(holder))
 	}
 	if len(state.KeptDisks(replacement.GetSpec().GetHardware())) == 0 && a.FeatureLevel() >= state.LevelLosses {
-		slot = a.keepDataPlace(slot, holder) // The data still counts if the replacement goes before it is ready.
+		slot = a.rememberDataLocation(slot, holder) // The old disks stay current if the replacement is lost before it is ready.
 	}
 	a.promoteReplacement(slot, replacement, clip(c.GetReason(), maxMessage))
 	if draining := provisionrv1.Phase_PHASE_DRAINING; rules.Rank(holder.GetStatus().GetPhase()) < rules.Rank(draining) {
 		s := holder.Status
-		s.Phase, s.Reason, s.Since, s.Deadline = draining, clip(c.GetReason(), maxMessage), a.now, nil
+		s.Phase, s.Reason = draining, clip(c.GetReason(), maxMessage)
+		s.Since, s.Deadline = a.now, nil
 		s.Failure, s.Restart, s.StillServes = nil, nil, false
 		a.Put(holder)
 		a.phaseEvent(holder)
@@ -71,14 +72,14 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), replacement.GetMetadata().GetName()
 	copied := a.FeatureLevel() >= state.LevelMoves && replace.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), replacement.GetSpec())
-	keeps := a.FeatureLevel() >= state.LevelMounts && state.DisksOf(replacement) != nil && !state.SkipsCopy(a.Pool(slot.GetPool()))
-	if copied || keeps {
-		// The data is there from now on, also if the pool changes its mind before the replacement is ready.
+	hasKeptDisks := a.FeatureLevel() >= state.LevelMounts && state.DisksOf(replacement) != nil && !state.SkipsCopy(a.Pool(slot.GetPool()))
+	if copied || hasKeptDisks {
+		// The replacement's disks have the slot's data from here on, even if the pool changes again before the replacement is ready.
 		slot = proto.CloneOf(slot)
 		slot.DisksWith = replacement.GetSpec()
 	}
 	if holder := a.Machine(slot.GetHolder()); state.Served(holder) && a.FeatureLevel() >= state.LevelMounts {
-		a.recordDisks(holder) // The replacement may keep none.
+		a.recordDisks(holder) // The replacement may have no kept disks.
 	}
 	copies := a.verifiedCopies(a.Machine(slot.GetHolder()), replacement)
 	a.assignSlot(slot, id, "")
@@ -86,16 +87,17 @@ func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provi
 	a.recordDisks(replacement)
 	a.recordCopies(name, copies)
 	if replacement.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING {
-		// Only the name remains to be proven; the next plan sets the deadline for that.
+		// Only the name remains to be proven; the planner sets the deadline for that.
 		replacement.Status.Reason, replacement.Status.Deadline = "has taken over "+name, nil
 	}
 	a.Put(replacement)
 	a.event("SlotHandedOver", fmt.Sprintf("%s is now machine %s instead of %s: %s", name, id, slot.GetHolder(), why), false, "", replacement)
 }
 
-// recordNotice records or withdraws what a provider has announced.
+// recordNotice records or withdraws a provider's notice about a machine, such as the imminent reclaim of a spot instance. A notice
+// comes from the provider's list of instances, or from the agent.
 func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -112,12 +114,12 @@ func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
 	}
 	before := m.GetStatus().GetNotice()
 	if proto.Equal(before, notice) || before.GetFromAgent() {
-		return nil // A provider's list may never show what the agent was told.
+		return nil // Never overwrite an agent's notice, because the provider's list may not show it.
 	}
 	m.Status.Notice = notice
 	a.Put(m)
 	if notice.GetFromAgent() && notice.GetKind() == before.GetKind() {
-		return nil // The list was first.
+		return nil // The same notice from the provider's list has already caused an event.
 	}
 	slot := m.GetSpec().GetSlot()
 	if notice == nil {
@@ -137,7 +139,7 @@ func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
 
 // replaceMachine records or cancels a user's request to replace a machine.
 func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}

@@ -15,122 +15,126 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// names returns the address and pointer records about a name.
-func names(s *state.Snapshot, fqdn string) (out []string) {
+// addressRecords returns the records of fqdn other than TXT, and the PTR records that point to it.
+func addressRecords(s *state.Snapshot, fqdn string) (out []string) {
 	for _, r := range dnszone.Records(s) {
-		if r.GetName() == fqdn && r.GetType() != "TXT" || r.GetType() == "PTR" && r.GetData() == fqdn {
+		forward := r.GetName() == fqdn && r.GetType() != "TXT"
+		reverse := r.GetType() == "PTR" && r.GetData() == fqdn
+		if forward || reverse {
 			out = append(out, r.GetName()+" "+r.GetType()+" "+r.GetData())
 		}
 	}
 	return out
 }
 
+// A handover moves a slot and its DNS name from the current machine (the holder) to the replacement (the heir), and drains the old
+// machine.
 func TestHandOver(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("web", 2)))
-	w.refuse(errs.Conflict, createReplacement("m-h", "web", 1, 1))
-	w.serving("m-1", "web", 1)
+	w.mustRefuse(errs.Conflict, createReplacement("m-h", "web", 1, 1))
+	w.addReadyMachine("m-1", "web", 1)
 	w.must(createReplacement("m-h", "web", 1, 1))
-	w.refuse(errs.Conflict, createReplacement("m-x", "web", 1, 1))
-	w.refuse(errs.Conflict, create("m-x", "web", 1, 1))
+	w.mustRefuse(errs.Conflict, createReplacement("m-x", "web", 1, 1))
+	w.mustRefuse(errs.Conflict, create("m-x", "web", 1, 1))
 	before := w.store.Read()
-	if got := names(before, "web-1.provisionr.internal."); !slices.Equal(got, []string{
+	if got := addressRecords(before, "web-1.provisionr.internal."); !slices.Equal(got, []string{
 		"2.0.88.10.in-addr.arpa. PTR web-1.provisionr.internal.", "web-1.provisionr.internal. A 10.88.0.2",
 	}) {
-		t.Errorf("with a replacement the names are %v", got)
+		t.Errorf("with a replacement the names are %v, want the old machine's address", got)
 	}
 	if before.MachineNamed("web-1").GetMetadata().GetName() != "m-1" || before.Machine("m-h").GetStatus().GetAddress() != "10.88.0.3" {
 		t.Errorf("a replacement has the name, or no address: %v", before.Machine("m-h"))
 	}
-	w.refuse(errs.NotFound, handOver("nosuch-1", "m-1", "m-h"))
-	w.refuse(errs.Conflict, handOver("web-1", "m-h", "m-1"))
-	w.refuse(errs.Conflict, handOver("web-1", "m-1", "m-2"))
-	w.refuse(errs.Conflict, handOver("web-2", "", ""))
+	w.mustRefuse(errs.NotFound, handOver("nosuch-1", "m-1", "m-h"))
+	w.mustRefuse(errs.Conflict, handOver("web-1", "m-h", "m-1"))
+	w.mustRefuse(errs.Conflict, handOver("web-1", "m-1", "m-2"))
+	w.mustRefuse(errs.Conflict, handOver("web-2", "", ""))
 	w.must(launch("m-h", 1))
-	w.must(move("m-h", converging, launching))
+	w.must(toPhase("m-h", converging, launching))
 	zone := w.store.Read().Cluster().GetZoneIndex()
 	w.must(losstest.Replace("m-1"))
 	w.must(handOver("web-1", "m-1", "m-h"))
 	after := w.store.Read()
-	if got := names(after, "web-1.provisionr.internal."); !slices.Equal(got, []string{
+	if got := addressRecords(after, "web-1.provisionr.internal."); !slices.Equal(got, []string{
 		"3.0.88.10.in-addr.arpa. PTR web-1.provisionr.internal.", "web-1.provisionr.internal. A 10.88.0.3",
 	}) {
-		t.Errorf("after the handover the names are %v", got)
+		t.Errorf("after the handover the names are %v, want the replacement's address", got)
 	}
 	slot, old := after.Slot("web-1"), after.Machine("m-1")
 	if slot.GetHolder() != "m-h" || slot.GetHeir() != "" || old.GetStatus().GetPhase() != draining || old.GetStatus().GetReason() != "asked" ||
 		after.Machine("m-h").GetStatus().GetPhase() != converging || after.Cluster().GetZoneIndex() <= zone {
-		t.Errorf("slot %v, old machine %v", slot, old)
+		t.Errorf("slot %v, old machine %v; want m-h converging in the slot, m-1 draining, and a new zone serial", slot, old)
 	}
-	w.refuse(errs.Conflict, handOver("web-1", "m-1", "m-h"))
-	w.die("m-1", draining)
+	w.mustRefuse(errs.Conflict, handOver("web-1", "m-1", "m-h"))
+	w.terminate("m-1", draining)
 	if s := w.store.Read(); s.Slot("web-1").GetHolder() != "m-h" || s.Claim("local", "10.88.0.2").GetMachine() != "" {
-		t.Errorf("the end of the old machine left %v", s.Slot("web-1"))
+		t.Errorf("the end of the old machine left %v, want m-h in the slot and the old address free", s.Slot("web-1"))
 	}
 }
 
 func TestReplacementsAndHoldersDie(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("web", 1)))
-	w.serving("m-1", "web", 1)
+	w.addReadyMachine("m-1", "web", 1)
 	w.must(createReplacement("m-2", "web", 1, 1))
-	w.die("m-2", pending)
+	w.terminate("m-2", pending)
 	if s := w.store.Read().Slot("web-1"); s.GetHolder() != "m-1" || s.GetHeir() != "" {
-		t.Errorf("after the replacement's end: %v", s)
+		t.Errorf("after the replacement's end: %v, want holder m-1 and no heir", s)
 	}
 	w.must(createReplacement("m-3", "web", 1, 1))
 	w.must(losstest.Replace("m-1"))
-	w.must(move("m-1", terminating, ready))
+	w.must(toPhase("m-1", terminating, ready))
 	w.must(handOver("web-1", "m-1", "m-3"))
 	if s := w.store.Read(); s.Slot("web-1").GetHolder() != "m-3" || s.Machine("m-1").GetStatus().GetPhase() != terminating {
-		t.Errorf("a terminating holder handed over to %v and is %v", s.Slot("web-1"), s.Machine("m-1").GetStatus())
+		t.Errorf("a terminating holder handed over to %v and is %v, want m-3 and TERMINATING", s.Slot("web-1"), s.Machine("m-1").GetStatus())
 	}
 	w.must(createReplacement("m-4", "web", 1, 1))
-	w.die("m-3", pending)
+	w.terminate("m-3", pending)
 	if s := w.store.Read().Slot("web-1"); s.GetHolder() != "m-4" || s.GetHeir() != "" {
-		t.Errorf("after the holder's end: %v", s)
+		t.Errorf("after the holder's end: %v, want holder m-4 and no heir", s)
 	}
 	w.must(createReplacement("m-5", "web", 1, 1))
-	w.must(move("m-5", failed, pending))
-	w.refuse(errs.Conflict, handOver("web-1", "m-4", "m-5"))
+	w.must(toPhase("m-5", failed, pending))
+	w.mustRefuse(errs.Conflict, handOver("web-1", "m-4", "m-5"))
 	w.must(scale("web", 0))
-	w.die("m-4", pending)
-	w.must(move("m-5", terminating, failed))
-	w.must(move("m-5", gone, terminating))
+	w.terminate("m-4", pending)
+	w.must(toPhase("m-5", terminating, failed))
+	w.must(toPhase("m-5", gone, terminating))
 	if s := w.store.Read().Slot("web-1"); s != nil {
 		t.Errorf("the slot of a shrunk pool is left: %v", s)
 	}
 }
 
 func TestNotices(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("web", 1)))
-	w.serving("m-1", "web", 1)
+	w.addReadyMachine("m-1", "web", 1)
 	n := &provisionrv1.Notice{Kind: "spot", At: timestamppb.New(start), Message: "reclaimed"}
 	w.must(notice("m-1", n))
 	w.must(notice("m-1", n))
 	if !proto.Equal(w.store.Read().Machine("m-1").GetStatus().GetNotice(), n) {
-		t.Errorf("notice %v", w.store.Read().Machine("m-1").GetStatus().GetNotice())
+		t.Errorf("notice = %v, want the spot notice", w.store.Read().Machine("m-1").GetStatus().GetNotice())
 	}
 	w.must(notice("m-1", nil))
-	told := 0
+	events := 0
 	for e := range w.store.Read().Events(0) {
 		if e.GetReason() == "MachineNotice" || e.GetReason() == "NoticeWithdrawn" {
-			told++
+			events++
 		}
 	}
-	if told != 2 || w.store.Read().Machine("m-1").GetStatus().GetNotice() != nil {
-		t.Errorf("%d events tell of a notice and its withdrawal", told)
+	if events != 2 || w.store.Read().Machine("m-1").GetStatus().GetNotice() != nil {
+		t.Errorf("got %d events for a notice and its withdrawal, want 2 and the notice cleared", events)
 	}
-	w.refuse(errs.NotFound, notice("m-9", n))
-	w.die("m-1", ready)
-	w.refuse(errs.Conflict, notice("m-1", n))
+	w.mustRefuse(errs.NotFound, notice("m-9", n))
+	w.terminate("m-1", ready)
+	w.mustRefuse(errs.Conflict, notice("m-1", n))
 }
 
 func TestAListDoesNotReplaceAnAgentsNotice(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("web", 1)))
-	w.serving("m-1", "web", 1)
+	w.addReadyMachine("m-1", "web", 1)
 	want := &provisionrv1.Notice{Kind: "spot", FromAgent: true}
 	for _, n := range []*provisionrv1.Notice{want, nil, {Kind: "reboot"}} {
 		w.must(notice("m-1", n))
@@ -140,88 +144,88 @@ func TestAListDoesNotReplaceAnAgentsNotice(t *testing.T) {
 	}
 }
 
-// far is a world with a network whose range nobody has said yet, and pool web in it.
-func far(t *testing.T) *world {
-	w := initialised(t)
+// newUnmanagedCluster returns a cluster with the pool web in the unmanaged network "far", whose range is not known yet.
+func newUnmanagedCluster(t *testing.T) *fixture {
+	w := newCluster(t)
 	p := pool("web", 2)
 	p.GetPool().Spec.Network = "far"
-	w.must(put(loose("far", ""), p))
+	w.must(put(unmanagedNetwork("far", ""), p))
 	return w
 }
 
 func TestAdoption(t *testing.T) {
-	w := far(t)
+	w := newUnmanagedCluster(t)
 	w.must(create("m-1", "web", 1, 1))
-	w.refuse(errs.Conflict, adopt("m-1", "10.99.0.5"))
+	w.mustRefuse(errs.Conflict, adopt("m-1", "10.99.0.5"))
 	w.must(launch("m-1", 1))
-	w.must(put(loose("far", "10.99.0.0/24")))
+	w.must(put(unmanagedNetwork("far", "10.99.0.0/24")))
 	for _, bad := range []string{"junk", "10.98.0.5", "10.99.0.1", "10.99.0.255"} {
-		w.refuse(errs.Invalid, adopt("m-1", bad))
+		w.mustRefuse(errs.Invalid, adopt("m-1", bad))
 	}
 	w.must(adopt("m-1", "10.99.0.5"))
 	w.must(adopt("m-1", "10.99.0.6"))
 	if s := w.store.Read(); s.Machine("m-1").GetStatus().GetAddress() != "10.99.0.6" || s.Claim("far", "10.99.0.5") != nil {
-		t.Errorf("machine %v", s.Machine("m-1").GetStatus())
+		t.Errorf("machine = %v, want address 10.99.0.6 and the first address released", s.Machine("m-1").GetStatus())
 	}
 	w.must(create("m-2", "web", 2, 1))
 	w.must(launch("m-2", 1))
-	w.refuse(errs.Conflict, adopt("m-2", "10.99.0.6"))
+	w.mustRefuse(errs.Conflict, adopt("m-2", "10.99.0.6"))
 	w.must(bind("m-1", 1, "k"))
-	w.refuse(errs.Conflict, adopt("m-1", "10.99.0.7"))
-	managed := initialised(t)
+	w.mustRefuse(errs.Conflict, adopt("m-1", "10.99.0.7"))
+	managed := newCluster(t)
 	managed.must(put(pool("a", 1)))
 	managed.must(create("m-1", "a", 1, 1))
 	managed.must(launch("m-1", 1))
-	managed.refuse(errs.Conflict, adopt("m-1", "10.88.0.5"))
+	managed.mustRefuse(errs.Conflict, adopt("m-1", "10.88.0.5"))
 }
 
 func TestTwoAddresses(t *testing.T) {
-	w := far(t)
+	w := newUnmanagedCluster(t)
 	w.must(create("m-1", "web", 1, 1))
 	w.must(launch("m-1", 1))
-	report := move("m-1", booting, launching)
+	report := toPhase("m-1", booting, launching)
 	report.GetSetPhase().Address, report.GetSetPhase().Address6 = "10.99.0.5", "2001:db8::5"
 	w.must(report)
-	w.must(put(loose("far", "10.99.0.0/24")))
-	if got := names(w.store.Read(), "web-1.provisionr.internal."); len(got) != 4 {
-		t.Errorf("records %v", got)
+	w.must(put(unmanagedNetwork("far", "10.99.0.0/24")))
+	if got := addressRecords(w.store.Read(), "web-1.provisionr.internal."); len(got) != 4 {
+		t.Errorf("records = %v, want 4", got)
 	}
-	other := move("m-1", booting, booting)
+	other := toPhase("m-1", booting, booting)
 	other.GetSetPhase().Address = "10.99.0.6"
 	w.must(other)
 	s := w.store.Read()
 	if m := s.Machine("m-1").GetStatus(); m.GetAddress() != "10.99.0.6" || m.GetAddress6() != "2001:db8::5" || s.Claim("far", "10.99.0.5") != nil {
-		t.Errorf("machine %v", m)
+		t.Errorf("machine = %v, want only the IPv4 address replaced, and the old one released", m)
 	}
-	w.must(move("m-1", terminating, booting))
-	w.must(move("m-1", gone, terminating))
+	w.must(toPhase("m-1", terminating, booting))
+	w.must(toPhase("m-1", gone, terminating))
 	for claim := range w.store.Read().Claims("far") {
 		t.Errorf("claim left: %v", claim)
 	}
 }
 
-// TestRangeOfTheProvider lets a network be without range until its provider says one, which applying the same again keeps.
+// An unmanaged network has no range until its provider reports one. Applying the same manifest again keeps that range.
 func TestRangeOfTheProvider(t *testing.T) {
-	w := far(t)
-	w.must(put(loose("farther", "")))
-	w.refuse(errs.Conflict, put(loose("far", "10.88.0.0/16")))
-	w.must(put(completed(w.store.Read().Network("far"), loose("far", "10.99.0.0/16").GetNetwork().GetSpec())))
+	w := newUnmanagedCluster(t)
+	w.must(put(unmanagedNetwork("farther", "")))
+	w.mustRefuse(errs.Conflict, put(unmanagedNetwork("far", "10.88.0.0/16")))
+	w.must(put(fromProvider(w.store.Read().Network("far"), unmanagedNetwork("far", "10.99.0.0/16").GetNetwork().GetSpec())))
 	generation := w.store.Read().Network("far").GetMetadata().GetGeneration()
-	w.must(put(loose("far", "")))
+	w.must(put(unmanagedNetwork("far", "")))
 	if n := w.store.Read().Network("far"); n.GetSpec().GetCidr() != "10.99.0.0/16" || n.GetMetadata().GetGeneration() != generation {
-		t.Errorf("applying it again made %v", n)
+		t.Errorf("applying it again made %v, want it unchanged", n)
 	}
-	another := loose("far", "")
+	another := unmanagedNetwork("far", "")
 	another.GetNetwork().Spec.Id = "vpc-2"
 	w.must(put(another))
 	if n := w.store.Read().Network("far"); n.GetSpec().GetCidr() != "" {
 		t.Errorf("another network keeps the range %s", n.GetSpec().GetCidr())
 	}
-	w.refuse(errs.Invalid, put(network("managed", "")))
+	w.mustRefuse(errs.Invalid, put(network("managed", "")))
 }
 
 func TestCloudFieldsAreCopied(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	p := pool("web", 1)
 	p.GetPool().Spec.Image = &provisionrv1.Image{Name: "debian-12-*"}
 	p.GetPool().Spec.Placement = &provisionrv1.Placement{Zones: []string{"a"}}
@@ -231,6 +235,6 @@ func TestCloudFieldsAreCopied(t *testing.T) {
 	m, made := w.store.Read().Machine("m-1"), w.store.Read().Pool("web")
 	why := replace.Decide(state.New().Read(), replace.Slot{Pool: &provisionrv1.Pool{Spec: made.GetSpec()}, Old: m}).Why
 	if why != "" || m.GetSpec().GetImage().GetName() != "debian-12-*" || m.GetSpec().GetSpot() == nil {
-		t.Errorf("%s: %v", why, m.GetSpec())
+		t.Errorf("reason to replace %q, spec %v; want no reason, and the pool's image and spot setting", why, m.GetSpec())
 	}
 }

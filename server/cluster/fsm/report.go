@@ -27,7 +27,7 @@ const (
 
 // reportMachine records what an agent reported about itself and observed of its peers.
 func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
-	m, err := a.machineStatus(c.GetId())
+	m, err := a.editMachineStatus(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -56,15 +56,15 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 	case waitsForVpn(m):
 		if pool := a.Pool(m.GetSpec().GetPool()); pool.GetSpec().GetVpn() != nil {
 			// The first failure was already recorded as an event.
-			_, _ = a.enterVpn(pool, m, nil)
+			_, _ = a.assignVpnAddress(pool, m, nil)
 		}
 	}
 	if c.GetAgent() != nil || c.GetFacts() != nil {
-		a.noteFactsInDNS(m)
+		a.markDNSIfFactsChanged(m)
 		a.Put(m)
 	}
 	for _, p := range rules.AtMost(c.GetProofs(), maxReportProofs) {
-		a.prove(m, p)
+		a.recordProof(m, p)
 	}
 	for _, e := range rules.AtMost(c.GetEvents(), maxReportEvents) {
 		reported := rules.CleanEvent(e)
@@ -76,23 +76,24 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 	return nil
 }
 
-// noteFactsInDNS marks names as changed if storing m will change the facts published for it in DNS. Call it before storing m.
-func (a *applier) noteFactsInDNS(m *provisionrv1.Machine) {
+// markDNSIfFactsChanged sets dnsChanged if storing m will change the facts that DNS publishes for it. Call it before storing m.
+func (a *applier) markDNSIfFactsChanged(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	if a.Slot(m.GetSpec().GetSlot()).GetHolder() == id && !dnszone.SameFacts(a.Machine(id), m) {
-		a.names = true
+		a.dnsChanged = true
 	}
 }
 
-// prove keeps the newest outcome of one observer; a state of unspecified withdraws it. A proof about a machine that is gone, unknown or
-// of another pool is dropped: only members of a pool observe each other.
-func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
-	observer := by.GetMetadata().GetName()
+// recordProof stores one proof (the result of checking an assumption) that reporter has observed, replacing its previous result. A
+// proof with an unspecified state deletes that result. A proof about a machine that is gone, unknown or in another pool is dropped,
+// because only members of a pool observe each other.
+func (a *applier) recordProof(reporter *provisionrv1.Machine, p *provisionrv1.Proof) {
+	observer := reporter.GetMetadata().GetName()
 	id := cmp.Or(p.GetMachine(), observer)
 	subject := a.Machine(id)
 	assumption := state.SafeKey(clip(p.GetAssumption(), 64))
 	if subject == nil || subject.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE || assumption == "" ||
-		subject.GetSpec().GetPool() != by.GetSpec().GetPool() {
+		subject.GetSpec().GetPool() != reporter.GetSpec().GetPool() {
 		return
 	}
 	present := a.Proof(id, assumption, observer)
@@ -102,7 +103,7 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 		}
 		return
 	}
-	if present == nil && !a.hasRoom(id, observer) {
+	if present == nil && !a.withinProofLimits(id, observer) {
 		return
 	}
 	proof := &provisionrv1.Proof{
@@ -111,7 +112,7 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 		Failure: rules.CleanFailure(p.GetFailure()), Holds: p.Holds, StillServes: p.GetStillServes(),
 	}
 	if present != nil {
-		// The same outcome keeps its time, also under another desired state.
+		// An unchanged result keeps its timestamp, even if the desired state's hash has changed.
 		hash := proof.GetDesiredHash()
 		proof.At, proof.DesiredHash = present.GetAt(), present.GetDesiredHash()
 		if !proto.Equal(proof, present) {
@@ -127,8 +128,8 @@ func (a *applier) prove(by *provisionrv1.Machine, p *provisionrv1.Proof) {
 	}
 }
 
-// hasRoom reports whether the limits allow another proof by an observer about a machine.
-func (a *applier) hasRoom(id, observer string) bool {
+// withinProofLimits reports whether the limits allow another proof by an observer about a machine.
+func (a *applier) withinProofLimits(id, observer string) bool {
 	own, all := 0, 0
 	for p := range a.Proofs(id) {
 		if all++; p.GetObserver() == observer {

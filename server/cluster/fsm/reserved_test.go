@@ -9,25 +9,25 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-func reserving(name string, size uint32) *provisionrv1.Object {
+func poolWithReservedAddress(name string, size uint32) *provisionrv1.Object {
 	o := pool(name, size)
 	o.GetPool().Spec.Placement = &provisionrv1.Placement{PublicAddresses: []string{"198.51.100.7"}}
 	return o
 }
 
 func TestOnlyOnePoolReservesAnAddress(t *testing.T) {
-	w := initialised(t)
-	w.refuse(errs.Conflict, put(reserving("db", 1), reserving("web", 1)))
-	w.must(put(reserving("db", 1)))
-	w.refuse(errs.Conflict, put(reserving("web", 1)))
-	w.must(put(reserving("web", 1), pool("db", 1)))
+	w := newCluster(t)
+	w.mustRefuse(errs.Conflict, put(poolWithReservedAddress("db", 1), poolWithReservedAddress("web", 1)))
+	w.must(put(poolWithReservedAddress("db", 1)))
+	w.mustRefuse(errs.Conflict, put(poolWithReservedAddress("web", 1)))
+	w.must(put(poolWithReservedAddress("web", 1), pool("db", 1)))
 }
 
 func TestPoolsThatAlreadyShareAnAddressCanChange(t *testing.T) {
-	w, first := newWorld(t), initCommand()
+	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLosses - 1
 	w.must(first)
-	w.must(put(reserving("db", 1), reserving("web", 1)))
+	w.must(put(poolWithReservedAddress("db", 1), poolWithReservedAddress("web", 1)))
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLosses}}})
-	w.must(put(reserving("web", 2)))
+	w.must(put(poolWithReservedAddress("web", 2)))
 }

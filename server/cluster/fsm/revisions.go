@@ -8,41 +8,44 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxRevisions is how many changes of a pool are kept, in addition to those in use. Resizes are kept among as many latest generations.
+// maxRevisions is how many of a pool's latest changes are retained, in addition to the revisions in use. Resizes do not count as
+// changes, and are retained only among the latest maxRevisions generations.
 const maxRevisions = 20
 
-// forgetRevisions drops the oldest revisions beyond the bound. It keeps those in use, those that an undo would go back to, and the
-// first, which shows whether the pool was created with the first release's defaults.
-func (a *applier) forgetRevisions(pool *provisionrv1.Pool) {
+// pruneRevisions deletes a pool's oldest revisions beyond maxRevisions. It retains the revisions in use, the target of an undo, and the
+// first revision, which shows whether the pool was created with the first release's defaults.
+func (a *applier) pruneRevisions(pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
 	all := slices.Collect(a.Revisions(name))
 	if len(all) <= maxRevisions {
 		return
 	}
-	kept := map[uint64]bool{1: true, state.Wanted(pool, nil): true, a.LastProven(name, 0).GetGeneration(): true}
+	retain := map[uint64]bool{1: true, state.Wanted(pool, nil): true, a.LastProven(name, 0).GetGeneration(): true}
 	for m := range a.MachinesOf(name) {
-		kept[state.Wanted(pool, m)] = true
+		retain[state.Wanted(pool, m)] = true
 		if state.Living(m) && a.FeatureLevel() >= state.LevelMounts {
-			kept[m.GetStatus().GetProvenGeneration()] = true // It says what its disks hold.
+			retain[m.GetStatus().GetProvenGeneration()] = true // That revision says which file systems are on the machine's disks.
 		}
 	}
 	oldest := len(all) - maxRevisions
 	if a.FeatureLevel() >= state.LevelBrakes {
-		a.forgetResizes(pool, maxRevisions)
-		kept[a.KeptForUndo(pool).GetGeneration()] = true
+		a.pruneResizes(pool, maxRevisions)
+		retain[a.KeptForUndo(pool).GetGeneration()] = true
 		all = slices.Collect(a.Revisions(name))
 		oldest = oldestChange(all)
 	}
-	var unmarked uint64 // The newest proven generation that stays without an undo to say that it was taken back.
+	// An undo must be retained too if it rolled back a retained, proven revision, or that revision would look like a valid target for
+	// the next undo. unmarked is the newest such generation that no retained undo marks as rolled back yet.
+	var unmarked uint64
 	for _, r := range all[:oldest] {
 		switch {
 		case r.GetUndo() != nil && r.GetUndo().GetTo() < unmarked && a.FeatureLevel() >= state.LevelUndone:
 			unmarked = r.GetUndo().GetTo()
-		case !kept[r.GetGeneration()]:
+		case !retain[r.GetGeneration()]:
 			a.deleteRevision(r)
 			continue
 		}
-		if r.GetProven() && kept[r.GetGeneration()] {
+		if r.GetProven() && retain[r.GetGeneration()] {
 			unmarked = r.GetGeneration()
 		}
 	}
@@ -62,20 +65,22 @@ func oldestChange(all []*provisionrv1.Revision) int {
 	return 0
 }
 
-// forgetResizes drops the revisions that only changed the size, unless they are in use or among the latest spared ones.
-func (a *applier) forgetResizes(pool *provisionrv1.Pool, spared int) {
+// pruneResizes deletes the revisions that only changed the size, except for those in use and the latest keepLatest revisions. The
+// preceding revision counts the deleted ones in its Resizes field.
+func (a *applier) pruneResizes(pool *provisionrv1.Pool, keepLatest int) {
 	used, all := a.generationsInUse(pool), slices.Collect(a.Revisions(pool.GetMetadata().GetName()))
-	var kept *provisionrv1.Revision
-	for _, r := range all[:max(0, len(all)-spared)] {
-		if kept == nil || used[r.GetGeneration()] || r.GetProven() && !kept.GetProven() || !state.SameButForSize(kept, r) {
-			kept = r
+	var lastRetained *provisionrv1.Revision
+	for _, r := range all[:max(0, len(all)-keepLatest)] {
+		isFirstProven := r.GetProven() && !lastRetained.GetProven()
+		if lastRetained == nil || used[r.GetGeneration()] || isFirstProven || !state.SameButForSize(lastRetained, r) {
+			lastRetained = r
 			continue
 		}
 		a.deleteRevision(r)
-		if a.FeatureLevel() >= state.LevelBrakes && kept.GetGeneration()+kept.GetResizes()+1 == r.GetGeneration() {
-			kept = state.ShallowCopy(kept)
-			kept.Resizes += r.GetResizes() + 1
-			a.Put(kept)
+		if a.FeatureLevel() >= state.LevelBrakes && lastRetained.GetGeneration()+lastRetained.GetResizes()+1 == r.GetGeneration() {
+			lastRetained = state.ShallowCopy(lastRetained)
+			lastRetained.Resizes += r.GetResizes() + 1
+			a.Put(lastRetained)
 		}
 	}
 }

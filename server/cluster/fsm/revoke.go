@@ -22,14 +22,16 @@ func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 		a.revokeSSH(wanted)
 		return nil
 	}
-	if !cut || kind != "serial" && kind != "key" || len(id) > 128 || state.SafeKey(id) != id {
+	knownKind := cut && (kind == "serial" || kind == "key")
+	if !knownKind || len(id) > 128 || state.SafeKey(id) != id {
 		return errs.New(errs.Invalid, "a revocation is of a serial number or of a key, not of %q", clip(id, maxName))
 	}
 	if a.Revocation(id) != nil {
 		return nil
 	}
 	if a.pruneRevocations(kind) >= maxObjects {
-		return full("revocations", maxObjects).WithHint("rotate the authority, which ends all certificates of the one before: provisionr cluster rotate-authority")
+		return errTableFull("revocations", maxObjects).
+			WithHint("rotate the authority, which ends all certificates of the one before: provisionr cluster rotate-authority")
 	}
 	r := proto.CloneOf(wanted)
 	r.Subject = clip(r.GetSubject(), 2*maxName)

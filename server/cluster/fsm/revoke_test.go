@@ -18,8 +18,8 @@ func TestFullTableOfRevocations(t *testing.T) {
 	revoke := func(id string) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: &raftlogv1.Revocation{Id: id}}}}
 	}
-	filled := func(at time.Time) *world {
-		w := initialised(t)
+	newFullCluster := func(at time.Time) *fixture {
+		w := newCluster(t)
 		tx := w.store.Begin()
 		for i := range maxObjects {
 			tx.Put(&raftlogv1.Revocation{Id: state.RevokedSerial(fmt.Sprint(i)), Time: timestamppb.New(at)})
@@ -30,8 +30,8 @@ func TestFullTableOfRevocations(t *testing.T) {
 		w.store.Publish()
 		return w
 	}
-	recent := filled(start.Add(-pki.MaxUserTTL))
-	recent.refuse(errs.Exhausted, revoke(state.RevokedSerial("ff")))
+	recent := newFullCluster(start.Add(-pki.MaxUserTTL))
+	recent.mustRefuse(errs.Exhausted, revoke(state.RevokedSerial("ff")))
 	recent.must(revoke(state.RevokedKey("ff")))
-	filled(start.Add(-3 * pki.MaxUserTTL)).must(revoke(state.RevokedSerial("ff")))
+	newFullCluster(start.Add(-3 * pki.MaxUserTTL)).must(revoke(state.RevokedSerial("ff")))
 }

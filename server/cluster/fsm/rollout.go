@@ -39,7 +39,8 @@ func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Poo
 	return edited, nil
 }
 
-// releaseGeneration gives the current generation to machines before the others, or settles it.
+// releaseGeneration delivers a pool's current generation to the machines of one wave. If the command names no machines, it "settles"
+// the generation, which releases it to the whole pool.
 func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error {
 	pool, err := a.editRollout(c.GetPool(), c.GetGeneration())
 	if err != nil {
@@ -53,11 +54,11 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 		pool.Rollout.Settled = generation
 		a.Put(pool)
 		a.event("GenerationSettled", fmt.Sprintf("generation %d of pool %s goes to all machines", generation, name), false, name, nil)
-		a.fitVpn(nil, pool)
+		a.syncVpn(nil, pool)
 		return nil
 	}
 	for _, id := range c.GetMachines() {
-		m, err := a.machine(id)
+		m, err := a.editMachine(id)
 		if err != nil {
 			return err
 		}
@@ -69,14 +70,15 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 		a.releaseToReplacement(m)
 		a.event("GenerationReleased", fmt.Sprintf("%s gets generation %d before the others", m.GetSpec().GetSlot(), generation), false, "", m)
 	}
-	a.fitVpn(nil, pool)
+	a.syncVpn(nil, pool)
 	return nil
 }
 
-// beginTurn allows a machine to interrupt its service. A machine already out of service costs no more availability, so it is limited
-// only by others like it: a repair must not be blocked by the outage it fixes.
+// beginTurn gives a machine its turn: the permission to interrupt its services. A machine that is already out of service does not
+// reduce availability further, so it is limited only by the number of concurrent repairs. A repair must not be blocked by the outage
+// that it fixes.
 func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -122,8 +124,8 @@ func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
 	return a.view(pool).RefuseInterruption(m)
 }
 
-// view returns the view of a pool. Below [state.LevelFailures] it counts as the servers of that time do, which must reach the same
-// state: no slot that has never served, and the turns of machines that are leaving.
+// view returns the computed state of a pool. Below [state.LevelFailures] it counts the budget as older servers do, because all servers
+// must reach the same state: a slot that has never served is not out of service, and the turn of a leaving machine counts as a repair.
 func (a *applier) view(pool *provisionrv1.Pool) *poolview.Pool {
 	view := poolview.Of(&a.Snapshot, pool)
 	if a.FeatureLevel() >= state.LevelFailures {
@@ -142,9 +144,10 @@ func (a *applier) view(pool *provisionrv1.Pool) *poolview.Pool {
 	return view
 }
 
-// idleTurn returns a machine that still has the turn that began at since, unless a run's command is using it.
-func (a *applier) idleTurn(id string, since *timestamppb.Timestamp) (*provisionrv1.Machine, *errs.Error) {
-	m, err := a.machine(id)
+// machineWithIdleTurn returns a mutable copy of a machine. It fails unless the machine still has the turn that began at since, and no
+// workflow command is using that turn.
+func (a *applier) machineWithIdleTurn(id string, since *timestamppb.Timestamp) (*provisionrv1.Machine, *errs.Error) {
+	m, err := a.editMachine(id)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +161,7 @@ func (a *applier) idleTurn(id string, since *timestamppb.Timestamp) (*provisionr
 }
 
 func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
-	m, err := a.idleTurn(c.GetId(), c.GetSince())
+	m, err := a.machineWithIdleTurn(c.GetId(), c.GetSince())
 	if err != nil {
 		return err
 	}
@@ -202,7 +205,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 			record("RolloutPaused", fmt.Sprintf("no working machine of pool %s is interrupted: %s", name, r.GetPaused()), true)
 		} else {
 			record("RolloutResumed", fmt.Sprintf("machines of pool %s have turns again", name), false)
-			defer a.grantGrace(name) // It reads the pool that is stored below.
+			defer a.postponeExpiry(name) // It reads the pool that is stored below.
 		}
 	}
 	if c.GetApproved() && r.GetApproved() != generation {
@@ -210,13 +213,14 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 		record("RolloutApproved", fmt.Sprintf("generation %d of pool %s continues after its first wave", generation, name), false)
 	}
 	if c.GetAtOnce() && r.GetAtOnce() != generation {
-		r.Settled, r.AtOnce, r.Halted, r.Failed, r.Failure = generation, generation, "", "", nil
+		r.Settled, r.AtOnce = generation, generation
+		r.Halted, r.Failed, r.Failure = "", "", nil
 		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
-		a.fitVpn(nil, pool)
+		a.syncVpn(nil, pool)
 	}
 	if c.GetRetry() {
 		for _, id := range a.Retriable(name) {
-			m, _ := a.machine(id) // It was just listed.
+			m, _ := a.editMachine(id) // It was just listed.
 			m.Status.Retries++
 			a.Put(m)
 		}
@@ -231,7 +235,8 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	return nil
 }
 
-// publishWait stores why the leader holds a pool's rollout back. The pool keeps its version, so that no conditional write fails for it.
+// publishWait stores what a pool's rollout is waiting for. The pool's version is not incremented, so that users' conditional writes do
+// not fail.
 func (a *applier) publishWait(pool *provisionrv1.Pool, w *provisionrv1.RolloutWait) {
 	before := pool.Rollout.GetWait()
 	pool.Metadata, pool.Rollout.Wait = a.Pool(pool.GetMetadata().GetName()).GetMetadata(), nil
@@ -246,7 +251,8 @@ func (a *applier) publishWait(pool *provisionrv1.Pool, w *provisionrv1.RolloutWa
 	a.Put(pool)
 }
 
-// setMembers moves the number of members one step towards the pool's size.
+// setMembers sets the current number of machines during a stepwise resize. The number must be between the previous one and the pool's
+// size.
 func (a *applier) setMembers(pool *provisionrv1.Pool, members uint32) *errs.Error {
 	name, r, size := pool.GetMetadata().GetName(), pool.Rollout, pool.GetSpec().GetSize()
 	if low, high := min(r.GetMembers(), size), max(r.GetMembers(), size); members < low || members > high {
@@ -254,9 +260,9 @@ func (a *applier) setMembers(pool *provisionrv1.Pool, members uint32) *errs.Erro
 	}
 	r.Members = members
 	a.Put(pool)
-	a.names = true
+	a.dnsChanged = true
 	a.event("PoolResized", fmt.Sprintf("pool %s is resizing to %d of %d machines", name, members, size), false, name, nil)
-	return a.fitSlots(pool)
+	return a.syncSlots(pool)
 }
 
 func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
@@ -272,7 +278,7 @@ func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
 	if cluster.Paused == "" {
 		a.event("RolloutResumed", "machines of all pools have turns again", false, "", nil)
 		for pool := range a.Pools() {
-			a.grantGrace(pool.GetMetadata().GetName())
+			a.postponeExpiry(pool.GetMetadata().GetName())
 		}
 	} else {
 		a.event("RolloutPaused", "no working machine of any pool is interrupted: "+cluster.GetPaused(), true, "", nil)

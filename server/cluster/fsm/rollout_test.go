@@ -15,28 +15,29 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// proves makes a machine ready with the generation that it is to have.
-func (w *world) proves(id string) {
+// proveMachine marks a machine as ready and as having proven the generation that is assigned to it.
+func (w *fixture) proveMachine(id string) {
 	s := w.store.Read()
 	m := s.Machine(id)
-	c := move(id, ready, m.GetStatus().GetPhase())
+	c := toPhase(id, ready, m.GetStatus().GetPhase())
 	c.GetSetPhase().ProvenGeneration = state.Wanted(s.Pool(m.GetSpec().GetPool()), m)
 	w.must(c)
 }
 
-// serve has a pool of three proven machines: m-1, m-2, m-3.
-func serve(t *testing.T) *world {
-	w := initialised(t)
+// newServingPool returns a cluster with the pool zk and its three proven machines m-1, m-2 and m-3.
+func newServingPool(t *testing.T) *fixture {
+	w := newCluster(t)
 	w.must(put(pool("zk", 3)))
 	for i, id := range []string{"m-1", "m-2", "m-3"} {
-		w.serving(id, "zk", uint32(i+1))
-		w.proves(id)
+		w.addReadyMachine(id, "zk", uint32(i+1))
+		w.proveMachine(id)
 	}
 	return w
 }
 
-// zoned is the pool with another time zone, which machines notice.
-func zoned(timezone string, size uint32) *raftlogv1.Command {
+// putTimezone returns a command that sets the time zone and size of the pool zk. A new time zone affects machines, so it needs a
+// rollout.
+func putTimezone(timezone string, size uint32) *raftlogv1.Command {
 	o := pool("zk", size)
 	o.GetPool().Spec.Timezone = timezone
 	return put(o)
@@ -51,13 +52,13 @@ func release(generation uint64, machines ...string) *raftlogv1.Command {
 		Pool: "zk", Generation: generation, Machines: machines}}}
 }
 
-func (w *world) turn(id string) *raftlogv1.Command {
+func (w *fixture) beginTurn(id string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
 		Id: id, Reason: "restart", Deadline: timestamppb.New(start.Add(time.Hour))}}}
 }
 
-// wanted are the generations that the three machines, and one that joins, are to have.
-func (w *world) wanted() (out [4]uint64) {
+// wantedGenerations returns the generations that are assigned to m-1, m-2, m-3 and a new machine, in that order.
+func (w *fixture) wantedGenerations() (out [4]uint64) {
 	s := w.store.Read()
 	for i, id := range []string{"m-1", "m-2", "m-3", ""} {
 		out[i] = state.Wanted(s.Pool("zk"), s.Machine(id))
@@ -65,152 +66,153 @@ func (w *world) wanted() (out [4]uint64) {
 	return out
 }
 
-// TestGenerationsAreTried: a change that machines notice goes to those that it is released to, and to all once it is settled.
+// A change that affects machines first reaches only the machines that it is released to, and reaches all machines once it is settled.
 func TestGenerationsAreTried(t *testing.T) {
-	w := serve(t)
-	w.must(zoned("Europe/Berlin", 3))
-	if got := w.wanted(); got != [4]uint64{1, 1, 1, 1} {
-		t.Errorf("at first %v", got)
+	w := newServingPool(t)
+	w.must(putTimezone("Europe/Berlin", 3))
+	if got := w.wantedGenerations(); got != [4]uint64{1, 1, 1, 1} {
+		t.Errorf("before the release: generations = %v, want all 1", got)
 	}
 	w.must(release(2, "m-2"))
-	if got := w.wanted(); got != [4]uint64{1, 2, 1, 1} {
-		t.Errorf("on trial %v", got)
+	if got := w.wantedGenerations(); got != [4]uint64{1, 2, 1, 1} {
+		t.Errorf("after the release to m-2: generations = %v, want [1 2 1 1]", got)
 	}
 	w.must(release(2))
-	if got := w.wanted(); got != [4]uint64{2, 2, 2, 2} {
-		t.Errorf("settled %v", got)
+	if got := w.wantedGenerations(); got != [4]uint64{2, 2, 2, 2} {
+		t.Errorf("after the release to all: generations = %v, want all 2", got)
 	}
-	w.refuse(errs.Conflict, release(1))
+	w.mustRefuse(errs.Conflict, release(1))
 	w.must(scale("zk", 4))
-	if got := w.wanted(); got != [4]uint64{3, 3, 3, 3} {
-		t.Errorf("a size needs a trial: %v", got)
+	if got := w.wantedGenerations(); got != [4]uint64{3, 3, 3, 3} {
+		t.Errorf("after a resize: generations = %v, want all 3 without a release", got)
 	}
 }
 
-// TestProvenGenerationsNeedNoTrial: what was true on all machines before comes back at once.
+// A spec that all machines have proven before is released to all of them at once.
 func TestProvenGenerationsNeedNoTrial(t *testing.T) {
-	w := serve(t)
+	w := newServingPool(t)
 	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Generation: 1, Done: true}))
-	w.must(zoned("Europe/Berlin", 3))
-	w.must(zoned("", 3))
-	if got := w.wanted(); got != [4]uint64{3, 3, 3, 3} {
-		t.Errorf("back to the first: %v", got)
+	w.must(putTimezone("Europe/Berlin", 3))
+	w.must(putTimezone("", 3))
+	if got := w.wantedGenerations(); got != [4]uint64{3, 3, 3, 3} {
+		t.Errorf("back to the first spec: generations = %v, want all 3", got)
 	}
 }
 
-// TestScaleWhileHalted: another size is no correction of what a machine fails with.
+// A resize leaves a halted rollout halted, because it does not fix the failure. A change that affects machines clears the halt.
 func TestScaleWhileHalted(t *testing.T) {
-	w := serve(t)
-	w.must(zoned("Europe/Berlin", 3))
+	w := newServingPool(t)
+	w.must(putTimezone("Europe/Berlin", 3))
 	why := "m-1 fails with it"
 	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Generation: 2, Halted: &why}))
-	w.must(zoned("Europe/Berlin", 4))
+	w.must(putTimezone("Europe/Berlin", 4))
 	if got := w.store.Read().Pool("zk").GetRollout(); got.GetHalted() != why || got.GetSettled() != 1 {
-		t.Errorf("after the scale: %v", got)
+		t.Errorf("after the scale: %v, want it still halted with generation 1 settled", got)
 	}
-	w.must(zoned("Europe/Paris", 4))
+	w.must(putTimezone("Europe/Paris", 4))
 	if got := w.store.Read().Pool("zk").GetRollout().GetHalted(); got != "" {
 		t.Errorf("a correction is halted: %s", got)
 	}
 }
 
-// TestTurns: one of three has its turn, and whatever else would interrupt another waits; what does not serve is mended all the same.
+// Only one of three serving machines may have a turn (the permission to be interrupted) at a time. A machine that is not serving gets a
+// turn regardless, so that it can be repaired.
 func TestTurns(t *testing.T) {
-	w := serve(t)
-	w.must(w.turn("m-1"))
-	w.refuse(errs.Conflict, w.turn("m-1"))
-	w.refuse(errs.Conflict, w.turn("m-2"))
+	w := newServingPool(t)
+	w.must(w.beginTurn("m-1"))
+	w.mustRefuse(errs.Conflict, w.beginTurn("m-1"))
+	w.mustRefuse(errs.Conflict, w.beginTurn("m-2"))
 	w.must(losstest.Replace("m-2"))
-	replaced := move("m-2", terminating, ready)
+	replaced := toPhase("m-2", terminating, ready)
 	replaced.GetSetPhase().InTurn = true
-	w.refuse(errs.Conflict, replaced)
-	w.must(move("m-3", degraded, ready))
-	w.must(w.turn("m-3"))
+	w.mustRefuse(errs.Conflict, replaced)
+	w.must(toPhase("m-3", degraded, ready))
+	w.must(w.beginTurn("m-3"))
 	since := w.store.Read().Machine("m-1").GetStatus().GetTurn().GetSince()
 	end := func(id string, since *timestamppb.Timestamp) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: id, Since: since}}}
 	}
-	w.refuse(errs.Conflict, end("m-3", since))
+	w.mustRefuse(errs.Conflict, end("m-3", since))
 	w.must(end("m-1", since))
-	w.refuse(errs.Conflict, w.turn("m-2")) // m-3 is away still
-	w.must(move("m-3", ready, degraded))
+	w.mustRefuse(errs.Conflict, w.beginTurn("m-2")) // m-3 is still unavailable
+	w.must(toPhase("m-3", ready, degraded))
 	w.must(end("m-3", w.store.Read().Machine("m-3").GetStatus().GetTurn().GetSince()))
-	w.must(w.turn("m-2"))
+	w.must(w.beginTurn("m-2"))
 }
 
-// TestMembersOneAtATime: slots, and with them the names and the members that machines know, follow the steps.
+// With membersAtOnce: 1, a growing pool gains one slot at each step of the rollout.
 func TestMembersOneAtATime(t *testing.T) {
-	w := serve(t)
+	w := newServingPool(t)
 	grown := pool("zk", 5)
 	grown.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
 	w.must(put(grown))
 	if w.store.Read().Slot("zk-4") != nil {
-		t.Error("the fourth is there before its time")
+		t.Error("slot zk-4 exists before its step")
 	}
 	four, nine := uint32(4), uint32(9)
-	w.refuse(errs.Conflict, steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &nine}))
+	w.mustRefuse(errs.Conflict, steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &nine}))
 	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &four}))
 	if s := w.store.Read(); s.Slot("zk-4") == nil || s.Slot("zk-5") != nil {
-		t.Error("the fourth is not the next")
+		t.Error("after one step, want slot zk-4 and no slot zk-5")
 	}
 }
 
-// TestRevisionsAreBounded, except for the first and those that machines have.
+// Old revisions are dropped, except for the first revision and those that machines use.
 func TestRevisionsAreBounded(t *testing.T) {
-	w := serve(t)
-	w.must(zoned("Europe/Rome", 3))
+	w := newServingPool(t)
+	w.must(putTimezone("Europe/Rome", 3))
 	w.must(release(2))
 	for i := range 3 * maxRevisions {
-		w.must(zoned([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
+		w.must(putTimezone([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
 	}
 	var kept []uint64
 	for r := range w.store.Read().Revisions("zk") {
 		kept = append(kept, r.GetGeneration())
 	}
 	if len(kept) != maxRevisions+2 || kept[0] != 1 || kept[1] != 2 {
-		t.Errorf("kept generations %v", kept)
+		t.Errorf("kept generations %v, want 1, 2 and %d more", kept, maxRevisions)
 	}
 }
 
-func (w *world) done() { w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Done: true})) }
+func (w *fixture) finishRollout() { w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Done: true})) }
 
-// prove releases the current generation to the pool zk, whose machines prove it.
-func (w *world) prove() {
+// rollOutAndProve releases the current generation of the pool zk to all machines, marks them as proven and finishes the rollout.
+func (w *fixture) rollOutAndProve() {
 	w.must(release(0))
 	for _, id := range []string{"m-1", "m-2", "m-3"} {
-		w.proves(id)
+		w.proveMachine(id)
 	}
-	w.done()
+	w.finishRollout()
 }
 
 // Safeguard: Applying an earlier spec does not bypass a pause.
 func TestAnEarlierSpecGetsPastNoPause(t *testing.T) {
-	w := serve(t)
-	w.done()
-	w.must(zoned("Europe/Berlin", 3))
-	w.prove()
+	w := newServingPool(t)
+	w.finishRollout()
+	w.must(putTimezone("Europe/Berlin", 3))
+	w.rollOutAndProve()
 	w.must(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
-	w.must(zoned("", 3))
-	if got, want := w.wanted(), [4]uint64{2, 2, 2, 2}; got != want {
+	w.must(putTimezone("", 3))
+	if got, want := w.wantedGenerations(), [4]uint64{2, 2, 2, 2}; got != want {
 		t.Errorf("got generations %v, want %v", got, want)
 	}
 }
 
 func TestResizeKeepsTheFirstWave(t *testing.T) {
-	w := serve(t)
-	w.must(zoned("Europe/Berlin", 3))
+	w := newServingPool(t)
+	w.must(putTimezone("Europe/Berlin", 3))
 	w.must(release(2, "m-2"))
 	w.must(scale("zk", 4))
-	if got, want := w.wanted(), [4]uint64{1, 3, 1, 1}; got != want {
+	if got, want := w.wantedGenerations(), [4]uint64{1, 3, 1, 1}; got != want {
 		t.Errorf("got generations %v, want %v", got, want)
 	}
 }
 
 // Safeguard: A resize does not resume a halted rollout.
 func TestResizeLiftsNoHaltOfTheLastWave(t *testing.T) {
-	w := serve(t)
-	w.done()
-	w.must(zoned("Europe/Berlin", 3))
+	w := newServingPool(t)
+	w.finishRollout()
+	w.must(putTimezone("Europe/Berlin", 3))
 	w.must(release(2))
 	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("zk-2 fails with it"), Failed: "zk-2"}))
 	w.must(scale("zk", 4))
@@ -221,15 +223,15 @@ func TestResizeLiftsNoHaltOfTheLastWave(t *testing.T) {
 
 // Safeguard: Resizes never push the last good generation out of the history.
 func TestResizesDisplaceNoChange(t *testing.T) {
-	w := serve(t)
-	w.done()
+	w := newServingPool(t)
+	w.finishRollout()
 	for _, zone := range []string{"Europe/Rome", "Europe/Berlin", "Europe/Paris"} {
-		w.must(zoned(zone, 3))
-		w.prove()
+		w.must(putTimezone(zone, 3))
+		w.rollOutAndProve()
 	}
 	for i := range uint32(5 * maxRevisions) {
 		w.must(scale("zk", 4+i%2))
-		w.prove()
+		w.rollOutAndProve()
 	}
 	w.must(scale("zk", 3))
 	s := w.store.Read()
@@ -242,13 +244,13 @@ func TestResizesDisplaceNoChange(t *testing.T) {
 }
 
 func TestResizesContinueAGenerationThatIsAwaited(t *testing.T) {
-	w := serve(t)
-	w.done()
-	w.must(zoned("Europe/Berlin", 3))
+	w := newServingPool(t)
+	w.finishRollout()
+	w.must(putTimezone("Europe/Berlin", 3))
 	for i := range uint32(2 * maxRevisions) {
 		w.must(scale("zk", 4+i%2))
 	}
-	w.prove()
+	w.rollOutAndProve()
 	s := w.store.Read()
 	for _, generation := range []uint64{2, 5} {
 		if got := poolview.Outcome(s, s.Pool("zk"), generation); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
@@ -259,28 +261,28 @@ func TestResizesContinueAGenerationThatIsAwaited(t *testing.T) {
 
 // Safeguard: Failed attempts never push the last good generation out of the history.
 func TestFailedAttemptsDisplaceNoUndo(t *testing.T) {
-	w := serve(t)
-	w.done()
-	w.must(zoned("Europe/Rome", 3))
-	w.prove()
+	w := newServingPool(t)
+	w.finishRollout()
+	w.must(putTimezone("Europe/Rome", 3))
+	w.rollOutAndProve()
 	for i := range 2 * maxRevisions {
-		w.must(zoned([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
+		w.must(putTimezone([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
 	}
-	w.prove()
+	w.rollOutAndProve()
 	w.must(scale("zk", 4))
 	if s := w.store.Read(); s.UndoTarget(s.Pool("zk")).GetGeneration() != 2 {
 		t.Errorf("undo goes to %v, want generation 2", s.UndoTarget(s.Pool("zk")))
 	}
 }
 
-func TestAWayThroughNoMachinesGetsPastNoPause(t *testing.T) {
-	w := initialised(t)
-	w.must(zoned("", 0))
-	w.done()
+func TestChangingAnEmptyPoolDoesNotBypassAPause(t *testing.T) {
+	w := newCluster(t)
+	w.must(putTimezone("", 0))
+	w.finishRollout()
 	w.must(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
-	w.must(zoned("Europe/Berlin", 0))
-	w.must(zoned("Europe/Berlin", 3))
-	if got := w.wanted()[3]; got != 1 {
+	w.must(putTimezone("Europe/Berlin", 0))
+	w.must(putTimezone("Europe/Berlin", 3))
+	if got := w.wantedGenerations()[3]; got != 1 {
 		t.Errorf("a new machine gets generation %d, want 1", got)
 	}
 }

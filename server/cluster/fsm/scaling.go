@@ -17,7 +17,7 @@ import (
 // recordJobs stores which machines are running jobs.
 func (a *applier) recordJobs(c *raftlogv1.RecordJobs) *errs.Error {
 	for _, id := range slices.Sorted(maps.Keys(c.GetMachines())) {
-		m, err := a.machine(id)
+		m, err := a.editMachine(id)
 		if err != nil {
 			return err
 		}
@@ -38,8 +38,10 @@ func (a *applier) recordJobs(c *raftlogv1.RecordJobs) *errs.Error {
 func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	name := c.GetPool()
 	pool := proto.CloneOf(a.Pool(name))
-	if m := pool.GetMetadata(); pool.GetSpec().GetScaling() == nil || pool.GetFleet().GetExpired() ||
-		m.GetDeleted() != nil || m.GetUid() != c.GetUid() || m.GetGeneration() != c.GetGeneration() {
+	m := pool.GetMetadata()
+	autoscales := pool.GetSpec().GetScaling() != nil && !pool.GetFleet().GetExpired() && m.GetDeleted() == nil
+	sameGeneration := m.GetUid() == c.GetUid() && m.GetGeneration() == c.GetGeneration()
+	if !autoscales || !sameGeneration {
 		return errs.New(errs.Conflict, "pool %s has changed since its size was decided", clip(name, maxName))
 	}
 	before, found := pool.GetFleet().GetScaling(), c.GetStatus()
@@ -55,7 +57,7 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	case status.Error == "" && before.GetError() != "":
 		a.event("DemandKnown", fmt.Sprintf("the demand of pool %s can be read again", name), false, name, nil)
 	}
-	// The version stays, so that a changing queue does not fail the preconditions of users' writes.
+	// Do not increment the version, so that changing demand does not make users' conditional writes fail.
 	pool.Fleet = &provisionrv1.FleetStatus{Expires: pool.GetFleet().GetExpires(), Scaling: status}
 	a.Put(pool)
 	if c.GetSize() == pool.GetSpec().GetSize() {
@@ -65,7 +67,8 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	if err := a.resize(pool, c.GetSize(), 0); err != nil {
 		return err
 	}
-	// Nobody asked to lift the rollout's halt, restart its deadlines or try it on other machines.
+	// The resize has started a new generation. It is automatic, so it must not lift the rollout's halt, restart its deadlines or change
+	// which machines have the change.
 	resized, r := proto.CloneOf(a.Pool(name)), pool.GetRollout()
 	resized.Rollout.Halted, resized.Rollout.Failed, resized.Rollout.Since = r.GetHalted(), r.GetFailed(), r.GetSince()
 	if a.FeatureLevel() >= state.LevelHaltFailures {
@@ -73,6 +76,6 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	}
 	a.Put(resized)
 	a.keepFirstWaves(pool, resized)
-	a.forgetResizes(resized, 0)
+	a.pruneResizes(resized, 0)
 	return nil
 }

@@ -11,11 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxEarlierValues bounds the earlier values of one secret. Beyond it the oldest goes, unless machines or an undo need it.
+// maxEarlierValues limits the stored earlier values of one secret. At the limit, the oldest value that neither machines nor an undo
+// need is dropped.
 const maxEarlierValues = 20
 
-// pinSecret makes the revisions of pools that use a secret's current value keep it, because it is about to be replaced. It reports
-// whether there are any.
+// pinSecret is called before a secret gets a new value. It pins each pool revision that uses the current value to that value, so that
+// machines get the new one only through a rollout. It reports whether it pinned any revision.
+//
+// Revision.Secrets maps a secret's name to its pinned version. A secret without an entry has its current value.
 func (a *applier) pinSecret(secret *provisionrv1.Secret) (pinned bool) {
 	if secret == nil || a.FeatureLevel() < state.LevelBrakes {
 		return false
@@ -83,7 +86,7 @@ func (a *applier) forgetValue(name string, revision uint64) {
 	}
 }
 
-// rollOutSecret gives a new generation to each pool that has an earlier value of a secret.
+// rollOutSecret starts a new generation of each pool that is pinned to an earlier value of a secret.
 func (a *applier) rollOutSecret(name string) *errs.Error {
 	for present := range a.Pools() {
 		if a.CurrentRevision(present).GetSecrets()[name] == 0 || present.GetMetadata().GetDeleted() != nil {
@@ -97,8 +100,8 @@ func (a *applier) rollOutSecret(name string) *errs.Error {
 	return nil
 }
 
-// earlierSecrets returns the earlier revisions of secrets that a pool's next generation uses. A pool keeps those it has, so that no
-// apply brings back a value that was rolled back. Only an undo, or setting the secret, changes them.
+// earlierSecrets returns the pinned secret versions of a pool's next generation. A pool keeps its pins, so that applying it does not
+// bring back a value that was rolled back. Only an undo, or setting the secret, changes them.
 func (a *applier) earlierSecrets(present *provisionrv1.Pool, next *provisionrv1.PoolSpec) map[string]uint64 {
 	command := a.request.GetCommand()
 	undoneTo := a.Revision(present.GetMetadata().GetName(), command.GetApplyObjects().GetUndo().GetTo())

@@ -9,29 +9,29 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// withSecret is a pool of three that has the secret db in a file.
+// withSecret returns a command that applies a pool of three machines with the secret db in a file.
 func withSecret(name, timezone string) *raftlogv1.Command {
 	o := pool(name, 3)
 	o.GetPool().Spec.Files, o.GetPool().Spec.Timezone = []*provisionrv1.File{{Path: "/a", Secret: "db"}}, timezone
 	return put(o)
 }
 
-// serveSecret has the pool zk proven as generation 2, with revision 1 of the secret db.
-func serveSecret(t *testing.T) *world {
-	w := serve(t)
+// newPoolWithSecret returns a cluster whose pool zk has proven generation 2, which uses revision 1 of the secret db.
+func newPoolWithSecret(t *testing.T) *fixture {
+	w := newServingPool(t)
 	w.must(putKey(1, 1, 1))
 	w.setSecret()
 	w.must(withSecret("zk", ""))
-	w.prove()
+	w.rollOutAndProve()
 	return w
 }
 
-func (w *world) nextValue() *raftlogv1.Command {
+func (w *fixture) nextValue() *raftlogv1.Command {
 	s := w.store.Read()
 	return putSecret(secret("db", s.LastSecret("db").GetRevision()+1, s.SealedKey().GetNewest(), "sealed"))
 }
 
-func (w *world) setSecret() { w.must(w.nextValue()) }
+func (w *fixture) setSecret() { w.must(w.nextValue()) }
 
 func undoTo(generation uint64) *raftlogv1.Command {
 	c := withSecret("zk", "")
@@ -39,9 +39,9 @@ func undoTo(generation uint64) *raftlogv1.Command {
 	return c
 }
 
-// wantValues checks the revisions of db that the three machines, and one that joins, are to have.
-func (w *world) wantValues(when string, want [4]uint64) {
-	s, got := w.store.Read(), w.wanted()
+// wantValues checks which revisions of the secret db are assigned to m-1, m-2, m-3 and a new machine, in that order.
+func (w *fixture) wantValues(when string, want [4]uint64) {
+	s, got := w.store.Read(), w.wantedGenerations()
 	for i, generation := range got {
 		got[i] = s.SecretAt("db", s.SecretRevision(s.Revision("zk", generation), "db")).GetRevision()
 	}
@@ -52,7 +52,7 @@ func (w *world) wantValues(when string, want [4]uint64) {
 
 // Safeguard: A secret's new value rolls out in waves.
 func TestSecretRollsOutInWaves(t *testing.T) {
-	w := serveSecret(t)
+	w := newPoolWithSecret(t)
 	w.setSecret()
 	w.wantValues("at first", [4]uint64{1, 1, 1, 1})
 	w.must(release(3, "m-2"))
@@ -62,21 +62,21 @@ func TestSecretRollsOutInWaves(t *testing.T) {
 }
 
 func TestUndoneValueReturnsOnlyWhenItIsSet(t *testing.T) {
-	w := serveSecret(t)
+	w := newPoolWithSecret(t)
 	w.must(withSecret("other", ""))
 	w.setSecret()
-	w.prove()
+	w.rollOutAndProve()
 	w.must(undoTo(2))
 	w.wantValues("after the undo", [4]uint64{1, 1, 1, 1})
 	for _, c := range []*raftlogv1.Command{withSecret("zk", ""), withSecret("zk", "Europe/Rome"), scale("zk", 4)} {
 		w.must(c)
-		w.prove()
+		w.rollOutAndProve()
 		w.wantValues("after another change", [4]uint64{1, 1, 1, 1})
 	}
 	again := w.nextValue()
 	again.GetPutSecret().SameValue = true
 	w.must(again)
-	w.prove()
+	w.rollOutAndProve()
 	w.wantValues("after it was set again", [4]uint64{2, 2, 2, 2})
 	if got := w.store.Read().Revision("other", 2); got == nil || len(got.GetSecrets()) > 0 || w.store.Read().Revision("other", 3) != nil {
 		t.Errorf("got %v, want the other pool to have the new value as its generation 2, and no other", got)
@@ -84,19 +84,20 @@ func TestUndoneValueReturnsOnlyWhenItIsSet(t *testing.T) {
 }
 
 func TestFirstValueCompletesTheGenerationThatNeedsIt(t *testing.T) {
-	w := serve(t)
+	w := newServingPool(t)
 	w.must(putKey(1, 1, 1))
 	w.must(withSecret("zk", ""))
 	w.must(release(2, "m-1"))
 	w.setSecret()
-	if got, want := w.wanted(), [4]uint64{2, 1, 1, 1}; got != want || w.store.Read().Revision("zk", 3) != nil {
+	if got, want := w.wantedGenerations(), [4]uint64{2, 1, 1, 1}; got != want || w.store.Read().Revision("zk", 3) != nil {
 		t.Errorf("got generations %v, want %v and no newer one", got, want)
 	}
 }
 
+// A new value of a secret clears a halt that a failed machine caused, but not a halt without a failed machine (an abort).
 func TestSecretCorrectsAFailureButOverrulesNoAbort(t *testing.T) {
 	for failed, want := range map[string]string{"zk-1": "", "": "stopped"} {
-		w := serveSecret(t)
+		w := newPoolWithSecret(t)
 		w.must(withSecret("zk", "Europe/Rome"))
 		w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("stopped"), Failed: failed}))
 		w.setSecret()
@@ -108,7 +109,7 @@ func TestSecretCorrectsAFailureButOverrulesNoAbort(t *testing.T) {
 
 // Safeguard: A secret's earlier value is never dropped while machines use it.
 func TestEarlierValuesAreBounded(t *testing.T) {
-	w := serveSecret(t)
+	w := newPoolWithSecret(t)
 	for range 3 * maxEarlierValues {
 		w.setSecret()
 	}
@@ -119,7 +120,7 @@ func TestEarlierValuesAreBounded(t *testing.T) {
 }
 
 func TestEarlierValuesGoWithTheirLastUse(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.setSecret()
 	w.must(withSecret("a", ""))
@@ -137,9 +138,9 @@ func TestEarlierValuesGoWithTheirLastUse(t *testing.T) {
 }
 
 func TestDataKeyLeavesNoEarlierValueBehind(t *testing.T) {
-	w := serveSecret(t)
+	w := newPoolWithSecret(t)
 	w.setSecret()
-	w.refuse(errs.Conflict, putKey(2, 2, 2, secret("db", 2, 2, "new")))
+	w.mustRefuse(errs.Conflict, putKey(2, 2, 2, secret("db", 2, 2, "new")))
 	w.must(putKey(2, 2, 2, secret("db", 2, 2, "new"), secret("db", 1, 2, "resealed")))
 	if got := w.store.Read().SecretAt("db", 1); string(got.GetCiphertext()) != "resealed" {
 		t.Errorf("got %v, want it resealed", got)
@@ -147,14 +148,14 @@ func TestDataKeyLeavesNoEarlierValueBehind(t *testing.T) {
 }
 
 func TestValueFromBeforeAnUpgradeIsKept(t *testing.T) {
-	w, begin := newWorld(t), initCommand()
+	w, begin := newFixture(t), initCommand()
 	begin.GetInitCluster().Cluster.FeatureLevel = state.BaseLevel
 	w.must(begin)
 	w.must(putKey(1, 1, 1))
 	w.setSecret()
 	w.must(withSecret("zk", ""))
 	for i, id := range []string{"m-1", "m-2", "m-3"} {
-		w.serving(id, "zk", uint32(i+1))
+		w.addReadyMachine(id, "zk", uint32(i+1))
 	}
 	w.setSecret()
 	w.wantValues("before the upgrade", [4]uint64{2, 2, 2, 2})

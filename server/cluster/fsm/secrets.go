@@ -24,7 +24,7 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Secret(name)
 	last := a.LastSecret(name).GetRevision()
-	what, m, err := a.merge("secret", wanted.GetMetadata(), present.GetMetadata(), clip(c.GetUid(), maxName), false)
+	change, m, err := a.mergeMetadata("secret", wanted.GetMetadata(), present.GetMetadata(), clip(c.GetUid(), maxName), false)
 	if err != nil {
 		return err
 	}
@@ -34,17 +34,17 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 		return errs.New(errs.Invalid, "secret %s has %d bytes of ciphertext: it must have 1 to %d", name, len(wanted.GetCiphertext()), rules.MaxCiphertext)
 	case wanted.GetRevision() != last+1:
 		return errs.New(errs.Conflict, "secret %s is at revision %d", name, last).WithHint("it was changed meanwhile: set it again")
-	case wanted.GetKeyVersion() == 0 || newest != 0 && wanted.GetKeyVersion() != newest:
+	case wanted.GetKeyVersion() == 0 || (newest != 0 && wanted.GetKeyVersion() != newest):
 		return errs.New(errs.Conflict, "secret %s is encrypted with data key %d, the current one is %d", name, wanted.GetKeyVersion(), newest).
 			WithHint("the data key was rotated meanwhile: set the secret again")
 	case present == nil && atLimit(a.Secrets(), maxSecrets):
-		return full("secrets", maxSecrets)
+		return errTableFull("secrets", maxSecrets)
 	}
 	if c.GetSameValue() && present != nil {
 		a.attributeToCaller(lasting.SecretValue(present))
 		return a.rollOutSecret(name)
 	}
-	if err := a.keepRepositoryKey(name); err != nil {
+	if err := a.checkRepositorySecretChange(name); err != nil {
 		return err
 	}
 	earlier, err := a.earlierValues(present)
@@ -65,7 +65,7 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	a.Put(secret)
 	a.attributeToCaller(lasting.SecretValue(secret))
 	reason := "SecretChanged"
-	if what == created {
+	if change == created {
 		reason = "SecretCreated"
 	}
 	a.event(reason, fmt.Sprintf("secret %s is at revision %d", name, wanted.GetRevision()), false, "", nil)
@@ -88,10 +88,11 @@ func (a *applier) deleteSecret(name string) *errs.Error {
 	for z := range a.ZonesWithSecret(name) {
 		return inUse("secret", name, "zone "+z.GetMetadata().GetName()).WithHint("take it out of the zone's transfer keys first")
 	}
-	if err := a.keepRepositorySecret(name); err != nil {
+	if err := a.checkRepositorySecretDeletion(name); err != nil {
 		return err
 	}
-	a.pinSecret(secret) // What was proven with this value is not proven with that of a later secret of the same name.
+	// Pin old pool revisions to this value, so that they are not considered proven with a later secret of the same name.
+	a.pinSecret(secret)
 	a.Delete(secret)
 	// A tombstone lets a later secret of the same name continue the numbering. The oldest is dropped when there are too many.
 	if atLimit(a.DeletedSecrets(), maxSecrets) {
@@ -126,8 +127,8 @@ func (a *applier) reseal(key *raftlogv1.SealedKey, secrets []*provisionrv1.Secre
 	return nil
 }
 
-// leavesBehind returns the first secret with a value whose key version is outside the range of key, or "".
-func (a *applier) leavesBehind(key *raftlogv1.SealedKey) string {
+// undecryptableSecret returns the first secret with a value whose key version is outside the range of key, or "".
+func (a *applier) undecryptableSecret(key *raftlogv1.SealedKey) string {
 	outside := func(s *provisionrv1.Secret) bool {
 		return s.GetKeyVersion() < key.GetOldest() || s.GetKeyVersion() > key.GetNewest()
 	}

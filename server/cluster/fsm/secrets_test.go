@@ -23,35 +23,36 @@ func putSecret(s *provisionrv1.Secret) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: s, Uid: "u-1"}}}
 }
 
+// putKey returns a command that stores a version of the sealed key, with the data keys oldest to newest, and re-encrypted secrets.
 func putKey(version, oldest, newest uint64, secrets ...*provisionrv1.Secret) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{
 		Key: &raftlogv1.SealedKey{Version: version, Oldest: oldest, Newest: newest}, Secrets: secrets}}}
 }
 
 func TestSecrets(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
-	w.refuse(errs.Conflict, putSecret(secret("db", 2, 1, "two")))
-	w.refuse(errs.Conflict, putSecret(secret("db", 1, 2, "one")))
-	w.refuse(errs.Invalid, putSecret(secret("db", 1, 1, "")))
-	w.refuse(errs.Invalid, putSecret(secret("Bad name", 1, 1, "one")))
-	w.refuse(errs.Invalid, putSecret(secret("db", 1, 1, strings.Repeat("x", rules.MaxCiphertext+1))))
+	w.mustRefuse(errs.Conflict, putSecret(secret("db", 2, 1, "two")))
+	w.mustRefuse(errs.Conflict, putSecret(secret("db", 1, 2, "one")))
+	w.mustRefuse(errs.Invalid, putSecret(secret("db", 1, 1, "")))
+	w.mustRefuse(errs.Invalid, putSecret(secret("Bad name", 1, 1, "one")))
+	w.mustRefuse(errs.Invalid, putSecret(secret("db", 1, 1, strings.Repeat("x", rules.MaxCiphertext+1))))
 	w.must(putSecret(secret("db", 1, 1, "one")))
-	w.refuse(errs.Conflict, putSecret(secret("db", 1, 1, "again")))
+	w.mustRefuse(errs.Conflict, putSecret(secret("db", 1, 1, "again")))
 	w.must(putSecret(secret("db", 2, 1, "two")))
 	got := w.store.Read().Secret("db")
 	if got.GetRevision() != 2 || string(got.GetCiphertext()) != "two" || got.GetMetadata().GetUid() != "u-1" || got.GetMetadata().GetGeneration() != 2 {
-		t.Errorf("secret %v", got)
+		t.Errorf("secret = %v, want revision and generation 2, the second value and UID u-1", got)
 	}
 	if e := w.lastEvent(); e.GetReason() != "SecretChanged" || strings.Contains(e.GetMessage(), "two") || e.GetCaller().GetName() != "tester" {
-		t.Errorf("event %v", e)
+		t.Errorf("event = %v, want SecretChanged by tester, without the value", e)
 	}
-	w.refuse(errs.Invalid, put(&provisionrv1.Object{Kind: &provisionrv1.Object_Secret{Secret: secret("x", 1, 1, "x")}}))
+	w.mustRefuse(errs.Invalid, put(&provisionrv1.Object{Kind: &provisionrv1.Object_Secret{Secret: secret("x", 1, 1, "x")}}))
 }
 
 // Safeguard: A secret that is in use cannot be deleted.
 func TestSecretInUse(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.must(putSecret(secret("db", 1, 1, "one")))
 	p := pool("a", 1)
@@ -59,76 +60,77 @@ func TestSecretInUse(t *testing.T) {
 		{Path: "/a", Template: proto.String(`{{ if false }}{{ secret "db" }}{{ end }}`)}, {Path: "/b", Secret: "not-yet"},
 	}
 	w.must(put(p))
-	w.refuse(errs.Conflict, remove("secrets", "db"))
-	w.refuse(errs.NotFound, remove("secrets", "not-yet"))
+	w.mustRefuse(errs.Conflict, remove("secrets", "db"))
+	w.mustRefuse(errs.NotFound, remove("secrets", "not-yet"))
 	w.must(put(pool("a", 1)))
 	w.must(remove("secrets", "db"))
 	if w.store.Read().Secret("db") != nil || w.lastEvent().GetMessage() != "secret db was deleted" {
-		t.Errorf("event %v", w.lastEvent())
+		t.Errorf("event = %v, want the secret deleted and an event that says so", w.lastEvent())
 	}
-	w.refuse(errs.NotFound, remove("secrets", "db"))
-	// Machines may remember revision 1: another secret of the name goes on from there.
+	w.mustRefuse(errs.NotFound, remove("secrets", "db"))
+	// Machines may remember revision 1, so a new secret with the same name continues the numbering.
 	if left := w.store.Read().LastSecret("db"); len(left.GetCiphertext()) > 0 || left.GetRevision() != 1 {
-		t.Errorf("left is %v", left)
+		t.Errorf("tombstone = %v, want revision 1 without a value", left)
 	}
-	w.refuse(errs.Conflict, putSecret(secret("db", 1, 1, "other")))
+	w.mustRefuse(errs.Conflict, putSecret(secret("db", 1, 1, "other")))
 	w.must(putSecret(secret("db", 2, 1, "other")))
 	if got := w.store.Read().Secret("db"); got.GetMetadata().GetGeneration() != 1 || got.GetMetadata().GetDeleted() != nil {
-		t.Errorf("secret %v", got)
+		t.Errorf("secret = %v, want generation 1 and not deleted", got)
 	}
 	w.must(remove("secrets", "db"))
-	w.must(putKey(2, 2, 2)) // what is left of a secret needs no key
+	w.must(putKey(2, 2, 2)) // a deleted secret's tombstone needs no key
 	before := w.snapshot()
 	if err := w.fsm.Restore(bytes.NewReader(before)); err != nil || !bytes.Equal(before, w.snapshot()) || w.store.Read().LastSecret("db").GetRevision() != 2 {
-		t.Errorf("restored: %v", err)
+		t.Errorf("restored: %v; want an identical snapshot with the tombstone at revision 2", err)
 	}
 }
 
+// An old data key can be dropped only after every secret has been encrypted with a newer one.
 func TestDataKeyLeavesNoSecretBehind(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	for _, name := range []string{"a", "b", "c"} {
 		w.must(putSecret(secret(name, 1, 1, "old")))
 	}
-	// A further member changes nothing about the data keys.
+	// Sealing the key for another server does not change the data keys.
 	w.must(putKey(2, 1, 1))
-	w.refuse(errs.Conflict, putKey(3, 2, 2))
-	w.refuse(errs.Conflict, putKey(3, 2, 2, secret("a", 1, 2, "new"), secret("b", 1, 2, "new")))
-	w.refuse(errs.Conflict, putKey(3, 1, 2, secret("a", 2, 2, "new")))
-	w.refuse(errs.Conflict, putKey(3, 1, 2, secret("d", 1, 2, "new")))
-	w.refuse(errs.Invalid, putKey(3, 1, 2, secret("a", 1, 1, "new")))
-	w.refuse(errs.Invalid, putKey(3, 3, 2))
-	// A row of level 2 says nothing of its keys.
-	w.refuse(errs.Conflict, putKey(3, 0, 0))
+	w.mustRefuse(errs.Conflict, putKey(3, 2, 2))
+	w.mustRefuse(errs.Conflict, putKey(3, 2, 2, secret("a", 1, 2, "new"), secret("b", 1, 2, "new")))
+	w.mustRefuse(errs.Conflict, putKey(3, 1, 2, secret("a", 2, 2, "new")))
+	w.mustRefuse(errs.Conflict, putKey(3, 1, 2, secret("d", 1, 2, "new")))
+	w.mustRefuse(errs.Invalid, putKey(3, 1, 2, secret("a", 1, 1, "new")))
+	w.mustRefuse(errs.Invalid, putKey(3, 3, 2))
+	// A sealed key written at feature level 2 does not list its data keys.
+	w.mustRefuse(errs.Conflict, putKey(3, 0, 0))
 	w.must(putKey(3, 1, 2, secret("a", 1, 2, "new")))
-	w.refuse(errs.Conflict, putSecret(secret("d", 1, 1, "old")))
-	w.refuse(errs.Conflict, putKey(4, 2, 2))
+	w.mustRefuse(errs.Conflict, putSecret(secret("d", 1, 1, "old")))
+	w.mustRefuse(errs.Conflict, putKey(4, 2, 2))
 	w.must(putKey(4, 1, 2, secret("b", 1, 2, "new"), secret("c", 1, 2, "new")))
 	w.must(putKey(5, 2, 2))
 	for s := range w.store.Read().Secrets() {
 		if string(s.GetCiphertext()) != "new" || s.GetKeyVersion() != 2 || s.GetRevision() != 1 || s.GetMetadata().GetGeneration() != 1 {
-			t.Errorf("secret %v", s)
+			t.Errorf("secret = %v, want it re-encrypted with key 2, at revision and generation 1", s)
 		}
 	}
 }
 
 func TestAuthorityPurpose(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	authority := func(id byte, purpose, state string) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_PutAuthority{PutAuthority: &raftlogv1.PutAuthority{Authority: &raftlogv1.Authority{
 			Id: string(bytes.Repeat([]byte{id}, 64)), State: state, Purpose: purpose}}}}
 	}
 	w.must(authority('a', "", "active"))
-	w.refuse(errs.Invalid, authority('b', "code", "active"))
-	w.refuse(errs.Conflict, authority('a', "ssh", "active"))
+	w.mustRefuse(errs.Invalid, authority('b', "code", "active"))
+	w.mustRefuse(errs.Conflict, authority('a', "ssh", "active"))
 	w.must(authority('b', "ssh", "active"))
-	w.refuse(errs.Conflict, authority('c', "ssh", "active"))
+	w.mustRefuse(errs.Conflict, authority('c', "ssh", "active"))
 	w.must(authority('c', "ssh", "prepared"))
 	w.must(authority('b', "ssh", "retired"))
 	w.must(authority('c', "ssh", "active"))
 }
 
-func beginReboot(id, boot string, in time.Duration, w *world) *raftlogv1.Command {
+func beginReboot(id, boot string, in time.Duration, w *fixture) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
 		Id: id, BootId: boot, Reason: "a new kernel", Deadline: timestamppb.New(start.Add(time.Duration(w.index)*time.Second + in))}}}
 }
@@ -139,9 +141,9 @@ func booted(id, boot string) *raftlogv1.Command {
 }
 
 func TestRebootLastsUntilTheFirstProofs(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 1)))
-	w.serving("m-1", "a", 1)
+	w.addReadyMachine("m-1", "a", 1)
 	w.must(booted("m-1", "b1"))
 	w.must(beginReboot("m-1", "b1", time.Minute, w))
 	for _, proven := range []string{"", "abc"} {
@@ -149,79 +151,79 @@ func TestRebootLastsUntilTheFirstProofs(t *testing.T) {
 		report.GetReportMachine().Agent.ProvenHash = &proven
 		w.must(report)
 		if got := w.store.Read().Machine("m-1").GetStatus().GetReboot(); (got == nil) != (proven != "") {
-			t.Errorf("with the proven hash %q, the reboot is %v", proven, got)
+			t.Errorf("with the proven hash %q, the reboot is %v; want it to end only with a hash", proven, got)
 		}
 	}
 }
 
 func TestReboot(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 1)))
-	w.serving("m-1", "a", 1)
+	w.addReadyMachine("m-1", "a", 1)
 	w.must(booted("m-1", "b1"))
 	reboot := func() *provisionrv1.Reboot { return w.store.Read().Machine("m-1").GetStatus().GetReboot() }
-	w.refuse(errs.NotFound, beginReboot("m-2", "b1", time.Minute, w))
-	w.refuse(errs.Conflict, beginReboot("m-1", "b0", time.Minute, w))
-	w.refuse(errs.Invalid, beginReboot("m-1", "b1", 0, w))
+	w.mustRefuse(errs.NotFound, beginReboot("m-2", "b1", time.Minute, w))
+	w.mustRefuse(errs.Conflict, beginReboot("m-1", "b0", time.Minute, w))
+	w.mustRefuse(errs.Invalid, beginReboot("m-1", "b1", 0, w))
 	w.must(beginReboot("m-1", "b1", time.Minute, w))
-	w.refuse(errs.Conflict, beginReboot("m-1", "b1", time.Minute, w))
+	w.mustRefuse(errs.Conflict, beginReboot("m-1", "b1", time.Minute, w))
 	w.must(booted("m-1", "b1"))
 	if reboot().GetBootId() != "b1" || reboot().GetReason() != "a new kernel" {
-		t.Fatalf("reboot %v", reboot())
+		t.Fatalf("reboot = %v, want it pending for boot b1", reboot())
 	}
 	w.must(booted("m-1", "b2"))
 	if reboot() != nil || w.lastEvent().GetReason() != "RebootDone" {
-		t.Fatalf("reboot %v after %v", reboot(), w.lastEvent())
+		t.Fatalf("reboot %v after %v, want none after RebootDone", reboot(), w.lastEvent())
 	}
 	if last := w.store.Read().Machine("m-1").GetStatus().GetLastReboot(); last.GetBootId() != "b1" {
-		t.Errorf("last reboot %v", last)
+		t.Errorf("last reboot = %v, want boot ID b1", last)
 	}
-	// One that does not happen ends with its deadline, at the next change of the phase or the next try.
+	// A reboot that misses its deadline is cleared by the next phase update or the next attempt to reboot.
 	w.must(beginReboot("m-1", "b2", 2*time.Second, w))
-	w.must(move("m-1", unreachable, ready))
-	w.must(move("m-1", unreachable, unreachable))
+	w.must(toPhase("m-1", unreachable, ready))
+	w.must(toPhase("m-1", unreachable, unreachable))
 	if reboot() != nil {
-		t.Fatalf("overdue reboot %v", reboot())
+		t.Fatalf("overdue reboot = %v, want none", reboot())
 	}
 	w.must(beginReboot("m-1", "b2", 2*time.Second, w))
 	w.must(put(pool("b", 1)))
 	w.must(beginReboot("m-1", "b2", time.Minute, w))
-	w.die("m-1", unreachable)
+	w.terminate("m-1", unreachable)
 	if reboot() != nil {
-		t.Errorf("gone, with reboot %v", reboot())
+		t.Errorf("reboot of a terminated machine = %v, want none", reboot())
 	}
 }
 
-// TestRebootsKeepTheBudget: of two that were decided at the same time the second is refused.
+// Of two reboots that were decided at the same time, the second is refused.
 // Safeguard: Concurrent reboots stay within maxUnavailable.
 func TestRebootsKeepTheBudget(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(pool("a", 2)))
 	for i, id := range []string{"m-1", "m-2"} {
-		w.serving(id, "a", uint32(i+1))
+		w.addReadyMachine(id, "a", uint32(i+1))
 		w.must(booted(id, "b"))
 	}
 	w.must(beginReboot("m-1", "b", time.Minute, w))
-	w.refuse(errs.Conflict, beginReboot("m-2", "b", time.Minute, w))
+	w.mustRefuse(errs.Conflict, beginReboot("m-2", "b", time.Minute, w))
 	w.must(booted("m-1", "b2"))
 	w.must(beginReboot("m-2", "b", time.Minute, w))
 }
 
 func TestSecretIsKeptForMachinesAheadOfARollout(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.must(putSecret(secret("db", 1, 1, "one")))
 	p := pool("a", 1)
 	p.GetPool().Spec.Files = []*provisionrv1.File{{Path: "/a", Secret: "db"}}
 	w.must(put(p))
-	w.serving("m-1", "a", 1)
-	w.proves("m-1")
+	w.addReadyMachine("m-1", "a", 1)
+	w.proveMachine("m-1")
 	w.must(put(pool("a", 1)))
-	w.refuse(errs.Conflict, remove("secrets", "db"))
+	w.mustRefuse(errs.Conflict, remove("secrets", "db"))
 }
 
 func TestSecretIsKeptForAWorkflow(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.must(putSecret(secret("db", 1, 1, "one")))
 	for _, step := range []*provisionrv1.WorkflowStep{
@@ -232,7 +234,7 @@ func TestSecretIsKeptForAWorkflow(t *testing.T) {
 		w.must(put(&provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: &provisionrv1.Workflow{
 			Metadata: &provisionrv1.Metadata{Name: "backup"}, Spec: &provisionrv1.WorkflowSpec{Steps: []*provisionrv1.WorkflowStep{step}},
 		}}}))
-		w.refuse(errs.Conflict, remove("secrets", "db"))
+		w.mustRefuse(errs.Conflict, remove("secrets", "db"))
 	}
 	w.must(remove("workflows", "backup"))
 	w.must(remove("secrets", "db"))

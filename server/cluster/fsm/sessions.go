@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxSessions leaves half of the token table to API tokens. Further sign-ins are refused.
+	// maxSessions limits users' sign-in sessions, which are stored as tokens, to half of the token table. Further sign-ins are refused.
 	maxSessions = maxObjects / 2
 	// maxSessionsPerOrigin bounds the sessions of one person or token. A further sign-in ends the one that expires first.
 	maxSessionsPerOrigin = 64
@@ -40,12 +40,12 @@ func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
 	}
 	switch {
 	case len(own) >= maxSessionsPerOrigin:
-		// A session expires together with those that it opened, which go first.
+		// Sessions that were opened from another session expire together with it. Among them, delete a child before its parent.
 		a.Delete(slices.MinFunc(own, func(x, y *provisionrv1.Token) int {
 			return cmp.Or(x.GetExpires().AsTime().Compare(y.GetExpires().AsTime()), cmp.Compare(y.GetParent(), x.GetParent()))
 		}))
 	case others+len(own) >= maxSessions:
-		return full("sessions", maxObjects)
+		return errTableFull("sessions", maxObjects)
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ const maxNamed = 10
 
 // removeMachine shrinks a pool by one specific machine.
 func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 		return errs.New(errs.Conflict, "pool %s is being deleted, with %s", name, slot)
 	case loss.AwaitsRemoval(&a.Snapshot, m, a.now.AsTime()):
 		a.approveRemoval(present, number)
-		return a.permitLeaving(m) // It tells of a hold or a protection that would still keep the machine.
+		return a.permitLeaving(m) // Fails if a hold or safety.protect still blocks the removal.
 	case !state.Stays(present, number):
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	case a.Slot(slot).GetHolder() != c.GetId():
@@ -65,7 +65,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	text := fmt.Sprintf("pool %s was scaled from %d to %d", name, present.GetSpec().GetSize(), size)
 	var leaving []string
 	for number := range state.FinalNumbers(present) {
-		// Members of older versions write the event without names.
+		// Below LevelProven, omit the names, because older servers write the event without them.
 		if a.FeatureLevel() >= state.LevelProven && !state.Stays(a.Pool(name), number) {
 			leaving = append(leaving, state.SlotNamed(name, number))
 		}
@@ -80,8 +80,11 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	return nil
 }
 
-// chooseLeavers selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
-// Busy machines go last, except for held ones.
+// chooseLeavers selects the slots to remove when a pool is resized, and returns them as Rollout.Away and Rollout.Top (see
+// [state.Leave]). The order of removal is: the slot leaver, which the user named; machines that are out of service; serving machines;
+// machines that may be running a job; and held machines. Within each group, higher numbers go first.
+//
+// members is the number of machines during a stepwise resize, and otherwise equals size.
 func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {
@@ -91,18 +94,18 @@ func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leave
 	case size >= before, state.Members(present) < before:
 		return r.GetAway(), r.GetTop()
 	}
-	worth := make(map[uint32]int, before)
+	keepPriority := make(map[uint32]int, before)
 	for slot := range a.SlotsOf(present.GetMetadata().GetName()) {
 		if m := a.Machine(slot.GetHolder()); a.HoldOf(m) != nil {
-			worth[slot.GetIndex()] = 3
+			keepPriority[slot.GetIndex()] = 3
 		} else if state.MayBeBusy(m) {
-			worth[slot.GetIndex()] = 2
+			keepPriority[slot.GetIndex()] = 2
 		} else if a.serving(slot) {
-			worth[slot.GetIndex()] = 1
+			keepPriority[slot.GetIndex()] = 1
 		}
 	}
-	worth[leaver] = -1
-	numbers := slices.SortedStableFunc(state.FinalNumbers(present), func(x, y uint32) int { return cmp.Compare(worth[y], worth[x]) })
+	keepPriority[leaver] = -1
+	numbers := slices.SortedStableFunc(state.FinalNumbers(present), func(x, y uint32) int { return cmp.Compare(keepPriority[y], keepPriority[x]) })
 	return state.Leave(present, numbers[size:], members == size)
 }
 

@@ -9,7 +9,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// slotProviders returns Pool.slot_providers for a pool that is applied. present is nil if the pool is new.
+// slotProviders returns Pool.slot_providers for a pool that is spread over several providers: for each slot, the index of its provider
+// in the pool's list. Slots without an entry are assigned round-robin. The table exists so that a change of the list moves as few
+// machines as possible. present is the stored pool, or nil for a new pool.
 func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
 	if present == nil || !state.SpreadsOverProviders(pool) || a.FeatureLevel() < state.LevelLosses {
 		return nil
@@ -20,13 +22,14 @@ func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
 	name, providers := pool.GetMetadata().GetName(), pool.GetSpec().GetProviders()
 	settled, proven := a.PoolAt(present, state.Wanted(present, nil)), a.PoolAt(present, a.LastProven(name, 0).GetGeneration())
 	undoneTo := a.PoolAt(present, a.request.GetCommand().GetApplyObjects().GetUndo().GetTo())
-	// The same list keeps its slots, and so does one that returns because a change is undone, or withdrawn before it was proven.
+	// Reuse the assignment of an earlier generation with the same list: the list is unchanged, or a change is being undone or
+	// withdrawn.
 	for _, earlier := range []*provisionrv1.Pool{undoneTo, present, settled, proven} {
 		if !state.FallsBack(earlier) && slices.Equal(earlier.GetSpec().GetProviders(), providers) {
 			return earlier.GetSlotProviders()
 		}
 	}
-	s := spread{providers: len(providers), at: a.presentProviders(present, pool)}
+	s := spread{providers: len(providers), providerOf: a.presentProviders(present, pool)}
 	for i, provider := range providers {
 		hasShare := func(p *provisionrv1.Pool) bool { return state.Names(p, provider) && !state.FallsBack(p) }
 		if !hasShare(present) || !hasShare(settled) || !hasShare(proven) {
@@ -45,17 +48,17 @@ func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
 // omits the slots that are at none of them.
 func (a *applier) presentProviders(present, pool *provisionrv1.Pool) map[uint32]int {
 	name, at := pool.GetMetadata().GetName(), map[uint32]int{}
-	note := func(number uint32, provider string) {
+	record := func(number uint32, provider string) {
 		if i := slices.Index(pool.GetSpec().GetProviders(), provider); i >= 0 {
 			at[number] = i
 		}
 	}
 	for _, number := range a.NumbersWithDisks(name) {
-		note(number, replace.TiedTo(&a.Snapshot, pool, state.SlotNamed(name, number)))
+		record(number, replace.TiedTo(&a.Snapshot, pool, state.SlotNamed(name, number)))
 	}
 	for slot := range a.SlotsOf(name) {
 		holder, disks := a.Machine(slot.GetHolder()), replace.TiedTo(&a.Snapshot, pool, slot.GetMetadata().GetName())
-		note(slot.GetIndex(), cmp.Or(holder.GetSpec().GetProvider(), disks, state.ProviderFor(present, slot.GetIndex())))
+		record(slot.GetIndex(), cmp.Or(holder.GetSpec().GetProvider(), disks, state.ProviderFor(present, slot.GetIndex())))
 	}
 	return at
 }
@@ -67,18 +70,18 @@ type spread struct {
 	added []int
 	// members are the numbers of the pool's slots, in ascending order.
 	members []uint32
-	// at is the provider of each slot that has one, including slots that were scaled away.
-	at map[uint32]int
+	// providerOf has the provider of each slot that has one, including slots that were scaled away.
+	providerOf map[uint32]int
 }
 
-// inTurn returns the provider that a slot has in a new pool.
-func (s spread) inTurn(number uint32) int { return int(number-1) % s.providers }
+// roundRobin returns the provider that a slot would have in a new pool.
+func (s spread) roundRobin(number uint32) int { return int(number-1) % s.providers }
 
 // counts returns how many members each provider has, and how many members have no provider.
 func (s spread) counts() (counts []int, unplaced int) {
 	counts = make([]int, s.providers)
 	for _, number := range s.members {
-		if provider, placed := s.at[number]; placed {
+		if provider, placed := s.providerOf[number]; placed {
 			counts[provider]++
 		} else {
 			unplaced++
@@ -109,34 +112,35 @@ func (s spread) shares() []int {
 func (s spread) moveSurplus() {
 	counts, _ := s.counts()
 	shares := s.shares()
-	offer := func(number uint32, to int) {
-		from, placed := s.at[number]
-		if counts[to] >= shares[to] || placed && counts[from] <= shares[from] {
+	tryMove := func(number uint32, to int) {
+		from, placed := s.providerOf[number]
+		hasNoSurplus := placed && counts[from] <= shares[from]
+		if counts[to] >= shares[to] || hasNoSurplus {
 			return
 		}
 		if placed {
 			counts[from]--
 		}
 		counts[to]++
-		s.at[number] = to
+		s.providerOf[number] = to
 	}
 	for _, number := range slices.Backward(s.members) {
-		offer(number, s.inTurn(number))
+		tryMove(number, s.roundRobin(number))
 	}
 	for _, number := range slices.Backward(s.members) {
 		for to := range s.providers {
-			offer(number, to)
+			tryMove(number, to)
 		}
 	}
 }
 
-// table returns the providers by slot. Unused numbers go to the emptiest provider until a round is complete, so that the pool stays even
-// when it grows. The last entries are omitted if they are in turn anyway.
+// table returns the provider of each slot number. It assigns unused numbers to the emptiest provider, up to a multiple of the number of
+// providers, so that the pool stays balanced when it grows. Trailing entries that equal the round-robin default are omitted.
 func (s spread) table() (table []uint32) {
 	counts, _ := s.counts()
 	needed := 0
-	for number, left := uint32(1), len(s.at); left > 0 || s.inTurn(number) != 0; number++ {
-		provider, placed := s.at[number]
+	for number, left := uint32(1), len(s.providerOf); left > 0 || s.roundRobin(number) != 0; number++ {
+		provider, placed := s.providerOf[number]
 		if placed {
 			left--
 		} else {
@@ -146,7 +150,7 @@ func (s spread) table() (table []uint32) {
 			counts[provider]++
 		}
 		table = append(table, uint32(provider))
-		if provider != s.inTurn(number) {
+		if provider != s.roundRobin(number) {
 			needed = len(table)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// withProviders has the providers a, b, c and d, at a feature level.
-func withProviders(t *testing.T, level uint32) *world {
-	w, first := newWorld(t), initCommand()
+// withProviders returns a cluster at the given feature level with the providers a, b, c and d.
+func withProviders(t *testing.T, level uint32) *fixture {
+	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = level
 	w.must(first)
 	for i, name := range []string{"a", "b", "c", "d"} {
@@ -26,8 +26,9 @@ func withProviders(t *testing.T, level uint32) *world {
 	return w
 }
 
-// spreadOver applies a pool with one provider for each letter, and returns the letters of its slots.
-func (w *world) spreadOver(providers string, size uint32) (layout string) {
+// spreadOver applies a pool with one provider for each letter, and returns the provider of each slot in order. For example, "ab" with
+// size 4 gives "abab" for a new pool.
+func (w *fixture) spreadOver(providers string, size uint32) (layout string) {
 	o := pool("zk", size)
 	o.GetPool().Spec.Providers = strings.Split(providers, "")
 	w.must(put(o))
@@ -62,14 +63,14 @@ func TestSpreadStaysEvenWhenThePoolGrows(t *testing.T) {
 	w.spreadOver("ab", 2)
 	w.spreadOver("cab", 2)
 	if got := w.spreadOver("cab", 6); got != "abccab" {
-		t.Errorf("got %s", got)
+		t.Errorf("layout = %s, want abccab", got)
 	}
 }
 
 func TestWithdrawnProviderChangeRestoresTheSlots(t *testing.T) {
 	w := withProviders(t, Level)
 	want := w.spreadOver("abc", 6)
-	w.done()
+	w.finishRollout()
 	w.spreadOver("cd", 6)
 	if got := w.spreadOver("abc", 6); got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -83,6 +84,6 @@ func TestUpgradeKeepsTheSpread(t *testing.T) {
 	before := w.spreadOver("abc", 6)
 	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
 	if after := w.spreadOver("abc", 7); before != "abcabc" || after != "abcabca" {
-		t.Errorf("%s became %s", before, after)
+		t.Errorf("%s became %s, want abcabc and abcabca", before, after)
 	}
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxSSHRevocationsPerUser bounds what a user can add to every machine's list by signing in and out. Further sign-ins are refused,
-// because a revocation never is.
+// maxSSHRevocationsPerUser limits how many entries a user can add to every machine's SSH revocation list by signing in and out. At the
+// limit, sign-ins are refused, because a revocation must never be refused.
 const maxSSHRevocationsPerUser = 1024
 
-// revokeSSHOfUser revokes a user's SSH certificates if a change has taken away a right that they rest on.
+// revokeSSHOfUser revokes a user's SSH certificates if a change has removed a permission that they depend on.
 func (a *applier) revokeSSHOfUser(before, after *provisionrv1.User) {
 	if state.LosesSSH(before, after) {
 		next, _ := a.NextSSHRevocation(before)
@@ -29,7 +29,8 @@ func (a *applier) revokeSSHOfToken(token *provisionrv1.Token) {
 	}
 }
 
-// revokeSSH stores a revocation, and drops those that no longer matter. A user's last one stays, because it numbers the next.
+// revokeSSH stores a revocation, and deletes the revocations that machines no longer need. Each user's latest revocation stays, because
+// the next one's number is derived from it.
 func (a *applier) revokeSSH(wanted *raftlogv1.Revocation) {
 	if a.FeatureLevel() < state.LevelSSHRevocations || a.Revocation(wanted.GetId()) != nil {
 		return

@@ -22,6 +22,6 @@ func TestOldSSHRevocationsAreDroppedButTheirNumberingGoesOn(t *testing.T) {
 	a.now = timestamppb.New(start.Add(state.SSHRevokedFor))
 	a.revokeSSH(&raftlogv1.Revocation{Id: "ssh/token/ci/v"})
 	if next, _ := a.NextSSHRevocation(user); next.Id != "ssh/user/ann/u/11" || a.Revocation("ssh/user/ann/u/9") != nil {
-		t.Errorf("the next is %s, and the ninth is %v", next.Id, a.Revocation("ssh/user/ann/u/9"))
+		t.Errorf("next revocation = %s, ninth = %v; want number 11 and the ninth dropped", next.Id, a.Revocation("ssh/user/ann/u/9"))
 	}
 }

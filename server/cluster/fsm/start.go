@@ -14,8 +14,9 @@ import (
 // forgetStartsAfter is the time without an attempt to start a machine after which the attempts are counted from 1 again.
 const forgetStartsAfter = 24 * time.Hour
 
-// startsByDefault reports whether safety.whenStopped defaults to start in a pool that is being stored. present is nil for a new pool.
-// A pool from an earlier release keeps its default until somebody chooses, so that removing the setting never costs a machine.
+// startsByDefault reports whether safety.whenStopped defaults to "start", instead of replacing a stopped machine, in a pool that is
+// being stored. present is nil for a new pool. A pool from an earlier release keeps the old default until the setting is first used.
+// From then on the default is "start", so that removing the setting never causes a machine to be replaced.
 func (a *applier) startsByDefault(present, pool *provisionrv1.Pool) bool {
 	if a.FeatureLevel() < state.LevelLosses {
 		return false
@@ -25,20 +26,20 @@ func (a *applier) startsByDefault(present, pool *provisionrv1.Pool) bool {
 
 // recordStart records an attempt to start a stopped machine, or the provider's answer to it.
 func (a *applier) recordStart(c *raftlogv1.RecordStart) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
 	slot, s := m.GetSpec().GetSlot(), m.Status
-	switch answers := c.GetAccepted() || c.GetError() != ""; {
+	switch isResponse := c.GetAccepted() || c.GetError() != ""; {
 	case s.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE:
 		return errs.New(errs.Conflict, "machine %s is %s: it is not started", slot, state.PhaseName(s.GetPhase()))
-	case answers && s.GetStart() == nil:
+	case isResponse && s.GetStart() == nil:
 		return errs.New(errs.Conflict, "machine %s is not being started", slot)
 	case c.GetAccepted():
 		s.Start.Accepted = true
 		a.event("MachineStarted", slot+" had stopped, and was started through its provider", true, "", m)
-	case answers:
+	case isResponse:
 		s.Start.Error = clip(c.GetError(), maxDetail)
 		a.event("StartFailed", fmt.Sprintf("%s has stopped, and the provider did not start it: %s", slot, s.Start.Error), true, "", m)
 	case a.Paused(a.Pool(m.GetSpec().GetPool())):
@@ -56,9 +57,9 @@ func (a *applier) recordStart(c *raftlogv1.RecordStart) *errs.Error {
 	return nil
 }
 
-// resetTimeToStart gives a machine the full time to be started again: when it leaves the phase unreachable, and when it gets a deadline
-// after a pause, a hold or an outage, during which it has none.
-func resetTimeToStart(s *provisionrv1.MachineStatus, c *raftlogv1.SetPhase) {
+// resetStartTimeout restarts the period for which the servers try to start a stopped machine. It does so when the machine's phase
+// changes, and when the machine gets a deadline again after a pause, a hold or an outage.
+func resetStartTimeout(s *provisionrv1.MachineStatus, c *raftlogv1.SetPhase) {
 	resumes := s.GetDeadline() == nil && c.GetDeadline() != nil
 	if s.GetStart().GetTryingSince() != nil && (resumes || s.GetPhase() != c.GetTo()) {
 		s.Start = state.ShallowCopy(s.Start)

@@ -9,7 +9,7 @@ import (
 )
 
 func TestPoolOfAnEarlierReleaseReplacesStoppedMachinesUntilSomebodyChooses(t *testing.T) {
-	w, first := newWorld(t), initCommand()
+	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLosses - 1
 	w.must(first)
 	w.must(put(pool("old", 1)))

@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestStaticNamesAreRegistered: whoever comes first has a name, a zone's static record or anybody else, also after a restore;
-// and it is free when that is gone.
+// A DNS name belongs to whichever claims it first: a zone's static record, or a pool or server. That is also true after a restore. The
+// name becomes free when its owner is removed.
 func TestStaticNamesAreRegistered(t *testing.T) {
 	static := func(names ...string) *provisionrv1.Object { return zone("default", "provisionr.internal", names...) }
 	withEndpoint := pool("a", 1)
@@ -20,7 +20,7 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 		{"pool", "a"}, {"alias", "web"}, {"slot", "a-2"}, {"endpoint", "_http._tcp.a"}, {"record", "x.y"}, {"member", "ns-s9"},
 	} {
 		t.Run(tt.kind, func(t *testing.T) {
-			claim := func(w *world) []Result {
+			claim := func(w *fixture) []Result {
 				switch tt.kind {
 				case "alias":
 					return w.apply(put(pool("a", 2, "web")))
@@ -33,15 +33,15 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 				}
 				return w.apply(put(pool("a", 2)))
 			}
-			release := func(w *world) {
+			release := func(w *fixture) {
 				if tt.kind == "member" {
 					w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "s9"}}})
 					return
 				}
 				w.must(remove("pools", "a"))
 			}
-			restored := func(w *world) *world {
-				again := newWorld(t)
+			restored := func(w *fixture) *fixture {
+				again := newFixture(t)
 				if err := again.fsm.Restore(bytes.NewReader(w.snapshot())); err != nil {
 					t.Fatal(err)
 				}
@@ -49,14 +49,15 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 				return again
 			}
 
-			first := initialised(t)
+			// The static record claims the name first.
+			first := newCluster(t)
 			first.must(put(static("before", tt.name, "z")))
-			for _, w := range []*world{first, restored(first)} {
+			for _, w := range []*fixture{first, restored(first)} {
 				if r := claim(w); r[0].Err == nil || r[0].Err.Kind != errs.Conflict {
-					t.Fatalf("%s beside a static record: %v", tt.name, r[0].Err)
+					t.Fatalf("%s beside a static record: error = %v, want Conflict", tt.name, r[0].Err)
 				}
 				if owner := w.store.Read().NameOwner("default", tt.name); owner == nil || owner.Kind != state.OwnerZone {
-					t.Fatalf("%s is of %v", tt.name, owner)
+					t.Fatalf("owner of %s = %v, want the zone", tt.name, owner)
 				}
 				w.must(put(static("before", "z")))
 				if r := claim(w); r[0].Err != nil {
@@ -64,12 +65,13 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 				}
 			}
 
-			second := initialised(t)
+			// The pool or server claims the name first.
+			second := newCluster(t)
 			if r := claim(second); r[0].Err != nil {
 				t.Fatal(r[0].Err)
 			}
-			for _, w := range []*world{second, restored(second)} {
-				w.refuse(errs.Conflict, put(static("before", tt.name, "z")))
+			for _, w := range []*fixture{second, restored(second)} {
+				w.mustRefuse(errs.Conflict, put(static("before", tt.name, "z")))
 				if w.store.Read().NameOwner("default", "before") != nil {
 					t.Fatal("a refused zone has names")
 				}
@@ -78,21 +80,21 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 				release(w)
 				w.must(put(static("before", tt.name, "z")))
 			}
-			// Within one command, what goes first makes room.
+			// One command can release a name from one object and give it to another.
 			second.must(put(static("before"), pool("before-2", 1)))
 			second.must(put(static("z"), pool("before", 1)))
-			second.refuse(errs.Conflict, put(static("z", "before")))
+			second.mustRefuse(errs.Conflict, put(static("z", "before")))
 		})
 	}
 }
 
-// TestNewZoneBesideServers: a new zone has no record of a server's name either.
+// The records of a new zone conflict with the name of a server (ns-NAME), whichever is created first.
 func TestNewZoneBesideServers(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putServer("s1"))
-	w.refuse(errs.Conflict, put(zone("z", "z.internal", "a", "ns-s1")))
+	w.mustRefuse(errs.Conflict, put(zone("z", "z.internal", "a", "ns-s1")))
 	w.must(put(zone("z", "z.internal", "a", "ns-s2")))
-	w.refuse(errs.Conflict, putServer("s2"))
+	w.mustRefuse(errs.Conflict, putServer("s2"))
 	w.must(remove("zones", "z"))
 	w.must(putServer("s2"))
 }

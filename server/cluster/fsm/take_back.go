@@ -16,10 +16,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// takeBack puts a machine that is newer than the restored snapshot into its slot, or records why that is not possible. The proposer has
-// verified the receipt.
+// takeBack readopts a running machine that the cluster forgot when it was restored from an older snapshot. It puts the machine back
+// into its slot, or records why that is not possible. The receipt is a signed copy of the machine's record, which its agent kept; the
+// proposer has verified the signature.
 func (a *applier) takeBack(r *raftlogv1.Receipt) *errs.Error {
-	id, made := r.GetMachine().GetMetadata().GetName(), r.GetMachine().GetSpec()
+	id, machineSpec := r.GetMachine().GetMetadata().GetName(), r.GetMachine().GetSpec()
 	if id == "" || r.GetMachine().GetStatus() == nil || !restored.Returns(&a.Snapshot, r) {
 		return errs.New(errs.Conflict, "machine %q is not one that a restore has lost", clip(id, maxName))
 	}
@@ -27,15 +28,15 @@ func (a *applier) takeBack(r *raftlogv1.Receipt) *errs.Error {
 		a.keepAsUnknown(r.GetMachine(), obstacle)
 		return nil
 	}
-	if err := cmp.Or(a.Full(), a.makeMember(a.Pool(made.GetPool()), made.GetIndex())); err != nil {
+	if err := cmp.Or(a.Full(), a.ensureSlot(a.Pool(machineSpec.GetPool()), machineSpec.GetIndex())); err != nil {
 		return err
 	}
-	if a.Slot(made.GetSlot()) == nil {
-		return rules.NotFound("slot", made.GetSlot())
+	if a.Slot(machineSpec.GetSlot()) == nil {
+		return rules.NotFound("slot", machineSpec.GetSlot())
 	}
 	if r.GetHolder() {
 		a.returnSlot(r)
-	} else if slot := a.Slot(made.GetSlot()); slot.GetHolder() != id {
+	} else if slot := a.Slot(machineSpec.GetSlot()); slot.GetHolder() != id {
 		a.assignSlot(slot, slot.GetHolder(), id)
 	}
 	m := a.returningMachine(r)
@@ -44,10 +45,11 @@ func (a *applier) takeBack(r *raftlogv1.Receipt) *errs.Error {
 	}
 	a.Put(m)
 	a.replaceUnknown(func(u *provisionrv1.UnknownInstance) bool { return u.GetId() == id })
-	a.event("MachineTakenBack", fmt.Sprintf("%s is machine %s, which is newer than the restored snapshot", made.GetSlot(), id), false, "", m)
+	a.event("MachineTakenBack", fmt.Sprintf("%s is machine %s, which is newer than the restored snapshot", machineSpec.GetSlot(), id), false, "", m)
 	return nil
 }
 
+// keepAsUnknown lists a machine as an unknown instance, which is in no pool but is not deleted automatically.
 func (a *applier) keepAsUnknown(m *provisionrv1.Machine, obstacle string) {
 	a.putUnknown(&provisionrv1.UnknownInstance{
 		Id: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Slot: m.GetSpec().GetSlot(),
@@ -55,9 +57,9 @@ func (a *applier) keepAsUnknown(m *provisionrv1.Machine, obstacle string) {
 	})
 }
 
-// makeMember gives a pool the slot with a number. If the pool is too small for that, it grows by this slot alone, because lower numbers
-// may have been scaled away.
-func (a *applier) makeMember(pool *provisionrv1.Pool, number uint32) *errs.Error {
+// ensureSlot makes the slot with the given number part of a pool. If the pool is too small, it grows by this slot alone, because lower
+// numbers may have been scaled away.
+func (a *applier) ensureSlot(pool *provisionrv1.Pool, number uint32) *errs.Error {
 	if state.IsMember(pool, number) {
 		return nil
 	}
@@ -88,16 +90,16 @@ func (a *applier) makeMember(pool *provisionrv1.Pool, number uint32) *errs.Error
 		r.Members++ // A stepwise resize had got this far.
 	}
 	a.Put(next)
-	return a.fitSlots(next)
+	return a.syncSlots(next)
 }
 
 // returnSlot gives a slot's name and kept disks to the machine of a receipt. Earlier machines that still exist become unknown instances.
 func (a *applier) returnSlot(r *raftlogv1.Receipt) {
-	id, made := r.GetMachine().GetMetadata().GetName(), r.GetMachine().GetSpec()
-	slot := proto.CloneOf(a.Slot(made.GetSlot()))
+	id, machineSpec := r.GetMachine().GetMetadata().GetName(), r.GetMachine().GetSpec()
+	slot := proto.CloneOf(a.Slot(machineSpec.GetSlot()))
 	if slot.GetHolder() != id {
 		a.assignSlot(slot, slot.GetHolder(), "") // No replacement may take over when the holder is retired.
-		why := fmt.Sprintf("the newer machine %s is %s now", id, made.GetSlot())
+		why := fmt.Sprintf("the newer machine %s is %s now", id, machineSpec.GetSlot())
 		for _, earlier := range []string{slot.GetHeir(), slot.GetHolder()} {
 			if earlier == "" || earlier == id {
 				continue
@@ -107,26 +109,29 @@ func (a *applier) returnSlot(r *raftlogv1.Receipt) {
 				a.keepAsUnknown(m, why)
 			}
 		}
-		slot = proto.CloneOf(a.Slot(made.GetSlot()))
+		slot = proto.CloneOf(a.Slot(machineSpec.GetSlot()))
 	}
-	if slot.Fallback = ""; state.Served(r.GetMachine()) {
+	slot.Fallback = ""
+	if state.Served(r.GetMachine()) {
 		slot.Served, slot.DisksWith = true, nil
 	} else if slot.DisksWith != nil && r.GetDisks().GetMachine() != nil {
 		slot.DisksWith = r.GetDisks().GetMachine()
 	}
 	a.assignSlot(slot, id, slot.GetHeir())
 	if home := proto.CloneOf(r.GetDisks()); home != nil {
-		home.PoolUid = a.Pool(made.GetPool()).GetMetadata().GetUid()
+		home.PoolUid = a.Pool(machineSpec.GetPool()).GetMetadata().GetUid()
 		a.Put(home)
 	}
 }
 
-// returningMachine returns the record for the machine of a receipt. The receipt's generation numbers mean nothing in the restored state.
-// The machine counts as made for the newest generation, so that no consent in the snapshot permits replacing it.
+// returningMachine builds the record for the machine of a receipt. The receipt's generation numbers are meaningless in the restored
+// state, so the machine is recorded as created for the newest generation. That way, no approval in the snapshot permits replacing it.
 func (a *applier) returningMachine(r *raftlogv1.Receipt) *provisionrv1.Machine {
 	m := proto.CloneOf(r.GetMachine())
 	pool, meta, status := a.Pool(m.GetSpec().GetPool()), m.Metadata, m.Status
-	meta.Uid, meta.Generation, meta.Version, meta.Labels = meta.GetName(), 1, a.version, pool.GetMetadata().GetLabels()
+	meta.Uid = meta.GetName()
+	meta.Generation, meta.Version = 1, a.version
+	meta.Labels = pool.GetMetadata().GetLabels()
 	m.Spec.PoolGeneration = pool.GetMetadata().GetGeneration()
 	status.Phase, status.Reason, status.Since = provisionrv1.Phase_PHASE_CONVERGING, "taken back after a restore", a.now
 	status.SessionSeen, status.Comparison = true, &provisionrv1.Comparison{}
@@ -134,7 +139,7 @@ func (a *applier) returningMachine(r *raftlogv1.Receipt) *provisionrv1.Machine {
 		status.Phase, status.ProvenGeneration, status.ProvenAt = provisionrv1.Phase_PHASE_READY, state.Wanted(pool, nil), a.now
 	}
 	if r.GetHolder() {
-		status.Standby = nil // The move that it had stopped its services for is not on record.
+		status.Standby = nil // It may have stopped its services for a move that the restore has lost.
 	}
 	return m
 }

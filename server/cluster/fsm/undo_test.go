@@ -8,18 +8,20 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// live gives the pool zk a generation for each word: a name is applied, and a number is gone back to. All are proven but those with "?".
-func (w *world) live(history string) {
+// applyHistory creates one generation of the pool zk for each word of history. A name is applied as a new spec, and a number is an undo
+// to that generation. Each generation is proven unless its word ends in "?". For example, "two bad 2?" applies and proves two specs,
+// then starts an undo to generation 2.
+func (w *fixture) applyHistory(history string) {
 	for word := range strings.FieldsSeq(history) {
 		word, unproven := strings.CutSuffix(word, "?")
-		c := zoned(word, 3)
+		c := putTimezone(word, 3)
 		if to, err := strconv.ParseUint(word, 10, 64); err == nil {
-			c = zoned(w.store.Read().Revision("zk", to).GetSpec().GetTimezone(), 3)
+			c = putTimezone(w.store.Read().Revision("zk", to).GetSpec().GetTimezone(), 3)
 			c.GetApplyObjects().Undo = &provisionrv1.Undo{To: to}
 		}
 		w.must(c)
 		if !unproven {
-			w.prove()
+			w.rollOutAndProve()
 		}
 	}
 }
@@ -28,8 +30,9 @@ func (w *world) live(history string) {
 func TestUndoGoesOnlyBack(t *testing.T) {
 	attempts := strings.Repeat("x? y? ", maxRevisions)
 	for name, c := range map[string]struct {
-		history         string // It begins with generation 2.
-		asked, byItself uint64
+		history string // It begins with generation 2.
+		// The generations to which a user's undo and an automatic rollback return, or 0 for none.
+		wantUndo, wantRollback uint64
 	}{
 		"the first undo":                 {"two bad", 2, 2},
 		"the second":                     {"two bad 2", 1, 0},
@@ -44,13 +47,13 @@ func TestUndoGoesOnlyBack(t *testing.T) {
 		"the undo is beyond the bound":   {"two bad 2? " + attempts, 2, 2},
 		"its target is beyond the bound": {"two bad " + attempts + "3?", 3, 0},
 	} {
-		w := serve(t)
-		w.done()
-		w.live(c.history)
+		w := newServingPool(t)
+		w.finishRollout()
+		w.applyHistory(c.history)
 		s := w.store.Read()
-		asked, byItself := s.UndoTarget(s.Pool("zk")).GetGeneration(), s.RollbackTarget(s.Pool("zk")).GetGeneration()
-		if asked != c.asked || byItself != c.byItself {
-			t.Errorf("%s: an undo goes to %d and a failure to %d, want %d and %d", name, asked, byItself, c.asked, c.byItself)
+		undo, rollback := s.UndoTarget(s.Pool("zk")).GetGeneration(), s.RollbackTarget(s.Pool("zk")).GetGeneration()
+		if undo != c.wantUndo || rollback != c.wantRollback {
+			t.Errorf("%s: an undo goes to %d and a failure to %d, want %d and %d", name, undo, rollback, c.wantUndo, c.wantRollback)
 		}
 	}
 }

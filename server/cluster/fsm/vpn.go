@@ -16,8 +16,8 @@ import (
 func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Vpn(name)
-	what, m, err := a.merge("vpn", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("vpn", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(wanted.GetSpec(), present.GetSpec()))
+	if err != nil || change == unchanged {
 		return err
 	}
 	prefix, err := state.VpnRange(wanted)
@@ -31,32 +31,32 @@ func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 		return err
 	}
 	if present == nil && atLimit(a.Vpns(), maxObjects) {
-		return full("vpns", maxObjects)
+		return errTableFull("vpns", maxObjects)
 	}
 	if err := rules.KeepsVpnAddresses(&a.Snapshot, present, prefix); err != nil {
 		return err
 	}
 	a.Put(&provisionrv1.Vpn{
-		ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec(), Held: a.heldSpec(present, wanted),
+		ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec(), Held: a.frozenVpnSpec(present, wanted),
 	})
-	a.changed(what, "Vpn", name, "")
+	a.changeEvent(change, "Vpn", name, "")
 	a.admitWaiting(name)
 	return nil
 }
 
 func (a *applier) freeVpnAddress(v *provisionrv1.Vpn) (string, *errs.Error) {
-	room, err := a.VpnAllocator(v)
+	allocator, err := a.VpnAllocator(v)
 	if err != nil {
 		return "", err
 	}
-	return room.Allocate()
+	return allocator.Allocate()
 }
 
 func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.Error {
 	name, spec := wanted.GetMetadata().GetName(), wanted.GetSpec()
 	present := a.VpnPeer(name)
-	what, m, err := a.merge("vpn peer", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(spec, present.GetSpec()))
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("vpn peer", wanted.GetMetadata(), present.GetMetadata(), uid, proto.Equal(spec, present.GetSpec()))
+	if err != nil || change == unchanged {
 		return err
 	}
 	vpn := a.Vpn(spec.GetVpn())
@@ -74,7 +74,7 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 		return err
 	}
 	if present == nil && atLimit(a.VpnPeers(), maxObjects) {
-		return full("vpn peers", maxObjects)
+		return errTableFull("vpn peers", maxObjects)
 	}
 	address := present.GetAddress()
 	if present.GetSpec().GetVpn() != spec.GetVpn() {
@@ -83,7 +83,7 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 		}
 	}
 	a.Put(&provisionrv1.VpnPeer{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: spec, Address: address})
-	a.changed(what, "VpnPeer", name, "")
+	a.changeEvent(change, "VpnPeer", name, "")
 	if a.VpnPeer(name).GetSpec().GetPublicKey() != present.GetSpec().GetPublicKey() {
 		a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.VpnPeer, Name: name})
 	}
@@ -98,7 +98,7 @@ func (a *applier) deleteVpn(name string) *errs.Error {
 	uses := func(p *provisionrv1.Pool) bool {
 		return p.GetSpec().GetVpn().GetName() == name || a.VpnOf(p, nil) == name
 	}
-	if pool := a.poolOf(uses); pool != "" {
+	if pool := a.findPool(uses); pool != "" {
 		return inUse("vpn", name, "pool "+pool)
 	}
 	for p := range a.VpnPeersOf(name) {
@@ -118,11 +118,12 @@ func (a *applier) deleteVpnPeer(name string) *errs.Error {
 	return nil
 }
 
-// joinVpn assigns a machine an address in its pool's VPN once its key is known, and removes one from a former VPN. The caller stores m. If
-// none is free, the report is still accepted; a later report, a larger range or a deleted peer assigns one.
+// joinVpn assigns a machine an address in its pool's VPN once its public key is known, and removes its address in a former VPN. The
+// caller stores m. If no address is free, joinVpn only records an event. The machine then gets an address with a later report, a larger
+// range or the deletion of a peer.
 func (a *applier) joinVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine) {
 	slot := m.GetSpec().GetSlot()
-	switch joined, err := a.enterVpn(pool, m, nil); {
+	switch joined, err := a.assignVpnAddress(pool, m, nil); {
 	case err != nil:
 		a.event("VpnAddressMissing", fmt.Sprintf("%s gets no address: %s", slot, err.Message), true, "", m)
 	case joined:
@@ -130,8 +131,8 @@ func (a *applier) joinVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine) {
 	}
 }
 
-// enterVpn is joinVpn without events. room is the allocator of the VPN of the pool's newest generation, or nil.
-func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, room *state.VpnAllocator) (joined bool, err *errs.Error) {
+// assignVpnAddress is joinVpn without the events. allocator is for the VPN of the pool's newest generation, and may be nil.
+func (a *applier) assignVpnAddress(pool *provisionrv1.Pool, m *provisionrv1.Machine, allocator *state.VpnAllocator) (joined bool, err *errs.Error) {
 	s, vpn := m.Status, a.Vpn(a.VpnOf(pool, m))
 	if s.GetVpn() != "" && s.GetVpn() != vpn.GetMetadata().GetName() {
 		s.Vpn, s.VpnAddress = "", ""
@@ -144,12 +145,12 @@ func (a *applier) enterVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine, roo
 			return false, errs.New(errs.Conflict, "vpn peer %s has its public key", p.GetMetadata().GetName())
 		}
 	}
-	if room == nil || vpn.GetMetadata().GetName() != pool.GetSpec().GetVpn().GetName() {
-		if room, err = a.VpnAllocator(vpn); err != nil {
+	if allocator == nil || vpn.GetMetadata().GetName() != pool.GetSpec().GetVpn().GetName() {
+		if allocator, err = a.VpnAllocator(vpn); err != nil {
 			return false, err
 		}
 	}
-	address, err := room.Allocate()
+	address, err := allocator.Allocate()
 	if err != nil {
 		return false, err
 	}
@@ -167,41 +168,41 @@ func waitsForVpn(m *provisionrv1.Machine) bool {
 func (a *applier) admitWaiting(vpn string) {
 	for pool := range a.Pools() {
 		if pool.GetSpec().GetVpn().GetName() == vpn {
-			a.enterAll(pool, waitsForVpn)
+			a.assignVpnAddresses(pool, waitsForVpn)
 		}
 	}
 }
 
-// fitVpn moves the machines of a pool to the Vpn of their target generation. present is the pool before its change, if it has one.
-func (a *applier) fitVpn(present, pool *provisionrv1.Pool) {
+// syncVpn moves the machines of a pool to the VPN of their target generation. present is the pool before a change of its spec, or nil.
+func (a *applier) syncVpn(present, pool *provisionrv1.Pool) {
 	switch {
 	case a.FeatureLevel() >= state.LevelBrakes:
-		a.enterAll(pool, func(m *provisionrv1.Machine) bool {
-			in := m.GetStatus().GetVpn()
-			return (in != "" || waitsForVpn(m)) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && in != a.VpnOf(pool, m)
+		a.assignVpnAddresses(pool, func(m *provisionrv1.Machine) bool {
+			currentVpn := m.GetStatus().GetVpn()
+			return (currentVpn != "" || waitsForVpn(m)) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && currentVpn != a.VpnOf(pool, m)
 		})
 	case present != nil && present.GetSpec().GetVpn().GetName() != pool.GetSpec().GetVpn().GetName():
-		a.enterAll(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
+		a.assignVpnAddresses(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
 	}
 }
 
-// enterAll adds machines of a pool to its Vpn. It records a single event, since there may be thousands.
-func (a *applier) enterAll(pool *provisionrv1.Pool, which func(*provisionrv1.Machine) bool) {
+// assignVpnAddresses adds machines of a pool to its Vpn. It records a single event, since there may be thousands.
+func (a *applier) assignVpnAddresses(pool *provisionrv1.Pool, selected func(*provisionrv1.Machine) bool) {
 	name, vpn := pool.GetMetadata().GetName(), a.Vpn(pool.GetSpec().GetVpn().GetName())
-	var room *state.VpnAllocator
+	var allocator *state.VpnAllocator
 	if vpn != nil {
-		room, _ = a.VpnAllocator(vpn) // enterVpn reports the error for each machine.
+		allocator, _ = a.VpnAllocator(vpn) // assignVpnAddress reports the error for each machine.
 	}
 	given, missing, why := 0, 0, ""
 	for row := range a.MachinesOf(name) {
-		if !which(row) {
+		if !selected(row) {
 			continue
 		}
-		m, err := a.machine(row.GetMetadata().GetName())
+		m, err := a.editMachine(row.GetMetadata().GetName())
 		if err != nil {
 			continue
 		}
-		joined, err := a.enterVpn(pool, m, room)
+		joined, err := a.assignVpnAddress(pool, m, allocator)
 		switch {
 		case err != nil:
 			missing++

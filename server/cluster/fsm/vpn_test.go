@@ -22,7 +22,7 @@ func vpn(name, cidr string, routes ...string) *provisionrv1.Object {
 		Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.VpnSpec{Cidr: cidr, Routes: routes}}}}
 }
 
-// vpnKey is a public key by number.
+// vpnKey returns a fake public key that is derived from n.
 func vpnKey(n int) string {
 	return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{byte(n)}, 32))
 }
@@ -41,16 +41,16 @@ func vpnPool(name string, size uint32, of string) *provisionrv1.Object {
 	return o
 }
 
-func facts(id string, key int) *raftlogv1.Command {
+func reportVpnKey(id string, key int) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
 		Id: id, Facts: &provisionrv1.Facts{OsRelease: "Debian", VpnPublicKey: vpnKey(key)}}}}
 }
 
-func (w *world) vpnAddress(id string) string {
+func (w *fixture) vpnAddress(id string) string {
 	return w.store.Read().Machine(id).GetStatus().GetVpnAddress()
 }
 
-func (w *world) lastEvent() (last *provisionrv1.Event) {
+func (w *fixture) lastEvent() (last *provisionrv1.Event) {
 	for e := range w.store.Read().Events(0) {
 		last = e
 	}
@@ -59,40 +59,40 @@ func (w *world) lastEvent() (last *provisionrv1.Event) {
 
 // Safeguard: A VPN's range can only grow while its addresses are in use.
 func TestVpnRanges(t *testing.T) {
-	w := initialised(t)
-	w.refuse(errs.Conflict, put(vpn("v", "10.88.0.0/16")))
-	w.refuse(errs.Invalid, put(vpn("v", "10.90.0.1/24")))
-	w.refuse(errs.Invalid, put(vpn("v", "10.90.0.0/31")))
-	w.refuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.90.0.128/25")))
-	w.refuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.88.0.7/24")))
+	w := newCluster(t)
+	w.mustRefuse(errs.Conflict, put(vpn("v", "10.88.0.0/16")))
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.1/24")))
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/31")))
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.90.0.128/25")))
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.88.0.7/24")))
 	w.must(put(vpn("v", "10.90.0.0/24", "10.88.0.0/24", "0.0.0.0/0")))
-	w.refuse(errs.Conflict, put(vpn("u", "10.90.0.128/25")))
-	w.refuse(errs.Conflict, put(network("n", "10.90.0.0/29")))
-	w.refuse(errs.Conflict, put(network("n", "10.91.0.0/29"), vpn("u", "10.91.0.0/24")))
+	w.mustRefuse(errs.Conflict, put(vpn("u", "10.90.0.128/25")))
+	w.mustRefuse(errs.Conflict, put(network("n", "10.90.0.0/29")))
+	w.mustRefuse(errs.Conflict, put(network("n", "10.91.0.0/29"), vpn("u", "10.91.0.0/24")))
 	w.must(put(vpn("v", "10.90.128.0/24")))
 	w.must(put(peer("laptop", "v", 1)))
-	w.refuse(errs.Conflict, put(vpn("v", "10.90.0.0/24")))
-	w.refuse(errs.Conflict, put(vpn("v", "10.90.128.0/25")))
+	w.mustRefuse(errs.Conflict, put(vpn("v", "10.90.0.0/24")))
+	w.mustRefuse(errs.Conflict, put(vpn("v", "10.90.128.0/25")))
 	w.must(put(vpn("v", "10.90.128.0/20")))
 	if got := w.store.Read().VpnPeer("laptop").GetAddress(); got != "10.90.128.1" {
-		t.Errorf("the peer has %s", got)
+		t.Errorf("the peer has %s, want 10.90.128.1", got)
 	}
 }
 
 func TestVpnPeers(t *testing.T) {
-	w := initialised(t)
-	w.refuse(errs.Invalid, put(peer("laptop", "v", 1)))
+	w := newCluster(t)
+	w.mustRefuse(errs.Invalid, put(peer("laptop", "v", 1)))
 	w.must(put(peer("laptop", "v", 1, "192.168.7.0/24"), vpn("v", "10.90.0.0/29")))
-	w.refuse(errs.Conflict, put(peer("phone", "v", 1)))
-	w.refuse(errs.Conflict, put(peer("phone", "v", 2, "192.168.7.0/24")))
-	w.refuse(errs.Invalid, put(peer("phone", "v", 2, "10.90.0.4/32")))
+	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 1)))
+	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 2, "192.168.7.0/24")))
+	w.mustRefuse(errs.Invalid, put(peer("phone", "v", 2, "10.90.0.4/32")))
 	short := peer("phone", "v", 2)
 	short.GetVpnPeer().Spec.PublicKey = "c2hvcnQ="
-	w.refuse(errs.Invalid, put(short))
+	w.mustRefuse(errs.Invalid, put(short))
 	for i := 2; i <= 6; i++ {
 		w.must(put(peer(fmt.Sprintf("p%d", i), "v", i)))
 	}
-	w.refuse(errs.Exhausted, put(peer("p7", "v", 7)))
+	w.mustRefuse(errs.Exhausted, put(peer("p7", "v", 7)))
 	w.must(remove("vpn-peers", "p3"))
 	w.must(put(peer("p7", "v", 7)))
 	if got := w.store.Read().VpnPeer("p7").GetAddress(); got != "10.90.0.3" {
@@ -100,38 +100,39 @@ func TestVpnPeers(t *testing.T) {
 	}
 	w.must(put(peer("p7", "v", 17)))
 	if got := w.store.Read().VpnPeer("p7").GetAddress(); got != "10.90.0.3" {
-		t.Errorf("with another key it has %s", got)
+		t.Errorf("with another key the peer has %s, want 10.90.0.3", got)
 	}
-	w.refuse(errs.Conflict, remove("vpns", "v"))
-	w.refuse(errs.NotFound, remove("vpns", "u"))
-	w.refuse(errs.NotFound, remove("vpn-peers", "u"))
+	w.mustRefuse(errs.Conflict, remove("vpns", "v"))
+	w.mustRefuse(errs.NotFound, remove("vpns", "u"))
+	w.mustRefuse(errs.NotFound, remove("vpn-peers", "u"))
 }
 
 // Safeguard: A VPN that is in use cannot be deleted.
 func TestVpnOfAPool(t *testing.T) {
-	w := initialised(t)
-	w.refuse(errs.Invalid, put(vpnPool("a", 2, "v")))
+	w := newCluster(t)
+	w.mustRefuse(errs.Invalid, put(vpnPool("a", 2, "v")))
 	w.must(put(vpnPool("a", 2, "v"), vpn("v", "10.90.0.0/24"), vpn("u", "10.91.0.0/24")))
-	w.refuse(errs.Conflict, remove("vpns", "v"))
-	w.serving("m-1", "a", 1)
-	w.serving("m-2", "a", 2)
+	w.mustRefuse(errs.Conflict, remove("vpns", "v"))
+	w.addReadyMachine("m-1", "a", 1)
+	w.addReadyMachine("m-2", "a", 2)
 	w.must(put(peer("laptop", "v", 9)))
-	w.must(facts("m-2", 2))
-	w.must(facts("m-1", 1))
+	w.must(reportVpnKey("m-2", 2))
+	w.must(reportVpnKey("m-1", 1))
 	if w.vpnAddress("m-2") != "10.90.0.2" || w.vpnAddress("m-1") != "10.90.0.3" {
-		t.Fatalf("addresses %s and %s", w.vpnAddress("m-2"), w.vpnAddress("m-1"))
+		t.Fatalf("addresses %s and %s, want 10.90.0.2 and 10.90.0.3", w.vpnAddress("m-2"), w.vpnAddress("m-1"))
 	}
-	w.must(facts("m-1", 2))
+	// A key that another machine or a peer already uses is refused.
+	w.must(reportVpnKey("m-1", 2))
 	if e := w.lastEvent(); e.GetReason() != "FactsRefused" || !e.GetWarning() || !strings.Contains(e.GetMessage(), "a-2 (m-2)") {
-		t.Errorf("event %v", e)
+		t.Errorf("event = %v, want a FactsRefused warning that names m-2", e)
 	}
 	if got := w.store.Read().Machine("m-1").GetStatus().GetFacts().GetVpnPublicKey(); got != vpnKey(1) {
 		t.Errorf("the facts of a clone were believed: %s", got)
 	}
-	w.refuse(errs.Conflict, put(peer("phone", "v", 1)))
-	w.must(facts("m-1", 9))
+	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 1)))
+	w.must(reportVpnKey("m-1", 9))
 	if e := w.lastEvent(); e.GetReason() != "FactsRefused" || !strings.Contains(e.GetMessage(), "vpn peer laptop") {
-		t.Errorf("event %v", e)
+		t.Errorf("event = %v, want FactsRefused that names the peer", e)
 	}
 	moveTo := func(vpn string) {
 		w.must(put(vpnPool("a", 2, vpn)))
@@ -139,55 +140,55 @@ func TestVpnOfAPool(t *testing.T) {
 	}
 	moveTo("")
 	if w.vpnAddress("m-1") != "" || w.vpnAddress("m-2") != "" {
-		t.Errorf("out of the vpn the machines have %q and %q", w.vpnAddress("m-1"), w.vpnAddress("m-2"))
+		t.Errorf("out of the vpn the machines have %q and %q, want no addresses", w.vpnAddress("m-1"), w.vpnAddress("m-2"))
 	}
-	w.must(facts("m-1", 9))
-	// Back, without another report; the one with the key of a peer gets none.
+	w.must(reportVpnKey("m-1", 9))
+	// Rejoining the VPN needs no new report. m-1 gets no address, because it has a peer's key.
 	moveTo("v")
 	if w.vpnAddress("m-1") != "" || w.vpnAddress("m-2") != "10.90.0.2" {
-		t.Errorf("back in the vpn the machines have %q and %q", w.vpnAddress("m-1"), w.vpnAddress("m-2"))
+		t.Errorf("back in the vpn the machines have %q and %q, want none and 10.90.0.2", w.vpnAddress("m-1"), w.vpnAddress("m-2"))
 	}
 	moveTo("u")
 	if w.vpnAddress("m-2") != "10.91.0.2" {
-		t.Errorf("in another vpn the machine has %q", w.vpnAddress("m-2"))
+		t.Errorf("in another vpn the machine has %q, want 10.91.0.2", w.vpnAddress("m-2"))
 	}
-	w.die("m-2", ready)
+	w.terminate("m-2", ready)
 	if w.vpnAddress("m-2") != "" || w.store.Read().Machine("m-2").GetStatus().GetVpn() != "" {
-		t.Errorf("gone, the machine has %q", w.vpnAddress("m-2"))
+		t.Errorf("the terminated machine has %q, want no vpn or address", w.vpnAddress("m-2"))
 	}
 }
 
 // TestVpnWaiting: a machine that found no free address gets one as soon as there is one.
 func TestVpnWaiting(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(put(vpnPool("a", 4, "v"), vpn("v", "10.90.0.0/30"), peer("laptop", "v", 9)))
 	for i := 1; i <= 4; i++ {
 		id := fmt.Sprintf("m-%d", i)
-		w.serving(id, "a", uint32(i))
-		w.must(facts(id, i))
+		w.addReadyMachine(id, "a", uint32(i))
+		w.must(reportVpnKey(id, i))
 	}
 	if w.vpnAddress("m-1") != "10.90.0.2" || w.vpnAddress("m-2") != "" || w.lastEvent().GetReason() != "VpnAddressMissing" {
-		t.Fatalf("addresses %q and %q, event %v", w.vpnAddress("m-1"), w.vpnAddress("m-2"), w.lastEvent())
+		t.Fatalf("addresses %q and %q, event %v; want 10.90.0.2, none, VpnAddressMissing", w.vpnAddress("m-1"), w.vpnAddress("m-2"), w.lastEvent())
 	}
 	w.must(remove("vpn-peers", "laptop"))
 	if w.vpnAddress("m-2") != "10.90.0.1" || w.vpnAddress("m-3") != "" {
-		t.Errorf("without the peer m-2 has %q, m-3 %q", w.vpnAddress("m-2"), w.vpnAddress("m-3"))
+		t.Errorf("without the peer m-2 has %q, m-3 %q; want 10.90.0.1 and none", w.vpnAddress("m-2"), w.vpnAddress("m-3"))
 	}
-	w.die("m-1", ready)
+	w.terminate("m-1", ready)
 	w.must(booted("m-3", "b"))
 	if w.vpnAddress("m-3") != "10.90.0.2" {
-		t.Errorf("with m-1 gone m-3 has %q", w.vpnAddress("m-3"))
+		t.Errorf("with m-1 gone m-3 has %q, want 10.90.0.2", w.vpnAddress("m-3"))
 	}
 	w.must(put(vpn("v", "10.90.0.0/29")))
 	if w.vpnAddress("m-4") != "10.90.0.3" {
-		t.Errorf("with a larger range m-4 has %q", w.vpnAddress("m-4"))
+		t.Errorf("with a larger range m-4 has %q, want 10.90.0.3", w.vpnAddress("m-4"))
 	}
 }
 
-// Whatever joins, leaves and goes in whatever order, an address within a Vpn has one owner.
+// After any sequence of changes to pools, peers and machines, no VPN address has two owners.
 func TestVpnAddressesAreUnique(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := initialised(t)
+		w := newCluster(t)
 		w.must(put(vpn("v", "10.90.0.0/29"), vpn("u", "10.91.0.0/24"), network("local", "10.88.0.0/24")))
 		w.must(put(vpnPool("a", 4, "v"), vpnPool("b", 4, "")))
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
@@ -208,13 +209,13 @@ func TestVpnAddressesAreUnique(t *testing.T) {
 				w.apply(put(vpn(of, rapid.SampledFrom([]string{"10.90.0.0/29", "10.90.0.0/28", "10.91.0.0/24"}).Draw(t, "cidr"))))
 			case 5:
 				if holder != "" {
-					w.die(holder, s.Machine(holder).GetStatus().GetPhase())
+					w.terminate(holder, s.Machine(holder).GetStatus().GetPhase())
 				}
 			default:
 				if holder == "" {
-					w.serving(fmt.Sprintf("m-%d", w.index), name, index)
+					w.addReadyMachine(fmt.Sprintf("m-%d", w.index), name, index)
 				} else {
-					w.apply(facts(holder, key))
+					w.apply(reportVpnKey(holder, key))
 				}
 			}
 			checkVpns(t, w.store.Read())
@@ -227,6 +228,7 @@ func TestVpnAddressesAreUnique(t *testing.T) {
 	})
 }
 
+// checkVpns checks that VPN addresses are within their ranges, that addresses and keys are unique, and that the indexes are complete.
 func checkVpns(t *rapid.T, s *state.Snapshot) {
 	owners, keys := map[string]string{}, map[string]string{}
 	own := func(of, address, owner string) {
@@ -298,11 +300,11 @@ func checkVpns(t *rapid.T, s *state.Snapshot) {
 
 // Safeguard: A machine keeps its VPN address until its wave gets the change that removes it.
 func TestMachinesLeaveAVpnInWaves(t *testing.T) {
-	w := serve(t)
+	w := newServingPool(t)
 	w.must(put(vpn("office", "10.90.0.0/24"), vpnPool("zk", 3, "office")))
-	w.prove()
-	w.must(facts("m-1", 1))
-	w.must(facts("m-2", 2))
+	w.rollOutAndProve()
+	w.must(reportVpnKey("m-1", 1))
+	w.must(reportVpnKey("m-2", 2))
 	inVpn := func(when string, want [2]bool) {
 		t.Helper()
 		if got := [2]bool{w.vpnAddress("m-1") != "", w.vpnAddress("m-2") != ""}; got != want {

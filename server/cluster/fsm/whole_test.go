@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestMovesInOneRequest: what moves from one object to another of the same request does so in whatever order they are given.
+// One request can move a unique value, such as an alias or a range, from one object to another, whatever the order of the objects.
 func TestMovesInOneRequest(t *testing.T) {
 	for name, test := range map[string]struct{ before, after []*provisionrv1.Object }{
 		"alias":              {[]*provisionrv1.Object{pool("a", 0, "shop"), pool("b", 0)}, []*provisionrv1.Object{pool("a", 0), pool("b", 0, "shop")}},
@@ -32,7 +32,7 @@ func TestMovesInOneRequest(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 {
-				w := initialised(t)
+				w := newCluster(t)
 				w.must(put(test.before...))
 				w.must(put(test.after...))
 				slices.Reverse(test.after)
@@ -41,7 +41,7 @@ func TestMovesInOneRequest(t *testing.T) {
 	}
 }
 
-// TestConflictAfterAll: what two objects have in the end is refused, and both are named.
+// A request is refused if two objects still conflict after all of it is applied. The error names both objects.
 func TestConflictAfterAll(t *testing.T) {
 	for _, test := range []struct {
 		objects []*provisionrv1.Object
@@ -51,7 +51,7 @@ func TestConflictAfterAll(t *testing.T) {
 		{[]*provisionrv1.Object{network("a", "10.1.0.0/24"), network("b", "10.1.0.0/16")}, []string{"network a", "network b"}},
 		{[]*provisionrv1.Object{zone("a", "a.internal"), zone("b", "a.internal")}, []string{"zone a", "zone b"}},
 	} {
-		err := initialised(t).refuse(errs.Conflict, put(test.objects...))
+		err := newCluster(t).mustRefuse(errs.Conflict, put(test.objects...))
 		for _, name := range test.names {
 			if !strings.Contains(err.Message, name) {
 				t.Errorf("%q does not name %s", err.Message, name)
@@ -60,18 +60,18 @@ func TestConflictAfterAll(t *testing.T) {
 	}
 }
 
-// TestOldLogsMeanTheSame: below level 5 the order counts, as for members of the version before.
+// Below feature level 5, the order of the objects in a request matters, as it does on servers of the earlier release.
 func TestOldLogsMeanTheSame(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	first := initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelWholeRequest - 1
 	w.must(first)
 	w.must(put(pool("a", 0, "shop"), pool("b", 0)))
-	w.refuse(errs.Conflict, put(pool("b", 0, "shop"), pool("a", 0)))
+	w.mustRefuse(errs.Conflict, put(pool("b", 0, "shop"), pool("a", 0)))
 	w.must(put(pool("a", 0), pool("b", 0, "shop")))
 }
 
-// TestSizeNotGiven: a manifest without a size leaves it to whoever scaled the pool last.
+// A manifest without a size keeps the pool's current size.
 // Safeguard: A manifest without a size does not scale its pool to 0.
 func TestSizeNotGiven(t *testing.T) {
 	unsized := func(name string) *raftlogv1.Command {
@@ -79,21 +79,21 @@ func TestSizeNotGiven(t *testing.T) {
 		o.GetPool().Spec.KeepSize = true
 		return put(o)
 	}
-	w := initialised(t)
-	size := func(want uint32) {
+	w := newCluster(t)
+	wantSize := func(want uint32) {
 		t.Helper()
 		if s := w.store.Read().Pool("a").GetSpec(); s.GetSize() != want || s.GetKeepSize() {
 			t.Errorf("%v, want size %d", s, want)
 		}
 	}
 	if Needs(unsized("a")) != state.LevelWholeRequest {
-		t.Error("members of the version before would take it for 0")
+		t.Error("want the command to need LevelWholeRequest, because older servers would read the size as 0")
 	}
 	w.must(unsized("a"))
-	size(0)
+	wantSize(0)
 	w.must(put(pool("a", 2)))
 	w.apply(scale("a", 3), unsized("a"))
-	size(3)
+	wantSize(3)
 	w.must(put(pool("a", 0)))
-	size(0)
+	wantSize(0)
 }

@@ -23,8 +23,8 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 	if err := a.runs().MayChangeWorkflow(present); err != nil {
 		return err
 	}
-	what, m, err := a.merge("workflow", w.GetMetadata(), present.GetMetadata(), uid, proto.Equal(w.GetSpec(), present.GetSpec()))
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("workflow", w.GetMetadata(), present.GetMetadata(), uid, proto.Equal(w.GetSpec(), present.GetSpec()))
+	if err != nil || change == unchanged {
 		return err
 	}
 	if present == nil && atLimit(a.Workflows(), maxWorkflows) {
@@ -38,11 +38,12 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 			Runs: status.GetRuns(), SeenEvent: a.version.GetIndex(), SeenTime: a.now, Suspension: status.GetSuspension(), Failure: status.GetFailure(),
 		}
 	}
-	// An edit keeps the meaning, because the steps that it leaves alone must do what they did.
+	// Releases interpret some templates differently. An edited workflow keeps the semantics of the release that it was written for,
+	// because its unchanged steps must behave as before.
 	status = state.ShallowCopy(status)
 	status.WrittenFor = string(meaning.Stored(&provisionrv1.Workflow{Spec: w.GetSpec(), Status: present.GetStatus()}))
 	a.Put(&provisionrv1.Workflow{ApiVersion: w.GetApiVersion(), Kind: w.GetKind(), Metadata: m, Spec: w.GetSpec(), Status: status})
-	a.changed(what, "Workflow", name, "")
+	a.changeEvent(change, "Workflow", name, "")
 	a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.Workflow, Name: name})
 	return nil
 }

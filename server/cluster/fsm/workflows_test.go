@@ -7,8 +7,10 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// A workflow that was stored at feature level 5 keeps the semantics of release 0.2.0. From level 7 on, its status records that release,
+// until its spec sets writtenFor.
 func TestWorkflowKeepsItsMeaning(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	first := initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = 5
 	w.must(first)

@@ -21,8 +21,8 @@ import (
 // Bounds of DNSSEC keys.
 const (
 	maxZoneKeys = 20000
-	// maxKeysOf bounds the keys of an origin: an answer with all of them and their signatures fits a UDP message.
-	maxKeysOf = 5
+	// maxKeysPerOrigin limits the keys of one zone, so that a response with all of them and their signatures fits a UDP message.
+	maxKeysPerOrigin = 5
 	// maxKeyCiphertext limits an encrypted private key, in bytes.
 	maxKeyCiphertext = 256
 	// publicKeySize is that of ECDSA P-256 (RFC 6605 section 4), in bytes.
@@ -44,19 +44,19 @@ func (a *applier) putZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 		return errs.New(errs.Invalid, "zone key %s: its signatures cannot be from the future", name)
 	}
 	if present := a.ZoneKey(name); present != nil {
-		return a.moveZoneKey(present, wanted)
+		return a.updateZoneKey(present, wanted)
 	}
 	return a.createZoneKey(wanted)
 }
 
 func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	name, origin := wanted.GetMetadata().GetName(), wanted.GetOrigin()
-	active, published := a.keyIn(origin, state.KeyActive), a.keyIn(origin, state.KeyPublished)
+	active, published := a.zoneKeyInState(origin, state.KeyActive), a.zoneKeyInState(origin, state.KeyPublished)
 	newest := a.SealedKey().GetNewest()
 	switch {
 	case len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxKeyCiphertext:
 		return errs.New(errs.Invalid, "zone key %s has %d bytes of ciphertext: it must have 1 to %d", name, len(wanted.GetCiphertext()), maxKeyCiphertext)
-	case wanted.GetKeyVersion() == 0 || newest != 0 && wanted.GetKeyVersion() != newest:
+	case wanted.GetKeyVersion() == 0 || (newest != 0 && wanted.GetKeyVersion() != newest):
 		return errs.New(errs.Conflict, "zone key %s is encrypted with data key %d, the current one is %d", name, wanted.GetKeyVersion(), newest).
 			WithHint("the data key was rotated meanwhile: try again")
 	case wanted.GetState() == state.KeyActive && active != nil:
@@ -68,10 +68,11 @@ func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 			WithHint("activate that first: provisionr dns activate %s %d", origin, published.GetTag())
 	case wanted.GetState() != state.KeyActive && wanted.GetState() != state.KeyPublished:
 		return errs.New(errs.Invalid, "a new zone key is published or active, not %q", clip(wanted.GetState(), maxName))
-	case atLimit(a.ZoneKeysOf(origin), maxKeysOf):
-		return errs.New(errs.Exhausted, "zone %s has %d keys, which is the limit", origin, maxKeysOf).WithHint("wait until retired ones are removed")
+	case atLimit(a.ZoneKeysOf(origin), maxKeysPerOrigin):
+		return errs.New(errs.Exhausted, "zone %s has %d keys, which is the limit", origin, maxKeysPerOrigin).
+			WithHint("wait until retired ones are removed")
 	case atLimit(a.ZoneKeys(), maxZoneKeys):
-		return full("zone keys", maxZoneKeys)
+		return errTableFull("zone keys", maxZoneKeys)
 	}
 	key := &provisionrv1.ZoneKey{
 		Metadata: &provisionrv1.Metadata{Name: name, Generation: 1, Created: a.now},
@@ -81,9 +82,9 @@ func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	return nil
 }
 
-// moveZoneKey activates a published key and retires the previously active one, or records when an active key re-signed its zone.
+// updateZoneKey activates a published key and retires the previously active one, or records when an active key re-signed its zone.
 // Nothing else about a key changes.
-func (a *applier) moveZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error {
+func (a *applier) updateZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error {
 	name, from, to := present.GetMetadata().GetName(), present.GetState(), wanted.GetState()
 	switch {
 	case !bytes.Equal(present.GetPublicKey(), wanted.GetPublicKey()):
@@ -93,7 +94,7 @@ func (a *applier) moveZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error
 			key := proto.CloneOf(present)
 			key.Signed = wanted.GetSigned()
 			a.Put(key)
-			a.names = true
+			a.dnsChanged = true
 		}
 		return nil
 	case from == to:
@@ -102,7 +103,7 @@ func (a *applier) moveZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error
 		return errs.New(errs.Conflict, "zone key %s is %s: it cannot become %s", name, from, clip(to, maxName)).
 			WithHint("a key is published, then active, and retired when the next one is active")
 	}
-	if before := a.keyIn(present.GetOrigin(), state.KeyActive); before != nil {
+	if before := a.zoneKeyInState(present.GetOrigin(), state.KeyActive); before != nil {
 		a.putKey(proto.CloneOf(before), state.KeyRetired, nil)
 	}
 	a.putKey(proto.CloneOf(present), state.KeyActive, wanted.GetSigned())
@@ -117,13 +118,13 @@ func (a *applier) putKey(key *provisionrv1.ZoneKey, to string, signed *timestamp
 	}
 	key.Metadata.Version = a.version
 	a.Put(key)
-	a.names = true
+	a.dnsChanged = true
 	a.event("ZoneKeyChanged", fmt.Sprintf("key %d of zone %s is %s", key.GetTag(), key.GetOrigin(), to), false, "", nil)
 }
 
-func (a *applier) keyIn(origin, in string) *provisionrv1.ZoneKey {
+func (a *applier) zoneKeyInState(origin, keyState string) *provisionrv1.ZoneKey {
 	for k := range a.ZoneKeysOf(origin) {
-		if k.GetState() == in {
+		if k.GetState() == keyState {
 			return k
 		}
 	}
@@ -142,7 +143,7 @@ func (a *applier) removeZoneKey(name string) *errs.Error {
 			WithHint("activate another key first")
 	}
 	a.Delete(key)
-	a.names = true
+	a.dnsChanged = true
 	a.event("ZoneKeyRemoved", fmt.Sprintf("key %d of zone %s was removed", key.GetTag(), key.GetOrigin()), false, "", nil)
 	return nil
 }
@@ -158,15 +159,15 @@ func (a *applier) resealZoneKeys(key *raftlogv1.SealedKey, zoneKeys []*provision
 		case wanted.GetKeyVersion() != key.GetNewest() || len(wanted.GetCiphertext()) == 0 || len(wanted.GetCiphertext()) > maxKeyCiphertext:
 			return errs.New(errs.Invalid, "zone key %s is not encrypted with data key %d", name, key.GetNewest())
 		}
-		again := proto.CloneOf(present)
-		again.Ciphertext, again.KeyVersion = wanted.GetCiphertext(), wanted.GetKeyVersion()
-		a.Put(again)
+		resealed := proto.CloneOf(present)
+		resealed.Ciphertext, resealed.KeyVersion = wanted.GetCiphertext(), wanted.GetKeyVersion()
+		a.Put(resealed)
 	}
 	return nil
 }
 
-// leavesZoneKeyBehind returns the first zone key whose data key version is outside the range of key, or "".
-func (a *applier) leavesZoneKeyBehind(key *raftlogv1.SealedKey) string {
+// undecryptableZoneKey returns the first zone key whose data key version is outside the range of key, or "".
+func (a *applier) undecryptableZoneKey(key *raftlogv1.SealedKey) string {
 	for k := range a.ZoneKeys() {
 		if k.GetKeyVersion() < key.GetOldest() || k.GetKeyVersion() > key.GetNewest() {
 			return k.GetMetadata().GetName()

@@ -39,7 +39,8 @@ func signedZone(mode string) *raftlogv1.Command {
 	return put(o)
 }
 
-func (w *world) keyStates(of string) string {
+// keyStates lists the tag and state of each DNSSEC key of a zone, for example "7 retired;8 active;".
+func (w *fixture) keyStates(of string) string {
 	text := ""
 	for k := range w.store.Read().ZoneKeysOf(of) {
 		text += fmt.Sprintf("%d %s;", k.GetTag(), k.GetState())
@@ -49,45 +50,48 @@ func (w *world) keyStates(of string) string {
 
 // Safeguard: A signed zone's active key is retired only when another becomes active.
 func TestZoneKeyLife(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.must(signedZone("presigned"))
-	w.refuse(errs.Conflict, putZoneKey(zoneKey(origin, 7, state.KeyPublished)))
-	w.refuse(errs.Invalid, putZoneKey(zoneKey(origin, 7, state.KeyRetired)))
+	// The first key must be active.
+	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 7, state.KeyPublished)))
+	w.mustRefuse(errs.Invalid, putZoneKey(zoneKey(origin, 7, state.KeyRetired)))
 	before := w.store.Read().Cluster().GetZoneIndex()
 	w.must(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
 	if after := w.store.Read().Cluster().GetZoneIndex(); after <= before {
-		t.Errorf("the zones' serial stays at %d", after)
+		t.Errorf("the zones' serial stays at %d, want it increased", after)
 	}
-	w.refuse(errs.Conflict, putZoneKey(zoneKey(origin, 8, state.KeyActive)))
+	// The next key is published first. Activating it retires the previous key.
+	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 8, state.KeyActive)))
 	w.must(putZoneKey(zoneKey(origin, 8, state.KeyPublished)))
-	w.refuse(errs.Conflict, putZoneKey(zoneKey(origin, 9, state.KeyPublished)))
-	w.refuse(errs.Conflict, removeZoneKey(origin+"/7"))
-	w.refuse(errs.Conflict, removeZoneKey(origin+"/8"))
+	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 9, state.KeyPublished)))
+	w.mustRefuse(errs.Conflict, removeZoneKey(origin+"/7"))
+	w.mustRefuse(errs.Conflict, removeZoneKey(origin+"/8"))
 	w.must(putZoneKey(zoneKey(origin, 8, state.KeyActive)))
 	if got := w.keyStates(origin); got != "7 retired;8 active;" {
-		t.Fatalf("keys %s", got)
+		t.Fatalf("keys = %s, want 7 retired and 8 active", got)
 	}
 	key := w.store.Read().ZoneKey(origin + "/8")
 	if !key.GetSigned().AsTime().Equal(key.GetSince().AsTime()) || key.GetSince().AsTime().Before(start) {
-		t.Errorf("signed %v, active since %v", key.GetSigned().AsTime(), key.GetSince().AsTime())
+		t.Errorf("signed %v, active since %v; want both to be the time of activation", key.GetSigned().AsTime(), key.GetSince().AsTime())
 	}
 	if e := w.lastEvent(); e.GetReason() != "ZoneKeyChanged" || e.GetMessage() != "key 8 of zone provisionr.internal is active" {
-		t.Errorf("event %v", e)
+		t.Errorf("event = %v, want ZoneKeyChanged for the activation of key 8", e)
 	}
-	w.refuse(errs.Conflict, putZoneKey(zoneKey(origin, 7, state.KeyActive)))
-	w.refuse(errs.Conflict, putZoneKey(zoneKey(origin, 8, state.KeyRetired)))
+	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 7, state.KeyActive)))
+	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 8, state.KeyRetired)))
+	// A retired key can be removed at once, and the active key only after signing is turned off.
 	w.must(removeZoneKey(origin + "/7"))
-	w.refuse(errs.NotFound, removeZoneKey(origin+"/7"))
+	w.mustRefuse(errs.NotFound, removeZoneKey(origin+"/7"))
 	w.must(signedZone("off"))
 	w.must(removeZoneKey(origin + "/8"))
 	if got := w.keyStates(origin); got != "" {
-		t.Errorf("keys %s", got)
+		t.Errorf("keys = %s, want none", got)
 	}
 }
 
 func TestZoneKeyRefused(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	for what, change := range map[string]func(*provisionrv1.ZoneKey){
 		"another name":   func(k *provisionrv1.ZoneKey) { k.Metadata.Name = "x/7" },
@@ -102,23 +106,23 @@ func TestZoneKeyRefused(t *testing.T) {
 		k := zoneKey(origin, 7, state.KeyActive)
 		change(k)
 		if r := w.apply(putZoneKey(k)); r[0].Err == nil || r[0].Err.Kind != errs.Invalid {
-			t.Errorf("%s: %v", what, r[0].Err)
+			t.Errorf("%s: error = %v, want Invalid", what, r[0].Err)
 		}
 	}
 	other := zoneKey(origin, 7, state.KeyActive)
 	other.KeyVersion = 2
-	w.refuse(errs.Conflict, putZoneKey(other))
+	w.mustRefuse(errs.Conflict, putZoneKey(other))
 	w.must(putZoneKey(zoneKey("64/26.0.0.10.in-addr.arpa", 7, state.KeyActive)))
 	if got := w.keyStates("64/26.0.0.10.in-addr.arpa"); got != "7 active;" {
-		t.Errorf("keys %s", got)
+		t.Errorf("keys = %s, want 7 active", got)
 	}
 	same := zoneKey("64/26.0.0.10.in-addr.arpa", 7, state.KeyActive)
 	same.PublicKey[0]++
-	w.refuse(errs.Conflict, putZoneKey(same))
+	w.mustRefuse(errs.Conflict, putZoneKey(same))
 }
 
 func TestSigningAgain(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.must(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
 	index, events := w.store.Read().Cluster().GetZoneIndex(), len(slices.Collect(w.store.Read().Events(0)))
@@ -128,54 +132,55 @@ func TestSigningAgain(t *testing.T) {
 	w.must(putZoneKey(again))
 	got := w.store.Read().ZoneKey(origin + "/7")
 	if !got.GetSigned().AsTime().Equal(start.Add(time.Hour)) || !got.GetSince().AsTime().Equal(since) || string(got.GetCiphertext()) != "old" {
-		t.Errorf("key %v", got)
+		t.Errorf("key = %v, want only its signing time changed", got)
 	}
 	if w.store.Read().Cluster().GetZoneIndex() <= index || len(slices.Collect(w.store.Read().Events(0))) != events {
-		t.Error("signing anew changes the serial, and is no event")
+		t.Error("want signing again to increase the serial without recording an event")
 	}
 }
 
+// An old data key can be dropped only after every zone key has been encrypted with a newer one.
 func TestDataKeyLeavesNoZoneKeyBehind(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.must(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
-	w.refuse(errs.Conflict, putKey(2, 2, 2))
-	with := func(version, oldest uint64, tag uint32, keyVersion uint64) *raftlogv1.Command {
+	w.mustRefuse(errs.Conflict, putKey(2, 2, 2))
+	rotate := func(version, oldest uint64, tag uint32, keyVersion uint64) *raftlogv1.Command {
 		c, k := putKey(version, oldest, 2), zoneKey(origin, tag, state.KeyPublished)
 		k.Ciphertext, k.KeyVersion = []byte("new"), keyVersion
 		c.GetPutSealedKey().ZoneKeys = []*provisionrv1.ZoneKey{k}
 		return c
 	}
-	w.refuse(errs.Conflict, with(2, 1, 8, 2))
-	w.refuse(errs.Invalid, with(2, 1, 7, 1))
-	w.must(with(2, 1, 7, 2))
+	w.mustRefuse(errs.Conflict, rotate(2, 1, 8, 2))
+	w.mustRefuse(errs.Invalid, rotate(2, 1, 7, 1))
+	w.must(rotate(2, 1, 7, 2))
 	w.must(putKey(3, 2, 2))
 	if got := w.store.Read().ZoneKey(origin + "/7"); string(got.GetCiphertext()) != "new" || got.GetKeyVersion() != 2 || got.GetState() != state.KeyActive {
-		t.Errorf("key %v", got)
+		t.Errorf("key = %v, want it re-encrypted with data key 2 and still active", got)
 	}
 	before := w.snapshot()
 	if err := w.fsm.Restore(bytes.NewReader(before)); err != nil || !bytes.Equal(before, w.snapshot()) || w.keyStates(origin) != "7 active;" {
-		t.Errorf("restored: %v, keys %s", err, w.keyStates(origin))
+		t.Errorf("restored: %v, keys %s; want an identical snapshot with key 7 active", err, w.keyStates(origin))
 	}
 }
 
 func TestSecretOfATransferKey(t *testing.T) {
-	w := initialised(t)
+	w := newCluster(t)
 	w.must(putKey(1, 1, 1))
 	w.must(putSecret(secret("tsig", 1, 1, "one")))
 	o := zone("default", origin)
 	o.GetZone().Spec.Transfer = &provisionrv1.ZoneTransfer{Keys: []*provisionrv1.TransferKey{{Name: "ns2", Secret: "tsig"}}}
 	w.must(put(o))
-	w.refuse(errs.Conflict, remove("secrets", "tsig"))
+	w.mustRefuse(errs.Conflict, remove("secrets", "tsig"))
 	w.must(put(zone("default", origin)))
 	w.must(remove("secrets", "tsig"))
 }
 
-// Whatever is asked for, an origin with keys has one active key and at most one published one, and the serial never stays
-// behind a change.
+// After any sequence of commands, a zone with keys has exactly one active key and at most one published key, and every change of the
+// keys changes the serial.
 func TestZoneKeyStates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := initialised(t)
+		w := newCluster(t)
 		w.must(putKey(1, 1, 1))
 		w.must(signedZone("presigned"))
 		states := []string{state.KeyPublished, state.KeyActive, state.KeyRetired}
@@ -197,7 +202,7 @@ func TestZoneKeyStates(t *testing.T) {
 					published++
 				}
 			}
-			if active > 1 || published > 1 || all > maxKeysOf || all > 0 && active == 0 {
+			if active > 1 || published > 1 || all > maxKeysPerOrigin || all > 0 && active == 0 {
 				t.Fatalf("keys %s, before %s", w.keyStates(origin), before)
 			}
 			if before != w.keyStates(origin) && w.store.Read().Cluster().GetZoneIndex() == index {

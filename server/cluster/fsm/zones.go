@@ -15,12 +15,13 @@ import (
 func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Zone(name)
-	// Only setRecord names an added record. That is a change even if the record has these values already.
+	// AddedRecords marks the records that were set through the API instead of a manifest, and only setRecord fills it in. A new mark is
+	// a change even if the record's values are the same.
 	newlyAdded := slices.ContainsFunc(wanted.GetAddedRecords(), func(record string) bool { return !state.IsAddedRecord(present, record) })
 	wanted = a.WithAddedRecords(wanted)
 	same := proto.Equal(state.WithoutRecords(wanted).GetSpec(), present.GetSpec()) && a.Records(name).Same(wanted.GetSpec().GetRecords())
-	what, m, err := a.merge("zone", wanted.GetMetadata(), present.GetMetadata(), uid, same && !newlyAdded)
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("zone", wanted.GetMetadata(), present.GetMetadata(), uid, same && !newlyAdded)
+	if err != nil || change == unchanged {
 		return err
 	}
 	domain := wanted.GetSpec().GetDomain()
@@ -31,10 +32,10 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 		return err
 	}
 	if present == nil && atLimit(a.Zones(), maxObjects) {
-		return full("zones", maxObjects)
+		return errTableFull("zones", maxObjects)
 	}
 	if present != nil && present.GetSpec().GetDomain() != domain {
-		if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.ZoneName(p) == name }); pool != "" {
+		if pool := a.findPool(func(p *provisionrv1.Pool) bool { return a.ZoneName(p) == name }); pool != "" {
 			return inUse("zone", name, "pool "+pool).WithHint("its domain cannot change while machines have names in it: make another zone")
 		}
 	}
@@ -43,7 +44,7 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	if err := a.claimRecords(present, zone); err != nil {
 		return err
 	}
-	a.holdDomain(domain)
+	a.deferDomain(domain)
 	// Storing the zone registers its records' names, so a clash with a name server is detected below.
 	a.Put(zone)
 	for m := range a.Members() {
@@ -51,8 +52,8 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 			return err
 		}
 	}
-	a.names = true
-	a.changed(what, "Zone", name, "")
+	a.dnsChanged = true
+	a.changeEvent(change, "Zone", name, "")
 	return nil
 }
 
@@ -83,18 +84,19 @@ func (a *applier) deleteZone(name string) *errs.Error {
 	if name == a.DefaultZoneName() {
 		return errs.New(errs.Conflict, "zone %s is the cluster's default zone", name)
 	}
-	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return a.ZoneName(p) == name }); pool != "" {
+	if pool := a.findPool(func(p *provisionrv1.Pool) bool { return a.ZoneName(p) == name }); pool != "" {
 		return inUse("zone", name, "pool "+pool)
 	}
 	for m := range a.Members() {
 		a.ReleaseName(state.MemberName(name, m))
 	}
 	a.Delete(zone)
-	a.names = true
+	a.dnsChanged = true
 	return nil
 }
 
-// setRecord edits the zone as it is now, so that concurrent changes of different names all survive.
+// setRecord sets or deletes one static record. It edits the zone as currently stored, so that concurrent changes of different names all
+// survive.
 func (a *applier) setRecord(c *raftlogv1.SetRecord) *errs.Error {
 	present := a.WholeZone(c.GetZone())
 	if present == nil {
@@ -105,7 +107,7 @@ func (a *applier) setRecord(c *raftlogv1.SetRecord) *errs.Error {
 	case c.GetRecord() == nil && !existed:
 		return rules.NotFound("static record", c.GetName())
 	case len(zone.GetSpec().GetRecords()) > maxObjects:
-		return full("records in the zone", maxObjects)
+		return errTableFull("records in the zone", maxObjects)
 	}
 	if c.GetRecord() != nil && a.FeatureLevel() >= state.LevelLosses {
 		zone.AddedRecords = []string{c.GetName()}

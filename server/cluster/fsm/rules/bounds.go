@@ -10,13 +10,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Bounds of what enters the state, in bytes. Longer text is cut, and a longer ciphertext refused.
+// Size limits of the values that are stored in the replicated state, in bytes. Longer text is truncated, and a longer ciphertext is
+// refused.
 const (
-	// MaxName is that of a DNS label.
+	// MaxName is the maximum length of a DNS label.
 	MaxName    = 63
 	MaxDetail  = 1024
 	MaxMessage = 4096
-	// MaxCiphertext is a secret's value of 64 KiB and what its encryption adds.
+	// MaxCiphertext allows for a secret's value of 64 KiB plus the overhead of encryption.
 	MaxCiphertext = 64<<10 + 64
 	maxHostKey    = 2048
 	maxFact       = 255
@@ -24,19 +25,19 @@ const (
 
 // Bounds of lists; the excess is dropped.
 const (
-	// MaxWarnings is for those of one machine.
+	// MaxWarnings limits the warnings of one machine.
 	MaxWarnings = 32
 	maxEvidence = 16
 	maxHostKeys = 8
 )
 
-// AtMost returns the first n of a list.
+// AtMost returns the first n elements of list, or all of them if there are fewer.
 func AtMost[T any](list []T, n int) []T { return list[:min(len(list), n)] }
 
 // ValidText replaces the bytes that are not UTF-8, which could not be stored.
 func ValidText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// CleanFacts returns a truncated copy of the facts.
+// CleanFacts returns a copy of the facts that an agent reported, with long values truncated and invalid values dropped.
 func CleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
 	out := &provisionrv1.Facts{
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), MaxName),

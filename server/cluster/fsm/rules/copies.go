@@ -10,29 +10,31 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-const withoutData = "to start with empty disks instead, set rollout.moveData to drain"
+const emptyDisksHint = "to start with empty disks instead, set rollout.moveData to drain"
 
-// DataFollows refuses a spec with which the data on a pool's kept disks could not follow its machines.
+// DataFollows refuses a change from the stored pool, present, to pool if the data on the kept disks (disks that outlive their machines)
+// could not be carried over to the replacement machines.
 func DataFollows(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	name, kept := pool.GetMetadata().GetName(), state.KeptDisks(present.GetSpec().GetHardware())
 	from, to := spec.Providers(present.GetSpec()), spec.Providers(pool.GetSpec())
-	copies := !slices.Equal(from, to) && len(kept) > 0 && !state.SkipsCopy(pool) && s.HasMachines(name)
+	copiesData := !slices.Equal(from, to) && len(kept) > 0 && !state.SkipsCopy(pool) && s.HasMachines(name)
 	for _, provider := range to {
-		if p := s.Provider(provider); copies && p != nil && !slices.Contains(from, provider) && !spec.Traits(p).GetDisks() {
+		if p := s.Provider(provider); copiesData && p != nil && !slices.Contains(from, provider) && !spec.Traits(p).GetDisks() {
 			return errs.New(errs.Conflict, "pool %s has kept disks, and provider %s cannot keep any", name, provider).
-				WithHint("choose another provider; %s", withoutData)
+				WithHint("choose another provider; %s", emptyDisksHint)
 		}
 	}
 	switch {
 	case s.FeatureLevel() >= state.LevelMounts:
 		return refuseAmbiguous(s, present, pool)
-	case copies:
+	case copiesData:
 		return refuseUnlisted(kept, pool)
 	}
 	return nil
 }
 
-// refuseAmbiguous refuses a spec that blocks the replacement of a machine, unless the present one does so too.
+// refuseAmbiguous refuses a spec that would block the replacement of a machine because it does not say where the machine's data should
+// go. It accepts the spec if the stored one has the same problem.
 func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	if len(state.KeptDisks(pool.GetSpec().GetHardware())) == 0 || state.SameForMachines(present.GetSpec(), pool.GetSpec()) {
 		return nil
@@ -51,7 +53,8 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 	return nil
 }
 
-// comingReplacements returns the old and the new machine, if it exists, of each replacement that a pool's new spec may meet in a slot.
+// comingReplacements returns each replacement in a slot to which the pool's new spec may apply, as the old machine and, if it already
+// exists, the new machine.
 func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slot *provisionrv1.Slot) []replace.Slot {
 	holder := s.Machine(slot.GetHolder())
 	all := []replace.Slot{{Old: holder}}
@@ -67,13 +70,14 @@ func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slo
 	return all
 }
 
-// refuseUnlisted is the rule below [state.LevelMounts].
+// refuseUnlisted refuses to move a kept disk to another provider unless the spec lists a file system on it. It applies below the
+// feature level [state.LevelMounts].
 func refuseUnlisted(kept []uint32, pool *provisionrv1.Pool) *errs.Error {
 	for _, n := range slices.Backward(state.KeptDisks(pool.GetSpec().GetHardware())) {
 		listed := slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetDisk() == n })
 		if name := pool.GetMetadata().GetName(); !listed && slices.Contains(kept, n) {
 			return errs.New(errs.Conflict, "pool %s cannot take kept disk %d to another provider: only file systems are copied", name, n).
-				WithHint("first list its file system under filesystems, with `disk: %d`; %s", n, withoutData)
+				WithHint("first list its file system under filesystems, with `disk: %d`; %s", n, emptyDisksHint)
 		}
 	}
 	return nil

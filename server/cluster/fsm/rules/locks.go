@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Lock refuses to give a pool a lock that is not stored, or that was resolved from other inputs. An empty ID passes.
+// Lock checks that a pool may use the package lock (a pinned set of package versions) with the given ID. The lock must be stored and
+// must have been resolved from the same inputs as the pool's spec has. An empty ID is accepted.
 func Lock(s *state.Snapshot, pool *provisionrv1.Pool, id string) *errs.Error {
 	name, lock := text.Head(pool.GetMetadata().GetName(), MaxName), s.Lock(id)
 	switch {
@@ -27,6 +28,7 @@ func Lock(s *state.Snapshot, pool *provisionrv1.Pool, id string) *errs.Error {
 		WithHint("name a lock that was resolved for the same packages, or set packageLock: auto")
 }
 
+// onlyIn returns a message for each line of own that is missing from other.
 func onlyIn(owner string, own, other []string) (differences []string) {
 	for _, line := range own {
 		if !slices.Contains(other, line) {

@@ -68,8 +68,8 @@ type recordOwner struct {
 	// text names the owner in messages. domain is the domain of its zone.
 	text, domain string
 	// apex allows a record of the domain itself.
-	apex bool
-	most int
+	apex       bool
+	maxRecords int
 }
 
 // ZoneRecords validates a zone's static records.
@@ -80,8 +80,8 @@ func ZoneRecords(z *provisionrv1.Zone) *errs.Error {
 
 // checkRecords checks the static records of one owner. The name registry detects conflicts with other owners.
 func (o recordOwner) checkRecords(records []*provisionrv1.StaticRecord) *errs.Error {
-	if len(records) > o.most {
-		return errs.New(errs.Invalid, "%s has %d records: the limit is %d", o.text, len(records), o.most)
+	if len(records) > o.maxRecords {
+		return errs.New(errs.Invalid, "%s has %d records: the limit is %d", o.text, len(records), o.maxRecords)
 	}
 	seen := make(map[string]bool, len(records))
 	for _, r := range records {
@@ -117,7 +117,7 @@ func (o recordOwner) checkRecord(r *provisionrv1.StaticRecord) *errs.Error {
 		return refuse("it says nothing").WithHint("give addresses, cname, text, services or caa")
 	case cname != "" && others > 0:
 		return refuse("an alias excludes everything else (RFC 1034 section 3.6.2)")
-	case cname != "" && (!o.target(cname) || dnszone.Target(cname, o.domain) == name+"."+o.domain):
+	case cname != "" && (!o.validTarget(cname) || dnszone.Target(cname, o.domain) == name+"."+o.domain):
 		return refuse("%q is not another name", text.Head(cname, MaxName))
 	}
 	return o.checkData(r, refuse)
@@ -138,7 +138,7 @@ func (o recordOwner) checkData(r *provisionrv1.StaticRecord, refuse func(string,
 		}
 	}
 	for _, s := range r.GetServices() {
-		if port := s.GetPort(); port == 0 || max(port, s.GetPriority(), s.GetWeight()) > 65535 || !o.target(s.GetTarget()) {
+		if port := s.GetPort(); port == 0 || max(port, s.GetPriority(), s.GetWeight()) > 65535 || !o.validTarget(s.GetTarget()) {
 			return refuse("%d %d %d %q is not a service", s.GetPriority(), s.GetWeight(), port, text.Head(s.GetTarget(), MaxName)).
 				WithHint("give a port of at least 1, and a DNS name as the target")
 		}
@@ -151,7 +151,8 @@ func (o recordOwner) checkData(r *provisionrv1.StaticRecord, refuse func(string,
 	return nil
 }
 
-func (o recordOwner) target(name string) bool {
+// validTarget reports whether name is valid as the target of a CNAME or SRV record in the owner's domain.
+func (o recordOwner) validTarget(name string) bool {
 	return name != "" && validRecordName(dnszone.Target(name, o.domain))
 }
 
@@ -166,9 +167,12 @@ func PoolNames(s *state.Snapshot, p *provisionrv1.Pool) *errs.Error {
 	}
 	for _, e := range p.GetSpec().GetEndpoints() {
 		name := state.EndpointName(p.GetMetadata().GetName(), e)
-		switch protocol := e.GetProtocol(); {
-		case !ValidName(e.GetService()) || len(e.GetService()) > 15 || protocol != "" && protocol != "tcp" && protocol != "udp" ||
-			e.GetPort() == 0 || e.GetPort() > 65535:
+		protocol := e.GetProtocol()
+		validService := ValidName(e.GetService()) && len(e.GetService()) <= 15
+		validProtocol := protocol == "" || protocol == "tcp" || protocol == "udp"
+		validPort := e.GetPort() > 0 && e.GetPort() <= 65535
+		switch {
+		case !validService || !validProtocol || !validPort:
 			return errs.New(errs.Invalid, "endpoint %s of %s is not valid", text.Head(e.GetService(), MaxName), owner.text).
 				WithHint("an endpoint is a service name of at most 15 characters (RFC 6335), tcp or udp, and a port")
 		case len(name)+1+len(owner.domain) > MaxFullName:
@@ -177,7 +181,7 @@ func PoolNames(s *state.Snapshot, p *provisionrv1.Pool) *errs.Error {
 	}
 	seen := map[string]bool{}
 	for i, n := range slices.Collect(s.PoolNames(p)) {
-		// Its own name and aliases come first; these may repeat each other.
+		// The pool's own name and its aliases come first in the list, and duplicates among them are allowed.
 		if seen[n.Name] && i > len(p.GetSpec().GetAliases()) {
 			return errs.New(errs.Invalid, "%s has the name %s twice", owner.text, n.Name)
 		}
@@ -186,5 +190,5 @@ func PoolNames(s *state.Snapshot, p *provisionrv1.Pool) *errs.Error {
 	return nil
 }
 
-// ValidOrigin reports whether s is the name of a zone; those of classless ranges have a slash (RFC 2317).
+// ValidOrigin reports whether s is a valid zone name. The reverse zones of classless ranges have a slash in their names (RFC 2317).
 func ValidOrigin(s string) bool { return validRecordName(strings.ReplaceAll(s, "/", "x")) }

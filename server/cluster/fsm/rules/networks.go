@@ -14,7 +14,9 @@ import (
 // Overlap refuses a range that overlaps another network or VPN. A range that is not known yet overlaps nothing.
 func Overlap(s *state.Snapshot, kind, name string, prefix netip.Prefix) *errs.Error {
 	conflict := func(otherKind, other string, theirs netip.Prefix) *errs.Error {
-		if kind == otherKind && name == other || !theirs.IsValid() || !prefix.IsValid() || !theirs.Overlaps(prefix) {
+		sameObject := kind == otherKind && name == other
+		bothKnown := theirs.IsValid() && prefix.IsValid()
+		if sameObject || !bothKnown || !theirs.Overlaps(prefix) {
 			return nil
 		}
 		return errs.New(errs.Conflict, "%s %s (%s) overlaps %s %s (%s)", kind, name, prefix, otherKind, other, theirs)
@@ -50,10 +52,13 @@ func Routes(what string, own netip.Prefix, routes []string) *errs.Error {
 	return nil
 }
 
-// KeepsVpnAddresses allows a range only to grow while its addresses are in use.
+// KeepsVpnAddresses checks a VPN's new range, prefix. While addresses of the VPN are in use, the new range must contain the stored one.
 func KeepsVpnAddresses(s *state.Snapshot, present *provisionrv1.Vpn, prefix netip.Prefix) *errs.Error {
 	was, err := netip.ParsePrefix(present.GetSpec().GetCidr())
-	if err != nil || prefix.Bits() <= was.Bits() && prefix.Contains(was.Addr()) {
+	if err != nil {
+		return nil
+	}
+	if containsOld := prefix.Bits() <= was.Bits() && prefix.Contains(was.Addr()); containsOld {
 		return nil
 	}
 	name := present.GetMetadata().GetName()
@@ -99,16 +104,18 @@ func ValidVpnKey(s string) bool {
 	return err == nil && len(key) == 32 && len(s) == 44
 }
 
-// Reverse validates a network's reverse mode. A range from the provider is always accepted: it may arrive later, and gets whole zones
-// if it is too large for classless ones.
+// Reverse validates a network's reverse DNS mode. A range that the provider chose is always accepted, because it may become known only
+// later. If it is too large for classless zones, it gets whole zones.
 func Reverse(n *provisionrv1.Network, parsed state.Range) *errs.Error {
 	reverse, name := n.GetSpec().GetReverse(), n.GetMetadata().GetName()
+	userGaveRange := n.GetWritten().GetCidr() != "" && parsed.Prefix.IsValid()
+	fitsClassless := parsed.Prefix.Addr().Is4() && parsed.Prefix.Bits() > 24
 	switch {
 	case reverse == "" || reverse == "octet":
 		return nil
 	case reverse != "classless":
 		return errs.New(errs.Invalid, "network %s: reverse is octet or classless, not %q", name, text.Head(reverse, MaxName))
-	case n.GetWritten().GetCidr() != "" && parsed.Prefix.IsValid() && (!parsed.Prefix.Addr().Is4() || parsed.Prefix.Bits() <= 24):
+	case userGaveRange && !fitsClassless:
 		return errs.New(errs.Invalid, "network %s: %s has whole reverse zones", name, parsed.Prefix).
 			WithHint("classless reverse zones (RFC 2317) are for IPv4 ranges longer than 24 bits")
 	}

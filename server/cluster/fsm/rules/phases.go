@@ -2,7 +2,8 @@ package rules
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-// Rank orders phases: a machine never goes to a lower rank. Working machines move freely among the phases of one rank.
+// Rank returns the position of a phase in a machine's life cycle, or 0 for an unknown phase. A machine never moves to a lower rank. The
+// phases of a running machine share one rank, so it can move freely among them.
 func Rank(p provisionrv1.Phase) int {
 	switch p {
 	case provisionrv1.Phase_PHASE_PENDING:
@@ -36,7 +37,7 @@ func MayMove(from, to provisionrv1.Phase, attempts uint32) bool {
 	case from == to:
 		return true
 	case to == provisionrv1.Phase_PHASE_LAUNCHING:
-		// Only BeginLaunch may: the launch request must be committed with it.
+		// Only the BeginLaunch command enters this phase, because the launch request must be committed with the transition.
 		return false
 	case to == provisionrv1.Phase_PHASE_GONE:
 		return from == provisionrv1.Phase_PHASE_TERMINATING || attempts == 0

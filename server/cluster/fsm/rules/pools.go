@@ -34,7 +34,7 @@ func References(s *state.Snapshot, objects []*provisionrv1.Object) *errs.Error {
 	return nil
 }
 
-// placeExists checks one of a pool's providers, and the pool's network there.
+// placeExists checks that one of a pool's providers exists, and that the pool's network there exists and belongs to no other provider.
 func placeExists(s *state.Snapshot, pool *provisionrv1.Pool, provider string) *errs.Error {
 	name, p := pool.GetMetadata().GetName(), state.At(pool, provider)
 	if s.Provider(provider) == nil {
@@ -52,7 +52,8 @@ func placeExists(s *state.Snapshot, pool *provisionrv1.Pool, provider string) *e
 	return nil
 }
 
-// KeepsPlace refuses another zone for a pool that has machines, and below [state.LevelMoves] another provider or network.
+// KeepsPlace refuses to change the DNS zone of a pool that has machines. Below the feature level [state.LevelMoves], it also refuses to
+// change the provider or network. present is the stored pool.
 func KeepsPlace(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	switch name := pool.GetMetadata().GetName(); {
 	case !s.HasMachines(name):
@@ -64,7 +65,7 @@ func KeepsPlace(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error
 	return nil
 }
 
-// Size refuses a size that the pool's scaling or expiry would take back at once.
+// Size refuses a size that the pool's autoscaling or expiry would revert immediately.
 func Size(pool *provisionrv1.Pool, size uint32) *errs.Error {
 	name, s, expired := pool.GetMetadata().GetName(), pool.GetSpec().GetScaling(), pool.GetFleet().GetExpired()
 	switch {

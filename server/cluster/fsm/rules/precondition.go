@@ -31,7 +31,7 @@ func Precondition(s *state.Snapshot, p *raftlogv1.Precondition) *errs.Error {
 	return nil
 }
 
-// metadataOf returns nil if there is no such object. A record is named ZONE/NAME and has its zone's metadata.
+// metadataOf returns an object's metadata, or nil if there is no such object. A record is named ZONE/NAME and has its zone's metadata.
 func metadataOf(s *state.Snapshot, kind, name string) *provisionrv1.Metadata {
 	switch kind {
 	case "pools":

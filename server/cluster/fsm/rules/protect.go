@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Shrink refuses a smaller size that safety.keepAtLeast or safety.protect forbids. present is nil for a new pool.
+// Shrink refuses a smaller size that safety.keepAtLeast or safety.protect forbids. present is the stored pool, or nil for a new pool.
 func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	name, from, to := pool.GetMetadata().GetName(), present.GetSpec().GetSize(), pool.GetSpec().GetSize()
 	if to >= from {
@@ -39,7 +39,8 @@ func keepsAllMachines(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 	return true
 }
 
-// keepAtLeastHint depends on the feature level, because the state stores the errors of requests.
+// keepAtLeastHint returns the hint for a size below safety.keepAtLeast. Its text depends on the cluster's feature level, because errors
+// are stored in the replicated state and servers of different releases must store the same text.
 func keepAtLeastHint(s *state.Snapshot) string {
 	if s.FeatureLevel() < state.LevelLosses {
 		return "fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast"

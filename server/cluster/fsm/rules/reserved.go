@@ -10,8 +10,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// ReservedAddresses refuses a spec that adds a public address which another pool has reserved. An address that the pool already lists is
-// not checked, so that pools which an earlier release let share one can still be changed. present is nil for a new pool.
+// ReservedAddresses refuses a spec that adds a public address which another pool has reserved. Addresses that the pool already lists
+// are not checked: earlier releases let pools share an address, and such pools must remain editable. present is the stored pool, or nil
+// for a new pool.
 func ReservedAddresses(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	if s.FeatureLevel() < state.LevelLosses {
 		return nil

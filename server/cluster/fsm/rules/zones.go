@@ -58,13 +58,13 @@ func DomainIsFree(s *state.Snapshot, name, domain string) *errs.Error {
 // nesting is tolerated.
 func Nesting(s *state.Snapshot, present, zone *provisionrv1.Zone) *errs.Error {
 	domain, signed := zone.GetSpec().GetDomain(), state.Signed(zone)
-	was := present != nil && present.GetSpec().GetDomain() == domain
+	domainUnchanged := present != nil && present.GetSpec().GetDomain() == domain
 	for other := range s.Zones() {
 		theirs := other.GetSpec().GetDomain()
 		itself := other.GetMetadata().GetName() == zone.GetMetadata().GetName()
 		nested := strings.HasSuffix(domain, "."+theirs) || strings.HasSuffix(theirs, "."+domain)
 		eitherSigned := signed || state.Signed(other)
-		tolerated := was && (state.Signed(present) || state.Signed(other))
+		tolerated := domainUnchanged && (state.Signed(present) || state.Signed(other))
 		if itself || !nested || !eitherSigned || tolerated {
 			continue
 		}

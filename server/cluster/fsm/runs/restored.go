@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// restoredReason comes before the reason that a restored run had in the snapshot.
+// restoredReason is prefixed to the reason that a restored run had in the snapshot.
 const restoredReason = "it comes from a restored snapshot, and may have finished or been cancelled since; in the snapshot: "
 
 // PauseRestored pauses every unfinished run of a restored snapshot, and keeps the snapshot's events from triggering runs a second time.
@@ -23,7 +23,7 @@ func (a *Applier) PauseRestored() {
 			continue
 		}
 		r.RestoredState = r.GetState()
-		// A machine that waits in a paused run is not claimed, so the leader neither reboots nor replaces it for the run.
+		// A paused run does not reserve its waiting machines, so the leader neither reboots nor replaces them for the run.
 		editMachines(r, runstate.Running, func(m *provisionrv1.MachineRun) { m.State = runstate.Waiting })
 		a.setRunState(r, runstate.Paused, restoredReason+cmp.Or(r.GetReason(), r.GetState()))
 		a.Put(r)
@@ -52,7 +52,7 @@ func (a *Applier) ResumeAfterRecovery() {
 	}
 }
 
-// releaseRestored makes a restored run an ordinary paused one.
+// releaseRestored turns a run that was paused by a restore into an ordinary paused run.
 func (a *Applier) releaseRestored(r *provisionrv1.WorkflowRun) {
 	r.RestoredState, r.Reason = "", strings.TrimPrefix(r.GetReason(), restoredReason)
 	a.renewDeadlines(r)
@@ -70,7 +70,7 @@ func (a *Applier) cancelRestored(r *provisionrv1.WorkflowRun, by string) {
 	a.Put(r)
 }
 
-// renewDeadlines gives the current step its full time again.
+// renewDeadlines restarts the timeouts of the current step.
 func (a *Applier) renewDeadlines(r *provisionrv1.WorkflowRun) {
 	step := state.CurrentStep(r)
 	if step == nil || step.GetEnded() != nil {
@@ -87,7 +87,8 @@ func (a *Applier) renewDeadlines(r *provisionrv1.WorkflowRun) {
 	editMachines(r, runstate.Settling, func(m *provisionrv1.MachineRun) { m.Ended, m.Deadline = a.Now, renewed(m.GetEnded(), m.GetDeadline()) })
 }
 
-// editMachines edits the machines of the current step that are in a state. The run must come from [Applier.editRun].
+// editMachines calls edit on a copy of each machine of the current step whose state is inState, and puts the copy in the step. The run
+// must come from [Applier.editRun].
 func editMachines(r *provisionrv1.WorkflowRun, inState string, edit func(*provisionrv1.MachineRun)) {
 	step := state.CurrentStep(r)
 	if step == nil {

@@ -20,7 +20,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/feature"
 )
 
-// Applier applies one request within its transaction. After an error, the caller aborts that.
+// Applier applies the workflow commands of one Raft log request within a state transaction. After an error, the caller must abort the
+// transaction.
 type Applier struct {
 	*state.Tx
 	// Caller, Now and Position are the request's sender, time and place in the log.
@@ -42,7 +43,7 @@ func (a *Applier) StartRun(c *raftlogv1.StartRun) *errs.Error {
 		return errs.New(errs.Exists, "workflow %s already has a run with the key %q", r.GetWorkflow(), text.Head(r.GetKey(), rules.MaxName))
 	case w.GetMetadata().GetGeneration() != c.GetGeneration():
 		return errs.New(errs.Conflict, "workflow %s changed while the run was being started", r.GetWorkflow()).WithHint("review it and start it again")
-	case a.suspends(w, c):
+	case a.scheduleIsSuspended(w, c):
 		return errs.New(errs.Conflict, "the schedules of workflow %s are suspended", r.GetWorkflow())
 	case r.GetParent() != "" && a.Run(r.GetParent()).GetOutcome() != "":
 		return errs.New(errs.Conflict, "cannot start a run for run %s: it is ending", r.GetParent())
@@ -76,23 +77,23 @@ func (a *Applier) StartRun(c *raftlogv1.StartRun) *errs.Error {
 		Starter: r.GetStarter(), Cause: text.Head(r.GetCause(), rules.MaxDetail), Parent: r.GetParent(), Key: state.SafeKey(r.GetKey()),
 		State: runstate.Running, Reason: reason, Started: a.Now, Since: a.Now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
 	})
-	a.runEvent(name, "WorkflowStarted", fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName())), false)
+	a.recordRunEvent(name, "WorkflowStarted", fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName())), false)
 	return nil
 }
 
-func (a *Applier) runEvent(run, reason, message string, warning bool) {
+func (a *Applier) recordRunEvent(run, reason, message string, warning bool) {
 	a.Record(&provisionrv1.Event{Reason: reason, Message: text.Head(strings.TrimSuffix(message, ": "), rules.MaxMessage), Warning: warning, Run: run})
 }
 
-// editRun returns the next revision of an active run. Its own fields and those of its current step may be assigned; everything
-// that they point to still belongs to the state.
+// editRun returns a shallow copy of an active run, with its revision incremented. The caller may assign the fields of the run and of
+// its current step, but must not modify the values that they point to, which are shared with the stored run.
 func (a *Applier) editRun(name string) (*provisionrv1.WorkflowRun, *errs.Error) {
 	present := a.Run(name)
 	if present == nil {
 		return nil, rules.NotFound("run", name)
 	}
 	if present.GetEnded() != nil {
-		return nil, errs.New(errs.Conflict, "run %s has already ended as %s%s", name, present.GetState(), lastAnswer(present))
+		return nil, errs.New(errs.Conflict, "run %s has already ended as %s%s", name, present.GetState(), lastAnswerClause(present))
 	}
 	r := state.ShallowCopy(present)
 	r.Metadata, r.Steps = state.ShallowCopy(r.Metadata), slices.Clone(r.Steps)
@@ -116,7 +117,7 @@ func (a *Applier) setRunState(r *provisionrv1.WorkflowRun, to, reason string) {
 	}
 	name := r.GetMetadata().GetName()
 	warning := slices.Contains([]string{runstate.Waiting, runstate.Paused, runstate.Failed, runstate.Rejected, runstate.Expired}, to)
-	a.runEvent(name, "Workflow"+strings.ToUpper(to[:1])+to[1:], runstate.Describe(name, to, reason), warning)
+	a.recordRunEvent(name, "Workflow"+strings.ToUpper(to[:1])+to[1:], runstate.Describe(name, to, reason), warning)
 }
 
 // AdvanceRun applies the leader's plan for a run, unless the run has changed since the plan was made.
@@ -136,7 +137,8 @@ func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 		r.Steps = append(r.Steps, state.ShallowCopy(c.GetStep()))
 	case current != nil:
 		step := state.ShallowCopy(c.GetStep())
-		step.Machines, r.Steps[len(r.Steps)-1] = current.GetMachines(), step
+		step.Machines = current.GetMachines()
+		r.Steps[len(r.Steps)-1] = step
 	}
 	if err := a.advanceRunMachines(r, c.GetMachines()); err != nil {
 		return err
@@ -160,7 +162,7 @@ func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 // archive prepares a run that has ended for the history. The caller stores it.
 func (a *Applier) archive(r *provisionrv1.WorkflowRun) {
 	r.Kept = uint64(proto.Size(r))
-	a.noteOutcome(r)
+	a.updateWorkflowFailure(r)
 	a.pruneRuns(r.Kept)
 	a.deleteRunSecrets(r)
 }
@@ -194,7 +196,7 @@ func (a *Applier) advanceRunMachines(r *provisionrv1.WorkflowRun, updates []*pro
 	return nil
 }
 
-// pruneRuns makes room in the history for one more run of that size, by deleting the runs that ended first.
+// pruneRuns makes room in the history for one more run of size bytes, by deleting the runs that ended first.
 func (a *Applier) pruneRuns(size uint64) {
 	var ended []*provisionrv1.WorkflowRun
 	for r := range a.Runs() {
@@ -202,17 +204,21 @@ func (a *Applier) pruneRuns(size uint64) {
 		parent := a.Run(r.GetParent())
 		awaited := parent.GetEnded() == nil && state.CurrentStep(parent).GetHandle() == r.GetMetadata().GetName()
 		if r.GetEnded() != nil && !awaited {
-			ended, size = append(ended, r), size+r.GetKept()
+			ended = append(ended, r)
+			size += r.GetKept()
 		}
 	}
 	slices.SortStableFunc(ended, func(x, y *provisionrv1.WorkflowRun) int { return x.GetEnded().AsTime().Compare(y.GetEnded().AsTime()) })
-	for ended = a.landmarksLast(ended); len(ended) >= state.MaxEndedRuns || len(ended) > 0 && size > state.MaxEndedRunBytes; ended = ended[1:] {
+	for ended = a.moveImportantRunsLast(ended); len(ended) > 0; ended = ended[1:] {
+		if len(ended) < state.MaxEndedRuns && size <= state.MaxEndedRunBytes {
+			break
+		}
 		size -= ended[0].GetKept()
 		a.Delete(ended[0])
 	}
 }
 
-// putRunSecrets stores the values of a run's secret parameters as secrets, so that a new data key encrypts them again.
+// putRunSecrets stores the values of a run's secret parameters as secrets, so that they are re-encrypted when the data key is rotated.
 func (a *Applier) putRunSecrets(run string, secrets []*provisionrv1.Secret) *errs.Error {
 	for _, s := range secrets {
 		name := state.SafeKey(s.GetMetadata().GetName())
@@ -229,7 +235,7 @@ func (a *Applier) putRunSecrets(run string, secrets []*provisionrv1.Secret) *err
 	return nil
 }
 
-// deleteRunSecrets deletes the values that a run was given, but not those that it has from its parent.
+// deleteRunSecrets deletes the secret parameters that a run owns. Secrets inherited from its parent run are left alone.
 func (a *Applier) deleteRunSecrets(r *provisionrv1.WorkflowRun) {
 	for _, name := range slices.Sorted(maps.Values(r.GetParameters())) {
 		if secret, owner := a.RunSecret(name); owner == r.GetMetadata().GetName() {
@@ -238,7 +244,8 @@ func (a *Applier) deleteRunSecrets(r *provisionrv1.WorkflowRun) {
 	}
 }
 
-// StoreMeanings records the meaning of workflows and active runs, while the feature level and the events still tell it.
+// StoreMeanings sets WrittenFor, the release whose workflow semantics apply, on all workflows and active runs. It must be called while
+// that release can still be inferred from the feature level and the events.
 func (a *Applier) StoreMeanings() {
 	for r := range a.ActiveRuns() {
 		r = state.ShallowCopy(r)

@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// AnswerGate records an approval or a rejection. It is validated here because the log orders concurrent answers.
+// AnswerGate records an approval or a rejection of the step at which a workflow run waits. The answer is validated in the state machine
+// because the Raft log puts concurrent answers in order.
 func (a *Applier) AnswerGate(c *raftlogv1.AnswerGate) *errs.Error {
 	r, err := a.editRun(c.GetRun())
 	if err != nil {
@@ -31,11 +32,13 @@ func (a *Applier) AnswerGate(c *raftlogv1.AnswerGate) *errs.Error {
 	}
 	step.Gate = state.ShallowCopy(step.Gate)
 	step.Gate.Answers = append(slices.Clone(step.Gate.Answers), answer)
-	a.runEvent(c.GetRun(), "WorkflowAnswered", fmt.Sprintf("step %s of run %s was %s: %s", step.GetName(), c.GetRun(), describeAnswer(answer), answer.GetComment()), false)
+	a.recordRunEvent(c.GetRun(), "WorkflowAnswered",
+		fmt.Sprintf("step %s of run %s was %s: %s", step.GetName(), c.GetRun(), describeAnswer(answer), answer.GetComment()), false)
 	a.Put(r)
 	return nil
 }
 
+// checkAnswer returns an error unless the run is waiting for approval and the caller may give this answer.
 func (a *Applier) checkAnswer(r *provisionrv1.WorkflowRun, c *raftlogv1.AnswerGate) *errs.Error {
 	name, caller, step := c.GetRun(), a.Caller, state.CurrentStep(r)
 	gate := step.GetGate()
@@ -44,11 +47,12 @@ func (a *Applier) checkAnswer(r *provisionrv1.WorkflowRun, c *raftlogv1.AnswerGa
 	decided := rejected || len(answers) >= state.Quorum(gate.GetApproval())
 	switch denied := state.MayAnswer(r, gate.GetApproval(), caller); {
 	case step.GetState() != runstate.Waiting || r.GetOutcome() != "" || decided:
-		return errs.New(errs.Conflict, "run %s is not waiting for approval%s", name, lastAnswer(r))
+		return errs.New(errs.Conflict, "run %s is not waiting for approval%s", name, lastAnswerClause(r))
 	case !a.Now.AsTime().Before(gate.GetExpires().AsTime()):
 		return errs.New(errs.Conflict, "the approval request of run %s has expired", name).WithHint("start a new run")
 	case len(c.GetShown()) > 0 && !slices.Equal(c.GetShown(), gate.GetShown()):
-		return errs.New(errs.Conflict, "the approval request of run %s has changed since it was shown", name).WithHint("review it with `provisionr workflow show %s`", name)
+		return errs.New(errs.Conflict, "the approval request of run %s has changed since it was shown", name).
+			WithHint("review it with `provisionr workflow show %s`", name)
 	case denied != nil:
 		return errs.New(errs.Denied, "%s may not approve or reject run %s: %w", caller.GetName(), name, denied)
 	case slices.ContainsFunc(answers, func(x *provisionrv1.ApprovalAnswer) bool { return x.GetCaller().GetName() == caller.GetName() }):
@@ -67,8 +71,8 @@ func describeAnswer(answer *provisionrv1.ApprovalAnswer) string {
 	return fmt.Sprintf("%s by %s at %s", verb, answer.GetCaller().GetName(), answer.GetTime().AsTime().Format(time.RFC3339))
 }
 
-// lastAnswer returns a clause that names the latest answer to an approval, or "".
-func lastAnswer(r *provisionrv1.WorkflowRun) string {
+// lastAnswerClause returns a clause that names the latest answer to an approval, or "".
+func lastAnswerClause(r *provisionrv1.WorkflowRun) string {
 	for _, s := range slices.Backward(r.GetSteps()) {
 		if answers := s.GetGate().GetAnswers(); len(answers) > 0 {
 			return fmt.Sprintf("; step %s was %s", s.GetName(), describeAnswer(answers[len(answers)-1]))
@@ -77,7 +81,7 @@ func lastAnswer(r *provisionrv1.WorkflowRun) string {
 	return ""
 }
 
-// SteerRun pauses, resumes or cancels a run, or retries or skips what blocks it. The first three are idempotent.
+// SteerRun pauses, resumes or cancels a run, or retries or skips the step that blocks it. Pause, resume and cancel are idempotent.
 func (a *Applier) SteerRun(c *raftlogv1.SteerRun) *errs.Error {
 	r, err := a.editRun(c.GetRun())
 	if err != nil {
@@ -91,10 +95,12 @@ func (a *Applier) SteerRun(c *raftlogv1.SteerRun) *errs.Error {
 		}
 		a.releaseRestored(r)
 	}
-	if c.GetTakeOver() && (r.GetState() == runstate.Paused || c.GetAction() == "cancel") && a.StarterLostRight(r) {
+	canTakeOver := r.GetState() == runstate.Paused || c.GetAction() == "cancel"
+	if c.GetTakeOver() && canTakeOver && a.StarterLostRight(r) {
 		a.takeOver(r, c.GetAction() != "cancel")
 	}
-	to, reason, concluded := runstate.Running, "resumed "+by, r.GetOutcome() != ""
+	to, reason := runstate.Running, "resumed "+by
+	concluded := r.GetOutcome() != ""
 	switch c.GetAction() {
 	case "pause":
 		if r.GetState() == runstate.Paused {

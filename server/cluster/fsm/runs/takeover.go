@@ -11,18 +11,19 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// takeOver makes the caller the starter of a run whose starter has lost the right to it, and of the runs that it has started.
-// Those go on if resume is set. The run must come from [Applier.editRun].
+// takeOver makes the caller the starter of a workflow run, that is, the identity with whose permissions the run acts. It is used when
+// the original starter has lost the permission for the run. Child runs are taken over too, and are resumed if resume is set. The run
+// must come from [Applier.editRun].
 func (a *Applier) takeOver(r *provisionrv1.WorkflowRun, resume bool) {
 	name, previous := r.GetMetadata().GetName(), r.GetStarter()
 	r.Reason = strings.TrimSuffix(r.GetReason(), state.TakeOverNote(r))
 	r.Starter, r.TakenOver = state.ShallowCopy(a.Caller), a.Now
-	// The run keeps its limits, however much the new starter may do.
+	// The run keeps its restricted scope, even if the new starter has wider permissions.
 	if scope := cmp.Or(previous.GetScope(), a.Caller.GetScope()); scope != nil {
 		r.Starter.Role, r.Starter.Scope = provisionrv1.Role_ROLE_UNSPECIFIED, scope
 	}
 	a.renewDeadlines(r)
-	a.runEvent(name, "WorkflowTakenOver", fmt.Sprintf("run %s was taken over from %s by %s", name, previous.GetName(), a.Caller.GetName()), false)
+	a.recordRunEvent(name, "WorkflowTakenOver", fmt.Sprintf("run %s was taken over from %s by %s", name, previous.GetName(), a.Caller.GetName()), false)
 
 	for _, present := range slices.Collect(a.ActiveRuns()) {
 		if present.GetParent() != name || !a.StarterLostRight(present) {

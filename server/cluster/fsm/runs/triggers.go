@@ -17,7 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// SeeTriggers moves the cursor of a workflow's triggers, which never moves back.
+// SeeTriggers advances a workflow's trigger cursor, which is the last event and time that were checked for triggers. The cursor never
+// moves back. SeeTriggers also records missed triggers and ends an expired suspension.
 func (a *Applier) SeeTriggers(c *raftlogv1.SeeTriggers) *errs.Error {
 	w := a.Workflow(c.GetWorkflow())
 	if w == nil {
@@ -30,11 +31,11 @@ func (a *Applier) SeeTriggers(c *raftlogv1.SeeTriggers) *errs.Error {
 		s.SeenEvent, s.SeenTime = c.GetEvent(), c.GetTime()
 		if s.Suspension != nil && triggerstate.Suspension(w, c.GetTime().AsTime()) == nil {
 			s.Suspension = nil
-			a.workflowEvent("WorkflowUnsuspended", "the suspension of workflow "+c.GetWorkflow()+" has run out", false)
+			a.recordWorkflowEvent("WorkflowUnsuspended", "the suspension of workflow "+c.GetWorkflow()+" has run out", false)
 		}
 		for _, reason := range c.GetMissed() {
 			reason = text.Head(reason, rules.MaxDetail)
-			a.workflowEvent(state.TriggerMissed, fmt.Sprintf("workflow %s was not started by %s", c.GetWorkflow(), reason), true)
+			a.recordWorkflowEvent(state.TriggerMissed, fmt.Sprintf("workflow %s was not started by %s", c.GetWorkflow(), reason), true)
 			if a.FeatureLevel() >= state.LevelTriggerFailures {
 				s.Failure = triggerstate.AfterMiss(s.Failure, reason, a.Now)
 			}
@@ -43,15 +44,15 @@ func (a *Applier) SeeTriggers(c *raftlogv1.SeeTriggers) *errs.Error {
 	return nil
 }
 
-// suspends reports whether a run comes from a schedule that was suspended after the leader had found it due.
-func (a *Applier) suspends(w *provisionrv1.Workflow, c *raftlogv1.StartRun) bool {
+// scheduleIsSuspended reports whether a run comes from a schedule that was suspended after the leader had found it due.
+func (a *Applier) scheduleIsSuspended(w *provisionrv1.Workflow, c *raftlogv1.StartRun) bool {
 	triggers := w.GetSpec().GetTriggers()
 	scheduled := c.Trigger != nil && int(c.GetTrigger()) < len(triggers) && triggers[c.GetTrigger()].GetSchedule() != ""
 	return scheduled && triggerstate.Suspension(w, a.Now.AsTime()) != nil
 }
 
-// noteOutcome updates the failure of the workflow of a run that has ended.
-func (a *Applier) noteOutcome(r *provisionrv1.WorkflowRun) {
+// updateWorkflowFailure records or clears the failure in a workflow's status after its run r has ended.
+func (a *Applier) updateWorkflowFailure(r *provisionrv1.WorkflowRun) {
 	w, name := a.Workflow(r.GetWorkflow()), r.GetMetadata().GetName()
 	if w == nil || a.FeatureLevel() < state.LevelTriggerFailures {
 		return
@@ -62,7 +63,7 @@ func (a *Applier) noteOutcome(r *provisionrv1.WorkflowRun) {
 		failure = triggerstate.AfterFailure(failure, r)
 	case failure != nil && r.GetState() == runstate.Succeeded:
 		if failure = triggerstate.AfterSuccess(failure, r, a.Runs()); failure == nil {
-			a.failureEnded(w, state.Recovered, name, fmt.Sprintf("has recovered: run %s succeeded", name))
+			a.recordFailureEnded(w, state.Recovered, name, fmt.Sprintf("has recovered: run %s succeeded", name))
 		}
 	default:
 		return
@@ -70,8 +71,8 @@ func (a *Applier) noteOutcome(r *provisionrv1.WorkflowRun) {
 	a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Failure = failure })
 }
 
-// failureEnded records why a workflow no longer needs a person.
-func (a *Applier) failureEnded(w *provisionrv1.Workflow, reason, run, how string) {
+// recordFailureEnded records the event that a failed workflow has recovered or that its failure was acknowledged.
+func (a *Applier) recordFailureEnded(w *provisionrv1.Workflow, reason, run, how string) {
 	name := w.GetMetadata().GetName()
 	e := &provisionrv1.Event{Reason: reason, Message: text.Head("workflow "+name+" "+how, rules.MaxMessage), Run: run}
 	if a.FeatureLevel() >= state.LevelSubjects {
@@ -80,26 +81,26 @@ func (a *Applier) failureEnded(w *provisionrv1.Workflow, reason, run, how string
 	a.Record(e)
 }
 
-// landmarksLast moves each workflow's last success, and the run that its failure names, to the end of the runs to delete. A job that
-// runs every minute would otherwise erase what is known of one that runs every week.
-func (a *Applier) landmarksLast(ended []*provisionrv1.WorkflowRun) []*provisionrv1.WorkflowRun {
+// moveImportantRunsLast reorders the candidates for deletion so that each workflow's last successful run, and the run that its recorded
+// failure refers to, come last. Otherwise a workflow that runs every minute would push a weekly workflow out of the history.
+func (a *Applier) moveImportantRunsLast(ended []*provisionrv1.WorkflowRun) []*provisionrv1.WorkflowRun {
 	if a.FeatureLevel() < state.LevelTriggerFailures {
 		return ended
 	}
 	successes := triggerstate.LastSuccesses(slices.Values(ended))
-	var others, landmarks []*provisionrv1.WorkflowRun
+	var others, important []*provisionrv1.WorkflowRun
 	for _, r := range ended {
 		w := a.Workflow(r.GetWorkflow())
 		if w != nil && (r == successes[r.GetWorkflow()] || r.GetMetadata().GetName() == w.GetStatus().GetFailure().GetRun()) {
-			landmarks = append(landmarks, r)
+			important = append(important, r)
 		} else {
 			others = append(others, r)
 		}
 	}
-	return append(others, landmarks...)
+	return append(others, important...)
 }
 
-// SteerWorkflow suspends or resumes a workflow's schedules, or acknowledges its failure. Repeating the last two changes nothing.
+// SteerWorkflow suspends or resumes a workflow's schedules, or acknowledges its failure. Resume and acknowledge are idempotent.
 func (a *Applier) SteerWorkflow(c *raftlogv1.SteerWorkflow) *errs.Error {
 	name := c.GetWorkflow()
 	w := a.Workflow(name)
@@ -119,17 +120,17 @@ func (a *Applier) SteerWorkflow(c *raftlogv1.SteerWorkflow) *errs.Error {
 		}
 		suspension := &provisionrv1.Suspension{Reason: reason, By: caller, Since: a.Now, Until: c.GetUntil()}
 		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Suspension = suspension })
-		a.workflowEvent("WorkflowSuspended", "workflow "+name+" is "+triggerstate.DescribeSuspension(suspension), false)
+		a.recordWorkflowEvent("WorkflowSuspended", "workflow "+name+" is "+triggerstate.DescribeSuspension(suspension), false)
 	case triggerstate.Resume:
 		if triggerstate.Suspension(w, a.Now.AsTime()) != nil {
 			// Moving the cursor keeps the suspended times from counting as missed.
 			a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Suspension, s.SeenTime = nil, a.Now })
-			a.workflowEvent("WorkflowUnsuspended", "the suspension of workflow "+name+" was ended "+by, false)
+			a.recordWorkflowEvent("WorkflowUnsuspended", "the suspension of workflow "+name+" was ended "+by, false)
 		}
 	case triggerstate.Acknowledge:
 		if w.GetStatus().GetFailure() != nil {
 			a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Failure = nil })
-			a.failureEnded(w, state.Acknowledged, "", "had failed, which was acknowledged "+by)
+			a.recordFailureEnded(w, state.Acknowledged, "", "had failed, which was acknowledged "+by)
 		}
 	default:
 		return errs.New(errs.Invalid, "unknown action %q", text.Head(c.GetAction(), rules.MaxName)).WithHint("use suspend, resume or acknowledge")
@@ -154,6 +155,6 @@ func (a *Applier) MayChangeWorkflow(present *provisionrv1.Workflow) *errs.Error 
 	return nil
 }
 
-func (a *Applier) workflowEvent(reason, message string, warning bool) {
+func (a *Applier) recordWorkflowEvent(reason, message string, warning bool) {
 	a.Record(&provisionrv1.Event{Reason: reason, Message: text.Head(message, rules.MaxMessage), Warning: warning})
 }
