@@ -5,16 +5,17 @@ import "github.com/hashicorp/raft"
 // The keys under which Raft keeps its term and its last vote.
 const currentTerm, voteTerm, voteCandidate = "CurrentTerm", "LastVoteTerm", "LastVoteCand"
 
-// ballots reverses the two writes of a vote. Raft stores the term first, so a crash or a failed write would leave a vote in the new term
-// for the previous candidate, which Raft then repeats without comparing logs. A candidate without its term is harmless, because the
-// current term is already past the stored one.
-type ballots struct {
+// orderedVoteStore reverses the order of the two writes with which Raft stores a vote, so that the candidate is written before the
+// term. In Raft's order, a crash or failed write in between would record a vote in the new term for the previous candidate, which Raft
+// then grants again without comparing logs. A new candidate with an old term is harmless, because the current term is already past that
+// term.
+type orderedVoteStore struct {
 	raft.StableStore
-	// term is that of the vote being stored.
+	// term is the term of the vote that is being stored, buffered until the candidate is written.
 	term uint64
 }
 
-func (b *ballots) SetUint64(key []byte, value uint64) error {
+func (b *orderedVoteStore) SetUint64(key []byte, value uint64) error {
 	if string(key) == voteTerm {
 		b.term = value
 		return nil
@@ -22,7 +23,7 @@ func (b *ballots) SetUint64(key []byte, value uint64) error {
 	return b.StableStore.SetUint64(key, value)
 }
 
-func (b *ballots) Set(key, value []byte) error {
+func (b *orderedVoteStore) Set(key, value []byte) error {
 	if err := b.StableStore.Set(key, value); err != nil || string(key) != voteCandidate {
 		return err
 	}

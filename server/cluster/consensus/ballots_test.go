@@ -7,12 +7,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// losesCandidates is a disk that fails while a vote is stored.
-type losesCandidates struct{ raft.StableStore }
+// failingCandidateStore is a vote store that fails to write a vote's candidate, but can write its term.
+type failingCandidateStore struct{ raft.StableStore }
 
-func (losesCandidates) Set(_, _ []byte) error { return syscall.EIO }
+func (failingCandidateStore) Set(_, _ []byte) error { return syscall.EIO }
 
-func (s *script) votesFor(candidate string, term, lastIndex uint64) bool {
+// votesFor sends the follower a vote request, and reports whether the vote was granted.
+func (s *fakeLeader) votesFor(candidate string, term, lastIndex uint64) bool {
 	req := &raft.RequestVoteRequest{RPCHeader: ownHeader, Term: term, LastLogIndex: lastIndex, LastLogTerm: 1}
 	req.Addr = []byte(candidate)
 	var resp raft.RequestVoteResponse
@@ -20,12 +21,14 @@ func (s *script) votesFor(candidate string, term, lastIndex uint64) bool {
 	return resp.Granted
 }
 
+// The follower votes for a in term 1, and then fails to store a vote for b in term 2. That must not look like a vote for a in term 2,
+// because a's log is stale.
 func TestHalfStoredVoteElectsNoStaleLog(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		s.votesFor("a", 1, 0)
 		s.send(history{1, 1, 1}, 0, 3, 3)
-		disk := s.node.storage.votes.(*ballots)
-		disk.StableStore = losesCandidates{disk.StableStore}
+		disk := s.node.storage.votes.(*orderedVoteStore)
+		disk.StableStore = failingCandidateStore{disk.StableStore}
 		if s.votesFor("b", 2, 3) || s.votesFor("a", 2, 1) {
 			s.Error("a vote was granted")
 		}
@@ -33,11 +36,12 @@ func TestHalfStoredVoteElectsNoStaleLog(t *testing.T) {
 }
 
 func TestVoteOutlastsARestart(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		s.votesFor("a", 1, 0)
 		s.stop()
-		if s.start(); s.votesFor("b", 1, 0) || !s.votesFor("a", 1, 0) {
-			s.Error("the vote has changed")
+		s.start()
+		if s.votesFor("b", 1, 0) || !s.votesFor("a", 1, 0) {
+			s.Error("after a restart, want the vote of term 1 to stay with a")
 		}
 	})
 }

@@ -14,15 +14,16 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// check reads everything that Raft will need. Raft would panic on an unreadable entry, and silently fall back to an older snapshot.
-// So restore gets the newest snapshot here, if there is one, and Raft restores none.
+// check verifies the snapshot and log before Raft starts, because Raft would panic on an unreadable entry, and would silently fall back
+// from a damaged snapshot to an older one. It passes the newest snapshot, if any, to restore; Raft is configured not to restore a
+// snapshot itself.
 func (s *storage) check(dir string, restore func(io.Reader) error) error {
 	snapshot, err := s.restoreNewest(filepath.Join(dir, "snapshots"), restore)
 	if err != nil {
 		return err
 	}
 	index, path := snapshot.Index, filepath.Join(dir, logFile)
-	return guarded("read the Raft log", path, func() error {
+	return catchDamage("read the Raft log", path, func() error {
 		first, err := s.logs.FirstIndex()
 		if err != nil {
 			return err
@@ -34,7 +35,7 @@ func (s *storage) check(dir string, restore func(io.Reader) error) error {
 		if first > index+1 {
 			return fmt.Errorf("it begins at entry %d, the snapshot ends at %d", first, index)
 		}
-		// A restore leaves a hole before its snapshot; what the snapshot includes is not needed.
+		// Check only the entries after the snapshot. Earlier entries are not needed, and may have a gap after a restore.
 		for i := index + 1; i <= last; i++ {
 			var entry raft.Log
 			if err := s.logs.GetLog(i, &entry); err != nil {
@@ -68,7 +69,7 @@ func (s *storage) restoreNewest(dir string, restore func(io.Reader) error) (newe
 		if err != nil {
 			return newest, badSnapshot(path, err)
 		}
-		// This is Raft's order.
+		// Order snapshots as Raft does.
 		if cmp.Or(cmp.Compare(meta.Term, newest.Term), cmp.Compare(meta.Index, newest.Index), cmp.Compare(meta.ID, newest.ID)) > 0 {
 			newest = meta
 		}

@@ -194,16 +194,16 @@ func pool(name string) *provisionrv1.Object {
 }
 
 // eventually waits for a condition that other goroutines bring about.
-func (c *cluster) eventually(what string, holds func() bool) {
+func (c *cluster) eventually(what string, condition func() bool) {
 	c.t.Helper()
 	deadline := time.After(15 * time.Second)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
-	for !holds() {
+	for !condition() {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			c.t.Fatalf("not in time: %s", what)
+			c.t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
@@ -332,7 +332,7 @@ func (c *cluster) address(name string) string {
 	return ""
 }
 
-// stop ends the member without a word to the others: its connections die first.
+// stop simulates a crash: it cuts the member's connections before closing it, so that the other members get no notice.
 func (s *server) stop() {
 	if s.node == nil {
 		return

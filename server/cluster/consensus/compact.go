@@ -13,8 +13,9 @@ const (
 	snapshotChecks = 60
 )
 
-// snapshotEarly takes the snapshots that Raft, which only counts entries, would take too late: the one that lets the log use its
-// journal, and one for every Config.SnapshotBytes or Config.SnapshotRows. It runs until the node closes.
+// snapshotEarly takes snapshots that Raft would take too late, because Raft only counts entries. It takes one after every
+// Config.SnapshotBytes or Config.SnapshotRows, and an initial one that enables the log's write-ahead journal (see
+// logStore.snapshotLevel). It runs until the node closes.
 func (n *Node) snapshotEarly() {
 	previous := n.config.Store.Read().Version().GetIndex()
 	for err := error(nil); ; {
@@ -29,8 +30,9 @@ func (n *Node) snapshotEarly() {
 		switch index := s.Version().GetIndex(); {
 		case n.appliedBytes.Load() >= n.config.SnapshotBytes:
 			n.appliedBytes.Store(0)
-			// The entries since the previous time stay for followers that lag.
-			err, previous = n.snapshot(min(index-previous, n.config.SnapshotThreshold)), index
+			// Keep the entries since the previous snapshot of this kind, for followers that lag.
+			err = n.snapshot(min(index-previous, n.config.SnapshotThreshold))
+			previous = index
 		case s.RowsWritten() >= n.rowsSaved.Load()+n.config.SnapshotRows,
 			!n.storage.logs.usesJournal() && s.FeatureLevel() >= journalLevel && index >= journalAfter:
 			err = n.snapshot(n.config.SnapshotThreshold)

@@ -30,7 +30,7 @@ func TestLogIsCompactedBySize(t *testing.T) {
 		t.Fatal(err)
 	}
 	if first, err := log.FirstIndex(); first <= 1 {
-		t.Errorf("the log starts at entry %d: %v", first, err)
+		t.Errorf("the log starts at entry %d (%v), want the first entries compacted away", first, err)
 	}
 	log.Close()
 	s.start()

@@ -19,7 +19,7 @@ type Conns interface {
 	Conn(ctx context.Context, member string) (*grpc.ClientConn, error)
 }
 
-// Config of a Node.
+// Config configures a Node, which is one member of the Raft cluster.
 type Config struct {
 	// Name of this member: its identity in the Raft configuration. Required.
 	Name string
@@ -35,27 +35,28 @@ type Config struct {
 	Dial func(ctx context.Context, member, address string) (net.Conn, error)
 	// Conns reaches the other members' MemberService. Required.
 	Conns Conns
-	// Store and FSM belong together. Required.
+	// Store is the replicated state, and FSM is the state machine that writes to it. Both are required.
 	Store *state.Store
 	FSM   *fsm.FSM
-	// Fatal is called once, from a goroutine of its own, when the member cannot go on. Default: nothing.
+	// Fatal is called once, in its own goroutine, when the member cannot continue. Optional.
 	Fatal func(error)
 	// Logger is required.
 	Logger *slog.Logger
 
-	// HeartbeatTimeout is how long a follower hears nothing before it stands for election. Default: 500ms.
+	// HeartbeatTimeout is how long a follower waits without contact from the leader before it starts an election. Default: 500ms.
 	HeartbeatTimeout time.Duration
 	// ElectionTimeout is how long an election may take. Default: 500ms.
 	ElectionTimeout time.Duration
-	// LeaseTimeout is how long a leader that hears of no majority goes on. At most HeartbeatTimeout. Default: 500ms.
+	// LeaseTimeout is how long a leader keeps leading without contact with a majority. It must not exceed HeartbeatTimeout. Default:
+	// 500ms.
 	LeaseTimeout time.Duration
 	// CommitInterval is how often an idle leader tells its followers what is committed. Default: 10ms.
 	CommitInterval time.Duration
-	// SnapshotThreshold is after how many log entries a snapshot is taken; as many are kept behind it. Default: 8192.
+	// SnapshotThreshold is the number of log entries between snapshots, and the number retained after a snapshot. Default: 8192.
 	SnapshotThreshold uint64
 	// SnapshotBytes is the same threshold for the size of the entries. Default: 128 MiB.
 	SnapshotBytes uint64
-	// SnapshotRows is after how many writes of a row a snapshot is taken, which bounds the work of a restart. Default: 131072.
+	// SnapshotRows is the same threshold for the number of rows written, which bounds the work of a restart. Default: 131072.
 	SnapshotRows uint64
 	// SnapshotInterval is how often the threshold is checked. Default: 60s.
 	SnapshotInterval time.Duration
@@ -63,7 +64,7 @@ type Config struct {
 	MinFree int64
 }
 
-func (c *Config) check() error {
+func (c *Config) validateAndSetDefaults() error {
 	for _, required := range []struct {
 		missing bool
 		name    string

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Disk is the data directory of a member that does not run.
+// Disk gives offline access to the Raft data directory of a stopped server, for disaster recovery.
 type Disk struct {
 	dir     string
 	storage *storage
@@ -54,7 +54,7 @@ func (d *Disk) replay(machine *fsm.FSM) error {
 		if entry.Type != raft.LogCommand {
 			continue
 		}
-		d.noteTimes(entry.Data)
+		d.updateWritten(entry.Data)
 		machine.Apply(index, entry.Data)
 		if err := machine.Stopped(); err != nil {
 			return err
@@ -63,11 +63,11 @@ func (d *Disk) replay(machine *fsm.FSM) error {
 	return nil
 }
 
-// noteTimes advances d.written to the newest request of an entry.
-func (d *Disk) noteTimes(entry []byte) {
+// updateWritten advances d.written to the newest request of an entry.
+func (d *Disk) updateWritten(entry []byte) {
 	e := &raftlogv1.Entry{}
 	if proto.Unmarshal(entry, e) != nil {
-		return // Apply says so
+		return // FSM.Apply reports the error.
 	}
 	for _, r := range e.GetRequests() {
 		if at := r.GetTime().AsTime(); at.After(d.written) {
@@ -82,9 +82,11 @@ func (d *Disk) State() *state.Store { return d.store }
 // Written returns the time of the last change, or the zero value if the log has none.
 func (d *Disk) Written() time.Time { return d.written }
 
-// Found replaces the directory's contents with a single-member cluster that continues from the saved state in a new incarnation. It changes
-// nothing if the member cannot use or decrypt that state, or if it is interrupted. Any state but the directory's own is a restored snapshot,
-// and begins with a recovery.
+// Found founds a new single-member cluster: it replaces the directory's contents with the saved state, in a new incarnation (epoch). It
+// changes nothing if the member cannot use or decrypt that state, or if it is interrupted.
+//
+// Unless saved is the directory's own state, it is a restored snapshot that may be out of date, and the cluster starts in recovery
+// mode, in which it changes no machines.
 func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *provisionrv1.Event) (*state.Snapshot, error) {
 	restores := saved != d.store
 	if restores {
@@ -145,7 +147,7 @@ func (d *Disk) replace(s *state.Snapshot, member *provisionrv1.Member) error {
 	if err != nil {
 		return diskError("write the snapshot", err)
 	}
-	if err := (stored{snapshot: s, level: &d.storage.logs.snapshotLevel}).Persist(sink); err != nil {
+	if err := (fsmSnapshot{snapshot: s, level: &d.storage.logs.snapshotLevel}).Persist(sink); err != nil {
 		return diskError("write the snapshot", err)
 	}
 	if last == 0 {

@@ -1,11 +1,11 @@
 // Package consensus replicates the log of requests with Raft (hashicorp/raft) and runs the FSM on it.
 //
 // Writes may begin at any member: [Node.Propose] batches them on the leader, or forwards them to it, and repeats them at
-// the next leader when one is lost; request ids make that safe. An answered write is on the disks of a majority.
+// the next leader when one is lost; request ids make that safe. An acknowledged write is on the disks of a majority.
 //
 // Reads use the local state. [Node.Sync] first waits for the leader's commit index; with confirmed leadership, that is linearizable.
 //
-// A restore atomically replaces the state of all members. It keeps the current members and begins a new incarnation.
+// A restore atomically replaces the state of all members. It keeps the current members and begins a new incarnation (epoch) of the state.
 //
 // The data directory holds the log (raft-boltdb and a journal), the votes and snapshots: see docs/adr/0001-raft-log-store.md. Each log
 // entry has a checksum. A damaged log or snapshot keeps the member from starting. Writes are refused on a nearly full disk, while there is

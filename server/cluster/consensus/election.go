@@ -25,8 +25,8 @@ func (n *Node) detectLeaderCrash() {
 	var leader raft.Server
 	var contact time.Time
 	for {
-		if term, _ := n.leading.now(); term != nil {
-			<-term.Done() // A leader has nobody to watch, and the ticks would wake it more often than anything else.
+		if term, _ := n.leading.current(); term != nil {
+			<-term.Done() // Sleep while this member leads: there is no leader to probe, and the ticks would be its most frequent wakeup.
 		}
 		select {
 		case <-n.ctx.Done():

@@ -29,7 +29,8 @@ func TestCrashOfLeaderStartsElectionAtOnce(t *testing.T) {
 	c.eventually("an election", func() bool { return c.servers[1].node.Leader() != "s1" })
 }
 
-// A firewall that rejects connections looks like a crash of the leader. The follower's wrong guess must cost the others nothing.
+// A firewall that rejects connections looks like a crash of the leader. The election that the follower starts by mistake must not
+// depose the leader.
 func TestRejectedFollowerDeposesNobody(t *testing.T) {
 	c := &cluster{t: t, ca: newAuthority(t), net: newNetwork(), tune: noTimeouts}
 	c.net.refusal = syscall.ECONNREFUSED

@@ -35,11 +35,13 @@ func (n *Node) receive(rpc raft.RPC) {
 	n.transport.deliver(n.ctx, rpc)
 }
 
-// align adapts a request to what this member has applied.
+// align adjusts an AppendEntries request for Raft: it caps the commit index, and drops the entries that this member has already
+// applied. It stops the member if the leader's log contradicts this member's snapshot.
 func (n *Node) align(req raft.AppendEntriesRequest) (*raft.AppendEntriesRequest, error) {
 	r := n.raft.Load()
 	if req.Term >= r.CurrentTerm() && n.storage.base.contradicts(&req) {
-		// Only a restore is installed before it is committed. Its leader has died, and the others went on without it.
+		// This can only follow a restore, the only snapshot that is installed before it is committed. The restoring leader has died,
+		// and the other members continued without the restore.
 		interrupted := errInterrupted(n.config.DataDir)
 		_ = markRestore(n.config.DataDir) // Without the mark, the next start finds out in the same way.
 		n.config.FSM.Stop(interrupted)
@@ -55,15 +57,18 @@ func (n *Node) align(req raft.AppendEntriesRequest) (*raft.AppendEntriesRequest,
 	return &req, nil
 }
 
-// contradicts reports whether a request comes from a log that cannot have the entry: one with a later term at or before its index.
+// contradicts reports whether a request comes from a log that cannot contain the entry at p, because it has a later term at or before
+// p's index.
 func (p position) contradicts(req *raft.AppendEntriesRequest) bool {
-	return req.PrevLogEntry <= p.index && req.PrevLogTerm > p.term ||
-		slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return e.Index <= p.index && e.Term > p.term })
+	conflicts := func(index, term uint64) bool { return index <= p.index && term > p.term }
+	return conflicts(req.PrevLogEntry, req.PrevLogTerm) ||
+		slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return conflicts(e.Index, e.Term) })
 }
 
 // receiveSnapshot installs a snapshot unless this member has its last entry already, so the state never goes back.
 func (n *Node) receiveSnapshot(req *raft.InstallSnapshotRequest, body io.Reader) raft.RPCResponse {
-	// Raft accepts this if the term is current and it has the entry, and then applies its own log up to there.
+	// Probe with an empty AppendEntries. Raft accepts it if the term is current and the log has the snapshot's last entry, and then
+	// applies its own log up to that entry.
 	probe, err := n.align(raft.AppendEntriesRequest{
 		RPCHeader: req.RPCHeader, Term: req.Term,
 		PrevLogEntry: req.LastLogIndex, PrevLogTerm: req.LastLogTerm, LeaderCommitIndex: req.LastLogIndex,
@@ -71,11 +76,11 @@ func (n *Node) receiveSnapshot(req *raft.InstallSnapshotRequest, body io.Reader)
 	if err != nil {
 		return raft.RPCResponse{Error: err}
 	}
-	if has, _ := n.transport.ask(n.ctx, probe, nil).Response.(*raft.AppendEntriesResponse); has != nil && has.Success {
+	if probed, _ := n.transport.roundTrip(n.ctx, probe, nil).Response.(*raft.AppendEntriesResponse); probed != nil && probed.Success {
 		_, err := io.Copy(io.Discard, body) // The leader sends it all before it reads the response.
-		return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{RPCHeader: ownHeader, Term: has.Term, Success: true}, Error: err}
+		return raft.RPCResponse{Response: &raft.InstallSnapshotResponse{RPCHeader: ownHeader, Term: probed.Term, Success: true}, Error: err}
 	}
-	answer := n.transport.ask(n.ctx, req, body)
+	answer := n.transport.roundTrip(n.ctx, req, body)
 	if installed, _ := answer.Response.(*raft.InstallSnapshotResponse); installed != nil && installed.Success {
 		if err := n.storage.rebase(position{req.LastLogIndex, req.LastLogTerm}); err != nil {
 			n.stop(diskError("write the Raft log", err))

@@ -22,8 +22,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// script plays the leaders of one real follower.
-type script struct {
+// fakeLeader sends hand-made Raft requests to one real follower, on behalf of any number of successive leaders.
+type fakeLeader struct {
 	*testing.T
 	dir     string
 	node    *Node
@@ -35,7 +35,7 @@ type history []uint64
 
 func (h history) term() uint64 { return h[len(h)-1] }
 
-// entries returns those after an index, up to another. Each records an event whose message is its term.
+// entries returns the entries with indexes in (after, last]. Each records an event whose message is its term.
 func (h history) entries(after, last uint64) (entries []*raft.Log) {
 	for i := after; i < last; i++ {
 		event := &raftlogv1.RecordEvent{Event: &provisionrv1.Event{Reason: "Term", Message: string(rune('0' + h[i]))}}
@@ -47,16 +47,16 @@ func (h history) entries(after, last uint64) (entries []*raft.Log) {
 	return entries
 }
 
-func follow(t *testing.T, test func(*script)) {
+func withFollower(t *testing.T, test func(*fakeLeader)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{T: t, dir: t.TempDir()}
+		s := &fakeLeader{T: t, dir: t.TempDir()}
 		s.start()
 		defer s.stop()
 		test(s)
 	})
 }
 
-func (s *script) start() {
+func (s *fakeLeader) start() {
 	store, log, queue := state.New(), slog.New(slog.DiscardHandler), transport.NewQueue(address("follower"))
 	node, err := Open(Config{
 		Name: "follower", Address: "follower", DataDir: s.dir, Listener: queue, Conns: struct{ Conns }{},
@@ -75,10 +75,10 @@ type dialer struct {
 
 func (d dialer) Dial(a raft.ServerAddress, t time.Duration) (net.Conn, error) { return d.to.Dial(a, t) }
 
-func (s *script) stop() { must(s, errors.Join(s.network.Close(), s.node.Close())) }
+func (s *fakeLeader) stop() { must(s, errors.Join(s.network.Close(), s.node.Close())) }
 
-// send sends the entries after an index, up to another. Only a stopped follower returns an error.
-func (s *script) send(h history, after, last, commit uint64) error {
+// send sends the entries of h with indexes in (after, last], and a commit index. Only a stopped follower returns an error.
+func (s *fakeLeader) send(h history, after, last, commit uint64) error {
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: ownHeader, Term: h.term(), PrevLogEntry: after, Entries: h.entries(after, last), LeaderCommitIndex: commit,
 	}
@@ -88,7 +88,7 @@ func (s *script) send(h history, after, last, commit uint64) error {
 	return s.network.AppendEntries("follower", "follower", req, &raft.AppendEntriesResponse{})
 }
 
-func (s *script) snapshotOf(h history, index uint64) (*raft.InstallSnapshotRequest, *bytes.Buffer) {
+func (s *fakeLeader) snapshotOf(h history, index uint64) (*raft.InstallSnapshotRequest, *bytes.Buffer) {
 	store, data := state.New(), &bytes.Buffer{}
 	machine := fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))
 	for _, e := range h.entries(0, index) {
@@ -101,7 +101,8 @@ func (s *script) snapshotOf(h history, index uint64) (*raft.InstallSnapshotReque
 	}, data
 }
 
-func (s *script) install(h history, index uint64) {
+// install sends a snapshot of h up to index, and expects the follower to accept it.
+func (s *fakeLeader) install(h history, index uint64) {
 	req, data := s.snapshotOf(h, index)
 	var resp raft.InstallSnapshotResponse
 	if must(s, s.network.InstallSnapshot("follower", "follower", req, &resp, data)); !resp.Success {
@@ -109,7 +110,7 @@ func (s *script) install(h history, index uint64) {
 	}
 }
 
-func (s *script) wantApplied(want history) {
+func (s *fakeLeader) wantApplied(want history) {
 	s.Helper()
 	synctest.Wait()
 	var got history
@@ -122,7 +123,7 @@ func (s *script) wantApplied(want history) {
 }
 
 func TestEntriesAfterASnapshotCanBeSentTwice(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 1, 1, 1, 1, 1}
 		s.install(h, 3)
 		s.send(h, 3, 5, 3) // The response is lost.
@@ -133,7 +134,7 @@ func TestEntriesAfterASnapshotCanBeSentTwice(t *testing.T) {
 
 // Safeguard: A leader's snapshot that is older than a server's state does not take it back.
 func TestOldSnapshotDoesNotTakeTheStateBack(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 1, 1, 1, 1}
 		s.install(h, 4)
 		s.send(h, 4, 5, 5)
@@ -146,7 +147,7 @@ func TestOldSnapshotDoesNotTakeTheStateBack(t *testing.T) {
 func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 	for length := range uint64(4) {
 		for _, restart := range []bool{false, true} {
-			follow(t, func(s *script) {
+			withFollower(t, func(s *fakeLeader) {
 				h := history{1, 2, 2, 2, 2, 2}
 				s.send(history{1, 1, 1, 1, 1}, 0, 2+length, 1)
 				if s.install(h, 3); restart {
@@ -167,10 +168,10 @@ func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 
 // Safeguard: A restart finishes an interrupted installation of a snapshot, and drops the entries that were never committed.
 func TestInterruptedInstallationIsFinished(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		s.send(history{1, 1, 1}, 0, 3, 1)
 		req, data := s.snapshotOf(history{1, 2, 2}, 3)
-		must(s, s.node.transport.ask(s.Context(), req, data).Error)
+		must(s, s.node.transport.roundTrip(s.Context(), req, data).Error)
 		s.stop()
 		s.start()
 		if s.node.storage.cache.GetLog(2, &raft.Log{}) == nil {
@@ -180,7 +181,7 @@ func TestInterruptedInstallationIsFinished(t *testing.T) {
 }
 
 func TestOnlyMatchingEntriesAreCommitted(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		s.send(history{1, 1, 1, 1}, 0, 4, 0)
 		h := history{1, 1, 2, 2}
 		s.send(h, 1, 2, 4)
@@ -189,7 +190,7 @@ func TestOnlyMatchingEntriesAreCommitted(t *testing.T) {
 }
 
 func TestSnapshotIsNotInstalledWhileAnotherIsTaken(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 1, 1}
 		own, err := raftFSM{s.node}.Snapshot()
 		must(s, err)
@@ -201,13 +202,13 @@ func TestSnapshotIsNotInstalledWhileAnotherIsTaken(t *testing.T) {
 }
 
 func TestLeaderThatDiesWithinASnapshotBlocksNoOther(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		req, _ := s.snapshotOf(history{1, 1}, 2)
 		go s.network.InstallSnapshot("follower", "follower", req, &raft.InstallSnapshotResponse{}, &bytes.Buffer{})
 		synctest.Wait()
 		h, began := history{1, 1, 2}, time.Now()
 		if s.send(h, 0, 3, 3); time.Since(began) > rpcTimeout {
-			s.Errorf("the next leader waited for %s", time.Since(began))
+			s.Errorf("the next leader waited for %s, want at most rpcTimeout", time.Since(began))
 		}
 		s.wantApplied(h)
 	})
@@ -215,7 +216,7 @@ func TestLeaderThatDiesWithinASnapshotBlocksNoOther(t *testing.T) {
 
 func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
 	for after := range uint64(5) {
-		follow(t, func(s *script) {
+		withFollower(t, func(s *fakeLeader) {
 			s.install(history{1, 1, 1, 1}, 4)
 			if err := s.send(history{1, 1, 1, 2, 2}, after, 5, 5); err == nil || s.node.config.FSM.Stopped() == nil {
 				s.Errorf("the follower goes on with a state that the others never had: entries after %d got %v", after, err)
@@ -225,7 +226,7 @@ func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
 }
 
 func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 2, 4} // The leader of term 4 commits an entry of term 2, which that of term 3 lacked.
 		s.install(h, 2)
 		s.send(history{1, 3}, 1, 2, 1)
@@ -236,7 +237,7 @@ func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
 
 // Safeguard: Recovery continues after the newest snapshot, and so loses nothing that it holds.
 func TestRecoveryContinuesAfterTheNewestSnapshot(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		// The state of a restored backup is older than the snapshot that brings it.
 		req, data := s.snapshotOf(history{1, 1}, 2)
 		req.LastLogIndex = 100
@@ -246,7 +247,7 @@ func TestRecoveryContinuesAfterTheNewestSnapshot(t *testing.T) {
 		must(s, err)
 		must(s, errors.Join(d.replace(d.store.Read(), &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "follower"}, RaftAddress: "follower"}), d.Close()))
 		if s.start(); s.node.storage.base != (position{101, 2}) {
-			s.Errorf("the recovered log continues from %+v", s.node.storage.base)
+			s.Errorf("the recovered log continues from %+v, want index 101 and term 2", s.node.storage.base)
 		}
 	})
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// progress has the numbers of the newest requests that a follower has accepted.
+// progress records the newest AppendEntries requests that a follower has accepted. The leader's transport gives each request that it
+// sends a sequence number.
 type progress struct {
 	// any includes heartbeats, which a follower accepts whatever the state of its log and disk.
 	any uint64
@@ -15,9 +16,11 @@ type progress struct {
 	replication uint64
 }
 
-// AppendEntries implements raft.Transport.
+// AppendEntries implements raft.Transport. It records the follower's progress, and withholds a response to replication until the
+// leader's own log is synced.
 func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	number, heartbeat := r.sent.Add(1), req.PrevLogEntry == 0 && len(req.Entries) == 0
+	number := r.sent.Add(1)
+	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
 	err := r.NetworkTransport.AppendEntries(id, to, req, resp)
 	if err == nil && !heartbeat {
 		err = r.synced()
@@ -26,7 +29,9 @@ func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		p := r.accepted[id]
-		if p.any = max(p.any, number); !heartbeat && req.PrevLogEntry+uint64(len(req.Entries)) >= req.LeaderCommitIndex {
+		p.any = max(p.any, number)
+		reachesCommitIndex := req.PrevLogEntry+uint64(len(req.Entries)) >= req.LeaderCommitIndex
+		if !heartbeat && reachesCommitIndex {
 			p.replication = number
 		}
 		r.accepted[id] = p

@@ -25,7 +25,7 @@ func TestGuardRefusesOnAFullDisk(t *testing.T) {
 	}
 	s.logs.minFree = 1 << 62
 	if err := s.logs.StoreLogs(entry(2)); !errs.Is(err, errs.Exhausted) || errs.HintOf(err) == "" {
-		t.Errorf("an entry on a full disk: %v", err)
+		t.Errorf("an entry on a full disk: %v, want Exhausted with a hint", err)
 	}
 	if s.logs.failed.Load() == nil {
 		t.Error("the failure was not noted")
@@ -39,10 +39,11 @@ func TestGuardRefusesOnAFullDisk(t *testing.T) {
 		t.Errorf("an entry after space was freed: %v", err)
 	}
 	if last, err := s.logs.LastIndex(); err != nil || last != 2 {
-		t.Errorf("last index %d, %v", last, err)
+		t.Errorf("last index %d, %v; want 2", last, err)
 	}
 }
 
+// The append that follows a truncation is retried until it succeeds. Other appends return their error.
 func TestAppendAfterTruncationOutlastsADiskFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := openStorage(t.TempDir(), 1<<20, newLogger(slog.New(slog.DiscardHandler), "test"), nil)

@@ -45,7 +45,7 @@ func (n *Node) Transfer(ctx context.Context, to string) (leader string, err erro
 		err = errs.FromRPC(err)
 	}
 	for err == nil {
-		_, changed := n.leading.now()
+		_, changed := n.leading.current()
 		if leader = n.Leader(); leader != "" && leader != before {
 			return leader, nil
 		}
@@ -58,14 +58,14 @@ func (n *Node) Transfer(ctx context.Context, to string) (leader string, err erro
 	return "", err
 }
 
-// TransferLocal hands over as the leader.
+// TransferLocal performs a [Node.Transfer]. It must be called on the leader.
 func (n *Node) TransferLocal(ctx context.Context, to string) error {
 	r := n.raft.Load()
 	if r.State() != raft.Leader {
 		return n.notLeader()
 	}
 	candidates := slices.DeleteFunc(n.voters(), func(s raft.Server) bool {
-		return string(s.ID) == n.config.Name || to != "" && string(s.ID) != to
+		return string(s.ID) == n.config.Name || (to != "" && string(s.ID) != to)
 	})
 	who := "other server"
 	if to != "" {
@@ -74,7 +74,8 @@ func (n *Node) TransferLocal(ctx context.Context, to string) error {
 	if len(candidates) == 0 {
 		return errs.New(errs.NotFound, "there is no %s that can lead", who).WithHint("`provisionr cluster members` shows all; a learner cannot lead yet")
 	}
-	// Raft refuses writes during a transfer, and would also choose a server that is down.
+	// Find a responsive, up-to-date successor first. Raft might choose a server that is down, and it refuses writes during the
+	// transfer.
 	search, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	next, found := n.transport.firstToReplicate(search, candidates)

@@ -2,12 +2,13 @@ package consensus
 
 import "github.com/hashicorp/raft"
 
-// heartbeatGate replaces Raft's fast path for heartbeats. That path changes the term and the role beside the main loop, which can make
-// logs diverge (hashicorp/raft issue 695). The gate only reads them, and still answers while the main loop waits for the disk.
+// heartbeatGate replaces Raft's fast path for heartbeats. That path changes the term and the role concurrently with Raft's main loop,
+// which can make logs diverge (hashicorp/raft issue 695). The gate only reads the term and role, and still responds while the main loop
+// waits for the disk.
 type heartbeatGate struct {
 	*relay
 	node *Node
-	// answered holds a heartbeat that the main loop has yet to hear of.
+	// answered buffers one heartbeat that has been answered but not yet passed to the main loop.
 	answered chan any
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// operation on one register: an annotation of a pool.
+// operation is a read or write of one register. Each register is stored as an annotation of a pool.
 type operation struct {
 	register string
 	write    bool
@@ -55,9 +55,9 @@ var registers = porcupine.Model{
 	},
 }
 
-// relevant drops writes of unknown outcome whose value nobody read: each value is written once, so that they can always
-// have happened last. Each that is kept doubles the work of the check.
-func relevant(history []porcupine.Operation) []porcupine.Operation {
+// withoutUnobservedWrites drops the writes of unknown outcome whose value was never read. Values are unique, so such a write can always
+// be linearized last, and each one would double the checker's work.
+func withoutUnobservedWrites(history []porcupine.Operation) []porcupine.Operation {
 	read := map[uint32]bool{}
 	for _, o := range history {
 		if !o.Input.(operation).write {
@@ -66,12 +66,12 @@ func relevant(history []porcupine.Operation) []porcupine.Operation {
 	}
 	return slices.DeleteFunc(history, func(o porcupine.Operation) bool {
 		in := o.Input.(operation)
-		return in.write && o.Return == int64(unknown) && !read[in.value]
+		return in.write && o.Return == int64(unknownEnd) && !read[in.value]
 	})
 }
 
-// unknown is when an operation ends of which nobody knows whether it happened.
-const unknown = time.Hour
+// unknownEnd is the end time of an operation whose outcome is unknown.
+const unknownEnd = time.Hour
 
 func annotate(name string, value uint32) *raftlogv1.Command {
 	object := pool(name)
@@ -96,7 +96,7 @@ func TestHistoryIsLinearizable(t *testing.T) {
 		end := time.Since(start)
 		if !known {
 			// It may take effect at any later time, or never.
-			end = unknown
+			end = unknownEnd
 		}
 		history = append(history, porcupine.Operation{ClientId: client, Input: in, Output: out, Call: int64(call), Return: int64(end)})
 	}
@@ -127,27 +127,27 @@ func TestHistoryIsLinearizable(t *testing.T) {
 		defer mu.Unlock()
 		return len(history)
 	}
-	progress := func(by int) {
+	awaitOperations := func(by int) {
 		from := count()
 		c.eventually("the clients make progress", func() bool { return count() >= from+by })
 	}
-	progress(100)
+	awaitOperations(100)
 	for range 2 {
 		cut := c.leader()
 		c.net.isolate(cut.name, true)
-		progress(60)
+		awaitOperations(60)
 		c.net.isolate(cut.name, false)
-		progress(60)
+		awaitOperations(60)
 	}
 	killed := c.leader()
 	killed.stop()
-	progress(60)
+	awaitOperations(60)
 	stop()
 	clients.Wait()
 	killed.start()
-	history = relevant(history)
+	history = withoutUnobservedWrites(history)
 	if result, _ := porcupine.CheckOperationsVerbose(registers, history, 10*time.Second); result != porcupine.Ok {
-		t.Fatalf("the history of %d operations is %s", len(history), result)
+		t.Fatalf("the history of %d operations is %s, want it linearizable", len(history), result)
 	}
 	c.eventually("all members agree", func() bool {
 		for _, name := range []string{"p0", "p1", "p2"} {

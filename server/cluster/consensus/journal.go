@@ -31,8 +31,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //
 // Every sector begins with four big-endian uint32: the CRC-32C of the rest of the sector, and the generation, offset and length of
 // its record. The first block holds an empty record of the current generation; records of other generations are obsolete. A power
-// loss can leave the last record with sectors of an older generation, but no sector with a wrong checksum. That tells a torn
-// record, which nobody was promised, from a damaged one.
+// loss can leave the last record with sectors of an older generation, but no sector with a wrong checksum. That distinguishes a torn
+// record, which was never acknowledged, from a damaged one.
 type journal struct {
 	file       *os.File
 	generation uint32
@@ -104,7 +104,7 @@ func (j *journal) append(record []byte) error {
 	return sync()
 }
 
-// write is the first half of append, and returns the second.
+// write writes a record, and returns the function that syncs it. The journal counts as full until that function succeeds.
 func (j *journal) write(record []byte) (sync func() error, err error) {
 	j.buffer = append(j.buffer[:0], make([]byte, recordSize(len(record)))...)
 	offset, buffer := j.end, j.buffer

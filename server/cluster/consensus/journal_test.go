@@ -55,7 +55,7 @@ func TestTornRecordIsDropped(t *testing.T) {
 			}
 		}
 		if records, err := parseJournal(torn); err != nil || len(records) != 1+written/255 {
-			t.Fatalf("with sectors %08b there are %d records, %v", written, len(records), err)
+			t.Fatalf("with sectors %08b there are %d records, %v; want 1, or 2 if all sectors were written", written, len(records), err)
 		}
 	}
 }
@@ -101,8 +101,15 @@ func TestLogSurvivesACrashAfterEachStep(t *testing.T) {
 		first, last uint64
 		size        int // 0 deletes
 	}{
-		{"append", 1, 3, 10}, {"append more", 4, 6, 9000}, {"truncate", 5, 6, 0}, {"replace", 5, 5, 10}, {"overflow", 6, 6, journalSize},
-		{"append after overflow", 7, 7, 10}, {"leave a gap", 10, 11, 10}, {"compact all", 1, 11, 0}, {"append to nothing", 12, 12, 10},
+		{name: "append", first: 1, last: 3, size: 10},
+		{name: "append more", first: 4, last: 6, size: 9000},
+		{name: "truncate", first: 5, last: 6},
+		{name: "replace", first: 5, last: 5, size: 10},
+		{name: "overflow", first: 6, last: 6, size: journalSize},
+		{name: "append after overflow", first: 7, last: 7, size: 10},
+		{name: "leave a gap", first: 10, last: 11, size: 10},
+		{name: "compact all", first: 1, last: 11},
+		{name: "append to nothing", first: 12, last: 12, size: 10},
 	} {
 		var entries []*raft.Log
 		for i := step.first; i <= step.last; i++ {
@@ -152,7 +159,7 @@ func TestJournalIsUnusedWhileAnOlderReleaseCouldStart(t *testing.T) {
 		l.snapshotLevel.Store(level)
 		must(t, l.StoreLogs([]*raft.Log{{Index: uint64(i + 1)}}))
 		if last, _ := l.bolt.LastIndex(); (last == uint64(i+1)) != (level < journalLevel) {
-			t.Errorf("at level %d bolt ends at entry %d of %d", level, last, i+1)
+			t.Errorf("at level %d bolt ends at entry %d of %d; want the entry in bolt only below journalLevel", level, last, i+1)
 		}
 	}
 }
@@ -163,7 +170,8 @@ func releasedEntry(index uint64) *raft.Log {
 	return &raft.Log{Index: index, Term: 2, Data: data, Extensions: checksum(data)}
 }
 
-// The release's log store wrote these files and was not closed. Entries 1 to 3 are in bolt, and 4 to 9 only in the journal.
+// An earlier release wrote the files in testdata and crashed. Entries 1 to 3 are in bolt, and 4 to 9 only in the journal. All must be
+// recovered.
 func TestLogOfACrashedReleaseOpensWhole(t *testing.T) {
 	text, err := os.ReadFile("testdata/crashed-1c7d63c.txt")
 	must(t, err)

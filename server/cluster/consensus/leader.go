@@ -9,8 +9,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// leading tracks changes of the leader.
-type leading struct {
+// leaderTracker tracks changes of the leader, and whether this member is ready to lead.
+type leaderTracker struct {
 	node *Node
 
 	mu sync.Mutex
@@ -23,18 +23,20 @@ type leading struct {
 	ready bool
 }
 
-func newLeading(n *Node) *leading { return &leading{node: n, changed: make(chan struct{})} }
+func newLeaderTracker(n *Node) *leaderTracker {
+	return &leaderTracker{node: n, changed: make(chan struct{})}
+}
 
 // trackChanges consumes Raft's notifications until the node closes. Raft blocks until notify is read.
-func (l *leading) trackChanges(notify <-chan bool, observed <-chan raft.Observation) {
+func (l *leaderTracker) trackChanges(notify <-chan bool, observed <-chan raft.Observation) {
 	for {
 		select {
 		case <-l.node.ctx.Done():
-			l.lose()
+			l.endTerm()
 			return
 		case gained := <-notify:
-			if l.lose(); gained {
-				l.gain()
+			if l.endTerm(); gained {
+				l.beginTerm()
 			}
 		case <-observed:
 			l.mu.Lock()
@@ -44,12 +46,12 @@ func (l *leading) trackChanges(notify <-chan bool, observed <-chan raft.Observat
 	}
 }
 
-func (l *leading) broadcast() {
+func (l *leaderTracker) broadcast() {
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
 
-func (l *leading) gain() {
+func (l *leaderTracker) beginTerm() {
 	term, cancel := context.WithCancel(l.node.ctx)
 	l.mu.Lock()
 	l.term, l.cancel, l.ready = term, cancel, false
@@ -59,7 +61,7 @@ func (l *leading) gain() {
 	l.node.background.Go(func() {
 		// The barrier commits an entry of the new term, and with it those of former leaders.
 		barrier := func() error { return await(term, l.node.raft.Load().Barrier(0)) }
-		if err := afterOldTransfer(term, barrier); err != nil {
+		if err := retryDuringTransfer(term, barrier); err != nil {
 			if err == errStuckTransfer {
 				l.node.stop(err)
 			}
@@ -80,18 +82,22 @@ const transferLimit = 4 * rpcTimeout
 var errStuckTransfer = errs.New(errs.Internal, "this server cannot lead, because Raft is stuck in an earlier transfer of leadership").
 	WithHint("start it again; nothing was lost")
 
-// afterOldTransfer repeats a write that Raft refuses because a transfer of an earlier term has not ended. In raft v1.7.3 that transfer
+// retryDuringTransfer repeats a write that Raft refuses because a transfer of an earlier term has not ended. In raft v1.7.3 that transfer
 // may never end (hashicorp/raft issue 696), and the member would lead without accepting any write.
-func afterOldTransfer(term context.Context, write func() error) (err error) {
+func retryDuringTransfer(term context.Context, write func() error) (err error) {
 	ctx, cancel := context.WithTimeout(term, transferLimit)
 	defer cancel()
-	if poll(ctx, maxRetryDelay, func() bool { err = write(); return err != raft.ErrLeadershipTransferInProgress }) || term.Err() != nil {
+	notRefused := func() bool {
+		err = write()
+		return err != raft.ErrLeadershipTransferInProgress
+	}
+	if poll(ctx, maxRetryDelay, notRefused) || term.Err() != nil {
 		return err
 	}
 	return errStuckTransfer
 }
 
-func (l *leading) lose() {
+func (l *leaderTracker) endTerm() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.term == nil {
@@ -103,8 +109,8 @@ func (l *leading) lose() {
 	l.node.config.Logger.Info("this member does not lead any more", "member", l.node.config.Name)
 }
 
-// now returns the context of this member's leadership, or nil unless it leads and is ready. The channel is closed at the next change.
-func (l *leading) now() (term context.Context, changed <-chan struct{}) {
+// current returns the context of this member's leadership, or nil unless it leads and is ready. The channel is closed at the next change.
+func (l *leaderTracker) current() (term context.Context, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ready {
@@ -122,17 +128,17 @@ func (n *Node) Leader() string {
 // IsLeader reports whether this member considers itself the leader and has applied all entries of earlier terms. It can be wrong for one
 // lease: see VerifyLeader.
 func (n *Node) IsLeader() bool {
-	term, _ := n.leading.now()
+	term, _ := n.leading.current()
 	return term != nil
 }
 
 // VerifyLeader confirms with a majority that this member leads.
 func (n *Node) VerifyLeader(ctx context.Context) error {
-	term, _ := n.leading.now()
+	term, _ := n.leading.current()
 	if term == nil {
 		return n.notLeader()
 	}
-	// Raft's own check also counts non-voters, and answers to heartbeats that were sent before this call.
+	// Raft's own check is not enough, because it also counts non-voters and responses to heartbeats that were sent before this call.
 	for before := n.transport.sent.Load(); ; {
 		if err := await(ctx, n.raft.Load().VerifyLeader()); err != nil {
 			return raftError("confirm leadership", err)
@@ -160,7 +166,7 @@ func (n *Node) notLeader() *errs.Error {
 // record a fact in any case, use [context.WithoutCancel].
 func (n *Node) LeaderLoop(ctx context.Context, f func(ctx context.Context) error) error {
 	for {
-		term, changed := n.leading.now()
+		term, changed := n.leading.current()
 		if term == nil {
 			select {
 			case <-ctx.Done():
@@ -195,8 +201,8 @@ func duringTerm(ctx, term context.Context, f func(context.Context) error) error 
 	}))
 }
 
-// awaitTermEnd waits until the end of a term has reached ctx, if that comes from duringTerm. Raft names the new leader before it
-// announces the loss of leadership.
+// awaitTermEnd waits until ctx is cancelled by the end of its term, if ctx comes from duringTerm. The wait is needed because Raft
+// reports the new leader before it announces this member's loss of leadership.
 func awaitTermEnd(ctx context.Context) {
 	if wait, ok := ctx.Value(termKey{}).(func()); ok {
 		wait()

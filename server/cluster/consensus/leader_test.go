@@ -9,11 +9,13 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
+// A write under the context of a leadership term must not be forwarded to the next leader. A write that is detached from that context
+// may be.
 func TestDeposedLeaderForwardsNoDecision(t *testing.T) {
 	c := newCluster(t, 2)
 	deposed := c.followers()[0]
 	caller := &provisionrv1.Caller{Name: deposed.name, Kind: "server"}
-	// It knows the new leader, and has yet to learn that its term is over.
+	// Simulate a deposed leader: a member that knows the new leader, but whose own term context has not ended yet.
 	term, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := consensus.DuringTerm(t.Context(), term, func(ctx context.Context) error {

@@ -18,8 +18,9 @@ import (
 // journalLevel is the feature level of the first release that reads the journal.
 const journalLevel = 5
 
-// logStore is the Raft log: a bolt file, and a journal for the newest entries. These move to bolt when the journal is full, before
-// anything is deleted, and when the store is closed or opened. See docs/adr/0001-raft-log-store.md.
+// logStore is the Raft log. It consists of a bolt file and a write-ahead journal, which makes appending the newest entries cheaper.
+// Entries move from the journal to bolt when the journal is full, before anything is deleted, and when the store is closed or opened.
+// See docs/adr/0001-raft-log-store.md.
 type logStore struct {
 	bolt        *raftboltdb.BoltStore
 	journalPath string
@@ -30,7 +31,7 @@ type logStore struct {
 	// recent are the consecutive entries that only the journal has.
 	recent atomic.Pointer[[]*raft.Log]
 
-	// overlap is the leader's sync that runs beside replication.
+	// overlap lets the leader sync the journal concurrently with replication.
 	overlap overlap
 
 	// mu serialises writes.
@@ -49,7 +50,7 @@ func openLogStore(dir string) (*logStore, error) {
 	l := &logStore{bolt: bolt, journalPath: filepath.Join(dir, journalFile)}
 	l.overlap.fatal = func(error) {}
 	l.recent.Store(new([]*raft.Log))
-	if err := guarded("recover the Raft log", l.journalPath, l.recover); err != nil {
+	if err := catchDamage("recover the Raft log", l.journalPath, l.recover); err != nil {
 		return nil, errors.Join(err, bolt.Close())
 	}
 	return l, nil
@@ -122,7 +123,8 @@ func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 	return nil
 }
 
-// storeInBolt empties the journal first: it may hold a failed append, which recovery would write over these entries.
+// storeInBolt appends entries directly to bolt. It first empties the journal, which may contain a failed append that recovery would
+// write over these entries.
 func (l *logStore) storeInBolt(entries []*raft.Log) error {
 	if err := l.checkpoint(); err != nil {
 		return err

@@ -34,7 +34,7 @@ func (n *Node) AddMember(ctx context.Context, name, raftAddr string) error {
 	return err
 }
 
-// RemoveMember takes a member out of the Raft configuration, through the leader. One that is not in it is no error.
+// RemoveMember removes a member from the Raft configuration, through the leader. Removing an unknown member is not an error.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	_, err := toLeader(ctx, n, writeTimeout, "remove server "+name,
 		func(ctx context.Context) (struct{}, error) { return struct{}{}, n.RemoveServerLocal(ctx, name) },
@@ -45,7 +45,7 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 	return err
 }
 
-// AddServerLocal adds a member as the leader.
+// AddServerLocal performs an [Node.AddMember]. It must be called on the leader.
 func (n *Node) AddServerLocal(ctx context.Context, name, raftAddr string) error {
 	if name == "" || raftAddr == "" {
 		return errs.New(errs.Invalid, "a server needs a name and an address")
@@ -66,7 +66,7 @@ func (n *Node) AddServerLocal(ctx context.Context, name, raftAddr string) error 
 	return n.awaitChange(ctx, "add server "+name, r.AddNonvoter(raft.ServerID(name), raft.ServerAddress(raftAddr), 0, changeTimeout))
 }
 
-// RemoveServerLocal removes a member as the leader.
+// RemoveServerLocal performs a [Node.RemoveMember]. It must be called on the leader.
 func (n *Node) RemoveServerLocal(ctx context.Context, name string) error {
 	r := n.raft.Load()
 	if r.State() != raft.Leader {
@@ -143,8 +143,10 @@ func (n *Node) Members(ctx context.Context) ([]*provisionrv1.MemberStatus, error
 			} else if status, err = n.statusOf(ctx, name); err != nil {
 				status = &provisionrv1.MemberStatus{Health: state.MemberUnreachable}
 			}
-			// This member's view of the configuration counts, not each member's view of itself.
-			status.Member, status.Leader, status.Voter = known[name], name == leader, n.suffrage(name) == raft.Voter
+			// Report this member's view of the configuration, not each member's view of itself.
+			status.Member = known[name]
+			status.Leader = name == leader
+			status.Voter = n.suffrage(name) == raft.Voter
 			all[i] = status
 		})
 	}

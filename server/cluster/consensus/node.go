@@ -16,7 +16,7 @@ import (
 )
 
 // commitTimeout is how often an idle leader tells its followers what is committed. It bounds how stale their DNS answers are, and
-// how long a write through a follower waits to see itself.
+// how long a write through a follower waits until it is applied there.
 const commitTimeout = 10 * time.Millisecond
 
 // Node is one member of the Raft cluster.
@@ -25,7 +25,7 @@ type Node struct {
 	storage   *storage
 	transport *relay
 	raft      atomic.Pointer[raft.Raft]
-	leading   *leading
+	leading   *leaderTracker
 	restoring atomic.Bool
 	// restores counts the snapshots that have replaced the state.
 	restores atomic.Uint64
@@ -39,9 +39,10 @@ type Node struct {
 	// resigning is set while a leader with a full disk looks for a successor.
 	resigning atomic.Bool
 
-	// proposals wait for an entry. It never fills, because queued bounds those that wait for their result.
+	// proposals queues the writes that wait to be batched into a log entry. It never fills, because of the semaphore queued.
 	proposals chan *proposal
-	// appending is held while Raft has an entry of proposals, and by a restore.
+	// queued limits the total size of the proposals that wait for their result. appending is held while Raft processes an entry of
+	// proposals, and during a restore.
 	queued, appending *semaphore.Weighted
 
 	// ctx ends when the node closes. It bounds the callbacks that Raft makes without a context.
@@ -58,7 +59,7 @@ type Node struct {
 // Open reads the data directory and starts the member. A member that was never part of a cluster waits for Bootstrap or
 // for the leader of the cluster that it is added to.
 func Open(c Config) (*Node, error) {
-	if err := c.check(); err != nil {
+	if err := c.validateAndSetDefaults(); err != nil {
 		return nil, err
 	}
 	n := &Node{config: c, snapshotting: semaphore.NewWeighted(1)}
@@ -98,17 +99,23 @@ func (n *Node) start() error {
 	notify := make(chan bool)
 	conf := raft.DefaultConfig()
 	conf.LocalID = raft.ServerID(c.Name)
-	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout
+	conf.HeartbeatTimeout = c.HeartbeatTimeout
+	conf.ElectionTimeout = c.ElectionTimeout
+	conf.LeaderLeaseTimeout = c.LeaseTimeout
 	conf.CommitTimeout = min(c.CommitInterval, c.HeartbeatTimeout/4)
-	conf.SnapshotThreshold, conf.TrailingLogs, conf.SnapshotInterval = c.SnapshotThreshold, c.SnapshotThreshold, c.SnapshotInterval
+	conf.SnapshotThreshold = c.SnapshotThreshold
+	conf.TrailingLogs = c.SnapshotThreshold
+	conf.SnapshotInterval = c.SnapshotInterval
 	conf.BatchApplyCh = true
 	conf.NoSnapshotRestoreOnStart = true // openStorage has restored it.
 	conf.NotifyCh = notify
 	conf.Logger = newLogger(c.Logger, "raft")
 	conf.NoLegacyTelemetry = true
 
-	n.leading = newLeading(n)
-	n.proposals, n.queued, n.appending = make(chan *proposal, maxQueued), semaphore.NewWeighted(maxQueuedBytes), semaphore.NewWeighted(1)
+	n.leading = newLeaderTracker(n)
+	n.proposals = make(chan *proposal, maxQueued)
+	n.queued = semaphore.NewWeighted(maxQueuedBytes)
+	n.appending = semaphore.NewWeighted(1)
 	// The FSM may stop while NewRaft applies the log.
 	c.FSM.OnFatal(n.stop)
 	heartbeats := newHeartbeatGate(n)

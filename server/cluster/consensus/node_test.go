@@ -43,7 +43,7 @@ func TestWritesThroughEveryMember(t *testing.T) {
 	}
 	for _, m := range members {
 		if m.GetHealth() != "alive" || !m.GetVoter() {
-			t.Errorf("member %v", m)
+			t.Errorf("member = %v, want a live voter", m)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestLeaderLossAndCatchUp(t *testing.T) {
 	survivors := c.followers()
 	ended := make(chan error, 1)
 	started := make(chan struct{})
-	// It runs again where the leader loses and regains its office.
+	// LeaderLoop calls its function again if the member loses and regains leadership.
 	once := sync.OnceFunc(func() { close(started) })
 	go func() {
 		ended <- old.node.LeaderLoop(t.Context(), func(ctx context.Context) error {
@@ -156,9 +156,9 @@ func TestSaveAndRestore(t *testing.T) {
 		}
 	}
 	if v := c.servers[2].do("", scale("p0", 4)); v.GetIncarnation() != 2 {
-		t.Errorf("a write after the restore has version %v", v)
+		t.Errorf("a write after the restore has version %v, want incarnation 2", v)
 	}
-	// A member that was away for all of it restarts from its disk.
+	// A member that restarts after the restore has the new state.
 	last := c.followers()[1]
 	last.stop()
 	last.start()
@@ -179,16 +179,16 @@ func TestMembersComeAndGo(t *testing.T) {
 	leader.do("", scale("p0", 3))
 	members, err := leader.node.Members(t.Context())
 	if err != nil || len(members) != 2 {
-		t.Errorf("%d members after a removal: %v", len(members), err)
+		t.Errorf("%d members after a removal (%v), want 2", len(members), err)
 	}
 	if err := leader.node.AddMember(t.Context(), "never", "127.0.0.1:1"); err != nil {
 		t.Fatal(err)
 	}
-	// It has no vote, so that two of two still decide.
+	// The member that never started has no vote, so the two voters can still commit.
 	leader.do("", scale("p0", 4))
 }
 
-func TestTooMuchIsRefused(t *testing.T) {
+func TestInvalidProposalsAreRefused(t *testing.T) {
 	c := newCluster(t, 1)
 	node := c.servers[0].node
 	big := &raftlogv1.Request{Command: &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
@@ -213,11 +213,11 @@ func TestTooMuchIsRefused(t *testing.T) {
 	default:
 	}
 	if err := node.Bootstrap(); !errs.Is(err, errs.Conflict) {
-		t.Errorf("a second bootstrap: %v", err)
+		t.Errorf("a second bootstrap: %v, want Conflict", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := node.Propose(ctx, &raftlogv1.Request{Command: scale("p0", 1)}); !errors.Is(err, context.Canceled) && !errs.Is(err, errs.Canceled) {
-		t.Errorf("a cancelled write: %v", err)
+		t.Errorf("a cancelled write: %v, want Canceled", err)
 	}
 }

@@ -25,7 +25,7 @@ type backgroundSync struct {
 	err  error
 }
 
-// run calls the sync of new entries, in the background if that is safe.
+// run calls sync to make new entries durable, in the background if that is safe.
 func (o *overlap) run(entries []*raft.Log, sync func() error) error {
 	if o.allowed == nil || !o.allowed() || slices.ContainsFunc(entries, func(e *raft.Log) bool { return e.Type != raft.LogCommand }) {
 		return sync()

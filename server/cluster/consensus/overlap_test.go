@@ -65,13 +65,14 @@ func TestNothingPassesAnOverlappedSync(t *testing.T) {
 				}
 				disk <- result
 				if err := <-done; !errors.Is(err, result) || !errors.Is(fatal, result) {
-					t.Errorf("%s after a sync with result %v: %v; the member stopped with %v", name, result, err, fatal)
+					t.Errorf("%s after a sync with result %v: %v; the member stopped with %v; want the sync's result for both", name, result, err, fatal)
 				}
 			})
 		}
 	}
 }
 
+// Only a leader may sync in the background, and only entries with commands.
 func TestOnlyALeadersCommandsAreOverlapped(t *testing.T) {
 	for leads, kind := range map[bool]raft.LogType{false: raft.LogCommand, true: raft.LogConfiguration} {
 		o := overlap{allowed: func() bool { return leads }}
@@ -93,6 +94,6 @@ func TestFailedWriteThatTookEffectStopsTheMember(t *testing.T) {
 	}
 	_ = l.changeBolt(func() error { return errors.Join(l.bolt.DeleteRange(2, 2), syscall.EIO) })
 	if err := l.StoreLogs([]*raft.Log{{Index: 3}}); !errors.Is(fatal, syscall.EIO) || err == nil {
-		t.Errorf("the member stopped with %v, and the next write returned %v", fatal, err)
+		t.Errorf("the member stopped with %v, and the next write returned %v; want EIO and an error", fatal, err)
 	}
 }

@@ -23,9 +23,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// prepare validates a snapshot file and rewrites it to include the current members and revocations. The restore is thus atomic: no crash
-// leaves a member without its record. The event describes the restore.
-func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, error) {
+// prepareRestore validates the snapshot file of a restore, and rewrites it to include the current members and revocations. That makes
+// the restore atomic: no crash can leave a member without its record. The returned event describes the restore.
+//
+// In this file, before is the state before the restore, and saved is the snapshot's state.
+func (n *Node) prepareRestore(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return nil, nil, diskError("read the snapshot", err)
 	}
@@ -65,20 +67,22 @@ func (n *Node) prepare(file *os.File) (*raft.SnapshotMeta, *provisionrv1.Event, 
 	return &raft.SnapshotMeta{Version: raft.SnapshotVersionMax, Index: amended.Version().GetIndex(), Size: size}, event, nil
 }
 
-// checkRestorable rejects a snapshot of no cluster or another one, and one whose secrets no current server can decrypt.
+// checkRestorable rejects a snapshot that belongs to no cluster or to another cluster, that needs a newer server, or whose secrets no
+// current server can decrypt.
 func checkRestorable(before, saved *state.Snapshot) error {
-	there, here := saved.Cluster(), before.Cluster()
+	theirs, ours := saved.Cluster(), before.Cluster()
 	switch {
-	case there == nil:
+	case theirs == nil:
 		return errs.New(errs.Invalid, "the snapshot is of a cluster that was not initialised")
-	case here != nil && here.GetId() != there.GetId():
-		return errs.New(errs.Conflict, "the snapshot is of cluster %s (%s), this is %s (%s)", there.GetName(), there.GetId(), here.GetName(), here.GetId()).
+	case ours != nil && ours.GetId() != theirs.GetId():
+		return errs.New(errs.Conflict, "the snapshot is of cluster %s (%s), this is %s (%s)",
+			theirs.GetName(), theirs.GetId(), ours.GetName(), ours.GetId()).
 			WithHint("to start a separate cluster from it, run: provisionr server restore")
-	case there.GetFeatureLevel() > fsm.Level:
+	case theirs.GetFeatureLevel() > fsm.Level:
 		return errs.New(errs.Unsupported, "the snapshot needs feature level %s, this server has %d",
-			version.Level(there.GetFeatureLevel()), fsm.Level).WithHint("upgrade all servers first")
+			version.Level(theirs.GetFeatureLevel()), fsm.Level).WithHint("upgrade all servers first")
 	}
-	if err := namesClash(before, saved); err != nil || saved.SealedKey() == nil {
+	if err := checkNameServerNames(before, saved); err != nil || saved.SealedKey() == nil {
 		return err
 	}
 	for m := range before.Members() {
@@ -90,8 +94,9 @@ func checkRestorable(before, saved *state.Snapshot) error {
 		WithHint("restore one that was taken after the first of today's servers had joined")
 }
 
-// namesClash refuses a snapshot that needs a name server to be renamed while some members would not understand that.
-func namesClash(before, saved *state.Snapshot) error {
+// checkNameServerNames rejects a snapshot that would force a server's DNS name to change, if the cluster's feature level does not
+// support that yet.
+func checkNameServerNames(before, saved *state.Snapshot) error {
 	for m := range before.Members() {
 		if renamed := withFreeName(m, saved); renamed != m && fsm.Needs(putMember(renamed, saved)) > before.FeatureLevel() {
 			return errs.New(errs.Conflict, "the snapshot uses the name %s, which belongs to server %s today", state.NameServer(m), m.GetMetadata().GetName()).
@@ -114,7 +119,7 @@ func withFreeName(m *provisionrv1.Member, saved *state.Snapshot) *provisionrv1.M
 func nameTaken(m *provisionrv1.Member, s *state.Snapshot) bool {
 	for z := range s.Zones() {
 		name := state.MemberName(z.GetMetadata().GetName(), m)
-		if held := s.NameOwner(name.Zone, name.Name); held != nil && *held != name {
+		if owner := s.NameOwner(name.Zone, name.Name); owner != nil && *owner != name {
 			return true
 		}
 	}
@@ -131,16 +136,17 @@ func sameKey(saved, now *provisionrv1.Member) bool {
 	return bytes.Equal(saved.GetSealingKey(), now.GetSealingKey())
 }
 
-// carryOver returns the commands that give the saved state the current members and revocations, and an incarnation above both histories.
+// carryOver returns the commands that give the saved state the current members and revocations, and an incarnation (epoch number)
+// higher than that of both states.
 func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
-	left, there := before.Cluster(), saved.Cluster()
-	// Serials are the base plus a positive log index, so new ones exceed all that were served.
-	base := there.GetSerialBase() + uint32(there.GetZoneIndex())
-	if other := left.GetSerialBase() + uint32(left.GetZoneIndex()); left != nil && int32(other-base) > 0 {
+	current, restored := before.Cluster(), saved.Cluster()
+	// A DNS zone's serial is the base plus a positive log index. Choose the base so that new serials exceed all that were served.
+	base := restored.GetSerialBase() + uint32(restored.GetZoneIndex())
+	if other := current.GetSerialBase() + uint32(current.GetZoneIndex()); current != nil && int32(other-base) > 0 {
 		base = other
 	}
 	commands := []*raftlogv1.Command{{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{
-		Incarnation: max(left.GetIncarnation(), there.GetIncarnation()) + 1, SerialBase: base + 1,
+		Incarnation: max(current.GetIncarnation(), restored.GetIncarnation()) + 1, SerialBase: base + 1,
 	}}}}
 	for m := range saved.Members() {
 		if name := m.GetMetadata().GetName(); before.Member(name) == nil {
@@ -150,23 +156,24 @@ func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
 	for m := range before.Members() {
 		commands = append(commands, putMember(withFreeName(m, saved), saved))
 	}
-	if key := currentHolders(before, saved); key != nil {
+	if key := correctedSealedKey(before, saved); key != nil {
 		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: key}}})
 	}
 	return append(commands, laterRevocations(before, saved)...)
 }
 
-// formerHolder is listed among the holders of a data key so that the servers replace the key. No member can have this name.
+// formerHolder is a placeholder in the list of servers that know the data key, which encrypts secrets. No member can have this name, so
+// it looks like a removed server and makes the servers rotate the key.
 const formerHolder = "a removed server"
 
-// currentHolders returns the saved data key with a corrected list of its holders, or nil if the list is right. A server that joined or
-// rejoined after the snapshot is not listed; another server wraps the key for it after the restore.
-func currentHolders(before, saved *state.Snapshot) *raftlogv1.SealedKey {
+// correctedSealedKey returns the saved data key with a corrected list of the servers that know it, or nil if the list is right. A
+// server that joined or rejoined after the snapshot is not listed; another server wraps the key for it after the restore.
+func correctedSealedKey(before, saved *state.Snapshot) *raftlogv1.SealedKey {
 	key := proto.CloneOf(saved.SealedKey())
 	if key == nil {
 		return nil
 	}
-	// A later key means a removal, possibly of a server that joined after the snapshot.
+	// If the key was rotated since the snapshot, a server was removed. It may know the saved key even if it joined after the snapshot.
 	exposed := before.SealedKey().GetNewest() > key.GetNewest()
 	for m := range before.Members() {
 		if name := m.GetMetadata().GetName(); key.Wrapped[name] != nil && !sameKey(saved.Member(name), m) {

@@ -8,19 +8,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// A user and a token that were created after a snapshot disappear when it is restored, so their SSH certificates must be revoked.
 func TestRestoreRevokesTheSSHCertificatesOfWhatItForgets(t *testing.T) {
-	now, saved := stateOf(t, map[string]string{"a": "key"}), stateOf(t, map[string]string{"a": "key"})
+	current, saved := stateWithServers(t, map[string]string{"a": "key"}), stateWithServers(t, map[string]string{"a": "key"})
 	user := &provisionrv1.User{Metadata: &provisionrv1.Metadata{Name: "ann"}, Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_OPERATOR}}
 	token := &provisionrv1.Token{Metadata: &provisionrv1.Metadata{Name: "ci", Uid: "u"}, User: "bob"}
-	tx := now.Begin()
+	tx := current.Begin()
 	tx.PutCluster(&provisionrv1.Cluster{Id: "c-1", Incarnation: 1, FeatureLevel: fsm.Level})
 	tx.Put(user)
 	tx.Put(token)
 	must(t, tx.Commit())
-	now.Publish()
-	ofUser, _ := now.Read().NextSSHRevocation(user)
+	current.Publish()
+	ofUser, _ := current.Read().NextSSHRevocation(user)
 
-	result, _, err := prepared(t, now, saved)
+	result, _, err := simulateRestore(t, current, saved)
 	must(t, err)
 	for _, id := range []string{ofUser.Id, state.SSHRevocationOf(token).Id} {
 		if result.Revocation(id) == nil {

@@ -19,8 +19,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// stateOf has members, by name, with their sealing keys; wrapped have the data key.
-func stateOf(t *testing.T, members map[string]string, wrapped ...string) *state.Store {
+// stateWithServers returns a cluster whose servers are given as a map from name to sealing key. The data key, which encrypts secrets,
+// is wrapped for the servers named in wrapped.
+func stateWithServers(t *testing.T, members map[string]string, wrapped ...string) *state.Store {
 	t.Helper()
 	store := state.New()
 	commands := []*raftlogv1.Command{{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
@@ -47,8 +48,8 @@ func stateOf(t *testing.T, members map[string]string, wrapped ...string) *state.
 	return store
 }
 
-// prepared has a node with a state prepare the snapshot of another.
-func prepared(t *testing.T, now, saved *state.Store) (*state.Snapshot, *provisionrv1.Event, error) {
+// simulateRestore returns the state and event that result from restoring the snapshot saved into a cluster whose state is current.
+func simulateRestore(t *testing.T, current, saved *state.Store) (*state.Snapshot, *provisionrv1.Event, error) {
 	t.Helper()
 	file, err := os.Create(filepath.Join(t.TempDir(), "snapshot"))
 	if err != nil {
@@ -58,8 +59,8 @@ func prepared(t *testing.T, now, saved *state.Store) (*state.Snapshot, *provisio
 	if err := saved.Read().Save(file); err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{config: Config{Name: "a", Store: now, Logger: slog.New(slog.DiscardHandler)}}
-	meta, event, err := n.prepare(file)
+	n := &Node{config: Config{Name: "a", Store: current, Logger: slog.New(slog.DiscardHandler)}}
+	meta, event, err := n.prepareRestore(file)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -77,12 +78,12 @@ func prepared(t *testing.T, now, saved *state.Store) (*state.Snapshot, *provisio
 	return result.Read(), event, nil
 }
 
-// TestPrepare: what Raft restores has the servers of today, and the data key for those alone that can unwrap it, and whom it
-// was taken from.
+// The restored state has the current servers. Since the snapshot, b has joined, c has rejoined with a new key, and d was removed. The
+// data key must stay wrapped for a, and must still list the former holders, so that it gets rotated.
 func TestPrepare(t *testing.T) {
-	now := stateOf(t, map[string]string{"a": "key a", "b": "key b", "c": "new key c"}, "a", "b", "c")
-	saved := stateOf(t, map[string]string{"a": "key a", "c": "old key c", "d": "key d"}, "a", "c", "d")
-	result, event, err := prepared(t, now, saved)
+	current := stateWithServers(t, map[string]string{"a": "key a", "b": "key b", "c": "new key c"}, "a", "b", "c")
+	saved := stateWithServers(t, map[string]string{"a": "key a", "c": "old key c", "d": "key d"}, "a", "c", "d")
+	result, event, err := simulateRestore(t, current, saved)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,11 +98,11 @@ func TestPrepare(t *testing.T) {
 		t.Errorf("the data key is wrapped for: %s", diff)
 	}
 	if got := result.Cluster().GetIncarnation(); got != 2 || result.Version().GetIncarnation() != 2 {
-		t.Errorf("incarnation %d, version %v", got, result.Version())
+		t.Errorf("incarnation %d, version %v; want incarnation 2", got, result.Version())
 	}
-	left, k := now.Read().Cluster(), result.Cluster()
+	left, k := current.Read().Cluster(), result.Cluster()
 	if before, after := left.GetSerialBase()+uint32(left.GetZoneIndex()), k.GetSerialBase()+uint32(k.GetZoneIndex()); int32(after-before) <= 0 {
-		t.Errorf("the zones' serial goes from %d to %d", before, after)
+		t.Errorf("the zones' serial goes from %d to %d, want an increase", before, after)
 	}
 	for _, want := range []string{"servers that joined later and remain: b", "servers that remain removed: d"} {
 		if !strings.Contains(event.GetMessage(), want) {
@@ -110,14 +111,14 @@ func TestPrepare(t *testing.T) {
 	}
 }
 
-// TestRefusedSnapshots: what this cluster could not go on from is refused before it replaces anything.
+// A snapshot that the cluster could not use is refused before it replaces anything.
 // Safeguard: A snapshot of another cluster, or one that no current server can decrypt, is not restored.
 func TestRefusedSnapshots(t *testing.T) {
-	now := stateOf(t, map[string]string{"a": "key a", "b": "key b"}, "a", "b")
-	other := stateOf(t, map[string]string{"a": "key a"}, "a")
+	now := stateWithServers(t, map[string]string{"a": "key a", "b": "key b"}, "a", "b")
+	other := stateWithServers(t, map[string]string{"a": "key a"}, "a")
 	tx := other.Begin()
 	tx.PutCluster(&provisionrv1.Cluster{Id: "c-2", Name: "other"})
-	newer := stateOf(t, map[string]string{"a": "key a"}, "a")
+	newer := stateWithServers(t, map[string]string{"a": "key a"}, "a")
 	txn := newer.Begin()
 	txn.PutCluster(&provisionrv1.Cluster{Id: "c-1", Name: "test", FeatureLevel: fsm.Level + 1})
 	for _, each := range []*state.Tx{tx, txn} {
@@ -134,21 +135,21 @@ func TestRefusedSnapshots(t *testing.T) {
 		"of another cluster":      {other, errs.Conflict},
 		"of nothing":              {state.New(), errs.Invalid},
 		"of a newer version":      {newer, errs.Unsupported},
-		"before all members":      {stateOf(t, map[string]string{"z": "key z"}, "z"), errs.Conflict},
-		"before all sealing keys": {stateOf(t, map[string]string{"a": "old key a"}, "a"), errs.Conflict},
+		"before all members":      {stateWithServers(t, map[string]string{"z": "key z"}, "z"), errs.Conflict},
+		"before all sealing keys": {stateWithServers(t, map[string]string{"a": "old key a"}, "a"), errs.Conflict},
 	} {
-		if _, _, err := prepared(t, now, test.saved); !errs.Is(err, test.kind) {
+		if _, _, err := simulateRestore(t, now, test.saved); !errs.Is(err, test.kind) {
 			t.Errorf("%s: %v, want %s", name, err, test.kind)
 		}
 	}
-	if _, _, err := prepared(t, now, stateOf(t, map[string]string{"a": "key a"})); err != nil {
+	if _, _, err := simulateRestore(t, now, stateWithServers(t, map[string]string{"a": "key a"})); err != nil {
 		t.Errorf("without a data key: %v", err)
 	}
 }
 
 func TestRestoreRenamesClashingNameServer(t *testing.T) {
-	now := stateOf(t, map[string]string{"a": "key a", "b": "key b"}, "a", "b")
-	taken := stateOf(t, map[string]string{"a": "key a"}, "a")
+	now := stateWithServers(t, map[string]string{"a": "key a", "b": "key b"}, "a", "b")
+	taken := stateWithServers(t, map[string]string{"a": "key a"}, "a")
 	if err := amend(taken, &provisionrv1.Caller{Name: "test", Kind: "server"}, []*raftlogv1.Command{{Kind: &raftlogv1.Command_ApplyObjects{
 		ApplyObjects: &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
 			Metadata: &provisionrv1.Metadata{Name: "default"},
@@ -157,7 +158,7 @@ func TestRestoreRenamesClashingNameServer(t *testing.T) {
 	}}}); err != nil {
 		t.Fatal(err)
 	}
-	result, _, err := prepared(t, now, taken)
+	result, _, err := simulateRestore(t, now, taken)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +172,7 @@ func TestRestoreRenamesClashingNameServer(t *testing.T) {
 // Safeguard: A restore keeps revocations, and names the deleted users that are back.
 func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 	for _, level := range []uint32{state.BaseLevel, fsm.Level} {
-		now, saved := stateOf(t, map[string]string{"a": "key"}), stateOf(t, map[string]string{"a": "key"})
+		now, saved := stateWithServers(t, map[string]string{"a": "key"}), stateWithServers(t, map[string]string{"a": "key"})
 		revoke := &raftlogv1.Revoke{Revocation: &raftlogv1.Revocation{Id: state.RevokedSerial("1f")}}
 		must(t, amend(now, nil, []*raftlogv1.Command{{Kind: &raftlogv1.Command_Revoke{Revoke: revoke}}}))
 		tx := saved.Begin()
@@ -180,22 +181,22 @@ func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 		must(t, tx.Commit())
 		saved.Publish()
 
-		result, event, err := prepared(t, now, saved)
+		result, event, err := simulateRestore(t, now, saved)
 		must(t, err)
 		if !result.Revoked("1f", "") || result.FeatureLevel() < state.LevelRevocations {
 			t.Errorf("a snapshot of level %d undid the revocation, or has level %d", level, result.FeatureLevel())
 		}
 		if !event.GetWarning() || !strings.Contains(event.GetMessage(), "deleted users that are back, but disabled: ann") {
-			t.Errorf("event: %v", event)
+			t.Errorf("event = %v, want a warning that names ann", event)
 		}
 	}
 }
 
-func TestRestoreExposesNoKeyOfAServerThatCameAndWent(t *testing.T) {
-	now, saved := stateOf(t, map[string]string{"a": "key"}, "a"), stateOf(t, map[string]string{"a": "key"}, "a")
+func TestRestoreMarksASinceRotatedDataKeyForRotation(t *testing.T) {
+	now, saved := stateWithServers(t, map[string]string{"a": "key"}, "a"), stateWithServers(t, map[string]string{"a": "key"}, "a")
 	rotated := &raftlogv1.PutSealedKey{Key: &raftlogv1.SealedKey{Version: 2, Oldest: 2, Newest: 2}}
 	must(t, amend(now, nil, []*raftlogv1.Command{{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: rotated}}}))
-	result, _, err := prepared(t, now, saved)
+	result, _, err := simulateRestore(t, now, saved)
 	must(t, err)
 	if result.SealedKey().GetWrapped()[formerHolder] == nil {
 		t.Error("the restored data key is not marked for replacement")

@@ -21,7 +21,7 @@ const (
 	// writeTimeout and readTimeout bound calls whose context has no deadline.
 	writeTimeout = 30 * time.Second
 	readTimeout  = 10 * time.Second
-	// retryDelay is the first pause after a refusal; it doubles up to maxRetryDelay. A change of leader ends it.
+	// retryDelay is the initial backoff after a refusal, and doubles up to maxRetryDelay. A change of leader cuts the backoff short.
 	retryDelay    = 10 * time.Millisecond
 	maxRetryDelay = 250 * time.Millisecond
 )
@@ -53,7 +53,7 @@ func (n *Node) Propose(ctx context.Context, requests ...*raftlogv1.Request) ([]f
 			r.Time = timestamppb.Now()
 		}
 	}
-	return untilAnswered(ctx, n, writeTimeout, "write", func(ctx context.Context) ([]fsm.Result, error) {
+	return retryAcrossLeaders(ctx, n, writeTimeout, "write", func(ctx context.Context) ([]fsm.Result, error) {
 		if n.Leader() == n.config.Name {
 			return n.commit(ctx, requests)
 		}
@@ -76,16 +76,16 @@ func (n *Node) forward(ctx context.Context, requests []*raftlogv1.Request) ([]fs
 			if len(resp.GetResults()) != len(requests) {
 				return nil, errs.New(errs.Internal, "the leader answered %d results for %d requests", len(resp.GetResults()), len(requests))
 			}
-			return resultsFrom(resp.GetResults()), nil
+			return resultsFromProto(resp.GetResults()), nil
 		})
 }
 
-// Do commits one command for a caller and waits until the local state has it. An empty request id is filled in. It
-// returns the command's own error where it was refused.
+// Do commits one command for a caller and waits until the local state has it. An empty request ID is filled in. If the state machine
+// refuses the command, Do returns that error.
 func (n *Node) Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
 	ctx, cancel := withDefaultTimeout(ctx, writeTimeout)
 	defer cancel()
-	// The write would be committed, but never arrive here.
+	// If this member's disk is full, the write would be committed but could never be applied here.
 	if err := n.canFollow(); err != nil {
 		return nil, err
 	}
@@ -119,10 +119,10 @@ func (n *Node) ProposeLocal(ctx context.Context, requests []*raftlogv1.Request) 
 	if err != nil {
 		return nil, raftError("write", err)
 	}
-	return resultsTo(results), nil
+	return resultsToProto(results), nil
 }
 
-func resultsTo(results []fsm.Result) []*memberv1.Result {
+func resultsToProto(results []fsm.Result) []*memberv1.Result {
 	out := make([]*memberv1.Result, len(results))
 	for i, r := range results {
 		out[i] = &memberv1.Result{Version: r.Version}
@@ -133,7 +133,7 @@ func resultsTo(results []fsm.Result) []*memberv1.Result {
 	return out
 }
 
-func resultsFrom(results []*memberv1.Result) []fsm.Result {
+func resultsFromProto(results []*memberv1.Result) []fsm.Result {
 	out := make([]fsm.Result, len(results))
 	for i, r := range results {
 		out[i].Version = r.GetVersion()
@@ -146,19 +146,21 @@ func resultsFrom(results []*memberv1.Result) []fsm.Result {
 
 // toLeader calls the leader, locally or remotely, and retries at each new leader until one answers. The call must be idempotent.
 func toLeader[T any](ctx context.Context, n *Node, timeout time.Duration, what string,
-	here func(context.Context) (T, error), there func(context.Context, memberv1.MemberServiceClient) (T, error),
+	local func(context.Context) (T, error), remote func(context.Context, memberv1.MemberServiceClient) (T, error),
 ) (T, error) {
-	return untilAnswered(ctx, n, timeout, what, func(ctx context.Context) (T, error) { return callLeader(ctx, n, here, there) })
+	return retryAcrossLeaders(ctx, n, timeout, what, func(ctx context.Context) (T, error) { return callLeader(ctx, n, local, remote) })
 }
 
-// untilAnswered repeats an attempt, whenever a leader is known, for as long as it fails in a way that another leader might not.
-func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, what string, attempt func(context.Context) (T, error)) (T, error) {
+// retryAcrossLeaders calls attempt whenever a leader is known, until it succeeds, fails with an error that is not retryable, or times
+// out.
+func retryAcrossLeaders[T any](ctx context.Context, n *Node, timeout time.Duration, what string,
+	attempt func(context.Context) (T, error)) (T, error) {
 	var none T
 	ctx, cancel := withDefaultTimeout(ctx, timeout)
 	defer cancel()
-	var tried error
+	var lastErr error
 	for delay := retryDelay; ; delay = min(2*delay, maxRetryDelay) {
-		_, changed := n.leading.now()
+		_, changed := n.leading.current()
 		leader := n.Leader()
 		if leader != "" {
 			value, err := attempt(ctx)
@@ -171,7 +173,7 @@ func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, w
 			if ctx.Err() == nil && !retryable(err) {
 				return none, raftError(what, err)
 			}
-			tried = err
+			lastErr = err
 		} else if full := n.storage.logs.failed.Load(); full != nil && n.alone() {
 			return none, full
 		}
@@ -181,18 +183,18 @@ func untilAnswered[T any](ctx context.Context, n *Node, timeout time.Duration, w
 		case <-n.ctx.Done():
 			return none, errs.New(errs.Unavailable, "cannot %s: this server is stopping", what)
 		case <-ctx.Done():
-			return none, n.deadlineError(ctx, what, leader, tried)
+			return none, n.deadlineError(ctx, what, leader, lastErr)
 		}
 	}
 }
 
 // deadlineError explains why no leader answered. If one was asked, the outcome is unknown.
-func (n *Node) deadlineError(ctx context.Context, what, leader string, tried error) error {
+func (n *Node) deadlineError(ctx context.Context, what, leader string, lastErr error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return errs.New(errs.Canceled, "cannot %s: %w", what, ctx.Err())
 	}
-	if tried != nil {
-		return errs.New(errs.Timeout, "cannot %s in time, and whether it was done is not known: %w", what, tried).
+	if lastErr != nil {
+		return errs.New(errs.Timeout, "cannot %s in time, and whether it was done is not known: %w", what, lastErr).
 			WithHint("repeat it with the same request id, which is harmless")
 	}
 	if leader == "" {
@@ -220,9 +222,9 @@ func (n *Node) canFollow() error {
 // alone reports whether this member is the only voter.
 func (n *Node) alone() bool { return len(n.voters()) <= 1 }
 
-// callLeader makes one call to the current leader. A leader change cancels it, so that a dying leader cannot hold it until its deadline.
+// callLeader makes one call to the current leader. A leader change cancels it, so that a dying leader cannot block it until its deadline.
 func callLeader[T any](ctx context.Context, n *Node,
-	here func(context.Context) (T, error), there func(context.Context, memberv1.MemberServiceClient) (T, error),
+	local func(context.Context) (T, error), remote func(context.Context, memberv1.MemberServiceClient) (T, error),
 ) (T, error) {
 	var none T
 	leader := n.Leader()
@@ -235,7 +237,7 @@ func callLeader[T any](ctx context.Context, n *Node,
 	go func() {
 		defer close(watched)
 		for {
-			_, changed := n.leading.now()
+			_, changed := n.leading.current()
 			if now := n.Leader(); now != leader && now != "" {
 				cancel()
 				return
@@ -252,7 +254,7 @@ func callLeader[T any](ctx context.Context, n *Node,
 	}()
 	value, err := func() (T, error) {
 		if leader == n.config.Name {
-			return here(ctx)
+			return local(ctx)
 		}
 		conn, err := n.config.Conns.Conn(ctx, leader)
 		if err != nil {
@@ -262,11 +264,11 @@ func callLeader[T any](ctx context.Context, n *Node,
 			// The leader may have restarted a moment ago, and gRPC would not try again for up to a second.
 			conn.ResetConnectBackoff()
 		}
-		value, err := there(ctx, memberv1.NewMemberServiceClient(conn))
+		value, err := remote(ctx, memberv1.NewMemberServiceClient(conn))
 		return value, errs.FromRPC(err)
 	}()
 	if err != nil && ctx.Err() != nil {
-		// untilAnswered checks whether it was the caller that cancelled.
+		// retryAcrossLeaders checks whether it was the caller that cancelled.
 		err = errs.New(errs.Unavailable, "the call at the leader %s was given up: %w", leader, err)
 	}
 	return value, err

@@ -19,9 +19,9 @@ import (
 const (
 	// maxRequestBytes bounds one request.
 	maxRequestBytes = 8 << 20
-	// maxEntryBytes bounds an entry that several proposals share. A larger proposal goes alone.
+	// maxEntryBytes limits an entry that several proposals share. A larger proposal gets an entry of its own.
 	maxEntryBytes = 1 << 20
-	// maxQueued proposals and maxQueuedBytes wait for their result; more are refused with Exhausted.
+	// At most maxQueued proposals, of maxQueuedBytes in total, may wait for their result. More are refused with Exhausted.
 	maxQueued      = 8192
 	maxQueuedBytes = 64 << 20
 	// enqueueTimeout is how long Raft may take to accept an entry.
@@ -30,7 +30,8 @@ const (
 
 // proposal is the requests of one call, which stay together in one entry.
 type proposal struct {
-	// entry is an encoded entry with just these requests. Protobuf appends repeated fields, so several in a row are one entry too.
+	// entry is an encoded Entry with only these requests. Protobuf merges repeated fields, so concatenating such encodings gives a
+	// valid Entry.
 	entry    []byte
 	requests int
 	// abandoned is closed once the caller has given up.
@@ -41,7 +42,7 @@ type proposal struct {
 	err     error
 }
 
-// weight is what a proposal takes of maxQueuedBytes. Its minimum bounds their number.
+// weight returns the share of maxQueuedBytes that a proposal uses. Its minimum enforces maxQueued.
 func (p *proposal) weight() int64 { return int64(max(len(p.entry), maxQueuedBytes/maxQueued)) }
 
 // commit puts requests into one entry of the log, if this member leads, and returns their results. It passes Raft's errors on unwrapped.
@@ -65,8 +66,9 @@ func (n *Node) commit(ctx context.Context, requests []*raftlogv1.Request) ([]fsm
 	}
 }
 
-// appendProposals appends one entry at a time until the node closes. Nothing waits for company: the proposals that arrive while an
-// entry is committed share the next one, and with it a sync, a publication of the state and the work of all who watch that.
+// appendProposals appends one log entry at a time until the node closes. It batches without adding delay: the proposals that arrive
+// while an entry is being committed share the next entry, and so share one disk sync, one publication of the state and one wakeup of
+// its watchers.
 func (n *Node) appendProposals() {
 	for next := (*proposal)(nil); ; {
 		if next == nil {
@@ -80,15 +82,15 @@ func (n *Node) appendProposals() {
 			return
 		}
 		var batch []*proposal
-		if batch, next = n.fill(next); len(batch) > 0 {
+		if batch, next = n.nextBatch(next); len(batch) > 0 {
 			n.appendBatch(batch)
 		}
 		n.appending.Release(1)
 	}
 }
 
-// fill returns the waiting proposals that fit one entry, starting with p, and the first that does not. It drops abandoned ones.
-func (n *Node) fill(p *proposal) (batch []*proposal, next *proposal) {
+// nextBatch returns the waiting proposals that fit one entry, starting with p, and the first that does not. It drops abandoned ones.
+func (n *Node) nextBatch(p *proposal) (batch []*proposal, next *proposal) {
 	for requests, size := 0, 0; ; {
 		if len(batch) > 0 && (requests+p.requests > fsm.MaxRequests || size+len(p.entry) > maxEntryBytes) {
 			return batch, p
@@ -97,7 +99,9 @@ func (n *Node) fill(p *proposal) (batch []*proposal, next *proposal) {
 		case <-p.abandoned:
 			n.queued.Release(p.weight())
 		default:
-			batch, requests, size = append(batch, p), requests+p.requests, size+len(p.entry)
+			batch = append(batch, p)
+			requests += p.requests
+			size += len(p.entry)
 		}
 		select {
 		case p = <-n.proposals:
@@ -160,13 +164,13 @@ func (n *Node) checkRequests(requests []*raftlogv1.Request) error {
 			return errs.New(errs.Unsupported, "this server does not know the command").WithHint("upgrade all servers to one version")
 		}
 		// A command may raise the level up to the one that this server supports.
-		asked, most := r.GetFeatureLevel(), level
+		required, allowed := r.GetFeatureLevel(), level
 		if set := r.GetCommand().GetSetFeatureLevel(); set != nil {
-			asked, most = max(asked, set.GetLevel()), fsm.Level
+			required, allowed = max(required, set.GetLevel()), fsm.Level
 		}
-		if asked > most {
+		if required > allowed {
 			return errs.New(errs.Unsupported, "the command needs feature level %s, the cluster is at %s",
-				version.Level(asked), version.Level(level)).WithHint(state.LevelHint)
+				version.Level(required), version.Level(level)).WithHint(state.LevelHint)
 		}
 	}
 	return nil

@@ -18,7 +18,7 @@ func TestWaitingWritesShareAnEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := s.node.Appended()
-	stall := s.store.Begin() // The state machine waits for it, and so does the entry in flight.
+	stall := s.store.Begin() // This open transaction blocks the state machine, and with it the first entry.
 	defer stall.Abort()
 	var all sync.WaitGroup
 	all.Go(func() { s.do("", scale("p0", 2)) })

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// raftFSM is the FSM as Raft calls it.
+// raftFSM adapts the node's state machine to the raft.FSM interface.
 type raftFSM struct{ *Node }
 
 // Apply returns a []fsm.Result, which is nil if the FSM has stopped.
@@ -40,7 +40,7 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
 	}
 	f.rowsSaved.Store(s.RowsWritten())
-	return stored{s, &f.storage.logs.snapshotLevel, func() { f.snapshotting.Release(1) }}, nil
+	return fsmSnapshot{s, &f.storage.logs.snapshotLevel, func() { f.snapshotting.Release(1) }}, nil
 }
 
 func (f raftFSM) Restore(r io.ReadCloser) error {
@@ -57,15 +57,15 @@ func (f raftFSM) Restore(r io.ReadCloser) error {
 	return err
 }
 
-// stored implements raft.FSMSnapshot.
-type stored struct {
+// fsmSnapshot implements raft.FSMSnapshot.
+type fsmSnapshot struct {
 	snapshot *state.Snapshot
 	// level is set to the snapshot's feature level once it is on disk.
 	level   *atomic.Uint32
 	release func()
 }
 
-func (s stored) Persist(sink raft.SnapshotSink) error {
+func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.snapshot.Save(sink); err != nil {
 		_ = sink.Cancel()
 		return err
@@ -77,4 +77,4 @@ func (s stored) Persist(sink raft.SnapshotSink) error {
 	return nil
 }
 
-func (s stored) Release() { s.release() }
+func (s fsmSnapshot) Release() { s.release() }

@@ -66,7 +66,7 @@ func (n *Node) ReadIndexLocal(ctx context.Context, verify bool) (uint64, error) 
 // earlier leaders acknowledged (Raft dissertation, section 6.4).
 func (n *Node) awaitTerm(ctx context.Context) (context.Context, error) {
 	for {
-		term, changed := n.leading.now()
+		term, changed := n.leading.current()
 		if term != nil {
 			return term, nil
 		}

@@ -18,17 +18,21 @@ import (
 // maxAccessListed bounds the users, tokens and keys that a recovery lists by name.
 const maxAccessListed = 100
 
-// BeginRecovery changes a private copy of a snapshot, whose new incarnation has begun, so that the cluster waits before it acts on it.
-// before is the state that the snapshot replaces, or nil if all servers were lost.
+// BeginRecovery puts a snapshot that is about to be restored into recovery mode, in which the cluster changes no machines, because the
+// snapshot may be out of date. It also deals with the credentials that the restore would bring back: it revokes them again, or lists
+// them for review.
+//
+// scratch is a private copy of the snapshot, in which the new incarnation has already begun. before is the state that the snapshot
+// replaces, or nil if all servers were lost.
 func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisionrv1.Caller) error {
 	saved, begin := scratch.Read(), &raftlogv1.BeginRecovery{}
 	if before == nil {
-		begin.Review = shortened(accessToReview(saved))
+		begin.Review = truncateAccessList(accessToReview(saved))
 		if err := renewJoinKey(scratch); err != nil {
 			return err
 		}
 	} else {
-		begin.Revived = append(forgottenRuns(before, saved), shortened(revivedAccess(before, saved))...)
+		begin.Revived = append(forgottenRuns(before, saved), truncateAccessList(revivedAccess(before, saved))...)
 		if err := keepAccessRevoked(scratch, before); err != nil || before.FeatureLevel() < state.LevelRecovery {
 			return err
 		}
@@ -39,18 +43,18 @@ func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisi
 	})
 }
 
-// keepAccessRevoked takes from a snapshot the access to the cluster that was taken away after it. A deleted user comes back disabled,
-// because the restore may be meant to undo that deletion.
+// keepAccessRevoked removes from a snapshot the permissions and tokens that were revoked after it was taken. A deleted user comes back
+// disabled, because the restore may be meant to undo that deletion.
 func keepAccessRevoked(scratch *state.Store, before *state.Snapshot) error {
 	saved, tx := scratch.Read(), scratch.Begin()
 	for user := range saved.Users() {
-		switch today := before.User(user.GetMetadata().GetName()); {
-		case today == nil:
+		switch current := before.User(user.GetMetadata().GetName()); {
+		case current == nil:
 			user = proto.CloneOf(user)
 			proto.Merge(user, &provisionrv1.User{Spec: &provisionrv1.UserSpec{Disabled: true}})
 			tx.Put(user)
-		case allowsMore(user, today):
-			tx.Put(today)
+		case allowsMore(user, current):
+			tx.Put(current)
 		}
 	}
 	if !slices.ContainsFunc(slices.Collect(tx.Users()), isAdmin) {
@@ -65,7 +69,7 @@ func keepAccessRevoked(scratch *state.Store, before *state.Snapshot) error {
 			tx.Delete(token)
 		}
 	}
-	keepJoinTokensEnded(tx, before)
+	keepJoinTokensRevoked(tx, before)
 	for row := range before.Attributions("") {
 		if lasting.InForce(&tx.Snapshot, row, time.Now()) {
 			tx.Put(row)
@@ -79,20 +83,20 @@ func isAdmin(u *provisionrv1.User) bool {
 	return u.GetSpec().GetRole() == provisionrv1.Role_ROLE_ADMIN && !u.GetSpec().GetDisabled()
 }
 
-// allowsMore reports whether a user's saved record may let somebody do what today's does not.
-func allowsMore(saved, today *provisionrv1.User) bool {
-	was, is := saved.GetSpec(), today.GetSpec()
-	for _, grant := range was.GetGrants() {
+// allowsMore reports whether a user's record in the snapshot may permit something that the current record does not.
+func allowsMore(saved, current *provisionrv1.User) bool {
+	savedSpec, currentSpec := saved.GetSpec(), current.GetSpec()
+	for _, grant := range savedSpec.GetGrants() {
 		covers := func(g *provisionrv1.Grant) bool {
 			return g.GetPool() == grant.GetPool() && g.GetRole() >= grant.GetRole() && len(state.GrantBeyond(grant, g)) == 0
 		}
-		if !slices.ContainsFunc(is.GetGrants(), covers) {
+		if !slices.ContainsFunc(currentSpec.GetGrants(), covers) {
 			return true
 		}
 	}
-	recreated := saved.GetMetadata().GetUid() != today.GetMetadata().GetUid()
-	otherPeople := was.GetOidc() != nil && !proto.Equal(was.GetOidc(), is.GetOidc())
-	return recreated || otherPeople || is.GetDisabled() || was.GetRole() > is.GetRole()
+	recreated := saved.GetMetadata().GetUid() != current.GetMetadata().GetUid()
+	otherPeople := savedSpec.GetOidc() != nil && !proto.Equal(savedSpec.GetOidc(), currentSpec.GetOidc())
+	return recreated || otherPeople || currentSpec.GetDisabled() || savedSpec.GetRole() > currentSpec.GetRole()
 }
 
 // revivedAccess lists the users and keys of a snapshot that the running cluster had deleted or replaced.
@@ -101,8 +105,9 @@ func revivedAccess(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryD
 		all = append(all, &provisionrv1.RecoveryDifference{Kind: kind, Name: name, Message: message, OnResume: onResume})
 	}
 	for key := range saved.Authorities() {
-		today := before.Authority(key.GetId())
-		ended := today == nil || today.GetState() == "retired" || today.GetUntil() != nil && key.GetUntil() == nil
+		current := before.Authority(key.GetId())
+		expiresSinceSnapshot := current.GetUntil() != nil && key.GetUntil() == nil
+		ended := current == nil || current.GetState() == "retired" || expiresSinceSnapshot
 		if key.GetState() != "retired" && ended {
 			add("key", key.GetId(), "it had been replaced, and is trusted again; repeat "+rotateCommand(key), "it stays trusted")
 		}
@@ -125,7 +130,8 @@ func revivedAccess(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryD
 	return all
 }
 
-// forgottenRuns lists the unfinished runs that a snapshot lacks. Agents go on with the scripts that those have started.
+// forgottenRuns lists the unfinished workflow runs that a snapshot lacks. Agents keep executing the scripts that those runs have
+// started.
 func forgottenRuns(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	for run := range before.ActiveRuns() {
 		if name := run.GetMetadata().GetName(); saved.Run(name).GetMetadata().GetUid() != run.GetMetadata().GetUid() {
@@ -139,7 +145,7 @@ func forgottenRuns(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryD
 	return all
 }
 
-// accessToReview lists all that gives access according to a snapshot.
+// accessToReview lists the keys, users, tokens and VPN peers that are valid in a snapshot.
 func accessToReview(saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	add := func(kind, name, message string) {
 		all = append(all, &provisionrv1.RecoveryDifference{Kind: kind, Name: name, Message: message})
@@ -172,8 +178,8 @@ func rotateCommand(key *raftlogv1.Authority) string {
 	return "`" + strings.TrimSpace("provisionr cluster rotate-authority "+key.GetPurpose()) + "`"
 }
 
-// shortened replaces the entries beyond [maxAccessListed] with one that counts them.
-func shortened(all []*provisionrv1.RecoveryDifference) []*provisionrv1.RecoveryDifference {
+// truncateAccessList replaces the entries beyond [maxAccessListed] with one that counts them.
+func truncateAccessList(all []*provisionrv1.RecoveryDifference) []*provisionrv1.RecoveryDifference {
 	if len(all) <= maxAccessListed {
 		return all
 	}

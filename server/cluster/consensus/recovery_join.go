@@ -11,8 +11,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// keepJoinTokensEnded gives a snapshot the join key of the running cluster, and leaves only those tokens valid that are valid there.
-func keepJoinTokensEnded(tx *state.Tx, before *state.Snapshot) {
+// keepJoinTokensRevoked prevents a restore from reviving the tokens with which servers and machines join. It gives the restored
+// snapshot, tx, the running cluster's join key, from which machines' tokens are derived, and revokes each token that is not valid in
+// the running cluster's state, before.
+func keepJoinTokensRevoked(tx *state.Tx, before *state.Snapshot) {
 	if salt := before.SealedKey().GetJoinSalt(); len(salt) > 0 && tx.SealedKey() != nil && !bytes.Equal(salt, tx.SealedKey().GetJoinSalt()) {
 		tx.ReplaceJoinKey(salt)
 	}

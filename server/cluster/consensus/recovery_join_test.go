@@ -12,7 +12,7 @@ import (
 // launchingWith returns a state with a join key, in which machine m-1 is in a phase of its first launch.
 func launchingWith(t *testing.T, salt string, phase provisionrv1.Phase) *state.Store {
 	t.Helper()
-	store := stateOf(t, map[string]string{"a": "key"}, "a")
+	store := stateWithServers(t, map[string]string{"a": "key"}, "a")
 	tx := store.Begin()
 	tx.ReplaceJoinKey([]byte(salt))
 	tx.Put(&provisionrv1.Machine{
@@ -24,16 +24,18 @@ func launchingWith(t *testing.T, salt string, phase provisionrv1.Phase) *state.S
 	return store
 }
 
+// Machines' join tokens are derived from the join key's salt. A restore must keep the rotated salt. A machine's token from the old salt
+// stays valid only if the machine is still booting.
 func TestRestoreKeepsTheRotatedJoinKey(t *testing.T) {
-	for phase, refused := range map[provisionrv1.Phase]bool{provisionrv1.Phase_PHASE_BOOTING: false, provisionrv1.Phase_PHASE_READY: true} {
+	for phase, wantRevoked := range map[provisionrv1.Phase]bool{provisionrv1.Phase_PHASE_BOOTING: false, provisionrv1.Phase_PHASE_READY: true} {
 		running := launchingWith(t, "old", phase)
 		rotate := &raftlogv1.Command_RotateJoinKey{RotateJoinKey: &raftlogv1.RotateJoinKey{Salt: []byte("new")}}
 		must(t, amend(running, nil, []*raftlogv1.Command{{Kind: rotate}}))
-		s, _, err := prepared(t, running, launchingWith(t, "old", provisionrv1.Phase_PHASE_LAUNCHING))
+		s, _, err := simulateRestore(t, running, launchingWith(t, "old", provisionrv1.Phase_PHASE_LAUNCHING))
 		must(t, err)
 		salt, token := s.SealedKey().GetJoinSalt(), s.JoinToken("m-1")
-		if string(salt) != "new" || string(token.GetSalt()) != "old" || token.GetRevoked() != refused {
-			t.Errorf("with a machine in %s, the salt is %q and the machine's token %v", phase, salt, token)
+		if string(salt) != "new" || string(token.GetSalt()) != "old" || token.GetRevoked() != wantRevoked {
+			t.Errorf("%s: salt = %q, token = %v; want the new salt, and an old token with revoked = %t", phase, salt, token, wantRevoked)
 		}
 	}
 }
@@ -44,16 +46,16 @@ func TestRestoreWithoutServersReplacesTheJoinKey(t *testing.T) {
 		must(t, BeginRecovery(store, nil, nil))
 		salt, token := store.Read().SealedKey().GetJoinSalt(), store.Read().JoinToken("m-1")
 		if len(salt) != 32 || string(token.GetSalt()) != "old" || token.GetRevoked() {
-			t.Errorf("with a machine in %s, the salt is %q and the machine's token %v", phase, salt, token)
+			t.Errorf("%s: salt = %q, token = %v; want a random salt and a valid old token", phase, salt, token)
 		}
 	}
 }
 
 func TestRestoreRevivesNoJoinToken(t *testing.T) {
 	saved := stateWith(t, &raftlogv1.JoinToken{Id: "server"}, &raftlogv1.JoinToken{Id: "m-1", Attempt: 1})
-	s, _, err := prepared(t, stateWith(t), saved)
+	s, _, err := simulateRestore(t, stateWith(t), saved)
 	must(t, err)
 	if s.JoinToken("server") != nil || !s.JoinToken("m-1").GetRevoked() {
-		t.Errorf("tokens: %v", slices.Collect(s.JoinTokens()))
+		t.Errorf("tokens = %v, want the server's deleted and the machine's revoked", slices.Collect(s.JoinTokens()))
 	}
 }

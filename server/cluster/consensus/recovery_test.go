@@ -16,7 +16,7 @@ import (
 
 func stateWith(t *testing.T, rows ...any) *state.Store {
 	t.Helper()
-	store := stateOf(t, map[string]string{"a": "key"})
+	store := stateWithServers(t, map[string]string{"a": "key"})
 	tx := store.Begin()
 	for _, row := range rows {
 		tx.Put(row)
@@ -35,13 +35,13 @@ func TestRestoreGivesNoAccessBack(t *testing.T) {
 	const admin, viewer = provisionrv1.Role_ROLE_ADMIN, provisionrv1.Role_ROLE_VIEWER
 	token := &provisionrv1.Token{Metadata: &provisionrv1.Metadata{Name: "leaked"}, User: "demoted", SecretSha256: []byte{1}}
 	saved := stateWith(t, userWith("deleted", admin), userWith("demoted", admin), token)
-	s, _, err := prepared(t, stateWith(t, userWith("demoted", viewer), userWith("new", admin)), saved)
+	s, _, err := simulateRestore(t, stateWith(t, userWith("demoted", viewer), userWith("new", admin)), saved)
 	must(t, err)
 	if !s.User("deleted").GetSpec().GetDisabled() || isAdmin(s.User("demoted")) || !isAdmin(s.User("new")) || s.Token("leaked") != nil {
-		t.Errorf("users %v, token %v", slices.Collect(s.Users()), s.Token("leaked"))
+		t.Errorf("users %v, token %v; want only new as an enabled admin, and no token", slices.Collect(s.Users()), s.Token("leaked"))
 	}
 	if revived := s.Cluster().GetRecovery().GetRevived(); len(revived) != 1 || revived[0].GetName() != "deleted" {
-		t.Errorf("revived: %v", revived)
+		t.Errorf("revived = %v, want only the deleted user", revived)
 	}
 }
 
@@ -57,13 +57,13 @@ func TestRecoveryRefusesDeletionsUntilResumed(t *testing.T) {
 	}
 	deletion := &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: &raftlogv1.DeleteInstance{Id: "m-1"}}}
 	if err := do(deletion); err == nil || !strings.Contains(err.Error(), state.RecoveryWait) {
-		t.Errorf("a deletion: %v", err)
+		t.Errorf("a deletion: %v, want it refused because of the recovery", err)
 	}
 	shown := restored.Fingerprint(store.Read())
 	more := &raftlogv1.RecordRecovery{Incarnation: 1, Differences: []*provisionrv1.RecoveryDifference{{Name: "db-1", Loss: true}}}
 	must(t, do(&raftlogv1.Command{Kind: &raftlogv1.Command_RecordRecovery{RecordRecovery: more}}))
 	if err := resume(shown); !errs.Is(err, errs.Conflict) {
-		t.Errorf("resuming with an outdated list: %v", err)
+		t.Errorf("resuming with an outdated list: %v, want Conflict", err)
 	}
 	must(t, resume(restored.Fingerprint(store.Read())))
 	if s := store.Read(); s.Recovering() || len(s.Cluster().GetLastRecovery().GetReview()) != 1 {
@@ -76,10 +76,10 @@ func TestRestoreNamesTheUnfinishedRunsThatItForgets(t *testing.T) {
 		return &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: name, Uid: name}, Ended: ended}
 	}
 	running := stateWith(t, run("saved-1", nil), run("ended-1", timestamppb.Now()), run("slow-1", nil))
-	s, _, err := prepared(t, running, stateWith(t, run("saved-1", nil)))
+	s, _, err := simulateRestore(t, running, stateWith(t, run("saved-1", nil)))
 	must(t, err)
 	if got := s.Cluster().GetRecovery().GetRevived(); len(got) != 1 || got[0].GetKind() != "forgotten run" || got[0].GetName() != "slow-1" {
-		t.Errorf("the restore names %v", got)
+		t.Errorf("the restore names %v, want only the forgotten run slow-1", got)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// ownHeader begins the messages that this package makes in place of Raft.
+// ownHeader is the header of the Raft messages that this package constructs itself.
 var ownHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}
 
 // relay sits between Raft and its network transport. It adds what hashicorp/raft has no API for: starting an election, and knowing
@@ -55,8 +55,8 @@ func (r *relay) inject(ctx context.Context, request any) {
 	r.deliver(ctx, raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)})
 }
 
-// ask gives Raft a request and waits for its response.
-func (r *relay) ask(ctx context.Context, request any, body io.Reader) raft.RPCResponse {
+// roundTrip gives Raft a request and waits for its response.
+func (r *relay) roundTrip(ctx context.Context, request any, body io.Reader) raft.RPCResponse {
 	response := make(chan raft.RPCResponse, 1)
 	r.deliver(ctx, raft.RPC{Command: request, Reader: body, RespChan: response})
 	select {

@@ -13,8 +13,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// TestRestoreBesideWrites: a member that joins while a snapshot is restored has its record before or after, whenever it was
-// told that it has.
+// Servers join while a snapshot is being restored. Each acknowledged join must still have its record afterwards.
 // Safeguard: Restoring a snapshot keeps the cluster's current servers.
 func TestRestoreBesideWrites(t *testing.T) {
 	const joining = 40
@@ -37,7 +36,7 @@ func TestRestoreBesideWrites(t *testing.T) {
 			for i := range joining {
 				m := &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name(i)}, FeatureLevel: 4}
 				put := &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
-				// Raft refuses what is on its way when it restores: that is not done.
+				// A restore aborts the writes in flight with Conflict. They were not applied, so retry.
 				for {
 					_, err := s.node.Do(t.Context(), &provisionrv1.Caller{Name: "test"}, "", put)
 					if err == nil {
@@ -65,7 +64,7 @@ func TestRestoreBesideWrites(t *testing.T) {
 	}
 }
 
-// largeZone takes a restore some time.
+// largeZone returns a zone that is large enough to make a restore slow.
 func largeZone() *provisionrv1.Object {
 	records := make([]*provisionrv1.StaticRecord, 10000)
 	for i := range records {
@@ -76,7 +75,7 @@ func largeZone() *provisionrv1.Object {
 	}}}
 }
 
-// TestRestoreLeavesNoFile: a snapshot on its way has no name on the disk, so that a crash leaves nothing of it.
+// An uploaded snapshot is spooled to an unlinked file, so that a crash leaves nothing behind.
 func TestRestoreLeavesNoFile(t *testing.T) {
 	c := newCluster(t, 1)
 	s := c.servers[0]
@@ -88,12 +87,12 @@ func TestRestoreLeavesNoFile(t *testing.T) {
 	look := readerFunc(func([]byte) (int, error) {
 		looked = true
 		if names, err := filepath.Glob(filepath.Join(s.dir, "*.tmp")); err != nil || len(names) > 0 {
-			t.Errorf("during a restore there are %v, %v", names, err)
+			t.Errorf("during a restore there are %v, %v; want no temporary files", names, err)
 		}
 		return 0, io.EOF
 	})
 	if err := s.node.RestoreSnapshot(t.Context(), io.MultiReader(&saved, look)); err != nil || !looked {
-		t.Errorf("restored: %v, looked: %v", err, looked)
+		t.Errorf("restored: %v, looked: %v; want nil, true", err, looked)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 const (
 	// maxSnapshot bounds a snapshot that is restored, in bytes.
 	maxSnapshot = 4 << 30
-	// chunkSize of a snapshot on its way to the leader.
+	// chunkSize is the size of the chunks in which a snapshot is streamed to the leader.
 	chunkSize = 256 << 10
 )
 
@@ -36,7 +36,7 @@ func (n *Node) SaveSnapshot(w io.Writer) error {
 	return nil
 }
 
-// RestoreSnapshot replaces the cluster's state with the output of SaveSnapshot and begins a new incarnation. The current members and
+// RestoreSnapshot replaces the cluster's state with the output of SaveSnapshot and begins a new incarnation (epoch). The current members and
 // revocations stay. A damaged snapshot, or one of another cluster, changes nothing.
 func (n *Node) RestoreSnapshot(ctx context.Context, r io.Reader) error {
 	leader := n.Leader()
@@ -108,7 +108,7 @@ func (n *Node) RestoreLocal(ctx context.Context, r io.Reader) (*provisionrv1.Ver
 	return results[0].Version, n.waitVersion(ctx, results[0].Version)
 }
 
-// replace restores the snapshot in the file. It holds back writes, which would otherwise be acknowledged and then lost.
+// replace restores the snapshot in the file. It blocks writes, which would otherwise be acknowledged and then lost.
 func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event, error) {
 	if err := n.appending.Acquire(ctx, 1); err != nil {
 		return nil, raftError("restore the snapshot", err)
@@ -122,7 +122,7 @@ func (n *Node) replace(ctx context.Context, file *os.File) (*provisionrv1.Event,
 	if err := n.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
-	meta, event, err := n.prepare(file)
+	meta, event, err := n.prepareRestore(file)
 	if err != nil {
 		return nil, err
 	}

@@ -29,13 +29,17 @@ const (
 	// keptSnapshots is how many snapshots are kept.
 	keptSnapshots = 2
 
-	// lockTimeout is how long another process may keep the files.
+	// lockTimeout is how long to wait for another process to release its lock on a file.
 	lockTimeout = time.Second
 
-	logFile, journalFile, votesFile, restoreMark = "log.db", "log.journal", "votes.db", "restore.pending"
+	logFile     = "log.db"
+	journalFile = "log.journal"
+	votesFile   = "votes.db"
+	// restoreMark exists while a restored snapshot has not reached a majority of the members.
+	restoreMark = "restore.pending"
 )
 
-// storage is the data directory, opened.
+// storage is an open Raft data directory, with the log, the votes and the snapshots.
 type storage struct {
 	logs      *guardedLog
 	cache     raft.LogStore
@@ -85,7 +89,7 @@ func openStorage(dir string, minFree int64, log hclog.Logger, restore func(io.Re
 	if err != nil {
 		return nil, err
 	}
-	s.votes, s.closers = &ballots{StableStore: votes}, append(s.closers, votes)
+	s.votes, s.closers = &orderedVoteStore{StableStore: votes}, append(s.closers, votes)
 	entries, err := openLogStore(dir)
 	if err != nil {
 		return nil, err
@@ -104,7 +108,7 @@ func openStorage(dir string, minFree int64, log hclog.Logger, restore func(io.Re
 // openBolt opens a bolt file.
 func openBolt(what, path string) (*raftboltdb.BoltStore, error) {
 	var store *raftboltdb.BoltStore
-	err := guarded(what, path, func() error {
+	err := catchDamage(what, path, func() error {
 		var err error
 		store, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{Timeout: lockTimeout}})
 		return err
@@ -118,7 +122,7 @@ func openVotes(path string) (*raftboltdb.BoltStore, error) {
 	if err != nil || statErr == nil {
 		return votes, err
 	}
-	// Raft panics where it cannot write a vote. Pages that were written once are reused, also on a full disk.
+	// Raft panics if it cannot write a vote, so preallocate space. Bolt reuses freed pages, which works even on a full disk.
 	reserve := []byte("reserve")
 	if err = votes.Set(reserve, make([]byte, 256<<10)); err == nil {
 		err = votes.Set(reserve, nil)
@@ -142,8 +146,8 @@ func unmarkRestore(dir string) error {
 	return errors.Join(os.Remove(filepath.Join(dir, restoreMark)), fsync.Dir(dir))
 }
 
-// guarded converts errors and panics from damaged files into an error with a remedy.
-func guarded(what, path string, open func() error) (err error) {
+// catchDamage calls open, and converts its errors, and panics caused by damaged files, into an error with a remedy.
+func catchDamage(what, path string, open func() error) (err error) {
 	// Reading a truncated file through its memory map faults.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -223,9 +227,9 @@ func (l *guardedLog) DeleteRange(first, last uint64) error {
 // StoreLogs keeps trying if the entries replace a deleted tail. After a failure there, raft v1.7.3 believes that it still has that
 // tail, and rejects the leader's entries until it is restarted.
 func (l *guardedLog) StoreLogs(entries []*raft.Log) error {
-	for insist := l.truncated.Swap(false); ; {
+	for mustRetry := l.truncated.Swap(false); ; {
 		err := l.tryToStore(entries)
-		if err == nil || !insist {
+		if err == nil || !mustRetry {
 			return err
 		}
 		select {

@@ -25,7 +25,7 @@ func damage(t *testing.T, dir, pattern string, offset int) {
 			t.Fatal(err)
 		}
 		if pattern == "log.db" {
-			// Wherever an entry names its caller; some of the places are free pages by now.
+			// Corrupt every occurrence of the caller's name, because some occurrences are in free pages.
 			data = bytes.ReplaceAll(data, []byte("tester"), []byte("tEster"))
 		} else {
 			copy(data[offset:], "DAMAGE")
@@ -106,7 +106,7 @@ func TestInterruptedRestoreIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := s.open(); errs.HintOf(err) == "" || !strings.Contains(err.Error(), "restore") {
-		t.Errorf("a start after an interrupted restore: %v", err)
+		t.Errorf("a start after an interrupted restore: %v, want an error about the restore with a hint", err)
 	}
 }
 
@@ -118,16 +118,16 @@ func TestRestart(t *testing.T) {
 	s.start()
 	c.eventually("the state is back", func() bool { return s.size("p0") == 5 })
 	if err := s.node.Bootstrap(); !errs.Is(err, errs.Conflict) {
-		t.Errorf("bootstrap of a member with data: %v", err)
+		t.Errorf("bootstrap of a member with data: %v, want Conflict", err)
 	}
 }
 
-func TestFullDiskIsToldAndNothingIsLost(t *testing.T) {
+func TestFullDiskIsReportedAndNothingIsLost(t *testing.T) {
 	c := newCluster(t, 1)
 	s := c.servers[0]
 	s.do("", scale("p0", 5))
 	s.stop()
-	// More than any disk has stands for a disk that fills up after the start.
+	// Simulate a full disk by requiring more free space than any disk has.
 	var full bool
 	c.tune = func(config *consensus.Config) {
 		if full {

@@ -8,11 +8,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// A new leader retries a write while Raft reports an earlier leadership transfer in progress, but gives up if that transfer is stuck.
 func TestNewLeaderOutwaitsAnOldTransfer(t *testing.T) {
 	for lasts, want := range map[time.Duration]error{2 * rpcTimeout: nil, time.Hour: errStuckTransfer} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			err := afterOldTransfer(t.Context(), func() error {
+			err := retryDuringTransfer(t.Context(), func() error {
 				if time.Since(began) < lasts {
 					return raft.ErrLeadershipTransferInProgress
 				}

@@ -36,8 +36,9 @@ func (s *streams) Accept() (net.Conn, error) {
 	return &inbound{Conn: conn}, nil
 }
 
-// inbound is an accepted connection, which may be idle between requests but not within one. Raft's main loop reads a snapshot straight
-// from it, and cannot vote while it waits for a leader that has died halfway.
+// inbound is an accepted connection that is closed if a read stalls in the middle of a request. It may be idle between requests. The
+// timeout matters because Raft's main loop reads a snapshot directly from the connection, and cannot vote while it waits for a leader
+// that has died halfway.
 type inbound struct {
 	net.Conn
 	inRequest bool
@@ -90,7 +91,7 @@ func await(ctx context.Context, future raft.Future) error {
 	}
 }
 
-// raftError gives an error of Raft a kind.
+// raftError wraps a Raft error with the failed action and an [errs.Kind].
 func raftError(what string, err error) *errs.Error {
 	return errs.New(kindOfRaft(err), "cannot %s: %w", what, err).WithHint("%s", errs.HintOf(err))
 }

@@ -35,17 +35,17 @@ func (n *Node) manageVotes() {
 	}
 }
 
-// adjustVote gives a member a vote once it has caught up, or takes the vote of one whose record says that it is non-voting.
+// adjustVote promotes a member to voter once it has caught up, or demotes a voter whose record says that it is non-voting.
 func (n *Node) adjustVote(s raft.Server) error {
 	r, name := n.raft.Load(), string(s.ID)
 	switch votes, wanted := s.Suffrage == raft.Voter, n.wantsVote(name); {
 	case wanted && !votes && n.caughtUp(name):
 		if n.suffrage(name) != raft.Nonvoter {
-			return nil // It was removed while it was being asked.
+			return nil // It was removed during the status request.
 		}
 		n.config.Logger.Info("promoting a member that has caught up", "member", name)
 		return n.awaitChange(n.ctx, "promote server "+name, r.AddVoter(s.ID, s.Address, 0, changeTimeout))
-	case !wanted && votes && n.canSpareVote(name):
+	case !wanted && votes && n.canDemote(name):
 		if name == n.config.Name {
 			// The next leader demotes this member.
 			return n.TransferLocal(n.ctx, "")
@@ -58,8 +58,8 @@ func (n *Node) adjustVote(s raft.Server) error {
 
 func (n *Node) wantsVote(name string) bool { return !n.config.Store.Read().Member(name).GetNonVoting() }
 
-// canSpareVote reports whether all other voters have caught up and at least one of them will keep its vote.
-func (n *Node) canSpareVote(name string) (spare bool) {
+// canDemote reports whether all other voters have caught up and at least one of them will keep its vote.
+func (n *Node) canDemote(name string) (voterRemains bool) {
 	for _, s := range n.configuration() {
 		other := string(s.ID)
 		if other == name || s.Suffrage != raft.Voter {
@@ -68,9 +68,9 @@ func (n *Node) canSpareVote(name string) (spare bool) {
 		if other != n.config.Name && !n.caughtUp(other) {
 			return false
 		}
-		spare = spare || n.wantsVote(other)
+		voterRemains = voterRemains || n.wantsVote(other)
 	}
-	return spare
+	return voterRemains
 }
 
 func (n *Node) caughtUp(name string) bool {
