@@ -25,7 +25,8 @@ func (s *Snapshot) SelectorOf(provider string, settings imageSettings) *provisio
 	if s.FeatureLevel() < LevelImages || settings.GetImage().GetId() != "" || spec.OnHost(s.Provider(provider)) {
 		return nil
 	}
-	selector := &provisionrv1.ImageSelector{Provider: provider, Os: settings.GetOs(), Architecture: cmp.Or(settings.GetHardware().GetArchitecture(), "amd64")}
+	selector := &provisionrv1.ImageSelector{Provider: provider, Os: settings.GetOs(),
+		Architecture: cmp.Or(settings.GetHardware().GetArchitecture(), "amd64")}
 	if proto.Size(settings.GetImage()) > 0 {
 		selector.Image = settings.GetImage()
 	}

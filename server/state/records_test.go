@@ -209,7 +209,8 @@ func zoneWithManyRecords(z int) *provisionrv1.Zone {
 	for i := range records {
 		records[i] = &provisionrv1.StaticRecord{Name: fmt.Sprintf("host-%06d", i), Addresses: []string{fmt.Sprintf("10.%d.%d.%d", z, i>>8, i&255)}}
 	}
-	return &provisionrv1.Zone{Metadata: metadataNamed(fmt.Sprint("z", z)), Spec: &provisionrv1.ZoneSpec{Domain: fmt.Sprintf("z%d.test", z), Records: records}}
+	return &provisionrv1.Zone{Metadata: metadataNamed(fmt.Sprint("z", z)),
+		Spec: &provisionrv1.ZoneSpec{Domain: fmt.Sprintf("z%d.test", z), Records: records}}
 }
 
 // A stored static record must use little more memory than its encoded size.

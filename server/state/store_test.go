@@ -40,7 +40,8 @@ func filledStore(t testing.TB) *Store {
 		tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: 1, DefaultZone: "default"})
 		tx.PutSealedKey(&raftlogv1.SealedKey{Version: 1, Wrapped: map[string][]byte{"b": {1}, "a": {2}, "c": {3}}})
 		for _, row := range []any{
-			&provisionrv1.Zone{Metadata: metadataNamed("default"), Spec: &provisionrv1.ZoneSpec{Domain: "d.test", Records: []*provisionrv1.StaticRecord{{Name: "www"}}}},
+			&provisionrv1.Zone{Metadata: metadataNamed("default"),
+				Spec: &provisionrv1.ZoneSpec{Domain: "d.test", Records: []*provisionrv1.StaticRecord{{Name: "www"}}}},
 			&provisionrv1.Network{Metadata: metadataNamed("local"), Spec: &provisionrv1.NetworkSpec{Provider: "local", Cidr: "10.0.0.0/24"}},
 			&provisionrv1.Network{Metadata: metadataNamed("aaa"), Spec: &provisionrv1.NetworkSpec{Provider: "local", Cidr: "10.1.0.0/24"}},
 			&provisionrv1.Provider{Metadata: metadataNamed("local")},

@@ -193,7 +193,8 @@ func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ..
 		}
 	}
 	if notBackedUp != nil {
-		lines = append(lines, fmt.Sprintf("there is no backup of %s: `provisionr backup run %s` makes one", text.Few(notBackedUp), p.GetMetadata().GetName()))
+		lines = append(lines, fmt.Sprintf("there is no backup of %s: `provisionr backup run %s` makes one",
+			text.Few(notBackedUp), p.GetMetadata().GetName()))
 	}
 	if backedUp != nil {
 		lines = append(lines, fmt.Sprintf("the last backup of %s is %s old", text.Few(backedUp), findings.Span(oldest)))

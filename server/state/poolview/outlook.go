@@ -44,9 +44,11 @@ func lifetimeOutlook(s *state.Snapshot, p *provisionrv1.Pool) (lines []string) {
 	}
 	switch f := p.GetFleet(); {
 	case f.GetExpired():
-		lines = append(lines, fmt.Sprintf("the pool expired at %s and is deleted when its jobs have finished%s", state.Moment(f.GetExpires().AsTime()), pausedSuffix))
+		lines = append(lines, fmt.Sprintf("the pool expired at %s and is deleted when its jobs have finished%s",
+			state.Moment(f.GetExpires().AsTime()), pausedSuffix))
 	case f.GetExpires() != nil:
-		lines = append(lines, fmt.Sprintf("the pool is deleted at %s%s; to keep it, change or remove spec.ttl", state.Moment(f.GetExpires().AsTime()), pausedSuffix))
+		lines = append(lines, fmt.Sprintf("the pool is deleted at %s%s; to keep it, change or remove spec.ttl",
+			state.Moment(f.GetExpires().AsTime()), pausedSuffix))
 		if p.GetSpec().GetSafety().GetKeepAtLeast() > 0 {
 			lines = append(lines, "safety.keepAtLeast does not prevent that, but safety.protect does")
 		}

@@ -39,8 +39,8 @@ func (d *decision) nextProvider() string {
 	return state.ProviderFor(d.Pool, d.Index)
 }
 
-// providerOfUnreadyMachine returns the provider of the slot's last machine that came up, if it had kept disks and was never ready. Its services may have
-// written to them, although nothing ties the slot there yet.
+// providerOfUnreadyMachine returns the provider of the slot's last machine that came up, if it had kept disks and was never ready. Its
+// services may have written to them, although nothing ties the slot there yet.
 func (d *decision) providerOfUnreadyMachine() string {
 	cameUp := func(m *provisionrv1.Machine) bool { return m.GetStatus().GetAgent() != nil }
 	last := latest(d.s.MachinesAt(d.Pool.GetMetadata().GetName(), d.Index), cameUp)
