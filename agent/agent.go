@@ -30,7 +30,8 @@ const (
 	StatusPath  = RunDir + "/status.json"
 )
 
-// Agent manages one machine. Create it with New and call Run once.
+// Agent manages one machine: it receives the desired state from the servers, applies it, verifies the result and reports back. Create
+// it with New and call Run once.
 type Agent struct {
 	config   Config
 	identity *identity.Identity
@@ -38,20 +39,20 @@ type Agent struct {
 	link     *link.Link
 	runner   *converge.Runner
 	reporter *reporter
-	proofs   *proofs
+	proofs   *proofScheduler
 	status   *statusFile
 	secrets  *secrets.Store
 	programs *programs.Store
-	upgrader *upgrade.Upgrader // nil without timers
+	upgrader *upgrade.Upgrader // nil if Parts.Timers is nil
 	watcher  Watcher           // may be nil
 	outbox   *link.Outbox
 	tasks    *task.Tasks
 	vitals   *vitals.Monitor
 
 	settling  settling
-	holding   holding
-	copying   copying
-	watched   watched
+	holdState holdState
+	diskCopy  diskCopy
+	watched   watchList
 	resources resourceLog
 	activity  facts.Activity
 
@@ -60,23 +61,24 @@ type Agent struct {
 	// sshAccess has the newest revocations of SSH certificates, and sshChanged is signalled when they arrive.
 	sshAccess  atomic.Pointer[agentv1.SshAccess]
 	sshChanged chan struct{}
-	// linked is signalled when a session starts.
-	linked chan struct{}
-	// spot receives the kind of a spot machine's provider.
-	spot chan string
-	// ending is closed when the agent shuts down.
-	ending chan struct{}
-	// canary and confirming are the listeners on the machine's address.
-	canary, confirming *listener
+	// sessionStarted is signalled when a session starts.
+	sessionStarted chan struct{}
+	// spotProvider receives the kind of the machine's provider if the machine is a spot instance.
+	spotProvider chan string
+	// shuttingDown is closed when the agent shuts down.
+	shuttingDown chan struct{}
+	// canary and confirmListener listen on the machine's address. Peers prove that the firewall works by failing to reach the canary.
+	// confirmListener serves the port that shows that the machine is still reachable after a risky change.
+	canary, confirmListener *listener
 	// desiredMu serializes changes of the desired state.
 	desiredMu sync.Mutex
-	// received is the state without the machine's own audit mode. desiredMu guards it.
+	// received is the desired state before withOwnAuditMode is applied to it. desiredMu guards it.
 	received *desired.State
-	// leaving is held while the machine's settings are restored.
-	leaving sync.Mutex
+	// leaveMu is held while leave restores the machine's original settings.
+	leaveMu sync.Mutex
 }
 
-// New opens what is on disk and wires the parts.
+// New opens the machine's identity and cache on disk, and creates the agent's components.
 func New(c Config) (*Agent, error) {
 	if c.Host == nil || c.Parts.Resources == nil || c.Parts.Prover == nil || c.Logger == nil {
 		return nil, errs.New(errs.Internal, "cannot make agent: a required field is missing")
@@ -84,8 +86,9 @@ func New(c Config) (*Agent, error) {
 	if c.Parts.Commands == nil {
 		c.Parts.Commands = noCommands{}
 	}
-	a := &Agent{config: c, ending: make(chan struct{}), linked: make(chan struct{}, 1), outbox: link.NewOutbox()}
-	a.spot, a.sshChanged = make(chan string, 1), make(chan struct{}, 1)
+	a := &Agent{config: c, shuttingDown: make(chan struct{}), sessionStarted: make(chan struct{}, 1), outbox: link.NewOutbox()}
+	a.spotProvider = make(chan string, 1)
+	a.sshChanged = make(chan struct{}, 1)
 	a.tasks = task.New(c.Host, c.Parts.Commands, c.Logger)
 	a.vitals = vitals.New(c.Host, a.unitChanged)
 	boot, err := bootID(*c.Host)
@@ -99,12 +102,14 @@ func New(c Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	a.reporter = newReporter(c.Version, func(r *agentv1.Report) { a.outbox.Put(masked(c.Host, r)) }, a.identity.Skew)
+	a.reporter = newReporter(c.Version, func(r *agentv1.Report) { a.outbox.Put(maskSecrets(c.Host, r)) }, a.identity.Skew)
 	a.status = newStatusFile(c.Host, Status{Version: c.Version, Machine: a.identity.MachineID()}, func(err error) {
 		c.Logger.Warn("cannot write the status file", "error", err)
 	})
-	a.proofs = newProofs(prover, &a.state, a.settling.now)
-	a.proofs.last, a.proofs.done, a.proofs.examine = a.lastRun.Load, a.proven, c.Parts.Examine
+	a.proofs = newProofScheduler(prover, &a.state, a.settling.now)
+	a.proofs.last = a.lastRun.Load
+	a.proofs.done = a.proven
+	a.proofs.examine = c.Parts.Examine
 	a.proofs.published = c.Parts.Published
 	if a.cache, err = cache.Open(filepath.Join(c.Host.Root, CacheDir), Validate); err != nil {
 		return nil, err
@@ -133,11 +138,13 @@ func (a *Agent) wire(boot string) (err error) {
 		c.Parts.OnMissingPeer(a.link.AwaitNames)
 	}
 	c.Host.Stored = a.link.Files()
-	a.secrets, a.programs = secrets.New(c.Host, a.link.Secrets), programs.New(c.Host, a.link)
-	a.canary, a.confirming = newListener("canary", c.Parts.Canary), newListener("confirmations", nil)
+	a.secrets = secrets.New(c.Host, a.link.Secrets)
+	a.programs = programs.New(c.Host, a.link)
+	a.canary = newListener("canary", c.Parts.Canary)
+	a.confirmListener = newListener("confirmations", nil)
 	if c.Parts.Confirm != nil {
-		a.confirming.serve = func(ctx context.Context, address, machineID string) error {
-			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirming.began(address) })
+		a.confirmListener.serve = func(ctx context.Context, address, machineID string) error {
+			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirmListener.markOpen(address) })
 		}
 	}
 	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Exempt: a.neededAtBoot, Interval: c.Parts.CheckEvery, Logger: c.Logger}
@@ -145,7 +152,8 @@ func (a *Agent) wire(boot string) (err error) {
 		if runner.Confirm, err = a.confirmer(); err != nil {
 			return err
 		}
-		a.upgrader, err = upgrade.New(upgrade.Config{Host: c.Host, Programs: a.programs, Timers: c.Parts.Timers, Running: running(), BootID: boot, Logger: c.Logger})
+		a.upgrader, err = upgrade.New(upgrade.Config{Host: c.Host,
+			Programs: a.programs, Timers: c.Parts.Timers, Running: runningExecutable(), BootID: boot, Logger: c.Logger})
 		if err != nil {
 			return err
 		}
@@ -187,11 +195,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	loop, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	context.AfterFunc(loop, func() { close(a.ending) })
+	context.AfterFunc(loop, func() { close(a.shuttingDown) })
 	var loops sync.WaitGroup
 	for _, run := range []func(context.Context) error{
 		a.link.Run, a.runner.Run, a.proofs.run, a.tasks.Run, a.watch, a.watchDisks, a.handleSessions, a.serveNames,
-		a.listen(a.canary), a.listen(a.confirming), a.watchReclaim, a.tendBackups, a.keepSSHAccess,
+		a.listen(a.canary), a.listen(a.confirmListener), a.watchReclaim, a.monitorBackups, a.applySSHRevocations,
 	} {
 		loops.Go(func() {
 			if err := run(loop); err != nil {
@@ -210,15 +218,15 @@ func (a *Agent) Run(ctx context.Context) error {
 func (a *Agent) connected(server string) {
 	a.status.connected(server)
 	if server == "" {
-		a.saveCache() // From now on, nobody can tell the names again.
+		a.saveCache() // Without a server, the DNS names could not be fetched again after a restart.
 		return
 	}
 	a.reporter.connected()
 	a.reportFacts(true)
-	notify(a.linked)
+	notify(a.sessionStarted)
 }
 
-// notify signals a channel that has room for one signal, unless one is pending.
+// notify sends a signal on a channel of capacity 1 without blocking. It does nothing if a signal is already pending.
 func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -23,14 +23,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
-// prover proves that the last run had no error, and something about a peer.
-type prover struct {
+// fakeProver proves "files" if the last run had no error, and always proves "peer.dns" for one peer.
+type fakeProver struct {
 	last func(context.Context) (*converge.Run, error)
 }
 
-func (p *prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
+func (p *fakeProver) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	one := &agentv1.Proof{Assumption: "files", Machine: s.Machine.MachineId, State: agentv1.ProofState_PROOF_STATE_FAILED, Expected: "right", Found: "wrong"}
 	if run, err := p.last(ctx); err == nil && run != nil && run.Err() == nil {
 		one.State, one.Found = agentv1.ProofState_PROOF_STATE_PROVEN, "right"
@@ -38,48 +38,48 @@ func (p *prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	return []*agentv1.Proof{one}
 }
 
-func (p *prover) Peers(context.Context, *desired.State) []*agentv1.Proof {
+func (p *fakeProver) Peers(context.Context, *desired.State) []*agentv1.Proof {
 	return []*agentv1.Proof{{Assumption: "peer.dns", Machine: "m-peer", State: agentv1.ProofState_PROOF_STATE_PROVEN}}
 }
 
-// stub remembers what it was set to.
-type stub struct {
+// fakeStub is a DNS stub that records the variable "v" of each desired state that it receives.
+type fakeStub struct {
 	mu  sync.Mutex
 	set []string
 }
 
-func (s *stub) Set(d *desired.State) error {
+func (s *fakeStub) Set(d *desired.State) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.set = append(s.set, d.Pool.Variables["v"])
 	return nil
 }
 
-func (s *stub) Run(ctx context.Context) error {
+func (s *fakeStub) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
 
-// rig is an agent whose resources are files below a temporary directory.
-type rig struct {
+// testAgent is an agent whose resources are files below a temporary directory.
+type testAgent struct {
 	host host.Host
 	log  agenttest.Log
-	stub stub
+	stub fakeStub
 }
 
-func start(t *testing.T, h host.Host) (r *rig, stop func()) {
+func startAgent(t *testing.T, h host.Host) (r *testAgent, stop func()) {
 	t.Helper()
-	return startWith(t, h, func(*agent.Parts) {})
+	return startAgentWith(t, h, func(*agent.Parts) {})
 }
 
-// startWith starts an agent with further parts.
-func startWith(t *testing.T, h host.Host, with func(*agent.Parts)) (r *rig, stop func()) {
+// startAgentWith starts an agent after letting customize change its parts.
+func startAgentWith(t *testing.T, h host.Host, customize func(*agent.Parts)) (r *testAgent, stop func()) {
 	t.Helper()
-	r = &rig{host: h}
+	r = &testAgent{host: h}
 	parts := agent.Parts{
 		Resources: file.New,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (agent.Prover, error) {
-			return &prover{last}, nil
+			return &fakeProver{last}, nil
 		},
 		Stub: &r.stub,
 		Canary: func(ctx context.Context, _, _ string) error {
@@ -87,7 +87,7 @@ func startWith(t *testing.T, h host.Host, with func(*agent.Parts)) (r *rig, stop
 			return nil
 		},
 	}
-	with(&parts)
+	customize(&parts)
 	a, err := agent.New(agent.Config{Host: &h, Version: "test", Logger: r.log.Logger(), Parts: parts})
 	if err != nil {
 		t.Fatal(err)
@@ -121,25 +121,25 @@ func write(t *testing.T, h host.Host, path, content string) {
 	}
 }
 
-func pool(content string) *agentv1.PoolComponent {
+func poolWithMotd(content string) *agentv1.PoolComponent {
 	return &agentv1.PoolComponent{Variables: map[string]string{"v": content}, Files: []*agentv1.File{{
 		Path: "/etc/motd", Source: &agentv1.File_Template{Template: "{{.Machine.Name}} {{.Vars.v}}\n"}, Mode: 0o644, Owner: "root", Group: "root",
 	}}}
 }
 
-func session(t *testing.T, s *agenttest.Server) *agenttest.Session {
+func awaitSession(t *testing.T, s *agenttest.Server) *agenttest.Session {
 	t.Helper()
 	select {
 	case in := <-s.Sessions:
 		return in
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no session")
 		return nil
 	}
 }
 
-// give plays a server that has the agent converge, and acknowledges reports until one satisfies.
-func give(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent) {
+// sendDesired acts as the server and sends the agent a desired state for the pool p.
+func sendDesired(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent) {
 	t.Helper()
 	d, components := agenttest.Desired(t, p)
 	in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Desired{Desired: d}})
@@ -148,7 +148,9 @@ func give(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent) {
 	}
 }
 
-func until(t *testing.T, in *agenttest.Session, what string, satisfies func(all *agentv1.Report) bool) {
+// awaitReport receives and acknowledges reports until satisfies returns true. satisfies gets the latest report, with the proofs and
+// changes of all reports that this call has received.
+func awaitReport(t *testing.T, in *agenttest.Session, what string, satisfies func(all *agentv1.Report) bool) {
 	t.Helper()
 	all := &agentv1.Report{}
 	for !satisfies(all) {
@@ -182,24 +184,24 @@ func motd(t *testing.T, h host.Host) string {
 func TestFromJoinToProven(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
-	_, stop := start(t, h)
-	in := session(t, s)
-	give(t, in, pool("one"))
-	until(t, in, "converged and proven", func(all *agentv1.Report) bool {
+	_, stop := startAgent(t, h)
+	in := awaitSession(t, s)
+	sendDesired(t, in, poolWithMotd("one"))
+	awaitReport(t, in, "converged and proven", func(all *agentv1.Report) bool {
 		return all.Converged && all.PoolGeneration == 1 && len(all.DesiredHash) == 32 && len(all.Changes) == 1 && len(all.Proofs) >= 2
 	})
 	if got := motd(t, h); got != "p-1 one\n" {
-		t.Errorf("motd %q", got)
+		t.Errorf("motd = %q, want p-1 one", got)
 	}
 
-	// Verify repairs and proves anew.
+	// A Verify request repairs drift and repeats the proofs.
 	write(t, h, "/etc/motd", "edited by hand\n")
 	in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Verify{Verify: &agentv1.Verify{Id: "v"}}})
-	until(t, in, "drift", func(all *agentv1.Report) bool {
+	awaitReport(t, in, "drift", func(all *agentv1.Report) bool {
 		return len(all.Changes) == 1 && all.Changes[0].Drift && len(all.Proofs) >= 2
 	})
 	if got := motd(t, h); got != "p-1 one\n" {
-		t.Errorf("motd %q", got)
+		t.Errorf("motd = %q, want p-1 one", got)
 	}
 
 	var out bytes.Buffer
@@ -220,37 +222,37 @@ func TestFromJoinToProven(t *testing.T) {
 	stop()
 	s.Stop()
 	write(t, h, "/etc/motd", "edited by hand\n")
-	r, _ := start(t, h)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	r, _ := startAgent(t, h)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	r.log.Wait(ctx, t, "resource changed", "file//etc/motd")
 	if got := motd(t, h); got != "p-1 one\n" {
-		t.Errorf("motd %q", got)
+		t.Errorf("motd = %q, want p-1 one", got)
 	}
+	// When the server is back, the agent reports the repair and accepts a new state.
 	s.Listen(t, s.Addr)
-	in = session(t, s)
-	until(t, in, "what happened meanwhile", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
-	give(t, in, pool("two"))
-	until(t, in, "the new state", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
+	in = awaitSession(t, s)
+	awaitReport(t, in, "what happened meanwhile", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
+	sendDesired(t, in, poolWithMotd("two"))
+	awaitReport(t, in, "the new state", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
 	if got := motd(t, h); got != "p-1 two\n" {
-		t.Errorf("motd %q", got)
+		t.Errorf("motd = %q, want p-1 two", got)
 	}
 	r.stub.mu.Lock()
 	defer r.stub.mu.Unlock()
 	if got := strings.Join(r.stub.set, " "); got != "one two" {
-		t.Errorf("the stub was set to %q", got)
+		t.Errorf("the stub was set to %q, want one two", got)
 	}
 }
 
-// TestReadinessChangesNamesOnly: a desired state with the same hash, in which another member is ready, is answered and not
-// converged to.
+// When another member becomes ready, the desired state keeps its hash. The agent updates its DNS stub but does not converge again.
 func TestReadinessChangesNamesOnly(t *testing.T) {
 	s := agenttest.New(t, nil)
-	r, _ := start(t, newMachine(t, s))
-	in := session(t, s)
-	give(t, in, pool("one"))
-	until(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged && len(all.Proofs) >= 2 })
-	d, _ := agenttest.Desired(t, pool("one"))
+	r, _ := startAgent(t, newMachine(t, s))
+	in := awaitSession(t, s)
+	sendDesired(t, in, poolWithMotd("one"))
+	awaitReport(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged && len(all.Proofs) >= 2 })
+	d, _ := agenttest.Desired(t, poolWithMotd("one"))
 	body, err := proto.Marshal(&agentv1.MemberChunk{Pool: "p", Members: []*agentv1.Member{{Index: 2}}})
 	if err != nil {
 		t.Fatal(err)
@@ -259,13 +261,13 @@ func TestReadinessChangesNamesOnly(t *testing.T) {
 	d.Components = append(d.Components, &agentv1.ComponentRef{Name: "ready/p/0", Hash: hash[:]})
 	in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Desired{Desired: d}})
 	in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Component{Component: &agentv1.Component{Hash: hash[:], Body: body}}})
-	// What comes after shows that nothing came of it.
-	give(t, in, pool("two"))
-	until(t, in, "the next state", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
+	// Send a real change and wait for it, to be sure that the previous message has been processed.
+	sendDesired(t, in, poolWithMotd("two"))
+	awaitReport(t, in, "the next state", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
 	r.stub.mu.Lock()
 	defer r.stub.mu.Unlock()
 	if got := strings.Join(r.stub.set, " "); got != "one one two" {
-		t.Errorf("the stub was set to %q", got)
+		t.Errorf("the stub was set to %q, want one one two", got)
 	}
 	if n := strings.Count(r.log.String(), "new desired state"); n != 2 {
 		t.Errorf("%d desired states were converged to, not 2", n)
@@ -274,27 +276,27 @@ func TestReadinessChangesNamesOnly(t *testing.T) {
 
 func TestFailureIsReportedOnce(t *testing.T) {
 	s := agenttest.New(t, nil)
-	start(t, newMachine(t, s))
-	in := session(t, s)
-	p := pool("one")
+	startAgent(t, newMachine(t, s))
+	in := awaitSession(t, s)
+	p := poolWithMotd("one")
 	p.Files[0].Source = &agentv1.File_Template{Template: "{{.Vars.absent}}"}
-	give(t, in, p)
-	until(t, in, "the failure", func(all *agentv1.Report) bool {
+	sendDesired(t, in, p)
+	awaitReport(t, in, "the failure", func(all *agentv1.Report) bool {
 		return !all.Converged && strings.Contains(all.Message, "/etc/motd") && len(all.Changes) == 1 && all.Changes[0].Error != ""
 	})
-	give(t, in, pool("two"))
-	until(t, in, "the cure", func(all *agentv1.Report) bool { return all.Converged && all.Message == "" })
+	sendDesired(t, in, poolWithMotd("two"))
+	awaitReport(t, in, "the recovery", func(all *agentv1.Report) bool { return all.Converged && all.Message == "" })
 }
 
 func TestStateOfAnotherMachineIsRefused(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
-	_, stop := start(t, h)
-	in := session(t, s)
-	give(t, in, pool("one"))
-	until(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged })
+	_, stop := startAgent(t, h)
+	in := awaitSession(t, s)
+	sendDesired(t, in, poolWithMotd("one"))
+	awaitReport(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged })
 	stop()
-	// The disk is given to another machine: the cache is not its.
+	// Give the disk another machine's identity. The agent must then ignore the cached state.
 	data, err := h.ReadFile("/etc/provisionr/bootstrap.json")
 	if err != nil {
 		t.Fatal(err)
@@ -304,8 +306,8 @@ func TestStateOfAnotherMachineIsRefused(t *testing.T) {
 	if err := h.WriteFile("/etc/provisionr/bootstrap.json", data, host.Attributes{}); err != nil {
 		t.Fatal(err)
 	}
-	r, _ := start(t, h)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	r, _ := startAgent(t, h)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	r.log.Wait(ctx, t, "its token is wrong")
 	if strings.Contains(r.log.String(), "converging from the cache") {
@@ -354,7 +356,8 @@ func TestResourcesHaveAnOrder(t *testing.T) {
 		}
 	}
 
-	// The firewall cuts a drill's machine off after all fetching, and before the pool's software can run.
+	// On a machine that tests a restore (a drill), the firewall isolates it after all downloads, and before the pool's software can
+	// run.
 	s.Pool.Backups = &agentv1.Backups{DrillOf: "web-1"}
 	if ordered, err = converge.Order(agent.Resources(s, &h)); err != nil {
 		t.Fatal(err)
@@ -365,7 +368,7 @@ func TestResourcesHaveAnOrder(t *testing.T) {
 		cut = cut || r.Name() == "firewall/nftables"
 		kind, _, _ := strings.Cut(r.Name(), "/")
 		if want, ok := needsCut[kind]; ok && cut != want {
-			t.Errorf("at %s, a drill's machine is cut off: %v", r.Name(), cut)
+			t.Errorf("at %s, a drill's machine is cut off: %v, want %v", r.Name(), cut, want)
 		}
 	}
 }

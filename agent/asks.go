@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	// maxProbed bounds the ports in one request, and maxGreeting the bytes read from each.
-	maxProbed    = 64
-	maxGreeting  = 255
-	probeTimeout = 5 * time.Second
-	// grace is the time allowed for sending an answer before a reboot or upgrade.
-	grace = 500 * time.Millisecond
-	// maxDifferences bounds an answer: with diffs of at most 4 KiB it stays below 2 MiB.
+	// maxProbedPorts bounds the ports in one request, and maxGreeting the bytes read from each.
+	maxProbedPorts = 64
+	maxGreeting    = 255
+	probeTimeout   = 5 * time.Second
+	// answerGracePeriod is the time allowed for sending an answer before a reboot or upgrade.
+	answerGracePeriod = 500 * time.Millisecond
+	// maxDifferences limits the differences in a preview. With diffs of at most 4 KiB, the answer stays below 2 MiB.
 	maxDifferences = 512
 	// rebootTarget is used because the agent's unit is not allowed to reboot directly (systemd.special(7)).
 	rebootTarget = "reboot.target"
@@ -40,7 +40,7 @@ const (
 // handleRequest answers a server's request. The returned function, if any, must be called after sending the answer.
 func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func()) {
 	answer := &agentv1.Answer{}
-	var next func(context.Context) error
+	var afterAnswer func(context.Context) error
 	var err error
 	switch kind := ask.Kind.(type) {
 	case *agentv1.Ask_Probe:
@@ -95,10 +95,10 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 			err = errs.New(errs.Unsupported, "cannot upgrade the agent of this machine")
 			break
 		}
-		next, err = a.upgrader.Prepare(ctx, kind.Upgrade.Sha256, kind.Upgrade.Version)
+		afterAnswer, err = a.upgrader.Prepare(ctx, kind.Upgrade.Sha256, kind.Upgrade.Version)
 	case *agentv1.Ask_Reboot:
 		a.config.Logger.Info("rebooting for an operator", "reason", kind.Reboot.Reason)
-		next = func(ctx context.Context) error { return a.config.Host.Units.Start(ctx, rebootTarget) }
+		afterAnswer = func(ctx context.Context) error { return a.config.Host.Units.Start(ctx, rebootTarget) }
 	case *agentv1.Ask_ReadOutput:
 		var part *agentv1.OutputPart
 		if part, err = a.tasks.ReadOutput(ctx, kind.ReadOutput); err == nil {
@@ -114,7 +114,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		if result == nil {
 			result, err = a.tasks.Do(ctx, kind.Task)
 		}
-		if a.backups() != nil {
+		if a.backupJob() != nil {
 			a.reportFacts(false) // The task may have been a backup.
 		}
 		if err == nil {
@@ -126,23 +126,23 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	if err != nil {
 		answer.Error = clip(err.Error())
 	}
-	answer = masked(a.config.Host, answer)
-	if next == nil {
+	answer = maskSecrets(a.config.Host, answer)
+	if afterAnswer == nil {
 		return answer, nil
 	}
 	return answer, func() {
-		times.Sleep(ctx, grace)
+		times.Sleep(ctx, answerGracePeriod)
 		// The action may end the session, so only the agent's shutdown cancels it.
-		life, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		actionCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
 		go func() {
 			select {
-			case <-a.ending:
+			case <-a.shuttingDown:
 				cancel()
-			case <-life.Done():
+			case <-actionCtx.Done():
 			}
 		}()
-		if err := next(life); err != nil && !errors.Is(err, context.Canceled) { // A reboot ends the agent before its job.
+		if err := afterAnswer(actionCtx); err != nil && !errors.Is(err, context.Canceled) { // A reboot stops the agent before systemd replies.
 			a.config.Logger.Error("cannot handle a server's request", "error", err)
 		}
 	}
@@ -183,7 +183,8 @@ func (a *Agent) listUpdates(ctx context.Context, q *agentv1.ListUpdates) (*agent
 	return updates.List(ctx, s.Machine.GetOs().GetDistribution(), q)
 }
 
-// countUpdates returns nil before the first run has ended, which it should not slow down.
+// countUpdates counts the pending package updates. It returns nil until the first convergence run has ended, so as not to slow that run
+// down.
 func (a *Agent) countUpdates(ctx context.Context) *agentv1.UpdateList {
 	if a.config.Parts.Updates == nil || a.lastRun.Load() == nil {
 		return nil
@@ -202,7 +203,7 @@ func (a *Agent) checkInstall(ctx context.Context, q *agentv1.CheckInstall) (stri
 	return check(ctx, s, a.config.Host, q.GetPackages())
 }
 
-// probe connects to a peer's ports and, unless told not to, reads their greetings.
+// probe connects to a peer's ports concurrently. Unless p.ConnectOnly is set, it also reads the first line (the greeting) from each.
 func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	name := a.identity.MachineID()
 	if s := a.state.Load(); s != nil {
@@ -210,9 +211,9 @@ func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	}
 	try := a.config.Parts.Reach
 	if try == nil {
-		try = reach
+		try = probeTCPPort
 	}
-	ports := p.Ports[:min(len(p.Ports), maxProbed)]
+	ports := p.Ports[:min(len(p.Ports), maxProbedPorts)]
 	reached := make([]*agentv1.Reach, len(ports))
 	var all sync.WaitGroup
 	for i, port := range ports {
@@ -225,7 +226,7 @@ func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	return reached
 }
 
-func reach(ctx context.Context, address string, port uint32, connectOnly bool) *agentv1.Reach {
+func probeTCPPort(ctx context.Context, address string, port uint32, connectOnly bool) *agentv1.Reach {
 	r := &agentv1.Reach{Port: port}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -260,7 +261,7 @@ func (a *Agent) check(ctx context.Context, s *desired.State) (run *converge.Run,
 	return converge.Check(ctx, a.config.Parts.Resources(s, a.config.Host))
 }
 
-// preview checks the machine against another desired state.
+// preview reports how the machine differs from a proposed desired state, without changing anything.
 func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.PreviewResult, error) {
 	bodies := make(map[string][]byte, len(p.Components))
 	for _, c := range p.Components {
@@ -280,26 +281,27 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 		return nil, errs.New(errs.Invalid, "cannot check: the desired state is for machine %s", s.Machine.MachineId)
 	}
 	// A preview stores no secrets and downloads no programs.
-	s.Secrets, s.Programs, s.HostCertifier = a.secrets.Look(s), programs.New(a.config.Host, nil).For(s), a.link
+	s.Secrets, s.Programs, s.HostCertifier = a.secrets.ForPreview(s), programs.New(a.config.Host, nil).For(s), a.link
 	s.Vitals, s.Consequences = a.vitals, p.Consequences
 	run, err := a.check(ctx, s)
 	if err != nil {
 		return nil, err
 	}
-	result := &agentv1.PreviewResult{Checked: uint32(len(run.Outcomes)), Losses: a.foresee(ctx, s)}
+	result := &agentv1.PreviewResult{Checked: uint32(len(run.Outcomes)), Losses: a.predictLosses(ctx, s)}
 	reported := make(map[string]bool) // resources that wait together report the same interruption
 	for _, o := range run.Outcomes {
-		if o.Diff == "" && o.Err == nil || len(result.Differences) == maxDifferences {
+		matches := o.Diff == "" && o.Err == nil
+		if matches || len(result.Differences) == maxDifferences {
 			continue
 		}
-		one := &agentv1.ResourceChange{Resource: o.Resource, Diff: o.Diff, At: timestamppb.New(run.Ended), Audit: true}
-		if what := text.Clip(o.Interrupts, maxInterrupt); !reported[what] {
-			one.Interrupts, reported[what] = what, true
+		difference := &agentv1.ResourceChange{Resource: o.Resource, Diff: o.Diff, At: timestamppb.New(run.Ended), Audit: true}
+		if interruption := text.Clip(o.Interrupts, maxInterruptBytes); !reported[interruption] {
+			difference.Interrupts, reported[interruption] = interruption, true
 		}
 		if o.Err != nil {
-			one.Error = clip(errors.Unwrap(o.Err).Error())
+			difference.Error = clip(errors.Unwrap(o.Err).Error())
 		}
-		result.Differences = append(result.Differences, one)
+		result.Differences = append(result.Differences, difference)
 	}
 	return result, nil
 }

@@ -22,8 +22,8 @@ import (
 
 func TestProbe(t *testing.T) {
 	s := agenttest.New(t, nil)
-	start(t, newMachine(t, s))
-	in := session(t, s)
+	startAgent(t, newMachine(t, s))
+	in := awaitSession(t, s)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -39,63 +39,63 @@ func TestProbe(t *testing.T) {
 		}
 	}()
 	port := uint32(l.Addr().(*net.TCPAddr).Port)
-	none := uint32(porttest.Reserve(t))
+	closedPort := uint32(porttest.Reserve(t))
 	t.Cleanup(func() { _ = l.Close() })
-	a := in.Ask(t, &agentv1.Ask{Id: "p", Kind: &agentv1.Ask_Probe{Probe: &agentv1.Probe{Address: "127.0.0.1", Ports: []uint32{port, none}}}})
+	a := in.Ask(t, &agentv1.Ask{Id: "p", Kind: &agentv1.Ask_Probe{Probe: &agentv1.Probe{Address: "127.0.0.1", Ports: []uint32{port, closedPort}}}})
 	got := a.GetReached().GetReached()
 	if len(got) != 2 || got[0].Greeting != "SSH-2.0-x" || got[0].Error != "" || got[0].Address != "127.0.0.1" || got[0].Observer == "" || got[0].Port != port {
-		t.Errorf("reached %v", got)
+		t.Errorf("probes = %v, want two, the first with the greeting SSH-2.0-x", got)
 	}
 	if !strings.Contains(got[1].Error, "refused") {
-		t.Errorf("nobody listens: %v", got[1])
+		t.Errorf("probe of a closed port = %v, want it refused", got[1])
 	}
 }
 
 func TestPreviewChangesNothing(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
-	start(t, h)
-	in := session(t, s)
-	give(t, in, pool("one"))
-	until(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
+	startAgent(t, h)
+	in := awaitSession(t, s)
+	sendDesired(t, in, poolWithMotd("one"))
+	awaitReport(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
 	preview := func(id, content string) *agentv1.Answer {
-		d, components := agenttest.Desired(t, pool(content))
+		d, components := agenttest.Desired(t, poolWithMotd(content))
 		return in.Ask(t, &agentv1.Ask{Id: id, Kind: &agentv1.Ask_Preview{Preview: &agentv1.Preview{Desired: d, Components: components}}})
 	}
 	if a := preview("same", "one"); a.Error != "" || len(a.GetPreview().GetDifferences()) != 0 || a.GetPreview().GetChecked() != 1 {
-		t.Errorf("the same: %v", a)
+		t.Errorf("preview of the current state = %v, want one resource checked and no differences", a)
 	}
 	a := preview("other", "two")
 	if list := a.GetPreview().GetDifferences(); len(list) != 1 || list[0].Resource != "file//etc/motd" || !strings.Contains(list[0].Diff, "two") {
-		t.Errorf("another: %v", a)
+		t.Errorf("preview of a new state = %v, want one difference in /etc/motd", a)
 	}
 	if got := motd(t, h); got != "p-1 one\n" {
-		t.Errorf("motd %q", got)
+		t.Errorf("motd = %q, want p-1 one", got)
 	}
 	if a := in.Ask(t, &agentv1.Ask{Id: "bad", Kind: &agentv1.Ask_Preview{Preview: &agentv1.Preview{}}}); a.Error == "" {
-		t.Error("nothing is checked against")
+		t.Error("a preview without a desired state succeeded, want an error")
 	}
 	if a := in.Ask(t, &agentv1.Ask{Id: "new"}); !strings.Contains(a.Error, "older than the server") {
-		t.Errorf("an unknown question: %v", a)
+		t.Errorf("answer to an unknown request = %v, want an error that the agent is too old", a)
 	}
 }
 
 func TestReboot(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
-	units := &recorder{Units: h.Units, started: make(chan string, 1)}
+	units := &unitRecorder{Units: h.Units, started: make(chan string, 1)}
 	h.Units = units
-	start(t, h)
-	in := session(t, s)
+	startAgent(t, h)
+	in := awaitSession(t, s)
 	if a := in.Ask(t, &agentv1.Ask{Id: "r", Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: "kernel"}}}); a.Error != "" {
 		t.Fatal(a)
 	}
 	select {
 	case unit := <-units.started:
 		if unit != "reboot.target" {
-			t.Errorf("started %s", unit)
+			t.Errorf("started %s, want reboot.target", unit)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("nothing was started")
 	}
 }
@@ -103,20 +103,20 @@ func TestReboot(t *testing.T) {
 func TestAuditReportsAndTouchesNothing(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
-	start(t, h)
-	in := session(t, s)
-	p := pool("one")
+	startAgent(t, h)
+	in := awaitSession(t, s)
+	p := poolWithMotd("one")
 	p.Audit = true
-	give(t, in, p)
-	until(t, in, "the difference", func(all *agentv1.Report) bool {
+	sendDesired(t, in, p)
+	awaitReport(t, in, "the difference", func(all *agentv1.Report) bool {
 		return !all.Converged && !all.Failed && len(all.Changes) == 1 && all.Changes[0].Audit && all.Changes[0].Error == ""
 	})
 	if _, err := h.ReadFile("/etc/motd"); err == nil {
-		t.Error("the file was made")
+		t.Error("the file was created in audit mode")
 	}
 }
 
-// TestEventsAndFacts: a file that is edited is repaired at once, and facts come along and when they are new.
+// An edited file is repaired at once. Facts are reported after the first run, and again when they change.
 func TestEventsAndFacts(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
@@ -125,33 +125,33 @@ func TestEventsAndFacts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	startWith(t, h, func(p *agent.Parts) { p.Watcher, p.Facts = real.Watcher, real.Facts })
-	in := session(t, s)
-	give(t, in, pool("one"))
-	until(t, in, "facts", func(all *agentv1.Report) bool { return all.Converged && all.Facts.GetOsRelease() == "one" })
+	startAgentWith(t, h, func(p *agent.Parts) { p.Watcher, p.Facts = real.Watcher, real.Facts })
+	in := awaitSession(t, s)
+	sendDesired(t, in, poolWithMotd("one"))
+	awaitReport(t, in, "facts", func(all *agentv1.Report) bool { return all.Converged && all.Facts.GetOsRelease() == "one" })
 	write(t, h, "/etc/os-release", "PRETTY_NAME=two\n")
 	begin := time.Now()
 	write(t, h, "/etc/motd", "edited by hand\n")
-	until(t, in, "the repair and new facts", func(all *agentv1.Report) bool {
+	awaitReport(t, in, "the repair and new facts", func(all *agentv1.Report) bool {
 		return len(all.Changes) > 0 && all.Changes[0].Drift && all.Facts.GetOsRelease() == "two"
 	})
 	if took := time.Since(begin); took > 5*time.Second {
-		t.Errorf("repaired after %s", took)
+		t.Errorf("repaired after %s, want at most 5s", took)
 	}
 	if got := motd(t, h); got != "p-1 one\n" {
-		t.Errorf("motd %q", got)
+		t.Errorf("motd = %q, want p-1 one", got)
 	}
 	status, err := agent.ReadStatus(h)
 	if err != nil || len(status.Drift) != 1 || len(status.Events) != 4 || status.Events[0].Watched != 1 {
-		t.Errorf("status %+v, %v", status, err)
+		t.Errorf("status = %+v, %v; want one drift and four event sources, with one watched file", status, err)
 	}
 	var out strings.Builder
 	if err := status.Print(&out); err != nil || !strings.Contains(out.String(), "events of files") || !strings.Contains(out.String(), "repaired") {
-		t.Errorf("%v:\n%s", err, &out)
+		t.Errorf("Print = %v, want file events and the repair in:\n%s", err, &out)
 	}
 }
 
-// TestUpgradeOverTheLink has a server send another agent, which the old one would start, and a watchdog take it back.
+// The agent installs a new executable that the server sends. After the watchdog has rolled the upgrade back, the agent reports why.
 func TestUpgradeOverTheLink(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
@@ -164,31 +164,31 @@ func TestUpgradeOverTheLink(t *testing.T) {
 	const path = "/usr/local/lib/provisionr/provisionr-agent"
 	write(t, h, path, "old")
 	h.Commands = host.Processes{}
-	units := &recorder{Units: h.Units, restarted: make(chan string, 2)}
+	units := &unitRecorder{Units: h.Units, restarted: make(chan string, 2)}
 	h.Units = units
-	_, stop := startWith(t, h, func(p *agent.Parts) { p.Timers = timers{} })
-	in := session(t, s)
+	_, stop := startAgentWith(t, h, func(p *agent.Parts) { p.Timers = noopTimers{} })
+	in := awaitSession(t, s)
 	a := in.Ask(t, &agentv1.Ask{Id: "u", Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{Sha256: sum[:], Version: "v2"}}})
 	if a.Error != "" {
 		t.Fatal(a.Error)
 	}
 	<-units.restarted
 	if data, err := os.ReadFile(filepath.Join(h.Root, path)); err != nil || string(data) != string(program) {
-		t.Errorf("the unit runs %q, %v", data, err)
+		t.Errorf("the unit runs %q, %v; want the new program", data, err)
 	}
 	stop()
 	undone, err := agent.Undo(t.Context(), &h, "upgrade")
 	if err != nil || len(undone) != 1 {
-		t.Fatal(undone, err)
+		t.Fatalf("Undo = %v, %v; want the upgrade undone", undone, err)
 	}
-	startWith(t, h, func(p *agent.Parts) { p.Timers = timers{} })
-	in = session(t, s)
-	until(t, in, "why it was taken back", func(all *agentv1.Report) bool {
+	startAgentWith(t, h, func(p *agent.Parts) { p.Timers = noopTimers{} })
+	in = awaitSession(t, s)
+	awaitReport(t, in, "why it was taken back", func(all *agentv1.Report) bool {
 		return len(all.Changes) == 1 && all.Changes[0].Resource == "agent/upgrade" && strings.Contains(all.Changes[0].Error, "v2 was taken back")
 	})
 }
 
-// TestUnconfirmedChangeIsUndoneFirst: an agent that finds one undoes it before it converges, and says so.
+// An agent that finds an unconfirmed change at startup rolls it back before converging, and reports the rollback.
 func TestUnconfirmedChangeIsUndoneFirst(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
@@ -202,15 +202,15 @@ func TestUnconfirmedChangeIsUndoneFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(t, h, confirm.Dir+"/undo.json", string(data))
-	startWith(t, h, func(p *agent.Parts) { p.Timers = timers{} })
-	in := session(t, s)
-	until(t, in, "the undo", func(all *agentv1.Report) bool {
+	startAgentWith(t, h, func(p *agent.Parts) { p.Timers = noopTimers{} })
+	in := awaitSession(t, s)
+	awaitReport(t, in, "the undo", func(all *agentv1.Report) bool {
 		return len(all.Changes) == 1 && strings.Contains(all.Changes[0].Error, "rolled back")
 	})
 	if data, err := h.ReadFile("/etc/rules"); err != nil || string(data) != "good" {
-		t.Errorf("%q, %v", data, err)
+		t.Errorf("/etc/rules = %q, %v; want good", data, err)
 	}
 	if _, err := agent.Undo(t.Context(), &h, "everything"); err == nil {
-		t.Error("undoes what it does not know")
+		t.Error("Undo accepted an unknown argument")
 	}
 }

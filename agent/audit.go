@@ -20,13 +20,16 @@ import (
 )
 
 const (
-	// maxLosses bounds the losses of one kind of resource; the rest are counted. maxLoss bounds each, in bytes.
-	maxLosses = 100
-	maxLoss   = 512
+	// maxLosses limits the losses that are listed for one kind of resource; the rest are only counted. maxLossBytes limits the text of
+	// each.
+	maxLosses    = 100
+	maxLossBytes = 512
 )
 
-// losses returns what enforcing a state would cost the machine's users. That a kind cannot tell counts as a loss.
-func losses(ctx context.Context, s *desired.State, h *host.Host) (all []string) {
+// enforcementLosses describes the access, such as open ports and logins, that the machine's users would lose if s were enforced. It is
+// for machines in audit mode, in which the agent reports differences but changes nothing. If a kind of resource cannot determine its
+// losses, the error is listed as a loss.
+func enforcementLosses(ctx context.Context, s *desired.State, h *host.Host) (all []string) {
 	for _, k := range Kinds() {
 		if k.Losses == nil {
 			continue
@@ -39,22 +42,24 @@ func losses(ctx context.Context, s *desired.State, h *host.Host) (all []string) 
 			lost = append(lost[:maxLosses], fmt.Sprintf("the %s settings cause %d more losses", k.Name, more))
 		}
 		for _, loss := range lost {
-			all = append(all, text.Clip(strings.Map(printable, loss), maxLoss))
+			all = append(all, text.Clip(strings.Map(replaceUnprintable, loss), maxLossBytes))
 		}
 	}
 	return all
 }
 
-// printable keeps control characters, which any user can put into the name of a process, from terminals.
-func printable(r rune) rune {
+// replaceUnprintable maps unprintable characters to '?'. Any user can put control characters into the name of a process, and they must
+// not reach an operator's terminal.
+func replaceUnprintable(r rune) rune {
 	if strconv.IsPrint(r) {
 		return r
 	}
 	return '?'
 }
 
-// audited returns the state in audit mode if the machine itself is, whatever its pool's mode.
-func audited(s *desired.State, h *host.Host) *desired.State {
+// withOwnAuditMode returns a copy of s in audit mode if the file at cloudinit.AuditPath exists, and otherwise s itself. That file puts
+// a single machine into audit mode regardless of its pool's mode. It may contain the reason: who would be locked out by enforcing.
+func withOwnAuditMode(s *desired.State, h *host.Host) *desired.State {
 	reason, err := h.ReadFile(cloudinit.AuditPath)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s
@@ -63,15 +68,16 @@ func audited(s *desired.State, h *host.Host) *desired.State {
 	own.Pool = proto.CloneOf(s.Pool)
 	own.Pool.Audit, own.OwnAudit = true, !s.Pool.GetAudit()
 	if string(reason) != cloudinit.AuditUndecided {
-		own.Lockout = text.Clip(strings.Map(printable, string(reason)), maxLoss)
+		own.Lockout = text.Clip(strings.Map(replaceUnprintable, string(reason)), maxLossBytes)
 	}
 	return &own
 }
 
-// auditSubject is findings.AuditSubject, by which servers know this failure.
+// auditSubject must equal the servers' findings.AuditSubject, because they recognize an auditFailure by it.
 const auditSubject = "audit"
 
-// auditFailure says why a machine in its own audit mode does not converge. It has no kind, so no generation is blamed for it.
+// auditFailure returns the failure that explains why a machine in its own audit mode does not converge. Its Kind is left unset, so that
+// the servers do not blame the pool's generation.
 func auditFailure(s *desired.State) *agentv1.Failure {
 	cause := "it only audits, until `provisionr machine enforce " + s.Machine.GetName() + "`"
 	if s.Lockout != "" {
@@ -83,7 +89,7 @@ func auditFailure(s *desired.State) *agentv1.Failure {
 	}
 }
 
-// setAudit puts the machine itself into audit mode or ends that, and plans again.
+// setAudit turns the machine's own audit mode on or off, and gives the runner a new plan.
 func (a *Agent) setAudit(on bool) (err error) {
 	a.desiredMu.Lock()
 	defer a.desiredMu.Unlock()
@@ -96,26 +102,29 @@ func (a *Agent) setAudit(on bool) (err error) {
 	if err != nil || a.received == nil {
 		return err
 	}
-	s := audited(a.received, h)
+	s := withOwnAuditMode(a.received, h)
 	a.state.Store(s)
 	return a.setPlan(s)
 }
 
-// foresee returns the losses of a state, unless the machine is enforcing already.
-func (a *Agent) foresee(ctx context.Context, s *desired.State) []string {
-	if now := a.state.Load(); a.config.Parts.Losses == nil || now != nil && !now.Pool.GetAudit() {
+// predictLosses returns the access that users would lose if s were enforced. It returns nil if the machine is already enforcing.
+func (a *Agent) predictLosses(ctx context.Context, s *desired.State) []string {
+	current := a.state.Load()
+	enforcing := current != nil && !current.Pool.GetAudit()
+	if a.config.Parts.Losses == nil || enforcing {
 		return nil
 	}
 	return a.config.Parts.Losses(ctx, s, a.config.Host)
 }
 
-// endAudit ends the machine's own audit mode if all that this costs was accepted.
+// endAudit ends the machine's own audit mode, provided that the request accepts every predicted loss. A dry run only returns the
+// losses.
 func (a *Agent) endAudit(ctx context.Context, e *agentv1.Enforce) (*agentv1.PreviewResult, error) {
 	s := a.state.Load()
 	if s == nil {
 		return nil, errs.New(errs.Unavailable, "the machine has no desired state yet")
 	}
-	result := &agentv1.PreviewResult{Losses: a.foresee(ctx, s)}
+	result := &agentv1.PreviewResult{Losses: a.predictLosses(ctx, s)}
 	if e.DryRun {
 		return result, nil
 	}

@@ -12,40 +12,41 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Safeguard: An approval to end audit mode covers only the losses that it named.
+// Safeguard: Audit mode (report only) ends only if the operator has accepted every loss that enforcing would cause.
 func TestAuditEndsOnlyWithAllLossesAccepted(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, cloudinit.AuditPath, "")
 	lost := []string{"a port", "a login"}
 	a := &Agent{config: Config{Host: &h, Parts: Parts{Losses: func(context.Context, *desired.State, *host.Host) []string { return lost }}}}
 	enforcing := &desired.State{Pool: &agentv1.PoolComponent{}}
-	a.state.Store(audited(enforcing, &h))
+	a.state.Store(withOwnAuditMode(enforcing, &h))
 	for n := range len(lost) + 1 {
 		_, err := a.endAudit(t.Context(), &agentv1.Enforce{AcceptedLosses: lost[:n]})
-		if refused := n < len(lost); (err != nil) != refused || audited(enforcing, &h).Pool.Audit != refused {
-			t.Errorf("with %d accepted: %v", n, err)
+		if refused := n < len(lost); (err != nil) != refused || withOwnAuditMode(enforcing, &h).Pool.Audit != refused {
+			t.Errorf("with %d losses accepted: error = %v; want refused and still auditing: %v", n, err, refused)
 		}
 	}
 }
 
 func TestAdoptionEnforcesUnlessItLocksPeopleOut(t *testing.T) {
 	for name, c := range map[string]struct {
-		mode, lockout     string
-		poolAudits, waits bool
+		mode, lockout         string
+		poolAudits, wantAudit bool
 	}{
-		"nobody is locked out": {mode: cloudinit.AuditUndecided},
-		"somebody is":          {mode: cloudinit.AuditUndecided, lockout: "alice", waits: true},
-		"the pool audits":      {mode: cloudinit.AuditUndecided, lockout: "alice", poolAudits: true},
-		"audit was chosen":     {waits: true},
+		"nobody is locked out":   {mode: cloudinit.AuditUndecided},
+		"somebody is locked out": {mode: cloudinit.AuditUndecided, lockout: "alice", wantAudit: true},
+		"the pool audits":        {mode: cloudinit.AuditUndecided, lockout: "alice", poolAudits: true},
+		"audit was chosen":       {wantAudit: true},
 	} {
 		h, _, _ := hosttest.New(t)
 		hosttest.Write(t, h, cloudinit.AuditPath, c.mode)
 		find := func(context.Context, *desired.State, *host.Host) []string { return strings.Fields(c.lockout) }
 		a := &Agent{config: Config{Host: &h, Parts: Parts{Lockouts: find}}}
 		err := a.decideAudit(&desired.State{Pool: &agentv1.PoolComponent{Audit: c.poolAudits}})
-		s := audited(&desired.State{Pool: &agentv1.PoolComponent{}}, &h)
-		if err != nil || s.OwnAudit != c.waits || c.waits && s.Lockout != c.lockout {
-			t.Errorf("%s: it waits: %v, for %q; %v", name, s.OwnAudit, s.Lockout, err)
+		s := withOwnAuditMode(&desired.State{Pool: &agentv1.PoolComponent{}}, &h)
+		wrongLockout := c.wantAudit && s.Lockout != c.lockout
+		if err != nil || s.OwnAudit != c.wantAudit || wrongLockout {
+			t.Errorf("%s: OwnAudit = %v, Lockout = %q, error = %v; want %+v", name, s.OwnAudit, s.Lockout, err, c)
 		}
 	}
 }

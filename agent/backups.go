@@ -10,12 +10,12 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/firewall"
 )
 
-// tendEvery is how soon the agent notices that a backup has ended or was killed.
-const tendEvery = 10 * time.Second
+// backupPollInterval is how often the agent checks whether a backup has ended or was killed.
+const backupPollInterval = 10 * time.Second
 
-// Backup carries out a verb of [backup.Usage] with the cached desired state.
+// Backup runs one of the backup subcommands listed in [backup.Usage], using the cached desired state.
 func Backup(ctx context.Context, h *host.Host, out io.Writer, verb string, args ...string) error {
-	s, err := cached(h)
+	s, err := readCachedState(h)
 	if err != nil {
 		return err
 	}
@@ -23,24 +23,26 @@ func Backup(ctx context.Context, h *host.Host, out io.Writer, verb string, args 
 	return job.Do(ctx, verb, args...)
 }
 
-// backups returns nil unless the machine is real and its pool has backups.
-func (a *Agent) backups() *backup.Job {
+// backupJob returns the machine's backup job. It returns nil if the pool has no backups or the machine is simulated (its root is not
+// "/").
+func (a *Agent) backupJob() *backup.Job {
 	if s := a.state.Load(); s != nil && s.Pool.GetBackups() != nil && a.config.Host.Root == "/" {
 		return &backup.Job{Host: a.config.Host, State: s, Out: io.Discard}
 	}
 	return nil
 }
 
-// tendBackups runs until ctx ends.
-func (a *Agent) tendBackups(ctx context.Context) error {
-	for tick := time.Tick(tendEvery); a.config.Host.Root == "/"; {
+// monitorBackups periodically calls [backup.Job.Tend] and reports changes in the backup's status to the servers, until ctx ends. On a
+// simulated machine it returns at once.
+func (a *Agent) monitorBackups(ctx context.Context) error {
+	for tick := time.Tick(backupPollInterval); a.config.Host.Root == "/"; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick:
 		}
-		// The repository may need the pool's files.
-		if job := a.backups(); job != nil && a.proofs.applied.Load() != nil {
+		// Wait until a desired state has been applied, because access to the backup repository may need files from the manifest.
+		if job := a.backupJob(); job != nil && a.proofs.applied.Load() != nil {
 			if err := job.Tend(ctx); err != nil {
 				a.config.Logger.Warn("the backup has failed", "error", err)
 			}

@@ -21,7 +21,7 @@ import (
 // It reports whether the machine matches. It is safe to call while an agent is running.
 func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 	before := cpuTime()
-	state, err := cached(h)
+	state, err := readCachedState(h)
 	if err != nil {
 		return false, err
 	}
@@ -45,7 +45,7 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 		}
 	}
 	if state.Pool.GetAudit() {
-		for _, loss := range losses(ctx, state, h) {
+		for _, loss := range enforcementLosses(ctx, state, h) {
 			fmt.Fprintf(out, "if enforced: %s\n", loss)
 		}
 	}
@@ -54,8 +54,8 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 	return differ+failed == 0, err
 }
 
-// cached reads the desired state that the agent last received.
-func cached(h *host.Host) (*desired.State, error) {
+// readCachedState reads the desired state that the agent last received.
+func readCachedState(h *host.Host) (*desired.State, error) {
 	state, err := cache.Read(filepath.Join(h.Root, CacheDir), Validate)
 	if err != nil {
 		return nil, err
@@ -65,13 +65,14 @@ func cached(h *host.Host) (*desired.State, error) {
 			WithHint("see %s/provisionr-agent status, and journalctl -u provisionr-agent", programs.Dir)
 	}
 	state.Secrets, state.Programs = secrets.New(h, nil).For(state), programs.New(h, nil).For(state)
-	return audited(state, h), nil
+	return withOwnAuditMode(state, h), nil
 }
 
-// Repeat measures the mean CPU time of a check in a running agent. It runs times checks that compare content with no cached state,
-// then as many that reuse cached state, as all but the slow checks do.
-func Repeat(ctx context.Context, h *host.Host, times int, out io.Writer) error {
-	state, err := cached(h)
+// BenchmarkCheck prints the mean CPU time of a check, measured over times checks in each of two modes. First it creates new resources
+// for every check, so that all content is compared. Then it reuses the resources and their cached results, as a running agent does
+// except in its occasional slow checks.
+func BenchmarkCheck(ctx context.Context, h *host.Host, times int, out io.Writer) error {
+	state, err := readCachedState(h)
 	if err != nil {
 		return err
 	}

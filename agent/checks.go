@@ -13,20 +13,25 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// checkedEvery is the interval of health checks while all pass. They must be polled, because a hung service raises no event.
-const checkedEvery = 30 * time.Second
+// healthCheckInterval is the interval of health checks while all pass. They must be polled, because a hung service raises no event.
+const healthCheckInterval = 30 * time.Second
 
-// passedFor is how long checks that have passed are left out of the rounds that await a yes. The next round is then about as far away
-// at most, so they still run within checkedEvery.
-const passedFor = checkedEvery / 3
+// passedCheckTTL is how long awaitedChecksStillFail may skip the checks that have passed. The next round follows after about the same
+// time at most, so those checks still run within healthCheckInterval.
+const passedCheckTTL = healthCheckInterval / 3
 
-// stillNo runs only the checks for one or any machine that said no, and reports whether they all do again, so that the others need
-// not run. Most machines of a pool say no for good, yet ask often after a change, since one of them is about to say yes.
-func (p *proofs) stillNo(ctx context.Context) bool {
+// awaitedChecksStillFail reruns only the pool-wide health checks that last failed on this machine, and reports whether they all fail
+// again. If so, the caller can skip the other checks. It returns false whenever a full round of checks is needed.
+//
+// A pool-wide check (`on: one` or `on: any`), such as "is the primary", need not pass on every machine. It fails permanently on most
+// machines, yet all of them poll it often after a change, because it is about to pass on one of them.
+func (p *proofScheduler) awaitedChecksStillFail(ctx context.Context) bool {
 	p.checking.Lock()
 	defer p.checking.Unlock()
 	s, at := p.stateToProve()
-	if p.requested.Swap(false) || at.hash == "" || at != p.checked.at || time.Since(p.lastChecked) >= passedFor {
+	requested := p.requested.Swap(false)
+	sameSettledState := at.hash != "" && at == p.checked.at
+	if requested || !sameSettledState || time.Since(p.lastChecked) >= passedCheckTTL {
 		return false
 	}
 	var awaited []*agentv1.Check
@@ -45,8 +50,9 @@ func (p *proofs) stillNo(ctx context.Context) bool {
 	return err == nil && !slices.ContainsFunc(examined.Outcomes, (*agentv1.CheckOutcome).GetHolds)
 }
 
-// check runs the pool's health checks and reports whether all pass on this machine, including those that need only pass on one.
-func (p *proofs) check(ctx context.Context) bool {
+// runHealthChecks runs the pool's health checks and publishes the results as proofs. It reports whether all of them pass on this
+// machine, including the pool-wide checks.
+func (p *proofScheduler) runHealthChecks(ctx context.Context) bool {
 	p.checking.Lock()
 	defer p.checking.Unlock()
 	s, at := p.stateToProve()
@@ -58,18 +64,19 @@ func (p *proofs) check(ctx context.Context) bool {
 	}
 	p.lastChecked = time.Now()
 	if at.hash == "" {
-		// This round cannot prove the state. Once the machine has settled, the round that can is waiting for it.
+		// The machine has not converged yet, so this round cannot prove the desired state. Hurry it as soon as the machine has
+		// converged and another round is requested, because that round has to wait for this one.
 		ctx = health.WithHurry(ctx, func() bool { return p.requested.Load() && p.settled().hash != "" })
 	}
 	examined, err := p.examine(ctx, s, &agentv1.Examine{Checks: s.Pool.GetChecks()})
 	if ctx.Err() != nil {
 		return false // cancelled, so the result is meaningless
 	}
-	before := make(map[string]string)
+	previouslyFound := make(map[string]string)
 	for _, one := range p.checked.proofs {
-		before[one.Assumption] = one.Found
+		previouslyFound[one.Assumption] = one.Found
 	}
-	all := true
+	allPass := true
 	proofs := make([]*agentv1.Proof, len(s.Pool.GetChecks()))
 	for i, c := range s.Pool.GetChecks() {
 		var outcome *agentv1.CheckOutcome
@@ -78,35 +85,36 @@ func (p *proofs) check(ctx context.Context) bool {
 		} else {
 			outcome = examined.Outcomes[i]
 		}
-		proofs[i], all = proofOf(s, c, outcome), all && outcome.GetHolds()
-		if proofs[i].State == agentv1.ProofState_PROOF_STATE_FAILED && p.awaitsItsChange(c) {
+		proofs[i] = proofOf(s, c, outcome)
+		allPass = allPass && outcome.GetHolds()
+		if proofs[i].State == agentv1.ProofState_PROOF_STATE_FAILED && p.addedByPendingChange(c) {
 			proofs[i].State, proofs[i].Remedy = agentv1.ProofState_PROOF_STATE_UNPROVABLE, "wait until the change that adds the check is applied"
 		}
 		// Output that differs only in counters or times is not reported again.
-		if old := before[proofs[i].Assumption]; withoutNumbers(old) == withoutNumbers(proofs[i].Found) {
+		if old := previouslyFound[proofs[i].Assumption]; withoutNumbers(old) == withoutNumbers(proofs[i].Found) {
 			proofs[i].Found = old
 		}
 	}
-	p.publish(&p.checked, set{proofs, at}, false)
-	return all
+	p.publish(&p.checked, roundResult{proofs, at}, false)
+	return allPass
 }
 
-// awaitsItsChange reports whether a check was added by a change that is not in effect yet, so that its service may not even be installed.
-func (p *proofs) awaitsItsChange(c *agentv1.Check) bool {
+// addedByPendingChange reports whether a check was added by a change that is not in effect yet, so that its service may not even be installed.
+func (p *proofScheduler) addedByPendingChange(c *agentv1.Check) bool {
 	return p.inEffect != nil && !slices.ContainsFunc(p.inEffect.Checks, func(had *agentv1.Check) bool { return had.GetName() == c.GetName() })
 }
 
-// proofOf converts a check's outcome to a proof. A check for one or any machine never fails here: it reports yes or no, and the
-// servers judge the pool.
+// proofOf converts a check's outcome to a proof. The proof of a pool-wide check never fails here: it records yes or no, and the servers
+// evaluate the answers of the whole pool.
 func proofOf(s *desired.State, c *agentv1.Check, o *agentv1.CheckOutcome) *agentv1.Proof {
 	expected, remedy := describeCheck(s, c)
 	proof := &agentv1.Proof{
 		Assumption: "check." + c.GetName(), Machine: s.Machine.GetMachineId(), State: agentv1.ProofState_PROOF_STATE_PROVEN, Expected: expected, Found: expected,
 	}
-	switch ofPool := c.GetOn() == "any" || c.GetOn() == "one"; {
-	case ofPool && o.GetHolds():
+	switch poolWide := c.GetOn() == "any" || c.GetOn() == "one"; {
+	case poolWide && o.GetHolds():
 		proof.Holds, proof.Found = new(true), "yes: "+expected
-	case ofPool:
+	case poolWide:
 		proof.Holds, proof.Found = new(false), "no: "+o.GetFound()
 	case !o.GetHolds():
 		proof.State, proof.Found, proof.Remedy = agentv1.ProofState_PROOF_STATE_FAILED, o.GetFound(), remedy

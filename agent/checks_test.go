@@ -15,17 +15,17 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// instant proves one thing at once.
-type instant struct{}
+// instantProver returns one successful proof without delay.
+type instantProver struct{}
 
-func (instant) Own(context.Context, *desired.State) []*agentv1.Proof {
+func (instantProver) Own(context.Context, *desired.State) []*agentv1.Proof {
 	return []*agentv1.Proof{proof("os", agentv1.ProofState_PROOF_STATE_PROVEN)}
 }
 
-func (instant) Peers(context.Context, *desired.State) []*agentv1.Proof { return nil }
+func (instantProver) Peers(context.Context, *desired.State) []*agentv1.Proof { return nil }
 
-// A check that takes long keeps no other proof waiting, but the desired state counts as proven with it only. What a change makes
-// old is asked anew.
+// A slow health check does not delay the other proofs, but the hash of the desired state is reported as proven only once the check has
+// finished. After a change to the machine, the check must run again.
 func TestSlowChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -35,15 +35,15 @@ func TestSlowChecks(t *testing.T) {
 		var machine settling
 		changed := func() { machine.recordRun(converge.Report{Epoch: state.Load(), First: true, Run: &converge.Run{}}) }
 		changed()
-		p := newProofs(instant{}, state, machine.now)
+		p := newProofScheduler(instantProver{}, state, machine.now)
 		p.last = func() *converge.Run { return nil }
 		p.examine = func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error) {
 			time.Sleep(10 * time.Second)
 			return &agentv1.Examination{Outcomes: []*agentv1.CheckOutcome{{Holds: true}}}, nil
 		}
-		var told []string
+		var published []string
 		p.done = func(set []*agentv1.Proof, _ bool, hash []byte) {
-			told = append(told, fmt.Sprintf("%s: %d proofs of %q", time.Since(began), len(set), hash))
+			published = append(published, fmt.Sprintf("%s: %d proofs of %q", time.Since(began), len(set), hash))
 		}
 		go func() { _ = p.run(ctx) }()
 		p.requestRound()
@@ -53,34 +53,36 @@ func TestSlowChecks(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		cancel()
 		synctest.Wait()
-		if want := []string{`0s: 1 proofs of ""`, `10s: 2 proofs of "h"`, `15s: 2 proofs of ""`, `25s: 2 proofs of "h"`}; !slices.Equal(told, want) {
-			t.Errorf("told %q", told)
+		if want := []string{`0s: 1 proofs of ""`, `10s: 2 proofs of "h"`, `15s: 2 proofs of ""`, `25s: 2 proofs of "h"`}; !slices.Equal(published, want) {
+			t.Errorf("published %q, want %q", published, want)
 		}
 	})
 }
 
-func TestChecksLeaveTheFirstRunAloneUnlessItHangs(t *testing.T) {
+func TestChecksStartAfterProofIntervalIfNoRunWakesThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		began := time.Now()
-		new(proofs).repeat(ctx, nil, checkedEvery, func() bool { cancel(); return true })
-		if waited := time.Since(began); waited != provenEvery {
-			t.Errorf("the first checks ran after %s", waited)
+		new(proofScheduler).repeat(ctx, nil, healthCheckInterval, func() bool { cancel(); return true })
+		if waited := time.Since(began); waited != proofInterval {
+			t.Errorf("the first checks ran after %s, want %s", waited, proofInterval)
 		}
 	})
 }
 
-func TestAwaitingAYesSparesTheChecksThatPass(t *testing.T) {
+// The check "leader" must pass on one machine of the pool, and starts to pass here after 40 s. Until then it is polled often, while the
+// passing check "serves" runs only as often as necessary.
+func TestPollingAPoolWideCheckSkipsPassingChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state := &atomic.Pointer[desired.State]{}
 		pool := &agentv1.PoolComponent{Checks: []*agentv1.Check{{Name: "serves"}, {Name: "leader", On: "one"}}}
 		state.Store(&desired.State{Hash: []byte("h"), Machine: &agentv1.MachineComponent{}, Pool: pool})
-		p := newProofs(instant{}, state, func() moment { return moment{hash: "h"} })
+		p := newProofScheduler(instantProver{}, state, func() settleSnapshot { return settleSnapshot{hash: "h"} })
 		p.last = func() *converge.Run { return nil }
 		const elected = 40 * time.Second
 		began, served, runs := time.Now(), time.Now(), map[string]int{}
 		p.examine = func(_ context.Context, _ *desired.State, e *agentv1.Examine) (*agentv1.Examination, error) {
-			if gap := time.Since(served); gap > checkedEvery {
+			if gap := time.Since(served); gap > healthCheckInterval {
 				t.Errorf("a check that passes did not run for %s", gap)
 			}
 			examined := &agentv1.Examination{}
@@ -101,11 +103,11 @@ func TestAwaitingAYesSparesTheChecksThatPass(t *testing.T) {
 		}
 		p.requestRound()
 		_ = p.run(ctx)
-		if late := time.Since(began) - elected; late > elected/proofShare {
+		if late := time.Since(began) - elected; late > elected/proofRetryDivisor {
 			t.Errorf("the leader was reported %s late", late)
 		}
 		if runs["serves"] > 5 {
-			t.Errorf("runs: %v", runs)
+			t.Errorf("runs = %v, want at most 5 of serves", runs)
 		}
 	})
 }
@@ -127,7 +129,7 @@ func TestProofOfCheck(t *testing.T) {
 	} {
 		got := proofOf(s, &agentv1.Check{Name: "quorum", Command: []string{"zkcheck", "--password", "x"}, Expect: "leader", On: c.on}, &agentv1.CheckOutcome{Holds: c.holds, Found: "exit 1"})
 		if got.State != c.state || got.Found != c.found || got.Assumption != "check.quorum" || (got.Remedy == "") != (got.State == proven) {
-			t.Errorf("on %s, %v: %v", c.on, c.holds, got)
+			t.Errorf("on %s, passes=%v: proof = %v, want %s with %q", c.on, c.holds, got, c.state, c.found)
 		}
 	}
 }
@@ -143,24 +145,26 @@ func TestNewCheckFailsOnlyOnceItsChangeIsInEffect(t *testing.T) {
 		"the lock is pending": {"2", converge.LockPending{}, unprovable},
 		"applied":             {"2", nil, failed},
 	} {
-		at, run := moment{hash: "1"}, &converge.Run{}
-		p := newProofs(instant{}, &atomic.Pointer[desired.State]{}, func() moment { return at })
+		at, run := settleSnapshot{hash: "1"}, &converge.Run{}
+		p := newProofScheduler(instantProver{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return at })
 		p.last = func() *converge.Run { return run }
 		p.examine = func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error) {
 			return &agentv1.Examination{Outcomes: []*agentv1.CheckOutcome{{}, {}}}, nil
 		}
 		checks := []*agentv1.Check{{Name: "old"}, {Name: "new"}}
 		p.state.Store(&desired.State{Hash: []byte("1"), Pool: &agentv1.PoolComponent{Checks: checks[:1]}})
-		p.check(t.Context())
+		p.runHealthChecks(t.Context())
 		p.state.Store(&desired.State{Hash: []byte("2"), Pool: &agentv1.PoolComponent{Checks: checks}})
 		at.hash, run.Outcomes = c.settledIn, []converge.Outcome{{Err: c.wait}}
-		p.check(t.Context())
+		p.runHealthChecks(t.Context())
 		if got := p.checked.proofs; got[0].State != failed || got[1].State != c.want {
 			t.Errorf("%s: got %v, want the old check failed and the new one %s", name, got, c.want)
 		}
 	}
 }
 
+// While a service restarts in the machine's turn (its permission to interrupt services), unit events trigger health checks but no
+// proofs.
 func TestRestartInATurnRepeatsOnlyTheChecks(t *testing.T) {
 	for name, c := range map[string]struct {
 		wait, shaky bool
@@ -170,8 +174,8 @@ func TestRestartInATurnRepeatsOnlyTheChecks(t *testing.T) {
 		"before the turn": {wait: true, shaky: true, rounds: 1},
 		"steady again":    {rounds: 1},
 	} {
-		a := &Agent{settling: settling{shaky: true}}
-		a.proofs = newProofs(instant{}, &a.state, a.settling.now)
+		a := &Agent{settling: settling{unstable: true}}
+		a.proofs = newProofScheduler(instantProver{}, &a.state, a.settling.now)
 		a.state.Store(&desired.State{Wait: c.wait})
 		a.proofs.applied.Store(a.state.Load())
 		a.lastRun.Store(&converge.Run{Outcomes: []converge.Outcome{{Interrupts: "restarts db"}}})

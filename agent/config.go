@@ -19,7 +19,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Config of an Agent. All fields except Program are required.
+// Config configures an Agent. All fields except Program are required.
 type Config struct {
 	Host    *host.Host
 	Parts   Parts
@@ -36,25 +36,29 @@ type Parts struct {
 	// Adopt records what an agent of an earlier release changed without recording it. It is called at each start, before the first
 	// run, with the cached desired state or nil. Optional.
 	Adopt func(*desired.State, *host.Host) error
-	// Losses returns the ports and logins that enforcing a state would cost. Optional.
+	// Losses describes the open ports and logins that users would lose if a desired state were enforced. Optional.
 	Losses func(context.Context, *desired.State, *host.Host) []string
-	// Lockouts returns those losses that leave somebody no way to log in. Optional.
+	// Lockouts returns only the losses that leave a user with no way to log in. Optional.
 	Lockouts func(context.Context, *desired.State, *host.Host) []string
 	// Prover creates the prover. Its argument returns the last finished run. Required.
 	Prover func(last func(context.Context) (*converge.Run, error)) (Prover, error)
-	// Reach tries a port of another machine for a server. Nil means by TCP.
+	// Reach probes a port of another machine at a server's request. If nil, the agent opens a TCP connection.
 	Reach func(ctx context.Context, address string, port uint32, connectOnly bool) *agentv1.Reach
 	// Stub is the machine's name service. Nil means none.
 	Stub Stub
-	// OnMissingPeer gives the stub the function that fetches the members that it lacks. Nil means that nothing looks names up.
+	// OnMissingPeer registers awaitNames with the stub, which calls it to fetch the pool members that it does not know. Nil means that
+	// nothing looks names up.
 	OnMissingPeer func(awaitNames func())
-	// Canary listens for the firewall's deny proof until ctx ends. Nil means none.
+	// Canary listens, until ctx ends, on a port that the firewall should block. Peers prove that it does by failing to connect.
+	// Optional.
 	Canary func(ctx context.Context, address, machineID string) error
-	// Confirm listens on the agent's own port until ctx ends, and calls listening once it does. Nil means none.
+	// Confirm serves, until ctx ends, the port used to confirm that the machine is still reachable after a risky change. It calls
+	// listening once the port is open. Optional.
 	Confirm func(ctx context.Context, address, machineID string, listening func()) error
-	// Timers outlive the agent. Nil means that changes are not confirmed, and the agent not upgraded.
+	// Timers schedules commands that run even if the agent dies, such as a rollback. If nil, changes are not confirmed and the agent
+	// cannot be upgraded.
 	Timers confirm.Timers
-	// ConfirmWithin is how long a change may take to be confirmed. Default: 30 s, which is the most.
+	// ConfirmWithin is the timeout for confirming a change. The default and maximum is 30 s.
 	ConfirmWithin time.Duration
 	// CheckEvery is the time between two full checks. Default: a minute.
 	CheckEvery time.Duration
@@ -64,7 +68,7 @@ type Parts struct {
 	Facts func(*host.Host) *agentv1.Facts
 	// Filesystems measures the root file system and the listed ones, for the facts. Optional.
 	Filesystems func(*host.Host, []*agentv1.Filesystem) []*agentv1.FilesystemUsage
-	// SSHPort returns the port that the machine itself gives sshd, or 0, for the facts. Optional.
+	// SSHPort returns the port in the machine's own sshd configuration, or 0, for the facts. Optional.
 	SSHPort func(*desired.State, *host.Host) uint32
 	// SSHAccess applies the revocations of SSH certificates to sshd. Without it, they are ignored.
 	SSHAccess bool
@@ -72,7 +76,7 @@ type Parts struct {
 	Updates *pkg.Updates
 	// Resolve chooses the versions for a package lock. Optional.
 	Resolve func(context.Context, *agentv1.MachineComponent, *agentv1.ResolvePackages) (*agentv1.Resolution, error)
-	// Versions holds the versions of the pool's packages, for the facts. Optional.
+	// Versions caches the installed versions of the pool's packages, for the facts. Optional.
 	Versions *pkg.Versions
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
@@ -82,7 +86,8 @@ type Parts struct {
 	Published func(context.Context, *desired.State) []*agentv1.Proof
 	// Commands runs operators' commands. If nil, all are refused.
 	Commands link.Runner
-	// Reclaim waits for the notice of a spot machine, given the kind of its provider. It returns nil if none can come any more. Optional.
+	// Reclaim waits for the notice that the provider, of the given kind, is reclaiming this spot machine. It returns nil if no notice
+	// can arrive any more. Optional.
 	Reclaim func(ctx context.Context, kind string) *agentv1.Reclaim
 	// Copy does the machine's part in copying kept disks: see [transfer.Rsync.Run]. Optional.
 	Copy func(context.Context, transfer.Job) error
@@ -94,7 +99,7 @@ type Parts struct {
 	Settled func()
 }
 
-// Stub is the machine's name service: package stub.
+// Stub is the machine's local DNS resolver. Package stub implements it.
 type Stub interface {
 	// Set replaces the names that the stub answers.
 	Set(*desired.State) error
@@ -108,7 +113,7 @@ type Watcher interface {
 	Set([]converge.Trigger)
 	// Run watches until ctx ends, and returns nil then.
 	Run(context.Context) error
-	// Status of each source.
+	// Status returns the status of each source of change events.
 	Status() []watch.Status
 }
 

@@ -16,7 +16,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// guardedFile is the pool's file, as if it could cut the machine off.
+// guardedFile makes a file resource look like a change that could make the machine unreachable, so that it needs confirmation.
 type guardedFile struct {
 	converge.Resource
 	host    *host.Host
@@ -35,7 +35,7 @@ func (f guardedFile) Undo(context.Context) (converge.Undo, error) {
 	return converge.Undo{Files: []converge.SavedFile{saved}}, nil
 }
 
-// TestChangeThatCutsOffIsRolledBack: a server reaches the machine's ports over fresh connections while its file says so.
+// The fake server can reach the machine unless /etc/motd contains "closed". A change that writes "closed" must be rolled back.
 func TestChangeThatCutsOffIsRolledBack(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
@@ -49,25 +49,25 @@ func TestChangeThatCutsOffIsRolledBack(t *testing.T) {
 		}
 		return r
 	}
-	startWith(t, h, func(p *agent.Parts) {
-		p.Timers, p.ConfirmWithin = timers{}, 2*time.Second
+	startAgentWith(t, h, func(p *agent.Parts) {
+		p.Timers, p.ConfirmWithin = noopTimers{}, 2*time.Second
 		p.Resources = func(s *desired.State, h *host.Host) []converge.Resource {
 			return []converge.Resource{guardedFile{file.New(s, h)[0], h, s.Pool.Variables["v"]}}
 		}
 	})
-	in := session(t, s)
-	give(t, in, pool("open"))
-	until(t, in, "the good change", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
+	in := awaitSession(t, s)
+	sendDesired(t, in, poolWithMotd("open"))
+	awaitReport(t, in, "the good change", func(all *agentv1.Report) bool { return all.Converged && len(all.Changes) == 1 })
 	if s.Confirms < 2 {
-		t.Errorf("confirmed by %d calls", s.Confirms)
+		t.Errorf("confirmed by %d calls, want at least 2", s.Confirms)
 	}
-	give(t, in, pool("closed"))
-	until(t, in, "the rollback", func(all *agentv1.Report) bool {
+	sendDesired(t, in, poolWithMotd("closed"))
+	awaitReport(t, in, "the rollback", func(all *agentv1.Report) bool {
 		return !all.Converged && strings.Contains(all.Message, "rolled back: port") && strings.Contains(all.Message, "s1 at 127.0.0.1 did before")
 	})
 	if got := motd(t, h); got != "p-1 open\n" {
-		t.Errorf("motd %q", got)
+		t.Errorf("motd = %q, want p-1 open", got)
 	}
-	give(t, in, pool("open"))
-	until(t, in, "the state before", func(all *agentv1.Report) bool { return all.Converged })
+	sendDesired(t, in, poolWithMotd("open"))
+	awaitReport(t, in, "the state before", func(all *agentv1.Report) bool { return all.Converged })
 }

@@ -14,21 +14,25 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// copying is the machine's part in a copy of kept disks. The zero value has none.
-type copying struct {
+// diskCopy tracks the background job that sends or receives kept disks (disks that outlive a machine) when a machine moves to another
+// provider or network. The servers describe the job in an order, which is part of the desired state. The zero value has no job.
+type diskCopy struct {
 	mu    sync.Mutex
 	order *agentv1.Copy
-	// converged tells the job that the machine matches a state with its order. stop ends the job and waits for it.
+	// converged signals to the job that the machine has converged to a desired state containing order. stop cancels the job and waits
+	// for it.
 	converged, stop func()
-	// checksums outlives the jobs of single passes. So does warned, whose keys are the warnings that were reported.
+	// A copy takes several passes, each with its own job. checksums and warned are shared by all passes. The keys of warned are the
+	// warnings that were already reported.
 	checksums *transfer.Checksums
 	warned    sync.Map
 }
 
-// setCopy ends the present job unless it has this order, which may be nil. It must precede the plan of the order's state, so that rsync
-// never runs beside a service that the plan starts.
+// setCopy stops the current copy job and starts one for order, or none if order is nil. It does nothing if the order is unchanged. It
+// must be called before setPlan for the same desired state, so that rsync never runs at the same time as a service that the plan
+// starts.
 func (a *Agent) setCopy(order *agentv1.Copy, address string) {
-	c := &a.copying
+	c := &a.diskCopy
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if proto.Equal(order, c.order) || a.config.Parts.Copy == nil {
@@ -61,16 +65,17 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 	})
 }
 
-// warnOfSlowCopy reports each message once in a move. Servers turn it into the event CopySlow, and older ones ignore it.
+// warnOfSlowCopy reports a warning, at most once per message and move. Servers turn it into the event CopySlow; older servers ignore
+// it.
 func (a *Agent) warnOfSlowCopy(message string) {
-	if _, repeated := a.copying.warned.LoadOrStore(message, true); !repeated {
+	if _, repeated := a.diskCopy.warned.LoadOrStore(message, true); !repeated {
 		a.config.Logger.Warn("the copy of kept disks is slow", "reason", message)
 		a.reporter.event(&agentv1.ResourceChange{Resource: "copy", At: timestamppb.Now(), Diff: clip(message)})
 	}
 }
 
-// matches notes that the machine has converged to a state, which may be nil.
-func (c *copying) matches(s *desired.State) {
+// notifyConverged signals to the job that the machine has converged to s, if s contains the job's order. s may be nil.
+func (c *diskCopy) notifyConverged(s *desired.State) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if s != nil && c.order != nil && proto.Equal(c.order, s.Machine.GetCopy()) {
@@ -78,19 +83,22 @@ func (c *copying) matches(s *desired.State) {
 	}
 }
 
-// besideCopy returns a state without what would write into file systems that the machine receives: commands, and all that is listed
-// below their paths. That follows once the machine has its slot.
-func besideCopy(s *desired.State) *desired.State {
+// withoutWritesToCopiedDisks returns s without the resources that could write into the file systems that the machine is receiving: all
+// commands, and the files, downloads and certificates below the mount points. They are applied once the machine has taken over its
+// slot.
+func withoutWritesToCopiedDisks(s *desired.State) *desired.State {
 	if !s.Machine.GetCopy().GetReceives() {
 		return s
 	}
-	copied := func(path string) bool {
+	onCopiedDisk := func(path string) bool {
 		return slices.ContainsFunc(s.Machine.Copy.Paths, func(mount string) bool { return strings.HasPrefix(path+"/", mount+"/") })
 	}
-	beside, pool := *s, proto.CloneOf(s.Pool)
-	beside.Pool, pool.Commands = pool, nil
-	pool.Files = slices.DeleteFunc(pool.Files, func(f *agentv1.File) bool { return copied(f.Path) })
-	pool.Downloads = slices.DeleteFunc(pool.Downloads, func(d *agentv1.Download) bool { return copied(d.Path) })
-	pool.Certificates = slices.DeleteFunc(pool.Certificates, func(c *agentv1.Certificate) bool { return copied(c.Path) })
-	return &beside
+	pool := proto.CloneOf(s.Pool)
+	pool.Commands = nil
+	pool.Files = slices.DeleteFunc(pool.Files, func(f *agentv1.File) bool { return onCopiedDisk(f.Path) })
+	pool.Downloads = slices.DeleteFunc(pool.Downloads, func(d *agentv1.Download) bool { return onCopiedDisk(d.Path) })
+	pool.Certificates = slices.DeleteFunc(pool.Certificates, func(c *agentv1.Certificate) bool { return onCopiedDisk(c.Path) })
+	reduced := *s
+	reduced.Pool = pool
+	return &reduced
 }

@@ -9,6 +9,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// While a disk is copied, the receiving machine skips all commands and the files on that disk. The sending machine skips nothing.
 func TestOnlyTheReplacementLeavesCopiedPathsAlone(t *testing.T) {
 	whole := &agentv1.PoolComponent{
 		Files:    []*agentv1.File{{Path: "/srv/db"}, {Path: "/srv/db/conf"}, {Path: "/srv/dbx"}},
@@ -16,7 +17,7 @@ func TestOnlyTheReplacementLeavesCopiedPathsAlone(t *testing.T) {
 	}
 	for receives, want := range map[bool]*agentv1.PoolComponent{false: proto.CloneOf(whole), true: {Files: []*agentv1.File{{Path: "/srv/dbx"}}}} {
 		s := &desired.State{Pool: whole, Machine: &agentv1.MachineComponent{Copy: &agentv1.Copy{Paths: []string{"/srv/db"}, Receives: receives}}}
-		if got := besideCopy(s).Pool; !proto.Equal(got, want) {
+		if got := withoutWritesToCopiedDisks(s).Pool; !proto.Equal(got, want) {
 			t.Errorf("receives=%t: got %v, want %v", receives, got, want)
 		}
 	}

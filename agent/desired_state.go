@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// setDesired installs a desired state. Only a new hash causes a new plan. With the same hash, it only updates DNS answers
-// and whether the machine has its turn.
+// setDesired makes s the machine's desired state. If its hash has changed, the runner gets a new plan (the list of resources to
+// converge). Otherwise only the DNS answers and the Wait flag are updated. Wait postpones changes that would interrupt a service.
 func (a *Agent) setDesired(s *desired.State) {
 	a.desiredMu.Lock()
 	defer a.desiredMu.Unlock()
@@ -17,40 +17,45 @@ func (a *Agent) setDesired(s *desired.State) {
 		a.reporter.failed(errs.New(errs.Invalid, "cannot use desired state: it is for machine %s", s.Machine.MachineId))
 		return
 	}
-	// A hold begins before a new plan can run, and ends when the old one no longer can.
+	// An operator's hold suspends all changes. Start it before the new plan can run, but end it only after the old plan has been
+	// replaced.
 	if s.Hold != nil {
 		a.setHold(s.Hold)
 	} else {
 		defer a.setHold(nil)
 	}
 	old := a.state.Load()
-	same := old != nil && bytes.Equal(old.Hash, s.Hash)
-	if same && bytes.Equal(old.Revision, s.Revision) && old.Wait == s.Wait {
+	sameHash := old != nil && bytes.Equal(old.Hash, s.Hash)
+	if sameHash && bytes.Equal(old.Revision, s.Revision) && old.Wait == s.Wait {
 		return
 	}
 	a.setCopy(s.Machine.GetCopy(), s.Machine.GetAddress())
-	s = besideCopy(s)
-	s.Secrets, s.Programs, s.HostCertifier, s.Initializations = a.secrets.For(s), a.programs.For(s), a.link, a.link
-	s.ServiceCertifier, s.Vitals = a.link, a.vitals
+	s = withoutWritesToCopiedDisks(s)
+	s.Secrets = a.secrets.For(s)
+	s.Programs = a.programs.For(s)
+	s.HostCertifier = a.link
+	s.Initializations = a.link
+	s.ServiceCertifier = a.link
+	s.Vitals = a.vitals
 	a.received = s
 	if err := a.decideAudit(s); err != nil {
 		a.config.Logger.Error("cannot record whether the machine only audits", "error", err)
 	}
-	s = audited(s, a.config.Host)
+	s = withOwnAuditMode(s, a.config.Host)
 	a.state.Store(s)
 	if a.config.Parts.Stub != nil {
 		if err := a.config.Parts.Stub.Set(s); err != nil {
 			a.config.Logger.Error("cannot answer names of the desired state", "error", err)
 		}
 	}
-	if same {
+	if sameHash {
 		a.runner.SetWait(s.Wait)
 		return
 	}
 	a.config.Logger.Info("new desired state", "generation", s.PoolGeneration)
 	a.canary.move(s.Machine)
-	a.confirming.move(s.Machine)
-	a.noteSpot(s.Machine)
+	a.confirmListener.move(s.Machine)
+	a.startReclaimWatch(s.Machine)
 	if err := a.setPlan(s); err != nil {
 		a.config.Logger.Error("cannot run the desired state", "error", err)
 		a.reporter.failed(err)

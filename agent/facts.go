@@ -8,10 +8,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// disksEvery is the interval between looks at the disks. Runs cannot set it: one may take minutes, and fill a disk meanwhile.
-const disksEvery = 30 * time.Second
+// diskPollInterval is how often disk usage is measured. Measuring after each convergence run would not be enough, because a run may
+// take minutes and fill a disk in that time.
+const diskPollInterval = 30 * time.Second
 
-// reportFacts reports the machine's facts if they have changed, or if force is set.
+// reportFacts collects the machine's facts, such as its disk usage and SSH port. It sends them to the servers if they have changed or
+// force is set.
 func (a *Agent) reportFacts(force bool) {
 	parts := a.config.Parts
 	if parts.Facts == nil {
@@ -31,14 +33,14 @@ func (a *Agent) reportFacts(force bool) {
 	if parts.Versions != nil {
 		_, f.PackagesDigest = parts.Versions.Get()
 	}
-	if job := a.backups(); job != nil {
+	if job := a.backupJob(); job != nil {
 		f.Backup = job.Report()
 	}
 	a.reporter.setFacts(f, force)
 }
 
-// refreshVersions reports the digest of the packages if it has changed. It is called before a run's result is reported, so that a
-// machine is never up to date with the digest of an earlier generation.
+// refreshVersions rereads the installed package versions, and reports their digest if it has changed. It is called before a run's
+// result is reported, so that the servers never see an up-to-date machine with the digest of an earlier generation.
 func (a *Agent) refreshVersions(s *desired.State) {
 	versions := a.config.Parts.Versions
 	if versions == nil || s == nil {
@@ -53,9 +55,9 @@ func (a *Agent) refreshVersions(s *desired.State) {
 	}
 }
 
-// watchDisks reports how full the disks are until ctx ends, and saves a desired state that is only in memory.
+// watchDisks periodically reports disk usage and flushes the cached desired state to disk, until ctx ends.
 func (a *Agent) watchDisks(ctx context.Context) error {
-	for tick := time.Tick(disksEvery); ; {
+	for tick := time.Tick(diskPollInterval); ; {
 		select {
 		case <-ctx.Done():
 			return nil

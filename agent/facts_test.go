@@ -9,7 +9,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func TestSmallMovesOfADiskAddUpToAReport(t *testing.T) {
+func TestSmallChangesOfFreeSpaceAreReportedOnceTheyAddUp(t *testing.T) {
 	r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 	r.status.DesiredHash = []byte("one")
 	var got []uint64

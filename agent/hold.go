@@ -13,55 +13,57 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// connectedPath exists once the resources of bootKinds have been set up in this boot.
-const connectedPath = RunDir + "/connected"
+// bootDonePath exists once the resources of bootKinds have been set up in this boot.
+const bootDonePath = RunDir + "/connected"
 
-// bootKinds are set up after a boot even in a hold: they do not survive it, and the machine would stay open or cut off.
+// bootKinds are the kinds of resources that are applied after a boot even during a hold. Their settings do not survive a reboot, and
+// without them the machine would stay unprotected or unreachable.
 var bootKinds = []string{"firewall", "vpn", "network", "resolver"}
 
-// holding is the machine's hold. The zero value has none.
-type holding struct {
+// holdState tracks the machine's hold: a period in which an operator or a workflow run keeps the agent from repairing or changing the
+// machine. The zero value means that there is no hold.
+type holdState struct {
 	mu sync.Mutex
 	// hold is in force until timer fires, or is nil.
 	hold  *agentv1.Hold
 	timer *time.Timer
-	// lapsed is the run whose hold has run out although the servers have not lifted it.
-	lapsed string
+	// expiredRun identifies the workflow run whose hold expired before the servers released it, or is "".
+	expiredRun string
 	// changed is closed when hold changes. It is made on demand.
 	changed chan struct{}
 }
 
-// setHold puts the hold of a desired state into force, or ends the present one if that is nil.
+// setHold starts or updates the hold and schedules its expiry. A nil hold ends the current one.
 func (a *Agent) setHold(hold *agentv1.Hold) {
-	h := &a.holding
+	h := &a.holdState
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.timer != nil {
 		h.timer.Stop()
 	}
-	if hold.GetRun() != h.lapsed {
-		h.lapsed = ""
+	if hold.GetRun() != h.expiredRun {
+		h.expiredRun = ""
 	}
-	left := time.Until(hold.GetUntil().AsTime().Add(a.identity.Skew()))
-	if hold == nil || left <= 0 {
-		h.lapsed = hold.GetRun()
+	remaining := time.Until(hold.GetUntil().AsTime().Add(a.identity.Skew()))
+	if hold == nil || remaining <= 0 {
+		h.expiredRun = hold.GetRun()
 		a.applyHold(nil)
 		return
 	}
 	a.applyHold(hold)
-	h.timer = time.AfterFunc(left, func() {
+	h.timer = time.AfterFunc(remaining, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.hold == hold {
-			h.lapsed = hold.GetRun()
+			h.expiredRun = hold.GetRun()
 			a.applyHold(nil)
 		}
 	})
 }
 
-// applyHold tells the agent's parts of a hold, which may be nil. The caller holds the lock.
+// applyHold passes the hold, or nil for none, to the agent's components. The caller must have locked a.holdState.mu.
 func (a *Agent) applyHold(hold *agentv1.Hold) {
-	h := &a.holding
+	h := &a.holdState
 	switch {
 	case hold == nil && h.hold == nil:
 		return
@@ -80,18 +82,19 @@ func (a *Agent) applyHold(hold *agentv1.Hold) {
 	}
 }
 
-// state returns whether a hold is in force, whether a run's has lapsed, and a channel that is closed at the next change.
-func (h *holding) state() (held, lapsed bool, changed <-chan struct{}) {
+// state returns whether a hold is in force, whether a workflow run's hold has expired, and a channel that is closed at the next change.
+func (h *holdState) state() (held, lapsed bool, changed <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.changed == nil {
 		h.changed = make(chan struct{})
 	}
-	return h.hold != nil, h.lapsed != "", h.changed
+	return h.hold != nil, h.expiredRun != "", h.changed
 }
 
-// awaitHold returns nil once a task may start. Otherwise it returns the answer to give instead. The servers ask again until the
-// task's time is up and then cancel it, so a hold that never comes makes it time out.
+// awaitHold makes a task that requires a hold wait until the hold is in force and the runner is idle. It returns nil if the task may
+// start, and otherwise the result to send instead. The servers repeat the request until the task's timeout and then cancel it, so the
+// task times out if the hold never arrives.
 func (a *Agent) awaitHold(ctx context.Context, t *agentv1.Task) *agentv1.TaskResult {
 	if !t.GetHeld() || t.GetCancel() {
 		return nil
@@ -99,10 +102,10 @@ func (a *Agent) awaitHold(ctx context.Context, t *agentv1.Task) *agentv1.TaskRes
 	ctx, cancel := context.WithTimeout(ctx, t.GetWait().AsDuration())
 	defer cancel()
 	for {
-		held, lapsed, changed := a.holding.state()
+		held, lapsed, changed := a.holdState.state()
 		switch {
 		case lapsed:
-			// The command may count on a service being stopped, so a person decides.
+			// The command may rely on a service being stopped that the agent has since restarted, so an operator must decide.
 			return &agentv1.TaskResult{
 				State: task.Unknown, Error: "not started: the run's hold ran out, so the agent may have undone what earlier commands did",
 			}
@@ -117,26 +120,26 @@ func (a *Agent) awaitHold(ctx context.Context, t *agentv1.Task) *agentv1.TaskRes
 	}
 }
 
-func ofBootKind(resource string) bool {
+func isBootKind(resource string) bool {
 	kind, _, _ := strings.Cut(resource, "/")
 	return slices.Contains(bootKinds, kind)
 }
 
 // neededAtBoot reports whether a resource is applied in spite of a hold.
-func (a *Agent) neededAtBoot(resource string) bool { return ofBootKind(resource) && !a.bootDone() }
+func (a *Agent) neededAtBoot(resource string) bool { return isBootKind(resource) && !a.bootDone() }
 
 func (a *Agent) bootDone() bool {
-	_, err := a.config.Host.ReadFile(connectedPath)
+	_, err := a.config.Host.ReadFile(bootDonePath)
 	return err == nil
 }
 
-// recordBoot ends the exception of bootKinds once a run has set them up.
+// recordBoot creates bootDonePath once a run has set up the resources of bootKinds. From then on, holds apply to them too.
 func (a *Agent) recordBoot(run *converge.Run) {
-	unfinished := func(o converge.Outcome) bool { return ofBootKind(o.Resource) && o.Err != nil && !o.Deferred() }
+	unfinished := func(o converge.Outcome) bool { return isBootKind(o.Resource) && o.Err != nil && !o.Deferred() }
 	if a.bootDone() || slices.ContainsFunc(run.Outcomes, unfinished) {
 		return
 	}
-	if err := a.config.Host.WriteFile(connectedPath, nil, host.Attributes{}); err != nil {
+	if err := a.config.Host.WriteFile(bootDonePath, nil, host.Attributes{}); err != nil {
 		a.config.Logger.Warn("cannot record that the machine is set up after its boot", "error", err)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestPoisonousStateDoesNotEndTheAgent: neither when it comes, nor at a start from the cache, nor as a preview. The next one is
-// kept.
+// A desired state that causes a panic does not crash the agent, whether it is previewed, received or loaded from the cache. The next
+// valid state is applied.
 func TestPoisonousStateDoesNotEndTheAgent(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
@@ -30,25 +30,26 @@ func TestPoisonousStateDoesNotEndTheAgent(t *testing.T) {
 			return file.New(s, h)
 		}
 	}
-	told := func(all *agentv1.Report) bool { return strings.Contains(all.Message, "defect: cannot be") }
-	_, stop := startWith(t, h, poisonous)
-	in := session(t, s)
-	d, components := agenttest.Desired(t, pool("poison"))
+	reportsPanic := func(all *agentv1.Report) bool { return strings.Contains(all.Message, "defect: cannot be") }
+	_, stop := startAgentWith(t, h, poisonous)
+	in := awaitSession(t, s)
+	d, components := agenttest.Desired(t, poolWithMotd("poison"))
 	a := in.Ask(t, &agentv1.Ask{Id: "preview", Kind: &agentv1.Ask_Preview{Preview: &agentv1.Preview{Desired: d, Components: components}}})
 	if !strings.Contains(a.Error, "cannot be") {
-		t.Errorf("preview: %v", a)
+		t.Errorf("preview = %v, want the panic as an error", a)
 	}
-	give(t, in, pool("poison"))
-	until(t, in, "the defect", told)
+	sendDesired(t, in, poolWithMotd("poison"))
+	awaitReport(t, in, "the defect", reportsPanic)
 	stop()
-	startWith(t, h, poisonous)
-	in = session(t, s)
-	until(t, in, "the defect from the cache", told)
-	give(t, in, pool("good"))
-	until(t, in, "a good state", func(all *agentv1.Report) bool { return all.Converged })
+	startAgentWith(t, h, poisonous)
+	in = awaitSession(t, s)
+	awaitReport(t, in, "the defect from the cache", reportsPanic)
+	sendDesired(t, in, poolWithMotd("good"))
+	awaitReport(t, in, "a good state", func(all *agentv1.Report) bool { return all.Converged })
 }
 
-// TestBootUndoesAnUpgrade is what the unit's drop-in calls.
+// At boot, a drop-in of the agent's unit calls Undo with "boot". That rolls back an upgrade from an earlier boot without touching any
+// unit.
 func TestBootUndoesAnUpgrade(t *testing.T) {
 	h, _, units := hosttest.New(t)
 	old := upgrade.Program + "-0123456789ab"
@@ -60,16 +61,16 @@ func TestBootUndoesAnUpgrade(t *testing.T) {
 	}
 	write(t, h, old, "old")
 	if undone, err := agent.Undo(t.Context(), &h, "boot"); len(undone) != 0 || err != nil {
-		t.Fatal(undone, err)
+		t.Fatalf("Undo = %v, %v; want nothing undone", undone, err)
 	}
 	write(t, h, "/var/lib/provisionr-agent/upgrade.json", `{"from":"`+filepath.Base(old)+`","to":"provisionr-agent-ffff","version":"v2","boot_id":"another"}`)
 	if undone, err := agent.Undo(t.Context(), &h, "boot"); len(undone) != 1 || err != nil {
-		t.Fatal(undone, err)
+		t.Fatalf("Undo = %v, %v; want the upgrade undone", undone, err)
 	}
 	if data, err := os.ReadFile(filepath.Join(h.Root, upgrade.Program)); err != nil || string(data) != "old" {
-		t.Errorf("%q, %v", data, err)
+		t.Errorf("executable = %q, %v; want the old one", data, err)
 	}
 	if log := units.Log(); len(log) != 0 {
-		t.Errorf("units %q", log)
+		t.Errorf("unit operations = %q, want none", log)
 	}
 }

@@ -27,21 +27,23 @@ import (
 )
 
 const (
-	// leaveUnit removes the agent leaveAfter it has restored the settings for a server, which is time enough to answer.
+	// leaveUnit is the systemd timer that removes the agent when a server has asked the machine to leave. It fires leaveAfter after the
+	// settings are restored, which gives the agent time to answer the server.
 	leaveUnit  = "provisionr-leave"
 	leaveAfter = 2 * time.Second
 )
 
-// Leave gives the machine its own settings back and removes the agent. It needs no server. The agent's records go only when all is
-// restored and its program goes last, so Leave can be repeated after a failure or an interruption. It returns notes for a person.
+// Leave takes the machine out of Provisionr's management: it restores the original settings and uninstalls the agent. It needs no
+// server. The agent's records are deleted only after everything is restored, and its executable last, so Leave can be repeated after a
+// failure or an interruption. It returns notes to show to the operator.
 func Leave(ctx context.Context, h *host.Host) ([]string, error) {
-	if err := mayLeave(h); err != nil {
+	if err := checkMayLeave(h); err != nil {
 		return nil, err
 	}
 	if err := stopAgent(ctx, h); err != nil {
 		return nil, fmt.Errorf("cannot stop the agent: %w", err)
 	}
-	notes, err := giveBack(ctx, h)
+	notes, err := restoreOriginalSettings(ctx, h)
 	if err == nil {
 		syscall.Sync()
 		err = removeAgent(ctx, h)
@@ -53,14 +55,14 @@ func Leave(ctx context.Context, h *host.Host) ([]string, error) {
 	return notes, nil
 }
 
-func mayLeave(h *host.Host) error {
+func checkMayLeave(h *host.Host) error {
 	if backup.Restoring(h) {
 		return errs.New(errs.Conflict, "cannot leave: a backup is half restored; finish that with `provisionr backup restore`")
 	}
 	return nil
 }
 
-// stopAgent ends the agent, and all that could start it or undo a change later.
+// stopAgent disables and stops the agent's unit, and the units that could later restart the agent or roll back a change.
 func stopAgent(ctx context.Context, h *host.Host) error {
 	for _, name := range []string{upgrade.Watchdog + ".timer", cloudinit.BootstrapUnit, cloudinit.AgentUnit, confirm.Watchdog + ".timer"} {
 		u, err := h.Units.Unit(ctx, name)
@@ -78,10 +80,10 @@ func stopAgent(ctx context.Context, h *host.Host) error {
 	return nil
 }
 
-// giveBack restores the settings of every kind, even if some fail.
-func giveBack(ctx context.Context, h *host.Host) (notes []string, failed error) {
+// restoreOriginalSettings calls the Leave function of every kind of resource, even if some fail.
+func restoreOriginalSettings(ctx context.Context, h *host.Host) (notes []string, failed error) {
 	blank := &desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{}}
-	if s, err := cached(h); err == nil {
+	if s, err := readCachedState(h); err == nil {
 		blank.Machine.Os = s.Machine.GetOs()
 	}
 	for _, k := range Kinds() {
@@ -121,8 +123,9 @@ func removeAgent(ctx context.Context, h *host.Host) error {
 	if err := h.Units.DaemonReload(ctx); err != nil {
 		return err
 	}
-	names := append(halfWritten(h), confirm.Dir, RunDir, cloudinit.AuditPath, cloudinit.VolumesPath, cloudinit.ValuesPath)
-	// Adoption refuses the machine while it has the bootstrap file. After an upgrade, the program is a link.
+	names := append(leftoverTempFiles(h), confirm.Dir, RunDir, cloudinit.AuditPath, cloudinit.VolumesPath, cloudinit.ValuesPath)
+	// The bootstrap file and the executable are deleted last. The machine cannot be adopted again while the bootstrap file exists.
+	// After an upgrade the executable is a symbolic link, so its target is deleted too.
 	last := []string{cloudinit.BootstrapPath, upgrade.Program}
 	if target, err := os.Readlink(filepath.Join(h.Root, upgrade.Program)); err == nil {
 		last = append(last, path.Join(programs.Dir, path.Base(target)))
@@ -145,8 +148,9 @@ func removeAgent(ctx context.Context, h *host.Host) error {
 	return nil
 }
 
-// halfWritten returns the temporary files that a killed attempt has left beside the main files that it restores. See [host.WriteFile].
-func halfWritten(h *host.Host) (names []string) {
+// leftoverTempFiles returns the temporary files that an interrupted Leave has left next to the main configuration files that it
+// restores. See [host.WriteFile].
+func leftoverTempFiles(h *host.Host) (names []string) {
 	for _, name := range []string{".hostname", ".hosts", ".resolv.conf", ".localtime", ".timezone", "ssh/.sshd_config", ".chrony.conf", "chrony/.chrony.conf"} {
 		found, _ := fs.Glob(os.DirFS(h.Root), "etc/"+name+"."+strings.Repeat("[A-Z2-7]", 8)+".tmp") // The pattern is valid.
 		names = append(names, found...)
@@ -154,21 +158,22 @@ func halfWritten(h *host.Host) (names []string) {
 	return names
 }
 
-// leave restores the settings while the agent can still tell a server the result, and has systemd run [Leave] for the rest. After a
-// failure the machine stays in audit mode.
+// leave handles a server's request to leave. It restores the settings while the agent can still report the result, and schedules
+// [Leave] with systemd to uninstall the agent. After a failure the machine stays in audit mode.
 func (a *Agent) leave(ctx context.Context) (_ *agentv1.LeaveResult, err error) {
 	h, timers := a.config.Host, a.config.Parts.Timers
 	if timers == nil {
 		return nil, errs.New(errs.Unsupported, "this machine cannot remove its agent")
 	}
-	if !a.leaving.TryLock() {
+	if !a.leaveMu.TryLock() {
 		return nil, errs.New(errs.Conflict, "the machine is leaving already")
 	}
-	defer a.leaving.Unlock()
-	if err := mayLeave(h); err != nil {
+	defer a.leaveMu.Unlock()
+	if err := checkMayLeave(h); err != nil {
 		return nil, err
 	}
-	// The restored settings differ from the pool's, which is a failure only if the machine stays.
+	// Pause reports, because the restored settings differ from the pool's and would be reported as a failure. Resume them if leaving
+	// fails.
 	resume := a.reporter.pause()
 	defer func() {
 		if err != nil {
@@ -179,14 +184,14 @@ func (a *Agent) leave(ctx context.Context) (_ *agentv1.LeaveResult, err error) {
 	if err := a.setAudit(true); err != nil {
 		return nil, err
 	}
-	// A run that only checks shows that the last one that changes has ended.
+	// Wait for one run in audit mode. Runs do not overlap, so afterwards no run is changing the machine.
 	if a.state.Load() != nil {
 		if _, err := a.runner.Now(ctx); err != nil {
 			return nil, err
 		}
 	}
 	ctx = context.WithoutCancel(ctx) // Restoring may end the session.
-	notes, err := giveBack(ctx, h)
+	notes, err := restoreOriginalSettings(ctx, h)
 	if err != nil {
 		return nil, err
 	}

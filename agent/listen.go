@@ -15,9 +15,9 @@ type listener struct {
 
 	mu      sync.Mutex
 	machine *agentv1.MachineComponent
-	// at is the address being listened on, or "". changed is closed when at or machine changes.
-	at      string
-	changed chan struct{}
+	// openAddress is the address being listened on, or "". changed is closed when openAddress or machine changes.
+	openAddress string
+	changed     chan struct{}
 }
 
 func newListener(name string, serve func(ctx context.Context, address, machineID string) error) *listener {
@@ -25,10 +25,10 @@ func newListener(name string, serve func(ctx context.Context, address, machineID
 }
 
 // change applies an update and wakes the waiters.
-func (l *listener) change(with func()) {
+func (l *listener) change(update func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	with()
+	update()
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
@@ -39,17 +39,17 @@ func (l *listener) move(m *agentv1.MachineComponent) {
 	notify(l.moved)
 }
 
-// began and ended record whether the port is open.
-func (l *listener) began(address string) { l.change(func() { l.at = address }) }
-func (l *listener) ended()               { l.change(func() { l.at = "" }) }
+// markOpen and markClosed record whether the port is open.
+func (l *listener) markOpen(address string) { l.change(func() { l.openAddress = address }) }
+func (l *listener) markClosed()             { l.change(func() { l.openAddress = "" }) }
 
 // wait blocks until the port is open on the machine's address or ctx ends.
 func (l *listener) wait(ctx context.Context) {
 	for {
 		l.mu.Lock()
-		there, changed := l.at != "" && l.at == l.machine.GetAddress(), l.changed
+		isOpen, changed := l.openAddress != "" && l.openAddress == l.machine.GetAddress(), l.changed
 		l.mu.Unlock()
-		if there {
+		if isOpen {
 			return
 		}
 		select {
@@ -60,7 +60,7 @@ func (l *listener) wait(ctx context.Context) {
 	}
 }
 
-// listen returns the loop of a listener.
+// listen returns a function that runs l until ctx ends, and restarts it whenever the machine's address changes.
 func (a *Agent) listen(l *listener) func(context.Context) error {
 	return func(ctx context.Context) error {
 		if l.serve == nil {
@@ -84,7 +84,7 @@ func (a *Agent) listen(l *listener) func(context.Context) error {
 			address, stop = m.Address, func() {}
 			if address != "" {
 				stop = a.startService(ctx, l.name, func(ctx context.Context) error {
-					defer l.ended()
+					defer l.markClosed()
 					return l.serve(ctx, m.Address, m.MachineId)
 				})
 			}

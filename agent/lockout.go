@@ -14,8 +14,9 @@ import (
 // lockoutTimeout bounds the search for lockouts, which delays the first run of an adopted machine.
 const lockoutTimeout = time.Minute
 
-// lockouts says who could no longer log in at all if a state were enforced. That a kind cannot tell counts as a lockout.
-func lockouts(ctx context.Context, s *desired.State, h *host.Host) (all []string) {
+// findLockouts describes the users who would be unable to log in at all if s were enforced. If a kind of resource cannot determine
+// that, its error is listed as a lockout.
+func findLockouts(ctx context.Context, s *desired.State, h *host.Host) (all []string) {
 	for _, k := range Kinds() {
 		if k.Lockouts == nil {
 			continue
@@ -29,13 +30,15 @@ func lockouts(ctx context.Context, s *desired.State, h *host.Host) (all []string
 	return all
 }
 
-// decideAudit decides once whether a machine that was adopted without a choice enforces its pool, or waits for `machine enforce`.
+// decideAudit chooses the mode of an existing machine that was adopted without a choice between enforcing and auditing (only reporting
+// differences). If enforcing would lock somebody out, it writes the reasons to the audit file, and the machine audits until an operator
+// runs `machine enforce`. Otherwise it removes the file. The decision is made only once.
 func (a *Agent) decideAudit(s *desired.State) error {
 	h, find := a.config.Host, a.config.Parts.Lockouts
 	if mode, _ := h.ReadFile(cloudinit.AuditPath); string(mode) != cloudinit.AuditUndecided {
 		return nil
 	}
-	// If the pool audits, the plan that ends its audit mode names the losses.
+	// If the whole pool is in audit mode, no search is needed: the plan that ends that mode will list the lost access.
 	if find != nil && !s.Pool.GetAudit() {
 		ctx, cancel := context.WithTimeout(context.Background(), lockoutTimeout)
 		defer cancel()

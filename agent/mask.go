@@ -16,11 +16,13 @@ import (
 	"github.com/provisionr/provisionr/internal/text/mask"
 )
 
-// quotingFields are the fields of reports and answers that may quote a program. Names stay as they are, because servers act on them.
-var quotingFields = []protoreflect.Name{"cause", "diff", "error", "evidence", "found", "message"}
+// programOutputFields are the fields of reports and answers that may quote a program's output, and hence a secret. Fields that contain
+// names are not masked, because servers act on them.
+var programOutputFields = []protoreflect.Name{"cause", "diff", "error", "evidence", "found", "message"}
 
-// masked returns a message without the machine's secrets. Every report and every answer to a server passes through it.
-func masked[M proto.Message](h *host.Host, m M) M {
+// maskSecrets returns m with the machine's secrets masked, without modifying the original. Every report and every answer to a server
+// passes through it.
+func maskSecrets[M proto.Message](h *host.Host, m M) M {
 	if masks := h.Masks(); len(masks) > 0 {
 		m = proto.CloneOf(m)
 		maskFields(masks, m.ProtoReflect())
@@ -45,15 +47,15 @@ func maskValue(masks mask.Set, f protoreflect.FieldDescriptor, v protoreflect.Va
 	switch {
 	case f.Kind() == protoreflect.MessageKind:
 		maskFields(masks, v.Message())
-	case f.Kind() == protoreflect.StringKind && slices.Contains(quotingFields, f.Name()):
-		// A binary secret may match a part of a character.
+	case f.Kind() == protoreflect.StringKind && slices.Contains(programOutputFields, f.Name()):
+		// Masking a binary secret may split a multi-byte character, and proto strings must be valid UTF-8.
 		return protoreflect.ValueOfString(strings.ToValidUTF8(masks.ReplaceClipped(v.String()), "?"))
 	}
 	return v
 }
 
-// maskedJournal runs operators' commands, and masks the output of journalctl, with which logs are read. That of other programs must
-// arrive unchanged: it may be a file that is being copied.
+// maskedJournal runs operators' commands, and masks secrets in the output of journalctl, which is used to read logs. The output of
+// other programs must arrive unchanged, because it may be a file that is being copied.
 type maskedJournal struct {
 	link.Runner
 	host *host.Host
@@ -69,7 +71,7 @@ func (r maskedJournal) Stream(ctx context.Context, c host.Command, stdout, stder
 	return exit, errors.Join(err, w.Close())
 }
 
-// journalWriter also masks the secrets that arrive while a log is followed.
+// journalWriter masks secrets in a log, including secrets that the machine receives while the log is being followed.
 type journalWriter struct {
 	*mask.Writer
 	host  *host.Host

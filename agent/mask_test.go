@@ -24,7 +24,7 @@ func TestReportsAreMasked(t *testing.T) {
 	}
 	for text, want := range map[string]string{"a hush-hush b": "a [secret key] b", "cut hush-h... (b)": "cut ... (b)", "oh...": "oh..."} {
 		own := report(text)
-		if got := masked(&h, own); !proto.Equal(got, report(want)) || !proto.Equal(own, report(text)) {
+		if got := maskSecrets(&h, own); !proto.Equal(got, report(want)) || !proto.Equal(own, report(text)) {
 			t.Errorf("%v became %v, want %q in a copy", own, got, want)
 		}
 	}
@@ -38,6 +38,8 @@ func (p printer) Stream(_ context.Context, _ host.Command, stdout, _ io.Writer) 
 	return 0, nil
 }
 
+// Secrets are masked in the output of journalctl, but not of other programs. The secret ab"cd arrives while the program runs, and is
+// printed in three forms: split across two writes, JSON-escaped, and in an array of byte values.
 func TestOnlyLogsAreMasked(t *testing.T) {
 	const rest = `"cd ab\"cd [27,97,98,34,99,100] ab`
 	for program, want := range map[string]string{

@@ -19,13 +19,13 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// RelayNames answers DNS queries on the sockets that systemd has passed to this process, until ctx ends. See [stub.Relay].
+// RelayNames answers DNS queries on the sockets that systemd has passed to this process, until ctx ends. See [fakeStub.Relay].
 func RelayNames(ctx context.Context, h *host.Host, logger *slog.Logger) error {
 	sockets, err := passedSockets()
 	if err != nil {
 		return errs.New(errs.Invalid, "cannot answer names: %w", err).WithHint("run `systemctl start %s` instead", resolver.RelaySocket)
 	}
-	relay, err := stub.NewRelay(stubConfig(h, logger), savedStates(h))
+	relay, err := stub.NewRelay(stubConfig(h, logger), cachedStateReader(h))
 	if err != nil {
 		return err
 	}
@@ -47,8 +47,9 @@ func passedSockets() (dnsserver.Sockets, error) {
 	return dnsserver.Sockets{UDP: udp, TCP: tcp}, nil
 }
 
-// savedStates returns a function that reads the agent's cache, or returns nil if that is unchanged or unusable.
-func savedStates(h *host.Host) func() *desired.State {
+// cachedStateReader returns a function that reads the desired state from the agent's cache. That function returns nil if the cache is
+// unusable or has not changed since the last read.
+func cachedStateReader(h *host.Host) func() *desired.State {
 	dir := filepath.Join(h.Root, CacheDir)
 	var seen time.Time
 	return func() *desired.State {
@@ -56,7 +57,7 @@ func savedStates(h *host.Host) func() *desired.State {
 		if err != nil || info.ModTime().Equal(seen) {
 			return nil
 		}
-		// Only names are used, so settings that this release would refuse do not matter.
+		// Skip validation: only the DNS names are used, so settings that this release would reject do not matter.
 		state, err := cache.Read(dir, func(*desired.State, *desired.Validator) {})
 		if err == nil {
 			seen = info.ModTime()

@@ -27,9 +27,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// RealParts are the parts of an agent on a real machine.
+// RealParts returns the components of an agent on a real machine, as opposed to the fakes of tests and simulations.
 func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
-	names, err := stub.New(stubConfig(h, logger))
+	dnsStub, err := stub.New(stubConfig(h, logger))
 	if err != nil {
 		return Parts{}, err
 	}
@@ -37,14 +37,14 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 	return Parts{
 		Resources: Resources,
 		Adopt:     adopt,
-		Losses:    losses,
-		Lockouts:  lockouts,
+		Losses:    enforcementLosses,
+		Lockouts:  findLockouts,
 		SSHAccess: true,
 		Published: endpoint.New(h).Prove,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
-			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last, SilentUpstreams: names.SilentUpstreams})
+			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last, SilentUpstreams: dnsStub.SilentUpstreams})
 		},
-		Stub: names, OnMissingPeer: names.OnMissingPeer,
+		Stub: dnsStub, OnMissingPeer: dnsStub.OnMissingPeer,
 		Updates:  pkg.NewUpdates(h),
 		Resolve:  (&resolve.Resolver{Host: h, WriteSources: repo.WriteAptSources}).Resolve,
 		Versions: &pkg.Versions{},

@@ -41,8 +41,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/vpn"
 )
 
-// Kinds returns all kinds of resources, in the order used unless a resource declares a dependency: names and time, kernel and disks,
-// software and accounts, their consumers, and last those that can break connectivity or be affected by its loss.
+// Kinds returns all kinds of resources, in the order in which they are applied unless a resource declares a dependency. Name resolution
+// and time come first, then the kernel and disks, software and accounts, and the resources that use them. Resources that can break
+// connectivity, or be affected by its loss, come last.
 func Kinds() []resource.Kind {
 	all := []resource.Kind{
 		hosts.Kind, resolver.Kind, proxy.Kind, ospolicy.Kind, timezone.Kind, module.Kind, sysctl.Kind, hugepages.Kind, filesystem.Kind,
@@ -74,6 +75,7 @@ func Resources(s *desired.State, h *host.Host) (all []converge.Resource) {
 	return all
 }
 
+// adopt lets each kind record the changes that an agent of an earlier release made without recording them. See Parts.Adopt.
 func adopt(s *desired.State, h *host.Host) (err error) {
 	for _, k := range Kinds() {
 		if k.Adopt != nil {

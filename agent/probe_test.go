@@ -11,11 +11,11 @@ func TestProbeTellsOpenFromRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	port := uint32(silent.Addr().(*net.TCPAddr).Port)
-	if r := reach(t.Context(), "127.0.0.1", port, true); r.Address == "" || r.Error != "" || r.Refused {
+	if r := probeTCPPort(t.Context(), "127.0.0.1", port, true); r.Address == "" || r.Error != "" || r.Refused {
 		t.Errorf("got %v, want a connection", r)
 	}
 	silent.Close()
-	if r := reach(t.Context(), "127.0.0.1", port, true); r.Address != "" || !r.Refused {
+	if r := probeTCPPort(t.Context(), "127.0.0.1", port, true); r.Address != "" || !r.Refused {
 		t.Errorf("got %v, want it refused", r)
 	}
 }

@@ -16,33 +16,38 @@ import (
 )
 
 const (
-	// provenEvery is the interval between rounds while all proofs hold, with 10% jitter.
-	provenEvery = 5 * time.Minute
-	// While a proof fails, the interval is 1/proofShare of the time it has been failing, between firstProof and lastProof. The delay in
-	// noticing a recovery is thus proportional to the outage.
-	firstProof = 500 * time.Millisecond
-	lastProof  = time.Minute
-	proofShare = 8
-	// waitingProof replaces firstProof while the machine waits for another. Proofs are bound to fail then, and a round follows the wait.
-	waitingProof = 15 * time.Second
+	// proofInterval is the interval between rounds while every assumption is proven, with 10% jitter.
+	proofInterval = 5 * time.Minute
+	// While a proof fails, the interval is the time it has been failing divided by proofRetryDivisor, limited to between minProofRetry
+	// and maxProofRetry. For example, after 80 s of failures the next round follows in 10 s. The delay in noticing a recovery is thus
+	// proportional to the outage.
+	minProofRetry     = 500 * time.Millisecond
+	maxProofRetry     = time.Minute
+	proofRetryDivisor = 8
+	// minProofRetryWhileWaiting replaces minProofRetry while the machine waits for another machine. Proofs are bound to fail then, and
+	// the end of the wait triggers a round anyway.
+	minProofRetryWhileWaiting = 15 * time.Second
 )
 
-// Prover proves assumptions: package prove.
+// Prover observes whether the manifest's assumptions, such as "nginx is running", are true. Each result is called a proof. Package
+// prove implements the interface.
 type Prover interface {
 	// Own proves assumptions about this machine, and Peers those about others.
 	Own(context.Context, *desired.State) []*agentv1.Proof
 	Peers(context.Context, *desired.State) []*agentv1.Proof
 }
 
-// proofs schedules proofs and health checks.
-type proofs struct {
+// proofScheduler runs proofs, health checks and checks of published ports in three independent loops, and publishes their combined
+// results. One iteration of a loop is called a round. A round proves a desired state only if the machine had settled in it: the state
+// was applied, and the services have been running steadily.
+type proofScheduler struct {
 	prover Prover
 	state  *atomic.Pointer[desired.State]
-	// settled returns the machine's current moment.
-	settled func() moment
+	// settled returns the desired state in which the machine has currently settled, if any, and since when.
+	settled func() settleSnapshot
 	// last returns the newest finished run, or nil.
 	last func() *converge.Run
-	// applied is the state that last is of.
+	// applied is the desired state of the newest finished run.
 	applied atomic.Pointer[desired.State]
 	// done receives each complete set. The hash is that of the desired state, if all the proofs were made under the same one.
 	done func(set []*agentv1.Proof, all bool, hash []byte)
@@ -54,51 +59,51 @@ type proofs struct {
 	wake, recheck, wakePorts chan struct{}
 	// proving, checking and provingPorts serialize the rounds of each kind.
 	proving, checking, provingPorts sync.Mutex
-	// requested makes the next round run every health check. lastChecked is when one last did; checking guards it.
+	// requested makes the next round run every health check. lastChecked is when all of them last ran; checking guards it.
 	requested   atomic.Bool
 	lastChecked time.Time
 	// inEffect is the last configuration in which the machine had settled at a round of checks, or nil. checking guards it.
 	inEffect *agentv1.PoolComponent
-	// proving guards reuse.
-	reuse reuse
+	// proving guards probeCache.
+	probeCache probeCache
 
-	// mu guards the newest sets.
+	// mu guards proven, checked and ports: the latest results of the three loops.
 	mu     sync.Mutex
-	proven set
+	proven roundResult
 	// checked is separate so that no proof waits for a health check, which may take minutes.
-	checked set
-	// ports is separate so that waiting for a published port, which may never open, repeats nothing else.
-	ports set
+	checked roundResult
+	// ports is separate so that polling a published port, which may never open, does not repeat the other proofs.
+	ports roundResult
 }
 
-// set holds the proofs of one round.
-type set struct {
+// roundResult contains the proofs of one round, and the machine's state when the round began.
+type roundResult struct {
 	proofs []*agentv1.Proof
-	at     moment
+	at     settleSnapshot
 }
 
-func newProofs(p Prover, state *atomic.Pointer[desired.State], settled func() moment) *proofs {
-	return &proofs{
+func newProofScheduler(p Prover, state *atomic.Pointer[desired.State], settled func() settleSnapshot) *proofScheduler {
+	return &proofScheduler{
 		prover: p, state: state, settled: settled,
 		wake: make(chan struct{}, 1), recheck: make(chan struct{}, 1), wakePorts: make(chan struct{}, 1),
 	}
 }
 
-// requestRound asks for a new set soon: something may have changed.
-func (p *proofs) requestRound() {
+// requestRound wakes all three loops, because something on the machine may have changed.
+func (p *proofScheduler) requestRound() {
 	notify(p.wake)
 	p.requestChecks()
 }
 
 // requestChecks asks only for the health checks and the published ports, which show whether the machine serves.
-func (p *proofs) requestChecks() {
+func (p *proofScheduler) requestChecks() {
 	p.requested.Store(true)
 	notify(p.recheck)
 	notify(p.wakePorts)
 }
 
-// stateToProve returns the desired state and the current moment, whose hash is empty until the machine has settled in that state.
-func (p *proofs) stateToProve() (*desired.State, moment) {
+// stateToProve returns the desired state and a snapshot whose hash is empty until the machine has settled in that state.
+func (p *proofScheduler) stateToProve() (*desired.State, settleSnapshot) {
 	s, at := p.state.Load(), p.settled()
 	if s == nil || at.hash != string(s.Hash) {
 		at.hash = ""
@@ -106,11 +111,11 @@ func (p *proofs) stateToProve() (*desired.State, moment) {
 	return s, at
 }
 
-// prove runs the proofs and reports whether all hold. Without a desired state it does nothing. If all is set, it also runs the
-// health checks and reports unchanged proofs.
-func (p *proofs) prove(ctx context.Context, all bool) bool {
+// prove runs one round of proofs and reports whether all succeed. Without a desired state it does nothing. If all is set, it also runs
+// the health and port checks, and has unchanged proofs reported too.
+func (p *proofScheduler) prove(ctx context.Context, all bool) bool {
 	if all {
-		p.check(ctx)
+		p.runHealthChecks(ctx)
 		p.provePorts(ctx)
 	}
 	p.proving.Lock()
@@ -119,84 +124,89 @@ func (p *proofs) prove(ctx context.Context, all bool) bool {
 	if s == nil {
 		return true
 	}
-	applied, first := p.applied.Load(), p.last()
+	applied, runAtStart := p.applied.Load(), p.last()
 	halfApplied := applied != nil && !bytes.Equal(applied.Hash, s.Hash) && !all
 	if halfApplied && p.proven.proofs == nil {
 		// The agent got a new state just after it started, as after its upgrade. The servers keep its earlier results until the round that
 		// follows the run.
 		return true
 	}
-	p.reuse.begin(s.Hash, at, all)
+	p.probeCache.begin(s.Hash, at, all)
 	var own, peers []*agentv1.Proof
 	var both sync.WaitGroup
-	both.Go(func() { own = p.prover.Own(prove.WithRecent(ctx, p.reuse.own), s) })
-	both.Go(func() { peers = p.prover.Peers(prove.WithRecent(ctx, p.reuse.peers), s) })
+	both.Go(func() { own = p.prover.Own(prove.WithRecent(ctx, p.probeCache.own), s) })
+	both.Go(func() { peers = p.prover.Peers(prove.WithRecent(ctx, p.probeCache.peers), s) })
 	both.Wait()
 	if ctx.Err() != nil {
 		return false // cancelled, so the result is meaningless
 	}
-	// The machine may have got its turn meanwhile, so a proof may have seen either run.
-	excuseDeferred(own, first)
+	// Another run may have applied the deferred changes during this round, so a proof may have observed the result of either run.
+	excuseDeferred(own, runAtStart)
 	excuseDeferred(own, p.last())
 	dropWarningsOfUnproven(own)
 	if halfApplied {
-		keepUnreached(own, p.proven.proofs)
+		restoreEarlierProofs(own, p.proven.proofs)
 	}
-	holds := p.publish(&p.proven, set{append(own, peers...), at}, all)
-	p.reuse.retrying = !holds
-	if all && !holds {
-		// This round was outside the schedule, which would otherwise leave the machine degraded for up to provenEvery.
+	allProven := p.publish(&p.proven, roundResult{append(own, peers...), at}, all)
+	p.probeCache.retrying = !allProven
+	if all && !allProven {
+		// This round was outside the schedule, which would otherwise leave the machine degraded for up to proofInterval.
 		notify(p.wake)
 	}
-	return holds
+	return allProven
 }
 
-// publish replaces one part of the latest proofs, publishes them, and reports whether that part holds.
-func (p *proofs) publish(part *set, is set, all bool) bool {
+// publish stores result in part (one of proven, checked and ports), and passes the proofs of all three to done. It reports whether
+// every proof in result succeeded.
+func (p *proofScheduler) publish(part *roundResult, result roundResult, all bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	*part = is
+	*part = result
 	if p.proven.proofs != nil {
 		var hash []byte
-		together := p.proven.at == p.checked.at || len(p.state.Load().Pool.GetChecks()) == 0
-		together = together && (p.proven.at == p.ports.at || !p.provesPorts(p.state.Load()))
-		if undisturbed := p.proven.at.shakes == p.settled().shakes; together && undisturbed {
+		checksInSync := p.proven.at == p.checked.at || len(p.state.Load().Pool.GetChecks()) == 0
+		portsInSync := p.proven.at == p.ports.at || !p.provesPorts(p.state.Load())
+		undisturbed := p.proven.at.disruptions == p.settled().disruptions
+		if checksInSync && portsInSync && undisturbed {
 			hash = []byte(p.proven.at.hash)
 		}
 		p.done(slices.Concat(p.proven.proofs, p.checked.proofs, p.ports.proofs), all, hash)
 	}
-	return !slices.ContainsFunc(is.proofs, func(one *agentv1.Proof) bool { return one.State != agentv1.ProofState_PROOF_STATE_PROVEN })
+	return !slices.ContainsFunc(result.proofs, func(one *agentv1.Proof) bool { return one.State != agentv1.ProofState_PROOF_STATE_PROVEN })
 }
 
-// between calls f while no set is being published.
-func (p *proofs) between(f func()) {
+// withPublishLock calls f while no set is being published.
+func (p *proofScheduler) withPublishLock(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f()
 }
 
 // run proves until ctx ends.
-func (p *proofs) run(ctx context.Context) error {
+func (p *proofScheduler) run(ctx context.Context) error {
 	var others sync.WaitGroup
-	others.Go(func() { p.repeat(ctx, p.wakePorts, checkedEvery, func() bool { return p.provePorts(ctx) }) })
-	others.Go(func() { p.repeat(ctx, p.recheck, checkedEvery, func() bool { return !p.stillNo(ctx) && p.check(ctx) }) })
-	p.repeat(ctx, p.wake, provenEvery, func() bool { return p.prove(ctx, false) })
+	others.Go(func() { p.repeat(ctx, p.wakePorts, healthCheckInterval, func() bool { return p.provePorts(ctx) }) })
+	others.Go(func() {
+		p.repeat(ctx, p.recheck, healthCheckInterval, func() bool { return !p.awaitedChecksStillFail(ctx) && p.runHealthChecks(ctx) })
+	})
+	p.repeat(ctx, p.wake, proofInterval, func() bool { return p.prove(ctx, false) })
 	others.Wait()
 	return nil
 }
 
 // shortestRetry returns the least time between a round that has failed and the next.
-func (p *proofs) shortestRetry() time.Duration {
+func (p *proofScheduler) shortestRetry() time.Duration {
 	if run := p.last(); run != nil && run.AwaitsOthers() {
-		return waitingProof
+		return minProofRetryWhileWaiting
 	}
-	return firstProof
+	return minProofRetry
 }
 
 // repeat calls prove when woken and at intervals, which are shorter while it returns false.
-func (p *proofs) repeat(ctx context.Context, wake <-chan struct{}, every time.Duration, prove func() bool) {
-	// The end of the first run wakes it. Earlier checks would only fail and retry, which slows that run on a small machine.
-	timer := time.NewTimer(provenEvery)
+func (p *proofScheduler) repeat(ctx context.Context, wake <-chan struct{}, every time.Duration, prove func() bool) {
+	// The end of the first convergence run wakes this loop. Earlier rounds would only fail and retry, which slows that run on a small
+	// machine.
+	timer := time.NewTimer(proofInterval)
 	defer timer.Stop()
 	var since time.Time // start of the current failure
 	for {
@@ -214,7 +224,7 @@ func (p *proofs) repeat(ctx context.Context, wake <-chan struct{}, every time.Du
 			if since.IsZero() {
 				since = time.Now()
 			}
-			next = min(max(time.Since(since)/proofShare, p.shortestRetry()), lastProof, next)
+			next = min(max(time.Since(since)/proofRetryDivisor, p.shortestRetry()), maxProofRetry, next)
 		}
 		timer.Reset(next)
 	}

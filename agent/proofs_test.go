@@ -12,29 +12,29 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// timed proves nothing until a time, and takes a second for each set.
-type timed struct {
-	right time.Time
-	sets  int
+// recoveringProver fails its proof until recoversAt. Each round takes a second.
+type recoveringProver struct {
+	recoversAt time.Time
+	rounds     int
 }
 
-func (p *timed) Own(context.Context, *desired.State) []*agentv1.Proof { return nil }
+func (p *recoveringProver) Own(context.Context, *desired.State) []*agentv1.Proof { return nil }
 
-func (p *timed) Peers(context.Context, *desired.State) []*agentv1.Proof {
-	p.sets++
+func (p *recoveringProver) Peers(context.Context, *desired.State) []*agentv1.Proof {
+	p.rounds++
 	time.Sleep(time.Second)
 	state := agentv1.ProofState_PROOF_STATE_FAILED
-	if !time.Now().Before(p.right) {
+	if !time.Now().Before(p.recoversAt) {
 		state = agentv1.ProofState_PROOF_STATE_PROVEN
 	}
 	return []*agentv1.Proof{proof("a", state)}
 }
 
-// What gets right is seen soon, for the time that it took; what never does costs little.
+// A recovery is noticed after a delay proportional to the outage, and a long outage causes only about one round a minute.
 func TestProofsAreTriedAgain(t *testing.T) {
 	for _, c := range []struct {
-		right, most time.Duration
-		sets        int
+		outage, maxDelay time.Duration
+		maxRounds        int
 	}{
 		{time.Second, 2 * time.Second, 3},
 		{20 * time.Second, 5 * time.Second, 15},
@@ -44,9 +44,9 @@ func TestProofsAreTriedAgain(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			prover := &timed{right: time.Now().Add(c.right)}
+			prover := &recoveringProver{recoversAt: time.Now().Add(c.outage)}
 			seen := make(chan time.Time, 1)
-			p := newProofs(prover, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+			p := newProofScheduler(prover, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 			p.last = func() *converge.Run { return nil }
 			p.done = func(set []*agentv1.Proof, _ bool, _ []byte) {
 				if set[0].State == agentv1.ProofState_PROOF_STATE_PROVEN {
@@ -56,8 +56,8 @@ func TestProofsAreTriedAgain(t *testing.T) {
 			p.state.Store(&desired.State{})
 			go p.run(ctx)
 			p.requestRound()
-			if late := (<-seen).Sub(prover.right); late > c.most || prover.sets > c.sets {
-				t.Errorf("right after %s: seen %s later, in %d sets", c.right, late, prover.sets)
+			if late := (<-seen).Sub(prover.recoversAt); late > c.maxDelay || prover.rounds > c.maxRounds {
+				t.Errorf("outage of %s: noticed %s late after %d rounds, want at most %s and %d", c.outage, late, prover.rounds, c.maxDelay, c.maxRounds)
 			}
 			cancel()
 			synctest.Wait()
@@ -70,15 +70,15 @@ func TestProofsAreSeldomRepeatedWhileTheMachineCannotBecomeReady(t *testing.T) {
 		converge.ErrPending: true, converge.LockPending{FirstBoot: true}: true, converge.LockPending{}: false, converge.ErrTurn: false,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &proofs{wake: make(chan struct{}, 1)}
+			p := &proofScheduler{wake: make(chan struct{}, 1)}
 			p.last = func() *converge.Run { return &converge.Run{Outcomes: []converge.Outcome{{Err: wait}}} }
-			ctx, cancel := context.WithTimeout(t.Context(), waitingProof+time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), minProofRetryWhileWaiting+time.Second)
 			defer cancel()
 			rounds := 0
 			p.requestRound()
-			p.repeat(ctx, p.wake, provenEvery, func() bool { rounds++; return false })
+			p.repeat(ctx, p.wake, proofInterval, func() bool { rounds++; return false })
 			if (rounds == 2) != seldom {
-				t.Errorf("%#v: got %d rounds", wait, rounds)
+				t.Errorf("%#v: got %d rounds, want exactly 2: %v", wait, rounds, seldom)
 			}
 		})
 	}
@@ -86,39 +86,40 @@ func TestProofsAreSeldomRepeatedWhileTheMachineCannotBecomeReady(t *testing.T) {
 
 func TestFailureThatVerifyFindsIsTriedAgainSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		prover := &timed{right: time.Now().Add(2 * time.Second)}
+		prover := &recoveringProver{recoversAt: time.Now().Add(2 * time.Second)}
 		states := make(chan agentv1.ProofState, 2)
-		p := newProofs(prover, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+		p := newProofScheduler(prover, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 		p.last = func() *converge.Run { return nil }
 		p.done = func(set []*agentv1.Proof, _ bool, _ []byte) { states <- set[0].State }
 		p.state.Store(&desired.State{})
 		go p.run(t.Context())
 		if p.prove(t.Context(), true) {
-			t.Fatal("the proof holds before its time")
+			t.Fatal("the proof succeeded before the recovery")
 		}
 		for <-states != agentv1.ProofState_PROOF_STATE_PROVEN {
 		}
-		if late := time.Since(prover.right); late > time.Second {
+		if late := time.Since(prover.recoversAt); late > time.Second {
 			t.Errorf("the recovery is seen %s later", late)
 		}
 	})
 }
 
-// overtaken finds a file that waits for its turn. The turn is over by the time it has looked at the peers.
-type overtaken struct{ run *converge.Run }
+// racingProver fails the proof of files. Its Peers method replaces run with a clean one, as if a deferred change to a file had been
+// applied in the middle of the round.
+type racingProver struct{ run *converge.Run }
 
-func (*overtaken) Own(context.Context, *desired.State) []*agentv1.Proof {
+func (*racingProver) Own(context.Context, *desired.State) []*agentv1.Proof {
 	return []*agentv1.Proof{{Assumption: "files", State: agentv1.ProofState_PROOF_STATE_FAILED}}
 }
 
-func (p *overtaken) Peers(context.Context, *desired.State) []*agentv1.Proof {
+func (p *racingProver) Peers(context.Context, *desired.State) []*agentv1.Proof {
 	p.run = &converge.Run{}
 	return nil
 }
 
 func TestTurnDuringProofsIsNoFailure(t *testing.T) {
-	prover := &overtaken{&converge.Run{Outcomes: []converge.Outcome{{Resource: "file//etc/db.conf", Err: converge.ErrTurn}}}}
-	p := newProofs(prover, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+	prover := &racingProver{&converge.Run{Outcomes: []converge.Outcome{{Resource: "file//etc/db.conf", Err: converge.ErrTurn}}}}
+	p := newProofScheduler(prover, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 	p.last = func() *converge.Run { return prover.run }
 	p.done = func([]*agentv1.Proof, bool, []byte) {}
 	p.state.Store(&desired.State{})
@@ -127,8 +128,8 @@ func TestTurnDuringProofsIsNoFailure(t *testing.T) {
 	}
 }
 
-func TestDifferenceThatNoRunHasReachedIsNoFailure(t *testing.T) {
-	p := newProofs(&overtaken{}, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+func TestProofFailsOnlyAfterTheNewStateWasApplied(t *testing.T) {
+	p := newProofScheduler(&racingProver{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 	p.last = func() *converge.Run { return nil }
 	p.done = func([]*agentv1.Proof, bool, []byte) {}
 	p.proven.proofs = []*agentv1.Proof{{Assumption: "files", State: agentv1.ProofState_PROOF_STATE_PROVEN}}
@@ -137,24 +138,24 @@ func TestDifferenceThatNoRunHasReachedIsNoFailure(t *testing.T) {
 	before := p.prove(t.Context(), false)
 	p.applied.Store(p.state.Load())
 	if after := p.prove(t.Context(), false); !before || after {
-		t.Errorf("got it holding before the run: %v, after: %v, want only before", before, after)
+		t.Errorf("proven before the run: %v, after: %v, want only before", before, after)
 	}
 }
 
-// shaking is a machine on which a service crashes and recovers during the proofs.
-type shaking struct{ *settling }
+// crashingProver simulates a service that crashes and recovers during a round of proofs.
+type crashingProver struct{ *settling }
 
-func (shaking) Peers(context.Context, *desired.State) []*agentv1.Proof { return nil }
+func (crashingProver) Peers(context.Context, *desired.State) []*agentv1.Proof { return nil }
 
-func (s shaking) Own(context.Context, *desired.State) []*agentv1.Proof {
-	s.shake(true)
-	s.shake(false)
+func (s crashingProver) Own(context.Context, *desired.State) []*agentv1.Proof {
+	s.setUnstable(true)
+	s.setUnstable(false)
 	return []*agentv1.Proof{{Assumption: "services"}}
 }
 
-func TestProofsThatACrashOvertookAreNotSettled(t *testing.T) {
+func TestCrashDuringARoundLeavesTheStateUnproven(t *testing.T) {
 	s := &settling{state: []byte("h")}
-	p := newProofs(shaking{s}, &atomic.Pointer[desired.State]{}, s.now)
+	p := newProofScheduler(crashingProver{s}, &atomic.Pointer[desired.State]{}, s.now)
 	p.last = func() *converge.Run { return nil }
 	p.done = func(_ []*agentv1.Proof, _ bool, hash []byte) {
 		if len(hash) > 0 {
@@ -174,7 +175,7 @@ func TestFailureIsNeverExcused(t *testing.T) {
 }
 
 func TestFirstRoundWaitsForANewerState(t *testing.T) {
-	p := newProofs(&overtaken{}, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+	p := newProofScheduler(&racingProver{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 	p.last = func() *converge.Run { return nil }
 	p.done = func(set []*agentv1.Proof, _ bool, _ []byte) {
 		t.Errorf("got %v of a state that was not applied yet, want nothing", set)
@@ -185,17 +186,17 @@ func TestFirstRoundWaitsForANewerState(t *testing.T) {
 }
 
 // expiring finds a file that differs, and a certificate that expires.
-type expiring struct{ overtaken }
+type expiring struct{ racingProver }
 
 func (p *expiring) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
-	set := p.overtaken.Own(ctx, s)
+	set := p.racingProver.Own(ctx, s)
 	set[0].Failure = &agentv1.Failure{Kind: agentv1.FailureKind_FAILURE_KIND_EXPIRY}
 	return set
 }
 
 func TestExpiryIsReportedDuringAWaitButNeverAsTheCauseOfAFailure(t *testing.T) {
 	for err, want := range map[error]bool{converge.ErrTurn: true, converge.ErrAudit: false} {
-		p := newProofs(&expiring{}, &atomic.Pointer[desired.State]{}, func() moment { return moment{} })
+		p := newProofScheduler(&expiring{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 		p.last = func() *converge.Run {
 			return &converge.Run{Outcomes: []converge.Outcome{{Resource: "file//etc/www.pem", Err: err}}}
 		}
@@ -203,7 +204,7 @@ func TestExpiryIsReportedDuringAWaitButNeverAsTheCauseOfAFailure(t *testing.T) {
 		p.state.Store(&desired.State{})
 		holds := p.prove(t.Context(), false)
 		if warns := p.proven.proofs[0].Failure != nil; holds != want || warns != want {
-			t.Errorf("%v: got %v", err, p.proven.proofs)
+			t.Errorf("%v: got %v, want proven with a warning: %v", err, p.proven.proofs, want)
 		}
 	}
 }

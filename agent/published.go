@@ -8,13 +8,13 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// provesPorts reports whether a state has published ports that this agent can prove.
-func (p *proofs) provesPorts(s *desired.State) bool {
+// provesPorts reports whether s lists published ports (the ports of the pool's endpoints) and this agent is able to check them.
+func (p *proofScheduler) provesPorts(s *desired.State) bool {
 	return p.published != nil && s != nil && len(s.Pool.GetPublishedPorts()) > 0
 }
 
-// provePorts proves the published ports and reports whether all are open.
-func (p *proofs) provePorts(ctx context.Context) bool {
+// provePorts checks the published ports, publishes the results as proofs, and reports whether all ports are open.
+func (p *proofScheduler) provePorts(ctx context.Context) bool {
 	p.provingPorts.Lock()
 	defer p.provingPorts.Unlock()
 	s, at := p.stateToProve()
@@ -25,6 +25,6 @@ func (p *proofs) provePorts(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false // cancelled, so the result is meaningless
 	}
-	p.publish(&p.ports, set{found, at}, false)
+	p.publish(&p.ports, roundResult{found, at}, false)
 	return !slices.ContainsFunc(found, func(proof *agentv1.Proof) bool { return !proof.GetHolds() })
 }

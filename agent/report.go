@@ -20,14 +20,15 @@ import (
 )
 
 const (
-	// slow is how long an Apply runs before it is reported as progress.
-	slow = 500 * time.Millisecond
+	// slowApplyThreshold is how long an Apply runs before it is reported as progress.
+	slowApplyThreshold = 500 * time.Millisecond
 	// maxSkew is the clock offset from the servers above which reports warn. It is meant for offsets that break certificates, and is far
 	// above the limit of the clock proof.
 	maxSkew = 30 * time.Second
 )
 
-// reporter turns runs and proofs into reports, which contain only changes.
+// reporter turns the results of convergence runs and proofs into reports for the servers. It sends a report only when something has
+// changed. Each report has the machine's whole status, but normally only the proofs that changed.
 type reporter struct {
 	version string
 	send    func(*agentv1.Report)
@@ -35,12 +36,12 @@ type reporter struct {
 
 	mu     sync.Mutex
 	status *agentv1.Report
-	// busy fires when a resource takes long.
-	busy *time.Timer
+	// slowApplyTimer fires when applying a resource takes longer than slowApplyThreshold.
+	slowApplyTimer *time.Timer
 	// proofs are the outcomes as they were last put into the outbox, by machine and assumption.
 	proofs map[string]*agentv1.Proof
-	// whole requests that the next set be reported in full.
-	whole bool
+	// resendAllProofs makes the next report of proofs include the unchanged ones.
+	resendAllProofs bool
 	// facts are the latest facts. If factsPending is set, the next report includes them.
 	facts        *agentv1.Facts
 	factsPending bool
@@ -57,12 +58,12 @@ func newReporter(version string, send func(*agentv1.Report), skew func() time.Du
 func (r *reporter) applying(resource string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stopBusy()
-	var own *time.Timer
-	own = time.AfterFunc(slow, func() {
+	r.stopSlowApplyTimer()
+	var timer *time.Timer
+	timer = time.AfterFunc(slowApplyThreshold, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if r.busy != own {
+		if r.slowApplyTimer != timer {
 			return // the Apply finished as the timer fired
 		}
 		next := proto.CloneOf(r.status)
@@ -76,13 +77,13 @@ func (r *reporter) applying(resource string) {
 		}
 		r.put(next, nil, nil)
 	})
-	r.busy = own
+	r.slowApplyTimer = timer
 }
 
-func (r *reporter) stopBusy() {
-	if r.busy != nil {
-		r.busy.Stop()
-		r.busy = nil
+func (r *reporter) stopSlowApplyTimer() {
+	if r.slowApplyTimer != nil {
+		r.slowApplyTimer.Stop()
+		r.slowApplyTimer = nil
 	}
 }
 
@@ -90,20 +91,23 @@ func (r *reporter) stopBusy() {
 func (r *reporter) done(report converge.Report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.stopBusy()
+	r.stopSlowApplyTimer()
 	next := &agentv1.Report{AgentVersion: r.version, Converged: true, ProvenHash: r.status.ProvenHash}
 	s, ok := report.Epoch.(*desired.State)
 	if ok {
 		next.DesiredHash, next.PoolGeneration = s.Hash, s.PoolGeneration
 	}
 	if startsServices(report) {
-		next.ProvenHash = []byte{} // until they have run for a while
+		next.ProvenHash = []byte{} // Nothing is proven until the services have run for a while.
 	}
 	started := slices.ContainsFunc(report.Run.Outcomes, func(o converge.Outcome) bool { return changedService(o) && !o.Drift })
-	next.StartedServices = started || r.status.StartedServices && bytes.Equal(next.DesiredHash, r.status.DesiredHash)
-	next.Failure, next.Reclaim, next.Copy = firstFailure(report.Run), r.status.Reclaim, r.status.Copy
+	startedEarlier := r.status.StartedServices && bytes.Equal(next.DesiredHash, r.status.DesiredHash)
+	next.StartedServices = started || startedEarlier
+	next.Failure = firstFailure(report.Run)
+	next.Reclaim = r.status.Reclaim
+	next.Copy = r.status.Copy
 	skew := r.skew()
-	next.Interrupts = interrupted(report.Run)
+	next.Interrupts = pendingInterruptions(report.Run)
 	if next.Failure != nil {
 		next.Converged, next.Failed, next.Message = false, true, clip(next.Failure.Cause+" ("+next.Failure.Subject+")")
 	} else if err := report.Run.Failed(); err != nil {
@@ -132,7 +136,7 @@ func firstFailure(run *converge.Run) *agentv1.Failure {
 	return nil
 }
 
-// amend reports the last status with an edit.
+// amend applies edit to a copy of the last status and reports the result.
 func (r *reporter) amend(edit func(*agentv1.Report)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -141,8 +145,8 @@ func (r *reporter) amend(edit func(*agentv1.Report)) {
 	r.put(next, nil, nil)
 }
 
-// unsettled withdraws the claim that the proofs are of a settled machine.
-func (r *reporter) unsettled() {
+// clearProvenHash reports that the latest proofs do not prove the desired state any more, because a service has become unstable.
+func (r *reporter) clearProvenHash() {
 	r.amend(func(next *agentv1.Report) { next.ProvenHash = []byte{} })
 }
 
@@ -168,27 +172,29 @@ func (r *reporter) copied(progress *agentv1.CopyProgress) {
 func (r *reporter) connected() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.whole = true
+	r.resendAllProofs = true
 }
 
-// stored undoes connected if the servers' digest shows that they have lost nothing.
+// stored receives the digest of the proofs that the servers have stored. If it matches the agent's proofs, they need not all be sent
+// again.
 func (r *reporter) stored(digest []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if own := proofsum.Of(slices.Collect(maps.Values(r.proofs))); own != nil && bytes.Equal(own, digest) {
-		r.whole = false
+		r.resendAllProofs = false
 	}
 }
 
-// proven takes a complete set of proofs and reports the changed ones, or all. A proof that has left the set, such as one about a
-// removed peer, is reported without a state, which deletes it. For the hash, see proofs.done.
+// proven takes a complete set of proofs and reports the changed ones, or every proof if all is set. A proof that has left the set, such
+// as one about a removed peer, is reported without a state, which deletes it. For the hash, see proofScheduler.done.
 func (r *reporter) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.paused {
 		return
 	}
-	all, r.whole = all || r.whole, false
+	all = all || r.resendAllProofs
+	r.resendAllProofs = false
 	known := make(map[string]*agentv1.Proof, len(set))
 	var changed []*agentv1.Proof
 	for _, p := range set {
@@ -235,7 +241,7 @@ func (r *reporter) setFacts(f *agentv1.Facts, force bool) {
 	}
 }
 
-// hasBackup reports whether the latest facts say the same about the backup.
+// hasBackup reports whether the latest facts already contain the backup report b.
 func (r *reporter) hasBackup(b *agentv1.BackupReport) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -280,5 +286,5 @@ func describeSkew(skew time.Duration) string {
 	return fmt.Sprintf("the machine's clock is %s %s the servers'", skew.Abs().Round(time.Second), side)
 }
 
-// clip bounds a status message.
+// clip truncates a status message to 1 KiB.
 func clip(s string) string { return text.Clip(s, 1<<10) }

@@ -29,7 +29,7 @@ func TestOnlyChangesOfProofsAreReported(t *testing.T) {
 		name string
 		set  []*agentv1.Proof
 		all  bool
-		want string
+		want string // machine:state of each reported proof; 0 is deleted, 1 proven and 2 failed
 	}{
 		{"first", []*agentv1.Proof{proof("a", failed), proof("b", proven)}, false, "a:2 b:1"},
 		{"same", []*agentv1.Proof{proof("a", failed), proof("b", proven)}, false, ""},
@@ -81,7 +81,7 @@ func TestAReturningAgentRepeatsProofsUnlessTheServersHaveThem(t *testing.T) {
 	}
 }
 
-func TestStatusTellsWhatIsSlow(t *testing.T) {
+func TestStatusMessageReportsSlowResourcesSkewAndFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		skew := time.Duration(0)
 		r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return skew })
@@ -106,21 +106,21 @@ func TestStatusTellsWhatIsSlow(t *testing.T) {
 	})
 }
 
-// A timer that fired just before the run ended must not have the last word.
-func TestSlowIsNotToldAfterTheEnd(t *testing.T) {
+// A progress timer that fired just before the run ended must not overwrite the run's result.
+func TestProgressIsNotReportedAfterTheRunEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 		var last *agentv1.Report
 		r.send = func(report *agentv1.Report) { last = report }
 		r.applying("package/all")
 		r.mu.Lock()
-		time.Sleep(slow) // the timer's function waits for the lock
-		r.stopBusy()
+		time.Sleep(slowApplyThreshold) // the timer's function waits for the lock
+		r.stopSlowApplyTimer()
 		r.put(&agentv1.Report{Converged: true}, nil, nil)
 		r.mu.Unlock()
 		synctest.Wait()
 		if !last.Converged {
-			t.Errorf("the last word is %v", last)
+			t.Errorf("last report = %v, want it converged", last)
 		}
 	})
 }
@@ -133,8 +133,8 @@ func TestMessagesCanBeEncoded(t *testing.T) {
 	}
 }
 
-// reports returns a reporter and the status that its outbox would send.
-func reports() (*reporter, *agentv1.Report) {
+// newRecordingReporter returns a reporter and a message that always equals the last report that it sent.
+func newRecordingReporter() (*reporter, *agentv1.Report) {
 	r, last := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 }), &agentv1.Report{}
 	r.send = func(report *agentv1.Report) { proto.Reset(last); proto.Merge(last, report) }
 	return r, last
@@ -146,7 +146,7 @@ func runOf(hash string, o converge.Outcome) converge.Report {
 
 func TestFailureStaysWhileItsStepIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r, last := reports()
+		r, last := newRecordingReporter()
 		r.done(runOf("h", converge.Outcome{Resource: "service/a", Err: errors.New("no")}))
 		r.applying("service/a")
 		time.Sleep(time.Minute)
@@ -157,8 +157,8 @@ func TestFailureStaysWhileItsStepIsRetried(t *testing.T) {
 	})
 }
 
-func TestStartedServicesAreOfOneStateAndNoRepairs(t *testing.T) {
-	r, last := reports()
+func TestStartedServicesResetsWithANewStateAndIgnoresRepairs(t *testing.T) {
+	r, last := newRecordingReporter()
 	for i, c := range []struct {
 		hash                 string
 		changed, drift, want bool

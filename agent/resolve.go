@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
@@ -12,21 +13,26 @@ import (
 )
 
 const (
-	// resolveTimeout is as long as a server waits for a resolution.
+	// resolveTimeout equals the time that a server waits for the result.
 	resolveTimeout = 30 * time.Minute
-	// maxResolveError leaves room for the remedy in an answer's error.
+	// maxResolveError limits the bytes of an error message, so that the hint after it still fits into the answer.
 	maxResolveError = 700
 )
 
-// resolvePackages proposes a package lock. It waits for a run of the current desired state, which sets up the proxy and apt's files.
+// resolvePackages chooses exact package versions for the pool's package lock, which makes all its machines install the same versions.
+// It first waits for a convergence run of the current desired state, because that run sets up the proxy and apt's files.
 func (a *Agent) resolvePackages(ctx context.Context, q *agentv1.ResolvePackages) (*agentv1.Resolution, error) {
 	if a.config.Parts.Resolve == nil {
 		return nil, errs.New(errs.Unsupported, "this machine cannot resolve packages")
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
+	isApplied := func(s *desired.State) bool {
+		applied := a.proofs.applied.Load()
+		return s != nil && applied != nil && applied.PoolGeneration == s.PoolGeneration
+	}
 	s := a.state.Load()
-	for ; s == nil || a.proofs.applied.Load() == nil || a.proofs.applied.Load().PoolGeneration != s.PoolGeneration; s = a.state.Load() {
+	for ; !isApplied(s); s = a.state.Load() {
 		if !times.Sleep(ctx, 50*time.Millisecond) {
 			return nil, errs.New(errs.Timeout, "cannot resolve packages: the machine is still applying its desired state")
 		}

@@ -10,14 +10,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// resourceLog remembers the latest difference of each resource, for up to maxDifferences resources. The zero value is empty.
+// resourceLog remembers how each resource last differed from the desired state, for the servers' ListResources request. It covers up to
+// maxDifferences resources. The zero value is empty.
 type resourceLog struct {
 	mu sync.Mutex
 	// resources is replaced as a whole, so answers may share it.
 	resources []*agentv1.ResourceChange
 }
 
-// recordRun notes the state of the run's resources, and forgets all others.
+// recordRun updates the log from a convergence run, and drops the resources that are not part of the run.
 func (l *resourceLog) recordRun(run *converge.Run) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -29,11 +30,13 @@ func (l *resourceLog) recordRun(run *converge.Run) {
 	for _, o := range run.Outcomes[:min(len(run.Outcomes), maxDifferences)] {
 		last := previous[o.Resource]
 		r := &agentv1.ResourceChange{Resource: o.Resource, Diff: last.GetDiff(), Drift: last.GetDrift(), At: last.GetAt()}
-		if o.Changed || o.Diff != "" && o.Diff != r.Diff {
+		newDiff := o.Diff != "" && o.Diff != r.Diff
+		if o.Changed || newDiff {
 			r.Diff, r.Drift, r.At = o.Diff, o.Drift, timestamppb.New(run.Ended)
 		}
 		r.Audit = o.Err != nil && o.Diff != ""
-		if o.Err != nil && !o.Waits() && !errors.Is(o.Err, converge.ErrAudit) && !errors.Is(o.Err, converge.ErrHeld) {
+		onlyChecked := errors.Is(o.Err, converge.ErrAudit) || errors.Is(o.Err, converge.ErrHeld)
+		if o.Err != nil && !o.Waits() && !onlyChecked {
 			r.Error, r.Failure = clip(o.Err.Error()), o.Failure()
 		}
 		l.resources = append(l.resources, r)

@@ -18,7 +18,7 @@ func TestResourceLogKeepsTheLastDifferenceOfCurrentResources(t *testing.T) {
 		{Resource: "removed"}, {Resource: "file", Diff: "+a", Changed: true, Drift: true}, {Resource: "unit", Err: errors.New("broken")},
 	}})
 	if got := log.list().Resources[2]; got.Error != "broken" {
-		t.Errorf("the failing resource is %v", got)
+		t.Errorf("the failing resource is %v, want the error broken", got)
 	}
 	log.recordRun(&converge.Run{Ended: time.Unix(2, 0), Outcomes: []converge.Outcome{{Resource: "file"}, {Resource: "unit"}}})
 	want := &agentv1.ResourceList{Resources: []*agentv1.ResourceChange{

@@ -11,11 +11,13 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// handleRun reports a finished run and schedules proofs.
+// handleRun is called after each convergence run. It records and reports the result, cleans up after a success, and requests a new
+// round of proofs (the checks that verify the machine) if their outcome may have changed.
 func (a *Agent) handleRun(r converge.Report) {
 	before := a.lastRun.Swap(r.Run)
 	if (before == nil || before.AwaitsLock()) && !r.Run.AwaitsLock() {
-		// Once a run is reported that did not wait for the package lock, the machine may serve.
+		// The first boot ends with the first run that did not have to wait for the pool's locked package versions, because the machine
+		// may receive traffic once that run is reported.
 		if err := a.config.Host.Remove(cloudinit.FirstBootPath); err != nil {
 			a.config.Logger.Warn("cannot record the end of the first boot", "error", err)
 		}
@@ -28,7 +30,7 @@ func (a *Agent) handleRun(r converge.Report) {
 	a.refreshVersions(s)
 	a.reporter.done(r)
 	if r.Run.Err() == nil {
-		a.copying.matches(s)
+		a.diskCopy.notifyConverged(s)
 		if err := service.Prune(a.config.Host); err != nil {
 			a.config.Logger.Warn("cannot remove the copies of earlier files", "error", err)
 		}
@@ -55,6 +57,7 @@ func (a *Agent) handleRun(r converge.Report) {
 	}
 }
 
+// proven passes a complete set of proofs to the servers and the status file.
 func (a *Agent) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	a.reporter.proven(set, all, hash)
 	a.status.proven(set)

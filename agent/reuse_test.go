@@ -13,21 +13,21 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// costly counts the probes that it could not reuse. Its proofs have the given state.
-type costly struct {
+// countingProver counts the probes that it had to run because no result was cached. Its proofs have the given state.
+type countingProver struct {
 	state      agentv1.ProofState
 	own, peers int
 }
 
-func (c *costly) Own(ctx context.Context, _ *desired.State) []*agentv1.Proof {
+func (c *countingProver) Own(ctx context.Context, _ *desired.State) []*agentv1.Proof {
 	return c.probe(ctx, &c.own)
 }
 
-func (c *costly) Peers(ctx context.Context, _ *desired.State) []*agentv1.Proof {
+func (c *countingProver) Peers(ctx context.Context, _ *desired.State) []*agentv1.Proof {
 	return c.probe(ctx, &c.peers)
 }
 
-func (c *costly) probe(ctx context.Context, count *int) []*agentv1.Proof {
+func (c *countingProver) probe(ctx context.Context, count *int) []*agentv1.Proof {
 	if _, ok := prove.Recall(ctx, "probe"); !ok {
 		*count++
 		prove.Remember(ctx, "probe", "")
@@ -35,30 +35,32 @@ func (c *costly) probe(ctx context.Context, count *int) []*agentv1.Proof {
 	return []*agentv1.Proof{proof("a", c.state)}
 }
 
+// Each case runs two rounds of proofs, and describes what differs in the second. A count of 1 means that the cached result was reused,
+// and 2 that the probe ran again.
 func TestWhichProbesASecondRoundRepeats(t *testing.T) {
 	for name, c := range map[string]struct {
-		at           moment
-		newState     string
-		after        time.Duration
-		held, verify bool
-		own, peers   int
+		at                 settleSnapshot
+		newState           string
+		after              time.Duration
+		proven, verify     bool
+		wantOwn, wantPeers int
 	}{
-		"a retry":               {own: 1, peers: 1},
-		"a late retry":          {after: 10 * time.Second, own: 2, peers: 2},
-		"no retry":              {held: true, own: 2, peers: 1},
-		"a service has settled": {at: moment{hash: "h"}, own: 2, peers: 1},
-		"a service has crashed": {at: moment{shakes: 1}, own: 2, peers: 1},
-		"a run made a change":   {at: moment{since: time.Unix(1, 0)}, own: 2, peers: 2},
-		"a new state":           {newState: "2", own: 2, peers: 2},
-		"verify":                {verify: true, own: 2, peers: 2},
+		"a retry":               {wantOwn: 1, wantPeers: 1},
+		"a late retry":          {after: 10 * time.Second, wantOwn: 2, wantPeers: 2},
+		"no retry":              {proven: true, wantOwn: 2, wantPeers: 1},
+		"a service has settled": {at: settleSnapshot{hash: "h"}, wantOwn: 2, wantPeers: 1},
+		"a service has crashed": {at: settleSnapshot{disruptions: 1}, wantOwn: 2, wantPeers: 1},
+		"a run made a change":   {at: settleSnapshot{since: time.Unix(1, 0)}, wantOwn: 2, wantPeers: 2},
+		"a new state":           {newState: "2", wantOwn: 2, wantPeers: 2},
+		"verify":                {verify: true, wantOwn: 2, wantPeers: 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			prover := &costly{state: agentv1.ProofState_PROOF_STATE_FAILED}
-			if c.held {
+			prover := &countingProver{state: agentv1.ProofState_PROOF_STATE_FAILED}
+			if c.proven {
 				prover.state = agentv1.ProofState_PROOF_STATE_PROVEN
 			}
-			var at moment
-			p := newProofs(prover, &atomic.Pointer[desired.State]{}, func() moment { return at })
+			var at settleSnapshot
+			p := newProofScheduler(prover, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return at })
 			p.last = func() *converge.Run { return nil }
 			p.done = func([]*agentv1.Proof, bool, []byte) {}
 			p.state.Store(&desired.State{Hash: []byte("h")})
@@ -67,8 +69,8 @@ func TestWhichProbesASecondRoundRepeats(t *testing.T) {
 			at = c.at
 			p.state.Store(&desired.State{Hash: []byte("h" + c.newState)})
 			p.prove(t.Context(), c.verify)
-			if prover.own != c.own || prover.peers != c.peers {
-				t.Errorf("%s: got %d own probes and %d of peers, want %d and %d", name, prover.own, prover.peers, c.own, c.peers)
+			if prover.own != c.wantOwn || prover.peers != c.wantPeers {
+				t.Errorf("%s: got %d own probes and %d of peers, want %d and %d", name, prover.own, prover.peers, c.wantOwn, c.wantPeers)
 			}
 		})
 	}

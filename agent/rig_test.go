@@ -7,20 +7,20 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// recorder tells which units were started.
-type recorder struct {
+// unitRecorder is a fake systemd that sends the names of started and restarted units to channels.
+type unitRecorder struct {
 	host.Units
 	started, restarted chan string
 	restarts           int
 }
 
-func (r *recorder) Start(_ context.Context, name string) error {
+func (r *unitRecorder) Start(_ context.Context, name string) error {
 	r.started <- name
 	return nil
 }
 
-// Restart ends, the first time, as that of the agent's own unit does: with the agent.
-func (r *recorder) Restart(ctx context.Context, name string) error {
+// Restart blocks until ctx ends the first time it is called, as it does when the agent restarts its own unit.
+func (r *unitRecorder) Restart(ctx context.Context, name string) error {
 	r.restarted <- name
 	if r.restarts++; r.restarts > 1 {
 		return nil
@@ -29,8 +29,8 @@ func (r *recorder) Restart(ctx context.Context, name string) error {
 	return ctx.Err()
 }
 
-// timers never fire.
-type timers struct{}
+// noopTimers never fire.
+type noopTimers struct{}
 
-func (timers) Arm(context.Context, string, time.Duration, []string) error { return nil }
-func (timers) Disarm(context.Context, string) error                       { return nil }
+func (noopTimers) Arm(context.Context, string, time.Duration, []string) error { return nil }
+func (noopTimers) Disarm(context.Context, string) error                       { return nil }

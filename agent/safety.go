@@ -27,7 +27,8 @@ const watchdogSlack = 30 * time.Second
 // upgradeResource is the resource name of an upgrade in reports.
 const upgradeResource = "agent/upgrade"
 
-// confirmer creates the guard for changes that can cut the machine off.
+// confirmer creates the component that rolls back a risky change, such as new firewall rules, unless the machine is confirmed to be
+// reachable afterwards.
 func (a *Agent) confirmer() (converge.Confirmer, error) {
 	listening := func(ctx context.Context) {
 		if a.config.Parts.Confirm == nil {
@@ -35,7 +36,7 @@ func (a *Agent) confirmer() (converge.Confirmer, error) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, listenTimeout)
 		defer cancel()
-		a.confirming.wait(ctx)
+		a.confirmListener.wait(ctx)
 	}
 	return confirm.New(confirm.Config{
 		Host: a.config.Host, Dialer: a.link, Timers: a.config.Parts.Timers, Linked: a.link.Linked, Listening: listening,
@@ -43,8 +44,8 @@ func (a *Agent) confirmer() (converge.Confirmer, error) {
 	})
 }
 
-// running returns the base name of the agent's executable, or "" if an upgrade did not install it.
-func running() string {
+// runningExecutable returns the base name of the agent's executable, or "" if an upgrade did not install it.
+func runningExecutable() string {
 	path, err := os.Executable()
 	if err != nil || filepath.Dir(path) != filepath.Dir(upgrade.Program) || path == upgrade.Program {
 		return ""
@@ -68,7 +69,9 @@ func (a *Agent) undoUnconfirmed(ctx context.Context) {
 	}
 }
 
-// handleSessions does the work that needs a session, and reports a rolled-back upgrade until the servers acknowledge it.
+// handleSessions runs until ctx ends. Whenever a session with a server starts, it retries failed resources and confirms a pending
+// upgrade of the agent. It rolls the upgrade back if no session starts in time and the watchdog has not acted. It also reports an
+// earlier rollback until the servers acknowledge it.
 func (a *Agent) handleSessions(ctx context.Context) error {
 	var overdue <-chan time.Time
 	if a.upgrader != nil {
@@ -89,7 +92,7 @@ func (a *Agent) handleSessions(ctx context.Context) error {
 				a.config.Logger.Error("cannot roll back the upgrade", "error", err)
 			}
 			continue
-		case <-a.linked:
+		case <-a.sessionStarted:
 		}
 		// Resources may have failed for lack of a server.
 		a.runner.Retry()
@@ -133,7 +136,7 @@ func Undo(ctx context.Context, h *host.Host, what string) (undone []string, err 
 		if err != nil {
 			return nil, err
 		}
-		if was, err := upgrade.Booted(h, boot); was || err != nil {
+		if rolledBack, err := upgrade.Booted(h, boot); rolledBack || err != nil {
 			return []string{upgradeResource}, err
 		}
 		return nil, nil
@@ -150,8 +153,8 @@ func Undo(ctx context.Context, h *host.Host, what string) (undone []string, err 
 		}
 	}
 	if what != "change" {
-		was, err := upgrade.Undo(ctx, h, "it had no session with a server in time")
-		if was {
+		rolledBack, err := upgrade.Undo(ctx, h, "it had no session with a server in time")
+		if rolledBack {
 			undone = append(undone, upgradeResource)
 		}
 		return undone, err

@@ -13,24 +13,26 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// settling tracks which desired state the machine is in and since when, because proofs of a just-started service are unreliable.
+// settling tracks whether the machine has settled: a desired state is applied, and the services have been running steadily. Proofs (the
+// checks that verify the machine) are accepted for a desired state only then, because a service that has just started may still crash.
 type settling struct {
 	mu    sync.Mutex
 	state []byte
 	// since is the time of the last change. After a service starts, it is vitals.Steady in the future.
 	since time.Time
-	// shaky means that a unit is down or has only just come up, and shakes counts how often that began.
-	shaky  bool
-	shakes int
+	// unstable means that a systemd unit is down or has only just come up. disruptions counts how often the machine became unstable.
+	unstable    bool
+	disruptions int
 }
 
-// moment identifies the machine's state at the start of a round of proofs.
-type moment struct {
+// settleSnapshot identifies the machine's state at the start of a round of proofs. Two rounds with equal snapshots observed the same
+// state.
+type settleSnapshot struct {
 	// hash identifies the desired state that the machine had settled in, or is empty.
 	hash string
 	// since is when a run last changed something.
-	since  time.Time
-	shakes int
+	since       time.Time
+	disruptions int
 }
 
 // recordRun records a finished run. If it started services, the result is the time until the machine has settled, otherwise 0.
@@ -40,8 +42,8 @@ func (s *settling) recordRun(r converge.Report) time.Duration {
 	if epoch, ok := r.Epoch.(*desired.State); ok {
 		s.state = epoch.Hash
 	}
-	if len(interrupted(r.Run)) > 0 {
-		s.state = nil // while the machine waits for its turn, proofs describe the previous state
+	if len(pendingInterruptions(r.Run)) > 0 {
+		s.state = nil // Changes wait for permission to interrupt a service, so proofs describe the previous state.
 	}
 	if startsServices(r) {
 		s.since = time.Now().Add(vitals.Steady)
@@ -53,24 +55,24 @@ func (s *settling) recordRun(r converge.Report) time.Duration {
 	return 0
 }
 
-// now returns the current moment.
-func (s *settling) now() moment {
+// now returns a snapshot of the current state.
+func (s *settling) now() settleSnapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.shaky || time.Now().Before(s.since) {
-		return moment{since: s.since, shakes: s.shakes}
+	if s.unstable || time.Now().Before(s.since) {
+		return settleSnapshot{since: s.since, disruptions: s.disruptions}
 	}
-	return moment{string(s.state), s.since, s.shakes}
+	return settleSnapshot{string(s.state), s.since, s.disruptions}
 }
 
-// shake records whether the machine is shaky, and reports whether that has just begun.
-func (s *settling) shake(shaky bool) (began bool) {
+// setUnstable records whether the machine is unstable, and reports whether it has just become so.
+func (s *settling) setUnstable(unstable bool) (began bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if began = shaky && !s.shaky; began {
-		s.shakes++
+	if began = unstable && !s.unstable; began {
+		s.disruptions++
 	}
-	s.shaky = shaky
+	s.unstable = unstable
 	return began
 }
 
@@ -82,7 +84,8 @@ func changedService(o converge.Outcome) bool {
 	return o.Changed && (strings.HasPrefix(o.Resource, "service/") || strings.HasPrefix(o.Resource, "daemon/"))
 }
 
-// repairedService reports whether a change repaired a service that had drifted. A reload only follows the repair of a file.
+// repairedService reports whether a change repaired a service that had drifted. A mere reload is excluded, because it results from the
+// repair of a file.
 func repairedService(c *agentv1.ResourceChange) bool {
 	return c.GetDrift() && c.GetError() == "" && strings.HasPrefix(c.GetResource(), "service/") && !service.OnlyReloads(c.GetDiff())
 }

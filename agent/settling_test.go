@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 )
 
-// What is proven while a service has run for a moment only is not said of the machine's state.
+// After a file changes, the machine has settled at once. After a service starts, it has settled only when the service has run for a
+// while.
 func TestServicesSettleFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s settling
@@ -19,7 +20,7 @@ func TestServicesSettleFirst(t *testing.T) {
 			}})
 		}
 		if wait := run("file//etc/motd"); wait != 0 || s.now().hash != "h" {
-			t.Errorf("a file settles after %s in %q", wait, s.now().hash)
+			t.Errorf("a file settles after %s in state %q, want at once in h", wait, s.now().hash)
 		}
 		wait := run("service/app.service")
 		if s.now().hash != "" {

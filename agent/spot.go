@@ -6,25 +6,26 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// noteSpot starts the watch for a notice once a desired state says that the machine is a spot machine. That never ceases to be true.
-func (a *Agent) noteSpot(m *agentv1.MachineComponent) {
+// startReclaimWatch unblocks watchReclaim if m is a spot machine. The watch never needs to be stopped, because a spot machine stays
+// one.
+func (a *Agent) startReclaimWatch(m *agentv1.MachineComponent) {
 	if !m.GetSpot() {
 		return
 	}
 	select {
-	case a.spot <- m.GetMetadataService():
+	case a.spotProvider <- m.GetMetadataService():
 	default:
 	}
 }
 
-// watchReclaim reports the cloud's notice that it takes the machine away. The servers do the rest.
+// watchReclaim waits for the cloud's notice that it is reclaiming this spot machine, and reports it to the servers, which act on it.
 func (a *Agent) watchReclaim(ctx context.Context) error {
 	if a.config.Parts.Reclaim == nil {
 		return nil
 	}
 	select {
 	case <-ctx.Done():
-	case kind := <-a.spot:
+	case kind := <-a.spotProvider:
 		if notice := a.config.Parts.Reclaim(ctx, kind); notice != nil {
 			a.reporter.reclaimed(notice)
 			a.config.Logger.Warn("the cloud reclaims the machine", "notice", notice.GetMessage())

@@ -11,14 +11,16 @@ import (
 // sshAccessEvery is how often revocations are applied again, in case they could not be written or their files were damaged.
 const sshAccessEvery = time.Minute
 
-// offerSSHAccess passes the servers' newest revocations to keepSSHAccess, without waiting for the disk.
+// offerSSHAccess passes the servers' latest revocations of SSH certificates to applySSHRevocations, without waiting for them to be
+// written.
 func (a *Agent) offerSSHAccess(access *agentv1.SshAccess) {
 	a.sshAccess.Store(access)
 	notify(a.sshChanged)
 }
 
-// keepSSHAccess applies revocations until ctx ends. It does not use the runner, which may be held, auditing or busy for a long time.
-func (a *Agent) keepSSHAccess(ctx context.Context) error {
+// applySSHRevocations applies the revocations to sshd until ctx ends. It bypasses the convergence runner, which may be suspended by an
+// operator's hold, in audit mode, or busy for a long time.
+func (a *Agent) applySSHRevocations(ctx context.Context) error {
 	if !a.config.Parts.SSHAccess {
 		return nil
 	}

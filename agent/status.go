@@ -32,7 +32,8 @@ type Status struct {
 	// PoolGeneration and Run describe the last finished run.
 	PoolGeneration uint64     `json:"pool_generation"`
 	Run            *RunStatus `json:"run,omitempty"`
-	// Turn describes the service-interrupting changes that wait for the machine's turn; nil if there are none.
+	// Turn describes the changes that wait for the machine's turn, that is, the servers' permission to interrupt a service. It is nil
+	// if there are none.
 	Turn *TurnStatus `json:"turn,omitempty"`
 	// Hold says who keeps the agent from repairing the machine, and why. It is empty if nobody does.
 	Hold string `json:"hold,omitempty"`
@@ -111,10 +112,11 @@ func newStatusFile(h *host.Host, s Status, fail func(error)) *statusFile {
 	return &statusFile{host: h, status: s, fail: fail}
 }
 
-func (f *statusFile) change(with func(*Status)) {
+// change applies update to the status and rewrites the file.
+func (f *statusFile) change(update func(*Status)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	with(&f.status)
+	update(&f.status)
 	f.status.Confirm = confirm.ReadStatus(f.host)
 	if f.sources != nil {
 		f.status.Events = f.sources()
@@ -150,7 +152,7 @@ func (f *statusFile) recordRun(r converge.Report) {
 	}
 	f.change(func(s *Status) {
 		s.Run = run
-		s.Turn = s.Turn.next(interrupted(r.Run))
+		s.Turn = s.Turn.next(pendingInterruptions(r.Run))
 		for _, c := range r.Changes {
 			if c.Drift || c.Audit {
 				s.Drift = append(s.Drift, DriftStatus{c.At.AsTime(), c.Resource, c.Diff, c.Error, c.Audit})
@@ -163,7 +165,7 @@ func (f *statusFile) recordRun(r converge.Report) {
 	})
 }
 
-// next is the status after a run has determined the required interruptions.
+// next returns the TurnStatus after a run that left the given interruptions pending. It preserves the start of the wait. t may be nil.
 func (t *TurnStatus) next(interrupts []string) *TurnStatus {
 	if len(interrupts) == 0 {
 		return nil

@@ -24,9 +24,9 @@ const (
 	restarts = "restart db.service: /etc/db.conf changes"
 )
 
-// serving is a pool with a service that is restarted for its file, and a file that nobody reads.
-func serving(content string) *agentv1.PoolComponent {
-	p := pool(content)
+// poolWithService returns a pool with a service that restarts when /etc/db.conf changes, and /etc/motd, which affects no service.
+func poolWithService(content string) *agentv1.PoolComponent {
+	p := poolWithMotd(content)
 	p.Files = append(p.Files, &agentv1.File{Path: "/etc/db.conf", Source: &agentv1.File_Content{Content: []byte(content)}})
 	p.Services = []*agentv1.Service{{Name: db, Running: true, Enabled: true, RestartOn: []string{"/etc/db.conf"}}}
 	return p
@@ -38,8 +38,8 @@ func withServices(p *agent.Parts) {
 	}
 }
 
-// say gives a desired state, with or without a turn.
-func say(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, wait bool) {
+// sendDesiredWithWait sends a desired state. If wait is set, the machine does not have its turn: the permission to interrupt a service.
+func sendDesiredWithWait(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, wait bool) {
 	t.Helper()
 	d, components := agenttest.Desired(t, p)
 	d = proto.CloneOf(d)
@@ -50,7 +50,7 @@ func say(t *testing.T, in *agenttest.Session, p *agentv1.PoolComponent, wait boo
 	}
 }
 
-func conf(t *testing.T, h host.Host) string {
+func dbConf(t *testing.T, h host.Host) string {
 	t.Helper()
 	data, err := h.ReadFile("/etc/db.conf")
 	if err != nil {
@@ -65,63 +65,65 @@ func TestTheMachineWaitsForItsTurn(t *testing.T) {
 	units := &hosttest.Units{}
 	units.Set(db, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
 	h.Units = units
-	_, stop := startWith(t, h, withServices)
-	in := session(t, s)
-	say(t, in, serving("one"), false)
+	_, stop := startAgentWith(t, h, withServices)
+	in := awaitSession(t, s)
+	sendDesiredWithWait(t, in, poolWithService("one"), false)
 	converged := func(all *agentv1.Report) bool {
 		return all.Converged && len(all.Interrupts) == 0 && len(all.Proofs) > 0
 	}
 	waits := func(all *agentv1.Report) bool {
 		return !all.Converged && slices.Equal(all.Interrupts, []string{restarts}) && all.Message == "waits for its turn: "+restarts
 	}
-	until(t, in, "the first state", converged)
+	awaitReport(t, in, "the first state", converged)
 
-	say(t, in, serving("two"), true)
-	until(t, in, "waiting", func(all *agentv1.Report) bool {
+	// Without a turn, only the change that needs no restart is applied.
+	sendDesiredWithWait(t, in, poolWithService("two"), true)
+	awaitReport(t, in, "waiting", func(all *agentv1.Report) bool {
 		return waits(all) && !slices.ContainsFunc(all.Changes, func(c *agentv1.ResourceChange) bool { return c.Error != "" })
 	})
-	if motd(t, h) != "p-1 two\n" || conf(t, h) != "one" {
-		t.Errorf("motd %q, conf %q: want only the first to be new", motd(t, h), conf(t, h))
+	if motd(t, h) != "p-1 two\n" || dbConf(t, h) != "one" {
+		t.Errorf("motd %q, conf %q: want only the first to be new", motd(t, h), dbConf(t, h))
 	}
 	var out bytes.Buffer
 	if status, err := agent.ReadStatus(h); err != nil || status.Print(&out) != nil || !strings.Contains(out.String(), "waits for it since") || !strings.Contains(out.String(), restarts) {
-		t.Errorf("status %v:\n%s", err, &out)
+		t.Errorf("ReadStatus = %v, want the pending restart in:\n%s", err, &out)
 	}
 
-	// It is no other after the agent was started again, with no server in reach.
+	// The change still waits after the agent restarts while no server is reachable.
 	stop()
 	s.Stop()
-	_, stop = startWith(t, h, withServices)
+	_, stop = startAgentWith(t, h, withServices)
 	s.Listen(t, s.Addr)
-	in = session(t, s)
-	until(t, in, "waiting from the cache", waits)
-	if got := strings.Join(units.Log(), ", "); got != "start "+db || conf(t, h) != "one" {
-		t.Errorf("units %q, conf %q", got, conf(t, h))
+	in = awaitSession(t, s)
+	awaitReport(t, in, "waiting from the cache", waits)
+	if got := strings.Join(units.Log(), ", "); got != "start "+db || dbConf(t, h) != "one" {
+		t.Errorf("units %q, conf %q; want no restart and the old content", got, dbConf(t, h))
 	}
 
-	say(t, in, serving("two"), false)
-	until(t, in, "the turn", converged)
-	if got := strings.Join(units.Log(), ", "); got != "start "+db+", restart "+db || conf(t, h) != "two" {
-		t.Errorf("units %q, conf %q", got, conf(t, h))
+	// With the turn, the file changes and the service restarts.
+	sendDesiredWithWait(t, in, poolWithService("two"), false)
+	awaitReport(t, in, "the turn", converged)
+	if got := strings.Join(units.Log(), ", "); got != "start "+db+", restart "+db || dbConf(t, h) != "two" {
+		t.Errorf("units %q, conf %q; want one restart and the new content", got, dbConf(t, h))
 	}
 	stop()
 }
 
-// A server that knows no turns never says wait.
+// A server that does not support turns never sets Wait, so changes are applied at once.
 func TestWithoutTurnsNothingWaits(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
 	units := &hosttest.Units{}
 	units.Set(db, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	h.Units = units
-	startWith(t, h, withServices)
-	in := session(t, s)
+	startAgentWith(t, h, withServices)
+	in := awaitSession(t, s)
 	for i, content := range []string{"one", "two"} {
-		d, _ := agenttest.Desired(t, serving(content))
-		give(t, in, serving(content))
-		until(t, in, content, func(all *agentv1.Report) bool { return all.Converged && bytes.Equal(all.DesiredHash, d.Hash) })
-		if got := len(units.Log()); got != i+1 || conf(t, h) != content {
-			t.Errorf("units %q, conf %q", units.Log(), conf(t, h))
+		d, _ := agenttest.Desired(t, poolWithService(content))
+		sendDesired(t, in, poolWithService(content))
+		awaitReport(t, in, content, func(all *agentv1.Report) bool { return all.Converged && bytes.Equal(all.DesiredHash, d.Hash) })
+		if got := len(units.Log()); got != i+1 || dbConf(t, h) != content {
+			t.Errorf("units %q, conf %q; want one operation per change and the new content", units.Log(), dbConf(t, h))
 		}
 	}
 }
@@ -132,11 +134,11 @@ func TestPreviewSaysWhatIsInterrupted(t *testing.T) {
 	units := &hosttest.Units{}
 	units.Set(db, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
 	h.Units = units
-	startWith(t, h, withServices)
-	in := session(t, s)
-	give(t, in, serving("one"))
-	until(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged })
-	d, components := agenttest.Desired(t, serving("two"))
+	startAgentWith(t, h, withServices)
+	in := awaitSession(t, s)
+	sendDesired(t, in, poolWithService("one"))
+	awaitReport(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged })
+	d, components := agenttest.Desired(t, poolWithService("two"))
 	a := in.Ask(t, &agentv1.Ask{Id: "p", Kind: &agentv1.Ask_Preview{Preview: &agentv1.Preview{Desired: d, Components: components}}})
 	var said []string
 	for _, c := range a.GetPreview().GetDifferences() {

@@ -12,8 +12,9 @@ import (
 	"github.com/provisionr/provisionr/agent/converge/vitals"
 )
 
-// watched is what the watcher is set to: the resources' triggers, and the parts of listed units.
-type watched struct {
+// watchList is everything that the agent watches for changes: the resources' triggers (such as their files), and parts, the systemd
+// units that belong to a service in the manifest without being listed themselves.
+type watchList struct {
 	mu       sync.Mutex
 	triggers []converge.Trigger
 	parts    []string
@@ -37,7 +38,7 @@ func (a *Agent) watchResources(triggers []converge.Trigger) {
 	a.setWatcher()
 }
 
-// watchParts replaces the parts of listed units.
+// watchParts replaces the watched units that are parts of the manifest's services.
 func (a *Agent) watchParts(parts []string) {
 	a.watched.mu.Lock()
 	defer a.watched.mu.Unlock()
@@ -60,7 +61,7 @@ func (a *Agent) setWatcher() {
 	a.watcher.Set(all)
 }
 
-// touch passes the watcher's events on.
+// touch forwards the watcher's events to the runner and, for systemd units, to the monitor of units.
 func (a *Agent) touch(triggers ...converge.Trigger) {
 	a.runner.Touch(triggers...)
 	for _, t := range triggers {
@@ -70,7 +71,7 @@ func (a *Agent) touch(triggers ...converge.Trigger) {
 	}
 }
 
-// missed has everything looked at again, because events may have been lost.
+// missed requests a check of all resources and services. The watcher calls it when events may have been lost.
 func (a *Agent) missed() {
 	a.runner.Missed()
 	if s := a.state.Load(); s != nil {
@@ -80,31 +81,38 @@ func (a *Agent) missed() {
 	}
 }
 
-// unitChanged reacts to a new judgement of a listed unit.
+// unitChanged is called when the health of a service in the manifest changes. It triggers a repair if needed, and decides whether to
+// repeat the proofs (the checks that verify the machine) right away.
 func (a *Agent) unitChanged(c vitals.Change) {
 	a.watchParts(c.Parts)
 	if c.Repair || c.Fails {
 		a.runner.Touch(converge.Trigger{Kind: converge.OnUnit, Name: c.Unit})
 	}
-	// A person may have cured it, and the back-off of the last failed start would keep the machine out of service.
+	// An operator may have fixed the unit. Skip the backoff of its last failed start, which would keep the machine out of service.
 	if c.Recovered {
 		a.runner.Retry()
 	}
-	if a.settling.shake(c.Shaky) {
-		a.proofs.between(a.reporter.unsettled)
+	if a.settling.setUnstable(c.Shaky) {
+		a.proofs.withPublishLock(a.reporter.clearProvenHash)
 	}
-	// A round follows when the started services have settled. One just before that could not count, and would delay it.
+	// A round of proofs is already scheduled for when the started services have settled. An earlier round would prove nothing and delay
+	// it.
 	if !c.Fails && !c.Recovered && time.Now().Before(a.settling.now().since) {
 		return
 	}
-	// Proofs of a state that is half applied would fail for no reason, and a round follows its first run. Only bad news cannot wait.
+	// Proofs of a half-applied state would fail spuriously, and a round follows its first run anyway. Only a failing unit is reported
+	// at once.
 	applied, s := a.proofs.applied.Load(), a.state.Load()
-	if applied == nil || !c.Fails && !bytes.Equal(applied.Hash, s.Hash) {
+	if applied == nil {
 		return
 	}
-	// Each stage of a restart in the machine's turn is a change. Whole rounds would slow the service's start, and one follows when it is steady.
-	takesTurn := !s.Wait && len(interrupted(a.lastRun.Load())) > 0
-	if takesTurn && c.Shaky && !c.Fails && !c.Recovered {
+	if !c.Fails && !bytes.Equal(applied.Hash, s.Hash) {
+		return
+	}
+	// During a planned restart, this function is called at each stage. Run only the health and port checks, because full rounds would
+	// slow the service's start. A full round follows when the service is steady.
+	plannedRestart := !s.Wait && len(pendingInterruptions(a.lastRun.Load())) > 0
+	if plannedRestart && c.Shaky && !c.Fails && !c.Recovered {
 		a.proofs.requestChecks()
 		return
 	}
