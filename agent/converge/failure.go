@@ -16,7 +16,8 @@ const (
 	maxLine     = 400
 )
 
-// Failure is an error that says more about itself than a message can. See the fields of the same names in agent.v1.Failure.
+// Failure is a structured error for operators: the cause, evidence such as log lines, what happens next, and a command to run. See the
+// fields of the same names in agent.v1.Failure.
 type Failure struct {
 	Kind          agentv1.FailureKind
 	Cause         string
@@ -26,7 +27,7 @@ type Failure struct {
 
 func (f *Failure) Error() string { return f.Cause }
 
-// Of returns the failure as that of a resource, within the bounds of a report.
+// Of converts f to the proto message for the named resource, truncated to the limits of a report.
 func (f *Failure) Of(resource string) *agentv1.Failure {
 	out := &agentv1.Failure{
 		Kind: f.Kind, Subject: resource, Cause: text.Clip(f.Cause, maxLine), Next: text.Clip(f.Next, maxLine), Command: f.Command,
@@ -37,8 +38,8 @@ func (f *Failure) Of(resource string) *agentv1.Failure {
 	return out
 }
 
-// Failure describes why the resource fails, or is nil if it only waits, is audited, held or matches. A resource that is blocked has the
-// failure of the one that blocks it.
+// Failure describes why the resource failed. It returns nil if the resource matches, is only waiting, or was left unchanged because of
+// audit mode or an operator's hold. For a blocked resource, it returns the failure of the resource that blocks it.
 func (o *Outcome) Failure() *agentv1.Failure {
 	resource, err := o.Resource, o.Err
 	if b, ok := errors.AsType[*blockedError](err); ok {
@@ -54,7 +55,7 @@ func (o *Outcome) Failure() *agentv1.Failure {
 		return f.Of(resource)
 	}
 	lines := strings.Split(strings.TrimSpace(err.Error()), "\n")
-	// A report has no other place for a hint, and a step that has one rarely passes by trying again.
+	// The error's hint replaces the default text, because a report has no other field for it and a retry rarely fixes such an error.
 	next := cmp.Or(errs.HintOf(err), "the agent tries again, at least once a minute")
 	f := Failure{Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Cause: lines[0], Evidence: lines[1:], Next: next}
 	return f.Of(resource)

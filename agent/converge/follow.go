@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// stage is how far a pass is with a resource.
+// stage is the progress of one resource in a pass, which is a depth-first walk that checks and applies the resources.
 type stage int
 
 const (
@@ -15,14 +15,15 @@ const (
 	finished
 )
 
-// follow converges ahead of their place the resources that one wants to follow.
-func (w *worker) follow(ctx context.Context, s *pass, i int) error {
+// convergeFollowed converges the resources that resource i names through [Following], earlier than the static order would. It skips a
+// resource if visiting it would create a cycle.
+func (w *worker) convergeFollowed(ctx context.Context, s *pass, i int) error {
 	following, ok := s.resources[i].(Following)
 	if !ok || !w.apply {
 		return nil
 	}
 	var names []string
-	err := guard(ctx, checkTimeout, func(ctx context.Context) (err error) {
+	err := callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
 		names, err = following.Follows(ctx)
 		return err
 	})
@@ -30,18 +31,18 @@ func (w *worker) follow(ctx context.Context, s *pass, i int) error {
 		return fmt.Errorf("cannot determine what comes first: %w", err)
 	}
 	for _, name := range names {
-		if j := slices.Index(s.graph.names, name); j >= 0 && !s.needsBegun(j, make(map[int]bool)) {
+		if j := slices.Index(s.graph.names, name); j >= 0 && !s.dependsOnUnfinished(j, make(map[int]bool)) {
 			w.visit(ctx, s, j)
 		}
 	}
 	return nil
 }
 
-// needsBegun reports whether a resource is, or must come after, one that the pass has begun and not finished.
-func (s *pass) needsBegun(i int, seen map[int]bool) bool {
+// dependsOnUnfinished reports whether resource i, or one of its direct or indirect predecessors, is begun but not finished.
+func (s *pass) dependsOnUnfinished(i int, seen map[int]bool) bool {
 	if s.stages[i] != unvisited || seen[i] {
 		return s.stages[i] == begun
 	}
 	seen[i] = true
-	return slices.ContainsFunc(s.graph.before[i], func(j int) bool { return s.needsBegun(j, seen) })
+	return slices.ContainsFunc(s.graph.before[i], func(j int) bool { return s.dependsOnUnfinished(j, seen) })
 }

@@ -16,7 +16,7 @@ func Order(resources []Resource) ([]Resource, error) {
 	ordered := make([]Resource, 0, len(resources))
 	done := make([]bool, len(resources))
 	for len(ordered) < len(resources) {
-		next := slices.IndexFunc(graph.before, func(before []int) bool { return before != nil && all(before, done) })
+		next := slices.IndexFunc(graph.before, func(before []int) bool { return before != nil && allDone(before, done) })
 		if next < 0 {
 			return nil, errs.New(errs.Invalid, "cannot order resources: dependency cycle %s", strings.Join(graph.cycle(done), " -> "))
 		}
@@ -27,13 +27,12 @@ func Order(resources []Resource) ([]Resource, error) {
 	return ordered, nil
 }
 
-// graph holds each resource's predecessors, by index. Before has all of them, needs those whose failure blocks the resource, and
-// named the needs that it lists by name instead of by kind.
+// graph is the dependency graph of resources. All slices are indexed by resource, and the inner slices contain such indices.
 type graph struct {
 	names  []string
-	before [][]int
-	needs  [][]int
-	named  [][]int
+	before [][]int // all predecessors
+	needs  [][]int // the predecessors whose failure blocks the resource
+	named  [][]int // the subset of needs that the resource lists by name instead of by kind
 }
 
 func newGraph(resources []Resource) (*graph, error) {
@@ -77,12 +76,12 @@ func newGraph(resources []Resource) (*graph, error) {
 		}
 		g.named[i] = slices.DeleteFunc(g.named[i], func(j int) bool { return !slices.Contains(g.needs[i], j) })
 	}
-	g.precede(resources, byKind)
+	g.addPrecedingEdges(resources, byKind)
 	return g, nil
 }
 
-// precede adds the edges of the resources that implement Preceding.
-func (g *graph) precede(resources []Resource, byKind map[string][]int) {
+// addPrecedingEdges adds the edges of the resources that implement Preceding.
+func (g *graph) addPrecedingEdges(resources []Resource, byKind map[string][]int) {
 	for i, r := range resources {
 		first, ok := r.(Preceding)
 		if !ok {
@@ -114,7 +113,7 @@ func (g *graph) cycle(done []bool) []string {
 	return names
 }
 
-func all(indices []int, done []bool) bool {
+func allDone(indices []int, done []bool) bool {
 	return !slices.ContainsFunc(indices, func(i int) bool { return !done[i] })
 }
 

@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// LockPending is the error of a resource that waits for the servers to resolve the pool's package lock. It is an [ErrPending].
+// LockPending is the error of a resource that waits for the servers to resolve the pool's package lock: the exact package versions that
+// all its machines install. It wraps [ErrPending].
 type LockPending struct {
 	// FirstBoot means that the machine has never served. Any other machine works as before while it waits.
 	FirstBoot bool
@@ -29,9 +30,10 @@ func (o *Outcome) servesUntilLocked() bool {
 	return ok && !pending.FirstBoot
 }
 
-// waitForLock turns the failure of a [Protecting] resource into waiting while the lock is pending, because its package may be missing.
+// waitForLock reports a failed resource as blocked instead if a predecessor waits for the package lock. This concerns [Protecting]
+// resources, which are applied regardless and may fail only because their package is not installed yet.
 func (s *pass) waitForLock(i int, o *Outcome) {
-	if s.right[i] || o.Failure() == nil {
+	if s.matched[i] || o.Failure() == nil {
 		return
 	}
 	for _, j := range s.graph.before[i] {

@@ -7,12 +7,13 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 )
 
+// While the pool's package versions are not locked yet, a service that is down is restarted and its old software stays installed.
 func TestPendingLockKeepsServicesAndTheirSoftware(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		service, old := &resumable{unit: unit{heard: spoiled("service/db", "package")}}, retiring{spoiled("download/app-1")}
-		start(t).hold(t, failedFetch("package/all", converge.LockPending{}), old, service)
-		if !service.resumed || old.times() > 0 {
-			t.Errorf("resumed is %t, and the old software was removed %d times", service.resumed, old.times())
+		service, old := &resumable{unit: unit{watchedResource: newDiffering("service/db", "package")}}, retiring{newDiffering("download/app-1")}
+		startRunner(t).setWaiting(t, failedFetch("package/all", converge.LockPending{}), old, service)
+		if !service.resumed || old.applyCount() > 0 {
+			t.Errorf("resumed is %t, and the old software was removed %d times; want true and 0", service.resumed, old.applyCount())
 		}
 	})
 }
@@ -21,7 +22,8 @@ func TestPendingLockExcusesOnlyMachinesThatHaveServed(t *testing.T) {
 	for _, firstBoot := range []bool{true, false} {
 		o := converge.Outcome{Err: converge.LockPending{FirstBoot: firstBoot}}
 		if o.Failure() != nil || o.Deferred() == firstBoot {
-			t.Errorf("first boot %t: the failure is %v, and deferred is %t", firstBoot, o.Failure(), o.Deferred())
+			t.Errorf("first boot %t: the failure is %v, and deferred is %t; want no failure, and deferred only after the first boot",
+				firstBoot, o.Failure(), o.Deferred())
 		}
 	}
 }

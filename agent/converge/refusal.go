@@ -5,19 +5,19 @@ import (
 	"errors"
 )
 
-// Vetted is implemented by resources whose change must be accepted first.
+// Vetted is implemented by resources that validate a change before it is applied, for example with a service's configuration test.
 type Vetted interface {
 	// Vet returns nil if the change may be made. It is called after Check found a difference and before the change waits for a turn.
 	// It changes nothing.
 	Vet(ctx context.Context) error
 }
 
-// Refusal is the error of a change that was found to be wrong. It fails the run, but the machine is as it was.
+// Refusal is the error of a change that was rejected as invalid. It fails the run, but leaves the machine unchanged.
 type Refusal struct {
 	// Subject is the resource that refuses, which need not be the one that would change.
 	Subject string
 	Why     Failure
-	// Final means that the change was made and taken back. It is not retried, and services go on without it.
+	// Final means that the change was applied and then rolled back. It is not retried, and services keep running without it.
 	Final bool
 }
 
@@ -26,7 +26,7 @@ func (r *Refusal) Error() string { return r.Why.Cause }
 // Refused reports whether the resource is left as it was because its change, or one that it depends on, was refused.
 func (o *Outcome) Refused() bool { return o.refusal() != nil }
 
-// TakenBack reports whether that refusal is final.
+// TakenBack reports whether the resource's change, or one that it depends on, was applied and then rolled back.
 func (o *Outcome) TakenBack() bool { return o.Refused() && o.refusal().Final }
 
 func (o *Outcome) refusal() *Refusal {
@@ -40,13 +40,18 @@ func (o *Outcome) refusal() *Refusal {
 	return nil
 }
 
-// Deferred reports whether the resource is as before because its change waits for a turn or the package lock, or was refused.
+// Deferred reports whether the resource still has its previous state, because its change was refused, or waits for permission to
+// interrupt a service or for the pool's locked package versions.
 func (o *Outcome) Deferred() bool { return o.Waits() || o.Refused() || o.servesUntilLocked() }
 
-// resumes reports whether a resource is a service that has run before and may pass a predecessor's refusal, which leaves it the files
-// that it had. If that refusal may yet end by itself, the service must be down.
-func resumes(ctx context.Context, r Resource, refused *Outcome) bool {
-	if service, ok := r.(Service); !ok || !refused.TakenBack() && !service.Down(ctx) {
+// mayStartDespiteRefusal reports whether r may be applied although the change of a predecessor was refused. That is true of a service
+// that has run before, because it still has its previous files. Unless the refusal is final, the service must also be down.
+func mayStartDespiteRefusal(ctx context.Context, r Resource, refused *Outcome) bool {
+	service, ok := r.(Service)
+	if !ok {
+		return false
+	}
+	if !refused.TakenBack() && !service.Down(ctx) {
 		return false
 	}
 	return ranBefore(ctx, r)

@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 )
 
-type refused struct{ serving }
+// refused is a resource that would interrupt a running service, and whose change always fails validation.
+type refused struct{ interrupting }
 
 func (refused) Vet(context.Context) error { return &converge.Refusal{Subject: "service/db"} }
 
@@ -16,7 +17,8 @@ func (refused) Vet(context.Context) error { return &converge.Refusal{Subject: "s
 func TestRefusedChangeAsksForNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := true
-		report := start(t).hold(t, refused{serving{heard: spoiled("file/a"), up: &up}}, serving{heard: spoiled("service/db", "file"), up: &up})
+		report := startRunner(t).setWaiting(t, refused{interrupting{watchedResource: newDiffering("file/a"), up: &up}},
+			interrupting{watchedResource: newDiffering("service/db", "file"), up: &up})
 		for _, o := range report.Run.Outcomes {
 			if !o.Refused() || o.Changed || o.Interrupts != "" || o.Failure().GetSubject() != "service/db" {
 				t.Errorf("got %+v, want it refused by service/db", o)

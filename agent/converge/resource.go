@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Resource is one thing on the machine that is kept as desired.
+// Resource is one thing that the agent manages on the machine, such as a file or a service. A resource can opt in to further behaviour
+// by implementing the optional interfaces below.
 type Resource interface {
 	// Name is KIND/NAME, such as file//etc/motd, and is unique on the machine.
 	Name() string
@@ -21,7 +22,7 @@ type Ordered interface {
 	After() []string
 }
 
-// Preceding is implemented by resources that come before others which cannot know of them.
+// Preceding is implemented by resources that must come before other resources that do not list them in After.
 type Preceding interface {
 	// Before returns kinds. Their resources are treated as if After named this one.
 	Before() []string
@@ -41,7 +42,8 @@ type Protecting interface {
 	Regardless() []string
 }
 
-// Interrupting is implemented by resources whose Apply may interrupt a running service.
+// Interrupting is implemented by resources whose Apply may interrupt a running service. Such a change is deferred until the servers
+// permit it, which is called the machine's turn.
 type Interrupting interface {
 	// Interrupts describes what Apply would interrupt and why, such as "restart zookeeper.service: /etc/zookeeper/conf/zoo.cfg
 	// changes", or returns "". It is called only after Check found a difference, and changes nothing.
@@ -50,17 +52,17 @@ type Interrupting interface {
 
 // Baselined is implemented by resources that must know what the machine was like before a desired state changes it.
 type Baselined interface {
-	// Baseline records that. A Runner calls it before the first run of a plan; a preview does not.
+	// Baseline records the current state. A Runner calls it before the first run of a plan; a preview does not.
 	Baseline() error
 }
 
 // Lengthy is implemented by resources whose Apply may need more than the usual time.
 type Lengthy interface {
-	// Takes returns how much more.
+	// Takes returns the time to add to Apply's timeout.
 	Takes() time.Duration
 }
 
-// Reloading is implemented by resources whose change may reload a running service. That needs no turn, so only previews ask.
+// Reloading is implemented by resources whose change may reload a running service. A reload needs no turn, so only previews use this.
 type Reloading interface {
 	// Reloads describes it, such as "reload nginx.service: /etc/nginx/nginx.conf changes", or returns "".
 	Reloads(ctx context.Context) (string, error)
@@ -73,9 +75,11 @@ type Divisible interface {
 	ApplyRest(ctx context.Context) error
 }
 
-// Dependent is implemented by resources that come to differ when others change, which a run that only checks would not see.
+// Dependent is implemented by resources that need a change as a consequence of changes to other resources. A run that only checks would
+// otherwise miss that change.
 type Dependent interface {
-	// Foresee returns the difference that follows if the resources that differ are applied, and acts as a Check that found it.
+	// Foresee predicts the difference after all resources for which differs returns true are applied. It leaves the resource in the
+	// same state as a Check that found that difference.
 	Foresee(differs func(resource string) bool) Diff
 }
 
@@ -93,9 +97,9 @@ type Service interface {
 	Crashed(ctx context.Context, since time.Time) bool
 }
 
-// Opposed is implemented by resources that may be able to tell what keeps changing them.
+// Opposed is implemented by resources that may be able to identify the program that keeps undoing their repairs.
 type Opposed interface {
-	// Opponent names it, or returns "". It is called only after Check found a difference.
+	// Opponent returns the name of that program, or "". It is called only after Check found a difference.
 	Opponent(ctx context.Context) string
 }
 
@@ -133,7 +137,7 @@ type Guarded interface {
 	Undo(ctx context.Context) (Undo, error)
 }
 
-// Guard says what confirms a change.
+// Guard describes the connectivity that must be confirmed after a change.
 type Guard struct {
 	// Fingerprint identifies the desired configuration. One that was confirmed before needs no new confirmation.
 	Fingerprint string
@@ -165,11 +169,13 @@ type SavedFile struct {
 // Diff describes a difference for operators, in at most 4 KiB and with secrets redacted.
 type Diff struct {
 	Text string
-	// Part says what differs, if the resource covers things that come and go. Repairs of different parts are not repetitions.
+	// Part identifies the item that differs, if the resource covers a varying set of items. Repairs of different parts are not treated
+	// as repeated repairs of the same drift.
 	Part string
-	// Futile means that a repair is known not to hold, as in a crash loop. It is made, but not reported as one.
+	// Futile means that the repair is known not to last, as in a crash loop. It is applied, but not reported as a repair.
 	Futile bool
-	// Routine means that time has brought the difference, as with a renewal. It is neither drift nor part of a fight.
+	// Routine means that the difference is expected over time, as with the renewal of a certificate. It is not drift, and never makes
+	// the resource contested.
 	Routine bool
 }
 

@@ -8,12 +8,13 @@ import (
 
 // Fetching is implemented by resources that get software from outside the machine.
 type Fetching interface {
-	// FetchFailed reports whether an error of Apply means that the new software could not be had, and that the installed one is untouched.
+	// FetchFailed reports whether an error of Apply means that the new software could not be fetched, and the installed software is
+	// untouched.
 	FetchFailed(ctx context.Context, err error) bool
 }
 
-// Retiring is implemented by resources that may take installed software out of use. They are not applied after a fetch has failed,
-// because that may have been the replacement.
+// Retiring is implemented by resources that may remove installed software. They are not applied after a fetch has failed, because the
+// failed fetch may have been for that software's replacement.
 type Retiring interface {
 	Retires() bool
 }
@@ -27,7 +28,7 @@ type Resumable interface {
 // dataKinds provide the data of services. No service starts while one of them differs, whatever the reason.
 var dataKinds = []string{"filesystem", "backup", "startup"}
 
-// fetchError marks an error for which [Fetching.FetchFailed] holds.
+// fetchError wraps an error for which [Fetching.FetchFailed] returns true.
 type fetchError struct{ error }
 
 func (e fetchError) Unwrap() error { return e.error }
@@ -38,22 +39,26 @@ func markFailedFetch(ctx context.Context, r Resource, o *Outcome) {
 	}
 }
 
-// lacksFetch reports whether a resource has failed to fetch something or waits for the package lock, or is blocked by such a one.
-func lacksFetch(o Outcome) bool { return causedBy[fetchError](o) || causedBy[LockPending](o) }
+// awaitsSoftware reports whether a resource, or the resource that blocks it, failed to fetch something or waits for the package lock.
+func awaitsSoftware(o Outcome) bool { return causedBy[fetchError](o) || causedBy[LockPending](o) }
 
-// driftError marks the failure to repair a file that has been as desired before. systemd would start a service with that file too.
+// driftError wraps the failure to repair a file that matched earlier. It does not prevent restarting a service, because systemd would
+// also start the service with the file as it is.
 type driftError struct{ error }
 
 func (e driftError) Unwrap() error { return e.error }
 
 func (s *pass) markFailedRepair(i int, o *Outcome) {
-	wasRight := s.right[i] || causedBy[driftError](s.last[i])
-	if wasRight && kindOf(o.Resource) == "file" && o.Failure() != nil && !o.Refused() && !contested(o.Err) {
+	matchedBefore := s.matched[i] || causedBy[driftError](s.last[i])
+	if !matchedBefore || kindOf(o.Resource) != "file" {
+		return
+	}
+	if o.Failure() != nil && !o.Refused() && !isContested(o.Err) {
 		o.Err = driftError{o.Err}
 	}
 }
 
-// causedBy reports whether a resource, or the one that blocks it, has an error of a type.
+// causedBy reports whether a resource, or the resource that blocks it, has an error of type E.
 func causedBy[E error](o Outcome) bool {
 	_, ok := causeOf[E](o)
 	return ok
@@ -77,8 +82,8 @@ func retires(r Resource) bool {
 func (s *pass) mayResume(ctx context.Context, i int) bool {
 	for _, j := range s.graph.needs[i] {
 		o := s.run.Outcomes[j]
-		harmless := (lacksFetch(o) || causedBy[driftError](o)) && !slices.Contains(dataKinds, kindOf(o.Resource))
-		if s.failed[j] && !harmless && !o.Refused() && !contested(o.Err) {
+		harmless := (awaitsSoftware(o) || causedBy[driftError](o)) && !slices.Contains(dataKinds, kindOf(o.Resource))
+		if s.failed[j] && !harmless && !o.Refused() && !isContested(o.Err) {
 			return false
 		}
 	}
@@ -86,14 +91,14 @@ func (s *pass) mayResume(ctx context.Context, i int) bool {
 	return ok && service.Down(ctx) && ranBefore(ctx, s.resources[i])
 }
 
-// resume starts a blocked service if it may. The service stays blocked if it differs in more than that it was down.
+// resume restarts a blocked service if mayResume allows it. The service stays blocked if it still differs once it is running.
 func (w *worker) resume(ctx context.Context, s *pass, i int, o *Outcome) {
 	service, ok := s.resources[i].(Resumable)
 	if !ok || o.Err == nil || !s.mayResume(ctx, i) {
 		return
 	}
-	w.now(o.Resource)
-	if err := guard(ctx, applyTimeout, service.Resume); err != nil {
+	w.onApply(o.Resource)
+	if err := callSafely(ctx, applyTimeout, service.Resume); err != nil {
 		o.Err = err
 	} else if diff, err := w.check(ctx, i, s.resources[i]); err == nil && diff.Empty() {
 		o.Changed, o.Err = true, nil

@@ -30,23 +30,23 @@ type Outcome struct {
 	Changed bool
 	// Drift means that the resource had matched the same desired state before.
 	Drift bool
-	// Futile and Routine are those of the Diff.
+	// Futile and Routine are copied from the fields of [Diff].
 	Futile, Routine bool
-	// Interrupts describes what the change would interrupt. It is set only while the machine waits for its turn, and by Check,
-	// which also names reloads.
+	// Interrupts describes what the change would interrupt. It is set only while the machine waits for its turn (the permission to
+	// interrupt a service), and by [Check], which also lists reloads.
 	Interrupts string
 	// Err is why the resource still differs or could not be checked.
 	Err error
 }
 
-// Run is a finished run.
+// Run is the result of checking, and where needed applying, the resources of a machine once.
 type Run struct {
 	Started, Ended time.Time
 	// Outcomes has every resource, in order. A skipped resource keeps its previous outcome, with Changed and Drift cleared.
 	Outcomes []Outcome
 	// Checked is the number of resources that the run checked.
 	Checked int
-	// Held says that the runner was suspended.
+	// Held means that the runner was suspended by an operator's hold.
 	Held bool
 }
 
@@ -107,17 +107,17 @@ type worker struct {
 	audit bool
 	// wait defers changes that would interrupt a service.
 	wait bool
-	// held leaves all resources alone that are not exempt.
-	held   bool
-	exempt func(resource string) bool
-	now    func(resource string)
+	// held means that an operator's hold is in force, so only the resources for which exempt returns true are applied.
+	held    bool
+	exempt  func(resource string) bool
+	onApply func(resource string)
 	// confirm applies Guarded resources.
 	confirm Confirmer
-	// began is called before each check, which covers all events up to that moment.
-	began func(i int)
+	// onCheck is called before each check, because the check covers all events up to that moment.
+	onCheck func(i int)
 }
 
-// pass is one run over a part of a plan.
+// pass is the working state of one run. Its slices are indexed like the plan's resources.
 type pass struct {
 	*plan
 	run *Run
@@ -125,8 +125,8 @@ type pass struct {
 	picked []bool
 	// stages says how far the pass is with each resource.
 	stages []stage
-	// moved marks resources that changed or recovered in this pass.
-	moved []bool
+	// changed marks resources that changed or recovered in this pass. Their successors are checked too.
+	changed []bool
 	// checked marks resources that this pass checked.
 	checked []bool
 	// failed and waits mark resources that failed or are waiting for a turn.
@@ -139,7 +139,7 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 	run := &Run{Started: time.Now(), Outcomes: make([]Outcome, n), Held: w.held}
 	s := &pass{
 		plan: p, run: run, picked: picked, stages: make([]stage, n),
-		moved: make([]bool, n), checked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n),
+		changed: make([]bool, n), checked: make([]bool, n), failed: make([]bool, n), waits: make([]bool, n),
 	}
 	s.pickWaitingPredecessors()
 	for i := range p.resources {
@@ -153,7 +153,7 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 	return run, s.checked
 }
 
-// visit gives a resource its outcome, unless it has one. Its predecessors get theirs first.
+// visit computes the outcome of resource i, after those of its predecessors. It does nothing if the resource was already visited.
 func (w *worker) visit(ctx context.Context, s *pass, i int) {
 	if s.stages[i] != unvisited {
 		return
@@ -181,19 +181,19 @@ func (w *worker) visit(ctx context.Context, s *pass, i int) {
 // convergeUnlessBlocked converges one resource, unless a predecessor blocks it.
 func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outcome {
 	r, last, o := s.resources[i], &s.last[i], Outcome{Resource: s.graph.names[i]}
-	leave := func(why error) {
+	failIfDiffers := func(why error) {
 		// The check may fail only because the predecessor is missing.
 		if diff, err := w.check(ctx, i, r); err != nil || !diff.Empty() {
-			o.Diff, o.Err = bounded(diff.Text), why
+			o.Diff, o.Err = clipDiff(diff.Text), why
 		}
 	}
 	if w.held && !w.exempt(o.Resource) {
-		w.inspect(ctx, s, i, &o)
+		w.checkDuringHold(ctx, s, i, &o)
 	} else if cause := s.blocker(ctx, i); cause >= 0 && w.apply {
-		leave(blocked(&s.run.Outcomes[cause]))
+		failIfDiffers(blocked(&s.run.Outcomes[cause]))
 		w.resume(ctx, s, i, &o)
 	} else if with := s.waitsWith(ctx, i); with >= 0 {
-		leave(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
+		failIfDiffers(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
 	} else {
 		w.checkAndRepair(ctx, s, i, &o)
 		s.waitIfMissing(i, &o)
@@ -201,37 +201,40 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 		markFailedFetch(ctx, r, &o)
 		s.markFailedRepair(i, &o)
 	}
-	s.moved[i] = o.Changed || o.Err == nil && last.Err != nil || o.Waits() && o.Diff != last.Diff
+	recovered := o.Err == nil && last.Err != nil
+	pendingDiffChanged := o.Waits() && o.Diff != last.Diff
+	s.changed[i] = o.Changed || recovered || pendingDiffChanged
 	return o
 }
 
-// blocker returns the failed predecessor that blocks a resource, or -1. A contested one may stay so for long, so it only keeps
-// running services from being restarted for it. One that is down must still be started.
+// blocker returns the index of the failed predecessor that blocks resource i, or -1. A contested predecessor, whose repairs something
+// keeps undoing, may fail for a long time. It therefore blocks only the restart of a running service; a service that is down must still
+// be started.
 func (s *pass) blocker(ctx context.Context, i int) int {
-	fought := -1
+	firstContested := -1
 	for _, j := range s.graph.needs[i] {
 		switch {
 		case !s.failed[j]:
-		case s.run.Outcomes[j].Refused() && resumes(ctx, s.resources[i], &s.run.Outcomes[j]):
-		case !contested(s.run.Outcomes[j].Err):
+		case s.run.Outcomes[j].Refused() && mayStartDespiteRefusal(ctx, s.resources[i], &s.run.Outcomes[j]):
+		case !isContested(s.run.Outcomes[j].Err):
 			return j
-		case fought < 0:
-			fought = j
+		case firstContested < 0:
+			firstContested = j
 		}
 	}
-	if service, ok := s.resources[i].(Service); ok && fought >= 0 && !service.Down(ctx) {
-		return fought
+	if service, ok := s.resources[i].(Service); ok && firstContested >= 0 && !service.Down(ctx) {
+		return firstContested
 	}
 	if retires(s.resources[i]) {
-		return slices.IndexFunc(s.run.Outcomes, lacksFetch)
+		return slices.IndexFunc(s.run.Outcomes, awaitsSoftware)
 	}
 	return -1
 }
 
 // due reports whether a resource was picked, waits for a fetch before it retires something, or has a predecessor that changed.
 func (s *pass) due(i int) bool {
-	awaitsFetch := lacksFetch(s.last[i]) && retires(s.resources[i])
-	return s.picked == nil || s.picked[i] || awaitsFetch || firstOf(s.graph.before[i], s.moved) >= 0
+	awaitsFetch := awaitsSoftware(s.last[i]) && retires(s.resources[i])
+	return s.picked == nil || s.picked[i] || awaitsFetch || firstOf(s.graph.before[i], s.changed) >= 0
 }
 
 // differs reports whether the pass has found a difference in a resource.
@@ -249,9 +252,9 @@ func firstOf(indices []int, set []bool) int {
 	return -1
 }
 
-// checkAndRepair checks a resource and applies it if it differs, unless that would only continue a fight.
+// checkAndRepair checks a resource and applies it if it differs, unless its repairs are paused because it is contested.
 func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome) {
-	r, f := s.resources[i], &s.fights[i]
+	r, repairs := s.resources[i], &s.repairs[i]
 	diff, err := w.check(ctx, i, r)
 	if err != nil {
 		o.Err = fmt.Errorf("cannot check: %w", err)
@@ -260,26 +263,27 @@ func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome)
 	if dependent, ok := r.(Dependent); ok && diff.Empty() && !w.apply && !w.audit {
 		diff = dependent.Foresee(s.differs)
 	}
-	o.Diff, o.Futile, o.Routine = bounded(diff.Text), diff.Futile, diff.Routine
+	o.Diff, o.Futile, o.Routine = clipDiff(diff.Text), diff.Futile, diff.Routine
 	if diff.Empty() {
-		o.Err = f.matches(r, time.Now())
+		o.Err = repairs.recordMatch(r, time.Now())
 		return
 	}
-	// A difference that follows from the change of a predecessor is that one's affair.
-	undone := w.apply && s.right[i] && !diff.Routine && firstOf(s.graph.before[i], s.moved) < 0 && !crashed(ctx, r, f.last())
-	if undone && f.yields(ctx, r, diff, time.Now()) {
-		o.Err = f.failure
+	// A difference that follows from the change of a predecessor, or from a crash, does not mean that something undid a repair.
+	drifted := s.matched[i] && !diff.Routine && firstOf(s.graph.before[i], s.changed) < 0
+	undone := w.apply && drifted && !crashed(ctx, r, repairs.last())
+	if undone && repairs.recordDrift(ctx, r, diff, time.Now()) {
+		o.Err = repairs.failure
 		return
 	}
-	if o.Err = w.follow(ctx, s, i); o.Err != nil {
+	if o.Err = w.convergeFollowed(ctx, s, i); o.Err != nil {
 		return
 	}
 	w.change(ctx, i, r, o)
 	if o.Changed && undone {
-		f.repaired(r, time.Now())
+		repairs.recordRepair(r, time.Now())
 	}
-	if o.Changed && f.failure != nil && persistent(r) {
-		o.Err = f.failure
+	if o.Changed && repairs.failure != nil && alwaysRepaired(r) {
+		o.Err = repairs.failure
 	}
 }
 
@@ -291,20 +295,20 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	}
 	if !w.apply {
 		var err error
-		if o.Interrupts, err = foresee(ctx, r); err != nil {
-			o.Interrupts = "not known: " + bounded(err.Error())
+		if o.Interrupts, err = describeInterruptionOrReload(ctx, r); err != nil {
+			o.Interrupts = "not known: " + clipDiff(err.Error())
 		}
 		return
 	}
 	if vetted, ok := r.(Vetted); ok {
-		if o.Err = guard(ctx, applyTimeout, vetted.Vet); o.Err != nil {
+		if o.Err = callSafely(ctx, applyTimeout, vetted.Vet); o.Err != nil {
 			return
 		}
 	}
 	if w.wait && w.postpone(ctx, i, r, o) {
 		return
 	}
-	w.now(o.Resource)
+	w.onApply(o.Resource)
 	apply := r.Apply
 	if guarded, ok := r.(Guarded); ok && w.confirm != nil {
 		apply = func(ctx context.Context) error { return w.confirm.Apply(ctx, guarded) }
@@ -313,7 +317,7 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	if lengthy, ok := r.(Lengthy); ok {
 		limit += lengthy.Takes()
 	}
-	if o.Err = guard(ctx, limit, apply); o.Err != nil {
+	if o.Err = callSafely(ctx, limit, apply); o.Err != nil {
 		return
 	}
 	again, err := w.check(ctx, i, r)
@@ -321,30 +325,30 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	case err != nil:
 		o.Err = fmt.Errorf("cannot check after the change: %w", err)
 	case !again.Empty():
-		o.Err = fmt.Errorf("still differs after the change: %s", bounded(again.Text))
+		o.Err = fmt.Errorf("still differs after the change: %s", clipDiff(again.Text))
 	default:
 		o.Changed = true
 	}
 }
 
 func (w *worker) check(ctx context.Context, i int, r Resource) (diff Diff, err error) {
-	if w.began != nil {
-		w.began(i)
+	if w.onCheck != nil {
+		w.onCheck(i)
 	}
-	err = guard(ctx, checkTimeout, func(ctx context.Context) (err error) {
+	err = callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
 		diff, err = r.Check(ctx)
 		return err
 	})
 	return diff, err
 }
 
-// guard calls f with a timeout and turns a panic into an error, so that one resource cannot stop the others.
-func guard(ctx context.Context, timeout time.Duration, f func(context.Context) error) (err error) {
+// callSafely calls f with a timeout and turns a panic into an error, so that one resource cannot stop the others.
+func callSafely(ctx context.Context, timeout time.Duration, f func(context.Context) error) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("defect: %v\n%s", p, bounded(string(debug.Stack())))
+			err = fmt.Errorf("defect: %v\n%s", p, clipDiff(string(debug.Stack())))
 		}
 	}()
 	if err = f(ctx); errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
@@ -353,16 +357,17 @@ func guard(ctx context.Context, timeout time.Duration, f func(context.Context) e
 	return err
 }
 
-func bounded(s string) string {
+func clipDiff(s string) string {
 	if len(s) > maxDiff {
 		s = s[:maxDiff-4] + "\n..."
 	}
 	return strings.ToValidUTF8(s, "?")
 }
 
-// retried reports whether the failure is that of an attempt, and not only of a look at the resource.
-func (o *Outcome) retried() bool {
-	return o.Changed || !errors.Is(o.Err, ErrAudit) && !contested(o.Err) && !o.TakenBack()
+// attempted reports whether the failure comes from an attempt to apply the resource, as opposed to a mere check.
+func (o *Outcome) attempted() bool {
+	onlyChecked := errors.Is(o.Err, ErrAudit) || isContested(o.Err) || o.TakenBack()
+	return o.Changed || !onlyChecked
 }
 
 // change converts the outcome for a report.
@@ -372,7 +377,7 @@ func (o *Outcome) change(at time.Time) *agentv1.ResourceChange {
 	case errors.Is(o.Err, ErrAudit):
 		c.Audit = true
 	case o.Err != nil:
-		c.Error, c.Failure = bounded(o.Err.Error()), o.Failure()
+		c.Error, c.Failure = clipDiff(o.Err.Error()), o.Failure()
 	}
 	return c
 }

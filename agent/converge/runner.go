@@ -53,11 +53,12 @@ type Report struct {
 	Run   *Run
 	// Changes lists what the run changed or failed to change, and the differences that are new since the previous run.
 	Changes []*agentv1.ResourceChange
-	// Unrepaired says that the run found new drift on a held machine. That is not among the changes.
+	// Unrepaired means that the run found new drift and left it because of an operator's hold. Changes does not list that drift.
 	Unrepaired bool
 }
 
-// Runner keeps a machine at its desired state. It is safe for concurrent use.
+// Runner keeps a machine at its desired state. It checks the resources of the current Plan periodically and after events, and applies
+// those that differ. It is safe for concurrent use.
 type Runner struct {
 	config Config
 	wake   chan struct{}
@@ -66,7 +67,7 @@ type Runner struct {
 	plan    *plan
 	full    bool // all resources are due, including failed ones
 	waiters []chan *Run
-	// held is set by Suspend. applying is set during a run that began without it, and closed at its end.
+	// held is set by Suspend. applying is non-nil during a run that began while held was false, and is closed when that run ends.
 	held     bool
 	applying chan struct{}
 }
@@ -86,11 +87,11 @@ type plan struct {
 
 // history holds the results of a plan's earlier runs.
 type history struct {
-	runs   int
-	last   []Outcome
-	right  []bool
-	failed []string
-	fights []fight
+	runs       int
+	last       []Outcome
+	matched    []bool   // whether each resource has matched, so that a new difference is drift
+	lastReason []string // the last reported reason of each resource, to avoid repeating it
+	repairs    []repairHistory
 }
 
 // New returns a Runner with nothing to do.
@@ -124,8 +125,9 @@ func (r *Runner) Set(desired Plan) error {
 	return nil
 }
 
-// SetWait sets whether the machine is waiting for its turn. While it waits, changes that would interrupt a service are deferred; they
-// start as soon as the wait ends. A run in progress is not affected, since half a change is worse than a whole one.
+// SetWait sets whether the machine is waiting for its turn, the servers' permission to interrupt a service. While it waits, such
+// changes are deferred; they start as soon as the wait ends. A run in progress is not affected, because it would leave a change half
+// applied.
 func (r *Runner) SetWait(wait bool) {
 	r.mu.Lock()
 	freed := r.plan != nil && r.plan.wait && !wait
@@ -149,8 +151,8 @@ func newPlan(d Plan) (*plan, error) {
 	}
 	n := len(ordered)
 	p := &plan{epoch: d.Epoch, audit: d.Audit, wait: d.Wait, resources: ordered, graph: g,
-		schedule: schedule{places: make([]place, n)},
-		history:  history{last: make([]Outcome, n), right: make([]bool, n), failed: make([]string, n), fights: make([]fight, n)},
+		schedule: schedule{entries: make([]scheduleEntry, n)},
+		history:  history{last: make([]Outcome, n), matched: make([]bool, n), lastReason: make([]string, n), repairs: make([]repairHistory, n)},
 	}
 	for i := range ordered {
 		p.last[i].Resource = g.names[i]
@@ -221,7 +223,7 @@ func (r *Runner) Wake() {
 func (r *Runner) Missed() {
 	r.mu.Lock()
 	if r.plan != nil {
-		r.plan.schedule.lost(time.Now())
+		r.plan.schedule.advanceFullCheck(time.Now())
 	}
 	r.mu.Unlock()
 	r.signal()
@@ -232,9 +234,9 @@ func (r *Runner) Retry() {
 	now := time.Now()
 	r.mu.Lock()
 	if r.plan != nil {
-		for i := range r.plan.schedule.places {
-			if p := &r.plan.schedule.places[i]; !p.retry.IsZero() {
-				p.retry, p.wait = now, 0
+		for i := range r.plan.schedule.entries {
+			if p := &r.plan.schedule.entries[i]; !p.retry.IsZero() {
+				p.retry, p.backoff = now, 0
 			}
 		}
 	}
@@ -274,7 +276,7 @@ type round struct {
 	picked []bool
 	// wait and held are copies of plan.wait and Runner.held from the start of the run.
 	wait, held bool
-	// waiters want a full run.
+	// waiters receive the result of a full run. See [Runner.Now].
 	waiters []chan *Run
 }
 
@@ -316,7 +318,8 @@ func (r *Runner) Run(ctx context.Context) error {
 		if next := r.nextRound(time.Now()); next != nil {
 			p := next.plan
 			r.takeBaselines(p)
-			w := &worker{apply: !p.audit, audit: p.audit, wait: next.wait, now: r.config.Now, confirm: r.config.Confirm, began: func(i int) { r.began(p, i) }}
+			w := &worker{apply: !p.audit, audit: p.audit,
+				wait: next.wait, onApply: r.config.Now, confirm: r.config.Confirm, onCheck: func(i int) { r.clearEvents(p, i) }}
 			w.held, w.exempt = next.held && !p.audit, r.config.Exempt
 			run, checked := w.run(ctx, p, next.picked)
 			r.endRound()
@@ -349,7 +352,7 @@ func (r *Runner) takeBaselines(p *plan) {
 	}
 }
 
-func (r *Runner) began(p *plan, i int) {
+func (r *Runner) clearEvents(p *plan, i int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p.schedule.clearEvents(i)
@@ -369,10 +372,10 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 		if !checked[i] {
 			continue
 		}
-		o.Drift = o.Diff != "" && !o.Routine && !o.TakenBack() && p.right[i] && !p.predecessorChanged(i, run)
+		o.Drift = o.Diff != "" && !o.Routine && !o.TakenBack() && p.matched[i] && !p.predecessorChanged(i, run)
 		held := errors.Is(o.Err, ErrHeld)
 		if !o.Waits() && !held {
-			p.right[i] = o.Err == nil || contested(o.Err)
+			p.matched[i] = o.Err == nil || isContested(o.Err)
 		}
 		p.last[i] = *o
 		_, blocked := errors.AsType[*blockedError](o.Err)
@@ -383,12 +386,12 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 		case blocked, errors.Is(o.Err, ErrPending):
 			continue
 		case held:
-			report.Unrepaired = report.Unrepaired || p.failed[i] != o.Diff
-			p.failed[i] = o.Diff
+			report.Unrepaired = report.Unrepaired || p.lastReason[i] != o.Diff
+			p.lastReason[i] = o.Diff
 			continue
 		case o.Waits():
-			if reason := o.Err.Error(); p.failed[i] != reason {
-				p.failed[i] = reason
+			if reason := o.Err.Error(); p.lastReason[i] != reason {
+				p.lastReason[i] = reason
 				r.config.Logger.Info("resource waits for the machine's turn", "resource", o.Resource, "reason", reason)
 			}
 			continue
@@ -397,17 +400,17 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 			if errors.Is(o.Err, ErrAudit) {
 				reason = o.Diff
 			}
-			if p.failed[i] != reason {
-				p.failed[i] = reason
+			if p.lastReason[i] != reason {
+				p.lastReason[i] = reason
 				r.config.Logger.Error("resource failed", "resource", o.Resource, "drift", o.Drift, "error", o.Err)
-			} else if !o.retried() {
+			} else if !o.attempted() {
 				continue
 			}
 		case o.Changed:
-			p.failed[i] = ""
+			p.lastReason[i] = ""
 			r.config.Logger.Info("resource changed", "resource", o.Resource, "drift", o.Drift)
 		default:
-			p.failed[i] = ""
+			p.lastReason[i] = ""
 			continue
 		}
 		report.Changes = append(report.Changes, o.change(run.Ended))

@@ -13,47 +13,48 @@ const (
 	lastRetry  = time.Minute
 	// pendingRetry is the interval at which a resource that waits for another machine is checked.
 	pendingRetry = 500 * time.Millisecond
-	// After relapses repairs, each within relapseWindow of the last, checks are delayed by slowFirst, doubling up to slowLast. That
-	// paces the starts of a service that keeps crashing.
-	relapseWindow = 30 * time.Second
-	relapses      = 5
-	slowFirst     = time.Second
-	slowLast      = time.Minute
-	// After stormSize bursts of events less than calm apart, a resource is checked only every stormPace.
-	stormSize = 20
-	stormPace = 2 * time.Second
-	calm      = 5 * time.Second
+	// After slowAfterRepairs repairs, each within relapseWindow of the last, checks are delayed by minRepairDelay, doubling up to
+	// maxRepairDelay. That rate-limits the restarts of a service that keeps crashing.
+	relapseWindow    = 30 * time.Second
+	slowAfterRepairs = 5
+	minRepairDelay   = time.Second
+	maxRepairDelay   = time.Minute
+	// After stormSize bursts of events less than quietPeriod apart, a resource is checked only every stormPace.
+	stormSize   = 20
+	stormPace   = 2 * time.Second
+	quietPeriod = 5 * time.Second
 )
 
-// schedule says when each resource of a plan is due. It only decides; its owner holds a lock.
+// schedule computes when each resource of a plan must next be checked: after an event such as a file change, after a failure, or in the
+// periodic full check. It starts no timers itself, and the Runner's mutex guards it.
 type schedule struct {
-	places []place
+	entries []scheduleEntry
 	// full is the time of the next full check, and missed that of the last one caused by lost events.
 	full, missed time.Time
 }
 
-// place is the schedule of one resource. Zero times mean never.
-type place struct {
-	// touched is the time of the latest event that no check has covered, and due the time of that check.
-	touched, due time.Time
-	// heard is the time of the latest event.
-	heard time.Time
-	// retry is the time of the next attempt after a failure, and wait the current back-off.
-	retry time.Time
-	wait  time.Duration
-	// repaired is the time of the last repair, strikes the number of repairs in a row, and slow the resulting delay.
-	repaired time.Time
-	strikes  int
-	slow     time.Duration
+// scheduleEntry is the schedule of one resource. Zero times mean never.
+type scheduleEntry struct {
+	// uncheckedEvent is the time of the latest event that no check has covered yet, and due the time of the check that will.
+	uncheckedEvent, due time.Time
+	// lastEvent is the time of the latest event.
+	lastEvent time.Time
+	// retry is the time of the next attempt after a failure, and backoff the current delay between attempts.
+	retry   time.Time
+	backoff time.Duration
+	// repaired is the time of the last repair, repairsInRow the number of consecutive repairs, and repairDelay the resulting delay.
+	repaired     time.Time
+	repairsInRow int
+	repairDelay  time.Duration
 	// storm counts consecutive bursts of events.
 	storm int
 }
 
-// touch notes an event.
+// touch records an event for resource i and schedules its check.
 func (s *schedule) touch(i int, now time.Time) {
-	p := &s.places[i]
-	if p.touched.IsZero() {
-		if now.Sub(p.heard) > calm {
+	p := &s.entries[i]
+	if p.uncheckedEvent.IsZero() {
+		if now.Sub(p.lastEvent) > quietPeriod {
 			p.storm = 0
 		}
 		p.due = now.Add(settleTime)
@@ -61,13 +62,13 @@ func (s *schedule) touch(i int, now time.Time) {
 			p.due = now.Add(stormPace)
 		}
 	}
-	p.touched, p.heard = now, now
+	p.uncheckedEvent, p.lastEvent = now, now
 }
 
-// lost brings the full check forward because events may have been missed, at most once per calm period.
-func (s *schedule) lost(now time.Time) {
+// advanceFullCheck brings the full check forward because events may have been lost, at most once per quietPeriod.
+func (s *schedule) advanceFullCheck(now time.Time) {
 	soon := now.Add(settleTime)
-	if pace := s.missed.Add(calm); pace.After(soon) {
+	if pace := s.missed.Add(quietPeriod); pace.After(soon) {
 		soon = pace
 	}
 	if soon.Before(s.full) {
@@ -75,13 +76,13 @@ func (s *schedule) lost(now time.Time) {
 	}
 }
 
-// at returns when the resource is due, ignoring full checks.
-func (p *place) at() time.Time {
+// dueAt returns when the resource is due, ignoring full checks.
+func (p *scheduleEntry) dueAt() time.Time {
 	// Events do not shorten the back-off, because the failed attempts may cause them.
-	if p.touched.IsZero() || !p.retry.IsZero() {
+	if p.uncheckedEvent.IsZero() || !p.retry.IsZero() {
 		return p.retry
 	}
-	if slow := p.repaired.Add(p.slow); p.slow > 0 && slow.After(p.due) {
+	if slow := p.repaired.Add(p.repairDelay); p.repairDelay > 0 && slow.After(p.due) {
 		return slow
 	}
 	return p.due
@@ -90,8 +91,8 @@ func (p *place) at() time.Time {
 // next returns the time of the next check.
 func (s *schedule) next() time.Time {
 	next := s.full
-	for i := range s.places {
-		if at := s.places[i].at(); !at.IsZero() && at.Before(next) {
+	for i := range s.entries {
+		if at := s.entries[i].dueAt(); !at.IsZero() && at.Before(next) {
 			next = at
 		}
 	}
@@ -102,16 +103,16 @@ func (s *schedule) next() time.Time {
 func (s *schedule) pick(now time.Time) []bool {
 	full := !now.Before(s.full)
 	var picked []bool
-	for i := range s.places {
-		p := &s.places[i]
-		at := p.at()
+	for i := range s.entries {
+		p := &s.entries[i]
+		at := p.dueAt()
 		due := !at.IsZero() && !now.Before(at)
 		inFull := full && p.retry.IsZero()
 		if !due && !inFull {
 			continue
 		}
 		if picked == nil {
-			picked = make([]bool, len(s.places))
+			picked = make([]bool, len(s.entries))
 		}
 		picked[i] = true
 	}
@@ -120,35 +121,36 @@ func (s *schedule) pick(now time.Time) []bool {
 
 // clearEvents clears the pending events of a resource whose check is starting.
 func (s *schedule) clearEvents(i int) {
-	s.places[i].touched = time.Time{}
+	s.entries[i].uncheckedEvent = time.Time{}
 }
 
 // reschedule schedules a resource according to its outcome. A blocked resource gets no retry; it is checked when it is unblocked.
 func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
-	p := &s.places[i]
-	// Nothing was attempted, so there is nothing to back off from, and the next event may show that it matches.
-	leftAlone := errors.Is(o.Err, ErrAudit) || errors.Is(o.Err, ErrHeld) || contested(o.Err) && o.Diff != "" && !o.Changed
+	p := &s.entries[i]
+	// A resource that was left alone needs no backoff, because nothing was attempted. The next event may show that it matches.
+	repairPaused := isContested(o.Err) && o.Diff != "" && !o.Changed
+	leftAlone := errors.Is(o.Err, ErrAudit) || errors.Is(o.Err, ErrHeld) || repairPaused
 	switch {
 	case blocked:
-		p.touched, p.retry, p.wait = time.Time{}, time.Time{}, 0
+		p.uncheckedEvent, p.retry, p.backoff = time.Time{}, time.Time{}, 0
 	case leftAlone, o.TakenBack():
-		p.retry, p.wait = time.Time{}, 0
+		p.retry, p.backoff = time.Time{}, 0
 	case errors.Is(o.Err, ErrPending):
-		p.retry, p.wait = now.Add(pendingRetry), 0
+		p.retry, p.backoff = now.Add(pendingRetry), 0
 	case o.Err != nil:
-		p.wait = min(max(2*p.wait, firstRetry), lastRetry)
-		p.retry = now.Add(p.wait)
+		p.backoff = min(max(2*p.backoff, firstRetry), lastRetry)
+		p.retry = now.Add(p.backoff)
 	default:
-		p.retry, p.wait = time.Time{}, 0
+		p.retry, p.backoff = time.Time{}, 0
 	}
 	if !o.Changed || !o.Drift {
 		return
 	}
-	if now.Sub(p.repaired) > relapseWindow+2*p.slow {
-		p.strikes, p.slow = 0, 0
+	if now.Sub(p.repaired) > relapseWindow+2*p.repairDelay {
+		p.repairsInRow, p.repairDelay = 0, 0
 	}
 	p.repaired = now
-	if p.strikes++; p.strikes >= relapses {
-		p.slow = min(max(2*p.slow, slowFirst), slowLast)
+	if p.repairsInRow++; p.repairsInRow >= slowAfterRepairs {
+		p.repairDelay = min(max(2*p.repairDelay, minRepairDelay), maxRepairDelay)
 	}
 }

@@ -9,12 +9,13 @@ import (
 var (
 	// ErrHeld is the error of a resource that has drifted or fails while the runner is suspended.
 	ErrHeld = errors.New("not repaired while the machine is held")
-	// errPutOff is that of a change that a suspended runner has yet to make. The machine works as before, as while it waits for a turn.
-	errPutOff = fmt.Errorf("%w, after the hold", ErrTurn)
+	// errPostponedByHold is the error of a new change that a suspended runner has not applied yet. It wraps ErrTurn, which is not a
+	// failure, because the machine still works as before.
+	errPostponedByHold = fmt.Errorf("%w, after the hold", ErrTurn)
 )
 
-// Suspend sets whether the machine is held. Then runs only check, except for the resources that Config.Exempt names. A run in progress is
-// not affected: see [Runner.Idle].
+// Suspend sets whether an operator has put the machine on hold. During a hold, runs only check, except for the resources that
+// Config.Exempt selects. A run in progress is not affected: see [Runner.Idle].
 func (r *Runner) Suspend(held bool) {
 	r.mu.Lock()
 	freed := r.held && !held
@@ -51,8 +52,9 @@ func (r *Runner) endRound() {
 	}
 }
 
-// inspect checks a resource of a held machine, and tells what was broken from what has yet to be changed.
-func (w *worker) inspect(ctx context.Context, s *pass, i int, o *Outcome) {
+// checkDuringHold checks a resource without applying it. It distinguishes drift and failures (ErrHeld) from changes that have yet to be
+// applied (ErrTurn).
+func (w *worker) checkDuringHold(ctx context.Context, s *pass, i int, o *Outcome) {
 	r, last := s.resources[i], &s.last[i]
 	diff, err := w.check(ctx, i, r)
 	if err != nil {
@@ -62,16 +64,16 @@ func (w *worker) inspect(ctx context.Context, s *pass, i int, o *Outcome) {
 	if diff.Empty() {
 		return
 	}
-	// Whoever holds the machine is no opponent.
-	s.fights[i] = fight{}
-	o.Diff = bounded(diff.Text)
+	// The operator's changes during a hold must not be mistaken for a program that keeps undoing repairs.
+	s.repairs[i] = repairHistory{}
+	o.Diff = clipDiff(diff.Text)
 	failedBefore := last.Err != nil && !last.Deferred()
-	switch what, _ := interrupts(ctx, r); { // Without an answer it is judged like any other difference.
+	switch what, _ := describeInterruption(ctx, r); { // An error is treated as no interruption.
 	case what != "":
 		o.Interrupts, o.Err = what, fmt.Errorf("%w: %s", ErrTurn, what)
-	case failedBefore, s.right[i] && !diff.Routine:
+	case failedBefore, s.matched[i] && !diff.Routine:
 		o.Err = ErrHeld
 	default:
-		o.Err = errPutOff
+		o.Err = errPostponedByHold
 	}
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// ErrTurn is the error of a resource that waits for the machine's turn, directly or through a predecessor.
+// ErrTurn is the error of a resource that waits for the machine's turn, directly or through a predecessor. A turn is the servers'
+// permission to interrupt a working service, for example by restarting it.
 var ErrTurn = errors.New("waits for its turn")
 
 // Waits reports whether the resource is waiting for the machine's turn, which is not a failure.
@@ -24,37 +25,37 @@ func (r *Run) Failed() error {
 	return nil
 }
 
-// interrupts asks a resource that differs what its Apply would interrupt.
-func interrupts(ctx context.Context, r Resource) (what string, err error) {
+// describeInterruption returns what applying r would interrupt, or "". r must differ from its desired state.
+func describeInterruption(ctx context.Context, r Resource) (what string, err error) {
 	interrupting, ok := r.(Interrupting)
 	if !ok {
 		return "", nil
 	}
-	err = guard(ctx, checkTimeout, func(ctx context.Context) (err error) {
+	err = callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
 		what, err = interrupting.Interrupts(ctx)
 		return err
 	})
-	return bounded(what), err
+	return clipDiff(what), err
 }
 
-// foresee asks a resource that differs what its Apply would interrupt, or else reload.
-func foresee(ctx context.Context, r Resource) (what string, err error) {
-	what, err = interrupts(ctx, r)
+// describeInterruptionOrReload is like describeInterruption, but falls back to what applying r would reload.
+func describeInterruptionOrReload(ctx context.Context, r Resource) (what string, err error) {
+	what, err = describeInterruption(ctx, r)
 	if reloading, ok := r.(Reloading); ok && what == "" && err == nil {
-		err = guard(ctx, checkTimeout, func(ctx context.Context) (err error) {
+		err = callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
 			what, err = reloading.Reloads(ctx)
 			return err
 		})
 	}
-	return bounded(what), err
+	return clipDiff(what), err
 }
 
 // postpone applies the harmless part of a change and defers the rest if it would interrupt a service. It returns false if the caller
 // should apply the resource.
 func (w *worker) postpone(ctx context.Context, i int, r Resource, o *Outcome) (done bool) {
 	if part, ok := r.(Divisible); ok {
-		w.now(o.Resource)
-		if o.Err = guard(ctx, applyTimeout, part.ApplyRest); o.Err != nil {
+		w.onApply(o.Resource)
+		if o.Err = callSafely(ctx, applyTimeout, part.ApplyRest); o.Err != nil {
 			return true
 		}
 		left, err := w.check(ctx, i, r)
@@ -66,9 +67,9 @@ func (w *worker) postpone(ctx context.Context, i int, r Resource, o *Outcome) (d
 			o.Changed = true
 			return true
 		}
-		o.Diff = bounded(left.Text)
+		o.Diff = clipDiff(left.Text)
 	}
-	what, err := interrupts(ctx, r)
+	what, err := describeInterruption(ctx, r)
 	if err != nil {
 		o.Err = fmt.Errorf("cannot determine what the change would interrupt: %w", err)
 		return true
@@ -79,8 +80,8 @@ func (w *worker) postpone(ctx context.Context, i int, r Resource, o *Outcome) (d
 	return what != ""
 }
 
-// waitsWith returns the waiting predecessor that a resource must wait with, or -1. Normally only predecessors given by name count, such
-// as a file's file system. For a new service, all count.
+// waitsWith returns the index of a waiting predecessor that makes resource i wait too, or -1. Normally only predecessors listed by name
+// have that effect, such as a file's file system. A new service waits for any predecessor, and an existing service for none.
 func (s *pass) waitsWith(ctx context.Context, i int) int {
 	with := firstOf(s.graph.named[i], s.waits)
 	newcomer, ok := s.resources[i].(Newcomer)
@@ -89,7 +90,7 @@ func (s *pass) waitsWith(ctx context.Context, i int) int {
 		return with
 	}
 	// On an error the resource proceeds, and its own check reports the problem.
-	if is, err := newcomer.New(ctx); err != nil || !is {
+	if isNew, err := newcomer.New(ctx); err != nil || !isNew {
 		return -1
 	}
 	return first
@@ -97,13 +98,15 @@ func (s *pass) waitsWith(ctx context.Context, i int) int {
 
 // waitIfMissing turns a NotFound failure or a refusal into waiting if a predecessor waits, since that may provide what is missing.
 func (s *pass) waitIfMissing(i int, o *Outcome) {
-	mayPass := errs.Is(o.Err, errs.NotFound) || o.Refused() && !o.TakenBack()
-	if with := firstOf(s.graph.needs[i], s.waits); with >= 0 && mayPass {
+	retryableRefusal := o.Refused() && !o.TakenBack()
+	maySucceedLater := errs.Is(o.Err, errs.NotFound) || retryableRefusal
+	if with := firstOf(s.graph.needs[i], s.waits); with >= 0 && maySucceedLater {
 		o.Err = fmt.Errorf("%w with %s: %w", ErrTurn, s.graph.names[with], o.Err)
 	}
 }
 
-// pickWaitingPredecessors also picks the waiting predecessors of picked resources: the service that they would interrupt may have stopped.
+// pickWaitingPredecessors adds the waiting predecessors of the picked resources to the resources to check. The service that they would
+// interrupt may have stopped, in which case they need not wait any longer.
 func (s *pass) pickWaitingPredecessors() {
 	for i := len(s.picked) - 1; i >= 0; i-- {
 		if !s.picked[i] {

@@ -14,34 +14,35 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// serving is a thing whose change interrupts something while up.
-type serving struct {
-	*heard
+// interrupting is a fake resource whose change restarts a service if *up is true. Such a change must wait for the machine's turn, the
+// servers' permission to interrupt a service. fresh marks a service that has never run.
+type interrupting struct {
+	*watchedResource
 	up    *bool
 	fresh bool
 }
 
-func (s serving) Interrupts(context.Context) (string, error) {
+func (s interrupting) Interrupts(context.Context) (string, error) {
 	if *s.up {
 		return "restart db: " + s.name + " changes", nil
 	}
 	return "", nil
 }
 
-func (s serving) New(context.Context) (bool, error) { return s.fresh, nil }
+func (s interrupting) New(context.Context) (bool, error) { return s.fresh, nil }
 
-// hold gives a runner resources while the machine waits for its turn.
-func (g *rig) hold(t *testing.T, resources ...converge.Resource) converge.Report {
+// setWaiting gives the runner a plan in which the machine waits for its turn, and returns the report of the first run.
+func (g *testRunner) setWaiting(t *testing.T, resources ...converge.Resource) converge.Report {
 	t.Helper()
 	if err := g.Set(converge.Plan{Resources: resources, Epoch: "one", Wait: true}); err != nil {
 		t.Fatal(err)
 	}
-	return g.last()
+	return g.lastReport()
 }
 
-func spoiled(name string, after ...string) *heard {
-	h := newHeard(name, after...)
-	h.spoil()
+func newDiffering(name string, after ...string) *watchedResource {
+	h := newWatched(name, after...)
+	h.drift()
 	return h
 }
 
@@ -55,50 +56,50 @@ func errorsOf(run *converge.Run) []string {
 	return list
 }
 
-func TestWhatInterruptsWaitsAndHoldsBackNothingElse(t *testing.T) {
+func TestInterruptingChangeWaitsWithoutBlockingOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, up := start(t), true
-		conf, other, service := serving{heard: spoiled("file/a"), up: &up}, spoiled("file/b"), spoiled("service/db", "file")
-		r := g.hold(t, conf, other, service)
+		g, up := startRunner(t), true
+		conf, other, service := interrupting{watchedResource: newDiffering("file/a"), up: &up}, newDiffering("file/b"), newDiffering("service/db", "file")
+		r := g.setWaiting(t, conf, other, service)
 		if diff := cmp.Diff([]string{"file/a waits for its turn: restart db: file/a changes"}, errorsOf(r.Run)); diff != "" {
 			t.Error(diff)
 		}
-		if conf.times() != 0 || other.times() != 1 || service.times() != 1 {
-			t.Errorf("applied %d, %d and %d times, want 0, 1 and 1", conf.times(), other.times(), service.times())
+		if conf.applyCount() != 0 || other.applyCount() != 1 || service.applyCount() != 1 {
+			t.Errorf("applied %d, %d and %d times, want 0, 1 and 1", conf.applyCount(), other.applyCount(), service.applyCount())
 		}
 		if len(r.Changes) != 2 || r.Run.Failed() != nil || r.Run.Err() == nil {
-			t.Errorf("changes %v, failed %v, error %v", r.Changes, r.Run.Failed(), r.Run.Err())
+			t.Errorf("changes %v, failed %v, error %v; want two changes and a wait that is not a failure", r.Changes, r.Run.Failed(), r.Run.Err())
 		}
-		// It is no failure: it is looked at with all the others, and has no attempts of its own.
+		// Waiting is not a failure, so there are no retries: only the full check looks at the resource, about once a minute.
 		before := conf.checks.Load()
 		time.Sleep(10 * time.Minute)
-		if n := conf.checks.Load() - before; n < 8 || n > 12 || conf.times() != 0 {
-			t.Errorf("%d checks within ten minutes, and %d changes", n, conf.times())
+		if n := conf.checks.Load() - before; n < 8 || n > 12 || conf.applyCount() != 0 {
+			t.Errorf("%d checks within ten minutes, and %d changes; want about 10 and 0", n, conf.applyCount())
 		}
 	})
 }
 
 func TestATurnTakesEffectAtOnceInBothDirections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, up := start(t), true
-		conf := serving{heard: spoiled("file/a"), up: &up}
-		g.hold(t, conf)
+		g, up := startRunner(t), true
+		conf := interrupting{watchedResource: newDiffering("file/a"), up: &up}
+		g.setWaiting(t, conf)
 		begin := time.Now()
 		g.SetWait(false)
-		if r := g.last(); conf.times() != 1 || r.Run.Err() != nil || r.First || time.Since(begin) != 0 {
-			t.Errorf("with a turn: %d changes, %v", conf.times(), r.Run.Err())
+		if r := g.lastReport(); conf.applyCount() != 1 || r.Run.Err() != nil || r.First || time.Since(begin) != 0 {
+			t.Errorf("with a turn: %d changes, %v; want 1 at once", conf.applyCount(), r.Run.Err())
 		}
 		g.SetWait(true)
-		conf.spoil()
+		conf.drift()
 		g.Touch(conf.trigger())
 		time.Sleep(time.Second)
-		if r := g.last(); conf.times() != 1 || !r.Run.Outcomes[0].Waits() {
-			t.Errorf("without one: %d changes, %v", conf.times(), r.Run.Err())
+		if r := g.lastReport(); conf.applyCount() != 1 || !r.Run.Outcomes[0].Waits() {
+			t.Errorf("without a turn: %d changes, %v; want the repair to wait", conf.applyCount(), r.Run.Err())
 		}
-		// It was right before, however long it waited.
+		// The file matched before, so the delayed repair is still reported as drift.
 		g.SetWait(false)
-		if r := g.last(); len(r.Changes) != 1 || !r.Changes[0].Drift {
-			t.Errorf("the repair: %v", r.Changes)
+		if r := g.lastReport(); len(r.Changes) != 1 || !r.Changes[0].Drift {
+			t.Errorf("changes = %v, want one repair of drift", r.Changes)
 		}
 	})
 }
@@ -106,48 +107,48 @@ func TestATurnTakesEffectAtOnceInBothDirections(t *testing.T) {
 // A service that is restarted for a file has not drifted, however long the file waited.
 func TestWhatFollowsFromATurnIsNoDrift(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, up := start(t), true
-		conf, service := serving{heard: spoiled("file/a"), up: &up}, newHeard("service/db", "file")
-		conf.touches = service.spoil
-		g.hold(t, conf, service)
+		g, up := startRunner(t), true
+		conf, service := interrupting{watchedResource: newDiffering("file/a"), up: &up}, newWatched("service/db", "file")
+		conf.onApply = service.drift
+		g.setWaiting(t, conf, service)
 		g.SetWait(false)
-		if r := g.last(); len(r.Changes) != 2 || r.Changes[0].Drift || r.Changes[1].Drift {
-			t.Errorf("changes %v", r.Changes)
+		if r := g.lastReport(); len(r.Changes) != 2 || r.Changes[0].Drift || r.Changes[1].Drift {
+			t.Errorf("changes = %v, want two that are not drift", r.Changes)
 		}
-		// The same by itself is drift.
-		service.spoil()
+		// The same difference without a change of the file is drift.
+		service.drift()
 		if r := g.wake(); len(r.Changes) != 1 || !r.Changes[0].Drift {
-			t.Errorf("changes %v", r.Changes)
+			t.Errorf("changes = %v, want one repair of drift", r.Changes)
 		}
 	})
 }
 
-func TestWhatIsDownNeedsNoTurn(t *testing.T) {
+func TestChangeToAStoppedServiceNeedsNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, up := start(t), true
-		conf := serving{heard: spoiled("file/a"), up: &up}
-		service := newHeard("service/db", "file")
-		g.hold(t, conf, service)
+		g, up := startRunner(t), true
+		conf := interrupting{watchedResource: newDiffering("file/a"), up: &up}
+		service := newWatched("service/db", "file")
+		g.setWaiting(t, conf, service)
 		up = false
-		service.spoil()
+		service.drift()
 		g.Touch(service.trigger())
 		time.Sleep(time.Second)
-		if r := g.last(); conf.times() != 1 || service.times() != 1 || r.Run.Err() != nil {
-			t.Errorf("the file was written %d times, the service started %d times: %v", conf.times(), service.times(), r.Run.Err())
+		if r := g.lastReport(); conf.applyCount() != 1 || service.applyCount() != 1 || r.Run.Err() != nil {
+			t.Errorf("the file was written %d times, the service started %d times: %v", conf.applyCount(), service.applyCount(), r.Run.Err())
 		}
 	})
 }
 
-func TestWhatComesWithAChangeWaitsWithIt(t *testing.T) {
+func TestResourcesThatNeedAWaitingChangeWaitToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, up, down := start(t), true, false
-		held := serving{heard: spoiled("package/all"), up: &up}
-		missing, broken := spoiled("user/a", "package"), spoiled("user/b", "package")
+		g, up, down := startRunner(t), true, false
+		waiting := interrupting{watchedResource: newDiffering("package/all"), up: &up}
+		missing, broken := newDiffering("user/a", "package"), newDiffering("user/b", "package")
 		missing.fail(errs.New(errs.NotFound, "no such group"))
 		broken.fail(errors.New("disk full"))
-		fresh, old := serving{spoiled("service/new", "package"), &down, true}, serving{spoiled("service/old", "package"), &down, false}
-		inside := spoiled("file/inside", "package/all")
-		r := g.hold(t, held, missing, broken, fresh, old, inside)
+		fresh, old := interrupting{newDiffering("service/new", "package"), &down, true}, interrupting{newDiffering("service/old", "package"), &down, false}
+		inside := newDiffering("file/inside", "package/all")
+		r := g.setWaiting(t, waiting, missing, broken, fresh, old, inside)
 		want := []string{
 			"package/all waits for its turn: restart db: package/all changes",
 			"user/a waits for its turn with package/all: no such group",
@@ -158,24 +159,24 @@ func TestWhatComesWithAChangeWaitsWithIt(t *testing.T) {
 		if diff := cmp.Diff(want, errorsOf(r.Run)); diff != "" {
 			t.Error(diff)
 		}
-		if fresh.times() != 0 || old.times() != 1 || inside.times() != 0 {
-			t.Errorf("applied %d, %d and %d times, want 0, 1 and 0", fresh.times(), old.times(), inside.times())
+		if fresh.applyCount() != 0 || old.applyCount() != 1 || inside.applyCount() != 0 {
+			t.Errorf("applied %d, %d and %d times, want 0, 1 and 0", fresh.applyCount(), old.applyCount(), inside.applyCount())
 		}
 		if err := r.Run.Failed(); err == nil || !strings.Contains(err.Error(), "disk full") {
-			t.Errorf("the failure: %v", err)
+			t.Errorf("Failed = %v, want disk full", err)
 		}
 		missing.fail(nil)
 		broken.fail(nil)
 		g.SetWait(false)
-		if r := g.last(); r.Run.Err() != nil {
+		if r := g.lastReport(); r.Run.Err() != nil {
 			t.Error(r.Run.Err())
 		}
 	})
 }
 
-// divided is a thing of which a part interrupts nothing.
+// divided is a resource that can apply a part of its change without interrupting the service.
 type divided struct {
-	serving
+	interrupting
 	parts int
 	err   error
 }
@@ -187,23 +188,23 @@ func (d *divided) ApplyRest(context.Context) error {
 
 func TestAPartGoesOnWhileTheRestWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, up := start(t), true
-		d := &divided{serving: serving{heard: spoiled("package/all"), up: &up}}
-		if r := g.hold(t, d); d.parts != 1 || d.times() != 0 || !r.Run.Outcomes[0].Waits() {
-			t.Errorf("%d parts, %d changes, %v", d.parts, d.times(), r.Run.Err())
+		g, up := startRunner(t), true
+		d := &divided{interrupting: interrupting{watchedResource: newDiffering("package/all"), up: &up}}
+		if r := g.setWaiting(t, d); d.parts != 1 || d.applyCount() != 0 || !r.Run.Outcomes[0].Waits() {
+			t.Errorf("%d parts, %d changes, %v; want one part applied and the rest waiting", d.parts, d.applyCount(), r.Run.Err())
 		}
 		d.err = errors.New("refused")
 		if r := g.wake(); r.Run.Failed() == nil || len(r.Changes) != 1 {
-			t.Errorf("a part that fails: %v, %v", r.Run.Err(), r.Changes)
+			t.Errorf("a part that fails: %v, %v; want a reported failure", r.Run.Err(), r.Changes)
 		}
 	})
 }
 
-func TestNobodyIsAskedWhoNeedNotWait(t *testing.T) {
+func TestInterruptsIsNotCalledUnlessTheMachineWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := start(t)
-		conf := serving{heard: spoiled("file/a")} // it would panic
-		if r := g.set(t, "one", conf); r.Run.Err() != nil || conf.times() != 1 {
+		g := startRunner(t)
+		conf := interrupting{watchedResource: newDiffering("file/a")} // up is nil, so Interrupts would panic
+		if r := g.set(t, "one", conf); r.Run.Err() != nil || conf.applyCount() != 1 {
 			t.Error(r.Run.Err())
 		}
 	})
@@ -211,9 +212,9 @@ func TestNobodyIsAskedWhoNeedNotWait(t *testing.T) {
 
 func TestCheckSaysWhatAChangeWouldInterrupt(t *testing.T) {
 	up := true
-	conf := serving{heard: spoiled("file/a"), up: &up}
-	run, err := converge.Check(t.Context(), []converge.Resource{conf, spoiled("file/b")})
-	if err != nil || run.Outcomes[0].Interrupts != "restart db: file/a changes" || run.Outcomes[1].Interrupts != "" || conf.times() != 0 {
-		t.Errorf("%+v, %v", run, err)
+	conf := interrupting{watchedResource: newDiffering("file/a"), up: &up}
+	run, err := converge.Check(t.Context(), []converge.Resource{conf, newDiffering("file/b")})
+	if err != nil || run.Outcomes[0].Interrupts != "restart db: file/a changes" || run.Outcomes[1].Interrupts != "" || conf.applyCount() != 0 {
+		t.Errorf("Check = %+v, %v; want an interruption only for file/a, and nothing applied", run, err)
 	}
 }
