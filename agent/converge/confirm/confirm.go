@@ -28,9 +28,9 @@ const (
 	watchdogAfter  = 90 * time.Second
 	applyTimeout   = 40 * time.Second
 	confirmTimeout = 30 * time.Second
-	// attemptTimeout bounds one probe, and pause separates two.
+	// attemptTimeout limits one probe, and retryDelay is the time between probes.
 	attemptTimeout = 12 * time.Second
-	pause          = time.Second
+	retryDelay     = time.Second
 	// undoTimeout bounds an undo by the agent itself; the watchdog has its own.
 	undoTimeout = 2 * time.Minute
 )
@@ -72,7 +72,9 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Confirmer applies guarded resources. The caller must apply only one at a time.
+// Confirmer applies changes that could make the machine unreachable, such as firewall rules. It saves an undo record, applies the
+// change, and asks a server to probe the machine's ports. If ports that were reachable before are not any more, it rolls the change
+// back. The caller must apply only one change at a time.
 type Confirmer struct {
 	Config
 	records records
@@ -95,18 +97,19 @@ func New(c Config) (*Confirmer, error) {
 // Apply implements converge.Confirmer.
 func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 	guard := r.Guard()
-	left := c.undoPending(ctx)
-	v, err := c.records.verdicts()
+	undoErr := c.undoPending(ctx)
+	v, err := c.records.readDecisions()
 	if err != nil {
 		return err
 	}
-	// A port that could be opened once may be blocked by now.
+	// A configuration that was confirmed before needs no new confirmation, unless it opens a port: that port may have been blocked
+	// since.
 	if v.Confirmed[r.Name()] == guard.Fingerprint && guard.Fingerprint != "" && guard.Opens == 0 {
 		return r.Apply(ctx)
 	}
-	if left != nil {
+	if undoErr != nil {
 		// A new undo record would replace the pending one, and would restore a half-changed machine.
-		return left
+		return undoErr
 	}
 	if rejection := v.Rejected[r.Name()]; rejection.Fingerprint == guard.Fingerprint && rejection.inForce() {
 		return rolledBack(rejection.Why, rejection.Until)
@@ -133,10 +136,10 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 		// A partial change can also lock the machine out. The runner decides whether to retry.
 		return errors.Join(err, c.abort(ctx, p, nil))
 	}
-	if missing := c.awaitReachable(ctx, c.required(r, before, guard.Opens), guard.Inbound); missing != "" {
+	if missing := c.awaitReachable(ctx, c.requiredPorts(r, before, guard.Opens), guard.Inbound); missing != "" {
 		rejection := &Rejected{Fingerprint: p.Fingerprint, Why: missing, Until: time.Now().Add(rejectedFor)}
 		if ctx.Err() != nil {
-			missing = interrupted
+			missing = interruptedReason
 			rejection.Why, rejection.Until = missing, time.Now().Add(interruptedFor)
 		}
 		c.Logger.Error("change rolled back", "resource", p.Resource, "reason", missing)
@@ -201,7 +204,7 @@ func (c *Confirmer) markConfirmed(ctx context.Context, p *Pending) error {
 	if now, err := c.records.pending(); err != nil || now == nil || now.Fingerprint != p.Fingerprint {
 		return errors.Join(errs.New(errs.Conflict, "rolled back: not confirmed within %s", watchdogAfter), err)
 	}
-	if err := c.records.recordVerdict(p, nil); err != nil {
+	if err := c.records.recordDecision(p, nil); err != nil {
 		return err
 	}
 	c.Logger.Info("change confirmed", "resource", p.Resource)
@@ -232,7 +235,7 @@ func (c *Confirmer) abort(ctx context.Context, p *Pending, rejection *Rejected) 
 	if rejection == nil {
 		err = c.Host.Remove(undoPath)
 	} else {
-		err = c.records.recordVerdict(p, rejection)
+		err = c.records.recordDecision(p, rejection)
 	}
 	c.disarm(ctx)
 	return err
@@ -259,15 +262,16 @@ func (c *Confirmer) probePorts(ctx context.Context, inbound []uint16) (map[uint1
 	}
 	reached := make(map[uint16][]*agentv1.Reach)
 	for _, one := range list {
-		if port := uint16(one.GetPort()); c.greets(one) {
+		if port := uint16(one.GetPort()); c.isExpectedGreeting(one) {
 			reached[port] = append(reached[port], one)
 		}
 	}
 	return reached, nil
 }
 
-// greets reports whether it was this machine that answered.
-func (c *Confirmer) greets(r *agentv1.Reach) bool {
+// isExpectedGreeting reports whether a probe got the expected first line: the machine's ID on the agent's port, and an SSH banner
+// elsewhere.
+func (c *Confirmer) isExpectedGreeting(r *agentv1.Reach) bool {
 	switch {
 	case r.GetError() != "":
 		return false
@@ -277,14 +281,14 @@ func (c *Confirmer) greets(r *agentv1.Reach) bool {
 	return strings.HasPrefix(r.Greeting, "SSH-")
 }
 
-// required returns the ports that were reachable before and from where, except from sources that the change blocks on purpose. The
-// port that it opens, if any, is required if another one of sshd is.
-func (c *Confirmer) required(r converge.Guarded, before map[uint16][]*agentv1.Reach, opens uint16) map[uint16]*agentv1.Reach {
+// requiredPorts returns the ports that must be reachable after the change, each with an earlier successful probe. It ignores probes
+// from sources that the change blocks on purpose. A newly opened SSH port (opens) is required if any other SSH port is.
+func (c *Confirmer) requiredPorts(r converge.Guarded, before map[uint16][]*agentv1.Reach, opens uint16) map[uint16]*agentv1.Reach {
 	required := make(map[uint16]*agentv1.Reach)
-	admitter, chooses := r.(Admitter)
+	admitter, filtersSources := r.(Admitter)
 	for port, list := range before {
 		for _, one := range list {
-			if source, err := netip.ParseAddr(one.Address); chooses && port != Port && err == nil && !admitter.Admits(port, source.Unmap()) {
+			if source, err := netip.ParseAddr(one.Address); filtersSources && port != Port && err == nil && !admitter.Admits(port, source.Unmap()) {
 				continue
 			}
 			required[port] = one
@@ -302,7 +306,7 @@ func (c *Confirmer) awaitReachable(ctx context.Context, required map[uint16]*age
 	defer cancel()
 	for {
 		missing := c.unreachable(ctx, required, inbound)
-		if missing == "" || !times.Sleep(ctx, pause) {
+		if missing == "" || !times.Sleep(ctx, retryDelay) {
 			return missing
 		}
 	}
@@ -340,7 +344,7 @@ func ReadStatus(h *host.Host) (s Status) {
 	if p, err := r.pending(); err == nil && p != nil {
 		s.Pending = p.Resource
 	}
-	if v, err := r.verdicts(); err == nil {
+	if v, err := r.readDecisions(); err == nil {
 		s.Confirmed, s.Rejected = slices.Sorted(maps.Keys(v.Confirmed)), v.Rejected
 	}
 	return s

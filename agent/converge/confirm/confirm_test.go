@@ -22,39 +22,40 @@ import (
 
 const machineID = "m-a"
 
-// world is a machine whose reachability is what its file says: "open", "closed" or "dead".
-type world struct {
+// fakeMachine simulates a machine, its timers and the server that probes it. The content of /etc/rules decides its connectivity: with
+// "closed" no port is reachable, with "dead" it cannot reach a server either, and with "open" everything works.
+type fakeMachine struct {
 	t        *testing.T
 	host     host.Host
 	linked   bool
 	armed    []string
 	disarmed int
-	// crash ends the agent at the step of this number, counted over all that it does outside of its memory.
-	crash, step int
-	calls       int
-	admits      func(uint16, netip.Addr) bool
-	slow        time.Duration
-	applyErr    error
-	print       string
+	// step counts the calls of crashPoint, which surround the agent's side effects. The agent crashes when step reaches crashAt.
+	crashAt, step int
+	calls         int
+	admits        func(uint16, netip.Addr) bool
+	slow          time.Duration
+	applyErr      error
+	fingerprint   string
 }
 
-// crashed stands for the end of the process.
+// crashed is the panic value that simulates a crash of the agent.
 type crashed struct{}
 
-func (w *world) at() {
+func (w *fakeMachine) crashPoint() {
 	w.step++
-	if w.step == w.crash {
+	if w.step == w.crashAt {
 		panic(crashed{})
 	}
 }
 
 const rules = "/etc/rules"
 
-func newWorld(t *testing.T) *world {
+func newFakeMachine(t *testing.T) *fakeMachine {
 	t.Helper()
 	h, commands, _ := hosttest.New(t)
 	commands.Answer("reload", "")
-	w := &world{t: t, host: h, linked: true, print: "new"}
+	w := &fakeMachine{t: t, host: h, linked: true, fingerprint: "new"}
 	if err := os.MkdirAll(filepath.Join(h.Root, "etc"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -62,14 +63,14 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) write(content string) {
+func (w *fakeMachine) write(content string) {
 	w.t.Helper()
 	if err := w.host.WriteFile(rules, []byte(content), host.Attributes{Mode: 0o640, Owner: &host.Owner{UID: os.Getuid(), GID: os.Getgid()}}); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *world) content() string {
+func (w *fakeMachine) content() string {
 	data, err := w.host.ReadFile(rules)
 	if err != nil {
 		w.t.Fatal(err)
@@ -77,7 +78,7 @@ func (w *world) content() string {
 	return string(data)
 }
 
-func (w *world) confirmer() *Confirmer {
+func (w *fakeMachine) confirmer() *Confirmer {
 	w.t.Helper()
 	c, err := New(Config{Host: &w.host, Dialer: w, Timers: w, Linked: func() bool { return w.linked }, MachineID: machineID,
 		Undo: []string{"agent", "undo"}, Logger: slog.New(slog.DiscardHandler)})
@@ -87,9 +88,9 @@ func (w *world) confirmer() *Confirmer {
 	return c
 }
 
-func (w *world) Confirm(_ context.Context, ports []uint32) ([]*agentv1.Reach, error) {
+func (w *fakeMachine) Confirm(_ context.Context, ports []uint32) ([]*agentv1.Reach, error) {
 	w.calls++
-	w.at()
+	w.crashPoint()
 	state := w.content()
 	if state == "dead" {
 		return nil, errors.New("no route to host")
@@ -112,22 +113,22 @@ func (w *world) Confirm(_ context.Context, ports []uint32) ([]*agentv1.Reach, er
 	return list, nil
 }
 
-func (w *world) Arm(_ context.Context, name string, after time.Duration, command []string) error {
-	w.at()
+func (w *fakeMachine) Arm(_ context.Context, name string, after time.Duration, command []string) error {
+	w.crashPoint()
 	w.armed = append(w.armed, fmt.Sprint(name, " ", after, " ", command))
-	w.at()
+	w.crashPoint()
 	return nil
 }
 
-func (w *world) Disarm(context.Context, string) error {
-	w.at()
+func (w *fakeMachine) Disarm(context.Context, string) error {
+	w.crashPoint()
 	w.disarmed++
 	return nil
 }
 
 // change is a guarded resource that writes the file.
 type change struct {
-	*world
+	*fakeMachine
 	to string
 }
 
@@ -140,9 +141,9 @@ func (c change) Check(context.Context) (converge.Diff, error) {
 }
 
 func (c change) Apply(ctx context.Context) error {
-	c.at()
+	c.crashPoint()
 	c.write(c.to)
-	c.at()
+	c.crashPoint()
 	if c.slow > 0 {
 		select {
 		case <-ctx.Done():
@@ -153,41 +154,41 @@ func (c change) Apply(ctx context.Context) error {
 	return c.applyErr
 }
 func (c change) Guard() converge.Guard {
-	return converge.Guard{Fingerprint: c.print + c.to, Inbound: []uint16{22, 8080}}
+	return converge.Guard{Fingerprint: c.fingerprint + c.to, Inbound: []uint16{22, 8080}}
 }
 func (c change) Undo(context.Context) (converge.Undo, error) {
-	c.at()
+	c.crashPoint()
 	saved := converge.SavedFile{Path: rules, Content: []byte(c.content()), Mode: 0o640, UID: os.Getuid(), GID: os.Getgid()}
 	return converge.Undo{Files: []converge.SavedFile{saved}, Commands: [][]string{{"reload", "now"}}}, nil
 }
 
-type choosy struct{ change }
+type filteringChange struct{ change }
 
-func (c choosy) Admits(port uint16, source netip.Addr) bool { return c.admits(port, source) }
+func (c filteringChange) Admits(port uint16, source netip.Addr) bool { return c.admits(port, source) }
 
 // Safeguard: A change that cuts a machine off is undone.
 func TestConfirm(t *testing.T) {
 	tests := []struct {
 		name    string
-		prepare func(w *world)
+		prepare func(w *fakeMachine)
 		to      string
 		err     string // what the error says; empty for none
 		want    string // what the file says then
 		armed   bool
 	}{
 		{"good", nil, "open", "", "open", true},
-		{"nothing reached before", func(w *world) { w.write("closed") }, "closed", "", "closed", true},
+		{"nothing reached before", func(w *fakeMachine) { w.write("closed") }, "closed", "", "closed", true},
 		{"inbound is lost", nil, "closed", "rolled back: port", "open", true},
 		{"all is lost", nil, "dead", "rolled back: no server could be reached: no route to host", "open", true},
-		{"not linked", func(w *world) { w.linked = false }, "closed", "waits for a server", "open", false},
-		{"no fresh connection before", func(w *world) { w.write("dead") }, "open", "waits for a server", "dead", false},
-		{"apply fails", func(w *world) { w.applyErr = errors.New("no disk") }, "closed", "no disk", "open", true},
-		{"apply hangs", func(w *world) { w.slow = time.Hour }, "closed", "not made within 40s", "open", true},
+		{"not linked", func(w *fakeMachine) { w.linked = false }, "closed", "waits for a server", "open", false},
+		{"no fresh connection before", func(w *fakeMachine) { w.write("dead") }, "open", "waits for a server", "dead", false},
+		{"apply fails", func(w *fakeMachine) { w.applyErr = errors.New("no disk") }, "closed", "no disk", "open", true},
+		{"apply hangs", func(w *fakeMachine) { w.slow = time.Hour }, "closed", "not made within 40s", "open", true},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t)
+				w := newFakeMachine(t)
 				if tt.prepare != nil {
 					tt.prepare(w)
 				}
@@ -200,13 +201,13 @@ func TestConfirm(t *testing.T) {
 					t.Errorf("the machine is %s, want %s", got, tt.want)
 				}
 				if (len(w.armed) == 1) != tt.armed || tt.armed && w.armed[0] != "provisionr-undo 1m30s [agent undo]" {
-					t.Errorf("armed %q", w.armed)
+					t.Errorf("armed %q, want the watchdog armed: %v", w.armed, tt.armed)
 				}
 				if tt.armed && w.disarmed != 1 {
-					t.Errorf("disarmed %d times", w.disarmed)
+					t.Errorf("disarmed %d times, want 1", w.disarmed)
 				}
 				if took := time.Since(begin); took >= watchdogAfter {
-					t.Errorf("took %s: the watchdog is quicker", took)
+					t.Errorf("took %s, want less than the watchdog's delay", took)
 				}
 				if p, err := (records{&w.host}).pending(); p != nil || err != nil {
 					t.Errorf("still pending: %v, %v", p, err)
@@ -218,37 +219,37 @@ func TestConfirm(t *testing.T) {
 
 func TestOnceConfirmedIsRepairedWithoutAsking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeMachine(t)
 		c := w.confirmer()
 		must(t, c.Apply(t.Context(), change{w, "open"}))
 		w.linked, w.calls = false, 0
 		w.write("closed")
 		must(t, w.confirmer().Apply(t.Context(), change{w, "open"}))
 		if w.calls != 0 || w.content() != "open" {
-			t.Errorf("%d calls, %s", w.calls, w.content())
+			t.Errorf("%d probes, rules %s; want 0 and open", w.calls, w.content())
 		}
 		if s := ReadStatus(&w.host); len(s.Confirmed) != 1 || s.Pending != "" {
-			t.Errorf("status %+v", s)
+			t.Errorf("status = %+v, want one confirmed and none pending", s)
 		}
 	})
 }
 
 func TestRejectedIsNotTriedAgainSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeMachine(t)
 		c := w.confirmer()
 		first := c.Apply(t.Context(), change{w, "closed"})
 		calls := w.calls
 		again := w.confirmer().Apply(t.Context(), change{w, "closed"})
 		if first == nil || again == nil || first.Error() != again.Error() || w.calls != calls || errs.HintOf(first) != errs.HintOf(again) ||
 			errs.HintOf(again) == "" {
-			t.Errorf("%v, then %v, with %d more calls", first, again, w.calls-calls)
+			t.Errorf("%v, then %v, with %d more probes; want the same error and hint without a probe", first, again, w.calls-calls)
 		}
-		w.print = "newer"
+		w.fingerprint = "newer"
 		if err := c.Apply(t.Context(), change{w, "open"}); err != nil {
 			t.Errorf("another desired state: %v", err)
 		}
-		w.print = "new"
+		w.fingerprint = "new"
 		time.Sleep(61 * time.Minute)
 		if err := c.Apply(t.Context(), change{w, "closed"}); err == nil || w.calls == calls {
 			t.Errorf("after an hour it is not tried: %v", err)
@@ -256,18 +257,18 @@ func TestRejectedIsNotTriedAgainSoon(t *testing.T) {
 	})
 }
 
-// TestWhomTheRulesKeepOutNeedNotConfirm: a port that only an observer reached whom the new rules keep out is not required.
-func TestWhomTheRulesKeepOutNeedNotConfirm(t *testing.T) {
+// A port need not stay reachable if the new rules deliberately block the only source that reached it.
+func TestBlockedSourcesNeedNotConfirm(t *testing.T) {
 	for _, admitted := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t)
+			w := newFakeMachine(t)
 			w.admits = func(port uint16, source netip.Addr) bool {
 				return admitted || port != 8080 || source.String() != "10.0.0.1"
 			}
 			c := w.confirmer()
 			before, err := c.probePorts(t.Context(), []uint16{22, 8080})
 			must(t, err)
-			got := c.required(choosy{change{w, "open"}}, before, 0)
+			got := c.requiredPorts(filteringChange{change{w, "open"}}, before, 0)
 			if (got[8080] != nil) != admitted || got[22] == nil || got[Port] == nil {
 				t.Errorf("admitted %v: required %v", admitted, got)
 			}
@@ -275,8 +276,8 @@ func TestWhomTheRulesKeepOutNeedNotConfirm(t *testing.T) {
 	}
 }
 
-// TestCrashAnywhere ends the agent at every step of a change for the worse. What starts next finds the machine as it was, or
-// brings it there: the watchdog or the agent.
+// TestCrashAnywhere crashes the agent at each step of a change in turn. Afterwards the watchdog, the restarted agent or both must leave
+// the machine reachable, with no change pending.
 // Safeguard: A change that cuts a machine off is undone even if the agent crashes.
 func TestCrashAnywhere(t *testing.T) {
 	for _, by := range []string{"watchdog", "agent", "both"} {
@@ -284,11 +285,11 @@ func TestCrashAnywhere(t *testing.T) {
 			for step := 1; ; step++ {
 				ended := false
 				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(t)
+					w := newFakeMachine(t)
 					w.write("open")
-					w.crash = step
-					ended = runs(func() { _ = w.confirmer().Apply(t.Context(), change{w, to}) })
-					w.crash = 0
+					w.crashAt = step
+					ended = completes(func() { _ = w.confirmer().Apply(t.Context(), change{w, to}) })
+					w.crashAt = 0
 					pending, err := (records{&w.host}).pending()
 					must(t, err)
 					if w.content() == "closed" && (pending == nil || len(w.armed) == 0) {
@@ -317,8 +318,8 @@ func TestCrashAnywhere(t *testing.T) {
 	}
 }
 
-// runs reports whether f came to its end.
-func runs(f func()) (ended bool) {
+// completes calls f and reports whether it returned without a simulated crash.
+func completes(f func()) (ended bool) {
 	defer func() {
 		if p := recover(); p != nil {
 			if _, ok := p.(crashed); !ok {
@@ -330,38 +331,38 @@ func runs(f func()) (ended bool) {
 	return true
 }
 
-// TestWatchdogIsQuicker: an agent that was held up finds its change undone, and does not call it confirmed.
+// If the watchdog has already undone a change, a delayed agent must not record it as confirmed.
 func TestWatchdogIsQuicker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeMachine(t)
 		c := w.confirmer()
 		p, err := c.arm(t.Context(), change{w, "open"}, change{w, "open"}.Guard())
 		must(t, err)
 		undone, err := Undo(t.Context(), &w.host, "not confirmed in time")
 		if err != nil || undone == nil {
-			t.Fatal(undone, err)
+			t.Fatalf("Undo = %v, %v; want the change undone", undone, err)
 		}
 		if err := c.markConfirmed(t.Context(), p); err == nil || !strings.Contains(err.Error(), "rolled back") {
-			t.Errorf("keep: %v", err)
+			t.Errorf("markConfirmed = %v, want rolled back", err)
 		}
 		if err := c.Apply(t.Context(), change{w, "open"}); err == nil || !strings.Contains(err.Error(), "not confirmed in time") {
-			t.Errorf("apply: %v", err)
+			t.Errorf("Apply = %v, want the watchdog's rejection", err)
 		}
 	})
 }
 
-// TestConfirmedIsNotUndone: the agent ended after the verdict and before it removed the record.
+// A change stays if the agent crashed after recording the confirmation but before removing the undo record.
 func TestConfirmedIsNotUndone(t *testing.T) {
-	w := newWorld(t)
+	w := newFakeMachine(t)
 	c := w.confirmer()
 	p, err := c.arm(t.Context(), change{w, "closed"}, change{w, "closed"}.Guard())
 	must(t, err)
 	w.write("closed")
-	must(t, c.records.recordVerdict(p, nil))
+	must(t, c.records.recordDecision(p, nil))
 	must(t, c.records.write(undoPath, p))
 	undone, err := Undo(t.Context(), &w.host, "late")
 	if undone != nil || err != nil || w.content() != "closed" {
-		t.Errorf("%v, %v, %s", undone, err, w.content())
+		t.Errorf("Undo = %v, %v with rules %s; want nothing undone", undone, err, w.content())
 	}
 }
 

@@ -21,7 +21,7 @@ const (
 	greetTimeout = 5 * time.Second
 )
 
-// Listen serves the agent's own port on the machine's address.
+// Listen serves [Port] on the machine's address. A server connects to it to confirm that the machine is still reachable after a change.
 func Listen(ctx context.Context, address, machineID string, listening func()) error {
 	return Greet(ctx, address, Port, machineID, listening)
 }
@@ -51,7 +51,7 @@ func serve(ctx context.Context, l net.Listener, machineID string) error {
 	stop := context.AfterFunc(ctx, func() { _ = l.Close() })
 	defer stop()
 	defer func() { _ = l.Close() }()
-	free := make(chan struct{}, maxGreeted)
+	semaphore := make(chan struct{}, maxGreeted)
 	var callers sync.WaitGroup
 	defer callers.Wait()
 	for {
@@ -63,15 +63,15 @@ func serve(ctx context.Context, l net.Listener, machineID string) error {
 			}
 			return nil
 		case errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ECONNABORTED):
-			times.Sleep(ctx, pause/10)
+			times.Sleep(ctx, retryDelay/10)
 			continue
 		case err != nil:
 			return fmt.Errorf("cannot accept callers: %w", err)
 		}
 		select {
-		case free <- struct{}{}:
+		case semaphore <- struct{}{}:
 			callers.Go(func() {
-				defer func() { <-free }()
+				defer func() { <-semaphore }()
 				greet(conn, machineID)
 			})
 		default:

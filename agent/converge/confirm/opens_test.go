@@ -23,7 +23,7 @@ func (o opener) Guard() converge.Guard {
 // Safeguard: A change of the ssh port is undone if the new port does not answer.
 func TestANewPortMustBeReachable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFakeMachine(t)
 		must(t, w.confirmer().Apply(t.Context(), opener{change{w, "first"}, 2222}))
 		err := w.confirmer().Apply(t.Context(), opener{change{w, "second"}, blockedPort})
 		if err == nil || !strings.Contains(err.Error(), "port 2223 could not be reached") || w.content() != "first" {

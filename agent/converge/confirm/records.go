@@ -21,7 +21,8 @@ const (
 	lockPath      = Dir + "/undo.lock"
 )
 
-// Pending is a change that is not confirmed yet.
+// Pending is the undo record of a change that could make the machine unreachable and is not confirmed yet. Fingerprint identifies the
+// configuration that the change applies.
 type Pending struct {
 	Resource    string        `json:"resource"`
 	Fingerprint string        `json:"fingerprint"`
@@ -31,13 +32,13 @@ type Pending struct {
 	Undos int `json:"undos,omitempty"`
 }
 
-// verdicts holds the last confirmed and rejected fingerprint of each resource.
-type verdicts struct {
+// decisions contains the last confirmed and the last rejected fingerprint of each resource.
+type decisions struct {
 	Confirmed map[string]string   `json:"confirmed,omitempty"`
 	Rejected  map[string]Rejected `json:"rejected,omitempty"`
 }
 
-// Rejected is a fingerprint that was undone.
+// Rejected describes a configuration that was rolled back.
 type Rejected struct {
 	Fingerprint string `json:"fingerprint"`
 	Why         string `json:"why"`
@@ -45,13 +46,14 @@ type Rejected struct {
 	Until time.Time `json:"until"`
 }
 
-// inForce reports whether the rejection still holds. One that ends later than any can was made by a clock that has since been set back.
+// inForce reports whether the rejection has not expired. An expiry more than rejectedFor away is ignored, because it means that the
+// clock has been set back.
 func (r Rejected) inForce() bool {
 	left := time.Until(r.Until)
 	return left > 0 && left <= rejectedFor
 }
 
-// records are the files of a host. The caller holds the lock while it changes them.
+// records reads and writes the files in Dir. Callers must hold the file lock (see lock) while they change them.
 type records struct{ host *host.Host }
 
 // lock provides mutual exclusion between the agent and the watchdog.
@@ -60,8 +62,8 @@ func (r records) lock() (release func(), err error) { return r.host.Lock(lockPat
 // pending returns the unconfirmed change, or nil.
 func (r records) pending() (*Pending, error) { return readRecord[*Pending](r.host, undoPath) }
 
-func (r records) verdicts() (verdicts, error) {
-	v, err := readRecord[verdicts](r.host, confirmedPath)
+func (r records) readDecisions() (decisions, error) {
+	v, err := readRecord[decisions](r.host, confirmedPath)
 	if v.Confirmed == nil {
 		v.Confirmed = make(map[string]string)
 	}
@@ -71,8 +73,8 @@ func (r records) verdicts() (verdicts, error) {
 	return v, err
 }
 
-// readRecord returns the zero value for a missing or corrupt file. Without the verdicts, each change is confirmed again. A corrupt undo
-// record can undo nothing, and must not block the change that would mend the machine.
+// readRecord decodes a JSON file. It returns the zero value for a missing or corrupt file. That is safe: without the decisions, each
+// change is confirmed again, and a corrupt undo record is useless and must not block a change that would fix the machine.
 func readRecord[T any](h *host.Host, name string) (T, error) {
 	var record, none T
 	data, err := h.ReadFile(name)
@@ -95,7 +97,7 @@ func (r records) write(name string, what any) error {
 
 // forget removes an earlier confirmation of the same change, which would otherwise keep it from being undone after a crash.
 func (r records) forget(p *Pending) error {
-	v, err := r.verdicts()
+	v, err := r.readDecisions()
 	if err != nil || p.Fingerprint == "" || v.Confirmed[p.Resource] != p.Fingerprint {
 		return err
 	}
@@ -103,12 +105,13 @@ func (r records) forget(p *Pending) error {
 	return r.write(confirmedPath, v)
 }
 
-// recordVerdict saves the verdict on the pending change, and only then removes its undo record.
-func (r records) recordVerdict(p *Pending, rejected *Rejected) error {
-	v, err := r.verdicts()
+// recordDecision records the pending change as confirmed, or as rejected if rejected is not nil. Only then does it remove the undo
+// record.
+func (r records) recordDecision(p *Pending, rejected *Rejected) error {
+	v, err := r.readDecisions()
 	if err != nil {
 		// An unreadable file must not block recovery, so everything is confirmed again.
-		v = verdicts{Confirmed: make(map[string]string), Rejected: make(map[string]Rejected)}
+		v = decisions{Confirmed: make(map[string]string), Rejected: make(map[string]Rejected)}
 	}
 	if rejected == nil {
 		v.Confirmed[p.Resource] = p.Fingerprint

@@ -17,24 +17,25 @@ const (
 	commandTimeout = 30 * time.Second
 	// rejectedFor is the delay before an undone change is retried. interruptedFor applies instead if the change was undone only because the
 	// agent or the machine stopped.
-	rejectedFor    = time.Hour
-	interruptedFor = 5 * time.Minute
-	interrupted    = "the agent ended before the change was confirmed"
+	rejectedFor       = time.Hour
+	interruptedFor    = 5 * time.Minute
+	interruptedReason = "the agent ended before the change was confirmed"
 	// maxUndos bounds the attempts at an undo. It is then abandoned, so that it no longer blocks other changes.
 	maxUndos = 10
 )
 
-// Undo reverts and returns the unconfirmed change, or returns nil if there is none. The watchdog calls it in a separate process.
+// Undo rolls back a change after which the machine was not confirmed to be reachable, and returns it. It returns nil if there is none.
+// The watchdog, a systemd timer, calls it in a separate process.
 func Undo(ctx context.Context, h *host.Host, why string) (*Pending, error) {
 	return undo(ctx, h, why, rejectedFor)
 }
 
 // Recover undoes changes that a previous agent process left unconfirmed. Call it before converging.
 func Recover(ctx context.Context, h *host.Host) (*Pending, error) {
-	return undo(ctx, h, interrupted, interruptedFor)
+	return undo(ctx, h, interruptedReason, interruptedFor)
 }
 
-func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*Pending, error) {
+func undo(ctx context.Context, h *host.Host, why string, retryAfter time.Duration) (*Pending, error) {
 	r := records{h}
 	release, err := r.lock()
 	if err != nil {
@@ -45,7 +46,7 @@ func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*
 	if p == nil || err != nil {
 		return nil, err
 	}
-	if v, err := r.verdicts(); err == nil && p.Fingerprint != "" && v.Confirmed[p.Resource] == p.Fingerprint {
+	if v, err := r.readDecisions(); err == nil && p.Fingerprint != "" && v.Confirmed[p.Resource] == p.Fingerprint {
 		// The change was confirmed, but the agent stopped before it removed the undo record.
 		return nil, h.Remove(undoPath)
 	}
@@ -56,7 +57,7 @@ func undo(ctx context.Context, h *host.Host, why string, pause time.Duration) (*
 		}
 		why += "; " + err.Error()
 	}
-	return p, r.recordVerdict(p, &Rejected{Fingerprint: p.Fingerprint, Why: why, Until: time.Now().Add(pause)})
+	return p, r.recordDecision(p, &Rejected{Fingerprint: p.Fingerprint, Why: why, Until: time.Now().Add(retryAfter)})
 }
 
 var (

@@ -18,7 +18,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
-func TestRestore(t *testing.T) {
+func TestRevertRestoresFilesAndRunsAllCommands(t *testing.T) {
 	h, commands, _ := hosttest.New(t)
 	commands.Answer("good", "")
 	commands.Fail("bad", 3, "no")
@@ -38,25 +38,25 @@ func TestRestore(t *testing.T) {
 		},
 		Commands: [][]string{{"bad"}, {}, {"good", "x"}},
 	}
-	for range 2 { // undoing twice is undoing once
+	for range 2 { // revert is idempotent
 		if err := revert(t.Context(), &h, undo); err == nil || !strings.Contains(err.Error(), "exit 3: no") {
-			t.Errorf("error %v", err)
+			t.Errorf("revert = %v, want the failed command's error", err)
 		}
 		if _, err := os.Lstat(at("d/new")); !errors.Is(err, fs.ErrNotExist) {
 			t.Error(err)
 		}
 		if target, err := os.Readlink(at("d/link")); target != "../elsewhere" {
-			t.Error(target, err)
+			t.Errorf("link = %q, %v; want ../elsewhere", target, err)
 		}
 		st, err := os.Stat(at("gone/program"))
 		must(t, err)
 		sys := st.Sys().(*syscall.Stat_t)
 		if st.Mode().Perm() != 0o750 || st.Mode()&fs.ModeSetuid == 0 || int(sys.Uid) != uid || int(sys.Gid) != gid {
-			t.Errorf("%v %d %d", st.Mode(), sys.Uid, sys.Gid)
+			t.Errorf("mode %v, owner %d:%d; want 4750 and %d:%d", st.Mode(), sys.Uid, sys.Gid, uid, gid)
 		}
 	}
 	if lines := commands.Lines(); !slices.Equal(lines, []string{"bad", "good x", "bad", "good x"}) {
-		t.Errorf("commands %q", lines)
+		t.Errorf("commands = %q, want both run each time", lines)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestListen(t *testing.T) {
 	must(t, err)
 	line, err := io.ReadAll(conn)
 	if string(line) != machineID+"\n" || err != nil {
-		t.Errorf("%q, %v", line, err)
+		t.Errorf("greeting = %q, %v; want the machine's ID", line, err)
 	}
 	must(t, conn.Close())
 	cancel()
@@ -90,13 +90,13 @@ func TestRestoredFilesAreLabelledBeforeTheyAreUsed(t *testing.T) {
 	files := []converge.SavedFile{{Path: "/new", Absent: true}, {Path: "/old", UID: os.Getuid(), GID: os.Getgid()}}
 	must(t, revert(t.Context(), &h, converge.Undo{Files: files, Commands: [][]string{{"reload"}}}))
 	if got := strings.Join(commands.Lines(), "; "); got != "restorecon /old; reload" {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want restorecon before reload", got)
 	}
 }
 
 func TestCorruptRecordBlocksNoChange(t *testing.T) {
 	for _, path := range []string{confirmedPath, undoPath} {
-		w := newWorld(t)
+		w := newFakeMachine(t)
 		hosttest.Write(t, w.host, path, `{"conf`)
 		must(t, w.confirmer().Apply(t.Context(), change{w, "changed"}))
 		if status := ReadStatus(&w.host); w.content() != "changed" || len(status.Confirmed) != 1 {
