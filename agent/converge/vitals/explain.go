@@ -15,9 +15,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// causeWindow limits the search for a cause to the log lines written this long before a run's last line.
 const (
-	// lastWords is how long before the end of a run a line may have been written to explain it.
-	lastWords = 3 * time.Second
+	// bannerLines is how many lines after a banner, such as "*** FATAL ERROR ***", are treated as its message.
+	causeWindow = 3 * time.Second
 	// bannerLines is how many lines below a banner are taken for its text.
 	bannerLines = 3
 )
@@ -26,9 +27,9 @@ const (
 func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	one := member{name: unit, life: m.lifeOf(unit)}
+	one := member{name: unit, unitHistory: m.historyOf(unit)}
 	switch {
-	case !one.ended(true), one.Invocation == one.superseded:
+	case !one.endedByItself(true), one.Invocation == one.superseded:
 		return nil
 	case one.looping:
 		return m.describe(ctx, one, crashLoop)
@@ -36,16 +37,16 @@ func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 	return m.describe(ctx, one, cannotStart)
 }
 
-// ExplainReload returns why a unit refused the reload that was asked of it at the given time.
+// ExplainReload returns why a unit rejected the reload that was requested at the time asked.
 func (m *Monitor) ExplainReload(ctx context.Context, unit string, run host.Detail, asked time.Time) *converge.Failure {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	entries := m.journal(ctx, run, "--since", moment(asked.UnixMicro()))
+	entries := m.journal(ctx, run, "--since", journalTime(asked.UnixMicro()))
 	f := &converge.Failure{
 		Kind: cannotStart, Cause: "cannot reload " + unit, Command: m.logsCommand(cmp.Or(run.ID, unit)),
 		Next: "the service is left running; the agent tries the reload again, at least once a minute",
 	}
-	if why := cause(entries, host.Detail{}); why != endedSomehow {
+	if why := cause(entries, host.Detail{}); why != unknownCause {
 		f.Cause += ": " + why
 	}
 	for _, e := range entries {
@@ -58,12 +59,12 @@ func (m *Monitor) logsCommand(unit string) string {
 	return fmt.Sprintf("provisionr logs %s %s", m.machine, strings.TrimSuffix(unit, ".service"))
 }
 
-// describe puts a member's condition into words.
+// describe returns a failure of the given kind for a unit, with its cause and what happens next.
 func (m *Monitor) describe(ctx context.Context, one member, kind agentv1.FailureKind) *converge.Failure {
 	f := &converge.Failure{Kind: kind, Command: m.logsCommand(cmp.Or(one.ID, one.name))}
 	if kind == starting {
 		f.Cause, f.Next = one.name+" is still starting", "the agent waits for it"
-		if one.lies(true) {
+		if one.needsStart(true) {
 			f.Cause, f.Next = one.name+" is not running", "the agent starts it"
 		}
 		return f
@@ -81,8 +82,8 @@ func (m *Monitor) describe(ctx context.Context, one member, kind agentv1.Failure
 	return f
 }
 
-// lastCrash returns the cause and evidence of a member's last crash. While the cause differs only in numbers, it keeps the first
-// words, so that a repeated failure is not reported again.
+// lastCrash returns the cause and evidence of a unit's last crash. If a new cause differs from the previous one only in numbers, it
+// returns the previous failure, so that a repeated crash is not reported again.
 func (m *Monitor) lastCrash(ctx context.Context, one member) *converge.Failure {
 	run := one.crashed
 	if one.why != nil && one.explained == run.Invocation {
@@ -93,9 +94,10 @@ func (m *Monitor) lastCrash(ctx context.Context, one member) *converge.Failure {
 	for _, e := range entries {
 		why.Evidence = append(why.Evidence, e.text)
 	}
-	// A crash that happened between two looks has no known result, and says nothing new unless the program did.
-	unknown := why.Cause == endedSomehow
-	if one.why == nil || !unknown && digits.ReplaceAllString(why.Cause, "") != digits.ReplaceAllString(one.why.Cause, "") {
+	// A crash between two observations has no known result. Unless the program logged a cause, the previous one is more useful.
+	known := why.Cause != unknownCause
+	differs := one.why != nil && digits.ReplaceAllString(why.Cause, "") != digits.ReplaceAllString(one.why.Cause, "")
+	if one.why == nil || (known && differs) {
 		one.why = why
 	}
 	one.explained = run.Invocation
@@ -105,24 +107,24 @@ func (m *Monitor) lastCrash(ctx context.Context, one member) *converge.Failure {
 var (
 	digits = regexp.MustCompile(`[0-9]+`)
 	banner = regexp.MustCompile(`[*=#!-]{3} .* [*=#!-]{3,}$`)
-	// complaints match the lines that may be a cause, the most telling kind first.
-	complaints = []*regexp.Regexp{
+	// errorPatterns match log lines that may state a cause. The most informative pattern comes first.
+	errorPatterns = []*regexp.Regexp{
 		regexp.MustCompile(`^(Caused by|panic): `),
 		regexp.MustCompile(`(?i)\b(unknown|unrecognized|invalid|not valid|denied|no such|not found|already in use|syntax error)\b`),
 		regexp.MustCompile(`(?i)\b(emerg|fatal|crit|critical|alert)\b`),
 		regexp.MustCompile(`(?i)(error|exception)\b`),
 	}
 	harmless = regexp.MustCompile(`\b(INFO|DEBUG|NOTICE|WARN|WARNING|[Ww]arning)\b|\[(info|notice|warn)\]|^\s+at `)
-	// prefix matches what loggers put before a message: everything up to a severity, then times and process IDs.
-	prefix = regexp.MustCompile(`^(Caused by: |.{0,60}?(\[(emerg|alert|crit|error)\]|\b(FATAL|ERROR|PANIC|CRITICAL|ALERT|LOG)[\]: ]))?` +
+	// logPrefix matches what loggers put before a message: everything up to a severity, then times and process IDs.
+	logPrefix = regexp.MustCompile(`^(Caused by: |.{0,60}?(\[(emerg|alert|crit|error)\]|\b(FATAL|ERROR|PANIC|CRITICAL|ALERT|LOG)[\]: ]))?` +
 		`([\s:]|\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,]+(Z|[+-][\d:]+| UTC| GMT)?\]?|[\[(]\d+[\])]|\d+#\d+:)*`)
 )
 
-// cause picks the line that best says why a run ended: the program's own words if it left any, else systemd's result.
+// cause returns the best explanation of why a run ended: a line that the program logged or, failing that, systemd's result.
 func cause(entries []entry, run host.Detail) string {
 	var lines, alerts []string
 	for _, e := range entries {
-		if e.own && entries[len(entries)-1].at-e.at <= lastWords {
+		if e.fromUnit && entries[len(entries)-1].at-e.at <= causeWindow {
 			lines = append(lines, e.text)
 			if e.alert {
 				alerts = append(alerts, e.text)
@@ -131,60 +133,61 @@ func cause(entries []entry, run host.Detail) string {
 	}
 	killed := run.Result == "oom-kill" || run.Result == "signal" || run.Result == "timeout" || run.Result == "watchdog"
 	if len(lines) == 0 || killed {
-		return result(run)
+		return describeResult(run)
 	}
 	if len(alerts) > 0 {
-		return statement(alerts)
+		return firstMessage(alerts)
 	}
-	if i := complaint(lines); i >= 0 {
-		return statement(lines[i:])
+	if i := errorLineIndex(lines); i >= 0 {
+		return firstMessage(lines[i:])
 	}
 	last := len(lines) - 1
 	if run.Result == "success" || harmless.MatchString(lines[last]) {
-		return result(run)
+		return describeResult(run)
 	}
-	return statement(lines[last:])
+	return firstMessage(lines[last:])
 }
 
-// statement returns the first line. A heading only announces the cause: one that ends in a colon is continued by the next line, and
-// a banner gives way to the lines below it.
-func statement(lines []string) string {
+// firstMessage returns the message in the first line. A line that ends in a colon is joined with the next one, and a banner is replaced
+// by the lines after it.
+func firstMessage(lines []string) string {
 	first, rest := lines[0], lines[1:]
 	switch {
 	case len(rest) > 0 && banner.MatchString(first):
 		var parts []string
 		for _, line := range rest[:min(len(rest), bannerLines)] {
-			parts = append(parts, strings.TrimSuffix(message(line), ":"))
+			parts = append(parts, strings.TrimSuffix(trimLogPrefix(line), ":"))
 		}
 		return strings.Join(parts, ": ")
 	case len(rest) > 0 && strings.HasSuffix(first, ":"):
-		return message(first) + " " + statement(rest)
+		return trimLogPrefix(first) + " " + firstMessage(rest)
 	}
-	return message(first)
+	return trimLogPrefix(first)
 }
 
-func message(line string) string { return cmp.Or(prefix.ReplaceAllString(line, ""), line) }
+func trimLogPrefix(line string) string { return cmp.Or(logPrefix.ReplaceAllString(line, ""), line) }
 
-// Complaint returns what best says why a program failed, given the lines of its output that are not empty.
+// Complaint returns the message that best explains why a program failed, given the non-empty lines of its output.
 func Complaint(lines []string) string {
 	if len(lines) == 0 {
 		return ""
 	}
-	return statement(lines[max(0, complaint(lines)):])
+	return firstMessage(lines[max(0, errorLineIndex(lines)):])
 }
 
-// Complains reports whether any of the lines reads like a complaint.
-func Complains(lines []string) bool { return complaint(lines) >= 0 }
+// Complains reports whether any of the lines looks like an error message.
+func Complains(lines []string) bool { return errorLineIndex(lines) >= 0 }
 
-// Excerpt returns the lines around the [Complaint] that fit into a failure. Some programs follow it with all their settings.
+// Excerpt returns as many lines around the [Complaint] as fit into a failure. The last lines would not do, because some programs print
+// all their settings after the error.
 func Excerpt(lines []string) []string {
 	const most, before = 11, 2
-	from := max(0, min(complaint(lines)-before, len(lines)-most))
+	from := max(0, min(errorLineIndex(lines)-before, len(lines)-most))
 	return lines[from:min(from+most, len(lines))]
 }
 
-// complaint returns the index of the most telling line, or -1.
-func complaint(lines []string) int {
+// errorLineIndex returns the index of the most informative error line, or -1.
+func errorLineIndex(lines []string) int {
 	// Python ends a traceback with the exception, which is the first line that is not indented.
 	for i, line := range slices.Backward(lines) {
 		if strings.HasPrefix(line, "Traceback (most recent call last)") {
@@ -193,7 +196,7 @@ func complaint(lines []string) int {
 			}
 		}
 	}
-	for _, kind := range complaints {
+	for _, kind := range errorPatterns {
 		if i := slices.IndexFunc(lines, func(l string) bool { return kind.MatchString(l) && !harmless.MatchString(l) }); i >= 0 {
 			return i
 		}
@@ -201,10 +204,10 @@ func complaint(lines []string) int {
 	return -1
 }
 
-const endedSomehow = "it ended by itself"
+const unknownCause = "it ended by itself"
 
-// result puts systemd's result of a run into words (systemd.exec(5), $SERVICE_RESULT).
-func result(run host.Detail) string {
+// describeResult describes systemd's result of a run (systemd.exec(5), $SERVICE_RESULT).
+func describeResult(run host.Detail) string {
 	switch {
 	case run.Result == "oom-kill":
 		return "killed by the OOM killer"
@@ -221,5 +224,5 @@ func result(run host.Detail) string {
 	case run.Exited:
 		return "it ended without a failure: a unit that does its work and ends needs Type=oneshot"
 	}
-	return endedSomehow
+	return unknownCause
 }

@@ -39,7 +39,7 @@ func TestCauseIsTheProgramsOwnLine(t *testing.T) {
 		{"", "exit-code", "exited with status 1"},
 		{"GET /a: not found", "oom-kill", "killed by the OOM killer"},
 	} {
-		entries := []entry{{text: "error: long ago", own: true}}
+		entries := []entry{{text: "error: long ago", fromUnit: true}}
 		for line := range strings.Lines(c.output) {
 			text, alert := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "<1>")
 			entries = append(entries, entry{text, time.Hour, true, alert})

@@ -12,10 +12,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// maxFamily limits the size of a family: a systemd unit that the manifest lists, together with its parts (see PartsOf). Further parts
+// are ignored.
 const (
 	// maxFamily bounds the units that are followed for one listed unit. Further ones are ignored.
 	maxFamily = 256
-	// pollEvery is the interval of looks at a unit whose daemon can die without a signal from systemd.
+	// pollEvery is the polling interval for a unit whose daemon can die without a signal from systemd.
 	pollEvery = 10 * time.Second
 )
 
@@ -27,7 +29,7 @@ const (
 	optional role = iota
 	// wanted units must run.
 	wanted
-	// onDemand units are started by a socket, and may rest.
+	// onDemand units are started by a socket, and may be inactive.
 	onDemand
 	// job units are started by a timer or path.
 	job
@@ -36,12 +38,12 @@ const (
 type member struct {
 	name string
 	role role
-	*life
+	*unitHistory
 }
 
-// Status is the judgement of a listed unit and its parts.
+// Status is the health of a listed unit and its parts.
 type Status struct {
-	// Failure is the gravest thing that is wrong, or nil.
+	// Failure is the most severe failure among the units, or nil.
 	Failure *converge.Failure
 	// Shaky means that a unit has only just gone down or come up, so that it is too early to judge it.
 	Shaky bool
@@ -53,12 +55,12 @@ type Status struct {
 	Down []string
 	// Run identifies the listed unit's current or last run.
 	Run string
-	// Hollow means that systemd calls the listed unit active, and only the monitor takes its daemon for gone. Crashes is then how
-	// often that has happened in a row.
+	// Hollow means that systemd reports the listed unit as active although its daemon appears to be gone. Crashes is then the number of
+	// times that this has happened in a row.
 	Hollow  bool
 	Crashes int
-	// parts are the other members, and the real name of a unit that is listed by an alias.
-	// due is when the judgement may change without a signal, or zero.
+	// parts are the other members, and the real name of a unit that is listed by an alias. due is when the status may change without a
+	// signal from systemd, or zero.
 	parts []string
 	due   time.Time
 }
@@ -66,11 +68,11 @@ type Status struct {
 // Loops reports whether a member is in a crash loop.
 func (s Status) Loops() bool { return s.Failure != nil && s.Failure.Kind == crashLoop }
 
-// Sound reports whether the unit serves with all its parts.
+// Sound reports whether the unit is serving, and none of its parts is down or in a crash loop.
 func (s Status) Sound() bool { return s.Serves && len(s.Down) == 0 && !s.Loops() }
 
-// gather looks at a unit, its parts and theirs. The listed unit comes first.
-func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]member, error) {
+// inspectFamily queries systemd for a unit and, recursively, its parts, and updates their histories. The listed unit comes first.
+func (m *Monitor) inspectFamily(ctx context.Context, name string, now time.Time) ([]member, error) {
 	family, owners := []member{{name: name}}, map[string]member{}
 	for i := 0; i < len(family); i++ {
 		one := &family[i]
@@ -78,27 +80,32 @@ func (m *Monitor) gather(ctx context.Context, name string, now time.Time) ([]mem
 		if err != nil {
 			return nil, err
 		}
-		one.role, one.life = m.roleOf(one.name, d, owners[one.name]), m.lifeOf(one.name)
-		// A listed part is observed for its own entry, so that its history has one reading.
+		one.role, one.unitHistory = m.roleOf(one.name, d, owners[one.name]), m.historyOf(one.name)
+		// A part that the manifest also lists as running is observed only for its own entry, so that its history is not updated in two
+		// roles.
 		if i == 0 || one.role != optional || !m.listed[one.name].GetRunning() {
 			one.held = m.held.Load()
 			one.observe(d, one.role == wanted, now)
 		}
 		owner := *one
-		// While systemd is at work on a unit, it also sees to its parts.
+		// Skip the parts of a unit that systemd is starting or stopping, because systemd is handling them too.
 		if owner.role != wanted || d.Changing() || d.Queued {
 			continue
 		}
 		for _, part := range PartsOf(owner.name, d) {
-			if _, seen := owners[part]; !seen && part != name && part != family[0].ID && len(family) < maxFamily {
-				owners[part], family = owner, append(family, member{name: part})
+			_, seen := owners[part]
+			isRoot := part == name || part == family[0].ID
+			if !seen && !isRoot && len(family) < maxFamily {
+				owners[part] = owner
+				family = append(family, member{name: part})
 			}
 		}
 	}
 	return family, nil
 }
 
-// PartsOf returns the units that count as the given one. Of what a target wants, other targets and mounts are its environment.
+// PartsOf returns the units that are treated as parts of the given unit: those that stop with it, those that it triggers and, for a
+// target, the services, sockets, timers and paths that it wants. Other targets and mounts are only prerequisites.
 func PartsOf(name string, d host.Detail) []string {
 	parts := slices.Concat(d.Parts, d.Triggers)
 	for _, want := range d.Wants {
@@ -112,7 +119,7 @@ func PartsOf(name string, d host.Detail) []string {
 
 // roleOf returns a unit's role. The owner is the member that it is a part of, and zero for the listed unit.
 func (m *Monitor) roleOf(name string, d host.Detail, owner member) role {
-	if owner.life == nil {
+	if owner.unitHistory == nil {
 		if d.Oneshot && !d.Remains && m.scheduled(name) {
 			return job
 		}
@@ -140,11 +147,11 @@ func (m *Monitor) scheduled(service string) bool {
 	return m.listed[base+".timer"].GetRunning() || m.listed[base+".path"].GetRunning()
 }
 
-// judge sums up a family.
-func (m *Monitor) judge(ctx context.Context, family []member, now time.Time) Status {
+// familyStatus combines the conditions of a family's members into one Status.
+func (m *Monitor) familyStatus(ctx context.Context, family []member, now time.Time) Status {
 	root := family[0]
 	s := Status{Serves: serves(family), Unstarted: root.Active == "inactive" && root.Invocation == "", Run: root.Invocation}
-	if root.hollow() {
+	if root.daemonGone() {
 		s.Hollow, s.Crashes = true, root.streak
 	}
 	if root.ID != "" && root.ID != root.name {
@@ -157,15 +164,15 @@ func (m *Monitor) judge(ctx context.Context, family []member, now time.Time) Sta
 		if one.role == optional {
 			continue
 		}
-		if one.role != job && one.lies(one.role == wanted) {
+		if one.role != job && one.needsStart(one.role == wanted) {
 			s.Down = append(s.Down, one.name)
 		}
-		m.judgeRun(&s, one, now)
+		m.checkOverrun(&s, one, now)
 		kind, until := one.condition(now)
 		if kind == fine && !until.IsZero() {
 			s.Shaky = true
 		}
-		if kind != fine && (s.Failure == nil || Graver(kind, s.Failure.Kind)) {
+		if kind != fine && (s.Failure == nil || MoreSevere(kind, s.Failure.Kind)) {
 			s.Failure = m.describe(ctx, one, kind)
 		}
 		s.due = times.Earliest(s.due, until)
@@ -181,56 +188,62 @@ const (
 	fine      = agentv1.FailureKind_FAILURE_KIND_UNSPECIFIED
 	jobFailed = agentv1.FailureKind_FAILURE_KIND_JOB
 	starting  = agentv1.FailureKind_FAILURE_KIND_STARTING
-	// A unit that is down after one crash may well come back, so that gets the patience that a failed step gets.
+	// A unit that is down after one crash may well recover, so it is reported with the milder kind of a failed step.
 	crashedOnce = agentv1.FailureKind_FAILURE_KIND_STEP
 	contested   = agentv1.FailureKind_FAILURE_KIND_CONTESTED
 	cannotStart = agentv1.FailureKind_FAILURE_KIND_UNIT
 	crashLoop   = agentv1.FailureKind_FAILURE_KIND_CRASH_LOOP
 )
 
-// Graver reports whether a failure of kind a outranks one of kind b.
-func Graver(a, b agentv1.FailureKind) bool {
+// MoreSevere reports whether a failure of kind a is more severe than one of kind b.
+func MoreSevere(a, b agentv1.FailureKind) bool {
 	order := []agentv1.FailureKind{jobFailed, starting, fine, crashedOnce, contested, cannotStart, crashLoop}
 	return slices.Index(order, a) > slices.Index(order, b)
 }
 
-// condition returns what is wrong with a member, and when time alone will change that. One that is fine only until then is shaky.
+// condition returns a member's kind of failure, or fine, and the time at which that must be evaluated again, or zero. The combination
+// of fine and a non-zero time means that the member is shaky.
 func (m member) condition(now time.Time) (kind agentv1.FailureKind, until time.Time) {
 	switch {
 	case m.role == job:
 		return m.jobCondition(now)
 	case m.looping && m.runs():
-		return crashLoop, m.recovers()
+		return crashLoop, m.loopEndsAt()
 	case m.looping:
 		return crashLoop, time.Time{}
-	case m.runs() && now.Before(m.up.Add(Steady)) && (m.role == wanted || m.streak > 0):
-		return fine, m.up.Add(Steady)
-	case m.runs(), m.rests(m.role == wanted), m.Working():
+	case m.runs() && now.Before(m.upSince.Add(Steady)) && (m.role == wanted || m.streak > 0):
+		return fine, m.upSince.Add(Steady)
+	case m.runs(), m.isIdle(m.role == wanted), m.Working():
 		return fine, time.Time{}
-	case now.Before(m.down.Add(grace)):
-		return fine, m.down.Add(grace)
-	case m.ended(m.role == wanted):
+	case now.Before(m.downSince.Add(downGracePeriod)):
+		return fine, m.downSince.Add(downGracePeriod)
+	case m.endedByItself(m.role == wanted):
 		return crashedOnce, time.Time{}
 	}
 	return starting, time.Time{}
 }
 
-// serves reports whether any member that does work of its own is up. A wrapper does none, unless it has no parts that should run.
+// serves reports whether any member with processes of its own is running. A wrapper unit by itself is serving only if none of its
+// required parts is down.
 func serves(family []member) bool {
 	root, parts := family[0], family[1:]
 	if !root.Runs() {
 		return false
 	}
-	if slices.ContainsFunc(parts, func(p member) bool { return p.runs() && !p.looping && !p.wraps() }) {
+	if slices.ContainsFunc(parts, func(p member) bool { return p.runs() && !p.looping && !p.isWrapper() }) {
 		return true
 	}
-	lacking := slices.ContainsFunc(parts, func(p member) bool {
-		return p.role != optional && p.role != job && (p.looping || !p.runs() && !p.rests(p.role == wanted))
+	partIsDown := slices.ContainsFunc(parts, func(p member) bool {
+		if p.role == optional || p.role == job {
+			return false
+		}
+		down := !p.runs() && !p.isIdle(p.role == wanted)
+		return p.looping || down
 	})
-	return root.runs() && !root.looping && !(root.wraps() && lacking)
+	return root.runs() && !root.looping && !(root.isWrapper() && partIsDown)
 }
 
-// wraps reports whether an active unit has no process of its own.
-func (m member) wraps() bool {
+// isWrapper reports whether an active unit has no process of its own.
+func (m member) isWrapper() bool {
 	return path.Ext(m.name) != ".service" || m.Sub == "exited" && !m.Populated
 }

@@ -12,28 +12,30 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// jobCondition keeps a failure until a later run has succeeded, or has turned out to be a service that keeps running.
+// jobCondition returns the condition of a job (a unit started by a timer or path), and when to evaluate it again. A failed job stays
+// failed until a later run has succeeded, or has turned out to be a long-running service.
 func (m member) jobCondition(now time.Time) (kind agentv1.FailureKind, until time.Time) {
 	switch {
 	case m.streak == 0:
 		return fine, time.Time{}
 	case !m.runs():
 		return jobFailed, time.Time{}
-	case !m.Oneshot && now.Before(m.up.Add(longRun)):
-		return jobFailed, m.up.Add(longRun)
+	case !m.Oneshot && now.Before(m.upSince.Add(longRun)):
+		return jobFailed, m.upSince.Add(longRun)
 	}
 	return fine, time.Time{}
 }
 
-// judgeRun fails a family whose job is still at work when its next run is due, which systemd holds back without a word. The failure
-// quotes no output, so that it stays the same for as long as the run lasts.
-func (m *Monitor) judgeRun(s *Status, one member, now time.Time) {
+// checkOverrun sets a failure in s if a job is still running when its next run is due, because systemd silently delays that run. The
+// failure quotes no output, so that it stays the same for as long as the run lasts.
+func (m *Monitor) checkOverrun(s *Status, one member, now time.Time) {
 	name, ok := jobs.Of(one.name)
 	if !ok || one.role != job || !one.Working() {
 		return
 	}
-	// By the agent's reckoning, a run may seem to have begun just before its own time.
-	switch next := m.nextStart(name, one.Changed.Add(grace)); {
+	// Add a margin, because the run may appear to have started just before its scheduled time, which would then be taken for the next
+	// one.
+	switch next := m.nextStart(name, one.Changed.Add(downGracePeriod)); {
 	case next.IsZero():
 	case now.Before(next):
 		s.due = times.Earliest(s.due, next)
@@ -48,8 +50,9 @@ func (m *Monitor) judgeRun(s *Status, one member, now time.Time) {
 	}
 }
 
-// nextStart returns the latest time at which one of the pool's timers is due again, or zero if that is unknown. systemd does not tell
-// while the job runs. The timer's resource reports files that cannot be read.
+// nextStart returns the latest time, including the random delay, at which one of the pool's timers is next due, or zero if that is
+// unknown. It is computed here because systemd does not report it while the job runs. Read errors are left for the timer's resource to
+// report.
 func (m *Monitor) nextStart(name jobs.Name, after time.Time) time.Time {
 	text, _ := m.host.ReadFile(name.Schedule())
 	starts, err := schedule.Parse(strings.TrimSpace(string(text)), "")

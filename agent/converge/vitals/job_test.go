@@ -9,22 +9,23 @@ import (
 	jobs "github.com/provisionr/provisionr/internal/machine/job"
 )
 
+// An hourly job with a random delay of up to 10 minutes is reported as failed once it has been running for 70 minutes.
 func TestRunThatOutlastsItsNextStartFails(t *testing.T) {
 	const dump = jobs.Name("dump")
-	test(t, dump.Timer(), func(m *machine) {
+	withRunningUnit(t, dump.Timer(), func(m *machine) {
 		hosttest.Write(m.T, m.host, dump.Schedule(), "0 * * * *\n")
 		m.listed[0].Content = new("[Timer]\nRandomizedDelaySec=600\n")
 		m.edit(dump.Timer(), func(d *host.Detail) { d.Triggers = []string{dump.Service()} })
 		m.edit(dump.Service(), func(d *host.Detail) { d.Oneshot, d.Active, d.Changed = true, "activating", time.Now() })
-		if m.after(69*time.Minute, fine).Shaky {
+		if m.expectAfter(69*time.Minute, fine).Shaky {
 			m.Error("a run within its time keeps the machine from settling")
 		}
-		if s := m.after(time.Minute, job); len(s.Down) > 0 || s.Shaky {
+		if s := m.expectAfter(time.Minute, jobFailure); len(s.Down) > 0 || s.Shaky {
 			m.Errorf("got %+v, want nothing to start or wait for", s)
 		}
 		m.restartAgent()
-		m.after(0, job)
-		m.become(dump.Service(), "inactive", "dead")
-		m.after(0, fine)
+		m.expectAfter(0, jobFailure)
+		m.setState(dump.Service(), "inactive", "dead")
+		m.expectAfter(0, fine)
 	})
 }

@@ -18,7 +18,8 @@ const (
 	// journalLines is how many of a run's last lines are searched for the cause.
 	journalLines   = "100"
 	journalTimeout = 3 * time.Second
-	// strayMicros is how long before a run's first line, or after its last, journald may file another one. It reads its sockets in turns.
+	// strayMicros is how long before a run's first line, or after its last, journald may timestamp another line of the run. That
+	// happens because journald reads its sockets one after another.
 	strayMicros = 100_000
 )
 
@@ -28,8 +29,8 @@ var colours = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 type entry struct {
 	text string
 	at   time.Duration
-	// own means that the unit wrote it, and not systemd.
-	own bool
+	// fromUnit means that the unit wrote it, and not systemd.
+	fromUnit bool
 	// alert means that it has one of the two highest priorities of syslog(3).
 	alert bool
 }
@@ -46,13 +47,13 @@ type record struct {
 	Realtime   int64           `json:"__REALTIME_TIMESTAMP,string"`
 }
 
-// journal returns the last lines of a run, or none if they cannot be read. On a busy machine a process may be gone before journald has
-// looked up its run, and then only its ID, or its name and the time, tell whose line it is.
+// journal returns the last log lines of one run of a unit, or none if they cannot be read. On a busy machine a process may exit before
+// journald has looked up its invocation ID. Such lines are matched by process ID, or by syslog name and time.
 func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...string) (entries []entry) {
 	if run.Invocation == "" {
 		return nil
 	}
-	// The last lines may still be on their way. If this fails, those that have arrived must do.
+	// Flush the lines that journald has not stored yet. If that fails, continue with the stored ones.
 	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
 	starter, name := fmt.Sprint(run.Starter), strings.TrimSuffix(run.ID, ".service")
 	all := m.records(ctx, append(options, "_SYSTEMD_INVOCATION_ID="+run.Invocation, "+", "INVOCATION_ID="+run.Invocation, "+", "_PID="+starter)...)
@@ -60,7 +61,7 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 	if len(all) == 0 {
 		return nil
 	}
-	since, until := moment(all[0].Realtime-strayMicros), moment(all[len(all)-1].Realtime+strayMicros)
+	since, until := journalTime(all[0].Realtime-strayMicros), journalTime(all[len(all)-1].Realtime+strayMicros)
 	for _, r := range m.records(ctx, "--since", since, "--until", until, "SYSLOG_IDENTIFIER="+name, "+", "_SYSTEMD_UNIT="+run.ID) {
 		if r.Invocation == "" && r.PID != starter && cmp.Or(r.Unit, r.Name+".service") == run.ID {
 			all = append(all, r)
@@ -72,7 +73,12 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 	for _, r := range all {
 		for part := range strings.Lines(masks.Replace(r.text())) {
 			if part = strings.TrimRight(part, " \t\r\n"); part != "" {
-				entries = append(entries, entry{part, time.Duration(r.Monotonic) * time.Microsecond, r.PID != "1", r.Priority == "0" || r.Priority == "1"})
+				entries = append(entries, entry{
+					text:     part,
+					at:       time.Duration(r.Monotonic) * time.Microsecond,
+					fromUnit: r.PID != "1",
+					alert:    r.Priority == "0" || r.Priority == "1",
+				})
 			}
 		}
 	}
@@ -93,7 +99,7 @@ func (m *Monitor) records(ctx context.Context, query ...string) (all []record) {
 	return all
 }
 
-// text returns the message. One with control characters, such as colours, is an array of bytes.
+// text returns the message. journalctl encodes a message that has control characters, such as colours, as an array of bytes.
 func (r record) text() (text string) {
 	var raw []byte
 	if json.Unmarshal(r.Message, &text) != nil && json.Unmarshal(r.Message, &raw) == nil {
@@ -102,5 +108,5 @@ func (r record) text() (text string) {
 	return text
 }
 
-// moment writes microseconds since 1970 for journalctl (systemd.time(7)).
-func moment(micros int64) string { return fmt.Sprintf("@%d.%06d", micros/1e6, micros%1e6) }
+// journalTime formats microseconds since 1970 for journalctl (systemd.time(7)).
+func journalTime(micros int64) string { return fmt.Sprintf("@%d.%06d", micros/1e6, micros%1e6) }

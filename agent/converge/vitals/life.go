@@ -10,26 +10,28 @@ import (
 const (
 	// Steady is how long a started service must run before the machine counts as settled. Many broken services exit within that time.
 	Steady = 2 * time.Second
-	// grace is how long a unit may be down before its proof fails.
-	grace = 5 * time.Second
-	// Crashes count as a streak while the unit runs for less than longRun between them. A streak of loopAfter is a crash loop, which
-	// makes three crashes in five minutes. One less suffices for a unit that has never had a long run with its present files.
+	// downGracePeriod is how long a unit may be down before its proof fails.
+	downGracePeriod = 5 * time.Second
+	// Crashes form a streak while the unit runs for less than longRun between them. A streak of loopAfter crashes is a crash loop,
+	// which amounts to three crashes in five minutes. One crash less suffices for a unit that has never had a long run with its current
+	// files.
 	longRun   = 150 * time.Second
 	loopAfter = 3
-	// A loop is over when the unit has run for twice its longest run in the streak, plus margin.
-	margin = 10 * time.Second
-	// recycled is the shortest run after which a clean exit is taken for a worker that renews itself.
-	recycled = 30 * time.Second
-	// lingering is how long a process must outlive a start script to be taken for its daemon.
-	lingering = time.Second
+	// A crash loop ends when the unit has run for twice its longest run in the streak, plus recoveryMargin.
+	recoveryMargin = 10 * time.Second
+	// minRecycleRun is the shortest run after which a clean exit is treated as a worker that recycles itself, and not as a crash.
+	minRecycleRun = 30 * time.Second
+	// minDaemonAge is how long a process must outlive a start script to be taken for its daemon.
+	minDaemonAge = time.Second
 )
 
-// life is the history of one unit. Its methods only decide.
-type life struct {
+// unitHistory is the latest state of one systemd unit and its recent crashes, from which crash loops are detected. Its methods do no
+// I/O.
+type unitHistory struct {
 	host.Detail
-	// up and down are since when the unit has been running, or not. One of them is zero.
-	up, down time.Time
-	// daemon is the Detached command that has been seen to leave a daemon behind.
+	// upSince is when the unit started running, and downSince when it stopped. One of them is zero.
+	upSince, downSince time.Time
+	// daemon is the start command (Detail.Detached) if that command has been seen to leave a background process running.
 	daemon string
 	// crashed is the last run that ended in a crash.
 	crashed host.Detail
@@ -37,32 +39,33 @@ type life struct {
 	longest time.Duration
 	// untried means that the unit has had no long run since the agent started it with changed files.
 	untried bool
-	// superseded is the last run with the previous files.
+	// superseded is the invocation ID of the last run with the previous files.
 	superseded string
 	looping    bool
-	// ran means that a run in the streak came up. A unit that never does is not said to loop: it cannot start.
+	// ran means that a run in the streak came up. A unit that never comes up is reported as unable to start, not as looping.
 	ran bool
-	// held means that the machine is held: see [Monitor.Hold].
+	// held means that an operator has put the machine on hold: see [Monitor.Hold].
 	held bool
-	// why explains the run that explained names.
+	// why caches the explanation of the crash whose invocation ID is explained.
 	why       *converge.Failure
 	explained string
 }
 
-// observe adds a look at the unit. stays says that it is meant to keep running, so that a clean exit is a crash too.
-func (l *life) observe(d host.Detail, stays bool, now time.Time) {
-	if l.up.IsZero() && l.down.IsZero() {
-		// What happened before the agent started counts, but does not make a loop by itself.
+// observe updates the history with the unit's current state. mustRun means that the unit should keep running, so that a clean exit is a
+// crash too.
+func (l *unitHistory) observe(d host.Detail, mustRun bool, now time.Time) {
+	if l.upSince.IsZero() && l.downSince.IsZero() {
+		// Restarts from before the agent started are added to the streak, but are not enough for a crash loop.
 		l.Restarts, l.streak = d.Restarts, min(d.Restarts, loopAfter-1)
 	}
 	// A long run ends a streak, whether the run goes on, crashes or is stopped.
-	if !l.up.IsZero() && now.Sub(l.up) >= longRun && !l.looping {
+	if !l.upSince.IsZero() && now.Sub(l.upSince) >= longRun && !l.looping {
 		l.streak, l.untried = 0, false
 	}
-	// systemd may have restarted the unit between two looks.
+	// systemd may have restarted the unit since the last observation.
 	for i := range d.Restarts - l.Restarts {
 		if i > 0 || l.crashed.Invocation != l.Invocation {
-			l.crash(l.Detail, now)
+			l.recordCrash(l.Detail, now)
 		}
 	}
 	l.Detail = d
@@ -70,40 +73,40 @@ func (l *life) observe(d host.Detail, stays bool, now time.Time) {
 		l.daemon = d.Detached
 	}
 	switch {
-	case !l.ended(stays), l.crashed.Invocation == d.Invocation:
-	case l.held && stays && !d.Restarting():
+	case !l.endedByItself(mustRun), l.crashed.Invocation == d.Invocation:
+	case l.held && mustRun && !d.Restarting():
 		l.crashed = d
 	default:
-		l.crash(d, now)
+		l.recordCrash(d, now)
 	}
 	switch {
 	case l.runs():
-		l.up, l.down = d.Since, time.Time{}
-		l.looping = l.looping && now.Before(l.recovers())
-	case l.down.IsZero():
-		l.up, l.down = time.Time{}, now
+		l.upSince, l.downSince = d.Since, time.Time{}
+		l.looping = l.looping && now.Before(l.loopEndsAt())
+	case l.downSince.IsZero():
+		l.upSince, l.downSince = time.Time{}, now
 	}
-	if l.rests(stays) {
-		l.down, l.looping, l.streak = now, false, 0
+	if l.isIdle(mustRun) {
+		l.downSince, l.looping, l.streak = now, false, 0
 	}
 }
 
-// leftDaemon reports whether a look shows that a unit's start command has left a daemon behind. What a reload runs is none, and the
-// daemons of a wrapper are its parts.
+// leftDaemon reports whether the unit's start command has left a daemon running. Processes started by a reload are excluded, and so are
+// wrapper units, whose daemons run in other units.
 func leftDaemon(d host.Detail, now time.Time) bool {
 	wrapper := d.Oneshot && len(d.Parts) > 0
-	outlived := d.Populated && !d.Latecomers && now.Sub(d.Since) >= lingering
+	outlived := d.Populated && !d.Latecomers && now.Sub(d.Since) >= minDaemonAge
 	return d.Active == "active" && outlived && !wrapper
 }
 
-func (l *life) crash(run host.Detail, now time.Time) {
+func (l *unitHistory) recordCrash(run host.Detail, now time.Time) {
 	var lived time.Duration
-	if !l.up.IsZero() {
-		lived = now.Sub(l.up)
+	if !l.upSince.IsZero() {
+		lived = now.Sub(l.upSince)
 	}
-	cameUp := !l.up.IsZero() || run.Exited || run.Restarts > 0 || run.Restarting() || run.Runs()
-	l.crashed, l.up = run, time.Time{}
-	if run.Exited && run.Result == "success" && lived >= recycled && !l.looping {
+	cameUp := !l.upSince.IsZero() || run.Exited || run.Restarts > 0 || run.Restarting() || run.Runs()
+	l.crashed, l.upSince = run, time.Time{}
+	if run.Exited && run.Result == "success" && lived >= minRecycleRun && !l.looping {
 		l.streak = 0
 		return
 	}
@@ -113,36 +116,41 @@ func (l *life) crash(run host.Detail, now time.Time) {
 		l.longest = max(l.longest, lived)
 	}
 	l.ran = l.ran || cameUp
-	long := l.streak >= loopAfter || l.untried && l.streak >= loopAfter-1
-	l.looping = l.looping || l.ran && long
+	threshold := loopAfter
+	if l.untried {
+		threshold--
+	}
+	if l.ran && l.streak >= threshold {
+		l.looping = true
+	}
 }
 
-// renew forgets the crashes of a unit that is about to be started with changed files. How its present run ends does not count.
-func (l *life) renew(now time.Time) {
-	*l = life{Detail: l.Detail, down: now, daemon: l.daemon, crashed: l.Detail, superseded: l.Invocation, untried: true}
+// resetCrashes forgets the crashes of a unit that is about to be started with changed files. The end of its current run is ignored too.
+func (l *unitHistory) resetCrashes(now time.Time) {
+	*l = unitHistory{Detail: l.Detail, downSince: now, daemon: l.daemon, crashed: l.Detail, superseded: l.Invocation, untried: true}
 }
 
-func (l *life) recovers() time.Time { return l.up.Add(2*l.longest + margin) }
+func (l *unitHistory) loopEndsAt() time.Time { return l.upSince.Add(2*l.longest + recoveryMargin) }
 
-// hollow reports whether systemd calls the unit active although its daemon is gone.
-func (l *life) hollow() bool {
+// daemonGone reports whether systemd calls the unit active although its daemon is gone.
+func (l *unitHistory) daemonGone() bool {
 	return l.Active == "active" && l.Detached != "" && l.Detached == l.daemon && !l.Populated
 }
 
-func (l *life) runs() bool { return l.Runs() && !l.hollow() }
+func (l *unitHistory) runs() bool { return l.Runs() && !l.daemonGone() }
 
-// ended reports whether the run is over without anybody having stopped it.
-func (l *life) ended(stays bool) bool {
-	quit := stays && l.Active == "inactive" && l.Exited && !l.Oneshot
-	return quit || l.Active == "failed" || l.Restarting() || l.hollow()
+// endedByItself reports whether the run is over without anybody having stopped it.
+func (l *unitHistory) endedByItself(mustRun bool) bool {
+	quit := mustRun && l.Active == "inactive" && l.Exited && !l.Oneshot
+	return quit || l.Active == "failed" || l.Restarting() || l.daemonGone()
 }
 
-// rests reports whether the unit is rightly not running.
-func (l *life) rests(stays bool) bool {
-	return l.Active == "inactive" && !l.Queued && (l.Ended() || !stays)
+// isIdle reports whether the unit is inactive and that is expected, as for a finished oneshot unit.
+func (l *unitHistory) isIdle(mustRun bool) bool {
+	return l.Active == "inactive" && !l.Queued && (l.Ended() || !mustRun)
 }
 
-// lies reports whether the unit is down, and systemd will leave it so.
-func (l *life) lies(stays bool) bool {
-	return !l.Queued && !l.rests(stays) && (l.Active == "inactive" || l.Active == "failed" || l.hollow())
+// needsStart reports whether the unit is down and systemd will not start it by itself.
+func (l *unitHistory) needsStart(mustRun bool) bool {
+	return !l.Queued && !l.isIdle(mustRun) && (l.Active == "inactive" || l.Active == "failed" || l.daemonGone())
 }

@@ -9,12 +9,12 @@ import (
 )
 
 func TestRememberedFailureHasNoSecret(t *testing.T) {
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		hosttest.Write(m.T, m.host, host.SecretsDir+"/s-key.1", "hush-hush")
 		m.commands.Answer("journalctl", `{"MESSAGE":"denied: hush-hush","_PID":"7"}`)
 		m.fail(app)
-		if f := m.after(time.Minute, step).Failure; f.Cause != "denied: [secret key]" || f.Evidence[0] != f.Cause {
-			m.Errorf("got %+v", *f)
+		if f := m.expectAfter(time.Minute, stepFailure).Failure; f.Cause != "denied: [secret key]" || f.Evidence[0] != f.Cause {
+			m.Errorf("got %+v, want the secret masked in the cause and evidence", *f)
 		}
 	})
 }

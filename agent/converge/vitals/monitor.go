@@ -18,31 +18,32 @@ import (
 )
 
 const (
-	// daemonsPath stores, by unit, the commands that leave a daemon behind. A dead daemon leaves no trace that systemd would keep.
-	// The daemons.json of 0.3.0 is not read, because it may name units that only reloaded.
+	// daemonsPath stores, by unit, the start commands that leave a daemon running. systemd keeps no record of a daemon that has died.
+	// The daemons.json of release 0.3.0 is not read, because it may list units that only reloaded.
 	daemonsPath = "/var/lib/provisionr-agent/detached.json"
-	// lookTimeout bounds a look at a family, and retryAfter is the wait after one has failed.
+	// lookTimeout limits the inspection of a unit and its parts, and retryAfter is the delay after an inspection has failed.
 	lookTimeout = 10 * time.Second
 	retryAfter  = 10 * time.Second
-	// pace is the shortest time between rounds of looks, since a restart causes a burst of signals.
-	pace = 20 * time.Millisecond
+	// minRoundInterval is the shortest time between rounds of inspections, because a restart causes a burst of signals.
+	minRoundInterval = 20 * time.Millisecond
 )
 
-// Change tells that the judgement of a listed unit has changed.
+// Change is the notification that the Status of a listed unit has changed.
 type Change struct {
 	Unit string
 	// Repair means that the unit has members that must be started.
 	Repair bool
 	// Fails means that it has been started and has a failure.
 	Fails bool
-	// Recovered means that it had one until now.
+	// Recovered means that its failure has just cleared.
 	Recovered bool
-	// Shaky and Parts are about all listed units.
+	// Shaky means that any listed unit has only just gone down or come up. Parts are the parts of all listed units.
 	Shaky bool
 	Parts []string
 }
 
-// Monitor follows the units of one machine. It is safe for concurrent use.
+// Monitor tracks the health of the systemd units that the manifest lists. It inspects each together with its parts (see [PartsOf]); a
+// unit and its parts are called a family. It is safe for concurrent use.
 type Monitor struct {
 	host    *host.Host
 	changed func(Change)
@@ -52,22 +53,23 @@ type Monitor struct {
 	signalled sync.Map
 	held      atomic.Bool
 
-	mu      sync.Mutex
-	machine string
-	listed  map[string]*agentv1.Service
-	last    map[string]Status
-	lives   map[string]*life
+	mu        sync.Mutex
+	machine   string
+	listed    map[string]*agentv1.Service
+	last      map[string]Status
+	histories map[string]*unitHistory
 	// tried has the hashes of the files that the agent last tried to start each listed unit with.
 	tried map[string]map[string]string
 	// daemons is the content of daemonsPath, or nil before it is read.
 	daemons map[string]string
 }
 
-// New returns a monitor without units. It calls changed, which must not call the monitor, before the look that found a change returns.
+// New returns a monitor without units. It calls changed synchronously when an inspection finds a change, so changed must not call the
+// monitor.
 func New(h *host.Host, changed func(Change)) *Monitor {
 	return &Monitor{
 		host: h, changed: changed, wake: make(chan struct{}, 1),
-		last: map[string]Status{}, lives: map[string]*life{}, tried: map[string]map[string]string{},
+		last: map[string]Status{}, histories: map[string]*unitHistory{}, tried: map[string]map[string]string{},
 	}
 }
 
@@ -91,7 +93,7 @@ func (m *Monitor) Set(machine string, services []*agentv1.Service) {
 		}
 		for _, unit := range append(was.parts, name) {
 			if !Followed(m.listed[unit]) {
-				delete(m.lives, unit)
+				delete(m.histories, unit)
 			}
 		}
 		delete(m.last, name)
@@ -100,10 +102,11 @@ func (m *Monitor) Set(machine string, services []*agentv1.Service) {
 	}
 }
 
-// Hold sets whether the machine is held. A unit that ends then counts as stopped, whatever its exit status, unless systemd restarts it.
+// Hold sets whether an operator has put the machine on hold. A unit that exits during a hold is treated as stopped, not as crashed,
+// unless systemd restarts it.
 func (m *Monitor) Hold(held bool) { m.held.Store(held) }
 
-// Touch schedules a look at the families of the units. It does not block.
+// Touch schedules an inspection of the families of the given units. It does not block.
 func (m *Monitor) Touch(units ...string) {
 	for _, name := range units {
 		m.signalled.Store(name, true)
@@ -128,11 +131,11 @@ func (m *Monitor) Run(ctx context.Context) error {
 		if next := m.round(ctx); !next.IsZero() {
 			due = time.After(time.Until(next))
 		}
-		time.Sleep(pace)
+		time.Sleep(minRoundInterval)
 	}
 }
 
-// round returns when the next one is due, or zero.
+// round inspects the families that were touched or are due. It returns when the next round is due, or zero.
 func (m *Monitor) round(ctx context.Context) (next time.Time) {
 	touched := make(map[string]bool)
 	for name := range m.signalled.Range {
@@ -159,7 +162,7 @@ func (m *Monitor) round(ctx context.Context) (next time.Time) {
 	return next
 }
 
-// Look judges a unit and its parts as they are now.
+// Look queries systemd and returns the current status of a unit and its parts.
 func (m *Monitor) Look(ctx context.Context, name string) (Status, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -190,28 +193,28 @@ func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	now := time.Now()
-	family, err := m.gather(ctx, name, now)
+	family, err := m.inspectFamily(ctx, name, now)
 	if err != nil {
 		return Status{}, err
 	}
 	m.saveDaemons(family)
-	is, was := m.judge(ctx, family, now), m.last[name]
-	if failed := was.Failure != nil && was.Failure.Kind != jobFailed && !was.Unstarted; failed && is.Shaky {
-		is.Failure = m.describe(ctx, family[0], starting) // a failure does not end before the unit is steady
+	current, previous := m.familyStatus(ctx, family, now), m.last[name]
+	if failed := previous.Failure != nil && previous.Failure.Kind != jobFailed && !previous.Unstarted; failed && current.Shaky {
+		current.Failure = m.describe(ctx, family[0], starting) // a failure does not end before the unit is steady
 	}
 	if !Followed(m.listed[name]) {
-		return is, nil
+		return current, nil
 	}
-	m.last[name] = is
-	if was.due = is.due; !reflect.DeepEqual(is, was) {
-		m.announce(name, was.Failure != nil && !was.Unstarted && is.Failure == nil)
+	m.last[name] = current
+	if previous.due = current.due; !reflect.DeepEqual(current, previous) {
+		m.announce(name, previous.Failure != nil && !previous.Unstarted && current.Failure == nil)
 	}
-	return is, nil
+	return current, nil
 }
 
 func (m *Monitor) announce(name string, recovered bool) {
-	is := m.last[name]
-	c := Change{Unit: name, Repair: len(is.Down) > 0, Fails: is.Failure != nil && !is.Unstarted, Recovered: recovered}
+	status := m.last[name]
+	c := Change{Unit: name, Repair: len(status.Down) > 0, Fails: status.Failure != nil && !status.Unstarted, Recovered: recovered}
 	for _, s := range m.last {
 		c.Shaky, c.Parts = c.Shaky || s.Shaky, append(c.Parts, s.parts...)
 	}
@@ -219,8 +222,9 @@ func (m *Monitor) announce(name string, recovered bool) {
 	m.changed(c)
 }
 
-// Starting tells that the agent is about to start a unit with files of these hashes, and reports whether they are new to the unit.
-// Its crashes and those of its parts are then forgotten. outdated says whether they differ from those of its last successful start.
+// Starting records that the agent is about to start a unit whose files have the given hashes, and reports whether they differ from the
+// last attempt. If so, the crashes of the unit and its parts are forgotten. Without an earlier attempt the result is outdated, which
+// says whether the files differ from those of the last successful start.
 func (m *Monitor) Starting(name string, files map[string]string, outdated bool) (changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -232,41 +236,42 @@ func (m *Monitor) Starting(name string, files map[string]string, outdated bool) 
 	if !changed {
 		return false
 	}
-	m.lifeOf(name).renew(time.Now())
+	m.historyOf(name).resetCrashes(time.Now())
 	for _, part := range m.last[name].parts {
-		m.lifeOf(part).renew(time.Now())
+		m.historyOf(part).resetCrashes(time.Now())
 	}
 	return true
 }
 
-// Restored tells that a unit has got earlier files back. They are new to it even if the agent last started it with them.
+// Restored records that a unit's files were rolled back, so that the next call of Starting treats them as changed.
 func (m *Monitor) Restored(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.tried[name] = nil
 }
 
-// Forgive forgets the crashes of a unit that has failed only with another.
+// Forgive forgets the crashes of a unit that failed only because another unit did.
 func (m *Monitor) Forgive(name string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.lifeOf(name).renew(time.Now())
+	m.historyOf(name).resetCrashes(time.Now())
 }
 
-func (m *Monitor) lifeOf(name string) *life {
+func (m *Monitor) historyOf(name string) *unitHistory {
 	if m.daemons == nil {
 		// Without the file, daemons are learnt again.
 		if data, err := m.host.ReadFile(daemonsPath); err != nil || json.Unmarshal(data, &m.daemons) != nil || m.daemons == nil {
 			m.daemons = map[string]string{}
 		}
 	}
-	if m.lives[name] == nil {
-		m.lives[name] = &life{daemon: m.daemons[name]}
+	if m.histories[name] == nil {
+		m.histories[name] = &unitHistory{daemon: m.daemons[name]}
 	}
-	return m.lives[name]
+	return m.histories[name]
 }
 
-// saveDaemons stores what was learnt. A full disk must not stop the monitor, so after an error the next look tries again.
+// saveDaemons stores newly detected daemons. A full disk must not stop the monitor, so errors are ignored and the next inspection
+// retries.
 func (m *Monitor) saveDaemons(family []member) {
 	for _, one := range family {
 		if one.daemon == m.daemons[one.name] {

@@ -17,11 +17,11 @@ import (
 const (
 	app = "app.service"
 
-	fine     = agentv1.FailureKind_FAILURE_KIND_UNSPECIFIED
-	step     = agentv1.FailureKind_FAILURE_KIND_STEP
-	loop     = agentv1.FailureKind_FAILURE_KIND_CRASH_LOOP
-	starting = agentv1.FailureKind_FAILURE_KIND_STARTING
-	job      = agentv1.FailureKind_FAILURE_KIND_JOB
+	fine        = agentv1.FailureKind_FAILURE_KIND_UNSPECIFIED
+	stepFailure = agentv1.FailureKind_FAILURE_KIND_STEP
+	crashLoop   = agentv1.FailureKind_FAILURE_KIND_CRASH_LOOP
+	starting    = agentv1.FailureKind_FAILURE_KIND_STARTING
+	jobFailure  = agentv1.FailureKind_FAILURE_KIND_JOB
 )
 
 // machine has a monitor whose first listed unit is under test.
@@ -35,7 +35,8 @@ type machine struct {
 	changes  chan vitals.Change
 }
 
-func test(t *testing.T, listed string, f func(*machine)) {
+// withRunningUnit calls f, in virtual time, with a machine on which the listed unit has just started.
+func withRunningUnit(t *testing.T, listed string, f func(*machine)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{T: t, listed: []*agentv1.Service{{Name: listed, Running: true}}, changes: make(chan vitals.Change, 1000)}
 		m.host, m.commands, m.units = hosttest.New(t)
@@ -57,12 +58,12 @@ func (m *machine) edit(unit string, f func(*host.Detail)) {
 	m.units.SetDetail(unit, d)
 }
 
-func (m *machine) become(unit, active, sub string) {
+func (m *machine) setState(unit, active, sub string) {
 	m.edit(unit, func(d *host.Detail) { d.Active, d.Sub = active, sub })
 }
 
 func (m *machine) start(unit string) {
-	m.become(unit, "inactive", "dead")
+	m.setState(unit, "inactive", "dead")
 	_ = m.units.Start(m.Context(), unit)
 }
 
@@ -77,7 +78,7 @@ func (m *machine) autoRestart() {
 	m.edit(app, func(d *host.Detail) { d.Restarts, d.Invocation, d.Since = d.Restarts+1, d.Invocation+"+", time.Now() })
 }
 
-// deploy is the agent's start with a version of the unit's files.
+// deploy simulates the agent starting the unit with a version of its files.
 func (m *machine) deploy(version string) {
 	m.look()
 	m.monitor.Starting(m.listed[0].Name, map[string]string{"/etc/conf": version}, true)
@@ -93,8 +94,8 @@ func (m *machine) look() vitals.Status {
 	return s
 }
 
-// after looks, lets time pass, and checks the kind of failure.
-func (m *machine) after(d time.Duration, want agentv1.FailureKind) vitals.Status {
+// expectAfter inspects the unit, waits for d, inspects it again and checks the kind of failure.
+func (m *machine) expectAfter(d time.Duration, want agentv1.FailureKind) vitals.Status {
 	m.Helper()
 	m.look()
 	time.Sleep(d)
@@ -112,10 +113,10 @@ func TestCrashLoopIsFoundWhoeverRestartsTheUnit(t *testing.T) {
 	for name, crash := range map[string]func(*machine){
 		"systemd, unseen": (*machine).autoRestart,
 		"systemd, after a long wait": func(m *machine) {
-			m.become(app, "activating", "auto-restart")
+			m.setState(app, "activating", "auto-restart")
 			m.look()
 			time.Sleep(10 * time.Minute)
-			m.become(app, "active", "running")
+			m.setState(app, "active", "running")
 			m.autoRestart()
 		},
 		"the agent": func(m *machine) { m.fail(app); m.deploy("1") },
@@ -125,31 +126,31 @@ func TestCrashLoopIsFoundWhoeverRestartsTheUnit(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			test(t, app, func(m *machine) {
+			withRunningUnit(t, app, func(m *machine) {
 				m.deploy("1")
-				m.after(8*time.Second, fine)
+				m.expectAfter(8*time.Second, fine)
 				crash(m)
 				for range 5 {
 					m.look()
 					time.Sleep(8 * time.Second)
 					crash(m)
-					if s := m.after(8*time.Second, loop); s.Serves || s.Shaky {
+					if s := m.expectAfter(8*time.Second, crashLoop); s.Serves || s.Shaky {
 						m.Errorf("got %+v, want it neither serving nor shaky", s)
 					}
 				}
-				m.after(time.Minute, fine)
+				m.expectAfter(time.Minute, fine)
 			})
 		})
 	}
 }
 
-func TestOneCrashOnlyShakes(t *testing.T) {
-	test(t, app, func(m *machine) {
+func TestIsolatedCrashIsNotAFailure(t *testing.T) {
+	withRunningUnit(t, app, func(m *machine) {
 		m.deploy("1")
 		for range 5 {
-			m.after(time.Hour, fine)
+			m.expectAfter(time.Hour, fine)
 			m.autoRestart()
-			if !m.after(time.Second, fine).Shaky || m.after(vitals.Steady, fine).Shaky {
+			if !m.expectAfter(time.Second, fine).Shaky || m.expectAfter(vitals.Steady, fine).Shaky {
 				m.Error("want it shaky until it has run steadily")
 			}
 		}
@@ -157,67 +158,67 @@ func TestOneCrashOnlyShakes(t *testing.T) {
 }
 
 func TestThirdCrashOfAnOldServiceIsALoop(t *testing.T) {
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		m.deploy("1")
-		m.after(time.Hour, fine)
-		for _, want := range []agentv1.FailureKind{fine, fine, loop} {
+		m.expectAfter(time.Hour, fine)
+		for _, want := range []agentv1.FailureKind{fine, fine, crashLoop} {
 			m.autoRestart()
-			m.after(2*time.Minute, want)
+			m.expectAfter(2*time.Minute, want)
 		}
 	})
 }
 
 func TestLongRunEndsAStreakAlsoIfItIsStopped(t *testing.T) {
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		m.deploy("1")
-		m.after(time.Second, fine)
+		m.expectAfter(time.Second, fine)
 		m.autoRestart()
-		m.after(time.Hour, fine)
+		m.expectAfter(time.Hour, fine)
 		m.start(app)
-		m.after(time.Second, fine)
+		m.expectAfter(time.Second, fine)
 		m.autoRestart()
-		m.after(time.Second, fine)
+		m.expectAfter(time.Second, fine)
 	})
 }
 
 func TestRestartsOnRequestAreNoCrashes(t *testing.T) {
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		m.deploy("1")
 		for range 5 {
-			m.become(app, "inactive", "dead")
-			m.after(time.Second, fine)
+			m.setState(app, "inactive", "dead")
+			m.expectAfter(time.Second, fine)
 			m.start(app)
-			m.after(time.Second, fine)
+			m.expectAfter(time.Second, fine)
 		}
 	})
 }
 
 func TestChangedFilesEndALoop(t *testing.T) {
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		for range 3 {
 			m.deploy("bad")
 			m.fail(app)
 		}
-		if got, want := m.after(0, loop).Failure.Cause, "crash loop: exited with status 1"; got != want {
+		if got, want := m.expectAfter(0, crashLoop).Failure.Cause, "crash loop: exited with status 1"; got != want {
 			m.Errorf("got %q, want %q", got, want)
 		}
 		looped := m.monitor.Loops(app)
 		m.deploy("good")
-		m.after(0, starting)
+		m.expectAfter(0, starting)
 		if loops := m.monitor.Loops(app); !looped || loops {
 			m.Errorf("got a loop before: %v, after: %v, want one only before", looped, loops)
 		}
-		if m.after(vitals.Steady, fine).Shaky {
+		if m.expectAfter(vitals.Steady, fine).Shaky {
 			m.Error("it is still shaky")
 		}
 	})
 }
 
 func TestSlowStartIsNotWaitingForARestart(t *testing.T) {
-	for sub, want := range map[string]agentv1.FailureKind{"start-pre": starting, "start": starting, "auto-restart": step} {
-		test(t, app, func(m *machine) {
-			m.become(app, "activating", sub)
-			if s := m.after(time.Hour, want); len(s.Down) > 0 {
+	for sub, want := range map[string]agentv1.FailureKind{"start-pre": starting, "start": starting, "auto-restart": stepFailure} {
+		withRunningUnit(t, app, func(m *machine) {
+			m.setState(app, "activating", sub)
+			if s := m.expectAfter(time.Hour, want); len(s.Down) > 0 {
 				m.Errorf("%s: got %q to start, want it left to systemd", sub, s.Down)
 			}
 		})
@@ -244,7 +245,7 @@ func TestPartsCountAsTheListedUnit(t *testing.T) {
 		{"idle behind a socket", "db.socket", host.Detail{Triggers: parts}, unit("inactive"), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			test(t, c.listed, func(m *machine) {
+			withRunningUnit(t, c.listed, func(m *machine) {
 				c.owner.Unit = host.Unit{Load: "loaded", Active: "active", Sub: "exited"}
 				m.units.SetDetail(c.listed, c.owner)
 				m.units.SetDetail(part, c.part)
@@ -269,9 +270,9 @@ func TestOnlyAStartLeavesADaemon(t *testing.T) {
 		"what a reload has left": func(d *host.Detail) { d.Latecomers = true },
 		"a wrapper's helper":     func(d *host.Detail) { d.Oneshot, d.Parts = true, []string{"part.service"} },
 	} {
-		test(t, app, func(m *machine) {
+		withRunningUnit(t, app, func(m *machine) {
 			m.edit(app, func(d *host.Detail) { d.Detached, d.Populated = "/bin/true", true; busy(d) })
-			m.after(time.Minute, fine)
+			m.expectAfter(time.Minute, fine)
 			m.edit(app, func(d *host.Detail) { d.Active, d.Sub, d.Populated = "active", "exited", false })
 			if s := m.look(); !s.Sound() {
 				m.Errorf("%s was taken for a daemon: %+v", name, s)
@@ -281,13 +282,13 @@ func TestOnlyAStartLeavesADaemon(t *testing.T) {
 }
 
 func TestScriptIsDownOnlyIfItHadADaemon(t *testing.T) {
-	for had, want := range map[bool]agentv1.FailureKind{true: step, false: fine} {
-		test(t, app, func(m *machine) {
+	for had, want := range map[bool]agentv1.FailureKind{true: stepFailure, false: fine} {
+		withRunningUnit(t, app, func(m *machine) {
 			m.edit(app, func(d *host.Detail) { d.Detached, d.Populated = "/etc/init.d/app start", had })
-			m.after(time.Minute, fine)
+			m.expectAfter(time.Minute, fine)
 			m.restartAgent()
 			m.edit(app, func(d *host.Detail) { d.Sub, d.Populated = "exited", false })
-			if s := m.after(time.Minute, want); s.Serves == had {
+			if s := m.expectAfter(time.Minute, want); s.Serves == had {
 				m.Errorf("had a daemon: %v; got %+v", had, s)
 			}
 		})
@@ -295,31 +296,31 @@ func TestScriptIsDownOnlyIfItHadADaemon(t *testing.T) {
 }
 
 func TestFailedJobStaysUntilARunSucceeds(t *testing.T) {
-	test(t, "app.timer", func(m *machine) {
+	withRunningUnit(t, "app.timer", func(m *machine) {
 		m.edit("app.timer", func(d *host.Detail) { d.Triggers = []string{app} })
 		m.edit(app, func(d *host.Detail) { d.Oneshot = true })
-		m.after(time.Minute, fine)
+		m.expectAfter(time.Minute, fine)
 		for range 4 {
 			m.start(app)
 			m.fail(app)
-			if s := m.after(0, job); len(s.Down) > 0 || s.Shaky {
+			if s := m.expectAfter(0, jobFailure); len(s.Down) > 0 || s.Shaky {
 				m.Errorf("got %+v, want nothing to start or wait for", s)
 			}
 		}
-		m.become(app, "activating", "start")
-		m.after(time.Hour, job)
-		m.become(app, "inactive", "dead")
-		m.after(0, fine)
+		m.setState(app, "activating", "start")
+		m.expectAfter(time.Hour, jobFailure)
+		m.setState(app, "inactive", "dead")
+		m.expectAfter(0, fine)
 	})
 }
 
 func TestMonitorNeedsOnlySignals(t *testing.T) {
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		ctx, cancel := context.WithCancel(m.Context())
 		defer time.Sleep(time.Second)
 		defer cancel()
 		go m.monitor.Run(ctx)
-		heard := func() (all string) {
+		collectChanges := func() (all string) {
 			time.Sleep(time.Hour)
 			for len(m.changes) > 0 {
 				c := <-m.changes
@@ -327,13 +328,13 @@ func TestMonitorNeedsOnlySignals(t *testing.T) {
 			}
 			return all
 		}
-		heard()
+		collectChanges()
 		m.fail(app)
-		if got := heard(); got != "" {
+		if got := collectChanges(); got != "" {
 			m.Errorf("without a signal: got %q, want no look", got)
 		}
 		m.monitor.Touch(app)
-		if got, want := heard(), "shaky=true,repair=true shaky=false,repair=true "; got != want {
+		if got, want := collectChanges(), "shaky=true,repair=true shaky=false,repair=true "; got != want {
 			m.Errorf("got %q, want %q", got, want)
 		}
 	})
@@ -341,27 +342,27 @@ func TestMonitorNeedsOnlySignals(t *testing.T) {
 
 func TestAliasIsFollowedUnderItsRealName(t *testing.T) {
 	const id = "app-server.service"
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		m.edit(app, func(d *host.Detail) { d.ID = id })
 		m.look()
 		if got := (<-m.changes).Parts; !slices.Contains(got, id) {
 			m.Errorf("got %q to watch, want %s", got, id)
 		}
 		m.fail(app)
-		if got, want := m.after(time.Minute, step).Failure.Command, "provisionr logs web-1 app-server"; got != want {
+		if got, want := m.expectAfter(time.Minute, stepFailure).Failure.Command, "provisionr logs web-1 app-server"; got != want {
 			m.Errorf("got %q, want %q", got, want)
 		}
 	})
 }
 
-func TestCureByHandIsAnnouncedOnce(t *testing.T) {
-	test(t, app, func(m *machine) {
-		m.after(time.Minute, fine)
+func TestManualRecoveryIsAnnouncedOnce(t *testing.T) {
+	withRunningUnit(t, app, func(m *machine) {
+		m.expectAfter(time.Minute, fine)
 		m.fail(app)
-		m.after(time.Minute, step)
+		m.expectAfter(time.Minute, stepFailure)
 		m.start(app)
-		m.after(time.Minute, fine)
-		m.after(time.Minute, fine)
+		m.expectAfter(time.Minute, fine)
+		m.expectAfter(time.Minute, fine)
 		recoveries := 0
 		for len(m.changes) > 0 {
 			if (<-m.changes).Recovered {
@@ -375,7 +376,7 @@ func TestCureByHandIsAnnouncedOnce(t *testing.T) {
 }
 
 func TestLinesThatJournaldCouldNotPlaceExplainAFailure(t *testing.T) {
-	test(t, app, func(m *machine) {
+	withRunningUnit(t, app, func(m *machine) {
 		m.commands.Answer("journalctl", `{"MESSAGE":"failed!","_PID":"6","__REALTIME_TIMESTAMP":"5000000"}`)
 		m.commands.Answer("journalctl --since @4.900000 --until @5.100000", `{"MESSAGE":"invalid key","_PID":"7","SYSLOG_IDENTIFIER":"web"}
 			{"MESSAGE":"in line 3","_PID":"7","SYSLOG_IDENTIFIER":"sh","_SYSTEMD_UNIT":"web.service"}
@@ -383,7 +384,7 @@ func TestLinesThatJournaldCouldNotPlaceExplainAFailure(t *testing.T) {
 			{"MESSAGE":"of another run","_PID":"9","_SYSTEMD_UNIT":"web.service","_SYSTEMD_INVOCATION_ID":"def"}`)
 		f := m.monitor.ExplainReload(m.Context(), "web.service", host.Detail{ID: "web.service", Invocation: "abc"}, time.Now())
 		if f.Cause != "cannot reload web.service: invalid key" || len(f.Evidence) != 3 {
-			m.Errorf("got %+v", *f)
+			m.Errorf("got %+v, want the cause invalid key and three lines of evidence", *f)
 		}
 	})
 }
