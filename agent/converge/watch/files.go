@@ -51,7 +51,7 @@ type files struct {
 type dir struct {
 	// entries maps each entry to the names to report; "" matches every entry.
 	entries map[string][]string
-	// steps are entries on the way to a missing directory.
+	// steps marks the entries that are missing ancestors of a watched path. When one is created, the watches must move.
 	steps map[string]bool
 }
 
@@ -108,7 +108,7 @@ func (f *files) run(ctx context.Context, t sink) error {
 func (f *files) handle(b []byte) (names []string, lost bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	again := false
+	rewatch := false
 	add := func(more []string) {
 		for _, name := range more {
 			if !slices.Contains(names, name) {
@@ -126,7 +126,7 @@ func (f *files) handle(b []byte) (names []string, lost bool) {
 		entry := strings.TrimRight(string(b[unix.SizeofInotifyEvent:size]), "\x00")
 		b = b[size:]
 		if mask&unix.IN_Q_OVERFLOW != 0 {
-			again, lost = true, true
+			rewatch, lost = true, true
 			continue
 		}
 		d := f.dirs[wd]
@@ -137,7 +137,7 @@ func (f *files) handle(b []byte) (names []string, lost bool) {
 			for _, all := range d.entries {
 				add(all)
 			}
-			again = true
+			rewatch = true
 			if mask&unix.IN_IGNORED != 0 {
 				delete(f.dirs, wd)
 			}
@@ -147,17 +147,19 @@ func (f *files) handle(b []byte) (names []string, lost bool) {
 		if entry != "" {
 			add(d.entries[entry])
 			// Creating or removing a directory changes where the watches belong.
-			again = again || d.steps[entry] || len(d.entries[entry]) > 0 && mask&(unix.IN_ISDIR|unix.IN_CREATE|unix.IN_MOVED_TO) != 0
+			mayBeDirectory := mask&(unix.IN_ISDIR|unix.IN_CREATE|unix.IN_MOVED_TO) != 0
+			watchedDirChanged := len(d.entries[entry]) > 0 && mayBeDirectory
+			rewatch = rewatch || d.steps[entry] || watchedDirChanged
 		}
 	}
-	if again && !f.placeWatches() {
+	if rewatch && !f.placeWatches() {
 		lost = true
 	}
 	return names, lost
 }
 
 // placeWatches watches the directories that currently contain the names. It repeats until a round adds no watch, so that a directory
-// created meanwhile is not missed, and reports whether it got there.
+// created meanwhile is not missed. It returns false if it gives up after maxRounds.
 func (f *files) placeWatches() bool {
 	for range maxRounds {
 		if !f.placeOnce() {
@@ -170,7 +172,7 @@ func (f *files) placeWatches() bool {
 // placeOnce updates the watches and reports whether another round is needed.
 func (f *files) placeOnce() (more bool) {
 	wanted := make(map[string]*dir)
-	at := func(path, entry, name string, step bool) {
+	want := func(path, entry, name string, step bool) {
 		d := wanted[path]
 		if d == nil {
 			if len(wanted) == maxDirs {
@@ -185,7 +187,7 @@ func (f *files) placeOnce() (more bool) {
 		d.steps[entry] = d.steps[entry] || step
 	}
 	for _, name := range f.names {
-		f.locate(filepath.Join(f.root, name), name, at)
+		f.locate(filepath.Join(f.root, name), name, want)
 	}
 	f.pin(wanted)
 	dirs := make(map[int32]*dir, len(wanted))

@@ -46,28 +46,28 @@ func TestUnits(t *testing.T) {
 	b := &fakeBus{signals: make(chan *dbus.Signal, 8)}
 	u := newUnits(func(context.Context) (bus, error) { return b, nil })
 	u.set([]string{"nginx.service", "a-b@c.service"})
-	e := hear(t, u)
+	e := startSource(t, u)
 	const nginx, odd = "/org/freedesktop/systemd1/unit/nginx_2eservice", "/org/freedesktop/systemd1/unit/a_2db_40c_2eservice"
 	b.mu.Lock()
 	if rules := strings.Join(b.rules, "\n"); len(b.rules) != 3 || !strings.Contains(rules, "path='"+odd+"'") || !strings.Contains(rules, nginx) {
-		t.Errorf("rules:\n%s", rules)
+		t.Errorf("want one rule for each unit and one for unit files, got:\n%s", rules)
 	}
 	b.mu.Unlock()
-	b.signals <- changed(odd, "MemoryCurrent") // not ours to care for
+	b.signals <- changed(odd, "MemoryCurrent") // not a watched property
 	b.signals <- changed("/org/freedesktop/systemd1/unit/ssh_2eservice", "ActiveState")
 	b.signals <- changed(nginx, "ActiveState")
-	e.not(t, "a-b@c.service", "nginx.service")
+	e.expectNoneBefore(t, "a-b@c.service", "nginx.service")
 	b.signals <- changed(odd, "SubState")
 	e.wait(t, "a-b@c.service")
-	b.signals <- changed(odd, "SubState") // the same again, as of a unit that is loaded only to be asked about
+	b.signals <- changed(odd, "SubState") // an unchanged value, which must be ignored
 	b.signals <- changed(nginx, "SubState")
-	e.not(t, "a-b@c.service", "nginx.service")
+	e.expectNoneBefore(t, "a-b@c.service", "nginx.service")
 	b.signals <- &dbus.Signal{Name: "org.freedesktop.systemd1.Manager.UnitFilesChanged"}
 	e.wait(t, "nginx.service")
 	u.set([]string{"ssh.service"})
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if rules := strings.Join(b.rules, "\n"); len(b.rules) != 2 || strings.Contains(rules, nginx) {
-		t.Errorf("rules after a new plan:\n%s", rules)
+		t.Errorf("want only the rules for ssh and for unit files, got:\n%s", rules)
 	}
 }

@@ -22,18 +22,18 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
-const patience = 10 * time.Second
+const testTimeout = 10 * time.Second
 
-// ear collects what a source tells.
-type ear struct {
+// eventRecorder collects the events of a source.
+type eventRecorder struct {
 	names chan string
 	lost  chan struct{}
 }
 
-// hear runs a source until the test ends, and returns once it runs.
-func hear(t *testing.T, s source) *ear {
+// startSource runs a source until the test ends, and returns once it runs.
+func startSource(t *testing.T, s source) *eventRecorder {
 	t.Helper()
-	e := &ear{make(chan string, 1024), make(chan struct{}, 1024)}
+	e := &eventRecorder{make(chan string, 1024), make(chan struct{}, 1024)}
 	ctx, cancel := context.WithCancel(t.Context())
 	var done sync.WaitGroup
 	done.Go(func() {
@@ -52,14 +52,14 @@ func hear(t *testing.T, s source) *ear {
 	})
 	select {
 	case <-e.lost:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the source does not start")
 	}
 	return e
 }
 
 // wait waits for an event about a name.
-func (e *ear) wait(t *testing.T, name string) {
+func (e *eventRecorder) wait(t *testing.T, name string) {
 	t.Helper()
 	for {
 		select {
@@ -67,25 +67,25 @@ func (e *ear) wait(t *testing.T, name string) {
 			if got == name {
 				return
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("no event about %s", name)
 		}
 	}
 }
 
-// not checks that nothing was told about a name before something was about another, which the test causes after.
-func (e *ear) not(t *testing.T, name, other string) {
+// expectNoneBefore waits for an event about other, and fails if an event about name arrives first.
+func (e *eventRecorder) expectNoneBefore(t *testing.T, name, other string) {
 	t.Helper()
 	for {
 		select {
 		case got := <-e.names:
 			if got == name {
-				t.Fatalf("an event about %s", name)
+				t.Fatalf("unexpected event about %s", name)
 			}
 			if got == other {
 				return
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("no event about %s", other)
 		}
 	}
@@ -114,7 +114,7 @@ func TestFiles(t *testing.T) {
 	must(t, os.Symlink("target", at("etc/link")))
 	f := newFiles(root)
 	f.set([]string{"/etc/motd", "/etc/conf.d", "/etc/link", "/srv/a/b/file", "/etc/new"})
-	e := hear(t, f)
+	e := startSource(t, f)
 
 	steps := []struct {
 		name string
@@ -140,7 +140,7 @@ func TestFiles(t *testing.T) {
 		{"in the replaced directory", func() { write(t, at("etc/conf.d/y"), "") }, "/etc/conf.d"},
 	}
 	for _, s := range steps {
-		// What came of the step before is over when this is heard.
+		// Discard the remaining events of the previous step.
 		for len(e.names) > 0 {
 			<-e.names
 		}
@@ -148,6 +148,7 @@ func TestFiles(t *testing.T) {
 		t.Log(s.name)
 		e.wait(t, s.want)
 	}
+	// Paths that are removed from the set raise no more events.
 	write(t, at("etc/other"), "")
 	write(t, at("etc/conf.old/z"), "")
 	f.set([]string{"/etc/motd"})
@@ -157,7 +158,7 @@ func TestFiles(t *testing.T) {
 		<-e.names
 	}
 	write(t, at("etc/motd"), "four")
-	e.not(t, "/etc/new", "/etc/motd")
+	e.expectNoneBefore(t, "/etc/new", "/etc/motd")
 }
 
 // TestFilesAreFoundHoweverQuicklyTheyCome makes the directories of a path while they are looked for.
@@ -165,7 +166,7 @@ func TestFilesAreFoundHoweverQuicklyTheyCome(t *testing.T) {
 	root := t.TempDir()
 	f := newFiles(root)
 	f.set([]string{"/a/b/c/d/file"})
-	e := hear(t, f)
+	e := startSource(t, f)
 	for range 50 {
 		must(t, os.MkdirAll(filepath.Join(root, "a/b/c/d"), 0o755))
 		write(t, filepath.Join(root, "a/b/c/d/file"), "x")
@@ -175,16 +176,16 @@ func TestFilesAreFoundHoweverQuicklyTheyCome(t *testing.T) {
 	}
 }
 
-func TestFilesSayWhenTheyLost(t *testing.T) {
+func TestFilesReportLostEvents(t *testing.T) {
 	f := newFiles(t.TempDir())
 	overflow := make([]byte, unix.SizeofInotifyEvent)
-	f.notify = os.Stdin // not written to: nothing is wanted
+	f.notify = os.Stdin // a placeholder that is never used, because no path is watched
 	overflow[4], overflow[5] = 0, byte(unix.IN_Q_OVERFLOW>>8)
 	if _, lost := f.handle(overflow); !lost {
-		t.Error("an overflow is not told")
+		t.Error("an overflow is not reported")
 	}
 	if _, lost := f.handle(append(make([]byte, 12), 255, 0, 0, 0)); !lost {
-		t.Error("an event that is cut off is not told")
+		t.Error("an event that is cut off is not reported")
 	}
 }
 
@@ -202,14 +203,13 @@ func command(t *testing.T, argv ...string) {
 	}
 }
 
-// here runs a source whose socket is made in this thread's namespace: the source's goroutine gets a thread that is
-// in it too.
-type here struct {
+// inNamespace wraps a source so that it runs in the network namespace ns.
+type inNamespace struct {
 	source
 	ns int
 }
 
-func (h here) run(ctx context.Context, t sink) error {
+func (h inNamespace) run(ctx context.Context, t sink) error {
 	runtime.LockOSThread() // and never unlocked: the thread ends with the goroutine
 	if err := unix.Setns(h.ns, unix.CLONE_NEWNET); err != nil {
 		return err
@@ -231,7 +231,7 @@ func TestNetwork(t *testing.T) {
 	ns := namespace(t)
 	n := &network{}
 	n.set([]string{""})
-	e := hear(t, here{n, ns})
+	e := startSource(t, inNamespace{n, ns})
 	for _, argv := range []string{"ip link set lo up", "ip address add 10.9.8.7/24 dev lo", "ip route add 10.1.0.0/16 dev lo", "ip link set lo mtu 1400",
 		"ip address del 10.9.8.7/24 dev lo"} {
 		for len(e.names) > 0 {
@@ -247,7 +247,7 @@ func TestKernelParameter(t *testing.T) {
 	const name = "/proc/sys/net/ipv4/ip_default_ttl"
 	ns, f := namespace(t), newFiles("/")
 	f.set([]string{name})
-	e := hear(t, here{f, ns})
+	e := startSource(t, inNamespace{f, ns})
 	write(t, name, "63")
 	e.wait(t, name)
 }
@@ -258,7 +258,7 @@ func TestTables(t *testing.T) {
 	w := &tables{}
 	w.set([]string{"inet/ours", "inet/last"})
 	command(t, "nft", "add table inet ours; add chain inet ours c; add set inet ours s { type ipv4_addr; }")
-	e := hear(t, here{w, ns})
+	e := startSource(t, inNamespace{w, ns})
 	for _, change := range []string{"add rule inet ours c tcp dport 22 accept", "add element inet ours s { 10.0.0.1 }", "flush chain inet ours c",
 		"delete element inet ours s { 10.0.0.1 }", "flush ruleset"} {
 		for len(e.names) > 0 {
@@ -273,7 +273,7 @@ func TestTables(t *testing.T) {
 	}
 	command(t, "nft", "add table inet other; add table ip ours")
 	command(t, "nft", "add table inet last")
-	e.not(t, "inet/ours", "inet/last")
+	e.expectNoneBefore(t, "inet/ours", "inet/last")
 }
 
 // TestNetlinkOverflow has the kernel drop messages.
@@ -288,7 +288,7 @@ func TestNetlinkOverflow(t *testing.T) {
 	var done sync.WaitGroup
 	done.Go(func() {
 		once := sync.OnceFunc(func() { close(blocked); <-free })
-		_ = here{n, ns}.run(ctx, sink{touch: func(...string) { once() }, lost: func() { lost <- struct{}{} }})
+		_ = inNamespace{n, ns}.run(ctx, sink{touch: func(...string) { once() }, lost: func() { lost <- struct{}{} }})
 	})
 	release := sync.OnceFunc(func() { close(free) })
 	t.Cleanup(func() { release(); cancel(); done.Wait() })
@@ -305,8 +305,8 @@ func TestNetlinkOverflow(t *testing.T) {
 	release()
 	select {
 	case <-lost:
-	case <-time.After(patience):
-		t.Fatal("the overflow is not told")
+	case <-time.After(testTimeout):
+		t.Fatal("the overflow is not reported")
 	}
 }
 
@@ -330,26 +330,26 @@ func TestWatcher(t *testing.T) {
 	w.Set([]converge.Trigger{file, {Kind: converge.OnUnit, Name: "x.service"}})
 	select {
 	case <-lost:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the files are not watched")
 	}
 	write(t, filepath.Join(root, "f"), "")
 	select {
 	case got := <-touched:
 		if got != file {
-			t.Errorf("touched %v", got)
+			t.Errorf("touched %v, want %v", got, file)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no event")
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testTimeout)
 	for {
 		s := w.Status()
 		if s[0].Watched == 1 && s[0].Events > 0 && strings.Contains(s[1].Error, "no bus here") {
 			break
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("status %+v", s)
+			t.Fatalf("status = %+v, want file events and the unit source's error", s)
 		}
 		runtime.Gosched()
 	}
@@ -361,7 +361,7 @@ func FuzzTable(f *testing.F) {
 	f.Fuzz(func(t *testing.T, kind uint16, body []byte) {
 		body = body[:len(body)&^3] // the kernel pads its messages
 		if name := tableOf(kind, body); name != "" && !strings.Contains(name, "/") {
-			t.Errorf("%q", name)
+			t.Errorf("table = %q, want FAMILY/TABLE", name)
 		}
 	})
 }
