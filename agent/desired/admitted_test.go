@@ -11,8 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// full has something of everything that servers admit, as close to the bounds as they allow.
-func full() *parts {
+// fullExample returns a desired state that uses all kinds of settings, with the most unusual values that servers accept.
+func fullExample() *parts {
 	p, sum := example(), bytes.Repeat([]byte{1}, sha256.Size)
 	key := base64.StdEncoding.EncodeToString(sum)
 	m := p.machine
@@ -68,30 +68,30 @@ func full() *parts {
 	return p
 }
 
-// What servers admit must not be refused here: it would stop every machine of its pool.
+// The agent must accept everything that servers accept, or no machine of the pool could apply its desired state.
 func TestDecodeAcceptsWhatIsAdmitted(t *testing.T) {
-	p := full()
+	p := fullExample()
 	s, err := p.decode(t)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(s.VPN) != 2 || !proto.Equal(s.VPN[1], p.vpn.Nodes[1]) {
-		t.Errorf("vpn nodes %v", s.VPN)
+		t.Errorf("vpn nodes = %v, want %v", s.VPN, p.vpn.Nodes)
 	}
 	if !proto.Equal(s.Pool, p.pool) || !proto.Equal(s.Machine, p.machine) {
-		t.Error("something was changed")
+		t.Error("decoding changed the pool or the machine")
 	}
 }
 
-type refusal struct {
+type invalidChange struct {
 	name   string
 	change func(*parts)
 	want   string
 }
 
-// refused are changes of a full state that make it unusable.
-func refused() []refusal {
-	return []refusal{
+// invalidChanges returns edits that make fullExample invalid, each with a text that the error must contain.
+func invalidChanges() []invalidChange {
+	return []invalidChange{
 		{"machine of another pool", func(p *parts) { p.machine.Pool = "web" }, "component of pool"},
 		{"name with a path", func(p *parts) { p.machine.Name = "../x" }, "machine name"},
 		{"name does not fit", func(p *parts) { p.machine.Fqdn = "zk-2.example.com" }, "is not machine name and domain"},

@@ -11,7 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Bounds of what is accepted. They are far above what a server compiles, and keep a damaged cache from filling memory.
+// Limits on the number of components and the bytes of each. They are far above what a server compiles, and keep a damaged cache from
+// filling memory.
 const (
 	MaxComponents = 4096
 	MaxComponent  = 16 << 20
@@ -24,7 +25,7 @@ const (
 	vpnName     = "vpn"
 )
 
-// Check reports whether a Desired message is well formed, before any component is asked for.
+// Check returns an error unless d is well formed. It needs none of the components' bodies.
 func Check(d *agentv1.Desired) error {
 	if len(d.Hash) != sha256.Size {
 		return errs.New(errs.Invalid, "cannot use desired state: its hash has %d bytes", len(d.Hash))
@@ -45,13 +46,14 @@ func Check(d *agentv1.Desired) error {
 	return nil
 }
 
-// Decoder builds states. All its errors have kind errs.Invalid.
+// Decoder assembles a State from a Desired message. That message only lists components by name and hash: the machine's settings, the
+// pool's settings, the VPN, and chunks of the pools' member lists (rosters). All errors have kind errs.Invalid.
 type Decoder struct {
 	// Body returns a component's body by its hash.
 	Body func(hash []byte) ([]byte, bool)
 	// Validate checks the resources' settings.
 	Validate func(*State, *Validator)
-	// Shelf decodes the membership.
+	// Shelf decodes and caches the member lists.
 	Shelf *roster.Shelf
 }
 
@@ -60,8 +62,8 @@ func Decode(d *agentv1.Desired, body func(hash []byte) ([]byte, bool), validate 
 	return Decoder{body, validate, &roster.Shelf{}}.Decode(nil, d)
 }
 
-// Decode builds the State for a Desired message, and reuses members of an earlier one, which may be nil. Unknown components, which a
-// newer server may send, are ignored.
+// Decode builds the State for a Desired message. It reuses the decoded member lists of earlier, which may be nil. Unknown components,
+// which a newer server may send, are ignored.
 func (dec Decoder) Decode(earlier *State, d *agentv1.Desired) (*State, error) {
 	if err := Check(d); err != nil {
 		return nil, err
@@ -115,15 +117,16 @@ func (dec Decoder) decodeSettings(s *State) error {
 		}
 	}
 	s.VPN = vpn.Nodes
-	joinWatched(s.Pool)
+	mergeWatchedPaths(s.Pool)
 	v := &Validator{seen: map[[2]string]bool{}}
 	validateCommon(s, v)
 	dec.Validate(s, v)
 	return v.err
 }
 
-// joinWatched completes each service's restartOn and reloadOn with the paths that servers keep from older agents.
-func joinWatched(pool *agentv1.PoolComponent) {
+// mergeWatchedPaths merges each service's AlsoRestartOn and AlsoReloadOn into RestartOn and ReloadOn. Servers send those paths in
+// separate fields so that older agents do not see them. A path in AlsoRestartOn does not also cause a reload.
+func mergeWatchedPaths(pool *agentv1.PoolComponent) {
 	for _, u := range pool.Services {
 		u.RestartOn = append(u.RestartOn, u.AlsoRestartOn...)
 		restarts := func(path string) bool { return slices.Contains(u.AlsoRestartOn, path) }

@@ -92,10 +92,10 @@ func TestDecode(t *testing.T) {
 		order = append(order, m.Name)
 	}
 	if !slices.Equal(order, []string{"zk-1", "zk-2", "zk-3"}) || len(prove.Sample(s)) != 1 || s.PoolGeneration != 4 {
-		t.Errorf("members %v, peers %v", order, prove.Sample(s))
+		t.Errorf("members %v, peers %v; want the members sorted, one peer and generation 4", order, prove.Sample(s))
 	}
 	if m := s.Members["zk"]; !m[0].Ready || m[1].Ready || m[2].Ready {
-		t.Errorf("ready: %v", m)
+		t.Errorf("members = %v, want only the first ready", m)
 	}
 	changed := example()
 	changed.ready.Members = changed.ready.Members[1:]
@@ -109,9 +109,9 @@ func TestDecode(t *testing.T) {
 }
 
 func TestDecodeRefuses(t *testing.T) {
-	for _, tt := range refused() {
+	for _, tt := range invalidChanges() {
 		t.Run(tt.name, func(t *testing.T) {
-			p := full()
+			p := fullExample()
 			tt.change(p)
 			_, err := p.decode(t)
 			if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), tt.want) {
@@ -121,17 +121,17 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 	d, _ := example().encode(t)
 	if _, err := desired.Decode(d, func([]byte) ([]byte, bool) { return nil, false }, agent.Validate); !errs.Is(err, errs.Invalid) {
-		t.Errorf("missing body: %v", err)
+		t.Errorf("missing body: error = %v, want Invalid", err)
 	}
 	d.Components = d.Components[1:]
 	if err := desired.Check(d); !errs.Is(err, errs.Invalid) {
-		t.Errorf("missing machine: %v", err)
+		t.Errorf("missing machine: error = %v, want Invalid", err)
 	}
 }
 
 func FuzzDecode(f *testing.F) {
 	seed := map[string][]byte{}
-	d, body := full().encode(f)
+	d, body := fullExample().encode(f)
 	for _, ref := range d.Components {
 		b, _ := body(ref.Hash)
 		f.Add(b, b, b, b)
@@ -149,7 +149,7 @@ func FuzzDecode(f *testing.F) {
 		s, err := desired.Decode(d, func(h []byte) ([]byte, bool) { return bodies[h[0]], true }, agent.Validate)
 		if err != nil {
 			if !errs.Is(err, errs.Invalid) {
-				t.Errorf("kind %s", errs.KindOf(err))
+				t.Errorf("error kind = %s, want Invalid", errs.KindOf(err))
 			}
 			return
 		}

@@ -1,8 +1,9 @@
-// Package desired holds what a machine should be: the decoded components of its desired state.
+// Package desired decodes and validates a machine's desired state: the configuration that the servers compile for it and send in
+// content-addressed components.
 //
 // A State is immutable once made. Every resource and every proof of the agent is built from it.
 //
-// Below it, package cache keeps the state on disk, and packages secrets and programs the values and binaries that it refers to.
+// Subpackage cache stores the state on disk. Subpackages secrets and programs store the secret values and binaries that it refers to.
 package desired
 
 import (
@@ -18,20 +19,21 @@ import (
 
 // State is a complete desired state.
 type State struct {
-	// Hash identifies the state to converge to. The server leaves out the readiness of members, and those that the machine does not read.
+	// Hash identifies the state to converge to. It covers neither the readiness of pool members nor the members that this machine's
+	// configuration does not depend on.
 	Hash []byte
 	// Revision is the SHA-256 of all components' names and hashes, or of the previous revision and an update's changes. A new
 	// Revision with the same Hash changes only DNS answers.
 	Revision []byte
 	// PoolGeneration is the generation of the pool that the state was compiled from.
 	PoolGeneration uint64
-	// Wait means that the machine has no turn, so its services must not be interrupted. Neither hash covers it.
+	// Wait means that the servers have not permitted the machine to interrupt its services. Neither Hash nor Revision covers it.
 	Wait bool
 	// OwnAudit means that Pool.Audit is set only because the machine waits for `machine enforce`.
 	OwnAudit bool
-	// Lockout says whom enforcing would have locked out, if that is why the machine waits.
+	// Lockout describes the users whom enforcing would have locked out, if that is the reason for OwnAudit.
 	Lockout string
-	// Hold, if set, suspends repairs until its time is up. Neither hash covers it.
+	// Hold, if set, is an operator's hold, which suspends repairs until it expires. Neither Hash nor Revision covers it.
 	Hold    *agentv1.Hold
 	Machine *agentv1.MachineComponent
 	Pool    *agentv1.PoolComponent
@@ -42,7 +44,7 @@ type State struct {
 	VPN []*agentv1.VpnNode
 	// Secrets supplies the values that files and templates refer to. It may be nil.
 	Secrets Secrets
-	// Hardware answers templates. If it is nil, they see that of a sample machine.
+	// Hardware supplies hardware facts to templates. If it is nil, they get the facts of a sample machine.
 	Hardware tmpl.Hardware
 	// HostCertifier signs the machine's SSH host keys. It may be nil.
 	HostCertifier HostCertifier
@@ -52,12 +54,13 @@ type State struct {
 	Programs Programs
 	// Initializations decides which machine initializes a service. It may be nil.
 	Initializations Initializations
-	// Vitals follows the machine's units across states. It may be nil.
+	// Vitals monitors the health of the machine's systemd units, and outlives this state. It may be nil.
 	Vitals *vitals.Monitor
-	// Consequences is set in a preview that lists all that the package manager would do.
+	// Consequences is set in a preview that should list every action of the package manager.
 	Consequences bool
 
-	// settings lists the components other than those of Members, which are in rosters.
+	// settings refers to the components that are not member lists. rosters contains the member lists by pool; Members is derived from
+	// it.
 	settings []*agentv1.ComponentRef
 	rosters  map[string]*roster.Roster
 }
@@ -74,7 +77,8 @@ func (s *State) Monitor(h *host.Host) *vitals.Monitor {
 
 // Initializations is the cluster's record of the services that were initialized once for a pool.
 type Initializations interface {
-	// Initialize returns nil once the claim or the completion is committed.
+	// Initialize claims the right to initialize a service, or records that it is done. It returns nil once the servers have committed
+	// the request.
 	Initialize(context.Context, *agentv1.InitializeRequest) error
 }
 

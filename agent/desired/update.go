@@ -15,7 +15,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Update returns the state that an update makes of another. Its cost is that of what has changed.
+// Update applies an incremental update from a server to before, and returns the result as a new State. It decodes the member lists
+// (rosters) and the settings only if the update changes them.
 func (dec Decoder) Update(before *State, u *agentv1.Update) (*State, error) {
 	s := *before
 	s.PoolGeneration, s.Wait, s.Hold = u.PoolGeneration, u.Wait, u.Hold
@@ -23,9 +24,9 @@ func (dec Decoder) Update(before *State, u *agentv1.Update) (*State, error) {
 	if len(u.Hash) > 0 {
 		s.Hash = u.Hash
 	}
-	changes := slices.Clone(s.Revision)
+	revisionInput := slices.Clone(s.Revision)
 	for _, m := range u.Members {
-		changes = binary.BigEndian.AppendUint64(changes, m.Digest)
+		revisionInput = binary.BigEndian.AppendUint64(revisionInput, m.Digest)
 		r, err := dec.Shelf.Update(cmp.Or(s.rosters[m.Pool], &roster.Roster{Pool: m.Pool}), m, validateMembers)
 		if err != nil {
 			return nil, err
@@ -39,10 +40,11 @@ func (dec Decoder) Update(before *State, u *agentv1.Update) (*State, error) {
 		if at < 0 {
 			return nil, errs.New(errs.Invalid, "cannot update component %q: there is none", ref.Name)
 		}
-		s.settings[at], changes = ref, append(changes, ref.Hash...)
+		s.settings[at] = ref
+		revisionInput = append(revisionInput, ref.Hash...)
 	}
 	if len(u.Members)+len(u.Components) > 0 {
-		revision := sha256.Sum256(changes)
+		revision := sha256.Sum256(revisionInput)
 		s.Revision, s.Members = revision[:], membersOf(s.rosters)
 	}
 	err := Check(&agentv1.Desired{Hash: s.Hash, Components: s.settings})

@@ -9,21 +9,21 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Validator finds the first value of a state that could harm the machine. Servers have validated the manifest; this second look only
-// keeps a value from escaping the path, command line or configuration file that it is put into.
+// Validator records the first value of a state that could harm the machine. Servers have already validated the manifest, so this check
+// only prevents a value from escaping the path, command line or configuration file that it is inserted into.
 type Validator struct {
 	err  error
 	seen map[[2]string]bool
 }
 
-// Require refuses the state unless ok. The message names what is wrong.
+// Require records an error with the given message unless ok is true.
 func (v *Validator) Require(ok bool, format string, args ...any) {
 	if !ok && v.err == nil {
 		v.err = errs.New(errs.Invalid, "cannot use desired state: "+format, args...)
 	}
 }
 
-// Each requires all values to be valid. The error quotes the one that is not.
+// Each requires all values to be valid. The error starts with the label what and quotes the first invalid value.
 func (v *Validator) Each(what string, valid func(string) bool, values ...string) {
 	if i := slices.IndexFunc(values, func(value string) bool { return !valid(value) }); i >= 0 {
 		v.Require(false, "%s: %q", what, values[i])
@@ -35,7 +35,7 @@ func (v *Validator) Optional(what string, valid func(string) bool, values ...str
 	v.Each(what, func(value string) bool { return value == "" || valid(value) }, values...)
 }
 
-// Once refuses a value that was given for the same what before, by any kind of resource.
+// Once rejects duplicates: it records an error if any kind of resource has already passed the same label (what) and value.
 func (v *Validator) Once(what, value string) {
 	v.Require(!v.seen[[2]string{what, value}], "%s %s is listed twice", what, value)
 	v.seen[[2]string{what, value}] = true
