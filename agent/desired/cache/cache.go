@@ -3,8 +3,8 @@
 // Each component is a file named by its SHA-256. One more file lists them and ends with its own checksum. A file that fails its
 // checksum counts as missing. Writes are atomic and the list is written last, so a crash leaves the old state or the new one.
 //
-// Two things stay in memory until [Cache.Flush]: what finds no room, since a full disk must not cut a machine off from its servers, and
-// updates that only change DNS answers, of which a large pool has many.
+// In two cases the state stays in memory until [Cache.Flush]: when the disk is full, because that must not cut a machine off from its
+// servers, and after an update that changes only DNS answers, because a large pool has many such updates.
 package cache
 
 import (
@@ -45,9 +45,10 @@ type Cache struct {
 	mu      sync.Mutex
 	have    map[string]bool // hashes of the components that were intact when last read
 	desired *agentv1.Desired
-	// state is desired as decoded, with the updates since, or nil. Callers get copies. The components of its membership need not be in have.
+	// state is the decoded form of desired with later updates applied, or nil. Callers get copies. It contains the bodies of its member
+	// lists, so those components need not be in have.
 	state *desired.State
-	// unsaved holds the components that are only in memory, by hash, and dirty says the same of desired.
+	// unsaved contains the components that are only in memory, by hash. dirty means that state is newer than the list on disk.
 	unsaved map[string][]byte
 	dirty   bool
 }
@@ -75,8 +76,8 @@ func newCache(root *os.Root, validate func(*desired.State, *desired.Validator)) 
 	return c
 }
 
-// Share is for thousands of simulated agents in one process: their caches keep one copy of the membership, and write nothing. Call it
-// before any other method.
+// Share makes the cache keep its member lists in shelf, and write nothing to disk. It lets thousands of simulated agents in one process
+// share one copy of the lists. Call it before any other method.
 func (c *Cache) Share(shelf *roster.Shelf) { c.decoder.Shelf, c.shared = shelf, true }
 
 // Close flushes the cache and releases the directory.
@@ -119,7 +120,7 @@ func (c *Cache) load() error {
 		name := componentsDir + "/" + e.Name()
 		hash, err := hex.DecodeString(e.Name())
 		if err == nil && len(hash) == sha256.Size {
-			if body, err := c.read(name); err == nil && matches(body, hash) {
+			if body, err := c.read(name); err == nil && hasHash(body, hash) {
 				c.have[string(hash)] = true
 				continue
 			}
@@ -148,13 +149,13 @@ func decode(data []byte) *agentv1.Desired {
 	}
 	body, sum := data[:len(data)-sha256.Size], data[len(data)-sha256.Size:]
 	d := &agentv1.Desired{}
-	if !matches(body, sum) || proto.Unmarshal(body, d) != nil || desired.Check(d) != nil {
+	if !hasHash(body, sum) || proto.Unmarshal(body, d) != nil || desired.Check(d) != nil {
 		return nil
 	}
 	return d
 }
 
-func matches(body, hash []byte) bool {
+func hasHash(body, hash []byte) bool {
 	sum := sha256.Sum256(body)
 	return bytes.Equal(sum[:], hash)
 }
@@ -205,7 +206,7 @@ func (c *Cache) Put(hash, body []byte) error {
 	if len(body) > desired.MaxComponent {
 		return errs.New(errs.Invalid, "cannot store component: %d bytes, more than %d", len(body), desired.MaxComponent)
 	}
-	if !matches(body, hash) {
+	if !hasHash(body, hash) {
 		return errs.New(errs.Invalid, "cannot store component: its content does not have the hash %x", hash)
 	}
 	c.mu.Lock()
@@ -215,7 +216,7 @@ func (c *Cache) Put(hash, body []byte) error {
 	}
 	if c.shared {
 		c.unsaved[string(hash)] = body
-	} else if err := c.write(componentPath(string(hash)), body); full(err) {
+	} else if err := c.write(componentPath(string(hash)), body); isDiskFull(err) {
 		c.unsaved[string(hash)] = body
 	} else if err != nil {
 		return errs.New(errs.Internal, "cannot store component: %w", err)
@@ -230,7 +231,9 @@ func (c *Cache) write(name string, content []byte) error {
 	return host.WriteFile(c.root, name, content, host.Attributes{Mode: 0o600})
 }
 
-func full(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) }
+func isDiskFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
 
 // Commit makes d the desired state that Load returns, and drops all components that it does not name.
 // All its components must be stored and valid, so an unusable state never replaces a usable one.
@@ -238,7 +241,7 @@ func (c *Cache) Commit(d *agentv1.Desired) (*desired.State, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.state != nil && !c.dirty && c.state.Matches(d) {
-		return new(*c.state), nil // Most sessions begin so.
+		return new(*c.state), nil // Most sessions start with an unchanged state.
 	}
 	state, err := c.decoder.Decode(c.state, d)
 	if err != nil {
@@ -258,7 +261,9 @@ func (c *Cache) Update(u *agentv1.Update) (*desired.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(u.Hash) > 0 || len(u.Components) > 0 || u.Wait != c.state.Wait || !proto.Equal(u.Hold, c.state.Hold) {
+	settingsChanged := len(u.Hash) > 0 || len(u.Components) > 0
+	permissionsChanged := u.Wait != c.state.Wait || !proto.Equal(u.Hold, c.state.Hold)
+	if settingsChanged || permissionsChanged {
 		return c.commit(state, state.Desired())
 	}
 	c.state, c.dirty = state, !c.shared
@@ -267,16 +272,18 @@ func (c *Cache) Update(u *agentv1.Update) (*desired.State, error) {
 
 // commit makes a state, which d describes, the current one.
 func (c *Cache) commit(state *desired.State, d *agentv1.Desired) (*desired.State, error) {
-	saved, outdated := false, !bytes.Equal(c.desired.GetHash(), d.Hash)
+	outdated := !bytes.Equal(c.desired.GetHash(), d.Hash)
+	saved := false
 	if !c.shared {
 		err := c.save(d, state)
-		if saved = err == nil; !saved && !full(err) {
+		if saved = err == nil; !saved && !isDiskFull(err) {
 			return nil, errs.New(errs.Internal, "cannot store desired state: %w", err)
 		}
 	}
-	c.desired, c.state, c.dirty = d, state, !saved && !c.shared
+	c.desired, c.state = d, state
+	c.dirty = !saved && !c.shared
 	if c.dirty && outdated {
-		// After a restart, the agent would take the machine back to the state on disk.
+		// Remove the outdated list, or a restarted agent would revert the machine to it.
 		if err := c.root.Remove(desiredFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, errs.New(errs.Internal, "cannot drop outdated desired state: %w", err)
 		}
@@ -297,7 +304,7 @@ func (c *Cache) Flush() error {
 	c.desired = c.state.Desired()
 	err := c.save(c.desired, c.state)
 	switch c.dirty = err != nil; {
-	case full(err):
+	case isDiskFull(err):
 		return nil
 	case err != nil:
 		return err
@@ -393,7 +400,7 @@ func (c *Cache) body(hash []byte) ([]byte, bool) {
 		return body, true
 	}
 	body, err := c.read(componentPath(string(hash)))
-	if err != nil || !matches(body, hash) {
+	if err != nil || !hasHash(body, hash) {
 		delete(c.have, string(hash))
 		return nil, false
 	}

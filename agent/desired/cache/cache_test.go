@@ -54,7 +54,7 @@ func open(t testing.TB, dir string) *cache.Cache {
 	return c
 }
 
-func fill(t testing.TB, c *cache.Cache, value string) *agentv1.Desired {
+func commitState(t testing.TB, c *cache.Cache, value string) *agentv1.Desired {
 	t.Helper()
 	d, blobs := state(t, value)
 	for _, b := range blobs {
@@ -74,15 +74,15 @@ func TestReload(t *testing.T) {
 	if c.Load() != nil {
 		t.Fatal("an empty cache has a state")
 	}
-	fill(t, c, "one")
-	d := fill(t, c, "two")
+	commitState(t, c, "one")
+	d := commitState(t, c, "two")
 	if s, err := cache.Read(dir, acceptAll); err != nil || s == nil || s.Pool.Variables["v"] != "two" {
-		t.Errorf("read %+v, %v", s, err)
+		t.Errorf("Read = %+v, %v; want the second state", s, err)
 	}
 	again := open(t, dir)
 	s := again.Load()
 	if s == nil || s.Pool.Variables["v"] != "two" || s.PoolGeneration != 3 || s.Machine.Name != "p-1" {
-		t.Fatalf("loaded %+v", s)
+		t.Fatalf("Load = %+v, want the second state", s)
 	}
 	if n := len(again.Have()); n != 2 || len(again.Missing(d)) != 0 {
 		t.Errorf("%d components, want 2: the ones that no state names are dropped", n)
@@ -91,7 +91,7 @@ func TestReload(t *testing.T) {
 
 func TestUnchangedStateIsNotDecodedAgain(t *testing.T) {
 	c := open(t, t.TempDir())
-	d := proto.CloneOf(fill(t, c, "one"))
+	d := proto.CloneOf(commitState(t, c, "one"))
 	before := c.Load()
 	d.Components[0], d.Components[1] = d.Components[1], d.Components[0]
 	if s, err := c.Commit(d); err != nil || s.Pool != before.Pool {
@@ -103,7 +103,7 @@ func TestUnchangedStateIsNotDecodedAgain(t *testing.T) {
 	}
 }
 
-func TestDamage(t *testing.T) {
+func TestDamagedCacheHasNoStateAndCanBeRefilled(t *testing.T) {
 	tests := []struct {
 		name   string
 		damage func(t *testing.T, dir string, d *agentv1.Desired)
@@ -128,16 +128,16 @@ func TestDamage(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
-			d := fill(t, open(t, dir), "one")
+			d := commitState(t, open(t, dir), "one")
 			tt.damage(t, dir, d)
 			if s, err := cache.Read(dir, acceptAll); err != nil || s != nil {
-				t.Errorf("read %+v, %v", s, err)
+				t.Errorf("Read = %+v, %v; want no state and no error", s, err)
 			}
 			c := open(t, dir)
 			if c.Load() != nil || len(c.Have()) != tt.have {
 				t.Errorf("state %v with %d components, want none with %d", c.Load(), len(c.Have()), tt.have)
 			}
-			fill(t, c, "one")
+			commitState(t, c, "one")
 			if c.Load() == nil {
 				t.Error("the cache cannot be filled again")
 			}
@@ -145,18 +145,18 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestDamageWhileOpen shows that a component that rots under a running agent is noticed and asked for again.
+// A component that is corrupted while the cache is open is reported as missing, so that the agent requests it again.
 func TestDamageWhileOpen(t *testing.T) {
 	dir := t.TempDir()
 	c := open(t, dir)
-	d := fill(t, c, "one")
+	d := commitState(t, c, "one")
 	truncate(t, filepath.Join(dir, "components", hex.EncodeToString(d.Components[1].Hash)))
 	if c.Load() != nil || len(c.Missing(d)) != 1 {
-		t.Errorf("state %v, missing %d", c.Load(), len(c.Missing(d)))
+		t.Errorf("state %v, missing %d; want no state and 1", c.Load(), len(c.Missing(d)))
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestInvalidInputIsRejectedAndKeepsTheGoodState(t *testing.T) {
 	c := open(t, t.TempDir())
 	d, blobs := state(t, "one")
 	if err := c.Put(blobs[0].hash, blobs[1].body); !errs.Is(err, errs.Invalid) {
@@ -165,7 +165,7 @@ func TestRefusals(t *testing.T) {
 	if _, err := c.Commit(d); !errs.Is(err, errs.Invalid) {
 		t.Errorf("a state without its components: %v", err)
 	}
-	fill(t, c, "one")
+	commitState(t, c, "one")
 	bad := encode(t, &agentv1.PoolComponent{Name: "other"})
 	if err := c.Put(bad.hash, bad.body); err != nil {
 		t.Fatal(err)

@@ -17,11 +17,11 @@ func TestFullDiskKeepsTheStateInMemory(t *testing.T) {
 	need.Available(t, "root's right to mount", syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"))
 	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 	c, filler := open(t, dir), filepath.Join(dir, "filler")
-	fill(t, c, "one")
+	commitState(t, c, "one")
 	if err := os.WriteFile(filler, make([]byte, 1<<20), 0o600); err == nil {
 		t.Fatal("the disk is not full")
 	}
-	fill(t, c, "two")
+	commitState(t, c, "two")
 	if got := c.Load().Pool.Variables["v"]; got != "two" {
 		t.Errorf("in memory: got %q, want two", got)
 	}

@@ -17,8 +17,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// put returns the update that gives the empty pool p a member at an address.
-func put(address string) *agentv1.Update {
+// memberUpdate returns the update that gives the empty pool p a member at an address.
+func memberUpdate(address string) *agentv1.Update {
 	m := &agentv1.Member{Name: "p-2", Fqdn: "p-2.d", Index: 2, Address: address, Ready: true}
 	after, _ := roster.New("p", m)
 	changes, _ := proto.Marshal(&agentv1.MemberChanges{Put: after.Members})
@@ -48,33 +48,33 @@ func onDisk(t *testing.T, dir string) string {
 	return fmt.Sprint(addresses)
 }
 
-func TestNamesAreSavedLater(t *testing.T) {
+func TestMemberUpdatesAreSavedOnlyByFlush(t *testing.T) {
 	dir := t.TempDir()
 	c := open(t, dir)
-	fill(t, c, "one")
-	update(t, c, put("10.0.0.1"))
+	commitState(t, c, "one")
+	update(t, c, memberUpdate("10.0.0.1"))
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	s := update(t, c, put("10.0.0.2"))
+	s := update(t, c, memberUpdate("10.0.0.2"))
 	if got := onDisk(t, dir); got != "[10.0.0.1]" || s.Members["p"][0].Address != "10.0.0.2" || len(c.Missing(s.Desired())) > 0 {
-		t.Errorf("before a flush: %s on disk, and %v in memory", got, s.Members)
+		t.Errorf("before a flush: %s on disk, and %v in memory; want the new address only in memory", got, s.Members)
 	}
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
 	files, _ := filepath.Glob(filepath.Join(dir, "components", "*"))
 	if got := onDisk(t, dir); got != "[10.0.0.2]" || len(files) != 4 {
-		t.Errorf("after it: %s on disk in %d files", got, len(files))
+		t.Errorf("after a flush: %s on disk in %d files, want [10.0.0.2] in 4", got, len(files))
 	}
 }
 
 func TestEachChangeOfMembersIsANewRevision(t *testing.T) {
 	c := open(t, t.TempDir())
-	fill(t, c, "one")
-	decoded, first, second := c.Load(), update(t, c, put("10.0.0.1")), update(t, c, put("10.0.0.2"))
+	commitState(t, c, "one")
+	decoded, first, second := c.Load(), update(t, c, memberUpdate("10.0.0.1")), update(t, c, memberUpdate("10.0.0.2"))
 	if bytes.Equal(decoded.Revision, first.Revision) || bytes.Equal(first.Revision, second.Revision) {
-		t.Error("the agent would take a state with other members for the one that it has")
+		t.Error("the revision did not change with the members")
 	}
 }
 
@@ -84,8 +84,8 @@ func TestUpdateThatMattersIsSavedAtOnce(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		c := open(t, dir)
-		fill(t, c, "one")
-		update(t, c, put("10.0.0.1"))
+		commitState(t, c, "one")
+		update(t, c, memberUpdate("10.0.0.1"))
 		if update(t, c, u); onDisk(t, dir) != "[10.0.0.1]" {
 			t.Errorf("a new %s was not saved", name)
 		}
@@ -94,12 +94,13 @@ func TestUpdateThatMattersIsSavedAtOnce(t *testing.T) {
 
 func TestInvalidUpdateChangesNothing(t *testing.T) {
 	c := open(t, t.TempDir())
-	fill(t, c, "one")
-	other := put("10.0.0.1")
+	commitState(t, c, "one")
+	other := memberUpdate("10.0.0.1")
 	other.Members[0].Digest++
-	for _, u := range []*agentv1.Update{put("no address"), other, {Components: []*agentv1.ComponentRef{{Name: "pool", Hash: make([]byte, 32)}}}} {
+	for _, u := range []*agentv1.Update{memberUpdate("no address"),
+		other, {Components: []*agentv1.ComponentRef{{Name: "pool", Hash: make([]byte, 32)}}}} {
 		if _, err := c.Update(u); !errs.Is(err, errs.Invalid) || len(c.Load().Members) > 0 {
-			t.Errorf("%v: error %v", u, err)
+			t.Errorf("%v: error = %v, want Invalid and no members", u, err)
 		}
 	}
 }
@@ -110,11 +111,11 @@ func TestSharedCachesHaveOneCopy(t *testing.T) {
 	for range 2 {
 		c := open(t, t.TempDir())
 		c.Share(&shelf)
-		fill(t, c, "one")
-		members = append(members, update(t, c, put("10.0.0.1")).Members["p"]...)
+		commitState(t, c, "one")
+		members = append(members, update(t, c, memberUpdate("10.0.0.1")).Members["p"]...)
 	}
 	if members[0] != members[1] {
-		t.Error("each has its own member")
+		t.Error("the caches have separate copies of the member, want one shared copy")
 	}
 }
 
@@ -136,7 +137,7 @@ func BenchmarkPeersChange(b *testing.B) {
 		return &agentv1.Update{Members: []*agentv1.MemberUpdate{{Pool: "p", Digest: r.Digest, Changes: body}}}
 	}
 	c := open(b, b.TempDir())
-	fill(b, c, "one")
+	commitState(b, c, "one")
 	names, _ := stub.New(stub.Config{Logger: slog.New(slog.DiscardHandler)})
 	apply := func(u *agentv1.Update) {
 		if err := names.Set(update(b, c, u)); err != nil {
@@ -146,7 +147,7 @@ func BenchmarkPeersChange(b *testing.B) {
 	apply(change(members...))
 	for i := 0; b.Loop(); i++ {
 		b.StopTimer()
-		u := change(at(i%len(members), 1+i/len(members))) // A state that comes again would be found on the shelf.
+		u := change(at(i%len(members), 1+i/len(members))) // Never repeat a state, which would be a cache hit.
 		b.StartTimer()
 		apply(u)
 	}
