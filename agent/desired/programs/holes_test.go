@@ -16,30 +16,30 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// fetch is a server of one function.
-type fetch func(ctx context.Context, r *agentv1.FetchRequest) (*agentv1.FetchResponse, error)
+// fetchFunc adapts a function to programs.Fetcher.
+type fetchFunc func(ctx context.Context, r *agentv1.FetchRequest) (*agentv1.FetchResponse, error)
 
-func (f fetch) Fetch(ctx context.Context, r *agentv1.FetchRequest) (func() (*agentv1.FetchResponse, error), error) {
+func (f fetchFunc) Fetch(ctx context.Context, r *agentv1.FetchRequest) (func() (*agentv1.FetchResponse, error), error) {
 	return func() (*agentv1.FetchResponse, error) { return f(ctx, r) }, nil
 }
 
-// TestServerThatSendsNothing must not hold up for ever who asks for programs, among them the runner.
+// A stalled download times out, so that it cannot block its caller, such as the convergence runner, forever.
 func TestServerThatSendsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := programs.New(&host.Host{Root: t.TempDir()}, fetch(func(ctx context.Context, _ *agentv1.FetchRequest) (*agentv1.FetchResponse, error) {
+		store := programs.New(&host.Host{Root: t.TempDir()}, fetchFunc(func(ctx context.Context, _ *agentv1.FetchRequest) (*agentv1.FetchResponse, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}))
 		sum := sha256.Sum256(nil)
 		sum[0]++
 		if _, err := store.Get(t.Context(), "wireguard", sum[:]); !errs.Is(err, errs.Timeout) {
-			t.Errorf("error %v", err)
+			t.Errorf("error = %v, want Timeout", err)
 		}
 	})
 }
 
-// TestBeginningThatIsTooLong: a server refuses to go on behind the end, and would for ever.
-func TestBeginningThatIsTooLong(t *testing.T) {
+// A partial download that is longer than the program is deleted, because the server would reject its offset at every retry.
+func TestOverlongPartialDownloadIsDiscarded(t *testing.T) {
 	h := &host.Host{Root: t.TempDir()}
 	content := []byte("program")
 	sum := sha256.Sum256(content)
@@ -51,21 +51,21 @@ func TestBeginningThatIsTooLong(t *testing.T) {
 		t.Fatal(err)
 	}
 	from := &server{content: content}
-	store := programs.New(h, fetch(func(_ context.Context, r *agentv1.FetchRequest) (*agentv1.FetchResponse, error) {
+	store := programs.New(h, fetchFunc(func(_ context.Context, r *agentv1.FetchRequest) (*agentv1.FetchResponse, error) {
 		return nil, errs.New(errs.Invalid, "there is nothing at %d", r.Offset)
 	}))
 	if _, err := store.Get(t.Context(), "wireguard", sum[:]); !errs.Is(err, errs.Invalid) {
-		t.Errorf("error %v", err)
+		t.Errorf("error = %v, want Invalid", err)
 	}
 	if _, err := os.Stat(part); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("it is kept: %v", err)
+		t.Fatalf("the partial file was not deleted: %v", err)
 	}
 	if _, err := programs.New(h, from).Get(t.Context(), "wireguard", sum[:]); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestDamagedAfterItWasSeen: a program that was right is not hashed again until something about it changed.
+// A program that is modified after its hash was verified is downloaded again, even if its size is the same.
 func TestDamagedAfterItWasSeen(t *testing.T) {
 	h := &host.Host{Root: t.TempDir()}
 	content := []byte("program")
@@ -82,6 +82,6 @@ func TestDamagedAfterItWasSeen(t *testing.T) {
 		}
 	}
 	if len(from.offsets) != 3 {
-		t.Errorf("fetched %d times", len(from.offsets))
+		t.Errorf("fetched %d times, want 3", len(from.offsets))
 	}
 }

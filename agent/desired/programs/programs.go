@@ -40,7 +40,9 @@ const (
 // validName accepts up to 63 lower-case letters, digits and hyphens, starting with a letter.
 func validName(name string) bool {
 	for i, c := range []byte(name) {
-		if letter := 'a' <= c && c <= 'z'; !letter && (i == 0 || c != '-' && (c < '0' || c > '9')) {
+		letter := 'a' <= c && c <= 'z'
+		digitOrHyphen := ('0' <= c && c <= '9') || c == '-'
+		if !letter && (i == 0 || !digitOrHyphen) {
 			return false
 		}
 	}
@@ -52,17 +54,18 @@ type Fetcher interface {
 	Fetch(ctx context.Context, r *agentv1.FetchRequest) (next func() (*agentv1.FetchResponse, error), err error)
 }
 
-// Store holds the programs of a host. It is safe for concurrent use.
+// Store downloads Provisionr's binaries from the servers, verifies them by SHA-256 and keeps them in Dir. It is safe for concurrent
+// use.
 type Store struct {
 	host    *host.Host
 	fetcher Fetcher
 	mu      sync.Mutex
 	// verified holds the state of each file when its hash was checked, because hashing is slow.
-	verified map[string]state
+	verified map[string]fileStamp
 }
 
-// state detects a changed file even if its size and mtime were restored (stat(2)).
-type state struct {
+// fileStamp detects a changed file even if its size and mtime were restored (stat(2)).
+type fileStamp struct {
 	inode        uint64
 	size         int64
 	mtime, ctime int64
@@ -70,7 +73,7 @@ type state struct {
 
 // New returns the store of a host. With a nil fetcher, only stored programs are available.
 func New(h *host.Host, f Fetcher) *Store {
-	return &Store{host: h, fetcher: f, verified: make(map[string]state)}
+	return &Store{host: h, fetcher: f, verified: make(map[string]fileStamp)}
 }
 
 // Path is where a program is kept.
@@ -79,15 +82,17 @@ func Path(name string, sha []byte) string {
 }
 
 // For returns the programs that a desired state names.
-func (s *Store) For(d *desired.State) desired.Programs { return named{s, d.Machine.GetPrograms()} }
+func (s *Store) For(d *desired.State) desired.Programs {
+	return statePrograms{s, d.Machine.GetPrograms()}
+}
 
-type named struct {
+type statePrograms struct {
 	*Store
 	hashes map[string][]byte
 }
 
 // Program implements desired.Programs.
-func (n named) Program(ctx context.Context, name string) (string, error) {
+func (n statePrograms) Program(ctx context.Context, name string) (string, error) {
 	sha, ok := n.hashes[name+"/"+runtime.GOARCH]
 	if !ok {
 		return "", errs.New(errs.NotFound, "cannot get program %s: no server has it for %s", name, runtime.GOARCH).
@@ -122,9 +127,9 @@ func (s *Store) hasProgram(name string, sha []byte) bool {
 	if err != nil {
 		return false
 	}
-	var now state
+	var now fileStamp
 	if sys, ok := info.Sys().(*syscall.Stat_t); ok {
-		now = state{sys.Ino, sys.Size, linux.Mtime(sys).UnixNano(), linux.Ctime(sys).UnixNano()}
+		now = fileStamp{sys.Ino, sys.Size, linux.Mtime(sys).UnixNano(), linux.Ctime(sys).UnixNano()}
 	}
 	if was, ok := s.verified[name]; ok && was == now {
 		return true

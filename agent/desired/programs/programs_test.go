@@ -18,7 +18,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// server sends content in small pieces, and breaks off after some of them.
+// server is a fake that sends content in pieces of 10 bytes. If pieces is not 0, it fails after that many.
 type server struct {
 	content []byte
 	pieces  int
@@ -49,8 +49,9 @@ func TestProgram(t *testing.T) {
 	from := &server{content: content, pieces: 3}
 	store := programs.New(h, from)
 	all := store.For(&desired.State{Machine: &agentv1.MachineComponent{Programs: map[string][]byte{"wireguard/" + runtime.GOARCH: sum[:]}}})
+	// An interrupted download is resumed, and a complete one is not repeated.
 	if _, err := all.Program(t.Context(), "wireguard"); err == nil || !strings.Contains(err.Error(), "cut off") {
-		t.Fatalf("error %v", err)
+		t.Fatalf("error = %v, want cut off", err)
 	}
 	from.pieces = 0
 	path, err := all.Program(t.Context(), "wireguard")
@@ -58,27 +59,27 @@ func TestProgram(t *testing.T) {
 		t.Fatal(path, err)
 	}
 	if len(from.offsets) != 2 || from.offsets[1] != 30 {
-		t.Errorf("offsets %v", from.offsets)
+		t.Errorf("offsets = %v, want [0 30]", from.offsets)
 	}
 	info, err := os.Stat(filepath.Join(h.Root, path))
 	if err != nil || info.Mode() != 0o755 || info.Size() != int64(len(content)) {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("Stat = %v, %v; want the whole program with mode 0755", info, err)
 	}
 	if _, err := all.Program(t.Context(), "wireguard"); err != nil || len(from.offsets) != 2 {
 		t.Errorf("fetched again: %v, %v", from.offsets, err)
 	}
-	// Damaged on the disk.
+	// A damaged file is downloaded again.
 	if err := os.WriteFile(filepath.Join(h.Root, path), []byte("x"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := programs.New(h, nil).Get(t.Context(), "wireguard", sum[:]); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("damaged, with nobody to ask: %v", err)
+		t.Errorf("damaged file without a server: %v, want Unavailable", err)
 	}
 	if _, err := all.Program(t.Context(), "wireguard"); err != nil || len(from.offsets) != 3 {
 		t.Errorf("not fetched again: %v, %v", from.offsets, err)
 	}
 	if _, err := all.Program(t.Context(), "other"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("unknown: %v", err)
+		t.Errorf("unknown program: %v, want NotFound", err)
 	}
 	if err := store.Prune("wireguard", "x"); err != nil {
 		t.Fatal(err)
@@ -95,11 +96,11 @@ func TestWrongContentIsRefused(t *testing.T) {
 	store := programs.New(h, from)
 	for range 2 {
 		if _, err := store.Get(t.Context(), "agent", sum[:]); err == nil || !strings.Contains(err.Error(), "does not have the hash") {
-			t.Errorf("error %v", err)
+			t.Errorf("error = %v, want a hash mismatch", err)
 		}
 	}
 	if from.offsets[1] != 0 {
-		t.Error("goes on with what was wrong")
+		t.Error("the corrupt download was resumed, want it restarted")
 	}
 	from.content = []byte("right")
 	if _, err := store.Get(t.Context(), "agent", sum[:]); err != nil {
