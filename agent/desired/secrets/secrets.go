@@ -22,7 +22,8 @@ const Dir = host.SecretsDir
 // Fetch asks a server for values; they come in the order of the references.
 type Fetch func(ctx context.Context, refs []*agentv1.SecretRef) ([][]byte, error)
 
-// Store holds a host's secret values. It is safe for concurrent use.
+// Store fetches secret values from the servers on first use, and caches them in files that only root can read. It is safe for
+// concurrent use.
 type Store struct {
 	host  *host.Host
 	fetch Fetch
@@ -34,30 +35,31 @@ func New(h *host.Host, fetch Fetch) *Store { return &Store{host: h, fetch: fetch
 
 // For returns the values that a desired state refers to.
 func (s *Store) For(d *desired.State) desired.Secrets {
-	return s.referred(d)
+	return s.stateSecrets(d)
 }
 
-func (s *Store) referred(d *desired.State) referred {
-	values := referred{s, make(map[string]*agentv1.SecretRef)}
+func (s *Store) stateSecrets(d *desired.State) stateSecrets {
+	values := stateSecrets{s, make(map[string]*agentv1.SecretRef)}
 	for _, ref := range d.Pool.GetSecrets() {
 		values.refs[ref.GetName()] = ref
 	}
 	return values
 }
 
-type referred struct {
+// stateSecrets gives access to the secrets that one desired state refers to.
+type stateSecrets struct {
 	*Store
 	refs map[string]*agentv1.SecretRef
 }
 
-// Look is like For, for previewing a state that is not the machine's own. Fetched values are not written to disk.
-func (s *Store) Look(d *desired.State) desired.Secrets {
-	return &preview{referred: s.referred(d), fetched: make(map[string][]byte)}
+// ForPreview is like For, for previewing a state that is not the machine's own. Fetched values are not written to disk.
+func (s *Store) ForPreview(d *desired.State) desired.Secrets {
+	return &preview{stateSecrets: s.stateSecrets(d), fetched: make(map[string][]byte)}
 }
 
 // preview keeps fetched values in memory only.
 type preview struct {
-	referred
+	stateSecrets
 	mu      sync.Mutex
 	fetched map[string][]byte
 }
@@ -66,11 +68,11 @@ type preview struct {
 func (l *preview) Secret(ctx context.Context, name string) ([]byte, error) {
 	ref := l.refs[name]
 	if ref == nil {
-		return nil, unreferred(name)
+		return nil, errNotReferenced(name)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	value, err := l.host.ReadFile(file(ref))
+	value, err := l.host.ReadFile(valuePath(ref))
 	if !errors.Is(err, fs.ErrNotExist) {
 		return value, err
 	}
@@ -85,34 +87,34 @@ func (l *preview) Secret(ctx context.Context, name string) ([]byte, error) {
 	return values[0], nil
 }
 
-func unreferred(name string) error {
+func errNotReferenced(name string) error {
 	return errs.New(errs.NotFound, "cannot get secret %s: the desired state does not refer to it", name)
 }
 
 // Secret implements desired.Secrets.
-func (r referred) Secret(ctx context.Context, name string) ([]byte, error) {
+func (r stateSecrets) Secret(ctx context.Context, name string) ([]byte, error) {
 	ref := r.refs[name]
 	if ref == nil {
-		return nil, unreferred(name)
+		return nil, errNotReferenced(name)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	value, err := r.host.ReadFile(file(ref))
+	value, err := r.host.ReadFile(valuePath(ref))
 	if !errors.Is(err, fs.ErrNotExist) {
 		return value, err
 	}
-	if err := r.get(ctx, ref); err != nil {
+	if err := r.fetchMissing(ctx, ref); err != nil {
 		return nil, err
 	}
-	return r.host.ReadFile(file(ref))
+	return r.host.ReadFile(valuePath(ref))
 }
 
-// get fetches all values that are missing in one call. One that was never set has revision 0 and fails the call, so it is asked for
-// only where it is needed.
-func (r referred) get(ctx context.Context, needed *agentv1.SecretRef) error {
+// fetchMissing fetches and stores all missing values in one call. A secret that was never set has revision 0 and would fail the whole
+// call, so it is requested only if it is the needed one.
+func (r stateSecrets) fetchMissing(ctx context.Context, needed *agentv1.SecretRef) error {
 	var missing []*agentv1.SecretRef
 	for _, ref := range r.refs {
-		if _, err := r.host.ReadFile(file(ref)); errors.Is(err, fs.ErrNotExist) && (ref.GetRevision() > 0 || ref == needed) {
+		if _, err := r.host.ReadFile(valuePath(ref)); errors.Is(err, fs.ErrNotExist) && (ref.GetRevision() > 0 || ref == needed) {
 			missing = append(missing, ref)
 		}
 	}
@@ -124,7 +126,7 @@ func (r referred) get(ctx context.Context, needed *agentv1.SecretRef) error {
 		return err
 	}
 	for i, ref := range missing {
-		if err := r.host.WriteFile(file(ref), values[i], host.Attributes{Mode: 0o600}); err != nil {
+		if err := r.host.WriteFile(valuePath(ref), values[i], host.Attributes{Mode: 0o600}); err != nil {
 			return err
 		}
 	}
@@ -150,7 +152,7 @@ func (s *Store) fetchValues(ctx context.Context, refs []*agentv1.SecretRef) ([][
 func (s *Store) Prune(d *desired.State) error {
 	keep := make(map[string]bool)
 	for _, ref := range d.Pool.GetSecrets() {
-		keep[path.Base(file(ref))] = true
+		keep[path.Base(valuePath(ref))] = true
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,11 +174,11 @@ func (s *Store) Prune(d *desired.State) error {
 	return errors.Join(failed...)
 }
 
-// file returns the path of a value. The name is escaped so that it cannot leave the directory.
-func file(ref *agentv1.SecretRef) string {
+// valuePath returns the path of a value. The name is escaped so that it cannot leave the directory.
+func valuePath(ref *agentv1.SecretRef) string {
 	name := strings.NewReplacer("%", "%25", string(os.PathSeparator), "%2f").Replace(ref.GetName())
 	if ref.GetRestore() != 0 {
-		name += "@" + strconv.FormatInt(ref.GetRestore(), 10) // A restored cluster gives out revisions a second time.
+		name += "@" + strconv.FormatInt(ref.GetRestore(), 10) // A restored cluster reuses revision numbers.
 	}
 	return path.Join(Dir, "s-"+name+"."+strconv.FormatUint(ref.GetRevision(), 10))
 }

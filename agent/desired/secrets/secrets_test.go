@@ -24,16 +24,16 @@ func ref(name string, revision uint64) *agentv1.SecretRef {
 	return &agentv1.SecretRef{Name: name, Revision: revision}
 }
 
-// server answers values and counts the calls.
+// server is a fake that counts its calls. The value of a secret is its name, repeated revision times.
 type server struct {
-	calls int
-	away  bool
-	short bool
+	calls       int
+	unavailable bool
+	omitValues  bool
 }
 
 func (s *server) fetch(_ context.Context, refs []*agentv1.SecretRef) ([][]byte, error) {
 	s.calls++
-	if s.away {
+	if s.unavailable {
 		return nil, errs.New(errs.Unavailable, "no session")
 	}
 	var values [][]byte
@@ -43,13 +43,13 @@ func (s *server) fetch(_ context.Context, refs []*agentv1.SecretRef) ([][]byte, 
 		}
 		values = append(values, []byte(strings.Repeat(r.Name, int(r.Revision))))
 	}
-	if s.short {
+	if s.omitValues {
 		return nil, nil
 	}
 	return values, nil
 }
 
-func get(t *testing.T, s *secrets.Store, d *desired.State, name, want string) {
+func wantSecret(t *testing.T, s *secrets.Store, d *desired.State, name, want string) {
 	t.Helper()
 	value, err := s.For(d).Secret(t.Context(), name)
 	if err != nil || string(value) != want {
@@ -62,44 +62,44 @@ func TestSecrets(t *testing.T) {
 	from := &server{}
 	s := secrets.New(&h, from.fetch)
 	one := state(ref("db", 1), ref("../../odd%", 1))
-	get(t, s, one, "db", "db")
-	get(t, s, one, "../../odd%", "../../odd%")
+	wantSecret(t, s, one, "db", "db")
+	wantSecret(t, s, one, "../../odd%", "../../odd%")
 	if from.calls != 1 {
 		t.Errorf("%d calls, want all in one", from.calls)
 	}
 	dir := filepath.Join(h.Root, secrets.Dir)
 	list := files(t, dir)
 	if len(list) != 2 {
-		t.Errorf("files %v", list)
+		t.Errorf("files = %v, want 2", list)
 	}
-	// Without a server what is there serves, also after a restart; what is new waits.
-	from.away = true
+	// Without a server, cached values are still available, also after a restart. A new revision is not.
+	from.unavailable = true
 	offline := secrets.New(&h, nil)
-	get(t, offline, one, "db", "db")
+	wantSecret(t, offline, one, "db", "db")
 	two := state(ref("db", 2))
 	for _, store := range []*secrets.Store{s, offline} {
 		if _, err := store.For(two).Secret(t.Context(), "db"); !errs.Is(err, errs.Unavailable) {
-			t.Errorf("a revision that is not here: %v", err)
+			t.Errorf("uncached revision: %v, want Unavailable", err)
 		}
 	}
-	from.away, from.short = false, true
+	from.unavailable, from.omitValues = false, true
 	if _, err := s.For(two).Secret(t.Context(), "db"); err == nil {
-		t.Error("a short answer is taken")
+		t.Error("a response with too few values was accepted")
 	}
-	from.short = false
-	get(t, s, two, "db", "dbdb")
+	from.omitValues = false
+	wantSecret(t, s, two, "db", "dbdb")
 	if err := s.Prune(two); err != nil {
 		t.Fatal(err)
 	}
 	if list := files(t, dir); len(list) != 1 || list[0] != "s-db.2" {
-		t.Errorf("files %v", list)
+		t.Errorf("files after Prune = %v, want only s-db.2", list)
 	}
 	if _, err := s.For(two).Secret(t.Context(), "other"); !errs.Is(err, errs.NotFound) {
-		t.Errorf("what is not referred to: %v", err)
+		t.Errorf("unreferenced secret: %v, want NotFound", err)
 	}
 }
 
-// files lists a directory, all of which is root's alone.
+// files lists a directory, and checks that only the owner can access it and its files.
 func files(t *testing.T, dir string) (names []string) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
@@ -109,21 +109,21 @@ func files(t *testing.T, dir string) (names []string) {
 	for _, e := range entries {
 		info, err := e.Info()
 		if err != nil || info.Mode() != 0o600 {
-			t.Errorf("%s: %v, %v", e.Name(), info.Mode(), err)
+			t.Errorf("%s: mode %v, %v; want 0600", e.Name(), info.Mode(), err)
 		}
 		names = append(names, e.Name())
 	}
 	if info, err := os.Stat(dir); err != nil || info.Mode() != fs.ModeDir|0o700 {
-		t.Errorf("%v, %v", info, err)
+		t.Errorf("directory = %v, %v; want mode 0700", info, err)
 	}
 	return names
 }
 
 func TestUnsetSecretFailsOnlyWhatUsesIt(t *testing.T) {
 	s, d := secrets.New(&host.Host{Root: t.TempDir()}, new(server).fetch), state(ref("a", 1), ref("b", 0), ref("c", 0))
-	get(t, s, d, "a", "a")
+	wantSecret(t, s, d, "a", "a")
 	if _, err := s.For(d).Secret(t.Context(), "c"); err == nil || !strings.Contains(err.Error(), "c is not set") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error that c is not set", err)
 	}
 }
 
@@ -133,21 +133,21 @@ func TestPruneOfNothing(t *testing.T) {
 	}
 }
 
-// TestLookKeepsNothing: what another desired state refers to is fetched, once, and not written to the disk.
-func TestLookKeepsNothing(t *testing.T) {
+// A preview fetches each missing secret once, and does not write it to disk.
+func TestPreviewStoresNothing(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	from := &server{}
 	s := secrets.New(&h, from.fetch)
-	get(t, s, state(ref("a", 1)), "a", "a")
+	wantSecret(t, s, state(ref("a", 1)), "a", "a")
 	before := files(t, filepath.Join(h.Root, secrets.Dir))
-	other := s.Look(state(ref("a", 1), ref("b", 2)))
+	other := s.ForPreview(state(ref("a", 1), ref("b", 2)))
 	for _, want := range []struct{ name, value string }{{"a", "a"}, {"b", "bb"}, {"b", "bb"}} {
 		if value, err := other.Secret(t.Context(), want.name); err != nil || string(value) != want.value {
 			t.Errorf("%s is %q, %v", want.name, value, err)
 		}
 	}
 	if from.calls != 2 {
-		t.Errorf("%d calls", from.calls)
+		t.Errorf("%d calls, want 2", from.calls)
 	}
 	if after := files(t, filepath.Join(h.Root, secrets.Dir)); strings.Join(after, " ") != strings.Join(before, " ") {
 		t.Errorf("files %q, before %q", after, before)
@@ -155,7 +155,7 @@ func TestLookKeepsNothing(t *testing.T) {
 	if _, err := other.Secret(t.Context(), "c"); !errs.Is(err, errs.NotFound) {
 		t.Error(err)
 	}
-	if _, err := secrets.New(&h, nil).Look(state(ref("b", 2))).Secret(t.Context(), "b"); !errs.Is(err, errs.Unavailable) {
+	if _, err := secrets.New(&h, nil).ForPreview(state(ref("b", 2))).Secret(t.Context(), "b"); !errs.Is(err, errs.Unavailable) {
 		t.Error(err)
 	}
 }
