@@ -22,7 +22,7 @@ func (h Host) Processes(group string) (pids []string) {
 		if group == "" || len(pids) > 0 {
 			break
 		}
-		// A group that cannot be read has just ended, or is in another hierarchy.
+		// Errors are ignored: a group that cannot be read has just been removed, or is in another hierarchy.
 		_ = filepath.WalkDir(filepath.Join(h.Root, root, group), func(dir string, entry fs.DirEntry, err error) error {
 			if err == nil && entry.IsDir() {
 				list, _ := os.ReadFile(dir + "/cgroup.procs")

@@ -9,20 +9,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// detaching is how long after the end of its start command a daemon may still fork.
-const detaching = 500 * time.Millisecond
+// daemonForkWindow is how long after the end of its start command a daemon may still fork.
+const daemonForkWindow = 500 * time.Millisecond
 
-// Detail is a unit's current or last run, and its relations to other units (org.freedesktop.systemd1(5)).
+// Detail describes a systemd unit's current or last run, and its relations to other units (org.freedesktop.systemd1(5)).
 type Detail struct {
 	Unit
 	Origins
-	// ID is the unit's real name. systemd signals and logs under it alone, whichever alias it was asked for.
+	// ID is the unit's real name. systemd uses it in signals and logs, even if the unit was queried by an alias.
 	ID string
 	// Stale means that the unit's files have changed since systemd read them.
 	Stale bool
 	// Invocation identifies the run. It is empty if the unit has not been started since systemd loaded it.
 	Invocation string
-	// Starter is the process of the run's first start command, or 0.
+	// Starter is the process ID of the run's first start command, or 0.
 	Starter uint32
 	// Since is when the unit last became active, and Changed when its state last changed, if ever.
 	Since, Changed time.Time
@@ -37,9 +37,9 @@ type Detail struct {
 	Queued, Skipped bool
 	// AssertionFailed means that an assertion refused the last start.
 	AssertionFailed bool
-	// Detached is the command of a service that stays active whatever becomes of the processes that the command leaves behind, as a
-	// SysV script does. It is empty for other units. Populated means that it has processes, and Latecomers that all of them began
-	// after its start, as those of a reload do.
+	// Detached is the start command of a service that stays active even if the processes that it started die, as a SysV script does. It
+	// is empty for other units. Populated means that such a service has processes, and Latecomers that all of them were created after
+	// its start, for example by a reload.
 	Detached              string
 	Populated, Latecomers bool
 	// Group is the unit's control group, if it has one.
@@ -66,7 +66,8 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	if err != nil {
 		return Detail{}, fmt.Errorf("cannot get state of unit %s: %w", name, err)
 	}
-	p := values(all)
+	p := unitProperties(all)
+	conditionFailed := p["ConditionResult"] == false && p.number("ConditionTimestampMonotonic") > 0
 	d := Detail{
 		Unit: Unit{
 			Load: p.text("LoadState"), Active: p.text("ActiveState"), Sub: p.text("SubState"), File: p.text("UnitFileState"),
@@ -77,7 +78,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 		Stale:   p["NeedDaemonReload"] == true,
 		Since:   fromMonotonic(p.number("ActiveEnterTimestampMonotonic")),
 		Result:  p.text("Result"),
-		Skipped: p["ConditionResult"] == false && p.number("ConditionTimestampMonotonic") > 0 || p["Result"] == "exec-condition",
+		Skipped: conditionFailed || p["Result"] == "exec-condition",
 		Parts:   slices.Concat(p.list("ConsistsOf"), p.list("BoundBy")),
 		Wants:   slices.Concat(p.list("Wants"), p.list("Requires"), p.list("Upholds")),
 	}
@@ -100,6 +101,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	if p["Accept"] != true {
 		d.Triggers = p.list("Triggers")
 	}
+	// Each entry of ExecStart is a tuple with the arguments at index 1 and the process ID at index 7.
 	start, _ := p["ExecStart"].([][]any)
 	if len(start) > 0 {
 		d.Starter, _ = start[0][7].(uint32)
@@ -108,17 +110,18 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 		d.Detached = fmt.Sprint(start[0][1])
 		pids := s.host.Processes(d.Group)
 		d.Populated = d.Sub == "running" || len(pids) > 0
-		d.Latecomers = !slices.ContainsFunc(pids, func(pid string) bool { return s.host.beganBefore(pid, d.Since.Add(detaching)) })
+		d.Latecomers = !slices.ContainsFunc(pids, func(pid string) bool { return s.host.beganBefore(pid, d.Since.Add(daemonForkWindow)) })
 	}
 	return d, nil
 }
 
-// values are a unit's properties. One that its type or an older systemd lacks reads as zero.
-type values map[string]any
+// unitProperties are a unit's D-Bus properties. The accessors return zero for a property that the unit's type or an older systemd
+// lacks.
+type unitProperties map[string]any
 
-func (v values) text(name string) string   { s, _ := v[name].(string); return s }
-func (v values) number(name string) uint64 { n, _ := v[name].(uint64); return n }
-func (v values) list(name string) []string { l, _ := v[name].([]string); return l }
+func (v unitProperties) text(name string) string   { s, _ := v[name].(string); return s }
+func (v unitProperties) number(name string) uint64 { n, _ := v[name].(uint64); return n }
+func (v unitProperties) list(name string) []string { l, _ := v[name].([]string); return l }
 
 // fromMonotonic converts microseconds of CLOCK_MONOTONIC, which setting the clock does not disturb.
 func fromMonotonic(micros uint64) time.Time {

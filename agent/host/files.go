@@ -122,7 +122,7 @@ func (h Host) Lock(name string) (release func(), err error) {
 // WriteFile is Host.WriteFile below an open root, with a name relative to it.
 func WriteFile(root *os.Root, name string, data []byte, a Attributes) (err error) {
 	defer func() {
-		// Without the random name of the temporary file, a failure that repeats reads the same.
+		// Drop the random name of the temporary file from the error, so that a repeated failure has the same message.
 		if errno, ok := errors.AsType[syscall.Errno](err); ok {
 			err = errno
 		}
@@ -147,7 +147,7 @@ func WriteFile(root *os.Root, name string, data []byte, a Attributes) (err error
 	if err != nil {
 		return err
 	}
-	if err := fill(f, data, mode, owner); err != nil {
+	if err := writeAndClose(f, data, mode, owner); err != nil {
 		return errors.Join(err, root.Remove(temp))
 	}
 	if err := root.Rename(temp, name); err != nil {
@@ -156,8 +156,8 @@ func WriteFile(root *os.Root, name string, data []byte, a Attributes) (err error
 	return syncDir(root, path.Dir(name))
 }
 
-// fill writes and closes f. The owner comes before the mode, because chown clears setuid.
-func fill(f *os.File, data []byte, mode fs.FileMode, owner *Owner) error {
+// writeAndClose writes, syncs and closes f. It sets the owner before the mode, because chown clears setuid.
+func writeAndClose(f *os.File, data []byte, mode fs.FileMode, owner *Owner) error {
 	_, err := f.Write(data)
 	if err == nil && owner != nil {
 		err = f.Chown(owner.UID, owner.GID)

@@ -32,7 +32,7 @@ func TestWriteFile(t *testing.T) {
 		}
 		got, err := h.ReadFile("/etc/f")
 		if err != nil || string(got) != s.data {
-			t.Fatalf("read %q, %v", got, err)
+			t.Fatalf("read %q, %v; want %q", got, err, s.data)
 		}
 		if st, err := os.Stat(path); err != nil || st.Mode() != s.want {
 			t.Errorf("%s: mode %v, want %v, %v", s.data, st.Mode(), s.want, err)
@@ -40,7 +40,7 @@ func TestWriteFile(t *testing.T) {
 	}
 	entries, err := os.ReadDir(filepath.Dir(path))
 	if err != nil || len(entries) != 1 {
-		t.Errorf("left behind: %v, %v", entries, err)
+		t.Errorf("directory = %v, %v; want no temporary files", entries, err)
 	}
 }
 
@@ -63,7 +63,7 @@ func TestWriteFileReplacesLink(t *testing.T) {
 		t.Errorf("the file outside of the root is %q, %v", data, err)
 	}
 	if data, err := h.ReadFile("/f"); err != nil || string(data) != "new" {
-		t.Errorf("read %q, %v", data, err)
+		t.Errorf("read %q, %v; want new", data, err)
 	}
 }
 

@@ -1,4 +1,4 @@
-// Package host is the agent's seam to the operating system: files below a root, commands, systemd units.
+// Package host is the agent's interface to the operating system: files below a root, commands, systemd units.
 //
 // Everything that the agent does to its machine goes through a Host, so that resources are table-tested on a temporary
 // directory with scripted commands, and run for real in booted machines.
@@ -23,7 +23,8 @@ type Host struct {
 	Units Units
 	// Scratch calls a function in a throwaway copy of the machine's files. It is nil on a machine that runs no programs.
 	Scratch func(func() error) error
-	// Stored reaches the files that the servers keep for package locks. It is nil in a run without servers.
+	// Stored gives access to the package files that the servers store for a pool's locked versions. It is nil when running without
+	// servers.
 	Stored stored.Files
 }
 
@@ -56,15 +57,15 @@ type Result struct {
 type Units interface {
 	// Unit returns the state of a unit; a unit that does not exist has Load "not-found". A template is never active.
 	Unit(ctx context.Context, name string) (Unit, error)
-	// Inspect says more than Unit, at a higher cost. It leaves MainPID at 0 and is not for templates.
+	// Inspect returns more details than Unit, at a higher cost. It leaves MainPID at 0 and does not support templates.
 	Inspect(ctx context.Context, name string) (Detail, error)
 	Start(ctx context.Context, name string) error
 	Stop(ctx context.Context, name string) error
 	// StopAlone does not pass the stop on to the units that require this one, or are part of it.
 	StopAlone(ctx context.Context, name string) error
-	// Restart also lifts the unit's start limit.
+	// Restart also resets the unit's start rate limit.
 	Restart(ctx context.Context, name string) error
-	// ResetFailed only lifts that limit.
+	// ResetFailed resets the unit's start rate limit without starting it.
 	ResetFailed(ctx context.Context, name string)
 	// Reload never restarts a unit. It does not wait for the units that systemd passes the reload on to.
 	Reload(ctx context.Context, name string) error
@@ -80,7 +81,7 @@ type Units interface {
 	DaemonReload(ctx context.Context) error
 }
 
-// Unit is the state of a systemd unit in systemd's own words.
+// Unit is the state of a systemd unit, as systemd reports it.
 type Unit struct {
 	// Load is loaded, not-found or masked; Active is active, inactive, failed, activating ...; File is enabled, disabled, static ...
 	Load, Active, Sub, File string

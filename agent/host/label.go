@@ -17,7 +17,8 @@ func (h Host) HasSELinux() bool {
 // example, cannot read keys. Label cannot be cancelled, so that no written file stays unlabelled.
 func (h Host) Label(arguments ...string) error { return h.relabel("restorecon", arguments...) }
 
-// LabelAs is like Label for a file whose use the policy cannot tell from its path. The type must exist in Debian's policy and Fedora's.
+// LabelAs sets a file's SELinux type explicitly, for a path from which the policy cannot derive it. The type must exist in both
+// Debian's and Fedora's policy.
 func (h Host) LabelAs(selinuxType, name string) error {
 	return h.relabel("chcon", "-t", selinuxType, name)
 }

@@ -11,7 +11,7 @@ import (
 // SecretsDir has the values of the pool's secrets, each in a file s-NAME.REVISION.
 const SecretsDir = "/var/lib/provisionr-agent/secrets"
 
-// Masks returns the masks for all secrets that are stored on the host, including old revisions.
+// Masks returns a set that redacts from text all secrets that are stored on the host, including old revisions.
 func (h Host) Masks() mask.Set {
 	masks := mask.Set{}
 	entries, _ := os.ReadDir(path.Join(h.Root, SecretsDir)) // A pool without secrets has no directory.

@@ -2,17 +2,18 @@ package host
 
 import "fmt"
 
-// Origins says what a unit's processes take on at their start (systemd.exec(5)), and which units need them.
+// Origins lists the user and files from which a systemd unit's processes get their settings when they start (systemd.exec(5)), and the
+// units that require it.
 type Origins struct {
 	// User is empty for root.
 	User string
 	// Files are the unit's file, its drop-ins and its environment files.
 	Files []string
-	// RequiredBy stop with the unit, but do not start with it.
+	// RequiredBy lists the units that systemd stops together with this one, but does not start again with it.
 	RequiredBy []string
 }
 
-func (v values) origins() Origins {
+func (v unitProperties) origins() Origins {
 	o := Origins{User: v.text("User"), Files: append(v.list("DropInPaths"), v.text("FragmentPath")), RequiredBy: v.list("RequiredBy")}
 	environment, _ := v["EnvironmentFiles"].([][]any)
 	for _, file := range environment {

@@ -1,5 +1,6 @@
 package host
 
-// OwnersAttribute is the extended attribute of a file system's top directory that says which account each ID stands for. A file there
-// would trouble programs that want an empty data directory. Only root can write to this namespace (xattr(7)).
+// OwnersAttribute is the extended attribute, on a file system's root directory, that maps the numeric user and group IDs on it to
+// account names. It is not a file because some programs require an empty data directory. Only root can write to the security namespace
+// (xattr(7)).
 const OwnersAttribute = "security.provisionr.owners"

@@ -131,7 +131,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// ReadFrom spares each stream the 32 KiB buffer of io.Copy, which would be most of what a health check allocates.
+// ReadFrom copies with a small buffer, because the 32 KiB buffer of io.Copy would be most of what a health check allocates.
 func (t *tail) ReadFrom(r io.Reader) (int64, error) {
 	return io.CopyBuffer(struct{ io.Writer }{t}, struct{ io.Reader }{r}, make([]byte, 2<<10))
 }

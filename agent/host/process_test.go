@@ -30,7 +30,7 @@ func TestRun(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			r, err := host.Processes{}.Run(t.Context(), tt.c)
 			if err != nil || r.Exit != tt.exit || string(r.Stdout) != tt.stdout || string(r.Stderr) != tt.stderr {
-				t.Errorf("got exit %d, %q, %q, %v", r.Exit, r.Stdout, r.Stderr, err)
+				t.Errorf("got exit %d, %q, %q, %v; want %d, %q, %q", r.Exit, r.Stdout, r.Stderr, err, tt.exit, tt.stdout, tt.stderr)
 			}
 		})
 	}
@@ -42,7 +42,7 @@ func TestRun(t *testing.T) {
 func TestRunKeepsTheEndOfOutput(t *testing.T) {
 	r, err := host.Processes{}.Run(t.Context(), host.Command{Path: "sh", Args: []string{"-c", "head -c 300000 /dev/zero; echo end"}})
 	if err != nil || len(r.Stdout) != 64<<10 || !bytes.HasSuffix(r.Stdout, []byte("end\n")) {
-		t.Errorf("%d bytes, %v", len(r.Stdout), err)
+		t.Errorf("got %d bytes, %v; want the last 64 KiB", len(r.Stdout), err)
 	}
 }
 
@@ -53,7 +53,7 @@ func TestTimeoutKillsGroup(t *testing.T) {
 	start := time.Now()
 	_, err := host.Processes{}.Run(t.Context(), host.Command{Path: "sh", Args: []string{"-c", script}, Timeout: 300 * time.Millisecond})
 	if err == nil || !strings.Contains(err.Error(), "killed") || time.Since(start) > 10*time.Second {
-		t.Fatalf("after %s: %v", time.Since(start), err)
+		t.Fatalf("after %s: %v, want the command killed at its timeout", time.Since(start), err)
 	}
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -63,7 +63,7 @@ func TestTimeoutKillsGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A signal is sent before it has killed. Killed, it is a zombie until whoever adopted it reaps it.
+	// Poll, because signals are asynchronous. A killed process stays a zombie until its new parent reaps it.
 	for tick, end := time.Tick(time.Millisecond), time.After(10*time.Second); ; {
 		stat, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 		if err != nil || strings.Contains(string(stat), ") Z ") {
@@ -94,6 +94,6 @@ func TestCancel(t *testing.T) {
 	}
 	cancel()
 	if err := <-done; err == nil || !strings.Contains(err.Error(), context.Canceled.Error()) {
-		t.Errorf("error %v", err)
+		t.Errorf("error = %v, want it cancelled", err)
 	}
 }

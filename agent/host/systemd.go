@@ -17,7 +17,7 @@ import (
 const jobTimeout = 3 * time.Minute
 
 const (
-	// busTimeout bounds connecting, and reading a unit over the lasting connection.
+	// busTimeout limits connecting, and reading a unit over the long-lived connection.
 	busTimeout = 10 * time.Second
 	// directTimeout bounds the second attempt to read a unit.
 	directTimeout = time.Minute
@@ -137,8 +137,8 @@ func (s *Systemd) unitFromBus(ctx context.Context, name string) (Unit, error) {
 	return u, err
 }
 
-// retire stops using a connection that did not answer: once its buffer is full, the library would block whatever the context says. It
-// stays open for the jobs that others await on it, since systemd may only be busy.
+// retire stops using a connection that timed out, because the library blocks regardless of the context once its buffer is full. The
+// connection stays open for jobTimeout, since systemd may only be busy and other callers may be waiting for jobs on it.
 func (s *Systemd) retire(conn *dbus.Conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -177,7 +177,7 @@ func readUnit(ctx context.Context, conn *dbus.Conn, name string) (Unit, error) {
 	if strings.HasSuffix(name, ".service") {
 		wanted = append(wanted, [][2]string{{"Service", "MainPID"}, {"Service", "Type"}, {"Service", "RemainAfterExit"}}...)
 	}
-	p := values{}
+	p := unitProperties{}
 	for _, w := range wanted {
 		got, err := conn.GetUnitTypePropertyContext(ctx, name, w[0], w[1])
 		if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// A bus that is started on demand has its socket before it answers, and may never do so.
+// A socket-activated bus accepts connections before it is running, and may never respond. dial must time out.
 func TestSilentBusIsGivenUp(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "bus")
 	l, err := net.Listen("unix", socket)
