@@ -14,6 +14,6 @@ func TestClosureFollowsInstalledAlternativesAndProviders(t *testing.T) {
 		"Package: gone\nStatus: deinstall ok config-files\nDepends: other",
 	}, "\n\n")))
 	if got := strings.Join(all.Closure("app"), " "); err != nil || got != "app early exim lib" {
-		t.Errorf("got %q, %v", got, err)
+		t.Errorf("Closure = %q, %v; want app early exim lib", got, err)
 	}
 }

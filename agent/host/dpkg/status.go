@@ -68,8 +68,8 @@ func namesIn(field string) (names []string) {
 	return names
 }
 
-// Closure returns the sorted names of the given packages and of all that they depend on, as far as they are installed. Every installed
-// alternative counts, and a virtual package stands for all its installed providers.
+// Closure returns the sorted names of the given packages and their transitive dependencies, as far as they are installed. It follows
+// every installed alternative, and every installed provider of a virtual package.
 func (all Packages) Closure(names ...string) []string {
 	providers := make(map[string][]string)
 	for name, p := range all {
