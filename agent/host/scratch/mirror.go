@@ -14,14 +14,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mirror builds the copy below root.
+// mirror builds a throwaway copy of the machine's files below root. It mounts an overlay with an in-memory upper layer over each file
+// system.
 type mirror struct {
 	root string
 	// points are the machine's mount points, sorted.
 	points []string
 }
 
-// add makes a path appear in the copy, where a file or directory is ready to be mounted on.
+// add makes a path and the mounts below it appear in the copy. The mount point must already exist there.
 func (m mirror) add(name string) error {
 	if name == "/proc" || name == "/sys" || name == "/dev" {
 		return mount(name, m.root+name, "", unix.MS_BIND|unix.MS_REC, "")
@@ -70,7 +71,7 @@ func (m mirror) overlay(dir string, info fs.FileInfo) error {
 	if err != nil {
 		return err
 	}
-	work, err := os.MkdirTemp(stage, "")
+	work, err := os.MkdirTemp(stagingDir, "")
 	if err != nil {
 		return err
 	}
@@ -78,7 +79,8 @@ func (m mirror) overlay(dir string, info fs.FileInfo) error {
 	return mount("overlay", m.root+dir, "overlay", 0, options)
 }
 
-// addEntries copies a directory entry by entry. In a user namespace, one with inherited mounts in it cannot be a layer.
+// addEntries mirrors a directory entry by entry. In a user namespace, a directory that contains inherited mounts cannot be an overlay's
+// layer.
 func (m mirror) addEntries(dir string, info fs.FileInfo) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -120,7 +122,7 @@ func (m mirror) addEntry(name string, kind fs.FileMode) (err error) {
 	return m.add(name)
 }
 
-// bindReadOnly shows what cannot be a layer, such as a single file or a FAT file system.
+// bindReadOnly bind-mounts a path that cannot be an overlay's layer, such as a single file or a FAT file system.
 func (m mirror) bindReadOnly(name string) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(name, &st); err != nil {
@@ -136,19 +138,19 @@ func (m mirror) bindReadOnly(name string) error {
 
 // newDirLike makes an empty directory in memory with the owner, mode and label of another.
 func newDirLike(name string, other fs.FileInfo) (string, error) {
-	dir, err := os.MkdirTemp(stage, "")
+	dir, err := os.MkdirTemp(stagingDir, "")
 	if err != nil {
 		return "", err
 	}
 	copyLabel(name, dir)
-	// An owner from outside the user namespace cannot be given.
-	if err := resemble(dir, other); !errors.Is(err, unix.EINVAL) {
+	// Ignore EINVAL, which means that the owner is not mapped in this user namespace.
+	if err := copyOwnerAndMode(dir, other); !errors.Is(err, unix.EINVAL) {
 		return dir, err
 	}
 	return dir, nil
 }
 
-// mountPoints returns those of the calling thread, sorted (proc_pid_mountinfo(5)).
+// mountPoints returns the sorted mount points of the calling thread (proc_pid_mountinfo(5)).
 func mountPoints() (points []string, err error) {
 	table, err := os.ReadFile("/proc/thread-self/mountinfo")
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)

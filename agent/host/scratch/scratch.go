@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	// stage is where the copy is put together. Outside the namespace it stays empty.
-	stage = "/run/provisionr-agent/scratch"
-	// room bounds what can be written, including each file that is opened for writing. Beyond it, writes fail with ENOSPC.
-	room = "size=256m"
+	// stagingDir is where the copy is put together. Outside the namespace it stays empty.
+	stagingDir = "/run/provisionr-agent/scratch"
+	// tmpfsSize bounds what can be written, including each file that is opened for writing. Beyond it, writes fail with ENOSPC.
+	tmpfsSize = "size=256m"
 	// maxLog is the size from which a log is empty in the copy.
 	maxLog = 1 << 20
 )
@@ -34,7 +34,8 @@ func Run(f func() error) error {
 	go func() {
 		runtime.LockOSThread()
 		if unix.Gettid() == unix.Getpid() {
-			// The main thread never ends, and /proc/self describes it. Holding it makes the next attempt get another.
+			// The main thread must not be used, because it never exits and /proc/self refers to it. Keep it locked, so that the
+			// recursive call gets another thread.
 			defer runtime.UnlockOSThread()
 			done <- Run(f)
 			return
@@ -51,7 +52,7 @@ func Run(f func() error) error {
 
 // enter moves the calling thread into a new copy.
 func enter() error {
-	if err := os.MkdirAll(stage, 0o700); err != nil {
+	if err := os.MkdirAll(stagingDir, 0o700); err != nil {
 		return err
 	}
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
@@ -64,10 +65,10 @@ func enter() error {
 	if err != nil {
 		return err
 	}
-	if err := mount("tmpfs", stage, "tmpfs", 0, room); err != nil {
+	if err := mount("tmpfs", stagingDir, "tmpfs", 0, tmpfsSize); err != nil {
 		return err
 	}
-	m := mirror{root: stage + "/root", points: points}
+	m := mirror{root: stagingDir + "/root", points: points}
 	if err := os.Mkdir(m.root, 0o755); err != nil {
 		return err
 	}
@@ -81,22 +82,22 @@ func enter() error {
 	return nil
 }
 
-// emptyLargeLogs spares the overlay from copying a whole log into memory when a program opens it, as nginx -t does. A log that cannot
-// be emptied may never be opened, so errors do not count.
+// emptyLargeLogs replaces large logs in the copy by empty files. Otherwise the overlay would copy a whole log into memory when a
+// program opens it, as nginx -t does. Errors are ignored, because the log may never be opened.
 func emptyLargeLogs() {
 	_ = filepath.WalkDir("/var/log", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return nil
 		}
 		if info, err := entry.Info(); err == nil && info.Size() > maxLog && os.Remove(name) == nil {
-			_ = errors.Join(os.WriteFile(name, nil, 0o600), resemble(name, info))
+			_ = errors.Join(os.WriteFile(name, nil, 0o600), copyOwnerAndMode(name, info))
 		}
 		return nil
 	})
 }
 
-// copyLabel gives a file the SELinux label of another, without which confined programs could not use it. That fails where there are no
-// labels, and otherwise shows when such a program is refused.
+// copyLabel gives a file the SELinux label of another, without which confined programs could not use it. Errors are ignored: they are
+// expected without SELinux, and otherwise surface when such a program is denied access.
 func copyLabel(from, to string) {
 	const attribute = "security.selinux"
 	label := make([]byte, unix.PathMax)
@@ -105,8 +106,8 @@ func copyLabel(from, to string) {
 	}
 }
 
-// resemble gives a file the owner and mode of another.
-func resemble(name string, other fs.FileInfo) error {
+// copyOwnerAndMode gives a file the owner and mode of another.
+func copyOwnerAndMode(name string, other fs.FileInfo) error {
 	st := other.Sys().(*syscall.Stat_t)
 	return errors.Join(os.Chown(name, int(st.Uid), int(st.Gid)), os.Chmod(name, other.Mode()))
 }
