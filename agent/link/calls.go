@@ -84,8 +84,9 @@ func (l *Link) Fetch(ctx context.Context, request *agentv1.FetchRequest) (next f
 
 // Confirm asks a server, over a new connection, which ports of this machine are reachable. It tries every endpoint.
 func (l *Link) Confirm(ctx context.Context, ports []uint32) ([]*agentv1.Reach, error) {
-	// A machine's first firewall does not know the session's connection, and drops what the server sends until the agent has sent
-	// something. An agent that awaits the acknowledgement of a report would stay silent, so it makes an empty call.
+	// When a machine's firewall is first enabled, connection tracking does not know the session's connection and drops the server's
+	// packets until the agent has sent something. An agent that is waiting for an acknowledgement would send nothing, so make an empty
+	// call.
 	go func() { _, _ = l.Secrets(context.WithoutCancel(ctx), nil) }()
 	var failed []error
 	for _, endpoint := range l.Identity.Endpoints() {

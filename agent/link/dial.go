@@ -25,7 +25,7 @@ const (
 	addressTimeout = 5 * time.Second
 	firstRetry     = 200 * time.Millisecond
 	lastRetry      = time.Minute
-	// shortOutage is the least that an outage counts for when it limits the back-off.
+	// shortOutage is the minimum outage that reconnectDelay assumes, so that its limit is never below 2 s.
 	shortOutage = 4 * time.Second
 	// stableAfter is how long a session must last to reset the back-off.
 	stableAfter = 10 * time.Second
@@ -33,8 +33,8 @@ const (
 	// every 10 s.
 	pingInterval = 30 * time.Second
 	pingTimeout  = 15 * time.Second
-	// streamWindow is how many bytes a server may send ahead. The agent acknowledges each quarter of it, and the members of the largest
-	// pool take about this much.
+	// streamWindow is the gRPC flow control window in bytes. The agent acknowledges each quarter of it, and the member list of the
+	// largest pool is about this size.
 	streamWindow = 1 << 20
 )
 

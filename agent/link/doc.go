@@ -11,5 +11,5 @@
 // The send queue holds 64 messages and blocks when full. At most 16 commands, 4 verifications and 64 other requests run at
 // once; more are rejected. Output is sent in chunks of at most 32 KiB. Reports are merged, not queued: see [Outbox].
 //
-// Below it, package identity keeps the key, certificate and trusted roots with which it connects.
+// Subpackage identity stores the key, certificate and trusted roots with which it connects.
 package link

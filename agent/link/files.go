@@ -10,16 +10,16 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/filestream"
 )
 
-// Files returns the machine's access to the files of package locks.
+// Files returns a client for the package files that the servers store, by digest, for the pools' locked package versions.
 func (l *Link) Files() stored.Files { return files{l, make(chan struct{}, stored.Parallel)} }
 
 type files struct {
 	link *Link
-	// running bounds the transfers, so that they leave streams of the session's connection to other calls.
+	// running is a semaphore that limits concurrent transfers, so that the session's connection has streams left for other calls.
 	running chan struct{}
 }
 
-// Get asks the session's server first, and then each server over a connection of its own.
+// Get downloads a file to w. It tries the session's server first, and then each server over a new connection.
 func (f files) Get(ctx context.Context, digest []byte, w io.Writer) error {
 	get := func(conn *grpc.ClientConn, offset int64, w io.Writer) error {
 		return filestream.Get(ctx, conn, digest, offset, func(in *filestream.Incoming) error {
@@ -44,11 +44,11 @@ func (f files) Get(ctx context.Context, digest []byte, w io.Writer) error {
 			return get(conn, offset, w)
 		})
 	}
-	return f.inTurn(ctx, func() error { return stored.Download(digest, w, sources) })
+	return f.withSemaphore(ctx, func() error { return stored.Download(digest, w, sources) })
 }
 
 func (f files) Put(ctx context.Context, digest []byte, size int64, r io.Reader) error {
-	return f.inTurn(ctx, func() error {
+	return f.withSemaphore(ctx, func() error {
 		conn, err := f.link.current()
 		if err != nil {
 			return err
@@ -65,7 +65,7 @@ func (f files) Missing(ctx context.Context, digests [][]byte) ([][]byte, error) 
 	return filestream.Missing(ctx, conn, digests)
 }
 
-func (f files) inTurn(ctx context.Context, transfer func() error) error {
+func (f files) withSemaphore(ctx context.Context, transfer func() error) error {
 	select {
 	case f.running <- struct{}{}:
 		defer func() { <-f.running }()

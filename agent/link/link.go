@@ -52,7 +52,7 @@ type Config struct {
 	SSHAccess func(*agentv1.SshAccess)
 	// Connected is called with the server's name when a session begins, and with "" when it ends.
 	Connected func(server string)
-	// Stored is called with the digest of the proofs that the servers have, if they tell it.
+	// Stored is called with a digest of the proofs that the servers have stored, if they send one.
 	Stored func(digest []byte)
 	// Dialer reaches the servers. Nil means TCP.
 	Dialer Dialer
@@ -64,11 +64,12 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Link keeps the machine connected.
+// Link is the agent's connection to the servers. It joins the cluster, and keeps one gRPC stream (the session) open to any one of them.
 type Link struct {
 	Config
 	// previous is the endpoint of the last session. Only Run uses it.
 	previous string
+	// verifies and asks are semaphores that limit concurrent verifications and requests.
 	verifies chan struct{}
 	asks     chan struct{}
 	// conn is the session's connection. It is nil between sessions.
@@ -96,7 +97,7 @@ func New(c Config) (*Link, error) {
 
 // Run joins if necessary and maintains a session. It returns nil when ctx ends.
 func (l *Link) Run(ctx context.Context) error {
-	failures, lost := 0, time.Now()
+	failures, lostAt := 0, time.Now()
 	reported := ""
 	for ctx.Err() == nil {
 		lasted, err := l.round(ctx)
@@ -104,7 +105,7 @@ func (l *Link) Run(ctx context.Context) error {
 			break
 		}
 		if lasted >= stableAfter {
-			failures, lost = 0, time.Now()
+			failures, lostAt = 0, time.Now()
 		}
 		failures++
 		// Log a cause only when it changes, so that a long outage takes one line.
@@ -112,7 +113,7 @@ func (l *Link) Run(ctx context.Context) error {
 			reported = text
 			l.Logger.Warn("no session with a server", "error", err, "hint", errs.HintOf(err), "lasted", lasted.Round(time.Millisecond))
 		}
-		times.Sleep(ctx, reconnectDelay(failures, time.Since(lost), err))
+		times.Sleep(ctx, reconnectDelay(failures, time.Since(lostAt), err))
 	}
 	return nil
 }
@@ -134,7 +135,7 @@ func (l *Link) round(ctx context.Context) (time.Duration, error) {
 		}
 		failed = append(failed, err)
 	}
-	return 0, worst(failed)
+	return 0, mostInformative(failed)
 }
 
 // unreachable reports whether an error means that no server was there, as opposed to a refusal.
@@ -143,8 +144,8 @@ func unreachable(err error) bool {
 	return k == errs.Unavailable || k == errs.Timeout || k == errs.Canceled
 }
 
-// worst returns the most informative error: it prefers a refusal to an unreachable server.
-func worst(failed []error) error {
+// mostInformative returns the most informative error: it prefers a refusal to an unreachable server.
+func mostInformative(failed []error) error {
 	for _, err := range failed {
 		if !unreachable(err) {
 			return err
@@ -157,7 +158,7 @@ func worst(failed []error) error {
 	return slices.MinFunc(failed, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
 }
 
-// attempt joins if needed, renews an expired certificate, and holds a session at one endpoint. It reports whether one began.
+// attempt joins if needed, renews an expired certificate, and runs a session with one endpoint. It reports whether a session began.
 func (l *Link) attempt(ctx context.Context, endpoint string) (began bool, err error) {
 	if !l.Identity.Joined() {
 		if err := l.join(ctx, endpoint); err != nil {

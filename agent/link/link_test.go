@@ -20,23 +20,23 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = 30 * time.Second
+// testTimeout is how long a test waits for what must happen.
+const testTimeout = 30 * time.Second
 
-// rig is an agent's link on a machine of its own.
-type rig struct {
+// testLink is an agent's link on a machine of its own.
+type testLink struct {
 	host     host.Host
 	log      agenttest.Log
 	outbox   *link.Outbox
 	states   chan *desired.State
 	identity *identity.Identity
 	link     *link.Link
-	// answered is sent to when an answer was given; asks of nothing wait for hang.
+	// answered is signalled after a reboot request was answered. Other requests block until hang is closed.
 	answered, hang chan struct{}
 }
 
 // ask answers a reboot with its reason.
-func (r *rig) ask(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func()) {
+func (r *testLink) ask(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func()) {
 	if reboot := ask.GetReboot(); reboot != nil {
 		return &agentv1.Answer{Error: "asked " + reboot.Reason}, func() { r.answered <- struct{}{} }
 	}
@@ -47,10 +47,10 @@ func (r *rig) ask(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func(
 	return &agentv1.Answer{Error: "hung"}, nil
 }
 
-// start connects a machine that was bootstrapped until the test ends, or stop is called.
-func start(t *testing.T, h host.Host) (r *rig, stop func()) {
+// startLink runs a link for a bootstrapped machine until the test ends or stop is called.
+func startLink(t *testing.T, h host.Host) (r *testLink, stop func()) {
 	t.Helper()
-	r = &rig{host: h, outbox: link.NewOutbox(), states: make(chan *desired.State, 16), answered: make(chan struct{}, 1), hang: make(chan struct{})}
+	r = &testLink{host: h, outbox: link.NewOutbox(), states: make(chan *desired.State, 16), answered: make(chan struct{}, 1), hang: make(chan struct{})}
 	logger := r.log.Logger()
 	var err error
 	if r.identity, err = identity.Open(identity.Config{Host: h, Logger: logger}); err != nil {
@@ -101,7 +101,7 @@ func newMachine(t *testing.T, s *agenttest.Server) host.Host {
 	return h
 }
 
-func session(t *testing.T, s *agenttest.Server) *agenttest.Session {
+func awaitSession(t *testing.T, s *agenttest.Server) *agenttest.Session {
 	t.Helper()
 	return receive(t, s.Sessions)
 }
@@ -111,13 +111,13 @@ func receive[T any](t *testing.T, from <-chan T) T {
 	select {
 	case v := <-from:
 		return v
-	case <-time.After(patience):
-		t.Fatal("nothing came")
+	case <-time.After(testTimeout):
+		t.Fatal("timed out waiting on a channel")
 	}
 	panic("unreachable")
 }
 
-func give(t *testing.T, s *agenttest.Session, d *agentv1.Desired) {
+func sendDesired(t *testing.T, s *agenttest.Session, d *agentv1.Desired) {
 	t.Helper()
 	s.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Desired{Desired: d}})
 }
@@ -132,89 +132,89 @@ func ack(sequence uint64) *agentv1.ServerMessage {
 
 func TestJoinAndReceiveDesiredState(t *testing.T) {
 	s := agenttest.New(t, nil)
-	r, _ := start(t, newMachine(t, s))
-	first := session(t, s)
+	r, _ := startLink(t, newMachine(t, s))
+	first := awaitSession(t, s)
 	if h := first.Hello; h.BootId != "boot" || h.AgentVersion != "test" || string(h.Program) != "hash" || len(h.Have) != 0 || h.Clock == nil {
-		t.Errorf("hello %v", h)
+		t.Errorf("hello = %v, want the configured values, a clock and no components", h)
 	}
 	d, components := agenttest.Desired(t, &agentv1.PoolComponent{Variables: map[string]string{"v": "1"}})
-	give(t, first, d)
+	sendDesired(t, first, d)
 	if want := first.Next(t).GetWant(); len(want.GetHashes()) != 2 {
-		t.Fatalf("want %v", want)
+		t.Fatalf("requested %v, want both components", want)
 	}
 	for _, c := range components {
 		first.Give(t, component(c))
 	}
 	if got := receive(t, r.states); got.Pool.Variables["v"] != "1" {
-		t.Errorf("state %v", got.Pool)
+		t.Errorf("pool = %v, want v=1", got.Pool)
 	}
 
-	// A change of the pool brings only the pool.
+	// When the pool changes, only its component is requested.
 	d, components = agenttest.Desired(t, &agentv1.PoolComponent{Variables: map[string]string{"v": "2"}})
-	give(t, first, d)
+	sendDesired(t, first, d)
 	if want := first.Next(t).GetWant(); len(want.GetHashes()) != 1 || string(want.Hashes[0]) != string(components[1].Hash) {
-		t.Fatalf("want %v", want)
+		t.Fatalf("requested %v, want only the pool", want)
 	}
 	first.Give(t, component(components[1]))
 	if got := receive(t, r.states); got.Pool.Variables["v"] != "2" {
-		t.Errorf("state %v", got.Pool)
+		t.Errorf("pool = %v, want v=2", got.Pool)
 	}
 
-	// After a break nothing is asked for: all is in the cache.
+	// After a reconnect nothing is requested, because all components are cached.
 	first.End(nil)
-	second := session(t, s)
+	second := awaitSession(t, s)
 	if len(second.Hello.Have) != 2 {
-		t.Errorf("have %d components", len(second.Hello.Have))
+		t.Errorf("have %d components, want 2", len(second.Hello.Have))
 	}
-	give(t, second, d)
+	sendDesired(t, second, d)
 	receive(t, r.states)
 	s.Lock()
 	defer s.Unlock()
 	if s.Joins != 1 {
-		t.Errorf("joined %d times", s.Joins)
+		t.Errorf("joined %d times, want 1", s.Joins)
 	}
 }
 
 func TestUnusableStateIsReported(t *testing.T) {
 	s := agenttest.New(t, nil)
-	r, _ := start(t, newMachine(t, s))
-	in := session(t, s)
+	r, _ := startLink(t, newMachine(t, s))
+	in := awaitSession(t, s)
 	d, components := agenttest.Desired(t, &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "no ending"}}})
-	give(t, in, d)
+	sendDesired(t, in, d)
 	in.Next(t)
 	for _, c := range components {
 		in.Give(t, component(c))
 	}
 	if report := in.Next(t).GetReport(); report.GetConverged() || !strings.Contains(report.GetMessage(), "no ending") {
-		t.Errorf("report %v", report)
+		t.Errorf("report = %v, want the validation error", report)
 	}
 	d, components = agenttest.Desired(t, &agentv1.PoolComponent{})
-	give(t, in, d)
+	sendDesired(t, in, d)
 	in.Next(t)
 	in.Give(t, component(components[1]))
 	if got := receive(t, r.states); got.Pool.Name != "p" {
-		t.Errorf("state %v", got)
+		t.Errorf("state = %v, want the valid one", got)
 	}
 }
 
 func TestReportSurvivesServer(t *testing.T) {
 	s := agenttest.New(t, nil)
-	r, _ := start(t, newMachine(t, s))
-	in := session(t, s)
+	r, _ := startLink(t, newMachine(t, s))
+	in := awaitSession(t, s)
 	r.outbox.Put(&agentv1.Report{PoolGeneration: 1, Changes: []*agentv1.ResourceChange{{Resource: "file//a"}}})
 	if got := in.Next(t).GetReport(); got.GetPoolGeneration() != 1 {
-		t.Fatalf("report %v", got)
+		t.Fatalf("report = %v, want generation 1", got)
 	}
 	s.Stop()
 	r.outbox.Put(&agentv1.Report{PoolGeneration: 2, Changes: []*agentv1.ResourceChange{{Resource: "file//b"}}})
 	s.Listen(t, s.Addr)
-	in = session(t, s)
+	in = awaitSession(t, s)
 	report := in.Next(t).GetReport()
 	if report.GetPoolGeneration() != 2 || len(report.GetChanges()) != 2 {
-		t.Fatalf("report %v", report)
+		t.Fatalf("report = %v, want generation 2 with both changes", report)
 	}
 	in.Give(t, ack(report.Sequence))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	if err := r.outbox.Flush(ctx); err != nil {
 		t.Error(err)
@@ -227,7 +227,7 @@ func startWithTwoServers(t *testing.T) (a, b *agenttest.Server) {
 	b = agenttest.New(t, a.Authority)
 	a.Trust.Endpoints = []string{a.Addr, b.Addr}
 	b.Trust = a.Trust
-	start(t, newMachine(t, a))
+	startLink(t, newMachine(t, a))
 	return a, b
 }
 
@@ -241,10 +241,10 @@ func TestOtherServerIsFound(t *testing.T) {
 	case <-b.Sessions:
 		b.Stop()
 		next = a
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("no session")
 	}
-	if in := session(t, next); in.Hello == nil {
+	if in := awaitSession(t, next); in.Hello == nil {
 		t.Error("no hello")
 	}
 }
@@ -252,15 +252,15 @@ func TestOtherServerIsFound(t *testing.T) {
 func TestServerThatEndedTheSessionIsTriedLast(t *testing.T) {
 	a, b := startWithTwoServers(t)
 	for _, next := range []*agenttest.Server{a, b, a, b} {
-		session(t, next).End(errs.New(errs.Unavailable, "no leader"))
+		awaitSession(t, next).End(errs.New(errs.Unavailable, "no leader"))
 	}
 }
 
 func TestTokenRefused(t *testing.T) {
 	s := agenttest.New(t, nil)
 	s.Refuse = errs.New(errs.Denied, "the join token is used").WithHint("replace the machine")
-	r, _ := start(t, newMachine(t, s))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	r, _ := startLink(t, newMachine(t, s))
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	line := r.log.Wait(ctx, t, "the join token is used", "replace the machine")
 	if strings.Contains(r.log.String(), agenttest.Token) {
@@ -269,14 +269,14 @@ func TestTokenRefused(t *testing.T) {
 	s.Lock()
 	s.Refuse = nil
 	s.Unlock()
-	session(t, s)
+	awaitSession(t, s)
 }
 
 func TestForeignServerIsRefused(t *testing.T) {
 	right, wrong := agenttest.New(t, nil), agenttest.New(t, nil)
 	right.Addr = wrong.Addr // the pins of one, the address of the other
-	r, _ := start(t, newMachine(t, right))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	r, _ := startLink(t, newMachine(t, right))
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	r.log.Wait(ctx, t, "no certificate in its chain has a pinned key")
 	wrong.Lock()
@@ -289,9 +289,9 @@ func TestForeignServerIsRefused(t *testing.T) {
 func TestRenewsOverTheSession(t *testing.T) {
 	s := agenttest.New(t, nil)
 	s.TTL = time.Minute // more than half of its life is over, for it is back-dated by an hour
-	r, _ := start(t, newMachine(t, s))
-	session(t, s)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	r, _ := startLink(t, newMachine(t, s))
+	awaitSession(t, s)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	r.log.Wait(ctx, t, "certificate renewed")
 	s.Lock()
@@ -314,14 +314,14 @@ func TestExpired(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			s := agenttest.New(t, nil)
 			h := newMachine(t, s)
-			_, stop := start(t, h)
-			session(t, s)
+			_, stop := startLink(t, h)
+			awaitSession(t, s)
 			stop()
 			s.Lock()
 			s.Now = func() time.Time { return time.Now().Add(tt.later) }
 			s.Unlock()
-			r, _ := start(t, h)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			r, _ := startLink(t, h)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 			r.log.Wait(ctx, t, tt.line)
 		})
@@ -333,23 +333,23 @@ func TestClockWrongByADay(t *testing.T) {
 	s := agenttest.New(t, nil)
 	s.SetClock(t, 24*time.Hour)
 	h := newMachine(t, s)
-	r, stop := start(t, h)
-	session(t, s)
+	r, stop := startLink(t, h)
+	awaitSession(t, s)
 	if skew := r.identity.Skew(); skew > -23*time.Hour || skew < -25*time.Hour {
-		t.Errorf("skew %s", skew)
+		t.Errorf("skew = %s, want about -24h", skew)
 	}
 	stop()
 	// The correction is kept over a restart of the agent.
-	start(t, h)
-	session(t, s)
+	startLink(t, h)
+	awaitSession(t, s)
 }
 
-// TestClockPutRight starts an agent that remembers a correction which no longer holds.
+// The agent connects even if its saved clock offset has become wrong because the clock was corrected.
 func TestClockPutRight(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
-	_, stop := start(t, h)
-	session(t, s)
+	_, stop := startLink(t, h)
+	awaitSession(t, s)
 	stop()
 	const file = "/var/lib/provisionr-agent/identity/state.json"
 	data, err := h.ReadFile(file)
@@ -364,14 +364,14 @@ func TestClockPutRight(t *testing.T) {
 	if err := h.WriteFile(file, data, host.Attributes{}); err != nil {
 		t.Fatal(err)
 	}
-	start(t, h)
-	session(t, s)
+	startLink(t, h)
+	awaitSession(t, s)
 }
 
 func TestUpdateThatDoesNotFitAsksForTheWhole(t *testing.T) {
 	s := agenttest.New(t, nil)
-	r, _ := start(t, newMachine(t, s))
-	in := session(t, s)
+	r, _ := startLink(t, newMachine(t, s))
+	in := awaitSession(t, s)
 	update := func(u *agentv1.Update) {
 		in.Give(t, &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Update{Update: u}})
 	}
@@ -380,7 +380,7 @@ func TestUpdateThatDoesNotFitAsksForTheWhole(t *testing.T) {
 		in.Give(t, component(c))
 	}
 	for range 2 {
-		give(t, in, d)
+		sendDesired(t, in, d)
 		receive(t, r.states)
 		if update(&agentv1.Update{Wait: true}); !receive(t, r.states).Wait {
 			t.Error("an update was not applied")
@@ -388,7 +388,7 @@ func TestUpdateThatDoesNotFitAsksForTheWhole(t *testing.T) {
 		update(&agentv1.Update{Members: []*agentv1.MemberUpdate{{Pool: "p", Digest: 1}}})
 		update(&agentv1.Update{})
 		if want := in.Next(t).GetWant(); !want.GetWhole() || len(r.states) > 0 {
-			t.Fatalf("want %v, and %d states from updates without a base", want, len(r.states))
+			t.Fatalf("requested %v and applied %d updates, want the whole state and none", want, len(r.states))
 		}
 	}
 }

@@ -9,10 +9,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// namesTimeout is how long lookups wait for the server's members. It is less than the time for which the relay waits for the agent.
+// namesTimeout is how long a DNS lookup waits for the server's update. It is shorter than the time for which the machine's DNS relay
+// waits for the agent.
 const namesTimeout = 200 * time.Millisecond
 
-// namesRequest is a session's latest request for the members that it lacks.
+// namesRequest is a session's latest request for an up-to-date list of pool members.
 type namesRequest struct {
 	mu sync.Mutex
 	at time.Time
@@ -21,8 +22,11 @@ type namesRequest struct {
 	finish context.CancelFunc
 }
 
-// AwaitNames returns once [Config.Desired] has been given the members that waited for the server's next batch. The server then sends
-// each change for a while, so at most one request in a minute is made and waited for. Without a session, it returns at once.
+// AwaitNames requests the latest pool members, and waits until [Config.Desired] has received them or namesTimeout has passed. Servers
+// normally send changes of membership in batches, so the DNS stub calls this when it does not know a peer's name.
+//
+// After a request the server sends each change at once for a while, so at most one request a minute is made and waited for. Without a
+// session, AwaitNames returns immediately.
 func (l *Link) AwaitNames() {
 	if s := l.active.Load(); s != nil {
 		<-s.requestNames()

@@ -8,9 +8,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// AwaitNames, which DNS lookups call for an unknown peer, requests the pool's members and waits for them at most once a minute.
 func TestLookupsWaitForNamesOnceAMinuteAtMost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &session{Link: &Link{}, queue: make(chan *agentv1.AgentMessage, queueSize), wantsWhole: true}
+		s := &session{Link: &Link{}, queue: make(chan *agentv1.AgentMessage, queueSize), awaitingFullState: true}
 		expect := func(when string, wait time.Duration, requests int) {
 			began := time.Now()
 			if s.AwaitNames(); time.Since(began) != wait || len(s.queue) != requests {

@@ -29,12 +29,13 @@ type Outbox struct {
 	mu sync.Mutex
 	// status is the newest status, which each new session is sent.
 	status *agentv1.Report
-	// next is the report to send, or nil. underway waits for its acknowledgement.
-	next, underway *agentv1.Report
+	// next is the report to send, or nil. inFlight was sent and is not acknowledged yet.
+	next, inFlight *agentv1.Report
 	sequence       uint64
-	// put counts the calls of Put. underwayPut and ackedPut count those that were sent in full, and acknowledged.
-	put, underwayPut, ackedPut uint64
-	acked                      chan struct{}
+	// putCount counts the calls of Put. sentCount is how many of them have been sent in full, and ackedCount how many were
+	// acknowledged.
+	putCount, sentCount, ackedCount uint64
+	acked                           chan struct{}
 }
 
 // NewOutbox returns an empty outbox.
@@ -46,7 +47,7 @@ func NewOutbox() *Outbox {
 func (o *Outbox) Put(r *agentv1.Report) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.put++
+	o.putCount++
 	o.status = &agentv1.Report{
 		DesiredHash: r.DesiredHash, PoolGeneration: r.PoolGeneration, Converged: r.Converged, Message: r.Message, AgentVersion: r.AgentVersion,
 		ProvenHash: r.ProvenHash, Interrupts: r.Interrupts, Failed: r.Failed, Failure: r.Failure, StartedServices: r.StartedServices,
@@ -95,14 +96,14 @@ func (o *Outbox) restart() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case o.underway != nil && o.next != nil:
-		o.next = merge(o.underway, o.next)
-	case o.underway != nil:
-		o.next = o.underway
+	case o.inFlight != nil && o.next != nil:
+		o.next = merge(o.inFlight, o.next)
+	case o.inFlight != nil:
+		o.next = o.inFlight
 	case o.next == nil && o.status != nil:
 		o.next = proto.CloneOf(o.status)
 	}
-	o.underway = nil
+	o.inFlight = nil
 	if o.next != nil {
 		o.signal()
 	}
@@ -112,16 +113,16 @@ func (o *Outbox) restart() {
 func (o *Outbox) nextReport() *agentv1.Report {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.underway != nil || o.next == nil {
+	if o.inFlight != nil || o.next == nil {
 		return nil
 	}
 	o.sequence++
-	o.underway, o.next = split(o.next)
+	o.inFlight, o.next = split(o.next)
 	if o.next == nil {
-		o.underwayPut = o.put
+		o.sentCount = o.putCount
 	}
-	o.underway.Sequence = o.sequence
-	return o.underway
+	o.inFlight.Sequence = o.sequence
+	return o.inFlight
 }
 
 // split returns the oldest part of a report that fits one message, and the rest or nil.
@@ -140,10 +141,10 @@ func split(r *agentv1.Report) (first, rest *agentv1.Report) {
 func (o *Outbox) ack(sequence uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.underway == nil || o.underway.Sequence != sequence {
+	if o.inFlight == nil || o.inFlight.Sequence != sequence {
 		return
 	}
-	o.underway, o.ackedPut = nil, o.underwayPut
+	o.inFlight, o.ackedCount = nil, o.sentCount
 	close(o.acked)
 	o.acked = make(chan struct{})
 	if o.next != nil {
@@ -154,11 +155,11 @@ func (o *Outbox) ack(sequence uint64) {
 // Flush waits until everything that was put before is acknowledged.
 func (o *Outbox) Flush(ctx context.Context) error {
 	o.mu.Lock()
-	want := o.put
+	want := o.putCount
 	o.mu.Unlock()
 	for {
 		o.mu.Lock()
-		done, acked := o.ackedPut >= want, o.acked
+		done, acked := o.ackedCount >= want, o.acked
 		o.mu.Unlock()
 		if done {
 			return nil

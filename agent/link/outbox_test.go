@@ -31,7 +31,7 @@ func TestOutboxMerges(t *testing.T) {
 	o.Put(&agentv1.Report{PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("a", 1)}, Changes: []*agentv1.ResourceChange{{Resource: "x/2"}}})
 	o.ack(99)
 	if o.nextReport() != nil {
-		t.Fatal("a foreign acknowledgement was taken")
+		t.Fatal("an acknowledgement with the wrong sequence number was accepted")
 	}
 	// The session breaks before the first report is acknowledged.
 	o.restart()
@@ -43,7 +43,7 @@ func TestOutboxMerges(t *testing.T) {
 	}
 	o.ack(2)
 	if o.nextReport() != nil {
-		t.Error("something is left")
+		t.Error("a report is pending although all were acknowledged")
 	}
 	// A new session is told the status at least.
 	o.restart()
@@ -60,13 +60,13 @@ func TestOutboxBounds(t *testing.T) {
 	var got []*agentv1.ResourceChange
 	for r := o.nextReport(); r != nil; r = o.nextReport() {
 		if len(r.Changes) > reportChanges {
-			t.Fatalf("%d changes in one report", len(r.Changes))
+			t.Fatalf("%d changes in one report, want at most %d", len(r.Changes), reportChanges)
 		}
 		got = append(got, r.Changes...)
 		o.ack(r.Sequence)
 	}
 	if len(got) != maxChanges || got[0].Resource != fmt.Sprint(2*maxChanges) || got[len(got)-1].Resource != fmt.Sprint(3*maxChanges-1) {
-		t.Errorf("%d changes, from %v to %v", len(got), got[0], got[len(got)-1])
+		t.Errorf("%d changes, from %v to %v; want the newest maxChanges", len(got), got[0], got[len(got)-1])
 	}
 }
 
@@ -104,13 +104,13 @@ func TestOutboxLosesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		o := NewOutbox()
 		want, got := map[string]string{}, map[string]string{}
-		var status, told uint64
+		var status, delivered uint64
 		deliver := func() {
 			if r := o.nextReport(); r != nil {
 				for _, p := range r.Proofs {
 					got[p.Machine] = p.Found
 				}
-				told = r.PoolGeneration
+				delivered = r.PoolGeneration
 				o.ack(r.Sequence)
 			}
 		}
@@ -132,8 +132,8 @@ func TestOutboxLosesNothing(t *testing.T) {
 		for range 3 {
 			deliver()
 		}
-		if diff := cmp.Diff(want, got); diff != "" || told != status {
-			t.Fatalf("status %d, want %d; proofs:\n%s", told, status, diff)
+		if diff := cmp.Diff(want, got); diff != "" || delivered != status {
+			t.Fatalf("status %d, want %d; proofs:\n%s", delivered, status, diff)
 		}
 	})
 }

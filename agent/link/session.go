@@ -22,7 +22,9 @@ const (
 	maxAsks     = 64
 )
 
-// session is one stream. The fields without a comment belong to its receiving goroutine.
+// session is one gRPC stream to a server. The server sends the desired state as a list of content-addressed components, and the agent
+// requests those that it lacks. Later changes arrive as incremental updates. Only the receiving goroutine uses pending and the flags
+// after it.
 type session struct {
 	*Link
 	stream grpc.BidiStreamingClient[agentv1.AgentMessage, agentv1.ServerMessage]
@@ -33,15 +35,16 @@ type session struct {
 	// names is shared with the lookups that wait for it.
 	names namesRequest
 
-	// pending is the desired state whose components are being fetched. asked is true once damaged ones were requested again.
-	pending *agentv1.Desired
-	asked   bool
-	// inStep is set while the store has what the server's messages amount to, and wantsWhole from asking for that until it comes.
-	inStep, wantsWhole bool
-	execs              execs
+	// pending is the desired state whose components are being fetched. refetched is true once corrupt components were requested again.
+	pending   *agentv1.Desired
+	refetched bool
+	// inSync means that the store has applied all the server's messages, so it can apply an update. awaitingFullState means that the
+	// agent has requested the complete state and not received it yet.
+	inSync, awaitingFullState bool
+	execs                     execs
 }
 
-// session opens a stream and holds it until it breaks. It reports whether the server welcomed the machine.
+// session opens a stream and serves it until it breaks. It reports whether the server welcomed the machine.
 func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, err error) {
 	client := agentv1.NewAgentServiceClient(conn)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -52,7 +55,7 @@ func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, 
 	defer welcome.Stop()
 	stream, err := client.Session(ctx)
 	if err != nil {
-		return false, reason(ctx, err)
+		return false, endReason(ctx, err)
 	}
 	s := &session{Link: l, stream: stream, queue: make(chan *agentv1.AgentMessage, queueSize)}
 	sent := time.Now()
@@ -64,7 +67,7 @@ func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, 
 	_ = stream.Send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: hello}})
 	first, err := stream.Recv()
 	if err != nil {
-		return false, reason(ctx, err)
+		return false, endReason(ctx, err)
 	}
 	w := first.GetWelcome()
 	if w == nil {
@@ -88,14 +91,14 @@ func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, 
 	s.tasks.Go(func() { s.send(ctx) })
 	s.tasks.Go(func() { s.keepRenewed(ctx, client) })
 	err = s.receive(ctx)
-	err = reason(ctx, err)
+	err = endReason(ctx, err)
 	cancel(nil)
 	s.tasks.Wait()
 	return true, err
 }
 
-// reason returns the cause if this side ended the session, and otherwise the RPC error.
-func reason(ctx context.Context, err error) error {
+// endReason returns the cause if this side ended the session, and otherwise the RPC error.
+func endReason(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
 	}
@@ -172,12 +175,12 @@ func (s *session) receive(ctx context.Context) error {
 func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	switch m := m.Kind.(type) {
 	case *agentv1.ServerMessage_Desired:
-		return s.desired(ctx, m.Desired)
+		return s.handleDesired(ctx, m.Desired)
 	case *agentv1.ServerMessage_Update:
 		defer s.names.answered() // Every update brings all members that the server knows.
-		return s.update(ctx, m.Update)
+		return s.handleUpdate(ctx, m.Update)
 	case *agentv1.ServerMessage_Component:
-		return s.component(ctx, m.Component)
+		return s.handleComponent(ctx, m.Component)
 	case *agentv1.ServerMessage_Exec:
 		return s.exec(ctx, m.Exec)
 	case *agentv1.ServerMessage_ExecCancel:
@@ -213,12 +216,12 @@ func (s *session) trust(t *agentv1.Trust) {
 	}
 }
 
-// desired asks for the components that are missing. A newer desired state replaces one that is not complete yet.
-func (s *session) desired(ctx context.Context, d *agentv1.Desired) error {
+// handleDesired asks for the components that are missing. A newer desired state replaces one that is not complete yet.
+func (s *session) handleDesired(ctx context.Context, d *agentv1.Desired) error {
 	if err := desired.Check(d); err != nil {
 		return err
 	}
-	s.pending, s.asked, s.inStep, s.wantsWhole = d, false, false, false
+	s.pending, s.refetched, s.inSync, s.awaitingFullState = d, false, false, false
 	missing := s.Store.Missing(d)
 	if len(missing) == 0 {
 		return s.commit(ctx)
@@ -230,7 +233,7 @@ func (s *session) want(ctx context.Context, hashes [][]byte) error {
 	return s.enqueue(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Want{Want: &agentv1.Want{Hashes: hashes}}})
 }
 
-func (s *session) component(ctx context.Context, c *agentv1.Component) error {
+func (s *session) handleComponent(ctx context.Context, c *agentv1.Component) error {
 	if err := s.Store.Put(c.Hash, c.Body); err != nil {
 		return err
 	}
@@ -245,9 +248,9 @@ func (s *session) component(ctx context.Context, c *agentv1.Component) error {
 func (s *session) commit(ctx context.Context) error {
 	d := s.pending
 	state, err := s.Store.Commit(d)
-	if err != nil && !s.asked {
+	if err != nil && !s.refetched {
 		if missing := s.Store.Missing(d); len(missing) > 0 {
-			s.asked = true // A stored component was corrupted.
+			s.refetched = true // A stored component was corrupted.
 			return s.want(ctx, missing)
 		}
 	}
@@ -260,14 +263,14 @@ func (s *session) commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.inStep = true
+	s.inSync = true
 	s.Desired(state)
 	return nil
 }
 
-// update applies a change of the desired state. If it cannot, it asks for the whole state, whose commit reports what is wrong.
-func (s *session) update(ctx context.Context, u *agentv1.Update) error {
-	if s.inStep {
+// handleUpdate applies a change of the desired state. If it cannot, it asks for the whole state, whose commit reports what is wrong.
+func (s *session) handleUpdate(ctx context.Context, u *agentv1.Update) error {
+	if s.inSync {
 		state, err := s.Store.Update(u)
 		if err == nil {
 			s.Desired(state)
@@ -275,10 +278,10 @@ func (s *session) update(ctx context.Context, u *agentv1.Update) error {
 		}
 		s.Logger.Warn("cannot update the desired state; asking for all of it", "error", err)
 	}
-	if s.wantsWhole {
+	if s.awaitingFullState {
 		return nil
 	}
-	s.pending, s.inStep, s.wantsWhole = nil, false, true
+	s.pending, s.inSync, s.awaitingFullState = nil, false, true
 	return s.enqueue(ctx, &agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Want{Want: &agentv1.Want{Whole: true}}})
 }
 
