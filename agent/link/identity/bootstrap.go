@@ -39,8 +39,8 @@ func checkEndpoints(endpoints []string) error {
 	return nil
 }
 
-// scrub blanks the token in the bootstrap file and keeps the other fields.
-func scrub(h host.Host) error {
+// scrubToken blanks the token in the bootstrap file and keeps the other fields.
+func scrubToken(h host.Host) error {
 	data, err := h.ReadFile(cloudinit.BootstrapPath)
 	if err != nil {
 		return errs.New(errs.Internal, "cannot scrub the join token: %w", err)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// clock tracks the machine's time and, once a server has sent it, the servers' time.
+// clock estimates the servers' time, so that certificates can be verified even if the machine's own clock is wrong.
 type clock struct {
 	mu sync.Mutex
 	// server is the servers' time at the moment anchor, which has a monotonic reading.
@@ -31,7 +31,7 @@ func (c *clock) now() time.Time {
 	return c.server.Add(time.Since(c.anchor))
 }
 
-// candidates are the times at which a certificate may be valid, the best guess first.
+// candidates returns the times at which to try verifying a certificate, the best estimate first.
 func (c *clock) candidates() []time.Time {
 	c.mu.Lock()
 	offset := c.offset

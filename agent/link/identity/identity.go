@@ -37,7 +37,8 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Identity is the machine's identity on disk. It is safe for concurrent use.
+// Identity is the machine's key and certificate, and its trust bundle (the root certificates and the servers' endpoints), all stored on
+// disk. It is safe for concurrent use.
 type Identity struct {
 	config    Config
 	bootstrap *Bootstrap
@@ -89,7 +90,7 @@ func Open(c Config) (*Identity, error) {
 	if !i.Joined() {
 		return i, nil
 	}
-	return i, scrub(c.Host)
+	return i, scrubToken(c.Host)
 }
 
 func (i *Identity) dir() string { return filepath.Join(i.config.Host.Root, i.config.Dir) }
@@ -105,7 +106,8 @@ func (i *Identity) loadState() error {
 		i.state = state{}
 	}
 	b := i.bootstrap
-	if i.state.MachineID != "" && b.Token != "" && (i.state.MachineID != b.MachineID || i.state.ClusterID != b.ClusterID) {
+	otherMachine := i.state.MachineID != b.MachineID || i.state.ClusterID != b.ClusterID
+	if i.state.MachineID != "" && b.Token != "" && otherMachine {
 		i.config.Logger.Warn("bootstrap file belongs to another machine: starting a new identity", "old", i.state.MachineID, "new", b.MachineID)
 		if err := os.RemoveAll(i.dir()); err != nil {
 			return errs.New(errs.Internal, "cannot remove old identity: %w", err)
@@ -201,7 +203,7 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	}
 	// A resumed TLS session would still present the old certificate.
 	i.sessions = tls.NewLRUClientSessionCache(maxEndpoints)
-	return scrub(i.config.Host)
+	return scrubToken(i.config.Host)
 }
 
 // SetTrust saves and then uses a trust bundle, unless the current one is at least as new.

@@ -62,17 +62,17 @@ func TestKeyIsOnDiskBeforeJoinAndStays(t *testing.T) {
 	}
 	data, err := h.ReadFile("/etc/provisionr/bootstrap.json")
 	if err != nil || strings.Contains(string(data), agenttest.Token) || !strings.Contains(string(data), agenttest.MachineID) {
-		t.Errorf("bootstrap file after Join: %s, %v", data, err)
+		t.Errorf("bootstrap file after Join: %s, %v; want only the token removed", data, err)
 	}
 	if st, err := os.Stat(filepath.Join(h.Root, "etc/provisionr/bootstrap.json")); err != nil || st.Mode().Perm() != 0o600 {
-		t.Errorf("bootstrap file: %v, %v", st.Mode(), err)
+		t.Errorf("bootstrap file: %v, %v; want mode 0600", st.Mode(), err)
 	}
 	third := open(t, h)
 	if !third.Joined() || third.MachineID() != agenttest.MachineID || third.Endpoints()[0] != s.Addr {
 		t.Error("the identity was not read back")
 	}
 	if _, err := third.JoinRequest("test"); !errs.Is(err, errs.Unauthenticated) || errs.HintOf(err) == "" {
-		t.Errorf("a second use of the token: %v", err)
+		t.Errorf("a second use of the token: %v, want Unauthenticated with a hint", err)
 	}
 }
 
@@ -87,7 +87,7 @@ func TestScrubAfterCrash(t *testing.T) {
 	}
 	s.Bootstrap(t, h, agenttest.Token)
 	if !open(t, h).Joined() {
-		t.Error("joins again")
+		t.Error("Joined = false after the restart, want true")
 	}
 	if data, err := h.ReadFile("/etc/provisionr/bootstrap.json"); err != nil || strings.Contains(string(data), agenttest.Token) {
 		t.Errorf("the token is still there: %s, %v", data, err)
@@ -122,11 +122,11 @@ func TestReusedDiskStartsAnew(t *testing.T) {
 	}
 	again := open(t, h)
 	if again.Joined() || again.MachineID() != "m-other" || again.Endpoints()[0] != "a:1" {
-		t.Errorf("machine %s, joined %v", again.MachineID(), again.Joined())
+		t.Errorf("machine %s, joined %v; want m-other, not joined", again.MachineID(), again.Joined())
 	}
 }
 
-func TestTrustOnlyGrows(t *testing.T) {
+func TestOnlyNewerValidTrustBundlesAreAccepted(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := agenttest.New(t, nil)
 	s.Bootstrap(t, h, agenttest.Token)
@@ -150,13 +150,13 @@ func TestTrustOnlyGrows(t *testing.T) {
 		{"no roots", &agentv1.Trust{Version: 7, ClusterId: agenttest.Cluster, Endpoints: []string{"x:1"}}, true, "new:7444"},
 	} {
 		if err := i.SetTrust(step.trust); (err != nil) != step.fails {
-			t.Errorf("%s: %v", step.name, err)
+			t.Errorf("%s: SetTrust = %v, want an error: %v", step.name, err, step.fails)
 		}
 		if got := i.Endpoints()[0]; got != step.first {
-			t.Errorf("%s: first endpoint %s", step.name, got)
+			t.Errorf("%s: first endpoint %s, want %s", step.name, got, step.first)
 		}
 		if got := open(t, h).Endpoints()[0]; got != step.first {
-			t.Errorf("%s: first endpoint %s after a restart", step.name, got)
+			t.Errorf("%s: first endpoint %s after a restart, want %s", step.name, got, step.first)
 		}
 	}
 	// A renewal by a server that lags behind keeps the newer bundle.
@@ -169,7 +169,7 @@ func TestTrustOnlyGrows(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := i.Accept(resp, time.Now()); err != nil || i.Endpoints()[0] != "new:7444" {
-		t.Errorf("endpoints %v, %v", i.Endpoints(), err)
+		t.Errorf("endpoints = %v, %v; want new:7444 first", i.Endpoints(), err)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestAcceptRefuses(t *testing.T) {
 		"other cluster": {Certificate: good.Certificate, Trust: &agentv1.Trust{Version: 1, ClusterId: "other", Roots: good.Trust.Roots, Endpoints: good.Trust.Endpoints}},
 	} {
 		if err := i.Accept(resp, time.Now()); err == nil || i.Joined() {
-			t.Errorf("%s: %v, joined %v", name, err, i.Joined())
+			t.Errorf("%s: %v, joined %v; want an error and not joined", name, err, i.Joined())
 		}
 	}
 }
@@ -206,19 +206,19 @@ func TestRenewalAtHalfLife(t *testing.T) {
 	if err := i.Accept(issue(t, s, i), time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	// 24 h back-dated by one: half of 25 h is 11.5 h from now, and a tenth of 25 h is the jitter.
+	// The certificate lasts 24 h and is back-dated by 1 h. Half of those 25 h is 11.5 h from now, and the jitter is up to 2.5 h.
 	for range 100 {
 		if in, err := i.RenewIn(); err != nil || in < 11*time.Hour+29*time.Minute || in > 14*time.Hour {
-			t.Fatalf("renewal in %s, %v", in, err)
+			t.Fatalf("renewal in %s, %v; want 11.5 to 14 hours", in, err)
 		}
 	}
 	if i.Expired() {
 		t.Error("a new certificate has expired")
 	}
-	// The servers' clock is what counts.
+	// Expiry is judged by the servers' clock.
 	i.Observe(time.Now().Add(25*time.Hour), time.Now())
 	if !i.Expired() || i.Skew() > -24*time.Hour {
-		t.Errorf("expired %v, skew %s", i.Expired(), i.Skew())
+		t.Errorf("expired %v, skew %s; want true and about -25h", i.Expired(), i.Skew())
 	}
 	if again := open(t, h); !again.Expired() {
 		t.Error("the clock's offset was forgotten")
@@ -229,12 +229,12 @@ func TestBootstrapRefusals(t *testing.T) {
 	for _, data := range []string{``, `[]`, `{}`, `{"cluster_id":"c","machine_id":"m"}`, `{"cluster_id":"c","machine_id":"m","ca_pins":["x"]}`,
 		`{"cluster_id":"c","machine_id":"m","ca_pins":["x"],"agent_endpoints":["host"]}`, `{"token":"secret"`} {
 		if _, err := identity.ParseBootstrap([]byte(data)); !errs.Is(err, errs.Invalid) || strings.Contains(err.Error(), "secret") {
-			t.Errorf("%s: %v", data, err)
+			t.Errorf("%s: error = %v, want Invalid without the token", data, err)
 		}
 	}
 	h, _, _ := hosttest.New(t)
 	if _, err := identity.Open(identity.Config{Host: h, Logger: slog.New(slog.DiscardHandler)}); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
-		t.Errorf("no bootstrap file: %v", err)
+		t.Errorf("no bootstrap file: %v, want NotFound with a hint", err)
 	}
 }
 

@@ -8,7 +8,8 @@ import (
 
 const receiptFile = "receipt"
 
-// Receipt returns what the servers last signed about this machine. It is empty, but not nil, if there is none or it cannot be read.
+// Receipt returns the latest record of this machine that the servers have signed. It is empty, but not nil, if there is none or it
+// cannot be read.
 func (i *Identity) Receipt() []byte {
 	data, _ := i.config.Host.ReadFile(filepath.Join(i.config.Dir, receiptFile))
 	return append([]byte{}, data...)

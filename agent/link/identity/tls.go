@@ -42,7 +42,8 @@ func (i *Identity) TLS() (*tls.Config, error) {
 // Certificate returns the machine's present certificate with its key.
 func (i *Identity) Certificate() (*tls.Certificate, error) { return i.store.Certificate() }
 
-// verify accepts a server whose certificate is valid at any of the clock's candidate times. Other errors are final.
+// verify accepts a server whose certificate is valid at any plausible current time: by the machine's clock, which may be wrong, or by
+// an estimate of the servers' clock. Errors other than an invalid time are returned at once.
 func (i *Identity) verify(cs tls.ConnectionState, c pki.ClientConfig) error {
 	var first error
 	for _, at := range i.clock.candidates() {
