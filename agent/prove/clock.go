@@ -15,11 +15,12 @@ import (
 const (
 	// defaultOffset is the tolerated clock offset if the pool sets none.
 	defaultOffset = 100 * time.Millisecond
-	// daemonTimeout bounds the questions to the time daemon. They start a program, which takes seconds on a busy machine.
+	// daemonTimeout limits the queries to the time daemon. They start a program, which takes seconds on a busy machine.
 	daemonTimeout = 5 * time.Second
 )
 
-// Clock compares the machine's clock with its time source. It sets its own time limits, so a proof that calls it is Patient.
+// Clock verifies that the machine's clock is within the pool's tolerance of its time source. It sets its own timeouts, so a [Proof]
+// that calls it should set Patient.
 func (p *Prover) Clock(ctx context.Context, s *desired.State) Verdict {
 	c := clockProof{Prover: p, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools()}
 	if c.tolerance = s.Pool.GetMaxClockOffset().AsDuration(); c.tolerance <= 0 {
@@ -57,15 +58,16 @@ type clockProof struct {
 	// hostsClock is set in a container, which shares its host's clock.
 	hostsClock bool
 
-	// problems say what was asked in vain, and remedy says what to do about it.
+	// problems describe the queries that failed, and remedy says what to do about them.
 	problems []string
 	remedy   string
 }
 
-// read returns a reading that decides the proof. It asks the named servers, and then the source that the time daemon follows.
+// read returns a conclusive measurement of the clock's offset, or false. It queries the configured servers, and then the source that
+// the time daemon follows.
 func (c *clockProof) read(ctx context.Context) (reading, bool) {
 	c.remedy = "let the machine reach its time servers on UDP port 123, or name others in the pool's ntp.servers or the Network's ntpServers"
-	if r, ok := c.ask(ctx, c.servers...); ok {
+	if r, ok := c.queryServers(ctx, c.servers...); ok {
 		return r, true
 	}
 	limited, cancel := context.WithTimeout(ctx, daemonTimeout)
@@ -73,12 +75,13 @@ func (c *clockProof) read(ctx context.Context) (reading, bool) {
 	source, err := timedaemon.Follows(limited, c.Host)
 	switch {
 	case len(c.servers) > 0 && len(c.pools) == 0:
-		// Another source must not count, or a change to servers that never answer would be proven and reach the whole pool.
+		// Accept only a configured server. Otherwise a change to servers that never answer would be proven, and roll out to the whole
+		// pool.
 		named := slices.Contains(c.servers, source.Name) || slices.Contains(c.servers, source.Address)
 		return reading{source: source.Name, offset: source.Offset}, named && source.HasOffset
 	case errors.Is(err, timedaemon.ErrNone) && c.hostsClock && len(c.pools) > 0:
 		// A container needs no daemon, and systemd-timesyncd does not start in one.
-		return c.ask(ctx, c.pools...)
+		return c.queryServers(ctx, c.pools...)
 	case err != nil:
 		if errors.Is(err, timedaemon.ErrNone) {
 			c.remedy = "install and start chrony (`journalctl -u chrony -u chronyd` says why it stopped), or name a server in the pool's ntp.servers"
@@ -88,7 +91,7 @@ func (c *clockProof) read(ctx context.Context) (reading, bool) {
 	}
 	// A measurement comes before the daemon's estimate, because the daemon may take many minutes to notice that the clock was set.
 	if source.Address != "" {
-		if r, ok := c.ask(ctx, source.Address); ok {
+		if r, ok := c.queryServers(ctx, source.Address); ok {
 			r.source = source.Name
 			return r, true
 		}
@@ -96,8 +99,8 @@ func (c *clockProof) read(ctx context.Context) (reading, bool) {
 	return reading{source: source.Name, offset: source.Offset}, source.HasOffset
 }
 
-// ask returns the reading of the first server that decides the proof. If none does now, an earlier answer may still decide it.
-func (c *clockProof) ask(ctx context.Context, servers ...string) (reading, bool) {
+// queryServers returns the first conclusive reading from the servers. If none has a current one, it falls back to an earlier reading.
+func (c *clockProof) queryServers(ctx context.Context, servers ...string) (reading, bool) {
 	asked := c.timeServers.ask(ctx, c.Time, servers, c.tolerance)
 	for _, server := range asked {
 		if server.problem == "" {
@@ -105,7 +108,7 @@ func (c *clockProof) ask(ctx context.Context, servers ...string) (reading, bool)
 		}
 	}
 	for _, server := range asked {
-		if r, ok := server.remembered(c.tolerance); ok {
+		if r, ok := server.extrapolate(c.tolerance); ok {
 			return r, true
 		}
 		c.problems = append(c.problems, server.problem)

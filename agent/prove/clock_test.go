@@ -15,13 +15,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// daemon is a running time daemon, with the output of each command that asks it.
+// daemon is a fake time daemon: its systemd unit, and the output of each command that queries it.
 type daemon struct {
 	unit    string
 	outputs map[string]string
 }
 
-// chrony has one source, given up to the column LastRx. Its configuration knows 192.0.2.1 as time.example.
+// chrony returns a fake chrony with one source, given as a CSV line of `chronyc sources` up to the column LastRx. Its configuration
+// names 192.0.2.1 as time.example.
 func chrony(source, offset string) daemon {
 	tracking := "C0000201,192.0.2.1,3,1798716600.1," + offset + ",0.000012,0.000034,-1.5,0.001,0.05,0.02,0.001,64.2,Normal\n"
 	if source != "" {
@@ -54,35 +55,35 @@ func TestClockJudgesTheSourceInUse(t *testing.T) {
 		state          agentv1.ProofState
 		found          string
 	}{
-		"the image's server":        {daemon: chrony(selected, "0.001"), answer: right, state: yes, found: "within 100ms of time.example"},
-		"only a pool":               {pools: "time.example", daemon: chrony(selected, "0"), answer: right, state: yes, found: "time.example"},
-		"a step that chrony missed": {daemon: chrony(selected, "0"), answer: wrong, state: no, found: "about 5s ahead of time.example"},
-		"only chrony is answered":   {daemon: chrony(selected, "0.001"), state: yes, found: "time.example"},
-		"an old estimate":           {daemon: chrony("^,*,192.0.2.1,2,6,377,900", "0"), state: maybe, found: "192.0.2.1 does not answer"},
-		"a source that fell silent": {daemon: chrony("^,*,192.0.2.1,2,6,0,900", "0"), answer: right, state: maybe, found: unusable},
-		"a rejected source":         {daemon: chrony("^,x,192.0.2.1,2,6,377,20", "0"), answer: right, state: maybe, found: unusable},
-		"no source":                 {daemon: chrony("", "0"), state: maybe, found: "chrony has no time source"},
-		"chrony has just started":   {daemon: chrony("^,?,192.0.2.1,2,6,1,0", "0"), answer: right, state: yes, found: "time.example"},
-		"no estimate yet":           {daemon: chrony("^,?,192.0.2.1,2,6,1,0", "0"), state: maybe, found: "does not answer"},
+		"the image's server":        {daemon: chrony(selected, "0.001"), answer: right, state: stateProven, found: "within 100ms of time.example"},
+		"only a pool":               {pools: "time.example", daemon: chrony(selected, "0"), answer: right, state: stateProven, found: "time.example"},
+		"a step that chrony missed": {daemon: chrony(selected, "0"), answer: wrong, state: stateFailed, found: "about 5s ahead of time.example"},
+		"only chrony is answered":   {daemon: chrony(selected, "0.001"), state: stateProven, found: "time.example"},
+		"an old estimate":           {daemon: chrony("^,*,192.0.2.1,2,6,377,900", "0"), state: stateUnprovable, found: "192.0.2.1 does not answer"},
+		"a source that fell silent": {daemon: chrony("^,*,192.0.2.1,2,6,0,900", "0"), answer: right, state: stateUnprovable, found: unusable},
+		"a rejected source":         {daemon: chrony("^,x,192.0.2.1,2,6,377,20", "0"), answer: right, state: stateUnprovable, found: unusable},
+		"no source":                 {daemon: chrony("", "0"), state: stateUnprovable, found: "chrony has no time source"},
+		"chrony has just started":   {daemon: chrony("^,?,192.0.2.1,2,6,1,0", "0"), answer: right, state: stateProven, found: "time.example"},
+		"no estimate yet":           {daemon: chrony("^,?,192.0.2.1,2,6,1,0", "0"), state: stateUnprovable, found: "does not answer"},
 
-		"a hypervisor":          {daemon: chrony(hypervisor, "-0.000002"), state: yes, found: "of the reference clock PHC0"},
-		"behind the hypervisor": {daemon: chrony(hypervisor, "2.1"), state: no, found: "about 2s behind the reference clock PHC0"},
-		"a stale hypervisor":    {daemon: chrony("#,*,PHC0,0,3,377,900", "0"), state: maybe, found: "from the reference clock PHC0"},
+		"a hypervisor":          {daemon: chrony(hypervisor, "-0.000002"), state: stateProven, found: "of the reference clock PHC0"},
+		"behind the hypervisor": {daemon: chrony(hypervisor, "2.1"), state: stateFailed, found: "about 2s behind the reference clock PHC0"},
+		"a stale hypervisor":    {daemon: chrony("#,*,PHC0,0,3,377,900", "0"), state: stateUnprovable, found: "from the reference clock PHC0"},
 
-		"a slow measurement":     {servers: "time.example", daemon: chrony(selected, "0"), answer: slow, state: yes, found: "time.example"},
-		"a silent named server":  {servers: "typo", daemon: chrony(selected, "0"), answer: right, state: maybe, found: "typo does not answer"},
-		"a pool beside a server": {servers: "typo", pools: "time.example", daemon: chrony(selected, "0"), state: yes, found: "time.example"},
+		"a slow measurement":     {servers: "time.example", daemon: chrony(selected, "0"), answer: slow, state: stateProven, found: "time.example"},
+		"a silent named server":  {servers: "typo", daemon: chrony(selected, "0"), answer: right, state: stateUnprovable, found: "typo does not answer"},
+		"a pool beside a server": {servers: "typo", pools: "time.example", daemon: chrony(selected, "0"), state: stateProven, found: "time.example"},
 
-		"no daemon":                {pools: "time.example", answer: right, state: maybe, found: "none of chrony"},
-		"no daemon in a container": {pools: "time.example", container: true, answer: right, state: yes, found: "observed only"},
+		"no daemon":                {pools: "time.example", answer: right, state: stateUnprovable, found: "none of chrony"},
+		"no daemon in a container": {pools: "time.example", container: true, answer: right, state: stateProven, found: "observed only"},
 
-		"timesyncd":             {daemon: timesyncd("NTPMessage={ Leap=0 }\n"), answer: right, state: yes, found: "time.example"},
-		"timesyncd, now silent": {daemon: timesyncd("NTPMessage={ Leap=0 }\n"), state: maybe, found: "does not answer"},
-		"timesyncd, no answer":  {daemon: timesyncd(""), answer: right, state: maybe, found: unusable},
+		"timesyncd":             {daemon: timesyncd("NTPMessage={ Leap=0 }\n"), answer: right, state: stateProven, found: "time.example"},
+		"timesyncd, now silent": {daemon: timesyncd("NTPMessage={ Leap=0 }\n"), state: stateUnprovable, found: "does not answer"},
+		"timesyncd, no answer":  {daemon: timesyncd(""), answer: right, state: stateUnprovable, found: unusable},
 
 		"ntpd": {daemon: ntpd(" time.example\n .POOL. 16 p - 64 0 0.0 0.0 0.0\n*192.0.2.1 .GPS. 1 u 9 64 377 20.1 +510.2 0.3\n"),
-			state: no, found: "about 500ms behind 192.0.2.1"},
-		"ntpd on its own": {daemon: ntpd("*127.127.1.0 .LOCL. 10 l 9 64 377 0.0 0.0 0.0\n"), state: maybe, found: "ntpd has no time source"},
+			state: stateFailed, found: "about 500ms behind 192.0.2.1"},
+		"ntpd on its own": {daemon: ntpd("*127.127.1.0 .LOCL. 10 l 9 64 377 0.0 0.0 0.0\n"), state: stateUnprovable, found: "ntpd has no time source"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, s := provetest.New(t), provetest.State()
@@ -133,7 +134,7 @@ func TestClockLimitsItsQueries(t *testing.T) {
 }
 
 func TestClockKeepsItsVerdictThroughAShortSilence(t *testing.T) {
-	for offset, want := range map[time.Duration]agentv1.ProofState{10 * time.Millisecond: yes, 10 * time.Second: no} {
+	for offset, want := range map[time.Duration]agentv1.ProofState{10 * time.Millisecond: stateProven, 10 * time.Second: stateFailed} {
 		synctest.Test(t, func(t *testing.T) {
 			w, s := provetest.New(t), provetest.State()
 			w.Clocks = map[string]ntp.Answer{"10.0.0.254": {Offset: offset}}
@@ -141,11 +142,11 @@ func TestClockKeepsItsVerdictThroughAShortSilence(t *testing.T) {
 			clear(w.Clocks)
 			time.Sleep(time.Minute)
 			if v := w.Clock(t.Context(), s); v.State != want {
-				t.Errorf("off by %s, a minute later: %v", offset, v)
+				t.Errorf("off by %s, a minute later: got %v, want %s", offset, v, want)
 			}
 			time.Sleep(10 * time.Minute)
-			if v := w.Clock(t.Context(), s); v.State != maybe {
-				t.Errorf("off by %s, much later: %v", offset, v)
+			if v := w.Clock(t.Context(), s); v.State != stateUnprovable {
+				t.Errorf("off by %s, much later: got %v, want it unprovable", offset, v)
 			}
 		})
 	}

@@ -19,8 +19,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// asking is a state that asks for every assumption there is, and a world in which all of them hold.
-func asking(t *testing.T) (*provetest.World, *desired.State) {
+// fullyConfigured returns a fake machine and a desired state that uses all kinds of assumptions. The machine satisfies all of them.
+func fullyConfigured(t *testing.T) (*provetest.World, *desired.State) {
 	w, s := provetest.New(t, agent.Proofs()...), provetest.State()
 	sum := sha256.Sum256([]byte("program"))
 	p := s.Pool
@@ -89,13 +89,13 @@ func asking(t *testing.T) (*provetest.World, *desired.State) {
 	return w, s
 }
 
-func TestAllAskedIsProven(t *testing.T) {
-	w, s := asking(t)
+func TestEveryAssumptionIsProvenOnAMatchingMachine(t *testing.T) {
+	w, s := fullyConfigured(t)
 	var names []string
 	for _, p := range slices.Concat(w.Own(t.Context(), s), w.Peers(t.Context(), s)) {
 		names = append(names, p.Assumption)
-		if p.State != yes {
-			t.Errorf("%v", p)
+		if p.State != stateProven {
+			t.Errorf("got %v, want it proven", p)
 		}
 	}
 	for _, want := range []string{
@@ -108,64 +108,66 @@ func TestAllAskedIsProven(t *testing.T) {
 	}
 }
 
-func TestAskedFaults(t *testing.T) {
+// Each case changes one thing on a matching machine or in its desired state, and checks the proof of one assumption.
+func TestProofsDetectEachFault(t *testing.T) {
 	empty := func(name string) func(*testing.T, *provetest.World, *desired.State) {
 		return func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, name, "") }
 	}
-	ping := netip.MustParseAddr
+	addr := netip.MustParseAddr
 	for _, c := range []struct {
 		name       string
-		spoil      func(t *testing.T, w *provetest.World, s *desired.State)
+		change     func(t *testing.T, w *provetest.World, s *desired.State)
 		assumption string
 		state      agentv1.ProofState
 		found      string
 	}{
-		{"packages gone", empty("var/lib/dpkg/status"), "packages", no, "tree is not installed; mail-agent is not installed"},
-		{"other version", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Packages[0].Version = "3" }, "packages", no, "tree is 2.1-1, not 3"},
+		{"packages gone", empty("var/lib/dpkg/status"), "packages", stateFailed, "tree is not installed; mail-agent is not installed"},
+		{"other version", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Packages[0].Version = "3" },
+			"packages", stateFailed, "tree is 2.1-1, not 3"},
 		{"not held", func(t *testing.T, w *provetest.World, s *desired.State) {
 			w.Write(t, "var/lib/dpkg/status", "Package: tree\nStatus: install ok installed\nVersion: 2.1-1\n")
 			s.Pool.Packages = s.Pool.Packages[:1]
-		}, "packages", no, "tree is not held back"},
+		}, "packages", stateFailed, "tree is not held back"},
 		{"unwanted", func(t *testing.T, w *provetest.World, s *desired.State) {
 			w.Write(t, "var/lib/dpkg/status", "Package: telnet\nStatus: install ok installed\nVersion: 1\n")
 			s.Pool.Packages = s.Pool.Packages[1:2]
-		}, "packages", no, "telnet 1 is installed"},
+		}, "packages", stateFailed, "telnet 1 is installed"},
 		{"a version that its repository has dropped", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "var/lib/apt/lists/repo.example_deb_dists_stable_main_binary-amd64_Packages", "Package: tree\nVersion: 2.2\n")
-		}, "packages", yes, ""},
+		}, "packages", stateProven, ""},
 		{"unreadable accounts", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			if err := os.Remove(filepath.Join(w.Root, "etc/group")); err != nil {
 				t.Fatal(err)
 			}
-		}, "users", maybe, "cannot look"},
+		}, "users", stateUnprovable, "cannot look"},
 		{"sshd's settings fail", func(_ *testing.T, w *provetest.World, _ *desired.State) {
 			w.Run.Outcomes = append(w.Run.Outcomes, converge.Outcome{Resource: "sshd/config", Err: errors.New("undone")})
-		}, "ssh", no, "undone"},
+		}, "ssh", stateFailed, "undone"},
 		{"the time daemon waits for a turn", func(_ *testing.T, w *provetest.World, _ *desired.State) {
 			w.Run.Outcomes = append(w.Run.Outcomes, converge.Outcome{Resource: "ntp/clock", Err: converge.ErrTurn})
-		}, "clock", yes, ""},
-		{"files set aside", empty("opt/app.added-ABCDEFGH/db"), "downloads", yes, "set aside in: /opt/app.added-ABCDEFGH"},
+		}, "clock", stateProven, ""},
+		{"files set aside", empty("opt/app.added-ABCDEFGH/db"), "downloads", stateProven, "set aside in: /opt/app.added-ABCDEFGH"},
 		{"sshd on the image's own port", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "etc/ssh/sshd_config", "#Port 22\nPort 2222\n")
 			w.Ports["10.0.0.1:2222"], w.Ports["10.0.0.1:22"] = w.Ports["10.0.0.1:22"], provetest.Port{}
-		}, "ssh", yes, ""},
+		}, "ssh", stateProven, ""},
 		{"sshd not on the manifest's port", func(_ *testing.T, w *provetest.World, s *desired.State) {
 			s.Pool.Ssh, w.Ports["10.0.0.1:2222"] = &agentv1.Ssh{Settings: map[string]string{"port": "2222"}}, provetest.Port{}
-		}, "ssh", no, "not sshd"},
-		{"key gone", empty("home/ada/.ssh/authorized_keys"), "users", no, "account ada lacks a listed key"},
+		}, "ssh", stateFailed, "not sshd"},
+		{"key gone", empty("home/ada/.ssh/authorized_keys"), "users", stateFailed, "account ada lacks a listed key"},
 		{"a source that apt cannot read", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "var/lib/provisionr-agent/apt-answer", "cannot fetch the package lists: http://deb.example/debian is not signed")
-		}, "repositories", no, "http://deb.example/debian is not signed"},
+		}, "repositories", stateFailed, "http://deb.example/debian is not signed"},
 		{"a suite that apt did not read", func(_ *testing.T, _ *provetest.World, s *desired.State) {
 			s.Pool.Repositories[0].Suites = []string{"stable", "extra"}
-		}, "repositories", no, "own: apt has read nothing of suite extra"},
+		}, "repositories", stateFailed, "own: apt has read nothing of suite extra"},
 		{"apt not asked", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			if err := os.Remove(filepath.Join(w.Root, "var/lib/provisionr-agent/apt-answer")); err != nil {
 				t.Fatal(err)
 			}
-		}, "repositories", maybe, "not been asked"},
-		{"download changed", empty("usr/local/bin/p"), "downloads", no, "/usr/local/bin/p has another hash"},
-		{"file changed", empty("etc/a"), "files", no, "/etc/a has other content"},
+		}, "repositories", stateUnprovable, "not been asked"},
+		{"download changed", empty("usr/local/bin/p"), "downloads", stateFailed, "/usr/local/bin/p has another hash"},
+		{"file changed", empty("etc/a"), "files", stateFailed, "/etc/a has other content"},
 		{"file below a link of the alternatives", func(t *testing.T, w *provetest.World, s *desired.State) {
 			w.Write(t, "etc/tool/conf_example/tool.cfg", "a\n")
 			w.Write(t, "etc/alternatives/.keep", "")
@@ -175,145 +177,162 @@ func TestAskedFaults(t *testing.T) {
 				}
 			}
 			s.Pool.Files = append(s.Pool.Files, &agentv1.File{Path: "/etc/tool/conf/tool.cfg", Source: &agentv1.File_Content{Content: []byte("a\n")}})
-		}, "files", yes, ""},
-		{"file back", empty("etc/none"), "files", no, "/etc/none is there"},
+		}, "files", stateProven, ""},
+		{"file back", empty("etc/none"), "files", stateFailed, "/etc/none is there"},
 		{"another key in an account that the manifest created", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "var/lib/provisionr-agent/accounts.json", `{"ada": {"uid": 1100, "made": true}}`)
 			w.Write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
-		}, "users", no, "account ada has other keys"},
+		}, "users", stateFailed, "account ada has other keys"},
 		{"another key despite exclusiveKeys", func(t *testing.T, w *provetest.World, s *desired.State) {
 			s.Pool.Users[0].ExclusiveKeys = new(true)
 			w.Write(t, "home/ada/.ssh/authorized_keys", "ssh-ed25519 AAAA ada\nssh-ed25519 BBBB eve\n")
-		}, "users", no, "account ada has other keys"},
-		{"not in its group", func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, "etc/group", "crew:x:2000:\n") }, "users", no, "account ada is not in group crew"},
-		{"other gid", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Groups[0].Gid = 7 }, "users", no, "group crew has gid 2000, not 7"},
-		{"absent user", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Users[1].Name = "root" }, "users", no, "account root is there"},
-		{"sysctl", func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, "proc/sys/vm/swappiness", "60\n") }, "sysctl", no, `vm.swappiness is "60", not "1"`},
+		}, "users", stateFailed, "account ada has other keys"},
+		{"not in its group", func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, "etc/group", "crew:x:2000:\n") },
+			"users", stateFailed, "account ada is not in group crew"},
+		{"other gid", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Groups[0].Gid = 7 },
+			"users", stateFailed, "group crew has gid 2000, not 7"},
+		{"absent user", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Users[1].Name = "root" },
+			"users", stateFailed, "account root is there"},
+		{"sysctl", func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, "proc/sys/vm/swappiness", "60\n") },
+			"sysctl", stateFailed, `vm.swappiness is "60", not "1"`},
 		{"a pattern with an exception", func(t *testing.T, w *provetest.World, s *desired.State) {
 			w.Write(t, "proc/sys/net/ipv4/conf/eth0/rp_filter", "1\n")
 			w.Write(t, "proc/sys/net/ipv4/conf/eth1/rp_filter", "0\n")
 			s.Pool.Sysctl["net.ipv4.conf.*.rp_filter"], s.Pool.Sysctl["net.ipv4.conf.eth1.rp_filter"] = "0x1", "0"
-		}, "sysctl", yes, ""},
-		{"unknown sysctl", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Sysctl["vm.none"] = "1" }, "sysctl", no, "vm.none is not a parameter"},
-		{"sysctl of the host", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.SharedKernel = true }, "sysctl", maybe, "shares"},
+		}, "sysctl", stateProven, ""},
+		{"unknown sysctl", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Sysctl["vm.none"] = "1" },
+			"sysctl", stateFailed, "vm.none is not a parameter"},
+		{"sysctl of the host", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.SharedKernel = true },
+			"sysctl", stateUnprovable, "shares"},
 		{"sysctl of the network, shared", func(_ *testing.T, _ *provetest.World, s *desired.State) {
 			s.Machine.SharedKernel = true
 			delete(s.Pool.Sysctl, "vm.swappiness")
-		}, "sysctl", yes, ""},
-		{"module", empty("proc/modules"), "modules", no, "br-netfilter is not loaded"},
-		{"unwanted module", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Modules[2].Name = "veth" }, "modules", no, "veth is loaded"},
-		{"zone", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Timezone = "UTC" }, "timezone", no, "Europe/Berlin"},
-		{"locale", empty("etc/default/locale"), "locale", no, "none"},
+		}, "sysctl", stateProven, ""},
+		{"module", empty("proc/modules"), "modules", stateFailed, "br-netfilter is not loaded"},
+		{"unwanted module", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Modules[2].Name = "veth" },
+			"modules", stateFailed, "veth is loaded"},
+		{"zone", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Timezone = "UTC" }, "timezone", stateFailed, "Europe/Berlin"},
+		{"locale", empty("etc/default/locale"), "locale", stateFailed, "none"},
 		{"locale not made", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			if err := os.RemoveAll(filepath.Join(w.Root, "usr/lib/locale")); err != nil {
 				t.Fatal(err)
 			}
-		}, "locale", no, "not generated"},
+		}, "locale", stateFailed, "not generated"},
 		{"swap off", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "proc/swaps", "Filename Type Size Used Priority\n")
-		}, "swap", no, "no swap"},
-		{"no swap wanted", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Swap.SizeMib = 0 }, "swap", no, "512 MiB in /swapfile"},
-		{"not mounted", empty("proc/self/mountinfo"), "filesystems", no, "/data is not mounted"},
+		}, "swap", stateFailed, "no swap"},
+		{"no swap wanted", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Swap.SizeMib = 0 },
+			"swap", stateFailed, "512 MiB in /swapfile"},
+		{"not mounted", empty("proc/self/mountinfo"), "filesystems", stateFailed, "/data is not mounted"},
 		{"read-only after an error", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "proc/self/mountinfo", "30 22 8:16 / /data rw,relatime - ext4 /dev/vdb ro,errors=remount-ro\n")
-		}, "filesystems", no, "/data is read-only"},
+		}, "filesystems", stateFailed, "/data is read-only"},
 		{"read-only as wanted", func(t *testing.T, w *provetest.World, s *desired.State) {
 			w.Write(t, "proc/self/mountinfo", "30 22 8:16 / /data ro,relatime - ext4 /dev/vdb ro\n")
 			s.Pool.Filesystems[0].Options = []string{"ro"}
-		}, "filesystems", yes, ""},
-		{"another type", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Filesystems[0].Type = "xfs" }, "filesystems", no, "/data is ext4, not xfs"},
+		}, "filesystems", stateProven, ""},
+		{"another type", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Filesystems[0].Type = "xfs" },
+			"filesystems", stateFailed, "/data is ext4, not xfs"},
 		{"by a mount unit", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "etc/fstab", "")
 			w.Write(t, "etc/systemd/system/data.mount", "[Mount]\nWhat=/dev/disk/by-uuid/1234-abcd\nWhere=/data\n")
-		}, "filesystems", yes, ""},
+		}, "filesystems", stateProven, ""},
 		{"not by UUID", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "etc/fstab", "/dev/vdb /data ext4\n")
-		}, "filesystems", no, "not mounted by its UUID"},
-		{"MTU", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces[1].MTU = 1500 }, "network", no, "host0 has MTU 1500, not 1400"},
+		}, "filesystems", stateFailed, "not mounted by its UUID"},
+		{"MTU", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces[1].MTU = 1500 },
+			"network", stateFailed, "host0 has MTU 1500, not 1400"},
 		{"address", func(_ *testing.T, w *provetest.World, _ *desired.State) {
 			w.Interfaces[1].Addresses = w.Interfaces[1].Addresses[:1]
-		}, "network", no, "no address 192.0.2.7/24"},
-		{"routes", empty("proc/self/net/route"), "network", no, "no route to 10.9.0.0/16 via 10.0.0.254"},
-		{"no VPN", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces = w.Interfaces[:2] }, "vpn", no, "no interface pvn0"},
-		{"VPN too large for the network", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces[2].MTU = 1420 }, "vpn", no, "MTU 1420"},
-		{"VPN loses large packets", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.PathMTU = 1339 }, "vpn.peer", yes, "none of 1340 bytes"},
-		{"VPN without address", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Vpn.Address = "" }, "vpn", maybe, "none is known"},
+		}, "network", stateFailed, "no address 192.0.2.7/24"},
+		{"routes", empty("proc/self/net/route"), "network", stateFailed, "no route to 10.9.0.0/16 via 10.0.0.254"},
+		{"no VPN", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces = w.Interfaces[:2] }, "vpn", stateFailed, "no interface pvn0"},
+		{"VPN too large for the network", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces[2].MTU = 1420 },
+			"vpn", stateFailed, "MTU 1420"},
+		{"VPN loses large packets", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.PathMTU = 1339 },
+			"vpn.peer", stateProven, "none of 1340 bytes"},
+		{"VPN without address", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Vpn.Address = "" },
+			"vpn", stateUnprovable, "none is known"},
 		{"VPN silent", func(_ *testing.T, w *provetest.World, _ *desired.State) {
-			w.Lost[ping("10.7.0.2")] = errors.New("no answer")
-		}, "vpn.peer", no, "no answer"},
+			w.Lost[addr("10.7.0.2")] = errors.New("no answer")
+		}, "vpn.peer", stateFailed, "no answer"},
 		{"VPN silent behind a relay", func(_ *testing.T, w *provetest.World, s *desired.State) {
-			s.VPN, w.Lost[ping("10.7.0.9")] = s.VPN[:1], errors.New("no answer")
+			s.VPN, w.Lost[addr("10.7.0.9")] = s.VPN[:1], errors.New("no answer")
 			for _, m := range s.Members["zk"] {
 				m.VpnAddress = "10.7.0.9"
 			}
-		}, "vpn.peer", no, "no answer"},
-		{"no ping", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Lost[ping("10.7.0.2")] = os.ErrPermission }, "vpn.peer", maybe, "may not send"},
-		{"AppArmor", empty("sys/module/apparmor/parameters/enabled"), "ospolicy", no, "AppArmor is disabled, not enabled"},
-		{"egress open", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Ports["10.0.0.2:22"] = provetest.Port{} }, "firewall.egress", no, "it was reached"},
+		}, "vpn.peer", stateFailed, "no answer"},
+		{"no ping", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Lost[addr("10.7.0.2")] = os.ErrPermission },
+			"vpn.peer", stateUnprovable, "may not send"},
+		{"AppArmor", empty("sys/module/apparmor/parameters/enabled"), "ospolicy", stateFailed, "AppArmor is disabled, not enabled"},
+		{"egress open", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Ports["10.0.0.2:22"] = provetest.Port{} },
+			"firewall.egress", stateFailed, "it was reached"},
 		{"egress, peer away", func(_ *testing.T, w *provetest.World, _ *desired.State) {
-			w.Lost[ping("10.0.0.2")] = errors.New("no answer")
-		}, "firewall.egress", maybe, "ping"},
+			w.Lost[addr("10.0.0.2")] = errors.New("no answer")
+		}, "firewall.egress", stateUnprovable, "ping"},
 		{"egress allowed", func(_ *testing.T, w *provetest.World, s *desired.State) {
 			s.Pool.Firewall.Egress[0].Ports[0] = &agentv1.PortRange{First: 22, Last: 22}
 			w.Ports["10.0.0.2:22"] = provetest.Port{}
-		}, "firewall.egress", yes, "as a rule allows"},
-		{"short name", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Fqdn = "zk-1" }, "hadoop.fqdn", no, "has no domain"},
+		}, "firewall.egress", stateProven, "as a rule allows"},
+		{"short name", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Fqdn = "zk-1" }, "hadoop.fqdn", stateFailed, "has no domain"},
 		{"name twice", func(_ *testing.T, _ *provetest.World, s *desired.State) {
 			s.Members["web"] = []*agentv1.Member{{Name: "web-1", Index: 1, Fqdn: "ZK-1.example.internal"}}
-		}, "hadoop.fqdn", no, "web-1 has it too"},
+		}, "hadoop.fqdn", stateFailed, "web-1 has it too"},
 		{"short name for programs", func(_ *testing.T, w *provetest.World, _ *desired.State) {
 			w.DNS["programs 10.0.0.1"] = provetest.Answer{Data: []string{"zk-1", "zk-1.example.internal"}}
-		}, "hadoop.fqdn", no, "programs call it zk-1"},
-		{"public address", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Address = "8.8.8.8" }, "hadoop.address", no, "not a private address"},
-		{"address not up", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces = w.Interfaces[:1] }, "hadoop.address", no, "no interface has it"},
+		}, "hadoop.fqdn", stateFailed, "programs call it zk-1"},
+		{"public address", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Machine.Address = "8.8.8.8" },
+			"hadoop.address", stateFailed, "not a private address"},
+		{"address not up", func(_ *testing.T, w *provetest.World, _ *desired.State) { w.Interfaces = w.Interfaces[:1] },
+			"hadoop.address", stateFailed, "no interface has it"},
 		{"two names", func(_ *testing.T, w *provetest.World, _ *desired.State) {
 			w.DNS["10.0.0.251:53 1.0.0.10.in-addr.arpa"] = provetest.Answer{Data: []string{"a", "zk-1.example.internal"}}
-		}, "hadoop.ptr", no, "10.0.0.251:53: a, zk-1.example.internal"},
+		}, "hadoop.ptr", stateFailed, "10.0.0.251:53: a, zk-1.example.internal"},
 		{"one server away", func(_ *testing.T, w *provetest.World, _ *desired.State) {
 			w.DNS["10.0.0.251:53 1.0.0.10.in-addr.arpa"] = provetest.Answer{Err: prove.ErrSilent}
-		}, "hadoop.ptr", yes, ""},
+		}, "hadoop.ptr", stateProven, ""},
 		{"loopback line", func(t *testing.T, w *provetest.World, _ *desired.State) {
 			w.Write(t, "etc/hosts", "127.0.1.1 zk-1.example.internal zk-1\n")
-		}, "hadoop.loopback", no, "/etc/hosts has 127.0.1.1 zk-1.example.internal zk-1"},
+		}, "hadoop.loopback", stateFailed, "/etc/hosts has 127.0.1.1 zk-1.example.internal zk-1"},
 		{"loopback of the short name", func(_ *testing.T, w *provetest.World, _ *desired.State) {
 			w.Hosts["zk-1"] = []netip.Addr{netip.MustParseAddr("::1")}
-		}, "hadoop.loopback", no, "zk-1 is ::1"},
+		}, "hadoop.loopback", stateFailed, "zk-1 is ::1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w, s := asking(t)
-			c.spoil(t, w, s)
+			w, s := fullyConfigured(t)
+			c.change(t, w, s)
 			proofs := slices.Concat(w.Own(t.Context(), s), w.Peers(t.Context(), s))
 			i := slices.IndexFunc(proofs, func(p *agentv1.Proof) bool { return p.Assumption == c.assumption })
-			if p := proofs[i]; p.State != c.state || !strings.Contains(p.Found, c.found) || (p.State != yes && (p.Remedy == "" || p.Expected == "")) {
+			if p := proofs[i]; p.State != c.state || !strings.Contains(p.Found, c.found) || (p.State != stateProven && (p.Remedy == "" || p.Expected == "")) {
 				t.Errorf("got %v, want %s with %q", p, c.state, c.found)
 			}
 		})
 	}
 }
 
-// A machine whose resources have not been checked yet still sees for itself.
+// A proof that observes the machine directly succeeds even before the resources have been checked.
 func TestSeenWithoutResources(t *testing.T) {
-	w, s := asking(t)
+	w, s := fullyConfigured(t)
 	w.Results = func(context.Context) (*converge.Run, error) { return nil, errors.New("not yet") }
 	for _, p := range w.Own(t.Context(), s) {
-		if p.Assumption == "sysctl" && p.State != yes {
-			t.Errorf("%v", p)
+		if p.Assumption == "sysctl" && p.State != stateProven {
+			t.Errorf("got %v, want it proven", p)
 		}
 	}
 }
 
 func TestAuditTellsWhoRepairs(t *testing.T) {
-	w, s := asking(t)
+	w, s := fullyConfigured(t)
 	w.Write(t, "etc/a", "spoiled")
 	s.Pool.Audit = true
 	for _, p := range w.Own(t.Context(), s) {
 		if p.Assumption == "files" && !strings.Contains(p.Remedy, "audit mode") {
-			t.Errorf("%v", p)
+			t.Errorf("got %v, want a remedy that mentions audit mode", p)
 		}
 	}
 }
 
-// The databases that a stranger may write to, as far as the proofs read them.
+// The proofs must not panic on arbitrary content in the system files that they parse.
 func FuzzTables(f *testing.F) {
 	f.Add([]byte("Package: a\nStatus: install ok installed\nVersion: 1\nProvides: b (= 1), c\n\nPackage: d\n"))
 	f.Add([]byte("30 22 8:16 / /data rw - ext4 /dev/vdb rw\nhost0 0000090A FE00000A 0003 0 0 50 0000FFFF 0 0 0\nUUID=1 /data ext4\n"))
@@ -331,7 +350,7 @@ func FuzzTables(f *testing.F) {
 		}
 		for _, p := range w.Own(t.Context(), s) {
 			if strings.HasPrefix(p.Found, "defect of the agent") {
-				t.Errorf("%v", p)
+				t.Errorf("a proof panicked: %v", p)
 			}
 		}
 	})

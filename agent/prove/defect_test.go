@@ -9,8 +9,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestEveryAnswerSaysWhatToDo: whatever a question forgets, and where it has a defect.
-func TestEveryAnswerSaysWhatToDo(t *testing.T) {
+// An unsuccessful proof always has an expectation, a finding and a remedy, even if its function omits them or panics.
+func TestUnsuccessfulProofIsAlwaysComplete(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.SampledFrom([]string{"", "x"})
 		v := Verdict{
@@ -18,7 +18,7 @@ func TestEveryAnswerSaysWhatToDo(t *testing.T) {
 			Expected: text.Draw(t, "expected"), Found: text.Draw(t, "found"), Remedy: text.Draw(t, "remedy"),
 		}
 		defect := rapid.Bool().Draw(t, "defect")
-		p := answer(agentv1.Proof_OS, "m", func() Verdict {
+		p := runProof(agentv1.Proof_OS, "m", func() Verdict {
 			if defect {
 				panic("cannot be")
 			}
@@ -28,7 +28,7 @@ func TestEveryAnswerSaysWhatToDo(t *testing.T) {
 			t.Errorf("not complete: %v", p)
 		}
 		if defect && (p.State != agentv1.ProofState_PROOF_STATE_UNPROVABLE || !strings.Contains(p.Found, "cannot be")) {
-			t.Errorf("a defect: %v", p)
+			t.Errorf("after a panic: got %v, want it unprovable with the panic's message", p)
 		}
 	})
 }

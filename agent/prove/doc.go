@@ -1,4 +1,5 @@
-// Package prove verifies a machine's assumptions, and those of its peers that can only be verified from outside.
+// Package prove verifies the assumptions that a manifest makes about a machine, such as "nginx is running". It also verifies those
+// assumptions about the machine's peers that can only be observed from outside. The result of one verification is called a proof.
 //
 // A proof states what was expected, what was found and how to fix it. It is proven, failed or unprovable. Unprovable means
 // that the answer is not available now or on this machine: no time server responds, a peer is not up yet, or the kernel
@@ -18,8 +19,8 @@
 // finishes within [Timeout], except for a slow sshd or time daemon and a Hadoop installation. In a pool of more than 20 members, each
 // machine probes only its 4 successors in the ring of slots.
 //
-// Rounds in quick succession may share sshd's greeting and the silence of a peer's blocked port: see [Recent].
+// Rounds of proofs in quick succession may reuse the results of slow probes, such as those of sshd or a peer's blocked port: see [Recent].
 //
-// Below it, package hadoop has the proofs of that profile, health runs the checks that a pool's owner defines, and
-// timedaemon finds the source that the clock follows.
+// Subpackage hadoop has the proofs of the Hadoop profile, health runs the checks that a pool's owner defines, and timedaemon finds
+// the time source that the clock follows.
 package prove

@@ -27,8 +27,8 @@ const (
 // errSilent means that a server did not respond.
 var errSilent = errors.New("no answer")
 
-// errNotNow is a temporary failure, for example of a server that has just started.
-var errNotNow = errors.New("SERVFAIL")
+// errServerFailure is a temporary failure, for example of a server that has just started.
+var errServerFailure = errors.New("SERVFAIL")
 
 // exchange queries one server and returns the data of the answers, sorted. The error wraps errSilent if there was no response.
 func exchange(ctx context.Context, server, name string, kind uint16) ([]string, error) {
@@ -45,8 +45,8 @@ func exchange(ctx context.Context, server, name string, kind uint16) ([]string, 
 	}
 	var answer *dnsmessage.Message
 	for range exchangeTries {
-		if answer, err = question(ctx, "udp", server, query); err == nil && answer.Truncated {
-			answer, err = question(ctx, "tcp", server, query)
+		if answer, err = roundTrip(ctx, "udp", server, query); err == nil && answer.Truncated {
+			answer, err = roundTrip(ctx, "tcp", server, query)
 		}
 		if err == nil {
 			break
@@ -56,7 +56,7 @@ func exchange(ctx context.Context, server, name string, kind uint16) ([]string, 
 		return nil, fmt.Errorf("%w: %w", errSilent, err)
 	}
 	if answer.RCode == dnsmessage.RCodeServerFailure {
-		return nil, errNotNow
+		return nil, errServerFailure
 	}
 	if answer.RCode != dnsmessage.RCodeSuccess {
 		return nil, errors.New(codeText(answer.RCode))
@@ -76,8 +76,8 @@ func exchange(ctx context.Context, server, name string, kind uint16) ([]string, 
 	return data, nil
 }
 
-// question sends one query and waits for its answer.
-func question(ctx context.Context, network, server string, query []byte) (*dnsmessage.Message, error) {
+// roundTrip sends one query and waits for its answer.
+func roundTrip(ctx context.Context, network, server string, query []byte) (*dnsmessage.Message, error) {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
 	octets, err := dnsclient.Exchange(ctx, network, server, query)

@@ -69,12 +69,12 @@ func TestExchange(t *testing.T) {
 	} {
 		got, err := exchange(t.Context(), at, c.name, c.kind)
 		if strings.Join(got, " ") != c.want || (c.err == "") != (err == nil) || err != nil && err.Error() != c.err {
-			t.Errorf("%s: %v, %v", c.name, got, err)
+			t.Errorf("%s: got %v, %v; want %q, error %q", c.name, got, err, c.want, c.err)
 		}
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if got, err := exchange(ctx, at, "silent.example", dns.TypeA); !errors.Is(err, errSilent) || slices.Contains(got, "") {
-		t.Errorf("silence: %v, %v", got, err)
+		t.Errorf("without a response: got %v, %v; want errSilent", got, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxExpiries bounds the keys and certificates that one warning names. Those that expire later are named once the others are replaced.
+// maxExpiries limits the keys and certificates that one warning lists. The ones that expire first are listed.
 const maxExpiries = 12
 
 // Expiry is the deadline of a key or certificate that the agent installs but cannot renew.
@@ -20,9 +20,10 @@ type Expiry struct {
 	Remedy, Command string
 }
 
-// expiryWarning returns a warning about the first of a proof's deadlines that are due, with the others as its evidence, or nil.
+// expiryWarning returns a warning if keys or certificates covered by q have expired or expire soon, and otherwise nil. The earliest is
+// the warning's cause, and the others are its evidence.
 func (p *Round) expiryWarning(q Proof, now time.Time) *agentv1.Failure {
-	// A vendor's key that makes a parser panic must cost only the warning, and not the proof on every machine of the pool.
+	// If a third party's key makes a parser panic, lose only the warning, and not the proof on every machine of the pool.
 	defer func() { _ = recover() }()
 	due := slices.DeleteFunc(q.Expiries(p), func(e Expiry) bool { return !e.Due(now) })
 	if len(due) == 0 {

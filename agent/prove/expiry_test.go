@@ -46,7 +46,7 @@ func TestKeysOfDnfAndOfDownloadsAreWatched(t *testing.T) {
 	w.Write(t, "etc/pki/rpm-gpg/other", key)
 	got := w.Own(t.Context(), s)
 	if got[0].Failure.GetSubject() != "repository/vendor" || got[1].Failure.GetSubject() != "download//etc/pki/rpm-gpg/other" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want an expiry warning for each key", got)
 	}
 }
 
@@ -54,6 +54,6 @@ func TestPanicOverAKeyLeavesTheProofAlone(t *testing.T) {
 	proof := file.Kind.Proofs[0]
 	proof.Expiries = func(*prove.Round) []prove.Expiry { panic("a strange key") }
 	if got := provetest.New(t, proof).Own(t.Context(), provetest.State())[0]; got.State != agentv1.ProofState_PROOF_STATE_PROVEN {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want it proven", got)
 	}
 }

@@ -2,4 +2,4 @@ package prove
 
 const MinSilence = minSilence
 
-var ErrSilent, ErrNotNow = errSilent, errNotNow
+var ErrSilent, ErrServerFailure = errSilent, errServerFailure

@@ -34,6 +34,8 @@ type source struct {
 	err error
 }
 
+// sources returns the DNS servers that must agree on a name: the agent's stub resolver, the first server in resolv.conf, and the
+// cluster's servers.
 func (p *Prover) sources(s *desired.State) []source {
 	first, err := p.resolvConf()
 	list := []source{
@@ -85,16 +87,16 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	if err != nil || fqdn == "" {
 		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
-	list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts && p.hasOwnNames(s, address) })
-	problems := p.askAll(ctx, list, zone.ReverseName(addr), typePTR, strings.ToLower(fqdn))
-	if problem := p.programsReverse(ctx, s, address, fqdn); problem != "" {
+	list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts && p.mayHaveAliases(s, address) })
+	problems := p.checkSources(ctx, list, zone.ReverseName(addr), typePTR, strings.ToLower(fqdn))
+	if problem := p.checkSystemReverse(ctx, s, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
 	}
 	return Mismatch(address+" is "+fqdn, problems, ResolveIt)
 }
 
-// hasOwnNames reports whether an address is this machine's, and may have aliases: in further lines of /etc/hosts, or as a kept host name.
-func (p *Prover) hasOwnNames(s *desired.State, address string) bool {
+// mayHaveAliases reports whether an address is this machine's, and may have aliases: in further lines of /etc/hosts, or as a kept host name.
+func (p *Prover) mayHaveAliases(s *desired.State, address string) bool {
 	if address != s.Machine.GetAddress() {
 		return false
 	}
@@ -114,15 +116,15 @@ const ResolveIt = "see dns records of the machine, and the resolver of the machi
 // peerNames proves a peer's names, both ways, as this machine sees them.
 func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.Member) Verdict {
 	if address, err := netip.ParseAddr(peer.Address); err == nil && (peer.Fqdn == s.Machine.GetFqdn() || s.Pool.GetAudit()) {
-		// If the peer holds this machine's slot, /etc/hosts rightly gives programs this machine's address for the name. In audit mode, this
-		// machine's resolver may never have been set up, which is not the peer's fault.
+		// Skip the system resolver. If the peer has the same name as this machine (one replaces the other), /etc/hosts correctly maps
+		// that name to this machine. In audit mode, the resolver may never have been set up, which is not the peer's fault.
 		list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts })
 		if s.Pool.GetAudit() {
-			// Nothing of ours may be on port 53, so the stub is asked at its own.
+			// In audit mode the agent may not be listening on port 53, so query the stub on its own port.
 			loopback, _, _ := net.SplitHostPort(p.Stub)
 			list[0].servers = []string{net.JoinHostPort(loopback, strconv.Itoa(ports.Stub))}
 		}
-		return Mismatch(peer.Fqdn+" is "+peer.Address, p.askAll(ctx, list, peer.Fqdn, addressType(address), address.String()), ResolveIt)
+		return Mismatch(peer.Fqdn+" is "+peer.Address, p.checkSources(ctx, list, peer.Fqdn, addressType(address), address.String()), ResolveIt)
 	}
 	var forward, reverse Verdict
 	var wg sync.WaitGroup
@@ -139,19 +141,19 @@ func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.
 	return reverse
 }
 
-// askAll asks all sources and returns what is wrong, in the order of the sources.
-func (p *Prover) askAll(ctx context.Context, list []source, name string, kind uint16, want string) []string {
+// checkSources queries all sources, and describes the answers that differ from want, in the order of the sources.
+func (p *Prover) checkSources(ctx context.Context, list []source, name string, kind uint16, want string) []string {
 	problems := make([]string, len(list))
 	InParallel(len(list), func(i int) {
-		if problem := p.askOne(ctx, list[i], name, kind, want); problem != "" {
+		if problem := p.checkSource(ctx, list[i], name, kind, want); problem != "" {
 			problems[i] = list[i].name + ": " + problem
 		}
 	})
 	return slices.DeleteFunc(problems, func(s string) bool { return s == "" })
 }
 
-// askOne asks all servers of a source and returns what is wrong with it, or "".
-func (p *Prover) askOne(ctx context.Context, src source, name string, kind uint16, want string) string {
+// checkSource queries all servers of a source. It describes a wrong or missing answer, or returns "".
+func (p *Prover) checkSource(ctx context.Context, src source, name string, kind uint16, want string) string {
 	if src.err != nil {
 		return src.err.Error()
 	}
@@ -163,7 +165,7 @@ func (p *Prover) askOne(ctx context.Context, src source, name string, kind uint1
 			data = withoutShort(data, want)
 		}
 		switch {
-		case errors.Is(err, errSilent), src.mayBeSilent && errors.Is(err, errNotNow):
+		case errors.Is(err, errSilent), src.mayBeSilent && errors.Is(err, errServerFailure):
 			silent[i] = true
 		case err != nil:
 			answers[i] = err.Error()
@@ -230,14 +232,14 @@ func (p *Prover) Agreement(ctx context.Context, s *desired.State) Verdict {
 		names = append(names, named{m.Fqdn, m.Address})
 	}
 	wrong := make([]string, len(names))
-	InParallel(len(names), func(i int) { wrong[i] = p.disagree(ctx, s, names[i].fqdn, names[i].address) })
+	InParallel(len(names), func(i int) { wrong[i] = p.describeDisagreement(ctx, s, names[i].fqdn, names[i].address) })
 	return Mismatch(expected, slices.DeleteFunc(wrong, func(w string) bool { return w == "" }),
 		"see /etc/hosts, /etc/nsswitch.conf and /etc/resolv.conf of the machine")
 }
 
-// disagree compares the system resolver with the stub for a name and its address. It returns "" if they agree or if the machine
+// describeDisagreement compares the system resolver with the stub for a name and its address. It returns "" if they agree or if the machine
 // cannot decide by itself.
-func (p *Prover) disagree(ctx context.Context, s *desired.State, fqdn, text string) string {
+func (p *Prover) describeDisagreement(ctx context.Context, s *desired.State, fqdn, text string) string {
 	address, err := netip.ParseAddr(text)
 	if err != nil || fqdn == "" {
 		return "" // it has no address yet
@@ -257,15 +259,15 @@ func (p *Prover) disagree(ctx context.Context, s *desired.State, fqdn, text stri
 	if err != nil {
 		return text + ": DNS has no answer"
 	}
-	if problem := p.programsReverse(ctx, s, text, fqdn); problem != "" || !slices.Equal(direct, []string{strings.ToLower(fqdn)}) {
+	if problem := p.checkSystemReverse(ctx, s, text, fqdn); problem != "" || !slices.Equal(direct, []string{strings.ToLower(fqdn)}) {
 		return fmt.Sprintf("%s: programs get %s, DNS says %s", text, cmp.Or(problem, fqdn), cmp.Or(strings.Join(direct, ", "), "nothing"))
 	}
 	return ""
 }
 
-// programsReverse asks for the names of an address as programs do, and returns what is wrong. /etc/hosts may have the short
-// name after the full one, which is the canonical one by coming first (hosts(5)).
-func (p *Prover) programsReverse(ctx context.Context, s *desired.State, address, fqdn string) string {
+// checkSystemReverse looks up the names of an address with the system resolver. It describes a wrong result, or returns "". /etc/hosts
+// may list the short name after the full one, which is canonical because it comes first (hosts(5)).
+func (p *Prover) checkSystemReverse(ctx context.Context, s *desired.State, address, fqdn string) string {
 	names, err := p.Reversed(ctx, address)
 	if err != nil {
 		return LookupError(err)
@@ -276,7 +278,7 @@ func (p *Prover) programsReverse(ctx context.Context, s *desired.State, address,
 	}
 	fqdn = strings.ToLower(fqdn)
 	short, _, _ := strings.Cut(fqdn, ".")
-	other := func(n string) bool { return n != fqdn && n != short && !p.hasOwnNames(s, address) }
+	other := func(n string) bool { return n != fqdn && n != short && !p.mayHaveAliases(s, address) }
 	if len(names) == 0 || names[0] != fqdn || slices.ContainsFunc(names, other) {
 		return cmp.Or(strings.Join(names, ", "), "nothing")
 	}
@@ -285,7 +287,7 @@ func (p *Prover) programsReverse(ctx context.Context, s *desired.State, address,
 
 // AskAddress asks all sources for a name's addresses, and returns what is wrong unless each has only the given one.
 func (p *Prover) AskAddress(ctx context.Context, s *desired.State, fqdn string, address netip.Addr) []string {
-	return p.askAll(ctx, p.sources(s), fqdn, addressType(address), address.String())
+	return p.checkSources(ctx, p.sources(s), fqdn, addressType(address), address.String())
 }
 
 // AskName asks the stub and each of the cluster's servers by itself for the names of the machine's address, and returns what is wrong
@@ -299,7 +301,7 @@ func (p *Prover) AskName(ctx context.Context, s *desired.State) (wrong []string,
 	for _, server := range servers[:min(len(servers), maxServers+1)] {
 		// An unreachable server cannot return a second PTR. dns.reverse covers the case that none answers.
 		src := source{servers: []string{server}, mayBeSilent: server != p.Stub}
-		if problem := p.askOne(ctx, src, zone.ReverseName(addr), typePTR, strings.ToLower(s.Machine.GetFqdn())); problem != "" {
+		if problem := p.checkSource(ctx, src, zone.ReverseName(addr), typePTR, strings.ToLower(s.Machine.GetFqdn())); problem != "" {
 			wrong = append(wrong, server+": "+problem)
 		}
 	}

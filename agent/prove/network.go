@@ -76,7 +76,7 @@ func (p *Prover) PrimaryLink(s *desired.State) (Link, bool) {
 
 // vpnPeer proves that a peer answers through the VPN, which implies a completed handshake.
 func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Member) Verdict {
-	// Above the mesh limit, members behind a relay are not in s.VPN.
+	// In a VPN that is too large for a full mesh, s.VPN omits the members behind a relay.
 	text := peer.VpnAddress
 	if at := slices.IndexFunc(s.VPN, func(n *agentv1.VpnNode) bool { return n.MachineId == peer.MachineId }); at >= 0 {
 		text = s.VPN[at].Address
@@ -88,7 +88,7 @@ func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Me
 	expected := fmt.Sprintf("%s answers a ping through the VPN", address)
 	switch err := p.Ping(ctx, address, 0); {
 	case err == nil:
-		return Proven(expected, expected+p.lostSize(ctx, address))
+		return Proven(expected, expected+p.mtuWarning(ctx, address))
 	case errors.Is(err, os.ErrPermission):
 		return Unprovable(expected, "the agent may not send a ping", "grant the agent CAP_NET_RAW")
 	case !p.mustAnswer(peer):
@@ -97,10 +97,10 @@ func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Me
 	return Failed(expected, "no answer", "see wg show "+vpnLink+" on both: UDP port "+strconv.Itoa(int(s.Machine.GetVpn().GetPort()))+" must be open between them, and their clocks right")
 }
 
-// lostSize describes the loss of packets as large as the VPN's MTU, or returns "". That fails no proof, because a network that loses
-// them still serves many pools.
-func (p *Prover) lostSize(ctx context.Context, address netip.Addr) string {
-	all, _ := p.Links() // the proof vpn reports that
+// mtuWarning returns a warning if pings as large as the VPN's MTU get lost, or "". That does not fail the proof, because many pools
+// work on such a network.
+func (p *Prover) mtuWarning(ctx context.Context, address netip.Addr) string {
+	all, _ := p.Links() // The "vpn" proof reports this error.
 	at := slices.IndexFunc(all, func(l Link) bool { return l.Name == vpnLink })
 	if at < 0 || p.Ping(ctx, address, all[at].MTU) == nil || ctx.Err() != nil {
 		return ""

@@ -9,7 +9,7 @@ import (
 
 func TestPing(t *testing.T) {
 	for _, a := range []string{"127.0.0.1", "::1"} {
-		// Only root may; a namespace may have no IPv6.
+		// Tolerate a missing permission, because only root may ping, and errors for ::1, because the namespace may have no IPv6.
 		err := errors.Join(ping(t.Context(), netip.MustParseAddr(a), 0), ping(t.Context(), netip.MustParseAddr(a), 1420))
 		if err != nil && !errors.Is(err, os.ErrPermission) && a == "127.0.0.1" {
 			t.Errorf("%s: %v", a, err)
@@ -20,6 +20,6 @@ func TestPing(t *testing.T) {
 func TestLinksOfThisMachine(t *testing.T) {
 	all, err := links()
 	if err != nil || len(all) == 0 {
-		t.Fatalf("%v, %v", all, err)
+		t.Fatalf("links = %v, %v; want at least one", all, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/distro"
 )
 
-// operatingSystem proves the operating system by os-release(5).
+// operatingSystem verifies that os-release(5) shows the distribution and release that the manifest asks for.
 func operatingSystem(p *Round) Verdict {
 	want := p.State.Machine.GetOs()
 	expected := strings.TrimSpace(want.GetDistribution() + " " + want.GetRelease())
@@ -28,11 +28,11 @@ func operatingSystem(p *Round) Verdict {
 	if kernel, err := p.Host.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		found += ", Linux " + string(bytes.TrimSpace(kernel))
 	}
-	right := want.GetDistribution() == "" || want.GetDistribution() == release["ID"]
+	matches := want.GetDistribution() == "" || want.GetDistribution() == release["ID"]
 	if r := want.GetRelease(); r != "" && !distro.IsRelease(release["ID"], release["VERSION_ID"], r) && r != release["VERSION_CODENAME"] {
-		right = false
+		matches = false
 	}
-	if !right {
+	if !matches {
 		return Failed(expected, found, "replace the machine: its image has another operating system")
 	}
 	return Proven(expected, found)

@@ -23,7 +23,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestWhatIsPreservedIsProven converges a machine that has things of its own. They must survive, and all proofs must hold.
+// Each case converges a machine that has existing content which the manifest does not mention. That content must survive, and every
+// assumption must be proven.
 func TestWhatIsPreservedIsProven(t *testing.T) {
 	const (
 		keys   = "home/admin/.ssh/authorized_keys"
@@ -91,7 +92,7 @@ func TestWhatIsPreservedIsProven(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, p := range w.Own(t.Context(), s) {
-				if p.State != yes {
+				if p.State != stateProven {
 					t.Errorf("got %v, want it proven", p)
 				}
 			}

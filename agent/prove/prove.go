@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// Timeout bounds a set of proofs, except those that are patient.
+	// Timeout limits a round of proofs, except for those that set [Proof.Patient].
 	Timeout = 2 * time.Second
 	// ProbeTimeout bounds one connection.
 	ProbeTimeout = time.Second
@@ -50,7 +50,8 @@ type Config struct {
 	SilentUpstreams func(ctx context.Context) []netip.AddrPort
 }
 
-// Prover runs proofs. It is safe for concurrent use.
+// Prover runs proofs: independent observations of whether the machine and its peers are as the manifest describes. It is safe for
+// concurrent use.
 type Prover struct {
 	Config
 
@@ -64,7 +65,7 @@ type Prover struct {
 	Ping     func(ctx context.Context, address netip.Addr, size int) error
 	// timeServers has the newest answer of each time server.
 	timeServers timeServers
-	// failing has the IDs of the peers that had to answer in the last round and failed a proof.
+	// failing has the IDs of the peers that failed a proof in the last round while they were expected to be up. See mustAnswer.
 	failing atomic.Pointer[[]string]
 }
 
@@ -97,13 +98,14 @@ type Proof struct {
 	Wanted func(*desired.State) bool
 	// Covers lists the kinds of resources whose check can fail the proof.
 	Covers []string
-	// Waits says that those resources may wait for the machine's turn, which excuses a difference.
+	// Waits means that changes to those resources may be deferred until the machine may interrupt its services. A deferred change does
+	// not fail the proof.
 	Waits bool
 	// Observe looks at the machine without the code that applied the setting. See [Both] for how Covers adds to its verdict.
 	Observe func(*Round) Verdict
 	// Judge gives the whole verdict, for a proof that weighs the resources' checks itself or uses the network.
 	Judge func(context.Context, *Round) Verdict
-	// Patient frees Judge from [Timeout], so that it must set its own limit.
+	// Patient exempts Judge from [Timeout], so it must set its own timeout.
 	Patient bool
 	// Expiries, if set, returns the deadlines of the keys and certificates that the proof covers. Those that are due become the proof's
 	// failure, unless it has another, and never change its state. See [WarnsOfExpiry].
@@ -135,7 +137,7 @@ func (p *Prover) Own(whole context.Context, s *desired.State) []*agentv1.Proof {
 	set := make([]*agentv1.Proof, len(wanted))
 	InParallel(len(wanted), func(i int) {
 		q := wanted[i]
-		set[i] = answer(q.Name, s.Machine.GetMachineId(), func() (v Verdict) {
+		set[i] = runProof(q.Name, s.Machine.GetMachineId(), func() (v Verdict) {
 			switch {
 			case q.Patient:
 				v = q.Judge(whole, round)
@@ -188,7 +190,7 @@ func (p *Prover) Peers(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	InParallel(len(peers), func(i int) {
 		sets[i] = make([]*agentv1.Proof, len(list))
 		InParallel(len(list), func(j int) {
-			sets[i][j] = answer(list[j].Name, peers[i].MachineId, func() Verdict { return list[j].judge(p, ctx, s, peers[i]) })
+			sets[i][j] = runProof(list[j].Name, peers[i].MachineId, func() Verdict { return list[j].judge(p, ctx, s, peers[i]) })
 		})
 	})
 	var failing []string
@@ -201,8 +203,9 @@ func (p *Prover) Peers(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	return slices.Concat(sets...)
 }
 
-// mustAnswer reports whether a peer's silence fails a proof. A peer that is not ready may be booting. One that has lost its readiness to
-// a failed proof of ours is not excused by that, or the failure would erase itself.
+// mustAnswer reports whether a proof fails if the peer does not respond. A peer that is not ready may still be booting, so it need not
+// respond. The exception is a peer that failed one of our proofs in the last round: that failure may be why it is not ready, and would
+// otherwise clear itself.
 func (p *Prover) mustAnswer(peer *agentv1.Member) bool {
 	failing := p.failing.Load()
 	return peer.Ready || failing != nil && slices.Contains(*failing, peer.MachineId)
@@ -210,9 +213,9 @@ func (p *Prover) mustAnswer(peer *agentv1.Member) bool {
 
 func hasFailed(p *agentv1.Proof) bool { return p.State == agentv1.ProofState_PROOF_STATE_FAILED }
 
-// answer runs a proof. A panic makes only this proof unprovable. Missing texts get defaults, so that every verdict other than proven has
+// runProof runs a proof. A panic makes only this proof unprovable. Missing texts get defaults, so that every verdict other than proven has
 // a finding and a remedy.
-func answer(name agentv1.Proof_Name, machine string, judge func() Verdict) (result *agentv1.Proof) {
+func runProof(name agentv1.Proof_Name, machine string, judge func() Verdict) (result *agentv1.Proof) {
 	var v Verdict
 	defer func() {
 		if defect := recover(); defect != nil {
@@ -223,7 +226,7 @@ func answer(name agentv1.Proof_Name, machine string, judge func() Verdict) (resu
 		}
 		result = &agentv1.Proof{
 			Assumption: name.Assumption(), Machine: machine, State: v.State, StillServes: v.StillServes,
-			Expected: bounded(cmp.Or(v.Expected, name.Assumption())), Found: bounded(v.Found), Remedy: bounded(v.Remedy), Failure: v.Failure,
+			Expected: clipText(cmp.Or(v.Expected, name.Assumption())), Found: clipText(v.Found), Remedy: clipText(v.Remedy), Failure: v.Failure,
 		}
 	}()
 	v = judge()
@@ -239,7 +242,7 @@ func InParallel(n int, f func(i int)) {
 	wg.Wait()
 }
 
-func bounded(s string) string {
+func clipText(s string) string {
 	if len(s) > maxText {
 		s = s[:maxText-3] + "…"
 	}

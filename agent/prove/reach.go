@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// A port counts as silent after silenceTurns times the response time of another port of the same machine, but after at least minSilence and
-// at most ProbeTimeout.
+// A port is considered blocked if it does not respond within silenceFactor times the response time of another port of the same machine.
+// The wait is at least minSilence and at most ProbeTimeout.
 const (
-	silenceTurns = 20
-	minSilence   = 250 * time.Millisecond
+	silenceFactor = 20
+	minSilence    = 250 * time.Millisecond
 )
 
 // maxLine bounds the banner of a probed port. RFC 4253 section 4.2 allows 255 bytes.
@@ -35,8 +35,8 @@ const (
 	Mute
 )
 
-// Connect dials a port and waits up to patience for its first line. With zero patience it reads nothing.
-func (p *Prover) Connect(ctx context.Context, address string, port uint32, patience time.Duration) (Reply, string) {
+// Connect dials a TCP port and waits up to readTimeout for its first line, which it returns. If readTimeout is zero, it reads nothing.
+func (p *Prover) Connect(ctx context.Context, address string, port uint32, readTimeout time.Duration) (Reply, string) {
 	dialing, cancel := context.WithTimeout(ctx, ProbeTimeout)
 	defer cancel()
 	conn, err := p.Dial(dialing, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))
@@ -50,7 +50,7 @@ func (p *Prover) Connect(ctx context.Context, address string, port uint32, patie
 		return Unreachable, ""
 	}
 	defer func() { _ = conn.Close() }() // only read from
-	if patience == 0 || conn.SetReadDeadline(time.Now().Add(patience)) != nil {
+	if readTimeout == 0 || conn.SetReadDeadline(time.Now().Add(readTimeout)) != nil {
 		return Connected, ""
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })

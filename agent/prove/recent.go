@@ -6,11 +6,12 @@ import (
 	"time"
 )
 
-// reuseFor is how long the good result of a costly probe may be used again.
+// reuseFor is how long the successful result of an expensive probe stays cached.
 const reuseFor = 10 * time.Second
 
-// Recent remembers the good results of probes that are slow or start a process, so that rounds in quick succession need not repeat them.
-// Its owner replaces it whenever a result may have changed, which also bounds its size. The zero value is ready.
+// Recent caches the successful results of probes that are slow or start a process, so that verifying a machine again shortly afterwards
+// need not repeat them. Its owner replaces it whenever a result may have changed, which also limits its size. The zero value is ready
+// to use.
 type Recent struct {
 	results sync.Map
 }

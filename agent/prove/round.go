@@ -12,13 +12,13 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Round is what the proofs of one set share.
+// Round is the context shared by all proofs in one verification of the machine.
 type Round struct {
 	*Prover
 	State *desired.State
 	// Run returns the results of the resource checks. It waits for them until the proofs' deadline.
 	Run func() (*converge.Run, error)
-	// Shared holds what several proofs look up only once.
+	// Shared caches lookups that several proofs need.
 	Shared sync.Map
 }
 
@@ -36,7 +36,7 @@ func (p *Prover) startCheck(ctx context.Context) (run func() (*converge.Run, err
 		case <-done:
 		case <-ctx.Done():
 		}
-		// A patient proof may ask after the deadline, and must still get the result of a check that has ended.
+		// Prefer the result to the deadline, because a proof that sets Patient may call this after the deadline.
 		select {
 		case <-done:
 			return r, err
@@ -86,7 +86,8 @@ func (p *Round) Resources(what string, kinds ...string) Verdict {
 	return v
 }
 
-// UnlessFailing returns what was seen, unless a resource of the kind fails or differs in an audit. A wait for a turn does not count.
+// UnlessFailing returns the observed verdict seen, unless a resource of the kind is [Failing]. In that case it returns the resources'
+// verdict.
 func (p *Round) UnlessFailing(kind string, seen Verdict) Verdict {
 	v := p.Resources(kind+" settings", kind)
 	if v.State != agentv1.ProofState_PROOF_STATE_FAILED {
@@ -98,7 +99,8 @@ func (p *Round) UnlessFailing(kind string, seen Verdict) Verdict {
 	return v
 }
 
-// Failing reports whether a resource of the kind is left as it is for another reason than a turn or a refusal, as in an audit.
+// Failing reports whether a resource of the kind has an error, including a difference in audit mode. A change that is only deferred or
+// was refused by validation is not treated as an error.
 func Failing(run *converge.Run, kind string) bool {
 	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool {
 		return strings.HasPrefix(o.Resource, kind+"/") && o.Err != nil && !o.Deferred()

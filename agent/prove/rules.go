@@ -12,17 +12,18 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// peerFirewall proves that a peer blocks the canary port, whose listener the peer proves itself. It also proves that the peer allows the
-// agent's own port and one port from the pool's rules.
+// peerFirewall verifies a peer's firewall from outside. The peer must block the canary port, on which its agent listens although no
+// rule allows it. Because a dead machine would be silent too, the peer must also respond on a port from the pool's rules or, without
+// one, on the agent's own port.
 func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agentv1.Member) Verdict {
-	rule, confirm := allowedPort(s), uint32(ConfirmPort)
+	rulePort, agentPort := allowedPort(s), uint32(ConfirmPort)
 	if dropped(s, ConfirmPort) {
-		confirm = 0
+		agentPort = 0
 	}
-	if rule == 0 && confirm == 0 {
+	if rulePort == 0 && agentPort == 0 {
 		return Unprovable(fmt.Sprintf("port %d denied", CanaryPort), "no rule allows this pool a TCP port, so that silence proves nothing", "allow one, such as ssh")
 	}
-	port := cmp.Or(rule, confirm)
+	port := cmp.Or(rulePort, agentPort)
 	expected := fmt.Sprintf("port %d denied, port %d allowed", CanaryPort, port)
 	to, err := netip.ParseAddr(peer.Address)
 	if err != nil || !EgressAllows(s, to, port) {
@@ -34,8 +35,8 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	defer cancel()
 	began := time.Now()
 	denied, greeted := make(chan Reply, 1), make(chan Reply, 1)
-	silence := "silence of " + peer.MachineId + " at " + peer.Address
-	_, wasSilent := Recall(ctx, silence)
+	cacheKey := "silence of " + peer.MachineId + " at " + peer.Address
+	_, wasSilent := Recall(ctx, cacheKey)
 	if wasSilent {
 		denied <- Silent
 	} else {
@@ -44,19 +45,19 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 			denied <- r
 		}()
 	}
-	go func() { greeted <- p.greeted(ctx, peer, confirm) }()
+	go func() { greeted <- p.probeAgentPort(ctx, peer, agentPort) }()
 	var allowed Reply
-	if rule == 0 {
+	if rulePort == 0 {
 		allowed = <-greeted
 	} else {
-		allowed, _ = p.Connect(ctx, peer.Address, rule, 0)
+		allowed, _ = p.Connect(ctx, peer.Address, rulePort, 0)
 	}
 	if took := time.Since(began); reached(allowed) {
 		// If the canary port were open, the same kernel would answer for it about as fast.
-		defer time.AfterFunc(max(silenceTurns*took, minSilence)-took, cancel).Stop()
+		defer time.AfterFunc(max(silenceFactor*took, minSilence)-took, cancel).Stop()
 	}
 	canary := <-denied
-	if rule != 0 && <-greeted == Mute {
+	if rulePort != 0 && <-greeted == Mute {
 		allowed = Mute
 	}
 	switch {
@@ -66,7 +67,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 		return v
 	case reached(allowed):
 		if !wasSilent {
-			Remember(ctx, silence, "")
+			Remember(ctx, cacheKey, "")
 		}
 		return Proven(expected, expected)
 	case allowed == Mute:
@@ -77,8 +78,8 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	return Unprovable(expected, "the machine does not answer", "wait until it is up")
 }
 
-// greeted probes the agent's own port on a peer. It returns Mute if another machine's ID is sent.
-func (p *Prover) greeted(ctx context.Context, peer *agentv1.Member, port uint32) Reply {
+// probeAgentPort probes the agent's own port on a peer. It returns Mute if another machine's ID is sent.
+func (p *Prover) probeAgentPort(ctx context.Context, peer *agentv1.Member, port uint32) Reply {
 	if port == 0 {
 		return Silent
 	}
@@ -94,7 +95,7 @@ func (p *Prover) greeted(ctx context.Context, peer *agentv1.Member, port uint32)
 
 // allowedPort returns a TCP port that this machine may reach on its peers, or 0. It prefers a rule that names the pool.
 func allowedPort(s *desired.State) uint32 {
-	var anyone uint32
+	var fallback uint32
 	for _, r := range s.Pool.GetFirewall().GetRules() {
 		if r.Drop || r.Protocol != "tcp" || len(r.Ports) == 0 || dropped(s, r.Ports[0].First) {
 			continue
@@ -102,11 +103,11 @@ func allowedPort(s *desired.State) uint32 {
 		if slices.Contains(r.Pools, s.Machine.GetPool()) {
 			return r.Ports[0].First
 		}
-		if anyone == 0 && namesThisMachine(s, r) {
-			anyone = r.Ports[0].First
+		if fallback == 0 && namesThisMachine(s, r) {
+			fallback = r.Ports[0].First
 		}
 	}
-	return anyone
+	return fallback
 }
 
 // dropped reports whether a rule refuses connections of this machine to a TCP port.
@@ -132,7 +133,10 @@ func within(r *agentv1.FirewallRule, a netip.Addr) bool {
 // Covers reports whether a rule applies to a TCP port.
 func Covers(r *agentv1.FirewallRule, port uint32) bool {
 	within := func(p *agentv1.PortRange) bool { return p.First <= port && port <= p.Last }
-	return r.Protocol == "any" || r.Protocol != "udp" && slices.ContainsFunc(r.Ports, within)
+	if r.Protocol == "any" {
+		return true
+	}
+	return r.Protocol != "udp" && slices.ContainsFunc(r.Ports, within)
 }
 
 // EgressAllows reports whether the pool's egress rules allow a TCP connection. The ports of the proofs are always allowed.

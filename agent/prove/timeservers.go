@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxTimeServers bounds the servers that are asked at once, and timeTries the queries to one whose answers decide nothing.
+	// maxTimeServers limits the servers that are queried at once, and timeTries the queries to a server whose answers are inconclusive.
 	maxTimeServers = 4
 	timeTries      = 3
 	// Proofs repeat twice a second while any of them fails, and public servers block clients that ask so often. A server is therefore
@@ -50,7 +50,8 @@ func stepSince(t time.Time) time.Duration {
 
 type timeQuery func(ctx context.Context, server string) (ntp.Answer, error)
 
-// timeServers remembers what time servers have answered, and limits how often each is asked. The zero value is ready.
+// timeServers caches the answers of NTP servers and rate-limits the queries to each. An answer is conclusive if it shows the clock
+// within the tolerance, or beyond it by more than the measurement's uncertainty. The zero value is ready to use.
 type timeServers struct {
 	mu     sync.Mutex
 	byName map[string]timeServer
@@ -80,10 +81,10 @@ func (t *timeServers) ask(ctx context.Context, query timeQuery, names []string, 
 
 // timeServer is what is known of one server.
 type timeServer struct {
-	// last is the newest reading that decided a proof, and tolerance is that proof's.
+	// last is the newest conclusive reading, and tolerance the tolerance that it was compared with.
 	last      reading
 	tolerance time.Duration
-	// problem says why the newest query decided nothing. It is empty if that query gave last.
+	// problem says why the newest query was inconclusive. It is empty if that query produced last.
 	problem string
 	// next is when the server may be asked again.
 	next time.Time
@@ -92,10 +93,11 @@ type timeServer struct {
 // due reports whether the server's pause has ended, or its answer is outdated because the clock was set or the tolerance has changed.
 func (s *timeServer) due(tolerance time.Duration) bool {
 	outdated := s.tolerance != tolerance || stepSince(s.last.at).Abs() > time.Millisecond
-	return !time.Now().Before(s.next) || s.problem == "" && outdated
+	pauseEnded := !time.Now().Before(s.next)
+	return pauseEnded || (s.problem == "" && outdated)
 }
 
-// measure queries the server until an answer decides the proof.
+// measure queries the server until an answer is conclusive, at most timeTries times.
 func (s *timeServer) measure(ctx context.Context, query timeQuery, name string, tolerance time.Duration) {
 	s.problem, s.next = name+" answers too slowly for a measurement", time.Now().Add(pauseAfterFailure)
 	for try := range timeTries {
@@ -121,8 +123,9 @@ func (s *timeServer) measure(ctx context.Context, query timeQuery, name string, 
 	}
 }
 
-// remembered returns the last reading as it stands now, and whether it decides the proof however the clock has drifted since.
-func (s *timeServer) remembered(tolerance time.Duration) (reading, bool) {
+// extrapolate returns the last reading, adjusted for steps of the clock and the worst possible drift since. It reports whether the
+// reading is still conclusive.
+func (s *timeServer) extrapolate(tolerance time.Duration) (reading, bool) {
 	r := s.last
 	if r.at.IsZero() {
 		return r, false
@@ -130,7 +133,9 @@ func (s *timeServer) remembered(tolerance time.Duration) (reading, bool) {
 	age := time.Since(r.at)
 	r.offset -= stepSince(r.at)
 	r.uncertainty += time.Duration(float64(age) * maxDrift)
-	return r, r.within(tolerance-r.uncertainty) || r.certainlyBeyond(tolerance) && age < wrongFor
+	stillRight := r.within(tolerance - r.uncertainty)
+	stillWrong := r.certainlyBeyond(tolerance) && age < wrongFor
+	return r, stillRight || stillWrong
 }
 
 // describeTimeError says what a server did, without the ports and addresses that vary between queries.

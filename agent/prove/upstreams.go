@@ -7,7 +7,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// warnOfUpstreams adds a warning to a proven verdict while the DNS servers for outside names are silent. The cluster's names do not need them.
+// warnOfUpstreams adds a warning to a successful result if no upstream DNS server responds. It is only a warning because the cluster's
+// own names resolve without them.
 func (p *Prover) warnOfUpstreams(ctx context.Context, v Verdict) Verdict {
 	if p.SilentUpstreams == nil || v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 		return v

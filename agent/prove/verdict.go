@@ -10,22 +10,22 @@ import (
 // Repairs is the remedy for most differences: the agent repairs them itself.
 const Repairs = "the agent repairs it in its next run"
 
-// Verdict is the result of a proof.
+// Verdict is the result of verifying one assumption about a machine: its state, what was expected, what was found, and how to fix it.
 type Verdict struct {
 	State                   agentv1.ProofState
 	Expected, Found, Remedy string
-	// Failure is set if more is known about a failed proof than what was found.
+	// Failure, if set, has structured details such as log lines.
 	Failure *agentv1.Failure
-	// StillServes is set on a failed proof of services or of a peer's firewall if clients are served all the same.
+	// StillServes is set on a failed proof of services or of a peer's firewall if the machine nevertheless serves its clients.
 	StillServes bool
 }
 
-// Proven is the verdict on an assumption that holds.
+// Proven returns the verdict for an assumption that is true.
 func Proven(expected, found string) Verdict {
 	return Verdict{State: agentv1.ProofState_PROOF_STATE_PROVEN, Expected: expected, Found: found}
 }
 
-// Failed is the verdict on an assumption that does not hold.
+// Failed returns the verdict for an assumption that is false.
 func Failed(expected, found, remedy string) Verdict {
 	return Verdict{State: agentv1.ProofState_PROOF_STATE_FAILED, Expected: expected, Found: found, Remedy: remedy}
 }
@@ -54,12 +54,13 @@ func Both(resource, seen Verdict) Verdict {
 	return seen
 }
 
-// Blind is the verdict when the observation itself fails.
+// Blind returns an unprovable verdict for an observation that itself failed with err.
 func Blind(expected string, err error) Verdict {
 	return Unprovable(expected, "cannot look: "+FirstLine(err.Error()), "see dmesg on the machine, and the agent's log")
 }
 
-// Noting adds to a proven verdict what an operator should know although the manifest allows it.
+// Noting appends the note "what: names" to a proven verdict, unless names is empty. It is for findings that the manifest allows but
+// that an operator should know about.
 func (v Verdict) Noting(what string, names []string) Verdict {
 	if v.State == agentv1.ProofState_PROOF_STATE_PROVEN && len(names) > 0 {
 		v.Found += "; " + what + ": " + strings.Join(names, ", ")
@@ -67,7 +68,7 @@ func (v Verdict) Noting(what string, names []string) Verdict {
 	return v
 }
 
-// Advising is Noting with a remedy, which makes `verify` show the note.
+// Advising is like Noting, but also adds a remedy, which makes the `verify` command show the note.
 func (v Verdict) Advising(what string, names []string, remedy string) Verdict {
 	if v.State == agentv1.ProofState_PROOF_STATE_PROVEN && len(names) > 0 {
 		v.Remedy = strings.TrimPrefix(v.Remedy+"; "+remedy, "; ")
