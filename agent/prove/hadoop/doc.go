@@ -1,8 +1,9 @@
-// Package hadoop has the proofs of the hadoop profile.
+// Package hadoop verifies that a machine is fit to run Hadoop. Its proofs apply to pools with the hadoop profile.
 //
-// Those of names and clocks need no Hadoop on the machine. A DataNode is refused unless its address has exactly one name; Kerberos
-// uses the canonical name; Java queries PTR records directly, bypassing /etc/hosts; and a daemon whose own name resolves to loopback
-// is unreachable.
+// The proofs of names and clocks work without Hadoop installed. Names matter because a DataNode is refused unless its address has
+// exactly one name; Kerberos uses the canonical name; Java queries PTR records directly, bypassing /etc/hosts; and a daemon whose own
+// name resolves to loopback is unreachable.
 //
-// With verify.hadoopConfig, others read the installation's configuration and inspect its daemons. Only these run a program: getent(1).
+// If the manifest sets verify.hadoopConfig, further proofs read the installation's configuration and inspect its daemons. They are the
+// only ones that run a program, getent(1).
 package hadoop

@@ -22,8 +22,8 @@ const yarnSite = `<configuration>
   <property name="yarn.nodemanager.address" value="0.0.0.0:8041"/>
 </configuration>`
 
-// hadoopWorld has a healthy NameNode and NodeManager. Its getent prints the file getent/DATABASE.
-func hadoopWorld(t *testing.T) (*provetest.World, *desired.State) {
+// hadoopMachine returns a fake machine with a healthy NameNode and NodeManager. Its getent prints the file getent/DATABASE.
+func hadoopMachine(t *testing.T) (*provetest.World, *desired.State) {
 	w, s := provetest.New(t, Proofs...), provetest.State()
 	s.Pool.HadoopConfig = "/etc/hadoop"
 	s.Pool.Services = []*agentv1.Service{{Name: "nn.service"}, {Name: "nm.service"}}
@@ -63,7 +63,7 @@ func TestHadoopInstallation(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		spoil        func(*provetest.World, *desired.State)
+		change       func(*provetest.World, *desired.State)
 		fails, found string
 	}{
 		"healthy":          {drop(), "", ""},
@@ -78,8 +78,8 @@ func TestHadoopInstallation(t *testing.T) {
 		"swappiness":       {file("proc/sys/vm/swappiness", "60\n"), "swappiness", "60"},
 		"open to all":      {func(_ *provetest.World, s *desired.State) { s.Pool.Firewall.Rules[0].Ports[0].Last = 8020 }, "exposure", "port 8020 of the NameNode"},
 	} {
-		w, s := hadoopWorld(t)
-		c.spoil(w, s)
+		w, s := hadoopMachine(t)
+		c.change(w, s)
 		var fails, found []string
 		for _, p := range w.Own(t.Context(), s) {
 			if p.State != agentv1.ProofState_PROOF_STATE_PROVEN {
@@ -87,13 +87,13 @@ func TestHadoopInstallation(t *testing.T) {
 			}
 		}
 		if strings.Join(fails, " ") != c.fails || !strings.Contains(strings.Join(found, " "), c.found) {
-			t.Errorf("%s: %q fail with %q", name, fails, found)
+			t.Errorf("%s: %q fail with %q, want %q with %q", name, fails, found, c.fails, c.found)
 		}
 	}
 }
 
 func TestJavaStartsFromTheKernelsHostName(t *testing.T) {
-	w, s := hadoopWorld(t)
+	w, s := hadoopMachine(t)
 	w.Write(t, "proc/sys/kernel/hostname", "other\n")
 	w.Host.Commands.(*hosttest.Commands).Answer("getent ahosts -- other", "")
 	got := w.Own(t.Context(), s)[0]

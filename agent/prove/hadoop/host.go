@@ -28,7 +28,7 @@ const (
 	maxSwappiness = 10
 )
 
-// daemonLimits proves the limits that the running daemons really have.
+// daemonLimits verifies the limits on open files and processes of the running Hadoop daemons.
 func daemonLimits(_ context.Context, p *prove.Round, h *installation) prove.Verdict {
 	var wrong []string
 	for _, daemon := range slices.Sorted(maps.Keys(h.pids)) {

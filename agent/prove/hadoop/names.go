@@ -50,8 +50,8 @@ func privateAddress(ctx context.Context, p *prove.Round) prove.Verdict {
 	return prove.Mismatch(expected, p.AskAddress(ctx, p.State, p.State.Machine.GetFqdn(), address), prove.ResolveIt)
 }
 
-// onePointer proves that each DNS server by itself has exactly one name for the address.
-func onePointer(ctx context.Context, p *prove.Round) prove.Verdict {
+// singlePTR proves that each DNS server by itself has exactly one name for the address.
+func singlePTR(ctx context.Context, p *prove.Round) prove.Verdict {
 	wrong, err := p.AskName(ctx, p.State)
 	if err != nil {
 		return prove.Unprovable("exactly one PTR", "no address is known yet", "wait until the machine has an address")

@@ -75,8 +75,8 @@ func (c site) parse(xml string) {
 }
 
 // get returns a property or its default, with up to 20 references such as ${hadoop.tmp.dir} expanded, as Hadoop does.
-func (c site) get(name, standard string) string {
-	value := cmp.Or(c[name], standard)
+func (c site) get(name, fallback string) string {
+	value := cmp.Or(c[name], fallback)
 	for range 20 {
 		ref := prove.Between(value, "${", "}")
 		value = strings.Replace(value, "${"+ref+"}", c[ref], 1)
@@ -87,7 +87,7 @@ func (c site) get(name, standard string) string {
 // hadoopPort is a port on which a daemon listens.
 type hadoopPort struct {
 	daemon, property string
-	standard         uint32
+	defaultPort      uint32
 	// needed says that other machines of the cluster must reach it.
 	needed bool
 }
@@ -122,7 +122,7 @@ func (c site) port(of hadoopPort) uint32 {
 	if n, err := strconv.ParseUint(value[strings.LastIndexAny(value, separators)+1:], 10, 16); err == nil {
 		return uint32(n)
 	}
-	return of.standard
+	return of.defaultPort
 }
 
 // master returns the host of the NameNode or the ResourceManager, and "" for other daemons.
