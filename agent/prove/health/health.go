@@ -22,13 +22,15 @@ const (
 	maxChecks = 64
 	// maxFound bounds the reported part of an answer, in bytes.
 	maxFound = 255
-	// timeout is the default for one attempt. It also bounds the command that decides which machine goes last.
+	// timeout is the default for one attempt. It also limits the command Examine.Last, which decides which machine of a pool is changed
+	// last.
 	timeout = 10 * time.Second
 	// pause is the delay between attempts.
 	pause = time.Second
-	// Extra attempts are extraShare times the duration of an attempt apart, but at least extraPause. A slow check thus gets none.
-	extraPause = 100 * time.Millisecond
-	extraShare = 4
+	// The extra attempts of WithHurry are extraPauseFactor times the duration of an attempt apart, but at least extraPause. A slow
+	// check therefore gets none.
+	extraPause       = 100 * time.Millisecond
+	extraPauseFactor = 4
 )
 
 type hurryKey struct{}
@@ -39,7 +41,7 @@ func WithHurry(ctx context.Context, hurry func() bool) context.Context {
 	return context.WithValue(ctx, hurryKey{}, hurry)
 }
 
-// Examiner runs checks on a machine. It is safe for concurrent use.
+// Examiner runs the health checks of a manifest on the machine: commands, and TCP, HTTP and DNS probes. It is safe for concurrent use.
 type Examiner struct {
 	host *host.Host
 	// Tests replace these.
@@ -83,10 +85,10 @@ func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv
 	var gap time.Duration
 	passes := func() bool {
 		began := time.Now()
-		holds, found, exit := x.runOnce(ctx, address, c)
-		outcome.Holds, outcome.Found, outcome.Exit = holds, text.Clip(found, maxFound), int32(exit)
-		gap = max(extraPause, extraShare*time.Since(began))
-		return holds
+		passed, found, exit := x.runOnce(ctx, address, c)
+		outcome.Holds, outcome.Found, outcome.Exit = passed, text.Clip(found, maxFound), int32(exit)
+		gap = max(extraPause, extraPauseFactor*time.Since(began))
+		return passed
 	}
 	hurry, _ := ctx.Value(hurryKey{}).(func() bool)
 	for retries := c.GetRetries(); !passes() && retries > 0; retries-- {
@@ -103,7 +105,7 @@ func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv
 	return outcome
 }
 
-func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check) (holds bool, found string, exit int) {
+func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check) (passed bool, found string, exit int) {
 	within := timeout
 	if d := c.GetTimeout().AsDuration(); d > 0 {
 		within = d
@@ -115,22 +117,22 @@ func (x *Examiner) runOnce(ctx context.Context, address string, c *agentv1.Check
 	defer cancel()
 	switch {
 	case c.GetTcp() > 0:
-		holds, found = x.tcp(ctx, address, c.GetTcp())
+		passed, found = x.tcp(ctx, address, c.GetTcp())
 	case c.GetHttp() != "":
-		holds, found = x.http(ctx, c.GetHttp(), c.GetExpect())
+		passed, found = x.http(ctx, c.GetHttp(), c.GetExpect())
 	case c.GetDns() != "":
-		holds, found = x.dns(ctx, c.GetDns(), c.GetExpect())
+		passed, found = x.dns(ctx, c.GetDns(), c.GetExpect())
 	default:
 		return false, "this agent does not support the check: it is older than the server", 0
 	}
-	if !holds && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+	if !passed && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		found = fmt.Sprintf("no answer within %s", within)
 	}
-	return holds, found, 0
+	return passed, found, 0
 }
 
 // command runs a program. The check passes if it exits with 0 and its output contains expect.
-func (x *Examiner) command(ctx context.Context, command []string, within time.Duration, expect string) (holds bool, found string, exit int) {
+func (x *Examiner) command(ctx context.Context, command []string, within time.Duration, expect string) (passed bool, found string, exit int) {
 	r, err := x.host.Commands.Run(ctx, host.Command{Path: command[0], Args: command[1:], Timeout: within})
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):

@@ -22,7 +22,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func one(t *testing.T, x *Examiner, c *agentv1.Check) *agentv1.CheckOutcome {
+func runCheck(t *testing.T, x *Examiner, c *agentv1.Check) *agentv1.CheckOutcome {
 	t.Helper()
 	got, err := x.Examine(t.Context(), "127.0.0.1", &agentv1.Examine{Checks: []*agentv1.Check{c}})
 	if err != nil {
@@ -31,7 +31,7 @@ func one(t *testing.T, x *Examiner, c *agentv1.Check) *agentv1.CheckOutcome {
 	return got.Outcomes[0]
 }
 
-func TestQuestions(t *testing.T) {
+func TestEachKindOfCheck(t *testing.T) {
 	h, commands, _ := hosttest.New(t)
 	commands.Answer("good", "first\nMode: leader\n\n")
 	commands.Answer("silent", "")
@@ -77,13 +77,14 @@ func TestQuestions(t *testing.T) {
 		{&agentv1.Check{Dns: "other.example"}, false, "other.example is not found"},
 		{&agentv1.Check{}, false, "this agent does not support the check: it is older than the server"},
 	} {
-		if got := one(t, x, c.check); got.Holds != c.holds || got.Found != c.found {
-			t.Errorf("%v: %v, %q", c.check, got.Holds, got.Found)
+		if got := runCheck(t, x, c.check); got.Holds != c.holds || got.Found != c.found {
+			t.Errorf("%v: got %v, %q; want %v, %q", c.check, got.Holds, got.Found, c.holds, c.found)
 		}
 	}
 }
 
-// All are asked at once, each as often as it may be, and the slowest decides how long it takes.
+// Checks run concurrently, each with its own number of retries. The command starts to succeed after 3 s, which only the check with five
+// retries reaches.
 func TestRetriesSideBySide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, commands, _ := hosttest.New(t)
@@ -99,17 +100,17 @@ func TestRetriesSideBySide(t *testing.T) {
 			Last:   []string{"late"},
 		})
 		if err != nil || !got.Outcomes[0].Holds || got.Outcomes[1].Holds || got.Last || time.Since(began) != 3*time.Second {
-			t.Errorf("%v, %v after %s", got, err, time.Since(began))
+			t.Errorf("got %v, %v after %s; want only check a passed, after 3s", got, err, time.Since(began))
 		}
 	})
 }
 
-// A command that hangs is ended with its children, and says so.
+// A command that hangs is killed with its children, and the outcome reports the timeout.
 func TestCommandInTime(t *testing.T) {
 	h := host.Host{Root: t.TempDir(), Commands: host.Processes{}}
 	c := &agentv1.Check{Command: []string{"sh", "-c", "sleep 60 & wait"}, Timeout: durationpb.New(100 * time.Millisecond)}
-	if got := one(t, New(&h), c); got.Holds || got.Found != "sh did not end within 100ms" {
-		t.Error(got)
+	if got := runCheck(t, New(&h), c); got.Holds || got.Found != "sh did not end within 100ms" {
+		t.Errorf("got %v, want a timeout", got)
 	}
 }
 
@@ -118,8 +119,8 @@ func TestOversizedHeadersFailTheCheck(t *testing.T) {
 		w.Header().Set("Padding", strings.Repeat("x", 3*maxBody))
 	}))
 	defer server.Close()
-	if got := one(t, New(&host.Host{}), &agentv1.Check{Http: server.URL}); got.Holds {
-		t.Error(got)
+	if got := runCheck(t, New(&host.Host{}), &agentv1.Check{Http: server.URL}); got.Holds {
+		t.Errorf("got %v, want the check failed", got)
 	}
 }
 

@@ -25,7 +25,7 @@ const maxBody = 1 << 20
 const maxHeader = 1 << 20
 
 // tcp connects to a port at the machine's own address, so that a service bound only to loopback fails the check.
-func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (holds bool, found string) {
+func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (passed bool, found string) {
 	to := net.JoinHostPort(cmp.Or(address, "127.0.0.1"), strconv.FormatUint(uint64(port), 10))
 	conn, err := x.dial(ctx, "tcp", to)
 	switch {
@@ -39,7 +39,7 @@ func (x *Examiner) tcp(ctx context.Context, address string, port uint32) (holds 
 }
 
 // http sends one GET request, without a proxy, and follows no redirect.
-func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool, found string) {
+func (x *Examiner) http(ctx context.Context, address, expect string) (passed bool, found string) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return false, "the address cannot be requested"
@@ -71,7 +71,7 @@ func (x *Examiner) http(ctx context.Context, address, expect string) (holds bool
 	return false, fmt.Sprintf("it answers %s, and last %q", resp.Status, last)
 }
 
-// closingLines end indented JSON, and say nothing.
+// closingLines matches the closing brackets at the end of indented JSON, which would be useless as the quoted last line.
 var closingLines = regexp.MustCompile(`\n[\s\]}]*$`)
 
 // reason describes a connection error without the local port, which differs each time.
@@ -84,7 +84,7 @@ func reason(err error) string {
 }
 
 // dns asks the machine's resolver, as programs do.
-func (x *Examiner) dns(ctx context.Context, name, expect string) (holds bool, found string) {
+func (x *Examiner) dns(ctx context.Context, name, expect string) (passed bool, found string) {
 	got, err := x.lookup(ctx, name)
 	var missing *net.DNSError
 	switch {
@@ -99,6 +99,6 @@ func (x *Examiner) dns(ctx context.Context, name, expect string) (holds bool, fo
 	}
 	slices.Sort(list)
 	wanted, err := netip.ParseAddr(expect)
-	holds = expect == "" || err == nil && slices.Contains(list, wanted.Unmap().String())
-	return holds, strings.Join(list, ", ")
+	passed = expect == "" || err == nil && slices.Contains(list, wanted.Unmap().String())
+	return passed, strings.Join(list, ", ")
 }
