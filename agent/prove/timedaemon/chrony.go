@@ -19,6 +19,7 @@ const (
 	trackingOffset, trackingLeap, trackingColumns                                          = 4, 13, 14
 )
 
+// chronySource returns the time source that chrony has selected, with chrony's estimate of the offset if that is recent.
 func chronySource(ctx context.Context, h *host.Host) (Source, error) {
 	lines, err := outputLines(ctx, h, "chronyc", "-c", "-m", "tracking", "sources -a")
 	if err != nil {

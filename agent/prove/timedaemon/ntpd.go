@@ -13,6 +13,7 @@ import (
 // The columns of `ntpq -p`, as ntpq(1) describes them.
 const peerName, peerReference, peerType, peerReach, peerOffset, peerColumns = 0, 1, 3, 6, 8, 10
 
+// ntpdSource returns the time source that ntpd has selected, which ntpq marks with "*".
 func ntpdSource(ctx context.Context, h *host.Host) (Source, error) {
 	lines, err := outputLines(ctx, h, "ntpq", "-n", "-w", "-p")
 	if err != nil {

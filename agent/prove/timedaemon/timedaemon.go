@@ -28,7 +28,8 @@ type Source struct {
 	HasOffset bool
 }
 
-// Follows returns the source of the running daemon. If no source answers the daemon, the error names those that it asks.
+// Follows returns the time source of the running daemon. If the daemon has no usable source, the error lists the sources that it
+// queries.
 func Follows(ctx context.Context, h *host.Host) (Source, error) {
 	for _, daemon := range []struct {
 		unit   string

@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// timesyncdSource gives no offset, because systemd-timesyncd knows only the one from before its last correction.
+// timesyncdSource returns the server that systemd-timesyncd uses. It has no offset, because the daemon knows only the offset from
+// before its last correction.
 func timesyncdSource(ctx context.Context, h *host.Host) (Source, error) {
 	lines, err := outputLines(ctx, h, "timedatectl", "show-timesync")
 	if err != nil {
