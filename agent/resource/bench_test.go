@@ -23,9 +23,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// machine is one that has 40 packages of 300 installed, 20 files, 5 users with keys and 3 services, all as desired but for
-// what needs a program to run.
-func machine(tb testing.TB) (*desired.State, *host.Host, *hosttest.Commands) {
+// newMachine returns a fake machine with 300 installed packages, and a desired state with 40 of them, 20 files, 5 users with keys and 3
+// services. Everything that would need a program to be run is already in place.
+func newMachine(tb testing.TB) (*desired.State, *host.Host, *hosttest.Commands) {
 	tb.Helper()
 	h, c, u := hosttest.New(tb)
 	s := &desired.State{
@@ -70,7 +70,7 @@ func machine(tb testing.TB) (*desired.State, *host.Host, *hosttest.Commands) {
 	return s, &h, c
 }
 
-func all(s *desired.State, h *host.Host) []converge.Resource {
+func allResources(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	for _, kind := range []func(*desired.State, *host.Host) []converge.Resource{
 		hosts.New, resolver.New, repo.New, pkg.New, user.New, file.New, ntp.New, service.Kind(nil).New,
@@ -80,9 +80,9 @@ func all(s *desired.State, h *host.Host) []converge.Resource {
 	return list
 }
 
-func settle(tb testing.TB, s *desired.State, h *host.Host) {
+func convergeAll(tb testing.TB, s *desired.State, h *host.Host) {
 	tb.Helper()
-	ordered, err := converge.Order(all(s, h))
+	ordered, err := converge.Order(allResources(s, h))
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -99,12 +99,12 @@ func settle(tb testing.TB, s *desired.State, h *host.Host) {
 
 // A whole second run, with new resources as after a restart of the agent, changes nothing and runs no program.
 func TestSecondRunChangesNothing(t *testing.T) {
-	s, h, c := machine(t)
-	settle(t, s, h)
+	s, h, c := newMachine(t)
+	convergeAll(t, s, h)
 	ran := len(c.Calls())
-	for _, r := range all(s, h) {
+	for _, r := range allResources(s, h) {
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: %q, %v", r.Name(), d.Text, err)
+			t.Errorf("%s: Check = %q, %v; want no difference", r.Name(), d.Text, err)
 		}
 	}
 	if len(c.Calls()) != ran {
@@ -113,8 +113,8 @@ func TestSecondRunChangesNothing(t *testing.T) {
 }
 
 func BenchmarkCheck(b *testing.B) {
-	s, h, _ := machine(b)
-	settle(b, s, h)
+	s, h, _ := newMachine(b)
+	convergeAll(b, s, h)
 	check := func(b *testing.B, list []converge.Resource) {
 		for _, r := range list {
 			if d, err := r.Check(b.Context()); err != nil || !d.Empty() {
@@ -124,11 +124,11 @@ func BenchmarkCheck(b *testing.B) {
 	}
 	b.Run("first", func(b *testing.B) {
 		for b.Loop() {
-			check(b, all(s, h))
+			check(b, allResources(s, h))
 		}
 	})
 	b.Run("again", func(b *testing.B) {
-		list := all(s, h)
+		list := allResources(s, h)
 		for b.Loop() {
 			check(b, list)
 		}

@@ -1,5 +1,5 @@
-// Package resource defines [Kind]. Each of its subpackages is the home of one: it validates the settings, converges them and, in
-// proof.go, proves them.
+// Package resource defines [Kind], a kind of thing that the agent manages on a machine, such as files or packages. Each subpackage
+// implements one kind: it validates the settings, applies them and, in proof.go, verifies the result independently.
 //
 // Every kind builds its resources with New(state, host). They declare these dependencies:
 //
@@ -24,6 +24,6 @@
 //   - Apply is idempotent and may be killed at any point.
 //   - A reload or restart that a change requires is recorded on disk before the change, so a crash cannot lose it.
 //   - A diff never shows content that is not world-readable.
-//   - A proof reads the machine with code of its own, so that a mistake in Check cannot prove itself.
+//   - A proof reads the machine with code of its own, so that a mistake in Check does not go unnoticed.
 //   - Kinds do not import each other. Shared code lives here and under internal.
 package resource
