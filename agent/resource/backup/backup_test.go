@@ -14,70 +14,70 @@ import (
 
 // Safeguard: A failed dump makes no snapshot that could displace good ones.
 func TestFailedDumpMakesNoSnapshot(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.After, r.Dump = "echo >>$D/after", "{ head -c 3M /dev/urandom; echo lost the server >&2; false; } | cat"
-	r.fails("save", "the script dump failed (exit status 1): lost the server")
+	r.wantError("save", "the script dump failed (exit status 1): lost the server")
 	r.Dump = "true"
-	r.fails("save", "wrote nothing")
-	r.hasSnapshots(0)
-	r.prints("wc -l <after", "2")
+	r.wantError("save", "wrote nothing")
+	r.wantSnapshots(0)
+	r.wantOutput("wc -l <after", "2")
 }
 
 // Safeguard: A path without data makes no snapshot that could displace good ones.
 func TestPathWithoutDataMakesNoSnapshot(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.State.Pool.Filesystems = []*agentv1.Filesystem{{Path: r.dir}}
-	r.fails("run", "is not mounted")
+	r.wantError("run", "is not mounted")
 	r.State.Pool.Filesystems, r.State.Pool.Files = nil, []*agentv1.File{{Path: r.dir + "/data/f"}}
 	r.sh("mkdir data/empty data/lost+found; touch data/lost+found/1")
-	r.fails("save", "has no data")
-	r.hasSnapshots(0)
+	r.wantError("save", "has no data")
+	r.wantSnapshots(0)
 }
 
 // Safeguard: A machine that has booted with data is not restored from a snapshot at a boot, even if its data is gone by then.
 func TestMachineWithDataIsNeverRestoredUnasked(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.StartFrom, r.Repository = "other", "/proc/none"
 	first := r.boot()
 	r.sh("rm data/f")
 	if left := first + r.boot(); left != "" {
-		t.Error(left)
+		t.Errorf("remaining difference = %q, want none", left)
 	}
 }
 
 func TestLargePoolsStartApart(t *testing.T) {
-	r, starts := newRig(t), map[time.Duration]int{}
+	r, starts := newTestMachine(t), map[time.Duration]int{}
 	r.Spread = durationpb.New(time.Hour)
 	for i := range uint32(10000) {
 		r.State.Machine.Index = i + 1
-		if starts[r.delay()]++; starts[r.delay()] > 9 || r.delay() >= time.Hour {
-			t.Fatalf("%d machines start after %s", starts[r.delay()], r.delay())
+		if starts[r.startDelay()]++; starts[r.startDelay()] > 9 || r.startDelay() >= time.Hour {
+			t.Fatalf("%d machines start after %s, want at most 9, within an hour", starts[r.startDelay()], r.startDelay())
 		}
 	}
 }
 
 func TestFailedBackupStartsNothingThatWasDown(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.Stop = r.Services
 	r.units.Set("db.service", host.Unit{Load: "loaded", Active: "inactive"})
 	r.sh("rm data/f")
-	if r.fails("save", "has no data"); len(r.units.Log()) > 0 {
-		t.Error(r.units.Log())
+	if r.wantError("save", "has no data"); len(r.units.Log()) > 0 {
+		t.Errorf("unit operations = %q, want none", r.units.Log())
 	}
 }
 
 func TestSlotThatHadABackupDoesNotStartEmpty(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.sh("rm data/f")
 	r.StartFrom, r.State.Machine.HadBackup = "db", true
 	if r.boot() == "" {
-		t.Error("the services may start")
+		t.Error("the machine converged without data, want the services blocked")
 	}
 }
 
 func TestMovedSlotStartsFromItsCopyOrElseItsBackup(t *testing.T) {
 	for _, copied := range []bool{true, false} {
-		r := newRig(t)
+		r := newTestMachine(t)
 		r.sh("rm data/f")
 		r.StartFrom, r.Standby = "db", true
 		if r.boot(); copied {
@@ -85,8 +85,8 @@ func TestMovedSlotStartsFromItsCopyOrElseItsBackup(t *testing.T) {
 			r.boot()
 		}
 		r.sh("echo of the copy or a package >data/f")
-		if r.Standby, r.State.Machine.Copy = false, nil; r.awaits() == copied {
-			t.Errorf("copied: %v; restores: %v", copied, r.awaits())
+		if r.Standby, r.State.Machine.Copy = false, nil; r.awaitsRestore() == copied {
+			t.Errorf("copied: %v; restores: %v; want a restore only without a copy", copied, r.awaitsRestore())
 		}
 	}
 }

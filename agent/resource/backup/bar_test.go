@@ -10,47 +10,49 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// becomeNew makes it a new machine that is to start from its slot's backup.
-func (r *rig) becomeNew() {
-	r.replace()
+// becomeNew turns the machine into a new one, without data, that must be restored from its predecessor's backup.
+func (r *testMachine) becomeNew() {
+	r.replaceMachine()
 	r.sh("rm data/f")
 	r.StartFrom = "db"
 	r.units.Set("db.service", host.Unit{Load: "not-found", Active: "inactive"})
 }
 
-func (r *rig) isBarred(want bool) {
+// wantBlocked checks whether a systemd drop-in prevents db.service from starting.
+func (r *testMachine) wantBlocked(want bool) {
 	r.t.Helper()
-	if got := conffile.Exists(r.Host, barFile("db.service")); got != want || want && conffile.Exists(r.Host, restoringFlag) {
-		r.t.Errorf("barred: %v, want %v; lifted for this boot: %v", got, want, conffile.Exists(r.Host, restoringFlag))
+	if got := conffile.Exists(r.Host, blockingDropIn("db.service")); got != want || want && conffile.Exists(r.Host, restoringFlag) {
+		r.t.Errorf("blocked: %v, want %v; lifted for this boot: %v", got, want, conffile.Exists(r.Host, restoringFlag))
 	}
 }
 
-func TestServiceIsBarredUntilTheRepositoryIsKnownToBeEmpty(t *testing.T) {
-	r := newRig(t)
+func TestServiceIsBlockedUntilTheRepositoryIsKnownToBeEmpty(t *testing.T) {
+	r := newTestMachine(t)
 	r.becomeNew()
 	r.converge([]converge.Resource{barrier{r.Job}})
-	r.isBarred(true)
+	r.wantBlocked(true)
+	// A file in place of the repository makes it unreadable, which is not the same as missing.
 	r.sh("touch repo")
 	r.boot()
-	r.isBarred(true)
+	r.wantBlocked(true)
 	r.sh("rm repo")
 	r.boot()
-	r.isBarred(false)
+	r.wantBlocked(false)
 }
 
-func TestBarGoesWithThePoolsBackups(t *testing.T) {
-	r := newRig(t)
+func TestRemovingBackupsUnblocksTheService(t *testing.T) {
+	r := newTestMachine(t)
 	r.becomeNew()
 	r.converge([]converge.Resource{barrier{r.Job}})
 	r.State.Pool.Backups = nil
 	r.boot()
-	r.isBarred(false)
+	r.wantBlocked(false)
 }
 
-func TestRunningServiceIsNotBarred(t *testing.T) {
-	r := newRig(t)
+func TestRunningServiceIsNotBlocked(t *testing.T) {
+	r := newTestMachine(t)
 	r.StartFrom = "db"
-	r.must(r.origin().Write(lacking))
+	r.must(r.restoreDecision().Write(restoreNeeded))
 	r.converge(newSurvey(r.State, r.Host))
-	r.isBarred(false)
+	r.wantBlocked(false)
 }

@@ -18,14 +18,14 @@ import (
 // finishedPath has the journal of the last restore that has replaced data.
 const finishedPath = stateDir + "restored.json"
 
-// stopForRestore stops the services for a restore. That can take minutes, so a run does it in a command of its own: the servers send the
-// command that replaces the data only if nobody has cancelled the run by then.
+// stopForRestore stops the services before a restore. That can take minutes, so the restore workflow does it in a separate command, and
+// sends the command that replaces the data only if nobody has cancelled the workflow by then.
 func (j *Job) stopForRestore(ctx context.Context, id string) error {
 	n, err := j.fetch(ctx, id)
 	if err := cmp.Or(err, conffile.Remove(j.Host, finishedPath)); err != nil || n.isLive() {
 		return err
 	}
-	return j.stop(ctx, j.want().Services)
+	return j.stop(ctx, j.config().Services)
 }
 
 func (j *Job) lastFinished() (*journal, error) {
@@ -33,14 +33,15 @@ func (j *Job) lastFinished() (*journal, error) {
 	return n, conffile.LoadJSON(j.Host, finishedPath, maxState, n)
 }
 
-func (j *Job) noteFinished(n *journal) error {
+func (j *Job) recordFinished(n *journal) error {
 	n.Finished = time.Now()
 	return conffile.SaveJSON(j.Host, finishedPath, n)
 }
 
-// putBack undoes the restore of a cancelled run. It succeeds only if the machine then has its earlier data.
+// putBack undoes the restore that a cancelled workflow run has started or finished. The journal, the on-disk record of a restore, says
+// how far it got. putBack succeeds only if the machine then has its earlier data.
 func (j *Job) putBack(ctx context.Context, run string) error {
-	n, err := j.journal()
+	n, err := j.loadJournal()
 	finished := n.Stage <= fetched
 	if err == nil && finished {
 		n, err = j.lastFinished()
@@ -52,25 +53,26 @@ func (j *Job) putBack(ctx context.Context, run string) error {
 	case halfLoaded != "":
 		return errors.New(halfLoaded)
 	case n.Stage == none:
-		j.say("nothing was replaced")
+		j.printf("nothing was replaced")
 		return nil
 	case n.Run != run:
 		return fmt.Errorf("another restore has replaced the data with snapshot %s", n.Snapshot.ID)
 	}
 	if n.Failure == "" {
-		if err := j.turnBack(ctx, n, finished || n.Stage == ending); err != nil {
+		if err := j.beginRollback(ctx, n, finished || n.Stage == ending); err != nil {
 			return err
 		}
 	}
-	if err := j.carryOut(ctx, n); err != nil {
+	if err := j.runStages(ctx, n); err != nil {
 		return err
 	}
-	j.say("the earlier data is back")
+	j.printf("the earlier data is back")
 	return cmp.Or(j.close(n), conffile.Remove(j.Host, finishedPath))
 }
 
-// turnBack notes that a restore is to be taken back. filled says that the paths have all of the snapshot, which may be in use by now.
-func (j *Job) turnBack(ctx context.Context, n *journal, filled bool) error {
+// beginRollback records in the journal that the restore must be rolled back. filled means that the snapshot is already completely in
+// place, and may be in use.
+func (j *Job) beginRollback(ctx context.Context, n *journal, filled bool) error {
 	if filled {
 		if err := j.checkReversible(ctx, n); err != nil {
 			return fmt.Errorf("snapshot %s stays restored, because %w", n.Snapshot.ID, err)
@@ -85,10 +87,10 @@ func (j *Job) turnBack(ctx context.Context, n *journal, filled bool) error {
 	if err := j.advance(n, clearing); err != nil {
 		return err
 	}
-	return n.mark()
+	return n.writeMarkers()
 }
 
-// checkReversible fails if there is no earlier data, or if its return could lose something that was written after the restore.
+// checkReversible returns an error if there is no earlier data, or if putting it back could lose writes made after the restore.
 func (j *Job) checkReversible(ctx context.Context, n *journal) error {
 	if n.HadNoData {
 		return errors.New("the machine had no usable data before")

@@ -10,23 +10,24 @@ import (
 func TestCancelledRestorePutsTheDataBack(t *testing.T) {
 	for _, kind := range []string{"directory", "mount point"} {
 		t.Run(kind, func(t *testing.T) {
-			r := newRig(t)
+			r := newTestMachine(t)
 			if kind == "mount point" {
 				r.mount("data")
 			}
 			r.sh("echo saved >data/f; touch data/old")
-			r.do("save")
+			r.mustDo("save")
 			r.sh("echo later >data/f; rm data/old")
+			// Cancel the restore at each stage. The data from after the backup must be back each time.
 			for _, at := range []stage{fetched, settingAside, filling, ending} {
-				if r.do("stop"); at == ending {
-					r.do("restore")
+				if r.mustDo("stop"); at == ending {
+					r.mustDo("restore")
 				} else if at != fetched {
-					r.interrupt(at)
+					r.crashRestoreAt(at)
 				}
 				r.must(r.putBack(t.Context(), ""))
-				r.prints("ls data; cat data/f", "f\nlater")
-				if r.isBarred(false); r.unfinished() != "" {
-					t.Error(r.unfinished())
+				r.wantOutput("ls data; cat data/f", "f\nlater")
+				if r.wantBlocked(false); r.whyIncomplete() != "" {
+					t.Errorf("the data is incomplete after the rollback: %s", r.whyIncomplete())
 				}
 			}
 		})
@@ -34,26 +35,26 @@ func TestCancelledRestorePutsTheDataBack(t *testing.T) {
 }
 
 func TestLateRetryOrCancellationKeepsNewerWrites(t *testing.T) {
-	r := newRig(t)
-	r.do("save")
+	r := newTestMachine(t)
+	r.mustDo("save")
 	r.must(r.Do(t.Context(), "restore", latest, "run-1"))
-	r.do("list") // The clock of file systems is coarse, and this outlasts its tick.
+	r.mustDo("list") // Only a delay, because file timestamps are coarse.
 	r.sh("echo newer >data/f")
 	r.must(r.Do(t.Context(), "restore", latest, "run-1"))
-	if err := r.Do(t.Context(), "put-back", "run-1"); !strings.Contains(r.text(err), "stays restored") {
-		t.Error(err)
+	if err := r.Do(t.Context(), "put-back", "run-1"); !strings.Contains(r.maskedText(err), "stays restored") {
+		t.Errorf("put-back = %v, want it refused", err)
 	}
-	r.prints("cat data/f", "newer")
+	r.wantOutput("cat data/f", "newer")
 }
 
 func TestFailedLoadOrUnreadableSnapshotStartsNothingEmpty(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.Dump, r.Load = "cat $D/data/f", "false"
-	r.do("save")
+	r.mustDo("save")
 	r.becomeNew()
 	r.boot()
-	r.isBarred(true)
+	r.wantBlocked(true)
 	r.sh("rm -rf " + r.Host.Root + "/var/cache/restic; for f in repo/snapshots/*; do echo damage >>$f; done")
 	r.boot()
-	r.isBarred(true)
+	r.wantBlocked(true)
 }

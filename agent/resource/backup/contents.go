@@ -11,29 +11,30 @@ import (
 	"slices"
 )
 
-// maxLinks bounds the links that are named. The others are counted.
+// maxLinks limits the symbolic links that a warning lists. The rest are only counted.
 const maxLinks = 3
 
-// sizes has the bytes that a snapshot holds of each source. A source without any file of data has no entry.
+// sizes maps each source (a backed-up path, or the dump) to its size in a snapshot, in bytes. A source without any data file has no
+// entry.
 type sizes map[string]int64
 
-// contents is what a snapshot really holds.
+// contents summarizes the files that a restic snapshot actually contains.
 type contents struct {
 	sizes sizes
-	// links counts those that lead to data outside the snapshot, and linkNotes names the first of them.
+	// links counts the symbolic links to data outside the snapshot, and linkNotes has warnings about the first of them.
 	links     int
 	linkNotes []string
 }
 
 // sources returns the names under which a snapshot has the data.
 func (j *Job) sources() []string {
-	if j.want().Dump != "" {
+	if j.config().Dump != "" {
 		return []string{dumpName}
 	}
-	return j.want().Paths
+	return j.config().Paths
 }
 
-// contents reads the list of a snapshot's files, which may be too long to keep in memory.
+// contents lists a snapshot's files and summarizes them. It streams the list, which may be too long to keep in memory.
 func (r *repository) contents(ctx context.Context, id string) (contents, error) {
 	listing, out := io.Pipe()
 	ended := make(chan error)
@@ -44,7 +45,7 @@ func (r *repository) contents(ctx context.Context, id string) (contents, error) 
 	}()
 	c, err := r.readContents(listing)
 	listing.Close()
-	return c, because("cannot list the files of snapshot "+id, cmp.Or(<-ended, err))
+	return c, wrapError("cannot list the files of snapshot "+id, cmp.Or(<-ended, err))
 }
 
 func (j *Job) readContents(listing io.Reader) (contents, error) {
@@ -84,8 +85,8 @@ var systemDirs = []string{"/bin", "/dev", "/lib", "/proc", "/run", "/sbin", "/sy
 // leadsOutside reports whether a link leads to data that is in none of the paths.
 func (j *Job) leadsOutside(link string) bool {
 	target, err := filepath.EvalSymlinks(link)
-	holdsTarget := func(dir string) bool { return within(target, resolved(dir)) }
-	if err != nil || slices.ContainsFunc(j.want().Paths, holdsTarget) || slices.ContainsFunc(systemDirs, holdsTarget) {
+	containsTarget := func(dir string) bool { return within(target, resolved(dir)) }
+	if err != nil || slices.ContainsFunc(j.config().Paths, containsTarget) || slices.ContainsFunc(systemDirs, containsTarget) {
 		return false
 	}
 	return j.hasData(target)

@@ -19,9 +19,10 @@ import (
 // checkWithin is how long a failing check is repeated, for services that are slow to answer.
 const checkWithin = time.Minute
 
-// original returns the state with the names under which the snapshots were made.
-func (j *Job) original() *desired.State {
-	slot := j.want().DrillOf
+// stateOfBackedUpMachine returns the desired state with the machine and pool names under which the snapshots were made. They differ
+// from this machine's only in a drill.
+func (j *Job) stateOfBackedUpMachine() *desired.State {
+	slot := j.config().DrillOf
 	if slot == "" {
 		return j.State
 	}
@@ -31,9 +32,10 @@ func (j *Job) original() *desired.State {
 	return &s
 }
 
-// drill restores a snapshot on a temporary machine, and checks it. Scripts and services see the data only while the machine is cut off.
+// drill tests a backup: it restores a snapshot on this temporary machine, starts the services and checks them. The machine is isolated
+// from the network before any script or service sees the data. The result lists what the drill has shown and what it could not show.
 func (j *Job) drill(ctx context.Context, id string) error {
-	if j.want().DrillOf == "" {
+	if j.config().DrillOf == "" {
 		return errors.New("this is not the machine of a drill: run `provisionr backup drill " + j.State.Machine.GetPool() + "`")
 	}
 	var result drill.Result
@@ -44,7 +46,7 @@ func (j *Job) drill(ctx context.Context, id string) error {
 	for _, name := range failed {
 		result.NotShown = append(result.NotShown, "that command "+name+" works (it failed, but may need the network)")
 	}
-	if err := j.restoreAndJudge(ctx, id, &result); err != nil && failed != nil {
+	if err := j.restoreAndVerify(ctx, id, &result); err != nil && failed != nil {
 		return fmt.Errorf("%w; before that, command %s failed: if it needs the network, set backups.drill.onlineSetup", err, failed[0])
 	} else if err != nil {
 		return err
@@ -61,44 +63,44 @@ func (j *Job) failedCommands() (names []string, err error) {
 			return nil, err
 		}
 		if note != once.Succeeded {
-			j.say("command %s has failed: %s", c.Name, note)
+			j.printf("command %s has failed: %s", c.Name, note)
 			names = append(names, c.Name)
 		}
 	}
 	return names, nil
 }
 
-func (j *Job) restoreAndJudge(ctx context.Context, id string, r *drill.Result) error {
+func (j *Job) restoreAndVerify(ctx context.Context, id string, r *drill.Result) error {
 	began := time.Now()
 	n, err := j.fetch(ctx, id)
 	if err != nil {
 		return err
 	}
 	if err := j.Isolate(ctx); err != nil {
-		return because("cannot cut the machine off", err)
+		return wrapError("cannot cut the machine off", err)
 	}
-	defer func() { _ = j.stop(context.WithoutCancel(ctx), j.want().Services) }() // The machine is deleted anyway.
-	if len(j.want().Paths) > 0 {
+	defer func() { _ = j.stop(context.WithoutCancel(ctx), j.config().Services) }() // The machine is deleted anyway.
+	if len(j.config().Paths) > 0 {
 		err = j.restore(ctx, id)
 	}
 	if err == nil {
-		err = j.start(ctx, j.want().Services)
+		err = j.start(ctx, j.config().Services)
 	}
-	if err == nil && len(j.want().Paths) == 0 {
+	if err == nil && len(j.config().Paths) == 0 {
 		err = j.load(ctx, n)
 	}
 	if err != nil {
 		return err
 	}
 	r.Shown = append(r.Shown, fmt.Sprintf("snapshot %s of %s was restored", n.Snapshot.ID, n.Snapshot.Hostname))
-	j.say("the restore took %s; checking the services and the data", time.Since(began).Round(time.Second))
-	return j.judgeDrill(ctx, r)
+	j.printf("the restore took %s; checking the services and the data", time.Since(began).Round(time.Second))
+	return j.verifyDrill(ctx, r)
 }
 
-// judgeDrill tests the started services, and adds what that shows to a result. The script check comes first, because it may stop
-// services that cannot run on a machine of their own.
-func (j *Job) judgeDrill(ctx context.Context, r *drill.Result) error {
-	if check := j.want().Check; check != "" {
+// verifyDrill tests the started services and adds the findings to r. The drill.check script runs first, because it may stop services
+// that cannot run on an isolated machine.
+func (j *Job) verifyDrill(ctx context.Context, r *drill.Result) error {
+	if check := j.config().Check; check != "" {
 		if err := repeatCheck(ctx, func() error { return j.script(ctx, "check", check, nil, nil) }); err != nil {
 			return err
 		}
@@ -114,11 +116,11 @@ func (j *Job) judgeDrill(ctx context.Context, r *drill.Result) error {
 	if err := j.runChecks(ctx, r); err != nil {
 		return err
 	}
-	// A check may have been the first to read the damaged part.
+	// Watch the services again, because a check may have been the first to read damaged data and so crashed one.
 	if err := services.await(ctx); err != nil {
 		return err
 	}
-	r.NotShown = append(r.NotShown, j.want().DrillNotShown...)
+	r.NotShown = append(r.NotShown, j.config().DrillNotShown...)
 	return services.addTo(ctx, r)
 }
 
@@ -132,9 +134,10 @@ func repeatCheck(ctx context.Context, check func() error) error {
 	}
 }
 
-// resticCredential returns the identity that the firewall of a drill's machine lets out. It returns nil on other machines.
+// resticCredential returns the group that restic must run as to pass the firewall of a drill's machine. It returns nil on other
+// machines.
 func (j *Job) resticCredential() *syscall.Credential {
-	if j.want().DrillOf == "" {
+	if j.config().DrillOf == "" {
 		return nil
 	}
 	return &syscall.Credential{Gid: drill.ResticGroup, NoSetGroups: true}

@@ -13,15 +13,16 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxExcusedRetries bounds the wait for a check that may never pass on a drill's machine.
-const maxExcusedRetries = 10
+// maxOptionalRetries limits the retries of a check that is allowed to fail.
+const maxOptionalRetries = 10
 
-// excuse returns why a check of the pool may fail in a drill although the data is good, or "" if it must pass.
-func (j *Job) excuse(c *agentv1.Check) string {
+// whyOptional returns why a health check may fail in a drill although the data is good, or "" if it must pass. A drill is a test
+// restore on a temporary machine that is isolated from the network.
+func (j *Job) whyOptional(c *agentv1.Check) string {
 	switch {
-	case j.want().DrillLacksPeers, c.On == "one", c.On == "any", asksAnotherHost(c):
+	case j.config().DrillLacksPeers, c.On == "one", c.On == "any", asksAnotherHost(c):
 		return "may need other machines"
-	case j.want().Check != "":
+	case j.config().Check != "":
 		return "drill.check decides"
 	}
 	return ""
@@ -34,19 +35,19 @@ func asksAnotherHost(c *agentv1.Check) bool {
 	return c.Dns != ""
 }
 
-// runChecks runs the pool's checks, and adds their outcomes to a result. It fails if a check without an excuse does.
+// runChecks runs the pool's health checks and adds their outcomes to r. It returns an error if a check fails that is not optional.
 func (j *Job) runChecks(ctx context.Context, r *drill.Result) error {
-	ask := proto.CloneOf(&agentv1.Examine{Checks: j.want().DrillChecks})
-	for _, c := range ask.Checks {
-		if j.excuse(c) != "" {
-			c.Retries = min(c.Retries, maxExcusedRetries)
+	request := proto.CloneOf(&agentv1.Examine{Checks: j.config().DrillChecks})
+	for _, c := range request.Checks {
+		if j.whyOptional(c) != "" {
+			c.Retries = min(c.Retries, maxOptionalRetries)
 		}
 	}
 	var examined *agentv1.Examination
 	err := repeatCheck(ctx, func() (err error) {
-		examined, err = health.New(j.Host).Examine(ctx, j.State.Machine.GetAddress(), ask)
+		examined, err = health.New(j.Host).Examine(ctx, j.State.Machine.GetAddress(), request)
 		for i, o := range examined.GetOutcomes() {
-			if !o.Holds && j.excuse(ask.Checks[i]) == "" {
+			if !o.Holds && j.whyOptional(request.Checks[i]) == "" {
 				return fmt.Errorf("check %s fails with the restored data: %s; if it cannot pass on a machine that is cut off, "+
 					"set backups.drill.check, which then decides", o.Name, o.Found)
 			}
@@ -56,14 +57,14 @@ func (j *Job) runChecks(ctx context.Context, r *drill.Result) error {
 	if err != nil {
 		return err
 	}
-	tested := j.want().Check != ""
+	tested := j.config().Check != ""
 	for i, o := range examined.Outcomes {
 		if o.Holds {
 			r.Shown, tested = append(r.Shown, "check "+o.Name+" passed"), true
 			continue
 		}
-		j.say("check %s fails: %s", o.Name, o.Found)
-		r.NotShown = append(r.NotShown, fmt.Sprintf("that check %s passes (it failed, but %s)", o.Name, j.excuse(ask.Checks[i])))
+		j.printf("check %s fails: %s", o.Name, o.Found)
+		r.NotShown = append(r.NotShown, fmt.Sprintf("that check %s passes (it failed, but %s)", o.Name, j.whyOptional(request.Checks[i])))
 	}
 	if !tested {
 		r.NotShown = append(r.NotShown, "that the data is usable (set backups.drill.check)")

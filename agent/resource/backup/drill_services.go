@@ -17,31 +17,32 @@ import (
 const (
 	// stayUpFor is how long all services of a drill must run without a crash.
 	stayUpFor = 10 * time.Second
-	// lookEvery is well below [vitals.Steady], so that no restart is missed.
-	lookEvery = 500 * time.Millisecond
+	// servicePollInterval is well below [vitals.Steady], so that no restart is missed.
+	servicePollInterval = 500 * time.Millisecond
 )
 
-// serviceWatch follows the services of a drill with their parts, as the agent does on a machine that serves.
+// serviceWatch checks that the services stay up in a drill, which is a test restore on a temporary machine. It uses the same monitor as
+// the agent does in production.
 type serviceWatch struct {
 	*Job
 	monitor *vitals.Monitor
-	// units must stay up. stopped are those that the script check has stopped.
+	// units must stay up. stopped are the units that the drill.check script has stopped.
 	units, stopped []string
 	// runs has the last seen run of each unit, and upSince is since when all have been up.
 	runs    map[string]string
 	upSince time.Time
 }
 
-// watchServices must be called after the script check.
+// watchServices starts watching the pool's services. It must be called after the drill.check script has run.
 func (j *Job) watchServices(ctx context.Context) (*serviceWatch, error) {
 	w := &serviceWatch{Job: j, monitor: vitals.New(j.Host, func(vitals.Change) {}), runs: map[string]string{}, upSince: time.Now()}
 	listed := slices.Clone(j.State.Pool.GetServices())
-	for _, name := range j.want().Services {
+	for _, name := range j.config().Services {
 		d, err := j.Host.Units.Inspect(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		if j.want().Check != "" && stoppedOnRequest(d) {
+		if j.config().Check != "" && stoppedOnRequest(d) {
 			w.stopped = append(w.stopped, name)
 			continue
 		}
@@ -65,22 +66,23 @@ func stoppedOnRequest(d host.Detail) bool {
 func (w *serviceWatch) await(ctx context.Context) error {
 	for began := time.Now(); len(w.units) > 0; {
 		for _, name := range w.units {
-			if err := w.look(ctx, name, time.Since(began) > checkWithin); err != nil {
+			if err := w.poll(ctx, name, time.Since(began) > checkWithin); err != nil {
 				return err
 			}
 		}
 		if time.Since(w.upSince) >= stayUpFor {
 			break
 		}
-		if !times.Sleep(ctx, lookEvery) {
+		if !times.Sleep(ctx, servicePollInterval) {
 			return context.Cause(ctx)
 		}
 	}
 	return nil
 }
 
-// look fails if a service is down for good, or is unsteady although it is overdue.
-func (w *serviceWatch) look(ctx context.Context, name string, overdue bool) error {
+// poll inspects a service once. It returns an error if the service is down and will not recover, or if overdue is set and it is still
+// unstable. Otherwise a restart resets upSince.
+func (w *serviceWatch) poll(ctx context.Context, name string, overdue bool) error {
 	s, err := w.monitor.Look(ctx, name)
 	if err != nil {
 		return err
@@ -90,9 +92,9 @@ func (w *serviceWatch) look(ctx context.Context, name string, overdue bool) erro
 	switch {
 	case fails && (overdue || s.Loops() || len(s.Down) > 0):
 		for _, line := range s.Failure.Evidence {
-			w.say("%s", line)
+			w.printf("%s", line)
 		}
-		w.say("if %s cannot run without other machines, let backups.drill.check stop it, reset its failure and test the data instead", name)
+		w.printf("if %s cannot run without other machines, let backups.drill.check stop it, reset its failure and test the data instead", name)
 		return fmt.Errorf("%s does not stay up with the restored data: %s", name, s.Failure.Cause)
 	case !fails && !s.Shaky && s.Run == w.runs[name]:
 		return nil
@@ -103,7 +105,7 @@ func (w *serviceWatch) look(ctx context.Context, name string, overdue bool) erro
 	return nil
 }
 
-// addTo adds what the watch has shown to a result.
+// addTo adds to r what the drill has shown about the services, and what it could not show.
 func (w *serviceWatch) addTo(ctx context.Context, r *drill.Result) error {
 	var up, idle []string
 	for _, name := range w.units {
@@ -130,7 +132,7 @@ func (w *serviceWatch) addTo(ctx context.Context, r *drill.Result) error {
 	if w.stopped != nil {
 		r.NotShown = append(r.NotShown, "that "+strings.Join(w.stopped, ", ")+" can stay up (stopped during drill.check)")
 	}
-	if len(w.want().Services) == 0 {
+	if len(w.config().Services) == 0 {
 		r.NotShown = append(r.NotShown, "that a service runs with the data (the pool lists none)")
 	}
 	return nil

@@ -14,6 +14,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// A drill is a test restore. In each case the service has the state first, and after 8 s the state later. The drill's result or error
+// must contain want.
 func TestDrillSaysWhatItHasShown(t *testing.T) {
 	up := host.Detail{Unit: host.Unit{Load: "loaded", Active: "active", Sub: "running"}, Invocation: "1"}
 	crashed := host.Detail{Unit: host.Unit{Load: "loaded", Active: "failed"}, Invocation: "1", Exited: true, Status: 1}
@@ -50,7 +52,7 @@ func TestDrillSaysWhatItHasShown(t *testing.T) {
 				defer time.AfterFunc(8*time.Second, func() { units.SetDetail("db.service", c.later) }).Stop()
 				j := &Job{Host: &h, Out: io.Discard, State: &desired.State{Pool: &agentv1.PoolComponent{Backups: c.backups}}}
 				var result drill.Result
-				got := j.text(j.judgeDrill(t.Context(), &result))
+				got := j.maskedText(j.verifyDrill(t.Context(), &result))
 				if got == "" {
 					got = drill.Parse(result.String()).String()
 				}

@@ -14,17 +14,18 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// fetch puts a snapshot beside the data that it is to replace, unless it is there.
+// fetch downloads a snapshot into work directories next to the data that it will replace, unless that is already done. It returns the
+// journal, the on-disk record of the restore's progress.
 func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
-	switch was, err := j.journal(); {
+	switch existing, err := j.loadJournal(); {
 	case err != nil:
 		return nil, err
 	case j.State.Pool.GetAudit():
 		return nil, errors.New("in the mode audit, the agent would not start the services again: apply mode: enforce first")
-	case was.Stage > fetching && (id == latest || strings.HasPrefix(id, was.Snapshot.ID)):
-		return was, nil
-	case was.Stage > fetched:
-		return nil, fmt.Errorf("the restore of snapshot %s has to end first", was.Snapshot.ID)
+	case existing.Stage > fetching && (id == latest || strings.HasPrefix(id, existing.Snapshot.ID)):
+		return existing, nil
+	case existing.Stage > fetched:
+		return nil, fmt.Errorf("the restore of snapshot %s has to end first", existing.Snapshot.ID)
 	}
 	all, err := j.candidates(ctx)
 	if err != nil {
@@ -32,7 +33,7 @@ func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
 	}
 	s := j.pick(all, id)
 	if s.ID == "" {
-		return nil, fmt.Errorf("%w %s: see `provisionr backup list %s`", errNoSnapshot, id, j.original().Machine.Name)
+		return nil, fmt.Errorf("%w %s: see `provisionr backup list %s`", errNoSnapshot, id, j.stateOfBackedUpMachine().Machine.Name)
 	}
 	if id == latest && s.smallerThan != "" {
 		return nil, errors.New("the latest backup is not restored, because " + j.suspicion(s))
@@ -41,14 +42,14 @@ func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
 	if err := cmp.Or(err, j.discard()); err != nil {
 		return nil, err
 	}
-	j.say("fetching snapshot %s of %s, from %s", s.ID, s.Hostname, s.Time.UTC().Format(time.RFC3339))
+	j.printf("fetching snapshot %s of %s, from %s", s.ID, s.Hostname, s.Time.UTC().Format(time.RFC3339))
 	if err := j.download(ctx, n); err != nil {
 		return nil, cmp.Or(fmt.Errorf("cannot fetch snapshot %s, so nothing was replaced: %w", s.ID, err), j.discard())
 	}
 	return n, j.advance(n, fetched)
 }
 
-// fetchAnew begins a restore. What an abandoned one has fetched may no longer be the latest.
+// fetchAnew begins a restore. It first discards what an abandoned restore has fetched, which may not be the latest snapshot any more.
 func (j *Job) fetchAnew(ctx context.Context, id string) error {
 	if err := j.discard(); err != nil {
 		return err
@@ -60,11 +61,11 @@ func (j *Job) fetchAnew(ctx context.Context, id string) error {
 var errNoSnapshot = errors.New("the repository has no snapshot")
 
 func (j *Job) newJournal(s snapshot) (*journal, error) {
-	n := &journal{Snapshot: s, Services: j.want().Services}
+	n := &journal{Snapshot: s, Services: j.config().Services}
 	name := workPrefix + time.Now().UTC().Format("20060102-150405.000")
-	for i, path := range j.want().Paths {
-		if !n.isDump() && !s.holds(path) {
-			if err := j.leaveOut(s, path); err != nil {
+	for i, path := range j.config().Paths {
+		if !n.isDump() && !s.contains(path) {
+			if err := j.skipMissingPath(s, path); err != nil {
 				return nil, err
 			}
 			continue
@@ -80,18 +81,18 @@ func (j *Job) newJournal(s snapshot) (*journal, error) {
 	switch {
 	case n.Places == nil:
 		return nil, fmt.Errorf("snapshot %s has none of backups.paths, but %s", s.ID, strings.Join(s.Paths, ", "))
-	case n.isDump() && j.want().Load == "":
+	case n.isDump() && j.config().Load == "":
 		return nil, fmt.Errorf("snapshot %s is a dump: give the pool backups.load again", s.ID)
 	}
 	return n, nil
 }
 
-// leaveOut says that a restore does not touch a path which its snapshot lacks. For a drill that is a failure.
-func (j *Job) leaveOut(s snapshot, path string) error {
-	if j.want().DrillOf != "" {
+// skipMissingPath prints that a path is not restored because the snapshot lacks it. In a drill (a test restore) that is an error.
+func (j *Job) skipMissingPath(s snapshot, path string) error {
+	if j.config().DrillOf != "" {
 		return fmt.Errorf("snapshot %s does not have %s", s.ID, path)
 	}
-	j.say("%s stays as it is: the snapshot does not have it", path)
+	j.printf("%s stays as it is: the snapshot does not have it", path)
 	return nil
 }
 
@@ -103,7 +104,7 @@ func (j *Job) download(ctx context.Context, n *journal) error {
 	sparse := r.restoresSparse(ctx)
 	for i, p := range n.Places {
 		err := cmp.Or(os.MkdirAll(filepath.Dir(p.Work), 0o755), os.Mkdir(p.Work, 0o700))
-		// Without a lock, a repository that is full or may only be read will do.
+		// --no-lock allows restoring from a repository that is full or read-only.
 		args := []string{"restore", n.Snapshot.ID, "--no-lock", "--verify", "--target=" + p.fetched("")}
 		if sparse {
 			args = append(args, "--sparse")
@@ -116,7 +117,7 @@ func (j *Job) download(ctx context.Context, n *journal) error {
 			}
 			if err = r.run(ctx, nil, j.Out, args...); err == nil && !sparse {
 				if err := digHoles(ctx, p.fetched("")); err != nil {
-					j.say("sparse files in %s may take their full size: %v", p.Path, err)
+					j.printf("sparse files in %s may take their full size: %v", p.Path, err)
 				}
 			}
 		case i == 0:
@@ -135,32 +136,34 @@ func (j *Job) download(ctx context.Context, n *journal) error {
 	return n.each(j.renumber)
 }
 
-// dropEmptyPlaces takes the paths out of a restore for which no data has arrived. A snapshot of an earlier release has no verdict on that.
+// dropEmptyPlaces removes the paths for which no data was downloaded from the restore. Snapshots made by earlier releases do not record
+// which paths they lack.
 func (j *Job) dropEmptyPlaces(n *journal) error {
 	var filled []place
 	for _, p := range n.Places {
 		if j.hasDataUnder(p.fetched(""), p.Path) {
 			filled = append(filled, p)
-		} else if err := cmp.Or(j.leaveOut(n.Snapshot, p.Path), os.RemoveAll(p.Work)); err != nil {
+		} else if err := cmp.Or(j.skipMissingPath(n.Snapshot, p.Path), os.RemoveAll(p.Work)); err != nil {
 			return err
 		}
 	}
 	if n.Places = filled; filled == nil {
-		return fmt.Errorf("it has no data in any of backups.paths: choose another from `provisionr backup list %s`", j.original().Machine.Name)
+		return fmt.Errorf("it has no data in any of backups.paths: choose another from `provisionr backup list %s`",
+			j.stateOfBackedUpMachine().Machine.Name)
 	}
 	return nil
 }
 
 // discard removes a snapshot that was fetched and has replaced nothing.
 func (j *Job) discard() error {
-	n, err := j.journal()
+	n, err := j.loadJournal()
 	if err != nil || n.Stage > fetched {
 		return err
 	}
 	return j.close(n)
 }
 
-// close ends a restore. What was set aside stays.
+// close ends a restore by deleting its temporary files and its journal. The earlier data that was moved aside is kept.
 func (j *Job) close(n *journal) error {
 	for _, p := range n.Places {
 		for _, name := range []string{p.fetched(""), p.marker(), p.rejected()} {

@@ -23,62 +23,62 @@ const (
 	stateDir = conffile.StateDir + "/backup/"
 	// maxState bounds the files in it.
 	maxState = 1 << 20
-	// stagger separates the starts of two slots.
+	// stagger is the time between the scheduled backups of consecutive machines of a pool.
 	stagger = 3 * time.Second
 )
 
-// Usage lists the verbs.
+// Usage lists the subcommands (verbs) of `provisionr-agent backup`.
 const Usage = "run | save | last | prune | accept | list | fetch ID [POOL] | stop ID | restore ID [RUN] | put-back RUN | " +
 	"discard | drill ID | restic ARGUMENTS"
 
-// Job does one thing with a machine's backups.
+// Job runs one backup operation on this machine with restic, such as saving, pruning or restoring.
 type Job struct {
 	Host  *host.Host
 	State *desired.State
 	// Out gets the progress, and what scripts print.
 	Out io.Writer
-	// Isolate cuts a drill's machine off from all but the servers.
+	// Isolate blocks all traffic except to the servers. It is used in a drill, which is a test restore on a temporary machine.
 	Isolate func(context.Context) error
 
-	// runName is the run that has asked for a restore, if any.
+	// runName is the workflow run that requested a restore, if any.
 	runName string
 	// unreadable is restic's warning that it has left snapshots out of a list, or "".
 	unreadable string
 }
 
-func (j *Job) want() *agentv1.Backups { return j.State.Pool.GetBackups() }
+func (j *Job) config() *agentv1.Backups { return j.State.Pool.GetBackups() }
 
-func (j *Job) say(format string, args ...any) { fmt.Fprintf(j.Out, format+"\n", args...) }
+func (j *Job) printf(format string, args ...any) { fmt.Fprintf(j.Out, format+"\n", args...) }
 
-// saves reports whether this machine is to be backed up.
-func (j *Job) saves() bool {
-	if j.want() == nil || j.want().Standby || j.State.Machine.GetBesideSlot() {
+// shouldBackUp reports whether this machine is to be backed up.
+func (j *Job) shouldBackUp() bool {
+	if j.config() == nil || j.config().Standby || j.State.Machine.GetBesideSlot() {
 		return false
 	}
-	return !j.want().FirstOnly || once.Predecessor(j.State) == nil
+	return !j.config().FirstOnly || once.Predecessor(j.State) == nil
 }
 
 // Do carries out a verb of [Usage]. Its error is one line without secrets.
 func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
-	if j.want() == nil {
+	if j.config() == nil {
 		return fmt.Errorf("%s has no backups yet: see `provisionr rollout status %s`", j.State.Machine.GetName(), j.State.Machine.GetPool())
 	}
 	id := cmp.Or(cmp.Or(args...), latest)
 	var work func(context.Context) error
 	switch verb {
 	case "list":
-		return j.masked(j.list(ctx))
+		return j.maskError(j.list(ctx))
 	case "restic":
-		return j.masked(j.byHand(ctx, args))
+		return j.maskError(j.runRestic(ctx, args))
 	case "run":
-		times.Sleep(ctx, j.delay())
+		times.Sleep(ctx, j.startDelay())
 		work = func(ctx context.Context) error { return cmp.Or(j.save(ctx), j.prune(ctx)) }
 	case "save":
 		work = j.save
 	case "accept":
 		work = j.accept
 	case "last":
-		work = j.last
+		work = j.saveFinal
 	case "prune":
 		work = j.prune
 	case "fetch":
@@ -103,36 +103,38 @@ func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
 		return errors.New("usage: provisionr-agent backup " + Usage)
 	}
 	for waited := false; ; waited = true {
-		if err := j.alone(ctx, work); !errors.Is(err, errBusy) || !times.Sleep(ctx, time.Second) {
+		if err := j.runExclusive(ctx, work); !errors.Is(err, errBusy) || !times.Sleep(ctx, time.Second) {
 			return err
 		} else if !waited {
-			j.say("waiting: %v", err)
+			j.printf("waiting: %v", err)
 		}
 	}
 }
 
-func (j *Job) delay() time.Duration {
-	if j.want().FirstOnly {
+// startDelay returns how long a scheduled backup waits, so that the machines of a pool do not all start at once.
+func (j *Job) startDelay() time.Duration {
+	if j.config().FirstOnly {
 		return 0
 	}
-	return time.Duration(j.State.Machine.GetIndex()-1) * stagger % max(stagger, j.want().Spread.AsDuration())
+	return time.Duration(j.State.Machine.GetIndex()-1) * stagger % max(stagger, j.config().Spread.AsDuration())
 }
 
 var errBusy = errors.New("another backup or restore is running on this machine")
 
-// alone does some work within the time limit, or fails with errBusy.
-func (j *Job) alone(ctx context.Context, work func(context.Context) error) error {
-	held, err := lock(filepath.Join(j.Host.Root, stateDir), syscall.LOCK_NB)
+// runExclusive calls work with the machine's backup lock taken and the configured timeout. It returns errBusy if another job has the
+// lock.
+func (j *Job) runExclusive(ctx context.Context, work func(context.Context) error) error {
+	dirLock, err := lock(filepath.Join(j.Host.Root, stateDir), syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return errBusy
 	} else if err != nil {
 		return err
 	}
-	defer held.Close()
-	limit := j.want().Timeout.AsDuration()
+	defer dirLock.Close()
+	limit := j.config().Timeout.AsDuration()
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within backups.timeout, %s", limit))
 	defer cancel()
-	return j.masked(work(ctx))
+	return j.maskError(work(ctx))
 }
 
 // lock makes a directory and locks it until the result is closed.
@@ -150,15 +152,15 @@ func lock(dir string, flags int) (io.Closer, error) {
 	return f, nil
 }
 
-func (j *Job) masked(err error) error {
+func (j *Job) maskError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return errors.New(j.text(err))
+	return errors.New(j.maskedText(err))
 }
 
-// text returns an error without secrets, or "" for nil.
-func (j *Job) text(err error) string {
+// maskedText returns the message of err with secrets masked, or "" for nil.
+func (j *Job) maskedText(err error) string {
 	if err == nil {
 		return ""
 	}

@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	// shrinkFactor is how many times smaller a source must become to be suspect. Databases often halve when they compact their files.
+	// shrinkFactor is how many times smaller a source (a backed-up path, or the dump) must become for its snapshot to be suspected of
+	// data loss. Databases often halve when they compact their files.
 	shrinkFactor = 4
-	// minCompared is the size in bytes below which a source's size says nothing.
+	// minCompared is the size in bytes below which shrinking is ignored.
 	minCompared = 1024
 )
 
-// attempt is one backup, from its preparation until its snapshot is judged.
+// attempt is one backup, from its preparation until its snapshot is verified.
 type attempt struct {
 	*repository
 	// earlier has the snapshots that the pool has made of this slot, oldest first.
 	earlier []snapshot
-	// made has no ID until restic has saved it.
+	// made is the new snapshot. It has no ID until restic has saved it.
 	made snapshot
 	// gaps says, for each source that the snapshot cannot restore, why not.
 	gaps map[string]string
@@ -31,65 +32,74 @@ func (a *attempt) describeGaps() string {
 	return strings.Join(slices.Compact(slices.Sorted(maps.Values(a.gaps))), "; ")
 }
 
-// judge finds out what the new snapshot holds, and stores the verdicts. Only one that has all sources counts as the slot's last backup.
-func (a *attempt) judge(ctx context.Context) error {
-	held, err := a.contents(ctx, a.made.ID)
+// verifySnapshot checks that the new snapshot contains every source and has not shrunk suspiciously. It stores its findings, called
+// verdicts, in the repository. A snapshot without any data is withdrawn, and only a complete one is recorded as the machine's last
+// backup.
+func (a *attempt) verifySnapshot(ctx context.Context) error {
+	saved, err := a.contents(ctx, a.made.ID)
 	if err != nil {
 		return a.reject(ctx, err)
 	}
 	var verdicts []string
 	for _, source := range a.sources() {
-		if _, has := held.sizes[source]; !has && a.gaps[source] == "" {
+		if _, has := saved.sizes[source]; !has && a.gaps[source] == "" {
 			a.gaps[source] = "none of the files in " + source + " was saved: check backups.exclude, which also matches parent directories"
 		}
 		if a.gaps[source] != "" {
-			delete(held.sizes, source)
-			a.made.Lacks, verdicts = append(a.made.Lacks, source), append(verdicts, verdict(lacksVerdict, a.made.ID, source))
+			delete(saved.sizes, source)
+			a.made.Lacks = append(a.made.Lacks, source)
+			verdicts = append(verdicts, verdict(lacksVerdict, a.made.ID, source))
 		}
 	}
-	if len(held.sizes) == 0 {
+	if len(saved.sizes) == 0 {
 		return a.reject(ctx, fmt.Errorf("it lacks files: %s", a.describeGaps()))
 	}
-	measured := map[string]sizes{a.made.ID: held.sizes}
-	if verdicts = append(verdicts, a.compare(ctx, measured)...); verdicts != nil {
+	measured := map[string]sizes{a.made.ID: saved.sizes}
+	if verdicts = append(verdicts, a.detectShrinkage(ctx, measured)...); verdicts != nil {
 		if err := a.addVerdicts(ctx, a.made, verdicts...); err != nil {
-			return a.reject(ctx, because("it has less data than expected, and cannot be marked", err))
+			return a.reject(ctx, wrapError("it has less data than expected, and cannot be marked", err))
 		}
 	}
-	suspicion, notes := a.suspicion(a.made), append(held.linkNotes, a.keptNotes(append(a.earlier, a.made))...)
+	suspicion := a.suspicion(a.made)
+	notes := append(saved.linkNotes, a.protectionNotes(append(a.earlier, a.made))...)
 	for _, line := range append([]string{suspicion}, notes...) {
 		if line != "" {
-			a.say("%s", line)
+			a.printf("%s", line)
 		}
 	}
-	if err := a.note(func(r *record) { r.Judged, r.Sizes, r.Suspect, r.Notes = a.made.ID, measured, suspicion, notes }); err != nil {
+	if err := a.updateRecord(func(r *record) { r.Judged, r.Sizes, r.Suspect, r.Notes = a.made.ID, measured, suspicion, notes }); err != nil {
 		return err
 	}
 	if len(a.gaps) > 0 {
 		return fmt.Errorf("%s (snapshot %s has the other paths)", a.describeGaps(), a.made.ID)
 	}
-	return a.noteSnapshot(a.made.ID, a.made.Time)
+	return a.recordSnapshot(a.made.ID, a.made.Time)
 }
 
-// reject withdraws the new snapshot, also after the time limit, and returns the failure of the backup.
+// reject withdraws the new snapshot, even if the backup has timed out, and returns the backup's error.
 func (a *attempt) reject(ctx context.Context, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterWithin)
 	defer cancel()
 	if a.withdraw(ctx, a.made.ID) != nil {
-		return because("snapshot "+a.made.ID+" should be forgotten", cause)
+		return wrapError("snapshot "+a.made.ID+" should be forgotten", cause)
 	}
-	return because("the snapshot was withdrawn", cause)
+	return wrapError("the snapshot was withdrawn", cause)
 }
 
-// compare returns the verdicts that follow if the data has shrunk, and adds the sizes that it has used to measured. Snapshots stay
-// suspect until the data is back, a person accepts one, or the time is over for which the last large one is kept.
-func (a *attempt) compare(ctx context.Context, measured map[string]sizes) (verdicts []string) {
+// detectShrinkage compares the new snapshot with the previous one, and returns the verdicts to store if the data has shrunk. It adds
+// the sizes that it has used to measured.
+//
+// For example, if a path goes from 8 GB to 1 GB, the 8 GB snapshot is marked to be retained and the new one as suspect. Later snapshots
+// stay suspect until the data is back, an operator accepts one, or keptFor has passed.
+func (a *attempt) detectShrinkage(ctx context.Context, measured map[string]sizes) (verdicts []string) {
 	shrunkSince := func(s *snapshot) bool {
 		measured[s.ID] = a.sizesOf(ctx, s)
 		return slices.ContainsFunc(a.sources(), func(source string) bool {
 			was, had := measured[s.ID][source]
 			now, has := measured[a.made.ID][source]
-			return had && !has || was >= minCompared && now < was/shrinkFactor
+			vanished := had && !has
+			shrank := was >= minCompared && now < was/shrinkFactor
+			return vanished || shrank
 		})
 	}
 	previous := a.previous()
@@ -109,13 +119,13 @@ func (a *attempt) compare(ctx context.Context, measured map[string]sizes) (verdi
 	return verdicts
 }
 
-// previous returns the snapshot to compare with, or nil. It passes over those of this machine that a crash has left unjudged.
+// previous returns the snapshot to compare with, or nil. It skips snapshots of this machine that a crash has left unverified.
 func (a *attempt) previous() *snapshot {
 	if len(a.earlier) == 0 {
 		return nil
 	}
 	last := &a.earlier[len(a.earlier)-1]
-	if judged := a.find(a.record().Judged); judged != nil && judged.maker() == last.maker() {
+	if judged := a.find(a.loadRecord().Judged); judged != nil && judged.maker() == last.maker() {
 		return judged
 	}
 	return last
@@ -128,16 +138,17 @@ func (a *attempt) find(id string) *snapshot {
 	return nil
 }
 
-// sizesOf returns nil for an earlier snapshot that cannot be read: a damaged one must not prevent new backups.
+// sizesOf returns the sizes of an earlier snapshot. It returns nil if that cannot be read, because a damaged snapshot must not prevent
+// new backups.
 func (a *attempt) sizesOf(ctx context.Context, s *snapshot) sizes {
-	if known := a.record().Sizes[s.ID]; known != nil {
+	if known := a.loadRecord().Sizes[s.ID]; known != nil {
 		return known
 	}
-	held, err := a.contents(ctx, s.ID)
+	saved, err := a.contents(ctx, s.ID)
 	if err != nil {
-		a.say("the sizes are not compared: %s", a.text(err))
+		a.printf("the sizes are not compared: %s", a.maskedText(err))
 		return nil
 	}
-	maps.DeleteFunc(held.sizes, func(source string, _ int64) bool { return slices.Contains(s.Lacks, source) })
-	return held.sizes
+	maps.DeleteFunc(saved.sizes, func(source string, _ int64) bool { return slices.Contains(s.Lacks, source) })
+	return saved.sizes
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // listed returns the snapshots as the servers read them.
-func (r *rig) listed() []*provisionrv1.Snapshot {
+func (r *testMachine) listed() []*provisionrv1.Snapshot {
 	var out strings.Builder
 	j, list := *r.Job, &provisionrv1.ListSnapshotsResponse{}
 	j.Out = &out
@@ -23,7 +23,7 @@ func (r *rig) listed() []*provisionrv1.Snapshot {
 }
 
 // saveAsEarlierRelease makes a snapshot without verdicts and without the tag of its machine.
-func (r *rig) saveAsEarlierRelease(options ...string) {
+func (r *testMachine) saveAsEarlierRelease(options ...string) {
 	repo, err := r.repository(r.t.Context())
 	r.must(err)
 	r.must(repo.open(r.t.Context()))
@@ -31,103 +31,103 @@ func (r *rig) saveAsEarlierRelease(options ...string) {
 	r.must(repo.run(r.t.Context(), nil, nil, slices.Concat(args, options, r.Paths, r.accountFiles())...))
 }
 
-func (r *rig) addExcludedPaths() {
+func (r *testMachine) addExcludedPaths() {
 	r.sh("mkdir -p cache/uploads logs; echo saved | tee cache/uploads/f logs/f.log")
 	r.Paths, r.Exclude = append(r.Paths, r.dir+"/cache/uploads", r.dir+"/logs"), []string{"cache", "*.log"}
 }
 
-func (r *rig) restoresAllButExcludedPaths() {
+func (r *testMachine) restoresAllButExcludedPaths() {
 	r.sh("echo later | tee data/f cache/uploads/f logs/f.log")
-	r.do("restore")
-	r.prints("cat data/f cache/uploads/f logs/f.log; ls -A cache", "saved\nlater\nlater\nuploads")
+	r.mustDo("restore")
+	r.wantOutput("cat data/f cache/uploads/f logs/f.log; ls -A cache", "saved\nlater\nlater\nuploads")
 }
 
 func TestPathsThatAreNotSavedAreNamedAndBlockNoOther(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.addExcludedPaths()
 	r.mount("outer/inner")
 	r.Paths = append(r.Paths, r.dir+"/missing", r.dir+"/outer", "/proc/self/mem")
-	r.fails("save", "has the other paths")
+	r.wantError("save", "has the other paths")
 	for _, path := range r.Paths[1:] {
 		if report := r.Report(); !strings.Contains(report.Error, path) || report.Snapshot != "" {
-			t.Errorf("%s: %v", path, report)
+			t.Errorf("%s: report = %v, want the path in the error and no snapshot", path, report)
 		}
 	}
 	r.restoresAllButExcludedPaths()
 }
 
 func TestOldSnapshotEmptiesNoPathThatItLacks(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.addExcludedPaths()
 	r.saveAsEarlierRelease("--exclude=cache", "--exclude=*.log")
 	r.restoresAllButExcludedPaths()
 }
 
 func TestLinkToUnsavedDataIsNamed(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.sh("mkdir wal; touch wal/1; ln -s ../wal /bin/sh ../nowhere data/; ln -s f data/inside")
-	r.do("save")
+	r.mustDo("save")
 	if notes := r.Report().Notes; len(notes) != 1 || !strings.Contains(notes[0], "data/wal is a link to "+r.dir+"/wal") {
-		t.Error(notes)
+		t.Errorf("notes = %q, want one about data/wal", notes)
 	}
 }
 
 func TestLastSnapshotOfAnEarlierMachineIsKept(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.saveAsEarlierRelease()
-	r.do("save")
-	r.do("run")
+	r.mustDo("save")
+	r.mustDo("run")
 	all, notes := r.listed(), r.Report().Notes
 	if len(all) != 2 || !strings.Contains(all[0].Kept, "earlier machine") || len(notes) != 1 || !strings.Contains(notes[0], all[0].Id) {
-		t.Error(all, notes)
+		t.Errorf("snapshots = %v, notes = %q; want two, the first retained and mentioned", all, notes)
 	}
 }
 
 func TestShrunkSnapshotIsSuspectUntilItIsAccepted(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.sh("seq 1000 >data/f")
-	r.do("save")
+	r.mustDo("save")
 	r.sh("echo empty >data/f")
-	r.do("save")
-	r.do("run")
+	r.mustDo("save")
+	r.mustDo("run")
 	if all := r.listed(); len(all) != 2 || all[0].Kept == "" || all[1].SmallerThan != all[0].Id || r.Report().Suspect == "" {
-		t.Fatal(all, r.Report())
+		t.Fatalf("snapshots = %v, report = %v; want the large one retained and the small one suspect", all, r.Report())
 	}
-	r.replace()
+	r.replaceMachine()
 	r.sh("rm data/f")
 	if r.StartFrom = "db"; r.boot() == "" {
 		t.Fatal("a new machine has started from the suspect snapshot")
 	}
-	r.do("accept")
+	r.mustDo("accept")
 	r.boot()
-	r.prints("cat data/f", "empty")
-	if r.do("run"); r.Report().Suspect != "" {
-		t.Error(r.Report())
+	r.wantOutput("cat data/f", "empty")
+	if r.mustDo("run"); r.Report().Suspect != "" {
+		t.Errorf("report = %v, want no suspect snapshot", r.Report())
 	}
-	r.hasSnapshots(3) // The large one, the verdict that keeps it, and the latest.
+	r.wantSnapshots(3) // The large one, the verdict that keeps it, and the latest.
 }
 
 func TestShrunkDumpIsSuspectWhereNothingMayBeRemoved(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.Keep, r.Dump = nil, "seq 1000"
-	r.do("save")
-	r.replace()
+	r.mustDo("save")
+	r.replaceMachine()
 	r.Dump = "echo no tables"
-	r.do("save")
-	r.fails("restore", "far less data")
-	r.prints("RESTIC_PASSWORD=right restic --no-cache -r repo dump latest /dump", "no tables")
+	r.mustDo("save")
+	r.wantError("restore", "far less data")
+	r.wantOutput("RESTIC_PASSWORD=right restic --no-cache -r repo dump latest /dump", "no tables")
 	r.Dump = "seq 900"
-	if r.do("save"); r.Report().Suspect != "" {
-		t.Error(r.Report())
+	if r.mustDo("save"); r.Report().Suspect != "" {
+		t.Errorf("report = %v, want no suspect snapshot", r.Report())
 	}
 }
 
 func TestSparseFileComesBackSparse(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.sh("truncate -s 32M data/f; echo end >>data/f; touch -d 2020-02-02 data/f")
 	const describe = "cksum data/f; stat -c '%a %y' data/f; test $(du -k data/f | cut -f1) -lt 2048"
 	was := r.sh(describe)
-	r.do("save")
-	r.do("restore")
-	r.prints(describe, was)
+	r.mustDo("save")
+	r.mustDo("restore")
+	r.wantOutput(describe, was)
 }

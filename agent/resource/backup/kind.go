@@ -17,7 +17,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 )
 
-// SurveyKind must come before packages, which fill empty directories with sample data. Kind must come before services.
+// These kinds restore a new machine from a backup if the manifest sets backups.startFrom. SurveyKind decides whether the machine lacks
+// its data; it must come before packages, which fill empty directories with sample data. Kind does the restore, and must come before
+// services.
 var (
 	SurveyKind = resource.Kind{Name: "data", New: newSurvey}
 	Kind       = resource.Kind{Name: "backup", Field: "backups", BeforeServices: true, New: newRestorer, Leave: leave, Validate: validate}
@@ -28,40 +30,43 @@ func validate(s *desired.State, v *desired.Validator) {
 	v.Optional("user of the backups", desired.IsAccount, s.Pool.GetBackups().GetUser())
 }
 
-// The notes of [Job.origin]. Once settled, a machine is never restored unasked.
+// The values of [Job.restoreDecision]. After noRestoreNeeded, a machine is never restored automatically.
 const (
-	lacking = "without data"
-	settled = "not to be restored"
+	restoreNeeded   = "without data"
+	noRestoreNeeded = "not to be restored"
 )
 
-// origin notes whether a machine is to start from a backup.
-func (j *Job) origin() once.Note { return once.Note{Host: j.Host, Path: stateDir + "origin"} }
+// restoreDecision returns the file that records whether the machine must be restored from a backup before its services start.
+func (j *Job) restoreDecision() once.Note { return once.Note{Host: j.Host, Path: stateDir + "origin"} }
 
-func (j *Job) lacks() bool {
-	note, _ := j.origin().Read() // The survey reports that.
-	return note == lacking
+func (j *Job) lacksData() bool {
+	note, _ := j.restoreDecision().Read() // The survey reports this error.
+	return note == restoreNeeded
 }
 
-// awaits reports whether the machine is to start from a backup now.
-func (j *Job) awaits() bool { return j.lacks() && j.starts() && !j.want().Standby }
+// awaitsRestore reports whether the machine is to start from a backup now.
+func (j *Job) awaitsRestore() bool {
+	return j.lacksData() && j.mayStartFromBackup() && !j.config().Standby
+}
 
-// starts is false for a machine that gets the data from its slot's last one.
-func (j *Job) starts() bool {
+// mayStartFromBackup reports whether backups.startFrom applies to this machine. It does not in a drill (a test restore), or if the data
+// is being copied from the machine that this one replaces.
+func (j *Job) mayStartFromBackup() bool {
 	copied := func(path string) bool {
 		return slices.ContainsFunc(j.State.Machine.GetCopy().GetPaths(), func(dir string) bool { return within(path, dir) })
 	}
-	return j.want().GetStartFrom() != "" && j.want().DrillOf == "" && !slices.ContainsFunc(j.want().Paths, copied)
+	return j.config().GetStartFrom() != "" && j.config().DrillOf == "" && !slices.ContainsFunc(j.config().Paths, copied)
 }
 
-// survey decides once whether a machine has its slot's data.
+// survey is a resource that decides, once, whether the machine already has its data or must be restored.
 type survey struct{ *Job }
 
 func newSurvey(s *desired.State, h *host.Host) []converge.Resource {
 	j := &Job{Host: h, State: s}
-	if j.starts() || j.lacks() {
+	if j.mayStartFromBackup() || j.lacksData() {
 		return []converge.Resource{barrier{j}, survey{j}}
 	}
-	if left, _ := j.barred(); len(left) > 0 { // The services report a directory of units that cannot be read.
+	if left, _ := j.blockedUnits(); len(left) > 0 { // The service resources report this error.
 		return []converge.Resource{barrier{j}}
 	}
 	return nil
@@ -83,8 +88,9 @@ func (survey) New(context.Context) (bool, error) { return true, nil }
 
 // Check implements converge.Resource.
 func (s survey) Check(context.Context) (converge.Diff, error) {
-	note, err := s.origin().Read()
-	if err != nil || note == settled || note == lacking && s.starts() {
+	note, err := s.restoreDecision().Read()
+	decided := note == noRestoreNeeded || (note == restoreNeeded && s.mayStartFromBackup())
+	if err != nil || decided {
 		return converge.Diff{}, err
 	}
 	return converge.Diff{Text: "note that the machine is " + s.finding()}, nil
@@ -93,35 +99,37 @@ func (s survey) Check(context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource.
 func (s survey) Apply(ctx context.Context) error { return s.decide(ctx, s.finding()) }
 
-// decide writes the note of [Job.origin], and bars or frees the services to match.
+// decide writes [Job.restoreDecision], and blocks or unblocks the services to match.
 func (j *Job) decide(ctx context.Context, note string) error {
-	if err := j.origin().Write(note); err != nil {
+	if err := j.restoreDecision().Write(note); err != nil {
 		return err
 	}
 	return barrier{j}.Apply(ctx)
 }
 
+// finding returns restoreNeeded if no backed-up path has usable data. Files on the root file system of a baked image, and a
+// half-restored path, are not usable data.
 func (s survey) finding() string {
-	ofSlot := func(path string) bool {
+	hasUsableData := func(path string) bool {
 		return (onMount(path) || !s.State.Machine.GetBaked()) && s.hasData(path) && markers(path) == nil
 	}
-	if !s.starts() || slices.ContainsFunc(s.want().Paths, ofSlot) {
-		return settled
+	if !s.mayStartFromBackup() || slices.ContainsFunc(s.config().Paths, hasUsableData) {
+		return noRestoreNeeded
 	}
-	return lacking
+	return restoreNeeded
 }
 
-// unfinished returns why the paths do not have whole data, or "".
-func (j *Job) unfinished() string {
-	switch n, err := j.journal(); {
+// whyIncomplete returns why the data in the backed-up paths is incomplete, or "".
+func (j *Job) whyIncomplete() string {
+	switch n, err := j.loadJournal(); {
 	case err != nil:
 		return err.Error()
 	case n.Stage > fetched:
 		return "the restore of snapshot " + n.Snapshot.ID + " is unfinished"
-	case j.awaits():
+	case j.awaitsRestore():
 		return "the machine has yet to start from its latest backup"
 	}
-	for _, path := range j.want().GetPaths() {
+	for _, path := range j.config().GetPaths() {
 		if found := markers(path); found != nil {
 			return fmt.Sprintf("an earlier machine left %s half restored: run `provisionr backup restore %s`, or remove %s to use it",
 				path, j.State.Machine.GetName(), found[0])
@@ -130,7 +138,8 @@ func (j *Job) unfinished() string {
 	return ""
 }
 
-// restorer keeps the services from starting until the paths have whole data.
+// restorer is a resource that restores the latest backup or finishes an interrupted restore. Services do not start until it has
+// succeeded.
 type restorer struct{ *Job }
 
 func newRestorer(s *desired.State, h *host.Host) []converge.Resource {
@@ -150,31 +159,31 @@ func (restorer) After() []string {
 
 // Check implements converge.Resource.
 func (r restorer) Check(ctx context.Context) (converge.Diff, error) {
-	if r.State.Secrets != nil && r.want() != nil {
-		_, _ = r.repository(ctx) // This stores the secrets for jobs, which cannot ask for them. Tend reports an error.
+	if r.State.Secrets != nil && r.config() != nil {
+		_, _ = r.repository(ctx) // Cache the secrets, which jobs cannot fetch themselves. Tend reports any error.
 	}
-	return converge.Diff{Text: r.unfinished()}, nil
+	return converge.Diff{Text: r.whyIncomplete()}, nil
 }
 
-// Interrupts implements converge.Interrupting. A restore that has begun has had its turn.
+// Interrupts implements converge.Interrupting. A restore that has already begun needs no further permission to interrupt services.
 func (r restorer) Interrupts(ctx context.Context) (string, error) {
-	if !r.awaits() {
+	if !r.awaitsRestore() {
 		return "", nil
 	}
 	return starts.Of(r.State, r.Host).Under(ctx, "restore the latest backup", "the machine has no data")
 }
 
 // Takes implements converge.Lengthy.
-func (r restorer) Takes() time.Duration { return r.want().GetTimeout().AsDuration() }
+func (r restorer) Takes() time.Duration { return r.config().GetTimeout().AsDuration() }
 
 // Apply implements converge.Resource.
 func (r restorer) Apply(ctx context.Context) error {
-	if r.want() == nil {
-		return errors.New(r.unfinished() + ": give the pool its backups again")
+	if r.config() == nil {
+		return errors.New(r.whyIncomplete() + ": give the pool its backups again")
 	}
-	err := r.alone(ctx, func(ctx context.Context) error {
-		if n, err := r.journal(); err != nil || n.Stage <= fetched && !r.awaits() {
-			return errors.New(r.unfinished())
+	err := r.runExclusive(ctx, func(ctx context.Context) error {
+		if n, err := r.loadJournal(); err != nil || n.Stage <= fetched && !r.awaitsRestore() {
+			return errors.New(r.whyIncomplete())
 		}
 		r.unreadable = ""
 		switch err := r.restore(ctx, latest); {
@@ -183,10 +192,11 @@ func (r restorer) Apply(ctx context.Context) error {
 		case r.unreadable != "":
 			return fmt.Errorf("cannot tell whether this slot has a snapshot (%s): run `provisionr backup restic %s -- check`",
 				r.unreadable, r.State.Machine.GetName())
-		case r.State.Machine.GetHadBackup() || r.want().StartFrom != r.State.Machine.GetPool():
-			return fmt.Errorf("the repository has no snapshot of pool %s for this slot: correct backups, or remove startFrom to start empty", r.want().StartFrom)
+		case r.State.Machine.GetHadBackup() || r.config().StartFrom != r.State.Machine.GetPool():
+			return fmt.Errorf("the repository has no snapshot of pool %s for this slot: correct backups, or remove startFrom to start empty",
+				r.config().StartFrom)
 		}
-		return r.decide(ctx, settled)
+		return r.decide(ctx, noRestoreNeeded)
 	})
 	if err == nil || errors.Is(err, errBusy) {
 		// The pool's files within the paths are checked again before the services start.

@@ -5,8 +5,8 @@ package backup
 import "testing"
 
 func TestLastBackupOfAMachineWithoutDataSavesNothing(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.sh("rm data/f")
-	r.do("last")
-	r.hasSnapshots(0)
+	r.mustDo("last")
+	r.wantSnapshots(0)
 }

@@ -13,13 +13,14 @@ import (
 
 // Restoring reports whether a restore has begun to replace data and is unfinished. Only the agent can finish it.
 func Restoring(h *host.Host) bool {
-	n, err := (&Job{Host: h}).journal()
+	n, err := (&Job{Host: h}).loadJournal()
 	return err == nil && n.Stage > fetched
 }
 
-// leave removes the timer, whose script runs the agent, and the bars that only the agent would lift.
+// leave runs when the agent is uninstalled. It removes the backup timer, whose script runs the agent, and unblocks the services that
+// were waiting for a restore.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
-	if err := (&Job{Host: h}).unbar(ctx); err != nil {
+	if err := (&Job{Host: h}).unblockUnits(ctx); err != nil {
 		return "", err
 	}
 	const timer = job.Backup

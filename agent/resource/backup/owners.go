@@ -10,14 +10,15 @@ import (
 	"syscall"
 )
 
-// accountFiles are part of each snapshot of paths. restic restores owners by number, and packages number their accounts as they come.
+// accountFiles returns the paths of passwd and group, which every snapshot of paths includes. restic restores owners by numeric ID, but
+// the same account may have another ID on another machine, because packages allocate IDs in the order of installation.
 func (j *Job) accountFiles() []string {
 	return []string{filepath.Join(j.Host.Root, "/etc/passwd"), filepath.Join(j.Host.Root, "/etc/group")}
 }
 
-// numbers returns the IDs in a file like passwd(5) or group(5), by name.
-func numbers(file string) map[string]uint32 {
-	content, _ := os.ReadFile(file) // Without it, the numbers stay.
+// idsByName returns the IDs in a file like passwd(5) or group(5), by name.
+func idsByName(file string) map[string]uint32 {
+	content, _ := os.ReadFile(file) // Without the file, no ID is changed.
 	all := map[string]uint32{}
 	for line := range strings.Lines(string(content)) {
 		if fields := strings.Split(line, ":"); len(fields) > 3 {
@@ -29,10 +30,10 @@ func numbers(file string) map[string]uint32 {
 	return all
 }
 
-// renumbering maps the IDs in a snapshot's copy of such a file to this machine's.
+// renumbering maps the IDs in the snapshot's copy of passwd or group to the IDs that the same names have on this machine.
 func (p place) renumbering(file string) map[uint32]uint32 {
-	ids, now := map[uint32]uint32{}, numbers(file)
-	for name, was := range numbers(p.fetched(file)) {
+	ids, now := map[uint32]uint32{}, idsByName(file)
+	for name, was := range idsByName(p.fetched(file)) {
 		if ids[was] != was {
 			ids[was] = cmp.Or(now[name], was)
 		}
@@ -40,21 +41,22 @@ func (p place) renumbering(file string) map[uint32]uint32 {
 	return ids
 }
 
-// renumber gives fetched files to the accounts that have the names of their owners. It fails if nothing was fetched.
+// renumber changes the owners of the fetched files to this machine's IDs for the same account names. It fails if nothing was fetched.
 func (j *Job) renumber(p place) error {
 	users, groups := p.renumbering(j.accountFiles()[0]), p.renumbering(j.accountFiles()[1])
-	linked := map[uint64]bool{}
+	doneHardLinks := map[uint64]bool{}
 	return filepath.Walk(p.fetched(p.Path), func(name string, info fs.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
 		was := info.Sys().(*syscall.Stat_t)
 		uid, gid := cmp.Or(users[was.Uid], was.Uid), cmp.Or(groups[was.Gid], was.Gid)
-		if uid == was.Uid && gid == was.Gid || linked[was.Ino] {
+		unchanged := uid == was.Uid && gid == was.Gid
+		if unchanged || doneHardLinks[was.Ino] {
 			return nil
 		}
 		if was.Nlink > 1 && !info.IsDir() {
-			linked[was.Ino] = true
+			doneHardLinks[was.Ino] = true
 		}
 		if err := os.Lchown(name, int(uid), int(gid)); err != nil || info.Mode()&(fs.ModeSetuid|fs.ModeSetgid) == 0 {
 			return err

@@ -15,7 +15,7 @@ import (
 
 func within(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
 
-// mountPoints returns those in a table like fstab(5), apart from the root.
+// mountPoints returns the mount points in a table like fstab(5), apart from the root.
 func mountPoints(table string) (all []string) {
 	content, _ := os.ReadFile(table) // A container has no fstab.
 	for _, e := range fstab.Parse(string(content)) {
@@ -33,7 +33,7 @@ func onMount(path string) bool {
 	return slices.ContainsFunc(mounted(), func(dir string) bool { return within(resolved(path), dir) })
 }
 
-// resolved returns a path without links, as far as it exists.
+// resolved returns path with symbolic links resolved, or unchanged if that fails.
 func resolved(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		return real
@@ -41,7 +41,7 @@ func resolved(path string) string {
 	return path
 }
 
-// checkMounted fails if a file system is missing that the pool or fstab puts above or below a path.
+// checkMounted returns an error if the manifest or fstab lists a file system above or below path that is not mounted.
 func (j *Job) checkMounted(path string) error {
 	wanted := mountPoints(filepath.Join(j.Host.Root, "/etc/fstab"))
 	for _, f := range j.State.Pool.GetFilesystems() {
@@ -68,7 +68,8 @@ func (j *Job) checkReplaceable(path string) error {
 	return j.checkMounted(path)
 }
 
-// checkSource fails if a snapshot of a path would be worthless, and so must not take the place of older ones.
+// checkSource returns an error if a path has no data or could not be restored. Its snapshot would be useless, and must not displace
+// older ones.
 func (j *Job) checkSource(path string) error {
 	err := j.checkReplaceable(path)
 	if err == nil && !j.hasData(path) {

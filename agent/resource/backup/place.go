@@ -21,23 +21,25 @@ import (
 // workPrefix begins the name of a restore's directory.
 const workPrefix = ".provisionr-restore-"
 
-// place is a path that a restore replaces, and a directory on the same file system. A dump without paths has only the latter.
+// place is one Path that a restore replaces, with a Work directory on the same file system. Work has subdirectories for the downloaded
+// snapshot (fetched), the previous data (aside), and restored data that was rolled back (rejected). A dump without paths has only Work.
 type place struct{ Path, Work string }
 
 func (p place) fetched(name string) string { return filepath.Join(p.Work, "fetched", name) }
 func (p place) aside() string              { return filepath.Join(p.Work, "replaced") }
 func (p place) rejected() string           { return filepath.Join(p.Work, "rejected") }
 
-// marker exists while the path is in pieces. Unlike the journal, it reaches the slot's next machine with a kept disk.
+// marker returns a file that exists while the path is half restored. It is on the data's own disk, so a replacement machine that
+// inherits the disk sees it too.
 func (p place) marker() string { return filepath.Join(p.Work, "unfinished") }
 
-// markers returns those of all restores of a path.
+// markers returns the existing marker files of all restores of a path.
 func markers(path string) []string {
 	found, _ := filepath.Glob(place{Work: filepath.Join(workParent(path), workPrefix+"*")}.marker()) // Paths have no patterns.
 	return found
 }
 
-// workParent returns the directory beside a path or, if that is a mount point, the path itself.
+// workParent returns the directory in which to create Work: the path's parent, or the path itself if it is a mount point.
 func workParent(path string) string {
 	if slices.Contains(mounted(), resolved(path)) {
 		return path
@@ -45,7 +47,8 @@ func workParent(path string) string {
 	return filepath.Dir(path)
 }
 
-// move moves the data between the path and the work directory, and can be repeated. Of a mount point it moves the entries.
+// move moves data between the path and the work directory. It is idempotent. A mount point cannot be renamed, so its entries are moved
+// instead.
 func (p place) move(ctx context.Context, from, to string) error {
 	if _, err := os.Lstat(from); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -63,8 +66,8 @@ func (p place) move(ctx context.Context, from, to string) error {
 	return err
 }
 
-// rename overwrites nothing. If a boot in between has made a path again, that gets another name. mv also copies what an overlay file
-// system cannot rename.
+// rename moves from to to without overwriting anything. If a path was already moved aside and a reboot has created it again, the new
+// one gets the prefix "later-". rename falls back to mv, which copies what an overlay file system cannot rename.
 func (p place) rename(ctx context.Context, from, to string) error {
 	if _, err := os.Lstat(to); err == nil && within(to, p.aside()) {
 		to = filepath.Join(p.Work, "later-"+filepath.Base(from))
@@ -72,13 +75,13 @@ func (p place) rename(ctx context.Context, from, to string) error {
 	if linux.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, linux.RENAME_NOREPLACE) == nil {
 		return nil
 	}
-	if said, err := exec.CommandContext(ctx, "mv", "-T", "--backup=numbered", from, to).CombinedOutput(); err != nil {
-		return fmt.Errorf("cannot move %s (%w): %s", from, err, strings.TrimSpace(string(said)))
+	if output, err := exec.CommandContext(ctx, "mv", "-T", "--backup=numbered", from, to).CombinedOutput(); err != nil {
+		return fmt.Errorf("cannot move %s (%w): %s", from, err, strings.TrimSpace(string(output)))
 	}
 	return nil
 }
 
-// makeLike makes a directory with the owner and mode of another, if that is one.
+// makeLike creates a directory with the owner and mode of other. It does nothing if other is not a directory.
 func makeLike(dir, other string) error {
 	info, err := os.Lstat(other)
 	if err != nil || !info.IsDir() {
@@ -88,7 +91,7 @@ func makeLike(dir, other string) error {
 	return cmp.Or(os.MkdirAll(dir, 0o700), os.Lchown(dir, int(owner.Uid), int(owner.Gid)), os.Chmod(dir, info.Mode()))
 }
 
-// flush puts the place's file system on disk.
+// flush syncs the file system of the work directory.
 func (p place) flush() error {
 	f, err := os.Open(p.Work)
 	if err != nil {

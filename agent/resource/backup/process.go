@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// grace is how long a process has to end, which restic needs to remove its lock.
-	grace = 5 * time.Second
+	// stopGracePeriod is how long an interrupted process has to exit. restic needs that time to remove its lock.
+	stopGracePeriod = 5 * time.Second
 	// maxTail bounds the output that is kept of a process.
 	maxTail = 1 << 20
 )
@@ -46,10 +46,10 @@ func (t *tail) Write(p []byte) (int, error) {
 
 func (t *tail) String() string { return strings.ToValidUTF8(string(t.data), "?") }
 
-// command returns a process that ends with ctx and with this process.
+// command returns a command that is interrupted when ctx ends, and killed when this process dies.
 func command(ctx context.Context, env []string, argv ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Env, cmd.Dir, cmd.WaitDelay = env, "/", grace
+	cmd.Env, cmd.Dir, cmd.WaitDelay = env, "/", stopGracePeriod
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	linux.SignalWhenParentDies(cmd, syscall.SIGKILL)
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
@@ -59,7 +59,7 @@ func command(ctx context.Context, env []string, argv ...string) *exec.Cmd {
 // wait runs a command. If ctx ends first, none of its processes is left, and the error says why.
 func wait(ctx context.Context, cmd *exec.Cmd) error {
 	err := cmd.Run()
-	if err == nil || errors.Is(err, exec.ErrWaitDelay) { // The latter has succeeded, and left a daemon.
+	if err == nil || errors.Is(err, exec.ErrWaitDelay) { // ErrWaitDelay: it succeeded, but left a daemon running.
 		return nil
 	}
 	if ctx.Err() != nil && cmd.Process != nil {
@@ -71,8 +71,8 @@ func wait(ctx context.Context, cmd *exec.Cmd) error {
 // environment returns the variables of restic and of the scripts.
 func (j *Job) environment(ctx context.Context) ([]string, error) {
 	env := append(fetch.Environment(j.State.Machine), "PATH="+os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=/root")
-	for _, name := range slices.Sorted(maps.Keys(j.want().Environment)) {
-		value, _, err := render.New(j.original()).Template(ctx, name, j.want().Environment[name])
+	for _, name := range slices.Sorted(maps.Keys(j.config().Environment)) {
+		value, _, err := render.New(j.stateOfBackedUpMachine()).Template(ctx, name, j.config().Environment[name])
 		if err != nil {
 			return nil, err
 		}
@@ -82,21 +82,21 @@ func (j *Job) environment(ctx context.Context) ([]string, error) {
 }
 
 func (j *Job) account() (accounts.User, error) {
-	if j.want().User == "" {
+	if j.config().User == "" {
 		return accounts.User{Name: "root", Home: "/root", UID: os.Getuid(), GID: os.Getgid()}, nil
 	}
 	db, err := accounts.NewReader(j.Host).Load()
 	if err != nil {
 		return accounts.User{}, err
 	}
-	user, ok := db.User(j.want().User)
+	user, ok := db.User(j.config().User)
 	if !ok {
-		return user, fmt.Errorf("there is no account %s, which backups.user names", j.want().User)
+		return user, fmt.Errorf("there is no account %s, which backups.user names", j.config().User)
 	}
 	return user, nil
 }
 
-// script runs one of the pool's scripts, unless it is empty. stdin and stdout may be nil.
+// script runs one of the manifest's backup scripts as backups.user, unless its source is empty. stdin and stdout may be nil.
 func (j *Job) script(ctx context.Context, name, source string, stdin io.Reader, stdout io.Writer) error {
 	if source == "" {
 		return nil
@@ -113,12 +113,12 @@ func (j *Job) script(ctx context.Context, name, source string, stdin io.Reader, 
 	if user.UID != os.Getuid() {
 		argv = append([]string{"setpriv", "--reuid=" + user.Name, "--regid=" + strconv.Itoa(user.GID), "--init-groups", "--"}, argv...)
 	}
-	var said tail
+	var output tail
 	cmd := command(ctx, append(env, "HOME="+user.Home, "USER="+user.Name, "LOGNAME="+user.Name), argv...)
-	cmd.Stdin, cmd.Stderr = stdin, io.MultiWriter(&said, j.Out)
+	cmd.Stdin, cmd.Stderr = stdin, io.MultiWriter(&output, j.Out)
 	cmd.Stdout = cmp.Or(stdout, cmd.Stderr)
 	if err := wait(ctx, cmd); err != nil {
-		return errors.New(strings.TrimSuffix(fmt.Sprintf("the script %s failed (%v): %s", name, err, text.LastLine(said.String())), ": "))
+		return errors.New(strings.TrimSuffix(fmt.Sprintf("the script %s failed (%v): %s", name, err, text.LastLine(output.String())), ": "))
 	}
 	return nil
 }

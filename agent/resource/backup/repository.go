@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// plainPassword is that of a pool without a secret, whose repository only root can read.
+	// plainPassword is the restic password of a pool that names no secret. Only root can read such a pool's repository.
 	plainPassword = "provisionr"
 	// openWithin cuts short the retries of restic, which last a quarter of an hour since 0.17.
 	openWithin = 45 * time.Second
@@ -30,23 +30,23 @@ const (
 	retryEvery    = 5 * time.Second
 )
 
-// repository runs restic. It uses nothing that 0.11 lacks, the release in Debian 11.
+// repository runs restic commands against a job's repository. It requires nothing newer than restic 0.11, the version in Debian 11.
 type repository struct {
 	*Job
 	url string
 	env []string
 }
 
-func installed() bool {
+func resticInstalled() bool {
 	_, err := exec.LookPath("restic")
 	return err == nil
 }
 
 func (j *Job) repository(ctx context.Context) (*repository, error) {
-	url, _, errURL := render.New(j.original()).Template(ctx, "the repository", j.want().Repository)
+	url, _, errURL := render.New(j.stateOfBackedUpMachine()).Template(ctx, "the repository", j.config().Repository)
 	env, errEnv := j.environment(ctx)
 	password, err := []byte(plainPassword), cmp.Or(errURL, errEnv)
-	if name := j.want().Secret; name != "" && err == nil {
+	if name := j.config().Secret; name != "" && err == nil {
 		if password, err = j.State.Secrets.Secret(ctx, name); err != nil {
 			err = fmt.Errorf("the password is missing: run `provisionr secret set %s` (%w)", name, err)
 		}
@@ -57,31 +57,34 @@ func (j *Job) repository(ctx context.Context) (*repository, error) {
 	return &repository{j, string(url), append(defaults, env...)}, err
 }
 
-// name identifies the repository without the password that its URL may have.
+// name returns a hash of the repository's URL, which identifies it without revealing a password in the URL.
 func (r *repository) name() string { return starts.Sum([]byte(r.url)) }
 
 func (r *repository) isDirectory() bool { return filepath.IsAbs(r.url) }
 
-// mayCreate is true on one machine only, since two that create a repository at once ruin it. A directory can be locked instead.
+// mayCreate reports whether this machine may initialize the repository. Only one machine may, because two concurrent initializations
+// corrupt it. A repository in a directory is protected by a file lock instead.
 func (r *repository) mayCreate() bool {
-	return r.isDirectory() || r.want().Creates && once.Predecessor(r.State) == nil
+	return r.isDirectory() || r.config().Creates && once.Predecessor(r.State) == nil
 }
 
-// settings changes with all that decides whether the repository opens.
+// settings returns a hash of all settings that affect whether the repository can be opened.
 func (r *repository) settings() string {
 	own := slices.DeleteFunc(slices.Clone(r.env), func(v string) bool { return strings.HasPrefix(v, "PATH=") })
 	return starts.Sum(fmt.Appendf(nil, "%q", own))
 }
 
-// resticError is a failure of restic. Releases before 0.17 tell its kinds apart only in words.
+// resticError is a failure of restic with its standard error. Before restic 0.17, the kinds of failure can be distinguished only by
+// their messages.
 type resticError struct {
 	error
 	stderr tail
 }
 
-// saysMissing matches only a store's answer that it has no repository, because that lets a service start without data. From 0.17 on restic
-// gives a verdict of its own, but not for a missing bucket or container, which 0.18.1 asks for again until it is interrupted.
-var saysMissing = regexp.MustCompile(`Fatal: repository does not exist|unable to open config file: (` + strings.Join([]string{
+// missingPattern matches restic's messages for a repository that does not exist. It must match nothing else, because a missing
+// repository lets a service start without data. Since 0.17 restic has its own message for this, but not for a missing bucket or
+// container, which 0.18.1 retries until it is interrupted.
+var missingPattern = regexp.MustCompile(`Fatal: repository does not exist|unable to open config file: (` + strings.Join([]string{
 	`(Stat: )?stat .*/config: no such file or directory`,                        // a directory
 	`Lstat: file does not exist`,                                                // sftp
 	`<config/\w*> does not exist`,                                               // rest and rclone
@@ -93,37 +96,37 @@ var saysMissing = regexp.MustCompile(`Fatal: repository does not exist|unable to
 	`blob.GetProperties: (?s:.*)ERROR CODE: (Blob|Container)NotFound`,           // azure
 }, "|") + `)|(?s:The specified (bucket|container) does not exist.*unable to open config file: context canceled)`)
 
-// saysCredentials matches a store's refusal of a key.
-var saysCredentials = regexp.MustCompile(`(?i)(Fatal: |Stat\(<config/>\)).*(access key id|request signature|access denied|` +
+// credentialsPattern matches the messages of a store that rejects the credentials.
+var credentialsPattern = regexp.MustCompile(`(?i)(Fatal: |Stat\(<config/>\)).*(access key id|request signature|access denied|` +
 	`authorization failed|operation forbidden|(response \(|StatusCode=|Error )40[13])|RESPONSE 40[13]`)
 
-// saysUnreadable matches the warnings with which restic leaves snapshots out of a list, and still succeeds.
-var saysUnreadable = regexp.MustCompile(`(could not|failed to) load snapshot.*|Ignoring ".*`)
+// unreadablePattern matches the warnings with which restic leaves snapshots out of a list, and still succeeds.
+var unreadablePattern = regexp.MustCompile(`(could not|failed to) load snapshot.*|Ignoring ".*`)
 
 var (
-	saysLocked   = regexp.MustCompile(`repository is already locked`)
-	saysPassword = regexp.MustCompile(`wrong password`)
-	saysFull     = regexp.MustCompile(`(?i)no space left|quota.?exceeded|insufficient.?storage|storage.?full`)
-	saysNoCause  = regexp.MustCompile(`^There were|context canceled`)
-	fatalLine    = regexp.MustCompile(`Fatal: (.*)`)
+	lockedPattern        = regexp.MustCompile(`repository is already locked`)
+	wrongPasswordPattern = regexp.MustCompile(`wrong password`)
+	fullPattern          = regexp.MustCompile(`(?i)no space left|quota.?exceeded|insufficient.?storage|storage.?full`)
+	uninformativePattern = regexp.MustCompile(`^There were|context canceled`)
+	fatalLine            = regexp.MustCompile(`Fatal: (.*)`)
 )
 
-func says(err error, words *regexp.Regexp) bool {
+func stderrMatches(err error, pattern *regexp.Regexp) bool {
 	e, ok := errors.AsType[*resticError](err)
-	return ok && words.Match(e.stderr.data)
+	return ok && pattern.Match(e.stderr.data)
 }
 
 func (e *resticError) Unwrap() error { return e.error }
 
 func (e *resticError) Error() string {
 	line, _, _ := strings.Cut(strings.TrimPrefix(strings.TrimSpace(e.stderr.String()), "ignoring error for "), "\n")
-	if fatal := fatalLine.FindStringSubmatch(e.stderr.String()); fatal != nil && !saysNoCause.MatchString(fatal[1]) {
+	if fatal := fatalLine.FindStringSubmatch(e.stderr.String()); fatal != nil && !uninformativePattern.MatchString(fatal[1]) {
 		line = fatal[1]
 	}
 	switch exit, _ := errors.AsType[*exec.ExitError](e.error); {
-	case says(e, saysPassword):
+	case stderrMatches(e, wrongPasswordPattern):
 		return "the password is wrong: set the secret that backups.secret names to that of the repository, or see `provisionr backup default`"
-	case says(e, saysCredentials):
+	case stderrMatches(e, credentialsPattern):
 		return "the store refuses the credentials: correct the key in backups.environment or backups.repository, or its permissions (" + line + ")"
 	case exit != nil && exit.Exited() && line != "":
 		return line
@@ -139,49 +142,58 @@ func (r *repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer,
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &e.stderr
 		cmd.SysProcAttr.Credential = r.resticCredential()
 		if e.error = wait(ctx, cmd); e.error == nil {
-			if warning := saysUnreadable.Find(e.stderr.data); warning != nil {
+			if warning := unreadablePattern.Find(e.stderr.data); warning != nil {
 				r.unreadable = string(warning)
 			}
 			return nil
 		}
-		if says(e, saysLocked) && attempt%12 == 1 {
-			r.say("waiting: %v", e)
+		if !stderrMatches(e, lockedPattern) {
+			return e
 		}
-		if !says(e, saysLocked) || attempt > 0 && !times.Sleep(ctx, retryEvery) || r.run(ctx, nil, nil, "unlock") != nil {
+		if attempt%12 == 1 { // about once a minute
+			r.printf("waiting: %v", e)
+		}
+		if attempt > 0 && !times.Sleep(ctx, retryEvery) {
+			return e
+		}
+		if r.run(ctx, nil, nil, "unlock") != nil {
 			return e
 		}
 	}
 }
 
-// reach fails unless the repository answers and takes the password.
-func (r *repository) reach(ctx context.Context) error {
+// checkAccess returns an error unless the repository responds and accepts the password.
+func (r *repository) checkAccess(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, openWithin, fmt.Errorf("no answer within %s", openWithin))
 	defer cancel()
 	err := r.checkMounted(r.url)
 	if err == nil {
 		err = r.run(ctx, nil, nil, "cat", "config", "--no-lock")
 	}
-	return because("cannot open the repository", err)
+	return wrapError("cannot open the repository", err)
 }
 
-// open is reach for a backup: it creates a new repository, and notes the result.
+// open is like checkAccess, but creates a repository that has never existed, or waits for another machine to do so. It stores the
+// result in the machine's record.
 func (r *repository) open(ctx context.Context) error {
-	err, name := r.reach(ctx), r.name()
-	lost := says(err, saysMissing) && r.record().Known == name
+	err, name := r.checkAccess(ctx), r.name()
+	lost := stderrMatches(err, missingPattern) && r.loadRecord().Known == name
 	switch {
-	case !says(err, saysMissing):
+	case !stderrMatches(err, missingPattern):
 	case lost:
 		err = fmt.Errorf("the repository is gone; if that is meant, run `provisionr backup restic %s -- init`", r.State.Machine.GetName())
 	case r.mayCreate():
 		err = r.create(ctx)
 	default:
-		for end := time.Now().Add(createdWithin); says(err, saysMissing) && time.Now().Before(end) && times.Sleep(ctx, retryEvery); {
-			err = r.reach(ctx)
+		for end := time.Now().Add(createdWithin); stderrMatches(err, missingPattern) && time.Now().Before(end) && times.Sleep(ctx, retryEvery); {
+			err = r.checkAccess(ctx)
 		}
 	}
-	return cmp.Or(err, r.note(func(n *record) {
+	return cmp.Or(err, r.updateRecord(func(n *record) {
 		n.Lost = n.Lost || lost
-		if n.OpenError, n.Tried, n.Opened = r.text(err), r.settings(), time.Now(); err == nil {
+		n.OpenError = r.maskedText(err)
+		n.Tried, n.Opened = r.settings(), time.Now()
+		if err == nil {
 			n.Known = name
 		}
 	}))
@@ -189,31 +201,31 @@ func (r *repository) open(ctx context.Context) error {
 
 func (r *repository) create(ctx context.Context) error {
 	if r.isDirectory() {
-		held, err := lock(r.url, 0)
+		dirLock, err := lock(r.url, 0)
 		if err != nil {
 			return err
 		}
-		defer held.Close()
-		if err := r.reach(ctx); !says(err, saysMissing) {
+		defer dirLock.Close()
+		if err := r.checkAccess(ctx); !stderrMatches(err, missingPattern) {
 			return err
 		}
 	}
-	return because("cannot create the repository", r.run(ctx, nil, nil, "init"))
+	return wrapError("cannot create the repository", r.run(ctx, nil, nil, "init"))
 }
 
-// byHand runs restic with a person's arguments.
-func (j *Job) byHand(ctx context.Context, args []string) error {
+// runRestic runs restic with an operator's arguments.
+func (j *Job) runRestic(ctx context.Context, args []string) error {
 	r, err := j.repository(ctx)
 	if err != nil {
 		return err
 	}
 	cmd := command(ctx, r.env, append([]string{"restic"}, args...)...)
 	cmd.Stdout, cmd.Stderr = j.Out, os.Stderr
-	return because("restic", wait(ctx, cmd))
+	return wrapError("restic", wait(ctx, cmd))
 }
 
-// because returns nil for nil.
-func because(what string, err error) error {
+// wrapError prefixes err with what. It returns nil if err is nil.
+func wrapError(what string, err error) error {
 	if err == nil {
 		return nil
 	}

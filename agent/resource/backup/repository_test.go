@@ -14,14 +14,14 @@ func TestMissingRepositoryIsToldFromRefusedKey(t *testing.T) {
 	}
 	for _, answer := range strings.Split(string(recorded), "\n== ")[1:] {
 		heading, stderr, _ := strings.Cut(answer, "\n")
-		// Releases before 0.17 print the same without their own verdict.
+		// restic before 0.17 prints the same message without this prefix.
 		if strings.Contains(heading, "azure") {
 			stderr = strings.Replace(stderr, "repository does not exist: ", "", 1)
 		}
 		err := &resticError{errors.New("failed"), tail{data: []byte(stderr)}}
 		missing := strings.HasPrefix(heading, "missing")
-		if says(err, saysMissing) != missing || strings.Contains(err.Error(), "refuses the credentials") == missing {
-			t.Errorf("%s: taken for missing: %v; %v", heading, says(err, saysMissing), err)
+		if stderrMatches(err, missingPattern) != missing || strings.Contains(err.Error(), "refuses the credentials") == missing {
+			t.Errorf("%s: taken for missing: %v; %v", heading, stderrMatches(err, missingPattern), err)
 		}
 	}
 }

@@ -17,31 +17,33 @@ import (
 
 const journalPath = stateDir + "restore.json"
 
-// stage is what a restore does next. Each can be repeated. The numbers are stored.
+// stage is the step of a restore that runs next. Every step is idempotent. The numbers are stored on disk, so they must not change.
 type stage int
 
 const (
-	none stage = iota
-	fetching
-	fetched
-	settingAside
-	filling
-	// These take a restore back whose script load has failed, or whose run was cancelled.
+	none         stage = iota
+	fetching           // downloading the snapshot into the work directories
+	fetched            // downloaded; the data is still untouched
+	settingAside       // moving the current data into the work directories
+	filling            // moving the snapshot into place, or loading the dump
+	// clearing and puttingBack roll a restore back after the backups.load script has failed or the workflow was cancelled.
 	clearing
 	puttingBack
 	// Only the work directories are left to clean up.
 	ending
 )
 
-// journal is the progress of a restore.
+// journal is the progress of a restore. It is saved before each stage, so that the agent can finish the restore after a crash or
+// reboot.
 type journal struct {
 	Snapshot snapshot
 	Places   []place
 	Services []string
 	Stage    stage
-	// Failure is why it is taken back.
+	// Failure is the reason for a rollback, or "".
 	Failure string
-	// Run is the run that may take it back. HadNoData is set if what it replaces is a package's sample data, or half restored.
+	// Run is the workflow run that may roll the restore back. HadNoData is set if the replaced data was only a package's sample data,
+	// or half restored.
 	Run       string
 	HadNoData bool
 	Finished  time.Time
@@ -52,8 +54,8 @@ func (n *journal) isDump() bool { return slices.Equal(n.Snapshot.Paths, []string
 // isLive reports whether the snapshot is loaded into running services.
 func (n *journal) isLive() bool { return n.Places[0].Path == "" }
 
-// mark notes beside each path that it is in pieces.
-func (n *journal) mark() error {
+// writeMarkers marks each path as half restored.
+func (n *journal) writeMarkers() error {
 	return n.each(func(p place) error { return os.WriteFile(p.marker(), nil, 0o600) })
 }
 
@@ -66,12 +68,12 @@ func (n *journal) each(do func(place) error) error {
 	return nil
 }
 
-func (j *Job) journal() (*journal, error) {
+func (j *Job) loadJournal() (*journal, error) {
 	n := &journal{}
 	return n, conffile.LoadJSON(j.Host, journalPath, maxState, n)
 }
 
-// advance notes the next stage, once the work of the last is on disk.
+// advance syncs the work of the current stage to disk, and then records the next stage.
 func (j *Job) advance(n *journal, next stage) error {
 	if n.Stage != none && n.Stage != next {
 		if err := n.each(place.flush); err != nil {
@@ -82,11 +84,11 @@ func (j *Job) advance(n *journal, next stage) error {
 	return conffile.SaveJSON(j.Host, journalPath, n)
 }
 
-// restore replaces the data with a snapshot, or goes on with that. It leaves the services to the agent, which first repairs the pool's
-// files and runs its commands.
+// restore replaces the data with a snapshot, or continues an interrupted restore. It does not restart the services. The agent does
+// that, after it has repaired the manifest's files and run its commands.
 func (j *Job) restore(ctx context.Context, id string) error {
 	if last, err := j.lastFinished(); err == nil && j.runName != "" && last.Run == j.runName && !Restoring(j.Host) {
-		j.say("snapshot %s is restored", last.Snapshot.ID) // The run is retried after a crash, and the agent has finished its work.
+		j.printf("snapshot %s is restored", last.Snapshot.ID) // The run is retried after a crash, and the agent has finished its work.
 		return nil
 	}
 	n, err := j.fetch(ctx, id)
@@ -94,21 +96,21 @@ func (j *Job) restore(ctx context.Context, id string) error {
 		return err
 	}
 	if n.Stage == fetched {
-		n.Run, n.HadNoData = j.runName, j.unfinished() != ""
+		n.Run, n.HadNoData = j.runName, j.whyIncomplete() != ""
 	}
 	if n.isLive() {
 		if err = j.loadLive(ctx, n); err == nil {
-			err = j.noteFinished(n)
+			err = j.recordFinished(n)
 		}
 		return cmp.Or(err, j.close(n))
 	}
-	if err := cmp.Or(j.stop(ctx, j.want().Services), context.Cause(ctx)); err != nil {
+	if err := cmp.Or(j.stop(ctx, j.config().Services), context.Cause(ctx)); err != nil {
 		return err
 	}
 	if err := j.advance(n, max(n.Stage, settingAside)); err != nil {
 		return err
 	}
-	if err := j.carryOut(ctx, n); err != nil {
+	if err := j.runStages(ctx, n); err != nil {
 		return err
 	}
 	if n.Failure != "" {
@@ -117,9 +119,9 @@ func (j *Job) restore(ctx context.Context, id string) error {
 	return j.finish(n)
 }
 
-// carryOut does the remaining stages. If the machine reboots meanwhile, the services do not start.
-func (j *Job) carryOut(ctx context.Context, n *journal) error {
-	if err := cmp.Or(conffile.Apply(j.Host, &conffile.File{Path: restoringFlag}), j.bar(ctx, n.Services)); err != nil {
+// runStages does the remaining stages. If the machine reboots meanwhile, the services do not start.
+func (j *Job) runStages(ctx context.Context, n *journal) error {
+	if err := cmp.Or(conffile.Apply(j.Host, &conffile.File{Path: restoringFlag}), j.blockUnits(ctx, n.Services)); err != nil {
 		return err
 	}
 	for n.Stage != ending {
@@ -128,44 +130,47 @@ func (j *Job) carryOut(ctx context.Context, n *journal) error {
 			err = j.advance(n, next)
 		}
 		if err != nil {
-			return because("the restore is unfinished, and the agent goes on with it", err)
+			return wrapError("the restore is unfinished, and the agent goes on with it", err)
 		}
 	}
-	if n.Failure != "" && j.lacks() { // The services stay barred.
+	if n.Failure != "" && j.lacksData() { // The services stay blocked.
 		return conffile.Remove(j.Host, restoringFlag)
 	}
-	return j.unbar(ctx)
+	return j.unblockUnits(ctx)
 }
 
 // step does the work of a stage, and returns the next. Only a script can be cancelled.
 func (j *Job) step(ctx context.Context, n *journal) (stage, error) {
-	anyway := context.WithoutCancel(ctx)
+	uncancelled := context.WithoutCancel(ctx)
 	switch {
 	case n.Stage == settingAside:
-		if err := n.mark(); err != nil {
+		if err := n.writeMarkers(); err != nil {
 			return none, err
 		}
-		return filling, n.each(func(p place) error { return p.move(anyway, p.Path, p.aside()) })
+		return filling, n.each(func(p place) error { return p.move(uncancelled, p.Path, p.aside()) })
 	case n.Stage == filling && !n.isDump():
-		return ending, n.each(func(p place) error { return p.move(anyway, p.fetched(p.Path), p.Path) })
+		return ending, n.each(func(p place) error { return p.move(uncancelled, p.fetched(p.Path), p.Path) })
 	case n.Stage == puttingBack:
-		return ending, n.each(func(p place) error { return p.move(anyway, p.aside(), p.Path) })
+		return ending, n.each(func(p place) error { return p.move(uncancelled, p.aside(), p.Path) })
 	}
-	// Whatever the paths have now, the script load has written. It may have started a service.
-	err := j.stop(anyway, j.want().Services)
+	// Before loading a dump or rolling back, empty the paths. The earlier data has been moved aside, so they contain only what this
+	// restore wrote. The load script may also have started a service.
+	err := j.stop(uncancelled, j.config().Services)
 	if err == nil {
-		err = n.each(func(p place) error { return cmp.Or(p.move(anyway, p.Path, p.rejected()), os.RemoveAll(p.rejected())) })
+		err = n.each(func(p place) error {
+			return cmp.Or(p.move(uncancelled, p.Path, p.rejected()), os.RemoveAll(p.rejected()))
+		})
 	}
 	if err != nil || n.Stage == clearing {
 		return puttingBack, err
 	}
-	if n.Failure = j.text(j.loadPaths(ctx, n)); n.Failure != "" {
+	if n.Failure = j.maskedText(j.loadPaths(ctx, n)); n.Failure != "" {
 		return clearing, nil
 	}
 	return ending, nil
 }
 
-// loadPaths gives the script load an empty directory for each path that was not a file.
+// loadPaths creates an empty directory for each path that was not a file, and runs the load script to fill them.
 func (j *Job) loadPaths(ctx context.Context, n *journal) error {
 	user, err := j.account()
 	if err != nil {
@@ -194,11 +199,12 @@ func (j *Job) load(ctx context.Context, n *journal) error {
 		return err
 	}
 	defer dump.Close()
-	j.say("loading the dump")
-	return j.script(ctx, "load", j.want().Load, dump, nil)
+	j.printf("loading the dump")
+	return j.script(ctx, "load", j.config().Load, dump, nil)
 }
 
-// loadLive loads a dump into the running services. What they have may be too damaged to be dumped, but lack of space is no excuse.
+// loadLive loads a dump into the running services, after saving a dump of their current data. It continues if that data is too damaged
+// to be dumped, but not if the dump cannot be written, for example on a full disk.
 func (j *Job) loadLive(ctx context.Context, n *journal) error {
 	p := n.Places[0]
 	if _, err := os.Lstat(p.aside()); err == nil { // An earlier attempt may have loaded a part.
@@ -211,18 +217,19 @@ func (j *Job) loadLive(ctx context.Context, n *journal) error {
 	defer aside.Close()
 	err = cmp.Or(j.dump(ctx, aside), aside.Sync())
 	if _, cannotWrite := errors.AsType[*fs.PathError](err); cannotWrite || ctx.Err() != nil {
-		return because("cannot keep the present data, so nothing was replaced", cmp.Or(err, ctx.Err()))
+		return wrapError("cannot keep the present data, so nothing was replaced", cmp.Or(err, ctx.Err()))
 	} else if err != nil {
-		j.say("the present data cannot be kept whole: %v", err)
+		j.printf("the present data cannot be kept whole: %v", err)
 	}
 	if err := cmp.Or(os.Rename(aside.Name(), p.aside()), p.flush()); err != nil {
 		return err
 	}
-	j.say("a dump of the replaced data is in %s", p.aside())
+	j.printf("a dump of the replaced data is in %s", p.aside())
 	return j.loadOver(ctx, n)
 }
 
-// halfLoaded says, from the start of a load into running services until its success, why their data is not backed up.
+// halfLoaded returns a file that exists from the start of a load into running services until it succeeds. It prevents backups of the
+// half-replaced data, and contains the explanation.
 func (j *Job) halfLoaded() once.Note { return once.Note{Host: j.Host, Path: stateDir + "half-loaded"} }
 
 func (j *Job) loadOver(ctx context.Context, n *journal) error {
@@ -232,9 +239,9 @@ func (j *Job) loadOver(ctx context.Context, n *journal) error {
 		return err
 	}
 	if err := j.load(ctx, n); err != nil {
-		return cmp.Or(because(warning, err), j.note(func(r *record) { r.SaveError = warning }))
+		return cmp.Or(wrapError(warning, err), j.updateRecord(func(r *record) { r.SaveError = warning }))
 	}
-	return cmp.Or(note.Remove(), j.note(func(r *record) {
+	return cmp.Or(note.Remove(), j.updateRecord(func(r *record) {
 		if strings.HasSuffix(r.SaveError, note.Path) {
 			r.SaveError = ""
 		}
@@ -242,23 +249,23 @@ func (j *Job) loadOver(ctx context.Context, n *journal) error {
 }
 
 func (j *Job) finish(n *journal) (err error) {
-	if j.record().Snapshot == "" {
-		err = j.noteSnapshot(n.Snapshot.ID, n.Snapshot.Time)
+	if j.loadRecord().Snapshot == "" {
+		err = j.recordSnapshot(n.Snapshot.ID, n.Snapshot.Time)
 	}
 	for _, p := range n.Places {
 		for _, marker := range markers(p.Path) {
 			err = cmp.Or(err, os.Remove(marker))
 		}
 	}
-	if err := cmp.Or(err, j.origin().Write(settled), j.noteFinished(n)); err != nil {
+	if err := cmp.Or(err, j.restoreDecision().Write(noRestoreNeeded), j.recordFinished(n)); err != nil {
 		return err
 	}
 	err = j.close(n)
 	for _, p := range n.Places {
 		if _, err := os.Lstat(p.aside()); err == nil {
-			j.say("what %s had is in %s until you delete it", p.Path, p.aside())
+			j.printf("what %s had is in %s until you delete it", p.Path, p.aside())
 		}
 	}
-	j.say("snapshot %s is restored", n.Snapshot.ID)
+	j.printf("snapshot %s is restored", n.Snapshot.ID)
 	return err
 }

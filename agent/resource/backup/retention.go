@@ -12,11 +12,13 @@ import (
 )
 
 const (
-	// keptFor is how long the last snapshot of an earlier machine, and the last before a sharp shrink, are kept whatever the pool says.
+	// keptFor is how long two kinds of snapshots are retained regardless of backups.keep: the last one of a replaced machine, and the
+	// last one before the data shrank sharply.
 	keptFor = 30 * 24 * time.Hour
-	// makerTag precedes ID@TIME: the machine that has made a snapshot, and the Unix time of its first. Earlier releases did not set it.
+	// makerTag is the prefix of the tag machine=ID@TIME: the machine that made a snapshot, and the Unix time of that machine's first
+	// snapshot. Earlier releases did not set it.
 	makerTag = "machine="
-	// maxKeptNotes bounds the kept snapshots that a machine reports. The list of snapshots shows all.
+	// maxKeptNotes limits the protected snapshots that a machine mentions in its report. The list of snapshots shows all.
 	maxKeptNotes = 3
 	// maxForgotten bounds the IDs on one command line.
 	maxForgotten = 5000
@@ -39,7 +41,7 @@ func (a *attempt) maker() string {
 		switch last := a.earlier[n-1]; {
 		case strings.HasPrefix(last.maker(), own):
 			return last.maker()
-		case last.maker() == "" && last.ID == a.record().Snapshot:
+		case last.maker() == "" && last.ID == a.loadRecord().Snapshot:
 			return own + "0" // The machine has had this data since before its agent was upgraded.
 		}
 	}
@@ -57,16 +59,17 @@ func (j *Job) bySlot(all []snapshot) map[string][]snapshot {
 	return slots
 }
 
-// holds reports whether a snapshot of paths was given a path, and is not known to lack it.
-func (s snapshot) holds(path string) bool {
+// contains reports whether path was among the snapshot's paths, and the snapshot is not known to lack it.
+func (s snapshot) contains(path string) bool {
 	covers := func(dir string) bool { return within(path, dir) }
 	return slices.ContainsFunc(s.Paths, covers) && !slices.ContainsFunc(s.Lacks, covers)
 }
 
-// kept says, by ID, for how long and why snapshots are kept whatever the pool's retention says.
-func (j *Job) kept(all []snapshot, now time.Time) map[string]string {
+// protectedSnapshots returns the snapshots that are retained regardless of backups.keep. It maps each ID to a text that says why and
+// for how long.
+func (j *Job) protectedSnapshots(all []snapshot, now time.Time) map[string]string {
 	reasons := map[string]string{}
-	if len(j.want().Keep) == 0 {
+	if len(j.config().Keep) == 0 {
 		return reasons
 	}
 	keep := func(s snapshot, from time.Time, why string) {
@@ -84,7 +87,7 @@ func (j *Job) kept(all []snapshot, now time.Time) map[string]string {
 		}
 		for _, path := range ofSlot[len(ofSlot)-1].Lacks {
 			for _, s := range slices.Backward(ofSlot) {
-				if s.holds(path) {
+				if s.contains(path) {
 					reasons[s.ID] = "kept as long as later ones lack " + path
 					break
 				}
@@ -94,9 +97,9 @@ func (j *Job) kept(all []snapshot, now time.Time) map[string]string {
 	return reasons
 }
 
-// keptNotes returns a sentence for each of the newest snapshots that are [Job.kept].
-func (j *Job) keptNotes(all []snapshot) (notes []string) {
-	kept := j.kept(all, time.Now())
+// protectionNotes returns a sentence for each of the newest [Job.protectedSnapshots].
+func (j *Job) protectionNotes(all []snapshot) (notes []string) {
+	kept := j.protectedSnapshots(all, time.Now())
 	for _, s := range slices.Backward(all) {
 		if kept[s.ID] != "" && len(notes) < maxKeptNotes {
 			notes = append(notes, "snapshot "+s.ID+" is "+kept[s.ID])
@@ -105,22 +108,26 @@ func (j *Job) keptNotes(all []snapshot) (notes []string) {
 	return notes
 }
 
-// expire forgets those of the listed snapshots that nothing keeps, and the verdicts about snapshots that are gone.
+// expire deletes (restic forget) the listed snapshots that are neither within backups.keep nor protected. It also deletes the verdicts,
+// small snapshots whose tags describe other snapshots, once those are gone.
 func (r *repository) expire(ctx context.Context, listing []snapshot) error {
 	outdated, err := r.outdated(ctx)
 	if err != nil {
 		return err
 	}
-	all, judged := annotate(listing), r.record().Judged
-	kept, stays := r.kept(all, time.Now()), map[string]bool{}
+	all, judged := annotate(listing), r.loadRecord().Judged
+	kept, stays := r.protectedSnapshots(all, time.Now()), map[string]bool{}
 	var ids []string
 	for _, ofSlot := range r.bySlot(all) {
-		// The verdicts about a slot's newest snapshot may be yet to come, and may keep the one before it.
+		// A slot's newest snapshot may not be verified yet. If its data turns out to have shrunk, the snapshot before it will be
+		// protected.
 		newest := ofSlot[len(ofSlot)-1]
-		undecided := newest.ID != judged && time.Since(newest.Time) < r.want().Timeout.AsDuration()
+		undecided := newest.ID != judged && time.Since(newest.Time) < r.config().Timeout.AsDuration()
 		for i, s := range ofSlot {
-			needed := s.ID == newest.ID || s.ID == judged || undecided && i == len(ofSlot)-2
-			if stays[s.ID] = needed || kept[s.ID] != "" || !outdated[s.moment()]; !stays[s.ID] {
+			mayBecomeProtected := undecided && i == len(ofSlot)-2
+			needed := s.ID == newest.ID || s.ID == judged || mayBecomeProtected
+			stays[s.ID] = needed || kept[s.ID] != "" || !outdated[s.hostAndTime()]
+			if !stays[s.ID] {
 				ids = append(ids, s.ID)
 			}
 		}
@@ -129,9 +136,11 @@ func (r *repository) expire(ctx context.Context, listing []snapshot) error {
 		stillApplies := func(tag string) bool {
 			_, id, _ := parseVerdict(tag)
 			staying, listed := stays[id]
-			return staying || id != "" && !listed && time.Since(s.Time) < keptFor // A listing may miss a snapshot that is being made.
+			// A listing may miss a snapshot that is being made.
+			mayBeUnlisted := id != "" && !listed && time.Since(s.Time) < keptFor
+			return staying || mayBeUnlisted
 		}
-		if slices.Contains(s.Tags, verdictsTag+r.want().Uid) && !slices.ContainsFunc(s.Tags, stillApplies) {
+		if slices.Contains(s.Tags, verdictsTag+r.config().Uid) && !slices.ContainsFunc(s.Tags, stillApplies) {
 			ids = append(ids, s.ID)
 		}
 	}
@@ -143,14 +152,14 @@ func (r *repository) expire(ctx context.Context, listing []snapshot) error {
 	return nil
 }
 
-// moment identifies a snapshot in the answer of restic forget, which has no IDs in older releases.
-func (s snapshot) moment() string { return fmt.Sprint(s.Hostname, " ", s.Time.UnixNano()) }
+// hostAndTime identifies a snapshot in the answer of restic forget, which has no IDs in older releases.
+func (s snapshot) hostAndTime() string { return fmt.Sprint(s.Hostname, " ", s.Time.UnixNano()) }
 
-// outdated returns the moments of the snapshots that the pool's retention does not keep.
+// outdated returns the snapshots that backups.keep does not retain, by hostAndTime.
 func (r *repository) outdated(ctx context.Context) (map[string]bool, error) {
 	args := []string{"forget", "--dry-run", "--no-lock", "--json", "--tag=" + r.uidTag(), "--group-by=host,paths"}
-	for _, unit := range slices.Sorted(maps.Keys(r.want().Keep)) {
-		args = append(args, fmt.Sprintf("--keep-%s=%d", unit, r.want().Keep[unit]))
+	for _, unit := range slices.Sorted(maps.Keys(r.config().Keep)) {
+		args = append(args, fmt.Sprintf("--keep-%s=%d", unit, r.config().Keep[unit]))
 	}
 	var answer bytes.Buffer
 	if err := r.run(ctx, nil, &answer, args...); err != nil || answer.Len() == 0 {
@@ -160,11 +169,11 @@ func (r *repository) outdated(ctx context.Context) (map[string]bool, error) {
 	if err := json.Unmarshal(answer.Bytes(), &groups); err != nil {
 		return nil, err
 	}
-	moments := map[string]bool{}
+	expired := map[string]bool{}
 	for _, group := range groups {
 		for _, s := range group.Remove {
-			moments[s.moment()] = true
+			expired[s.hostAndTime()] = true
 		}
 	}
-	return moments, nil
+	return expired, nil
 }

@@ -11,8 +11,10 @@ import (
 	"time"
 )
 
+// The last snapshot of a replaced machine and the last before the data shrank are protected for keptFor. The last complete snapshot is
+// protected for as long as later ones lack a path.
 func TestSnapshotsAreKeptForTheStatedTime(t *testing.T) {
-	r, now := newRig(t), time.Now()
+	r, now := newTestMachine(t), time.Now()
 	first, second := []string{"uid=u1", "machine=m1@0"}, []string{"uid=u1", fmt.Sprint("machine=m2@", now.Unix())}
 	all := []snapshot{
 		{ID: "before-upgrade", Tags: []string{"uid=u1"}},
@@ -22,7 +24,7 @@ func TestSnapshotsAreKeptForTheStatedTime(t *testing.T) {
 		{ID: "partial", Tags: second, Paths: r.Paths, Lacks: r.Paths},
 	}
 	for later, want := range map[time.Duration]string{keptFor - time.Hour: "large replaced whole", keptFor: "whole"} {
-		if got := strings.Join(slices.Sorted(maps.Keys(r.kept(all, now.Add(later)))), " "); got != want {
+		if got := strings.Join(slices.Sorted(maps.Keys(r.protectedSnapshots(all, now.Add(later)))), " "); got != want {
 			t.Errorf("after %s, %q are kept, want %q", later, got, want)
 		}
 	}

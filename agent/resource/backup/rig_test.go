@@ -21,8 +21,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// rig is a machine with real restic, whose data is the file data/f. Scripts find its directory in $D.
-type rig struct {
+// testMachine is a machine with real restic, whose data is the file data/f. Scripts find its directory in $D.
+type testMachine struct {
 	*Job
 	*agentv1.Backups
 	t     *testing.T
@@ -34,8 +34,8 @@ type password string
 
 func (p password) Secret(context.Context, string) ([]byte, error) { return []byte(p), nil }
 
-func newRig(t *testing.T) *rig {
-	r := &rig{t: t, dir: t.TempDir()}
+func newTestMachine(t *testing.T) *testMachine {
+	r := &testMachine{t: t, dir: t.TempDir()}
 	r.Backups = &agentv1.Backups{
 		Paths: []string{r.dir + "/data"}, Repository: r.dir + "/repo", Secret: "s", Environment: map[string]string{"D": r.dir}, Uid: "u1",
 		Keep: map[string]uint32{"last": 1}, MaxAge: durationpb.New(time.Hour), Timeout: durationpb.New(time.Minute), Services: []string{"db.service"},
@@ -51,7 +51,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-func (r *rig) sh(script string) string {
+func (r *testMachine) sh(script string) string {
 	r.t.Helper()
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir = r.dir
@@ -62,27 +62,27 @@ func (r *rig) sh(script string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func (r *rig) prints(script, want string) {
+func (r *testMachine) wantOutput(script, want string) {
 	r.t.Helper()
 	if got := r.sh(script); got != want {
 		r.t.Errorf("%s prints %q, want %q", script, got, want)
 	}
 }
 
-func (r *rig) must(err error) {
+func (r *testMachine) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *rig) do(verb string) {
+func (r *testMachine) mustDo(verb string) {
 	r.t.Helper()
 	r.must(r.Do(r.t.Context(), verb))
 }
 
-// fails expects an error of one line.
-func (r *rig) fails(verb, want string) {
+// wantError runs a backup subcommand and expects a one-line error that contains want.
+func (r *testMachine) wantError(verb, want string) {
 	r.t.Helper()
 	err := r.Do(r.t.Context(), verb)
 	if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
@@ -91,18 +91,18 @@ func (r *rig) fails(verb, want string) {
 	r.t.Log(err)
 }
 
-func (r *rig) hasSnapshots(n int) {
+func (r *testMachine) wantSnapshots(n int) {
 	r.t.Helper()
 	if all, _ := os.ReadDir(r.Repository + "/snapshots"); len(all) != n {
 		r.t.Errorf("%d snapshots, want %d", len(all), n)
 	}
 }
 
-// replace makes it the slot's next machine.
-func (r *rig) replace() { r.must(os.RemoveAll(filepath.Join(r.Host.Root, stateDir))) }
+// replaceMachine deletes the agent's backup state, as if a new machine had inherited the data disk.
+func (r *testMachine) replaceMachine() { r.must(os.RemoveAll(filepath.Join(r.Host.Root, stateDir))) }
 
-// converge applies what differs, and returns what still does.
-func (r *rig) converge(resources []converge.Resource) (left string) {
+// converge applies the resources that differ, and returns the remaining differences.
+func (r *testMachine) converge(resources []converge.Resource) (left string) {
 	for _, resource := range resources {
 		if diff, _ := resource.Check(r.t.Context()); !diff.Empty() {
 			r.t.Log(resource.Apply(r.t.Context()))
@@ -114,6 +114,7 @@ func (r *rig) converge(resources []converge.Resource) (left string) {
 	return left
 }
 
-func (r *rig) boot() string {
+// boot converges the backup resources as a starting agent does. It returns the remaining differences, which would block the services.
+func (r *testMachine) boot() string {
 	return r.converge(newSurvey(r.State, r.Host)) + r.converge(newRestorer(r.State, r.Host))
 }

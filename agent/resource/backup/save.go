@@ -17,56 +17,57 @@ import (
 const (
 	// dumpName is the one file in the snapshot of a dump.
 	dumpName = "/dump"
-	// afterWithin bounds the start of the services and the script after.
+	// afterWithin is the timeout for restarting the services and running the backups.after script.
 	afterWithin = 10 * time.Minute
 )
 
-// save makes a snapshot and notes the result.
+// save makes a backup and records the result. It runs the backups.before script, stops the services in backups.stop, makes the
+// snapshot, restarts the services, runs the backups.after script, and verifies the snapshot.
 func (j *Job) save(ctx context.Context) error {
-	if !j.saves() {
-		j.say("%s is not backed up", j.State.Machine.GetName())
+	if !j.shouldBackUp() {
+		j.printf("%s is not backed up", j.State.Machine.GetName())
 		return nil
 	}
 	a, err := j.prepare(ctx)
 	if err != nil {
-		return cmp.Or(err, j.note(func(r *record) { r.SaveError = j.text(err) }))
+		return cmp.Or(err, j.updateRecord(func(r *record) { r.SaveError = j.maskedText(err) }))
 	}
-	if err := j.note(func(r *record) { r.Begun = true }); err != nil {
+	if err := j.updateRecord(func(r *record) { r.Begun = true }); err != nil {
 		return err
 	}
-	running := j.running(ctx, j.want().Stop) // One that the agent keeps down may lack its data.
-	err = j.script(ctx, "before", j.want().Before, nil, nil)
-	if err == nil && len(j.want().Stop) > 0 {
-		err = j.stop(ctx, j.want().Stop)
+	running := j.running(ctx, j.config().Stop) // Restart only these, because a stopped service may lack its data.
+	err = j.script(ctx, "before", j.config().Before, nil, nil)
+	if err == nil && len(j.config().Stop) > 0 {
+		err = j.stop(ctx, j.config().Stop)
 	}
 	if err == nil {
 		err = a.backUp(ctx)
 	}
 	errResume := j.resume(ctx, running)
 	if err == nil {
-		err = a.judge(ctx)
+		err = a.verifySnapshot(ctx)
 	}
-	return j.conclude(cmp.Or(err, errResume))
+	return j.recordResult(cmp.Or(err, errResume))
 }
 
-// prepare finds what would fail before a service is disturbed.
+// prepare opens the repository and lists the earlier snapshots, so that most failures occur before a service is stopped.
 func (j *Job) prepare(ctx context.Context) (*attempt, error) {
-	half, _ := j.halfLoaded().Read() // The record beside it would fail too.
-	if why := cmp.Or(j.unfinished(), half); why != "" {
+	half, _ := j.halfLoaded().Read() // If this fails, so does updating the record in the same directory.
+	if why := cmp.Or(j.whyIncomplete(), half); why != "" {
 		return nil, errors.New(why)
 	}
 	r, err := j.repository(ctx)
 	if err == nil {
 		err = r.open(ctx)
 	}
-	if err == nil && (len(j.want().Stop) > 0 || j.want().Before != "") {
+	if err == nil && (len(j.config().Stop) > 0 || j.config().Before != "") {
 		err = r.run(ctx, nil, nil, "cat", "config") // This waits for a prune.
 	}
 	if err != nil {
 		return nil, err
 	}
 	filter := []string{"--tag=pool=" + j.State.Machine.GetPool()}
-	if !j.want().FirstOnly {
+	if !j.config().FirstOnly {
 		filter = append(filter, "--host="+j.State.Machine.GetName())
 	}
 	listing, err := r.snapshots(ctx, filter...)
@@ -74,72 +75,73 @@ func (j *Job) prepare(ctx context.Context) (*attempt, error) {
 	return &attempt{repository: r, earlier: own, gaps: map[string]string{}}, err
 }
 
-// resume does what follows every backup, and returns the first failure.
+// resume restarts the stopped services and runs the backups.after script, even if ctx has ended. It returns the first error.
 func (j *Job) resume(ctx context.Context, stopped []string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), afterWithin)
 	defer cancel()
-	return cmp.Or(j.start(ctx, stopped), j.script(ctx, "after", j.want().After, nil, nil))
+	return cmp.Or(j.start(ctx, stopped), j.script(ctx, "after", j.config().After, nil, nil))
 }
 
-// conclude notes how a backup has ended.
-func (j *Job) conclude(err error) error {
-	return cmp.Or(err, j.note(func(r *record) { r.Begun, r.SaveError = false, j.text(err) }))
+// recordResult records that the backup has ended with err, and returns err or the error of recording it.
+func (j *Job) recordResult(err error) error {
+	return cmp.Or(err, j.updateRecord(func(r *record) { r.Begun, r.SaveError = false, j.maskedText(err) }))
 }
 
 var savedLine = regexp.MustCompile(`(?m)^snapshot ([0-9a-f]{8}) saved`)
 
-// backUp makes a snapshot of the paths that can be saved. A dump stands for all paths, so it needs all of them.
+// backUp makes a snapshot of the paths that can be saved, and lists the others in a.gaps. A dump represents all paths, so it fails if
+// any has a problem.
 func (a *attempt) backUp(ctx context.Context) (err error) {
 	a.made = snapshot{Time: time.Now(), Hostname: a.State.Machine.GetName(), Tags: append(a.tags(), makerTag+a.maker())}
-	for _, path := range a.want().Paths {
+	for _, path := range a.config().Paths {
 		if err := a.checkSource(path); err != nil {
 			a.gaps[path] = err.Error()
 		} else {
 			a.made.Paths = append(a.made.Paths, path)
 		}
 	}
-	if len(a.gaps) > 0 && (a.made.Paths == nil || a.want().Dump != "") {
+	if len(a.gaps) > 0 && (a.made.Paths == nil || a.config().Dump != "") {
 		return errors.New("no snapshot was made: " + a.describeGaps())
 	}
 	args := []string{"backup", "--host=" + a.made.Hostname}
 	for _, tag := range a.made.Tags {
 		args = append(args, "--tag="+tag)
 	}
-	var said tail
-	out := io.MultiWriter(&said, a.Out)
-	if a.want().Dump != "" {
+	var output tail
+	out := io.MultiWriter(&output, a.Out)
+	if a.config().Dump != "" {
 		err = a.pipeDump(ctx, out, append(args, "--stdin", "--stdin-filename="+dumpName[1:]))
 	} else {
-		for _, pattern := range append([]string{workPrefix + "*"}, a.want().Exclude...) {
+		for _, pattern := range append([]string{workPrefix + "*"}, a.config().Exclude...) {
 			args = append(args, "--exclude="+pattern)
 		}
 		err = a.run(ctx, nil, out, slices.Concat(args, a.made.Paths, a.accountFiles())...)
 	}
-	saved := savedLine.FindStringSubmatch(said.String())
+	saved := savedLine.FindStringSubmatch(output.String())
 	switch {
-	case saved == nil && says(err, saysFull):
+	case saved == nil && stderrMatches(err, fullPattern):
 		return fmt.Errorf("the repository is full: give it more space, or lower backups.keep (%w)", err)
 	case saved == nil:
-		return because("no snapshot was made", cmp.Or(err, errors.New("restic names none")))
+		return wrapError("no snapshot was made", cmp.Or(err, errors.New("restic names none")))
 	}
-	if a.made.ID = saved[1]; err != nil && !a.noteUnreadable(err) {
-		return a.reject(ctx, because("it lacks files", err))
+	if a.made.ID = saved[1]; err != nil && !a.recordUnreadable(err) {
+		return a.reject(ctx, wrapError("it lacks files", err))
 	}
 	return nil
 }
 
-// withdraw forgets a snapshot or, where nothing may be removed, adds one whose tag says that it does not count.
+// withdraw deletes a snapshot. If the pool never deletes snapshots, it instead adds one whose tag marks the snapshot as invalid.
 func (r *repository) withdraw(ctx context.Context, id string) error {
-	if len(r.want().Keep) > 0 {
+	if len(r.config().Keep) > 0 {
 		return r.run(ctx, nil, nil, "forget", id)
 	}
 	m := r.State.Machine
 	return r.run(ctx, strings.NewReader(id), nil, "backup", "--stdin", "--host="+m.Name, "--tag=pool="+m.Pool, "--tag="+withdrawsTag+id)
 }
 
-// noteUnreadable adds a gap for each path with a file that restic could not read. A file that was deleted while it ran is no gap.
-// It reports whether the two explain all of restic's failure.
-func (a *attempt) noteUnreadable(err error) (explained bool) {
+// recordUnreadable adds each path with a file that restic could not read to a.gaps. Files that were deleted during the backup are
+// ignored. It reports whether those two causes explain all of restic's errors.
+func (a *attempt) recordUnreadable(err error) (explained bool) {
 	e, ok := errors.AsType[*resticError](err)
 	if !ok || e.stderr.cut {
 		return false
@@ -155,13 +157,15 @@ func (a *attempt) noteUnreadable(err error) (explained bool) {
 				return false
 			}
 			path, cause := a.sources()[i], strings.TrimSpace(strings.TrimPrefix(line, "error:"))
-			a.gaps[path], explained = cmp.Or(a.gaps[path], "not all of "+path+" can be read: "+cause), true
+			a.gaps[path] = cmp.Or(a.gaps[path], "not all of "+path+" can be read: "+cause)
+			explained = true
 		}
 	}
 	return explained
 }
 
-// pipeDump feeds a dump to restic, which makes a snapshot of whatever it has when its input ends. So that ends only after a success.
+// pipeDump pipes the dump script's output into restic. restic saves whatever it has read when its input ends, so the pipe is closed
+// only if the script succeeds. Otherwise restic is interrupted.
 func (r *repository) pipeDump(ctx context.Context, out io.Writer, args []string) error {
 	input, feed, err := os.Pipe()
 	if err != nil {
@@ -187,7 +191,7 @@ func (r *repository) pipeDump(ctx context.Context, out io.Writer, args []string)
 	return nil
 }
 
-// dump runs the script of that name.
+// dump runs the backups.dump script and copies its output to the writer. Empty output is an error.
 func (j *Job) dump(ctx context.Context, to io.Writer) error {
 	from, stdout, err := os.Pipe()
 	if err != nil {
@@ -195,11 +199,11 @@ func (j *Job) dump(ctx context.Context, to io.Writer) error {
 	}
 	ended := make(chan error)
 	go func() {
-		err := j.script(ctx, "dump", j.want().Dump, nil, stdout)
+		err := j.script(ctx, "dump", j.config().Dump, nil, stdout)
 		stdout.Close()
 		ended <- err
 	}()
-	defer context.AfterFunc(ctx, func() { from.Close() })() // What the script has left behind may hold the pipe.
+	defer context.AfterFunc(ctx, func() { from.Close() })() // A process that the script left running may keep the pipe open.
 	n, err := io.Copy(to, from)
 	from.Close()
 	failure := <-ended

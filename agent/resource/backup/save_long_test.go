@@ -14,103 +14,103 @@ import (
 )
 
 // mount puts a small file system on a directory until the test ends.
-func (r *rig) mount(dir string) {
+func (r *testMachine) mount(dir string) {
 	r.sh("mkdir -p " + dir + "; mount -t tmpfs -o size=2m,mode=700 none " + dir)
 	r.t.Cleanup(func() { r.sh("umount " + dir) })
 }
 
 func TestDumpThatIsCutOffMakesNoSnapshot(t *testing.T) {
-	r := newRig(t)
-	r.do("save")
+	r := newTestMachine(t)
+	r.mustDo("save")
 	r.Dump, r.Timeout = "echo half; sleep infinity", durationpb.New(10*time.Second)
-	r.fails("save", "backups.timeout")
-	r.hasSnapshots(1)
+	r.wantError("save", "backups.timeout")
+	r.wantSnapshots(1)
 }
 
 func TestWrongPasswordStopsNoService(t *testing.T) {
-	r := newRig(t)
-	r.do("save")
+	r := newTestMachine(t)
+	r.mustDo("save")
 	r.Stop, r.State.Secrets = r.Services, password("wrong")
-	r.fails("run", "the password is wrong")
+	r.wantError("run", "the password is wrong")
 	if log := r.units.Log(); len(log) > 0 || r.Report().Snapshot == "" || r.Report().Error == "" {
-		t.Errorf("units: %q; report: %v", log, r.Report())
+		t.Errorf("units: %q; report: %v; want no unit operations, the earlier snapshot and an error", log, r.Report())
 	}
 }
 
 func TestUnreachableRepositoryIsNotEmpty(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.Repository, r.Creates, r.StartFrom = fmt.Sprint("rest:http://127.0.0.1:", porttest.Reserve(t)), true, "db"
-	r.fails("run", "connection refused")
+	r.wantError("run", "connection refused")
 	if r.sh("rm data/f"); r.boot() == "" {
 		t.Error("the services may start without data")
 	}
 }
 
 func TestFullRepositoryLosesNothing(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	r.mount("repo")
-	r.do("run")
+	r.mustDo("run")
 	r.sh("head -c 4M /dev/urandom >data/f")
 	r.Stop = r.Services
-	r.fails("run", "the repository is full")
+	r.wantError("run", "the repository is full")
 	if log := strings.Join(r.units.Log(), ", "); log != "stop db.service, start db.service" {
-		t.Error(log)
+		t.Errorf("unit operations = %q, want one stop and one start", log)
 	}
 	r.sh("cat /dev/zero >repo/rest || true")
-	r.do("restore")
-	r.prints("cat data/f", "saved")
+	r.mustDo("restore")
+	r.wantOutput("cat data/f", "saved")
 }
 
 func TestLostRepositoryIsNotMadeAgain(t *testing.T) {
-	r := newRig(t)
-	r.do("save")
+	r := newTestMachine(t)
+	r.mustDo("save")
 	r.sh("rm -r repo")
-	if r.fails("run", "the repository is gone"); r.Report().Time != nil {
-		t.Error("its snapshot still counts")
+	if r.wantError("run", "the repository is gone"); r.Report().Time != nil {
+		t.Error("the lost snapshot is still reported")
 	}
 }
 
 func TestSnapshotThatLacksFilesDoesNotCount(t *testing.T) {
-	r := newRig(t)
-	r.do("save")
+	r := newTestMachine(t)
+	r.mustDo("save")
 	r.Paths = []string{"/proc/self/mem"} // Reading it is an I/O error.
 	for _, r.Keep = range []map[string]uint32{r.Keep, nil} {
-		r.fails("run", "was withdrawn")
+		r.wantError("run", "was withdrawn")
 		if all, err := r.candidates(t.Context()); len(all) != 1 || all[0].ID != r.Report().Snapshot {
-			t.Errorf("got %v, %v", all, err)
+			t.Errorf("candidates = %v, %v; want only the complete snapshot", all, err)
 		}
 	}
 }
 
 // Safeguard: A pool deletes only its own snapshots.
 func TestOnlyOwnSnapshotsAgeOut(t *testing.T) {
-	r := newRig(t)
-	r.do("run")
+	r := newTestMachine(t)
+	r.mustDo("run")
 	r.Uid = "u2"
-	r.do("run")
-	r.do("run")
-	r.hasSnapshots(2)
+	r.mustDo("run")
+	r.mustDo("run")
+	r.wantSnapshots(2)
 	r.Keep = nil
-	r.do("run")
-	r.hasSnapshots(3)
+	r.mustDo("run")
+	r.wantSnapshots(3)
 }
 
 func TestOneMachinePrunes(t *testing.T) {
-	r := newRig(t)
+	r := newTestMachine(t)
 	for _, slot := range []string{"db-1", "db-2", "web-1"} {
-		r.replace()
+		r.replaceMachine()
 		pool, _, _ := strings.Cut(slot, "-")
 		r.State.Machine.Name, r.State.Machine.Pool, r.Uid = slot, pool, pool
-		if r.do("run"); r.record().Pruned.IsZero() == (slot == "db-1") {
-			t.Errorf("%s has pruned at %s", slot, r.record().Pruned)
+		if r.mustDo("run"); r.loadRecord().Pruned.IsZero() == (slot == "db-1") {
+			t.Errorf("%s has pruned at %s, want only db-1 to prune", slot, r.loadRecord().Pruned)
 		}
 	}
 }
 
 func TestLockIsRemovedOnlyOnceItsProcessIsGone(t *testing.T) {
-	r := newRig(t)
-	r.do("save")
-	r.do("save")
+	r := newTestMachine(t)
+	r.mustDo("save")
+	r.mustDo("save")
 	repo, err := r.repository(t.Context())
 	r.must(err)
 	other := command(t.Context(), repo.env, "restic", "backup", "--stdin")
@@ -119,10 +119,10 @@ func TestLockIsRemovedOnlyOnceItsProcessIsGone(t *testing.T) {
 	_, err = input.Write(make([]byte, 1<<20)) // It reads once it has its lock.
 	r.must(err)
 	r.Timeout = durationpb.New(15 * time.Second)
-	r.fails("prune", "cannot remove old snapshots")
-	r.hasSnapshots(2)
+	r.wantError("prune", "cannot remove old snapshots")
+	r.wantSnapshots(2)
 	_, _ = other.Process.Kill(), other.Wait()
 	r.Timeout = durationpb.New(time.Minute)
-	r.do("prune")
-	r.hasSnapshots(1)
+	r.mustDo("prune")
+	r.wantSnapshots(1)
 }

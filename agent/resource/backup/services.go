@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 )
 
-// quietWithin is how long files may stay open after their services have stopped. The parts of a unit stop after it.
+// quietWithin is how long to wait for files to be closed after their services have stopped, because dependent units may stop later.
 const quietWithin = 2 * time.Minute
 
 // running returns the units that are not known to be down.
@@ -23,10 +23,10 @@ func (j *Job) running(ctx context.Context, units []string) []string {
 	})
 }
 
-// stop stops units, and waits until nothing writes to the paths.
+// stop stops systemd units, and waits until no process writes to the backed-up paths.
 func (j *Job) stop(ctx context.Context, units []string) error {
 	for _, name := range slices.Backward(j.running(ctx, units)) {
-		j.say("stopping %s", name)
+		j.printf("stopping %s", name)
 		if err := j.Host.Units.Stop(ctx, name); err != nil {
 			return err
 		}
@@ -34,14 +34,14 @@ func (j *Job) stop(ctx context.Context, units []string) error {
 	ctx, cancel := context.WithTimeout(ctx, quietWithin)
 	defer cancel()
 	for {
-		if err := j.checkQuiet(); err == nil || !times.Sleep(ctx, 200*time.Millisecond) {
+		if err := j.checkNoWriters(); err == nil || !times.Sleep(ctx, 200*time.Millisecond) {
 			return err
 		}
 	}
 }
 
-func (j *Job) checkQuiet() error {
-	for _, path := range j.want().Paths {
+func (j *Job) checkNoWriters() error {
+	for _, path := range j.config().Paths {
 		for file, writer := range starts.Writers(j.Host, path) {
 			return fmt.Errorf("%s still writes to %s: end it, or list it in services and any backups.stop", writer, filepath.Join(path, file))
 		}
@@ -52,7 +52,7 @@ func (j *Job) checkQuiet() error {
 // start tries to start all units, and returns the first failure.
 func (j *Job) start(ctx context.Context, units []string) (err error) {
 	for _, name := range units {
-		j.say("starting %s", name)
+		j.printf("starting %s", name)
 		err = cmp.Or(err, j.Host.Units.Start(ctx, name))
 	}
 	return err

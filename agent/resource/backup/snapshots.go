@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// latest stands for an ID.
+	// latest can be given in place of a snapshot's ID.
 	latest = "latest"
-	// tendedTag marks the snapshots of pools that may prune.
-	tendedTag = "pruned"
-	// pruneEvery is a little less than a day, so that daily backups are each followed by one.
+	// mayPruneTag marks the snapshots of pools that may prune.
+	mayPruneTag = "pruned"
+	// pruneEvery is a little less than a day, so that every daily backup is followed by a prune.
 	pruneEvery = 20 * time.Hour
 )
 
@@ -30,47 +30,48 @@ type snapshot struct {
 	// InStartRepository is set if the snapshot is in the separate repository of the pool that this one starts from.
 	InStartRepository bool
 
-	// [annotate] fills these in from the verdicts.
+	// [annotate] fills in these fields: the paths that the snapshot lacks, the ID of an earlier snapshot with far more data, and the
+	// time of a following snapshot with far less.
 	Lacks       []string
 	smallerThan string
 	shrankAfter time.Time
 }
 
-func (j *Job) uidTag() string { return "uid=" + j.want().Uid }
+func (j *Job) uidTag() string { return "uid=" + j.config().Uid }
 
 func (j *Job) tags() []string {
 	tags := []string{"pool=" + j.State.Machine.GetPool(), j.uidTag()}
-	if len(j.want().Keep) > 0 {
-		tags = append(tags, tendedTag)
+	if len(j.config().Keep) > 0 {
+		tags = append(tags, mayPruneTag)
 	}
 	return tags
 }
 
-// snapshots returns those that match a filter, oldest first.
+// snapshots lists the snapshots that match restic's filter options, oldest first.
 func (r *repository) snapshots(ctx context.Context, filter ...string) (all []snapshot, err error) {
 	var list bytes.Buffer
 	if err = r.run(ctx, nil, &list, append([]string{"snapshots", "--json", "--no-lock"}, filter...)...); err == nil {
 		err = json.Unmarshal(list.Bytes(), &all)
 	}
 	slices.SortStableFunc(all, func(a, b snapshot) int { return a.Time.Compare(b.Time) })
-	return all, because("cannot list the snapshots", err)
+	return all, wrapError("cannot list the snapshots", err)
 }
 
 // candidatesInRepository returns the [Job.candidates] in one repository. A repository that does not exist has none.
 func (j *Job) candidatesInRepository(ctx context.Context) ([]snapshot, error) {
 	r, err := j.repository(ctx)
 	if err == nil {
-		err = r.reach(ctx)
+		err = r.checkAccess(ctx)
 	}
-	if says(err, saysMissing) {
+	if stderrMatches(err, missingPattern) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
 	var filter []string
-	m := j.original().Machine
-	for _, pool := range []string{m.Pool, cmp.Or(j.want().StartFrom, m.Pool)} {
-		if filter = append(filter, "--tag=pool="+pool); !j.want().FirstOnly {
+	m := j.stateOfBackedUpMachine().Machine
+	for _, pool := range []string{m.Pool, cmp.Or(j.config().StartFrom, m.Pool)} {
+		if filter = append(filter, "--tag=pool="+pool); !j.config().FirstOnly {
 			filter = append(filter, "--host="+pool+strings.TrimPrefix(m.Name, m.Pool))
 		}
 	}
@@ -78,12 +79,13 @@ func (j *Job) candidatesInRepository(ctx context.Context) ([]snapshot, error) {
 	return annotate(all), err
 }
 
-// pick returns the snapshot with an ID, or one without an ID. The latest is this pool's if there is one: a copy of the pool in another
-// cluster may write to the same repository.
+// pick returns the snapshot with the given ID, or the zero snapshot. For latest it prefers snapshots with this pool's UID, because a
+// pool of the same name in another cluster may write to the same repository.
 func (j *Job) pick(all []snapshot, id string) snapshot {
-	for _, tag := range []string{j.uidTag(), "pool=" + j.original().Machine.Pool, "pool=" + j.want().StartFrom} {
+	for _, tag := range []string{j.uidTag(), "pool=" + j.stateOfBackedUpMachine().Machine.Pool, "pool=" + j.config().StartFrom} {
 		for _, s := range slices.Backward(all) {
-			if id == latest && slices.Contains(s.Tags, tag) || strings.HasPrefix(id, s.ID) {
+			isLatest := id == latest && slices.Contains(s.Tags, tag)
+			if isLatest || strings.HasPrefix(id, s.ID) {
 				return s
 			}
 		}
@@ -98,7 +100,7 @@ func (j *Job) list(ctx context.Context) error {
 		return err
 	}
 	var entries []map[string]any
-	kept := j.kept(all, time.Now())
+	kept := j.protectedSnapshots(all, time.Now())
 	for _, s := range all {
 		entries = append(entries, map[string]any{
 			"id": s.ID, "slot": s.Hostname, "time": s.Time, "inherited": !slices.Contains(s.Tags, j.uidTag()),
@@ -111,30 +113,32 @@ func (j *Job) list(ctx context.Context) error {
 // prune applies the pool's retention, and returns the failure of the last backup or its own. It follows a failed backup too, which may
 // have lacked space.
 func (j *Job) prune(ctx context.Context) error {
-	if !j.saves() {
+	if !j.shouldBackUp() {
 		return nil
 	}
 	var err error
-	if last := j.record(); len(j.want().Keep) > 0 && last.OpenError == "" && last.Known != "" {
-		err = because("cannot remove old snapshots", j.forget(ctx, last))
+	if last := j.loadRecord(); len(j.config().Keep) > 0 && last.OpenError == "" && last.Known != "" {
+		err = wrapError("cannot remove old snapshots", j.forget(ctx, last))
 	}
-	if err := j.note(func(r *record) { r.PruneError = j.text(err) }); err != nil || j.Report().Error == "" {
+	if err := j.updateRecord(func(r *record) { r.PruneError = j.maskedText(err) }); err != nil || j.Report().Error == "" {
 		return err
 	}
 	return errors.New(j.Report().Error)
 }
 
-// forget leaves the work to the first slot that has a recent snapshot: of the pool to forget, and of the repository to prune. So pools
-// and clusters agree without knowing each other, and a slot that fails is succeeded.
+// forget deletes the pool's expired snapshots and prunes the repository, if this machine is responsible for that. Among the machines
+// with a recent snapshot, the pool's first by name deletes snapshots, and the repository's first prunes. For example, of db-1, db-2 and
+// web-1, db-1 and web-1 each delete their pool's snapshots, and only db-1 prunes. Pools and clusters thus need no coordination, and the
+// next machine takes over if one fails.
 func (j *Job) forget(ctx context.Context, last record) error {
 	r, err := j.repository(ctx)
 	if err != nil {
 		return err
 	}
-	all, err := r.snapshots(ctx, "--tag="+tendedTag, "--tag="+j.uidTag(), "--tag="+verdictsTag+j.want().Uid)
+	all, err := r.snapshots(ctx, "--tag="+mayPruneTag, "--tag="+j.uidTag(), "--tag="+verdictsTag+j.config().Uid)
 	earlier := slices.DeleteFunc(slices.Clone(all), func(s snapshot) bool {
 		order := cmp.Or(cmp.Compare(s.Hostname, j.State.Machine.GetName()), slices.Compare(s.Tags, j.tags()))
-		return order >= 0 || !slices.Contains(s.Tags, tendedTag) || time.Since(s.Time) > j.want().MaxAge.AsDuration()
+		return order >= 0 || !slices.Contains(s.Tags, mayPruneTag) || time.Since(s.Time) > j.config().MaxAge.AsDuration()
 	})
 	if err != nil || slices.ContainsFunc(earlier, func(s snapshot) bool { return slices.Contains(s.Tags, j.uidTag()) }) {
 		return err
@@ -143,9 +147,9 @@ func (j *Job) forget(ctx context.Context, last record) error {
 	if err := r.expire(ctx, all); err != nil || len(earlier) > 0 || !due {
 		return err
 	}
-	j.say("pruning the repository")
+	j.printf("pruning the repository")
 	if err := r.run(ctx, nil, nil, "prune"); err != nil {
 		return err
 	}
-	return j.note(func(r *record) { r.Pruned = time.Now() })
+	return j.updateRecord(func(r *record) { r.Pruned = time.Now() })
 }

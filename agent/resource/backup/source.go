@@ -7,15 +7,16 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// candidates returns the snapshots that this machine can be restored to, including those of the pool that it starts from.
+// candidates returns the snapshots that this machine can be restored from, oldest first. They include the snapshots of the pool named
+// in backups.startFrom, which may be in a separate repository.
 func (j *Job) candidates(ctx context.Context) ([]snapshot, error) {
 	own, err := j.candidatesInRepository(ctx)
-	if err != nil || j.want().StartRepository == "" {
+	if err != nil || j.config().StartRepository == "" {
 		return own, err
 	}
 	inherited, err := j.inStartRepository().candidatesInRepository(ctx)
 	if err != nil && len(own) == 0 { // A pool that has snapshots of its own no longer depends on the other repository.
-		return nil, because("cannot read the snapshots of pool "+j.want().StartFrom, err)
+		return nil, wrapError("cannot read the snapshots of pool "+j.config().StartFrom, err)
 	}
 	for i := range inherited {
 		inherited[i].InStartRepository = true
@@ -36,7 +37,9 @@ func (j *Job) repositoryOf(ctx context.Context, s snapshot) (*repository, error)
 // inStartRepository returns a job for reading the repository of the pool that this one starts from.
 func (j *Job) inStartRepository() *Job {
 	other, state := *j, *j.State
-	other.State, state.Pool = &state, proto.CloneOf(state.Pool)
-	other.want().Repository, other.want().Secret = j.want().StartRepository, j.want().StartSecret
+	state.Pool = proto.CloneOf(state.Pool)
+	other.State = &state
+	other.config().Repository = j.config().StartRepository
+	other.config().Secret = j.config().StartSecret
 	return &other
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// minSparse is the size from which holes in a file are worth a process.
+// minSparse is the smallest file, in bytes, for which running fallocate is worthwhile.
 const minSparse = 1 << 20
 
 // restoresSparse reports whether restic can leave holes in files by itself, as it does since 0.15.
@@ -32,6 +32,6 @@ func digHoles(ctx context.Context, dir string) error {
 		}
 		err = wait(ctx, command(ctx, nil, "fallocate", "--dig-holes", name))
 		// In a container, a change of the content clears the set-ID bits.
-		return cmp.Or(because("fallocate", err), os.Chmod(name, info.Mode()), os.Chtimes(name, time.Time{}, info.ModTime()))
+		return cmp.Or(wrapError("fallocate", err), os.Chmod(name, info.Mode()), os.Chtimes(name, time.Time{}, info.ModTime()))
 	})
 }

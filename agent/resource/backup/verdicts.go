@@ -26,7 +26,8 @@ const (
 )
 
 const (
-	// withdrawsTag precedes the ID of a snapshot that does not count. No release takes a snapshot with this tag for data.
+	// withdrawsTag is the prefix of a tag that marks the snapshot with the following ID as invalid. No release treats the snapshot that
+	// carries this tag as data.
 	withdrawsTag = "withdraws="
 	// verdictsTag precedes the UID of the pool that has written some verdicts.
 	verdictsTag = "verdicts-of="
@@ -45,7 +46,7 @@ func parseVerdict(tag string) (kind, id, value string) {
 	return kind, id, value
 }
 
-// unixTime returns a time long past for anything but a number of seconds.
+// unixTime parses a number of seconds since 1970. It returns 1970 itself for a malformed value.
 func unixTime(seconds string) time.Time {
 	n, _ := strconv.ParseInt(seconds, 10, 64)
 	return time.Unix(n, 0)
@@ -55,7 +56,7 @@ func unixTime(seconds string) time.Time {
 func (r *repository) addVerdicts(ctx context.Context, about snapshot, verdicts ...string) error {
 	m, date := r.State.Machine, about.Time.UTC().Add(-24*time.Hour) // restic reads it in the local time zone.
 	args := []string{"backup", "--stdin", "--stdin-filename=provisionr-verdicts", "--host=" + m.Name, "--time=" + date.Format(time.DateTime)}
-	for _, tag := range append([]string{"pool=" + m.Pool, verdictsTag + r.want().Uid, withdrawsTag + "nothing"}, verdicts...) {
+	for _, tag := range append([]string{"pool=" + m.Pool, verdictsTag + r.config().Uid, withdrawsTag + "nothing"}, verdicts...) {
 		args = append(args, "--tag="+tag)
 	}
 	// Unlike a reader, a pipe still has its content when restic is run again after it has found the repository locked.
@@ -77,11 +78,11 @@ func annotate(listing []snapshot) []snapshot {
 	for i := range all {
 		byID[all[i].ID] = &all[i]
 	}
-	void, accepted := map[string]bool{}, map[string]bool{}
+	withdrawn, accepted := map[string]bool{}, map[string]bool{}
 	for _, s := range listing {
 		for _, tag := range s.Tags {
 			if id, ok := strings.CutPrefix(tag, withdrawsTag); ok {
-				void[id], void[s.ID] = true, true
+				withdrawn[id], withdrawn[s.ID] = true, true
 			}
 			kind, id, value := parseVerdict(tag)
 			switch about := byID[id]; {
@@ -97,7 +98,7 @@ func annotate(listing []snapshot) []snapshot {
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(s snapshot) bool { return void[s.ID] })
+	return slices.DeleteFunc(all, func(s snapshot) bool { return withdrawn[s.ID] })
 }
 
 // suspicion says why a snapshot is suspect and what to do, or returns "".
@@ -106,10 +107,11 @@ func (j *Job) suspicion(s snapshot) string {
 		return ""
 	}
 	return fmt.Sprintf("snapshot %s has far less data than %s: run `provisionr backup restore %s --snapshot %[2]s` to go back, "+
-		"or `provisionr backup accept %[3]s` if that is intended", s.ID, s.smallerThan, j.original().Machine.Name)
+		"or `provisionr backup accept %[3]s` if that is intended", s.ID, s.smallerThan, j.stateOfBackedUpMachine().Machine.Name)
 }
 
-// accept ends the suspicion of the latest snapshot. The one before the shrink is still kept for its time.
+// accept records an operator's confirmation that the latest snapshot is good although its data has shrunk. The snapshot before it is
+// still retained for keptFor.
 func (j *Job) accept(ctx context.Context) error {
 	r, err := j.repository(ctx)
 	if err != nil {
@@ -125,9 +127,9 @@ func (j *Job) accept(ctx context.Context) error {
 	}
 	if s.smallerThan != "" {
 		if err := r.addVerdicts(ctx, s, verdict(acceptedVerdict, s.ID, "")); err != nil {
-			return because("cannot accept snapshot "+s.ID, err)
+			return wrapError("cannot accept snapshot "+s.ID, err)
 		}
 	}
-	j.say("snapshot %s counts as a good backup", s.ID)
-	return j.note(func(r *record) { r.Suspect = "" })
+	j.printf("snapshot %s counts as a good backup", s.ID)
+	return j.updateRecord(func(r *record) { r.Suspect = "" })
 }
