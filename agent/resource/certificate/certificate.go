@@ -40,17 +40,17 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	db, services := accounts.NewReader(h), starts.Of(s, h)
 	for _, spec := range s.Pool.GetCertificates() {
-		c := &certificate{host: h, accounts: db, services: services, spec: spec, machine: s.Machine, after: before(spec.Path, s.Pool)}
+		c := &certificate{host: h, accounts: db, services: services, spec: spec, machine: s.Machine, after: prerequisites(spec.Path, s.Pool)}
 		if !s.Pool.GetAudit() {
 			c.certifier = s.ServiceCertifier
 		}
 		list = append(list, c)
 	}
-	return append(list, left(h, s.Pool, services)...)
+	return append(list, unlistedCertificates(h, s.Pool, services)...)
 }
 
-// before returns the resources that create the owners and the file system of a directory.
-func before(dir string, pool *agentv1.PoolComponent) []string {
+// prerequisites returns the resources that create the owners and the file system of a directory.
+func prerequisites(dir string, pool *agentv1.PoolComponent) []string {
 	names := []string{"package", "group", "user"}
 	for _, f := range pool.GetFilesystems() {
 		if strings.HasPrefix(dir+"/", f.Path+"/") {
@@ -65,20 +65,22 @@ func before(dir string, pool *agentv1.PoolComponent) []string {
 	return names
 }
 
+// certificate is the resource for one directory with a service's TLS key and certificate. The agent stores both in a record of its own,
+// renews that through a server, and copies it into the directory.
 type certificate struct {
 	host     *host.Host
 	accounts *accounts.Reader
 	services *starts.Pool
-	// certifier is nil where the machine is only looked at: in a preview, an audit or a check by hand.
+	// certifier is nil if nothing may change: in a preview, in audit mode, and in a manual check.
 	certifier desired.ServiceCertifier
 	spec      *agentv1.Certificate
 	machine   *agentv1.MachineComponent
 	after     []string
 
-	// record is the one that the last check found. refused is why it could not be renewed, and reason why it is new.
-	record  *record
-	refused error
-	reason  string
+	// record is the record that the last Check loaded. renewErr is why it could not be renewed, and renewReason why it was renewed.
+	record      *record
+	renewErr    error
+	renewReason string
 }
 
 // Name implements converge.Resource.
@@ -100,11 +102,12 @@ func (c *certificate) Check(ctx context.Context) (_ converge.Diff, err error) {
 	due := c.due(c.record)
 	if due != "" && c.certifier != nil {
 		var fresh *record
-		if fresh, c.refused = c.renew(ctx, c.record); c.refused == nil {
-			c.record, c.reason = fresh, due
+		if fresh, c.renewErr = c.renew(ctx, c.record); c.renewErr == nil {
+			c.record, c.renewReason = fresh, due
 		}
 	}
-	if due != "" && c.certifier == nil || c.record.leaf() == nil {
+	cannotRenew := due != "" && c.certifier == nil
+	if cannotRenew || c.record.leaf() == nil {
 		return converge.Diff{Text: c.spec.Path + ": needs a certificate: " + due}, nil
 	}
 	return c.compare()
@@ -122,15 +125,15 @@ func (c *certificate) compare() (converge.Diff, error) {
 		return converge.Diff{}, err
 	}
 	if text == "" {
-		c.reason = ""
-	} else if c.reason != "" {
-		return converge.Diff{Text: textdiff.Join(c.spec.Path+": gets a new certificate: "+c.reason, text), Routine: true}, nil
+		c.renewReason = ""
+	} else if c.renewReason != "" {
+		return converge.Diff{Text: textdiff.Join(c.spec.Path+": gets a new certificate: "+c.renewReason, text), Routine: true}, nil
 	}
 	return converge.Diff{Text: text}, nil
 }
 
-// files returns the desired files. The first is root's, so that the directories which it creates are too. No diff shows their content:
-// someone may have put the key into any of them.
+// files returns the desired files. The first belongs to root, so that the directories created for it do too. All are marked secret,
+// because someone may have put the key into any of them and a diff must not show it.
 func (c *certificate) files() ([]conffile.File, error) {
 	owner, err := c.accounts.Owner(c.spec.Path, c.spec.Owner, c.spec.Group)
 	if err != nil {
@@ -185,7 +188,7 @@ const placeholder = "unsigned"
 // unsigned reports whether a new certificate is due that this resource will not request.
 func (c *certificate) unsigned() bool { return c.certifier == nil && c.due(c.record) != "" }
 
-// ApplyRest implements converge.Divisible. Missing files, owners and modes need no turn.
+// ApplyRest implements converge.Divisible. It creates missing files and fixes owners and modes, none of which needs a restart.
 func (c *certificate) ApplyRest(ctx context.Context) error {
 	if what, err := c.Interrupts(ctx); what == "" || err != nil {
 		return err // Apply follows.
@@ -211,7 +214,7 @@ func (c *certificate) Apply(context.Context) error {
 // write passes each desired file to prepare, and then writes it if it differs.
 func (c *certificate) write(prepare func(*conffile.File) error) error {
 	if c.record.leaf() == nil {
-		return c.unissued()
+		return c.notIssuedError()
 	}
 	files, err := c.files()
 	if err != nil {
@@ -238,10 +241,11 @@ func (c *certificate) write(prepare func(*conffile.File) error) error {
 	return nil
 }
 
-// unissued says why there is no first certificate. The authority and a session both come by themselves.
-func (c *certificate) unissued() error {
-	if c.refused == nil || errs.Is(c.refused, errs.Unavailable) || errors.Is(c.refused, errOtherState) {
+// notIssuedError returns the error for a directory that has never had a certificate. Causes that resolve themselves, such as an
+// unreachable server, are reported as waiting.
+func (c *certificate) notIssuedError() error {
+	if c.renewErr == nil || errs.Is(c.renewErr, errs.Unavailable) || errors.Is(c.renewErr, errOtherState) {
 		return fmt.Errorf("%w for a server to sign the certificate in %s", converge.ErrPending, c.spec.Path)
 	}
-	return fmt.Errorf("cannot get a certificate for %s: %w", c.spec.Path, c.refused)
+	return fmt.Errorf("cannot get a certificate for %s: %w", c.spec.Path, c.renewErr)
 }

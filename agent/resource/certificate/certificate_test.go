@@ -28,7 +28,7 @@ const (
 	lifetime = 100 * time.Hour
 )
 
-// machine has one certificate, and is its own server.
+// machine is a fake machine with one certificate. It also acts as the server that signs it.
 type machine struct {
 	*testing.T
 	host      host.Host
@@ -45,7 +45,7 @@ func newMachine(t *testing.T) *machine {
 		Machine: &agentv1.MachineComponent{ServiceNames: []string{"10.0.0.2", "web", "web-1"}}, ServiceCertifier: m,
 		Pool: &agentv1.PoolComponent{Certificates: []*agentv1.Certificate{{Path: dir, Lifetime: durationpb.New(lifetime)}}},
 	}
-	m.rotate()
+	m.rotateAuthority()
 	return m
 }
 
@@ -56,7 +56,7 @@ func (m *machine) must(err error) {
 	}
 }
 
-func (m *machine) rotate() {
+func (m *machine) rotateAuthority() {
 	var err error
 	m.authority, err = pki.NewAuthority("services", time.Now())
 	m.must(err)
@@ -98,7 +98,7 @@ func (m *machine) read(file string) string {
 
 func (m *machine) verdict() prove.Verdict {
 	run := func() (*converge.Run, error) { return &converge.Run{}, nil }
-	return judge(m.Context(), &prove.Round{Prover: &prove.Prover{Config: prove.Config{Host: &m.host}}, State: m.state, Run: run})
+	return proveCertificates(m.Context(), &prove.Round{Prover: &prove.Prover{Config: prove.Config{Host: &m.host}}, State: m.state, Run: run})
 }
 
 func (m *machine) proven() bool { return m.verdict().State == agentv1.ProofState_PROOF_STATE_PROVEN }
@@ -108,7 +108,7 @@ func TestRenewalKeepsTheKey(t *testing.T) {
 	for name, change := range map[string]func(*machine){
 		"half-life": func(*machine) { time.Sleep(lifetime / 2) },
 		"names":     func(m *machine) { m.state.Machine.ServiceNames = []string{"web-1", "www"} },
-		"authority": (*machine).rotate,
+		"authority": (*machine).rotateAuthority,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -157,7 +157,7 @@ func TestWithoutAServerItIsProvenUntilItExpires(t *testing.T) {
 		}
 		time.Sleep(lifetime / 4)
 		if m.proven() || m.verdict().Failure == nil {
-			t.Errorf("got %+v, want a failure that no turn excuses", m.verdict())
+			t.Errorf("got %+v, want a failed proof with details", m.verdict())
 		}
 	})
 }

@@ -1,9 +1,9 @@
-// Package certificate keeps the keys and certificates of a pool's services.
+// Package certificate manages the TLS keys and certificates of a pool's services, which the cluster's authority signs.
 //
-// Each directory has a record in the agent's state, with its key and the newest certificate. A check renews the record if that is due,
-// as a file's check fetches a secret, and then compares the directory with it. So drift is repaired without a server, and a renewal
-// that fails is no failure of the machine while the certificate is valid.
+// For each certificate directory, the agent stores the key and the newest certificate in a record of its own. Check first renews that
+// record if it is due, and then compares the directory with it. Drift can therefore be repaired without a server, and a failed renewal
+// does not fail the machine while the certificate is valid.
 //
-// A renewal keeps the key. Programs open the key and the certificate one after the other, so no way of replacing both could keep them
-// from reading a pair that does not match.
+// A renewal reuses the key. Programs open the key and the certificate one after the other, so if both were replaced, a program could
+// read a pair that does not match.
 package certificate

@@ -19,45 +19,44 @@ import (
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_CERTIFICATES, Covers: []string{"certificate"}, Waits: true, Judge: judge,
+	Name: agentv1.Proof_CERTIFICATES, Covers: []string{"certificate"}, Waits: true, Judge: proveCertificates,
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetCertificates()) > 0 },
 }}
 
 const (
-	expected = "valid certificates for the machine's names"
-	// renewal says what a renewal needs.
-	renewal = "the agent renews it once it reaches a server and, if a service restarts on it, has its turn"
+	expected      = "valid certificates for the machine's names"
+	renewalRemedy = "the agent renews it once it reaches a server and, if a service restarts on it, has its turn"
 )
 
-// judge verifies the installed certificates. An expiry is a failure, which no wait for a turn excuses. A verdict that is proven and
-// has a failure is a warning.
-func judge(_ context.Context, p *prove.Round) prove.Verdict {
+// proveCertificates verifies the installed certificates. An expired one fails the proof, even if its renewal only waits for permission
+// to restart a service. One that is overdue for renewal yields a warning: a proven verdict with Failure set.
+func proveCertificates(_ context.Context, p *prove.Round) prove.Verdict {
 	var wrong []string
 	var warning *agentv1.Failure
 	for _, c := range p.State.Pool.GetCertificates() {
-		leaf, err := installed(p.Host, c.Path)
+		leaf, err := loadInstalled(p.Host, c.Path)
 		if err == nil {
 			err = verify(p.Host, c.Path, leaf, p.State.Machine.GetServiceNames())
 		}
 		switch {
 		case leaf != nil && pki.Expired(leaf, time.Now()):
-			return prove.FailedWith(expected, expiry(c.Path, leaf, "expired"))
+			return prove.FailedWith(expected, expiryFailure(c.Path, leaf, "expired"))
 		case err != nil:
 			wrong = append(wrong, c.Path+": "+err.Error())
 		case overdue(leaf):
-			warning = expiry(c.Path, leaf, "is not renewed and expires")
+			warning = expiryFailure(c.Path, leaf, "is not renewed and expires")
 		}
 	}
-	seen := prove.Mismatch(expected, wrong, renewal)
+	seen := prove.Mismatch(expected, wrong, renewalRemedy)
 	if len(wrong) == 0 && warning != nil {
 		seen.Found, seen.Failure = warning.Cause, warning
 	}
 	return p.UnlessFailing("certificate", seen)
 }
 
-func expiry(dir string, leaf *x509.Certificate, verb string) *agentv1.Failure {
+func expiryFailure(dir string, leaf *x509.Certificate, verb string) *agentv1.Failure {
 	cause := fmt.Sprintf("the certificate in %s %s at %s", dir, verb, leaf.NotAfter.UTC().Format(time.RFC3339))
-	return (&converge.Failure{Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Cause: cause, Next: renewal}).Of("certificate/" + dir)
+	return (&converge.Failure{Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Cause: cause, Next: renewalRemedy}).Of("certificate/" + dir)
 }
 
 // overdue reports whether less than a quarter of a certificate's lifetime is left.
@@ -65,8 +64,8 @@ func overdue(leaf *x509.Certificate) bool {
 	return time.Until(leaf.NotAfter) < leaf.NotAfter.Sub(pki.Issued(leaf))/4
 }
 
-// installed loads a directory's certificate as a program would. Its errors quote nothing from the files.
-func installed(h *host.Host, dir string) (*x509.Certificate, error) {
+// loadInstalled loads a directory's certificate as a program would. Its errors quote nothing from the files.
+func loadInstalled(h *host.Host, dir string) (*x509.Certificate, error) {
 	cert, certErr := conffile.Read(h, dir+"/"+pki.CertFile, maxFile)
 	key, keyErr := conffile.Read(h, dir+"/"+pki.KeyFile, maxFile)
 	if certErr != nil || keyErr != nil {

@@ -32,7 +32,8 @@ type record struct {
 	Key      []byte        `json:"key"`
 	Cert     []byte        `json:"cert"`
 	Lifetime time.Duration `json:"lifetime"`
-	// RenewAt is by the machine's clock, so that a wrong clock cannot make each new certificate due.
+	// RenewAt is computed from the machine's clock, not from the certificate, so that a wrong clock cannot make each new certificate
+	// due at once.
 	RenewAt time.Time `json:"renew_at"`
 }
 
@@ -94,7 +95,7 @@ func (c *certificate) renew(ctx context.Context, old *record) (*record, error) {
 		return nil, err
 	}
 	lifetime := c.spec.GetLifetime().AsDuration()
-	// Machines that started together renew apart.
+	// Add jitter, so that machines that started together do not renew together.
 	r := &record{Path: c.spec.Path, Lifetime: lifetime, RenewAt: time.Now().Add(lifetime/2 - rand.N(lifetime/20))}
 	if r.Key, err = pki.EncodeKey(key); err != nil {
 		return nil, err

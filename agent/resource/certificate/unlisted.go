@@ -14,9 +14,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// left returns a resource for each recorded directory that is no longer in the manifest.
-func left(h *host.Host, pool *agentv1.PoolComponent, services *starts.Pool) (list []converge.Resource) {
-	files, _ := conffile.List(h, recordsDir, "*.json") // What cannot be read stays.
+// unlistedCertificates returns a resource for each recorded directory that is no longer in the manifest.
+func unlistedCertificates(h *host.Host, pool *agentv1.PoolComponent, services *starts.Pool) (list []converge.Resource) {
+	files, _ := conffile.List(h, recordsDir, "*.json") // If the records cannot be read, nothing is removed.
 	for _, file := range files {
 		r, err := load(h, recordsDir+"/"+file)
 		listed := slices.ContainsFunc(pool.GetCertificates(), func(c *agentv1.Certificate) bool { return c.Path == r.Path })
@@ -42,7 +42,7 @@ func (u *unlisted) Name() string { return "old-certificate/" + u.dir }
 // After implements converge.Ordered. The certificate stays until no file names it any more, and removed services have stopped.
 func (u *unlisted) After() []string { return []string{"file", "service/left"} }
 
-// New implements converge.Newcomer, so that removal waits whenever a predecessor waits for its turn.
+// New implements converge.Newcomer, so that the removal is deferred whenever a predecessor's change is.
 func (u *unlisted) New(context.Context) (bool, error) { return true, nil }
 
 // Check implements converge.Resource.
@@ -63,7 +63,7 @@ func (u *unlisted) Interrupts(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// Vet implements converge.Vetted. The certificate stays for a service that has got its earlier files back.
+// Vet implements converge.Vetted. It refuses the removal if a service that uses the certificate was rolled back to its earlier files.
 func (u *unlisted) Vet(context.Context) error { return u.services.Refusal(recordPath(u.dir)) }
 
 // Apply implements converge.Resource.
