@@ -28,33 +28,36 @@ const (
 	stateDir = conffile.StateDir + "/commands/"
 	// completed begins the note of a command that has succeeded. The hash of its inputs follows.
 	completed = "completed "
-	// benefitOfDoubt is how long a test that has held may fail before the script runs again. Its service may be restarting.
-	benefitOfDoubt = 30 * time.Second
+	// testFailureGrace is how long a test that has passed before may fail until the script runs again, because its service may only be
+	// restarting.
+	testFailureGrace = 30 * time.Second
 )
 
 // step is what a command needs next.
 type step int
 
 const (
-	nothing step = iota
-	run
-	// record notes as done what a run that did not end well has brought about nevertheless.
-	record
-	// wait leaves time to the services that the command follows.
-	wait
-	// halfDone, inVain and noAccount need a person or another manifest.
-	halfDone
-	inVain
-	noAccount
+	stepNone step = iota
+	stepRun
+	// stepRecord marks the command as done, because its guard is satisfied although its last run did not end well.
+	stepRecord
+	// stepWait waits for the services that the command depends on.
+	stepWait
+	// The remaining steps are errors that need an operator or a change of the manifest.
+	stepHalfDone
+	stepNoEffect
+	stepNoAccount
 )
 
-// finding is the result of a look at a command.
+// finding is the result of evaluating a command: the next step and the reason for it.
 type finding struct {
 	step step
 	why  string
 	*job
 }
 
+// command is the resource for one script in the manifest. The script runs unless its guard is satisfied: the path in Creates has data,
+// or the Test script succeeds.
 type command struct {
 	host     *host.Host
 	state    *desired.State
@@ -65,9 +68,9 @@ type command struct {
 
 	// found is the result of the last Check, so that Interrupts and Apply agree with it.
 	found finding
-	// held means that the guard has held under this state, and doubted is when it was first seen to fail since.
-	held    bool
-	doubted time.Time
+	// guardPassed means that the guard has been satisfied under this desired state. failingSince is when it began to fail, or zero.
+	guardPassed  bool
+	failingSince time.Time
 }
 
 // Name implements converge.Resource.
@@ -76,16 +79,16 @@ func (c *command) Name() string { return "command/" + c.want.Name }
 // After implements converge.Ordered.
 func (c *command) After() []string { return c.after }
 
-// New implements converge.Newcomer: a guard may fail only because a package or a file system is waiting for its turn.
+// New implements converge.Newcomer, because a guard may fail only because a change to a package or file system is still deferred.
 func (c *command) New(context.Context) (bool, error) { return true, nil }
 
-func (c *command) file(ending string) once.Note {
+func (c *command) stateFile(ending string) once.Note {
 	return once.Note{Host: c.host, Path: stateDir + c.want.Name + ending}
 }
 
 // Check implements converge.Resource.
 func (c *command) Check(ctx context.Context) (diff converge.Diff, err error) {
-	c.found, err = c.look(ctx)
+	c.found, err = c.evaluate(ctx)
 	return converge.Diff{Text: c.found.why}, err
 }
 
@@ -93,72 +96,76 @@ func (c *command) Check(ctx context.Context) (diff converge.Diff, err error) {
 func (c *command) Foresee(differs func(resource string) bool) converge.Diff {
 	for _, file := range slices.Concat(c.want.RunOn, c.want.AlsoRunOn) {
 		if differs("file/"+file) || differs("download/"+file) || differs("certificate/"+path.Dir(file)) {
-			c.found.step, c.found.why = run, "the script runs if the content of "+file+" changes"
+			c.found.step, c.found.why = stepRun, "the script runs if the content of "+file+" changes"
 			break
 		}
 	}
 	return converge.Diff{Text: c.found.why}
 }
 
-func (c *command) look(ctx context.Context) (finding, error) {
+func (c *command) evaluate(ctx context.Context) (finding, error) {
 	j, err := c.prepare(ctx)
 	if err != nil {
 		return finding{}, err
 	}
 	if j.missing != nil {
-		return finding{noAccount, j.missing.Error(), j}, nil
+		return finding{stepNoAccount, j.missing.Error(), j}, nil
 	}
-	note, err := c.file(".note").Read()
+	note, err := c.stateFile(".note").Read()
 	if err != nil {
 		return finding{}, err
 	}
-	down, shaky, err := c.services(ctx)
+	down, shaky, err := c.checkServices(ctx)
 	if err != nil {
 		return finding{}, err
 	}
 	if down != "" && c.want.Test != "" {
-		return finding{wait, "its test needs " + down + ", which is not running", j}, nil
+		return finding{stepWait, "its test needs " + down + ", which is not running", j}, nil
 	}
-	holds, err := c.holds(ctx, j)
+	satisfied, err := c.guardSatisfied(ctx, j)
 	if err != nil {
 		return finding{}, err
 	}
-	doubt := c.doubt(holds, j.done(note))
-	next, why := c.decide(j, holds, note)
-	if next == run && (down != "" || !holds && c.want.Test != "" && (shaky || doubt)) {
-		next = wait
+	inGrace := c.withinGrace(satisfied, j.done(note))
+	next, why := c.decide(j, satisfied, note)
+	testFails := !satisfied && c.want.Test != ""
+	mayBeTransient := testFails && (shaky || inGrace)
+	if next == stepRun && (down != "" || mayBeTransient) {
+		next = stepWait
 	}
 	return finding{next, why, j}, nil
 }
 
-// decide weighs the guard against the note.
-func (c *command) decide(j *job, holds bool, note string) (step, string) {
+// decide returns the next step and its reason, given the guard's result and the note of the last attempt. The note once.Misplaced means
+// that the script succeeded without satisfying the guard.
+func (c *command) decide(j *job, satisfied bool, note string) (step, string) {
 	lack := "its test fails"
 	if c.want.Creates != "" {
 		lack = c.want.Creates + " has no data"
 	}
 	unfinished := strings.HasPrefix(note, once.Unfinished)
 	switch {
-	case !holds && note == once.Misplaced+j.attempt:
-		return inVain, "the script has succeeded, but " + lack
-	case !holds:
-		return run, lack + ", so the script runs"
+	case !satisfied && note == once.Misplaced+j.attempt:
+		return stepNoEffect, "the script has succeeded, but " + lack
+	case !satisfied:
+		return stepRun, lack + ", so the script runs"
 	case note == once.Misplaced+j.attempt:
-		return record, "its guard holds now"
+		return stepRecord, "its guard holds now"
 	case c.want.Reruns && !j.done(note):
-		return run, "its inputs are new, so the script runs"
+		return stepRun, "its inputs are new, so the script runs"
 	case unfinished && c.want.Test != "", strings.HasPrefix(note, once.Misplaced):
-		return record, "its guard holds now"
+		return stepRecord, "its guard holds now"
 	case note == once.Unfinished+j.attempt:
-		return halfDone, "the script failed or was interrupted, and left data in " + c.want.Creates
+		return stepHalfDone, "the script failed or was interrupted, and left data in " + c.want.Creates
 	case unfinished:
-		return run, "the script has changed since it failed, so it runs"
+		return stepRun, "the script has changed since it failed, so it runs"
 	}
-	return nothing, ""
+	return stepNone, ""
 }
 
-// services returns one of the services that the command follows if it is down, and whether one has only just come up.
-func (c *command) services(ctx context.Context) (down string, shaky bool, err error) {
+// checkServices examines the services that the command depends on. It returns the first that is down, or else whether any has only just
+// come up.
+func (c *command) checkServices(ctx context.Context) (down string, shaky bool, err error) {
 	for _, unit := range c.want.After {
 		u, err := c.host.Units.Unit(ctx, unit)
 		if err != nil {
@@ -176,20 +183,21 @@ func (c *command) services(ctx context.Context) (down string, shaky bool, err er
 	return "", shaky, nil
 }
 
-// doubt reports whether a guard that asks a service has stopped holding too recently to be believed. Done means that the script has
-// succeeded with today's inputs; with others, such as a new password, the guard is expected to fail.
-func (c *command) doubt(holds, done bool) bool {
-	if holds {
-		c.held, c.doubted = true, time.Time{}
+// withinGrace records the guard's result, and reports whether a guard that depends on services began to fail less than testFailureGrace
+// ago. That applies only if the guard passed before, or the script is done with the current inputs. With new inputs, such as a new
+// password, the guard is expected to fail.
+func (c *command) withinGrace(satisfied, done bool) bool {
+	if satisfied {
+		c.guardPassed, c.failingSince = true, time.Time{}
 		return false
 	}
-	if c.doubted.IsZero() {
-		c.doubted = time.Now()
+	if c.failingSince.IsZero() {
+		c.failingSince = time.Now()
 	}
-	return (c.held || done) && len(c.want.After) > 0 && time.Since(c.doubted) < benefitOfDoubt
+	return (c.guardPassed || done) && len(c.want.After) > 0 && time.Since(c.failingSince) < testFailureGrace
 }
 
-func (c *command) holds(ctx context.Context, j *job) (bool, error) {
+func (c *command) guardSatisfied(ctx context.Context, j *job) (bool, error) {
 	if c.want.Creates != "" {
 		return once.HasData(c.host, c.want.Creates)
 	}
@@ -198,7 +206,7 @@ func (c *command) holds(ctx context.Context, j *job) (bool, error) {
 
 // Interrupts implements converge.Interrupting. A script may do anything to the services.
 func (c *command) Interrupts(ctx context.Context) (string, error) {
-	if c.found.step != run {
+	if c.found.step != stepRun {
 		return "", nil
 	}
 	return starts.Of(c.state, c.host).Under(ctx, "run command "+c.want.Name, c.found.why)
@@ -206,30 +214,30 @@ func (c *command) Interrupts(ctx context.Context) (string, error) {
 
 // Apply implements converge.Resource.
 func (c *command) Apply(ctx context.Context) error {
-	f, note := c.found, c.file(".note")
+	f, note := c.found, c.stateFile(".note")
 	switch f.step {
-	case nothing:
+	case stepNone:
 		return nil
-	case wait:
+	case stepWait:
 		return fmt.Errorf("%w for %s to be ready", converge.ErrPending, strings.Join(c.want.After, ", "))
-	case noAccount:
+	case stepNoAccount:
 		return f.missing
-	case halfDone:
+	case stepHalfDone:
 		return c.failure(ctx, f.why, "correct the script, or empty that path to try again, or remove "+note.Path+" to use the data")
-	case inVain:
+	case stepNoEffect:
 		return c.failure(ctx, f.why, "correct the guard or the script, or remove "+note.Path+" to try again")
-	case run:
+	case stepRun:
 		work := func() error { return shipped.Accepting(c.host, func() error { return c.run(ctx, f.job) }) }
-		holds, err := note.Attempt(f.attempt, f.attempt, work, func() (bool, error) { return c.holds(ctx, f.job) })
+		satisfied, err := note.Attempt(f.attempt, f.attempt, work, func() (bool, error) { return c.guardSatisfied(ctx, f.job) })
 		if err != nil {
 			return err
 		}
-		if !holds {
+		if !satisfied {
 			return errs.New(errs.Invalid, "the script has succeeded, but its guard does not hold").WithHint("correct the guard or the script")
 		}
 	}
 	// In this order, a crash cannot lose the restart of a service.
-	if err := c.file(".ran").Write(rand.Text() + "\n"); err != nil {
+	if err := c.stateFile(".ran").Write(rand.Text() + "\n"); err != nil {
 		return err
 	}
 	if err := c.savePaths(f.paths); err != nil {

@@ -67,8 +67,8 @@ func (m *machine) converge(c *agentv1.Command) error {
 	return r.Apply(m.t.Context())
 }
 
-// want converges a command, and compares its error and the file runs, to which the scripts add.
-func (m *machine) want(c *agentv1.Command, failure, runs string) {
+// expect converges a command, and checks its error and the content of /runs, to which the test scripts append a letter at each run.
+func (m *machine) expect(c *agentv1.Command, failure, runs string) {
 	m.t.Helper()
 	if err := m.converge(c); (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
 		m.t.Errorf("error %v, want %q", err, failure)
@@ -87,14 +87,14 @@ func TestRunsOnlyWhileTheGuardFails(t *testing.T) {
 	for _, c := range []*agentv1.Command{{Creates: "/made"}, {Test: "test -e made"}} {
 		m := newMachine(t)
 		c.Run = "printf x >>runs; touch made"
-		m.want(c, "", "x")
+		m.expect(c, "", "x")
 		first := m.read(ran)
 		c.Run += " # edited"
-		m.want(c, "", "x")
+		m.expect(c, "", "x")
 		if err := m.Remove("/made"); err != nil {
 			t.Fatal(err)
 		}
-		m.want(c, "", "xx")
+		m.expect(c, "", "xx")
 		if m.read(ran) == first {
 			t.Errorf("%s is still %q", ran, first)
 		}
@@ -104,45 +104,45 @@ func TestRunsOnlyWhileTheGuardFails(t *testing.T) {
 func TestRunsAgainWhenInputsChange(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Test: "true", Reruns: true, RunOn: []string{"/input"}}
-	m.want(c, "", "x")
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
+	m.expect(c, "", "x")
 	hosttest.Write(t, m.Host, "/input", "new")
-	m.want(c, "", "xx")
+	m.expect(c, "", "xx")
 	c.Environment = map[string]string{"A": "b"}
-	m.want(c, "", "xxx")
+	m.expect(c, "", "xxx")
 }
 
 // Safeguard: Without runOn, a script does not run again on data that it left half-way.
 func TestHalfDoneIsNeitherDoneNorOverwritten(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs; touch made; echo no space >&2; false; echo unreached", Creates: "/made"}
-	m.want(c, "(exit 1): no space", "x")
-	m.want(c, "left data in /made: no space", "x")
+	m.expect(c, "(exit 1): no space", "x")
+	m.expect(c, "left data in /made: no space", "x")
 	c.Run = "printf y >>runs"
-	m.want(c, "", "xy")
+	m.expect(c, "", "xy")
 }
 
 func TestSuccessWithoutEffectIsNotRepeated(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Creates: "/elsewhere"}
-	m.want(c, "its guard does not hold", "x")
-	m.want(c, "/elsewhere has no data", "x")
+	m.expect(c, "its guard does not hold", "x")
+	m.expect(c, "/elsewhere has no data", "x")
 	c.Creates = "/runs"
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 }
 
-// Safeguard: A test that gives no answer starts no script.
+// Safeguard: The script does not run if its test cannot be executed or is killed.
 func TestAGuardWithoutAnswerStartsNothing(t *testing.T) {
 	for _, test := range []string{"/no/such/program", "/etc", "kill -9 $$"} {
-		newMachine(t).want(&agentv1.Command{Run: "printf x >>runs", Test: test}, "its test cannot run", "")
+		newMachine(t).expect(&agentv1.Command{Run: "printf x >>runs", Test: test}, "its test cannot run", "")
 	}
 }
 
-// Safeguard: A test whose service is not up starts no script.
+// Safeguard: The script does not run while the service that its test depends on is not up.
 func TestATestIsNotBelievedWhileItsServiceStarts(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs; touch made", Test: "test -e made"}
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	if err := m.Remove("/made"); err != nil {
 		t.Fatal(err)
 	}
@@ -157,21 +157,21 @@ func TestATestIsNotBelievedWhileItsServiceStarts(t *testing.T) {
 
 func TestScriptGetsItsTextsUnchanged(t *testing.T) {
 	const odd = "a \"b\" \\ `c` $d\n%e\n"
-	newMachine(t).want(&agentv1.Command{
+	newMachine(t).expect(&agentv1.Command{
 		Run: "#!/usr/bin/env bash\ncat; printf %s \"$HOME $LANG ${BASH:+bash} $ODD\" >runs", Creates: "/runs",
 		Environment: map[string]string{"ODD": odd},
 	}, "", "/home/r C bash "+odd)
 }
 
 func TestFailureMasksSecrets(t *testing.T) {
-	newMachine(t).want(&agentv1.Command{
+	newMachine(t).expect(&agentv1.Command{
 		Run: `echo "bad $PW"; exit 3`, Creates: "/made", Render: true, Environment: map[string]string{"PW": `{{ secret "pw" }}`},
 	}, "(exit 3): bad [secret pw]", "")
 }
 
 func TestTimeout(t *testing.T) {
 	c := &agentv1.Command{Run: "sleep 60", Creates: "/made", Timeout: durationpb.New(10 * time.Millisecond)}
-	newMachine(t).want(c, "killed after 10ms", "")
+	newMachine(t).expect(c, "killed after 10ms", "")
 }
 
 func TestARunNeedsATurn(t *testing.T) {
@@ -193,7 +193,7 @@ func (changing) Check(context.Context) (converge.Diff, error) {
 func TestACheckForeseesTheRunThatAFileCauses(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Creates: "/runs", Reruns: true, RunOn: []string{"/input"}}
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	run, err := converge.Check(t.Context(), []converge.Resource{changing{}, m.resource(c)})
 	if err != nil || !strings.Contains(run.Outcomes[1].Interrupts, "/input changes") {
 		t.Errorf("a check gives %+v, %v, want an interruption", run, err)
@@ -204,21 +204,21 @@ func TestNewlyCoveredPathRunsNothingUntilItChanges(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Test: "true", Reruns: true}
 	hosttest.Write(t, m.Host, "/jar", "1")
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	c.AlsoRunOn = []string{"/jar"}
 	if err := m.resource(c).(converge.Baselined).Baseline(); err != nil {
 		t.Fatal(err)
 	}
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	hosttest.Write(t, m.Host, "/jar", "2")
-	m.want(c, "", "xx")
+	m.expect(c, "", "xx")
 	c.AlsoRunOn = nil
-	m.want(c, "", "xx")
+	m.expect(c, "", "xx")
 	if err := m.Remove("/jar"); err != nil {
 		t.Fatal(err)
 	}
-	m.want(c, "", "xxx")
-	m.want(c, "", "xxx")
+	m.expect(c, "", "xxx")
+	m.expect(c, "", "xxx")
 }
 
 func TestTheLogIsLabelledForConfinedPrograms(t *testing.T) {
@@ -226,8 +226,8 @@ func TestTheLogIsLabelledForConfinedPrograms(t *testing.T) {
 	m.Commands = commands
 	hosttest.EnableSELinux(t, m.Host, commands)
 	commands.Fail("sh", 1, "")
-	m.want(&agentv1.Command{Run: "nft", Creates: "/made"}, "exit 1", "")
+	m.expect(&agentv1.Command{Run: "nft", Creates: "/made"}, "exit 1", "")
 	if got := commands.Lines(); !slices.Contains(got, "chcon -t initrc_tmp_t /var/lib/provisionr-agent/commands/one.log") {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want chcon on the log", got)
 	}
 }

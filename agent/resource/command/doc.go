@@ -1,8 +1,9 @@
-// Package command runs the pool's commands: scripts with a guard that says whether their work is done.
+// Package command runs the manifest's commands. A command is a script with a guard that says whether its work is done: either a path
+// that must contain data (creates), or a test script that must succeed.
 //
-// A script runs when its guard does not hold, and with runOn also when its inputs have changed. A guard that cannot be evaluated is
-// an error and starts nothing. A note on disk keeps a run that stopped half-way from counting as done because its path has data, and
-// keeps one that succeeded without effect from being repeated.
+// The script runs when its guard is not satisfied, and with runOn also when its inputs have changed. A guard that cannot be evaluated
+// is an error and starts nothing. A status file, called the note, records each attempt. It prevents a script that stopped half-way from
+// being considered done because its path has data, and a script that succeeded without effect from being repeated.
 //
-// Scripts and variables reach their interpreter through pipes, so they are in no argument list and in no file.
+// Scripts and variables reach their interpreter through pipes, so they appear in no argument list and in no file.
 package command

@@ -8,11 +8,11 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// maxDrillNote bounds the cause that is noted for a drill.
+// maxDrillNote limits the bytes of the error message that is stored for the drill's report.
 const maxDrillNote = 200
 
-// inDrill is a command on the machine of a drill. That machine is cut off, so a command may fail there although the backup is good.
-// It is tried once and holds nothing up, and the drill reports its failure.
+// inDrill wraps a command during a drill, which is a test restore of a backup on a temporary machine. That machine is isolated from the
+// network, so the command may fail although the backup is good. It is tried once and blocks nothing; the drill reports its failure.
 type inDrill struct{ *command }
 
 // Check implements converge.Resource.

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// testTimeout bounds a test, which holds up the checks of all other resources.
+	// testTimeout limits a command's test script, because it delays the checks of all other resources.
 	testTimeout = 20 * time.Second
 	// stopTimeout bounds the wait for the end of a run's processes, which get SIGKILL after five seconds.
 	stopTimeout = 15 * time.Second
@@ -33,7 +33,7 @@ const (
 	cannotExecute = 126
 )
 
-// job is a command with its templates filled in.
+// job is one of the manifest's commands with its templates rendered: the script, and the test that says whether it must run.
 type job struct {
 	script, test string
 	environment  []string
@@ -41,16 +41,16 @@ type job struct {
 	user         accounts.User
 	// missing is the error of an account that does not exist yet.
 	missing error
-	// inputs is the hash of all that makes the script run again. attempt also covers the guard.
+	// inputs is the hash of everything whose change makes the script run again. attempt also covers the test and the Creates path.
 	inputs, attempt string
-	// paths has the hashes of AlsoRunOn, and moved means that they differ from those of the last success. They are no part of inputs,
-	// so that the notes of releases before 0.4.0 stay valid.
-	paths map[string]string
-	moved bool
+	// paths has the hashes of the files in AlsoRunOn, and pathsChanged means that they differ from the last success. They are not part
+	// of inputs, so that the status files of releases before 0.4.0 stay valid.
+	paths        map[string]string
+	pathsChanged bool
 }
 
-// done reports whether a note says that the script has succeeded with today's inputs.
-func (j *job) done(note string) bool { return note == completed+j.inputs && !j.moved }
+// done reports whether note, the content of the command's status file, says that the script has succeeded with the current inputs.
+func (j *job) done(note string) bool { return note == completed+j.inputs && !j.pathsChanged }
 
 func (c *command) prepare(ctx context.Context) (j *job, err error) {
 	j = &job{directory: cmp.Or(c.want.Directory, "/")}
@@ -90,7 +90,7 @@ func (j *job) shell(source string) (argv []string, input *strings.Reader) {
 		fmt.Fprintf(&b, "export %s\n", render.Assignment(variable))
 	}
 	fmt.Fprintf(&b, "cd %s || exit %d\n", text.ShellQuote(j.directory), cannotExecute)
-	// No text contains its own hash.
+	// The script's hash delimits the here-document, because no text contains its own hash.
 	end := starts.Sum([]byte(source))
 	fmt.Fprintf(&b, "exec %s /dev/fd/3 </dev/null 3<<'%s'\n%s\n%[2]s\n", interpreter(source), end, source)
 	return argv, strings.NewReader(b.String())
@@ -105,7 +105,7 @@ func interpreter(source string) string {
 	return strings.Join(words, " ")
 }
 
-// test reports whether the job's test holds. One that gives no answer is an error.
+// test runs the job's test and reports whether it passes. A test that times out or cannot be executed is an error.
 func (c *command) test(ctx context.Context, j *job) (bool, error) {
 	argv, input := j.shell(j.test)
 	r, err := c.host.Commands.Run(ctx, host.Command{Path: argv[0], Args: argv[1:], Stdin: input, Timeout: testTimeout})
@@ -121,18 +121,18 @@ func (c *command) test(ctx context.Context, j *job) (bool, error) {
 	return r.Exit == 0, nil
 }
 
-// run runs the job's script. It has a scope of its own, which holds all its processes and lets its daemons outlive the agent. Its
-// output goes to a file, which they can keep writing to.
+// run runs the job's script in its own systemd scope, which contains all its processes and lets its daemons outlive the agent. The
+// output goes to a file, so that daemons can keep writing to it.
 func (c *command) run(ctx context.Context, j *job) error {
 	if err := c.stop(ctx); err != nil {
 		return err
 	}
 	scope := "provisionr-command-" + c.want.Name + "-" + rand.Text()[:8] + ".scope"
-	if err := c.file(".scope").Write(scope); err != nil {
+	if err := c.stateFile(".scope").Write(scope); err != nil {
 		return err
 	}
 	// The account must own the file to open /dev/stderr.
-	log := conffile.File{Path: c.file(".log").Path, Mode: 0o600, Owner: &host.Owner{UID: j.user.UID, GID: j.user.GID}}
+	log := conffile.File{Path: c.stateFile(".log").Path, Mode: 0o600, Owner: &host.Owner{UID: j.user.UID, GID: j.user.GID}}
 	if err := conffile.Apply(c.host, &log); err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (c *command) run(ctx context.Context, j *job) error {
 	if err != nil {
 		return errors.Join(err, c.stop(ctx))
 	}
-	if err := c.file(".scope").Remove(); err != nil || r.Exit == 0 {
+	if err := c.stateFile(".scope").Remove(); err != nil || r.Exit == 0 {
 		return err
 	}
 	return c.failure(ctx, fmt.Sprintf("the script failed (exit %d)", r.Exit), "the agent tries again, after a pause that grows to a minute")
@@ -161,12 +161,12 @@ func (c *command) run(ctx context.Context, j *job) error {
 func (c *command) stop(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
-	scope, err := c.file(".scope").Read()
+	scope, err := c.stateFile(".scope").Read()
 	if err != nil || scope == "" {
 		return err
 	}
 	if err := systemdunit.Disable(ctx, c.host, scope); err != nil {
 		return fmt.Errorf("cannot end the processes of the last run: %w", err)
 	}
-	return c.file(".scope").Remove()
+	return c.stateFile(".scope").Remove()
 }

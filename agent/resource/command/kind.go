@@ -15,7 +15,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Kind registers the package with the agent. Commands follow the same kinds as services do.
+// Kind registers the package with the agent. Commands are applied after those of the other kinds that services also wait for.
 func Kind(others []resource.Kind) resource.Kind {
 	prerequisites := resource.BeforeServices(others)
 	build := func(s *desired.State, h *host.Host) []converge.Resource { return New(s, h, prerequisites...) }

@@ -18,20 +18,21 @@ const maxOutput = 16 << 10
 // failure describes a failure with the output of the last run.
 func (c *command) failure(ctx context.Context, cause, next string) error {
 	f := c.describe(ctx, cause, next, c.output())
-	f.Command = "provisionr exec " + c.state.Machine.GetName() + " -- cat " + c.file(".log").Path
+	f.Command = "provisionr exec " + c.state.Machine.GetName() + " -- cat " + c.stateFile(".log").Path
 	return f
 }
 
 // output returns the last whole lines of the log, or "" if it cannot be read.
 func (c *command) output() string {
-	log, err := conffile.Open(c.host, c.file(".log").Path)
+	log, err := conffile.Open(c.host, c.stateFile(".log").Path)
 	if err != nil {
 		return ""
 	}
 	defer log.Close()
-	_, short := log.Seek(-maxOutput, io.SeekEnd)
+	_, seekErr := log.Seek(-maxOutput, io.SeekEnd)
 	content, _ := io.ReadAll(io.LimitReader(log, maxOutput))
-	if short != nil {
+	// Seeking fails if the log is shorter than maxOutput, so all of it was read.
+	if seekErr != nil {
 		return string(content)
 	}
 	// The first line may begin within a secret, whose rest would not be recognised.

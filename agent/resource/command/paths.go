@@ -13,15 +13,16 @@ import (
 const maxPaths = 4 << 20
 
 func (c *command) loadPaths() (hashes map[string]string, err error) {
-	err = conffile.LoadJSON(c.host, c.file(".paths").Path, maxPaths, &hashes)
+	err = conffile.LoadJSON(c.host, c.stateFile(".paths").Path, maxPaths, &hashes)
 	return hashes, err
 }
 
 func (c *command) savePaths(hashes map[string]string) error {
-	return conffile.SaveJSON(c.host, c.file(".paths").Path, hashes)
+	return conffile.SaveJSON(c.host, c.stateFile(".paths").Path, hashes)
 }
 
-// Baseline implements converge.Baselined.
+// Baseline implements converge.Baselined. It records the current hashes of paths that are new in AlsoRunOn, so that adding a path does
+// not by itself run the script.
 func (c *command) Baseline() error {
 	was, err := c.loadPaths()
 	if err != nil {
@@ -30,7 +31,8 @@ func (c *command) Baseline() error {
 	return starts.Complete(c.host, was, c.want.AlsoRunOn, c.savePaths)
 }
 
-// comparePaths sets a job's paths and moved. A path that has left the list counts once it is removed or restored.
+// comparePaths hashes the files whose change reruns the script, and sets j.paths and j.pathsChanged. A path that was dropped from the
+// list is still compared, so its removal or restoration causes one more run.
 func (c *command) comparePaths(j *job) error {
 	was, err := c.loadPaths()
 	if err != nil || !c.want.Reruns {
@@ -39,7 +41,7 @@ func (c *command) comparePaths(j *job) error {
 	if j.paths, err = starts.Hash(c.host, slices.AppendSeq(slices.Clone(c.want.AlsoRunOn), maps.Keys(was))); err != nil {
 		return err
 	}
-	if j.moved = !maps.Equal(was, j.paths); j.moved {
+	if j.pathsChanged = !maps.Equal(was, j.paths); j.pathsChanged {
 		j.attempt = starts.Sum(fmt.Appendf(nil, "%q %q", j.attempt, j.paths))
 	}
 	maps.DeleteFunc(j.paths, func(path, _ string) bool { return !slices.Contains(c.want.AlsoRunOn, path) })
