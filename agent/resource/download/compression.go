@@ -56,8 +56,8 @@ func formatOf(f *os.File) (format, error) {
 	return unknownFormat, nil
 }
 
-// plain returns the content of a compressed file, and any other file as it is. Closing the result leaves f open.
-func (d *download) plain(ctx context.Context, dir *os.Root, base string, f *os.File, kind format) (io.ReadCloser, error) {
+// decompressed returns a reader of f's decompressed content, or of f itself if it is not compressed. Closing the result leaves f open.
+func (d *download) decompressed(ctx context.Context, dir *os.Root, base string, f *os.File, kind format) (io.ReadCloser, error) {
 	in := bufio.NewReaderSize(f, 256<<10)
 	switch kind {
 	case gzipFormat:
@@ -111,14 +111,14 @@ func (d *download) unxz(ctx context.Context, dir *os.Root, base string, f *os.Fi
 
 var errTooLarge = errs.New(errs.Exhausted, "the download is larger than allowed when unpacked")
 
-// bounded fails once more than left bytes were read, or stop returns an error.
-type bounded struct {
+// limitedReader fails once more than left bytes were read, or stop returns an error.
+type limitedReader struct {
 	io.Reader
 	left int64
 	stop func() error
 }
 
-func (b *bounded) Read(p []byte) (int, error) {
+func (b *limitedReader) Read(p []byte) (int, error) {
 	if err := b.stop(); err != nil {
 		return 0, err
 	}
@@ -145,7 +145,7 @@ func (d *download) installDecompressed(ctx context.Context, dir *os.Root, base, 
 	case kind == unknownFormat:
 		return errs.New(errs.Invalid, "it is not compressed with gzip, bzip2, xz or zstd").WithHint("remove decompress")
 	}
-	content, err := d.plain(ctx, dir, base, f, kind)
+	content, err := d.decompressed(ctx, dir, base, f, kind)
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (d *download) installDecompressed(ctx context.Context, dir *os.Root, base, 
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.RemoveAll(fresh)) }()
-	_, err = io.Copy(out, &bounded{content, d.limits.bytes, ctx.Err})
+	_, err = io.Copy(out, &limitedReader{content, d.limits.bytes, ctx.Err})
 	if err := errors.Join(err, out.Sync(), out.Close()); err != nil {
 		return err
 	}

@@ -15,17 +15,17 @@ func TestSHA512(t *testing.T) {
 	want := &agentv1.Download{Path: "/opt/tool", Urls: []string{s.URL + "/bad"}, Sha512: digest[:]}
 	d := newDownload(t, &h, want)
 	if err := d.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "its SHA-512 is") {
-		t.Fatalf("wrong content: %v", err)
+		t.Fatalf("Apply with wrong content = %v, want a hash mismatch", err)
 	}
 	want.Urls = append(want.Urls, s.URL+"/good")
 	if err := d.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("afterwards: %q, %v", diff.Text, err)
+		t.Errorf("afterwards: %q, %v; want no difference", diff.Text, err)
 	}
 	hosttest.Write(t, h, "/opt/tool", "drifted")
 	if diff, err := d.Check(t.Context()); err != nil || !strings.Contains(diff.Text, "+sha512 ") {
-		t.Errorf("drift: %q, %v", diff.Text, err)
+		t.Errorf("drift: %q, %v; want a different SHA-512", diff.Text, err)
 	}
 }

@@ -58,7 +58,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	db, pool := accounts.NewReader(h), starts.Of(s, h)
 	for _, d := range s.Pool.GetDownloads() {
 		list = append(list, &download{
-			host: h, accounts: db, want: d, pool: pool, client: client, broken: err, limits: defaultLimits,
+			host: h, accounts: db, want: d, pool: pool, client: client, clientErr: err, limits: defaultLimits,
 			nested: nestedIn(d.Path, s.Pool), services: s.Pool.GetServices(), early: pkgconf.Download(d, s.Pool),
 			stored: storedCandidates(d, s.Pool),
 		})
@@ -66,6 +66,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return append(list, unlistedDownloads(h, s.Pool, pool)...)
 }
 
+// download is the resource for one file or archive that is fetched from a URL and verified by its digest. What it has installed is
+// stored in an installRecord, against which Check detects drift.
 type download struct {
 	host     *host.Host
 	accounts *accounts.Reader
@@ -76,16 +78,16 @@ type download struct {
 	pool   *starts.Pool
 	client *fetch.Client
 	limits limits
-	// stored has the digests under which the servers may keep it.
+	// stored has the digests under which the servers may have a copy of the download.
 	stored [][]byte
-	// early means that it configures the package manager.
+	// early means that the download configures the package manager, and so must be installed before packages.
 	early bool
-	// broken is the error from creating client.
-	broken error
+	// clientErr is the error from creating client.
+	clientErr error
 
 	// mu guards seen, because proofs and the runner may call Check concurrently.
-	mu   sync.Mutex
-	seen seen
+	mu    sync.Mutex
+	cache recordCache
 }
 
 // Name implements converge.Resource.
@@ -148,7 +150,7 @@ func (d *download) compare() (string, error) {
 	}
 	dir, base, err := conffile.Parent(d.host, d.want.Path, false)
 	if errors.Is(err, fs.ErrNotExist) {
-		return d.missing(), nil
+		return d.missingDiff(), nil
 	}
 	if err != nil {
 		return "", err
@@ -156,12 +158,12 @@ func (d *download) compare() (string, error) {
 	defer dir.Close()
 	info, err := dir.Lstat(base)
 	if errors.Is(err, fs.ErrNotExist) {
-		return d.missing(), nil
+		return d.missingDiff(), nil
 	}
 	if err != nil {
 		return "", err
 	}
-	n, err := d.readNote()
+	n, err := d.readRecord()
 	if err != nil {
 		return "", err
 	}
@@ -175,15 +177,15 @@ func (d *download) compare() (string, error) {
 			return "", errors.Join(err, errs.New(errs.Conflict, "cannot replace %s: it is a directory that this download did not create", d.want.Path).
 				WithHint("unpack into a directory of its own, or remove what is there"))
 		}
-		return d.missing(), nil
+		return d.missingDiff(), nil
 	case d.want.Extract && info.Mode().IsRegular() && n == nil:
 		return "", errs.New(errs.Conflict, "cannot replace %s by a directory: it is a file that this download did not create", d.want.Path).
 			WithHint("remove it, or unpack elsewhere")
 	case info.IsDir() != d.want.Extract || !info.IsDir() && !info.Mode().IsRegular():
-		return d.want.Path + ": another kind of file\n" + d.missing(), nil
+		return d.want.Path + ": another kind of file\n" + d.missingDiff(), nil
 	case !d.want.Extract && !d.want.Decompress:
 	case n == nil:
-		return d.missing(), nil
+		return d.missingDiff(), nil
 	case !d.installed(n):
 		return fmt.Sprintf("%s:\n-%s\n+%s", d.want.Path, desired.Labeled(n.Sha256), desired.Labeled(d.digest().Hex())), nil
 	case d.hasGuessedModes(n):
@@ -192,7 +194,7 @@ func (d *download) compare() (string, error) {
 	return d.compareContent(dir, base, n, own)
 }
 
-func (d *download) missing() string {
+func (d *download) missingDiff() string {
 	what := d.want.Path + ": missing"
 	if d.want.Extract {
 		what = d.want.Path + "/: missing"
@@ -212,7 +214,7 @@ func isEmpty(dir *os.Root, base string) (bool, error) {
 
 // Interrupts implements converge.Interrupting: a new version restarts the services that use it. Repairing drift does not.
 func (d *download) Interrupts(ctx context.Context) (string, error) {
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil || d.installed(n) {
 		return "", err
 	}
@@ -230,17 +232,17 @@ func (d *download) Apply(ctx context.Context) error {
 	if err := d.pool.BeginReloads(d.want.Path); err != nil {
 		return err
 	}
-	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.put(ctx) })
+	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.fetchAndInstall(ctx) })
 }
 
-// FetchFailed implements converge.Fetching. A full disk does not count, because removing the old version may be the cure.
+// FetchFailed implements converge.Fetching. It is false for a full disk, because removing the old version may free the needed space.
 func (d *download) FetchFailed(_ context.Context, err error) bool {
 	return (errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Denied)) && !errors.Is(err, syscall.ENOSPC)
 }
 
-func (d *download) put(ctx context.Context) error {
-	if d.broken != nil {
-		return d.broken
+func (d *download) fetchAndInstall(ctx context.Context) error {
+	if d.clientErr != nil {
+		return d.clientErr
 	}
 	own, err := d.owner()
 	if err != nil {
@@ -283,7 +285,7 @@ func (d *download) put(ctx context.Context) error {
 	if err := d.host.Label("-R", d.want.Path); err != nil {
 		return err
 	}
-	return d.writeNote(entries)
+	return d.writeRecord(entries)
 }
 
 // intact reports whether the download is as desired.
@@ -319,7 +321,7 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	if err != nil || !info.Mode().IsRegular() || d.want.Extract {
 		return false, nil
 	}
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil {
 		return false, err
 	}
@@ -334,7 +336,7 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	if err != nil {
 		return false, err
 	}
-	return true, d.writeNote(entries)
+	return true, d.writeRecord(entries)
 }
 
 // installFile puts a verified file in its place.
@@ -345,7 +347,7 @@ func (d *download) installFile(dir *os.Root, base, part string, own host.Owner) 
 	if err := dir.Chmod(part, d.mode()); err != nil {
 		return err
 	}
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err == nil && n == nil {
 		err = conffile.Keep(d.host, d.want.Path)
 	} else if err == nil {

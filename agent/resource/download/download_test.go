@@ -23,19 +23,19 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// site serves contents by path, counts what it sent, and may cut a transfer short.
+// site is a test server that serves files by path. If cut is set, it aborts the next response after that many bytes.
 type site struct {
 	*httptest.Server
-	files  map[string][]byte
-	cut    int
-	ranges []string
-	got    int
+	files    map[string][]byte
+	cut      int
+	ranges   []string
+	requests int
 }
 
 func newSite(t *testing.T, files map[string][]byte) *site {
 	s := &site{files: files}
 	s.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.got++
+		s.requests++
 		content, ok := s.files[r.URL.Path]
 		if !ok {
 			http.NotFound(w, r)
@@ -76,16 +76,17 @@ func sum(content []byte) []byte {
 	return s[:]
 }
 
-func settle(t *testing.T, d *download) {
+// mustConverge expects a difference, applies the download, and expects no difference.
+func mustConverge(t *testing.T, d *download) {
 	t.Helper()
 	if diff, err := d.Check(t.Context()); err != nil || diff.Empty() {
-		t.Fatalf("before: %q, %v", diff.Text, err)
+		t.Fatalf("Check before Apply = %q, %v; want a difference", diff.Text, err)
 	}
 	if err := d.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Fatalf("after: %q, %v", diff.Text, err)
+		t.Fatalf("Check after Apply = %q, %v; want no difference", diff.Text, err)
 	}
 }
 
@@ -95,28 +96,28 @@ func TestFile(t *testing.T) {
 	s := newSite(t, map[string][]byte{"/tool": content, "/other": []byte("not it")})
 	want := &agentv1.Download{Path: "/opt/bin/tool", Urls: []string{s.URL + "/gone", s.URL + "/other", s.URL + "/tool"}, Sha256: sum(content), Mode: 0o750}
 	d := newDownload(t, &h, want)
-	settle(t, d)
+	mustConverge(t, d)
 	path := filepath.Join(h.Root, "opt/bin/tool")
 	if got, err := os.ReadFile(path); err != nil || !bytes.Equal(got, content) {
-		t.Errorf("%d bytes, %v", len(got), err)
+		t.Errorf("read %d bytes, %v; want the downloaded content", len(got), err)
 	}
 	if entries, _ := os.ReadDir(filepath.Dir(path)); len(entries) != 1 {
-		t.Errorf("left beside it: %v", entries)
+		t.Errorf("directory = %v, want no temporary files", entries)
 	}
 	if err := os.Chmod(path, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	fetched := s.got
-	settle(t, d)
-	if s.got != fetched {
+	fetched := s.requests
+	mustConverge(t, d)
+	if s.requests != fetched {
 		t.Error("a wrong mode had it fetched again")
 	}
 	if err := os.WriteFile(path, []byte("edited"), 0o750); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, d)
+	mustConverge(t, d)
 
-	// Size and time lie: only the content tells, and in due time it is asked.
+	// An edit that preserves size and time is found only when the content is next hashed.
 	info, err := os.Stat(path)
 	if err != nil {
 		t.Fatal(err)
@@ -129,10 +130,10 @@ func TestFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("too early: %q, %v", diff.Text, err)
+		t.Errorf("Check = %q, %v; want no difference before hashing is due", diff.Text, err)
 	}
-	d.seen.at = time.Now().Add(-3 * fullEvery)
-	settle(t, d)
+	d.cache.at = time.Now().Add(-3 * rehashInterval)
+	mustConverge(t, d)
 }
 
 func TestResume(t *testing.T) {
@@ -144,16 +145,16 @@ func TestResume(t *testing.T) {
 	if err := d.Apply(t.Context()); !errs.Is(err, errs.Unavailable) {
 		t.Fatalf("a transfer that was cut short: %v", err)
 	}
-	settle(t, d)
+	mustConverge(t, d)
 	if want := fmt.Sprintf(`bytes=300000-"%x"`, sha256.Sum256(content)); len(s.ranges) != 2 || s.ranges[1] != want {
-		t.Errorf("ranges %q", s.ranges)
+		t.Errorf("ranges = %q, want the second to be %q", s.ranges, want)
 	}
-	// What was resumed from other bytes does not fit, and is fetched anew.
+	// A corrupt partial file fails verification, and the download starts again.
 	content = bytes.Repeat([]byte("abcdefghij"), 100_000)
 	s.files["/big"], s.cut = content, 1000
 	d = newDownload(t, &h, &agentv1.Download{Path: "/opt/big", Urls: []string{s.URL + "/big"}, Sha256: sum(content)})
 	if err := d.Apply(t.Context()); err == nil {
-		t.Fatal("a transfer that was cut short")
+		t.Fatal("a transfer that was cut short succeeded")
 	}
 	part, err := filepath.Glob(filepath.Join(h.Root, "opt/.big.*.part"))
 	if err != nil || len(part) != 1 {
@@ -162,7 +163,7 @@ func TestResume(t *testing.T) {
 	if err := os.WriteFile(part[0], []byte("other bytes"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, d)
+	mustConverge(t, d)
 }
 
 func TestWrongHash(t *testing.T) {
@@ -171,7 +172,7 @@ func TestWrongHash(t *testing.T) {
 	d := newDownload(t, &h, &agentv1.Download{Path: "/opt/x", Urls: []string{s.URL + "/x?secret=1"}, Sha256: sum([]byte("good"))})
 	err := d.Apply(t.Context())
 	if !errs.Is(err, errs.Denied) || strings.Contains(err.Error(), "secret") {
-		t.Error(err)
+		t.Errorf("error = %v, want Denied without the URL's query", err)
 	}
 	if _, err := os.Stat(filepath.Join(h.Root, "opt/x")); !os.IsNotExist(err) {
 		t.Error("it was put in place")
@@ -206,13 +207,13 @@ func tarOf(t testing.TB, members ...member) []byte {
 	return b.Bytes()
 }
 
-var honest = []member{
+var validMembers = []member{
 	{name: "app-1/", kind: tar.TypeDir}, {name: "app-1/bin/run", content: "#!/bin/sh\n"}, {name: "app-1/lib/a", content: "a"},
 	{name: "app-1/lib/current", link: "../bin/run", kind: tar.TypeSymlink}, {name: "app-1/lib/hard", link: "app-1/lib/a", kind: tar.TypeLink},
 }
 
 func TestTree(t *testing.T) {
-	plain := tarOf(t, honest...)
+	plain := tarOf(t, validMembers...)
 	var gz bytes.Buffer
 	g := gzip.NewWriter(&gz)
 	g.Write(plain)
@@ -232,17 +233,17 @@ func TestTree(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			archive, ok := packedByGo[name]
 			if !ok {
-				archive = pipe(t, name, plain)
+				archive = compressWith(t, name, plain)
 			}
 			h, _, _ := hosttest.New(t)
 			h.Commands = host.Processes{}
 			s := newSite(t, map[string][]byte{"/a": archive})
 			want := &agentv1.Download{Path: "/opt/app", Urls: []string{s.URL + "/a"}, Sha256: sum(archive), Extract: true, Strip: 1}
 			d := newDownload(t, &h, want)
-			settle(t, d)
+			mustConverge(t, d)
 			run := filepath.Join(h.Root, "opt/app/bin/run")
 			if info, err := os.Stat(run); err != nil || info.Mode()&os.ModeSetuid != 0 {
-				t.Error(info, err)
+				t.Errorf("Stat = %v, %v; want a file without setuid", info, err)
 			}
 			for _, spoil := range []func() error{
 				func() error { return os.WriteFile(run, []byte("edited"), 0o755) },
@@ -252,20 +253,20 @@ func TestTree(t *testing.T) {
 				if err := spoil(); err != nil {
 					t.Fatal(err)
 				}
-				settle(t, d)
+				mustConverge(t, d)
 			}
 			if entries, _ := os.ReadDir(filepath.Join(h.Root, "opt")); len(entries) != 2 { // The tree, and the edited file.
-				t.Errorf("left beside it: %v", entries)
+				t.Errorf("directory = %v, want two entries", entries)
 			}
-			// A new agent finds it right without reading it.
+			// A restarted agent finds no difference.
 			if diff, err := newDownload(t, &h, want).Check(t.Context()); err != nil || !diff.Empty() {
-				t.Errorf("%q, %v", diff.Text, err)
+				t.Errorf("Check = %q, %v; want no difference", diff.Text, err)
 			}
 		})
 	}
 }
 
-func pipe(t *testing.T, program string, in []byte) []byte {
+func compressWith(t *testing.T, program string, in []byte) []byte {
 	t.Helper()
 	need.Program(t, program)
 	name := filepath.Join(t.TempDir(), "in")
@@ -282,14 +283,14 @@ func pipe(t *testing.T, program string, in []byte) []byte {
 // Safeguard: An archive does not replace a directory of files that the agent did not unpack.
 func TestForeignDirectory(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	archive := tarOf(t, honest...)
+	archive := tarOf(t, validMembers...)
 	s := newSite(t, map[string][]byte{"/a": archive})
 	if err := h.MkdirAll("/opt/app/theirs", 0o755); err != nil {
 		t.Fatal(err)
 	}
 	d := newDownload(t, &h, &agentv1.Download{Path: "/opt/app", Urls: []string{s.URL + "/a"}, Sha256: sum(archive), Extract: true})
 	if _, err := d.Check(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Error(err)
+		t.Errorf("Check = %v, want Conflict", err)
 	}
 }
 
@@ -315,17 +316,17 @@ func TestEvilArchives(t *testing.T) {
 		d.limits.bytes = 1000
 		err := d.Apply(t.Context())
 		if !errs.Is(err, errs.Denied) && !errs.Is(err, errs.Exhausted) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: error = %v, want the archive rejected", name, err)
 		}
 		if found, _ := filepath.Glob(filepath.Join(h.Root, "opt/app*")); len(found) > 0 {
-			t.Errorf("%s: %v", name, found)
+			t.Errorf("%s: created %v, want nothing", name, found)
 		}
 	}
 }
 
 // FuzzExtract shows that whatever is unpacked stays within its directory and is a file, a directory or a link.
 func FuzzExtract(f *testing.F) {
-	f.Add(tarOf(f, honest...))
+	f.Add(tarOf(f, validMembers...))
 	f.Add(zipOf(f, "a/", "a/b", `c\d`))
 	f.Add(tarOf(f, member{name: "p/q/s", link: "../..", kind: tar.TypeSymlink}, member{name: "p/q/s/x", content: "x"}))
 	f.Fuzz(func(t *testing.T, archive []byte) {
@@ -350,7 +351,7 @@ func FuzzExtract(f *testing.F) {
 		tr := &tree{root: root, bytesLeft: 1 << 20, owner: host.Owner{UID: os.Getuid(), GID: os.Getgid()}}
 		h, _, _ := hosttest.New(t)
 		d := &download{host: &h, limits: limits{bytes: 1 << 20}}
-		_ = d.read(t.Context(), beside, "b", "archive", tr) // refusals are as good
+		_ = d.read(t.Context(), beside, "b", "archive", tr) // Rejecting the archive is fine too.
 		for _, above := range []string{outer, filepath.Dir(dir)} {
 			if entries, err := os.ReadDir(above); err != nil || len(entries) > 2 {
 				t.Fatalf("%v, %v", entries, err)

@@ -37,14 +37,15 @@ func refused(format string, args ...any) *errs.Error {
 	return errs.New(errs.Denied, "the archive is refused: "+format, args...)
 }
 
-// tree is a directory being unpacked. All writes go through root, so no link can redirect them outside.
+// tree is a directory into which an archive is being unpacked. All writes go through root, so no link can redirect them outside. strip
+// is the number of leading path elements to remove, as with tar --strip-components.
 type tree struct {
 	root      *os.Root
 	strip     int
 	bytesLeft int64
 	entries   int
 	owner     host.Owner
-	// dirs get their mode last: one without a write bit could not be filled.
+	// dirs get their modes last, because a directory without write permission could not be filled.
 	dirs []dirMode
 	// files counts the unpacked entries that are not directories. dropped names the first few that strip left out.
 	files   int
@@ -56,8 +57,9 @@ type dirMode struct {
 	mode fs.FileMode
 }
 
-// keeps reports whether an entry with the destination name is unpacked, and counts it.
-func (t *tree) keeps(raw, name string, isDir bool) bool {
+// countEntry counts an entry as unpacked or dropped, and reports whether it is unpacked. raw is its name in the archive and name its
+// destination.
+func (t *tree) countEntry(raw, name string, isDir bool) bool {
 	switch {
 	case isDir:
 	case name != "":
@@ -112,27 +114,27 @@ func (t *tree) tar(r io.Reader) error {
 }
 
 func (t *tree) tarEntry(h *tar.Header, in io.Reader) error {
-	name, err := t.name(h.Name)
-	if err != nil || h.Typeflag == tar.TypeXGlobalHeader || !t.keeps(h.Name, name, h.Typeflag == tar.TypeDir) {
+	name, err := t.destination(h.Name)
+	if err != nil || h.Typeflag == tar.TypeXGlobalHeader || !t.countEntry(h.Name, name, h.Typeflag == tar.TypeDir) {
 		return err
 	}
 	mode := h.FileInfo().Mode().Perm()
 	switch h.Typeflag {
 	case tar.TypeDir:
-		return t.dir(name, mode)
+		return t.addDir(name, mode)
 	case tar.TypeReg:
-		return t.file(name, mode, h.ModTime, in)
+		return t.addFile(name, mode, h.ModTime, in)
 	case tar.TypeSymlink:
-		return t.link(name, h.Linkname)
+		return t.addSymlink(name, h.Linkname)
 	case tar.TypeLink:
-		target, err := t.name(h.Linkname)
+		target, err := t.destination(h.Linkname)
 		if err != nil {
 			return err
 		}
 		if target == "" {
 			return refused("%q links to an entry that is not unpacked", h.Name)
 		}
-		if err := errors.Join(t.parents(name), t.parents(target)); err != nil {
+		if err := errors.Join(t.makeParents(name), t.makeParents(target)); err != nil {
 			return err
 		}
 		if info, err := t.root.Lstat(target); err != nil || !info.Mode().IsRegular() {
@@ -143,8 +145,8 @@ func (t *tree) tarEntry(h *tar.Header, in io.Reader) error {
 	return refused("%q is a device, a pipe or of unknown type %q", h.Name, h.Typeflag)
 }
 
-// name returns an entry's destination, or "" for a stripped entry or the root.
-func (t *tree) name(raw string) (string, error) {
+// destination returns an entry's destination, or "" for a stripped entry or the root.
+func (t *tree) destination(raw string) (string, error) {
 	if t.entries++; t.entries > maxEntries {
 		return "", errs.New(errs.Exhausted, "the archive has more than %d entries", maxEntries)
 	}
@@ -171,7 +173,8 @@ func (t *tree) name(raw string) (string, error) {
 	return name, nil
 }
 
-func (t *tree) parents(name string) error {
+// makeParents creates the parent directories of name. It fails if one exists as anything but a directory, such as a symbolic link.
+func (t *tree) makeParents(name string) error {
 	dir := path.Dir(name)
 	if dir == "." {
 		return nil
@@ -200,16 +203,16 @@ func (t *tree) parents(name string) error {
 	return nil
 }
 
-func (t *tree) dir(name string, mode fs.FileMode) error {
-	if err := t.parents(name + "/x"); err != nil {
+func (t *tree) addDir(name string, mode fs.FileMode) error {
+	if err := t.makeParents(name + "/x"); err != nil {
 		return err
 	}
 	t.dirs = append(t.dirs, dirMode{name, mode})
 	return nil
 }
 
-func (t *tree) file(name string, mode fs.FileMode, at time.Time, r io.Reader) (err error) {
-	if err := t.parents(name); err != nil {
+func (t *tree) addFile(name string, mode fs.FileMode, at time.Time, r io.Reader) (err error) {
+	if err := t.makeParents(name); err != nil {
 		return err
 	}
 	// A later entry replaces an earlier one, as in tar(1). Remove that first, so that a link is not followed.
@@ -239,12 +242,13 @@ func (t *tree) file(name string, mode fs.FileMode, at time.Time, r io.Reader) (e
 	return nil
 }
 
-// link creates a symbolic link, which may lead anywhere. No later entry is written through it, because parents accepts only directories.
-func (t *tree) link(name, target string) error {
+// addSymlink creates a symbolic link, which may point anywhere. No later entry is written through it, because makeParents accepts only
+// directories.
+func (t *tree) addSymlink(name, target string) error {
 	if target == "" || strings.ContainsRune(target, 0) {
 		return refused("link %q leads to %q", name, target)
 	}
-	if err := t.parents(name); err != nil {
+	if err := t.makeParents(name); err != nil {
 		return err
 	}
 	if err := t.root.Symlink(target, name); err != nil {

@@ -55,15 +55,15 @@ func wantModes(t *testing.T, h host.Host, modes map[string]fs.FileMode) {
 func TestZipWithoutModes(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d, _ := served(t, &h, zipOf(t, "lib/", "lib/a", `conf\b`), &agentv1.Download{Extract: true})
-	settle(t, d)
+	mustConverge(t, d)
 	wantModes(t, h, map[string]fs.FileMode{"opt/app/lib": 0o755, "opt/app/lib/a": 0o644, "opt/app/conf/b": 0o644})
 }
 
 func TestModesOfAnEarlierAgentAreCorrectedInPlace(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d, s := served(t, &h, zipOf(t, "lib/", "lib/a"), &agentv1.Download{Extract: true})
-	settle(t, d)
-	n := d.seen.note
+	mustConverge(t, d)
+	n := d.cache.record
 	n.Modes = false
 	hosttest.Write(t, h, "opt/app/lib/added", "theirs")
 	for i, name := range []string{"lib", "lib/a", "lib/added"} {
@@ -76,7 +76,7 @@ func TestModesOfAnEarlierAgentAreCorrectedInPlace(t *testing.T) {
 		}
 	}
 	s.Close()
-	settle(t, d)
+	mustConverge(t, d)
 	wantModes(t, h, map[string]fs.FileMode{"opt/app/lib": 0o755, "opt/app/lib/a": 0o644, "opt/app/lib/added": 0o666})
 }
 
@@ -85,24 +85,24 @@ func TestDecompress(t *testing.T) {
 	for _, program := range []string{"gzip", "bzip2", "xz", "zstd"} {
 		t.Run(program, func(t *testing.T) {
 			h, _, _ := hosttest.New(t)
-			packed := pipe(t, program, []byte(content))
+			packed := compressWith(t, program, []byte(content))
 			d, _ := served(t, &h, packed, &agentv1.Download{Decompress: true})
 			d.limits.bytes = 1024
 			if err := d.Apply(t.Context()); err == nil {
-				t.Error("the limit does not hold")
+				t.Error("Apply succeeded despite the size limit")
 			}
 			d.limits = defaultLimits
-			settle(t, d)
+			mustConverge(t, d)
 			hosttest.Write(t, h, "opt/app", "edited")
-			if hasItsHash(&h, d.want) {
+			if hasExpectedHash(&h, d.want) {
 				t.Error("an edited file is proven")
 			}
-			settle(t, d)
-			if got, err := h.ReadFile("/opt/app"); err != nil || string(got) != content || !hasItsHash(&h, d.want) {
+			mustConverge(t, d)
+			if got, err := h.ReadFile("/opt/app"); err != nil || string(got) != content || !hasExpectedHash(&h, d.want) {
 				t.Errorf("got %d bytes and %v, want %d that are proven", len(got), err, len(content))
 			}
 			d, _ = served(t, &h, packed, &agentv1.Download{})
-			settle(t, d)
+			mustConverge(t, d)
 		})
 	}
 }
@@ -113,7 +113,7 @@ func TestMistakesGetAHint(t *testing.T) {
 		want    *agentv1.Download
 		hint    string
 	}{
-		{pipe(t, "gzip", []byte("tool")), &agentv1.Download{Extract: true}, "decompress instead of extract"},
+		{compressWith(t, "gzip", []byte("tool")), &agentv1.Download{Extract: true}, "decompress instead of extract"},
 		{[]byte("tool"), &agentv1.Download{Extract: true}, "remove extract"},
 		{[]byte("tool"), &agentv1.Download{Decompress: true}, "remove decompress"},
 		{zipOf(t, "a"), &agentv1.Download{Decompress: true}, "extract instead of decompress"},
@@ -131,7 +131,7 @@ func TestMistakesGetAHint(t *testing.T) {
 func TestStripNamesWhatItLeavesOut(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d, _ := served(t, &h, zipOf(t, "LICENSE", "app-1/", "app-1/run"), &agentv1.Download{Extract: true, Strip: 1})
-	settle(t, d)
+	mustConverge(t, d)
 	if got, err := h.ReadFile(droppedPath("/opt/app")); string(got) != "LICENSE" {
 		t.Errorf("got %q and %v, want LICENSE", got, err)
 	}
@@ -146,7 +146,7 @@ func TestLinksAreNeverFollowed(t *testing.T) {
 	files := tarOf(t, member{name: "lib/a", content: "ours"}, member{name: "python", content: "ours"})
 	for _, archive := range [][]byte{links, files, links} {
 		d, _ := served(t, &h, archive, &agentv1.Download{Extract: true})
-		settle(t, d)
+		mustConverge(t, d)
 	}
 	for _, r := range unlistedDownloads(&h, &agentv1.PoolComponent{}, nil) {
 		if err := r.Apply(t.Context()); err != nil {

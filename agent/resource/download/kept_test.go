@@ -13,9 +13,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func TestWhatOthersHaveIsKept(t *testing.T) {
+func TestForeignFilesAreNeverReplacedOrRemoved(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	archive := tarOf(t, honest...)
+	archive := tarOf(t, validMembers...)
 	s := newSite(t, map[string][]byte{"/a": archive, "/broken": []byte("no archive")})
 	write := func(name string) {
 		t.Helper()
@@ -23,66 +23,66 @@ func TestWhatOthersHaveIsKept(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// A file in the place of the directory, and files beside it with names like those of what we leave.
+	// Put a file in the directory's place, and next to it files whose names resemble the agent's temporary files.
 	write("/opt/app")
 	for _, beside := range []string{"/opt/.app.backup.tar", "/opt/.app.1.old", "/opt/.app.2024.part"} {
 		write(beside)
 	}
 	d := newDownload(t, &h, &agentv1.Download{Path: "/opt/app", Urls: []string{s.URL + "/a"}, Sha256: sum(archive), Extract: true})
 	if _, err := d.Check(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("a file: %v", err)
+		t.Errorf("with a file at the path: %v, want Conflict", err)
 	}
 	if err := h.Remove("/opt/app"); err != nil {
 		t.Fatal(err)
 	}
 	write("/opt/.app.0123456789ab.part")
-	settle(t, d)
+	mustConverge(t, d)
 	names, err := os.ReadDir(filepath.Join(h.Root, "opt"))
 	if err != nil || len(names) != 4 {
-		t.Errorf("beside it: %v, %v", names, err)
+		t.Errorf("directory = %v, %v; want the download and the three foreign files", names, err)
 	}
-	// One that could not be unpacked is no claim to what somebody puts there later.
+	// A download that failed to unpack does not own a directory that somebody creates there later.
 	d = newDownload(t, &h, &agentv1.Download{Path: "/opt/other", Urls: []string{s.URL + "/broken"}, Sha256: sum([]byte("no archive")), Extract: true})
 	if err := d.Apply(t.Context()); !errs.Is(err, errs.Denied) {
 		t.Fatal(err)
 	}
 	write("/opt/other/data")
 	if _, err := d.Check(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("a directory: %v", err)
+		t.Errorf("with a foreign directory: %v, want Conflict", err)
 	}
-	// Nor is one that appeared between check and apply.
+	// Apply refuses too, in case the directory appeared after Check.
 	d = newDownload(t, &h, &agentv1.Download{Path: "/opt/other", Urls: []string{s.URL + "/a"}, Sha256: sum(archive), Extract: true})
 	if err := d.Apply(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("apply: %v", err)
+		t.Errorf("Apply = %v, want Conflict", err)
 	}
 	if b, err := h.ReadFile("/opt/other/data"); err != nil || string(b) != "theirs" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("foreign file = %q, %v; want theirs", b, err)
 	}
 }
 
-func TestTheFileOfBeforeIsKept(t *testing.T) {
+func TestOriginalFileIsBackedUp(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := newSite(t, map[string][]byte{"/a": []byte("one"), "/b": []byte("two")})
 	hosttest.Write(t, h, "usr/local/bin/tool", "theirs")
 	for path, content := range map[string]string{"/a": "one", "/b": "two"} {
-		settle(t, newDownload(t, &h, &agentv1.Download{Path: "/usr/local/bin/tool", Urls: []string{s.URL + path}, Sha256: sum([]byte(content))}))
+		mustConverge(t, newDownload(t, &h, &agentv1.Download{Path: "/usr/local/bin/tool", Urls: []string{s.URL + path}, Sha256: sum([]byte(content))}))
 	}
 	if b, err := h.ReadFile("/var/lib/provisionr-agent/before/usr/local/bin/tool~"); err != nil || string(b) != "theirs" {
-		t.Errorf("%q, %v", b, err)
+		t.Errorf("backup = %q, %v; want theirs", b, err)
 	}
 }
 
 // Safeguard: Removing a download from the manifest deletes only what the agent put there.
 func TestWhatLeavesTheManifest(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	archive := tarOf(t, honest...)
+	archive := tarOf(t, validMembers...)
 	s := newSite(t, map[string][]byte{"/a": []byte("one"), "/tar": archive})
 	hosttest.Write(t, h, "usr/local/bin/tool", "theirs")
 	for _, path := range []string{"/usr/local/bin/tool", "/usr/local/bin/new"} {
-		settle(t, newDownload(t, &h, &agentv1.Download{Path: path, Urls: []string{s.URL + "/a"}, Sha256: sum([]byte("one"))}))
+		mustConverge(t, newDownload(t, &h, &agentv1.Download{Path: path, Urls: []string{s.URL + "/a"}, Sha256: sum([]byte("one"))}))
 	}
 	for _, path := range []string{"/opt/app", "/opt/used"} {
-		settle(t, newDownload(t, &h, &agentv1.Download{Path: path, Urls: []string{s.URL + "/tar"}, Sha256: sum(archive), Extract: true}))
+		mustConverge(t, newDownload(t, &h, &agentv1.Download{Path: path, Urls: []string{s.URL + "/tar"}, Sha256: sum(archive), Extract: true}))
 	}
 	hosttest.Write(t, h, "opt/used/data", "of people")
 	for _, r := range New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{}}, &h) {
@@ -99,13 +99,13 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 	for name, want := range map[string]string{"usr/local/bin/tool": "theirs", "usr/local/bin/new": "", "opt/app": "", "opt/used/data": "of people"} {
 		now, err := os.ReadFile(filepath.Join(h.Root, name))
 		if string(now) != want || (want == "") != errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: %q, %v", name, now, err)
+			t.Errorf("%s: %q, %v; want %q", name, now, err, want)
 		}
 	}
 }
 
-// nested returns a download of an archive to /opt/app, in a pool that has other things too.
-func nested(t *testing.T, h *host.Host, pool *agentv1.PoolComponent, members ...member) *download {
+// archiveInPool adds a download of an archive to /opt/app to the pool, and returns its resource.
+func archiveInPool(t *testing.T, h *host.Host, pool *agentv1.PoolComponent, members ...member) *download {
 	archive := tarOf(t, members...)
 	s := newSite(t, map[string][]byte{"/a": archive})
 	pool.Downloads = []*agentv1.Download{{Path: "/opt/app", Urls: []string{s.URL + "/a"}, Sha256: sum(archive), Extract: true, Strip: 1}}
@@ -118,13 +118,13 @@ func TestListedFilesInAnArchiveAreNotDrift(t *testing.T) {
 	pool := &agentv1.PoolComponent{Files: []*agentv1.File{
 		{Path: "/opt/app/lib/a"}, {Path: "/opt/app/etc/new/conf"}, {Path: "/opt/app/logs"},
 	}}
-	d := nested(t, &h, pool, honest[:3]...)
-	settle(t, d)
+	d := archiveInPool(t, &h, pool, validMembers[:3]...)
+	mustConverge(t, d)
 	for _, name := range []string{"lib/a", "etc/new/conf", "logs/today", "etc/stray", "bin/run"} {
 		hosttest.Write(t, h, "/opt/app/"+name, "written")
 	}
 	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "bin/run: changed; repair keeps any other content in /opt/app.added-*" {
-		t.Errorf("%q, %v", diff.Text, err)
+		t.Errorf("Check = %q, %v; want only bin/run changed", diff.Text, err)
 	}
 }
 
@@ -140,11 +140,11 @@ func TestDataInAnArchiveIsKept(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, _, _ := hosttest.New(t)
-			settle(t, nested(t, &h, c.pool, honest...))
+			mustConverge(t, archiveInPool(t, &h, c.pool, validMembers...))
 			hosttest.Write(t, h, "/proc/1/mountinfo", c.mounts)
 			hosttest.Write(t, h, "/opt/app/my data/db", "rows")
-			if err := nested(t, &h, c.pool, honest[:3]...).Apply(t.Context()); !errs.Is(err, errs.Conflict) {
-				t.Errorf("a new archive: %v", err)
+			if err := archiveInPool(t, &h, c.pool, validMembers[:3]...).Apply(t.Context()); !errs.Is(err, errs.Conflict) {
+				t.Errorf("a new archive: %v, want Conflict", err)
 			}
 			if _, err := h.ReadFile("/opt/app/my data/db"); err != nil {
 				t.Error(err)
@@ -157,17 +157,17 @@ func TestDataInAnArchiveIsKept(t *testing.T) {
 func TestReplacingAnArchiveLosesNoAddedFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: "/opt/app/lib"}, {Path: "/opt/app/var/data"}}}
-	settle(t, nested(t, &h, pool, honest...))
+	mustConverge(t, archiveInPool(t, &h, pool, validMembers...))
 	added := []string{"lib/a", "lib/plugin", "var/data/db/rows", "bin/unlisted"}
 	for _, name := range added {
 		hosttest.Write(t, h, "/opt/app/"+name, "written")
 	}
 	// The second replacement must not take the added files for the archive's.
-	settle(t, nested(t, &h, pool, honest[:3]...))
-	settle(t, nested(t, &h, pool, honest...))
+	mustConverge(t, archiveInPool(t, &h, pool, validMembers[:3]...))
+	mustConverge(t, archiveInPool(t, &h, pool, validMembers...))
 	for _, name := range added {
 		if data, err := h.ReadFile("/opt/app/" + name); string(data) != "written" {
-			t.Errorf("%s: %q, %v", name, data, err)
+			t.Errorf("%s: %q, %v; want written", name, data, err)
 		}
 	}
 	wantAside(t, h)

@@ -15,21 +15,23 @@ import (
 	"github.com/provisionr/provisionr/internal/linux"
 )
 
-// merge moves a newly unpacked tree into the installed one, entry by entry. Exchanging the two would take the working directory and
-// the data of a running service away. Every step can be repeated, so the next attempt finishes an interrupted merge.
+// merge moves a newly unpacked archive (fresh) into the installed directory (tree), entry by entry. Swapping the two directories would
+// take a running service's working directory and data away. Files that others have changed are moved aside, not overwritten. Every step
+// is idempotent, so the next attempt finishes an interrupted merge.
 type merge struct {
 	fresh, tree *os.Root
 	aside       *aside
 	nested      nestedPaths
-	// archived has the entries of the installed archive, and live those of either archive as they are now.
-	archived, live map[string]entry
-	open           map[string]starts.Writer
+	// archived has the entries of the previously installed archive. onDisk has the current state of the paths of either archive, and
+	// open the files that a process is writing.
+	archived, onDisk map[string]entry
+	open             map[string]starts.Writer
 	// repair means that the archive is the same. Intact files then keep their inodes, so that no service restarts for them.
 	repair bool
 }
 
 // mergeTree merges the directory fresh, which has the entries, into base. It updates the times of entries that it leaves in place.
-func (d *download) mergeTree(dir *os.Root, fresh, base string, n *note, entries []entry) (err error) {
+func (d *download) mergeTree(dir *os.Root, fresh, base string, n *installRecord, entries []entry) (err error) {
 	m := &merge{
 		aside: &aside{dir: dir, base: base}, nested: d.nested, archived: byName(n.Entries),
 		open: starts.Writers(d.host, d.want.Path), repair: d.installed(n),
@@ -39,7 +41,7 @@ func (d *download) mergeTree(dir *os.Root, fresh, base string, n *note, entries 
 	if err != nil {
 		return err
 	}
-	m.live = byName(live)
+	m.onDisk = byName(live)
 	if m.fresh, err = dir.OpenRoot(fresh); err != nil {
 		return err
 	}
@@ -59,12 +61,12 @@ func (d *download) mergeTree(dir *os.Root, fresh, base string, n *note, entries 
 	return errors.Join(linux.Syncfs(int(top.Fd())), top.Close())
 }
 
-// disposable reports whether an entry holds nothing but what the installed archive put there.
+// disposable reports whether an entry still has the installed archive's content and no process is writing it.
 func (m *merge) disposable(e entry) bool {
 	return e.sameContent(m.archived[e.Name]) && !has(m.open, e.Name)
 }
 
-// removeObsolete removes what only the installed archive has. What was changed since stays, like an added file.
+// removeObsolete removes the entries that the new archive lacks, unless they were modified after their installation.
 func (m *merge) removeObsolete(live []entry, wanted map[string]entry) {
 	for _, e := range slices.Backward(live) {
 		listed := e.directory() && m.nested.cover(e.Name)
@@ -73,24 +75,24 @@ func (m *merge) removeObsolete(live []entry, wanted map[string]entry) {
 		}
 		// This fails for a directory that still holds something, as intended.
 		if m.tree.Remove(e.Name) == nil {
-			delete(m.live, e.Name)
+			delete(m.onDisk, e.Name)
 		}
 	}
 }
 
 // installAll installs the entries, of which each directory precedes its contents.
 func (m *merge) installAll(entries []entry) error {
-	settled := "/" // the prefix of entries that were dealt with along with their directory
+	donePrefix := "/" // the prefix of entries that were dealt with along with their directory
 	for i := range entries {
 		e := &entries[i]
-		if strings.HasPrefix(e.Name, settled) {
+		if strings.HasPrefix(e.Name, donePrefix) {
 			continue
 		}
 		var err error
-		if e.directory() && m.live[e.Name].kind() == e.kind() {
+		if e.directory() && m.onDisk[e.Name].kind() == e.kind() {
 			err = m.restoreDirectory(*e)
 		} else {
-			settled, err = e.Name+"/", m.install(e)
+			donePrefix, err = e.Name+"/", m.install(e)
 		}
 		if err != nil {
 			return err
@@ -101,7 +103,7 @@ func (m *merge) installAll(entries []entry) error {
 
 // restoreDirectory gives an existing directory the archive's owner and mode, unless the manifest lists it.
 func (m *merge) restoreDirectory(e entry) error {
-	if m.live[e.Name] == e || m.nested.cover(e.Name) {
+	if m.onDisk[e.Name] == e || m.nested.cover(e.Name) {
 		return nil
 	}
 	f, err := m.tree.OpenFile(e.Name, unix.O_DIRECTORY, 0)
@@ -113,7 +115,7 @@ func (m *merge) restoreDirectory(e entry) error {
 
 // install puts a file, a link or a whole directory in its place.
 func (m *merge) install(e *entry) error {
-	now, exists := m.live[e.Name]
+	now, exists := m.onDisk[e.Name]
 	intact := now.sameContent(*e) && now.Mode == e.Mode && now.UID == e.UID && now.GID == e.GID
 	inUse := has(m.open, e.Name)
 	switch {

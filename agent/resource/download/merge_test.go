@@ -23,7 +23,7 @@ func release(t *testing.T, h *host.Host, files ...string) *download {
 		name, content, _ := strings.Cut(f, "=")
 		members = append(members, member{name: "app/" + name, content: content})
 	}
-	return nested(t, h, &agentv1.PoolComponent{}, members...)
+	return archiveInPool(t, h, &agentv1.PoolComponent{}, members...)
 }
 
 // contents returns the files below the directories that match a pattern, as NAME=CONTENT.
@@ -59,8 +59,8 @@ func wantAside(t *testing.T, h host.Host, want ...string) {
 	}
 }
 
-// pin returns a function that checks that the paths still have their inodes.
-func pin(t *testing.T, h host.Host, names ...string) (check func()) {
+// rememberInodes returns a function that checks that the paths still have their inodes.
+func rememberInodes(t *testing.T, h host.Host, names ...string) (check func()) {
 	stat := func() (infos []os.FileInfo) {
 		for _, name := range names {
 			info, err := os.Lstat(filepath.Join(h.Root, "opt/app", name))
@@ -82,7 +82,7 @@ func pin(t *testing.T, h host.Host, names ...string) (check func()) {
 func TestAddedFilesAreNotDrift(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d := release(t, &h, "bin/run=1")
-	settle(t, d)
+	mustConverge(t, d)
 	hosttest.Write(t, h, "/opt/app/data/db", "rows")
 	hosttest.Write(t, h, "/opt/app/bin/log", "lines")
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
@@ -93,14 +93,14 @@ func TestAddedFilesAreNotDrift(t *testing.T) {
 func TestRepairTouchesOnlyWhatDiffers(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d := release(t, &h, "bin/run=1", "conf=default", "lib/a=a")
-	settle(t, d)
+	mustConverge(t, d)
 	hosttest.Write(t, h, "/opt/app/data/db", "rows")
 	hosttest.Write(t, h, "/opt/app/conf", "rewritten")
 	if err := os.RemoveAll(filepath.Join(h.Root, "opt/app/lib")); err != nil {
 		t.Fatal(err)
 	}
-	defer pin(t, h, ".", "bin/run", "data", "data/db")()
-	settle(t, d)
+	defer rememberInodes(t, h, ".", "bin/run", "data", "data/db")()
+	mustConverge(t, d)
 	wantTree(t, h, "bin/run=1", "conf=default", "data/db=rows", "lib/a=a")
 	wantAside(t, h, "conf=rewritten")
 }
@@ -108,12 +108,12 @@ func TestRepairTouchesOnlyWhatDiffers(t *testing.T) {
 // Safeguard: An added file at a path that an archive needs is moved aside, not overwritten.
 func TestNewVersionMovesOnlyWhatIsInItsWay(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	settle(t, release(t, &h, "bin/run=1", "old/a=a", "seed=empty", "was-dir/a=a", "was-file=a"))
+	mustConverge(t, release(t, &h, "bin/run=1", "old/a=a", "seed=empty", "was-dir/a=a", "was-file=a"))
 	for _, name := range []string{"data/db", "seed", "taken", "was-dir/mine"} {
 		hosttest.Write(t, h, "/opt/app/"+name, "written")
 	}
-	defer pin(t, h, ".", "data", "data/db", "seed")()
-	settle(t, release(t, &h, "bin/run=2", "data/schema=2", "taken=2", "was-dir=2", "was-file/a=2"))
+	defer rememberInodes(t, h, ".", "data", "data/db", "seed")()
+	mustConverge(t, release(t, &h, "bin/run=2", "data/schema=2", "taken=2", "was-dir=2", "was-file/a=2"))
 	wantTree(t, h, "bin/run=2", "data/db=written", "data/schema=2", "seed=written", "taken=2", "was-dir=2", "was-file/a=2")
 	wantAside(t, h, "taken=written", "was-dir/mine=written")
 }
@@ -121,12 +121,12 @@ func TestNewVersionMovesOnlyWhatIsInItsWay(t *testing.T) {
 // Safeguard: A crash during the replacement of an archive loses no added file.
 func TestInterruptedExchangeIsFinished(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	settle(t, release(t, &h, "a=1", "b=1", "old=1"))
+	mustConverge(t, release(t, &h, "a=1", "b=1", "old=1"))
 	// The agent died after it had moved a and new.
 	for name, content := range map[string]string{"app/a": "2", "app/new": "2", ".app.ABCDEFGH.new/b": "2", "app/data": "rows"} {
 		hosttest.Write(t, h, "/opt/"+name, content)
 	}
-	settle(t, release(t, &h, "a=2", "b=2", "new=2"))
+	mustConverge(t, release(t, &h, "a=2", "b=2", "new=2"))
 	wantTree(t, h, "a=2", "b=2", "data=rows", "new=2")
 	if left, _ := os.ReadDir(filepath.Join(h.Root, "opt")); len(left) != 1 {
 		t.Errorf("got %v, want only the tree", left)
@@ -136,8 +136,8 @@ func TestInterruptedExchangeIsFinished(t *testing.T) {
 func TestTreeLeftByAnEarlierAgentIsReported(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d := release(t, &h, "a=1")
-	settle(t, d)
-	d.seen.note.Exchange = &exchange{Aside: "app.added-ABCDEFGH"}
+	mustConverge(t, d)
+	d.cache.record.Exchange = &exchange{Aside: "app.added-ABCDEFGH"}
 	hosttest.Write(t, h, "/opt/app.added-ABCDEFGH/data", "rows")
 	if err := d.Apply(t.Context()); !errs.Is(err, errs.Conflict) {
 		t.Fatalf("got %v, want a conflict", err)
@@ -145,12 +145,12 @@ func TestTreeLeftByAnEarlierAgentIsReported(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(h.Root, "opt/app.added-ABCDEFGH")); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, d)
+	mustConverge(t, d)
 }
 
 func TestFileThatAServiceWritesIsNotRepaired(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	settle(t, release(t, &h, "db=seed"))
+	mustConverge(t, release(t, &h, "db=seed"))
 	hosttest.Write(t, h, "/opt/app/db", "rows")
 	hosttest.Write(t, h, "/proc/7/cgroup", "0::/system.slice/app.service\n")
 	if err := errors.Join(h.MkdirAll("/proc/7/fd", 0o755), os.Symlink("/opt/app/db", filepath.Join(h.Root, "proc/7/fd/3"))); err != nil {
@@ -169,16 +169,16 @@ func TestFileThatAServiceWritesIsNotRepaired(t *testing.T) {
 	if err := h.Remove("/opt/app/db"); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, release(t, &h, "db=seed"))
+	mustConverge(t, release(t, &h, "db=seed"))
 }
 
 func TestRewrittenContentOutlivesItsDownload(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	settle(t, release(t, &h, "db=seed"))
+	mustConverge(t, release(t, &h, "db=seed"))
 	s := newSite(t, map[string][]byte{"/a": []byte("seed")})
 	single := newDownload(t, &h, &agentv1.Download{Path: "/srv/db", Urls: []string{s.URL + "/a"}, Sha256: sum([]byte("seed"))})
 	for range 2 {
-		settle(t, single)
+		mustConverge(t, single)
 		hosttest.Write(t, h, "/srv/db", "many rows")
 	}
 	hosttest.Write(t, h, "/opt/app/db", "many rows")

@@ -16,9 +16,10 @@ const (
 
 var tarURL = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\.(tar(\.\w+)?|tgz|txz|tzst)($|[?#])`) })
 
-// hasGuessedModes reports whether an agent of 0.2.0 or earlier unpacked the download from a zip without Unix modes. Its note does not name
-// the format, and the archive may be gone from its URLs. But all files of such a tree got 0666, 0444 or no permission.
-func (d *download) hasGuessedModes(n *note) bool {
+// hasGuessedModes reports whether an agent of 0.2.0 or earlier unpacked the download from a zip without Unix modes, and so gave its
+// files wrong permissions. The record does not name the format, and the archive may be gone from its URLs. The case is recognized by
+// all files having mode 0666, 0444 or 0.
+func (d *download) hasGuessedModes(n *installRecord) bool {
 	if !d.installed(n) || !n.Tree || n.Modes || slices.ContainsFunc(d.want.Urls, tarURL().MatchString) {
 		return false
 	}
@@ -35,10 +36,10 @@ func (d *download) hasGuessedModes(n *note) bool {
 	return wrong
 }
 
-// correctModes gives such a tree the modes that it would get today, and reports whether it did. It keeps every inode, so that no service
-// restarts, and leaves added files alone.
+// correctModes fixes the modes of a tree for which hasGuessedModes is true, and reports whether it did. It keeps every inode, so that
+// no service restarts, and leaves added files alone.
 func (d *download) correctModes(dir *os.Root, base string) (bool, error) {
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil || !d.hasGuessedModes(n) {
 		return false, err
 	}
@@ -64,7 +65,7 @@ func (d *download) correctModes(dir *os.Root, base string) (bool, error) {
 		return false, err
 	}
 	defer tree.Close()
-	// Each directory precedes its contents, so nobody else can exchange an entry any more when it is reached.
+	// Each directory loses its write permission for others before its contents are reached, so nobody can swap an entry in between.
 	for _, e := range live[1:] {
 		if want := wanted[e.Name]; want.kind() == e.kind() && want.Mode != e.Mode {
 			if err := tree.Chmod(e.Name, fs.FileMode(want.Mode).Perm()); err != nil {

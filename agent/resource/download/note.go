@@ -24,18 +24,19 @@ import (
 )
 
 const (
-	notesDir = conffile.StateDir + "/downloads"
-	maxNote  = 64 << 20
+	recordsDir    = conffile.StateDir + "/downloads"
+	maxRecordSize = 64 << 20
 	// maxNamed bounds how many files a diff names.
 	maxNamed = 5
-	// fullEvery is how long a file counts as unchanged by its size and times alone.
-	fullEvery = 10 * time.Minute
-	// Every slowBytes of a download add fullEvery to the interval between content comparisons.
+	// rehashInterval is how long a file counts as unchanged by its size and times alone.
+	rehashInterval = 10 * time.Minute
+	// Every slowBytes of a download add rehashInterval to the interval between content comparisons.
 	slowBytes = 256 << 20
 )
 
-// note records an installed download.
-type note struct {
+// installRecord describes an installed download and each of its files. It is stored as JSON in recordsDir, and used to detect drift and
+// to distinguish the download's files from those that others added.
+type installRecord struct {
 	Path string `json:"path"`
 	// Sha256 is the digest of the download, which may also be a SHA-512.
 	Sha256 string `json:"sha256"`
@@ -44,14 +45,14 @@ type note struct {
 	Tree bool `json:"tree,omitempty"`
 	// Decompressed says that the file is the content of a compressed download. Its own hash is in its entry.
 	Decompressed bool `json:"decompressed,omitempty"`
-	// Modes says that the agent knew of zips without Unix modes. Those of 0.2.0 and earlier did not.
+	// Modes means that the agent handled zips without Unix modes correctly. Agents of 0.2.0 and earlier did not.
 	Modes bool `json:"modes,omitempty"`
 	// Known means that the original file, or its absence, was recorded. Early agents did not do that.
 	Known   bool    `json:"known,omitempty"`
 	Entries []entry `json:"entries"`
 	// Written names the services that were seen writing to files of the download, by entry.
 	Written map[string]string `json:"written,omitempty"`
-	// Exchange was set by agents that replaced a tree as a whole, until they had emptied the old one.
+	// Exchange is set only by earlier agents, which swapped whole directories, until they had emptied the old one.
 	Exchange *exchange `json:"exchange,omitempty"`
 }
 
@@ -73,49 +74,50 @@ type entry struct {
 	Sum string `json:"sum,omitempty"`
 }
 
-// seen caches a note and the time of the last content comparison.
-type seen struct {
-	note *note
-	at   time.Time
+// recordCache caches the record and the time of the last content comparison.
+type recordCache struct {
+	record *installRecord
+	at     time.Time
 }
 
-func notePath(of string) string {
+func recordPath(of string) string {
 	sum := sha256.Sum256([]byte(of))
-	return notesDir + "/" + hex.EncodeToString(sum[:12]) + ".json"
+	return recordsDir + "/" + hex.EncodeToString(sum[:12]) + ".json"
 }
 
-// currentNote returns the download's note, or nil if it has none.
-func (d *download) currentNote() (*note, error) {
+// currentRecord returns the download's record, or nil if it has none.
+func (d *download) currentRecord() (*installRecord, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.readNote()
+	return d.readRecord()
 }
 
-// readNote is currentNote for callers that hold the lock.
-func (d *download) readNote() (*note, error) {
-	if d.seen.note != nil {
-		return d.seen.note, nil
+// readRecord is currentRecord for callers that hold the lock.
+func (d *download) readRecord() (*installRecord, error) {
+	if d.cache.record != nil {
+		return d.cache.record, nil
 	}
-	n := &note{}
-	if err := conffile.LoadJSON(d.host, notePath(d.want.Path), maxNote, n); err != nil || n.Path != d.want.Path {
+	n := &installRecord{}
+	if err := conffile.LoadJSON(d.host, recordPath(d.want.Path), maxRecordSize, n); err != nil || n.Path != d.want.Path {
 		return nil, err
 	}
-	// After a restart, trust the note until the next content comparison is due.
-	d.seen = seen{n, time.Now()}
+	// After a restart, trust the record until the next content comparison is due.
+	d.cache = recordCache{n, time.Now()}
 	return n, nil
 }
 
-// installed reports whether a note is that of the desired download.
-func (d *download) installed(n *note) bool { return n.describes(d.want) }
+// installed reports whether the record n describes the desired download.
+func (d *download) installed(n *installRecord) bool { return n.describes(d.want) }
 
-// describes reports whether a note, which may be nil, is that of a download.
-func (n *note) describes(want *agentv1.Download) bool {
+// describes reports whether the record, which may be nil, has the digest and unpacking options of want.
+func (n *installRecord) describes(want *agentv1.Download) bool {
 	return n != nil && n.Sha256 == desired.DigestOf(want).Hex() &&
 		n.Tree == want.Extract && n.Strip == want.Strip && n.Decompressed == want.Decompress
 }
 
-// fileDigest returns the digest that a single file must have. For a compressed download only its note tells, and without one it is nil.
-func fileDigest(want *agentv1.Download, n *note) desired.Digest {
+// fileDigest returns the digest that a single installed file must have. For a decompressed download it comes from the record, and is
+// nil without one.
+func fileDigest(want *agentv1.Download, n *installRecord) desired.Digest {
 	if !want.Decompress {
 		return desired.DigestOf(want)
 	}
@@ -126,10 +128,11 @@ func fileDigest(want *agentv1.Download, n *note) desired.Digest {
 	return sum
 }
 
-// droppedPath holds the files that strip left out of a tree. They are not in its note, which is too large for a proof to read.
-func droppedPath(of string) string { return strings.TrimSuffix(notePath(of), ".json") + ".dropped" }
+// droppedPath returns the file that lists the entries that strip left out of an archive. It is separate from the record, which is too
+// large for the proof to read.
+func droppedPath(of string) string { return strings.TrimSuffix(recordPath(of), ".json") + ".dropped" }
 
-func noteDropped(h *host.Host, of string, names []string) error {
+func recordDropped(h *host.Host, of string, names []string) error {
 	content := []byte(strings.Join(names, ", "))
 	return conffile.Apply(h, &conffile.File{Path: droppedPath(of), Content: content, Mode: 0o600, Absent: len(names) == 0})
 }
@@ -155,23 +158,23 @@ func listWithSums(dir *os.Root, base string, skip func(name string) bool) ([]ent
 	return entries, err
 }
 
-func (d *download) writeNote(entries []entry) error {
-	return d.save(&note{
+func (d *download) writeRecord(entries []entry) error {
+	return d.save(&installRecord{
 		Path: d.want.Path, Sha256: d.digest().Hex(), Strip: d.want.Strip, Tree: d.want.Extract, Decompressed: d.want.Decompress,
 		Modes: true, Entries: entries,
 	})
 }
 
-func (d *download) save(n *note) error {
+func (d *download) save(n *installRecord) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	was, err := d.readNote()
+	was, err := d.readRecord()
 	if err != nil {
 		return err
 	}
 	n.Known = was == nil || was.Known
-	d.seen = seen{n, time.Now()}
-	return conffile.SaveJSON(d.host, notePath(d.want.Path), n)
+	d.cache = recordCache{n, time.Now()}
+	return conffile.SaveJSON(d.host, recordPath(d.want.Path), n)
 }
 
 // list walks a file or a tree, without content, in order of names. It does not look at or into what skip, if not nil, selects.
@@ -240,8 +243,8 @@ func hashOf(dir *os.Root, name string, h hash.Hash) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// compareContent compares the installed files with the note, or a single file with the desired digest.
-func (d *download) compareContent(dir *os.Root, base string, n *note, own host.Owner) (string, error) {
+// compareContent compares the installed files with the record, or a single file with the desired digest.
+func (d *download) compareContent(dir *os.Root, base string, n *installRecord, own host.Owner) (string, error) {
 	var archived map[string]entry
 	if n != nil {
 		archived = byName(n.Entries)
@@ -262,10 +265,10 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 	for _, e := range entries {
 		size += e.Size
 	}
-	full := n == nil || time.Since(d.seen.at) >= fullEvery*time.Duration(1+size/slowBytes)
+	full := n == nil || time.Since(d.cache.at) >= rehashInterval*time.Duration(1+size/slowBytes)
 	if !d.want.Extract {
-		asNoted := d.installed(n) && len(n.Entries) == 1 && n.Entries[0].Size == top.Size && n.Entries[0].Time == top.Time
-		if full || !asNoted {
+		matchesRecord := d.installed(n) && len(n.Entries) == 1 && n.Entries[0].Size == top.Size && n.Entries[0].Time == top.Time
+		if full || !matchesRecord {
 			full = true
 			want := fileDigest(d.want, n)
 			sum, err := hashOf(dir, base, want.NewHash())
@@ -284,15 +287,15 @@ func (d *download) compareContent(dir *os.Root, base string, n *note, own host.O
 		lines = append(lines, differ...)
 	}
 	if full && len(lines) == 0 {
-		d.seen.at = time.Now()
+		d.cache.at = time.Now()
 	}
 	return strings.Join(lines, "\n"), nil
 }
 
 // diffTree describes how the archive's files differ from their recorded entries. With full, it also hashes them.
-func (d *download) diffTree(dir *os.Root, base string, archived map[string]entry, is []entry, full bool) ([]string, error) {
+func (d *download) diffTree(dir *os.Root, base string, archived map[string]entry, current []entry, full bool) ([]string, error) {
 	var lines []string
-	for _, e := range is {
+	for _, e := range current {
 		old := archived[e.Name]
 		if full {
 			if err := e.computeSum(dir, path.Join(base, e.Name)); err != nil {
@@ -305,7 +308,7 @@ func (d *download) diffTree(dir *os.Root, base string, archived map[string]entry
 			lines = append(lines, e.Name+": changed; repair keeps any other content in "+d.want.Path+addedSuffix+"*")
 		}
 	}
-	present := byName(is)
+	present := byName(current)
 	for name := range archived {
 		if !has(present, name) && !d.nested.cover(name) {
 			lines = append(lines, name+": missing")

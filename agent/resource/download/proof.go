@@ -21,7 +21,8 @@ var proofs = []prove.Proof{{
 // maxHashed is the largest download that the proof hashes. The resource hashes larger ones whenever their metadata changes.
 const maxHashed = 16 << 20
 
-// observe hashes what was fetched, and names the directories in which repairs have kept files, and the files that strip left out.
+// observe verifies that each download exists, and hashes the small single files. Its result also mentions the directories into which
+// repairs moved modified files, and the archive entries that the strip option left out.
 func observe(p *prove.Round) prove.Verdict {
 	const expected = "downloads as desired"
 	root, err := p.Host.Open()
@@ -47,16 +48,16 @@ func observe(p *prove.Round) prove.Verdict {
 			wrong = append(wrong, d.Path+" is not a directory")
 		case !d.Extract && !info.Mode().IsRegular():
 			wrong = append(wrong, d.Path+" is not a regular file")
-		case !d.Extract && info.Size() <= maxHashed && !hasItsHash(p.Host, d):
+		case !d.Extract && info.Size() <= maxHashed && !hasExpectedHash(p.Host, d):
 			wrong = append(wrong, d.Path+" has another hash")
 		}
 	}
 	return prove.Mismatch(expected, wrong, prove.Repairs).Noting("files were set aside in", aside).Noting("strip left out", dropped)
 }
 
-func hasItsHash(h *host.Host, d *agentv1.Download) bool {
-	var n note
-	if d.Decompress && conffile.LoadJSON(h, notePath(d.Path), maxNote, &n) != nil {
+func hasExpectedHash(h *host.Host, d *agentv1.Download) bool {
+	var n installRecord
+	if d.Decompress && conffile.LoadJSON(h, recordPath(d.Path), maxRecordSize, &n) != nil {
 		return false
 	}
 	want := fileDigest(d, &n)

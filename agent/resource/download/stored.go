@@ -11,8 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// storedCandidates returns the files of the pool's lock that may be the download. The servers name files by SHA-256, so a download with
-// a SHA-512 may be any file that no other download claims.
+// storedCandidates returns the digests of the files stored on the servers, as part of the pool's package lock, that may be this
+// download. The servers name files by SHA-256, so a download with only a SHA-512 may be any file that does not match another download.
 func storedCandidates(d *agentv1.Download, pool *agentv1.PoolComponent) [][]byte {
 	return slices.DeleteFunc(slices.Clone(pool.GetPackageLock().GetDownloads()), func(digest []byte) bool {
 		claims := func(d *agentv1.Download) bool { return bytes.Equal(d.Sha256, digest) }
@@ -23,7 +23,8 @@ func storedCandidates(d *agentv1.Download, pool *agentv1.PoolComponent) [][]byte
 	})
 }
 
-// fetchTo writes the download to a file. It tries the servers first. The manifest's digest makes the URLs an equally exact source.
+// fetchTo writes the download to a file. It tries the servers' copy first and then the URLs. Either is verified against the manifest's
+// digest.
 func (d *download) fetchTo(ctx context.Context, dir *os.Root, name string) error {
 	var failed error
 	for _, digest := range d.stored {

@@ -21,9 +21,9 @@ func TestLockedDownloadsComeFromTheServers(t *testing.T) {
 	for _, want := range pool.Downloads {
 		d := newDownload(t, &h, want)
 		d.stored = storedCandidates(want, pool)
-		settle(t, d)
+		mustConverge(t, d)
 	}
-	if site.got > 0 {
-		t.Errorf("the site got %d requests", site.got)
+	if site.requests > 0 {
+		t.Errorf("the site got %d requests", site.requests)
 	}
 }

@@ -19,22 +19,22 @@ import (
 
 // unlistedDownloads returns a resource for each installed download that is no longer listed.
 func unlistedDownloads(h *host.Host, pool *agentv1.PoolComponent, services *starts.Pool) []converge.Resource {
-	names, err := conffile.List(h, notesDir, "*.json")
+	names, err := conffile.List(h, recordsDir, "*.json")
 	if err != nil {
 		return nil // each download's Check reports the error
 	}
 	listed, places := make(map[string]bool), resource.Places(pool)
 	for _, d := range pool.GetDownloads() {
-		listed[notePath(d.Path)] = true
+		listed[recordPath(d.Path)] = true
 	}
 	var list []converge.Resource
 	for _, name := range names {
-		if name = notesDir + "/" + name; listed[name] {
+		if name = recordsDir + "/" + name; listed[name] {
 			continue
 		}
-		var n note
-		if conffile.LoadJSON(h, name, maxNote, &n) == nil && n.Known && !places[n.Path] {
-			list = append(list, &unlisted{host: h, note: n, pool: services})
+		var n installRecord
+		if conffile.LoadJSON(h, name, maxRecordSize, &n) == nil && n.Known && !places[n.Path] {
+			list = append(list, &unlisted{host: h, record: n, pool: services})
 		}
 	}
 	return list
@@ -42,13 +42,13 @@ func unlistedDownloads(h *host.Host, pool *agentv1.PoolComponent, services *star
 
 // unlisted removes an unlisted download and restores the original file.
 type unlisted struct {
-	host *host.Host
-	note note
-	pool *starts.Pool
+	host   *host.Host
+	record installRecord
+	pool   *starts.Pool
 }
 
 // Name implements converge.Resource.
-func (g *unlisted) Name() string { return "download/" + g.note.Path }
+func (g *unlisted) Name() string { return "download/" + g.record.Path }
 
 // After implements converge.Ordered: unlisted services stop before their programs are removed.
 func (g *unlisted) After() []string { return []string{"service/left"} }
@@ -58,11 +58,11 @@ func (g *unlisted) Retires() bool { return true }
 
 // Check implements converge.Resource.
 func (g *unlisted) Check(context.Context) (converge.Diff, error) {
-	if !conffile.Exists(g.host, notePath(g.note.Path)) {
+	if !conffile.Exists(g.host, recordPath(g.record.Path)) {
 		return converge.Diff{}, nil
 	}
-	text, what := g.note.Path+" is not listed any more", conffile.Returns(g.host, g.note.Path)
-	if g.note.Tree {
+	text, what := g.record.Path+" is not listed any more", conffile.Returns(g.host, g.record.Path)
+	if g.record.Tree {
 		other, err := g.addedFile()
 		if err != nil {
 			return converge.Diff{}, err
@@ -79,40 +79,40 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 
 // Interrupts implements converge.Interrupting: services may be running code from the download.
 func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
-	units, err := g.pool.Using(ctx, g.note.Path)
-	return starts.Restart(units, g.note.Path+" is not listed any more"), err
+	units, err := g.pool.Using(ctx, g.record.Path)
+	return starts.Restart(units, g.record.Path+" is not listed any more"), err
 }
 
 // Apply implements converge.Resource.
 func (g *unlisted) Apply(ctx context.Context) error {
-	if err := systemdunit.Change(ctx, g.host, g.note.Path, g.remove); err != nil {
+	if err := systemdunit.Change(ctx, g.host, g.record.Path, g.remove); err != nil {
 		return err
 	}
-	return errors.Join(noteDropped(g.host, g.note.Path, nil), conffile.Remove(g.host, notePath(g.note.Path)))
+	return errors.Join(recordDropped(g.host, g.record.Path, nil), conffile.Remove(g.host, recordPath(g.record.Path)))
 }
 
 func (g *unlisted) remove() error {
-	if !g.note.Tree {
-		if dir, base, err := conffile.Parent(g.host, g.note.Path, false); err == nil {
-			if err := errors.Join(keepRewritten(dir, base, &g.note), dir.Close()); err != nil {
+	if !g.record.Tree {
+		if dir, base, err := conffile.Parent(g.host, g.record.Path, false); err == nil {
+			if err := errors.Join(keepRewritten(dir, base, &g.record), dir.Close()); err != nil {
 				return err
 			}
 		}
-		return conffile.GiveBack(g.host, g.note.Path)
+		return conffile.GiveBack(g.host, g.record.Path)
 	}
 	other, err := g.addedFile()
 	if err != nil || other != "" {
 		return err
 	}
-	if err := conffile.RemoveAll(g.host, g.note.Path); err != nil {
-		return errs.New(errs.Internal, "cannot remove %s, which is not listed any more: %w", g.note.Path, err)
+	if err := conffile.RemoveAll(g.host, g.record.Path); err != nil {
+		return errs.New(errs.Internal, "cannot remove %s, which is not listed any more: %w", g.record.Path, err)
 	}
 	return nil
 }
 
 // addedFile returns a file that was added to the unpacked directory or rewritten in it, or "".
 func (g *unlisted) addedFile() (string, error) {
-	dir, base, err := conffile.Parent(g.host, g.note.Path, false)
+	dir, base, err := conffile.Parent(g.host, g.record.Path, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
@@ -120,7 +120,7 @@ func (g *unlisted) addedFile() (string, error) {
 		return "", err
 	}
 	defer dir.Close()
-	archived, added := byName(g.note.Entries), ""
+	archived, added := byName(g.record.Entries), ""
 	now, err := list(dir, base, func(name string) bool {
 		if !has(archived, name) {
 			added = cmp.Or(added, name)
@@ -131,7 +131,7 @@ func (g *unlisted) addedFile() (string, error) {
 		return "", nil
 	}
 	if err != nil {
-		return "", fmt.Errorf("cannot look into %s: %w", g.note.Path, err)
+		return "", fmt.Errorf("cannot look into %s: %w", g.record.Path, err)
 	}
 	for _, e := range now {
 		if was := archived[e.Name]; e.kind() != was.kind() || e.Size != was.Size || e.Time != was.Time {

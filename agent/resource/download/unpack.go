@@ -29,7 +29,7 @@ func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, 
 	if err := d.replaceTree(dir, fresh, base, entries); err != nil {
 		return nil, err
 	}
-	return entries, errors.Join(noteDropped(d.host, d.want.Path, dropped), dir.Remove(part))
+	return entries, errors.Join(recordDropped(d.host, d.want.Path, dropped), dir.Remove(part))
 }
 
 // tempName returns a new name beside the target that clean recognizes.
@@ -39,7 +39,7 @@ func tempName(base, extension string) string {
 
 // replaceTree puts a new tree in the target's place.
 func (d *download) replaceTree(dir *os.Root, fresh, base string, entries []entry) error {
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err == nil && n == nil {
 		err = d.claim(dir, base)
 	}
@@ -58,7 +58,8 @@ func (d *download) replaceTree(dir *os.Root, fresh, base string, entries []entry
 	return swap(dir, fresh, base)
 }
 
-// claim records ownership before the directory is moved into place, because a directory without a note is never replaced.
+// claim saves an install record before the directory is moved into place. A directory without a record is never replaced, so a crash in
+// between would otherwise block the next attempt.
 func (d *download) claim(dir *os.Root, base string) error {
 	empty, err := isEmpty(dir, base)
 	switch {
@@ -68,7 +69,7 @@ func (d *download) claim(dir *os.Root, base string) error {
 	case !empty:
 		return errs.New(errs.Conflict, "cannot replace %s: something else has created it in the meantime", d.want.Path)
 	}
-	return d.save(&note{Path: d.want.Path, Tree: true})
+	return d.save(&installRecord{Path: d.want.Path, Tree: true})
 }
 
 // extractInto unpacks into the directory, and makes it durable. It returns the files that strip leaves out.
@@ -78,7 +79,7 @@ func (d *download) extractInto(ctx context.Context, dir *os.Root, fresh, base, p
 		return nil, err
 	}
 	defer root.Close()
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil {
 		return nil, err
 	}
@@ -114,13 +115,13 @@ func (d *download) read(ctx context.Context, dir *os.Root, base, part string, t 
 	case kind == unknownFormat:
 		return refused("it is neither a zip nor a tar").WithHint("remove extract to install the file as it is")
 	}
-	content, err := d.plain(ctx, dir, base, f, kind)
+	content, err := d.decompressed(ctx, dir, base, f, kind)
 	if err != nil {
 		return err
 	}
 	defer content.Close()
 	// This also bounds what is read and not kept, such as headers and stripped files.
-	return t.tar(&bounded{content, d.limits.bytes + maxEntries*tarOverhead, ctx.Err})
+	return t.tar(&limitedReader{content, d.limits.bytes + maxEntries*tarOverhead, ctx.Err})
 }
 
 // swap atomically exchanges fresh and base, or renames fresh if base does not exist.

@@ -17,10 +17,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// addedSuffix and eight random letters name a directory beside a download. It keeps what others wrote at paths that the download needs.
+// addedSuffix and eight random letters are appended to a download's path to name a directory for files that others wrote at paths that
+// the download needs. Such files are moved there instead of being overwritten.
 const addedSuffix = ".added-"
 
-// aside is such a directory. It is made when it is first needed.
+// aside is a directory named with addedSuffix. It is created on first use.
 type aside struct {
 	dir        *os.Root
 	base, name string
@@ -48,7 +49,7 @@ func (a *aside) take(from *os.Root, name string) error {
 }
 
 // keepRewritten preserves a downloaded file whose content has changed, before it is replaced or removed.
-func keepRewritten(dir *os.Root, base string, n *note) error {
+func keepRewritten(dir *os.Root, base string, n *installRecord) error {
 	if info, err := dir.Lstat(base); err != nil || !info.Mode().IsRegular() || len(n.Entries) == 0 {
 		return nil
 	}
@@ -66,7 +67,7 @@ func keepRewritten(dir *os.Root, base string, n *note) error {
 // checkUnwritten refuses a repair that would replace a file that a service writes, such as a database that came with its archive. It
 // records the service, so that the file is safe also while that is stopped.
 func (d *download) checkUnwritten(dir *os.Root, base string) error {
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil || !d.installed(n) {
 		return err
 	}
@@ -112,9 +113,9 @@ func (d *download) Opponent(ctx context.Context) string {
 	return ""
 }
 
-// checkExchange returns an error while a tree is left that an earlier agent could not empty.
+// checkExchange returns an error if an earlier release of the agent replaced the download and left the old directory behind.
 func (d *download) checkExchange(dir *os.Root) error {
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil || n == nil || n.Exchange == nil {
 		return err
 	}

@@ -40,12 +40,12 @@ func (t *tree) zip(ctx context.Context, f *os.File) error {
 
 func (t *tree) zipEntry(e *zip.File) error {
 	raw, mode := nameAndMode(e)
-	name, err := t.name(raw)
-	if err != nil || !t.keeps(raw, name, mode.IsDir()) {
+	name, err := t.destination(raw)
+	if err != nil || !t.countEntry(raw, name, mode.IsDir()) {
 		return err
 	}
 	if mode.IsDir() {
-		return t.dir(name, mode.Perm())
+		return t.addDir(name, mode.Perm())
 	}
 	if mode.Type() != 0 && mode.Type() != fs.ModeSymlink {
 		return refused("%q is a device, a pipe or a socket", e.Name)
@@ -60,9 +60,9 @@ func (t *tree) zipEntry(e *zip.File) error {
 		if err != nil || len(target) > 4096 {
 			return refused("%q: link without a target", e.Name)
 		}
-		return t.link(name, string(target))
+		return t.addSymlink(name, string(target))
 	}
-	return t.file(name, mode.Perm(), e.Modified, r)
+	return t.addFile(name, mode.Perm(), e.Modified, r)
 }
 
 // nameAndMode returns what an entry would have had on Unix. Tools for Windows and Java record no modes, and some write backslashes.
