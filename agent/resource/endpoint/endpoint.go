@@ -1,7 +1,8 @@
-// Package endpoint proves that the ports which a pool publishes are open at the address in the machine's names. It changes nothing.
+// Package endpoint verifies that the ports that a pool publishes are open at the address that the machine's DNS names point to. It
+// changes nothing.
 //
-// A proof fails only if its TCP port listens on other addresses alone. A port on which nothing listens may belong to a leader or open later,
-// so the proof only reports it as closed. The servers know whether it was open before a change.
+// A proof fails only if a TCP port is open solely on other addresses, such as loopback. A port on which nothing listens may be served
+// only by a leader, or open later, so the proof merely reports it as closed. The servers know whether it was open before a change.
 package endpoint
 
 import (
@@ -50,7 +51,7 @@ func New(h *host.Host) *Prover {
 func (p *Prover) Prove(ctx context.Context, s *desired.State) (proofs []*agentv1.Proof) {
 	address, err := netip.ParseAddr(s.Machine.GetAddress())
 	if err != nil {
-		return nil // A machine without an address is in no name.
+		return nil // A machine without an address is not in DNS.
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,13 +101,15 @@ func (p *Prover) provePort(ctx context.Context, protocol string, published netip
 	return proof
 }
 
-// reach returns nil if a port is open. It connects only if the sockets leave a doubt. A port without a socket may be forwarded,
-// for example to a container.
+// reach returns nil if a port is open. It connects only if the list of sockets is inconclusive: a port without a matching socket may be
+// forwarded, for example to a container.
 func (p *Prover) reach(ctx context.Context, protocol string, published netip.AddrPort, onPort []sockets.Socket) error {
 	for _, s := range onPort {
 		bound := s.Addr().Unmap()
-		coversFamily := bound.Is4() == published.Addr().Is4() || p.dualStack[s] || protocol == "udp" && bound.Is6()
-		if bound == published.Addr() || bound.IsUnspecified() && coversFamily {
+		sameFamily := bound.Is4() == published.Addr().Is4()
+		dualStack := p.dualStack[s] || (protocol == "udp" && bound.Is6())
+		wildcard := bound.IsUnspecified() && (sameFamily || dualStack)
+		if bound == published.Addr() || wildcard {
 			return nil
 		}
 	}

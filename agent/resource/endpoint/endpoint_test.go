@@ -12,6 +12,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Each case lists one socket on port 53 in /proc/net, with its address in the kernel's hexadecimal form. The machine's address is
+// 10.0.0.7.
 func TestProve(t *testing.T) {
 	const anyIPv6 = "00000000000000000000000000000000"
 	for name, tt := range map[string]struct {
