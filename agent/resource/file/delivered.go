@@ -11,17 +11,18 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// delivered keeps services from being restarted or reloaded for a download or certificate that their validate refuses. These are in
-// place by then, because the commands and the pool's files may need them.
-type delivered struct {
+// installedValidator is a resource that runs a service's validate command after a download or certificate that the service uses has
+// changed. If the command fails, the service is not restarted or reloaded. Unlike files, these are validated after they are installed,
+// because the validate commands and the manifest's files may need them.
+type installedValidator struct {
 	gate *gate
-	// guarded has the paths of downloads and certificates by the unit whose validate guards them.
+	// guarded maps each unit with a validate command to the paths of its downloads and certificates.
 	guarded map[string][]string
-	// found has the hashes of those that the last Check found new to their unit, and accepted those that have passed.
+	// found has the hashes of the paths that the last Check found changed, and accepted the hashes that have passed validation.
 	found, accepted map[string]string
 }
 
-func newDelivered(g *gate) []converge.Resource {
+func newInstalledValidator(g *gate) []converge.Resource {
 	var paths []string
 	for _, d := range g.state.Pool.GetDownloads() {
 		paths = append(paths, d.Path)
@@ -29,7 +30,7 @@ func newDelivered(g *gate) []converge.Resource {
 	for _, c := range g.state.Pool.GetCertificates() {
 		paths = append(paths, pki.ServiceFiles(c.Path)...)
 	}
-	d := &delivered{gate: g, guarded: map[string][]string{}, accepted: map[string]string{}}
+	d := &installedValidator{gate: g, guarded: map[string][]string{}, accepted: map[string]string{}}
 	for _, u := range g.state.Pool.GetServices() {
 		for _, path := range slices.Concat(u.RestartOn, u.ReloadOn) {
 			if u.Running && u.Validate != "" && slices.Contains(paths, path) {
@@ -44,13 +45,14 @@ func newDelivered(g *gate) []converge.Resource {
 }
 
 // Name implements converge.Resource.
-func (d *delivered) Name() string { return "file/validate" }
+func (d *installedValidator) Name() string { return "file/validate" }
 
 // After implements converge.Ordered.
-func (d *delivered) After() []string { return append(d.gate.after(), "file") }
+func (d *installedValidator) After() []string { return append(d.gate.after(), "file") }
 
-// Check implements converge.Resource. A unit that has never read a path has nothing to lose.
-func (d *delivered) Check(context.Context) (converge.Diff, error) {
+// Check implements converge.Resource. It skips units that have never been started or reloaded with any file, since no working service
+// is at risk.
+func (d *installedValidator) Check(context.Context) (converge.Diff, error) {
 	started, err := starts.New(d.gate.host).Units()
 	if err != nil {
 		return converge.Diff{}, err
@@ -79,7 +81,7 @@ func (d *delivered) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (d *delivered) Apply(ctx context.Context) error {
+func (d *installedValidator) Apply(ctx context.Context) error {
 	var made []change
 	for path := range d.found {
 		made = append(made, change{path: path})

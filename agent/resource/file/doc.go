@@ -10,11 +10,11 @@
 // [conffile.KeptDir]. When a file leaves the manifest the original is restored; without one, the file is removed, unless it
 // is a non-empty directory. A service that was started with the file is then restarted.
 //
-// A file with parts belongs to others: only its lines and blocks are kept as desired, and taken out again. A file with ifMissing belongs
-// to its program once it is written, and is never restored or removed.
+// The manifest may manage only parts of a file: single lines and blocks. The rest is left alone, and the parts are taken out again when
+// they leave the manifest. A file with ifMissing belongs to its program once it is written, and is never restored or removed.
 //
-// If a validate command guards one of the pending changes, all of them are first made in a throwaway copy of the machine's files, where
-// the command must accept them. Until it does, none is made.
+// If a validate command covers one of the pending changes, all of them are first made in a throwaway copy of the machine's files, and the
+// command runs there. No real file changes until it succeeds.
 //
 // A directory is applied before its contents. Missing parents get mode 0755 and the owner of the manifest's entries in them
 // if those have a single owner, otherwise root. A directory never replaces, and is never replaced by, another type of file.

@@ -23,23 +23,28 @@ var (
 	})
 )
 
-// splitEarly moves the files that come before packages to a gate of their own, because the other validators need those packages.
+// splitEarly moves the files that configure the package manager, and so must be written before packages are installed, to a separate
+// gate (a group of files that are validated together). The validate commands of the other files may need those packages.
 func (g *gate) splitEarly() {
 	early := &gate{host: g.host, state: g.state, contents: g.contents, early: true, open: g.open}
 	names := map[string]bool{}
 	for _, f := range g.files {
 		if pkgconf.Path(f.spec.Path, g.state.Pool) && !f.needsPackages() {
-			f.gate, early.files, names[f.Name()] = early, append(early.files, f), true
+			f.gate = early
+			early.files = append(early.files, f)
+			names[f.Name()] = true
 		}
 	}
 	for _, u := range g.unlisted {
 		if pkgconf.Path(u.path, g.state.Pool) {
-			u.gate, early.unlisted, names[u.Name()] = early, append(early.unlisted, u), true
+			u.gate = early
+			early.unlisted = append(early.unlisted, u)
+			names[u.Name()] = true
 		}
 	}
 	late := func(name string) bool { return !names[name] }
 	for _, f := range early.files {
-		f.before = slices.DeleteFunc(f.before, late)
+		f.prerequisites = slices.DeleteFunc(f.prerequisites, late)
 	}
 	for _, u := range early.unlisted {
 		u.after = slices.DeleteFunc(u.after, late)
@@ -71,15 +76,16 @@ func (f *file) needsPackages() bool {
 	return hook().MatchString(text) || slices.ContainsFunc(keyPath().FindAllStringSubmatch(text, -1), lacks)
 }
 
-// mayLackTrust reports whether a file is a source that only a command or a package of the pool may make usable: one on the machine
-// itself, or one that names no key.
+// mayLackTrust reports whether a file is a package source that may be unusable until one of the pool's commands or packages has set it
+// up: a file: repository, or one that names no signing key.
 func mayLackTrust(name, text string, pool *agentv1.PoolComponent) bool {
 	if !slices.Contains([]string{".list", ".sources", ".repo"}, path.Ext(name)) {
 		return false
 	}
 	local := strings.Contains(keyPath().ReplaceAllString(text, ""), "file:")
 	keyring := slices.ContainsFunc(pool.GetPackages(), func(p *agentv1.Package) bool { return strings.Contains(p.Name, "keyring") })
-	return local || !keyPath().MatchString(text) && (keyring || len(pool.GetCommands()) > 0)
+	keyMayComeLater := !keyPath().MatchString(text) && (keyring || len(pool.GetCommands()) > 0)
+	return local || keyMayComeLater
 }
 
 // comesEarly reports whether the pool provides a key before packages.

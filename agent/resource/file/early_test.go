@@ -12,20 +12,20 @@ import (
 )
 
 func TestSettingsOfThePackageManagerComeFirstUnlessTheyNeedPackages(t *testing.T) {
-	h, _ := validating(t)
-	if _, err := run(t, h, state(whole("/etc/apt/old", ""))); err != nil {
+	h, _ := hostWithValidator(t)
+	if _, err := convergeOnce(t, h, state(wholeFile("/etc/apt/old", ""))); err != nil {
 		t.Fatal(err)
 	}
-	owned, checked := whole("/etc/apt/owned", ""), whole("/etc/apt/checked", "")
+	owned, checked := wholeFile("/etc/apt/owned", ""), wholeFile("/etc/apt/checked", "")
 	owned.Owner, checked.Validate = "later", "later %s"
-	s := guarded(whole(conf, ""), owned, checked,
+	s := stateWithValidate(wholeFile(conf, ""), owned, checked,
 		&agentv1.File{Path: "/etc", Source: &agentv1.File_Directory{Directory: true}},
 		&agentv1.File{Path: "/etc/dnf/automatic.conf", Source: &agentv1.File_Parts{Parts: &agentv1.Parts{}}},
-		whole("/etc/apt/pin", "Pin: version 3.*"),
-		whole("/etc/apt/hook", `DPkg::Post-Invoke {"later";};`),
-		whole("/etc/apt/signed", "deb [signed-by=/etc/apt/key] http://a b c"),
-		whole("/etc/apt/keyless", "Signed-By: /etc/apt/later"),
-		whole("/etc/apt/trusted-by-a-command.list", "deb http://a b c"),
+		wholeFile("/etc/apt/pin", "Pin: version 3.*"),
+		wholeFile("/etc/apt/hook", `DPkg::Post-Invoke {"later";};`),
+		wholeFile("/etc/apt/signed", "deb [signed-by=/etc/apt/key] http://a b c"),
+		wholeFile("/etc/apt/keyless", "Signed-By: /etc/apt/later"),
+		wholeFile("/etc/apt/trusted-by-a-command.list", "deb http://a b c"),
 	)
 	s.Pool.Commands = []*agentv1.Command{{Name: "add-key"}}
 	s.Pool.Downloads = []*agentv1.Download{{Path: "/etc/apt/key"}, {Path: "/opt/tool"}}

@@ -5,8 +5,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/keyfile"
 )
 
-// expiries returns the deadlines of the keys and certificates in the pool's files. It reads what is installed, because a renewed one
-// that waits for the machine's turn does not help yet.
+// expiries returns the expiry dates of the keys and certificates in the manifest's files. It reads the installed files, because a
+// renewed certificate does not help while its installation is deferred.
 func expiries(p *prove.Round) []prove.Expiry {
 	var all []prove.Expiry
 	for _, f := range p.State.Pool.GetFiles() {

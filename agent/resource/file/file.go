@@ -52,24 +52,28 @@ func validate(s *desired.State, v *desired.Validator) {
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	var list []converge.Resource
 	files := make(map[string]*file)
-	db, content, pool, noted := accounts.NewReader(h), render.New(s), starts.Of(s, h), &notes{host: h}
+	db := accounts.NewReader(h)
+	content := render.New(s)
+	pool := starts.Of(s, h)
+	noted := &managedPaths{host: h}
 	gate := newGate(s, h, content)
 	for _, f := range s.Pool.GetFiles() {
 		one := &file{
-			notes: noted, gate: gate, downloads: s.Pool.GetDownloads(),
-			host: h, accounts: db, contents: content, spec: f, all: s.Pool.GetFiles(), files: files, pool: pool, before: before(f, s.Pool),
+			managed: noted, gate: gate, downloads: s.Pool.GetDownloads(),
+			host: h, accounts: db, contents: content, spec: f, all: s.Pool.GetFiles(), files: files, pool: pool, prerequisites: prerequisites(f, s.Pool),
 			want: conffile.File{Path: f.Path, Mode: mode(f), Absent: f.GetAbsent(), Keep: !f.GetAbsent() && !f.IfMissing},
 		}
 		files[f.Path] = one
-		list, gate.files = append(list, one), append(gate.files, one)
+		list = append(list, one)
+		gate.files = append(gate.files, one)
 	}
-	gate.unlisted = left(h, noted, s.Pool, pool)
+	gate.unlisted = unlistedFiles(h, noted, s.Pool, pool)
 	for _, one := range gate.unlisted {
 		one.gate = gate
 		list = append(list, one)
 	}
 	gate.splitEarly()
-	return append(list, newDelivered(gate)...)
+	return append(list, newInstalledValidator(gate)...)
 }
 
 // secretMode is the default mode of a file that is a secret.
@@ -82,9 +86,9 @@ func mode(f *agentv1.File) fs.FileMode {
 	return conffile.Mode(f.Mode)
 }
 
-// before returns the resources that precede f: the file systems and directories on its path and, for a directory marked absent,
+// prerequisites returns the resources that precede f: the file systems and directories on its path and, for a directory marked absent,
 // its absent entries.
-func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
+func prerequisites(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 	var names []string
 	for _, fs := range pool.GetFilesystems() {
 		if fs.Path == f.Path || below(f.Path, fs.Path) {
@@ -98,8 +102,8 @@ func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 	}
 	for _, other := range pool.GetFiles() {
 		emptiesIt := f.GetAbsent() && other.GetAbsent() && below(other.Path, f.Path)
-		holdsIt := !other.GetAbsent() && below(f.Path, other.Path)
-		if emptiesIt || holdsIt {
+		containsIt := !other.GetAbsent() && below(f.Path, other.Path)
+		if emptiesIt || containsIt {
 			names = append(names, "file/"+other.Path)
 		}
 	}
@@ -109,13 +113,14 @@ func before(f *agentv1.File, pool *agentv1.PoolComponent) []string {
 // below reports whether a path is inside a directory, at any depth. Both paths are clean.
 func below(name, dir string) bool { return strings.HasPrefix(name, dir+"/") }
 
+// file is the resource for one entry of the manifest's files: a regular file, a directory, a symbolic link, or the absence of a path.
 type file struct {
-	host     *host.Host
-	accounts *accounts.Reader
-	contents *render.Renderer
-	spec     *agentv1.File
-	want     conffile.File
-	before   []string
+	host          *host.Host
+	accounts      *accounts.Reader
+	contents      *render.Renderer
+	spec          *agentv1.File
+	want          conffile.File
+	prerequisites []string
 	// all are the pool's files.
 	all []*agentv1.File
 	// files are their resources, by path.
@@ -123,15 +128,16 @@ type file struct {
 	// downloads are those of the manifest.
 	downloads []*agentv1.Download
 	// pool has the services that a change may restart.
-	pool  *starts.Pool
-	notes *notes
-	gate  *gate
-	// rendered means that want has its content, or parts has the parts.
+	pool    *starts.Pool
+	managed *managedPaths
+	gate    *gate // runs the validate commands before the file may change
+	// rendered means that want.Content is set or, if the manifest manages only parts (lines and blocks) of the file, that parts is.
 	rendered bool
 	parts    []parts.Part
-	// editing is the latest look at a file with parts.
+	// editing is the result of last merging parts into the file's current content.
 	editing *editing
-	// matched means that the file has been as desired, and rewritten that one with ifMissing is known not to be its package's.
+	// matched means that the file has been as desired. rewritten means that a file with ifMissing is known to differ from its package's
+	// version.
 	matched, rewritten bool
 }
 
@@ -141,13 +147,13 @@ func (f *file) Name() string { return "file/" + f.want.Path }
 // After implements converge.Ordered. Packages and accounts create owners, directories and the originals of files.
 func (f *file) After() []string {
 	if f.gate.early {
-		return f.before
+		return f.prerequisites
 	}
 	kinds := []string{"package", "group", "user", "certificate"}
 	if f.gate.state.Pool.GetBackups().GetDrillOf() != "" {
-		kinds = append(kinds, "firewall") // Cron runs a file as soon as it exists, so a drill's machine is cut off first.
+		kinds = append(kinds, "firewall") // Cron runs a file as soon as it exists, so the machine of a test restore is isolated first.
 	}
-	return slices.Concat(kinds, f.before, f.gate.after())
+	return slices.Concat(kinds, f.prerequisites, f.gate.after())
 }
 
 // Retires implements converge.Retiring: a link such as /opt/app keeps leading to the old version until the new one is there.
@@ -181,7 +187,7 @@ func (f *file) compare(ctx context.Context) (converge.Diff, error) {
 		return converge.Diff{Text: text}, err
 	}
 	if alone, err := f.leftAlone(ctx); alone || err != nil {
-		if f.notes.has(f.want.Path) {
+		if f.managed.has(f.want.Path) {
 			return converge.Diff{Text: f.want.Path + ": is left to its program from now on"}, err
 		}
 		return converge.Diff{}, err
@@ -239,7 +245,7 @@ func (f *file) write(ctx context.Context) error {
 		return f.writeParts()
 	}
 	if alone, err := f.leftAlone(ctx); alone || err != nil {
-		return errors.Join(err, f.notes.disown(f.want.Path))
+		return errors.Join(err, f.managed.disown(f.want.Path))
 	}
 	// The original that is about to be saved must not have the parts of an earlier manifest.
 	if err := removeParts(f.host, f.want.Path); err != nil {
@@ -253,7 +259,7 @@ func (f *file) writeWhole(ctx context.Context) error {
 		if err := f.recordPendingWrite(); err != nil {
 			return err
 		}
-		if err := f.keepSmall(); err != nil {
+		if err := f.backUpIfSmall(); err != nil {
 			return err
 		}
 		return conffile.Apply(f.host, &f.want)
@@ -267,16 +273,16 @@ func (f *file) writeWhole(ctx context.Context) error {
 	if err := f.recordPendingWrite(); err != nil {
 		return err
 	}
-	if err := f.notes.recordParents(f.want.Path); err != nil {
+	if err := f.managed.recordParents(f.want.Path); err != nil {
 		return err
 	}
 	if err := f.makeParents(); err != nil {
 		return err
 	}
 	if f.spec.IfMissing {
-		return errors.Join(f.notes.disown(f.want.Path), conffile.Apply(f.host, &f.want))
+		return errors.Join(f.managed.disown(f.want.Path), conffile.Apply(f.host, &f.want))
 	}
-	if err := f.notes.set(f.want.Path, true); err != nil {
+	if err := f.managed.set(f.want.Path, true); err != nil {
 		return err
 	}
 	switch {
@@ -302,8 +308,8 @@ func (f *file) writeWhole(ctx context.Context) error {
 // maxRemoved bounds the saved copy of a file marked absent. Removing a larger file is usually meant to free its space.
 const maxRemoved = 1 << 20
 
-// keepSmall saves a file before its removal, so that it can be restored. Directories that the agent created hold no originals.
-func (f *file) keepSmall() error {
+// backUpIfSmall saves a file before its removal, so that it can be restored. Files in directories that the agent created are not saved.
+func (f *file) backUpIfSmall() error {
 	st, err := conffile.Stat(f.host, f.want.Path)
 	if err != nil || st.Mode&syscall.S_IFMT == syscall.S_IFDIR || st.Size > maxRemoved {
 		return nil // Apply reports the error
@@ -316,7 +322,7 @@ func (f *file) keepSmall() error {
 	if err := conffile.Keep(f.host, f.want.Path); err != nil {
 		return err
 	}
-	return f.notes.set(f.want.Path, true)
+	return f.managed.set(f.want.Path, true)
 }
 
 // render produces the content once. After a failure, such as an unavailable secret, the next call tries again. Parts are merged each
@@ -346,8 +352,8 @@ func (f *file) content(ctx context.Context) (content []byte, secrets string, err
 	return f.spec.GetContent(), "", nil
 }
 
-// fromTemplate renders the file. One that an agent of 0.2.0 wrote keeps its spelling of quoted values until it changes for another
-// reason, so that an upgrade restarts nothing.
+// fromTemplate renders the file. Agents of 0.2.0 escaped quoted values differently. If the file on disk differs only in that, the old
+// form is returned, so that upgrading the agent restarts no service.
 func (f *file) fromTemplate(ctx context.Context, template string) (content []byte, secrets string, err error) {
 	content, secrets, err = f.contents.Template(ctx, f.spec.Path, template)
 	if err != nil || !strings.Contains(template, "quote") {

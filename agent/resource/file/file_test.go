@@ -24,7 +24,7 @@ func state(files ...*agentv1.File) *desired.State {
 	}
 }
 
-func accounts(t testing.TB, root string) {
+func writeAccounts(t testing.TB, root string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Join(root, "etc"), 0o755); err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func accounts(t testing.TB, root string) {
 
 func TestConverge(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	if err := os.WriteFile(filepath.Join(h.Root, "etc/old"), nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -55,13 +55,13 @@ func TestConverge(t *testing.T) {
 	), &h)
 	for _, r := range list {
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() || !strings.Contains(d.Text, strings.TrimPrefix(r.Name(), "file/")) {
-			t.Errorf("%s before: %q, %v", r.Name(), d.Text, err)
+			t.Errorf("%s before: %q, %v; want a difference that names the path", r.Name(), d.Text, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
+			t.Errorf("%s after: %q, %v; want no difference", r.Name(), d.Text, err)
 		}
 	}
 	for name, want := range map[string]string{
@@ -69,20 +69,20 @@ func TestConverge(t *testing.T) {
 		"etc/zk/zoo.cfg": "clientPort=2181\nserver.1=zk-1.example.internal:2888:3888\nserver.2=zk-2.example.internal:2888:3888\n",
 	} {
 		if b, err := os.ReadFile(filepath.Join(h.Root, name)); err != nil || string(b) != want {
-			t.Errorf("%s holds %q, %v", name, b, err)
+			t.Errorf("%s contains %q, %v; want %q", name, b, err, want)
 		}
 	}
 	if _, err := os.Stat(filepath.Join(h.Root, "etc/old")); !os.IsNotExist(err) {
-		t.Errorf("the absent file: %v", err)
+		t.Errorf("Stat of the absent file = %v, want it removed", err)
 	}
 }
 
 func TestOwnerThatDoesNotExist(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	r := file.New(state(&agentv1.File{Path: "/etc/f", Owner: "zookeeper", Source: &agentv1.File_Content{}}), &h)[0]
 	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "user zookeeper does not exist") {
-		t.Errorf("check: %q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v; want the missing user as a difference", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err == nil {
 		t.Error("applied without the owner")
@@ -91,7 +91,7 @@ func TestOwnerThatDoesNotExist(t *testing.T) {
 
 func TestBrokenTemplate(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	r := file.New(state(&agentv1.File{Path: "/etc/f", Source: &agentv1.File_Template{Template: "{{.Vars.nothing}}"}}), &h)[0]
 	if _, err := r.Check(t.Context()); err == nil {
 		t.Error("check found nothing wrong")
@@ -103,7 +103,7 @@ func TestBrokenTemplate(t *testing.T) {
 
 func BenchmarkCheck20Files(b *testing.B) {
 	h, _, _ := hosttest.New(b)
-	accounts(b, h.Root)
+	writeAccounts(b, h.Root)
 	var files []*agentv1.File
 	for i := range 20 {
 		files = append(files, &agentv1.File{Path: fmt.Sprintf("/etc/app/conf.d/%d", i), Source: &agentv1.File_Content{Content: []byte(strings.Repeat("x\n", 500))}})
@@ -126,11 +126,11 @@ func BenchmarkCheck20Files(b *testing.B) {
 func TestAnUpgradeKeepsTheSpellingOfQuotes(t *testing.T) {
 	for written, stays := range map[string]bool{`"\x1b\a"`: true, `"\u001b\u0007"`: true, `"\x1b"`: false} {
 		h, _, _ := hosttest.New(t)
-		accounts(t, h.Root)
+		writeAccounts(t, h.Root)
 		hosttest.Write(t, h, "etc/prompt", written)
 		s := state(&agentv1.File{Path: "/etc/prompt", Source: &agentv1.File_Template{Template: `{{ quote "\033\007" }}`}})
 		if d, err := file.New(s, &h)[0].Check(t.Context()); err != nil || d.Empty() != stays {
-			t.Errorf("with %s on the machine: %q, %v", written, d.Text, err)
+			t.Errorf("with %s on the machine: %q, %v; want it unchanged: %v", written, d.Text, err, stays)
 		}
 	}
 }

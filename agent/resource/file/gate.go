@@ -17,11 +17,12 @@ import (
 const (
 	// validateTimeout bounds one command.
 	validateTimeout = time.Minute
-	// verdictLasts is how long a failure answers for all files. After that the commands run again, since the cause may be elsewhere.
-	verdictLasts = 5 * time.Second
+	// failureTTL is how long a failed validation is cached. After that the commands run again, since the cause may lie outside the
+	// files.
+	failureTTL = 5 * time.Second
 )
 
-// validator is a command that must accept changes to some paths.
+// validator is a validate command from the manifest, such as `nginx -t`. It must succeed before the paths in guards may change.
 type validator struct {
 	// subject is the resource that has the command.
 	subject, command string
@@ -39,8 +40,8 @@ type change struct {
 	write func(context.Context) error
 }
 
-// gate holds back all file changes of one desired state until its validators have accepted them together. To write some of them would
-// leave a mixture that no command has seen.
+// gate blocks all file changes of one desired state until its validators have accepted them together. Writing only some of them would
+// leave a combination that was never validated.
 type gate struct {
 	host       *host.Host
 	state      *desired.State
@@ -52,7 +53,7 @@ type gate struct {
 	early bool
 
 	open bool
-	// failure is why it was closed at the time tried.
+	// failure is the error of the last validation, which ran at the time tried.
 	failure error
 	tried   time.Time
 }
@@ -84,17 +85,17 @@ func (g *gate) after() []string {
 	return []string{"filesystem", "package", "group", "user", "download", "certificate"}
 }
 
-// pass returns nil if files may change.
+// pass validates the pending changes if necessary, and returns nil if files may change.
 func (g *gate) pass(ctx context.Context) error {
-	if !g.open && time.Since(g.tried) > verdictLasts {
+	if !g.open && time.Since(g.tried) > failureTTL {
 		g.failure = g.try(ctx, nil)
 		g.open, g.tried = g.failure == nil, time.Now()
 	}
 	return g.failure
 }
 
-// try makes the pending changes in a copy of the machine's files, and runs the commands that guard them there, or that
-// guard the changes that others have made.
+// try makes the pending changes in a throwaway copy of the machine's files, and runs the affected validators there. made lists changes
+// that other resources have already applied, whose validators must run too.
 func (g *gate) try(ctx context.Context, made []change) error {
 	changes, unrendered := g.pending(ctx)
 	due, err := g.due(ctx, slices.Concat(changes, made))
@@ -104,7 +105,7 @@ func (g *gate) try(ctx context.Context, made []change) error {
 	if unrendered != nil {
 		return unrendered
 	}
-	hide, err := g.hider(ctx)
+	hide, err := g.secretMasks(ctx)
 	if err != nil {
 		return err
 	}
@@ -115,7 +116,7 @@ func (g *gate) try(ctx context.Context, made []change) error {
 			}
 		}
 		for _, v := range due {
-			// The command may hold a secret, so it is no argument.
+			// Pass the command on stdin and not as an argument, because it may contain a secret.
 			r, err := g.host.Commands.Run(ctx, host.Command{
 				Path: "sh", Args: []string{"-ec", `eval "$(cat)"`}, Stdin: strings.NewReader(v.command), Timeout: validateTimeout,
 			})
@@ -133,7 +134,7 @@ func (g *gate) try(ctx context.Context, made []change) error {
 // pending returns the changes in an order in which they can be made, and the first error in rendering them.
 func (g *gate) pending(ctx context.Context) (changes []change, unrendered error) {
 	for _, f := range g.files {
-		// A check may fail for what an earlier change mends. If not, so does the write.
+		// Treat an error as a difference, because an earlier change may fix its cause. If not, the write fails too.
 		if diff, err := f.compare(ctx); err != nil || !diff.Empty() {
 			changes = append(changes, change{f.want.Path, f.want.Absent, f.write})
 			unrendered = cmp.Or(unrendered, f.render(ctx))
@@ -144,6 +145,7 @@ func (g *gate) pending(ctx context.Context) (changes []change, unrendered error)
 			changes = append(changes, change{u.path, true, u.write})
 		}
 	}
+	// Removals come first, with children before their parents. Then come the other changes, with parents first.
 	slices.SortFunc(changes, func(a, b change) int {
 		switch {
 		case a.removes && b.removes:
@@ -178,7 +180,8 @@ func (g *gate) due(ctx context.Context, changes []change) (due []validator, err 
 	return due, nil
 }
 
-// Vet implements converge.Vetted. To repair drift is to restore what was in effect, which a refusal of other files must not prevent.
+// Vet implements converge.Vetted. A repair of drift skips validation: it restores content that was already in effect, which invalid
+// changes to other files must not prevent.
 func (f *file) Vet(ctx context.Context) error {
 	if err := f.pool.Refusal(f.want.Path); err != nil || f.matched {
 		return err

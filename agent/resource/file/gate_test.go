@@ -13,8 +13,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// validating returns a host whose validator refuses a conf that begins with "bad", and the list of what it has seen in two files.
-func validating(t *testing.T) (*host.Host, *[]string) {
+// hostWithValidator returns a host whose validate command fails if conf begins with "bad". Each run of the command appends the contents
+// of conf and /etc/other to the returned list.
+func hostWithValidator(t *testing.T) (*host.Host, *[]string) {
 	h, commands, _ := hosttest.New(t)
 	h.Scratch = func(f func() error) error {
 		root, copied := h.Root, t.TempDir()
@@ -34,7 +35,7 @@ func validating(t *testing.T) (*host.Host, *[]string) {
 	return &h, &seen
 }
 
-func guarded(files ...*agentv1.File) *desired.State {
+func stateWithValidate(files ...*agentv1.File) *desired.State {
 	s := state(files...)
 	files[0].Validate = "check"
 	s.Pool.Services = []*agentv1.Service{{Name: "app.service", Validate: "check", RestartOn: []string{conf}}}
@@ -42,19 +43,20 @@ func guarded(files ...*agentv1.File) *desired.State {
 }
 
 func TestValidateSeesAllChangesOnce(t *testing.T) {
-	h, seen := validating(t)
-	if _, err := run(t, h, guarded(whole(conf, "a"), whole("/etc/other", "b"))); err != nil || strings.Join(*seen, " ") != "a|b" {
-		t.Errorf("got %q, %v, want one look at both files", *seen, err)
+	h, seen := hostWithValidator(t)
+	if _, err := convergeOnce(t, h, stateWithValidate(wholeFile(conf, "a"), wholeFile("/etc/other", "b"))); err != nil ||
+		strings.Join(*seen, " ") != "a|b" {
+		t.Errorf("got %q, %v, want one validation of both files", *seen, err)
 	}
 }
 
 // Safeguard: Files that a validate command refuses are never put in place.
 func TestRefusedFilesAreNotWritten(t *testing.T) {
-	h, _ := validating(t)
+	h, _ := hostWithValidator(t)
 	hosttest.Write(t, *h, conf, "good")
-	s := guarded(&agentv1.File{Path: conf, Source: &agentv1.File_Template{Template: `bad {{ secret "key" }}`}}, whole("/etc/other", "b"))
+	s := stateWithValidate(&agentv1.File{Path: conf, Source: &agentv1.File_Template{Template: `bad {{ secret "key" }}`}}, wholeFile("/etc/other", "b"))
 	s.Secrets, s.Pool.Secrets = secrets{"key": "hush-hush"}, []*agentv1.SecretRef{{Name: "key"}}
-	_, err := run(t, h, s)
+	_, err := convergeOnce(t, h, s)
 	if r, ok := errors.AsType[*converge.Refusal](err); !ok || !strings.HasSuffix(r.Why.Cause, "unknown directive [secret line]") {
 		t.Errorf("got %v, want a refusal with the program's line and without the secret", err)
 	}

@@ -13,18 +13,18 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// leftAlone reports whether a file with ifMissing exists and is no longer as its package shipped it. The file itself is the record of
-// that, so nothing can be lost in a crash.
+// leftAlone reports whether a file with ifMissing must not be written, because it exists and differs from the version that its package
+// shipped. This is derived from the file itself, so there is no record that a crash could lose.
 func (f *file) leftAlone(ctx context.Context) (bool, error) {
 	if !f.spec.IfMissing || !conffile.Exists(f.host, f.want.Path) {
 		return false, nil
 	}
 	if !f.rewritten {
-		is, err := pristine(ctx, f.host, f.want.Path)
+		unmodified, err := pristine(ctx, f.host, f.want.Path)
 		if err != nil {
 			return false, err
 		}
-		f.rewritten = !is
+		f.rewritten = !unmodified
 	}
 	return f.rewritten, nil
 }

@@ -22,7 +22,7 @@ func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, er
 	if err != nil || len(units) > 0 {
 		return starts.Restart(units, f.want.Path+" changes"), err
 	}
-	with, err := f.pool.With(f.want.Path, sum)
+	with, err := f.pool.RelatedFiles(f.want.Path, sum)
 	if err != nil {
 		return "", err
 	}
@@ -39,7 +39,7 @@ func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, er
 	return "", nil
 }
 
-// sum returns the hash of the path's future content, or "" if no service restarts on it.
+// sum returns the hash of the path's future content, or "" if no service is restarted or reloaded when it changes.
 func (f *file) sum() (string, error) {
 	switch target := f.spec.GetLink(); {
 	case !f.pool.Watches(f.want.Path):
@@ -54,13 +54,14 @@ func (f *file) sum() (string, error) {
 	return starts.Sum(f.want.Content), nil
 }
 
-// recordPendingWrite notes that the file will be written.
+// recordPendingWrite records on disk that the file is about to change, so that a crash cannot lose the restart or reload of its
+// services.
 func (f *file) recordPendingWrite() error {
 	sum, err := f.sum()
 	if err != nil || sum == "" {
 		return err
 	}
-	// With another mode or owner alone, a program may no longer be able to read it.
+	// Reload even if only the mode or owner changes, because the program may then be unable to read the file.
 	if err := f.pool.BeginReloads(f.want.Path); err != nil {
 		return err
 	}

@@ -11,13 +11,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestFilesOfAServiceWaitTogether: name.service and data.service share a file, and have one each.
+// name.service and data.service both restart on /etc/core, and data.service also on /etc/data. Each case gives the services' states,
+// and the interruption expected for each file. If only data.service is down, /etc/data still waits with /etc/core, so that the service
+// does not start with half of the change.
 func TestFilesOfAServiceWaitTogether(t *testing.T) {
 	const changes = "restart name.service: /etc/core changes"
 	for _, c := range []struct {
-		name             string
-		nameUp, dataUp   string
-		core, own, other string
+		name                          string
+		nameUp, dataUp                string
+		wantCore, wantData, wantOther string
 	}{
 		{"both run", "active", "active", "restart name.service, data.service: /etc/core changes", "restart data.service: /etc/data changes", ""},
 		{"both are down", "failed", "failed", "", "", ""},
@@ -26,7 +28,7 @@ func TestFilesOfAServiceWaitTogether(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, _, u := hosttest.New(t)
-			accounts(t, h.Root)
+			writeAccounts(t, h.Root)
 			s := state(
 				&agentv1.File{Path: "/etc/core", Source: &agentv1.File_Content{Content: []byte("new")}},
 				&agentv1.File{Path: "/etc/data", Source: &agentv1.File_Template{Template: "new"}},
@@ -50,7 +52,7 @@ func TestFilesOfAServiceWaitTogether(t *testing.T) {
 			}
 			u.Set("name.service", host.Unit{Load: "loaded", Active: c.nameUp})
 			u.Set("data.service", host.Unit{Load: "loaded", Active: c.dataUp})
-			for i, want := range []string{c.core, c.own, c.other} {
+			for i, want := range []string{c.wantCore, c.wantData, c.wantOther} {
 				r := file.New(s, &h)[i]
 				if _, err := r.Check(t.Context()); err != nil {
 					t.Fatal(err)

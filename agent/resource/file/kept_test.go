@@ -13,9 +13,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-func TestWhatIsNotGivenStaysAsItWas(t *testing.T) {
+func TestOmittedModeKeepsTheOriginal(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	on := func(name string) string { return filepath.Join(h.Root, name) }
 	hosttest.Write(t, h, "etc/app.conf", "theirs")
 	if err := errors.Join(os.Chmod(on("etc/app.conf"), 0o640), os.MkdirAll(on("var/lib/db"), 0o700)); err != nil {
@@ -34,22 +34,22 @@ func TestWhatIsNotGivenStaysAsItWas(t *testing.T) {
 	modes := map[string]os.FileMode{"etc/app.conf": 0o640, "var/lib/db": 0o700, "etc/new": 0o644}
 	for name, want := range modes {
 		if st, err := os.Stat(on(name)); err != nil || st.Mode().Perm() != want {
-			t.Errorf("%s: %v, %v", name, st.Mode(), err)
+			t.Errorf("%s: mode %v, %v; want %v", name, st.Mode(), err, want)
 		}
 	}
 	if b, err := os.ReadFile(on("var/lib/provisionr-agent/before/etc/app.conf~")); err != nil || string(b) != "theirs" {
-		t.Errorf("kept: %q, %v", b, err)
+		t.Errorf("backup = %q, %v; want theirs", b, err)
 	}
-	// Another mode than before is drift all the same.
+	// A later change of the mode is still drift.
 	if err := os.Chmod(on("etc/app.conf"), 0o666); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := list[0].Check(t.Context()); err != nil || d.Text != "/etc/app.conf: mode 0666, wanted 0640" {
-		t.Errorf("drift: %q, %v", d.Text, err)
+		t.Errorf("Check = %q, %v; want the changed mode", d.Text, err)
 	}
 }
 
-func TestDirectoriesOnTheWayBelongToWhoHasFilesInThem(t *testing.T) {
+func TestNewParentsBelongToTheSoleOwnerOfTheirFiles(t *testing.T) {
 	need.Root(t)
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, "etc/passwd", "asterisk:x:1234:1235::/:/bin/sh\n")
@@ -72,16 +72,16 @@ func TestDirectoriesOnTheWayBelongToWhoHasFilesInThem(t *testing.T) {
 	}
 }
 
-// The agent of the release before wrote files without noting them.
+// Agents of an earlier release wrote files without saving the originals. Adopt marks those originals as unknown.
 func TestFilesOfAnEarlierAgentAreOurs(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	hosttest.Write(t, h, "etc/f", "of the earlier agent")
 	s := state(&agentv1.File{Path: "/etc/f", Source: &agentv1.File_Content{Content: []byte("x")}})
 	if err := errors.Join(file.Adopt(s, &h), file.New(s, &h)[0].Apply(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	if target, err := os.Readlink(filepath.Join(h.Root, "var/lib/provisionr-agent/before/etc/f~")); err != nil || target != "unknown" {
-		t.Errorf("kept: link to %q, %v", target, err)
+		t.Errorf("backup = link to %q, %v; want unknown", target, err)
 	}
 }

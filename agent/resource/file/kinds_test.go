@@ -18,7 +18,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// secrets answers values by name, and is out of reach while empty.
+// secrets is a fake store of secret values. For a missing name it behaves as if no server were reachable.
 type secrets map[string]string
 
 func (s secrets) Secret(_ context.Context, name string) ([]byte, error) {
@@ -30,7 +30,7 @@ func (s secrets) Secret(_ context.Context, name string) ([]byte, error) {
 
 func TestKinds(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	on := func(name string) string { return filepath.Join(h.Root, name) }
 	if err := errors.Join(os.Mkdir(on("old"), 0o755), os.WriteFile(on("current"), nil, 0o644)); err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func TestKinds(t *testing.T) {
 	for _, r := range ordered {
 		names = append(names, r.Name())
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s before: %q, %v", r.Name(), d.Text, err)
+			t.Errorf("%s before: %q, %v; want a difference", r.Name(), d.Text, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
@@ -61,7 +61,7 @@ func TestKinds(t *testing.T) {
 	}
 	for _, r := range list {
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
+			t.Errorf("%s after: %q, %v; want no difference", r.Name(), d.Text, err)
 		}
 	}
 	for name, want := range map[string]os.FileMode{"srv/data": 0o770 | os.ModeDir | os.ModeSticky, "srv/plain": 0o755 | os.ModeDir, "srv/data/app": 0o755 | os.ModeDir} {
@@ -70,11 +70,11 @@ func TestKinds(t *testing.T) {
 		}
 	}
 	if target, err := os.Readlink(on("current")); err != nil || target != "/srv/data/app" {
-		t.Errorf("link to %q, %v", target, err)
+		t.Errorf("link to %q, %v; want /srv/data/app", target, err)
 	}
 	triggered, ok := list[0].(converge.Triggered)
 	if !ok || !cmp.Equal(triggered.Triggers(), []converge.Trigger{{Kind: converge.OnFile, Name: "/srv/data/app/f"}}) {
-		t.Error("no trigger")
+		t.Error("the file does not declare its path as a trigger")
 	}
 	for drift, spoil := range map[string]func() error{
 		"file//srv/data":  func() error { return os.Chmod(on("srv/data"), 0o777) },
@@ -95,7 +95,7 @@ func TestKinds(t *testing.T) {
 // Safeguard: A directory that is not empty is neither replaced nor removed.
 func TestNothingElseIsReplaced(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	if err := errors.Join(os.MkdirAll(filepath.Join(h.Root, "full/of"), 0o755), os.WriteFile(filepath.Join(h.Root, "f"), nil, 0o644)); err != nil {
 		t.Fatal(err)
 	}
@@ -130,7 +130,7 @@ func TestAFileComesAfterTheFileSystemThatItIsOn(t *testing.T) {
 
 func TestAbsentDirectoryGoesAfterWhatIsInIt(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	if err := errors.Join(os.MkdirAll(filepath.Join(h.Root, "a/b"), 0o755), os.WriteFile(filepath.Join(h.Root, "a/b/c"), nil, 0o644)); err != nil {
 		t.Fatal(err)
 	}
@@ -145,13 +145,13 @@ func TestAbsentDirectoryGoesAfterWhatIsInIt(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(filepath.Join(h.Root, "a")); !os.IsNotExist(err) {
-		t.Errorf("the directory: %v", err)
+		t.Errorf("Stat of the directory = %v, want it removed", err)
 	}
 }
 
 func TestSecrets(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	values := secrets{}
 	s := state(
 		&agentv1.File{Path: "/etc/key", Source: &agentv1.File_Secret{Secret: "db"}},
@@ -161,7 +161,7 @@ func TestSecrets(t *testing.T) {
 	list := file.New(s, &h)
 	for _, r := range list {
 		if _, err := r.Check(t.Context()); !errs.Is(err, errs.Unavailable) {
-			t.Errorf("%s without a server: %v", r.Name(), err)
+			t.Errorf("%s without a server: %v, want Unavailable", r.Name(), err)
 		}
 	}
 	values["db"] = "hunter2"
@@ -170,7 +170,7 @@ func TestSecrets(t *testing.T) {
 			t.Helper()
 			d, err := r.Check(t.Context())
 			if err != nil || !strings.Contains(d.Text, "content differs (secret db revision 7)") || strings.Contains(d.Text, "hunter") {
-				t.Errorf("%s %s: %q, %v", r.Name(), when, d.Text, err)
+				t.Errorf("%s %s: %q, %v; want a difference without the secret", r.Name(), when, d.Text, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
@@ -187,27 +187,27 @@ func TestSecrets(t *testing.T) {
 		settle("drifted")
 	}
 	if st, err := os.Stat(filepath.Join(h.Root, "etc/key")); err != nil || st.Mode() != 0o600 {
-		t.Errorf("mode %v, %v", st.Mode(), err)
+		t.Errorf("mode %v, %v; want 0600", st.Mode(), err)
 	}
 	if b, err := os.ReadFile(filepath.Join(h.Root, "etc/conf")); err != nil || string(b) != "password=hunter2\n" {
-		t.Errorf("rendered %q, %v", b, err)
+		t.Errorf("rendered %q, %v; want the secret filled in", b, err)
 	}
 }
 
 func TestErrorsOfTemplatesShowNoSecret(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	s := state(&agentv1.File{Path: "/etc/f", Source: &agentv1.File_Template{Template: `{{slice (secret "db") 99}}`}})
 	s.Secrets = secrets{"db": "hunter2"}
 	if _, err := file.New(s, &h)[0].Check(t.Context()); err == nil || strings.Contains(err.Error(), "hunter2") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want an error without the secret", err)
 	}
 }
 
 // A change that keeps size and times is found.
 func TestContentIsAlwaysCompared(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	on, past := filepath.Join(h.Root, "etc/f"), time.Now().Add(-time.Hour)
 	r := file.New(state(&agentv1.File{Path: "/etc/f", Source: &agentv1.File_Content{Content: []byte("aaaa")}}), &h)[0]
 	if err := errors.Join(r.Apply(t.Context()), os.Chtimes(on, past, past)); err != nil {
@@ -220,6 +220,6 @@ func TestContentIsAlwaysCompared(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "-bbbb") || !strings.Contains(d.Text, "+aaaa") {
-		t.Errorf("got %q, %v", d.Text, err)
+		t.Errorf("got %q, %v; want the changed content", d.Text, err)
 	}
 }

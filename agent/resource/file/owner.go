@@ -21,7 +21,8 @@ func (f *file) resolve() error {
 		return err
 	}
 	f.want.Owner, f.want.Mode = &own, mode(f.spec)
-	if f.spec.Owner != "" && f.spec.Group != "" && f.want.Mode != 0 || f.spec.GetLink() != "" {
+	allGiven := f.spec.Owner != "" && f.spec.Group != "" && f.want.Mode != 0
+	if allGiven || f.spec.GetLink() != "" {
 		return nil
 	}
 	was, err := conffile.Before(f.host, f.want.Path)

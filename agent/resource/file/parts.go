@@ -14,13 +14,13 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxEdited bounds a file of which the agent has only parts.
+// maxEdited limits the size of a file in which the manifest manages only parts, that is, single lines and blocks.
 const maxEdited = 1 << 20
 
-// edits is what it takes to give a file back.
+// edits records what the agent has changed in such a file, so that it can be undone.
 type edits struct {
 	Changes []parts.Change `json:"changes"`
-	// Before is set if the manifest gives a mode, owner or group.
+	// Before has the original mode and owner. It is set if the manifest gives a mode, owner or group.
 	Before *host.Attributes `json:"before,omitempty"`
 }
 
@@ -30,7 +30,7 @@ func readEdits(h *host.Host) (map[string]edits, error) {
 	return all, err
 }
 
-// saveEdits records those of a path. Nil forgets them.
+// saveEdits stores the edits of a path, or deletes them if e is nil.
 func saveEdits(h *host.Host, path string, e *edits) error {
 	all, err := readEdits(h)
 	if err != nil {
@@ -42,20 +42,20 @@ func saveEdits(h *host.Host, path string, e *edits) error {
 	return conffile.SaveJSON(h, conffile.EditsPath, all)
 }
 
-// editing is a file as it will be with other parts.
+// editing is a planned edit: the resulting file, with the recorded edits before and after.
 type editing struct {
 	// file has the mode and owner that the agent found. It is Absent if there is nothing to edit.
-	file    conffile.File
-	was, is edits
+	file               conffile.File
+	oldEdits, newEdits edits
 }
 
-// edit works out what path becomes, starting from the file at source.
+// edit plans the content of path: the file at source with the wanted parts in place of the earlier ones. It writes nothing.
 func edit(h *host.Host, path, source string, wanted []parts.Part) (*editing, error) {
 	all, err := readEdits(h)
 	if err != nil {
 		return nil, err
 	}
-	e := &editing{file: conffile.File{Path: path}, was: all[path]}
+	e := &editing{file: conffile.File{Path: path}, oldEdits: all[path]}
 	now, err := conffile.Save(h, source)
 	switch adds := slices.ContainsFunc(wanted, func(p parts.Part) bool { return p.Line+p.Block != "" }); {
 	case err != nil:
@@ -69,16 +69,16 @@ func edit(h *host.Host, path, source string, wanted []parts.Part) (*editing, err
 	case now.Link != "":
 		return nil, errs.New(errs.Conflict, "cannot edit %s: it is a link to %s", path, now.Link).WithHint("name the file that it leads to")
 	}
-	content, changes, err := parts.Edit(string(now.Content), wanted, e.was.Changes)
+	content, changes, err := parts.Edit(string(now.Content), wanted, e.oldEdits.Changes)
 	if err != nil {
 		return nil, errs.New(errs.Conflict, "cannot edit %s: %w", path, err).WithHint("mend the file on the machine, or the entry")
 	}
 	if max(len(now.Content), len(content)) > maxEdited {
 		return nil, errs.New(errs.Conflict, "cannot edit %s: it has more than %d MiB", path, maxEdited>>20)
 	}
-	e.is.Changes, e.file.Content = changes, []byte(content)
+	e.newEdits.Changes, e.file.Content = changes, []byte(content)
 	e.file.Mode, e.file.Owner = conffile.Mode(now.Mode), &host.Owner{UID: now.UID, GID: now.GID}
-	if before := e.was.Before; before != nil {
+	if before := e.oldEdits.Before; before != nil {
 		e.file.Mode, e.file.Owner = before.Mode, before.Owner
 	}
 	e.file.Mode = cmp.Or(e.file.Mode, 0o400) // No permission at all would be taken for the default, which lets everybody read.
@@ -120,10 +120,11 @@ func isPattern(text string) bool {
 	return err == nil
 }
 
-// mergeParts sets the wanted content to what is there now, with the parts. If the agent had the whole file, its original counts.
+// mergeParts sets the wanted content to the file's current content with the parts applied. If the agent has so far managed the whole
+// file, it starts from the saved original.
 func (f *file) mergeParts() (err error) {
 	source := f.want.Path
-	if f.notes.has(source) {
+	if f.managed.has(source) {
 		source = conffile.Original(f.host, source)
 	}
 	if f.editing, err = edit(f.host, f.want.Path, source, f.parts); err == nil {
@@ -155,7 +156,7 @@ func (f *file) compareParts() (string, error) {
 		return err.Error(), nil // as for a whole file
 	}
 	text, err := conffile.Check(f.host, want)
-	if text == "" && f.notes.has(want.Path) {
+	if text == "" && f.managed.has(want.Path) {
 		text = want.Path + ": only parts of it are listed now"
 	}
 	return text, err
@@ -168,15 +169,15 @@ func (f *file) writeParts() error {
 		return err
 	}
 	if want.Absent {
-		return f.notes.disown(want.Path)
+		return f.managed.disown(want.Path)
 	}
 	e := f.editing
 	if f.spec.Mode != 0 || f.spec.Owner != "" || f.spec.Group != "" {
-		e.is.Before = &host.Attributes{Mode: e.file.Mode, Owner: e.file.Owner}
+		e.newEdits.Before = &host.Attributes{Mode: e.file.Mode, Owner: e.file.Owner}
 	}
-	both := edits{Changes: slices.Clone(e.was.Changes), Before: cmp.Or(e.is.Before, e.was.Before)}
-	for _, c := range e.is.Changes {
-		if !slices.ContainsFunc(e.was.Changes, func(old parts.Change) bool { return old.Part == c.Part }) {
+	both := edits{Changes: slices.Clone(e.oldEdits.Changes), Before: cmp.Or(e.newEdits.Before, e.oldEdits.Before)}
+	for _, c := range e.newEdits.Changes {
+		if !slices.ContainsFunc(e.oldEdits.Changes, func(old parts.Change) bool { return old.Part == c.Part }) {
 			both.Changes = append(both.Changes, c)
 		}
 	}
@@ -189,7 +190,7 @@ func (f *file) writeParts() error {
 	if err := conffile.Apply(f.host, want); err != nil {
 		return err
 	}
-	return errors.Join(f.notes.disown(want.Path), saveEdits(f.host, want.Path, &e.is))
+	return errors.Join(f.managed.disown(want.Path), saveEdits(f.host, want.Path, &e.newEdits))
 }
 
 // hasParts reports whether the agent has edited a file.
@@ -216,7 +217,7 @@ func removeParts(h *host.Host, path string) error {
 	return saveEdits(h, path, nil)
 }
 
-// onlyRemoves reports whether a file's parts are content with a missing file.
+// onlyRemoves reports whether all of a file's parts remove text, so that a missing file satisfies them.
 func onlyRemoves(f *agentv1.File) bool {
 	adds := func(p *agentv1.Part) bool { return p.Line+p.Block != "" }
 	return f.GetParts() != nil && !slices.ContainsFunc(f.GetParts().Parts, adds)

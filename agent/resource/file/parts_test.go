@@ -16,7 +16,7 @@ import (
 
 const conf = "/etc/app.conf"
 
-func whole(path, content string) *agentv1.File {
+func wholeFile(path, content string) *agentv1.File {
 	return &agentv1.File{Path: path, Source: &agentv1.File_Content{Content: []byte(content)}}
 }
 
@@ -25,8 +25,8 @@ func withLine(line string) *agentv1.File {
 	return &agentv1.File{Path: conf, Source: &agentv1.File_Parts{Parts: &agentv1.Parts{Parts: []*agentv1.Part{part}}}}
 }
 
-// run does to each resource what a runner does, and returns the differences and the last error.
-func run(t *testing.T, h *host.Host, s *desired.State) (diffs string, last error) {
+// convergeOnce checks, validates and applies each resource as the runner does. It returns the differences and the last error.
+func convergeOnce(t *testing.T, h *host.Host, s *desired.State) (diffs string, last error) {
 	t.Helper()
 	for _, r := range file.New(s, h) {
 		d, err := r.Check(t.Context())
@@ -42,11 +42,11 @@ func run(t *testing.T, h *host.Host, s *desired.State) (diffs string, last error
 	return diffs, last
 }
 
-// settles requires that one run leaves conf with a content, and that the next finds nothing to do.
-func settles(t *testing.T, h *host.Host, want string, files ...*agentv1.File) {
+// wantConverged converges the given files, and expects conf to contain want and a second run to find no difference.
+func wantConverged(t *testing.T, h *host.Host, want string, files ...*agentv1.File) {
 	t.Helper()
-	_, err := run(t, h, state(files...))
-	again, _ := run(t, h, state(files...))
+	_, err := convergeOnce(t, h, state(files...))
+	again, _ := convergeOnce(t, h, state(files...))
 	if got, _ := h.ReadFile(conf); string(got) != want || err != nil || again != "" {
 		t.Fatalf("got %q, error %v and then the difference %q, want %q", got, err, again, want)
 	}
@@ -56,20 +56,20 @@ func settles(t *testing.T, h *host.Host, want string, files ...*agentv1.File) {
 func TestOnlyOurPartsLeaveAFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, conf, "port 1\n")
-	settles(t, &h, "port 2\n", withLine("port 2"))
+	wantConverged(t, &h, "port 2\n", withLine("port 2"))
 	hosttest.Write(t, h, conf, "theirs\nport 2\n")
-	settles(t, &h, "theirs\nport 3\n", withLine("port 3"))
-	settles(t, &h, "ours\n", whole(conf, "ours\n"))
-	settles(t, &h, "theirs\nport 4\n", withLine("port 4"))
-	settles(t, &h, "theirs\nport 1\n")
+	wantConverged(t, &h, "theirs\nport 3\n", withLine("port 3"))
+	wantConverged(t, &h, "ours\n", wholeFile(conf, "ours\n"))
+	wantConverged(t, &h, "theirs\nport 4\n", withLine("port 4"))
+	wantConverged(t, &h, "theirs\nport 1\n")
 }
 
 func TestPartsNeedTheirFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	if _, err := run(t, &h, state(withLine("port 2"))); err == nil || !strings.Contains(err.Error(), "does not exist") {
+	if _, err := convergeOnce(t, &h, state(withLine("port 2"))); err == nil || !strings.Contains(err.Error(), "does not exist") {
 		t.Errorf("got %v, want that the file does not exist", err)
 	}
-	settles(t, &h, "", withLine(""))
+	wantConverged(t, &h, "", withLine(""))
 }
 
 func TestDiffOfPartsHidesAPrivateFile(t *testing.T) {
@@ -78,7 +78,7 @@ func TestDiffOfPartsHidesAPrivateFile(t *testing.T) {
 	if err := h.WriteFile(conf, []byte("port hush\n"), host.Attributes{Mode: 0o640}); err != nil {
 		t.Fatal(err)
 	}
-	if diff, err := run(t, &h, state(withLine("port 2"))); err != nil || diff == "" || strings.Contains(diff, "hush") {
+	if diff, err := convergeOnce(t, &h, state(withLine("port 2"))); err != nil || diff == "" || strings.Contains(diff, "hush") {
 		t.Errorf("got %q, %v, want a difference without the old line", diff, err)
 	}
 }
@@ -88,11 +88,11 @@ func TestWhatAProgramWroteSurvivesIfMissing(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, conf, "shipped")
 	hosttest.Write(t, h, "/var/lib/dpkg/status", fmt.Sprintf("Conffiles:\n %s %x\n", conf, md5.Sum([]byte("shipped"))))
-	seed := whole(conf, "seed")
+	seed := wholeFile(conf, "seed")
 	seed.IfMissing = true
-	settles(t, &h, "seed", seed)
-	settles(t, &h, "ours", whole(conf, "ours"))
+	wantConverged(t, &h, "seed", seed)
+	wantConverged(t, &h, "ours", wholeFile(conf, "ours"))
 	hosttest.Write(t, h, conf, "rewritten")
-	settles(t, &h, "rewritten", seed)
-	settles(t, &h, "rewritten")
+	wantConverged(t, &h, "rewritten", seed)
+	wantConverged(t, &h, "rewritten")
 }

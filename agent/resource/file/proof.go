@@ -14,7 +14,8 @@ import (
 
 var proofs = []prove.Proof{{Name: agentv1.Proof_FILES, Covers: []string{"file"}, Waits: true, Observe: observe, Expiries: expiries}}
 
-// observe compares literal content and link targets, and only the file type of everything else. It does not read secrets.
+// observe verifies the manifest's files on disk. It compares literal content and link targets, and only the file type of everything
+// else. It does not read secrets.
 func observe(p *prove.Round) prove.Verdict {
 	if len(p.State.Pool.GetFiles()) == 0 {
 		return prove.Nothing

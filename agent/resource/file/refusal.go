@@ -14,7 +14,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// refusal puts a command's refusal into its own words.
+// refusal returns the error for a failed validate command. It quotes the command's output, with secrets masked.
 func refusal(subject string, r host.Result, hide mask.Set) error {
 	output := strings.ToValidUTF8(hide.Replace(string(r.Stdout)+"\n"+string(r.Stderr)), "?")
 	var lines []string
@@ -32,9 +32,9 @@ func refusal(subject string, r host.Result, hide mask.Set) error {
 	}}
 }
 
-// hider returns what takes the pool's secrets out of a command's output. Parsers quote the line or the word at which they stop, so it
-// also hides each word of a secret, and each line of a file with secrets, where a template may have encoded one.
-func (g *gate) hider(ctx context.Context) (mask.Set, error) {
+// secretMasks returns the masks that remove the pool's secrets from a command's output. Parsers quote the line or word at which they
+// fail, so the masks also cover each word of a secret, and each line of a file with secrets, where a template may have encoded one.
+func (g *gate) secretMasks(ctx context.Context) (mask.Set, error) {
 	masks := mask.Set{}
 	for _, f := range g.files {
 		if f.want.Secret != "" {

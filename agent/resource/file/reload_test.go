@@ -15,7 +15,7 @@ import (
 func TestSystemdIsReloadedForItsFiles(t *testing.T) {
 	for path, want := range map[string]bool{"/etc/systemd/system/cron.service.d/x.conf": true, "/etc/cron.d/x": false} {
 		h, _, units := hosttest.New(t)
-		accounts(t, h.Root)
+		writeAccounts(t, h.Root)
 		reloads := func(s *desired.State) bool {
 			before := len(units.Log())
 			ordered, _ := converge.Order(file.New(s, &h))

@@ -16,14 +16,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// notes is the persistent list of paths that the agent changed. It reveals which ones have left the manifest.
-type notes struct {
+// managedPaths is the persistent list of paths that the agent has changed. It is used to find the files that were removed from the
+// manifest.
+type managedPaths struct {
 	host *host.Host
 	mu   sync.Mutex
 }
 
 // recordParents records the missing parent directories of a path, before they are created.
-func (n *notes) recordParents(to string) error {
+func (n *managedPaths) recordParents(to string) error {
 	for dir := path.Dir(to); dir != "/" && !conffile.Exists(n.host, dir); dir = path.Dir(dir) {
 		if err := conffile.Ours(n.host, dir); err != nil {
 			return err
@@ -36,13 +37,13 @@ func (n *notes) recordParents(to string) error {
 }
 
 // read returns the recorded paths. A corrupt record counts as empty, so its files are left alone.
-func (n *notes) read() (paths []string, err error) {
+func (n *managedPaths) read() (paths []string, err error) {
 	err = conffile.LoadJSON(n.host, conffile.NotesPath, conffile.MaxRecord, &paths)
 	return paths, err
 }
 
 // set adds or removes a path.
-func (n *notes) set(name string, ours bool) error {
+func (n *managedPaths) set(name string, ours bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	paths, err := n.read()
@@ -57,14 +58,14 @@ func (n *notes) set(name string, ours bool) error {
 	return conffile.SaveJSON(n.host, conffile.NotesPath, paths)
 }
 
-// has reports whether a path is recorded. The next write reports an error.
-func (n *notes) has(name string) bool {
+// has reports whether a path is recorded. It ignores read errors, which the next write reports.
+func (n *managedPaths) has(name string) bool {
 	paths, _ := n.read()
 	return slices.Contains(paths, name)
 }
 
 // disown leaves a recorded path to others: it will be neither restored nor removed.
-func (n *notes) disown(name string) error {
+func (n *managedPaths) disown(name string) error {
 	if !n.has(name) {
 		return nil
 	}
@@ -74,8 +75,8 @@ func (n *notes) disown(name string) error {
 	return n.set(name, false)
 }
 
-// left returns a resource for each recorded path that is no longer in the manifest.
-func left(h *host.Host, n *notes, pool *agentv1.PoolComponent, services *starts.Pool) (list []*unlisted) {
+// unlistedFiles returns a resource for each recorded path that is no longer in the manifest.
+func unlistedFiles(h *host.Host, n *managedPaths, pool *agentv1.PoolComponent, services *starts.Pool) (list []*unlisted) {
 	paths, err := n.read()
 	if err != nil {
 		return nil // every Apply of a file reports the error
@@ -89,7 +90,7 @@ func left(h *host.Host, n *notes, pool *agentv1.PoolComponent, services *starts.
 	places := resource.Places(pool)
 	paths = slices.DeleteFunc(paths, func(path string) bool { return places[path] })
 	for _, path := range paths {
-		one := &unlisted{host: h, path: path, notes: n, pool: services, after: []string{"service/left"}}
+		one := &unlisted{host: h, path: path, managed: n, pool: services, after: []string{"service/left"}}
 		for _, other := range paths {
 			if below(other, path) {
 				one.after = append(one.after, "file/"+other)
@@ -102,12 +103,12 @@ func left(h *host.Host, n *notes, pool *agentv1.PoolComponent, services *starts.
 
 // unlisted restores the original of a file that is no longer in the manifest.
 type unlisted struct {
-	host  *host.Host
-	path  string
-	notes *notes
-	pool  *starts.Pool
-	gate  *gate
-	after []string
+	host    *host.Host
+	path    string
+	managed *managedPaths
+	pool    *starts.Pool
+	gate    *gate
+	after   []string
 }
 
 // Name implements converge.Resource.
@@ -124,11 +125,11 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if hasParts(g.host, g.path) {
 		return converge.Diff{Text: g.path + ": is not listed any more: the manifest's parts are taken out"}, nil
 	}
-	paths, err := g.notes.read()
+	paths, err := g.managed.read()
 	if err != nil || !slices.Contains(paths, g.path) {
 		return converge.Diff{}, err
 	}
-	// A directory waits until its unlisted entries are gone, which may need the machine's turn.
+	// A directory waits until its unlisted entries are gone, whose removal may be deferred because it restarts a service.
 	if slices.ContainsFunc(paths, func(other string) bool { return below(other, g.path) }) {
 		return converge.Diff{}, nil
 	}
@@ -155,11 +156,11 @@ func (g *unlisted) Apply(ctx context.Context) error {
 	if err := systemdunit.Change(ctx, g.host, g.path, func() error { return g.write(ctx) }); err != nil {
 		return err
 	}
-	return g.notes.set(g.path, false)
+	return g.managed.set(g.path, false)
 }
 
 func (g *unlisted) write(context.Context) error {
-	if err := removeParts(g.host, g.path); err != nil || !g.notes.has(g.path) {
+	if err := removeParts(g.host, g.path); err != nil || !g.managed.has(g.path) {
 		return err
 	}
 	return conffile.GiveBack(g.host, g.path)

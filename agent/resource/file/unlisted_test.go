@@ -15,11 +15,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// What leaves the manifest leaves the machine: what was there before comes back.
+// Paths that the agent created are removed when they leave the manifest, except directories in which others have put files.
 // Safeguard: An overwritten file's original is restored when its entry leaves the manifest.
 func TestWhatLeavesTheManifest(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	on := func(name string) string { return filepath.Join(h.Root, name) }
 	hosttest.Write(t, h, "etc/theirs", "theirs")
 	hosttest.Write(t, h, "etc/removed", "theirs")
@@ -35,7 +35,7 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 	directory := &agentv1.File_Directory{Directory: true}
 	settle := func(files ...*agentv1.File) string {
 		t.Helper()
-		var said []string
+		var diffs []string
 		list, err := converge.Order(file.New(state(files...), &h))
 		if err != nil {
 			t.Fatal(err)
@@ -43,7 +43,7 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 		for _, r := range list {
 			d, err := r.Check(t.Context())
 			if err == nil && !d.Empty() {
-				said = append(said, d.Text)
+				diffs = append(diffs, d.Text)
 				err = r.Apply(t.Context())
 			}
 			if err != nil {
@@ -53,7 +53,7 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 				t.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
 			}
 		}
-		return strings.Join(said, "\n")
+		return strings.Join(diffs, "\n")
 	}
 	settle(known, &agentv1.File{Path: "/etc/theirs", Source: content}, &agentv1.File{Path: "/etc/removed", Source: &agentv1.File_Absent{Absent: true}},
 		&agentv1.File{Path: "/etc/new/way/f", Source: content}, &agentv1.File{Path: "/srv/a", Source: directory}, &agentv1.File{Path: "/srv/b", Source: directory})
@@ -62,21 +62,21 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 	for name, want := range map[string]string{"etc/theirs": "theirs", "etc/removed": "theirs", "etc/known": "ours", "etc/new": "", "srv/a": "", "srv/b/data": "of people"} {
 		now, err := os.ReadFile(on(name))
 		if string(now) != want || (want == "") != errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s: %q, %v", name, now, err)
+			t.Errorf("%s: %q, %v; want %q", name, now, err, want)
 		}
 	}
 	if st, err := os.Stat(on("etc/theirs")); err != nil || st.Mode().Perm() != 0o640 {
-		t.Errorf("mode: %v, %v", st.Mode(), err)
+		t.Errorf("mode: %v, %v; want the original 0640", st.Mode(), err)
 	}
-	if said := settle(); said != "" {
-		t.Errorf("again: %s", said)
+	if diffs := settle(); diffs != "" {
+		t.Errorf("second run: %s, want no difference", diffs)
 	}
 }
 
-// A service that was started with a file is restarted without it, in the machine's turn.
+// Removing a file from the manifest restarts only the services that were started with it.
 func TestAFileThatLeavesInterruptsWhoReadIt(t *testing.T) {
 	h, _, u := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	s := state(&agentv1.File{Path: "/etc/f", Source: &agentv1.File_Content{Content: []byte("ours")}})
 	if err := file.New(s, &h)[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
@@ -89,14 +89,14 @@ func TestAFileThatLeavesInterruptsWhoReadIt(t *testing.T) {
 	s.Pool.Files, s.Pool.Services = nil, []*agentv1.Service{{Name: "a.service", Running: true}, {Name: "b.service", Running: true}}
 	r := file.New(s, &h)[0]
 	if what, err := r.(converge.Interrupting).Interrupts(t.Context()); err != nil || what != "restart a.service: /etc/f is not listed any more" {
-		t.Errorf("interrupts %q, %v", what, err)
+		t.Errorf("interrupts %q, %v; want a restart of a.service", what, err)
 	}
 }
 
-// What goes may wait for its service: its directory goes after it, however long that takes.
+// The removal of a file may be deferred for its service. Its directory reports no difference until the file is gone.
 func TestADirectoryGoesAfterWhatIsInIt(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	for _, r := range file.New(state(&agentv1.File{Path: "/etc/d", Source: &agentv1.File_Directory{Directory: true}}, &agentv1.File{Path: "/etc/d/f", Source: &agentv1.File_Content{Content: []byte("ours")}}), &h) {
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
@@ -107,7 +107,7 @@ func TestADirectoryGoesAfterWhatIsInIt(t *testing.T) {
 		gone[r.Name()] = r
 	}
 	if d, err := gone["file//etc/d"].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("directory with its file: %q, %v; want no difference", d.Text, err)
 	}
 	for _, name := range []string{"file//etc/d/f", "file//etc/d"} {
 		if d, err := gone[name].Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "it is removed") {
@@ -118,14 +118,15 @@ func TestADirectoryGoesAfterWhatIsInIt(t *testing.T) {
 		}
 	}
 	if _, err := os.Stat(filepath.Join(h.Root, "etc/d")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory: %v", err)
+		t.Errorf("Stat of the directory = %v, want it removed", err)
 	}
 }
 
-// A file that somebody put where the manifest wants none, in a directory of ours, keeps neither itself nor the directory.
+// If somebody creates a file that the manifest marks absent, in a directory that the agent created, the file is not restored later and
+// does not prevent the directory's removal.
 func TestWhatWasUnwantedDoesNotComeBack(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	accounts(t, h.Root)
+	writeAccounts(t, h.Root)
 	apply := func(files ...*agentv1.File) {
 		t.Helper()
 		list, err := converge.Order(file.New(state(files...), &h))
@@ -147,7 +148,7 @@ func TestWhatWasUnwantedDoesNotComeBack(t *testing.T) {
 	apply(listed...)
 	apply()
 	if _, err := os.Stat(filepath.Join(h.Root, "etc/d")); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("the directory: %v", err)
+		t.Errorf("Stat of the directory = %v, want it removed", err)
 	}
 }
 
