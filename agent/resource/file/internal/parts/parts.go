@@ -1,6 +1,11 @@
-// Package parts puts lines and marked blocks into a text that others own, and takes them out again. It does no I/O.
+// Package parts inserts lines and marked blocks into a file that the agent does not manage as a whole, and removes them again. It does
+// no I/O. A block looks like this:
 //
-// Other lines keep their bytes and their order. New lines end as the text's first line does, with LF or CRLF. Editing is safe to repeat
+//	# BEGIN provisionr MARKER
+//	...
+//	# END provisionr MARKER
+//
+// Other lines keep their bytes and their order. New lines end as the text's first line does, with LF or CRLF. [Edit] is safe to repeat
 // with the changes that it returned, whether or not the edited text was stored.
 package parts
 
@@ -19,23 +24,23 @@ type Part struct {
 	Line, Block string
 	// Match selects the lines that Line replaces, and Before the line before which the part is added. Either may be nil.
 	Match, Before *regexp.Regexp
-	// Marker and Comment make up the marks of a block.
+	// Marker names a block in its BEGIN and END lines, and Comment is the comment prefix of those lines (default "#").
 	Marker, Comment string
 }
 
-// Change is one thing that a part did to the text, with all that it takes to undo it.
+// Change records one modification that a part made to the text, with everything needed to undo it.
 type Change struct {
 	// Part identifies the part.
 	Part string `json:"part"`
 	// Marks are those of a block that was added.
 	Marks *marks `json:"marks,omitempty"`
 	// Put is a line that was added, and Took one that was removed. With both, one replaced the other.
-	Put  string `json:"put,omitempty"`
-	Took *taken `json:"took,omitempty"`
+	Put  string       `json:"put,omitempty"`
+	Took *removedLine `json:"took,omitempty"`
 }
 
-// taken is a line and where it was.
-type taken struct {
+// removedLine is a line that was removed, and its former position.
+type removedLine struct {
 	Text string `json:"text"`
 	// After is the line before it, Index its position, and Count how many lines had its text.
 	After string `json:"after"`
@@ -53,7 +58,7 @@ func (p Part) marks() marks {
 	return marks{mark("BEGIN"), mark("END")}
 }
 
-// id is the same for a block whatever it holds, so that a block changes in place.
+// id identifies the part in a Change. A block's ID does not depend on its content, so that a changed block stays in place.
 func (p Part) id() string {
 	if p.Block != "" {
 		return p.marks()[0]
@@ -61,7 +66,8 @@ func (p Part) id() string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %v %v", p.Line, p.Match, p.Before)))
 }
 
-// Edit returns content with the wanted parts and without those that only earlier has, and the changes that are in force then.
+// Edit applies the wanted parts to content, after undoing the earlier changes of parts that are not wanted any more. It returns the new
+// content, and the changes to pass as earlier next time.
 func Edit(content string, wanted []Part, earlier []Change) (edited string, changes []Change, err error) {
 	t := parse(content)
 	stale := func(c Change) bool {
@@ -77,15 +83,15 @@ func Edit(content string, wanted []Part, earlier []Change) (edited string, chang
 	}
 	e := editor{text: t, wanted: wanted, changes: slices.DeleteFunc(slices.Clone(earlier), stale)}
 	for i, p := range wanted {
-		apply := e.line
+		apply := e.applyLine
 		if p.Block != "" {
-			apply = e.block
+			apply = e.applyBlock
 		}
 		made, err := apply(i)
 		if err != nil {
 			return "", nil, err
 		}
-		// A repair is not recorded: what comes back is what was there first.
+		// Record only a part's first application and not later repairs, so that undoing it restores the original lines.
 		if id := p.id(); !slices.ContainsFunc(e.changes, func(c Change) bool { return c.Part == id }) {
 			for _, c := range made {
 				c.Part = id
@@ -102,7 +108,7 @@ type editor struct {
 	changes []Change
 }
 
-func (e *editor) block(n int) ([]Change, error) {
+func (e *editor) applyBlock(n int) ([]Change, error) {
 	p := e.wanted[n]
 	m := p.marks()
 	body := parse(p.Block).lines
@@ -125,8 +131,9 @@ func (e *editor) block(n int) ([]Change, error) {
 	return []Change{{Marks: &m}}, nil
 }
 
-// line puts a line in the place of the first that matches, unless it is there, and removes all others that match.
-func (e *editor) line(n int) (made []Change, err error) {
+// applyLine replaces the first matching line by the part's line, or adds that line, unless it is already there. It removes all other
+// matching lines.
+func (e *editor) applyLine(n int) (made []Change, err error) {
 	p := e.wanted[n]
 	if strings.ContainsAny(p.Line, "\r\n") {
 		return nil, errors.New("a line contains a line break")

@@ -38,7 +38,7 @@ func TestPartsComeOnceAndLeaveNoTrace(t *testing.T) {
 			if got != c.want || again != c.want {
 				t.Errorf("got %q and then %q, want %q", got, again, c.want)
 			}
-			// The second is what a crash before the write leaves.
+			// Undo must also work on the unedited content, which a crash before the write leaves.
 			for _, from := range []string{got, c.content} {
 				if back, _ := mustEdit(t, from, changes); back != c.content {
 					t.Errorf("taken out of %q: got %q, want %q", from, back, c.content)

@@ -11,13 +11,14 @@ import (
 
 var isMark = regexp.MustCompile(`^\S+ (BEGIN|END) provisionr( \S+)?$`)
 
+// text is a file split into lines. It may contain blocks that the agent manages, each between a BEGIN and an END line (the marks).
 type text struct {
 	lines []line
-	// end is that of new lines.
+	// end is the line ending for new lines.
 	end string
 }
 
-// line is split from its end, which the last one may lack.
+// line is a line's text and its ending, which the last line may lack.
 type line struct{ text, end string }
 
 func parse(content string) *text {
@@ -89,7 +90,8 @@ func (t *text) count(text string) (n int) {
 	return n
 }
 
-// span returns the lines of a block with its marks, which are none if it is missing. To guess at broken marks could cost others' lines.
+// span returns the range of a block's lines, including its marks, or an empty range if it is missing. Broken marks are an error,
+// because guessing could delete lines that are not part of the block.
 func (t *text) span(m marks) (from, to int, err error) {
 	begins, ends := t.count(m[0]), t.count(m[1])
 	if begins+ends == 0 {
@@ -102,8 +104,8 @@ func (t *text) span(m marks) (from, to int, err error) {
 	return from, last + 1, nil
 }
 
-func (t *text) describe(i int) *taken {
-	took := &taken{Text: t.lines[i].text, Index: i, Count: t.count(t.lines[i].text)}
+func (t *text) describe(i int) *removedLine {
+	took := &removedLine{Text: t.lines[i].text, Index: i, Count: t.count(t.lines[i].text)}
 	if i > 0 {
 		took.After = t.lines[i-1].text
 	}
@@ -132,7 +134,7 @@ func (t *text) undo(c Change) error {
 }
 
 // formerPlace returns the nearest place after a line's former neighbour, or else its former position.
-func (t *text) formerPlace(took *taken) int {
+func (t *text) formerPlace(took *removedLine) int {
 	var places []int
 	for i, text := range t.outsideBlocks() {
 		if text == took.After {
