@@ -15,7 +15,8 @@ const (
 	googleName = "google-disk-"
 )
 
-// attachedNumbers maps kernel names to positions in hardware.disks, for disks whose cloud attachment name reveals it.
+// attachedNumbers maps the kernel's names of disks, such as sdb, to their positions in the manifest's hardware.disks. It covers the
+// disks for which the cloud reveals how they were attached.
 func attachedNumbers(root *os.Root, names []string, identify func(*os.File) ([]byte, error)) map[string]int {
 	links, _ := fs.ReadDir(root.FS(), byID) // the directory may not exist
 	numbers := volumeNumbers(root, links)

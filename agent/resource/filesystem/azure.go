@@ -28,9 +28,9 @@ func azureDisk(root *os.Root, name string) (position int, temporary bool) {
 	if tag, _ := root.ReadFile("sys/class/dmi/id/chassis_asset_tag"); strings.TrimSpace(string(tag)) != azureAssetTag {
 		return 0, false
 	}
-	model := attribute(root, name, "device/model")
+	model := sysfsAttribute(root, name, "device/model")
 	if model == azureManaged {
-		return max(0, int(number(root, name, "nsid"))-1), false // Namespace 1 is the root disk.
+		return max(0, int(sysfsNumber(root, name, "nsid"))-1), false // Namespace 1 is the root disk.
 	}
 	target, _ := root.Readlink("sys/class/block/" + name)
 	scsi := scsiPath.FindStringSubmatch(target)
@@ -41,5 +41,7 @@ func azureDisk(root *os.Root, name string) (position int, temporary bool) {
 	if azureData.MatchString(scsi[1]) {
 		return lun + 1, false
 	}
-	return 0, strings.HasPrefix(scsi[1], azureResource) || strings.HasPrefix(scsi[1], azureSystem) && lun == 1
+	resourceDiskGen1 := strings.HasPrefix(scsi[1], azureResource)
+	besideRootDisk := strings.HasPrefix(scsi[1], azureSystem) && lun == 1
+	return 0, resourceDiskGen1 || besideRootDisk
 }

@@ -6,7 +6,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestDisksAtAzure: disk 1 is kept and not yet attached, and no temporary disk may take its place.
+// Each case attaches the disks a, b and c, and lists the expected names of disks 1 to 3. Disk 1 is not attached yet, and Azure's
+// temporary disk must not be taken for it.
 func TestDisksAtAzure(t *testing.T) {
 	type attached [3]func(m *machine, name string)
 	scsi := func(controller, address string) func(*machine, string) {
@@ -50,7 +51,7 @@ func TestDisksAtAzure(t *testing.T) {
 				t.Errorf("%s: disk %d is %q, %v; want %q", name, i+1, got, err, want)
 			}
 		}
-		// An agent of 0.2.0 counted the temporary disk.
+		// Agents of 0.2.0 did number the temporary disk. A file system that is already on it must stay there.
 		if err := m.patch("dev/a", 0, ext4(someUUID, "data")); err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/proc"
 )
 
-// accessServices match the services through which people and servers reach a machine, and what those rely on.
+// accessServices match the services through which operators and servers reach a machine, and their prerequisites. They must start even
+// if a disk is missing.
 var accessServices = []string{
 	"provisionr-*", "ssh", "ssh@*", "sshd", "sshd@*", "sshd-keygen*", "*getty*", "sssd*", "nslcd", "systemd-*", "dbus*", "polkit",
 	"chrony", "chronyd", "wg-quick@*", "openvpn*", "tailscaled", "cloud-config", "cloud-final", "cloud-init*",
@@ -34,12 +35,13 @@ func preparesMachine(d host.Detail) bool {
 type dependent struct {
 	// listed means that the pool lists it, or a unit that it belongs to.
 	listed bool
-	// refused means that it is down because an assertion failed.
+	// refused means that the service is down because a systemd assertion failed.
 	refused bool
 }
 
-// dependents returns the pool's services with their parts, those that its timers and sockets start, and any other service that uses one
-// of the paths. Known services stay dependent while they exist, since they use nothing when they are down.
+// dependents returns the services that must not start unless the mount points in paths are mounted: the manifest's services, the units
+// that belong to them or that they trigger, and any other service with a process that uses one of the paths. The services in known,
+// which were found earlier, stay in the result while they exist, because a stopped service has no processes to inspect.
 func (r requirements) dependents(ctx context.Context, paths, known []string) (map[string]dependent, error) {
 	if len(paths) == 0 {
 		return nil, nil

@@ -51,14 +51,14 @@ func parseMounts(info string) []mount {
 	return list
 }
 
-// virtual lists the name prefixes of block devices that are not physical disks.
-var virtual = []string{"loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd", "drbd", "bcache", "mtdblock", "rbd"}
+// virtualDevicePrefixes lists the name prefixes of block devices that are not physical disks.
+var virtualDevicePrefixes = []string{"loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd", "drbd", "bcache", "mtdblock", "rbd"}
 
-// system lists the mount points that make a disk a system disk.
-var system = []string{"/", "/boot", "/boot/efi", "/efi", "/usr", "/var"}
+// systemMountPoints lists the mount points that make a disk a system disk.
+var systemMountPoints = []string{"/", "/boot", "/boot/efi", "/efi", "/usr", "/var"}
 
 // disks returns the non-system disks, sorted.
-func disks(root *os.Root, own map[string]bool, identify func(*os.File) ([]byte, error)) ([]disk, error) {
+func disks(root *os.Root, isSystem map[string]bool, identify func(*os.File) ([]byte, error)) ([]disk, error) {
 	entries, err := fs.ReadDir(root.FS(), "sys/block")
 	if err != nil {
 		return nil, errs.New(errs.Internal, "cannot list the disks: %w", err)
@@ -67,18 +67,18 @@ func disks(root *os.Root, own map[string]bool, identify func(*os.File) ([]byte, 
 	var names []string
 	for _, e := range entries {
 		name := e.Name()
-		if slices.ContainsFunc(virtual, func(begin string) bool { return strings.HasPrefix(name, begin) }) {
+		if slices.ContainsFunc(virtualDevicePrefixes, func(begin string) bool { return strings.HasPrefix(name, begin) }) {
 			continue
 		}
-		if own[name] || number(root, name, "ro") == 1 || number(root, name, "removable") == 1 {
+		if isSystem[name] || sysfsNumber(root, name, "ro") == 1 || sysfsNumber(root, name, "removable") == 1 {
 			continue
 		}
-		// Such as cloud-init's seed, whose serial would also keep the data disks from being sorted by theirs.
-		if number(root, name, "size")*sector < minDevice {
+		// Skip tiny disks such as cloud-init's seed, whose serial would also prevent sorting the data disks by serial.
+		if sysfsNumber(root, name, "size")*sector < minDevice {
 			continue
 		}
 		// Instance storage is not part of hardware.disks, and is empty after each stop.
-		if attribute(root, name, "device/model") == ephemeralModel {
+		if sysfsAttribute(root, name, "device/model") == ephemeralModel {
 			continue
 		}
 		names = append(names, name)
@@ -95,10 +95,10 @@ func disks(root *os.Root, own map[string]bool, identify func(*os.File) ([]byte, 
 
 // serialOf returns a disk's serial number, or "". Virtio stores it in a different file than other drivers.
 func serialOf(root *os.Root, name string) string {
-	return cmp.Or(attribute(root, name, "serial"), attribute(root, name, "device/serial"))
+	return cmp.Or(sysfsAttribute(root, name, "serial"), sysfsAttribute(root, name, "device/serial"))
 }
 
-func attribute(root *os.Root, name, file string) string {
+func sysfsAttribute(root *os.Root, name, file string) string {
 	b, err := root.ReadFile("sys/class/block/" + name + "/" + file)
 	if err != nil {
 		return ""
@@ -106,8 +106,8 @@ func attribute(root *os.Root, name, file string) string {
 	return strings.TrimSpace(string(b))
 }
 
-func number(root *os.Root, name, file string) int64 {
-	n, err := strconv.ParseInt(attribute(root, name, file), 10, 64)
+func sysfsNumber(root *os.Root, name, file string) int64 {
+	n, err := strconv.ParseInt(sysfsAttribute(root, name, file), 10, 64)
 	if err != nil {
 		return 0
 	}
@@ -140,7 +140,7 @@ func sortDisks(list []disk) {
 func systemDisks(root *os.Root, mounted []mount) map[string]bool {
 	set := make(map[string]bool)
 	for _, m := range mounted {
-		if !slices.Contains(system, m.target) {
+		if !slices.Contains(systemMountPoints, m.target) {
 			continue
 		}
 		name := deviceName(root, m.device)

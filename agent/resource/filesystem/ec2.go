@@ -16,8 +16,9 @@ const (
 	deviceAt, deviceSize = 3072, 32
 )
 
-// ec2Numbers returns the numbers of EC2's disks. If all are known to be EBS volumes and none has one of the server's names, a plugin has
-// attached them. It then returns nothing, so that they count in the kernel's order.
+// ec2Numbers maps the kernel's names of EC2 disks to their positions in the manifest's hardware.disks. If all are EBS volumes and none
+// has a device name that the server uses, a provider plugin has attached them. It then returns nil, so that they are numbered in the
+// kernel's order.
 func ec2Numbers(root *os.Root, names []string, identify func(*os.File) ([]byte, error)) map[string]int {
 	numbers, byPlugin := map[string]int{}, true
 	for _, name := range names {
@@ -41,7 +42,7 @@ func ec2Device(root *os.Root, name string, identify func(*os.File) ([]byte, erro
 		uuid, _ := root.ReadFile("sys/hypervisor/uuid") // without it, this is not EC2
 		return name, strings.HasPrefix(string(uuid), "ec2")
 	}
-	if attribute(root, name, "device/model") != volumeModel {
+	if sysfsAttribute(root, name, "device/model") != volumeModel {
 		return "", false
 	}
 	dev, err := root.Open("dev/" + name)

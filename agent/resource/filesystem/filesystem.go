@@ -82,6 +82,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return append(append(list, newRequirements(s, h)...), mounts)
 }
 
+// filesystem is the resource for one entry of the manifest's filesystems. It formats the disk if that is blank, and mounts it through a
+// systemd unit.
 type filesystem struct {
 	host *host.Host
 	want *agentv1.Filesystem
@@ -93,10 +95,10 @@ type filesystem struct {
 	kind, label string
 	unit        string
 	after       []string
-	// mayBeFrozen is set during the final pass of a copy.
+	// mayBeFrozen is set during the final pass of copying the disks to a replacement machine, when the file system may be read-only.
 	mayBeFrozen bool
-	// mayBeMissing is set if the machine has stopped its services and only has to send other file systems. One that was started to
-	// fetch a slot's data lacks the disks that the pool has got since, and the final pass waits until it has converged.
+	// mayBeMissing is set during that pass on the sending machine, for a file system that is not being copied. A machine that was
+	// started only to send old data lacks the disks added to the pool since, and must still converge for the pass to begin.
 	mayBeMissing bool
 	// identify asks the controller of an NVMe disk.
 	identify func(*os.File) ([]byte, error)

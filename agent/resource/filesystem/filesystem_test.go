@@ -42,7 +42,7 @@ func TestMadeAndMounted(t *testing.T) {
 			m.link("dev/disk/by-id/x", "../../vdc")
 			r := m.resource(c.want)
 			if d := check(t, r); !strings.Contains(d, "+ext4 with label") || !strings.Contains(d, "is not mounted") {
-				t.Errorf("before: %q", d)
+				t.Errorf("before: %q, want a new, unmounted file system", d)
 			}
 			if len(m.commands.Lines()) > 0 {
 				t.Errorf("the check ran %q", m.commands.Lines())
@@ -51,29 +51,29 @@ func TestMadeAndMounted(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got := strings.Join(m.commands.Lines(), "; "); !regexp.MustCompile("^" + c.ran + "$").MatchString(got) {
-				t.Errorf("ran %q", got)
+				t.Errorf("ran %q, want %s", got, c.ran)
 			}
 			if got := strings.Join(m.units.Log(), ", "); got != "daemon-reload, enable data.mount, start data.mount" {
-				t.Errorf("units %q", got)
+				t.Errorf("unit operations = %q, want the mount enabled and started", got)
 			}
 			unit, err := os.ReadFile(filepath.Join(m.host.Root, "etc/systemd/system/data.mount"))
 			if err != nil || !regexp.MustCompile(`(?s)What=/dev/disk/by-uuid/[-0-9a-f]{36}\nWhere=/data\nType=ext4\nOptions=defaults,nofail\n.*WantedBy=local-fs.target`).Match(unit) {
-				t.Errorf("unit %s, %v", unit, err)
+				t.Errorf("unit = %s, %v; want a mount of /data by UUID", unit, err)
 			}
 			m.mounted(c.device)
 			if d := check(t, m.resource(c.want)); d != "" {
-				t.Errorf("after: %q", d)
+				t.Errorf("after: %q, want no difference", d)
 			}
-			// Unmounted by hand: mounted again, and not made again.
+			// After a manual unmount, the file system is mounted again without being formatted.
 			m.write("proc/1/mountinfo", rootMount)
 			if d := check(t, r); d != "is not mounted" {
 				t.Errorf("unmounted: %q", d)
 			}
 			m.commands.Reset()
 			if err := r.Apply(t.Context()); err != nil || len(m.commands.Lines()) > 0 {
-				t.Errorf("again: ran %q, %v", m.commands.Lines(), err)
+				t.Errorf("again: ran %q, %v; want no commands", m.commands.Lines(), err)
 			}
-			// Other options are taken up in place.
+			// Changed options are applied by a remount.
 			m.mounted(c.device)
 			c.want.Options = []string{"noatime"}
 			r = m.resource(c.want)
@@ -81,7 +81,7 @@ func TestMadeAndMounted(t *testing.T) {
 				t.Errorf("options: %q", d)
 			}
 			if err := r.Apply(t.Context()); err != nil || m.units.Log()[len(m.units.Log())-1] != "reload-or-restart data.mount" {
-				t.Errorf("units %q, %v", m.units.Log(), err)
+				t.Errorf("units %q, %v; want a reload of the mount", m.units.Log(), err)
 			}
 		})
 	}
@@ -91,10 +91,10 @@ func TestMadeAndMounted(t *testing.T) {
 func TestNothingIsOverwritten(t *testing.T) {
 	gpt := map[int64]string{512: "EFI PART"}
 	for _, c := range []struct {
-		name, says string
-		want       *agentv1.Filesystem
-		on         map[int64]string
-		prepare    func(m *machine)
+		name, wantErr string
+		want          *agentv1.Filesystem
+		on            map[int64]string
+		prepare       func(m *machine)
 	}{
 		{"another label", `ext4 with label "theirs"`, &agentv1.Filesystem{Disk: 1}, map[int64]string{0: string(ext4(someUUID, "theirs"))}, nil},
 		{"another type", "ext4 with label", &agentv1.Filesystem{Disk: 1, Type: "xfs"}, map[int64]string{0: string(ext4(someUUID, "data"))}, nil},
@@ -125,20 +125,20 @@ func TestNothingIsOverwritten(t *testing.T) {
 				c.prepare(m)
 			}
 			r := m.resource(c.want)
-			if _, err := r.Check(t.Context()); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("check: %v", err)
+			if _, err := r.Check(t.Context()); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), c.wantErr) {
+				t.Errorf("Check = %v, want Conflict with %q", err, c.wantErr)
 			}
 			if err := r.Apply(t.Context()); !errs.Is(err, errs.Conflict) {
-				t.Errorf("apply: %v", err)
+				t.Errorf("Apply = %v, want Conflict", err)
 			}
 			if len(m.commands.Lines()) > 0 || len(m.units.Log()) > 0 {
-				t.Errorf("ran %q, units %q", m.commands.Lines(), m.units.Log())
+				t.Errorf("ran %q, units %q; want nothing", m.commands.Lines(), m.units.Log())
 			}
 		})
 	}
 }
 
-func TestWhatACrashLeftIsFinished(t *testing.T) {
+func TestInterruptedFormattingIsFinished(t *testing.T) {
 	m := newMachine(t)
 	m.disk("vdb", "s1", 8)
 	mkfs := "mkfs.ext4"
@@ -152,18 +152,18 @@ func TestWhatACrashLeftIsFinished(t *testing.T) {
 		return host.Result{}, m.patch("dev/vdb", 0, ext4(f[6], f[4]))
 	})
 	if err := m.resource(&agentv1.Filesystem{Disk: 1}).Apply(t.Context()); err == nil {
-		t.Fatal("half a file system counts")
+		t.Fatal("Apply succeeded although mkfs was killed")
 	}
-	// Not for another path, and not on another disk.
+	// Only the file system whose formatting was interrupted may overwrite the disk.
 	if err := m.resource(&agentv1.Filesystem{Disk: 1, Path: "/other"}).Apply(t.Context()); !errs.Is(err, errs.Conflict) {
-		t.Errorf("another path: %v", err)
+		t.Errorf("another path: %v, want Conflict", err)
 	}
 	if err := m.resource(&agentv1.Filesystem{Disk: 1}).Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	lines := m.commands.Lines()
 	if len(lines) != 2 || lines[0] != lines[1] {
-		t.Errorf("ran %q", lines)
+		t.Errorf("ran %q, want the same mkfs twice", lines)
 	}
 }
 
@@ -176,11 +176,11 @@ func TestADiskThatOutlivedItsMachineKeepsItsData(t *testing.T) {
 	}
 	r := m.resource(&agentv1.Filesystem{Disk: 1})
 	if err := r.Apply(t.Context()); err != nil || len(m.commands.Lines()) > 0 {
-		t.Errorf("ran %q, %v", m.commands.Lines(), err)
+		t.Errorf("ran %q, %v; want no commands", m.commands.Lines(), err)
 	}
 	m.mounted("vdb")
 	if d := check(t, r); d != "" {
-		t.Errorf("after: %q", d)
+		t.Errorf("after: %q, want no difference", d)
 	}
 }
 
@@ -203,7 +203,7 @@ func TestKeptDiskHasAnotherName(t *testing.T) {
 		}
 	}
 	if ran := m.commands.Lines(); len(ran) != 1 || !strings.Contains(ran[0], "-L logs") || !strings.HasSuffix(ran[0], "/dev/vdb") {
-		t.Errorf("ran %q", ran)
+		t.Errorf("ran %q, want only vdb formatted, for /logs", ran)
 	}
 	unit, err := os.ReadFile(filepath.Join(m.host.Root, "etc/systemd/system/data.mount"))
 	if err != nil || !strings.Contains(string(unit), "What=/dev/disk/by-uuid/"+someUUID+"\n") || !strings.Contains(string(unit), "Wants=systemd-growfs@data.service\n") {
@@ -261,7 +261,7 @@ func TestAnotherNameAfterABoot(t *testing.T) {
 	m.mounted("nvme2n1")
 	p, err := m.resource(&agentv1.Filesystem{Disk: 1}).(*filesystem).plan()
 	if err != nil || p.device != "nvme2n1" || p.uuid != someUUID || !p.mounted || p.make {
-		t.Errorf("plan %+v, %v", p, err)
+		t.Errorf("plan = %+v, %v; want the mounted nvme2n1 left as it is", p, err)
 	}
 }
 
@@ -300,10 +300,10 @@ func TestDiskThatIsNotThere(t *testing.T) {
 	for want, f := range map[string]*agentv1.Filesystem{"disk 2 is not there": {Disk: 2}, "/dev/vdz is not there": {Device: "/dev/vdz"}} {
 		r := m.resource(f)
 		if d := check(t, r); d != want {
-			t.Errorf("check: %q", d)
+			t.Errorf("Check = %q, want %q", d, want)
 		}
 		if err := r.Apply(t.Context()); !errs.Is(err, errs.NotFound) {
-			t.Errorf("apply: %v", err)
+			t.Errorf("Apply = %v, want NotFound", err)
 		}
 	}
 }
@@ -313,18 +313,18 @@ func TestSharedKernelOrderAndTriggers(t *testing.T) {
 	s := &desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Filesystems: []*agentv1.Filesystem{{Path: "/data/x", Disk: 2}, {Path: "/data", Disk: 1}}}}
 	ordered, err := converge.Order(New(s, &m.host))
 	if err != nil || ordered[0].Name() != "filesystem//data" {
-		t.Errorf("order %v, %v", ordered, err)
+		t.Errorf("order = %v, %v; want the parent mount first", ordered, err)
 	}
 	if got := ordered[0].(converge.Triggered).Triggers(); len(got) != 2 || got[0].Name != "data.mount" {
 		t.Errorf("triggers %v", got)
 	}
 	s.Machine.SharedKernel = true
 	if err := New(s, &m.host)[0].Apply(t.Context()); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("shared kernel: %v", err)
+		t.Errorf("shared kernel: %v, want Unsupported", err)
 	}
 }
 
-func TestWhatLeftIsUnmountedAndKept(t *testing.T) {
+func TestUnlistedFileSystemIsUnmountedAndKeepsItsData(t *testing.T) {
 	m := newMachine(t)
 	m.units.Set("data-x.mount", host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	m.units.Set("data.mount", host.Unit{Load: "loaded", Active: "active", File: "enabled"})
@@ -350,12 +350,12 @@ func TestWhatLeftIsUnmountedAndKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d := check(t, r); d != "" {
-		t.Errorf("after: %q", d)
+		t.Errorf("after: %q, want no difference", d)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/systemd/system/theirs.mount")); err != nil {
 		t.Error(err)
 	}
 	if len(m.commands.Lines()) > 0 {
-		t.Errorf("ran %q", m.commands.Lines())
+		t.Errorf("ran %q, want no commands", m.commands.Lines())
 	}
 }

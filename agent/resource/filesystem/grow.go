@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// sector is the unit of sizes in /sys/block, whatever the device's own is.
+	// slack is the unused space from which a partition is grown. It is more than a partition table and alignment leave, and less than
+	// any enlargement.
 	sector = 512
 	// slack is more than a partition table and alignment leave unused, and less than a disk grows by.
 	slack = 512 << 20
@@ -53,7 +54,7 @@ func (d *grownDisk) After() []string { return []string{"filesystem"} }
 
 // layout is a disk and what the pool has on it.
 type layout struct {
-	// name is the kernel's, and size what it believes, in bytes.
+	// name is the kernel's name for the disk, and size the size in bytes that the kernel currently reports.
 	name string
 	size int64
 	// want is the mounted file system that should fill it, or nil. device is the disk or its partition.
@@ -79,7 +80,7 @@ func (d *grownDisk) layout() (l layout, err error) {
 		return l, err
 	}
 	defer root.Close()
-	l.size = number(root, l.name, "size") * sector
+	l.size = sysfsNumber(root, l.name, "size") * sector
 	for _, want := range d.all {
 		at := mountAt(mounted, want.Path)
 		if at == nil && want.Disk == d.number {
@@ -186,8 +187,8 @@ func growPartition(ctx context.Context, h *host.Host, device string) error {
 		return err
 	}
 	defer root.Close()
-	disk, n := wholeOf(root, device), attribute(root, device, "partition")
-	if (number(root, disk, "size")-number(root, device, "size"))*sector < slack {
+	disk, n := wholeOf(root, device), sysfsAttribute(root, device, "partition")
+	if (sysfsNumber(root, disk, "size")-sysfsNumber(root, device, "size"))*sector < slack {
 		return nil
 	}
 	for _, c := range []host.Command{

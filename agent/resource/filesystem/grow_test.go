@@ -33,7 +33,7 @@ func grownTo(t *testing.T, gib uint32, want *agentv1.Filesystem) (*machine, *des
 	}
 }
 
-func (m *machine) shows(gib int64) { m.write("sys/devices/vdb/size", fmt.Sprintln(gib<<21)) }
+func (m *machine) setDiskSize(gib int64) { m.write("sys/devices/vdb/size", fmt.Sprintln(gib<<21)) }
 
 func TestFileSystemGrowsWithItsDisk(t *testing.T) {
 	for ran, want := range map[string]*agentv1.Filesystem{
@@ -42,7 +42,7 @@ func TestFileSystemGrowsWithItsDisk(t *testing.T) {
 		"sfdisk --quiet --no-reread --no-tell-kernel -N 1 /dev/vdb; partx --update --nr 1 /dev/vdb; resize2fs /dev/vdb1": {Disk: 1, Partition: true},
 	} {
 		m, s := grownTo(t, 2, want)
-		m.shows(2)
+		m.setDiskSize(2)
 		r := New(s, &m.host)[1]
 		if d := check(t, r); d != "/data has not grown to 2 GiB" {
 			t.Errorf("before: %q", d)
@@ -51,7 +51,7 @@ func TestFileSystemGrowsWithItsDisk(t *testing.T) {
 			t.Errorf("ran %q, %v; want %s", m.commands.Lines(), err, ran)
 		}
 		if d := check(t, r); d != "" {
-			t.Errorf("after: %q", d)
+			t.Errorf("after: %q, want no difference", d)
 		}
 	}
 }
@@ -59,14 +59,14 @@ func TestFileSystemGrowsWithItsDisk(t *testing.T) {
 func TestDiskThatStaysSmallIsRescannedAndReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, s := grownTo(t, 2, &agentv1.Filesystem{Disk: 1})
-		m.shows(1)
+		m.setDiskSize(1)
 		m.write("sys/devices/vdb/device/rescan", "")
 		err := New(s, &m.host)[1].Apply(t.Context())
 		if err == nil || !strings.Contains(err.Error(), "/dev/vdb still has 1.0 GiB") || len(m.commands.Lines()) > 0 {
 			t.Errorf("got %v after %q, want the size and no command", err, m.commands.Lines())
 		}
 		if asked, err := m.host.ReadFile("/sys/devices/vdb/device/rescan"); string(asked) != "1" {
-			t.Errorf("rescan has %q, %v", asked, err)
+			t.Errorf("rescan has %q, %v; want 1", asked, err)
 		}
 	})
 }
@@ -82,7 +82,7 @@ func TestProofOfSizes(t *testing.T) {
 		{1 << 20, 1 << 20, agentv1.ProofState_PROOF_STATE_FAILED},
 	} {
 		m, s := grownTo(t, c.wanted, &agentv1.Filesystem{Disk: 1})
-		m.shows(int64(c.shown))
+		m.setDiskSize(int64(c.shown))
 		v := observeSizes(&prove.Round{Prover: &prove.Prover{Config: prove.Config{Host: &m.host}}, State: s})
 		if v.State != c.want || !strings.HasPrefix(v.Found, fmt.Sprintf("disk 1 has %d.0 GiB of %d, /data has ", c.shown, c.wanted)) {
 			t.Errorf("%+v: got %+v", c, v)

@@ -22,14 +22,14 @@ func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 	if p.mounted {
 		return f.pool.Under(ctx, "mount "+f.want.Path+" again", "its options change")
 	}
-	if covers, err := f.covers(); err != nil || !covers {
+	if covers, err := f.wouldHideFiles(); err != nil || !covers {
 		return "", err
 	}
 	return f.pool.Under(ctx, "mount over what is in "+f.want.Path, "the file system is new")
 }
 
-// covers reports whether mounting would hide existing files.
-func (f *filesystem) covers() (bool, error) {
+// wouldHideFiles reports whether mounting would hide existing files.
+func (f *filesystem) wouldHideFiles() (bool, error) {
 	files, err := conffile.List(f.host, f.want.Path, "*")
 	if err != nil || len(files) > 0 {
 		return len(files) > 0, err

@@ -25,25 +25,26 @@ func TestWhatAMountInterrupts(t *testing.T) {
 	want := &agentv1.Filesystem{Disk: 1}
 	r := m.resource(want)
 	if got := interrupts(t, r); got != "" {
-		t.Errorf("a new one where nothing is: %q", got)
+		t.Errorf("a mount on an empty directory interrupts %q, want nothing", got)
 	}
 	m.write("data/db/x", "")
 	if got := interrupts(t, r); !strings.HasPrefix(got, "mount over what is in /data under ") {
-		t.Errorf("a new one over data: %q", got)
+		t.Errorf("a mount over data interrupts %q, want the services", got)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := interrupts(t, r); got != "" {
-		t.Errorf("one that fell off: %q", got)
+		t.Errorf("restoring a lost mount interrupts %q, want nothing", got)
 	}
 	m.mounted("vdb")
 	want.Options = []string{"noatime"}
 	if got := interrupts(t, m.resource(want)); !strings.HasPrefix(got, "mount /data again under ") {
-		t.Errorf("other options: %q", got)
+		t.Errorf("new options interrupt %q, want a remount", got)
 	}
 }
 
+// Changing only a mount unit's ordering at boot needs no remount, and so no turn (permission to interrupt services).
 func TestMountOfAnEarlierReleaseIsOrderedWithoutATurn(t *testing.T) {
 	m := newMachine(t)
 	m.disk("vdb", "", 8)
@@ -59,7 +60,7 @@ func TestMountOfAnEarlierReleaseIsOrderedWithoutATurn(t *testing.T) {
 	}
 	m.write(name, strings.Replace(string(unit), beforeServices, "", 1))
 	if diff, turn := check(t, r), interrupts(t, r); !strings.Contains(diff, "+Before=local-fs.target") || turn != "" {
-		t.Errorf("got the difference %q, which interrupts %q", diff, turn)
+		t.Errorf("got the difference %q, which interrupts %q; want a new ordering and no interruption", diff, turn)
 	}
 }
 
@@ -75,6 +76,6 @@ func TestMountBelowALateOneIsReorderedWithoutATurn(t *testing.T) {
 	m.write("etc/fstab", "/dev/sdz1 /mnt auto nofail,_netdev 0 2\n")
 	diff, turn := check(t, r), interrupts(t, r)
 	if !strings.Contains(diff, "-Before=local-fs.target") || !strings.Contains(diff, "+DefaultDependencies=no") || turn != "" {
-		t.Errorf("got the difference %q, which interrupts %q", diff, turn)
+		t.Errorf("got the difference %q, which interrupts %q; want a new ordering and no interruption", diff, turn)
 	}
 }

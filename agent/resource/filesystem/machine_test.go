@@ -118,7 +118,7 @@ func (m *machine) resource(want *agentv1.Filesystem) converge.Resource {
 	return New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Filesystems: []*agentv1.Filesystem{want}}}, &m.host)[0]
 }
 
-// ext4 is the beginning of a file system.
+// ext4 returns the first bytes of an ext4 file system, with a minimal superblock.
 func ext4(uuid, label string) []byte {
 	b := make([]byte, 2048)
 	binary.LittleEndian.PutUint16(b[0x438:], 0xef53)

@@ -47,12 +47,12 @@ func (f *filesystem) make(ctx context.Context, p *plan) error {
 	if _, err := command.Run(ctx, f.host, mkfs(f.kind, f.label, p.uuid, "/dev/"+p.device)); err != nil {
 		return errs.New(errs.Internal, "cannot make file system %s: %w", f.want.Path, err)
 	}
-	on, err := probeDevice(root, p.device)
+	content, err := probeDevice(root, p.device)
 	if err != nil {
 		return err
 	}
-	if on.Type != f.kind || on.UUID != p.uuid {
-		return errs.New(errs.Internal, "cannot make file system %s: afterwards there is %s on /dev/%s", f.want.Path, on, p.device)
+	if content.Type != f.kind || content.UUID != p.uuid {
+		return errs.New(errs.Internal, "cannot make file system %s: afterwards there is %s on /dev/%s", f.want.Path, content, p.device)
 	}
 	return f.records.put(f.want.Path, record{Disk: p.identity, UUID: p.uuid, Made: true})
 }
@@ -64,7 +64,7 @@ func mkfs(kind, label, uuid, device string) host.Command {
 	case "xfs":
 		c.Args = []string{"-q", "-f", "-L", label, "-m", "uuid=" + uuid, device}
 	case "vfat":
-		// I allows a whole disk without a partition table.
+		// -I allows a whole disk without a partition table.
 		c.Args = []string{"-I", "-n", label, "-i", strings.ReplaceAll(uuid, "-", ""), device}
 	default:
 		c.Args = []string{"-q", "-F", "-L", label, "-U", uuid, device}

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// frozenDir has a note for each file system that was made read-only for a copy. A reboot ends both.
+	// frozenDir has a marker file for each file system that was made read-only for a copy. A reboot clears both the markers and the
+	// read-only state.
 	frozenDir = "/run/provisionr-agent/frozen/"
 	// remountTimeout covers writing out all that is cached.
 	remountTimeout = 5 * time.Minute
@@ -21,10 +22,10 @@ const (
 	readOnly = 1
 )
 
-// Mounts measures and freezes file systems for the copy of kept disks.
+// Mounts measures file systems and makes them read-only, so that their data can be copied to a replacement machine.
 type Mounts struct{ Host *host.Host }
 
-// Usage fails unless a file system is mounted at the path.
+// Usage returns the usage of the file system mounted at path. It is an error if path is not a mount point.
 func (m Mounts) Usage(path string) (host.Usage, error) {
 	fs, err := m.statfs(path)
 	return host.UsageOf(fs), err
@@ -50,7 +51,7 @@ func (m Mounts) Freeze(ctx context.Context, path string) error {
 	if err := m.Host.MkdirAll(frozenDir, 0o755); err != nil {
 		return err
 	}
-	if err := m.Host.WriteFile(frozenNote(path), nil, host.Attributes{}); err != nil {
+	if err := m.Host.WriteFile(frozenMarker(path), nil, host.Attributes{}); err != nil {
 		return err
 	}
 	if err := m.remount(ctx, path, "ro"); err != nil {
@@ -67,12 +68,12 @@ func (m Mounts) Thaw(ctx context.Context, path string) error {
 	if err := m.remount(ctx, path, "rw"); err != nil {
 		return fmt.Errorf("cannot make %s writable again: %w", path, err)
 	}
-	return m.Host.Remove(frozenNote(path))
+	return m.Host.Remove(frozenMarker(path))
 }
 
-func (m Mounts) frozen(path string) bool { return conffile.Exists(m.Host, frozenNote(path)) }
+func (m Mounts) frozen(path string) bool { return conffile.Exists(m.Host, frozenMarker(path)) }
 
-func frozenNote(path string) string { return frozenDir + host.UnitForPath(path, "mount") }
+func frozenMarker(path string) string { return frozenDir + host.UnitForPath(path, "mount") }
 
 func (m Mounts) remount(ctx context.Context, path, mode string) error {
 	_, err := command.Run(ctx, m.Host, host.Command{Path: "mount", Args: []string{"-o", "remount," + mode, path}, Timeout: remountTimeout})

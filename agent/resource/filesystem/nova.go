@@ -16,12 +16,13 @@ const unnumbered = -1
 // characters of it.
 var volumeSerial = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]`)
 
-// numberNovaDisks numbers the SCSI volumes of an OpenStack server, and marks its ephemeral, swap and configuration disks as unnumbered.
-// Nova puts those before the volumes (nova/virt/libvirt/blockinfo.py, get_disk_mapping), and gives them no serial. Operators can change
-// the product's name, so a volume gives OpenStack away as well.
+// numberNovaDisks gives the SCSI volumes of an OpenStack server their positions in the manifest's hardware.disks, and marks its
+// ephemeral, swap and configuration disks as unnumbered. Nova puts those before the volumes (nova/virt/libvirt/blockinfo.py,
+// get_disk_mapping), and gives them no serial. OpenStack is recognized by the product name or, since operators can change that, by a
+// volume's serial.
 func numberNovaDisks(root *os.Root, list []disk) {
 	// SCSI disks have their serial in the page "Unit Serial Number" (SPC-4).
-	serial := func(d disk) string { return d.serial + attribute(root, d.name, "device/vpd_pg80") }
+	serial := func(d disk) string { return d.serial + sysfsAttribute(root, d.name, "device/vpd_pg80") }
 	product, _ := root.ReadFile("sys/class/dmi/id/product_name") // not every machine has one
 	volumes := slices.ContainsFunc(list, func(d disk) bool { return volumeSerial.MatchString(serial(d)) })
 	if !volumes && !strings.HasPrefix(string(product), "OpenStack") {
@@ -50,7 +51,8 @@ func numberBySCSIAddress(root *os.Root, list []disk) {
 		if _, err := fmt.Sscanf(path.Base(device), "%d:%d:%d:%d", &host, &channel, &target, &lun); err != nil || d.number > 0 {
 			return
 		}
-		volumes, addresses[d.name] = append(volumes, &list[i]), []int{host, channel, target, lun}
+		volumes = append(volumes, &list[i])
+		addresses[d.name] = []int{host, channel, target, lun}
 	}
 	slices.SortFunc(volumes, func(a, b *disk) int { return slices.Compare(addresses[a.name], addresses[b.name]) })
 	for i, d := range volumes {

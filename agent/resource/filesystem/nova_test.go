@@ -7,6 +7,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// vdb and vdc have no serial, like the ephemeral disks of an OpenStack flavor. Each case lists the expected names of disks 1 to 3.
 func TestDisksOfAFlavorHaveNoNumber(t *testing.T) {
 	const first, second = "f3a1c2d4-55e6-4b7a-9c01-2d3e4f5a6b7c", "0b9e8d7c-6a5f-4e3d-8c2b-1a0f9e8d7c6b"
 	for name, test := range map[string]struct {

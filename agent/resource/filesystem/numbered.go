@@ -8,14 +8,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// numbered returns the kernel's name for a disk number, or "" if the disk is missing. Names can change at boot and kept disks move
-// between machines, so it follows the rules in the package comment.
-func numbered(root *os.Root, list []disk, wanted []*agentv1.Filesystem, made map[string]record, number uint32) string {
+// diskByNumber returns the kernel's name for the disk at a position in the manifest's hardware.disks, or "" if it is missing. Names can
+// change at boot, and disks move between machines. Positions therefore go first to the disks that already contain the wanted file
+// systems, then to the disks whose attachment reveals their number, and last to the remaining disks in order.
+func diskByNumber(root *os.Root, list []disk, wanted []*agentv1.Filesystem, made map[string]record, number uint32) string {
 	last := len(list)
 	for _, d := range list {
 		last = max(last, d.number)
 	}
-	// A machine that recovers a slot's data may have fewer disks than the pool has by now.
+	// A machine that recovers old data may have fewer disks than the manifest lists by now.
 	for _, want := range wanted {
 		last = max(last, int(want.GetDisk()))
 	}
@@ -31,7 +32,7 @@ func numbered(root *os.Root, list []disk, wanted []*agentv1.Filesystem, made map
 	}
 	for _, want := range wanted {
 		if want.GetDisk() > 0 {
-			place(int(want.GetDisk()), diskHolding(root, list, want, made[want.GetPath()]))
+			place(int(want.GetDisk()), diskContaining(root, list, want, made[want.GetPath()]))
 		}
 	}
 	for _, d := range list {
@@ -49,8 +50,8 @@ func numbered(root *os.Root, list []disk, wanted []*agentv1.Filesystem, made map
 	return names[number]
 }
 
-// diskHolding returns the disk with the recorded UUID, or else the only one with the desired type and label, or "".
-func diskHolding(root *os.Root, list []disk, want *agentv1.Filesystem, made record) (name string) {
+// diskContaining returns the disk with the recorded UUID, or else the only one with the desired type and label, or "".
+func diskContaining(root *os.Root, list []disk, want *agentv1.Filesystem, made record) (name string) {
 	several := false
 	for _, d := range list {
 		device := d.name
@@ -68,7 +69,8 @@ func diskHolding(root *os.Root, list []disk, want *agentv1.Filesystem, made reco
 		if on.Type != cmp.Or(want.GetType(), defaultType) || on.Label != labelFor(want) {
 			continue
 		}
-		name, several = d.name, several || name != ""
+		several = several || name != ""
+		name = d.name
 	}
 	if several {
 		return ""
@@ -77,15 +79,15 @@ func diskHolding(root *os.Root, list []disk, want *agentv1.Filesystem, made reco
 }
 
 // probeHeader identifies ext4, xfs and vfat from a device's first block. It ignores errors, because the disk is probed fully before use.
-func probeHeader(root *os.Root, name string) found {
+func probeHeader(root *os.Root, name string) deviceContent {
 	dev, err := root.Open("dev/" + name)
 	if err != nil {
-		return found{}
+		return deviceContent{}
 	}
 	defer dev.Close()
-	head := make([]byte, edge)
+	head := make([]byte, edgeSize)
 	if _, err := io.ReadFull(dev, head[:4096]); err != nil {
-		return found{}
+		return deviceContent{}
 	}
 	return identify(head)
 }

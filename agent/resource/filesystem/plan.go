@@ -24,9 +24,9 @@ func labelFor(want *agentv1.Filesystem) string {
 	return label(want)
 }
 
-// plan holds the current state and the required steps.
+// plan is the current state of one file system's disk, and the steps needed to format and mount it.
 type plan struct {
-	// missing says that there is no such disk.
+	// missing is a message if the disk does not exist, and otherwise empty.
 	missing string
 	// device is the kernel's name of the disk, or of its partition; identity is the disk's.
 	device, identity string
@@ -109,7 +109,7 @@ func (f *filesystem) disk(mounted []mount) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		return numbered(root, list, f.all, made, f.want.Disk), nil
+		return diskByNumber(root, list, f.all, made, f.want.Disk), nil
 	}
 	name, err := resolve(root, f.want.Device)
 	if err != nil || name == "" {
@@ -124,16 +124,17 @@ func (f *filesystem) disk(mounted []mount) (string, error) {
 // identityOf identifies a disk, by serial number if possible, because kernel names can change at boot.
 func identityOf(root *os.Root, name string) string {
 	if serial := serialOf(root, name); serial != "" {
-		return serial + " " + attribute(root, name, "size")
+		return serial + " " + sysfsAttribute(root, name, "size")
 	}
-	return name + "  " + attribute(root, name, "size")
+	return name + "  " + sysfsAttribute(root, name, "size")
 }
 
 // inspect decides what to do with a disk from what is on it.
 func (f *filesystem) inspect(root *os.Root, name, identity string, rec record) (*plan, error) {
 	p := &plan{device: name, identity: identity}
-	begun := rec.describes(identity) && rec.UUID != "" && !rec.Made
-	if begun {
+	// An earlier attempt to format this disk was interrupted, so any unrecognized content is the agent's own.
+	interrupted := rec.describes(identity) && rec.UUID != "" && !rec.Made
+	if interrupted {
 		p.uuid = rec.UUID
 	}
 	if f.want.Partition {
@@ -146,11 +147,11 @@ func (f *filesystem) inspect(root *os.Root, name, identity string, rec record) (
 			return nil, err
 		}
 		switch {
-		case len(parts) == 0 && (on.Type == "" || begun && on.Type == "partition table"):
+		case len(parts) == 0 && (on.Type == "" || interrupted && on.Type == "partition table"):
 			p.make, p.partition = true, true
 			return p, nil
 		case on.Type != "partition table" || len(parts) != 1:
-			return nil, f.refuse(name, on)
+			return nil, f.notBlankError(name, on)
 		}
 		p.device = parts[0]
 	}
@@ -162,32 +163,32 @@ func (f *filesystem) inspect(root *os.Root, name, identity string, rec record) (
 	case on.Type == f.kind && on.UUID != "" && (on.UUID == rec.UUID || on.Label == f.label):
 		p.uuid = on.UUID
 		return p, nil
-	case on.Type == "" && (!f.want.Partition || begun), on.Type == "data" && begun:
+	case on.Type == "" && (!f.want.Partition || interrupted), on.Type == "data" && interrupted:
 		p.make = true
 		return p, nil
 	}
-	return nil, f.refuse(p.device, on)
+	return nil, f.notBlankError(p.device, on)
 }
 
-func (f *filesystem) refuse(name string, on found) error {
+func (f *filesystem) notBlankError(name string, on deviceContent) error {
 	what := cmp.Or(on.String(), "an empty partition")
 	return errs.New(errs.Conflict, "cannot make file system %s on /dev/%s: there is %s already, and what is on a disk is never overwritten", f.want.Path, name, what).
 		WithHint("to discard the data, zero the beginning and the end of /dev/%s, for example with `blkdiscard --zeroout`; to use it, give it the type %s and the label %s", name, f.kind, f.label)
 }
 
-func probeDevice(root *os.Root, name string) (found, error) {
+func probeDevice(root *os.Root, name string) (deviceContent, error) {
 	dev, err := root.OpenFile("dev/"+name, os.O_RDONLY, 0)
 	if err != nil {
-		return found{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
+		return deviceContent{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
 	}
 	defer dev.Close()
 	size, err := dev.Seek(0, io.SeekEnd)
 	if err != nil {
-		return found{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
+		return deviceContent{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
 	}
 	on, err := probe(dev, size)
 	if err != nil {
-		return found{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
+		return deviceContent{}, errs.New(errs.Internal, "cannot inspect /dev/%s: %w", name, err)
 	}
 	return on, nil
 }

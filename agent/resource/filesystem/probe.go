@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	// edge is how many bytes at each end of a device must be zero for it to count as blank. That covers every wipefs(8) signature that
+	// edgeSize is how many bytes at each end of a device must be zero for it to count as blank. That covers every wipefs(8) signature that
 	// can occur alone.
-	edge = 1 << 20
+	edgeSize = 1 << 20
 	// minDevice is the smallest supported device size.
-	minDevice = 2 * edge
+	minDevice = 2 * edgeSize
 )
 
-// found is what is on a device.
-type found struct {
+// deviceContent describes what is on a block device.
+type deviceContent struct {
 	// Type is a mount(8) type or a description such as "partition table". It is "data" for unknown content, and empty if blank.
 	Type string
 	// UUID and Label are set for the types that we make.
 	UUID, Label string
 }
 
-func (f found) String() string {
+func (f deviceContent) String() string {
 	if f.UUID == "" {
 		return f.Type
 	}
@@ -34,14 +34,14 @@ func (f found) String() string {
 }
 
 // probe identifies the content of a device of size bytes.
-func probe(r io.ReaderAt, size int64) (found, error) {
+func probe(r io.ReaderAt, size int64) (deviceContent, error) {
 	if size < minDevice {
-		return found{}, fmt.Errorf("a device of %d bytes is too small", size)
+		return deviceContent{}, fmt.Errorf("a device of %d bytes is too small", size)
 	}
-	head, tail := make([]byte, edge), make([]byte, edge)
-	for at, b := range map[int64][]byte{0: head, size - edge: tail} {
+	head, tail := make([]byte, edgeSize), make([]byte, edgeSize)
+	for at, b := range map[int64][]byte{0: head, size - edgeSize: tail} {
 		if n, err := r.ReadAt(b, at); err != nil && (!errors.Is(err, io.EOF) || n < len(b)) {
-			return found{}, fmt.Errorf("cannot read at %d: %w", at, err)
+			return deviceContent{}, fmt.Errorf("cannot read at %d: %w", at, err)
 		}
 	}
 	if f := identify(head); f.Type != "" {
@@ -49,12 +49,12 @@ func probe(r io.ReaderAt, size int64) (found, error) {
 	}
 	// The backup GPT and some RAID metadata are at the end.
 	if bytes.Contains(tail, []byte("EFI PART")) {
-		return found{Type: "partition table"}, nil
+		return deviceContent{Type: "partition table"}, nil
 	}
 	if !empty(head) || !empty(tail) {
-		return found{Type: "data"}, nil
+		return deviceContent{Type: "data"}, nil
 	}
-	return found{}, nil
+	return deviceContent{}, nil
 }
 
 func empty(b []byte) bool {
@@ -81,26 +81,26 @@ var signatures = []signature{
 	{512, "EFI PART", "partition table"}, {4096, "EFI PART", "partition table"},
 }
 
-// identify recognizes a format from the first edge bytes of a device. An unknown format has an empty type.
-func identify(head []byte) found {
+// identify recognizes a format from the first edgeSize bytes of a device. An unknown format has an empty type.
+func identify(head []byte) deviceContent {
 	for _, s := range signatures {
 		if string(head[s.at:s.at+len(s.bytes)]) == s.bytes {
-			return found{Type: s.name}
+			return deviceContent{Type: s.name}
 		}
 	}
 	switch {
 	case binary.LittleEndian.Uint16(head[0x438:]) == 0xef53:
-		return found{extType(head), uuid(head[0x468:]), text(head[0x478:], 16)}
+		return deviceContent{extType(head), uuid(head[0x468:]), text(head[0x478:], 16)}
 	case string(head[:4]) == "XFSB":
-		return found{"xfs", uuid(head[32:]), text(head[108:], 12)}
+		return deviceContent{"xfs", uuid(head[32:]), text(head[108:], 12)}
 	case head[510] != 0x55 || head[511] != 0xaa:
-		return found{}
+		return deviceContent{}
 	case string(head[82:87]) == "FAT32":
-		return found{"vfat", serial(head[67:]), text(head[71:], 11)}
+		return deviceContent{"vfat", serial(head[67:]), text(head[71:], 11)}
 	case string(head[54:59]) == "FAT12", string(head[54:59]) == "FAT16":
-		return found{"vfat", serial(head[39:]), text(head[43:], 11)}
+		return deviceContent{"vfat", serial(head[39:]), text(head[43:], 11)}
 	}
-	return found{Type: "partition table"}
+	return deviceContent{Type: "partition table"}
 }
 
 // extType distinguishes ext4 from ext2 and ext3 by the extents and 64bit features (ext4 disk layout, s_feature_incompat).

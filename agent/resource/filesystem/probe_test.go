@@ -12,7 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// image is a device of 4 MiB with bytes in places.
+// image returns a 4 MiB disk image that has the given strings at the given offsets, and zeros elsewhere.
 func image(places map[int]string) *bytes.Reader {
 	b := make([]byte, 4<<20)
 	for at, s := range places {
@@ -26,52 +26,53 @@ func TestProbe(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		places map[int]string
-		want   found
+		want   deviceContent
 	}{
-		{"empty", nil, found{}},
-		{"ext4", map[int]string{0: string(ext4(someUUID, "data"))}, found{"ext4", someUUID, "data"}},
-		{"ext3", map[int]string{0x438: "\x53\xef", 0x45c: "\x04"}, found{"ext3", "00000000-0000-0000-0000-000000000000", ""}},
-		{"xfs", map[int]string{0: "XFSB", 32: "\x01\x02", 108: "twelve-chars"}, found{"xfs", "01020000-0000-0000-0000-000000000000", "twelve-chars"}},
-		{"fat32", map[int]string{510: boot, 82: "FAT32   ", 67: "\x78\x56\x34\x12", 71: "DATA       "}, found{"vfat", "1234-5678", "DATA"}},
-		{"fat16", map[int]string{510: boot, 54: "FAT16   ", 39: "\x78\x56\x34\x12", 43: "DATA       "}, found{"vfat", "1234-5678", "DATA"}},
-		{"mbr", map[int]string{510: boot}, found{Type: "partition table"}},
-		{"gpt", map[int]string{510: boot, 512: "EFI PART"}, found{Type: "partition table"}},
-		{"gpt of 4 KiB sectors", map[int]string{4096: "EFI PART"}, found{Type: "partition table"}},
-		{"backup of gpt", map[int]string{4<<20 - 512: "EFI PART"}, found{Type: "partition table"}},
-		{"swap", map[int]string{4086: "SWAPSPACE2"}, found{Type: "swap"}},
-		{"luks", map[int]string{0: "LUKS\xba\xbe"}, found{Type: "LUKS container"}},
-		{"raid", map[int]string{4096: "\xfc\x4e\x2b\xa9"}, found{Type: "RAID member"}},
-		{"btrfs", map[int]string{0x10040: "_BHRfS_M"}, found{Type: "btrfs"}},
-		{"unknown", map[int]string{1<<20 - 1: "x"}, found{Type: "data"}},
-		{"unknown at the end", map[int]string{4<<20 - 1: "x"}, found{Type: "data"}},
-		// Beyond the edges nothing is looked at: no signature can be there alone.
-		{"middle", map[int]string{2 << 20: "x"}, found{}},
+		{"empty", nil, deviceContent{}},
+		{"ext4", map[int]string{0: string(ext4(someUUID, "data"))}, deviceContent{"ext4", someUUID, "data"}},
+		{"ext3", map[int]string{0x438: "\x53\xef", 0x45c: "\x04"}, deviceContent{"ext3", "00000000-0000-0000-0000-000000000000", ""}},
+		{"xfs", map[int]string{0: "XFSB", 32: "\x01\x02", 108: "twelve-chars"},
+			deviceContent{"xfs", "01020000-0000-0000-0000-000000000000", "twelve-chars"}},
+		{"fat32", map[int]string{510: boot, 82: "FAT32   ", 67: "\x78\x56\x34\x12", 71: "DATA       "}, deviceContent{"vfat", "1234-5678", "DATA"}},
+		{"fat16", map[int]string{510: boot, 54: "FAT16   ", 39: "\x78\x56\x34\x12", 43: "DATA       "}, deviceContent{"vfat", "1234-5678", "DATA"}},
+		{"mbr", map[int]string{510: boot}, deviceContent{Type: "partition table"}},
+		{"gpt", map[int]string{510: boot, 512: "EFI PART"}, deviceContent{Type: "partition table"}},
+		{"gpt of 4 KiB sectors", map[int]string{4096: "EFI PART"}, deviceContent{Type: "partition table"}},
+		{"backup of gpt", map[int]string{4<<20 - 512: "EFI PART"}, deviceContent{Type: "partition table"}},
+		{"swap", map[int]string{4086: "SWAPSPACE2"}, deviceContent{Type: "swap"}},
+		{"luks", map[int]string{0: "LUKS\xba\xbe"}, deviceContent{Type: "LUKS container"}},
+		{"raid", map[int]string{4096: "\xfc\x4e\x2b\xa9"}, deviceContent{Type: "RAID member"}},
+		{"btrfs", map[int]string{0x10040: "_BHRfS_M"}, deviceContent{Type: "btrfs"}},
+		{"unknown", map[int]string{1<<20 - 1: "x"}, deviceContent{Type: "data"}},
+		{"unknown at the end", map[int]string{4<<20 - 1: "x"}, deviceContent{Type: "data"}},
+		// probe reads only the start and the end of a device, because no format has its only signature in the middle.
+		{"middle", map[int]string{2 << 20: "x"}, deviceContent{}},
 	} {
 		got, err := probe(image(c.places), 4<<20)
 		if err != nil || got != c.want {
-			t.Errorf("%s: %+v, %v", c.name, got, err)
+			t.Errorf("%s: probe = %+v, %v; want %+v", c.name, got, err, c.want)
 		}
 	}
 	if _, err := probe(bytes.NewReader(nil), 100); err == nil {
-		t.Error("a device of 100 octets was looked at")
+		t.Error("probe succeeded on a device of 100 bytes, want an error")
 	}
 	if _, err := probe(bytes.NewReader(nil), 4<<20); err == nil {
-		t.Error("a device that cannot be read counts")
+		t.Error("probe succeeded on an unreadable device, want an error")
 	}
 }
 
-// Whatever a device begins with, it only counts as unused if that is nothing.
+// FuzzProbe checks that a device is reported as unused only if the data at its start is all zeros.
 func FuzzProbe(f *testing.F) {
 	f.Add(ext4(someUUID, "data"), 0)
 	f.Add([]byte("XFSB"), 0)
 	f.Add([]byte("EFI PART"), 512)
 	f.Fuzz(func(t *testing.T, data []byte, at int) {
-		if at < 0 || at+len(data) > edge {
+		if at < 0 || at+len(data) > edgeSize {
 			return
 		}
 		got, err := probe(image(map[int]string{at: string(data)}), 4<<20)
 		if err != nil || (got.Type == "") != empty(data) {
-			t.Errorf("%+v, %v", got, err)
+			t.Errorf("probe = %+v, %v; want an empty type exactly if the data is all zeros", got, err)
 		}
 	})
 }
@@ -111,7 +112,7 @@ func TestDisks(t *testing.T) {
 	m.disk("dm-0", "", 8)
 	m.write("sys/devices/vdc/ro", "1\n")
 	m.link("sys/devices/dm-0/slaves/vdd", "../../vdd")
-	// The system is on LVM, of vdd.
+	// The root file system is on an LVM volume that is backed by vdd.
 	m.write("proc/1/mountinfo", "22 1 254:7 / / rw - ext4 /dev/mapper/root rw\n")
 	mounted, err := mounts(&m.host)
 	if err != nil {
@@ -124,11 +125,11 @@ func TestDisks(t *testing.T) {
 	defer root.Close()
 	system := systemDisks(root, mounted)
 	if !system["vdd"] {
-		t.Errorf("own disks %v", system)
+		t.Errorf("system disks = %v, want them to include vdd", system)
 	}
 	list, err := disks(root, system, identifyController)
 	if err != nil || !slices.Equal(list, []disk{{"vda", "", 0}, {"vdb", "", 0}}) {
-		t.Errorf("disks %v, %v", list, err)
+		t.Errorf("disks = %v, %v; want vda and vdb", list, err)
 	}
 }
 
@@ -140,7 +141,7 @@ func TestLabel(t *testing.T) {
 	}
 	a, b := label(&agentv1.Filesystem{Path: "/srv/a/very-long"}), label(&agentv1.Filesystem{Path: "/srv/b/very-long"})
 	if a == b || len(a) > 11 || !strings.HasPrefix(a, "y-long-") && !strings.HasPrefix(a, "long-") {
-		t.Errorf("labels %s and %s", a, b)
+		t.Errorf("labels = %s and %s, want distinct labels of at most 11 bytes that keep the end of the path", a, b)
 	}
 }
 
@@ -148,23 +149,25 @@ func TestMkfs(t *testing.T) {
 	for kind, want := range map[string]string{
 		"ext4": "mkfs.ext4 -q -F -L data -U " + someUUID + " /dev/vdb", "xfs": "mkfs.xfs -q -f -L data -m uuid=" + someUUID + " /dev/vdb",
 	} {
-		if got := line(mkfs(kind, "data", someUUID, "/dev/vdb")); got != want {
+		if got := commandLine(mkfs(kind, "data", someUUID, "/dev/vdb")); got != want {
 			t.Errorf("ran %s, want %s", got, want)
 		}
 	}
-	if got := line(mkfs("vfat", "DATA", "1234-5678", "/dev/vdb")); got != "mkfs.vfat -I -n DATA -i 12345678 /dev/vdb" {
-		t.Errorf("ran %s", got)
+	if got := commandLine(mkfs("vfat", "DATA", "1234-5678", "/dev/vdb")); got != "mkfs.vfat -I -n DATA -i 12345678 /dev/vdb" {
+		t.Errorf("ran %s, want mkfs.vfat with the label DATA and the ID 12345678", got)
 	}
 }
 
-func line(c host.Command) string { return strings.Join(append([]string{c.Path}, c.Args...), " ") }
+func commandLine(c host.Command) string {
+	return strings.Join(append([]string{c.Path}, c.Args...), " ")
+}
 
 func FuzzParseMounts(f *testing.F) {
 	f.Add(rootMount)
 	f.Fuzz(func(t *testing.T, info string) {
 		for _, m := range parseMounts(info) {
 			if m.device == "" || m.kind == "" {
-				t.Errorf("%+v", m)
+				t.Errorf("mount = %+v, want a device and a type", m)
 			}
 		}
 	})

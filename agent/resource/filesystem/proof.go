@@ -35,7 +35,8 @@ func observeSizes(p *prove.Round) prove.Verdict {
 		if err != nil {
 			return prove.Failed(expected, prove.FirstLine(err.Error()), prove.Repairs)
 		}
-		found, small = append(found, fmt.Sprintf("disk %d has %s of %d", d.number, inGib(l.size), d.gib)), small || l.size < d.bytes()
+		found = append(found, fmt.Sprintf("disk %d has %s of %d", d.number, inGib(l.size), d.gib))
+		small = small || l.size < d.bytes()
 		if l.want == nil {
 			continue
 		}
@@ -45,7 +46,8 @@ func observeSizes(p *prove.Round) prove.Verdict {
 		}
 		// statfs(2) leaves out the journal and the inode tables, which take less than an eighth.
 		size := int64(usage.Blocks) * int64(usage.Bsize)
-		found, small = append(found, l.want.Path+" has "+inGib(size)), small || size < d.bytes()/8*7
+		found = append(found, l.want.Path+" has "+inGib(size))
+		small = small || size < d.bytes()/8*7
 	}
 	if small {
 		return prove.Failed(expected, strings.Join(found, ", "), prove.Repairs)
@@ -131,7 +133,10 @@ func mountUnit(p *prove.Round, place, id string) bool {
 func byUUID(table, place, id string) bool {
 	for line := range strings.Lines(table) {
 		fields := strings.Fields(line)
-		if len(fields) > 1 && unescape(fields[1]) == place && (strings.EqualFold(strings.Trim(fields[0], `"`), "UUID="+id) || strings.EqualFold(fields[0], "/dev/disk/by-uuid/"+id)) {
+		if len(fields) < 2 || unescape(fields[1]) != place {
+			continue
+		}
+		if strings.EqualFold(strings.Trim(fields[0], `"`), "UUID="+id) || strings.EqualFold(fields[0], "/dev/disk/by-uuid/"+id) {
 			return true
 		}
 	}

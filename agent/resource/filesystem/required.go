@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 )
 
-// requirementFile follows a unit's name. Services are not restarted when this drop-in changes.
+// requirementFile is appended to a unit's name to form the path of its drop-in. Services are not restarted when this drop-in changes.
 const requirementFile = ".d/50-provisionr-filesystems.conf"
 
 // requirementFor returns the lines that keep a unit from starting without a file system. RequiresMountsFor= would do nothing until the
@@ -41,7 +41,7 @@ func newRequirements(s *desired.State, h *host.Host) []converge.Resource {
 			return nil
 		}
 	}
-	return []converge.Resource{r, latecomers{r}}
+	return []converge.Resource{r, lateRequirements{r}}
 }
 
 // Name implements converge.Resource.
@@ -132,21 +132,24 @@ func (r requirements) Apply(ctx context.Context) error {
 	return dropIns.Apply(func() error { return r.host.Units.DaemonReload(ctx) })
 }
 
-// latecomers extends the requirements to the units that the same run has created or started. It also starts the unlisted daemons that
-// systemd refused while a disk was missing. Listed services have their own resources for that.
-type latecomers struct{ requirements }
+// lateRequirements repeats requirements after the services, to cover the units that the same run has created or started. It also starts
+// the daemons outside the manifest that systemd refused to start while a disk was missing. The manifest's services have their own
+// resources for that.
+type lateRequirements struct{ requirements }
 
 // Name implements converge.Resource.
-func (latecomers) Name() string { return "mount/daemons" }
+func (lateRequirements) Name() string { return "mount/daemons" }
 
 // After implements converge.Ordered.
-func (latecomers) After() []string { return []string{"filesystem", "backup", "service", "daemon"} }
+func (lateRequirements) After() []string {
+	return []string{"filesystem", "backup", "service", "daemon"}
+}
 
 // Regardless implements converge.Protecting.
-func (latecomers) Regardless() []string { return []string{"service", "daemon"} }
+func (lateRequirements) Regardless() []string { return []string{"service", "daemon"} }
 
 // refused returns the unlisted daemons to start. None may start during a copy of the disks.
-func (l latecomers) refused(services map[string]dependent) []string {
+func (l lateRequirements) refused(services map[string]dependent) []string {
 	if order := l.state.Machine.GetCopy(); order.GetReceives() || order.GetFinal() != 0 {
 		return nil
 	}
@@ -156,7 +159,7 @@ func (l latecomers) refused(services map[string]dependent) []string {
 }
 
 // Check implements converge.Resource.
-func (l latecomers) Check(ctx context.Context) (converge.Diff, error) {
+func (l lateRequirements) Check(ctx context.Context) (converge.Diff, error) {
 	dropIns, services, err := l.plan(ctx)
 	if err != nil {
 		return converge.Diff{}, err
@@ -169,7 +172,7 @@ func (l latecomers) Check(ctx context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l latecomers) Apply(ctx context.Context) error {
+func (l lateRequirements) Apply(ctx context.Context) error {
 	if err := l.requirements.Apply(ctx); err != nil {
 		return err
 	}

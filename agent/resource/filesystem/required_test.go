@@ -10,7 +10,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// expectRequiring applies the requirements of a pool, and checks which units have the drop-in.
+// expectRequiring applies the pool's requirements resource and checks that exactly the units in want have the systemd drop-in that
+// makes them depend on the pool's file systems.
 func (m *machine) expectRequiring(pool *agentv1.PoolComponent, want ...string) {
 	m.Helper()
 	r := requirements{&m.host, &desired.State{Pool: pool}}
@@ -43,6 +44,7 @@ func TestWhichServicesRequireFilesystems(t *testing.T) {
 	}
 	m.units.SetDetail("db.service", ordinaryService("db@main.service"))
 	m.units.Set("iscsid.service", host.Unit{Load: "loaded"})
+	// Process 7 has a file open under /data. The file of process 8 only shares a prefix with that path.
 	m.write("proc/7/cgroup", "0::/system.slice/unlisted.service\n")
 	m.link("proc/7/fd/3", "/data/table")
 	m.write("proc/8/cgroup", "0::/system.slice/unrelated.service\n")
@@ -54,11 +56,14 @@ func TestFilesystemIsRequiredFromItsFirstMountUntilItIsUnlisted(t *testing.T) {
 	m := newMachine(t)
 	m.units.SetDetail("db.service", ordinaryService())
 	pool := poolWithData("db.service")
+	// No unit requires the file system before its first mount.
 	m.expectRequiring(pool)
 	m.mounted("vda1")
 	m.expectRequiring(pool, "db.service")
+	// The requirement stays while the file system is unmounted.
 	m.write("proc/1/mountinfo", rootMount)
 	m.expectRequiring(pool, "db.service")
+	// It is removed when the pool stops listing the file system.
 	pool.Filesystems = nil
 	m.expectRequiring(pool)
 }

@@ -36,7 +36,8 @@ func (f *filesystem) mount(ctx context.Context) error {
 	return nil
 }
 
-// labelNew labels what mkfs has made, which no confined service could use. A label that somebody has chosen stays.
+// labelNew labels a freshly made file system, which confined services could not use while it is unlabeled. An existing label is not
+// changed.
 func (f *filesystem) labelNew(ctx context.Context) error {
 	current, err := command.Run(ctx, f.host, host.Command{Path: "stat", Args: []string{"--format=%C", f.want.Path}})
 	if err != nil || !strings.Contains(string(current), ":unlabeled_t") {

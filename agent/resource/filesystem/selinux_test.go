@@ -8,10 +8,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// TestSELinuxLabels checks that a file system is relabeled after mounting only if it is unlabeled and writable, and that the label of
+// the mount point is restored after unmounting.
 func TestSELinuxLabels(t *testing.T) {
 	for _, c := range []struct {
-		has, option        string
-		partition, relabel bool
+		currentType, option string
+		partition, relabel  bool
 	}{
 		{"unlabeled_t", "rw", false, true},
 		{"unlabeled_t", "rw", true, true},
@@ -21,7 +23,7 @@ func TestSELinuxLabels(t *testing.T) {
 		m := newMachine(t)
 		m.disk("vdb", "", 8)
 		hosttest.EnableSELinux(t, m.host, m.commands)
-		m.commands.Answer("stat", "system_u:object_r:"+c.has+":s0\n")
+		m.commands.Answer("stat", "system_u:object_r:"+c.currentType+":s0\n")
 		err := m.resource(&agentv1.Filesystem{Disk: 1, Partition: c.partition, Options: []string{c.option}}).Apply(t.Context())
 		ran := func(line string) bool { return slices.Contains(m.commands.Lines(), line) }
 		if err != nil || !ran("chcon -t mnt_t /data") || ran("restorecon -i /data/lost+found /data") != c.relabel {
@@ -41,6 +43,6 @@ func TestUnlabeledFilesystemDoesNotStayMounted(t *testing.T) {
 	m.commands.Fail("restorecon -i /data/lost+found", 1, "Permission denied")
 	err := m.resource(&agentv1.Filesystem{Disk: 1}).Apply(t.Context())
 	if unit, _ := m.host.Units.Unit(t.Context(), "data.mount"); err == nil || unit.Active == "active" {
-		t.Errorf("the unit is %s: %v", unit.Active, err)
+		t.Errorf("the unit is %s and Apply returned %v, want a unit that is not active and an error", unit.Active, err)
 	}
 }

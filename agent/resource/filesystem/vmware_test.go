@@ -7,7 +7,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestDisksAtVMware: the kernel names disks in the order in which they answer. An adopted machine with another layout keeps that order.
+// TestDisksAtVMware checks that VMware disks are numbered by SCSI target, because the kernel names them in the order in which they
+// respond. An adopted machine with a different layout of targets keeps the kernel's order.
 func TestDisksAtVMware(t *testing.T) {
 	for _, c := range []struct {
 		targets []int

@@ -12,10 +12,12 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 )
 
-// hetznerName begins the link of a Hetzner volume in byID, which its ID ends (Cloud API reference, linux_device).
+// hetznerName is the prefix of a Hetzner volume's link in byID. The volume's ID follows it (Cloud API reference, linux_device).
 const hetznerName = "scsi-0HC_Volume_"
 
-// volumeNumbers maps the kernel names of Hetzner's volumes to positions in hardware.disks: see [cloudinit.VolumesPath].
+// volumeNumbers maps the kernel's names of Hetzner volumes to their positions in the manifest's hardware.disks. Volumes inherited from
+// an earlier machine are listed with their positions in [cloudinit.VolumesPath]. The others get the free positions in the order of
+// their IDs.
 func volumeNumbers(root *os.Root, links []fs.DirEntry) map[string]int {
 	names := make(map[int]string)
 	for _, l := range links {

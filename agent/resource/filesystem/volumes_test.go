@@ -6,7 +6,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestHetznerVolumes: an inherited volume is older than the new ones, whatever its number, and may be blank.
+// TestHetznerVolumes checks that a volume inherited from an earlier machine gets the disk number recorded in /etc/provisionr/volumes,
+// although it has the lowest ID and may be blank. New volumes take the remaining numbers in the order of their IDs.
 func TestHetznerVolumes(t *testing.T) {
 	m := newMachine(t)
 	for name, id := range map[string]string{"sdb": "1000", "sdc": "17", "sdd": "999"} {
