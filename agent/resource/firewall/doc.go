@@ -1,9 +1,9 @@
 // Package firewall manages one nftables table, inet provisionr, and touches no other.
 //
 // Inbound traffic is dropped except for loopback, established connections, essential ICMP, DHCP replies and what the rules
-// allow. The canary port of the deny proof is dropped first; drop rules come next, then allow rules. If there are egress
-// rules, outbound traffic is rejected unless they allow it or the machine's management needs it. VPN gateways and relays
-// forward VPN traffic only.
+// allow. The canary port, which peers probe to verify that the firewall blocks traffic, is dropped first; drop rules come next,
+// then allow rules. If there are egress rules, outbound traffic is rejected unless they allow it or the machine's management
+// needs it. VPN gateways and relays forward VPN traffic only.
 //
 // A policy change replaces the whole table in one nft transaction, so either the old or the new policy is always in force,
 // and established connections survive. Pool members are elements of named sets: a membership change only adds and deletes
@@ -11,7 +11,8 @@
 // ignores handles and counters, and compares its fingerprint with the one taken after the last change, which detects any
 // outside modification.
 //
-// The machine of a drill is cut off instead, open connections included. Only restic may use its egress rules, until [Isolate].
+// A machine that runs a drill (a test restore of a backup) is cut off from other hosts, including on established connections.
+// Only restic, the backup program, may use its egress rules, until [Isolate] removes them.
 //
 // A packet must pass every table, so an installed firewalld gets a policy that leaves the decision to this one.
 //

@@ -12,7 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// isolatedPath exists after [Isolate].
+// isolatedPath is a marker file that [Isolate] creates.
 const isolatedPath = conffile.StateDir + "/isolated"
 
 // toContainers lets a machine that is cut off reach the bridges of its own Docker and Podman containers.
@@ -22,26 +22,31 @@ const toContainers = `		oifname "docker0" accept
 		oifname "cni-podman*" accept
 `
 
-// cutOffFlows replaces openFlows. Only answers pass unexamined, so a connection that the machine opened earlier carries nothing more.
+// cutOffFlows replaces openFlows on a machine that is cut off. It accepts replies on inbound connections, but not packets on
+// established outbound connections, which therefore stop working unless a rule allows them.
 const cutOffFlows = "\t\tct direction reply accept\n" + toContainers
 
-// cutOffForward stops containers, whose packets do not pass the output chain.
+// cutOffForward blocks the outbound traffic of containers, whose packets do not pass the output chain.
 const cutOffForward = "\tchain cut_off {\n\t\ttype filter hook forward priority filter; policy drop;\n" + toContainers + "\t}\n"
 
-// onlyRestic keeps all other programs from the rules that follow it. A packet without a socket matches no test of the group, so it
-// takes a chain of its own to refuse those too.
+// onlyRestic ends the output chain and opens a chain that only packets of restic's Unix group enter, so the rules written after it
+// apply only to restic. A negated match on the group would not do, because it misses packets that have no socket.
 var onlyRestic = fmt.Sprintf("\t\tmeta skgid %d jump restic\n%s\tchain restic {\n", drill.ResticGroup, outputTail)
 
+// isDrill reports whether the machine runs a drill: a test restore of another pool's backup.
 func isDrill(s *desired.State) bool { return s.Pool.GetBackups().GetDrillOf() != "" }
 
-// cutOff reports whether the machine is that of a drill, and the pool's software must not reach other hosts.
-func (w *writer) cutOff(e exits) bool {
+// cutOff reports whether the machine runs a drill and the pool's software must be prevented from reaching other hosts.
+func (w *writer) cutOff(e localInputs) bool {
 	forRestic := func(r *agentv1.FirewallRule) bool { return r.Name == drill.ResticRule }
-	return e.isolated || isDrill(w.state) && slices.ContainsFunc(w.state.Pool.GetFirewall().GetEgress(), forRestic)
+	if e.isolated {
+		return true
+	}
+	return isDrill(w.state) && slices.ContainsFunc(w.state.Pool.GetFirewall().GetEgress(), forRestic)
 }
 
-// Isolate withdraws the egress rules of a drill's machine for good, also from open connections. The machine still reaches the servers,
-// DNS and NTP.
+// Isolate permanently removes the egress rules of a machine that runs a drill, which also blocks established connections. The machine
+// can still reach the servers, DNS and NTP.
 func Isolate(ctx context.Context, s *desired.State, h *host.Host) error {
 	if err := conffile.Apply(h, &conffile.File{Path: isolatedPath}); err != nil {
 		return err

@@ -31,7 +31,8 @@ const (
 // serverPorts are the servers' ports for downloads, boot beacons and sessions.
 var serverPorts = []*agentv1.PortRange{{First: port.API, Last: port.Agents}}
 
-// agentPorts are the ports that agents probe on each other: the greeting and the canary.
+// agentPorts are the ports that agents probe on each other: the greeting port, which must be reachable, and the canary port, which the
+// peer's firewall must block.
 var agentPorts = []*agentv1.PortRange{{First: port.Greeting, Last: port.Canary}}
 
 const outputHead = `	chain output {
@@ -52,25 +53,26 @@ const outputTail = `		counter name "out-refused" reject with icmpx type admin-pr
 	}
 `
 
-// exits are outbound destinations and ports that are found on the machine itself, in addition to those in its desired state.
-type exits struct {
+// localInputs holds the inputs of the ruleset that are read from the machine itself and are not part of its desired state.
+type localInputs struct {
 	// upstreams are the machine's original DNS servers.
 	upstreams []string
-	// servers are host:port of our servers.
+	// servers are the host:port endpoints of the Provisionr servers.
 	servers []string
-	// sshPorts are the ports of sshd beside the wanted one.
+	// sshPorts are the ports that sshd uses in addition to the desired port.
 	sshPorts []uint16
+	// isolated is true once [Isolate] has been called.
 	isolated bool
 }
 
-func (e exits) equal(o exits) bool {
+func (e localInputs) equal(o localInputs) bool {
 	return slices.Equal(e.upstreams, o.upstreams) && slices.Equal(e.servers, o.servers) &&
 		slices.Equal(e.sshPorts, o.sshPorts) && e.isolated == o.isolated
 }
 
-// readExits reads the destinations from the agent's files.
-func readExits(h *host.Host) (exits, error) {
-	e := exits{isolated: conffile.Exists(h, isolatedPath)}
+// readLocalInputs reads all inputs except sshPorts from the agent's files.
+func readLocalInputs(h *host.Host) (localInputs, error) {
+	e := localInputs{isolated: conffile.Exists(h, isolatedPath)}
 	upstreams, err := conffile.ReadOptional(h, conffile.UpstreamsPath, maxRecord)
 	if err != nil {
 		return e, err
@@ -81,12 +83,12 @@ func readExits(h *host.Host) (exits, error) {
 		if err != nil {
 			return e, err
 		}
-		var places struct {
+		var config struct {
 			AgentEndpoints []string `json:"agent_endpoints"`
 			Endpoints      []string `json:"endpoints"`
 		}
-		if json.Unmarshal(content, &places) == nil {
-			e.servers = append(append(e.servers, places.AgentEndpoints...), places.Endpoints...)
+		if json.Unmarshal(content, &config) == nil {
+			e.servers = append(append(e.servers, config.AgentEndpoints...), config.Endpoints...)
 		}
 	}
 	slices.Sort(e.servers)
@@ -94,8 +96,8 @@ func readExits(h *host.Host) (exits, error) {
 	return e, nil
 }
 
-// output writes the outbound policy: what the machine needs to be managed, then the rules.
-func (w *writer) output(e exits) error {
+// output writes the outbound policy: first the rules needed to manage the machine, then the pool's egress rules.
+func (w *writer) output(e localInputs) error {
 	w.counter("out-refused")
 	if w.cutOff(e) {
 		w.chains.WriteString(cutOffForward + outputHead + cutOffFlows + outputNeeded)
@@ -121,7 +123,7 @@ func (w *writer) output(e exits) error {
 }
 
 // management writes the rules that are needed to manage the machine, whatever the manifest says.
-func (w *writer) management(e exits) error {
+func (w *writer) management(e localInputs) error {
 	m := w.state.Machine
 	rules := []*agentv1.FirewallRule{
 		{Name: "servers", Protocol: "tcp", Ports: serverPorts, Cidrs: m.GetServerRanges()},
@@ -133,24 +135,31 @@ func (w *writer) management(e exits) error {
 	for _, endpoint := range m.GetDnsServers() {
 		rules = append(rules, endpointRule("dns", endpoint, "udp"), endpointRule("dns", endpoint, "tcp"))
 	}
-	times := m.GetNtpServers()
-	if len(times) == 0 || len(m.GetNtpPools()) > 0 {
-		// The addresses of NTP pools and of the distribution's default servers change.
-		times = append(slices.Clone(times), "any.invalid")
+	ntpServers := m.GetNtpServers()
+	if len(ntpServers) == 0 || len(m.GetNtpPools()) > 0 {
+		// The addresses of NTP pools and of the distribution's default servers change. A placeholder host name makes endpointRule allow
+		// the NTP port on all addresses.
+		ntpServers = append(slices.Clone(ntpServers), "any.invalid")
 	}
-	for _, server := range times {
+	for _, server := range ntpServers {
 		rules = append(rules, endpointRule("time", net.JoinHostPort(server, strconv.Itoa(ntpPort)), "udp"))
 	}
 	if proxy, err := url.Parse(m.GetHttpProxy()); err == nil && proxy.Hostname() != "" {
 		port := cmp.Or(proxy.Port(), map[string]string{"https": "443"}[proxy.Scheme], "80")
 		rules = append(rules, endpointRule("proxy", net.JoinHostPort(proxy.Hostname(), port), "tcp"))
 	}
-	// cloud-init asks at every boot, when this table is already loaded. Unanswered, it waits for minutes and then resets the machine.
+	// cloud-init queries the metadata service at every boot, after this table is loaded. Without a response, it waits for minutes and
+	// then resets the machine.
 	for _, endpoint := range metadata.Endpoints(m.GetMetadataService()) {
 		rules = append(rules, endpointRule("metadata", endpoint, "tcp"))
 	}
 	for i, r := range append(rules, copyRule(w.state)) {
-		if r == nil || slices.Contains(r.Pools, "") || w.cutOff(e) && r.Name == "proxy" || e.isolated && r.Name == "metadata" {
+		if r == nil || slices.Contains(r.Pools, "") {
+			continue
+		}
+		proxyBlocked := w.cutOff(e) && r.Name == "proxy"
+		metadataBlocked := e.isolated && r.Name == "metadata"
+		if proxyBlocked || metadataBlocked {
 			continue
 		}
 		if err := w.rule(outbound, fmt.Sprintf("needed%d", i), r); err != nil {

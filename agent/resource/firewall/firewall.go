@@ -47,8 +47,8 @@ RemainAfterExit=yes
 WantedBy=sysinit.target
 `
 
-// labelRules is for systems with SELinux, where an nft that systemd starts is confined, and may read only a few types (each
-// policy's iptables.te). Each rewrite of the file loses the label.
+// labelRules is a line of the boot unit that sets the SELinux label of the rules file. When systemd starts nft, it is confined and may
+// read only a few file types (see each policy's iptables.te). The label is set at every boot because rewriting the file loses it.
 const labelRules = "ExecStartPre=-/bin/sh -c '[ ! -e /sys/fs/selinux/enforce ] || chcon -t %s " + rulesPath + "'\n"
 
 // New returns the resource for the firewall.
@@ -64,15 +64,17 @@ func firewallOf(s *desired.State, h *host.Host) *firewall {
 	return &firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: readKernelTable}
 }
 
+// firewall is the resource that keeps the agent's nftables table, and the files that load it at boot, in the desired state.
 type firewall struct {
 	host    *host.Host
 	state   *desired.State
 	enabled bool
-	// rules is the result of the last render, and exits its input.
+	// rules is the result of the last call to render, and inputs is the local data that it was built from.
 	rules  *ruleset
-	exits  exits
-	policy string
-	files  []conffile.File
+	inputs localInputs
+	// policyHash is the hash of the rules without the members' addresses.
+	policyHash string
+	files      []conffile.File
 	// kernel returns our table, nil if there is none.
 	kernel func() (*loaded, error)
 }
@@ -80,8 +82,8 @@ type firewall struct {
 // Name implements converge.Resource.
 func (f *firewall) Name() string { return "firewall/nftables" }
 
-// After implements converge.Ordered. A package provides nft, and the resolver records the DNS servers that egress rules allow.
-// The firewall of a drill's machine cuts it off, so all that the agent fetches comes first.
+// After implements converge.Ordered. A package provides nft, and the resolver records the DNS servers that egress rules allow. In a
+// drill (a test restore of a backup) the firewall cuts the machine off, so all downloads must come first.
 func (f *firewall) After() []string {
 	if isDrill(f.state) {
 		return []string{"package", "resolver", "archives", "download"}
@@ -89,8 +91,8 @@ func (f *firewall) After() []string {
 	return []string{"package", "resolver"}
 }
 
-// Regardless implements converge.Protecting. A failed package must not leave the machine open, but a drill's machine needs the
-// network to try again.
+// Regardless implements converge.Protecting. It returns the dependencies whose failure does not block the firewall, because a failed
+// package must not leave the machine open. In a drill it returns none, because the machine needs the network to retry them.
 func (f *firewall) Regardless() []string {
 	if isDrill(f.state) {
 		return nil
@@ -112,15 +114,15 @@ func (f *firewall) Triggers() []converge.Trigger {
 
 // render regenerates the rules if their inputs have changed.
 func (f *firewall) render() error {
-	var e exits
+	var e localInputs
 	var err error
 	if f.enabled && len(f.state.Pool.GetFirewall().GetEgress()) > 0 {
-		if e, err = readExits(f.host); err != nil {
+		if e, err = readLocalInputs(f.host); err != nil {
 			return err
 		}
 	}
 	e.sshPorts = sshport.Extra(f.state, f.host)
-	if f.rules != nil && e.equal(f.exits) {
+	if f.rules != nil && e.equal(f.inputs) {
 		return nil
 	}
 	rules, text := &ruleset{}, ""
@@ -129,9 +131,9 @@ func (f *firewall) render() error {
 			return err
 		}
 		text = rules.text(true)
-		f.policy = sum(rules.text(false))
+		f.policyHash = sum(rules.text(false))
 	}
-	f.rules, f.exits = rules, e
+	f.rules, f.inputs = rules, e
 	label := ""
 	if distro.UsesDnf(f.state.Machine.GetOs().GetDistribution()) {
 		label = fmt.Sprintf(labelRules, "iptables_var_lib_t")
@@ -190,7 +192,7 @@ func (f *firewall) checkFile(i int) (string, error) {
 	return d, nil
 }
 
-// change is what has to be done to the table in the kernel.
+// change describes the update that the table in the kernel needs.
 type change struct {
 	// diff is empty if the table is as desired.
 	diff string
@@ -217,7 +219,7 @@ func (f *firewall) checkKernel() (change, error) {
 	switch err := conffile.LoadJSON(f.host, recordPath, maxRecord, &last); {
 	case err != nil:
 		return change{}, err
-	case last.Rules != f.policy:
+	case last.Rules != f.policyHash:
 		return change{diff: "table inet " + table + ": was loaded from other rules"}, nil
 	case last.Kernel != now.fingerprint:
 		return change{diff: "table inet " + table + ": changed from outside"}, nil
@@ -247,7 +249,7 @@ func (f *firewall) Apply(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Only now that our table is in place may firewalld leave packets to it.
+	// firewalld may only start to accept all packets after our table is in place.
 	if err := f.applyPolicies(ctx); err != nil {
 		return err
 	}
@@ -255,8 +257,8 @@ func (f *firewall) Apply(ctx context.Context) error {
 	if err := conffile.ApplyAll(f.host, f.files...); err != nil {
 		return err
 	}
-	// The unit runs only at boot, so the running systemd need not learn of it. On a busy machine, its reload takes longer than an
-	// unconfirmed change may.
+	// Enable the unit without reloading systemd. The unit runs only at boot, and on a busy machine a reload can outlast the deadline
+	// for confirming the change, after which it is rolled back.
 	if conffile.IsLink(f.host, wantsPath) {
 		return nil
 	}
@@ -275,8 +277,8 @@ func (f *firewall) load(ctx context.Context) error {
 	if now == nil {
 		return errs.New(errs.Internal, "cannot load the firewall: nft succeeded, and the kernel has no table inet %s", table)
 	}
-	admitted := sshport.Admitted{SSHPorts: f.exits.sshPorts}
-	return conffile.SaveJSON(f.host, recordPath, record{Rules: f.policy, Kernel: now.fingerprint, Admitted: admitted})
+	admitted := sshport.Admitted{SSHPorts: f.inputs.sshPorts}
+	return conffile.SaveJSON(f.host, recordPath, record{Rules: f.policyHash, Kernel: now.fingerprint, Admitted: admitted})
 }
 
 // disable removes our table and its boot unit.
@@ -290,7 +292,7 @@ func (f *firewall) disable(ctx context.Context) error {
 	if c, err := f.checkKernel(); err != nil {
 		return err
 	} else if c.diff != "" {
-		if err := f.nft(ctx, remove); err != nil {
+		if err := f.nft(ctx, deleteTableScript); err != nil {
 			return err
 		}
 	}

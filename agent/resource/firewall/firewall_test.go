@@ -21,6 +21,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// state returns the desired state of a machine in the pool zk, with the given member addresses and inbound rules.
 func state(members []string, rules ...*agentv1.FirewallRule) *desired.State {
 	s := &desired.State{
 		Machine: &agentv1.MachineComponent{Pool: "zk", Cidr: "10.0.0.0/24", ServerRanges: []string{"192.0.2.0/28"}},
@@ -48,7 +49,7 @@ var example = []*agentv1.FirewallRule{
 	rule("v4only", "udp", [][2]uint32{{53, 53}}, []string{"0.0.0.0/0", "10.0.0.0/8"}, nil),
 }
 
-// golden is the state of the file in testdata: every kind of rule.
+// golden returns the desired state that renders to testdata/rules.nft. It has every kind of rule.
 func golden() *desired.State {
 	rules := slices.Concat(example, []*agentv1.FirewallRule{
 		{Name: "no-thanks", Protocol: "tcp", Ports: []*agentv1.PortRange{{First: 7446, Last: 7446}}, Cidrs: []string{"10.0.0.66/32"}, Drop: true},
@@ -69,7 +70,8 @@ func golden() *desired.State {
 }
 
 func TestRender(t *testing.T) {
-	rules, err := render(golden(), exits{upstreams: []string{"10.0.0.53", "fd00::53"}, servers: []string{"server.example:7744", "192.0.2.9:7444", "rubbish"}})
+	rules, err := render(golden(), localInputs{upstreams: []string{"10.0.0.53", "fd00::53"},
+		servers: []string{"server.example:7744", "192.0.2.9:7444", "rubbish"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,11 +88,11 @@ func TestRender(t *testing.T) {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	if strings.Contains(rules.text(false), "10.0.0.71") {
-		t.Error("the policy without members has the address of one")
+		t.Error("the policy without members contains a member's address")
 	}
 }
 
-func TestTheTableOfTheBootLetsOutToTheCloud(t *testing.T) {
+func TestBootRulesAllowMetadataServiceAndDHCP(t *testing.T) {
 	const usual = "ip daddr 169.254.169.254/32 tcp dport 80"
 	for kind, want := range map[string][]string{
 		"":          nil,
@@ -122,7 +124,7 @@ func TestTheTableOfTheBootLetsOutToTheCloud(t *testing.T) {
 }
 
 func TestDropRulesComeFirst(t *testing.T) {
-	rules, err := render(golden(), exits{})
+	rules, err := render(golden(), localInputs{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -130,17 +132,17 @@ func TestDropRulesComeFirst(t *testing.T) {
 	for _, later := range []string{"icmp type", `"in-confirm" accept`, `"in-ssh" accept`, `"in-vpn" accept`, `"in-named" accept`} {
 		drop, pass := strings.Index(text, `"drop-no-thanks" drop`), strings.Index(text, later)
 		if established := strings.Index(text, "ct state established"); established > drop || drop < 0 || pass < drop {
-			t.Errorf("established at %d, drop at %d, %s at %d", established, drop, later, pass)
+			t.Errorf("established at %d, drop at %d, %s at %d; want them in that order", established, drop, later, pass)
 		}
 	}
 }
 
-func TestMembersAreNoNewPolicy(t *testing.T) {
+func TestMembershipDoesNotChangeFingerprint(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	guard := func(s *desired.State) string {
 		g := New(s, &h)[0].(converge.Guarded).Guard()
 		if !slices.Equal(g.Inbound, []uint16{22}) {
-			t.Errorf("inbound %v", g.Inbound)
+			t.Errorf("inbound ports = %v, want [22]", g.Inbound)
 		}
 		return g.Fingerprint
 	}
@@ -149,44 +151,44 @@ func TestMembersAreNoNewPolicy(t *testing.T) {
 	off := state(nil)
 	off.Pool.Firewall.Enabled = false
 	if one != two || one == other || guard(off) == one {
-		t.Errorf("fingerprints %s, %s with another member, %s with other rules", one, two, other)
+		t.Errorf("fingerprints %s, %s with another member, %s with other rules; want a change only with other rules or when disabled", one, two, other)
 	}
 }
 
 func TestTheBootCanReadTheRulesUnderDebiansSELinux(t *testing.T) {
 	h, c, _ := hosttest.New(t)
 	hosttest.EnableSELinux(t, h, c)
-	k := &fake{}
+	k := &fakeKernel{}
 	c.On("nft", k.nft)
-	settle(t, newFirewall(t, &h, k, state([]string{"10.0.0.1"}, example...)), "missing in the kernel")
+	checkAndApply(t, newFirewall(t, &h, k, state([]string{"10.0.0.1"}, example...)), "missing in the kernel")
 	if text, err := h.ReadFile(unitPath); !strings.Contains(string(text), "chcon -t etc_t "+rulesPath) {
-		t.Errorf("the unit is %s: %v", text, err)
+		t.Errorf("boot unit = %s, %v; want it to label the rules etc_t", text, err)
 	}
 }
 
-// Without a way to undo it, the change is not begun, and so is not rejected.
+// Undo fails while nft is missing, so the change is not started and cannot be marked as rejected.
 func TestNoUndoUntilNftIsInstalled(t *testing.T) {
 	h, c, _ := hosttest.New(t)
 	c.On("nft", func(hosttest.Call) (host.Result, error) { return host.Result{}, exec.ErrNotFound })
-	if undo, err := newFirewall(t, &h, &fake{}, state(nil)).Undo(t.Context()); err == nil || !strings.Contains(err.Error(), "nftables") {
+	if undo, err := newFirewall(t, &h, &fakeKernel{}, state(nil)).Undo(t.Context()); err == nil || !strings.Contains(err.Error(), "nftables") {
 		t.Errorf("got %q, %v; want an error that names the package", undo.Commands, err)
 	}
 }
 
 func TestUndo(t *testing.T) {
 	h, c, _ := hosttest.New(t)
-	k := &fake{}
+	k := &fakeKernel{}
 	c.On("nft", k.nft)
 	f := newFirewall(t, &h, k, state([]string{"10.0.0.1"}, example...))
 	undo, err := f.Undo(t.Context())
 	if err != nil || len(undo.Files) != 4 || !undo.Files[0].Absent || strings.Join(undo.Commands[1], " ") != "nft delete table inet provisionr" {
-		t.Errorf("undo of the first policy: %+v, %v", undo, err)
+		t.Errorf("undo of the first policy: %+v, %v; want it to delete the table", undo, err)
 	}
-	settle(t, f, "missing in the kernel")
+	checkAndApply(t, f, "missing in the kernel")
 	undo, err = f.Undo(t.Context())
 	if err != nil || undo.Files[0].Absent || string(undo.Files[0].Content) != f.rules.text(true) ||
 		strings.Join(undo.Commands[0], " ") != "sh -c cat "+rulesPath+" | nft -f -" {
-		t.Errorf("undo of a later policy: %+v, %v", undo, err)
+		t.Errorf("undo of a later policy: %+v, %v; want it to load the saved rules", undo, err)
 	}
 }
 
@@ -198,69 +200,69 @@ func TestBadRules(t *testing.T) {
 		"source":   rule("x", "tcp", [][2]uint32{{1, 1}}, []string{"10.0.0.0/33"}, nil),
 		"pool":     rule("x", "tcp", [][2]uint32{{1, 1}}, nil, []string{"a}; flush ruleset"}),
 	} {
-		if _, err := render(state(nil, r), exits{}); err == nil {
+		if _, err := render(state(nil, r), localInputs{}); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 	}
 }
 
-// Names reach the language of nft only if they cannot mean anything in it.
+// A rule's name appears in the nft script only if it has no characters that nft would interpret.
 func TestNamesAreQuotedOrReplaced(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.String().Draw(t, "name")
-		rules, err := render(state(nil, rule(name, "tcp", [][2]uint32{{1, 1}}, []string{"0.0.0.0/0", "::/0"}, nil)), exits{})
+		rules, err := render(state(nil, rule(name, "tcp", [][2]uint32{{1, 1}}, []string{"0.0.0.0/0", "::/0"}, nil)), localInputs{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, line, _ := strings.Cut(rules.text(true), "\n\t\ttcp dport 1 ")
-		if want := fmt.Sprintf("counter name \"in-%s\" accept comment %q\n", comment(name), comment(name)); line != want+inputTail+"}\n" {
+		if want := fmt.Sprintf("counter name \"in-%s\" accept comment %q\n", safeRuleName(name), safeRuleName(name)); line != want+inputTail+"}\n" {
 			t.Fatalf("rule ends with %q, want %q", line, want)
 		}
 	})
 }
 
-// fake is a kernel whose table is what nft was told.
-type fake struct{ now *loaded }
+// fakeKernel simulates the kernel's table by interpreting the scripts that are passed to nft.
+type fakeKernel struct{ table *loaded }
 
 var (
 	setText     = regexp.MustCompile(`set (\S+) \{\n\t\ttype \S+\n(?:\t\telements = \{ (.*) \}\n)?\t\}`)
 	elementText = regexp.MustCompile(`^(add|delete) element inet provisionr (\S+) \{ (.*) \}$`)
 )
 
-func (k *fake) nft(call hosttest.Call) (host.Result, error) {
-	text, whole := strings.CutPrefix(call.Stdin, remove)
-	if whole && text == "" {
-		k.now = nil
+func (k *fakeKernel) nft(call hosttest.Call) (host.Result, error) {
+	text, replacesTable := strings.CutPrefix(call.Stdin, deleteTableScript)
+	if replacesTable && text == "" {
+		k.table = nil
 		return host.Result{}, nil
 	}
-	if !whole {
+	if !replacesTable {
 		for line := range strings.Lines(text) {
 			m := elementText.FindStringSubmatch(strings.TrimSpace(line))
 			if m == nil {
 				return host.Result{Exit: 1, Stderr: []byte(line)}, nil
 			}
-			list := parse(m[3])
+			list := parseAddresses(m[3])
 			if m[1] == "add" {
-				list = slices.Concat(k.now.members[m[2]], list)
+				list = slices.Concat(k.table.members[m[2]], list)
 				slices.SortFunc(list, netip.Addr.Compare)
 			} else {
-				list = missing(k.now.members[m[2]], list)
+				list = missing(k.table.members[m[2]], list)
 			}
-			k.now.members[m[2]] = list
+			k.table.members[m[2]] = list
 		}
 		return host.Result{}, nil
 	}
-	k.now = &loaded{members: make(map[string][]netip.Addr)}
+	k.table = &loaded{members: make(map[string][]netip.Addr)}
 	for _, m := range setText.FindAllStringSubmatch(text, -1) {
-		if isMembers(m[1]) {
-			k.now.members[m[1]] = parse(m[2])
+		if isMemberSet(m[1]) {
+			k.table.members[m[1]] = parseAddresses(m[2])
 		}
 	}
-	k.now.fingerprint = sum(setText.ReplaceAllString(text, ""))
+	k.table.fingerprint = sum(setText.ReplaceAllString(text, ""))
 	return host.Result{}, nil
 }
 
-func parse(list string) []netip.Addr {
+func parseAddresses(list string) []netip.Addr {
 	var all []netip.Addr
 	for _, a := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' }) {
 		all = append(all, netip.MustParseAddr(a))
@@ -268,14 +270,15 @@ func parse(list string) []netip.Addr {
 	return all
 }
 
-func newFirewall(t *testing.T, h *host.Host, k *fake, s *desired.State) *firewall {
+func newFirewall(t *testing.T, h *host.Host, k *fakeKernel, s *desired.State) *firewall {
 	t.Helper()
 	f := New(s, h)[0].(*firewall)
-	f.kernel = func() (*loaded, error) { return k.now, nil }
+	f.kernel = func() (*loaded, error) { return k.table, nil }
 	return f
 }
 
-func settle(t *testing.T, f *firewall, want string) {
+// checkAndApply expects a diff that contains want, applies f, and then expects no diff.
+func checkAndApply(t *testing.T, f *firewall, want string) {
 	t.Helper()
 	if d, err := f.Check(t.Context()); err != nil || d.Empty() || !strings.Contains(d.Text, want) {
 		t.Errorf("before: %q does not say %q, %v", d.Text, want, err)
@@ -284,64 +287,68 @@ func settle(t *testing.T, f *firewall, want string) {
 		t.Fatal(err)
 	}
 	if d, err := f.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("diff after Apply = %q, %v; want none", d.Text, err)
 	}
 }
 
 func TestConverge(t *testing.T) {
 	h, c, u := hosttest.New(t)
-	k := &fake{}
+	k := &fakeKernel{}
 	c.On("nft", k.nft)
-	settle(t, newFirewall(t, &h, k, state([]string{"10.0.0.1"}, example...)), "missing in the kernel")
-	settle(t, newFirewall(t, &h, k, state([]string{"10.0.0.1", "10.0.0.2"}, example...)), "+pool4_zk: 10.0.0.2")
+	// The first run loads the table. A new member only adds an element to a set.
+	checkAndApply(t, newFirewall(t, &h, k, state([]string{"10.0.0.1"}, example...)), "missing in the kernel")
+	checkAndApply(t, newFirewall(t, &h, k, state([]string{"10.0.0.1", "10.0.0.2"}, example...)), "+pool4_zk: 10.0.0.2")
 	if calls := c.Calls(); calls[len(calls)-1].Stdin != "add element inet provisionr pool4_zk { 10.0.0.2 }\n" {
-		t.Errorf("a machine that joined made nft run with %q", calls[len(calls)-1].Stdin)
+		t.Errorf("a machine that joined made nft run with %q, want only an added element", calls[len(calls)-1].Stdin)
 	}
 	if target, err := os.Readlink(filepath.Join(h.Root, wantsPath)); target != unitPath || len(u.Log()) > 0 {
-		t.Errorf("the next boot starts %q, %v; systemd was asked to %v", target, err, u.Log())
+		t.Errorf("the next boot starts %q, %v; systemd was asked to %v; want a link to the unit and no calls", target, err, u.Log())
 	}
+	// A modified table, a missing table and a missing record are each repaired.
 	again := newFirewall(t, &h, k, state([]string{"10.0.0.1", "10.0.0.2"}, example...))
-	k.now.fingerprint += "hole"
-	settle(t, again, "changed from outside")
-	k.now = nil
-	settle(t, again, "missing in the kernel")
+	k.table.fingerprint += "hole"
+	checkAndApply(t, again, "changed from outside")
+	k.table = nil
+	checkAndApply(t, again, "missing in the kernel")
 	if err := os.Remove(filepath.Join(h.Root, recordPath)); err != nil {
 		t.Fatal(err)
 	}
-	settle(t, again, "loaded from other rules")
+	checkAndApply(t, again, "loaded from other rules")
 
 	calls := len(c.Calls())
 	if d, err := again.Check(t.Context()); err != nil || !d.Empty() || len(c.Calls()) != calls {
 		t.Errorf("a check ran a command: %v", c.Lines())
 	}
+	// Disabling the firewall removes the table and the boot unit.
 	off := state(nil)
 	off.Pool.Firewall.Enabled = false
-	settle(t, newFirewall(t, &h, k, off), "exists, wanted absent")
-	if _, err := os.Lstat(filepath.Join(h.Root, wantsPath)); k.now != nil || !os.IsNotExist(err) {
-		t.Errorf("table %v, link %v", k.now, err)
+	checkAndApply(t, newFirewall(t, &h, k, off), "exists, wanted absent")
+	if _, err := os.Lstat(filepath.Join(h.Root, wantsPath)); k.table != nil || !os.IsNotExist(err) {
+		t.Errorf("table %v, link %v; want both removed", k.table, err)
 	}
 }
 
 func TestRulesThatNftRefusesAreNotKept(t *testing.T) {
 	h, c, _ := hosttest.New(t)
 	c.Fail("nft", 1, "syntax error")
-	f := newFirewall(t, &h, &fake{}, state(nil))
+	f := newFirewall(t, &h, &fakeKernel{}, state(nil))
 	if err := f.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "syntax error") {
-		t.Errorf("got %v", err)
+		t.Errorf("Apply = %v, want nft's syntax error", err)
 	}
 	if _, err := os.Stat(filepath.Join(h.Root, rulesPath)); !os.IsNotExist(err) {
 		t.Errorf("the rules are loaded at boot: %v", err)
 	}
 }
 
-func TestASlotThatMoves(t *testing.T) {
+func TestOnlyMovingSlotOpensCopyPort(t *testing.T) {
 	s := state([]string{"10.0.0.1", "10.0.0.2"}, example[2])
 	s.Members["zk"][0].Index, s.Members["zk"][1].Index = 1, 2
+	// zk-1 is being moved, so it has a second machine in another network.
 	s.Members["zk"][0].OtherAddresses = []string{"10.9.0.1"}
 	s.Pool.Firewall.OtherNetworks, s.Pool.Firewall.Egress = []string{"10.9.0.0/24"}, example[:1]
 	for index, copies := range map[uint32]bool{1: true, 2: false} {
 		s.Machine.Index = index
-		rules, err := render(s, exits{})
+		rules, err := render(s, localInputs{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,10 +20,10 @@ const (
 	forwardPolicy = "/etc/firewalld/policies/provisionr-vpn.xml"
 )
 
-// deferring makes firewalld accept what its zones would reject for lack of a rule, so that our table decides (firewalld.policy(5)). A
-// positive priority comes after the zones' own rules (firewalld.policies(5)), so what they block on purpose, as fail2ban does, stays
-// blocked.
-const deferring = `<?xml version="1.0" encoding="utf-8"?>
+// acceptPolicyXML is the template of a policy that makes firewalld accept the packets that its zones would reject for lack of a rule,
+// so that our nftables table decides (firewalld.policy(5)). A positive priority comes after the zones' own rules
+// (firewalld.policies(5)), so explicit blocks, such as fail2ban's, still apply.
+const acceptPolicyXML = `<?xml version="1.0" encoding="utf-8"?>
 <!-- Managed by provisionr-agent. -->
 <policy target="ACCEPT" priority="30000">
   <description>The table inet provisionr decides.</description>
@@ -32,31 +32,31 @@ const deferring = `<?xml version="1.0" encoding="utf-8"?>
 </policy>
 `
 
-// reloadFirewalld returns when the new rules are in force, which systemctl reload does not.
+// reloadFirewalld is the command that reloads firewalld. Unlike systemctl reload, it waits until the new rules are in force.
 var reloadFirewalld = []string{"firewall-cmd", "--reload"}
 
-// defers reports whether firewalld is installed and should leave the decision to our table. A packet must pass both.
-func (f *firewall) defers() bool {
+// overridesFirewalld reports whether firewalld is installed and should leave the decision to our table. A packet must pass both.
+func (f *firewall) overridesFirewalld() bool {
 	if !f.enabled || !conffile.Exists(f.host, firewalldConf) {
 		return false
 	}
-	// A pool that runs firewalld itself wants both.
+	// If the pool lists firewalld as a service, both firewalls are meant to filter.
 	if slices.ContainsFunc(f.state.Pool.GetServices(), func(s *agentv1.Service) bool { return s.Name == firewalldUnit }) {
 		return false
 	}
-	// On the systems that 0.2.0 accepted, a firewalld beside an existing table may have been set up by hand. An upgrade of the agent must
-	// not open what it closes.
-	first := !conffile.Exists(f.host, rulesPath)
-	return first || conffile.Exists(f.host, inputPolicy) || distro.Enterprise(f.state.Machine.GetOs().GetDistribution())
+	// On the distributions that version 0.2.0 supported, an operator may have set up firewalld by hand alongside our existing table. An
+	// upgrade of the agent must not open the ports that it blocks.
+	firstApply := !conffile.Exists(f.host, rulesPath)
+	return firstApply || conffile.Exists(f.host, inputPolicy) || distro.Enterprise(f.state.Machine.GetOs().GetDistribution())
 }
 
 // policies returns firewalld's files as desired.
 func (f *firewall) policies() *conffile.Set {
-	defers, vpn := f.defers(), f.state.Machine.GetVpn()
+	override, vpn := f.overridesFirewalld(), f.state.Machine.GetVpn()
 	forwards := vpn.GetGateway() || vpn.GetRelay()
 	return conffile.NewSet(f.host, "firewalld",
-		conffile.File{Path: inputPolicy, Content: fmt.Appendf(nil, deferring, "HOST"), Absent: !defers},
-		conffile.File{Path: forwardPolicy, Content: fmt.Appendf(nil, deferring, "ANY"), Absent: !defers || !forwards})
+		conffile.File{Path: inputPolicy, Content: fmt.Appendf(nil, acceptPolicyXML, "HOST"), Absent: !override},
+		conffile.File{Path: forwardPolicy, Content: fmt.Appendf(nil, acceptPolicyXML, "ANY"), Absent: !override || !forwards})
 }
 
 // applyPolicies writes the policies and has a running firewalld read them.

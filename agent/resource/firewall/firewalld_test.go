@@ -12,24 +12,26 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// TestFirewalldLeavesTheDecisionToOurTable checks when the agent installs the policies that make firewalld accept all traffic, so that
+// only the agent's nftables table filters it.
 func TestFirewalldLeavesTheDecisionToOurTable(t *testing.T) {
 	for _, c := range []struct {
-		name, distribution string
-		change             func(*desired.State)
-		hadTable           bool
-		input, forward     bool
+		name, distribution                 string
+		change                             func(*desired.State)
+		hadTable                           bool
+		wantInputPolicy, wantForwardPolicy bool
 	}{
-		{name: "a new machine", distribution: "debian", input: true},
-		{name: "installed later", distribution: "rocky", hadTable: true, input: true},
+		{name: "a new machine", distribution: "debian", wantInputPolicy: true},
+		{name: "installed later", distribution: "rocky", hadTable: true, wantInputPolicy: true},
 		{name: "beside the table of an earlier release", distribution: "debian", hadTable: true},
-		{name: "a relay", distribution: "rocky", input: true, forward: true,
+		{name: "a relay", distribution: "rocky", wantInputPolicy: true, wantForwardPolicy: true,
 			change: func(s *desired.State) { s.Machine.Vpn = &agentv1.VpnMember{Relay: true} }},
 		{name: "run by the pool", distribution: "rocky",
 			change: func(s *desired.State) { s.Pool.Services = []*agentv1.Service{{Name: firewalldUnit, Running: true}} }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, commands, units := hosttest.New(t)
-			k, s := &fake{}, state(nil)
+			k, s := &fakeKernel{}, state(nil)
 			commands.On("nft", k.nft)
 			commands.Answer("firewall-cmd", "")
 			units.Set(firewalldUnit, host.Unit{Load: "loaded", Active: "active"})
@@ -43,22 +45,23 @@ func TestFirewalldLeavesTheDecisionToOurTable(t *testing.T) {
 			}
 			f := newFirewall(t, &h, k, s)
 			undo, err := f.Undo(t.Context())
-			undone := slices.ContainsFunc(undo.Commands, func(c []string) bool { return slices.Equal(c, reloadFirewalld) })
-			if err != nil || undone != c.input {
-				t.Errorf("a rollback would run %q, %v", undo.Commands, err)
+			undoReloads := slices.ContainsFunc(undo.Commands, func(c []string) bool { return slices.Equal(c, reloadFirewalld) })
+			if err != nil || undoReloads != c.wantInputPolicy {
+				t.Errorf("a rollback would run %q, %v; want a reload of firewalld: %v", undo.Commands, err, c.wantInputPolicy)
 			}
-			settle(t, f, "")
+			checkAndApply(t, f, "")
 			input, forward := conffile.Exists(&h, inputPolicy), conffile.Exists(&h, forwardPolicy)
 			reloaded := slices.Contains(commands.Lines(), "firewall-cmd --reload")
-			if input != c.input || forward != c.forward || reloaded != input {
-				t.Errorf("input %v, forward %v, reloaded %v; want input %v, forward %v", input, forward, reloaded, c.input, c.forward)
+			if input != c.wantInputPolicy || forward != c.wantForwardPolicy || reloaded != input {
+				t.Errorf("input %v, forward %v, reloaded %v; want input %v, forward %v",
+					input, forward, reloaded, c.wantInputPolicy, c.wantForwardPolicy)
 			}
 			if text, _ := h.ReadFile(unitPath); strings.Contains(string(text), "chcon") != (c.distribution == "rocky") {
-				t.Errorf("the boot unit of %s:\n%s", c.distribution, text)
+				t.Errorf("want chcon only on rocky; the boot unit of %s is:\n%s", c.distribution, text)
 			}
 
 			s.Pool.Firewall.Enabled = false
-			settle(t, newFirewall(t, &h, k, s), "")
+			checkAndApply(t, newFirewall(t, &h, k, s), "")
 			if conffile.Exists(&h, inputPolicy) || conffile.Exists(&h, forwardPolicy) {
 				t.Error("without our table, firewalld still accepts everything")
 			}

@@ -20,7 +20,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestGateway has a member of a VPN reach a host behind a gateway that knows nothing of the VPN, and nothing else behind it.
+// TestGateway checks that a VPN client reaches a host behind the gateway although that host has no route to the VPN, and that it cannot
+// reach addresses outside the gateway's routes. The test's own network namespace is the gateway.
 func TestGateway(t *testing.T) {
 	need.Program(t, "ip", "nft")
 	if !hosttest.InNamespace(t) {
@@ -62,16 +63,16 @@ func TestGateway(t *testing.T) {
 	s.Machine.Vpn = &agentv1.VpnMember{Cidr: "10.99.0.0/24", Gateway: true, Routes: []string{"10.4.0.0/16"}}
 	h := host.Host{Root: t.TempDir(), Commands: nft{}, Units: &hosttest.Units{}}
 	h.Units.(*hosttest.Units).Set(unit, host.Unit{Load: "loaded", File: "disabled"})
-	settle(t, New(s, &h)[0].(*firewall), "missing in the kernel")
+	checkAndApply(t, New(s, &h)[0].(*firewall), "missing in the kernel")
 	inside(t, client, func() error {
 		c, err := net.DialTimeout("tcp", "10.4.0.9:80", 10*time.Second)
 		if err != nil {
-			return fmt.Errorf("what is behind the gateway: %w", err)
+			return fmt.Errorf("cannot reach the host behind the gateway: %w", err)
 		}
 		defer c.Close()
 		var from string
 		if _, err := fmt.Fscan(c, &from); err != nil || !strings.HasPrefix(from, "10.4.0.1:") {
-			return fmt.Errorf("the host behind the gateway saw %q, %w", from, err)
+			return fmt.Errorf("the host behind the gateway saw %q, want the gateway's address: %w", from, err)
 		}
 		if c, err := net.DialTimeout("tcp", "10.5.0.9:80", 300*time.Millisecond); err == nil {
 			c.Close()
@@ -81,7 +82,7 @@ func TestGateway(t *testing.T) {
 	})
 }
 
-// namespace makes a network namespace and returns a process in it.
+// namespace creates a network namespace and returns the ID of a process in it.
 func namespace(t *testing.T) int {
 	t.Helper()
 	cmd := exec.Command("unshare", "-n", "sh", "-c", "echo up; exec cat")
@@ -108,7 +109,7 @@ func namespace(t *testing.T) int {
 	return cmd.Process.Pid
 }
 
-// inside calls f on a thread in the network namespace of a process. The thread ends with it.
+// inside calls f on a thread in the network namespace of process pid. The thread exits when f returns.
 func inside(t *testing.T, pid int, f func() error) {
 	t.Helper()
 	done := make(chan error)

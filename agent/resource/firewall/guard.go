@@ -18,23 +18,25 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Guard implements converge.Guarded. A change of pool membership does not change the fingerprint.
+// Guard implements converge.Guarded. A change of the firewall can lock the machine out, so it is rolled back unless the machine is
+// confirmed to be reachable. The fingerprint identifies the policy, and does not depend on pool membership.
 func (f *firewall) Guard() converge.Guard {
 	g := converge.Guard{Fingerprint: "off", Inbound: []uint16{sshport.Current(f.host)}}
 	if f.enabled {
 		g.Fingerprint = "broken"
 		if f.render() == nil {
-			g.Fingerprint = f.policy
+			g.Fingerprint = f.policyHash
 		}
 	}
 	return g
 }
 
-// Admits implements confirm.Admitter. It ignores drop rules: a source that no rule allows is excluded on purpose, but one that is
-// both allowed and dropped may be a mistake, so the change needs confirmation.
+// Admits implements confirm.Admitter. It reports whether the policy is meant to let source reach port. It ignores drop rules: a source
+// that no rule allows is excluded on purpose, but a source that is both allowed and dropped may be a mistake, so the change needs
+// confirmation.
 func (f *firewall) Admits(port uint16, source netip.Addr) bool {
 	return !f.enabled || slices.ContainsFunc(f.state.Pool.GetFirewall().GetRules(), func(r *agentv1.FirewallRule) bool {
-		covers := prove.Covers(r, uint32(port)) || r.Name == sshRule && port == sshport.Current(f.host)
+		covers := prove.Covers(r, uint32(port)) || (r.Name == sshRule && port == sshport.Current(f.host))
 		return !r.Drop && covers && f.isSource(r, source)
 	})
 }
@@ -53,7 +55,8 @@ func (f *firewall) isSource(r *agentv1.FirewallRule, source netip.Addr) bool {
 	}
 	for pool, members := range f.state.Members {
 		for _, m := range members {
-			if a, err := netip.ParseAddr(m.Address); err == nil && a == source && (slices.Contains(r.Pools, pool) || slices.Contains(r.Machines, m.Name)) {
+			inRule := slices.Contains(r.Pools, pool) || slices.Contains(r.Machines, m.Name)
+			if a, err := netip.ParseAddr(m.Address); err == nil && a == source && inRule {
 				return true
 			}
 		}
@@ -61,10 +64,10 @@ func (f *firewall) isSource(r *agentv1.FirewallRule, source netip.Addr) bool {
 	return false
 }
 
-// Undo implements converge.Guarded. It restores the previous policy, or removes the table if there was none.
+// Undo implements converge.Guarded. It returns the steps that restore the previous policy, or that remove the table if there was none.
 func (f *firewall) Undo(ctx context.Context) (converge.Undo, error) {
-	// Most images lack nft, and the packages may still be waiting for their lock or their mirror. The undo would then fail too, which
-	// counts as a lockout and keeps the firewall off long after nft has arrived.
+	// Fail early if nft is missing. Most images lack it, and the package manager may still be waiting for its lock or a mirror. The
+	// rollback would then fail too, which is treated as a lockout and keeps the firewall off long after nft is installed.
 	_, err := f.host.Commands.Run(ctx, host.Command{Path: "nft", Args: []string{"--version"}, Timeout: nftTimeout})
 	if f.enabled && errors.Is(err, exec.ErrNotFound) {
 		return converge.Undo{}, errs.New(errs.Unavailable, "the package nftables is not installed yet")
@@ -84,7 +87,7 @@ func (f *firewall) Undo(ctx context.Context) (converge.Undo, error) {
 		// Under SELinux, nft itself may not read the restored file.
 		u.Commands = [][]string{{"sh", "-c", "cat " + rulesPath + " | nft -f -"}}
 	}
-	// A reload drops firewalld's runtime rules, so it is not done without need.
+	// Reload firewalld only if its policies change, because a reload drops its runtime rules.
 	changes, err := f.policies().Check()
 	if err != nil || changes == "" {
 		return u, err

@@ -38,7 +38,7 @@ func TestAdmits(t *testing.T) {
 			Members: map[string][]*agentv1.Member{"web": {{Name: "web-1", Address: "10.0.0.7"}}},
 		}}
 		if got := f.Admits(c.port, netip.MustParseAddr(c.source)); got != c.want {
-			t.Errorf("%s: %v", name, got)
+			t.Errorf("%s: Admits = %v, want %v", name, got, c.want)
 		}
 	}
 }

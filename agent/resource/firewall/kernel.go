@@ -49,14 +49,14 @@ const (
 	attrPackets   = 2
 )
 
-var meaningful = map[uint16][]uint16{
+var fingerprintedAttrs = map[uint16][]uint16{
 	getTable: {1, 2},              // name, flags (dormant)
 	getChain: {1, 3, 4, 5, 7, 10}, // table, name, hook, policy, type, flags
 	getRule:  {1, 2, 4, 7},        // table, chain, expressions, userdata (the comment)
 	getSet:   {1, 2, 3, 4, 5},     // table, name, flags, type and length of keys
 }
 
-// readKernelTable asks the kernel for our table; nil if there is none.
+// readKernelTable reads our table from the kernel. It returns nil if the table does not exist.
 func readKernelTable() (*loaded, error) {
 	l, err := snapshot()
 	if err != nil {
@@ -78,7 +78,7 @@ func snapshot() (*loaded, error) {
 		}
 		for _, o := range objects {
 			fmt.Fprintf(digest, "%d:", kind)
-			for _, a := range meaningful[kind] {
+			for _, a := range fingerprintedAttrs[kind] {
 				fmt.Fprintf(digest, "%d=%x;", a, o[a])
 			}
 			if kind != getSet {
@@ -88,7 +88,7 @@ func snapshot() (*loaded, error) {
 			if err != nil {
 				return nil, err
 			}
-			if name := o.text(attrName); isMembers(name) {
+			if name := o.text(attrName); isMemberSet(name) {
 				if l.members[name], err = addresses(elements); err != nil {
 					return nil, err
 				}
@@ -117,7 +117,7 @@ func decode(b []byte) (object, error) {
 
 func (o object) text(attribute uint16) string { return unix.ByteSliceToString(o[attribute]) }
 
-// list returns the objects of a kind that are in our table, in the kernel's order. Those of other tables are not looked into.
+// list returns the objects of one kind in our table, in the kernel's order. It skips the objects of other tables.
 func list(kind uint16, filters ...*nl.RtAttr) ([]object, error) {
 	messages, err := rtnl.Dump(func() ([][]byte, error) {
 		request := nl.NewNetlinkRequest(int(kind), unix.NLM_F_DUMP)

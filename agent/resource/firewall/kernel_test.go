@@ -33,12 +33,13 @@ func TestKernel(t *testing.T) {
 	}
 	run("table inet foreign {\n chain c {\n }\n}\n")
 	f := New(state([]string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}, example...), &h)[0].(*firewall)
-	settle(t, f, "missing in the kernel")
+	checkAndApply(t, f, "missing in the kernel")
 	first, err := f.kernel()
 	if err != nil || first == nil {
 		t.Fatalf("table %v, %v", first, err)
 	}
-	for name, spoil := range map[string]string{
+	// Each outside change of the policy is detected and repaired.
+	for name, tampering := range map[string]string{
 		"rule":    "add rule inet provisionr input tcp dport 9 accept",
 		"policy":  "add chain inet provisionr input { policy accept; }",
 		"port":    "add element inet provisionr rule2_ports { 4000 }",
@@ -47,38 +48,39 @@ func TestKernel(t *testing.T) {
 		"chain":   "add chain inet provisionr other",
 		"unusual": "add rule inet provisionr input rt ip nexthop 10.0.0.1 accept",
 	} {
-		run(spoil)
-		settle(t, f, "changed from outside")
+		run(tampering)
+		checkAndApply(t, f, "changed from outside")
 		if now, err := f.kernel(); err != nil || now.fingerprint != first.fingerprint {
 			t.Errorf("%s: the same rules have another fingerprint, %v", name, err)
 		}
 	}
-	for spoil, want := range map[string]string{
+	// Outside changes of a member set are reported by address.
+	for tampering, want := range map[string]string{
 		"add element inet provisionr pool4_zk { 10.6.6.6 }":    "-pool4_zk: 10.6.6.6",
 		"delete element inet provisionr pool4_zk { 10.0.0.1 }": "+pool4_zk: 10.0.0.1",
 	} {
-		run(spoil)
-		settle(t, f, want)
+		run(tampering)
+		checkAndApply(t, f, want)
 	}
-	membersKeepCounters(t, &h)
+	checkCountersSurviveJoin(t, &h)
 	whole := New(golden(), &h)[0].(*firewall)
-	settle(t, whole, "loaded from other rules")
+	checkAndApply(t, whole, "loaded from other rules")
 	if d, err := New(golden(), &h)[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after a start of the agent: %q, %v", d.Text, err)
+		t.Errorf("after a start of the agent: diff = %q, %v; want none", d.Text, err)
 	}
 	run("add rule inet foreign c accept") // not ours
 	if d, err := whole.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after a change of another table: %q, %v", d.Text, err)
+		t.Errorf("after a change of another table: diff = %q, %v; want none", d.Text, err)
 	}
 	off := state(nil)
 	off.Pool.Firewall.Enabled = false
-	settle(t, New(off, &h)[0].(*firewall), "exists, wanted absent")
+	checkAndApply(t, New(off, &h)[0].(*firewall), "exists, wanted absent")
 	if now, err := readKernelTable(); now != nil || err != nil {
 		t.Errorf("the table stayed: %v, %v", now, err)
 	}
 }
 
-// Machines have the fingerprint on disk. With another, an upgraded agent would report drift and load the table again.
+// The fingerprint is stored on machines. If its format changed, an upgraded agent would report drift and reload the table.
 func TestFingerprintKeepsItsForm(t *testing.T) {
 	need.Program(t, "ip", "nft")
 	if !hosttest.InNamespace(t) {
@@ -110,16 +112,16 @@ func (nft) Run(ctx context.Context, c host.Command) (host.Result, error) {
 	return host.Result{Stderr: stderr.Bytes()}, err
 }
 
-// membersKeepCounters shows that counters count, and go on when a machine joins.
-func membersKeepCounters(t *testing.T, h *host.Host) {
+// checkCountersSurviveJoin checks that a rejected packet is counted, and that the counter is not reset when a machine joins the pool.
+func checkCountersSurviveJoin(t *testing.T, h *host.Host) {
 	t.Helper()
 	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	s := state([]string{"10.0.0.1"}, example...)
 	s.Pool.Firewall.Egress = append(s.Pool.Firewall.Egress, rule("web", "tcp", [][2]uint32{{443, 443}}, []string{"198.51.100.0/24"}, nil))
-	settle(t, New(s, h)[0].(*firewall), "loaded from other rules")
-	// Without a route nothing leaves the machine, so that the counter is made to count by the way that is always there.
+	checkAndApply(t, New(s, h)[0].(*firewall), "loaded from other rules")
+	// A packet reaches the output chain only if it has a route, so add an interface with a directly connected network.
 	run := func(args ...string) {
 		t.Helper()
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
@@ -130,7 +132,7 @@ func membersKeepCounters(t *testing.T, h *host.Host) {
 	run("ip", "address", "add", "203.0.113.1/24", "dev", "d0")
 	run("ip", "link", "set", "d0", "up")
 	if _, err := net.Dial("tcp", "203.0.113.9:80"); err == nil || errors.Is(err, syscall.ETIMEDOUT) {
-		t.Errorf("a refused connection out: %v", err)
+		t.Errorf("outbound connection: %v, want an immediate rejection", err)
 	}
 	refused := func() uint64 {
 		t.Helper()
@@ -143,14 +145,14 @@ func membersKeepCounters(t *testing.T, h *host.Host) {
 				return c.Packets
 			}
 		}
-		t.Fatalf("no counter of what is refused: %v", all)
+		t.Fatalf("no counter named out-refused: %v", all)
 		return 0
 	}
 	before := refused()
 	s = state([]string{"10.0.0.1", "10.0.0.9"}, example...)
 	s.Pool.Firewall.Egress = append(s.Pool.Firewall.Egress, rule("web", "tcp", [][2]uint32{{443, 443}}, []string{"198.51.100.0/24"}, nil))
-	settle(t, New(s, h)[0].(*firewall), "+pool4_zk: 10.0.0.9")
+	checkAndApply(t, New(s, h)[0].(*firewall), "+pool4_zk: 10.0.0.9")
 	if after := refused(); before == 0 || after < before {
-		t.Errorf("counted %d, and %d after a machine joined", before, after)
+		t.Errorf("counted %d, and %d after a machine joined; want a positive count that does not drop", before, after)
 	}
 }

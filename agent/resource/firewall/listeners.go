@@ -8,14 +8,14 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/sockets"
 )
 
-// listener is a port on which a program waits for other hosts.
+// listener is a listening port that is not bound to a loopback address.
 type listener struct {
 	port     uint32
 	protocol string
 	socket   sockets.Socket
 }
 
-// listeners returns the machine's listeners by port, each once.
+// listeners returns the machine's listeners, sorted by port and without duplicates.
 func listeners(h *host.Host) (all []listener, err error) {
 	found, err := sockets.Listening(h)
 	for _, s := range found {
@@ -27,7 +27,7 @@ func listeners(h *host.Host) (all []listener, err error) {
 	return slices.CompactFunc(all, func(a, b listener) bool { return a.port == b.port && a.protocol == b.protocol }), err
 }
 
-// programsOf names the program that has each listener's socket.
+// programsOf returns the name of the program that owns each listener's socket.
 func programsOf(h *host.Host, all []listener) map[sockets.Socket]string {
 	var wanted []sockets.Socket
 	for _, l := range all {

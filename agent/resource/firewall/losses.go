@@ -21,7 +21,8 @@ const (
 	dhcp6Client = 546
 )
 
-// losses names the listening ports that the policy would close. It does not know which of them another firewall closes already.
+// losses describes what would stop working if the firewall policy were applied: the listening ports that it would close or restrict,
+// and forwarding that it would block. It does not know whether another firewall already closes those ports.
 func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, err error) {
 	f := firewallOf(s, h)
 	if err := f.render(); err != nil || !f.enabled {
@@ -38,14 +39,14 @@ func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, e
 	}
 	names := programsOf(h, all)
 	for _, l := range all {
-		fate, program := f.fateOf(l), cmp.Or(names[l.socket], "kernel")
-		if fate == "" {
+		restriction, program := f.describeRestriction(l), cmp.Or(names[l.socket], "kernel")
+		if restriction == "" {
 			continue
 		}
 		if program == "docker-proxy" || program == "dockerd" {
-			fate = "stays open where Docker forwards it; for local containers and unforwarded IPv6, it " + fate
+			restriction = "stays open where Docker forwards it; for local containers and unforwarded IPv6, it " + restriction
 		}
-		lost = append(lost, fmt.Sprintf("port %d/%s (%s) %s", l.port, l.protocol, program, fate))
+		lost = append(lost, fmt.Sprintf("port %d/%s (%s) %s", l.port, l.protocol, program, restriction))
 	}
 	forwards, _ := h.ReadFile("/proc/sys/net/ipv4/ip_forward")
 	if v := s.Machine.GetVpn(); (v.GetGateway() || v.GetRelay()) && string(forwards) == "1\n" {
@@ -54,7 +55,8 @@ func losses(_ context.Context, s *desired.State, h *host.Host) (lost []string, e
 	return lost, nil
 }
 
-// lockouts reports an SSH server that the policy closes on all its ports, as when sshd gets its port in a way that the agent cannot read.
+// lockouts describes the SSH server's ports if the policy would close all of them and so lock operators out. That can happen if sshd's
+// port is configured in a way that the agent cannot read.
 func lockouts(_ context.Context, s *desired.State, h *host.Host) (lost []string, err error) {
 	f := firewallOf(s, h)
 	if err := f.render(); err != nil || !f.enabled {
@@ -64,7 +66,7 @@ func lockouts(_ context.Context, s *desired.State, h *host.Host) (lost []string,
 	names := programsOf(h, all)
 	for _, l := range all {
 		if program := names[l.socket]; program == "sshd" || program == "dropbear" {
-			if f.fateOf(l) != closed {
+			if f.describeRestriction(l) != closed {
 				return nil, nil
 			}
 			lost = append(lost, fmt.Sprintf("port %d/%s (%s) %s", l.port, l.protocol, program, closed))
@@ -73,11 +75,12 @@ func lockouts(_ context.Context, s *desired.State, h *host.Host) (lost []string,
 	return lost, err
 }
 
-// closed is the fate of a listener that nobody may reach.
+// closed is the result of describeRestriction for a listener that no source may reach.
 const closed = "is closed"
 
-// fateOf says to whom the policy closes a listener, or returns "" if it stays open to all or is the agent's.
-func (f *firewall) fateOf(l listener) string {
+// describeRestriction says which sources the policy blocks from a listener, for example "is closed to all but pool web". It returns ""
+// if the port stays open to everyone or is one of the built-in ports.
+func (f *firewall) describeRestriction(l listener) string {
 	s := f.state
 	builtIn := map[string][]uint32{"tcp": {port.Greeting, port.Canary}, "udp": {dhcpClient, dhcp6Client}}
 	if v := s.Machine.GetVpn(); v != nil {
@@ -88,7 +91,7 @@ func (f *firewall) fateOf(l listener) string {
 	}
 	var allowed, dropped []string
 	for _, r := range s.Pool.GetFirewall().GetRules() {
-		r = withSSHPorts(r, f.exits.sshPorts)
+		r = withSSHPorts(r, f.inputs.sshPorts)
 		hasPort := slices.ContainsFunc(r.Ports, func(p *agentv1.PortRange) bool { return p.First <= l.port && l.port <= p.Last })
 		if r.Protocol != anyProtocol && (r.Protocol != l.protocol || !hasPort) {
 			continue

@@ -9,6 +9,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// socketLine returns a line of /proc/net/tcp or udp. All values are hexadecimal: port 0050 is 80, and the state is 0A for listening, 01
+// for established and 07 for unconnected UDP.
 func socketLine(local, state string) string {
 	return "0: " + local + " 00000000:0000 " + state + " 00000000:00000000 00:00000000 00000000 0 0 4711 1\n"
 }
@@ -16,6 +18,8 @@ func socketLine(local, state string) string {
 // Safeguard: Ending audit mode names the ports that will be closed.
 func TestLossesNameClosedPorts(t *testing.T) {
 	h, _, _ := hosttest.New(t)
+	// Ports 80 to 82 are exposed. The other sockets must be ignored: they are on loopback, established, or on the agent's or DHCP's
+	// port.
 	hosttest.Write(t, h, "/proc/net/tcp", socketLine("00000000:0050", "0A")+socketLine("00000000:0051", "0A")+socketLine("0700000A:0052", "0A")+
 		socketLine("0100007F:0053", "0A")+socketLine("0700000A:0054", "01")+socketLine("0700000A:1D17", "0A"))
 	hosttest.Write(t, h, "/proc/net/tcp6", socketLine("00000000000000000000000000000000:0052", "0A")+
@@ -30,6 +34,6 @@ func TestLossesNameClosedPorts(t *testing.T) {
 		"port 80/udp (kernel) is closed", "port 81/tcp (kernel) is closed to 10.1.0.0/16", "port 82/tcp (kernel) is closed to all but 10.0.0.0/8",
 	}
 	if got, err := losses(t.Context(), s, &h); err != nil || !slices.Equal(got, want) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("losses = %q, %v; want %q", got, err, want)
 	}
 }

@@ -7,13 +7,14 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 )
 
-// opening applies the firewall ahead of sshd while that moves to another port.
+// opening is an extra resource that applies the firewall before sshd is reconfigured. It exists while sshd moves to another port, so
+// that the new port is open before sshd listens on it.
 type opening struct{ *firewall }
 
 // Name implements converge.Resource.
 func (o opening) Name() string { return sshport.Opening }
 
-// Check implements converge.Resource. After the move, drift is left to the firewall's own resource.
+// Check implements converge.Resource. Once sshd has moved, it reports no difference, because the main firewall resource repairs drift.
 func (o opening) Check(ctx context.Context) (converge.Diff, error) {
 	if !sshport.Moving(o.state, o.host) {
 		return converge.Diff{}, nil

@@ -16,10 +16,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestPackets sends packets of everybody through the table that each form of rule gives.
+// TestPackets renders the table for each of the shared firewall test cases, and checks from which sources it accepts packets.
 func TestPackets(t *testing.T) {
 	const pool = "zk"
-	world := firewalltest.World(pool)
+	topology := firewalltest.World(pool)
 	for _, c := range firewalltest.Cases(pool) {
 		t.Run(c.Name, func(t *testing.T) {
 			parsed, err := policy.Parse(c.Firewall)
@@ -27,7 +27,7 @@ func TestPackets(t *testing.T) {
 				t.Fatal(err)
 			}
 			table := parsed.Table(pool, []string{firewalltest.Network}, func(role string) (pools []string) {
-				for _, p := range world.Peers() {
+				for _, p := range topology.Peers() {
 					if slices.Contains(p.Roles, role) {
 						pools = append(pools, p.Name)
 					}
@@ -37,21 +37,21 @@ func TestPackets(t *testing.T) {
 			if !table.Enabled {
 				return // There is no table then.
 			}
-			rules, err := render(stateOf(world, table), exits{})
+			rules, err := render(stateOf(topology, table), localInputs{})
 			if err != nil {
 				t.Fatal(err)
 			}
 			check := func(protocol policy.Protocol, port uint16, want []string) {
 				t.Helper()
-				var in []string
+				var accepted []string
 				for name, from := range firewalltest.From {
-					if lets(t, rules.text(true), policy.Packet{Protocol: protocol, Port: port, From: from}) {
-						in = append(in, name)
+					if accepts(t, rules.text(true), policy.Packet{Protocol: protocol, Port: port, From: from}) {
+						accepted = append(accepted, name)
 					}
 				}
-				slices.Sort(in)
-				if want := slices.Sorted(slices.Values(want)); !slices.Equal(in, want) {
-					t.Errorf("%s %d lets in %v, not %v", protocol, port, in, want)
+				slices.Sort(accepted)
+				if want := slices.Sorted(slices.Values(want)); !slices.Equal(accepted, want) {
+					t.Errorf("%s %d accepts %v, want %v", protocol, port, accepted, want)
 				}
 			}
 			check(policy.TCP, 80, slices.Concat(c.In, c.Kept))
@@ -62,7 +62,7 @@ func TestPackets(t *testing.T) {
 	}
 }
 
-func stateOf(world policy.World, table *agentv1.Firewall) *desired.State {
+func stateOf(topology policy.Topology, table *agentv1.Firewall) *desired.State {
 	s := state(nil)
 	s.Machine.Vpn = &agentv1.VpnMember{Cidr: firewalltest.VPN, Port: uint32(firewalltest.Own.VPN)}
 	s.Machine.Cidr, s.Machine.ServerRanges = firewalltest.Network, nil
@@ -70,8 +70,8 @@ func stateOf(world policy.World, table *agentv1.Firewall) *desired.State {
 		s.Machine.ServerRanges = append(s.Machine.ServerRanges, r.String())
 	}
 	s.Pool.Firewall = table
-	for _, p := range world.Peers() {
-		for _, h := range world.Machines(p.Name) {
+	for _, p := range topology.Peers() {
+		for _, h := range topology.Machines(p.Name) {
 			m := &agentv1.Member{Name: h.Slot, Address: h.Addresses[0].String()}
 			for _, a := range h.Addresses[1:] {
 				m.FurtherAddresses = append(m.FurtherAddresses, a.String())
@@ -84,15 +84,15 @@ func stateOf(world policy.World, table *agentv1.Firewall) *desired.State {
 
 var sets = regexp.MustCompile(`(?s)set (\S+) \{[^}]*?elements = \{ ([^}]*) \}`)
 
-// lets reads the input chain of a table in the language of nft(8), as far as ours are written in it, for a new connection that
-// does not come through the VPN.
-func lets(t *testing.T, table string, p policy.Packet) bool {
+// accepts reports whether the table's input chain accepts p as a new connection from outside the VPN. It interprets only the subset of
+// nft(8) syntax that this package generates.
+func accepts(t *testing.T, table string, p policy.Packet) bool {
 	t.Helper()
 	elements := map[string][]string{}
 	for _, set := range sets.FindAllStringSubmatch(table, -1) {
 		elements["@"+set[1]] = strings.Split(set[2], ", ")
 	}
-	is := func(value string, f func(string) bool) bool {
+	anyElement := func(value string, f func(string) bool) bool {
 		if strings.HasPrefix(value, "@") {
 			return slices.ContainsFunc(elements[value], f)
 		}
@@ -116,22 +116,22 @@ lines:
 			case "meta":
 				matches = words[2] == map[string]string{"ip": "ipv4", "ip6": "ipv6"}[family]
 			case "icmp", "icmpv6":
-				matches = p.Protocol == policy.ICMP && is(words[2], func(kind string) bool { return kind == "echo-request" }) &&
+				matches = p.Protocol == policy.ICMP && anyElement(words[2], func(kind string) bool { return kind == "echo-request" }) &&
 					words[0] == map[string]string{"ip": "icmp", "ip6": "icmpv6"}[family]
 			case "ip", "ip6":
-				matches = words[0] == family && is(words[2], func(text string) bool {
+				matches = words[0] == family && anyElement(words[2], func(text string) bool {
 					prefix, err := netip.ParsePrefix(text)
-					return err == nil && prefix.Contains(p.From) || text == p.From.String()
+					return (err == nil && prefix.Contains(p.From)) || text == p.From.String()
 				})
 			case "tcp", "udp":
-				matches = words[0] == string(p.Protocol) && words[1] == "dport" && is(words[2], func(text string) bool {
+				matches = words[0] == string(p.Protocol) && words[1] == "dport" && anyElement(words[2], func(text string) bool {
 					first, last, _ := strings.Cut(text, "-")
 					low, err := strconv.Atoi(first)
 					high, err2 := strconv.Atoi(cmp.Or(last, first))
 					return err == nil && err2 == nil && low <= int(p.Port) && int(p.Port) <= high
 				})
 			default:
-				t.Fatal(fmt.Errorf("%q is beyond this test", line))
+				t.Fatal(fmt.Errorf("this test cannot interpret %q", line))
 			}
 			if !matches {
 				continue lines

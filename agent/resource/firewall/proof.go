@@ -12,6 +12,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// proofs are the checks with which the agent verifies that the inbound and the egress rules are in effect.
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_FIREWALL, Covers: []string{"firewall"}, Judge: judgeInbound,
 }, {
@@ -24,7 +25,8 @@ var proofs = []prove.Proof{{
 // inPlace is the finding when the kernel has the agent's firewall table.
 const inPlace = "policy in place"
 
-// judgeInbound proves the machine's own part: the policy is in place, and the listener that peers must not reach is there.
+// judgeInbound checks the local half of the firewall proof: the policy is loaded, and the agent listens on the canary port. Peers check
+// the other half, that the firewall blocks their connections to that port.
 func judgeInbound(ctx context.Context, p *prove.Round) prove.Verdict {
 	if !p.State.Pool.GetFirewall().GetEnabled() {
 		if v := p.Resources("no firewall", "firewall"); v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
@@ -38,7 +40,8 @@ func judgeInbound(ctx context.Context, p *prove.Round) prove.Verdict {
 	}
 	reply, line := p.Connect(ctx, p.State.Machine.GetAddress(), prove.CanaryPort, prove.ProbeTimeout)
 	if reply != prove.Connected || line != p.State.Machine.GetMachineId() {
-		return prove.Failed(v.Expected, fmt.Sprintf("the listener of the deny proof does not answer on port %d", prove.CanaryPort), "check what uses the port on the machine, and the agent's log")
+		found := fmt.Sprintf("the listener of the deny proof does not answer on port %d", prove.CanaryPort)
+		return prove.Failed(v.Expected, found, "check what uses the port on the machine, and the agent's log")
 	}
 	return prove.Proven(v.Expected, inPlace)
 }
@@ -71,7 +74,8 @@ func judgeEgress(ctx context.Context, p *prove.Round) prove.Verdict {
 				v.Found = inPlace + fmt.Sprintf("; %s is reached, but not on port %d", peer.Name, ssh)
 				return v
 			}
-			return prove.Failed(fmt.Sprintf("port %d of %s reached", ssh, peer.Name), "no answer", "see nft list chain inet provisionr output on this machine, and the firewall of "+peer.Name)
+			hint := "see nft list chain inet provisionr output on this machine, and the firewall of " + peer.Name
+			return prove.Failed(fmt.Sprintf("port %d of %s reached", ssh, peer.Name), "no answer", hint)
 		}
 		v.Found = inPlace + fmt.Sprintf("; port %d of %s reached, as a rule allows", ssh, peer.Name)
 		return v

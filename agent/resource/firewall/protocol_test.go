@@ -12,7 +12,7 @@ func TestRenderKeepsTheOrderOfProtocolsAndPorts(t *testing.T) {
 		&agentv1.FirewallRule{Name: "vrrp", Protocol: "112", Pools: []string{"zk"}},
 		&agentv1.FirewallRule{Name: "all", Protocol: "any", Cidrs: []string{"10.1.0.0/16"}},
 		&agentv1.FirewallRule{Name: "no", Protocol: "any", Cidrs: []string{"10.1.2.0/24"}, Drop: true},
-	), exits{sshPorts: []uint16{2222}})
+	), localInputs{sshPorts: []uint16{2222}})
 	if err != nil {
 		t.Fatal(err)
 	}

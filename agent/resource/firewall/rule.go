@@ -24,7 +24,7 @@ const (
 	sshRule     = "ssh"
 )
 
-// confirmRule allows the confirmation from the pool, its networks and the servers.
+// confirmRule returns the rule that opens confirmPort to the pool, its networks and the servers.
 func confirmRule(s *desired.State) *agentv1.FirewallRule {
 	m := s.Machine
 	r := &agentv1.FirewallRule{
@@ -42,7 +42,8 @@ func confirmRule(s *desired.State) *agentv1.FirewallRule {
 	return r
 }
 
-// copyRule allows the copy of kept disks between the machines of this slot. It returns nil unless the slot moves.
+// copyRule returns the rule that lets the old and the new machine of this slot (a numbered position in the pool) copy persistent disks
+// between them. It returns nil unless the slot is being moved.
 func copyRule(s *desired.State) *agentv1.FirewallRule {
 	own := roster.Moving(s.Members[s.Machine.GetPool()], s.Machine.GetIndex())
 	if own == nil {
@@ -66,16 +67,17 @@ var (
 	outbound = direction{"daddr", "oifname", "out-"}
 )
 
+// writer builds a ruleset in nft syntax from the desired state.
 type writer struct {
 	state  *desired.State
 	result *ruleset
 	// sets, counters and chains accumulate the fields of result.
 	sets, counters, chains strings.Builder
-	// named lists the counters and member sets that are already declared.
-	named []string
+	// declared lists the counters and member sets that are already declared.
+	declared []string
 }
 
-// rule writes the lines of a rule. Key is unique to it and names its sets.
+// rule writes the nft lines for r. key must be unique to the rule, and is used in the names of its sets.
 func (w *writer) rule(d direction, key string, r *agentv1.FirewallRule) error {
 	match, err := w.match(key, r)
 	if err != nil {
@@ -85,9 +87,9 @@ func (w *writer) rule(d direction, key string, r *agentv1.FirewallRule) error {
 	if r.Drop {
 		verdict, prefix = "drop", "drop-"
 	}
-	counter := w.counter(prefix + comment(r.Name))
-	line := func(other string) {
-		fmt.Fprintf(&w.chains, "\t\t%s%scounter name %q %s comment %q\n", other, match, counter, verdict, comment(r.Name))
+	counter := w.counter(prefix + safeRuleName(r.Name))
+	line := func(remote string) {
+		fmt.Fprintf(&w.chains, "\t\t%s%scounter name %q %s comment %q\n", remote, match, counter, verdict, safeRuleName(r.Name))
 	}
 	v4, v6, err := sources(r.Cidrs)
 	if err != nil {
@@ -126,7 +128,11 @@ func (w *writer) rule(d direction, key string, r *agentv1.FirewallRule) error {
 		line("ip6 " + d.address + " @hosts6_" + key + " ")
 	}
 	if p, err := netip.ParsePrefix(w.state.Machine.GetVpn().GetCidr()); r.Vpn && err == nil {
-		line(fmt.Sprintf("%s %q %s %s %s ", d.link, vpnLink, map[bool]string{true: "ip", false: "ip6"}[p.Addr().Is4()], d.address, p.Masked()))
+		family := "ip6"
+		if p.Addr().Is4() {
+			family = "ip"
+		}
+		line(fmt.Sprintf("%s %q %s %s %s ", d.link, vpnLink, family, d.address, p.Masked()))
 	}
 	return nil
 }
@@ -152,7 +158,7 @@ func isProtocol(text string) bool {
 	return err == nil || text == "tcp" || text == "udp" || text == anyProtocol
 }
 
-// addressesOf returns the addresses of members, or of those with given slots.
+// addressesOf returns the addresses of the members whose names are in slots, or of all members if slots is nil.
 func addressesOf(members []*agentv1.Member, slots []string) []string {
 	var list []string
 	for _, m := range members {
@@ -169,8 +175,8 @@ func addressesOf(members []*agentv1.Member, slots []string) []string {
 
 // counter declares a named counter, once, and returns its name.
 func (w *writer) counter(name string) string {
-	if !slices.Contains(w.named, name) {
-		w.named = append(w.named, name)
+	if !slices.Contains(w.declared, name) {
+		w.declared = append(w.declared, name)
 		fmt.Fprintf(&w.counters, "\tcounter %s {\n\t}\n", name)
 	}
 	return name
@@ -190,17 +196,18 @@ func (w *writer) members(kind, name string, addresses []string) {
 		}
 	}
 	for _, s := range []memberSet{{kind + "4_" + name, v4}, {kind + "6_" + name, v6}} {
-		if slices.Contains(w.named, s.name) {
+		if slices.Contains(w.declared, s.name) {
 			continue
 		}
-		w.named = append(w.named, s.name)
+		w.declared = append(w.declared, s.name)
 		slices.SortFunc(s.addresses, netip.Addr.Compare)
 		s.addresses = slices.Compact(s.addresses)
 		w.result.members = append(w.result.members, s)
 	}
 }
 
-// set returns an expression for the values: a single value or a named set. The kernel would pick the names of anonymous sets.
+// set returns an expression for the values: a single value or a named set. It avoids anonymous sets because the kernel picks their
+// names.
 func (w *writer) set(name, kind string, values []netip.Prefix) string {
 	list := make([]string, len(values))
 	for i, v := range values {
@@ -246,7 +253,7 @@ func (w *writer) ports(key string, ranges []*agentv1.PortRange) (string, error) 
 	return w.namedSet(key+"_ports", "inet_service", list), nil
 }
 
-// sources parses ranges, sorted and without those that another one contains: nft refuses overlaps.
+// sources parses and sorts CIDR ranges. It omits ranges that are contained in another range, because nft rejects overlaps.
 func sources(cidrs []string) (v4, v6 []netip.Prefix, err error) {
 	var all []netip.Prefix
 	for _, c := range cidrs {
@@ -284,7 +291,7 @@ func validName(s string) bool {
 	})
 }
 
-func comment(name string) string {
+func safeRuleName(name string) string {
 	if validName(name) {
 		return name
 	}

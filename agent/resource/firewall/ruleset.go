@@ -17,8 +17,8 @@ import (
 
 const table = "provisionr"
 
-// remove deletes our table. Declaring it first makes the deletion succeed if it is missing.
-const remove = "table inet " + table + "\ndelete table inet " + table + "\n"
+// deleteTableScript deletes our table. Declaring it first makes the deletion succeed if it is missing.
+const deleteTableScript = "table inet " + table + "\ndelete table inet " + table + "\n"
 
 // base starts every policy. It lists the ICMP types that RFC 4890 section 4.4 and RFC 1122 section 3.2.2 require.
 const base = `	set icmp_needed {
@@ -72,8 +72,8 @@ type memberSet struct {
 	addresses []netip.Addr
 }
 
-// isMembers reports whether a set of our table is a memberSet.
-func isMembers(name string) bool {
+// isMemberSet reports whether a set of our table is a memberSet.
+func isMemberSet(name string) bool {
 	for _, prefix := range []string{"pool4_", "pool6_", "hosts4_", "hosts6_"} {
 		if strings.HasPrefix(name, prefix) {
 			return true
@@ -96,7 +96,7 @@ func (r *ruleset) text(members bool) string {
 		}
 		b.WriteString("\t}\n")
 	}
-	return remove + "table inet " + table + " {\n" + base + r.sets + b.String() + r.counters + r.chains + "}\n"
+	return deleteTableScript + "table inet " + table + " {\n" + base + r.sets + b.String() + r.counters + r.chains + "}\n"
 }
 
 func join(list []netip.Addr) string {
@@ -111,11 +111,11 @@ func join(list []netip.Addr) string {
 func (r *ruleset) delta(now map[string][]netip.Addr) (script, diff string) {
 	var b, d strings.Builder
 	for _, s := range r.members {
-		gone, come := missing(now[s.name], s.addresses), missing(s.addresses, now[s.name])
+		removed, added := missing(now[s.name], s.addresses), missing(s.addresses, now[s.name])
 		for _, change := range []struct {
 			verb, sign string
 			list       []netip.Addr
-		}{{"delete", "-", gone}, {"add", "+", come}} {
+		}{{"delete", "-", removed}, {"add", "+", added}} {
 			if len(change.list) > 0 {
 				fmt.Fprintf(&b, "%s element inet %s %s { %s }\n", change.verb, table, s.name, join(change.list))
 				fmt.Fprintf(&d, "%s%s: %s\n", change.sign, s.name, join(change.list))
@@ -128,7 +128,7 @@ func (r *ruleset) delta(now map[string][]netip.Addr) (script, diff string) {
 	return b.String(), "table inet " + table + " members:\n" + strings.TrimSuffix(d.String(), "\n")
 }
 
-// missing returns what is in a and not in b; both are sorted.
+// missing returns the addresses that are in a but not in b. Both must be sorted.
 func missing(a, b []netip.Addr) []netip.Addr {
 	var list []netip.Addr
 	for _, x := range a {
@@ -140,7 +140,7 @@ func missing(a, b []netip.Addr) []netip.Addr {
 }
 
 // render builds the table for a desired state and what was found on the machine.
-func render(s *desired.State, e exits) (*ruleset, error) {
+func render(s *desired.State, e localInputs) (*ruleset, error) {
 	w := &writer{state: s, result: &ruleset{}}
 	if err := w.input(e.sshPorts); err != nil {
 		return nil, err
@@ -209,7 +209,7 @@ func withSSHPorts(r *agentv1.FirewallRule, ports []uint16) *agentv1.FirewallRule
 // there has its own rules. A gateway masquerades, so the hosts behind it need no route to the VPN.
 func (w *writer) forward() {
 	v := w.state.Machine.GetVpn()
-	if v == nil || !v.Gateway && !v.Relay {
+	if v == nil || (!v.Gateway && !v.Relay) {
 		return
 	}
 	w.chains.WriteString("\tchain forward {\n\t\ttype filter hook forward priority filter; policy drop;\n\t\tct state established,related accept\n")
