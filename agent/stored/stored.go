@@ -1,4 +1,5 @@
-// Package stored is a machine's access to the files that the servers keep for package locks.
+// Package stored lets a machine download and upload the package files that the servers store. They belong to package locks, which pin
+// the exact versions that a pool's machines install.
 package stored
 
 import (
@@ -15,7 +16,7 @@ import (
 // Parallel is the number of transfers that a machine runs at once. Further ones wait.
 const Parallel = 4
 
-// Files are identified by the SHA-256 of their content. The methods may be called concurrently.
+// Files is the servers' store of files, addressed by the SHA-256 of their content. The methods may be called concurrently.
 type Files interface {
 	// Get writes a file of one of the pool's locks to w, and checks its digest. After an error, what was written must be discarded.
 	Get(ctx context.Context, sha256 []byte, w io.Writer) error

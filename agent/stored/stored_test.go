@@ -29,7 +29,7 @@ func TestDownload(t *testing.T) {
 	} {
 		var got strings.Builder
 		if err := Download(digest[:], &got, c.sources); errs.KindOf(err) != c.want || err == nil && got.String() != "content" {
-			t.Errorf("%s: got %q, error %v", name, &got, err)
+			t.Errorf("%s: got %q, error %v; want error kind %q", name, &got, err, c.want)
 		}
 	}
 }
