@@ -220,8 +220,9 @@ func (s *Server) createDNS() (err error) {
 	workers := max(1, runtime.GOMAXPROCS(0)/2) // The other half answers queries.
 	s.online = dnssec.NewOnline(dnssec.OnlineConfig{Workers: workers})
 	s.dns, err = dnszone.NewService(dnszone.ServiceConfig{
-		Name: c.Name, Port: c.Ports.DNS, RateLimit: c.DNSRateLimit, State: s.store, CaughtUp: s.member.CaughtUp(), Leader: s.node.Leader,
+		Name: c.Name, Port: c.Ports.DNS, RateLimit: c.DNSRateLimit, State: s.store, CaughtUp: s.member.CaughtUp(),
 		Keys: s.zoneKeys, Online: s.online, CookieSecrets: s.ca.CookieSecrets, Divert: c.Simulation.Zones, Logger: log,
+		Leader: func() string { return s.node.Leader() }, // The node is created later, but before the service runs.
 	})
 	return err
 }
