@@ -12,6 +12,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/provisionr/provisionr/dnsserver"
+	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
 // trustNobody is a Config.Known function that treats every source as unknown.
@@ -73,6 +74,26 @@ func extendedError(m *dns.Msg) uint16 {
 	return 65535
 }
 
+// forgeCookie changes the last hexadecimal digit of a cookie, which is part of its hash.
+func forgeCookie(valid string) string {
+	if rest, ok := strings.CutSuffix(valid, "0"); ok {
+		return rest + "1"
+	}
+	return valid[:len(valid)-1] + "0"
+}
+
+func TestLargeFallbackAnswerIsTruncatedOnlyForUnknownSources(t *testing.T) {
+	padded := func(_ context.Context, query []byte, _ bool) []byte {
+		return append(zone.Failure(nil, query, zone.ServerFailure), make([]byte, 3*len(query))...)
+	}
+	for _, known := range []bool{false, true} {
+		s := start(t, dnsserver.Config{Known: func(netip.Addr) bool { return known }, Fallback: padded}, zoneWith(t, 1, 1))
+		if r := queryUDP(t, s, question("other.test", dns.TypeA)); r.Truncated == known {
+			t.Errorf("known = %t: truncated = %t, want %t", known, r.Truncated, !known)
+		}
+	}
+}
+
 // An unknown source gets a large answer only with a valid server cookie or over TCP.
 func TestUnknownSource(t *testing.T) {
 	s := start(t, dnsserver.Config{Known: trustNobody, Cookies: twoSecrets}, zoneWith(t, 1, 40))
@@ -91,9 +112,9 @@ func TestUnknownSource(t *testing.T) {
 	if r.Truncated || len(r.Answer) != 40 || option[*dns.EDNS0_COOKIE](r).Cookie != given.Cookie {
 		t.Errorf("with the server's cookie: want 40 records and the same cookie, got %v", r)
 	}
-	r = queryUDP(t, s, question("all.example.test", dns.TypeA, cookie(given.Cookie[:46]+"00")))
-	if again := option[*dns.EDNS0_COOKIE](r); !r.Truncated || again == nil || again.Cookie[:32] == given.Cookie[:46] {
-		t.Errorf("with a forged cookie: want a truncated answer with a cookie, got %v", r)
+	r = queryUDP(t, s, question("all.example.test", dns.TypeA, cookie(forgeCookie(given.Cookie))))
+	if again := option[*dns.EDNS0_COOKIE](r); !r.Truncated || again == nil || again.Cookie == forgeCookie(given.Cookie) {
+		t.Errorf("with a forged cookie: want a truncated answer with another cookie, got %v", r)
 	}
 	tcp := dns.Client{Net: "tcp", Timeout: 5 * time.Second}
 	if r, _, err := tcp.Exchange(question("all.example.test", dns.TypeA), s.Addr().String()); err != nil || len(r.Answer) != 40 {
@@ -128,7 +149,7 @@ func TestCookieOnly(t *testing.T) {
 	if r := queryUDP(t, withCookies, bare); r.Rcode != dns.RcodeSuccess {
 		t.Errorf("valid cookie: want NOERROR, got %v", r)
 	}
-	bare.IsEdns0().Option = []dns.EDNS0{cookie(given.Cookie[:46] + "00")}
+	bare.IsEdns0().Option = []dns.EDNS0{cookie(forgeCookie(given.Cookie))}
 	if r := queryUDP(t, withCookies, bare); r.Rcode != dns.RcodeBadCookie || option[*dns.EDNS0_COOKIE](r) == nil {
 		t.Errorf("forged cookie: want BADCOOKIE with a cookie, got %v", r)
 	}

@@ -116,24 +116,29 @@ func (r *reader) answerAsync(ctx context.Context, query, control []byte, to neti
 		}
 		return err
 	}
+	sendOrTruncate := func(msg []byte) {
+		if errors.Is(send(msg), ErrTooLarge) {
+			var q zone.Query
+			zone.Parse(query, &q)
+			_ = send(appendTruncated(nil, &q, &reply))
+		}
+	}
+	if next == stepFallback && r.trusted {
+		reply.Max = zone.MaxMessage
+	}
 	r.waiting.Go(func() {
 		defer func() { <-s.slowSemaphore }()
 		// Send errors are ignored, because UDP clients retry.
 		switch next {
 		case stepFallback:
-			reply.Max = zone.MaxMessage
-			_ = send(s.cfg.Fallback(ctx, query, false))
+			sendOrTruncate(s.cfg.Fallback(ctx, query, false))
 		case stepSpecial:
 			if s.cfg.Special(ctx, sourceOf(to), query, false, reply.Options, send) != nil {
 				s.addStats(&Stats{Unsent: 1})
 			}
 		case stepOnline:
 			signed := s.cfg.Online(ctx, s.set.Load(), query, false)
-			if err := send(zone.WithOptions(signed, reply.Options)); errors.Is(err, ErrTooLarge) {
-				var q zone.Query
-				zone.Parse(query, &q)
-				_ = send(appendTruncated(nil, &q, &reply))
-			}
+			sendOrTruncate(zone.WithOptions(signed, reply.Options))
 		}
 	})
 }

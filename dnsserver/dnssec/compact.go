@@ -223,7 +223,9 @@ func successor(name, origin []byte) []byte {
 			return append(append(next, 0), parent...)
 		}
 		// Drop octets that cannot be incremented, and skip upper case, which is not canonical.
-		label = bytes.TrimRight(label, "\xff")
+		for len(label) > 0 && label[len(label)-1] == 0xff {
+			label = label[:len(label)-1]
+		}
 		if n := len(label); n > 0 {
 			next := append([]byte{byte(n)}, label...)
 			if next[n]++; next[n] == 'A' {

@@ -131,7 +131,7 @@ func (q *Query) appendOPT(dst []byte, start int, code Rcode, r *Reply) []byte {
 	if room < optSize+len(options) {
 		options = nil
 	}
-	dst[start+11]++ // ARCOUNT
+	addToCount(dst[start:], additionalCount, 1)
 	var do byte
 	if q.do {
 		do = ednsDO >> 8
