@@ -150,9 +150,15 @@ func checkSSH(d *document, s *provisionrv1.Ssh) {
 		d.addProblem("spec.ssh.port", "use another port, for example 2222", "port %d is reserved: the agent listens on it", n)
 	}
 	first := map[string]string{}
-	for _, keyword := range slices.Sorted(maps.Keys(s.GetSettings())) {
+	keywords, managed := slices.Sorted(maps.Keys(s.GetSettings())), managedSSHKeywords()
+	// A second factor through PAM needs keyboard-interactive authentication. Without AuthenticationMethods, that would also let PAM accept
+	// a password alone.
+	if slices.ContainsFunc(keywords, func(keyword string) bool { return strings.EqualFold(keyword, "AuthenticationMethods") }) {
+		delete(managed, "kbdinteractiveauthentication")
+	}
+	for _, keyword := range keywords {
 		p, fold := keyPath("spec.ssh.settings", keyword), strings.ToLower(keyword)
-		if instead, ok := managedSSHKeywords()[fold]; ok {
+		if instead, ok := managed[fold]; ok {
 			d.addProblem(p, instead, "%s conflicts with a setting that Provisionr manages", keyword)
 			continue
 		}
