@@ -216,10 +216,10 @@ func TestChangedChoice(t *testing.T) {
 		if len(s.Instances()) != 1 {
 			t.Errorf("%d instances, want 1", len(s.Instances()))
 		}
-		// The same attempt with another choice is a mistake of the caller's, which the API refuses.
+		// Repeating the second attempt with another choice returns the existing instance.
 		second.Request.Choice.Type = "n2-standard-2"
-		if _, err := p.Launch(t.Context(), first); err == nil {
-			t.Error("the first attempt succeeded late")
+		if again, err := p.Launch(t.Context(), second); err != nil || again.ProviderID != i.ProviderID || len(s.Instances()) != 1 {
+			t.Errorf("the second attempt with another type = %+v, %v; want %s as the only instance", again, err, i.ProviderID)
 		}
 	})
 }

@@ -106,14 +106,14 @@ func (p *Provider) tagsOf(w *provisionrv1.Wish) []string {
 }
 
 // usableSubnets returns the subnetworks that a pool can use. They must have IPv6 if the pool requests IPv6, and IPv4 if it sets
-// publicAddress. A legacy network yields one empty subnetwork.
+// publicAddress or publicAddresses. A legacy network yields one empty subnetwork.
 func usableSubnets(n *network, w *provisionrv1.Wish) []*compute.Subnetwork {
 	if len(n.subnets) == 0 && !w.GetPlacement().GetIpv6() {
 		return []*compute.Subnetwork{{}}
 	}
 	return slices.DeleteFunc(slices.Clone(n.subnets), func(s *compute.Subnetwork) bool {
 		if ipv6Only(s) {
-			return w.GetPlacement().GetPublicAddress()
+			return wantsPublicIPv4(w)
 		}
 		return w.GetPlacement().GetIpv6() && s.StackType != "IPV4_IPV6"
 	})
