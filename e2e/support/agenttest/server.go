@@ -268,9 +268,10 @@ func (s *Server) Session(stream grpc.BidiStreamingServer[agentv1.AgentMessage, a
 }
 
 func clientCertificate(ctx context.Context) (*x509.Certificate, error) {
-	p, ok := peer.FromContext(ctx)
-	if info, is := p.AuthInfo.(credentials.TLSInfo); ok && is && len(info.State.PeerCertificates) > 0 {
-		return info.State.PeerCertificates[0], nil
+	if p, ok := peer.FromContext(ctx); ok {
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.PeerCertificates) > 0 {
+			return info.State.PeerCertificates[0], nil
+		}
 	}
 	return nil, errs.New(errs.Unauthenticated, "no client certificate")
 }

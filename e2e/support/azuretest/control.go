@@ -31,7 +31,8 @@ func (s *Server) Allow(actions ...string) {
 	s.config.Actions = actions
 }
 
-// SetQuota sets a quota, such as cores, virtualMachines or PublicIPAddresses, to the amount that VMs currently use plus more.
+// SetQuota sets a quota, such as cores or virtualMachines, to the amount that VMs currently use plus more. For PublicIPAddresses,
+// more is the whole limit.
 func (s *Server) SetQuota(name string, more int) {
 	defer s.lock()()
 	s.quotas[name] = int64(s.vmUsage()[name] + more)

@@ -267,6 +267,7 @@ func TestPages(t *testing.T) {
 		zone := Region + "-" + string("abc"[n%3])
 		i := compute.Instance{
 			Name: fmt.Sprintf("i-%d", n), MachineType: "zones/" + zone + "/machineTypes/e2-micro",
+			Labels:            map[string]string{"name": fmt.Sprintf("i-%d", n)},
 			NetworkInterfaces: []*compute.NetworkInterface{{}},
 			Disks: []*compute.AttachedDisk{
 				{
@@ -295,11 +296,9 @@ func TestPages(t *testing.T) {
 				}
 			}
 		}
-		// Touching instances between two pages must not hide any instance.
+		// Removing an instance that was already listed must not hide an instance of the next page.
 		if pages == 1 {
-			for n := range 100 {
-				s.Change(fmt.Sprintf("i-%d", n), func(*compute.Instance) {})
-			}
+			s.Remove(map[string]string{"name": page.Items["zones/"+Region+"-a"].Instances[0].Name})
 		}
 		return nil
 	}); err != nil {

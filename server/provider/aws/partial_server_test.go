@@ -197,10 +197,8 @@ func TestServerErrorIsNotAMissingAction(t *testing.T) {
 		}
 		return ec2test.Fault{}
 	})
-	for _, err := range c.provider(t, "c1", nil).List(t.Context()) {
-		if provider.KindOf(err) != provider.Unknown {
-			t.Errorf("List while DescribeVolumes fails: got %v, want Unknown", err)
-		}
+	if _, err := c.provider(t, "c1", nil).list(t.Context()); err == nil || provider.KindOf(err) != provider.Unknown {
+		t.Errorf("List while DescribeVolumes fails: got %v, want Unknown", err)
 	}
 }
 

@@ -211,10 +211,8 @@ func TestTLSAndRole(t *testing.T) {
 		t.Errorf("the role was assumed %d times, want once", n)
 	}
 	untrusted := c.provider(t, "c1", func(c *Config) { c.Spec.Ec2, c.HTTP = &provisionrv1.Endpoint{Url: server.URL}, nil })
-	for _, err := range untrusted.List(t.Context()) {
-		if provider.KindOf(err) != provider.Unknown {
-			t.Errorf("an untrusted certificate: got %v, want Unknown", err)
-		}
+	if _, err := untrusted.list(t.Context()); err == nil || provider.KindOf(err) != provider.Unknown {
+		t.Errorf("an untrusted certificate: got %v, want Unknown", err)
 	}
 	bad := Config{ClusterID: "c1", Spec: &provisionrv1.AwsProvider{Region: "eu-central-1", Ec2: &provisionrv1.Endpoint{Ca: "none"}}}
 	if _, err := New(bad); provider.KindOf(err) != provider.Invalid {

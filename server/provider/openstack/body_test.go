@@ -78,7 +78,8 @@ func TestServerBody(t *testing.T) {
 	p := testProvider(t)
 	r := testRequest()
 	r.Placement = &provisionrv1.Placement{KeyPair: "key"}
-	r.Choice.Extra[extraGroup] = "grp"
+	const group = "101aed42-22d9-4a3e-9ba1-21103b0d1aba" // gophercloud requires a UUID.
+	r.Choice.Extra[extraGroup] = group
 	opts, hints := (&session{Provider: p, supportsTags: true}).serverBody(provider.LaunchRequest{Request: r, UserData: []byte("IyE=")}, "port1")
 	body, err := opts.ToServerCreateMap()
 	if err != nil {
@@ -93,8 +94,11 @@ func TestServerBody(t *testing.T) {
 		t.Error(diff)
 	}
 	hint, err := hints.ToSchedulerHintsMap()
-	if err != nil || hint["group"] == nil && hint["os:scheduler_hints"] == nil {
-		t.Logf("%v %v", hint, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if diff := cmp.Diff(asJSON(t, `{"os:scheduler_hints": {"group": "`+group+`"}}`), asJSON(t, hint)); diff != "" {
+		t.Error(diff)
 	}
 	r.Attempt = 2
 	if name := serverName(r); name != "web-1-m-1-2" {

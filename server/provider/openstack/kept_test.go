@@ -68,7 +68,11 @@ func terminate(t *testing.T, p *Provider, machine string) {
 		if err := p.Terminate(t.Context(), machine, ""); err != nil {
 			t.Fatal(err)
 		}
-		if all, err := p.list(t.Context()); err != nil || len(all) == 0 {
+		all, err := p.list(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(all) == 0 {
 			return
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -56,9 +57,15 @@ func TestAlive(t *testing.T) {
 	if alive, err := self.Alive(elsewhere); alive || err != nil {
 		t.Errorf("in another cgroup: Alive = %v, %v; want false, nil", alive, err)
 	}
+	// Pass the test's own cgroup, so that only the start time differs. (In the root cgroup, Alive is false for every process.)
+	groups, err := os.ReadFile("/proc/self/cgroup")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, ownCgroup, _ := strings.Cut(strings.TrimSpace(string(groups)), "0::")
 	other := self
 	other.Start++
-	if alive, err := other.Alive(elsewhere); alive || err != nil {
+	if alive, err := other.Alive("/sys/fs/cgroup" + ownCgroup); alive || err != nil {
 		t.Errorf("another process with its pid: Alive = %v, %v; want false, nil", alive, err)
 	}
 
