@@ -120,6 +120,8 @@ const (
 	LevelLeaving = 8
 	// LevelCarried marks all machines that a resize does not affect as proven in one step: see [Carry].
 	LevelCarried = 8
+	// LevelSessionLimit reports the limit of sessions, instead of the limit of tokens, when there are too many sessions for a sign-in.
+	LevelSessionLimit = 8
 )
 
 // FeatureLevel returns the cluster's committed feature level, at least [BaseLevel].

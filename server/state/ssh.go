@@ -78,7 +78,8 @@ func LosesSSH(before, after *provisionrv1.User) bool {
 		return slices.ContainsFunc(was, func(entry string) bool { return !slices.Contains(is, entry) })
 	}
 	was, is := before.GetSpec().GetOidc(), after.GetSpec().GetOidc()
-	fewerPeople := shrinks(was.GetSubjects(), is.GetSubjects()) || shrinks(was.GetEmails(), is.GetEmails()) || shrinks(was.GetGroups(), is.GetGroups())
+	losesEmail := slices.ContainsFunc(was.GetEmails(), func(email string) bool { return !Admits(after, "email:"+email) })
+	fewerPeople := shrinks(was.GetSubjects(), is.GetSubjects()) || losesEmail || shrinks(was.GetGroups(), is.GetGroups())
 	replaced := before.GetMetadata().GetUid() != after.GetMetadata().GetUid()
 	return replaced || fewerPeople || shrinks(oldPrincipals, RightsOf(after).SSHPrincipals())
 }

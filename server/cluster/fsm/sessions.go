@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -45,7 +46,10 @@ func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
 			return cmp.Or(x.GetExpires().AsTime().Compare(y.GetExpires().AsTime()), cmp.Compare(y.GetParent(), x.GetParent()))
 		}))
 	case others+len(own) >= maxSessions:
-		return errTableFull("sessions", maxObjects)
+		if a.FeatureLevel() < state.LevelSessionLimit {
+			return errTableFull("sessions", maxObjects)
+		}
+		return errTableFull("sessions", maxSessions)
 	}
 	return nil
 }
