@@ -49,9 +49,16 @@ func TestOfferKeepsCredentialsInSecrets(t *testing.T) {
 // suspiciously small but accepted, and mark b as smaller than a and lacking /srv.
 func TestParseSnapshotsAppliesAnnotations(t *testing.T) {
 	list, err := parseSnapshots([]byte(`[{"short_id": "a"}, {"short_id": "b"}, {"short_id": "c"},
-		{"short_id": "d", "tags": ["withdraws=c", "accepted=a:", "suspect=a:z", "suspect=b:a", "lacks=b:%2Fsrv"]}]`), "")
+		{"short_id": "d", "tags": ["withdraws=c", "accepted=a:", "suspect=a:b", "suspect=b:a", "lacks=b:%2Fsrv"]}]`), "")
 	all := list.GetSnapshots()
 	if len(all) != 2 || all[0].SmallerThan != "" || all[1].SmallerThan != "a" || strings.Join(all[1].Lacks, " ") != "/srv" {
 		t.Errorf("got %v, %v; want a without warnings, and b smaller than a and lacking /srv", all, err)
+	}
+}
+
+func TestSnapshotIsNotSuspectOnceTheLargerSnapshotIsGone(t *testing.T) {
+	list, err := parseSnapshots([]byte(`[{"short_id": "b", "tags": ["suspect=b:a"]}]`), "")
+	if all := list.GetSnapshots(); len(all) != 1 || all[0].SmallerThan != "" {
+		t.Errorf("got %v, %v; want b without warnings", all, err)
 	}
 }

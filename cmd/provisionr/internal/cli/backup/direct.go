@@ -174,7 +174,7 @@ func parseSnapshots(listing []byte, uid string) (*provisionrv1.ListSnapshotsResp
 		return nil, fmt.Errorf("cannot read the output of restic: %w", err)
 	}
 	var list []*provisionrv1.Snapshot
-	withdrawn := map[string]bool{}
+	listed, withdrawn := map[string]bool{}, map[string]bool{}
 	// Agents annotate a snapshot through tags of the form KIND=ID:VALUE. For example, "suspect=b:a" means that snapshot b has far less
 	// data than snapshot a.
 	annotations := url.Values{}
@@ -189,12 +189,13 @@ func parseSnapshots(listing []byte, uid string) (*provisionrv1.ListSnapshotsResp
 			}
 		}
 		list = append(list, entry)
+		listed[s.ID] = true
 	}
 	list = slices.DeleteFunc(list, func(s *provisionrv1.Snapshot) bool { return withdrawn[s.Id] })
 	for _, s := range list {
 		s.Lacks = annotations["lacks="+s.Id]
-		if !annotations.Has("accepted=" + s.Id) {
-			s.SmallerThan = annotations.Get("suspect=" + s.Id)
+		if larger := annotations.Get("suspect=" + s.Id); listed[larger] && !annotations.Has("accepted="+s.Id) {
+			s.SmallerThan = larger
 		}
 	}
 	slices.SortStableFunc(list, func(a, b *provisionrv1.Snapshot) int { return a.Time.AsTime().Compare(b.Time.AsTime()) })
