@@ -211,7 +211,7 @@ func runsCluster(pid int, file, data string) bool {
 		return false
 	}
 	if text, err := os.ReadFile(filepath.Join(data, pidFile)); err == nil && strings.TrimSpace(string(text)) == strconv.Itoa(pid) {
-		return pid != os.Getpid()
+		return pid != os.Getpid() && hasOpen(pid, filepath.Join(data, pidFile))
 	}
 	command, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && strings.Contains(string(command), data)

@@ -99,6 +99,26 @@ func TestDownKnowsARenamedProgramByItsPidFile(t *testing.T) {
 	}
 }
 
+func TestDownIgnoresAnotherProvisionrThatReusedThePid(t *testing.T) {
+	dir := t.TempDir()
+	program, file := filepath.Join(dir, "provisionr"), filepath.Join(dir, pidFile)
+	if err := exec.CommandContext(t.Context(), "cp", "/bin/sh", program).Run(); err != nil {
+		t.Fatal(err)
+	}
+	other := exec.CommandContext(t.Context(), program)
+	_, err := other.StdinPipe() // The shell waits for input.
+	if err := errors.Join(err, other.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = other.Wait() })
+	if err := os.WriteFile(file, []byte(strconv.Itoa(other.Process.Pid)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if runsCluster(other.Process.Pid, file, dir) {
+		t.Error("runsCluster = true, want false for a process that does not have the pid file open")
+	}
+}
+
 func TestDownSeesMountsThroughALink(t *testing.T) {
 	data, err := filepath.EvalSymlinks(t.TempDir())
 	link := filepath.Join(t.TempDir(), "link")
