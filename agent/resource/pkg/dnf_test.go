@@ -12,6 +12,7 @@ func TestWithHolds(t *testing.T) {
 		held          []string
 	}{
 		{"[main]\ngpgcheck=1\n", "[main]\n# Held by provisionr-agent: a b\nexcludepkgs=a b\ngpgcheck=1\n", []string{"a", "b"}},
+		{"[main]\n[repo]\nexclude=x\n", "[main]\n# Held by provisionr-agent: a\nexcludepkgs=a\n[repo]\nexclude=x\n", []string{"a"}},
 		{"", "[main]\n# Held by provisionr-agent: a\nexcludepkgs=a\n", []string{"a"}},
 		{"[main]\nexcludepkgs=x, y\n", "[main]\n# Held by provisionr-agent: a\nexcludepkgs=x y a\n#provisionr# excludepkgs=x, y\n", []string{"a"}},
 	} {

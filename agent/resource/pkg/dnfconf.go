@@ -56,13 +56,14 @@ func (d *dnf) writeHolds(path string, hold, release []string) error {
 	return conffile.Apply(d.host, &f)
 }
 
-// withHolds puts the agent's excludepkgs at the top of [main]. Only the last such line counts, so existing exclusions are merged into it
-// and commented out until no holds remain.
+// withHolds puts the agent's excludepkgs at the top of [main]. Only the last such line counts, so that section's exclusions are merged
+// into it and commented out until no holds remain.
 func withHolds(content string, held []string) string {
 	const commentPrefix = "#provisionr# "
 	var others []string
 	var lines []string
 	afterMark := false
+	inMain := true
 	for line := range strings.Lines(content) {
 		line = strings.TrimRight(line, "\n")
 		if afterMark {
@@ -74,8 +75,12 @@ func withHolds(content string, held []string) string {
 			continue
 		}
 		line = strings.TrimPrefix(line, commentPrefix)
+		if section, ok := strings.CutPrefix(strings.TrimSpace(line), "["); ok {
+			inMain = strings.HasPrefix(section, "main]")
+		}
 		key, value, ok := strings.Cut(line, "=")
-		if ok && slices.Contains([]string{"exclude", "excludepkgs"}, strings.TrimSpace(key)) && len(held) > 0 {
+		isExclusion := ok && slices.Contains([]string{"exclude", "excludepkgs"}, strings.TrimSpace(key))
+		if inMain && isExclusion && len(held) > 0 {
 			others = append(others, strings.FieldsFunc(value, func(r rune) bool { return r == ' ' || r == ',' })...)
 			line = commentPrefix + line
 		}
