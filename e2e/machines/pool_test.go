@@ -109,9 +109,18 @@ func testPoolLifecycle(t *testing.T, d *harness.Cluster) {
 		}
 	})
 	t.Run("delete", func(t *testing.T) {
+		id := d.MachinesBySlot("web")["web-1"].Metadata.Name
+		cgroups := func() []string {
+			unified, _ := filepath.Glob("/sys/fs/cgroup/provisionr-*/" + id)
+			hybrid, _ := filepath.Glob("/sys/fs/cgroup/*/provisionr-*/" + id)
+			return append(unified, hybrid...)
+		}
+		if len(cgroups()) == 0 {
+			t.Fatal("web-1 has no cgroup before its deletion, want at least one")
+		}
 		d.CLI("delete", "pool", "web", "--yes", "--wait")
-		if left, err := filepath.Glob("/sys/fs/cgroup/*/provisionr-*" + fmt.Sprint(d.Port) + "*/m-*"); err != nil || len(left) != 0 {
-			t.Errorf("cgroups are left: %v %v", left, err)
+		if left := cgroups(); len(left) != 0 {
+			t.Errorf("cgroups after the deletion = %v, want none", left)
 		}
 		if records := d.CLI("dns", "records"); strings.Contains(records, "web-1") {
 			t.Errorf("names are left:\n%s", records)
