@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 BIN      := bin
-# Without a .git of its own this is an unpacked archive, and a repository further up says nothing about it.
+# A tree without its own .git is an unpacked archive. Ignore any repository in a parent directory, which is unrelated.
 COMMIT   := $(if $(wildcard .git),$(shell git describe --always --dirty=.dirty --exclude='*' 2>/dev/null))
 VERSION  := $(shell awk 'NF { last = $$1 } END { print last }' internal/version/releases.txt)$(addprefix +,$(COMMIT))
 LDFLAGS  := -s -w -X github.com/provisionr/provisionr/internal/version.Version=$(VERSION)
@@ -15,8 +15,8 @@ BUNDLE   := server/console/assets/built/editor.js
 NPM_CI   := npm ci --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
 TOOL     := $(CURDIR)/tools/pinned
 
-# Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them. The linker drops debugging
-# information from all of them, and the compiler needs a sixth less time without it.
+# Binaries, checks and tests use the same compiler flags, so that they share the build cache. Debugging information is not generated,
+# because the linker drops it anyway and omitting it saves a sixth of the compile time.
 ALIKE := -trimpath -gcflags=all=-dwarf=false
 export GOFLAGS := $(filter-out $(ALIKE),$(GOFLAGS)) $(ALIKE)
 ifeq ($(COMMIT),)
@@ -32,7 +32,7 @@ ifeq ($(findstring -toolexec,$(GOFLAGS)),)
 GOFLAGS += '-toolexec=env $(LAZY)'
 endif
 
-# Property tests draw the same cases in every quick run, so that a result depends on the code alone. test-long draws new ones.
+# Property tests use a fixed seed in quick runs, so that results are reproducible. test-long uses new seeds.
 check test-quick test-slow test-race: export RAPID_SEED ?= 1
 
 # go test, with a record of how long each test took: $(call tests,NAME) ARGUMENTS. Vetting is left to lint.
@@ -40,7 +40,7 @@ FORMAT := pkgname
 tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format $(FORMAT) --format-hide-empty-pkg --jsonfile $(BIN)/tests/$(1).json -- -vet=off
 test-main-job test-failover test-machine e2e-slow e2e-rest: FORMAT := testname
 
-# A target is listed if it has a comment with two hashes, under the last heading above it.
+# help lists each target that has a comment with two hashes, grouped under the nearest heading above the target.
 .PHONY: help
 help:
 	@awk -F':.*## ' '/^##@ /{printf "%s%s\n", n++ ? "\n" : "", substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -84,7 +84,7 @@ programs: agent
 	@$(GOBUILD) -tags '$(TAGS)' -o $(BIN)/provisionr ./cmd/provisionr
 	@$(GOBUILD) -o $(BIN)/provisionr-wireguard-$(GOARCH) ./cmd/provisionr-wireguard
 
-# The demo and `make test` call no cloud, so they download and compile no cloud's SDK, unless they would replace a binary that has them.
+# The demo and `make test` use no cloud, so they build without the cloud SDKs, unless the existing binary was built with them.
 .PHONY: demo-build demo-programs
 demo-build demo-programs: demo-%:
 	@$(MAKE) --no-print-directory $* TAGS=$$([[ $$(go version -m $(BIN)/provisionr 2>/dev/null) == *aws-sdk-go* ]] || echo noclouds)
@@ -149,7 +149,7 @@ lint: lint-editor ## Check formatting, shellcheck, vet, staticcheck, the editor,
 	cd tools && go vet ./mutate && $(TOOL) staticcheck ./mutate
 	@tools/generated-is-current
 
-# Bundling removes the checkers from node_modules, so it goes first.
+# Bundling the editor removes the linters from node_modules, so it must run first.
 .PHONY: lint-editor
 lint-editor: editor
 	cd server/console/editor && $(NPM_CI) && npm run --silent lint
@@ -201,7 +201,7 @@ test-failover:
 test-rest: ## Run what `make test-all` adds to `make test` (root)
 	@tools/stages test-prerequisites build 'test-slow test-race' 'test-machine meanwhile'
 
-# Machines leave the processors idle while they wait. Work without deadlines takes that time.
+# Tests on booted machines mostly wait, so work that has no deadlines runs alongside them.
 .PHONY: meanwhile
 meanwhile:
 	@nice -n 19 $(MAKE) --no-print-directory -j1 lint manual
@@ -210,8 +210,8 @@ meanwhile:
 test-slow: ## Run the unit tests that `make test` leaves out, apart from those of test-race
 	$(call tests,slow) -short -timeout 20m $(call except,$(LATER),$(CONCURRENT))
 
-# Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
-# server/pool/reconcile, whose tests live through hours of virtual time: test-long has it.
+# The packages to test with the race detector: those whose goroutines share state. Cloud SDKs are omitted, because compiling them for the
+# detector takes longer than all the tests. server/pool/reconcile simulates hours of virtual time, and is left to test-long.
 CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stub ./agent/converge/watch ./agent/converge/confirm ./dnsserver ./dnsserver/transfer \
 	./server ./server/api ./server/cluster/ca ./server/cluster ./server/cluster/consensus ./server/network/dnszone ./server/cluster/transport \
 	./server/api/rest ./server/machine/session ./server/state ./server/workflow
@@ -220,7 +220,7 @@ CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stu
 test-race: ## Run the concurrent packages under the race detector
 	$(call tests,race) -short -race -timeout 20m $(CONCURRENT)
 
-# Providers change settings of the host and compare them in the end: one at a time.
+# Provider tests change host settings and compare them afterwards, so they must run one at a time.
 PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap ./agent/transfer ./agent/resource/backup
 PROVIDERS := ./server/provider/host/network ./server/provider/local ./server/provider/qemu/...
 

@@ -2,7 +2,7 @@ import { test as base, expect, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 
-/** Goes into every field that users fill. If it is ever parsed, the page gets an element #injected. */
+/** An injection payload for every field that users fill in. If it is ever parsed as HTML, the page gets an element #injected. */
 export const markup = `"'><b id=injected>bold</b>`;
 
 export const desktop = { width: 1360, height: 860 };

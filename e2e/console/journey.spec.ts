@@ -3,7 +3,7 @@ import { follow, isShort, markup, more, newToken, press, rewrite, shows, signIn,
 
 const manifest = (page: Page) => page.locator("textarea[data-editor]").inputValue();
 
-// A line that is logged only once the page follows the journal is drawn by the page's script.
+// A line that is logged after the page starts following the journal is rendered by the page's script, not by the server.
 const logOnceFollowed =
   `systemd-run -q -u note sh -c 'until grep -qsz ^--follow /proc/*/cmdline; do sleep 0.2; done; cat /run/note; sleep 9'`;
 
@@ -18,7 +18,7 @@ async function openMachine(page: Page, name: string) {
   await follow(page, name);
 }
 
-// On booted machines, and by clicking and typing alone.
+// This test uses booted machines, and operates the console only by clicking and typing.
 test("a pool's life without a terminal", async ({ page, expectedErrors }) => {
   const state = page.locator("#heading .badge");
   // Other tests do these steps too, so the short suite leaves them out.

@@ -2,7 +2,7 @@ import { expect } from "@playwright/test";
 import { cli, follow, markup, press, shows, test } from "./harness";
 
 const onMachine = (script: string) => cli(["exec", "zk-1", "--", "sh", "-c", script, markup]);
-/** Logs numbered lines in a unit's name. It lives on for a moment, because journald looks up the unit of a line's process afterwards. */
+/** Logs numbered lines as a unit. The process stays alive briefly, because journald looks up its unit after receiving a line. */
 const print = (unit: string, from: number, to: number) =>
   onMachine(`systemd-run -q --wait -u ${unit} sh -c 'seq -f "line %g" ${from} ${to}; echo "$0"; sleep 0.3' "$0"`);
 const followers = () => Number(onMachine("cat /proc/[0-9]*/comm 2>/dev/null | grep -cx journalctl || true"));

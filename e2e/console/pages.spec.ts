@@ -41,7 +41,7 @@ test("each page answers its question within two clicks of the overview", async (
 });
 
 async function checkPages(page: Page, paths: string[]) {
-  // The page must hold still while axe-core measures it.
+  // The page must not update while axe-core checks it.
   const body = "export function follow() {} export const sleep = () => new Promise(() => {});";
   await page.route("/assets/live.js", (route) => route.fulfill({ contentType: "text/javascript", body }));
   for (const path of paths) {

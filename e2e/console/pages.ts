@@ -1,14 +1,14 @@
 import { markup } from "./harness";
 
 export interface Question {
-  /** As docs/contributing/console.md words it. */
+  /** The question that the page answers, as written in docs/contributing/console.md. */
   question: string;
   /** The links that lead from the overview to the answer. */
   clicks: [] | [string | RegExp] | [string | RegExp, string | RegExp];
   answer: string | RegExp;
 }
 
-/** Each page of the scene by its path, with the question that it answers. */
+/** The pages of the test cluster (see scene.ts) by path, each with the question that it answers. */
 export const pages: Record<string, Question> = {
   "/": { question: "What needs me now?", clicks: [], answer: /compact-1 needs approval.*rollout of web is waiting.*zk-2 fails a proof/s },
   "/pools": { question: "Which pools are there?", clicks: ["Pools"], answer: /db\s+ready\s+\d+ of \d+.*zk\s+degraded/s },

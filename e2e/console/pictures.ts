@@ -1,4 +1,4 @@
-// Takes the manual's pictures. They need a cluster of their own, because the scene of the tests is full of hostile text.
+// Takes the manual's screenshots. They need their own cluster, because the tests' cluster is full of injection payloads.
 import { expect, type Page } from "@playwright/test";
 import { readdirSync, statSync } from "node:fs";
 import { apply, applySimulatedPool, applySimulator, cli, os, rolledOut, shows, test } from "./harness";

@@ -2,7 +2,7 @@ import { expect } from "@playwright/test";
 import { cli, markup, press, rewrite, shows, test } from "./harness";
 
 test("the plain editor numbers lines, leads to an error and keeps the indentation", async ({ admin: page }) => {
-  // A server from `go install` has no bundle to ask for.
+  // A server built with `go install` does not have the bundled editor.
   const body = 'export * from "../plain-editor.js";';
   await page.route("/assets/built/editor.js", (route) => route.fulfill({ contentType: "text/javascript", body }));
   await page.goto("/new?example=web&name=plain&provider=local");

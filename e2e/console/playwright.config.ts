@@ -47,7 +47,7 @@ export default defineConfig({
   projects: [
     { name: "scene", testMatch: "scene.ts" },
     { name: "tests", ...specs },
-    // The same engine without a browser's windows, which cost more than most tests.
+    // The same engine without the browser's windows, which take longer to open than most tests take to run.
     { name: "short", ...specs, grepInvert: /@long/, use: { launchOptions: chromium("chromium-headless-shell") } },
     // A stock Firefox is driven through WebDriver BiDi. Tests that need more than Playwright can do through it are tagged.
     {

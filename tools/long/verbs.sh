@@ -1,17 +1,17 @@
 # shellcheck shell=bash
-# The verbs of tools/long/parts.
+# The shell functions ("verbs") that the commands in tools/long/parts use.
 
-# tests ARGUMENT... shows each test as it ends, and what it logged if it fails. A test that times out cleans nothing up, so the limit is
-# twice that of a part.
+# tests ARGUMENT... runs go test, and prints each result and the log of each failure. The timeout is twice a part's time limit, because a
+# test that times out does not clean up.
 tests() { tools/pinned gotestsum --format "${FORMAT:-testname}" -- -vet=off -count=1 -timeout 80m "$@"; }
 
 # named VERB prints the arguments that the parts give to a verb.
 named() { grep '^[a-z]' tools/long/parts | grep -oP "\b$1 \K[^;]+" | tr ' ' '\n'; }
 
-# machine ARGUMENT... runs tests that need root. Providers change settings of the host and compare them in the end: one at a time.
+# machine ARGUMENT... runs tests that need root. Provider tests change host settings and compare them afterwards, so they run one at a time.
 machine() { tests -tags machine,long -p 1 -parallel 2 "$@"; }
 
-# pattern reads names such as Pool or Truth/kernel, and prints what selects exactly those tests.
+# pattern reads names such as Pool or Truth/kernel, and prints a go test pattern that matches exactly those tests.
 pattern() { sed 's,/,$/^,g; s/.*/^Test&$/' | paste -sd '|'; }
 
 # booted_packages prints the packages whose tests use e2e/harness.
@@ -48,10 +48,10 @@ guests() { machine ./e2e/guests -run "$(printf '%s\n' "$@" | pattern)"; }
 # raced PACKAGE... runs unit tests at full depth under the race detector.
 raced() { CGO_ENABLED=1 FORMAT=pkgname tests -race -p 1 "$@"; }
 
-# unraced PACKAGE... is for sequential code, on which the detector would only spend ten times as long.
+# unraced PACKAGE... runs unit tests without the race detector, which would only make sequential code ten times slower.
 unraced() { FORMAT=pkgname tests "$@"; }
 
-# raced_rest is raced for the packages that no part names.
+# raced_rest calls raced for the packages that no part lists.
 raced_rest() {
 	local rest
 	mapfile -t rest < <(go list ./... | grep -vxF "$(named '(un)?raced' | xargs go list)")

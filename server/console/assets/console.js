@@ -9,7 +9,7 @@ document.querySelectorAll("nav [aria-current]").forEach((link) => {
   link.parentElement?.scrollBy(link.getBoundingClientRect().right - innerWidth + 48, 0); // On a phone it may be out of sight.
 });
 
-// A button copies the element whose ID it names, or else the node before it.
+// A copy button copies the text of the element whose ID it specifies, or else of the preceding node.
 document.addEventListener("click", async ({ target }) => {
   if (!(target instanceof HTMLElement) || !target.matches("[data-copy]")) return;
   const source = target.dataset.copy ? document.getElementById(target.dataset.copy) : target.previousSibling;
@@ -24,7 +24,7 @@ document.addEventListener("click", async ({ target }) => {
   setTimeout(() => (target.textContent = "Copy"), 1500);
 });
 
-// A menu closes at Escape, and at a click elsewhere.
+// Close an open menu on Escape, or on a click outside it.
 for (const type of ["click", "keydown"]) {
   document.addEventListener(type, (event) => {
     const menu = document.querySelector(".menu[open]");
@@ -38,7 +38,7 @@ document.addEventListener("keydown", (event) => {
   document.getElementById("search")?.focus();
 });
 
-// Enter adds a line to a text, so Ctrl+Enter sends its form. A form with several buttons needs a choice.
+// In a textarea, Enter adds a line, so Ctrl+Enter submits the form. If the form has several buttons, the user must choose one.
 document.addEventListener("keydown", (event) => {
   const form = event.target instanceof HTMLTextAreaElement ? event.target.form : null;
   if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey) || form?.querySelectorAll("button").length !== 1) return;
@@ -46,7 +46,7 @@ document.addEventListener("keydown", (event) => {
   form.requestSubmit();
 });
 
-// A field of one line would join pasted lines, which changes their meaning unseen.
+// A single-line input would silently join pasted lines, which changes their meaning.
 document.addEventListener("paste", (event) => {
   const field = event.target;
   if (!(field instanceof HTMLInputElement) || !/[\r\n]/.test(event.clipboardData?.getData("text").trim() ?? "")) return;

@@ -1,7 +1,7 @@
 import { checkOf } from "./problems.js";
 
 /**
- * Asks before a page with unsaved text is left, and loads the editor for that text.
+ * Loads the editor for a textarea, and asks for confirmation before the user leaves the page with unsaved text.
  * @param {HTMLTextAreaElement} textarea
  * @param {string | undefined} script The address of the bundled editor, if the server has it.
  */
@@ -12,7 +12,7 @@ export async function edit(textarea, script) {
 }
 
 /**
- * Asks before a page is left in any other way than by sending its form.
+ * Asks for confirmation before the user leaves a page with unsaved changes, except by submitting its form.
  * @param {HTMLFormElement | null} form
  * @param {() => boolean} unsaved
  */

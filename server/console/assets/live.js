@@ -1,6 +1,6 @@
 import { patch } from "./patch.js";
 
-// In milliseconds: the least time between two refreshes, the time after a failed one, and how late an answer may be.
+// In milliseconds: the minimum interval between refreshes, the delay after a failed refresh, and how late a response may be.
 const PAUSE = 300;
 const RETRY = 2000;
 const TIMEOUT = 15000;

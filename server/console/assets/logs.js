@@ -1,18 +1,18 @@
 import { sleep } from "./live.js";
 
-// In milliseconds: the time before a broken stream is opened again, and the silence after which it counts as broken.
+// In milliseconds: the delay before reconnecting a broken stream, and the idle time after which a stream is considered broken.
 const RETRY = 2000;
 const SILENCE = 15000;
-// In characters: how much the page shows, and how much more it holds back for a reader who has scrolled up.
+// In characters: how much text the page shows, and how much more it buffers while the reader has scrolled up.
 const MOST = 1 << 20;
-// In characters: what a line costs besides its text, so that many short ones are bounded too.
+// The overhead in characters that each line adds towards those limits, so that the number of short lines is bounded too.
 const LINE = 256;
 
 /** @typedef {{ at: string, time: string, machine: string, source: string, text: string, class: string }} Line */
 
 /**
- * Appends new lines to a log. While the reader has scrolled up, they wait and nothing moves. The stream is closed while the tab is
- * hidden or too many lines wait, which ends the commands on the machines, and resumes from each machine's cursor.
+ * Streams new lines into a log. While the reader has scrolled up, lines are buffered so that the view does not move. The stream is closed
+ * while the tab is hidden or the buffer is full, which ends the commands on the machines. It resumes from each machine's cursor.
  * @param {HTMLElement} log
  */
 export async function followLogs(log) {
@@ -30,7 +30,7 @@ export async function followLogs(log) {
   let answered = false;
 
   function show() {
-    // The terminal is a reversed column, so it is at its end at 0.
+    // The terminal uses column-reverse layout, so a scroll position of 0 is the bottom.
     if (terminal.scrollTop > -8 && waiting.length) {
       for (const line of waiting.map((line) => render(line, "many" in log.dataset))) {
         size += cost(line.textContent);
@@ -51,7 +51,7 @@ export async function followLogs(log) {
   function receive(message) {
     answered = true;
     live.hidden = !message.following;
-    // A warning stays until there is another, or a machine is followed.
+    // A warning stays visible until another replaces it, or the server reports that it is following a machine's log.
     if (!message.lines && (message.problems || message.following)) report(message.problems?.join("\n") ?? "");
     for (const line of message.lines ?? []) {
       if (line.at) positions.set(machineOf(line.at), line.at);
@@ -97,7 +97,7 @@ export async function followLogs(log) {
 }
 
 /**
- * Yields the messages of a response as they arrive, and aborts it if it falls silent.
+ * Yields the messages of a response as they arrive, and aborts the stream if it is idle for too long.
  * @param {Response} response
  * @param {AbortController} stream
  */

@@ -2,12 +2,13 @@ import { sleep } from "./live.js";
 
 // In milliseconds: the time before a broken stream is opened again.
 const RETRY = 2000;
-// In characters: how much output the page holds in all, and at least for each terminal.
+// In characters: the limit on the page's total output, and the minimum share of each terminal.
 const MOST = 2 << 20;
 const LEAST = 2 << 10;
 
 /**
- * What a machine has printed in a step. It is collected before the page has a place for it, and survives when that place is replaced.
+ * One machine's output in one workflow step. It is stored here because it can arrive before the page has an element for it, and must
+ * survive when a refresh replaces that element.
  * @typedef {{ element: HTMLElement, length: number }} Terminal
  * @type {Map<string, Terminal>}
  */
@@ -26,7 +27,7 @@ export async function followOutput(steps) {
 }
 
 /**
- * Reads the stream from the last screens of each command on, and reports whether there is nothing more to wait for.
+ * Reads the output stream, starting with the tail of each command's output, and reports whether there is no more output to wait for.
  * @param {string} url
  * @param {number} tail
  */
@@ -60,7 +61,7 @@ function append(span, most) {
   if (!terminal) return;
   const text = span.text.slice(-most);
   terminal.element.append(Object.assign(document.createElement("span"), { className: span.class, textContent: text }));
-  // A span counts for more than its text, so that many short ones are bounded too.
+  // Each span adds a fixed overhead to the length, so that the number of short spans is bounded too.
   const cost = (/** @type {string} */ content) => content.length + 32;
   terminal.length += cost(text);
   while (terminal.length > most && terminal.element.childNodes.length > 1) {

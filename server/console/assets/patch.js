@@ -1,6 +1,6 @@
 /**
- * Makes a node look like another of the same name. Nodes are kept wherever possible, and with them the reader's scroll position, focus,
- * selection, input and open sections. The children of an element with the attribute data-keep belong to another script.
+ * Updates a DOM node in place to match next, which has the same node name. Existing nodes are reused where possible, to preserve scroll
+ * position, focus, selection, input and open sections. Children of an element with data-keep are left to another script.
  * @param {Node} node
  * @param {Node} next
  */
@@ -28,7 +28,7 @@ function patchAttributes(element, next) {
 }
 
 /**
- * Matches children by name and ID, and those that are alike in both by order.
+ * Patches an element's children. Old and new children are paired by node name and ID, and in order where both are equal.
  * @param {Element} parent
  * @param {Element} next
  */

@@ -28,7 +28,7 @@ export function enhance(textarea, check) {
 }
 
 /**
- * Begins a line below the first key of the present one, and reports whether the browser could.
+ * Inserts a new line, indented to the first key of the current line, and reports whether the browser performed the insertion.
  * @param {HTMLTextAreaElement} textarea
  */
 function breakLine({ value, selectionStart }) {

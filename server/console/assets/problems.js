@@ -1,6 +1,6 @@
-// Asks the server what is wrong with a manifest, and lists the answer below its editor.
+// Sends a manifest to the server for validation, and lists the problems below the editor.
 
-// In milliseconds: how late the answer may be.
+// The request's timeout, in milliseconds.
 const TIMEOUT = 15000;
 
 /**
@@ -9,13 +9,14 @@ const TIMEOUT = 15000;
  */
 
 /**
- * A check lists the problems of the present text, and returns those that have a place. A person who selects one is taken there by goTo.
+ * A Check validates the current text, displays its problems, and returns those that have a position. It calls goTo when the user selects a
+ * problem.
  * @typedef {{ from: number, to: number }} Range
  * @typedef {(goTo: (range: Range) => void) => Promise<(Range & { message: string })[]>} Check
  */
 
 /**
- * @param {HTMLTextAreaElement} textarea Its attribute data-check is the address that checks its form.
+ * @param {HTMLTextAreaElement} textarea Its data-check attribute is the URL that validates its form.
  * @returns {Check}
  */
 export function checkOf(textarea) {
@@ -23,7 +24,7 @@ export function checkOf(textarea) {
   const status = Object.assign(document.createElement("div"), { role: "status" });
   status.append(list);
   textarea.after(status);
-  // A form that was refused comes back with its problems. The first check finds them again, and leads to the first one.
+  // After a rejected submission, the page already lists the problems. The first check finds them again, and jumps to the first one.
   let refused = document.querySelector("[data-editor-problems]");
   refused?.remove();
   let listed = "";
@@ -32,7 +33,7 @@ export function checkOf(textarea) {
     /** @type {Problem[]} */
     const problems = await ask(textarea).catch((error) => [{ message: `Cannot check the manifest: ${error.message}.` }]);
     if (textarea.value !== text) return []; // The editor checks again.
-    // A list that is filled again loses the focus, and is read out again.
+    // Avoid rebuilding an unchanged list: it would lose the focus, and screen readers would announce it again.
     if (JSON.stringify(problems) !== listed) {
       list.replaceChildren(...problems.map((problem) => listItem(problem, () => goTo(rangeOf(textarea.value, problem)))));
     }

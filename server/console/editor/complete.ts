@@ -11,7 +11,7 @@ export function completeManifest(schema: Promise<Schema>): CompletionSource {
     const [before, after] = [line.text.slice(0, pos - line.from), line.text.slice(pos - line.from)];
     const from = pos - (before.match(/\w[\w/-]*$/)?.[0].length ?? 0);
     const to = pos + (after.match(/^[\w/-]+/)?.[0].length ?? 0);
-    // Unasked, suggestions start with a word or after a key. On an empty line they would take the Enter key.
+    // Open suggestions automatically only within a word or after a key. On an empty line, they would capture the Enter key.
     if (!explicit && from === pos && !before.endsWith(": ")) return null;
     const place = placeOf(state.doc.toString(), from, to);
     if (!place) return null;
@@ -19,7 +19,7 @@ export function completeManifest(schema: Promise<Schema>): CompletionSource {
     const root = await schema;
     const hasColon = state.sliceDoc(to, to + 1) === ":";
     const options = [...values(root, place), ...keys(root, place, from - line.from, hasColon)];
-    // A word that is typed in full needs no suggestion, which would take the Enter key too.
+    // Do not suggest a word that is already complete, because the suggestion would also capture the Enter key.
     const finished = (word: string) => !place.siblings && options.some(({ label }) => label === word);
     if (!explicit && finished(state.sliceDoc(from, to))) return null;
     return { from, options, validFor: (word) => WORD.test(word) && !finished(word) };
@@ -35,7 +35,7 @@ function values(root: Schema, { kind, path }: Place): Completion[] {
   }));
 }
 
-/** Where an item of a list has not begun yet, a key brings the dash along. */
+/** Returns completions for keys. If a list item has not been started yet, the completion also inserts its dash. */
 function keys(root: Schema, place: Place, column: number, hasColon: boolean): Completion[] {
   const { kind, siblings, inline } = place;
   if (!siblings) return [];

@@ -1,4 +1,4 @@
-// The manifest editor. It stands in for a textarea, which stays in the form and always has the editor's text.
+// The manifest editor. It is shown in place of a textarea, which stays in the form and is kept in sync with the editor's text.
 import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, indentWithTab } from "@codemirror/commands";
 import { yaml } from "@codemirror/lang-yaml";
@@ -17,7 +17,7 @@ const KEYS = "Ctrl+Space suggests fields and values. Tab indents; press Escape f
 // In milliseconds: how long typing must pause before a check.
 const PAUSE = 500;
 
-/** Replaces a textarea. */
+/** Shows a CodeMirror editor in place of a textarea. */
 export function enhance(textarea: HTMLTextAreaElement, check: Check) {
   const { labels } = textarea;
   const host = element("div", { className: "editor" });
@@ -42,7 +42,7 @@ export function enhance(textarea: HTMLTextAreaElement, check: Check) {
       bracketMatching(),
       closeBrackets(),
       EditorView.domEventHandlers({ beforeinput: typeOverSelection }),
-      // This goes before completion, so that Escape frees the Tab key also when it closes suggestions.
+      // This must precede completion, so that Escape lets Tab leave the editor even when it also closes the suggestions.
       Prec.highest(keymap.of([{ key: "Escape", run: freeTab, preventDefault: true }])),
       autocompletion({ override: [completeManifest(fetchSchema())], icons: false }),
       linter((view) => diagnose(view, check), { delay: PAUSE }),
@@ -55,7 +55,7 @@ export function enhance(textarea: HTMLTextAreaElement, check: Check) {
         ...historyKeymap,
         ...searchKeymap,
       ]),
-      // References to IDs do not leave a shadow root, so the texts are repeated.
+      // ID references cannot cross a shadow root, so the label and description are copied.
       EditorView.contentAttributes.of({ "aria-label": labels[0]?.textContent?.trim() ?? "", "aria-description": KEYS, tabindex: "0" }),
       EditorView.updateListener.of(({ docChanged, state }) => {
         if (docChanged) textarea.value = state.doc.toString();
@@ -81,7 +81,7 @@ async function diagnose(view: EditorView, check: Check): Promise<Diagnostic[]> {
   return problems.map((problem) => ({ ...problem, severity: "error" }));
 }
 
-/** Indents a new line after a key without a value, or after the start of a block of text. The language does all other lines. */
+/** Indents a new line after a key without a value, or after the start of a block scalar. The YAML mode indents all other lines. */
 function indentBelowKey(context: IndentContext, position: number): number | undefined {
   if (context.simulatedBreak !== position) return undefined;
   const prefix = context.lineAt(position, -1).text.match(/^( *(?:- +)*)[\w./-]+:(?: +[|>][+-]?)? *$/)?.[1];
@@ -94,13 +94,13 @@ function freeTab(view: EditorView): boolean {
   return false;
 }
 
-/** Left to itself, Chromium gives the new text the look of the old with an inline style, which the content security policy forbids. */
+/** Handles typing over a selection. Chromium would otherwise add an inline style, which the content security policy forbids. */
 function typeOverSelection(event: InputEvent, view: EditorView): boolean {
   const text = event.data;
   const selected = (view.root as { getSelection?(): Selection | null }).getSelection?.(); // Only Chromium has this on a shadow root.
   if (event.inputType !== "insertText" || text === null || selected?.type !== "Range") return false;
   if (view.state.selection.main.empty) {
-    // The editor has not heard of the selection yet.
+    // CodeMirror's state does not reflect the browser's selection yet.
     const { startContainer, startOffset, endContainer, endOffset } = selected.getRangeAt(0);
     view.dispatch({ selection: { anchor: view.posAtDOM(startContainer, startOffset), head: view.posAtDOM(endContainer, endOffset) } });
   }
@@ -115,7 +115,7 @@ function element(tag: string, properties: Partial<HTMLElement>): HTMLElement {
   return Object.assign(document.createElement(tag), properties);
 }
 
-/** Without the schema the editor works, and suggests nothing. */
+/** Loads the manifest schema. If that fails, the editor works without suggestions. */
 function fetchSchema(): Promise<Schema> {
   return fetch("/assets/manifest.schema.json")
     .then((response) => response.json())

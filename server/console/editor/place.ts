@@ -6,26 +6,26 @@ import { ITEM, type Path } from "./schema";
 export interface Place {
   /** The kind of the cursor's document, or "". */
   kind: string;
-  /** Leads to the value under the cursor or, on a key, to its mapping. */
+  /** The path to the value under the cursor or, if the cursor is on a key, to that key's mapping. */
   path: Path;
-  /** On a key, the other keys of its mapping. */
+  /** If the cursor is on a key, the other keys of the same mapping. */
   siblings?: string[];
   /** Whether the cursor is between braces or brackets. */
   inline: boolean;
 }
 
 /**
- * Returns the place of the word between two offsets, which may be empty, or nothing in comments and quoted or multi-line text.
+ * Locates the possibly empty word between two offsets in the manifest. Returns nothing in comments and quoted or multi-line text.
  *
- * What is being typed is rarely valid YAML, so the word is replaced with a stand-in that is: a key where it starts a line or an item
- * of a list, and otherwise a value.
+ * Half-typed text is rarely valid YAML, so the word is replaced with a valid placeholder before parsing: a key if the word starts a line or
+ * a list item, and otherwise a value.
  */
 export function placeOf(source: string, from: number, to: number): Place | undefined {
   const [before, after] = [source.slice(0, from), source.slice(to)];
   const startsLine = /^ *(- +)*$/.test(before.slice(before.lastIndexOf("\n") + 1));
   const text = before + (startsLine && !after.startsWith(":") ? "x: " : "x") + after;
   const word = yamlLanguage.parser.parse(text).resolveInner(from, 1);
-  // After "size:" without a blank, the word only continues another.
+  // After "size:" without a space, YAML treats the word as part of the preceding text.
   if (word.name !== "Literal" || word.from !== from) return undefined;
 
   const read = (node: SyntaxNode | null | undefined) => (node ? text.slice(node.from, node.to).replace(/^["']|["']$/g, "") : "");

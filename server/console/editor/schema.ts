@@ -1,4 +1,4 @@
-// Reads the JSON Schema of manifests, as far as internal/tools/schemagen uses that standard.
+// Reads the JSON Schema of manifests. Only the subset that internal/tools/schemagen generates is supported.
 
 export interface Schema {
   $defs?: Record<string, Schema>;
@@ -14,7 +14,7 @@ export interface Schema {
   type?: string | string[];
 }
 
-/** The step into an item of a list. Other steps are keys. */
+/** The path element that stands for a list item. All other path elements are keys. */
 export const ITEM = Symbol("item");
 export type Path = (string | typeof ITEM)[];
 
@@ -30,13 +30,13 @@ export function schemaAt(root: Schema, kind: string, path: Path): Schema {
   return schema;
 }
 
-/** Follows a reference. Of an item that may be a name or an object, it returns the object. */
+/** Resolves a schema reference. If an item may be either a name or an object, returns the object's schema. */
 function resolve(root: Schema, schema: Schema): Schema {
   const reference = schema.$ref ?? schema.anyOf?.find((option) => option.$ref)?.$ref;
   return reference ? { ...root.$defs?.[reference.replace("#/$defs/", "")], ...schema } : schema;
 }
 
-/** Returns the values that a field may have, if they can be listed. The empty one stands for leaving the field out. */
+/** Returns a field's allowed values, if they can be listed. In the schema, the empty value means that the field is omitted. */
 export function choices(schema: Schema): string[] {
   if (schema.const) return [schema.const];
   return schema.type === "boolean" ? ["true", "false"] : (schema.enum?.filter((value) => value !== "") ?? []);

@@ -326,8 +326,7 @@ func TestPlan(t *testing.T) {
 
 // Machines that were created after the snapshot must survive until an operator can restore a newer snapshot.
 //
-// Safeguard: After a restore below feature level 8, an instance without a record outlasts the usual grace period, and an event
-// announces an hour.
+// Safeguard: After a restore below feature level 8, an unrecorded instance outlasts the usual grace period, and an event announces an hour.
 func TestOrphansOfARestore(t *testing.T) {
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
