@@ -12,6 +12,7 @@ type accessView struct {
 	Tokens lists.Paged[*provisionrv1.Token]
 }
 
+// accessPage lists users and tokens. API tokens come before the tokens of browser sessions.
 func accessPage(ctx context.Context, r *request) (*page, error) {
 	users, err := r.access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
 	if err != nil {

@@ -8,19 +8,21 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// An action changes the cluster after a person has seen what it will cost.
+// An action is a change to the cluster that the user confirms in a form, after seeing its consequences.
 type action struct {
 	// propose describes the action and changes nothing. With an error it may return a form for correcting the input.
 	propose func(context.Context, *request) (*proposal, error)
+	// perform makes the change when the form is submitted.
 	perform handler
 }
 
-// A proposal is the form that precedes an action.
+// A proposal is the confirmation form of an action.
 type proposal struct {
-	// method and pool name the permission that the action needs.
-	method, pool   string
+	// method and pool are the API method and the pool for which the user needs permission.
+	method, pool string
+	// command is the equivalent CLI command.
 	title, command string
-	// parents end with the page that Cancel returns to.
+	// parents are the page's breadcrumbs. Cancel returns to the last of them.
 	parents []link
 
 	// Losses are shown first, and mark the action as destructive.
@@ -28,16 +30,17 @@ type proposal struct {
 	Effects []string
 	// Changes is the plan of an action that changes a pool.
 	Changes *planView
-	// Plan is what a new run would do, and Gate what a run asks.
+	// Plan lists the steps that a new workflow run would execute. Gate is a run's request for approval.
 	Plan   []*provisionrv1.StepPlan
 	Gate   *provisionrv1.Gate
 	Diff   []*provisionrv1.FieldChange
 	Fields []field
-	// Pinned values are submitted as they are, so that the action applies to exactly what was shown.
+	// Pinned values are submitted as hidden fields, so that the action applies to exactly what was shown.
 	Pinned map[string]any
-	// Button confirms the action. If it is empty, the fields lead to a second form that shows their consequences.
+	// Button is the label of the button that confirms the action. If it is empty, submitting the fields leads to a second form that
+	// shows their consequences.
 	Button string
-	// Reject adds a button that refuses what is shown.
+	// Reject adds a button that rejects the request for approval.
 	Reject bool
 }
 
@@ -53,7 +56,7 @@ type field struct {
 type proposalView struct {
 	Form       *proposal
 	Path, Back string
-	// RequestID makes a form that is submitted twice act once.
+	// RequestID is an idempotency key, so that submitting the form twice performs the action only once.
 	RequestID string
 }
 
@@ -61,6 +64,7 @@ func reasonField() []field {
 	return []field{{Name: "reason", Label: "Reason", Help: "Optional. It is recorded with your name."}}
 }
 
+// show returns the page with the action's confirmation form.
 func (a action) show(ctx context.Context, r *request) (*page, error) {
 	form, err := a.propose(ctx, r)
 	if form == nil {
@@ -76,7 +80,7 @@ func (a action) show(ctx context.Context, r *request) (*page, error) {
 	}
 	return &page{
 		view: "action", Title: form.title, Parents: form.parents, Command: form.command, Error: err,
-		Data: proposalView{form, r.URL.EscapedPath(), form.parents[len(form.parents)-1].URL, rand.Text()},
+		Data: proposalView{Form: form, Path: r.URL.EscapedPath(), Back: form.parents[len(form.parents)-1].URL, RequestID: rand.Text()},
 	}, nil
 }
 
@@ -99,8 +103,8 @@ func (r *request) reviewing() bool { return r.Form.Has("review") }
 
 func (r *request) requestID() string { return r.FormValue("request") }
 
-// done leads to another page, which shows a notice.
-func done(path, notice string) *page { return &page{redirect: path, Notice: notice} }
+// redirectWithNotice redirects to another page, which shows the notice.
+func redirectWithNotice(path, notice string) *page { return &page{redirect: path, Notice: notice} }
 
 func errDenied() error {
 	return errs.New(errs.Denied, "your role does not allow this action").WithHint("ask an admin for a higher role")

@@ -9,6 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// proposeDelete builds the confirmation form for deleting a pool. The form carries the fingerprint of the plan that it shows, so that
+// the API refuses the deletion if its effects have changed in the meantime.
 func proposeDelete(ctx context.Context, r *request) (*proposal, error) {
 	pool, err := r.getPool(ctx, r.name())
 	if err != nil {
@@ -32,6 +34,7 @@ func proposeDelete(ctx context.Context, r *request) (*proposal, error) {
 	return form, nil
 }
 
+// deletePool handles the submitted form of proposeDelete.
 func deletePool(ctx context.Context, r *request) (*page, error) {
 	if !r.may(provisionrv1.PoolService_DeletePool_FullMethodName, r.name()) {
 		return nil, errDenied()
@@ -39,10 +42,10 @@ func deletePool(ctx context.Context, r *request) (*page, error) {
 	if strings.TrimSpace(r.FormValue("confirm")) != r.name() {
 		return nil, errs.New(errs.Invalid, "that is not the name of this pool, so nothing was deleted").WithHint("type %s", r.name())
 	}
-	deleted := done("/pools", "Pool "+r.name()+" is being deleted. It disappears with its last machine.")
+	deleted := redirectWithNotice("/pools", "Pool "+r.name()+" is being deleted. It disappears with its last machine.")
 	if pool, err := r.getPool(ctx, r.name()); errs.Is(err, errs.NotFound) || pool.GetMetadata().GetDeleted() != nil {
 		return deleted, nil // The form was submitted twice.
 	}
-	_, err := r.pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: r.name(), RequestId: r.requestID(), Fingerprint: r.shown()})
+	_, err := r.pools.DeletePool(ctx, &provisionrv1.DeletePoolRequest{Name: r.name(), RequestId: r.requestID(), Fingerprint: r.shownFingerprint()})
 	return deleted, err
 }

@@ -11,6 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// proposeHold builds the confirmation form for putting a machine on hold, which keeps Provisionr from repairing or changing it for a
+// time.
 func proposeHold(ctx context.Context, r *request) (*proposal, error) {
 	form, m, err := r.machineProposal(ctx, provisionrv1.MachineService_HoldMachine_FullMethodName, "Hold", "hold")
 	if err != nil {
@@ -26,6 +28,7 @@ func proposeHold(ctx context.Context, r *request) (*proposal, error) {
 		{Name: "force", Label: "Force", Help: "Hold it even beyond the safety limits, or while a run works on it.",
 			Value: "no", Choices: []string{"no", "yes"}, Required: true},
 	}
+	// Prefill the reason of an existing hold, unless a workflow run placed it.
 	if hold := m.GetStatus().GetHold(); findings.HoldingRun(hold) == "" {
 		form.Fields[0].Value = hold.GetReason()
 	}
@@ -33,17 +36,18 @@ func proposeHold(ctx context.Context, r *request) (*proposal, error) {
 }
 
 func holdMachine(ctx context.Context, r *request) (*page, error) {
-	lasts, err := time.ParseDuration(r.FormValue("for"))
+	duration, err := time.ParseDuration(r.FormValue("for"))
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "%.40q is not a duration", r.FormValue("for")).WithHint("write it like 30m or 2h")
 	}
 	_, err = r.machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{
-		Name: r.FormValue("id"), Reason: r.FormValue("reason"), Duration: durationpb.New(lasts), Force: r.FormValue("force") == "yes",
+		Name: r.FormValue("id"), Reason: r.FormValue("reason"), Duration: durationpb.New(duration), Force: r.FormValue("force") == "yes",
 		RequestId: r.requestID(),
 	})
-	return r.machineDone("The machine is held."), err
+	return r.redirectToMachine("The machine is held."), err
 }
 
+// proposeRelease builds the confirmation form for ending a machine's hold.
 func proposeRelease(ctx context.Context, r *request) (*proposal, error) {
 	form, m, err := r.machineProposal(ctx, provisionrv1.MachineService_HoldMachine_FullMethodName, "Release", "release")
 	if err != nil {
@@ -58,5 +62,5 @@ func proposeRelease(ctx context.Context, r *request) (*proposal, error) {
 
 func releaseMachine(ctx context.Context, r *request) (*page, error) {
 	_, err := r.machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{Name: r.FormValue("id"), Release: true, RequestId: r.requestID()})
-	return r.machineDone("The machine is released."), err
+	return r.redirectToMachine("The machine is released."), err
 }

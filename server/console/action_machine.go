@@ -11,7 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// machineProposal starts a form that is pinned to the machine's ID, because a slot may have another machine by the time it is submitted.
+// machineProposal builds the common part of the confirmation form for an action on a machine. The form submits the machine's ID and not
+// its slot name (such as web-1), because the slot may have another machine by then.
 func (r *request) machineProposal(ctx context.Context, method, label, verb string) (*proposal, *provisionrv1.Machine, error) {
 	m, err := r.getMachine(ctx)
 	if err != nil {
@@ -21,20 +22,21 @@ func (r *request) machineProposal(ctx context.Context, method, label, verb strin
 	if err != nil {
 		return nil, nil, err
 	}
-	slot, others := m.GetSpec().GetSlot(), int(findings.Ready(pool.GetStatus()))
+	slot := m.GetSpec().GetSlot()
+	readyOthers := int(findings.Ready(pool.GetStatus()))
 	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
-		others = max(0, others-1)
+		readyOthers = max(0, readyOthers-1)
 	}
 	return &proposal{
 		method: method, pool: nameOf(pool), title: label + " " + slot, command: command("machine "+verb, slot),
 		parents: append(machineParents(nameOf(pool)), link{Text: slot, URL: "/machines/" + nameOf(m)}),
-		Effects: []string{fmt.Sprintf("without it, %s has %s ready", nameOf(pool), text.Count(others, "machine"))},
+		Effects: []string{fmt.Sprintf("without it, %s has %s ready", nameOf(pool), text.Count(readyOthers, "machine"))},
 		Pinned:  map[string]any{"id": nameOf(m)}, Button: label + " " + slot,
 	}, m, nil
 }
 
-func (r *request) machineDone(notice string) *page {
-	return done("/machines/"+url.PathEscape(r.FormValue("id")), notice)
+func (r *request) redirectToMachine(notice string) *page {
+	return redirectWithNotice("/machines/"+url.PathEscape(r.FormValue("id")), notice)
 }
 
 func proposeReplace(ctx context.Context, r *request) (*proposal, error) {
@@ -60,10 +62,10 @@ func replaceMachine(ctx context.Context, r *request) (*page, error) {
 	result, err := r.machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{
 		Name: r.FormValue("id"), Reason: r.FormValue("reason"), RequestId: r.requestID(),
 	})
-	return r.machineDone(result.GetMessage()), err
+	return r.redirectToMachine(result.GetMessage()), err
 }
 
-func proposeKeep(ctx context.Context, r *request) (*proposal, error) {
+func proposeCancelReplacement(ctx context.Context, r *request) (*proposal, error) {
 	form, _, err := r.machineProposal(ctx, provisionrv1.MachineService_ReplaceMachine_FullMethodName, "Keep", "replace --cancel")
 	if err != nil {
 		return nil, err
@@ -72,9 +74,9 @@ func proposeKeep(ctx context.Context, r *request) (*proposal, error) {
 	return form, nil
 }
 
-func keepMachine(ctx context.Context, r *request) (*page, error) {
+func cancelReplacement(ctx context.Context, r *request) (*page, error) {
 	result, err := r.machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: r.FormValue("id"), Cancel: true, RequestId: r.requestID()})
-	return r.machineDone(result.GetMessage()), err
+	return r.redirectToMachine(result.GetMessage()), err
 }
 
 func proposeDrain(ctx context.Context, r *request) (*proposal, error) {
@@ -93,7 +95,7 @@ func proposeDrain(ctx context.Context, r *request) (*proposal, error) {
 
 func drainMachine(ctx context.Context, r *request) (*page, error) {
 	result, err := r.machines.RemoveMachine(ctx, &provisionrv1.RemoveMachineRequest{Name: r.FormValue("id"), RequestId: r.requestID()})
-	return r.machineDone(result.GetMessage()), err
+	return r.redirectToMachine(result.GetMessage()), err
 }
 
 func proposeReboot(ctx context.Context, r *request) (*proposal, error) {
@@ -110,5 +112,5 @@ func rebootMachine(ctx context.Context, r *request) (*page, error) {
 	_, err := r.machines.RebootMachine(ctx, &provisionrv1.RebootMachineRequest{
 		Name: r.FormValue("id"), Reason: r.FormValue("reason"), RequestId: r.requestID(),
 	})
-	return r.machineDone("The machine is rebooting."), err
+	return r.redirectToMachine("The machine is rebooting."), err
 }

@@ -13,11 +13,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// addPlan adds what the API predicts for a change.
+// addPlan adds the API's preview of a change to a confirmation form.
 func (p *proposal) addPlan(c *provisionrv1.Change) {
 	p.Changes = viewOfPlan(plantext.Writer{}, c)
 }
 
+// proposeScale builds the two forms for scaling a pool. The first asks for the size, and the second shows the resulting plan for
+// confirmation.
 func proposeScale(ctx context.Context, r *request) (*proposal, error) {
 	pool, err := r.getPool(ctx, r.name())
 	if err != nil {
@@ -47,8 +49,10 @@ func proposeScale(ctx context.Context, r *request) (*proposal, error) {
 		note = "automatic scaling continues from the new size"
 	}
 	form.Effects = append(form.Effects, note)
-	form.Fields, form.Pinned = nil, map[string]any{"size": size, "shown": plan.GetFingerprint()}
-	form.Button, form.command = fmt.Sprint("Scale to ", size), command("scale", name, fmt.Sprint(size))
+	form.Fields = nil
+	form.Pinned = map[string]any{"size": size, "shown": plan.GetFingerprint()}
+	form.Button = fmt.Sprint("Scale to ", size)
+	form.command = command("scale", name, fmt.Sprint(size))
 	return form, nil
 }
 
@@ -57,11 +61,12 @@ func scalePool(ctx context.Context, r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	req := &provisionrv1.ScalePoolRequest{Name: r.name(), Size: uint32(size), RequestId: r.requestID(), Fingerprint: r.shown()}
+	req := &provisionrv1.ScalePoolRequest{Name: r.name(), Size: uint32(size), RequestId: r.requestID(), Fingerprint: r.shownFingerprint()}
 	_, err = r.pools.ScalePool(ctx, req)
-	return done("/pools/"+r.name(), fmt.Sprintf("Pool %s now has size %d.", r.name(), size)), err
+	return redirectWithNotice("/pools/"+r.name(), fmt.Sprintf("Pool %s now has size %d.", r.name(), size)), err
 }
 
+// rolloutProposal builds the common part of the confirmation form for an action on a pool's rollout.
 func (r *request) rolloutProposal(method, verb string) *proposal {
 	return &proposal{
 		method: method, pool: r.name(), title: verb + " the rollout of " + r.name(), parents: poolParents(r.name()),
@@ -81,7 +86,7 @@ func proposePause(ctx context.Context, r *request) (*proposal, error) {
 
 func pauseRollout(ctx context.Context, r *request) (*page, error) {
 	result, err := r.rollouts.PauseRollout(ctx, &provisionrv1.PauseRolloutRequest{Pool: r.name(), Reason: r.FormValue("reason"), RequestId: r.requestID()})
-	return done("/pools/"+r.name()+"/rollout", result.GetMessage()), err
+	return redirectWithNotice("/pools/"+r.name()+"/rollout", result.GetMessage()), err
 }
 
 func proposeResume(ctx context.Context, r *request) (*proposal, error) {
@@ -106,7 +111,7 @@ func resumeRollout(ctx context.Context, r *request) (*page, error) {
 		return nil, err
 	}
 	result, err := r.rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: r.name(), Generation: generation, RequestId: r.requestID()})
-	return done("/pools/"+r.name()+"/rollout", result.GetMessage()), err
+	return redirectWithNotice("/pools/"+r.name()+"/rollout", result.GetMessage()), err
 }
 
 func proposeUndo(ctx context.Context, r *request) (*proposal, error) {
@@ -133,7 +138,7 @@ func undoRollout(ctx context.Context, r *request) (*page, error) {
 		return nil, err
 	}
 	_, err := r.rollouts.UndoRollout(ctx, &provisionrv1.UndoRolloutRequest{
-		Pool: r.name(), To: to, Generation: generation, RequestId: r.requestID(), Fingerprint: r.shown(),
+		Pool: r.name(), To: to, Generation: generation, RequestId: r.requestID(), Fingerprint: r.shownFingerprint(),
 	})
-	return done("/pools/"+r.name()+"/rollout", fmt.Sprintf("Pool %s returns to the spec of generation %d.", r.name(), to)), err
+	return redirectWithNotice("/pools/"+r.name()+"/rollout", fmt.Sprintf("Pool %s returns to the spec of generation %d.", r.name(), to)), err
 }

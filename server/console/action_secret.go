@@ -15,10 +15,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// secretName repeats the rule of PutSecretRequest.name, so that a name is refused before the value is typed.
+// secretName duplicates the API's validation rule for PutSecretRequest.name, so that an invalid name is rejected before the user types
+// the value.
 var secretName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
 
-// proposeSecret asks for the name, and then for the value below what it affects. The value is thus sent once, and no page carries it.
+// proposeSecret builds the two forms for setting a secret. The first asks for the name. The second shows what uses that secret, and
+// asks for the value. In this order the value is sent only once, and no page has to contain it.
 func proposeSecret(ctx context.Context, r *request) (*proposal, error) {
 	form := &proposal{
 		method: provisionrv1.SecretService_PutSecret_FullMethodName, title: "Set a secret", command: command("secret set NAME"),
@@ -35,12 +37,14 @@ func proposeSecret(ctx context.Context, r *request) (*proposal, error) {
 	if !r.session.Rights().MayUseSecret(name) {
 		return form, errs.New(errs.Denied, "your grants do not include the secret %s", name).WithHint("`provisionr whoami` lists them")
 	}
-	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
+	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: localRead})
 	if err != nil {
 		return nil, err
 	}
-	form.title, form.command = "Set secret "+name, command("secret set", name)
-	form.Button, form.Pinned = "Set secret", map[string]any{"name": name}
+	form.title = "Set secret " + name
+	form.command = command("secret set", name)
+	form.Button = "Set secret"
+	form.Pinned = map[string]any{"name": name}
 	form.Fields = []field{
 		{Name: "value", Label: "Value", Type: "password", Help: "It is stored encrypted, and never shown again."},
 		{Name: "lines", Label: "Or several lines", Type: "secret-lines", Help: "For a key. They are visible here, and a final line break is kept."},
@@ -70,12 +74,12 @@ func effectsOfSecret(secret *provisionrv1.SecretInfo) (effects []string) {
 }
 
 func setSecret(ctx context.Context, r *request) (*page, error) {
-	// Only the body is read: an address ends up in histories and logs.
+	// Values are read only from the request body, because URLs end up in browser histories and logs.
 	name, value, lines := r.PostFormValue("name"), r.PostFormValue("value"), unixLines(r.PostFormValue("lines"))
 	if (value == "") == (lines == "") {
 		return nil, errs.New(errs.Invalid, "fill in exactly one of the two fields")
 	}
-	// The form replaces only the value that it named.
+	// The write is conditional: it replaces only the version that the form showed, or else requires that the secret is new.
 	condition := metadata.Pairs("If-None-Match", "*")
 	if shown := r.PostFormValue("shown"); shown != "" {
 		condition = metadata.Pairs("If-Match", shown)
@@ -96,5 +100,5 @@ func setSecret(ctx context.Context, r *request) (*page, error) {
 	if stopped != nil {
 		notice += " It waits for a paused or halted rollout in " + fold.Brief(stopped, text.MaxNamed) + "."
 	}
-	return done("/secrets", notice), err
+	return redirectWithNotice("/secrets", notice), err
 }

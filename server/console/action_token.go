@@ -20,6 +20,7 @@ type secretView struct {
 
 func accessParents() []link { return []link{{Text: "Users and tokens", URL: "/access"}} }
 
+// proposeToken builds the form for creating an API token.
 func proposeToken(ctx context.Context, r *request) (*proposal, error) {
 	users, err := r.access.ListUsers(ctx, &provisionrv1.ListUsersRequest{})
 	if err != nil {
@@ -55,6 +56,7 @@ func createToken(ctx context.Context, r *request) (*page, error) {
 	return &page{view: "secret", Title: "Token " + nameOf(created.GetToken()), Parents: accessParents(), Data: view}, err
 }
 
+// proposeRevoke builds the confirmation form for revoking a token.
 func proposeRevoke(_ context.Context, r *request) (*proposal, error) {
 	return &proposal{
 		method: provisionrv1.AccessService_DeleteToken_FullMethodName, title: "Revoke " + r.name(), parents: accessParents(),
@@ -65,5 +67,5 @@ func proposeRevoke(_ context.Context, r *request) (*proposal, error) {
 
 func revokeToken(ctx context.Context, r *request) (*page, error) {
 	_, err := r.access.DeleteToken(ctx, &provisionrv1.DeleteTokenRequest{Name: r.name()})
-	return done("/access", "Token "+r.name()+" is revoked."), err
+	return redirectWithNotice("/access", "Token "+r.name()+" is revoked."), err
 }

@@ -15,6 +15,7 @@ import (
 
 func networkParents() []link { return []link{{Text: "Network", URL: "/network"}} }
 
+// proposeAddPeer builds the form for adding a device to a VPN.
 func proposeAddPeer(_ context.Context, r *request) (*proposal, error) {
 	return &proposal{
 		method: provisionrv1.VpnService_GetVpnPeerConfig_FullMethodName, title: "Add a device to " + r.name(), parents: networkParents(),
@@ -28,6 +29,8 @@ func proposeAddPeer(_ context.Context, r *request) (*proposal, error) {
 	}, nil
 }
 
+// addPeer generates a WireGuard key pair, registers the device with the public key, and shows the device's configuration with the
+// private key filled in.
 func addPeer(ctx context.Context, r *request) (*page, error) {
 	name := r.FormValue("name")
 	peers, err := r.vpns.ListVpnPeers(ctx, &provisionrv1.ListVpnPeersRequest{})
@@ -48,8 +51,8 @@ func addPeer(ctx context.Context, r *request) (*page, error) {
 	if _, err := r.manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{device}}); err != nil {
 		return nil, err
 	}
-	blank, err := r.vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: name})
-	config := strings.Replace(blank.GetConfig(), "PrivateKey = ", "PrivateKey = "+base64.StdEncoding.EncodeToString(key.Bytes()), 1)
+	withoutKey, err := r.vpns.GetVpnPeerConfig(ctx, &provisionrv1.GetVpnPeerConfigRequest{Name: name})
+	config := strings.Replace(withoutKey.GetConfig(), "PrivateKey = ", "PrivateKey = "+base64.StdEncoding.EncodeToString(key.Bytes()), 1)
 	return &page{view: "secret", Title: "Device " + name, Parents: networkParents(), Data: secretView{config, "/network", chart.NewQR(config)}}, err
 }
 
@@ -63,5 +66,5 @@ func proposeRemovePeer(_ context.Context, r *request) (*proposal, error) {
 
 func removePeer(ctx context.Context, r *request) (*page, error) {
 	_, err := r.vpns.DeleteVpn(ctx, &provisionrv1.DeleteInfraRequest{Kind: "vpn-peers", Name: r.name(), RequestId: r.requestID()})
-	return done("/network", "Device "+r.name()+" is removed."), err
+	return redirectWithNotice("/network", "Device "+r.name()+" is removed."), err
 }

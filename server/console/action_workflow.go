@@ -16,12 +16,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// digest identifies the lines that a person saw. The lines themselves would not survive a form unchanged.
+// digest hashes the lines that a form shows. The form submits the hash, because a browser would not send the lines back unchanged.
 func digest(lines []string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q", lines)))
 }
 
-// checkShown fails unless the form showed exactly what has this digest.
+// checkShown returns an error unless the submitted form carries the given digest, which means that the user saw the current steps.
 func (r *request) checkShown(digest string) error {
 	if r.FormValue("shown") != digest {
 		return errs.New(errs.Conflict, "the steps have changed since you opened this page").WithHint("review them again")
@@ -34,9 +34,11 @@ func (r *request) plannedSteps(ctx context.Context) ([]*provisionrv1.StepPlan, e
 	return plan.GetPlan(), err
 }
 
+// proposeStart builds the two forms for starting a workflow. The first asks for its parameters, if it has any. The second shows the
+// planned steps for confirmation, and asks for the secret parameters.
 func proposeStart(ctx context.Context, r *request) (*proposal, error) {
-	w, errWorkflow := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: local})
-	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
+	w, errWorkflow := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: localRead})
+	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: localRead})
 	if err := cmp.Or(errWorkflow, errPools); err != nil {
 		return nil, err
 	}
@@ -53,7 +55,10 @@ func proposeStart(ctx context.Context, r *request) (*proposal, error) {
 	if err != nil {
 		return form, err
 	}
-	form.Fields, form.Plan, form.Pinned, form.Button = secrets, steps, map[string]any{"shown": runplan.Fingerprint(steps...)}, "Start"
+	form.Fields = secrets
+	form.Plan = steps
+	form.Pinned = map[string]any{"shown": runplan.Fingerprint(steps...)}
+	form.Button = "Start"
 	args, values := []string{nameOf(w)}, r.parameters()
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		form.Pinned[parameterPrefix+name] = values[name]
@@ -72,13 +77,14 @@ func startWorkflow(ctx context.Context, r *request) (*page, error) {
 	parameters := r.parameters()
 	maps.Copy(parameters, r.fieldsWith(secretPrefix))
 	result, err := r.workflows.RunWorkflow(ctx, &provisionrv1.RunWorkflowRequest{Name: r.name(), Parameters: parameters, Key: r.requestID()})
-	return done("/runs/"+nameOf(result.GetRun()), "The run has started."), err
+	return redirectWithNotice("/runs/"+nameOf(result.GetRun()), "The run has started."), err
 }
 
 func runParents(run string) []link {
 	return append(workflowParents(), link{Text: run, URL: "/runs/" + run})
 }
 
+// getGate returns the pending request for approval of the run that the URL names. It is an error if there is none.
 func (r *request) getGate(ctx context.Context) (*provisionrv1.Gate, error) {
 	run, err := r.getRun(ctx)
 	if err == nil && attention.Gate(run) == nil {
@@ -87,6 +93,7 @@ func (r *request) getGate(ctx context.Context) (*provisionrv1.Gate, error) {
 	return attention.Gate(run), err
 }
 
+// proposeAnswer builds the form for approving or rejecting a run.
 func proposeAnswer(ctx context.Context, r *request) (*proposal, error) {
 	gate, err := r.getGate(ctx)
 	if err != nil {
@@ -95,7 +102,7 @@ func proposeAnswer(ctx context.Context, r *request) (*proposal, error) {
 	return &proposal{
 		method: provisionrv1.WorkflowService_AnswerApproval_FullMethodName, title: "Approve or reject " + r.name(),
 		parents: runParents(r.name()), command: command("workflow approve", r.name()),
-		// In a textarea, Enter does not submit the form, which would approve.
+		// The comment is a textarea, because pressing Enter in a text input would submit the form and approve the run.
 		Fields: []field{{Name: "comment", Label: "Comment", Type: "textarea", Help: "Required for a rejection. It is recorded with your name."}},
 		Gate:   gate, Pinned: map[string]any{"shown": digest(gate.GetShown())}, Button: "Approve", Reject: true,
 	}, nil
@@ -111,10 +118,10 @@ func answerRun(ctx context.Context, r *request) (*page, error) {
 		return nil, errs.New(errs.Invalid, "a rejection needs a reason").WithHint("write it in the comment")
 	}
 	_, err = r.workflows.AnswerApproval(ctx, &provisionrv1.AnswerApprovalRequest{Name: r.name(), Approve: approve, Comment: comment, Shown: gate.GetShown()})
-	return done("/runs/"+r.name(), "Your answer is recorded."), err
+	return redirectWithNotice("/runs/"+r.name(), "Your answer is recorded."), err
 }
 
-// describeSteering explains an action of SteerWorkflowRun.
+// describeSteering returns the button label and the explanation for an action on a run: pause, resume, retry, skip or cancel.
 func describeSteering(verb string) (label, effect string) {
 	switch verb {
 	case "pause":
@@ -150,5 +157,5 @@ func steerRun(ctx context.Context, r *request) (*page, error) {
 	_, err := r.workflows.SteerWorkflowRun(ctx, &provisionrv1.SteerWorkflowRunRequest{
 		Name: r.name(), Action: r.PathValue("action"), Reason: r.FormValue("reason"), RequestId: r.requestID(),
 	})
-	return done("/runs/"+r.name(), ""), err
+	return redirectWithNotice("/runs/"+r.name(), ""), err
 }

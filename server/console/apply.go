@@ -13,10 +13,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxAttempts bounds how often an apply is planned anew because the pool's version moved on, as it does during a rollout.
+// maxAttempts limits how often an apply is planned and tried again after a version conflict. A rollout keeps changing a pool's version.
 const maxAttempts = 3
 
-// submitDraft answers the buttons Plan, Apply and Back. Whatever goes wrong, the text comes back.
+// submitDraft handles the manifest editor's buttons Plan, Apply and Back. On any error it shows the editor again, so that the user's
+// text (the draft) is never lost.
 func submitDraft(ctx context.Context, r *request) (*page, error) {
 	d := r.draft()
 	if err := r.mayApply(d.Pool); err != nil || r.Form.Has("back") {
@@ -28,24 +29,25 @@ func submitDraft(ctx context.Context, r *request) (*page, error) {
 			return r.editor(ctx, d, err), nil
 		}
 		plan, err := r.manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
-		changes, confirmed := plan.GetChanges(), r.Form.Has("apply")
+		changes := plan.GetChanges()
+		confirmed := r.Form.Has("apply")
 		if err == nil && confirmed && plantext.CountChanging(changes) == 0 {
-			return applied(d, objects), nil // The form was submitted twice.
+			return redirectToRollout(d, objects), nil // The form was submitted twice.
 		}
-		if theirs, err := r.pin(ctx, d, objects); err != nil {
-			return r.editor(ctx, d, err, theirs...), nil
+		if concurrentChanges, err := r.pinVersions(ctx, d, objects); err != nil {
+			return r.editor(ctx, d, err, concurrentChanges...), nil
 		}
 		switch {
 		case err != nil:
 			return r.editor(ctx, d, err), nil
-		case !confirmed || plantext.CountRefused(changes) > 0 || r.shown() != plan.GetFingerprint():
+		case !confirmed || plantext.CountRefused(changes) > 0 || r.shownFingerprint() != plan.GetFingerprint():
 			return r.review(ctx, d, objects, plan, warnings), nil
 		}
 		_, err = r.manifests.Apply(ctx, &provisionrv1.ApplyRequest{
-			Objects: objects, RequestId: fmt.Sprint(r.requestID(), "-", attempt), Fingerprint: r.shown(),
+			Objects: objects, RequestId: fmt.Sprint(r.requestID(), "-", attempt), Fingerprint: r.shownFingerprint(),
 		})
 		if err == nil {
-			return applied(d, objects), nil
+			return redirectToRollout(d, objects), nil
 		}
 		if raced := errs.Is(err, errs.Conflict) || errs.Is(err, errs.Stale); !raced || attempt == maxAttempts {
 			return r.editor(ctx, d, err), nil
@@ -53,19 +55,23 @@ func submitDraft(ctx context.Context, r *request) (*page, error) {
 	}
 }
 
-func applied(d *draft, objects []*provisionrv1.Object) *page {
+func redirectToRollout(d *draft, objects []*provisionrv1.Object) *page {
 	pools := poolsOf(objects)
 	main := nameOf(pools[max(0, slices.Index(namesOf(pools), d.Main))])
-	return done("/pools/"+main+"/rollout", "The manifest is applied.")
+	return redirectWithNotice("/pools/"+main+"/rollout", "The manifest is applied.")
 }
 
-// pin gives the pools the versions that they must still have at the commit. It fails if they are no longer what the draft began
-// with, and then moves the draft's base and returns the differences, so that the person can go on after seeing them.
-func (r *request) pin(ctx context.Context, d *draft, objects []*provisionrv1.Object) (theirs []*provisionrv1.FieldChange, _ error) {
+// pinVersions sets the version that each pool must still have when the apply is committed.
+//
+// It returns an error if someone else has changed the pool since the user began to edit it. In that case it also returns their changes
+// and updates d.Base, so that the user can submit again after seeing them.
+func (r *request) pinVersions(
+	ctx context.Context, d *draft, objects []*provisionrv1.Object,
+) (concurrentChanges []*provisionrv1.FieldChange, _ error) {
 	if d.Pool == "" {
 		if r.info.GetCluster().GetFeatureLevel() >= origin.Level {
 			for _, pool := range poolsOf(objects) {
-				pool.Metadata.Version = &provisionrv1.Version{} // It must not exist.
+				pool.Metadata.Version = &provisionrv1.Version{} // An empty version means that the pool must not exist yet.
 			}
 		}
 		return nil, r.refuseExisting(ctx, poolsOf(objects)...)
@@ -76,22 +82,23 @@ func (r *request) pin(ctx context.Context, d *draft, objects []*provisionrv1.Obj
 		return nil, errs.New(errs.Conflict, "pool %s has been deleted", d.Pool).WithHint("to create it again, paste your text into New pool")
 	case err != nil:
 		return nil, err
-	case baseOf(pool) == d.Base:
+	case editFingerprint(pool) == d.Base:
 		objects[0].GetPool().Metadata.Version = pool.GetMetadata().GetVersion()
 		return nil, nil
 	}
-	if now := pool.GetMetadata().GetGeneration(); d.Generation != 0 && d.Generation < now {
-		// The earlier generation may not be kept. The next plan shows the differences in any case.
-		diff, _ := r.rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: d.Pool, From: d.Generation, To: now, Consistency: local})
-		theirs = diff.GetFields()
+	if latest := pool.GetMetadata().GetGeneration(); d.Generation != 0 && d.Generation < latest {
+		// The error is ignored, because the earlier generation may have been discarded, and the next plan shows the differences anyway.
+		diff, _ := r.rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: d.Pool, From: d.Generation, To: latest, Consistency: localRead})
+		concurrentChanges = diff.GetFields()
 	}
-	d.Base, d.Generation = baseOf(pool), pool.GetMetadata().GetGeneration()
-	return theirs, errs.New(errs.Conflict, "pool %s has been changed since you began to edit it, so nothing was applied", d.Pool).
+	d.Base, d.Generation = editFingerprint(pool), pool.GetMetadata().GetGeneration()
+	return concurrentChanges, errs.New(errs.Conflict, "pool %s has been changed since you began to edit it, so nothing was applied", d.Pool).
 		WithHint("your text is kept, but may undo that change: take over what should stay, and plan again")
 }
 
-// shown returns the fingerprint of the plan that a form showed. A form without one approves nothing.
-func (r *request) shown() string { return cmp.Or(r.FormValue("shown"), "none") }
+// shownFingerprint returns the fingerprint of the plan that the submitted form showed. If the form has none, it returns a value that
+// matches no plan.
+func (r *request) shownFingerprint() string { return cmp.Or(r.FormValue("shown"), "none") }
 
 type reviewView struct {
 	draftView
@@ -101,7 +108,7 @@ type reviewView struct {
 	Shown, RequestID string
 }
 
-// review shows the plan of a draft, in the words of the command line.
+// review returns the page that shows the plan of a draft, with the same text as the CLI.
 func (r *request) review(ctx context.Context, d *draft, objects []*provisionrv1.Object,
 	plan *provisionrv1.PlanResponse, warnings []problem) *page {
 	changes := plan.GetChanges()

@@ -48,7 +48,7 @@ func loadAssets(files fs.FS) (assets, error) {
 	})
 }
 
-// editorURL returns the address of the editor's script, or "" if the binary has none.
+// editorURL returns the URL of the editor's script, or "" if the binary was built without it.
 func (all assets) editorURL() string {
 	if all[editorScript] == nil {
 		return ""
@@ -75,7 +75,7 @@ func (all assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.ServeContent(w, r, r.URL.Path, time.Time{}, bytes.NewReader(body))
 }
 
-// serveTheme sends the person's choice of theme as a style sheet, for the API reference, which is the same for everyone.
+// serveTheme sends the user's chosen theme as a style sheet. The API reference needs it, because that page is the same for all users.
 func serveTheme(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/css")
 	if theme := cookie(r, themeCookie); theme == "light" || theme == "dark" {

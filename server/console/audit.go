@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// maxAuditRecords bounds the records of one search. Following the logs of a pool takes four for each machine.
+	// maxAuditRecords is the maximum number of records that one query fetches. It is high because following a pool's logs writes four
+	// records for each machine.
 	maxAuditRecords = 5000
-	// maxRowRecords bounds the records that a row unfolds.
+	// maxRowRecords is the maximum number of records that an expanded row shows.
 	maxRowRecords = 20
 )
 
@@ -32,10 +33,10 @@ type auditRow struct {
 	More  int
 }
 
-// sentence has a command set apart from the words around it.
+// sentence is the description of an action, split around the command that it quotes.
 type sentence struct{ Before, Command, After string }
 
-// Sentence shows invisible characters, so that a command cannot pass for another.
+// Sentence returns the action's description. Invisible characters are escaped, so that one command cannot be disguised as another.
 func (a auditRow) Sentence() sentence {
 	words := linediff.Visible(a.Words)
 	first, last := strings.Index(words, "`"), strings.LastIndex(words, "`")
@@ -52,7 +53,12 @@ func auditPage(ctx context.Context, r *request) (*page, error) {
 	actions, err := r.searchAudit(ctx, search)
 	var rows []auditRow
 	for _, a := range lists.Reversed(actions) {
-		rows = append(rows, auditRow{a, a.Records[0], lists.Head(a.Records, maxRowRecords), max(0, len(a.Records)-maxRowRecords)})
+		rows = append(rows, auditRow{
+			Action: a,
+			First:  a.Records[0],
+			Shown:  lists.Head(a.Records, maxRowRecords),
+			More:   max(0, len(a.Records)-maxRowRecords),
+		})
 	}
 	return &page{
 		view: "audit", Title: "Audit", Subtitle: "Who did what through this server. Each server keeps its own trail.",
@@ -60,8 +66,8 @@ func auditPage(ctx context.Context, r *request) (*page, error) {
 	}, err
 }
 
-// searchAudit looks for the text in the words and records of the latest actions. Before those it looks in the records alone, because the API
-// knows no words.
+// searchAudit returns the actions that match a search. It fetches the latest records without the text filter, so that the text can also
+// match their readable descriptions. Older records are filtered by the API, which searches only the raw records.
 func (r *request) searchAudit(ctx context.Context, search *provisionrv1.ListAuditRecordsRequest) ([]*auditwords.Action, error) {
 	query := proto.CloneOf(search)
 	query.Text = ""

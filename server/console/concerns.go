@@ -12,10 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
-// maxMachineConcerns bounds the machines of one pool that are named as needing a person.
+// maxMachineConcerns is the number of a pool's machine problems that are listed individually.
 const maxMachineConcerns = 3
 
-// clusterConcerns returns the concerns that belong to no pool, if the caller may see them.
+// clusterConcerns returns the problems that need an operator and do not belong to a pool, as far as the caller may see them.
 func (r *request) clusterConcerns(ctx context.Context, events []*provisionrv1.Event) ([]attention.Concern, error) {
 	if !r.may(provisionrv1.WorkflowService_ListWorkflowRuns_FullMethodName, "") {
 		return nil, nil
@@ -28,20 +28,21 @@ func (r *request) clusterConcerns(ctx context.Context, events []*provisionrv1.Ev
 	return cluster.Concerns(events, time.Now()), err
 }
 
-// poolConcerns returns what needs a person in a pool, and counts the machines beyond the first few. The rollout may be nil.
+// poolConcerns returns the problems in a pool that need an operator. After the first few machines, one entry counts the rest. The
+// rollout may be nil.
 func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []attention.Concern {
 	found := attention.InPool(pool, rollout, machines, now)
-	named := slices.IndexFunc(found, func(c attention.Concern) bool { return c.Machine != "" }) + maxMachineConcerns
-	if more := len(found) - named; more > 1 {
-		found = append(found[:named], attention.Concern{
-			State: found[named].State, Title: fmt.Sprintf("%d more machines of %s need attention", more, nameOf(pool)),
+	listed := slices.IndexFunc(found, func(c attention.Concern) bool { return c.Machine != "" }) + maxMachineConcerns
+	if more := len(found) - listed; more > 1 {
+		found = append(found[:listed], attention.Concern{
+			State: found[listed].State, Title: fmt.Sprintf("%d more machines of %s need attention", more, nameOf(pool)),
 			URL: "/pools/" + nameOf(pool) + "?phase=" + lists.NotReady,
 		})
 	}
 	return found
 }
 
-// concernView is a concern whose failure leads to its logs.
+// concernView is a concern whose failure has a link to the relevant logs.
 type concernView struct {
 	attention.Concern
 	Failure *failureView

@@ -24,7 +24,7 @@ type Door interface {
 // Sessions signs people in. Package signin implements it.
 type Sessions interface {
 	WithToken(ctx context.Context, token, remote string) (*provisionrv1.NewSession, error)
-	// LinkHolder says as whom the code of a link signs in, and WithLink spends it.
+	// LinkHolder returns the user that the code of a sign-in link belongs to. WithLink consumes the code and starts a session.
 	LinkHolder(ctx context.Context, code, remote string) (string, error)
 	WithLink(ctx context.Context, code, remote string) (*provisionrv1.NewSession, error)
 	// Issuer returns the URL of the OpenID Connect issuer, or "" if there is none.
@@ -89,17 +89,17 @@ func New(config Config) (http.Handler, error) {
 }
 
 const (
-	policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
+	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self'; " +
 		"base-uri 'none'; form-action 'self'; frame-ancestors 'none'"
 	// maxForm bounds a submitted form, in bytes. It fits a workflow's 32 parameters of 4 KiB in percent-encoding.
 	maxForm = 512 << 10
 )
 
-// secured sets the security headers and parses the form.
+// secured is middleware that sets the security headers and parses the form.
 func secured(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Strict-Transport-Security", "max-age=31536000")

@@ -27,9 +27,9 @@ func TestEveryPageEscapesTextAndChangesNothing(t *testing.T) {
 	f := newFixture(t)
 	for _, pattern := range slices.AppendSeq(slices.Collect(maps.Keys(pages())), maps.Keys(actions())) {
 		for _, query := range []string{"", "?review&size=3&q=" + url.QueryEscape(markup+"?")} {
-			w := f.send("GET", targetOf(pattern)+query)
+			w := f.send("GET", urlForRoute(pattern)+query)
 			if unescaped := strings.Contains(w.Body.String(), "<evil"); w.Code != http.StatusOK || unescaped {
-				t.Errorf("%s%s: status %d, unescaped markup: %t", pattern, query, w.Code, unescaped)
+				t.Errorf("%s%s: status %d, unescaped markup: %t; want 200 and false", pattern, query, w.Code, unescaped)
 			}
 		}
 	}
@@ -40,26 +40,26 @@ func TestEveryPageEscapesTextAndChangesNothing(t *testing.T) {
 
 func TestEveryPageShowsEmptyLists(t *testing.T) {
 	f := newFixture(t)
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		if m := resp.(proto.Message); strings.HasSuffix(string(proto.MessageName(m)), "Response") {
 			proto.Reset(m)
 		}
 		return nil
 	}
 	for pattern := range pages() {
-		if w := f.send("GET", targetOf(pattern)); w.Code != http.StatusOK {
-			t.Errorf("%s: status %d", pattern, w.Code)
+		if w := f.send("GET", urlForRoute(pattern)); w.Code != http.StatusOK {
+			t.Errorf("%s: status %d, want 200", pattern, w.Code)
 		}
 	}
-	expect(t, f.send("GET", "/"), http.StatusOK, `href="/new">New pool</a></p>`)
+	expectPage(t, f.send("GET", "/"), http.StatusOK, `href="/new">New pool</a></p>`)
 }
 
 // Safeguard: The console refuses a form from another origin.
 func TestActionsNeedASessionAndTheSameOrigin(t *testing.T) {
 	f := newFixture(t)
 	for pattern := range actions() {
-		expect(t, f.send("POST", targetOf(pattern), "Sec-Fetch-Site", "same-site"), http.StatusForbidden, "cross-origin")
-		expect(t, f.send("POST", targetOf(pattern), "Cookie", ""), http.StatusUnauthorized, "Sign in")
+		expectPage(t, f.send("POST", urlForRoute(pattern), "Sec-Fetch-Site", "same-site"), http.StatusForbidden, "cross-origin")
+		expectPage(t, f.send("POST", urlForRoute(pattern), "Cookie", ""), http.StatusUnauthorized, "Sign in")
 	}
 	if f.writes != nil {
 		t.Errorf("refused requests called %v", f.writes)
@@ -69,12 +69,12 @@ func TestActionsNeedASessionAndTheSameOrigin(t *testing.T) {
 // Safeguard: The console refuses a form that is out of date.
 func TestStaleOrIncompleteFormsChangeNothing(t *testing.T) {
 	f := newFixture(t)
-	expect(t, f.send("POST", "/pools/web/scale?size="), http.StatusBadRequest, "size must be")
-	expect(t, f.send("POST", "/pools/web/scale?size=4294967296"), http.StatusBadRequest, "size must be")
-	expect(t, f.send("POST", "/pools/web/undo?to=1"), http.StatusBadRequest, "generation must be")
+	expectPage(t, f.send("POST", "/pools/web/scale?size="), http.StatusBadRequest, "size must be")
+	expectPage(t, f.send("POST", "/pools/web/scale?size=4294967296"), http.StatusBadRequest, "size must be")
+	expectPage(t, f.send("POST", "/pools/web/undo?to=1"), http.StatusBadRequest, "generation must be")
 	conflict := errs.Conflict.HTTPStatus()
-	expect(t, f.send("POST", "/runs/r/answer?comment=keep+my+words&shown="+digest([]string{"older"})), conflict, "keep my words")
-	expect(t, f.send("POST", "/workflows/w/start?shown="+digest([]string{"older"})), conflict, "have changed")
+	expectPage(t, f.send("POST", "/runs/r/answer?comment=keep+my+words&shown="+digest([]string{"older"})), conflict, "keep my words")
+	expectPage(t, f.send("POST", "/workflows/w/start?shown="+digest([]string{"older"})), conflict, "have changed")
 	if f.writes != nil {
 		t.Errorf("refused forms called %v", f.writes)
 	}
@@ -82,24 +82,26 @@ func TestStaleOrIncompleteFormsChangeNothing(t *testing.T) {
 
 func TestPagesWorkWithoutALeader(t *testing.T) {
 	f := newFixture(t)
-	f.answer = func(req, _ any) error {
-		_, events := req.(*provisionrv1.ListEventsRequest)
-		if read, ok := req.(interface {
+	f.intercept = func(req, _ any) error {
+		_, listsEvents := req.(*provisionrv1.ListEventsRequest)
+		read, isRead := req.(interface {
 			GetConsistency() provisionrv1.Consistency
-		}); events || ok && read.GetConsistency() != local {
+		})
+		readsThroughLeader := isRead && read.GetConsistency() != localRead
+		if listsEvents || readsThroughLeader {
 			return errs.New(errs.Unavailable, "no leader")
 		}
 		return nil
 	}
 	for pattern := range pages() {
-		expect(t, f.send("GET", targetOf(pattern)), http.StatusOK, "No leader answers")
+		expectPage(t, f.send("GET", urlForRoute(pattern)), http.StatusOK, "No leader answers")
 	}
 }
 
 // Safeguard: The console's confirmation of a resize names all machines that are deleted, and shows invisible characters.
 func TestConfirmationsShowAndCountEverything(t *testing.T) {
 	f := newFixture(t)
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		if plan, ok := resp.(*provisionrv1.PlanResponse); ok {
 			c := plan.Changes[0]
 			c.Fields[0].Diff = "@@ -1,1 +1,1 @@\n-a\n+\u202ea\n"
@@ -110,35 +112,38 @@ func TestConfirmationsShowAndCountEverything(t *testing.T) {
 		return nil
 	}
 	page := f.send("GET", "/pools/big/scale?review&size=1")
-	expect(t, page, http.StatusOK, "deletes big-[21-200].")
-	expect(t, page, http.StatusOK, `<p class="good">      &#43; \u202ea`)
+	expectPage(t, page, http.StatusOK, "deletes big-[21-200].")
+	expectPage(t, page, http.StatusOK, `<p class="good">      &#43; \u202ea`)
 }
 
 func TestWaitForChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		waits := func(seconds string, want time.Duration) {
+		expectWait := func(seconds string, want time.Duration) {
 			t.Helper()
 			start := time.Now()
-			expect(t, f.send("GET", "/changes?after=1&seconds="+seconds), http.StatusNoContent, "")
+			expectPage(t, f.send("GET", "/changes?after=1&seconds="+seconds), http.StatusNoContent, "")
 			if got := time.Since(start); got != want {
 				t.Errorf("waited %s, want %s", got, want)
 			}
 		}
-		waits("99999", time.Minute)
+		// The requested timeout is capped.
+		expectWait("99999", time.Minute)
+		// An event ends the wait early.
 		time.AfterFunc(time.Second, func() { close(f.events) })
-		waits("5", time.Second)
-		f.answer = func(_, _ any) error { return errs.New(errs.Exhausted, "too many watches") }
-		waits("5", 5*time.Second)
+		expectWait("5", time.Second)
+		// If watching fails, the request still waits for the whole timeout.
+		f.intercept = func(_, _ any) error { return errs.New(errs.Exhausted, "too many watches") }
+		expectWait("5", 5*time.Second)
 	})
 }
 
 func TestAssetsAreRevalidated(t *testing.T) {
 	f := newFixture(t)
 	first := f.send("GET", "/assets/console.js")
-	expect(t, first, http.StatusOK, "import")
-	expect(t, f.send("GET", "/assets/console.js", "If-None-Match", first.Header().Get("ETag")), http.StatusNotModified, "")
-	expect(t, f.send("GET", "/assets/missing.js"), http.StatusNotFound, "")
+	expectPage(t, first, http.StatusOK, "import")
+	expectPage(t, f.send("GET", "/assets/console.js", "If-None-Match", first.Header().Get("ETag")), http.StatusNotModified, "")
+	expectPage(t, f.send("GET", "/assets/missing.js"), http.StatusNotFound, "")
 }
 
 func FuzzReturnToStaysOnThisOrigin(f *testing.F) {
@@ -150,7 +155,7 @@ func FuzzReturnToStaysOnThisOrigin(f *testing.F) {
 		w := httptest.NewRecorder()
 		returnTo(w, next)
 		if to := asBrowsersRead.Replace(w.Header().Get("Location")); !strings.HasPrefix(to, "/") || strings.HasPrefix(to, "//") {
-			t.Errorf("%q leads to %q", next, to)
+			t.Errorf("%q redirects to %q, want a path on this origin", next, to)
 		}
 	})
 }
@@ -159,7 +164,7 @@ func TestCopiedCommandsSurviveAShell(t *testing.T) {
 	const value = `it's $(echo) "a" *; b`
 	out, err := exec.Command("sh", "-c", `provisionr() { printf %s "$2"; }; `+command("run", value)).Output()
 	if err != nil || string(out) != value {
-		t.Errorf("the shell read %q, %v", out, err)
+		t.Errorf("the shell read %q, %v; want %q", out, err, value)
 	}
 }
 
@@ -168,7 +173,7 @@ func TestMachinesOnAnEarlierGenerationCountAsReady(t *testing.T) {
 	rollOut := func(p *provisionrv1.Pool) {
 		p.Spec.Size, p.Status = 6, &provisionrv1.PoolStatus{Available: 6, UpToDate: 1}
 	}
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		switch resp := resp.(type) {
 		case *provisionrv1.Pool:
 			rollOut(resp)
@@ -179,27 +184,27 @@ func TestMachinesOnAnEarlierGenerationCountAsReady(t *testing.T) {
 		}
 		return nil
 	}
-	expect(t, f.send("GET", "/"), http.StatusOK, "<strong>6</strong> of 6 ready, 1 up to date")
-	expect(t, f.send("GET", "/pools/web"), http.StatusOK, "6 of 6 ready, 1 up to date")
-	expect(t, f.send("GET", "/machines/web-1/reboot"), http.StatusOK, "has 5 machines ready")
+	expectPage(t, f.send("GET", "/"), http.StatusOK, "<strong>6</strong> of 6 ready, 1 up to date")
+	expectPage(t, f.send("GET", "/pools/web"), http.StatusOK, "6 of 6 ready, 1 up to date")
+	expectPage(t, f.send("GET", "/machines/web-1/reboot"), http.StatusOK, "has 5 machines ready")
 }
 
 func TestProofsOfASilentMachineAreMissingWithTheirAge(t *testing.T) {
 	f := newFixture(t)
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		if list, ok := resp.(*provisionrv1.ListProofsResponse); ok {
 			list.Proofs[0].State, list.Proofs[0].Missing.Observed = 0, timestamppb.New(time.Now().Add(-3*time.Hour))
 		}
 		return nil
 	}
-	expect(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "0 proven, 0 failed, 0 not provable, 1 missing")
-	expect(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "3 h ago")
-	expect(t, f.send("GET", "/machines/web-1/proofs"), http.StatusOK, "3 h ago")
+	expectPage(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "0 proven, 0 failed, 0 not provable, 1 missing")
+	expectPage(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "3 h ago")
+	expectPage(t, f.send("GET", "/machines/web-1/proofs"), http.StatusOK, "3 h ago")
 }
 
 func TestRolloutPageTellsWhatWasRolledBack(t *testing.T) {
 	f := newFixture(t)
-	f.answer = func(req, resp any) error {
+	f.intercept = func(req, resp any) error {
 		if get, ok := req.(*provisionrv1.GetRolloutRequest); ok && get.Generation == 1 {
 			resp.(*provisionrv1.RolloutStatus).Outcome = &provisionrv1.GenerationOutcome{
 				Generation: 1, State: provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK, EndedBy: 2,
@@ -208,20 +213,20 @@ func TestRolloutPageTellsWhatWasRolledBack(t *testing.T) {
 		}
 		return nil
 	}
-	expect(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "was rolled back by generation 2")
-	expect(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "<b>web-1: service/nginx.service: unknown directive</b>")
+	expectPage(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "was rolled back by generation 2")
+	expectPage(t, f.send("GET", "/pools/web/rollout"), http.StatusOK, "<b>web-1: service/nginx.service: unknown directive</b>")
 }
 
-func TestLinkIsSpentOnlyByAClickOnThisOrigin(t *testing.T) {
+func TestSignInLinkIsConsumedOnlyByASameOriginPost(t *testing.T) {
 	f := newFixture(t)
 	const link = "/sign-in/link?code=secret&next=/pools/web"
-	expect(t, f.send("GET", link, "Sec-Fetch-Site", "none"), http.StatusOK, "Continue as eve")
-	expect(t, f.send("GET", link, "Sec-Fetch-Site", "none"), http.StatusOK, "You will no longer be signed in as")
-	expect(t, f.send("GET", link, "Sec-Fetch-Site", "cross-site"), http.StatusOK, "Another site led you here")
-	expect(t, f.send("POST", link, "Sec-Fetch-Site", "cross-site"), http.StatusForbidden, "")
-	equal(t, f.writes, "[]")
-	equal(t, f.send("POST", link, "Sec-Fetch-Site", "same-origin").Header().Get("Location"), "/pools/web")
-	equal(t, f.writes, "[WithLink]")
+	expectPage(t, f.send("GET", link, "Sec-Fetch-Site", "none"), http.StatusOK, "Continue as eve")
+	expectPage(t, f.send("GET", link, "Sec-Fetch-Site", "none"), http.StatusOK, "You will no longer be signed in as")
+	expectPage(t, f.send("GET", link, "Sec-Fetch-Site", "cross-site"), http.StatusOK, "Another site led you here")
+	expectPage(t, f.send("POST", link, "Sec-Fetch-Site", "cross-site"), http.StatusForbidden, "")
+	expectPrinted(t, f.writes, "[]")
+	expectPrinted(t, f.send("POST", link, "Sec-Fetch-Site", "same-origin").Header().Get("Location"), "/pools/web")
+	expectPrinted(t, f.writes, "[WithLink]")
 }
 
 func (f *fixture) LinkHolder(context.Context, string, string) (string, error) { return "eve", nil }

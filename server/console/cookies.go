@@ -10,7 +10,7 @@ import (
 
 const (
 	sessionCookie = "session"
-	// attemptCookie and nextCookie last while a person is at the OpenID Connect issuer.
+	// attemptCookie and nextCookie store the sign-in attempt and the page to return to while the user is at the OpenID Connect issuer.
 	attemptCookie = "attempt"
 	nextCookie    = "next"
 	// noticeCookie carries the result of an action to the page that follows it.
@@ -21,7 +21,8 @@ const (
 	day = 24 * time.Hour
 )
 
-// cookieName includes the port, because browsers share cookies among all ports of a host, and one host may serve several clusters.
+// cookieName returns the full name of a cookie. It includes the port, because browsers share cookies among all ports of a host, and one
+// host may serve several clusters.
 func cookieName(r *http.Request, name string) string {
 	return "__Host-provisionr" + (&url.URL{Host: r.Host}).Port() + "-" + name
 }
@@ -59,8 +60,10 @@ func setPreferences(w http.ResponseWriter, r *http.Request) {
 
 // returnTo redirects to a path on this origin, or to the overview if next could lead anywhere else.
 func returnTo(w http.ResponseWriter, next string) {
+	isLocalPath := strings.HasPrefix(next, "/") && !strings.HasPrefix(next, "//")
 	// Browsers read a backslash as a slash, and ignore tabs and newlines.
-	if !strings.HasPrefix(next, "/") || strings.HasPrefix(next, "//") || strings.Contains(next, `\`) || strings.ContainsFunc(next, unicode.IsControl) {
+	isAmbiguous := strings.Contains(next, `\`) || strings.ContainsFunc(next, unicode.IsControl)
+	if !isLocalPath || isAmbiguous {
 		next = "/"
 	}
 	w.Header().Set("Location", next)

@@ -19,44 +19,46 @@ import (
 )
 
 const (
-	// maxDraft bounds the text in the editor, in bytes. Its form may be much larger: for percent-encoding, and so that a text that
-	// is too long comes back with the error.
+	// maxDraft is the maximum size of the text in the editor, in bytes. The limit for the submitted form, maxDraftForm, is much higher,
+	// to allow for percent-encoding and so that a text that is too long can be returned to the user with the error.
 	maxDraft     = 1 << 20
 	maxDraftForm = 8 << 20
 	// maxProblems bounds the problems that are listed.
 	maxProblems = 50
 )
 
-// A draft is the text in the editor. It travels with each form, because the console stores nothing.
+// A draft is the manifest that a user is editing. It is submitted with every form, because the console does not store it.
 type draft struct {
 	// Pool is the pool that is edited. It is empty for a new one.
 	Pool, Text string
-	// Base is the [baseOf] the pool that the text began as, and Generation its generation.
+	// Base and Generation are the pool's [editFingerprint] and generation when editing began. They are used to detect and show
+	// concurrent changes.
 	Base       string
 	Generation uint64
-	// Main is the pool to watch among several new ones.
+	// Main is the pool whose rollout is shown after the apply, if the draft creates several pools.
 	Main string
 }
 
 func (r *request) draft() *draft {
-	generation, _ := r.optionalNumber("generation") // It only finds the differences to show.
+	generation, _ := r.optionalNumber("generation") // It is used only to display concurrent changes.
 	return &draft{
 		Pool: r.name(), Text: unixLines(r.PostFormValue("manifest")),
 		Base: r.FormValue("base"), Generation: generation, Main: r.FormValue("main"),
 	}
 }
 
-// baseOf identifies what people have made of a pool. Its version will not do, which rollouts and automatic scaling change too.
-func baseOf(pool *provisionrv1.Pool) string {
+// editFingerprint hashes the parts of a pool that users edit. The pool's version cannot be used to detect edits, because rollouts and
+// automatic scaling change it too.
+func editFingerprint(pool *provisionrv1.Pool) string {
 	m, s := pool.GetMetadata(), proto.CloneOf(pool.GetSpec())
 	if s.GetScaling() != nil {
 		s.Size = 0
 	}
-	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(s) // It has been encoded before.
+	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(s) // A stored spec can always be encoded.
 	return digest([]string{m.GetUid(), fmt.Sprint(m.GetLabels(), m.GetAnnotations()), string(data)})[:16]
 }
 
-// A problem is a fault of a draft. Line is 0 if it has no place.
+// A problem is an error or warning about a draft. Line is 0 if its position is unknown.
 type problem struct {
 	Line    int    `json:"line"`
 	Column  int    `json:"column"`
@@ -70,31 +72,34 @@ func problemOf(p spec.Problem) problem {
 
 func problemsOf(err error) []problem {
 	problems := []problem{}
-	found, placed := errors.AsType[spec.Problems](err)
+	found, hasPositions := errors.AsType[spec.Problems](err)
 	for _, p := range lists.Head(found, maxProblems) {
 		problems = append(problems, problemOf(p))
 	}
-	if err != nil && !placed {
+	if err != nil && !hasPositions {
 		problems = append(problems, problem{Message: err.Error(), Hint: errs.HintOf(err)})
 	}
 	return problems
 }
 
-// parse reads a draft. Without Inputs the parser has no way to this server's files: it refuses a source, and extends only within the text.
+// parse parses and validates a draft. Options.Inputs is left unset, so the parser cannot read this server's files: it rejects "source",
+// and resolves "extends" only within the text.
 func (r *request) parse(ctx context.Context, d *draft) (objects []*provisionrv1.Object, warnings []problem, err error) {
 	if len(d.Text) > maxDraft {
 		return nil, nil, errTooLarge()
 	}
 	options := spec.Options{Done: ctx.Done(), Warn: func(p spec.Problem) { warnings = append(warnings, problemOf(p)) }}
 	if r.seesCluster() {
-		options.Known = r.known(ctx)
-		list, _ := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local}) // Only to guess a misspelt name.
+		options.Known = r.existenceChecker(ctx)
+		list, _ := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: localRead}) // Only to guess a misspelt name.
 		options.ProviderNames = namesOf(list.GetProviders())
 	}
 	objects, err = spec.ParseAll([]spec.Source{{Name: "manifest", Data: []byte(d.Text)}}, options)
-	switch pools := poolsOf(objects); {
+	pools := poolsOf(objects)
+	onlyEditedPool := len(objects) == 1 && len(pools) == 1 && nameOf(pools[0]) == d.Pool
+	switch {
 	case err != nil:
-	case d.Pool != "" && (len(objects) != 1 || len(pools) != 1 || nameOf(pools[0]) != d.Pool):
+	case d.Pool != "" && !onlyEditedPool:
 		err = errs.New(errs.Invalid, "the manifest must contain pool %s and nothing else", d.Pool).
 			WithHint("a pool cannot be renamed; create others with New pool")
 	case len(pools) == 0:
@@ -117,15 +122,16 @@ func poolsOf(objects []*provisionrv1.Object) (pools []*provisionrv1.Pool) {
 	return pools
 }
 
-// known looks up the objects that a draft refers to, so that a missing one is reported at its line. In doubt, the plan decides.
-func (r *request) known(ctx context.Context) func(kind, name string) bool {
-	found := map[[2]string]bool{}
+// existenceChecker returns a cached lookup of the objects that a draft refers to, so that a missing object is reported at its line. If
+// a lookup fails, the object is assumed to exist, because the plan checks it again.
+func (r *request) existenceChecker(ctx context.Context) func(kind, name string) bool {
+	cache := map[[2]string]bool{}
 	return func(kind, name string) bool {
-		if known, asked := found[[2]string{kind, name}]; asked {
+		if known, cached := cache[[2]string{kind, name}]; cached {
 			return known
 		}
 		var err error
-		switch req := (&provisionrv1.GetObjectRequest{Name: name, Consistency: local}); kind {
+		switch req := (&provisionrv1.GetObjectRequest{Name: name, Consistency: localRead}); kind {
 		case "Pool":
 			_, err = r.getPool(ctx, name)
 		case "Provider":
@@ -133,17 +139,18 @@ func (r *request) known(ctx context.Context) func(kind, name string) bool {
 		case "Network":
 			_, err = r.infra.GetNetwork(ctx, req)
 		}
-		found[[2]string{kind, name}] = !errs.Is(err, errs.NotFound)
-		return found[[2]string{kind, name}]
+		cache[[2]string{kind, name}] = !errs.Is(err, errs.NotFound)
+		return cache[[2]string{kind, name}]
 	}
 }
 
-// seesCluster is false for a caller with roles on single pools, whose look-ups would be audited as refused at every keystroke.
+// seesCluster reports whether the caller may read cluster-wide objects. For a caller with roles only on single pools, lookups of such
+// objects must be skipped, or every keystroke in the editor would be audited as a denied call.
 func (r *request) seesCluster() bool {
 	return r.may(provisionrv1.InfraService_ListProviders_FullMethodName, "")
 }
 
-// refuseExisting fails unless all pools of a new draft are new.
+// refuseExisting returns an error if any of the pools already exists.
 func (r *request) refuseExisting(ctx context.Context, pools ...*provisionrv1.Pool) error {
 	for _, pool := range pools {
 		switch _, err := r.getPool(ctx, nameOf(pool)); {
@@ -156,7 +163,7 @@ func (r *request) refuseExisting(ctx context.Context, pools ...*provisionrv1.Poo
 	return nil
 }
 
-// check returns a draft's objects, and what can be found wrong with it without a plan.
+// check returns a draft's objects, and the problems that can be found without making a plan.
 func (r *request) check(ctx context.Context, d *draft) ([]*provisionrv1.Object, []problem) {
 	objects, _, err := r.parse(ctx, d)
 	if err == nil && d.Pool == "" {
@@ -165,7 +172,7 @@ func (r *request) check(ctx context.Context, d *draft) ([]*provisionrv1.Object, 
 	return objects, problemsOf(err)
 }
 
-// checkDraft answers the editor while a person types.
+// checkDraft validates the editor's text while the user types, and responds with the problems as JSON.
 func checkDraft(ctx context.Context, w http.ResponseWriter, r *request) error {
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
@@ -175,7 +182,7 @@ func checkDraft(ctx context.Context, w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// missingSecrets returns, by name, the commands that make the secrets which the pools use and the cluster lacks.
+// missingSecrets finds the secrets that the pools use but the cluster lacks. It maps each name to the CLI command that sets the secret.
 func (r *request) missingSecrets(ctx context.Context, objects []*provisionrv1.Object) map[string]string {
 	var used []string
 	for _, pool := range poolsOf(objects) {
@@ -187,7 +194,7 @@ func (r *request) missingSecrets(ctx context.Context, objects []*provisionrv1.Ob
 	if len(used) == 0 {
 		return nil
 	}
-	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
+	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: localRead})
 	if err != nil {
 		return nil // The plan warns of them too.
 	}
@@ -206,15 +213,17 @@ type unsentView struct {
 	SignedOut bool
 }
 
-// keepDraft returns the page to send. If that would be an error or the sign-in form in answer to a draft, it returns one that keeps the text.
+// keepDraft normally returns p. If p is an error page or the sign-in form, and the request submitted a draft, it instead returns a page
+// that preserves the draft's text.
 func keepDraft(req *http.Request, p *page) *page {
-	if p.view != "error" && p.view != "sign-in" || !req.PostForm.Has("manifest") {
+	wouldLoseText := p.view == "error" || p.view == "sign-in"
+	if !wouldLoseText || !req.PostForm.Has("manifest") {
 		return p
 	}
-	view := unsentView{(&request{Request: req}).draft(), req.URL.EscapedPath(), p.view == "sign-in"}
-	kept := &page{view: "unsent", status: p.status, Title: "Your text is kept", Error: p.Error, Data: view}
+	view := unsentView{Draft: (&request{Request: req}).draft(), Path: req.URL.EscapedPath(), SignedOut: p.view == "sign-in"}
+	unsent := &page{view: "unsent", status: p.status, Title: "Your text is kept", Error: p.Error, Data: view}
 	if view.SignedOut {
-		kept.Error = errs.New(errs.Unauthenticated, "your session has ended, and nothing was applied")
+		unsent.Error = errs.New(errs.Unauthenticated, "your session has ended, and nothing was applied")
 	}
-	return kept
+	return unsent
 }

@@ -20,7 +20,7 @@ func (c *console) editorRoutes(mux *http.ServeMux) {
 		"GET /new": newPage, "POST /new": submitDraft, "GET /pools/{name}/edit": editPage, "POST /pools/{name}/edit": submitDraft,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			// Some browsers' Back button restores what was typed only on a page that may be stored.
+			// In some browsers, the Back button restores typed text only if the page may be cached.
 			w.Header().Set("Cache-Control", "private, no-cache")
 			c.serve(build)(w, r)
 		})
@@ -37,9 +37,12 @@ func formLimit(r *http.Request) int64 {
 	return maxForm
 }
 
-// mayApply refuses a caller who may not change a pool or, for "", create any.
+// mayApply returns an error unless the caller may change the pool or, if pool is empty, may create some pool.
 func (r *request) mayApply(pool string) error {
-	if r.may(provisionrv1.ManifestService_Apply_FullMethodName, pool) || pool == "" && len(r.grantedProviders()) > 0 {
+	if r.may(provisionrv1.ManifestService_Apply_FullMethodName, pool) {
+		return nil
+	}
+	if pool == "" && len(r.grantedProviders()) > 0 {
 		return nil
 	}
 	return errDenied()
@@ -54,11 +57,11 @@ func (r *request) grantedProviders() (names []string) {
 	return slices.Compact(names)
 }
 
-// providerChoices returns the providers for a new pool. A caller who may not list them gets only the names in the grants, or none if a
-// grant has a pattern, so that the name is typed.
+// providerChoices returns the providers to offer for a new pool. A caller who may not list providers gets only the names in their
+// grants. If a grant has a pattern, the result is empty, and the form shows a text field instead of a menu.
 func (r *request) providerChoices(ctx context.Context) (providers []*provisionrv1.Provider, err error) {
 	if r.seesCluster() {
-		list, err := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+		list, err := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: localRead})
 		return list.GetProviders(), err
 	}
 	for _, name := range r.grantedProviders() {
@@ -110,7 +113,7 @@ func newPage(ctx context.Context, r *request) (*page, error) {
 		p.Error = errs.New(errs.Invalid, "choose a provider")
 		return p, nil
 	}
-	recipe, _ := examples.Find(v.Chosen) // Text fails likewise.
+	recipe, _ := examples.Find(v.Chosen) // examples.Text returns the same error below.
 	d := &draft{Main: cmp.Or(v.Name.Value, recipe.Pool)}
 	if d.Text, p.Error = examples.Text(v.Chosen, examples.Options{Pool: d.Main, Provider: provider}); p.Error == nil {
 		p.Error = r.refuseExisting(ctx, &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: d.Main}})
@@ -127,8 +130,10 @@ func editPage(ctx context.Context, r *request) (*page, error) {
 		return nil, err
 	}
 	if !r.Form.Has("base") {
-		// The Back button may fetch the page again and restore the old text in it. The address keeps the base of that text.
-		return &page{redirect: fmt.Sprintf("%s?generation=%d&base=%s", r.URL.EscapedPath(), pool.GetMetadata().GetGeneration(), baseOf(pool))}, nil
+		// The Back button may fetch the page again and restore old text into it. Putting the pool's fingerprint into the URL ensures
+		// that this text is still compared with the version that it started from.
+		target := fmt.Sprintf("%s?generation=%d&base=%s", r.URL.EscapedPath(), pool.GetMetadata().GetGeneration(), editFingerprint(pool))
+		return &page{redirect: target}, nil
 	}
 	text, err := manifestOf(pool)
 	switch {
@@ -142,11 +147,11 @@ func editPage(ctx context.Context, r *request) (*page, error) {
 	return r.editor(ctx, d, nil), nil
 }
 
-// draftView is what the editor and the plan have in common.
+// draftView is the template data that the editor page and the plan page share.
 type draftView struct {
 	Draft      *draft
 	Path, Back string
-	// Origin says where the pool's manifest is kept, and Overwrites what follows from that.
+	// Origin says from which file the pool was last applied. Overwrites warns that applying that file again overwrites this edit.
 	Origin, Overwrites string
 	Secrets            map[string]string
 }
@@ -156,8 +161,11 @@ func (r *request) draftPage(ctx context.Context, d *draft, objects []*provisionr
 	v := draftView{Draft: d, Path: r.URL.EscapedPath(), Back: "/new", Overwrites: origin.Overwrites, Secrets: r.missingSecrets(ctx, objects)}
 	if d.Pool != "" {
 		pool, _ := r.getPool(ctx, d.Pool) // The text must be shown even if the pool is gone.
-		p.Title, p.Parents, p.Command = "Edit "+d.Pool, poolParents(d.Pool), command("edit pool", d.Pool)
-		v.Back, v.Origin = "/pools/"+d.Pool, origin.Of(pool)
+		p.Title = "Edit " + d.Pool
+		p.Parents = poolParents(d.Pool)
+		p.Command = command("edit pool", d.Pool)
+		v.Back = "/pools/" + d.Pool
+		v.Origin = origin.Of(pool)
 	}
 	return p, v
 }
@@ -165,9 +173,9 @@ func (r *request) draftPage(ctx context.Context, d *draft, objects []*provisionr
 type editorView struct {
 	draftView
 	Problems []problem
-	// Unsaved is true if the text came from the person.
+	// Unsaved is true if the user submitted the text, so that it may contain unapplied edits.
 	Unsaved bool
-	// Theirs is what someone else has changed meanwhile.
+	// Theirs lists the changes that someone else has made to the pool since editing began.
 	Theirs []*provisionrv1.FieldChange
 }
 
@@ -181,6 +189,7 @@ func (r *request) editor(ctx context.Context, d *draft, failure error, theirs ..
 			p.Error = failure
 		}
 	}
-	p.view, p.Data = "editor", editorView{common, problems, r.Method == http.MethodPost, theirs}
+	p.view = "editor"
+	p.Data = editorView{draftView: common, Problems: problems, Unsaved: r.Method == http.MethodPost, Theirs: theirs}
 	return p
 }

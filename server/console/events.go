@@ -16,7 +16,8 @@ type eventsView struct {
 	Warnings bool
 }
 
-// listEvents returns events, oldest first. Without a leader there are none, because the API reads them only through it.
+// listEvents returns events, oldest first. It returns none while the cluster has no leader, because the API reads events only through
+// the leader.
 func (r *request) listEvents(ctx context.Context, pool, machine string) ([]*provisionrv1.Event, error) {
 	if r.leaderless {
 		return nil, nil
@@ -28,9 +29,13 @@ func (r *request) listEvents(ctx context.Context, pool, machine string) ([]*prov
 func (r *request) fillEvents(ctx context.Context, p *page, pool, machine string) error {
 	events, err := r.listEvents(ctx, pool, machine)
 	v := eventsView{Query: r.FormValue("q"), Warnings: r.Form.Has("warnings")}
-	v.Events = lists.Paginate(r.URL, "page", lists.Reversed(lists.Filter(events, func(e *provisionrv1.Event) bool {
-		return (e.GetWarning() || !v.Warnings) && lists.Matches(v.Query, e.GetMessage(), e.GetReason(), e.GetSlot(), e.GetCaller().GetName())
-	})))
+	matching := lists.Filter(events, func(e *provisionrv1.Event) bool {
+		if v.Warnings && !e.GetWarning() {
+			return false
+		}
+		return lists.Matches(v.Query, e.GetMessage(), e.GetReason(), e.GetSlot(), e.GetCaller().GetName())
+	})
+	v.Events = lists.Paginate(r.URL, "page", lists.Reversed(matching))
 	p.view, p.Data = "events", v
 	return err
 }

@@ -21,16 +21,16 @@ import (
 )
 
 const (
-	// maxCommand bounds a command, in bytes, so that its audit record is whole.
+	// maxCommand is the maximum length of a command in bytes, so that it fits into an audit record without truncation.
 	maxCommand = 8 << 10
-	// quickCommand is how long the answer to the form waits for the command to end.
+	// quickCommand is how long the response to the form is delayed, so that it can show the result of a short command.
 	quickCommand = 2 * time.Second
 )
 
 // execTimeouts are offered in the form. The first is the default.
 var execTimeouts = []string{"1m", "10s", "10m", "1h"}
 
-// execTarget is where a command would run.
+// execTarget is the machine or pool on which a command would run.
 type execTarget struct {
 	// selector is for the API, and name for people and the CLI.
 	selector, name string
@@ -43,18 +43,20 @@ type execView struct {
 	Path, RequestID  string
 	Command, Timeout string
 	Timeouts         []string
-	// Count machines would run the command. Pinned identifies them.
+	// Count is the number of machines that would run the command, and Names abbreviates their names. Pinned is their fingerprint, which
+	// the form submits.
 	Count         int
 	Names, Pinned string
 	// Skipped names the machines that are not running.
 	Skipped string
 	Run     *execution.Report
 	Groups  lists.Paged[execution.Group]
-	// Running leads to the commands of this session that can still be stopped.
+	// Running links to this session's commands that are still running and can be stopped.
 	Running []link
 }
 
-// execPage shows the form and the results of the command that the address names. Only a POST runs one.
+// execPage returns the handler of the page for running a shell command on machines. A POST starts the command. A GET shows the form,
+// and the results of the command in the URL parameter "run".
 func execPage(list machineLister) handler {
 	return func(ctx context.Context, r *request) (*page, error) {
 		t, err := r.execTarget(ctx, list)
@@ -63,13 +65,13 @@ func execPage(list machineLister) handler {
 		}
 		v := &execView{
 			Path: r.URL.EscapedPath(), RequestID: rand.Text(), Timeout: execTimeouts[0], Timeouts: execTimeouts,
-			Count: len(t.running), Names: fold.Brief(t.running, text.MaxNamed), Pinned: t.pinned(), Skipped: fold.Brief(t.stopped, text.MaxNamed),
+			Count: len(t.running), Names: fold.Brief(t.running, text.MaxNamed), Pinned: t.fingerprint(), Skipped: fold.Brief(t.stopped, text.MaxNamed),
 		}
 		p := &page{view: "exec", Title: "Run a command on " + strings.Replace(t.name, "/", " ", 1), Parents: t.parents, Data: v}
 		if r.Method == http.MethodPost {
 			id, err := r.submitCommand(ctx, t)
 			if err == nil {
-				return done(r.commandKey(id).Address, ""), nil
+				return redirectWithNotice(r.commandKey(id).Address, ""), nil
 			}
 			v.Command, v.Timeout = unixLines(r.PostFormValue("command")), r.PostFormValue("timeout")
 			p.Error, p.status = err, errs.KindOf(err).HTTPStatus()
@@ -77,12 +79,13 @@ func execPage(list machineLister) handler {
 			p.Error = r.showCommand(v)
 		}
 		if v.Run != nil && v.Run.Running {
-			p.Refresh = refresh{Seconds: 1} // It reads only this server's memory.
+			p.Refresh = refresh{Seconds: 1} // Refreshing is cheap, because the output is in this server's memory.
 		}
 		for address, req := range r.commands.Running(r.session.Who(), r.session.Credential) {
 			v.Running = append(v.Running, link{Text: text.Clip(req.GetCommand()[2], 80), URL: address})
 		}
-		if p.Command = command("exec --group", t.name, "--", "uptime"); v.Command != "" {
+		p.Command = command("exec --group", t.name, "--", "uptime")
+		if v.Command != "" {
 			p.Command = command("exec --group", "--timeout", v.Timeout, t.name, "--", "sh", "-c", v.Command)
 		}
 		return p, nil
@@ -112,7 +115,8 @@ func (r *request) execTarget(ctx context.Context, list machineLister) (*execTarg
 	return t, r.mayExec(pool)
 }
 
-// targetName returns the name by which a command reaches a machine: that of its slot if it is known to have it, or else its ID.
+// targetName returns the name to use for a machine in a command: its slot name if that currently resolves to this machine, or else its
+// ID.
 func (r *request) targetName(ctx context.Context, m *provisionrv1.Machine) string {
 	if named, err := r.machineNamed(ctx, findings.Name(m)); err == nil && nameOf(named) == nameOf(m) {
 		return findings.Name(m)
@@ -120,10 +124,12 @@ func (r *request) targetName(ctx context.Context, m *provisionrv1.Machine) strin
 	return nameOf(m)
 }
 
-// pinned changes when a machine's slot gets another machine, or a pool other machines.
-func (t *execTarget) pinned() string { return digest(append([]string{t.selector}, t.running...)) }
+// fingerprint identifies the target's machines. It changes if a single target machine is replaced, or if a pool's set of running
+// machines changes.
+func (t *execTarget) fingerprint() string { return digest(append([]string{t.selector}, t.running...)) }
 
-// commandKey is the name under which a form's command is kept. Nobody but the caller has access to it, and only at this address.
+// commandKey returns the key under which a command and its output are stored. It includes the caller and the URL, so only the caller
+// can read the output, and only at that URL.
 func (r *request) commandKey(id string) execution.Key {
 	return execution.Key{User: r.session.Who(), Credential: r.session.Credential, Address: r.URL.EscapedPath() + "?run=" + url.QueryEscape(id)}
 }
@@ -137,7 +143,8 @@ func (r *request) submitCommand(ctx context.Context, t *execTarget) (id string, 
 		}
 		return id, nil
 	}
-	script, limit := strings.TrimSpace(unixLines(r.PostFormValue("command"))), r.PostFormValue("timeout")
+	script := strings.TrimSpace(unixLines(r.PostFormValue("command")))
+	limit := r.PostFormValue("timeout")
 	id = digest([]string{r.PostFormValue("request"), script, limit})
 	timeout, _ := time.ParseDuration(limit)
 	switch {
@@ -147,7 +154,7 @@ func (r *request) submitCommand(ctx context.Context, t *execTarget) (id string, 
 		return "", errs.New(errs.Invalid, "command must be text of 1 to %d bytes", maxCommand).WithHint("use a workflow for a longer script")
 	case !slices.Contains(execTimeouts, limit):
 		return "", errs.New(errs.Invalid, "timeout must be one of %s", strings.Join(execTimeouts, ", "))
-	case r.PostFormValue("machines") != t.pinned():
+	case r.PostFormValue("machines") != t.fingerprint():
 		return "", errs.New(errs.Conflict, "the machines have changed since the form was shown, so nothing was run").
 			WithHint("check them, and run the command again")
 	}

@@ -20,13 +20,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// machinesFunc answers an Exec call.
-type machinesFunc func(ctx context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse))
+// execFunc fakes the machines' side of an Exec call.
+type execFunc func(ctx context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse))
 
 type execStream struct {
 	grpc.ClientStream
 	ctx      context.Context
-	run      machinesFunc
+	run      execFunc
 	messages chan *provisionrv1.ExecResponse
 }
 
@@ -60,15 +60,16 @@ func (s *execStream) RecvMsg(into any) error {
 	return nil
 }
 
-func printed(machine, s string) *provisionrv1.ExecResponse {
+func stdoutResponse(machine, s string) *provisionrv1.ExecResponse {
 	return &provisionrv1.ExecResponse{Machine: machine, Event: &provisionrv1.ExecResponse_Stdout{Stdout: []byte(s)}}
 }
 
-func exited(machine string, code int32) *provisionrv1.ExecResponse {
+func exitResponse(machine string, code int32) *provisionrv1.ExecResponse {
 	return &provisionrv1.ExecResponse{Machine: machine, Event: &provisionrv1.ExecResponse_Exit{Exit: code}}
 }
 
-// withMachines makes every pool the pool web, which runs nginx on ready machines web-1 (with the ID m-1) and so on.
+// withMachines makes the fake API return the pool web, which runs nginx on n ready machines. They are named web-1, web-2 and so on,
+// with the IDs m-1, m-2 and so on.
 func (f *fixture) withMachines(n int) *fixture {
 	machine := func(i int) *provisionrv1.Machine {
 		return &provisionrv1.Machine{
@@ -77,7 +78,7 @@ func (f *fixture) withMachines(n int) *fixture {
 			Status:   &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY},
 		}
 	}
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		switch resp := resp.(type) {
 		case *provisionrv1.Pool:
 			resp.Metadata.Name, resp.Spec.Services, resp.Spec.Timers = "web", []*provisionrv1.Service{{Name: "nginx.service"}}, nil
@@ -124,11 +125,11 @@ func TestACommandRunsOnceAndItsOutputIsGrouped(t *testing.T) {
 	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
 		runs++
 		for i, code := range []int32{0, 7, 0} {
-			send(printed(fmt.Sprint("web-", i+1), fmt.Sprint(markup, req.Selector, req.Command, req.Timeout.AsDuration())))
-			send(exited(fmt.Sprint("web-", i+1), code))
+			send(stdoutResponse(fmt.Sprint("web-", i+1), fmt.Sprint(markup, req.Selector, req.Command, req.Timeout.AsDuration())))
+			send(exitResponse(fmt.Sprint("web-", i+1), code))
 		}
 	}
-	expect(t, f.send("GET", "/pools/web/exec"), http.StatusOK, "as root on 3 machines</b> (web-[1-3])")
+	expectPage(t, f.send("GET", "/pools/web/exec"), http.StatusOK, "as root on 3 machines</b> (web-[1-3])")
 	form := f.execForm("/pools/web/exec", "uptime")
 	if f.send("GET", "/pools/web/exec?"+form.Encode()); runs != 0 {
 		t.Fatal("a GET ran the command")
@@ -137,13 +138,15 @@ func TestACommandRunsOnceAndItsOutputIsGrouped(t *testing.T) {
 	for _, want := range []string{
 		"3 machines: 2 succeeded, 1 failed", "web-[1,3] <small>2 machines", "exit 7", "&lt;evil&gt;pool/web[sh -c uptime] 1m0s",
 	} {
-		expect(t, w, http.StatusOK, want)
+		expectPage(t, w, http.StatusOK, want)
 	}
+	// Neither submitting the form again nor reloading the result repeats the command.
 	f.submitExec("/pools/web/exec", form)
 	if f.send("GET", location); runs != 1 {
-		t.Errorf("ran %d times", runs)
+		t.Errorf("the command ran %d times, want 1", runs)
 	}
-	expect(t, f.send("GET", strings.Replace(location, "web", "db", 1)), http.StatusOK, "is not here")
+	// The output is not available under another pool's URL.
+	expectPage(t, f.send("GET", strings.Replace(location, "web", "db", 1)), http.StatusOK, "is not here")
 }
 
 // Safeguard: Lines that are pasted into the console's command form stay separate lines.
@@ -153,8 +156,8 @@ func TestLinesRunAsAScript(t *testing.T) {
 		got = req.Command[2]
 	}
 	w, _ := f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", "rm -f a\r\nls b\r\n"))
-	if expect(t, w, http.StatusOK, ">rm -f a\nls b</textarea>"); got != "rm -f a\nls b" {
-		t.Errorf("ran %q", got)
+	if expectPage(t, w, http.StatusOK, ">rm -f a\nls b</textarea>"); got != "rm -f a\nls b" {
+		t.Errorf("ran %q, want two lines separated by LF", got)
 	}
 }
 
@@ -162,7 +165,7 @@ func TestTextParametersTakeLines(t *testing.T) {
 	parameters := []*provisionrv1.WorkflowParameter{{Name: "sql"}, {Name: "note", Type: "text"}}
 	fields, _ := parameterFields(&provisionrv1.WorkflowSpec{Parameters: parameters}, nil)
 	if fields[0].Type != "textarea" || fields[1].Type != "textarea" {
-		t.Errorf("got %+v", fields)
+		t.Errorf("fields = %+v, want two textareas", fields)
 	}
 }
 
@@ -173,29 +176,29 @@ func TestBadCommandFormsRunNothing(t *testing.T) {
 		t.Error("a command ran")
 	}
 	w, _ := f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", " "))
-	expect(t, w, http.StatusBadRequest, "command must be")
+	expectPage(t, w, http.StatusBadRequest, "command must be")
 	form := f.execForm("/pools/web/exec", "keep my words")
-	expect(t, f.send("POST", "/pools/web/exec?"+form.Encode(), "Sec-Fetch-Site", "cross-site"), http.StatusForbidden, "cross-origin")
+	expectPage(t, f.send("POST", "/pools/web/exec?"+form.Encode(), "Sec-Fetch-Site", "cross-site"), http.StatusForbidden, "cross-origin")
 	w, _ = f.withMachines(4).submitExec("/pools/web/exec", form)
-	expect(t, w, errs.Conflict.HTTPStatus(), ">keep my words</textarea>")
+	expectPage(t, w, errs.Conflict.HTTPStatus(), ">keep my words</textarea>")
 	form.Set("timeout", "2h")
 	w, _ = f.submitExec("/pools/web/exec", form)
-	expect(t, w, http.StatusBadRequest, "timeout must be one of")
+	expectPage(t, w, http.StatusBadRequest, "timeout must be one of")
 }
 
 func TestASlowCommandShowsItsOutputAndCanBeStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t).withMachines(1)
 		f.exec = func(ctx context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
-			send(printed("web-1", "working on "+req.Selector))
+			send(stdoutResponse("web-1", "working on "+req.Selector))
 			<-ctx.Done()
 		}
 		w, location := f.submitExec("/machines/web-1/exec", f.execForm("/machines/web-1/exec", "make"))
-		expect(t, w, http.StatusOK, "working on m-1")
-		expect(t, w, http.StatusOK, "0 succeeded, 1 to go")
+		expectPage(t, w, http.StatusOK, "working on m-1")
+		expectPage(t, w, http.StatusOK, "0 succeeded, 1 to go")
 		w, _ = f.submitExec("/machines/web-1/exec", f.execForm(location, ""))
-		expect(t, w, http.StatusOK, "the command was stopped")
-		expect(t, w, http.StatusOK, "working on m-1")
+		expectPage(t, w, http.StatusOK, "the command was stopped")
+		expectPage(t, w, http.StatusOK, "working on m-1")
 	})
 }
 
@@ -204,8 +207,8 @@ func TestTheOutputOfACommandIsBounded(t *testing.T) {
 	f.exec = func(_ context.Context, _ *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
 		for i := range 40 {
 			machine := fmt.Sprint("web-", i+1)
-			send(printed(machine, machine+strings.Repeat("x", 100<<10)+"the end"))
-			send(exited(machine, 0))
+			send(stdoutResponse(machine, machine+strings.Repeat("x", 100<<10)+"the end"))
+			send(exitResponse(machine, 0))
 		}
 	}
 	w, _ := f.submitExec("/pools/web/exec", f.execForm("/pools/web/exec", "cat"))
@@ -225,40 +228,45 @@ func TestTheNumberOfCommandsIsBounded(t *testing.T) {
 			}
 			return w, location
 		}
+		// One user can run 8 commands at once.
 		_, first := run("ann", 1)
 		w, _ := run("ann", 8)
-		expect(t, w, errs.Exhausted.HTTPStatus(), "you are running 8 others")
-		expect(t, w, errs.Exhausted.HTTPStatus(), first)
+		expectPage(t, w, errs.Exhausted.HTTPStatus(), "you are running 8 others")
+		expectPage(t, w, errs.Exhausted.HTTPStatus(), first)
+		// All users together can run 32.
 		run("bob", 8)
 		run("cy", 8)
 		_, others := run("dee", 8)
 		w, _ = run("eve", 1)
-		expect(t, w, errs.Exhausted.HTTPStatus(), "is running 32 others")
+		expectPage(t, w, errs.Exhausted.HTTPStatus(), "is running 32 others")
 		if strings.Contains(w.Body.String(), "Still running") {
 			t.Error("the form lists the commands of others")
 		}
+		// Once the commands have ended, ann's new commands evict her own oldest output, but not dee's.
 		close(release)
 		synctest.Wait()
 		_, last := run("ann", 32)
 		f.person = "dee"
-		expect(t, f.send("GET", others), http.StatusOK, "1 machine: ")
+		expectPage(t, f.send("GET", others), http.StatusOK, "1 machine: ")
 		f.person = "ann"
-		expect(t, f.send("GET", first), http.StatusOK, "is not here")
-		expect(t, f.send("GET", last), http.StatusOK, "1 machine: ")
+		expectPage(t, f.send("GET", first), http.StatusOK, "is not here")
+		expectPage(t, f.send("GET", last), http.StatusOK, "1 machine: ")
+		// Output expires after an hour.
 		time.Sleep(time.Hour + time.Second)
-		expect(t, f.send("GET", last), http.StatusOK, "is not here")
+		expectPage(t, f.send("GET", last), http.StatusOK, "is not here")
 	})
 }
 
+// Two of the three machines share a slot, as during a replacement, so the form must count only two.
 func TestAReplacementIsNotCountedForAPoolsCommand(t *testing.T) {
 	f := newFixture(t).withMachines(3)
-	answer := f.answer
-	f.answer = func(req, resp any) error {
-		err := answer(req, resp)
+	previous := f.intercept
+	f.intercept = func(req, resp any) error {
+		err := previous(req, resp)
 		if list, ok := resp.(*provisionrv1.ListMachinesResponse); ok {
 			list.Machines[2].Spec = list.Machines[0].Spec
 		}
 		return err
 	}
-	expect(t, f.send("GET", "/pools/web/exec"), http.StatusOK, "as root on 2 machines</b>")
+	expectPage(t, f.send("GET", "/pools/web/exec"), http.StatusOK, "as root on 2 machines</b>")
 }

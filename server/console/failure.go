@@ -16,32 +16,33 @@ type failureView struct {
 	*provisionrv1.SlotFailure
 	// Logs is empty if the failure names no unit, or the caller may not read logs.
 	Logs string
-	// Command is the failure's, unless the page has a link that does the same.
+	// Command is the CLI command that the failure suggests. It is empty if the page has a link that does the same.
 	Command string
 }
 
-// beside drops the command if one of the links carries it out. It accepts nil.
-func (v *failureView) beside(links ...[]link) *failureView {
+// omitCommandIfLinked clears v.Command if one of the links does the same, and returns v. v may be nil.
+func (v *failureView) omitCommandIfLinked(links ...[]link) *failureView {
 	if v != nil && hasButton(v.Command, links) {
 		v.Command = ""
 	}
 	return v
 }
 
-// describeFailure returns nil for nil. The machine is a slot or an ID.
+// describeFailure prepares a failure for display, or returns nil if there is none. machine is a slot name or an ID.
 func (r *request) describeFailure(pool, machine string, f *provisionrv1.SlotFailure) *failureView {
 	if f.GetFailure() == nil {
 		return nil
 	}
-	v := &failureView{f, r.logsOf(pool, machine, unitOf(f.GetFailure())), f.GetFailure().GetCommand()}
-	// Every failure is shown on its machine's page, or with a link to it.
-	if runs(v.Command, "why") || v.Logs != "" && runs(v.Command, "logs") {
+	v := &failureView{SlotFailure: f, Logs: r.logsOf(pool, machine, unitOf(f.GetFailure())), Command: f.GetFailure().GetCommand()}
+	logsAreLinked := v.Logs != "" && isSubcommand(v.Command, "logs")
+	// `provisionr why` is always redundant, because every failure is shown on its machine's page or with a link to that page.
+	if isSubcommand(v.Command, "why") || logsAreLinked {
 		v.Command = ""
 	}
 	return v
 }
 
-// failureOn describes a failure on the page of its machine, which need not be named.
+// failureOn is describeFailure for the machine's own page, where the machine's name is omitted.
 func (r *request) failureOn(m *provisionrv1.Machine, f *provisionrv1.Failure) *failureView {
 	return r.describeFailure(m.GetSpec().GetPool(), nameOf(m), findings.OnSlot("", f))
 }
@@ -54,7 +55,8 @@ func (r *request) logsOf(pool, machine, unit string) string {
 	return "/machines/" + url.PathEscape(machine) + logsPath(unit)
 }
 
-// logsPath leads from a pool or machine to the logs of a unit. Those of a timer are its job's.
+// logsPath returns the URL of a unit's logs, relative to the page of a pool or machine. For a timer, it uses the service that the timer
+// starts.
 func logsPath(unit string) string {
 	if name, ok := strings.CutSuffix(unit, ".timer"); ok {
 		unit = name + ".service"
@@ -62,7 +64,8 @@ func logsPath(unit string) string {
 	return "/logs?unit=" + url.QueryEscape(unit)
 }
 
-// unitOf returns the systemd unit that is the subject of a failure, if any. Other subjects of the kind service have no suffix.
+// unitOf returns the systemd unit that a failure is about, or "": the subject "service/nginx.service" gives "nginx.service". A subject
+// without a unit suffix is not a unit.
 func unitOf(f *provisionrv1.Failure) string {
 	if kind, name, _ := strings.Cut(f.GetSubject(), "/"); kind == "service" && name == spec.UnitName(name) {
 		return name
@@ -70,11 +73,12 @@ func unitOf(f *provisionrv1.Failure) string {
 	return ""
 }
 
-// withoutButtons returns the remedies that none of a page's links carries out.
+// withoutButtons filters out the suggested commands for which the page has an equivalent link.
 func withoutButtons(remedies []*provisionrv1.Remedy, links ...[]link) []*provisionrv1.Remedy {
 	return lists.Filter(remedies, func(remedy *provisionrv1.Remedy) bool { return !hasButton(remedy.GetCommand(), links) })
 }
 
+// hasButton reports whether one of the links, judged by its text, does the same as a CLI command.
 func hasButton(command string, links [][]link) bool {
 	verbs := map[string]string{
 		"Pause": "rollout pause", "Resume": "rollout resume", "Undo": "rollout undo", "Rollout": "rollout status", "Edit": "apply -f FILE",
@@ -82,8 +86,10 @@ func hasButton(command string, links [][]link) bool {
 		"Logs": "logs", "Console": "console",
 	}
 	return !strings.HasSuffix(command, " --all") &&
-		slices.ContainsFunc(slices.Concat(links...), func(l link) bool { return runs(command, verbs[l.Text]) })
+		slices.ContainsFunc(slices.Concat(links...), func(l link) bool { return isSubcommand(command, verbs[l.Text]) })
 }
 
-// runs reports whether a command of the CLI begins with a verb.
-func runs(command, verb string) bool { return strings.HasPrefix(command+" ", "provisionr "+verb+" ") }
+// isSubcommand reports whether command invokes the CLI's subcommand verb, such as "rollout pause".
+func isSubcommand(command, verb string) bool {
+	return strings.HasPrefix(command+" ", "provisionr "+verb+" ")
+}

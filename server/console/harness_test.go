@@ -20,28 +20,28 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 )
 
-// markup must stay text wherever it appears.
+// markup is an HTML injection attempt, which every page must escape.
 const markup = `"'><evil>`
 
-// fixture is a console in front of an API that fills every field of every response. The real API is tested in e2e/console.
+// fixture is a console with a fake API that fills every field of every response. e2e/console tests the console with the real API.
 type fixture struct {
 	Sessions
 	http.Handler
-	// answer may change a response or fail a call.
-	answer func(req, resp any) error
-	// writes names the methods that were called to change something.
+	// intercept is called for each API call. It may modify the prefilled response, or return an error.
+	intercept func(req, resp any) error
+	// writes records the mutating methods that were called.
 	writes []string
 	events chan struct{}
-	// output is that of every run.
+	// output is returned as the output of every workflow run.
 	output []*provisionrv1.WorkflowOutput
-	// exec stands in for the machines. Default: commands print nothing.
-	exec machinesFunc
-	// person is who makes the requests.
+	// exec handles Exec calls. Default: commands print nothing.
+	exec execFunc
+	// person is the signed-in user.
 	person string
 }
 
 func newFixture(t *testing.T) *fixture {
-	f := &fixture{answer: func(_, _ any) error { return nil }, events: make(chan struct{})}
+	f := &fixture{intercept: func(_, _ any) error { return nil }, events: make(chan struct{})}
 	var err error
 	if f.Handler, err = New(Config{API: f, Door: f, Sessions: f, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}); err != nil {
 		t.Fatal(err)
@@ -71,21 +71,23 @@ func (f *fixture) AuthenticateToken(_, _ string) (*auth.Session, error) {
 var readMethod = regexp.MustCompile(`/(Get|List|Plan|Diff|Explain|Measure|Audit)`)
 
 func (f *fixture) Invoke(_ context.Context, method string, req, resp any, _ ...grpc.CallOption) error {
-	if dry, ok := req.(interface{ GetDryRun() bool }); !readMethod.MatchString(method) && (!ok || !dry.GetDryRun()) {
+	dry, ok := req.(interface{ GetDryRun() bool })
+	isDryRun := ok && dry.GetDryRun()
+	if !readMethod.MatchString(method) && !isDryRun {
 		f.writes = append(f.writes, method)
 	}
 	populate(resp.(proto.Message).ProtoReflect())
 	if run, ok := resp.(*provisionrv1.WorkflowRun); ok {
 		run.State, run.Steps[0].Step = runstate.Waiting, 0
 	}
-	return f.answer(req, resp)
+	return f.intercept(req, resp)
 }
 
 // populate sets each string to markup, each number to 2, and each list and map to one entry.
 func populate(m protoreflect.Message) {
 	for i := range m.Descriptor().Fields().Len() {
 		switch field := m.Descriptor().Fields().Get(i); {
-		case field.Message() == m.Descriptor(): // It would nest without end.
+		case field.Message() == m.Descriptor(): // Skip a recursive field.
 		case field.IsMap():
 			entries := m.Mutable(field).Map()
 			entries.Set(populated(field.MapKey().Default()).MapKey(), populated(entries.NewValue()))
@@ -123,7 +125,7 @@ func (f *fixture) NewStream(ctx context.Context, _ *grpc.StreamDesc, method stri
 	if method == provisionrv1.MachineService_Exec_FullMethodName {
 		return &execStream{ctx: ctx, run: f.exec}, nil
 	}
-	return eventStream{events: f.events, done: ctx.Done()}, f.answer(nil, nil)
+	return eventStream{events: f.events, done: ctx.Done()}, f.intercept(nil, nil)
 }
 
 type eventStream struct {
@@ -143,11 +145,13 @@ func (s eventStream) RecvMsg(any) error {
 	}
 }
 
-func targetOf(pattern string) string {
+// urlForRoute fills in the wildcards of a route pattern.
+func urlForRoute(pattern string) string {
 	return strings.NewReplacer("{$}", "", "{name}", url.PathEscape(markup), "{action}", "pause").Replace(pattern)
 }
 
-func expect(t *testing.T, w *httptest.ResponseRecorder, status int, text string) {
+// expectPage checks that a response has the given status and contains text.
+func expectPage(t *testing.T, w *httptest.ResponseRecorder, status int, text string) {
 	t.Helper()
 	if w.Code != status || !strings.Contains(w.Body.String(), text) {
 		t.Errorf("got status %d, want %d with %q", w.Code, status, text)

@@ -15,14 +15,14 @@ const ledgerTimeout = 20 * time.Second
 // providerLedger compares one provider's instances with the cluster's records.
 type providerLedger struct {
 	Name string
-	// Verdicts counts the entries by verdict.
+	// Verdicts counts the entries by the result of the comparison, such as "matched".
 	Verdicts map[string]int
 	Entries  lists.Paged[*provisionrv1.AuditEntry]
 	Error    error
 }
 
 func ledgerPage(ctx context.Context, r *request) (*page, error) {
-	providers, err := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+	providers, err := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: localRead})
 	ledgers := make([]providerLedger, len(providers.GetProviders()))
 	var group sync.WaitGroup
 	for i, name := range namesOf(providers.GetProviders()) {

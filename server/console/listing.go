@@ -10,15 +10,15 @@ import (
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
-// A listing is a table of one kind of object, which the address selects, searches, sorts and pages.
+// A listing describes a table of one kind of object. URL parameters filter, search, sort and page the table.
 type listing[T proto.Message] struct {
 	// kind is the plural that `provisionr get` takes.
 	kind string
-	// fetch asks the API for what the selectors select, in the order of the first column.
-	fetch        func(labels, fields string) ([]T, error)
-	fieldExample string
-	finds        func(query string, item T) bool
-	// stateParameter is the name by which the address selects a result of state.
+	// fetch gets the objects that match the label and field selectors from the API, sorted by the first column.
+	fetch         func(labels, fields string) ([]T, error)
+	fieldExample  string
+	matchesSearch func(query string, item T) bool
+	// stateParameter is the name of the URL parameter that filters the objects by the result of state.
 	stateParameter string
 	state          func(T) string
 	columns        []lists.Column[T]
@@ -27,7 +27,7 @@ type listing[T proto.Message] struct {
 type listView[T any] struct {
 	Query     string
 	Selectors []selectorField
-	// Kept are the parts of the address that the form has no field for.
+	// Kept contains the URL parameters that the filter form has no visible field for, but must preserve.
 	Kept map[string]string
 	// Invalid is set if a selector has an error, and Filtered if anything narrows the list.
 	Invalid, Filtered bool
@@ -43,19 +43,23 @@ type selectorField struct {
 	Error                       error
 }
 
-// fill gives a page the table that a request asks for. Its view has the name of the kind.
+// fill sets p to the table that the request selects. The page's template is named after l.kind.
 func (l listing[T]) fill(r *request, p *page) error {
-	labels, fields, state := strings.TrimSpace(r.FormValue("labels")), strings.TrimSpace(r.FormValue("fields")), r.FormValue(l.stateParameter)
+	labels := strings.TrimSpace(r.FormValue("labels"))
+	fields := strings.TrimSpace(r.FormValue("fields"))
+	state := r.FormValue(l.stateParameter)
 	v := &listView[T]{Query: r.FormValue("q"), Kept: map[string]string{l.stateParameter: state, "sort": r.FormValue("sort")}}
-	v.Filtered, v.Create = labels+fields+state+v.Query != "", r.newPool()
-	p.view, p.Data, p.Command = l.kind, v, selectingCommand(l.kind, labels, fields)
-
-	// The API would name only the first error, and not in a way that tells the fields apart.
+	v.Filtered = labels+fields+state+v.Query != ""
+	v.Create = r.newPoolLink()
+	p.view, p.Data = l.kind, v
+	p.Command = selectingCommand(l.kind, labels, fields)
+	// The selectors are validated here, because the API would report only the first error, and not in a form that identifies its input field.
 	var zero T
 	_, errLabels := query.NewSelector(zero.ProtoReflect().Descriptor(), labels, "")
 	_, errFields := query.NewSelector(zero.ProtoReflect().Descriptor(), "", fields)
 	v.Selectors = []selectorField{
-		{"labels", "Labels", "env=prod,tier in (web,db)", labels, errLabels}, {"fields", "Fields", l.fieldExample, fields, errFields},
+		{Name: "labels", Label: "Labels", Example: "env=prod,tier in (web,db)", Value: labels, Error: errLabels},
+		{Name: "fields", Label: "Fields", Example: l.fieldExample, Value: fields, Error: errFields},
 	}
 	if v.Invalid = errLabels != nil || errFields != nil; v.Invalid {
 		p.status = http.StatusBadRequest
@@ -66,11 +70,12 @@ func (l listing[T]) fill(r *request, p *page) error {
 	if err != nil {
 		return err
 	}
-	items = lists.Filter(items, func(item T) bool { return l.finds(v.Query, item) })
+	items = lists.Filter(items, func(item T) bool { return l.matchesSearch(v.Query, item) })
 	v.States = lists.StateFilters(r.URL, l.stateParameter, items, l.state, state)
 	items = lists.Filter(items, func(item T) bool { return lists.InState(l.state(item), state) })
 	v.Headings, err = lists.SortBy(r.URL, l.columns, items, r.FormValue("sort"))
-	v.Items, p.Refresh = lists.Paginate(r.URL, "page", items), onEvents("")
+	v.Items = lists.Paginate(r.URL, "page", items)
+	p.Refresh = onEvents("")
 	return err
 }
 

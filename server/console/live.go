@@ -13,9 +13,9 @@ import (
 
 // refresh tells the browser when to fetch a page again. The zero value means never.
 type refresh struct {
-	// Seconds is the longest pause. It covers changes that cause no event.
+	// Seconds is the longest time between two fetches, so that the page also shows changes that cause no event.
 	Seconds int
-	// OnEvent ends the pause at the next event of Pool or, if that is empty, at any event.
+	// OnEvent makes the browser fetch the page sooner, at the next event of Pool or, if Pool is empty, at any event.
 	OnEvent bool
 	Pool    string
 }
@@ -26,14 +26,14 @@ func onEvents(pool string) refresh { return refresh{Seconds: 5, OnEvent: true, P
 // periodically is the refresh of pages that are too expensive to build for every event.
 func periodically() refresh { return refresh{Seconds: 10} }
 
-// isRefresh reports whether a script has asked for the page, and not a person.
+// isRefresh reports whether the request is an automatic refresh by a script, as opposed to navigation by the user.
 func isRefresh(r *http.Request) bool { return r.Header.Get("Sec-Fetch-Dest") == "empty" }
 
 // maxWait bounds a request to /changes, in seconds.
 const maxWait = 60
 
-// waitForChange answers when there is an event after a log index, when the wait expires or when the session ends. In each case the
-// browser fetches its page again, which tells it what happened.
+// waitForChange is the long-polling endpoint /changes. It responds when there is an event after the given log index, when the timeout
+// expires, or when the session ends. The response is always empty, because the browser then fetches its page again.
 func (c *console) waitForChange(w http.ResponseWriter, r *http.Request) {
 	after, errAfter := strconv.ParseUint(r.FormValue("after"), 10, 64)
 	seconds, errSeconds := strconv.ParseUint(r.FormValue("seconds"), 10, 64)
@@ -53,6 +53,6 @@ func (c *console) waitForChange(w http.ResponseWriter, r *http.Request) {
 		_, err = stream.Recv()
 	}
 	if err != nil && !errs.Is(err, errs.Unauthenticated) {
-		<-ctx.Done() // A server that cannot watch must not be polled faster than one that can.
+		<-ctx.Done() // Wait out the timeout, so that a failing watch does not make the browser poll faster.
 	}
 }

@@ -27,8 +27,8 @@ const (
 	allUnits = "all"
 	// maxFilter bounds the text to search for, in bytes.
 	maxFilter = 1 << 10
-	// momentLayout has the journal's precision.
-	momentLayout = "2006-01-02 15:04:05.999999"
+	// timeLayout formats a time with the journal's precision of microseconds.
+	timeLayout = "2006-01-02 15:04:05.999999"
 )
 
 // unitName matches a unit's name (systemd.unit(5)) or a glob pattern.
@@ -37,27 +37,27 @@ var unitName = regexp.MustCompile(`^[\w:.@\\*?\[\]-]{1,255}$`)
 type logsView struct {
 	Unit, Query, Since, Until string
 	Choices                   []unitChoice
-	// Many is true if lines need the name of their machine.
+	// Many is true for the logs of a pool, where each line shows its machine's name.
 	Many  bool
 	Lines []logLine
-	// Problems say why machines are missing.
+	// Problems explain why the logs of some machines are missing.
 	Problems []string
 	// Empty is true if a machine has answered, and there are no lines.
 	Empty bool
-	// Unknown is true if no unit has the name, and Meant leads to a similar one.
+	// Unknown is true if no unit has the requested name. Meant then links to a unit with a similar name.
 	Unknown bool
 	Meant   link
 	// Earlier is the URL of the lines before these, and Latest that of the newest ones.
 	Earlier, Latest string
-	// Follow is where a script gets later lines. It is empty if the range has an end.
+	// Follow is the URL from which logs.js streams new lines. It is empty if the time range has an end.
 	Follow string
-	// Instead are the machines of a pool that is too large.
+	// Instead links to the logs of the individual machines, if the pool has too many to show together.
 	Instead lists.Paged[link]
 }
 
 type unitChoice struct {
 	link
-	// Unit is the value of the parameter.
+	// Unit is the value of the URL parameter "unit".
 	Unit string
 }
 
@@ -87,7 +87,8 @@ func lineOf(m *provisionrv1.Machine, e journal.Entry) logLine {
 	return l
 }
 
-// position says how far a machine's journal has been read. Without a cursor, nothing in it has matched so far.
+// position returns "MACHINE-ID CURSOR", the point from which to continue reading a machine's journal. An empty cursor means that no
+// entry has matched so far.
 func position(m *provisionrv1.Machine, cursor string) string { return nameOf(m) + " " + cursor }
 
 func poolLogs(ctx context.Context, r *request, pool *provisionrv1.Pool, p *page) error {
@@ -106,7 +107,8 @@ func machineLogs(ctx context.Context, r *request, m *provisionrv1.Machine, p *pa
 	return r.fillLogs(ctx, p, pool, r.targetName(ctx, m), []*provisionrv1.Machine{m})
 }
 
-// mayExec guards pages that run commands. The API decides again for each call.
+// mayExec returns an error unless the caller may run commands in the pool, which reading logs also requires. The API checks this again
+// for each call.
 func (r *request) mayExec(pool string) error {
 	if !r.may(provisionrv1.MachineService_Exec_FullMethodName, pool) {
 		return errs.New(errs.Denied, "your role does not allow reading logs or running commands").WithHint("ask an admin for the role operator")
@@ -114,6 +116,7 @@ func (r *request) mayExec(pool string) error {
 	return nil
 }
 
+// fillLogs sets p to the logs page for the given machines of a pool. selector names them in the equivalent CLI command.
 func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool, selector string, machines []*provisionrv1.Machine) error {
 	if err := r.mayExec(nameOf(pool)); err != nil {
 		return err
@@ -122,7 +125,8 @@ func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool
 		Unit: journal.Short(strings.TrimSpace(r.FormValue("unit"))), Query: r.FormValue("q"), Since: r.FormValue("since"), Until: r.FormValue("until"),
 		Choices: r.unitChoices(pool), Many: strings.HasPrefix(selector, "pool/"),
 	}
-	p.view, p.Data, p.Refresh = "logs", v, refresh{}
+	p.view, p.Data = "logs", v
+	p.Refresh = refresh{}
 	q, err := r.logQuery(pool)
 	if err != nil {
 		p.Error, p.status = err, errs.KindOf(err).HTTPStatus()
@@ -141,9 +145,10 @@ func (r *request) fillLogs(ctx context.Context, p *page, pool *provisionrv1.Pool
 	positions, answered := r.readLogs(ctx, v, q, machines)
 	if len(v.Lines) >= logLines {
 		v.Lines = v.Lines[len(v.Lines)-logLines:]
-		v.Earlier = r.logsWith("until", v.Lines[0].time.Add(-time.Microsecond).Format(momentLayout))
+		v.Earlier = r.logsWith("until", v.Lines[0].time.Add(-time.Microsecond).Format(timeLayout))
 	}
-	if v.Empty = len(v.Lines) == 0 && answered != nil; v.Empty && v.Unit != "" && v.Unit != allUnits {
+	v.Empty = len(v.Lines) == 0 && answered != nil
+	if v.Empty && v.Unit != "" && v.Unit != allUnits {
 		v.Meant.Text, v.Unknown = r.journalOf(answered).Unknown(ctx, v.Unit, unitsOf(pool)...)
 		v.Meant.URL = r.logsWith("unit", v.Meant.Text)
 	}
@@ -194,7 +199,7 @@ func unitsOf(pool *provisionrv1.Pool) []string {
 	return names
 }
 
-// defaultUnits are shown unless the address names a unit.
+// defaultUnits returns the units to show if the URL names none.
 func defaultUnits(pool *provisionrv1.Pool) []string {
 	if services := servicesOf(pool); services != nil {
 		return services
@@ -202,7 +207,7 @@ func defaultUnits(pool *provisionrv1.Pool) []string {
 	return []string{journal.Agent}
 }
 
-// unitChoices has Primary set for the current one.
+// unitChoices returns the links for choosing a unit. The link of the current unit has Primary set.
 func (r *request) unitChoices(pool *provisionrv1.Pool) (choices []unitChoice) {
 	current, defaults := journal.Short(strings.TrimSpace(r.FormValue("unit"))), defaultUnits(pool)
 	add := func(text, unit string) {
@@ -221,7 +226,7 @@ func (r *request) unitChoices(pool *provisionrv1.Pool) (choices []unitChoice) {
 	return choices
 }
 
-// logQuery reads the address.
+// logQuery builds a journal query from the URL parameters.
 func (r *request) logQuery(pool *provisionrv1.Pool) (journal.Query, error) {
 	q := journal.Query{Lines: logLines}
 	switch unit := strings.TrimSpace(r.FormValue("unit")); {
@@ -239,13 +244,13 @@ func (r *request) logQuery(pool *provisionrv1.Pool) (journal.Query, error) {
 		q.Grep = journal.AnyCase(search)
 	}
 	var errSince, errUntil error
-	q.Since, errSince = r.moment("since")
-	q.Until, errUntil = r.moment("until")
+	q.Since, errSince = r.timeParameter("since")
+	q.Until, errUntil = r.timeParameter("until")
 	return q, cmp.Or(errSince, errUntil)
 }
 
-// moment reads a field with an age or a time in UTC. It returns the zero time if the field is empty.
-func (r *request) moment(field string) (time.Time, error) {
+// timeParameter parses a form field that contains an age or a time in UTC. It returns the zero time if the field is empty.
+func (r *request) timeParameter(field string) (time.Time, error) {
 	s := strings.TrimSpace(r.FormValue(field))
 	if s == "" {
 		return time.Time{}, nil
@@ -261,8 +266,8 @@ func (r *request) journalOf(m *provisionrv1.Machine) journal.Machine {
 	return journal.Machine{API: r.machines, Name: nameOf(m)}
 }
 
-// readLogs adds the last lines of all machines to a view, in the order of their times. It returns the positions of the machines that
-// answered, and one of them.
+// readLogs adds the last lines of all machines to v, in chronological order. It returns the journal positions of the machines that
+// responded, and a machine that responded without any entries, if there is one.
 func (r *request) readLogs(
 	ctx context.Context, v *logsView, q journal.Query, machines []*provisionrv1.Machine,
 ) (positions []string, answered *provisionrv1.Machine) {

@@ -18,14 +18,16 @@ import (
 const (
 	// followTick is how often a stream looks for machines to follow, and tells the browser that it is alive.
 	followTick = 2 * time.Second
-	// maxRetryPause bounds the pause before a machine is tried again. It doubles up to this, because each try is audited.
+	// maxRetryPause is the limit of the exponential backoff before a machine's logs are requested again. Backoff is needed because
+	// every attempt is audited.
 	maxRetryPause = time.Minute
-	// slowBrowser is how long lines wait for the browser before their command is ended, to resume later from its cursor. It is shorter
-	// than the time after which the server drops output that nobody reads.
+	// slowBrowser is how long a batch of lines may wait for the browser. After that, journalctl is stopped, and is later restarted from
+	// its cursor. The value is below the time after which the server drops unread output.
 	slowBrowser = 2 * time.Second
 )
 
-// logMessage is a line of JSON for logs.js. Without lines it replaces the problems that the page shows.
+// logMessage is one line of the JSON stream for logs.js. A message without Lines is a status update, whose Problems replace those on
+// the page.
 type logMessage struct {
 	Lines    []logLine `json:"lines,omitempty"`
 	Problems []string  `json:"problems,omitempty"`
@@ -33,7 +35,7 @@ type logMessage struct {
 	Following bool `json:"following,omitempty"`
 }
 
-// machineLister returns the machines that the path of a request names now.
+// machineLister returns the current machines of the pool or machine in a request's path.
 type machineLister func(context.Context, *request) (pool string, machines []*provisionrv1.Machine, err error)
 
 func machinesOfPool(ctx context.Context, r *request) (string, []*provisionrv1.Machine, error) {
@@ -44,7 +46,7 @@ func machinesOfPool(ctx context.Context, r *request) (string, []*provisionrv1.Ma
 	return r.name(), machines, err
 }
 
-func machineAlone(ctx context.Context, r *request) (string, []*provisionrv1.Machine, error) {
+func singleMachine(ctx context.Context, r *request) (string, []*provisionrv1.Machine, error) {
 	m, err := r.getMachine(ctx)
 	return m.GetSpec().GetPool(), []*provisionrv1.Machine{m}, err
 }
@@ -60,19 +62,21 @@ type logStream struct {
 	readers sync.WaitGroup
 }
 
+// logSource is the state of following one machine's journal.
 type logSource struct {
-	// cursor is that of the last entry that the browser got. If there is none, read tells whether it has looked.
-	cursor string
-	read   bool
+	// cursor identifies the last entry that was sent to the browser. backlogRead is true if the page has already read the machine's
+	// past entries, even if none matched.
+	cursor      string
+	backlogRead bool
 
 	running bool
-	// tried is when the last command started or ended, and pause how long to wait after its end.
-	tried   time.Time
-	pause   time.Duration
-	problem error
+	// lastAttempt is when the last command started or ended, and backoff is how long to wait after its end.
+	lastAttempt time.Time
+	backoff     time.Duration
+	problem     error
 }
 
-// logBatch is lines of a machine, or the end of its command with the reason.
+// logBatch carries either new lines from a machine, or the error with which its command ended.
 type logBatch struct {
 	source *logSource
 	lines  []logLine
@@ -115,17 +119,18 @@ func (s *logStream) prepare(ctx context.Context, list machineLister) error {
 	s.query.Follow, s.query.Until = true, time.Time{}
 	for _, at := range s.Form["at"] {
 		id, cursor, _ := strings.Cut(at, " ")
-		s.sources[id] = &logSource{cursor: cursor, read: true}
+		s.sources[id] = &logSource{cursor: cursor, backlogRead: true}
 	}
 	return tooManyToFollow(lists.Filter(machines, isRunning))
 }
 
-// follow returns when the browser is gone, or has to ask again to learn what stands in the way.
+// follow sends lines and status updates until the browser disconnects or the stream cannot continue, for example because access is
+// denied. The browser then reconnects, and gets the error in the response.
 func (s *logStream) follow(ctx context.Context, list machineLister, send func(logMessage) bool) {
 	check := func() bool {
 		_, machines, err := list(ctx, s.request)
 		machines = lists.Filter(machines, isRunning)
-		return err == nil && tooManyToFollow(machines) == nil && send(s.attend(ctx, machines))
+		return err == nil && tooManyToFollow(machines) == nil && send(s.startReaders(ctx, machines))
 	}
 	tick := time.NewTicker(followTick)
 	defer tick.Stop()
@@ -152,14 +157,18 @@ func (s *logStream) follow(ctx context.Context, list machineLister, send func(lo
 }
 
 func (s *logSource) stop(cause error) {
-	if time.Since(s.tried) > maxRetryPause {
-		s.pause = 0
+	if time.Since(s.lastAttempt) > maxRetryPause {
+		s.backoff = 0
 	}
-	s.running, s.problem, s.tried, s.pause = false, cause, time.Now(), min(2*s.pause+time.Second, maxRetryPause)
+	s.running = false
+	s.problem = cause
+	s.lastAttempt = time.Now()
+	s.backoff = min(2*s.backoff+time.Second, maxRetryPause)
 }
 
-// attend starts the commands that are due, and says which machines are not followed.
-func (s *logStream) attend(ctx context.Context, machines []*provisionrv1.Machine) (status logMessage) {
+// startReaders starts journalctl on each connected machine where it is not running and the backoff has passed. It returns a status
+// update that lists the machines which are not being followed.
+func (s *logStream) startReaders(ctx context.Context, machines []*provisionrv1.Machine) (status logMessage) {
 	if len(machines) == 0 {
 		return logMessage{Problems: []string{noMachineRuns}}
 	}
@@ -173,11 +182,13 @@ func (s *logStream) attend(ctx context.Context, machines []*provisionrv1.Machine
 		case source.running:
 			source.problem, status.Following = nil, true
 		case phase < provisionrv1.Phase_PHASE_CONVERGING, phase == provisionrv1.Phase_PHASE_UNREACHABLE:
-			source.problem, source.pause = errs.New(errs.Unavailable, "its agent is not connected"), 0
-		case time.Since(source.tried) >= source.pause:
+			source.problem, source.backoff = errs.New(errs.Unavailable, "its agent is not connected"), 0
+		case time.Since(source.lastAttempt) >= source.backoff:
 			s.start(ctx, m, source)
-			// Unless the machine has just answered the page, the command has to last until the next tick.
-			status.Following = status.Following || source.read && source.problem == nil
+			// A new command counts as following only if it survives until the next tick, unless the page has just read this machine's logs.
+			if source.backlogRead && source.problem == nil {
+				status.Following = true
+			}
 		}
 		if source.problem != nil {
 			status.Problems = append(status.Problems, findings.Name(m)+": "+source.problem.Error())
@@ -188,10 +199,11 @@ func (s *logStream) attend(ctx context.Context, machines []*provisionrv1.Machine
 
 func (s *logStream) start(ctx context.Context, m *provisionrv1.Machine, source *logSource) {
 	q := s.query
-	if q.Cursor = source.cursor; source.read || q.Cursor != "" {
+	q.Cursor = source.cursor
+	if source.backlogRead || q.Cursor != "" {
 		q.Lines = journal.All
 	}
-	source.running, source.tried = true, time.Now()
+	source.running, source.lastAttempt = true, time.Now()
 	s.readers.Go(func() {
 		err := s.journalOf(m).Read(ctx, q, func(entries []journal.Entry) error {
 			b := logBatch{source: source}

@@ -39,32 +39,33 @@ func TestLogsOfAPoolAreMergedByTime(t *testing.T) {
 	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
 		switch req.Selector {
 		case "m-1":
-			send(printed("", journalEntry(3, markup)+journalEntry(1, "first of "+flagValue(req, "--unit"))))
+			send(stdoutResponse("", journalEntry(3, markup)+journalEntry(1, "first of "+flagValue(req, "--unit"))))
 		case "m-2":
-			send(printed("", journalEntry(2, "second")))
+			send(stdoutResponse("", journalEntry(2, "second")))
 		default:
 			send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: "not connected"}})
 		}
 	}
 	w := f.send("GET", "/pools/web/logs")
 	if !regexp.MustCompile(`(?s)web-1 .*first of nginx.*web-2 .*second.*web-1 .*&lt;evil&gt;`).Match(w.Body.Bytes()) {
-		t.Errorf("got %s", w.Body)
+		t.Errorf("want the three lines in chronological order, got %s", w.Body)
 	}
-	expect(t, w, http.StatusOK, "web-3: not connected")
-	expect(t, w, http.StatusOK, `data-seconds="0"`)
-	expect(t, w, http.StatusOK, "logs.jsonl?at=m-1&#43;3&amp;at=m-2&#43;2&amp;q=")
+	expectPage(t, w, http.StatusOK, "web-3: not connected")
+	expectPage(t, w, http.StatusOK, `data-seconds="0"`)
+	expectPage(t, w, http.StatusOK, "logs.jsonl?at=m-1&#43;3&amp;at=m-2&#43;2&amp;q=")
 }
 
+// If a machine refuses the command, the page must show the error. It must not claim that the log is empty or is being followed.
 func TestRefusedLogsAreNeitherEmptyNorFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t).withMachines(1)
 		f.exec = func(_ context.Context, _ *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse)) {
 			send(&provisionrv1.ExecResponse{Event: &provisionrv1.ExecResponse_Error{Error: "too many commands"}})
 		}
-		for path, untrue := range map[string]string{"logs": "There are no lines", "logs.jsonl": `"following"`} {
+		for path, unwanted := range map[string]string{"logs": "There are no lines", "logs.jsonl": `"following"`} {
 			w := f.send("GET", "/machines/web-1/"+path)
-			if expect(t, w, http.StatusOK, "too many commands"); strings.Contains(w.Body.String(), untrue) {
-				t.Errorf("%s says %s", path, untrue)
+			if expectPage(t, w, http.StatusOK, "too many commands"); strings.Contains(w.Body.String(), unwanted) {
+				t.Errorf("%s must not contain %s", path, unwanted)
 			}
 		}
 	})
@@ -73,22 +74,22 @@ func TestRefusedLogsAreNeitherEmptyNorFollowed(t *testing.T) {
 func TestALinkToLogsOnlyReads(t *testing.T) {
 	f := newFixture(t).withMachines(1)
 	f.exec = func(_ context.Context, req *provisionrv1.ExecRequest, _ func(*provisionrv1.ExecResponse)) {
-		if _, ok := journal.Reads(req.Command); !ok {
-			t.Errorf("ran %q", req.Command)
+		if _, ok := journal.ParseReadCommand(req.Command); !ok {
+			t.Errorf("ran %q, want a read-only journalctl command", req.Command)
 		}
 	}
-	expect(t, f.send("GET", "/machines/web-1/logs?unit=--rotate&q=--flush"), http.StatusOK, "No unit <code>--rotate")
+	expectPage(t, f.send("GET", "/machines/web-1/logs?unit=--rotate&q=--flush"), http.StatusOK, "No unit <code>--rotate")
 	for query, want := range map[string]string{
 		"unit=a+b": "cannot read unit", "since=--rotate": "cannot read since", "q=%00": "cannot read the filter",
 	} {
-		expect(t, f.send("GET", "/machines/web-1/logs?"+query), http.StatusBadRequest, want)
-		expect(t, f.send("GET", "/machines/web-1/logs.jsonl?"+query), http.StatusBadRequest, want)
+		expectPage(t, f.send("GET", "/machines/web-1/logs?"+query), http.StatusBadRequest, want)
+		expectPage(t, f.send("GET", "/machines/web-1/logs.jsonl?"+query), http.StatusBadRequest, want)
 	}
 }
 
 func TestAMisspeltUnitGetsAHint(t *testing.T) {
 	w := newFixture(t).withMachines(2).send("GET", "/pools/web/logs?unit=ngnix&since=2d")
-	expect(t, w, http.StatusOK, `Did you mean <a href="?since=2d&amp;unit=nginx">nginx</a>?`)
+	expectPage(t, w, http.StatusOK, `Did you mean <a href="?since=2d&amp;unit=nginx">nginx</a>?`)
 }
 
 func TestLogsOfTooManyMachinesAreRefused(t *testing.T) {
@@ -96,11 +97,11 @@ func TestLogsOfTooManyMachinesAreRefused(t *testing.T) {
 	f.exec = func(context.Context, *provisionrv1.ExecRequest, func(*provisionrv1.ExecResponse)) {
 		t.Error("a command ran")
 	}
-	expect(t, f.send("GET", "/pools/web/logs?unit=ssh"), http.StatusOK, `href="/machines/m-33/logs?unit=ssh"`)
-	expect(t, f.send("GET", "/pools/web/logs.jsonl"), http.StatusBadRequest, "cannot follow the logs of 33 machines: the limit is 32")
+	expectPage(t, f.send("GET", "/pools/web/logs?unit=ssh"), http.StatusOK, `href="/machines/m-33/logs?unit=ssh"`)
+	expectPage(t, f.send("GET", "/pools/web/logs.jsonl"), http.StatusBadRequest, "cannot follow the logs of 33 machines: the limit is 32")
 }
 
-// stalledBrowser takes its time for each write.
+// stalledBrowser is a ResponseWriter that delays each write.
 type stalledBrowser struct {
 	*httptest.ResponseRecorder
 	delay time.Duration
@@ -123,7 +124,7 @@ func TestFollowingResumesWithoutLosingOrRepeatingLines(t *testing.T) {
 					defer running.Add(-1)
 					from, _ := strconv.Atoi(flagValue(req, "--cursor"))
 					for n := max(from, 1); n <= min(from+3, 9); n++ {
-						send(printed("", journalEntry(n, fmt.Sprint(n))))
+						send(stdoutResponse("", journalEntry(n, fmt.Sprint(n))))
 					}
 					if from == 9 {
 						<-ctx.Done()
@@ -157,7 +158,7 @@ func TestFollowingResumesWithoutLosingOrRepeatingLines(t *testing.T) {
 	}
 }
 
-// withoutExec is a door to everything but Exec.
+// withoutExec is an authoriser that permits every API method except Exec.
 type withoutExec struct{ *fixture }
 
 func (withoutExec) May(_ *auth.Session, method, _ string) bool {
@@ -172,7 +173,7 @@ func TestLogsAndCommandsNeedTheRoleOfExec(t *testing.T) {
 	}
 	for _, base := range []string{"/pools/web", "/machines/web-1"} {
 		for _, request := range [][2]string{{"GET", "/logs"}, {"GET", "/logs.jsonl"}, {"GET", "/exec"}, {"POST", "/exec"}} {
-			expect(t, f.send(request[0], base+request[1]), http.StatusForbidden, "your role does not allow")
+			expectPage(t, f.send(request[0], base+request[1]), http.StatusForbidden, "your role does not allow")
 		}
 	}
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
-// machineTab returns a handler that builds the head of a machine's page, and lets fill add the rest.
+// machineTab returns the handler for one tab of a machine's page. It builds the title, tabs and actions, and calls fill to add the
+// content.
 func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *page) error) handler {
 	return func(ctx context.Context, r *request) (*page, error) {
 		m, err := r.getMachine(ctx)
@@ -26,11 +27,11 @@ func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *pag
 			Title: m.GetSpec().GetSlot(), Subtitle: m.GetSpec().GetFqdn(), State: format.Word(m.GetStatus().GetPhase()),
 			Parents: machineParents(pool), Refresh: onEvents(pool),
 			Tabs: append(tabs(base, "Summary", "Proofs", "Resources", "Events"),
-				r.offer(provisionrv1.MachineService_GetConsole_FullMethodName, pool, link{Text: "Console", URL: base + "/console"})...),
+				r.linksIfAllowed(provisionrv1.MachineService_GetConsole_FullMethodName, pool, link{Text: "Console", URL: base + "/console"})...),
 		}
 		if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			p.Tabs = append(p.Tabs, r.offer(provisionrv1.MachineService_Exec_FullMethodName, pool, link{Text: "Logs", URL: base + "/logs"})...)
-			p.More = r.offer(provisionrv1.MachineService_Exec_FullMethodName, pool, link{Text: "Run command", URL: base + "/exec"})
+			p.Tabs = append(p.Tabs, r.linksIfAllowed(provisionrv1.MachineService_Exec_FullMethodName, pool, link{Text: "Logs", URL: base + "/logs"})...)
+			p.More = r.linksIfAllowed(provisionrv1.MachineService_Exec_FullMethodName, pool, link{Text: "Run command", URL: base + "/exec"})
 		}
 		if r.may(provisionrv1.MachineService_ReplaceMachine_FullMethodName, pool) && !findings.Leaves(m) {
 			addMachineActions(p, m)
@@ -44,7 +45,7 @@ func (r *request) getMachine(ctx context.Context) (*provisionrv1.Machine, error)
 }
 
 func (r *request) machineNamed(ctx context.Context, name string) (*provisionrv1.Machine, error) {
-	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name, Consistency: local})
+	return r.machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name, Consistency: localRead})
 }
 
 func addMachineActions(p *page, m *provisionrv1.Machine) {
@@ -83,25 +84,26 @@ type task struct {
 }
 
 func machineSummary(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
-	why, errWhy := r.machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: local})
+	why, errWhy := r.machines.ExplainMachine(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: localRead})
 	proofs, errProofs := r.evidenceOf(ctx, m, nameOf(m))
 	events, errEvents := r.listEvents(ctx, m.GetSpec().GetPool(), nameOf(m))
 	tasks, errTasks := r.tasksOf(ctx, m)
 	p.view, p.Command = "machine", command("why", m.GetSpec().GetSlot())
-	leading := append([]*provisionrv1.Failure{m.GetStatus().GetFailure()}, m.GetStatus().GetWarnings()...)
-	leadsThePage := func(o observation) bool {
-		return slices.ContainsFunc(leading, func(f *provisionrv1.Failure) bool { return findings.Alike(o.GetFailure(), f) })
+	// Failed proofs are listed unless the top of the page already shows the same failure or warning.
+	shownAtTop := append([]*provisionrv1.Failure{m.GetStatus().GetFailure()}, m.GetStatus().GetWarnings()...)
+	isShownAtTop := func(o observation) bool {
+		return slices.ContainsFunc(shownAtTop, func(f *provisionrv1.Failure) bool { return findings.Alike(o.GetFailure(), f) })
 	}
-	failures := lists.Filter(proofs, func(e evidence) bool { return e.failed() && !slices.ContainsFunc(e.Observations, leadsThePage) })
+	failures := lists.Filter(proofs, func(e evidence) bool { return e.failed() && !slices.ContainsFunc(e.Observations, isShownAtTop) })
 	v := machineView{
-		Machine: m, Why: why, Failure: r.failureOn(m, m.GetStatus().GetFailure()).beside(p.Actions, p.Tabs),
+		Machine: m, Why: why, Failure: r.failureOn(m, m.GetStatus().GetFailure()).omitCommandIfLinked(p.Actions, p.Tabs),
 		Remedies: withoutButtons(why.GetRemedies(), p.Actions, p.Tabs),
 		Usage:    r.usageOf(ctx, m), Failures: failures, Boot: chart.BootTimeline(events, time.Now()), Tasks: tasks,
 	}
 	for _, warning := range m.GetStatus().GetWarnings() {
-		v.Warnings = append(v.Warnings, r.failureOn(m, warning).beside(p.Actions, p.Tabs))
+		v.Warnings = append(v.Warnings, r.failureOn(m, warning).omitCommandIfLinked(p.Actions, p.Tabs))
 	}
-	// The failure's evidence is folded beneath its cause.
+	// Steps of the stage "failure" are omitted, because the page shows that evidence in a collapsed section below the failure.
 	v.History = lists.Filter(why.GetSteps(), func(s *provisionrv1.ExplanationStep) bool { return s.GetStage() != "failure" })
 	p.Data = v
 	return cmp.Or(errWhy, errProofs, errEvents, errTasks)
@@ -112,7 +114,7 @@ func (r *request) tasksOf(ctx context.Context, m *provisionrv1.Machine) ([]task,
 	if !r.may(provisionrv1.WorkflowService_ListWorkflowRuns_FullMethodName, "") {
 		return nil, nil
 	}
-	runs, err := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Consistency: local})
+	runs, err := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Consistency: localRead})
 	var tasks []task
 	for _, run := range runs.GetRuns() {
 		for _, step := range slices.Backward(run.GetSteps()) {
@@ -127,11 +129,14 @@ func (r *request) tasksOf(ctx context.Context, m *provisionrv1.Machine) ([]task,
 }
 
 func machineResources(ctx context.Context, r *request, m *provisionrv1.Machine, p *page) error {
-	list, err := r.machines.ListResources(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: local})
+	list, err := r.machines.ListResources(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: localRead})
 	notable := func(s *provisionrv1.ResourceStatus) bool { return s.GetError() != "" || s.GetDiffers() || s.GetDrift() }
 	changed := func(s *provisionrv1.ResourceStatus) bool { return s.GetAt() != nil }
-	p.view, p.Data, p.Error = "resources", lists.FirstIf(lists.FirstIf(list.GetResources(), changed), notable), err
-	p.Refresh, p.Command = periodically(), command("plan --machines", m.GetSpec().GetPool())
+	p.view = "resources"
+	p.Data = lists.FirstIf(lists.FirstIf(list.GetResources(), changed), notable)
+	p.Error = err
+	p.Refresh = periodically()
+	p.Command = command("plan --machines", m.GetSpec().GetPool())
 	return nil
 }
 
@@ -140,7 +145,9 @@ func machineConsole(ctx context.Context, r *request, m *provisionrv1.Machine, p 
 	if errs.Is(err, errs.Denied) {
 		return err
 	}
-	p.view, p.Data, p.Error = "console", tail.GetConsole(), err
-	p.Refresh, p.Command = refresh{}, command("console", m.GetSpec().GetSlot())
+	p.view, p.Data = "console", tail.GetConsole()
+	p.Error = err
+	p.Refresh = refresh{}
+	p.Command = command("console", m.GetSpec().GetSlot())
 	return nil
 }

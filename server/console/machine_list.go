@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
+// machineParents returns the breadcrumbs of a machine's page.
 func machineParents(pool string) []link {
 	return []link{{Text: "Machines", URL: "/machines"}, {Text: pool, URL: "/pools/" + pool}}
 }
@@ -17,14 +18,14 @@ func machinesPage(ctx context.Context, r *request) (*page, error) {
 	type machine = *provisionrv1.Machine
 	phase := func(m machine) string { return format.Word(m.GetStatus().GetPhase()) }
 	address := func(m machine) netip.Addr {
-		parsed, _ := netip.ParseAddr(m.GetStatus().GetAddress()) // Machines without one come first.
+		parsed, _ := netip.ParseAddr(m.GetStatus().GetAddress()) // Machines without an address sort first.
 		return parsed
 	}
 	p := &page{Title: "Machines", Subtitle: "The machines of all pools"}
 	err := listing[machine]{
-		kind: "machines", fieldExample: "spec.pool=web", stateParameter: "phase", state: phase, finds: machineMatches,
+		kind: "machines", fieldExample: "spec.pool=web", stateParameter: "phase", state: phase, matchesSearch: machineMatches,
 		fetch: func(labels, fields string) ([]machine, error) {
-			request := &provisionrv1.ListMachinesRequest{LabelSelector: labels, FieldSelector: fields, Consistency: local}
+			request := &provisionrv1.ListMachinesRequest{LabelSelector: labels, FieldSelector: fields, Consistency: localRead}
 			list, err := r.machines.ListMachines(ctx, request)
 			return sortedBySlot(list.GetMachines()), err
 		},

@@ -15,7 +15,7 @@ import (
 
 type namesView struct {
 	Zones []*provisionrv1.Zone
-	// Served holds what the servers answer about each zone, by domain.
+	// Served maps each zone's domain to the serial and TTL that the DNS servers currently serve.
 	Served map[string]servedZone
 	Hosts  lists.Paged[hostNames]
 	Others lists.Paged[*provisionrv1.Record]
@@ -28,7 +28,7 @@ type servedZone struct {
 	TTL    uint32
 }
 
-// hostNames holds both directions of one address.
+// hostNames contains the forward and reverse DNS names of one address.
 type hostNames struct {
 	Address netip.Addr
 	// Forward are the names that resolve to the address, and Reverse is the name that it resolves to.
@@ -43,9 +43,9 @@ func namesPage(ctx context.Context, r *request) (*page, error) {
 	var zones *provisionrv1.ListZonesResponse
 	var errZones error
 	if r.seesCluster() {
-		zones, errZones = r.infra.ListZones(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
+		zones, errZones = r.infra.ListZones(ctx, &provisionrv1.ListInfraRequest{Consistency: localRead})
 	}
-	records, errRecords := r.infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Consistency: local})
+	records, errRecords := r.infra.ListRecords(ctx, &provisionrv1.ListRecordsRequest{Consistency: localRead})
 	v := namesView{Zones: zones.GetZones(), Served: map[string]servedZone{}, Query: r.FormValue("q")}
 	hosts, others := pairRecords(records.GetRecords())
 	for _, record := range others {
@@ -74,7 +74,8 @@ func pairRecords(records []*provisionrv1.Record) ([]hostNames, []*provisionrv1.R
 		switch record.GetType() {
 		case "A", "AAAA":
 			if address, err := netip.ParseAddr(record.GetData()); err == nil {
-				forward[address], paired[record] = append(forward[address], name), true
+				forward[address] = append(forward[address], name)
+				paired[record] = true
 			}
 		case "PTR":
 			// A classless zone (RFC 2317) has an extra label after the last octet.

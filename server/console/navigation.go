@@ -6,7 +6,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// navigation holds the sections that the caller may open. A phone shows those of daily work, and the groups behind a button.
+// navigation lists the sections that the caller may open. On a phone, only the Daily sections are visible, and the Groups are behind a
+// button.
 type navigation struct {
 	Daily  []link
 	Groups []sectionGroup
@@ -18,7 +19,7 @@ type sectionGroup struct {
 }
 
 func (r *request) navigation() navigation {
-	section := func(text, url, method string) []link { return r.offer(method, "", link{Text: text, URL: url}) }
+	section := func(text, url, method string) []link { return r.linksIfAllowed(method, "", link{Text: text, URL: url}) }
 	var secrets []link
 	if r.seesCluster() || r.may(provisionrv1.SecretService_PutSecret_FullMethodName, "") {
 		secrets = []link{{Text: "Secrets", URL: "/secrets"}}

@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/console/terminal"
 )
 
-// A run's page shows the end of each command's output: an equal share of maxOutput, but from minTail to maxTail. All are bytes.
+// The page of a workflow run shows the end of each command's output. Each command gets an equal share of maxOutput bytes, but at least
+// minTail and at most maxTail.
 const (
 	maxOutput = 512 << 10
 	minTail   = 256
@@ -22,11 +23,11 @@ const (
 // runOutput is the output on a run's page.
 type runOutput struct {
 	run string
-	// Follow is where a script gets the output of a run that has not ended.
+	// Follow is the URL from which the page's script streams new output. It is empty if the run has ended.
 	Follow string
 	Tail   uint64
 	Error  error
-	// spans are by terminal.
+	// spans maps the ID of a terminal, the output box of one machine in one step, to its styled text.
 	spans map[string][]terminal.Span
 }
 
@@ -37,13 +38,16 @@ type terminalView struct {
 
 // Of returns the terminal of a machine in a step.
 func (o runOutput) Of(step *provisionrv1.StepRun, m *provisionrv1.MachineRun) terminalView {
-	id, query := terminal.ID(step.GetName(), step.GetUndoes(), m.GetName()), url.Values{"step": {step.GetName()}, "machine": {m.GetName()}}
+	id := terminal.ID(step.GetName(), step.GetUndoes(), m.GetName())
+	query := url.Values{"step": {step.GetName()}, "machine": {m.GetName()}}
 	return terminalView{ID: id, Machine: m.GetName(), Download: "/runs/" + o.run + "/output.txt?" + query.Encode(), Spans: o.spans[id]}
 }
 
-// outputOf reads the output of the machines on a page. A refresh needs none, because the browser keeps and extends its terminals.
+// outputOf reads the output of the machines on a run's page. An automatic refresh skips the reading, because the browser keeps its
+// terminals and appends streamed output to them.
 func (r *request) outputOf(ctx context.Context, v *runView) runOutput {
-	o, commands := runOutput{run: nameOf(v.Run), spans: map[string][]terminal.Span{}}, 1
+	o := runOutput{run: nameOf(v.Run), spans: map[string][]terminal.Span{}}
+	commands := 1
 	for _, s := range v.Steps {
 		for _, m := range s.Parts.Rows {
 			o.spans[terminal.ID(s.GetName(), s.GetUndoes(), m.GetName())] = nil
@@ -86,7 +90,7 @@ func (c *console) readOutput(ctx context.Context, req *provisionrv1.GetWorkflowO
 	return err
 }
 
-// streamOutput serves a run's output, for as long as that takes.
+// streamOutput returns a handler that streams a run's output in the given format, without a timeout.
 func streamOutput(begin terminal.Format) rawHandler {
 	return func(ctx context.Context, w http.ResponseWriter, r *request) (err error) {
 		query := &provisionrv1.GetWorkflowOutputRequest{Name: r.name(), Step: r.FormValue("step"), Machine: r.FormValue("machine")}

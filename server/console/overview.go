@@ -12,10 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
-// maxCardCells bounds the machines that a pool's card draws one by one.
+// maxCardCells is the largest number of machines that a pool's card draws individually.
 const maxCardCells = 24
 
-// maxHolds bounds the held machines that the overview names.
+// maxHolds is the maximum number of machines on hold that the overview lists.
 const maxHolds = 10
 
 type overviewView struct {
@@ -35,7 +35,7 @@ type poolCard struct {
 }
 
 func overviewPage(ctx context.Context, r *request) (*page, error) {
-	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
+	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: localRead})
 	machines, errMachines := r.listMachines(ctx, "")
 	events, errEvents := r.listEvents(ctx, "", "")
 	concerns, errConcerns := r.clusterConcerns(ctx, events)
@@ -49,25 +49,25 @@ func overviewPage(ctx context.Context, r *request) (*page, error) {
 	held := lists.Filter(machines, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetHold() != nil })
 	var cards []poolCard
 	for _, pool := range pools.GetPools() {
-		own := byPool[nameOf(pool)]
+		members := byPool[nameOf(pool)]
 		rollout, err := r.openRollout(ctx, pool)
 		if err != nil {
 			return nil, err
 		}
-		concerns = append(concerns, poolConcerns(pool, rollout, own, time.Now())...)
+		concerns = append(concerns, poolConcerns(pool, rollout, members, time.Now())...)
 		status := pool.GetStatus()
-		card := poolCard{Pool: pool, Ready: findings.Ready(status), UpToDate: findings.UpToDate(status), Phases: chart.PhaseShares(own)}
-		if len(own) <= maxCardCells {
-			card.Cells = chart.Cells(pool, own)
+		card := poolCard{Pool: pool, Ready: findings.Ready(status), UpToDate: findings.UpToDate(status), Phases: chart.PhaseShares(members)}
+		if len(members) <= maxCardCells {
+			card.Cells = chart.Cells(pool, members)
 		}
 		cards = append(cards, card)
 	}
 	return &page{
 		view: "overview", Title: "Overview", Subtitle: text.Count(len(machines), "machine") + " in " + text.Count(len(cards), "pool"),
-		Command: command("get pools"), Refresh: onEvents(""), Actions: r.newPool(),
+		Command: command("get pools"), Refresh: onEvents(""), Actions: r.newPoolLink(),
 		Data: overviewView{
 			Concerns: lists.Paginate(r.URL, "concerns", r.describeConcerns(concerns)), Pools: lists.Paginate(r.URL, "page", cards),
-			Held: lists.Head(held, maxHolds), Create: r.newPool(),
+			Held: lists.Head(held, maxHolds), Create: r.newPoolLink(),
 			Readiness: chart.Readiness(machines, events, time.Now()), Events: lists.Reversed(events[max(0, len(events)-6):]),
 		},
 	}, nil

@@ -42,7 +42,7 @@ func (r restricted) Invoke(ctx context.Context, method string, req, resp any, _ 
 	return r.fixture.Invoke(ctx, method, req, resp)
 }
 
-func TestAPoolSaysWhatItIs(t *testing.T) {
+func TestPoolPageSummarisesTheSpec(t *testing.T) {
 	objects, err := spec.Parse("web.yaml", []byte(`{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web, labels: {team: shop}}, spec: {
   size: 1, os: {distribution: debian, release: "12"}, network: lan, hardware: {cpus: 2, memoryMib: 2048}, services: [{name: nginx}],
   firewall: {rules: [{name: http, ports: ["80", "443"], from: [any]}, {name: bad, ports: ["80"], from: [192.0.2.1], drop: true}]}}}`))
@@ -50,7 +50,7 @@ func TestAPoolSaysWhatItIs(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := newFixture(t)
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		if pool, ok := resp.(*provisionrv1.Pool); ok {
 			proto.Reset(pool)
 			proto.Merge(pool, objects[0].GetPool())
@@ -62,58 +62,60 @@ func TestAPoolSaysWhatItIs(t *testing.T) {
 		"debian 12", "2 CPUs · 2.0 GiB memory", "local on network lan", `<a href="/pools/web/logs?unit=nginx.service">`, "team=shop",
 		"80,443/tcp from any · 80/tcp dropped from 192.0.2.1 · ssh from any",
 	} {
-		expect(t, f.send("GET", "/pools/web"), http.StatusOK, want)
+		expectPage(t, f.send("GET", "/pools/web"), http.StatusOK, want)
 	}
 	manifest, _ := spec.Manifest(objects...)
-	equal(t, f.send("GET", "/pools/web/manifest.yaml").Body, string(manifest))
-	expect(t, f.send("GET", "/pools/web/manifest"), http.StatusOK, "\n  network: lan\n")
-	expect(t, f.send("GET", "/pools/web/manifest.yaml", "Cookie", ""), http.StatusUnauthorized, "sign in")
+	expectPrinted(t, f.send("GET", "/pools/web/manifest.yaml").Body, string(manifest))
+	expectPage(t, f.send("GET", "/pools/web/manifest"), http.StatusOK, "\n  network: lan\n")
+	expectPage(t, f.send("GET", "/pools/web/manifest.yaml", "Cookie", ""), http.StatusUnauthorized, "sign in")
 }
 
-func TestDifferencesLeadToTheirCommand(t *testing.T) {
+func TestVersionDifferencesLinkToTheirFix(t *testing.T) {
 	f := newFixture(t)
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		if pool, ok := resp.(*provisionrv1.Pool); ok {
 			pool.Status.Differences = []*provisionrv1.VersionDifference{{Subject: "packages", Command: "level them"}}
 		}
 		return nil
 	}
-	expect(t, f.send("GET", "/pools/web"), http.StatusOK, "/proofs#different-packages")
-	expect(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "<code>level them</code>")
+	expectPage(t, f.send("GET", "/pools/web"), http.StatusOK, "/proofs#different-packages")
+	expectPage(t, f.send("GET", "/pools/web/proofs"), http.StatusOK, "<code>level them</code>")
 }
 
-func TestASilentAgentDoesNotHoldUpItsPage(t *testing.T) {
+func TestUnresponsiveAgentDoesNotBlockTheMachinePage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		restrict(t, f, "web")
 		waits := map[provisionrv1.Phase]time.Duration{provisionrv1.Phase_PHASE_READY: usageTimeout, provisionrv1.Phase_PHASE_UNREACHABLE: 0}
 		for phase, want := range waits {
-			f.answer = func(_, resp any) error {
+			f.intercept = func(_, resp any) error {
 				if m, ok := resp.(*provisionrv1.Machine); ok {
 					m.Status.Phase = phase
 				}
 				return nil
 			}
 			start := time.Now()
-			expect(t, f.send("GET", "/machines/web-1"), http.StatusOK, "These are its last facts")
-			equal(t, time.Since(start), want.String())
+			expectPage(t, f.send("GET", "/machines/web-1"), http.StatusOK, "These are its last facts")
+			expectPrinted(t, time.Since(start), want.String())
 		}
 	})
 }
 
+// A user who may act on the failing pool gets a link to the logs and buttons for the actions. Other users get the CLI commands instead.
 func TestAFailureLeadsToItsLogsAndButtonsReplaceCommands(t *testing.T) {
 	failure := &provisionrv1.Failure{
 		Subject: "service/nginx.service", Cause: "db.service is down", Evidence: []string{"a"}, Command: "provisionr logs web-1 nginx",
 	}
 	f := newFixture(t)
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		switch resp := resp.(type) {
 		case *provisionrv1.Pool:
 			resp.Metadata.Name = "web"
 		case *provisionrv1.ListPoolsResponse:
 			resp.Pools[0].Metadata.Name = "web"
 		case *provisionrv1.Machine:
-			resp.Metadata.Name, resp.Spec.Pool, resp.Status.Failure, resp.Status.Phase = "web-1", "web", failure, provisionrv1.Phase_PHASE_UNREACHABLE
+			resp.Metadata.Name, resp.Spec.Pool = "web-1", "web"
+			resp.Status.Failure, resp.Status.Phase = failure, provisionrv1.Phase_PHASE_UNREACHABLE
 		case *provisionrv1.RolloutStatus:
 			resp.State, resp.Failure = "halted", findings.OnSlot("web-1", failure)
 			resp.Remedies = []*provisionrv1.Remedy{{Command: "provisionr rollout undo web"}, {Command: "provisionr rollout resume --all"}}
@@ -124,27 +126,28 @@ func TestAFailureLeadsToItsLogsAndButtonsReplaceCommands(t *testing.T) {
 		restrict(t, f, pool)
 		for _, path := range []string{"/", "/pools/web/rollout", "/machines/web-1"} {
 			body := f.send("GET", path).Body.String()
-			if strings.Contains(body, `href="/machines/web-1/logs?unit=nginx.service">Logs`) != allowed ||
-				strings.Contains(body, failure.Command) == allowed {
+			hasLink := strings.Contains(body, `href="/machines/web-1/logs?unit=nginx.service">Logs`)
+			hasCommand := strings.Contains(body, failure.Command)
+			if hasLink != allowed || hasCommand == allowed {
 				t.Errorf("%s for an operator of %s: want either the link (%t) or the command", path, pool, allowed)
 			}
 		}
 		rollout := f.send("GET", "/pools/web/rollout")
-		expect(t, rollout, http.StatusOK, "<li class=\"row\"><span class=\"command\"><code>provisionr rollout resume --all")
-		equal(t, strings.Contains(rollout.Body.String(), "provisionr rollout undo web") != allowed, "true")
-		equal(t, strings.Contains(rollout.Body.String(), "/pools/web/delete") == allowed, "true")
+		expectPage(t, rollout, http.StatusOK, "<li class=\"row\"><span class=\"command\"><code>provisionr rollout resume --all")
+		expectPrinted(t, strings.Contains(rollout.Body.String(), "provisionr rollout undo web") != allowed, "true")
+		expectPrinted(t, strings.Contains(rollout.Body.String(), "/pools/web/delete") == allowed, "true")
 	}
-	equal(t, logsPath("timer-tidy.timer"), "/logs?unit=timer-tidy.service")
-	equal(t, unitOf(&provisionrv1.Failure{Subject: "service/left"})+unitOf(&provisionrv1.Failure{Subject: "file//etc/a.service"}), "")
+	expectPrinted(t, logsPath("timer-tidy.timer"), "/logs?unit=timer-tidy.service")
+	expectPrinted(t, unitOf(&provisionrv1.Failure{Subject: "service/left"})+unitOf(&provisionrv1.Failure{Subject: "file//etc/a.service"}), "")
 }
 
 func TestASessionNamesItsCertificate(t *testing.T) {
 	f := newFixture(t)
-	f.answer = func(_, resp any) error {
+	f.intercept = func(_, resp any) error {
 		if list, ok := resp.(*provisionrv1.ListTokensResponse); ok {
 			list.Tokens[0].Session = &provisionrv1.SessionOrigin{Certificate: &provisionrv1.CertificateOrigin{Serial: "0123456789abcdef"}}
 		}
 		return nil
 	}
-	expect(t, f.send("GET", "/access"), http.StatusOK, "from certificate 01234567…<")
+	expectPage(t, f.send("GET", "/access"), http.StatusOK, "from certificate 01234567…<")
 }

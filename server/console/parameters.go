@@ -8,8 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The prefixes keep a workflow's parameters apart from the form's own fields. Secrets are entered on the second form, because the first
-// is sent in the URL.
+// These prefixes distinguish a workflow's parameters from the other fields of the forms that start it. Secret parameters are entered on
+// the second form, because the values of the first are sent in the URL.
 const parameterPrefix, secretPrefix = "p.", "s."
 
 // parameters returns the parameters of a form, without the secret ones.
@@ -25,7 +25,7 @@ func (r *request) fieldsWith(prefix string) map[string]string {
 	return values
 }
 
-// unixLines undoes what browsers do to a field: they send each newline as CRLF.
+// unixLines converts CRLF to LF, because browsers send every newline in a form field as CRLF.
 func unixLines(s string) string { return strings.ReplaceAll(s, "\r\n", "\n") }
 
 // parameterFields returns the fields for a workflow's plain parameters, and for its secret ones.
@@ -50,7 +50,7 @@ func parameterFields(spec *provisionrv1.WorkflowSpec, pools []string) (plain, se
 			f.Choices = pools
 		case p.GetType() == "number":
 			f.Type = "number"
-		case p.GetType() == "", p.GetType() == "text": // An input would join pasted lines.
+		case p.GetType() == "", p.GetType() == "text": // A one-line input would join pasted lines.
 			f.Type = "textarea"
 		}
 		plain = append(plain, f)

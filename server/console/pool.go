@@ -19,11 +19,12 @@ import (
 // maxCells bounds the grid of a pool's machines.
 const maxCells = 1000
 
+// poolParents returns the breadcrumbs of a page below a pool.
 func poolParents(pool string) []link {
 	return []link{{Text: "Pools", URL: "/pools"}, {Text: pool, URL: "/pools/" + pool}}
 }
 
-// poolTab returns a handler that builds the head of a pool's page, and lets fill add the rest.
+// poolTab returns the handler for one tab of a pool's page. It builds the title, tabs and actions, and calls fill to add the content.
 func poolTab(fill func(context.Context, *request, *provisionrv1.Pool, *page) error) handler {
 	return func(ctx context.Context, r *request) (*page, error) {
 		pool, err := r.getPool(ctx, r.name())
@@ -36,19 +37,19 @@ func poolTab(fill func(context.Context, *request, *provisionrv1.Pool, *page) err
 			Title: name, State: pool.GetStatus().GetState(), Parents: poolParents(name)[:1], Refresh: onEvents(name),
 			Subtitle: fmt.Sprintf("%s · generation %d", findings.Figures(pool), pool.GetMetadata().GetGeneration()),
 			Tabs: append(tabs(base, "Machines", "Manifest", "Rollout", "Proofs", "Revisions", "Charts", "Events"),
-				r.offer(provisionrv1.MachineService_Exec_FullMethodName, name, link{Text: "Logs", URL: base + "/logs"})...),
+				r.linksIfAllowed(provisionrv1.MachineService_Exec_FullMethodName, name, link{Text: "Logs", URL: base + "/logs"})...),
 			Actions: slices.Concat(
-				r.offer(provisionrv1.ManifestService_Apply_FullMethodName, name, link{Text: "Edit", URL: base + "/edit"}),
-				r.offer(provisionrv1.PoolService_ScalePool_FullMethodName, name, link{Text: "Scale", URL: base + "/scale"})),
+				r.linksIfAllowed(provisionrv1.ManifestService_Apply_FullMethodName, name, link{Text: "Edit", URL: base + "/edit"}),
+				r.linksIfAllowed(provisionrv1.PoolService_ScalePool_FullMethodName, name, link{Text: "Scale", URL: base + "/scale"})),
 			More: slices.Concat(
-				r.offer(provisionrv1.MachineService_Exec_FullMethodName, name, link{Text: "Run command", URL: base + "/exec"}),
-				r.offer(provisionrv1.PoolService_DeletePool_FullMethodName, name, link{Text: "Delete", URL: base + "/delete"})),
+				r.linksIfAllowed(provisionrv1.MachineService_Exec_FullMethodName, name, link{Text: "Run command", URL: base + "/exec"}),
+				r.linksIfAllowed(provisionrv1.PoolService_DeletePool_FullMethodName, name, link{Text: "Delete", URL: base + "/delete"})),
 		}
 		return p, fill(ctx, r, pool, p)
 	}
 }
 
-// tabs links the first tab to base, and the others to their names below it.
+// tabs returns the links of a tab bar. The first tab links to base, and a tab such as "Events" links to base + "/events".
 func tabs(base, first string, others ...string) []link {
 	links := []link{{Text: first, URL: base}}
 	for _, name := range others {
@@ -58,18 +59,18 @@ func tabs(base, first string, others ...string) []link {
 }
 
 func (r *request) getPool(ctx context.Context, name string) (*provisionrv1.Pool, error) {
-	return r.pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: local})
+	return r.pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: localRead})
 }
 
 func (r *request) listMachines(ctx context.Context, pool string) ([]*provisionrv1.Machine, error) {
-	list, err := r.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool, Consistency: local})
+	list, err := r.machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool, Consistency: localRead})
 	return sortedBySlot(list.GetMachines()), err
 }
 
 type poolView struct {
 	Pool         *provisionrv1.Pool
 	Concerns     []concernView
-	Summary      []aspect
+	Summary      []summaryRow
 	Rollout      *rolloutView
 	Phases       []chart.PhaseShare
 	Cells        []chart.Cell
@@ -88,13 +89,14 @@ func poolMachines(ctx context.Context, r *request, pool *provisionrv1.Pool, p *p
 	if rollout != nil {
 		v.Rollout = r.describeRollout(pool, rollout, p)
 		if slices.ContainsFunc(concerns, func(c attention.Concern) bool { return c.Shows(rollout.GetFailure()) }) {
-			v.Rollout.Failure = nil // The page need not repeat it.
+			v.Rollout.Failure = nil // A concern already shows this failure.
 		}
 	}
 	machines = lists.Filter(machines, func(m *provisionrv1.Machine) bool {
 		return lists.InState(format.Word(m.GetStatus().GetPhase()), v.Phase) && machineMatches(v.Query, m)
 	})
-	v.Cells, v.Machines = chart.Cells(pool, lists.Head(machines, maxCells)), lists.Paginate(r.URL, "page", machines)
+	v.Cells = chart.Cells(pool, lists.Head(machines, maxCells))
+	v.Machines = lists.Paginate(r.URL, "page", machines)
 	p.view, p.Data, p.Command = "pool", v, command("describe pool", nameOf(pool))
 	return cmp.Or(errMachines, errRollout)
 }

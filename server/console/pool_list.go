@@ -14,14 +14,14 @@ import (
 func poolsPage(ctx context.Context, r *request) (*page, error) {
 	type pool = *provisionrv1.Pool
 	state := func(p pool) string { return p.GetStatus().GetState() }
-	p := &page{Title: "Pools", Subtitle: "Groups of identical machines", Actions: r.newPool()}
+	p := &page{Title: "Pools", Subtitle: "Groups of identical machines", Actions: r.newPoolLink()}
 	err := listing[pool]{
 		kind: "pools", fieldExample: "spec.os.distribution=debian", stateParameter: "state", state: state,
 		fetch: func(labels, fields string) ([]pool, error) {
-			list, err := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{LabelSelector: labels, FieldSelector: fields, Consistency: local})
+			list, err := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{LabelSelector: labels, FieldSelector: fields, Consistency: localRead})
 			return list.GetPools(), err
 		},
-		finds: func(query string, p pool) bool {
+		matchesSearch: func(query string, p pool) bool {
 			return lists.Matches(query, nameOf(p), systemName(p), providerNames(p))
 		},
 		columns: []lists.Column[pool]{
@@ -38,8 +38,8 @@ func poolsPage(ctx context.Context, r *request) (*page, error) {
 	return p, err
 }
 
-// newPool offers to create a pool.
-func (r *request) newPool() []link {
+// newPoolLink returns the "New pool" link, or nil if the caller may not create pools.
+func (r *request) newPoolLink() []link {
 	if r.mayApply("") != nil {
 		return nil
 	}

@@ -19,35 +19,35 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxItems bounds each entry of a pool's summary. The manifest has the rest.
+// maxItems limits the items in each row of a pool's summary. A link to the manifest replaces the rest.
 const maxItems = 8
 
-// An aspect is one entry of a pool's summary. Its items need not have a URL.
-type aspect struct {
+// A summaryRow is one row of a pool's summary, such as "Hardware". Items without a URL are shown as plain text.
+type summaryRow struct {
 	Name  string
 	Items []link
 }
 
-// summarise says what a pool is.
-func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
+// summarise returns an overview of a pool's spec: its system, hardware, providers, services, ports and labels.
+func (r *request) summarise(pool *provisionrv1.Pool) []summaryRow {
 	s, base := pool.GetSpec(), "/pools/"+nameOf(pool)
-	var aspects []aspect
-	add := func(name, otherwise string, items []link) {
+	var rows []summaryRow
+	add := func(name, ifEmpty string, items []link) {
 		if more := len(items) - maxItems; more > 1 {
 			items = append(items[:maxItems], link{Text: fmt.Sprintf("and %d more", more), URL: base + "/manifest"})
 		}
 		if len(items) == 0 {
-			items = unlinked(otherwise)
+			items = unlinked(ifEmpty)
 		}
-		aspects = append(aspects, aspect{name, items})
+		rows = append(rows, summaryRow{name, items})
 	}
-	mayRead := r.may(provisionrv1.MachineService_Exec_FullMethodName, nameOf(pool))
+	mayReadLogs := r.may(provisionrv1.MachineService_Exec_FullMethodName, nameOf(pool))
 	var services, labels []link
 	for _, service := range s.GetServices() {
 		item := link{Text: service.GetName()}
 		if service.GetState() == "stopped" {
 			item.Text += " (stopped)"
-		} else if unit := spec.UnitName(item.Text); !strings.Contains(unit, "@.") && mayRead {
+		} else if unit := spec.UnitName(item.Text); !strings.Contains(unit, "@.") && mayReadLogs {
 			item.URL = base + logsPath(unit)
 		}
 		services = append(services, item)
@@ -68,10 +68,10 @@ func (r *request) summarise(pool *provisionrv1.Pool) []aspect {
 	add("Services", "none", services)
 	add("Ports", "", unlinked(portsOf(s.GetFirewall())...))
 	add("Labels", "none", labels)
-	return aspects
+	return rows
 }
 
-// unlinked makes items of the texts that are not empty.
+// unlinked returns an item without a URL for each non-empty text.
 func unlinked(texts ...string) (items []link) {
 	for _, t := range texts {
 		if t != "" {

@@ -13,10 +13,12 @@ import (
 // maxResults bounds the cells on one page of the matrix, so a wide one has fewer rows.
 const maxResults = 1200
 
+// matrixView is a table of a pool's proofs. It has a row for each machine, and a column for each assumption that is checked on the
+// machines.
 type matrixView struct {
 	Assumptions []string
 	Totals      findings.Totals
-	// Objection is what speaks against the pool as a whole.
+	// Objection is the reason why the pool as a whole fails verification, if any.
 	Objection   string
 	Gaps        []findings.Gap
 	Machines    lists.Paged[matrixRow]
@@ -27,17 +29,17 @@ type matrixRow struct {
 	*provisionrv1.Machine
 	// Results has one entry for each assumption.
 	Results []resultCell
-	// Objection is set if something speaks against the machine although its results hold.
+	// Objection is set if the machine fails verification although all its proofs pass.
 	Objection *provisionrv1.Failure
 	fails     bool
 }
 
-// A resultCell is put together here, because that takes a template several times as long.
+// A resultCell is one cell of the matrix. Its strings are built in Go, because a template takes several times as long.
 type resultCell struct{ Class, URL, Title string }
 
-// sheetOf returns the proofs about the machine with an ID or, if that is empty, about the whole pool.
+// sheetOf returns the proofs about the machine with the given ID or, if the ID is empty, about the whole pool.
 func (r *request) sheetOf(ctx context.Context, pool *provisionrv1.Pool, machine string) (findings.Sheet, error) {
-	list, err := r.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: nameOf(pool), Machine: machine, Consistency: local})
+	list, err := r.pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: nameOf(pool), Machine: machine, Consistency: localRead})
 	return findings.NewSheet(pool, list), err
 }
 
@@ -58,11 +60,16 @@ func newMatrix(u *url.URL, sheet findings.Sheet) matrixView {
 		rows = append(rows, row)
 	}
 	rows = lists.FirstIf(rows, func(row matrixRow) bool { return row.fails || row.Objection != nil })
-	shown := lists.PaginateBy(min(lists.PageSize, max(1, maxResults/max(1, len(sheet.Assumptions)))), u, "page", rows)
+	rowsThatFit := max(1, maxResults/max(1, len(sheet.Assumptions)))
+	shown := lists.PaginateBy(min(lists.PageSize, rowsThatFit), u, "page", rows)
 	for i, row := range shown.Rows {
 		for _, assumption := range sheet.Assumptions {
-			result, evidence := sheet.Result(row.Machine, assumption).String(), "/machines/"+nameOf(row)+"/proofs#proof-"+url.PathEscape(assumption)
-			shown.Rows[i].Results = append(shown.Rows[i].Results, resultCell{format.Tone(result) + " " + result, evidence, assumption + ": " + result})
+			result := sheet.Result(row.Machine, assumption).String()
+			shown.Rows[i].Results = append(shown.Rows[i].Results, resultCell{
+				Class: format.Tone(result) + " " + result,
+				URL:   "/machines/" + nameOf(row) + "/proofs#proof-" + url.PathEscape(assumption),
+				Title: assumption + ": " + result,
+			})
 		}
 	}
 	return matrixView{
@@ -87,9 +94,9 @@ type observation struct {
 
 func (e evidence) failed() bool { return e.Result == findings.Failed }
 
-// evidenceOf returns the proofs about a machine, failures first. If only is the machine's ID, it spares reading the whole pool, and
-// leaves out the assumptions of which it has no proof yet.
-func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine, only string) ([]evidence, error) {
+// evidenceOf returns the proofs about a machine, failures first. If onlyID is empty, it reads the whole pool's proofs. Passing the
+// machine's ID is cheaper, but omits the assumptions for which the machine has no proof yet.
+func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine, onlyID string) ([]evidence, error) {
 	if findings.Leaves(m) {
 		return nil, nil // Its pool may be gone too.
 	}
@@ -97,7 +104,7 @@ func (r *request) evidenceOf(ctx context.Context, m *provisionrv1.Machine, only 
 	if err != nil {
 		return nil, err
 	}
-	sheet, err := r.sheetOf(ctx, pool, only)
+	sheet, err := r.sheetOf(ctx, pool, onlyID)
 	var all []evidence
 	for _, assumption := range sheet.Assumptions {
 		e := evidence{Assumption: assumption, Result: sheet.Result(m, assumption)}

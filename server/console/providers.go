@@ -36,18 +36,18 @@ type poolShare struct {
 	Machines uint32
 }
 
-// providersPage shows what the cluster has recorded about each provider, and asks none of them. Those in trouble come first.
+// providersPage shows what the cluster has recorded about each provider, without calling the providers. Unhealthy providers come first.
 func providersPage(ctx context.Context, r *request) (*page, error) {
-	providers, errProviders := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
-	networks, errNetworks := r.infra.ListNetworks(ctx, &provisionrv1.ListInfraRequest{Consistency: local})
-	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
+	providers, errProviders := r.infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: localRead})
+	networks, errNetworks := r.infra.ListNetworks(ctx, &provisionrv1.ListInfraRequest{Consistency: localRead})
+	pools, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: localRead})
 	machines, errMachines := r.listMachines(ctx, "")
 	machinesAt := map[string][]*provisionrv1.Machine{}
 	for _, m := range machines {
 		machinesAt[m.GetSpec().GetProvider()] = append(machinesAt[m.GetSpec().GetProvider()], m)
 	}
 	sharesAt := poolShares(pools.GetPools())
-	recorded := !r.leaderless && r.info.GetCluster().GetFeatureLevel() >= levelOutages
+	outagesRecorded := !r.leaderless && r.info.GetCluster().GetFeatureLevel() >= levelOutages
 	var cards []providerCard
 	for _, p := range providers.GetProviders() {
 		name := nameOf(p)
@@ -55,7 +55,7 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 			Provider: p, Type: spec.ProviderKind(p), Region: spec.Region(p), Owner: spec.Owner(p),
 			Networks: lists.Filter(networks.GetNetworks(), func(n *provisionrv1.Network) bool { return n.GetSpec().GetProvider() == name }),
 			Pools:    sharesAt[name], Phases: chart.PhaseShares(machinesAt[name]), MachinesURL: "/machines?fields=" + url.QueryEscape("spec.provider="+name),
-			Links: r.offer(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Ledger", URL: "/ledger#provider-" + name}),
+			Links: r.linksIfAllowed(provisionrv1.InfraService_AuditProvider_FullMethodName, "", link{Text: "Ledger", URL: "/ledger#provider-" + name}),
 		}
 		if i := slices.IndexFunc(machinesAt[name], launchIsBlocked); i >= 0 {
 			card.Blocked = machinesAt[name][i]
@@ -63,7 +63,7 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 		if other := p.GetStatus().GetOtherAccount(); other != "" {
 			card.WrongAccount = findings.WrongAccount(p, other)
 		}
-		card.Health = card.health(recorded)
+		card.Health = card.health(outagesRecorded)
 		cards = append(cards, card)
 	}
 	slices.SortStableFunc(cards, func(a, b providerCard) int { return format.WorstFirst(a.Health, b.Health) })
@@ -73,8 +73,9 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 	}, cmp.Or(errProviders, errNetworks, errPools, errMachines)
 }
 
-// health takes whether a leader would have recorded an outage.
-func (c providerCard) health(recorded bool) string {
+// health returns the provider's state for display. If outagesRecorded is false, an outage would have gone unrecorded, so a provider
+// without known problems is "unknown" and not "ok".
+func (c providerCard) health(outagesRecorded bool) string {
 	switch {
 	case c.WrongAccount != nil:
 		return "failing"
@@ -82,7 +83,7 @@ func (c providerCard) health(recorded bool) string {
 		return "unreachable"
 	case c.Blocked != nil:
 		return "blocked"
-	case !recorded:
+	case !outagesRecorded:
 		return "unknown"
 	}
 	return "ok"

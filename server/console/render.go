@@ -36,12 +36,12 @@ type page struct {
 	Title, Subtitle string
 	// State is shown as a badge beside the title.
 	State string
-	// Parents lead from a section of the navigation to this page.
+	// Parents are the breadcrumbs from a section of the navigation to this page.
 	Parents       []link
 	Tabs, Actions []link
 	// More are the actions that are rarely needed, in a menu.
 	More []link
-	// Command shows or does the same in a terminal.
+	// Command is the equivalent CLI command.
 	Command string
 	// Notice reports a success, and Error a failure.
 	Notice  string
@@ -55,7 +55,7 @@ type link struct {
 	Primary   bool
 }
 
-// frame is what surrounds the page for a caller who is signed in.
+// frame contains the data for the header and navigation that surround a signed-in user's pages.
 type frame struct {
 	Cluster    *provisionrv1.GetClusterResponse
 	Leaderless bool
@@ -118,7 +118,7 @@ func (c *console) render(w http.ResponseWriter, r *http.Request, p *page, f *fra
 	if len(p.Parents) > 0 {
 		d.Section = p.Parents[0].URL
 	}
-	// A refresh in another tab must not take the notice.
+	// An automatic refresh in another tab must not consume the notice.
 	if notice := cookie(r, noticeCookie); notice != "" && !isRefresh(r) {
 		p.Notice = notice
 		clearCookie(w, r, noticeCookie)

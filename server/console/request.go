@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// local is the consistency of a page's reads. One read through the leader precedes them, in [request.synchronise].
-	local = provisionrv1.Consistency_CONSISTENCY_STALE
+	// localRead makes an API call read this server's own state. That state is current, because each page request begins with one read
+	// through the leader, in [request.synchronise].
+	localRead = provisionrv1.Consistency_CONSISTENCY_STALE
 	// leaderTimeout is how long a page waits for the leader before it shows this server's own state.
 	leaderTimeout = 3 * time.Second
 	// pageTimeout bounds all calls of one request.
@@ -28,7 +29,7 @@ const (
 // A handler builds a page.
 type handler func(context.Context, *request) (*page, error)
 
-// request is a request of a caller who is signed in.
+// request is an HTTP request from a signed-in user.
 type request struct {
 	*console
 	*http.Request
@@ -49,7 +50,7 @@ func (c *console) serve(build handler) http.HandlerFunc {
 		ctx, cancel := context.WithTimeout(auth.NewContext(req.Context(), session), pageTimeout)
 		defer cancel()
 		if address, err := netip.ParseAddrPort(req.RemoteAddr); err == nil {
-			ctx = peer.NewContext(ctx, &peer.Peer{Addr: net.TCPAddrFromAddrPort(address)}) // Approvals record it.
+			ctx = peer.NewContext(ctx, &peer.Peer{Addr: net.TCPAddrFromAddrPort(address)}) // Approvals record the client's address.
 		}
 		r := &request{console: c, Request: req, session: session}
 		var p *page
@@ -93,13 +94,14 @@ func (c *console) serveRaw(answer rawHandler) http.HandlerFunc {
 	}
 }
 
-// synchronise lets this server catch up with the leader. Without one it carries on, because people need the console most in an outage.
+// synchronise fetches r.info through the leader, which makes this server catch up with it. If no leader responds, it uses the local
+// state, because users need the console most during an outage.
 func (r *request) synchronise(ctx context.Context) (err error) {
 	limited, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	r.info, err = r.cluster.GetCluster(limited, &provisionrv1.GetClusterRequest{})
 	if r.leaderless = errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Timeout); r.leaderless {
-		r.info, err = r.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: local})
+		r.info, err = r.cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: localRead})
 	}
 	return err
 }
@@ -135,8 +137,8 @@ func (r *request) optionalNumber(field string) (uint64, error) {
 // may reports whether the caller may call a method on a pool or, if pool is empty, on the whole cluster.
 func (r *request) may(method, pool string) bool { return r.Door.May(r.session, method, pool) }
 
-// offer returns the links if the caller may call the method that they lead to.
-func (r *request) offer(method, pool string, links ...link) []link {
+// linksIfAllowed returns the links if the caller may call the API method behind them, and otherwise nil.
+func (r *request) linksIfAllowed(method, pool string, links ...link) []link {
 	if !r.may(method, pool) {
 		return nil
 	}

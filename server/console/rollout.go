@@ -13,15 +13,16 @@ import (
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
-// maxWaves bounds the waves that are drawn. The last one stands for all the rest.
+// maxWaves is the maximum number of waves that are drawn. A wave is a group of machines that receive a new generation of the pool's
+// spec together. The last drawn wave includes all later ones.
 const maxWaves = 8
 
 type rolloutView struct {
 	Status  *provisionrv1.RolloutStatus
 	Failure *failureView
-	// Previous is set if the generation before this one was never proven.
+	// Previous is set if the preceding generation was rolled back or superseded before it was proven.
 	Previous *ending
-	// Enough is set if the pool is done although its rollout goes on for the machines that minSize excuses.
+	// Enough is set if the pool counts as done because it has reached its minSize, although the rollout continues on other machines.
 	Enough   bool
 	Waves    []wave
 	Actions  []link
@@ -44,7 +45,7 @@ type rolloutRow struct {
 }
 
 func (r *request) getRollout(ctx context.Context, pool string) (*provisionrv1.RolloutStatus, error) {
-	return r.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: pool, Consistency: local})
+	return r.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: pool, Consistency: localRead})
 }
 
 // ending says how a generation was rolled back or superseded.
@@ -53,12 +54,12 @@ type ending struct {
 	Failure *failureView
 }
 
-// endingOf returns nil unless a generation has ended in one of these ways.
+// endingOf describes how a generation was rolled back or superseded. It returns nil if neither happened.
 func (r *request) endingOf(ctx context.Context, pool string, generation uint64) (*ending, error) {
 	if generation == 0 {
 		return nil, nil
 	}
-	status, err := r.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: pool, Generation: generation, Consistency: local})
+	status, err := r.rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: pool, Generation: generation, Consistency: localRead})
 	if errs.Is(err, errs.NotFound) {
 		return nil, nil
 	}
@@ -69,16 +70,20 @@ func (r *request) endingOf(ctx context.Context, pool string, generation uint64) 
 	return nil, err
 }
 
-// openRollout returns a pool's rollout, or nil if none is under way or stopped.
+// openRollout returns a pool's rollout if it is in progress or stopped, and otherwise nil.
 func (r *request) openRollout(ctx context.Context, pool *provisionrv1.Pool) (*provisionrv1.RolloutStatus, error) {
-	// GetRollout reads all events, which an overview of many idle pools should not pay for.
+	// Settled pools skip GetRollout, because it reads all events, which would slow down an overview of many idle pools.
 	if findings.Settled(pool.GetStatus()) && pool.GetRollout().GetPaused() == "" {
 		return nil, nil
 	}
 	status, err := r.getRollout(ctx, nameOf(pool))
-	// A pool that is unsettled with a proven generation is being repaired, unless it still has the old machines of a change.
-	repair := status.GetProven() == status.GetGeneration() && pool.GetStatus().GetMachines() <= pool.GetSpec().GetSize()
-	if errs.Is(err, errs.NotFound) || err == nil && repair && !attention.Stopped(status) {
+	if errs.Is(err, errs.NotFound) {
+		return nil, nil
+	}
+	// If an unsettled pool's generation is already proven, the pool is only being repaired, unless it still has the old machines
+	// that a change replaced.
+	onlyRepairing := status.GetProven() == status.GetGeneration() && pool.GetStatus().GetMachines() <= pool.GetSpec().GetSize()
+	if err == nil && onlyRepairing && !attention.Stopped(status) {
 		return nil, nil
 	}
 	return status, err
@@ -97,9 +102,9 @@ func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.
 		Status: status, Interrupts: map[string]int{},
 		Failure: r.describeFailure(nameOf(pool), status.GetFailure().GetSlot(), status.GetFailure()),
 		Waves:   waves(pool.GetSpec().GetRollout().GetWaves(), int(status.GetSize()), int(status.GetDone()), status.GetState() == "halted"),
-		Actions: r.offer(provisionrv1.RolloutService_PauseRollout_FullMethodName, nameOf(pool), actions...),
+		Actions: r.linksIfAllowed(provisionrv1.RolloutService_PauseRollout_FullMethodName, nameOf(pool), actions...),
 	}
-	v.Failure = v.Failure.beside(v.Actions, p.Tabs)
+	v.Failure = v.Failure.omitCommandIfLinked(v.Actions, p.Tabs)
 	v.Remedies = withoutButtons(status.GetRemedies(), v.Actions, p.Actions, p.Tabs)
 	for _, m := range status.GetMachines() {
 		if m.GetState() == "turn" || m.GetState() == "waiting" {
@@ -109,8 +114,8 @@ func (r *request) describeRollout(pool *provisionrv1.Pool, status *provisionrv1.
 	return v
 }
 
-// waves distributes the machines that are done over the waves of a policy. A halted rollout has failed in the first wave that is
-// not done, or else in the last.
+// waves returns the progress of each wave of a policy, given the pool's size and the number of machines that are done. If the rollout
+// is halted, the first unfinished wave is marked as failed, or the last wave if all are finished.
 func waves(policy []string, size, done int, halted bool) []wave {
 	var all []wave
 	for from := 0; from < size; {
@@ -118,7 +123,8 @@ func waves(policy []string, size, done int, halted bool) []wave {
 		if len(all) == maxWaves-1 && to < size {
 			name, to = "Later waves", size
 		}
-		all = append(all, wave{name, max(0, min(done, to)-from), to - from, halted && from <= done && (done < to || to == size)})
+		isCurrent := from <= done && (done < to || to == size)
+		all = append(all, wave{Name: name, Done: max(0, min(done, to)-from), Size: to - from, Failed: halted && isCurrent})
 		from = to
 	}
 	return all
@@ -129,7 +135,7 @@ func (r *request) generationDiff(ctx context.Context, pool string, generation ui
 	if generation <= 1 {
 		return nil, nil
 	}
-	diff, err := r.rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: pool, To: generation, Consistency: local})
+	diff, err := r.rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: pool, To: generation, Consistency: localRead})
 	if errs.Is(err, errs.NotFound) {
 		return nil, nil
 	}
@@ -142,14 +148,14 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 		return err
 	}
 	v := r.describeRollout(pool, status, p)
-	// Someone who watches this page must not take the success of a rollback for that of their change.
+	// Show how the previous generation ended, so that a user does not mistake a successful rollback for the success of their change.
 	if previous := status.GetGeneration() - 1; previous != status.GetProven() {
 		if v.Previous, err = r.endingOf(ctx, nameOf(pool), previous); err != nil {
 			return err
 		}
 	}
-	present := pool.GetMetadata().GetGeneration() == status.GetGeneration()
-	v.Enough = present && findings.Settled(pool.GetStatus()) && findings.UpToDate(pool.GetStatus()) < pool.GetSpec().GetSize()
+	isLatest := pool.GetMetadata().GetGeneration() == status.GetGeneration()
+	v.Enough = isLatest && findings.Settled(pool.GetStatus()) && findings.UpToDate(pool.GetStatus()) < pool.GetSpec().GetSize()
 	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
 	var rows []rolloutRow
 	for _, m := range lists.FirstIf(status.GetMachines(), active) {
@@ -175,14 +181,14 @@ func poolRevisions(ctx context.Context, r *request, pool *provisionrv1.Pool, p *
 	if err != nil {
 		return err
 	}
-	list, err := r.rollouts.ListRevisions(ctx, &provisionrv1.ListRevisionsRequest{Pool: name, Consistency: local})
+	list, err := r.rollouts.ListRevisions(ctx, &provisionrv1.ListRevisionsRequest{Pool: name, Consistency: localRead})
 	if err != nil {
 		return err
 	}
 	v := revisionsView{Revisions: lists.Paginate(r.URL, "page", list.GetRevisions()), Selected: cmp.Or(selected, current)}
 	if v.Selected < current {
 		back := link{Text: "Return to this generation", URL: fmt.Sprintf("/pools/%s/undo?to=%d", name, v.Selected)}
-		v.Actions = r.offer(provisionrv1.RolloutService_UndoRollout_FullMethodName, name, back)
+		v.Actions = r.linksIfAllowed(provisionrv1.RolloutService_UndoRollout_FullMethodName, name, back)
 	}
 	if v.Ending, err = r.endingOf(ctx, name, v.Selected); err != nil {
 		return err

@@ -28,7 +28,7 @@ func pages() map[string]handler {
 		"/machines/{name}/console":   machineTab(machineConsole),
 		"/machines/{name}/events":    machineTab(machineEvents),
 		"/machines/{name}/logs":      machineTab(machineLogs),
-		"/machines/{name}/exec":      execPage(machineAlone),
+		"/machines/{name}/exec":      execPage(singleMachine),
 		"/updates":                   updatesPage,
 		"/workflows":                 workflowsPage,
 		"/workflows/{name}":          workflowPage,
@@ -54,7 +54,7 @@ func actions() map[string]action {
 		"/pools/{name}/undo":            {proposeUndo, undoRollout},
 		"/pools/{name}/delete":          {proposeDelete, deletePool},
 		"/machines/{name}/replace":      {proposeReplace, replaceMachine},
-		"/machines/{name}/keep":         {proposeKeep, keepMachine},
+		"/machines/{name}/keep":         {proposeCancelReplacement, cancelReplacement},
 		"/machines/{name}/drain":        {proposeDrain, drainMachine},
 		"/machines/{name}/hold":         {proposeHold, holdMachine},
 		"/machines/{name}/release":      {proposeRelease, releaseMachine},
@@ -88,9 +88,9 @@ func (c *console) routes() http.Handler {
 	mux.HandleFunc("GET /runs/{name}/output.txt", c.serveRaw(streamOutput(terminal.Download)))
 	mux.HandleFunc("GET /runs/{name}/output.jsonl", c.serveRaw(streamOutput(terminal.Follow)))
 	mux.HandleFunc("GET /pools/{name}/logs.jsonl", c.serveRaw(followLogs(machinesOfPool)))
-	mux.HandleFunc("GET /machines/{name}/logs.jsonl", c.serveRaw(followLogs(machineAlone)))
+	mux.HandleFunc("GET /machines/{name}/logs.jsonl", c.serveRaw(followLogs(singleMachine)))
 	mux.Handle("POST /pools/{name}/exec", c.serve(execPage(machinesOfPool)))
-	mux.Handle("POST /machines/{name}/exec", c.serve(execPage(machineAlone)))
+	mux.Handle("POST /machines/{name}/exec", c.serve(execPage(singleMachine)))
 	c.editorRoutes(mux)
 	mux.HandleFunc("GET /changes", c.waitForChange)
 	mux.HandleFunc("POST /preferences", setPreferences)

@@ -20,7 +20,7 @@ type runView struct {
 	Steps  []stepView
 	// Ahead are the steps that have not begun.
 	Ahead []*provisionrv1.WorkflowStep
-	// Only names the machine that is shown. Empty means all.
+	// Only restricts the page to the machine with this name. If it is empty, all machines are shown.
 	Only       string
 	SeesOutput bool
 	Output     runOutput
@@ -34,7 +34,7 @@ type stepView struct {
 }
 
 func (r *request) getRun(ctx context.Context) (*provisionrv1.WorkflowRun, error) {
-	req := &provisionrv1.GetWorkflowRunRequest{Name: r.name(), Wait: durationpb.New(0), Consistency: local, OmitOutput: true}
+	req := &provisionrv1.GetWorkflowRunRequest{Name: r.name(), Wait: durationpb.New(0), Consistency: localRead, OmitOutput: true}
 	return r.workflows.GetWorkflowRun(ctx, req)
 }
 

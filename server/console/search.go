@@ -19,14 +19,15 @@ type searchView struct {
 
 func machineMatches(query string, m *provisionrv1.Machine) bool {
 	s := m.GetStatus()
-	// IDs are random, so a part of one would match by chance.
-	return lists.Matches(query, m.GetSpec().GetFqdn(), s.GetAddress(), s.GetAddress6(), s.GetVpnAddress()) || query == nameOf(m) || query == s.GetProviderId()
+	// IDs must match exactly. They are random, so a substring would match by chance.
+	matchesID := query == nameOf(m) || query == s.GetProviderId()
+	return matchesID || lists.Matches(query, m.GetSpec().GetFqdn(), s.GetAddress(), s.GetAddress6(), s.GetVpnAddress())
 }
 
 // searchPage finds pools, machines and workflows, and goes straight to an exact or single match.
 func searchPage(ctx context.Context, r *request) (*page, error) {
 	query := strings.TrimSpace(r.FormValue("q"))
-	list, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: local})
+	list, errPools := r.pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: localRead})
 	machines, errMachines := r.listMachines(ctx, "")
 	if err := cmp.Or(errPools, errMachines); err != nil {
 		return nil, err
@@ -52,7 +53,7 @@ func (r *request) findWorkflows(ctx context.Context, query string) (found []link
 	if !r.may(provisionrv1.WorkflowService_ListWorkflows_FullMethodName, "") {
 		return nil, nil
 	}
-	list, err := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: local})
+	list, err := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: localRead})
 	for _, info := range list.GetWorkflows() {
 		if name := nameOf(info.GetWorkflow()); lists.Matches(query, name) {
 			found = append(found, workflowLink(name))

@@ -14,15 +14,15 @@ type secretsView struct {
 	MaySet  bool
 }
 
-// secretsPage lists secrets and what uses them. Those of which an earlier value is still in use come first.
+// secretsPage lists the secrets and the objects that use them. Secrets with an earlier value that is still in use come first.
 func secretsPage(ctx context.Context, r *request) (*page, error) {
-	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: local})
+	list, err := r.secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{Consistency: localRead})
 	query := r.FormValue("q")
 	secrets := lists.Filter(list.GetSecrets(), func(s *provisionrv1.SecretInfo) bool {
 		return lists.Matches(query, nameOf(s)) || lists.Matches(query, slices.Concat(s.GetPools(), s.GetWorkflows(), s.GetZones())...)
 	})
 	secrets = lists.FirstIf(secrets, func(s *provisionrv1.SecretInfo) bool { return len(s.GetEarlier()) > 0 })
-	set := r.offer(provisionrv1.SecretService_PutSecret_FullMethodName, "", link{Text: "Set a secret", URL: "/secrets/set", Primary: true})
+	set := r.linksIfAllowed(provisionrv1.SecretService_PutSecret_FullMethodName, "", link{Text: "Set a secret", URL: "/secrets/set", Primary: true})
 	return &page{
 		view: "secrets", Title: "Secrets", Subtitle: "What manifests refer to by name. Values are never shown", Actions: set,
 		Command: command("get secrets"), Refresh: periodically(), Data: secretsView{query, lists.Paginate(r.URL, "page", secrets), set != nil},

@@ -14,7 +14,7 @@ import (
 
 const (
 	callbackPath = "/oidc/callback"
-	// attemptLife is how long a person may stay at the issuer.
+	// attemptLife is how long a user has to complete a sign-in at the OpenID Connect issuer.
 	attemptLife = 10 * time.Minute
 	// sessionTimeout bounds the wait for the cluster when a session begins or ends.
 	sessionTimeout = 10 * time.Second
@@ -69,7 +69,8 @@ func (c *console) signInWithToken(w http.ResponseWriter, r *http.Request) {
 	session, err := c.Sessions.WithToken(ctx, token, r.RemoteAddr)
 	switch errs.KindOf(err) {
 	case errs.Unavailable, errs.Timeout, errs.Unsupported:
-		// No session can be stored without a quorum or during an upgrade. The token stands in for it, and each request checks it.
+		// A session cannot be stored without a quorum or during an upgrade. The cookie then contains the token itself, which every
+		// request validates.
 		setCookie(w, r, sessionCookie, token, time.Hour)
 		returnTo(w, next)
 	default:
@@ -79,14 +80,14 @@ func (c *console) signInWithToken(w http.ResponseWriter, r *http.Request) {
 
 type linkView struct {
 	Code, Next string
-	// Holder is as whom the link signs in, and Present who else is signed in now.
+	// Holder is the user that the link signs in as. Present is the currently signed-in user, if that is someone else.
 	Holder, Present string
-	// Foreign is true if a page of another origin led here.
+	// Foreign is true if the user came from a page of another origin.
 	Foreign bool
 }
 
-// confirmLink names the holder of a link and waits for a click. A preview therefore cannot spend the link, and another site cannot use
-// its own to make a person work as someone else.
+// confirmLink shows which user a one-time sign-in link belongs to, and asks for confirmation. A link preview therefore cannot use up
+// the link, and another site cannot silently sign the visitor in as someone else with a link of its own.
 func (c *console) confirmLink(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), sessionTimeout)
 	defer cancel()
@@ -109,7 +110,7 @@ func (c *console) signInWithLink(w http.ResponseWriter, r *http.Request) {
 	c.finishSignIn(w, r, r.FormValue("next"), session, err)
 }
 
-// finishSignIn gives the browser its session and sends it on, or else shows why there is none.
+// finishSignIn sets the session cookie and redirects to next. If err is not nil, it shows the sign-in form with the error instead.
 func (c *console) finishSignIn(w http.ResponseWriter, r *http.Request, next string, session *provisionrv1.NewSession, err error) {
 	if err != nil {
 		c.refuseSignIn(w, r, next, err)

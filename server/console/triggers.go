@@ -11,7 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// triggersView is what is unusual about a workflow's triggers, and what the caller can do about them.
+// triggersView shows whether a workflow's triggered runs are failing or its schedules are suspended, with the actions that the caller
+// can take.
 type triggersView struct {
 	Workflow                     string
 	Failure                      *provisionrv1.TriggerFailure
@@ -21,28 +22,29 @@ type triggersView struct {
 
 func (r *request) triggersOf(w *provisionrv1.Workflow) triggersView {
 	v := triggersView{Workflow: nameOf(w), Failure: w.GetStatus().GetFailure()}
-	offer := func(text, verb string) {
+	addAction := func(text, verb string) {
 		if r.mayOperate(w.GetSpec().GetRole()) {
 			v.Actions = append(v.Actions, link{Text: text, URL: "/workflows/" + nameOf(w) + "/" + verb})
 		}
 	}
 	if v.Failure != nil {
 		v.Headline, v.Detail = triggerstate.Headline(v.Failure), triggerstate.Detail(v.Failure)
-		offer("Acknowledge", "acknowledge")
+		addAction("Acknowledge", "acknowledge")
 	}
 	if s := triggerstate.Suspension(w, time.Now()); s != nil {
 		v.Suspension = triggerstate.DescribeSuspension(s)
-		offer("Unsuspend", "unsuspend")
+		addAction("Unsuspend", "unsuspend")
 	} else if triggerstate.HasSchedule(w) {
-		offer("Suspend", "suspend")
+		addAction("Suspend", "suspend")
 	}
 	return v
 }
 
-// steerWorkflow returns the console's form for an action of SteerWorkflow. verb is its name on the command line.
-func steerWorkflow(steering, verb, label string, effects ...string) action {
+// steerWorkflow returns the console action that suspends or resumes a workflow's schedules, or acknowledges its failure. apiAction is
+// the action's name in the API, and verb is its name in the CLI.
+func steerWorkflow(apiAction, verb, label string, effects ...string) action {
 	propose := func(ctx context.Context, r *request) (*proposal, error) {
-		w, err := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: local})
+		w, err := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: localRead})
 		if err != nil {
 			return nil, err
 		}
@@ -51,13 +53,13 @@ func steerWorkflow(steering, verb, label string, effects ...string) action {
 			parents: append(workflowParents(), workflowLink(nameOf(w))),
 			command: command("workflow "+verb, nameOf(w)), Effects: effects, Fields: reasonField(), Button: label,
 		}
-		if steering == triggerstate.Suspend {
+		if apiAction == triggerstate.Suspend {
 			form.Fields = append(form.Fields, field{Name: "for", Label: "For", Help: "Optional, such as 90m or 48h. Otherwise until you end it."})
 		}
 		return form, nil
 	}
 	perform := func(ctx context.Context, r *request) (*page, error) {
-		req := &provisionrv1.SteerWorkflowRequest{Name: r.name(), Action: steering, Reason: r.FormValue("reason"), RequestId: r.requestID()}
+		req := &provisionrv1.SteerWorkflowRequest{Name: r.name(), Action: apiAction, Reason: r.FormValue("reason"), RequestId: r.requestID()}
 		if text := r.FormValue("for"); text != "" {
 			d, err := time.ParseDuration(text)
 			if err != nil {
@@ -66,7 +68,7 @@ func steerWorkflow(steering, verb, label string, effects ...string) action {
 			req.Duration = durationpb.New(d)
 		}
 		_, err := r.workflows.SteerWorkflow(ctx, req)
-		return done(workflowLink(r.name()).URL, ""), err
+		return redirectWithNotice(workflowLink(r.name()).URL, ""), err
 	}
 	return action{propose, perform}
 }

@@ -15,7 +15,7 @@ import (
 type updatesView struct {
 	Pool     string
 	Question *provisionrv1.GetUpdatesRequest
-	// Invalid is shown below the form, so that the question can be corrected.
+	// Invalid is an error in the query. It is shown below the form, so that the user can correct the query.
 	Invalid  error
 	Summary  []string
 	Machines lists.Paged[updates.Row]
@@ -27,7 +27,7 @@ type packageRow struct{ *provisionrv1.PackageUpdate }
 func (p packageRow) Note() string  { return updates.Note(p.PackageUpdate) }
 func (p packageRow) Where() string { return fold.Brief(p.Machines, updates.Ranges) }
 
-// updatesPage does not refresh itself, because it asks every machine.
+// updatesPage shows the machines' pending package updates. It does not refresh automatically, because it queries every machine.
 func updatesPage(ctx context.Context, r *request) (*page, error) {
 	field := func(name string) string { return strings.TrimSpace(r.URL.Query().Get(name)) }
 	q := &provisionrv1.GetUpdatesRequest{Package: field("package"), OlderThan: field("olderThan"), Security: field("security") != ""}

@@ -11,12 +11,13 @@ import (
 )
 
 const (
-	// A page waits for an agent for usageTimeout while a person waits for the page, and for usageRefreshTimeout in a live update.
+	// usageTimeout is how long a page load waits for a machine's agent. An automatic refresh, for which no user is waiting, uses
+	// usageRefreshTimeout.
 	usageTimeout        = 400 * time.Millisecond
 	usageRefreshTimeout = 2 * time.Second
 )
 
-// usageView is what a machine uses now or, failing that, its last facts.
+// usageView shows a machine's current resource usage or, if its agent does not respond, the facts that it last reported.
 type usageView struct {
 	// Live is true if the agent has answered.
 	Live     bool
@@ -30,12 +31,13 @@ type serviceRow struct {
 	Logs string
 }
 
-// usageOf never fails: a machine's page is needed most when its agent does not answer.
+// usageOf returns a machine's resource usage, or nil if the machine is gone. It ignores errors, because a machine's page is needed most
+// when its agent does not respond.
 func (r *request) usageOf(ctx context.Context, m *provisionrv1.Machine) *usageView {
 	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 		return nil
 	}
-	var now *provisionrv1.MachineUsage
+	var usage *provisionrv1.MachineUsage
 	if s := m.GetStatus(); s.GetAgent() != nil && s.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE {
 		timeout := usageTimeout
 		if isRefresh(r.Request) {
@@ -43,13 +45,13 @@ func (r *request) usageOf(ctx context.Context, m *provisionrv1.Machine) *usageVi
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		now, _ = r.machines.GetMachineUsage(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: local})
+		usage, _ = r.machines.GetMachineUsage(ctx, &provisionrv1.GetMachineRequest{Name: nameOf(m), Consistency: localRead})
 	}
-	v := &usageView{Live: now != nil, Meters: chart.Meters(now, m.GetStatus().GetFacts())}
-	if now.GetUptime() != nil {
-		v.Uptime = format.Duration(now.GetUptime().AsDuration())
+	v := &usageView{Live: usage != nil, Meters: chart.Meters(usage, m.GetStatus().GetFacts())}
+	if usage.GetUptime() != nil {
+		v.Uptime = format.Duration(usage.GetUptime().AsDuration())
 	}
-	for _, s := range now.GetServices() {
+	for _, s := range usage.GetServices() {
 		v.Services = append(v.Services, serviceRow{s, r.logsOf(m.GetSpec().GetPool(), nameOf(m), s.GetUnit())})
 	}
 	v.Services = lists.FirstIf(v.Services, func(s serviceRow) bool { return s.GetState() == "failed" })

@@ -28,7 +28,7 @@ type workflowView struct {
 	Attention triggersView
 }
 
-// definedStep is a step as the manifest writes it.
+// definedStep is a step's name and its definition in YAML.
 type definedStep struct{ Name, Text string }
 
 type definedTrigger struct {
@@ -39,8 +39,10 @@ type definedTrigger struct {
 func workflowLink(name string) link { return link{Text: name, URL: "/workflows/" + name} }
 
 func workflowPage(ctx context.Context, r *request) (*page, error) {
-	w, errWorkflow := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: local})
-	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: r.name(), Limit: recentRuns, Consistency: local})
+	w, errWorkflow := r.workflows.GetWorkflow(ctx, &provisionrv1.GetObjectRequest{Name: r.name(), Consistency: localRead})
+	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{
+		Workflow: r.name(), Limit: recentRuns, Consistency: localRead,
+	})
 	if err := cmp.Or(errWorkflow, errRuns); err != nil {
 		return nil, err
 	}
@@ -61,9 +63,9 @@ func workflowPage(ctx context.Context, r *request) (*page, error) {
 		v.Steps = append(v.Steps, definedStep{step.GetName(), strings.TrimSuffix(string(text), "\n")})
 	}
 	for _, trigger := range w.GetSpec().GetTriggers() {
-		alone := proto.CloneOf(w)
-		alone.Spec = &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{trigger}}
-		v.Triggers = append(v.Triggers, definedTrigger{trigger, lists.Head(nextFirings(alone, time.Now()), 3)})
+		withOneTrigger := proto.CloneOf(w)
+		withOneTrigger.Spec = &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{trigger}}
+		v.Triggers = append(v.Triggers, definedTrigger{trigger, lists.Head(nextFirings(withOneTrigger, time.Now()), 3)})
 	}
 	p := &page{
 		view: "workflow", Title: nameOf(w), Subtitle: w.GetSpec().GetDescription(), Parents: workflowParents(),

@@ -35,6 +35,7 @@ type workflowRow struct {
 	Triggers triggersView
 }
 
+// A firing is a future time at which a schedule starts a workflow.
 type firing struct {
 	Workflow, Schedule string
 	At                 *timestamppb.Timestamp
@@ -44,8 +45,8 @@ func workflowParents() []link { return []link{{Text: "Workflows", URL: "/workflo
 
 func workflowsPage(ctx context.Context, r *request) (*page, error) {
 	v := workflowsView{Only: r.FormValue("workflow")}
-	list, errList := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: local})
-	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: v.Only, Limit: maxRuns, Consistency: local})
+	list, errList := r.workflows.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: localRead})
+	runs, errRuns := r.workflows.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Workflow: v.Only, Limit: maxRuns, Consistency: localRead})
 	var rows []workflowRow
 	for _, info := range list.GetWorkflows() {
 		rows = append(rows, workflowRow{info, r.mayOperate(info.GetWorkflow().GetSpec().GetRole()), r.triggersOf(info.GetWorkflow())})
@@ -60,13 +61,14 @@ func workflowsPage(ctx context.Context, r *request) (*page, error) {
 	}, cmp.Or(errList, errRuns)
 }
 
-// mayOperate reports whether the caller has the role that a workflow asks for, on the cluster or on its own pools.
-// Only the API can tell whether a run would stay within those pools.
+// mayOperate reports whether the caller has the role that a workflow requires, either cluster-wide or on the caller's own pools. Only
+// the API can check that a run stays within those pools.
 func (r *request) mayOperate(role provisionrv1.Role) bool {
 	rights := r.session.Rights()
 	return rights.HasRoleIn(role, rights.Scope())
 }
 
+// nextFirings returns up to maxFirings upcoming times for each of a workflow's schedules.
 func nextFirings(w *provisionrv1.Workflow, now time.Time) []firing {
 	var firings []firing
 	for _, trigger := range w.GetSpec().GetTriggers() {
@@ -74,8 +76,10 @@ func nextFirings(w *provisionrv1.Workflow, now time.Time) []firing {
 		if err != nil {
 			continue // An event trigger has no schedule.
 		}
-		for n, at := 0, triggerstate.Next(w, times, now); n < maxFirings && !at.IsZero(); n, at = n+1, times.Next(at) {
+		at := triggerstate.Next(w, times, now)
+		for n := 0; n < maxFirings && !at.IsZero(); n++ {
 			firings = append(firings, firing{nameOf(w), trigger.GetSchedule() + " " + trigger.GetTimezone(), timestamppb.New(at)})
+			at = times.Next(at)
 		}
 	}
 	return firings

@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/console/format"
 )
 
-// percent returns part as a percentage of whole, to two decimals. It is 0 if whole is.
+// percent returns part as a percentage of whole, rounded to two decimals. It returns 0 if whole is 0.
 func percent[N ~int | ~int64 | ~uint64](part, whole N) float64 {
 	if whole == 0 {
 		return 0
@@ -17,7 +17,7 @@ func percent[N ~int | ~int64 | ~uint64](part, whole N) float64 {
 	return math.Round(10000*float64(part)/float64(whole)) / 100
 }
 
-// Area shows values over equal intervals that end now.
+// Area is an area chart of values at equal intervals, ending at the current time.
 type Area struct {
 	Title string
 	// Path is the upper edge, as SVG path data in a box of 100 by 100.

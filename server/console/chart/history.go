@@ -45,7 +45,7 @@ func phaseEntered(e *provisionrv1.Event) provisionrv1.Phase {
 	return provisionrv1.Phase_PHASE_UNSPECIFIED
 }
 
-// Readiness covers the time since the oldest event, up to a day.
+// Readiness charts the number of ready machines since the oldest event, or for the last day if that is shorter.
 func Readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, now time.Time) Area {
 	span := time.Minute
 	if len(events) > 0 {
@@ -58,8 +58,8 @@ func Readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, n
 // Taking the lowest keeps short outages visible.
 func readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, start time.Time, interval time.Duration, n int) []uint64 {
 	ready := map[string]bool{}
-	set := func(id string, is bool) {
-		if is {
+	set := func(id string, isReady bool) {
+		if isReady {
 			ready[id] = true
 		} else {
 			delete(ready, id)
@@ -70,7 +70,7 @@ func readiness(machines []*provisionrv1.Machine, events []*provisionrv1.Event, s
 	}
 	current := len(ready)
 	events = lists.Filter(events, func(e *provisionrv1.Event) bool { return phaseEntered(e) != provisionrv1.Phase_PHASE_UNSPECIFIED })
-	// A machine counts as ready at first if its oldest event takes it out of service.
+	// Reconstruct the state before the first event: a machine was ready then if its oldest event takes it out of service.
 	for _, e := range slices.Backward(events) {
 		phase := phaseEntered(e)
 		set(e.GetMachine(), phase > provisionrv1.Phase_PHASE_READY && phase != provisionrv1.Phase_PHASE_FAILED)
@@ -100,7 +100,7 @@ func BootTimeline(events []*provisionrv1.Event, now time.Time) []Bar {
 	start, reached := events[0].GetTime().AsTime(), provisionrv1.Phase_PHASE_PENDING
 	var bars []Bar
 	var total time.Duration
-	end := func(at time.Time, class string) {
+	endPhase := func(at time.Time, class string) {
 		took := max(0, at.Sub(start)-total)
 		bars = append(bars, Bar{Label: format.Word(reached), Value: format.Duration(took), Tone: class, from: total, to: total + took})
 		total += took
@@ -111,15 +111,16 @@ func BootTimeline(events []*provisionrv1.Event, now time.Time) []Bar {
 			now, outcome = e.GetTime().AsTime(), format.Tone(format.Word(phase))
 			break
 		} else if phase > reached && phase < provisionrv1.Phase_PHASE_READY {
-			end(e.GetTime().AsTime(), "busy")
+			endPhase(e.GetTime().AsTime(), "busy")
 			reached = phase
 		}
 	}
-	end(now, "busy")
+	endPhase(now, "busy")
 	return placeBars(append(bars, Bar{Label: "total", Value: format.Duration(total), Tone: outcome, to: total}), 0, total)
 }
 
-// ConvergeTimes returns how long the latest first convergences and rollout turns took, newest first.
+// ConvergeTimes charts how long machines recently took to apply their configuration, newest first. It covers first boots, and turns in
+// a rollout (the periods in which a machine may interrupt its services).
 func ConvergeTimes(events []*provisionrv1.Event) []Bar {
 	type key struct{ machine, kind string }
 	began := map[key]time.Time{}
@@ -151,7 +152,7 @@ func ConvergeTimes(events []*provisionrv1.Event) []Bar {
 // ClockOffsets draws the largest offsets as ranges of uncertainty around zero, on an axis of at least ±100 ms.
 func ClockOffsets(clocks []*provisionrv1.ClockOffset) []Bar {
 	clocks = slices.SortedStableFunc(slices.Values(clocks), func(a, b *provisionrv1.ClockOffset) int {
-		// Only what exceeds the uncertainty counts, so that noise does not reorder the rows.
+		// Sort by the part of the offset that exceeds the uncertainty, so that noise does not reorder the rows.
 		certain := func(c *provisionrv1.ClockOffset) time.Duration {
 			return max(0, c.GetOffset().AsDuration().Abs()-c.GetUncertainty().AsDuration())
 		}

@@ -14,14 +14,16 @@ import (
 // A Cell is one machine in a grid.
 type Cell struct{ ID, Label, Class string }
 
-// Cells colours machines by phase, and marks those that are held or behind.
+// Cells returns a cell for each machine, coloured by phase. It marks machines that are on hold or still run an earlier generation of
+// the pool's spec.
 func Cells(pool *provisionrv1.Pool, machines []*provisionrv1.Machine) []Cell {
 	all := make([]Cell, len(machines))
 	for i, m := range machines {
 		phase := format.Word(m.GetStatus().GetPhase())
-		all[i] = Cell{m.GetMetadata().GetName(), m.GetSpec().GetSlot() + ": " + phase, format.Tone(phase)}
+		all[i] = Cell{ID: m.GetMetadata().GetName(), Label: m.GetSpec().GetSlot() + ": " + phase, Class: format.Tone(phase)}
 		if hold := m.GetStatus().GetHold(); hold != nil {
-			all[i].Label, all[i].Class = all[i].Label+", "+findings.Held(hold), "warn"
+			all[i].Label += ", " + findings.Held(hold)
+			all[i].Class = "warn"
 		}
 		if proven := m.GetStatus().GetProvenGeneration(); phase == "ready" && proven < pool.GetMetadata().GetGeneration() {
 			all[i].Label += fmt.Sprint(", still on generation ", proven)
@@ -46,7 +48,8 @@ func PhaseShares(machines []*provisionrv1.Machine) []PhaseShare {
 	}
 	var shares []PhaseShare
 	x := 0.0
-	for _, phase := range lists.FirstIf(slices.Sorted(maps.Keys(counts)), func(p provisionrv1.Phase) bool { return p == provisionrv1.Phase_PHASE_READY }) {
+	isReady := func(p provisionrv1.Phase) bool { return p == provisionrv1.Phase_PHASE_READY }
+	for _, phase := range lists.FirstIf(slices.Sorted(maps.Keys(counts)), isReady) {
 		width := percent(counts[phase], len(machines))
 		shares = append(shares, PhaseShare{format.Word(phase), counts[phase], x, width})
 		x += width

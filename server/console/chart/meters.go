@@ -29,19 +29,20 @@ func (m Meter) Tone() string {
 	return "good"
 }
 
-// Meters takes from the facts what was not measured.
-func Meters(now *provisionrv1.MachineUsage, facts *provisionrv1.Facts) (all []Meter) {
-	if now != nil && now.CpuBusy != nil {
-		all = append(all, Meter{"CPU", "of " + text.Count(int(now.GetCpus()), "CPU"), int(now.GetCpuBusy()*100 + .5)})
+// Meters returns the meters for a machine's CPU, memory and disks. Where usage has no live measurement, or is nil, it falls back to the
+// facts that the machine last reported.
+func Meters(usage *provisionrv1.MachineUsage, facts *provisionrv1.Facts) (all []Meter) {
+	if usage != nil && usage.CpuBusy != nil {
+		all = append(all, Meter{"CPU", "of " + text.Count(int(usage.GetCpus()), "CPU"), int(usage.GetCpuBusy()*100 + .5)})
 	} else if facts.GetCpus() > 0 {
 		all = append(all, Meter{"CPU", text.Count(int(facts.GetCpus()), "CPU"), -1})
 	}
-	if now.GetMemoryBytes() > 0 {
-		all = append(all, bytesMeter("Memory", now.GetMemoryBytes(), now.GetMemoryAvailableBytes()))
+	if usage.GetMemoryBytes() > 0 {
+		all = append(all, bytesMeter("Memory", usage.GetMemoryBytes(), usage.GetMemoryAvailableBytes()))
 	} else if facts.GetMemoryMib() > 0 {
 		all = append(all, Meter{"Memory", findings.Bytes(uint64(facts.GetMemoryMib()) << 20), -1})
 	}
-	disks := now.GetFilesystems()
+	disks := usage.GetFilesystems()
 	if len(disks) == 0 {
 		disks = facts.GetFilesystems()
 	}

@@ -13,7 +13,7 @@ type QR struct {
 	Path string
 }
 
-// NewQR returns nil if the text is too long for a QR code.
+// NewQR encodes text as a QR code. It returns nil if the text is too long.
 func NewQR(text string) *QR {
 	const quietZone = 4 // ISO/IEC 18004
 	code, err := qr.Encode(text, qr.L)

@@ -22,7 +22,8 @@ type OpenPort struct {
 // anyone stands for all sources together.
 const anyone = "anyone"
 
-// OpenPorts groups the firewall's answer by destination. A port that the outside and all other sources reach is open to anyone.
+// OpenPorts groups the connections that the firewalls allow by destination pool and port range. If "outside" and all other sources of a
+// pool can reach a port, its sources are shown as "anyone".
 func OpenPorts(reaches []*provisionrv1.Reach) []OpenPort {
 	type key struct{ pool, ports string }
 	ports, sources := map[key]OpenPort{}, map[string][]string{}
@@ -34,7 +35,13 @@ func OpenPorts(reaches []*provisionrv1.Reach) []OpenPort {
 		if reach.GetLast() != reach.GetFirst() {
 			k.ports = fmt.Sprint(reach.GetFirst(), "–", reach.GetLast(), "/", reach.GetProtocol())
 		}
-		ports[k] = OpenPort{k.pool, k.ports, addOnce(ports[k].Rules, reach.GetRule()), addOnce(ports[k].Sources, reach.GetFrom()), reach.GetFirst()}
+		ports[k] = OpenPort{
+			Pool:    k.pool,
+			Ports:   k.ports,
+			Rules:   addOnce(ports[k].Rules, reach.GetRule()),
+			Sources: addOnce(ports[k].Sources, reach.GetFrom()),
+			first:   reach.GetFirst(),
+		}
 		sources[k.pool] = addOnce(sources[k.pool], reach.GetFrom())
 	}
 	all := slices.SortedFunc(maps.Values(ports), func(a, b OpenPort) int {
@@ -55,8 +62,8 @@ func addOnce(all []string, item string) []string {
 	return append(all, item)
 }
 
-// Reach has sources on the left, pools with their ports on the right, and a line for each permitted pair. The template holds
-// the horizontal positions.
+// Reach is a diagram of who can reach which ports. It has sources on the left, pools with their ports on the right, and a line for each
+// permitted pair. The template defines the horizontal positions.
 type Reach struct {
 	Height  int
 	Sources []reachSource
@@ -81,7 +88,8 @@ type reachPort struct {
 	Y            int
 }
 
-// NewReach leaves out the agents' own port: every pool has that rule, and its lines would hide the others.
+// NewReach lays out the diagram. It omits the port on which agents confirm that they are reachable, because every pool has that rule,
+// and its lines would hide the others.
 func NewReach(ports []OpenPort) Reach {
 	ports = lists.Filter(ports, func(p OpenPort) bool { return p.first != port.Greeting || !slices.Equal(p.Rules, []string{"confirm"}) })
 	const header, row, gap, sourceHeight = 38, 22, 14, 42
@@ -98,7 +106,8 @@ func NewReach(ports []OpenPort) Reach {
 		pool.Height += row
 		p.Height = pool.Y + pool.Height + gap/2
 		for _, source := range open.Sources {
-			sources, targets[source] = addOnce(sources, source), append(targets[source], y)
+			sources = addOnce(sources, source)
+			targets[source] = append(targets[source], y)
 		}
 	}
 	// Placing each source near the median of its targets avoids most crossings.

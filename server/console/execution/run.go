@@ -19,7 +19,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// In bytes: how much of the end of a machine's two streams a run keeps, while it has kept less than maxOutput in all, and after that.
+// A run stores the last maxTail bytes of each machine's stdout and stderr. Once it has stored maxOutput bytes in total, it stores only
+// the last minTail bytes for further machines.
 const (
 	maxTail   = 64 << 10
 	minTail   = 128
@@ -28,14 +29,14 @@ const (
 
 // Run is a command on one or more machines.
 type Run struct {
-	key      Key
-	request  *provisionrv1.ExecRequest
-	expected int
-	stop     context.CancelFunc
-	done     chan struct{}
+	key              Key
+	request          *provisionrv1.ExecRequest
+	expectedMachines int
+	stop             context.CancelFunc
+	done             chan struct{}
 
 	mu sync.Mutex
-	// active has the machines that have printed something and not ended.
+	// active contains the output of the machines on which the command has printed something and is still running.
 	active  map[string]*capture
 	results []result
 	// outputs has each distinct output once, and size counts their bytes.
@@ -49,7 +50,8 @@ type result struct {
 	outcome outcome
 }
 
-// outcome is equal for machines with the same result, including the output that was not kept.
+// outcome is a key for grouping machines with identical results. Its hashes cover the whole output, including any part that was
+// discarded.
 type outcome struct {
 	stdout, stderr [sha256.Size]byte
 	exit           int32
@@ -59,7 +61,7 @@ type outcome struct {
 // Output is the end of what a machine printed, without terminal codes.
 type Output struct {
 	Stdout, Stderr string
-	// Cut is true if there was more.
+	// Cut is true if earlier output was discarded.
 	Cut bool
 }
 
@@ -81,11 +83,11 @@ func (t *tail) add(data []byte) {
 
 func (t *tail) sum() [sha256.Size]byte { return [sha256.Size]byte(t.hash.Sum(nil)) }
 
-func (c *capture) output(most int) Output {
+func (c *capture) output(limit int) Output {
 	o := Output{}
 	end := func(t tail) string {
-		o.Cut = o.Cut || t.cut || len(t.data) > most
-		s := text.Plain(string(t.data[max(0, len(t.data)-most):]))
+		o.Cut = o.Cut || t.cut || len(t.data) > limit
+		s := text.Plain(string(t.data[max(0, len(t.data)-limit):]))
 		if s != "" && !strings.HasSuffix(s, "\n") {
 			s += "\n"
 		}
@@ -95,15 +97,15 @@ func (c *capture) output(most int) Output {
 	return o
 }
 
-// Stop ends the command on all machines, and starts it on no more.
+// Stop terminates the command on all machines, and keeps it from starting on any others.
 func (r *Run) Stop() { r.stop() }
 
-// Wait returns when the run has ended, or after a time.
-func (r *Run) Wait(ctx context.Context, most time.Duration) {
+// Wait blocks until the run ends, ctx is done, or the timeout expires.
+func (r *Run) Wait(ctx context.Context, timeout time.Duration) {
 	select {
 	case <-r.done:
 	case <-ctx.Done():
-	case <-time.After(most):
+	case <-time.After(timeout):
 	}
 }
 
@@ -162,7 +164,8 @@ func (r *Run) finish(machine string, exit int32, err string) {
 	r.results = append(r.results, result{machine, key})
 	if _, known := r.outputs[key]; !known {
 		o := c.output(min(max(maxOutput-r.size, minTail), maxTail))
-		r.outputs[key], r.size = o, r.size+len(o.Stdout)+len(o.Stderr)
+		r.outputs[key] = o
+		r.size += len(o.Stdout) + len(o.Stderr)
 	}
 }
 
@@ -178,7 +181,7 @@ type Report struct {
 	Groups []Group
 }
 
-// Group is the machines with the same result, or one that has none yet.
+// Group is a set of machines with the same result, or a single machine on which the command is still running.
 type Group struct {
 	// ID stays the same while the group grows.
 	ID, Names string
@@ -203,7 +206,8 @@ func (r *Run) Report() *Report {
 			Exit: key.exit, Error: key.err, Output: r.outputs[key],
 		}
 		if key.exit != 0 || key.err != "" {
-			failed, failures = append(failed, group), failures+group.Count
+			failed = append(failed, group)
+			failures += group.Count
 		} else {
 			succeeded = append(succeeded, group)
 		}
@@ -213,7 +217,7 @@ func (r *Run) Report() *Report {
 		running = append(running, Group{ID: machine, Names: machine, Count: 1, Running: true, Output: r.active[machine].output(share)})
 	}
 	report := &Report{Request: r.request, Running: !r.ended(), Error: r.err, Groups: slices.Concat(failed, succeeded, running)}
-	total := max(r.expected, len(r.results))
+	total := max(r.expectedMachines, len(r.results))
 	report.Summary = fmt.Sprintf("%s: %d succeeded", text.Count(total, "machine"), len(r.results)-failures)
 	if failures > 0 {
 		report.Summary += fmt.Sprintf(", %d failed", failures)

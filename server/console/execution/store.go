@@ -1,7 +1,7 @@
-// Package execution runs the commands that people start in the console, and keeps their results in memory for a while.
+// Package execution runs the commands that users start in the console, and keeps their results in memory for a while.
 //
-// A command outlives the request that starts it, so that a reload neither ends it nor runs it again. It still runs as the caller, and
-// ends when the caller loses the right to it.
+// A command outlives the HTTP request that starts it, so that reloading the page neither stops nor repeats it. It still runs as the
+// caller, and ends if the caller loses the permission to run it.
 package execution
 
 import (
@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	// maxRuns bounds a store. A run that has ended makes room, and a new one is refused if all are running.
+	// maxRuns is the capacity of a store. When the store is full, a finished run is evicted. If none has finished, a new run is
+	// refused.
 	maxRuns = 32
-	// maxOwn bounds how many of them one user has running.
-	maxOwn = 8
-	// kept is how long a run stays after its end.
-	kept = time.Hour
+	// maxRunningPerUser is the number of commands that one user may run at once.
+	maxRunningPerUser = 8
+	// retention is how long a finished run is stored.
+	retention = time.Hour
 )
 
 // Key identifies a run by who started it, with which credential, and the address of its page.
@@ -40,13 +41,14 @@ func (s *Store) Find(key Key) *Run {
 	return s.find(key)
 }
 
-// Running yields the address and the request of each run that a user has started with a credential, until it ends.
+// Running yields the page's URL and the request of each unfinished run that a user started with the given credential.
 func (s *Store) Running(user, credential string) iter.Seq2[string, *provisionrv1.ExecRequest] {
 	return func(yield func(string, *provisionrv1.ExecRequest) bool) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for _, r := range s.runs {
-			if r.key.User == user && r.key.Credential == credential && !r.ended() && !yield(r.key.Address, r.request) {
+			isOwn := r.key.User == user && r.key.Credential == credential
+			if isOwn && !r.ended() && !yield(r.key.Address, r.request) {
 				return
 			}
 		}
@@ -60,9 +62,10 @@ func (s *Store) find(key Key) *Run {
 	return nil
 }
 
-// Start runs a command on the expected number of machines, unless the key has a run already. Only the values of ctx are used.
+// Start runs a command in the background, or returns the existing run with the same key. expectedMachines is used to report progress.
+// The run uses the values of ctx, but is not cancelled with it.
 func (s *Store) Start(
-	ctx context.Context, key Key, api provisionrv1.MachineServiceClient, req *provisionrv1.ExecRequest, expected int,
+	ctx context.Context, key Key, api provisionrv1.MachineServiceClient, req *provisionrv1.ExecRequest, expectedMachines int,
 ) (*Run, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,23 +77,25 @@ func (s *Store) Start(
 	}
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	run := &Run{
-		key: key, request: req, expected: expected, stop: stop, done: make(chan struct{}),
+		key: key, request: req, expectedMachines: expectedMachines, stop: stop, done: make(chan struct{}),
 		active: map[string]*capture{}, outputs: map[outcome]Output{},
 	}
 	s.runs = append(s.runs, run)
 	go func() {
 		run.execute(ctx, api)
-		time.AfterFunc(kept, func() { s.forget(key) }) // It holds the key alone, so that a run that has made room is freed.
+		// The timer refers only to the key, so that an evicted run can be garbage-collected.
+		time.AfterFunc(retention, func() { s.forget(key) })
 	}()
 	return run, nil
 }
 
-// makeRoom frees a place for a user's run. It drops the oldest output of whoever has most, so that nobody displaces all others.
+// makeRoom checks that user may start another run, and evicts a finished run if the store is full. It chooses the oldest finished run
+// of the user with the most runs, so that one user cannot evict everybody else's output.
 func (s *Store) makeRoom(user string) error {
 	var ended []*Run
-	held, running := map[string]int{}, 0
+	runsByUser, running := map[string]int{}, 0
 	for _, r := range s.runs {
-		held[r.key.User]++
+		runsByUser[r.key.User]++
 		if r.ended() {
 			ended = append(ended, r)
 		} else if r.key.User == user {
@@ -98,8 +103,8 @@ func (s *Store) makeRoom(user string) error {
 		}
 	}
 	switch {
-	case running >= maxOwn:
-		return errs.New(errs.Exhausted, "cannot run the command: you are running %d others in this console", maxOwn).
+	case running >= maxRunningPerUser:
+		return errs.New(errs.Exhausted, "cannot run the command: you are running %d others in this console", maxRunningPerUser).
 			WithHint("stop one, or wait for it to end")
 	case len(s.runs) < maxRuns:
 		return nil
@@ -107,7 +112,7 @@ func (s *Store) makeRoom(user string) error {
 		return errs.New(errs.Exhausted, "cannot run the command: this server's console is running %d others", maxRuns).
 			WithHint("wait for one to end, or use provisionr exec")
 	}
-	dropped := slices.MaxFunc(ended, func(a, b *Run) int { return held[a.key.User] - held[b.key.User] })
+	dropped := slices.MaxFunc(ended, func(a, b *Run) int { return runsByUser[a.key.User] - runsByUser[b.key.User] })
 	s.runs = slices.DeleteFunc(s.runs, func(r *Run) bool { return r == dropped })
 	return nil
 }

@@ -1,4 +1,4 @@
-// Package format spells states, durations and differences as all pages of the console show them.
+// Package format formats states, durations and diffs consistently for all pages of the console.
 package format
 
 import (

@@ -1,2 +1,3 @@
-// Package lists filters, sorts and pages the rows of the console's tables. What a person has chosen is in the page's address.
+// Package lists filters, sorts and pages the rows of the console's tables. The user's choices are stored in the query parameters of the
+// page's URL.
 package lists

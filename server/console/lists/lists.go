@@ -19,7 +19,8 @@ type Paged[T any] struct {
 	Previous, Next string
 }
 
-// Paginate cuts a list by a page number in the query. A number out of range gives the nearest page, since live lists shrink.
+// Paginate returns the page of a list whose number is in the given query parameter of u. A number out of range gives the nearest page,
+// because a list may shrink while it is displayed.
 func Paginate[T any](u *url.URL, parameter string, all []T) Paged[T] {
 	return PaginateBy(PageSize, u, parameter, all)
 }
@@ -41,7 +42,8 @@ func PaginateBy[T any](size int, u *url.URL, parameter string, all []T) Paged[T]
 	return Paged[T]{Rows: all[from:to], First: from + 1, Last: to, Total: len(all), Previous: urlOf(n - 1), Next: urlOf(n + 1)}
 }
 
-// Filter returns a new slice. Responses share memory with the server's state, and must not be changed in place.
+// Filter returns a new slice with the items for which keep is true. It copies because API responses share memory with the server's
+// state, and must not be changed in place.
 func Filter[T any](all []T, keep func(T) bool) []T {
 	return slices.DeleteFunc(slices.Clone(all), func(item T) bool { return !keep(item) })
 }

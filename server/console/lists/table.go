@@ -14,19 +14,23 @@ import (
 // NotReady is the filter that selects all states but ready.
 const NotReady = "not-ready"
 
-// A StateFilter leads to the items in one state.
+// A StateFilter is a link that filters a table to the items in one state.
 type StateFilter struct {
 	State, URL string
 	Count      int
 	Current    bool
 }
 
-// InState reports whether a filter selects a state. The empty one selects all.
+// InState reports whether the filter wanted selects a state. An empty filter selects all states.
 func InState(state, wanted string) bool {
-	return wanted == "" || wanted == state || wanted == NotReady && state != "ready"
+	if wanted == NotReady {
+		return state != "ready"
+	}
+	return wanted == "" || wanted == state
 }
 
-// StateFilters counts the items in each state. The current filter stays when its last item leaves, to explain the empty table.
+// StateFilters returns a filter link, with a count, for each state that the items are in. The current filter is included even if it
+// matches nothing, so that the user can see why the table is empty.
 func StateFilters[T any](u *url.URL, parameter string, items []T, stateOf func(T) string, current string) []StateFilter {
 	counts := map[string]int{current: 0}
 	for _, item := range items {
@@ -34,20 +38,20 @@ func StateFilters[T any](u *url.URL, parameter string, items []T, stateOf func(T
 	}
 	delete(counts, "")
 	delete(counts, NotReady)
-	to := func(title, state string, count int) StateFilter {
+	newFilter := func(title, state string, count int) StateFilter {
 		return StateFilter{title, withParameter(u, parameter, state), count, state == current}
 	}
-	filters := []StateFilter{to("all", "", len(items))}
+	filters := []StateFilter{newFilter("all", "", len(items))}
 	if unready := len(items) - counts["ready"]; unready > 0 || current == NotReady {
-		filters = append(filters, to("not ready", NotReady, unready))
+		filters = append(filters, newFilter("not ready", NotReady, unready))
 	}
 	for _, state := range slices.SortedFunc(maps.Keys(counts), format.WorstFirst) {
-		filters = append(filters, to(state, state, counts[state]))
+		filters = append(filters, newFilter(state, state, counts[state]))
 	}
 	return filters
 }
 
-// A Column without Compare cannot be sorted by.
+// A Column describes a column of a table. The table can be sorted by it only if Compare is set.
 type Column[T any] struct {
 	Title   string
 	Compare func(a, b T) int
@@ -58,14 +62,15 @@ func ColumnBy[T any, K cmp.Ordered](title string, key func(T) K) Column[T] {
 	return Column[T]{title, func(a, b T) int { return cmp.Compare(key(a), key(b)) }}
 }
 
-// Heading leads to the table as sorted by its column.
+// Heading is a column's heading, with a link that sorts the table by that column.
 type Heading struct {
 	Title, URL string
 	// Order is ascending or descending in the column that the table is sorted by.
 	Order string
 }
 
-// SortBy sorts items in place by the column whose title is by, in lower case. A leading minus reverses the order.
+// SortBy sorts items in place, and returns the table's headings. by is a column's title in lower case, with a leading minus for
+// descending order, as in "-created". The default is the first column.
 func SortBy[T any](u *url.URL, columns []Column[T], items []T, by string) ([]Heading, error) {
 	by, descending := strings.CutPrefix(cmp.Or(by, strings.ToLower(columns[0].Title)), "-")
 	var headings []Heading
@@ -73,7 +78,8 @@ func SortBy[T any](u *url.URL, columns []Column[T], items []T, by string) ([]Hea
 	for _, c := range columns {
 		h, key := Heading{Title: c.Title}, strings.ToLower(c.Title)
 		if c.Compare != nil {
-			h.URL, keys = withParameter(u, "sort", key), append(keys, key)
+			h.URL = withParameter(u, "sort", key)
+			keys = append(keys, key)
 		}
 		switch {
 		case key != by || c.Compare == nil:

@@ -16,7 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Span is text in the terminal of a machine in a step.
+// Span is a piece of styled text in a terminal, the box on a run's page that shows one machine's output in one step.
 type Span struct {
 	Terminal string `json:"terminal"`
 	// Class is one of typed, stdout, stderr and note.
@@ -29,19 +29,19 @@ func ID(step string, undoes bool, machine string) string {
 	return fmt.Sprintf("output_%s_%t_%s", step, undoes, machine)
 }
 
-// Decoder turns pieces of output into text. It has the state of each command that has not ended, by log.
+// Decoder turns pieces of output into text. It maps the log ID of each unfinished command to its decoding state.
 type Decoder map[string]*decoding
 
 type decoding struct {
-	// split has the first bytes of a character whose rest is in the next piece, by class.
-	split   map[string][]byte
-	midLine bool
+	// partialRune contains, for "stdout" and "stderr", the first bytes of a UTF-8 character that continues in the next piece.
+	partialRune map[string][]byte
+	midLine     bool
 }
 
 // Spans returns the text that a piece completes, without terminal codes.
 func (d Decoder) Spans(p *provisionrv1.WorkflowOutput) (spans []Span) {
 	if d[p.GetLog()] == nil {
-		d[p.GetLog()] = &decoding{split: map[string][]byte{}}
+		d[p.GetLog()] = &decoding{partialRune: map[string][]byte{}}
 	}
 	state := d[p.GetLog()]
 	add := func(class, s string) {
@@ -66,15 +66,15 @@ func (d Decoder) Spans(p *provisionrv1.WorkflowOutput) (spans []Span) {
 	if p.GetStderr() {
 		class = "stderr"
 	}
-	data := append(state.split[class], p.GetData()...)
-	whole := len(data)
-	for i := max(0, len(data)-utf8.UTFMax+1); i < whole; i++ {
+	data := append(state.partialRune[class], p.GetData()...)
+	completeLen := len(data)
+	for i := max(0, len(data)-utf8.UTFMax+1); i < completeLen; i++ {
 		if !utf8.FullRune(data[i:]) {
-			whole = i
+			completeLen = i
 		}
 	}
-	add(class, string(data[:whole]))
-	state.split[class] = slices.Clone(data[whole:])
+	add(class, string(data[:completeLen]))
+	state.partialRune[class] = slices.Clone(data[completeLen:])
 	if p.GetEnded() {
 		endLine()
 		delete(d, p.GetLog())
@@ -82,10 +82,11 @@ func (d Decoder) Spans(p *provisionrv1.WorkflowOutput) (spans []Span) {
 	return spans
 }
 
-// Format prepares the response to a request for output. It returns how to write a piece, and what follows the last.
+// Format prepares the HTTP response for a run's output. It returns a function that writes one piece, and the text to write after the
+// last piece.
 type Format func(w http.ResponseWriter, req *provisionrv1.GetWorkflowOutputRequest) (write func(*provisionrv1.WorkflowOutput) error, end string)
 
-// Download is the exact bytes, after a line with each command.
+// Download is the [Format] of a text file with the unmodified output, in which a line with each command precedes that command's output.
 func Download(w http.ResponseWriter, req *provisionrv1.GetWorkflowOutputRequest) (func(*provisionrv1.WorkflowOutput) error, string) {
 	name := strings.Join([]string{req.GetName(), cmp.Or(req.GetStep(), "all"), cmp.Or(req.GetMachine(), "all")}, "_") + ".txt"
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": name}))
@@ -107,7 +108,7 @@ func Download(w http.ResponseWriter, req *provisionrv1.GetWorkflowOutputRequest)
 	}, ""
 }
 
-// Follow is a line of JSON for each span, and an empty object when the run has ended.
+// Follow is the [Format] of a live stream. It writes a line of JSON for each span, and an empty object when the run has ended.
 func Follow(w http.ResponseWriter, req *provisionrv1.GetWorkflowOutputRequest) (func(*provisionrv1.WorkflowOutput) error, string) {
 	req.Follow = true
 	decoder, lines := Decoder{}, json.NewEncoder(w)
