@@ -1,8 +1,9 @@
 // Package auditchain defines and verifies the hash chain of an audit trail.
 //
-// A trail consists of JSON lines. The field previous of each record is the hex SHA-256 of the preceding record's line, without its
-// newline. Lines that are not records, as a power loss leaves them, are outside the chain. The hash of the last record, the head,
-// therefore commits to all records before it. The chain has no key: it exposes a rewrite only to somebody who kept an earlier head.
+// A trail consists of JSON lines. The field "previous" of each record is the hex SHA-256 of the preceding record's line, without its
+// newline. Lines that are not valid records, such as a partial line left by a power loss, are not part of the chain. The hash of the
+// last record, called the head, therefore commits to all earlier records. The hashes use no secret key, so only somebody who saved an
+// earlier head can detect that the whole chain was rewritten.
 package auditchain
 
 import (
@@ -16,10 +17,10 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// MaxLine bounds a line in bytes.
+// MaxLine is the maximum length of a line, in bytes.
 const MaxLine = 1 << 20
 
-// Hash returns the value of previous for the record that follows a line.
+// Hash returns the hash of a line, which the next record stores in its field "previous".
 func Hash(line []byte) string {
 	sum := sha256.Sum256(line)
 	return hex.EncodeToString(sum[:])
@@ -32,9 +33,9 @@ func Lines(r io.Reader) *bufio.Scanner {
 	return lines
 }
 
-type link struct{ Time, Previous string }
+type chainFields struct{ Time, Previous string }
 
-func parse(line []byte) (l link, isRecord bool) {
+func parse(line []byte) (l chainFields, isRecord bool) {
 	err := json.Unmarshal(line, &l)
 	return l, err == nil
 }
@@ -58,11 +59,12 @@ type Summary struct {
 	Since, Head string
 }
 
-// Verify checks that each record follows the one before it. If anchor is not empty, it must be a hash in the chain. A broken
-// chain is an error of kind errs.Conflict.
+// Verify checks that each record contains the hash of the record before it. If anchor is not empty, it is a head that was saved
+// earlier, and one of the records must have that hash. A broken chain is an error of kind errs.Conflict.
 func Verify(r io.Reader, anchor string) (s Summary, err error) {
 	const hint = "compare the trail with an earlier export; a power loss can also lose the last few seconds"
-	anchored, lines := anchor == "", Lines(r)
+	anchored := anchor == ""
+	lines := Lines(r)
 	for lines.Scan() {
 		record, ok := parse(lines.Bytes())
 		switch {
@@ -75,7 +77,8 @@ func Verify(r io.Reader, anchor string) (s Summary, err error) {
 			return s, errs.New(errs.Conflict, "the audit trail is broken before line %d (%.40q): records were changed, added or removed",
 				s.Records+s.Damaged+1, record.Time).WithHint(hint)
 		}
-		s.Records, s.Head = s.Records+1, Hash(lines.Bytes())
+		s.Records++
+		s.Head = Hash(lines.Bytes())
 		anchored = anchored || anchor == s.Head
 	}
 	switch {

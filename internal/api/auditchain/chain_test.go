@@ -15,30 +15,30 @@ func chainOf(targets ...string) (lines []string, head string) {
 }
 
 func TestVerify(t *testing.T) {
-	l, head := chainOf("a", "b", "c")
+	original, head := chainOf("a", "b", "c")
 	rewritten, _ := chainOf("a", "x", "c")
 	for name, test := range map[string]struct {
 		lines []string
 		want  string
 	}{
-		"intact":         {l, "<nil>"},
-		"oldest expired": {l[1:], "<nil>"},
-		"power loss":     {[]string{l[0], `{"tar`, l[1], l[2]}, "<nil>"},
-		"changed":        {[]string{l[0], rewritten[1], l[2]}, "before line 3"},
-		"removed":        {[]string{l[0], l[2]}, "before line 2"},
-		"garbled":        {[]string{l[0], l[1][1:], l[2]}, "before line 3"},
-		"reordered":      {[]string{l[1], l[0], l[2]}, "before line 2"},
-		"truncated":      {l[:2], "truncated or rewritten"},
+		"intact":         {original, "<nil>"},
+		"oldest expired": {original[1:], "<nil>"},
+		"power loss":     {[]string{original[0], `{"tar`, original[1], original[2]}, "<nil>"},
+		"changed":        {[]string{original[0], rewritten[1], original[2]}, "before line 3"},
+		"removed":        {[]string{original[0], original[2]}, "before line 2"},
+		"garbled":        {[]string{original[0], original[1][1:], original[2]}, "before line 3"},
+		"reordered":      {[]string{original[1], original[0], original[2]}, "before line 2"},
+		"truncated":      {original[:2], "truncated or rewritten"},
 		"rewritten":      {rewritten, "truncated or rewritten"},
 		"empty":          {nil, "no records"},
 	} {
 		if _, err := Verify(strings.NewReader(strings.Join(test.lines, "\n")), head); !strings.Contains(fmt.Sprint(err), test.want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Verify returned %v, want %q", name, err, test.want)
 		}
 	}
 }
 
-// No line can take the place of a record in an anchored chain.
+// FuzzVerify checks that Verify rejects a chain whose middle record was replaced by any other text.
 func FuzzVerify(f *testing.F) {
 	l, head := chainOf("a", "b", "c")
 	f.Add("{}")

@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// size is how much of a file [Upload] puts into one message, in bytes.
-const size = 256 << 10
+// chunkSize is the maximum number of bytes that [Upload] puts into one message.
+const chunkSize = 256 << 10
 
 // Chunk is a message with a part of a file.
 type Chunk interface{ GetData() []byte }
@@ -37,8 +37,8 @@ func (r *reader[C]) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Save writes a stream to a file that is private to its user, and returns its size. The path never holds a part of the stream.
-// what names the content in errors.
+// Save writes a stream to a file that only its owner can read, and returns the file's size. The file appears at path only once it is
+// complete. The argument what describes the content in error messages.
 func Save[C Chunk](what, path string, receive func() (C, error)) (n int64, err error) {
 	temp, err := os.CreateTemp(filepath.Dir(path), ".partial-*")
 	if err != nil {
@@ -66,12 +66,14 @@ func Save[C Chunk](what, path string, receive func() (C, error)) (n int64, err e
 	return n, nil
 }
 
-// Upload sends content in chunks. It returns only errors of reading: if sending fails, the stream's response has the reason.
+// Upload sends content in chunks. It returns only read errors. If send fails, Upload stops and returns nil, because the caller gets the
+// real cause from the stream's response.
 func Upload(content io.Reader, send func(data []byte) error) error {
-	buffer := make([]byte, size)
+	buffer := make([]byte, chunkSize)
 	for {
 		n, err := content.Read(buffer)
-		if n > 0 && send(buffer[:n]) != nil || errors.Is(err, io.EOF) {
+		sendFailed := n > 0 && send(buffer[:n]) != nil
+		if sendFailed || errors.Is(err, io.EOF) {
 			return nil
 		}
 		if err != nil {

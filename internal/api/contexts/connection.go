@@ -15,8 +15,9 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// Choose returns a context of the user's file: the named one, else $PROVISIONR_CONTEXT, else the current one. $PROVISIONR_TOKEN
-// replaces its credentials.
+// Choose loads the user's configuration file and returns one context, which is a cluster's addresses and credentials. It selects the
+// context with the given name, or else $PROVISIONR_CONTEXT, or else the current context. If $PROVISIONR_TOKEN is set, that token is
+// used in place of the context's credentials.
 func Choose(name string) (*Context, error) {
 	path, err := DefaultPath()
 	if err != nil {
@@ -34,7 +35,8 @@ func Choose(name string) (*Context, error) {
 	return c, nil
 }
 
-// Connection is a context with its files read. It converts to client.Config, which describes the fields.
+// Connection contains a context's settings, with the certificates and the token loaded from their files. It can be converted to
+// client.Config, which documents the fields.
 type Connection struct {
 	Servers     []string
 	CA          []byte
@@ -44,7 +46,8 @@ type Connection struct {
 	Dial        func(ctx context.Context, address string) (net.Conn, error)
 }
 
-// Connection reads the context's files. Learned servers come after its own, and learned authorities are trusted as well.
+// Connection loads the files that the context refers to. The argument is the cached information that the servers reported earlier: its
+// addresses are appended to the configured addresses, and its CA certificates are trusted in addition to the configured CA.
 func (c *Context) Connection(learned Learned) (Connection, error) {
 	conn := Connection{Servers: slices.Clone(c.Servers), Cluster: c.Cluster, Token: cmp.Or(c.envToken, c.Token)}
 	for _, s := range learned.Servers {
@@ -68,16 +71,16 @@ func (c *Context) Connection(learned Learned) (Connection, error) {
 	if err != nil {
 		return conn, errs.New(errs.Invalid, "cannot use the CA of context %s: %w", c.Name, err)
 	}
-	if more, err := pki.ParseCerts([]byte(learned.CA)); err == nil {
-		more = slices.DeleteFunc(more, func(root *x509.Certificate) bool { return slices.ContainsFunc(roots, root.Equal) })
-		conn.CA = pki.EncodeCerts(append(roots, more...)...)
+	if learnedRoots, err := pki.ParseCerts([]byte(learned.CA)); err == nil {
+		learnedRoots = slices.DeleteFunc(learnedRoots, func(root *x509.Certificate) bool { return slices.ContainsFunc(roots, root.Equal) })
+		conn.CA = pki.EncodeCerts(append(roots, learnedRoots...)...)
 	}
 	if len(conn.Servers) == 0 {
 		return conn, errs.New(errs.Invalid, "cannot connect: context %s has no servers", c.Name).WithHint("pass --server HOST:PORT")
 	}
 	if conn.Token == "" && c.TokenFile != "" {
 		var token []byte
-		token, err = c.read(c.TokenFile, "token")
+		token, err = c.readFile(c.TokenFile, "token")
 		conn.Token = strings.TrimSpace(string(token))
 	}
 	return conn, err
@@ -88,15 +91,15 @@ func (c *Context) ReadCA() ([]byte, error) {
 	if c.CA != "" {
 		return []byte(c.CA), nil
 	}
-	return c.read(c.CAFile, "CA")
+	return c.readFile(c.CAFile, "CA")
 }
 
 func (c *Context) readCertificate() (*tls.Certificate, error) {
-	chain, err := c.read(c.Certificate, "certificate")
+	chain, err := c.readFile(c.Certificate, "certificate")
 	if err != nil {
 		return nil, err
 	}
-	data, err := c.read(c.Key, "key")
+	data, err := c.readFile(c.Key, "key")
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +118,7 @@ func (c *Context) readCertificate() (*tls.Certificate, error) {
 	return certificate, nil
 }
 
-func (c *Context) read(path, what string) ([]byte, error) {
+func (c *Context) readFile(path, what string) ([]byte, error) {
 	if path == "" {
 		return nil, errs.New(errs.Invalid, "cannot connect: the context has no %s", what)
 	}

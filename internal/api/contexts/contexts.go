@@ -17,15 +17,15 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// maxFile bounds the file in bytes.
+// maxFile is the maximum number of bytes that are read from the context file.
 const maxFile = 4 << 20
 
 // Context holds a cluster's addresses and one user's credentials.
 type Context struct {
 	Name string `yaml:"name"`
-	// Servers are HOST:PORT of the members' API. They are tried in order.
+	// Servers are the API addresses of the cluster's servers, as HOST:PORT. They are tried in order.
 	Servers []string `yaml:"servers"`
-	// Cluster is the id that the servers must prove. Default: any cluster of the CA.
+	// Cluster is the ID of the cluster that the servers must belong to. Default: any cluster whose certificates the CA signed.
 	Cluster string `yaml:"cluster,omitempty"`
 	// CA holds the certificates that verify the servers, in PEM. CAFile names a file with them. One of the two is required.
 	CA     string `yaml:"ca,omitempty"`
@@ -41,12 +41,13 @@ type Context struct {
 	// Tunnels carry the connections through SSH. Default: none.
 	Tunnels *Tunnels `yaml:"tunnels,omitempty"`
 
+	// dir is the directory of the context file.
 	dir string
-	// envToken is kept apart from Token so that it is never saved.
+	// envToken is the value of $PROVISIONR_TOKEN. It is separate from Token so that it is never saved.
 	envToken string
 }
 
-// Path makes a path of the context absolute; "" stays "".
+// Path resolves a relative path against the directory of the context file. It returns an empty or absolute path unchanged.
 func (c *Context) Path(p string) string {
 	if p == "" || filepath.IsAbs(p) {
 		return p
@@ -167,7 +168,7 @@ func Set(path string, c Context, current bool) error {
 	return f.Save(path)
 }
 
-// Remove deletes a context from the file at path, if it exists, and what it has learned.
+// Remove deletes a context, if it exists, from the file at path. It also deletes the context's cached cluster information.
 func Remove(path, name string) error {
 	f, err := Load(path)
 	if err != nil || f.Find(name) == nil {
@@ -177,7 +178,7 @@ func Remove(path, name string) error {
 	if f.Current == name {
 		f.Current = ""
 	}
-	if err := forget(filepath.Dir(path), name); err != nil {
+	if err := removeLearned(filepath.Dir(path), name); err != nil {
 		return errs.New(errs.Invalid, "cannot forget the servers of context %s: %w", name, err)
 	}
 	return f.Save(path)

@@ -22,29 +22,32 @@ func TestSetSelectRemove(t *testing.T) {
 		}
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode %v, %v", info.Mode(), err)
+		t.Errorf("file mode = %v, %v; want 0600", info.Mode(), err)
 	}
+	// The first context becomes current, and its relative paths are resolved against the file's directory.
 	f, err := contexts.Load(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c, err := f.Select("")
 	if err != nil || c.Name != "dev" || c.Path(c.Certificate) != filepath.Join(filepath.Dir(path), "me.pem") || c.Path(c.Key) != "/abs/me.key" || c.Path("") != "" {
-		t.Errorf("current is %+v, %v", c, err)
+		t.Errorf("current context = %+v, %v; want dev with resolved paths", c, err)
 	}
 	if c, err = f.Select("prod"); err != nil || len(c.Servers) != 2 {
-		t.Errorf("prod is %+v, %v", c, err)
+		t.Errorf("Select(prod) = %+v, %v; want two servers", c, err)
 	}
 	if _, err = f.Select("none"); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
-		t.Errorf("none gives %v", err)
+		t.Errorf("Select(none) returned %v, want NotFound with a hint", err)
 	}
+	// Setting an existing name replaces that context.
 	if err := contexts.Set(path, contexts.Context{Name: "prod", Servers: []string{"c:7443"}}, true); err != nil {
 		t.Fatal(err)
 	}
 	f, _ = contexts.Load(path)
 	if len(f.Contexts) != 2 || f.Current != "prod" || f.Find("prod").Servers[0] != "c:7443" {
-		t.Errorf("replacing gave %+v", f)
+		t.Errorf("file = %+v, want two contexts, with prod current and at c:7443", f)
 	}
+	// Remove is idempotent.
 	for range 2 {
 		if err := contexts.Remove(path, "prod"); err != nil {
 			t.Fatal(err)
@@ -52,24 +55,24 @@ func TestSetSelectRemove(t *testing.T) {
 	}
 	f, _ = contexts.Load(path)
 	if c, err := f.Select(""); err != nil || c.Name != "dev" {
-		t.Errorf("the only one is not chosen: %v", err)
+		t.Errorf("want the only remaining context, dev, to be selected; error: %v", err)
 	}
 	if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".config-*")); len(left) != 0 {
-		t.Errorf("left behind: %v", left)
+		t.Errorf("temporary files were left behind: %v", left)
 	}
 }
 
-func TestLoadRefuses(t *testing.T) {
+func TestLoadHandlesMissingAndInvalidFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	if f, err := contexts.Load(path); err != nil || len(f.Contexts) != 0 {
-		t.Errorf("a missing file gave %v, %v", f, err)
+		t.Errorf("a missing file gave %v, %v; want no contexts and no error", f, err)
 	}
 	for _, text := range []string{"contexts: 5", "nonsense: {}", "contexts: [{name: a, colour: b}]", "\t"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := contexts.Load(path); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), path) {
-			t.Errorf("%q gave %v", text, err)
+			t.Errorf("%q gave %v, want an Invalid error that names the file", text, err)
 		}
 	}
 	if err := os.WriteFile(path, []byte("contexts: [~]"), 0o600); err != nil {
@@ -78,7 +81,7 @@ func TestLoadRefuses(t *testing.T) {
 	if f, err := contexts.Load(path); err != nil {
 		t.Error(err)
 	} else if _, err := f.Select(""); !errs.Is(err, errs.NotFound) {
-		t.Errorf("no context gave %v", err)
+		t.Errorf("Select with only a null context returned %v, want NotFound", err)
 	}
 }
 
@@ -105,7 +108,7 @@ func TestDefaultPath(t *testing.T) {
 	}
 }
 
-func TestRemoveForgetsWhatWasLearned(t *testing.T) {
+func TestRemoveDeletesCachedClusterInformation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	must := func(err error) {
 		t.Helper()
@@ -123,7 +126,7 @@ func TestRemoveForgetsWhatWasLearned(t *testing.T) {
 	}
 	must(contexts.Remove(path, "dev"))
 	if gone, kept := f.Find("dev").Learned(), f.Find("dev2").Learned(); gone.CA != "" || kept.CA == "" {
-		t.Errorf("the removed context knows %v, and the other %v", gone, kept)
+		t.Errorf("cache of dev = %v and of dev2 = %v, want only that of dev to be empty", gone, kept)
 	}
 	must(contexts.Remove(path, "dev2"))
 	if left, _ := os.ReadDir(filepath.Dir(path)); len(left) != 1 {
@@ -144,6 +147,6 @@ func TestLearnReplacesANullCache(t *testing.T) {
 	}
 	c := file.Find("dev")
 	if err := c.Learn(contexts.Learned{CA: "pem"}); err != nil || c.Learned().CA != "pem" {
-		t.Errorf("learned %v, %v", c.Learned(), err)
+		t.Errorf("Learned() = %v, error %v; want the saved CA", c.Learned(), err)
 	}
 }

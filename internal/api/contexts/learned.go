@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// learnedFile is separate from the context file, which changes only at the user's request.
+// learnedFile is the name of the cache of [Learned] values. The cache is separate from the context file, which changes only at the
+// user's request.
 const learnedFile = "learned.json"
 
 // Learned is the cluster information reported by a context's servers. It lets the CLI find and authenticate the cluster after the
@@ -23,15 +24,17 @@ type Learned struct {
 	At time.Time `json:"at"`
 }
 
-// key distinguishes a context from an earlier one with the same name.
-func (c *Context) key() string {
+// cacheKey returns the context's key in the cache. The key includes the server addresses, to distinguish the context from an earlier
+// one with the same name.
+func (c *Context) cacheKey() string {
 	return strings.Join(append([]string{c.Name}, c.Servers...), " ")
 }
 
 // Learned returns the cached cluster information, or the zero value if it cannot be read.
-func (c *Context) Learned() Learned { return learned(c.dir)[c.key()] }
+func (c *Context) Learned() Learned { return loadLearned(c.dir)[c.cacheKey()] }
 
-func learned(dir string) map[string]Learned {
+// loadLearned reads the cache in dir. It returns an empty map if the cache is missing or invalid.
+func loadLearned(dir string) map[string]Learned {
 	var all map[string]Learned
 	data, err := os.ReadFile(filepath.Join(dir, learnedFile))
 	if dir == "" || err != nil || json.Unmarshal(data, &all) != nil || all == nil {
@@ -45,19 +48,19 @@ func (c *Context) Learn(l Learned) error {
 	if c.dir == "" {
 		return nil
 	}
-	all := learned(c.dir)
-	all[c.key()] = l
+	all := loadLearned(c.dir)
+	all[c.cacheKey()] = l
 	return saveLearned(c.dir, all)
 }
 
-// forget removes what was cached for all contexts that had a name.
-func forget(dir, name string) error {
-	all := learned(dir)
+// removeLearned removes the cache entries of all contexts, current or earlier, with the given name.
+func removeLearned(dir, name string) error {
+	all := loadLearned(dir)
 	maps.DeleteFunc(all, func(key string, _ Learned) bool { return strings.HasPrefix(key+" ", name+" ") })
 	return saveLearned(dir, all)
 }
 
-// saveLearned leaves no file for an empty cache.
+// saveLearned writes the cache, or removes its file if the cache is empty.
 func saveLearned(dir string, all map[string]Learned) error {
 	path := filepath.Join(dir, learnedFile)
 	if len(all) == 0 {

@@ -9,7 +9,7 @@ import (
 	"os/exec"
 )
 
-// Tunnels lead to servers that the user reaches only by SSH, such as those behind a jump host.
+// Tunnels configures connections to servers that the user can reach only through SSH, such as servers behind a jump host.
 type Tunnels struct {
 	// Hosts maps a server's HOST:PORT to the SSH destination that connects to it. Other servers are dialled directly.
 	Hosts map[string]string `yaml:"hosts"`
@@ -17,6 +17,7 @@ type Tunnels struct {
 	Config string `yaml:"config,omitempty"`
 }
 
+// dial connects to address, through an ssh subprocess if Hosts lists the address.
 func (t *Tunnels) dial(ctx context.Context, address string) (net.Conn, error) {
 	host := t.Hosts[address]
 	if host == "" {
@@ -27,9 +28,9 @@ func (t *Tunnels) dial(ctx context.Context, address string) (net.Conn, error) {
 		cmd.Args = append(cmd.Args, "-F", t.Config)
 	}
 	cmd.Args = append(cmd.Args, "--", host)
-	near, far := net.Pipe()
-	c := &tunnel{Conn: near, cmd: cmd}
-	cmd.Stdout, cmd.Stderr = far, &c.complaint
+	callerEnd, sshEnd := net.Pipe()
+	c := &tunnel{Conn: callerEnd, cmd: cmd}
+	cmd.Stdout, cmd.Stderr = sshEnd, &c.stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -37,11 +38,11 @@ func (t *Tunnels) dial(ctx context.Context, address string) (net.Conn, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	// Both end with ssh, and Read reports why.
-	go io.Copy(in, far)
+	// Both goroutines end when ssh exits. If ssh failed, Read returns its error.
+	go io.Copy(in, sshEnd)
 	go func() {
-		c.exit = cmd.Wait()
-		far.Close()
+		c.exitErr = cmd.Wait()
+		sshEnd.Close()
 	}()
 	return c, nil
 }
@@ -50,20 +51,20 @@ func (t *Tunnels) dial(ctx context.Context, address string) (net.Conn, error) {
 type tunnel struct {
 	net.Conn
 	cmd *exec.Cmd
-	// complaint and exit may be read after the end of the stream.
-	complaint bytes.Buffer
-	exit      error
+	// stderr and exitErr may be read only after Conn has returned io.EOF.
+	stderr  bytes.Buffer
+	exitErr error
 }
 
 func (t *tunnel) Read(p []byte) (int, error) {
 	n, err := t.Conn.Read(p)
-	if err == io.EOF && t.exit != nil {
-		err = fmt.Errorf("ssh: %w: %s", t.exit, bytes.TrimSpace(t.complaint.Bytes()))
+	if err == io.EOF && t.exitErr != nil {
+		err = fmt.Errorf("ssh: %w: %s", t.exitErr, bytes.TrimSpace(t.stderr.Bytes()))
 	}
 	return n, err
 }
 
 func (t *tunnel) Close() error {
-	_ = t.cmd.Process.Kill() // It may have ended.
+	_ = t.cmd.Process.Kill() // The process may have exited already.
 	return t.Conn.Close()
 }

@@ -1,4 +1,5 @@
-// Package etag writes and reads versions as they appear in HTTP headers: INCARNATION.INDEX.SUB.
+// Package etag formats and parses the versions of objects as they appear in HTTP headers: the three numbers of a Version message,
+// written as INCARNATION.INDEX.SUB.
 package etag
 
 import (

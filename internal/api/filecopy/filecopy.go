@@ -1,4 +1,5 @@
-// Package filecopy has the commands that copy a file to or from a machine. The command line runs them, and the audit page recognises them.
+// Package filecopy builds and parses the shell commands that copy a file to or from a machine. The CLI runs these commands on the
+// machine, and the console's audit page parses them to recognise a copy.
 package filecopy
 
 import (
@@ -16,22 +17,22 @@ func Command(step, path string, args ...string) []string {
 	return append([]string{"env", "PROVISIONR_CP=" + step + " " + path, "sh", "-c", script, "cp", step, path}, args...)
 }
 
-// Read returns the command that prints a file. It follows the step "mode".
+// Read returns the command that prints a file. A download runs it after the step "mode".
 func Read(path string) []string { return []string{"cat", "--", path} }
 
 // Step is one command of a copy.
 type Step struct {
-	// Kind is part, commit or clean on the way to a machine, and mode or read on the way from it.
+	// Kind is "part", "commit" or "clean" for an upload to a machine, and "mode" or "read" for a download.
 	Kind string
-	// Path is on the machine. Name is that of the file that is sent, and ID is the same for all steps that send it.
+	// Path is the path on the machine. Name is the name of the uploaded file, and ID is shared by all steps of one upload.
 	Path, Name, ID string
 }
 
-// arguments matches the kind of a step and what follows its path, joined with slashes. The script builds paths from them, so other values
-// could make it write or remove anything.
-var arguments = regexp.MustCompile(`^(mode|clean/[^/]+/[\w-]+|part/[^/]+/[\w-]+/\d+|commit/[^/]+/[\w-]+/[0-9a-f]{64}/[0-7]{1,3})$`)
+// validArguments matches a step's kind and the arguments after its path, joined with slashes, as in "clean/NAME/ID". The script builds
+// paths from these arguments, so other values could make it write or remove any file.
+var validArguments = regexp.MustCompile(`^(mode|clean/[^/]+/[\w-]+|part/[^/]+/[\w-]+/\d+|commit/[^/]+/[\w-]+/[0-9a-f]{64}/[0-7]{1,3})$`)
 
-// Parse returns the step that a command is, or the zero Step if the command might do anything else.
+// Parse is the inverse of [Command] and [Read]. It returns the zero Step if the command might do anything other than a step of a copy.
 func Parse(command []string) Step {
 	if len(command) == 3 && slices.Equal(command, Read(command[2])) {
 		return Step{Kind: "read", Path: command[2]}
@@ -39,9 +40,12 @@ func Parse(command []string) Step {
 	if len(command) < len(Command("", "")) {
 		return Step{}
 	}
-	s, args := Step{Kind: command[6], Path: command[7]}, command[8:]
+	s := Step{Kind: command[6], Path: command[7]}
+	args := command[8:]
 	joined := strings.Join(append([]string{s.Kind}, args...), "/")
-	if !slices.Equal(command, Command(s.Kind, s.Path, args...)) || strings.Count(joined, "/") != len(args) || !arguments.MatchString(joined) {
+	runsScript := slices.Equal(command, Command(s.Kind, s.Path, args...))
+	argumentHasSlash := strings.Count(joined, "/") != len(args)
+	if !runsScript || argumentHasSlash || !validArguments.MatchString(joined) {
 		return Step{}
 	}
 	if len(args) > 0 {

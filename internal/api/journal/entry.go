@@ -11,11 +11,12 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// In bytes: the longest message that is kept whole, and the longest entry that is decoded. The latter fits a line of 48 KiB, journald's
-// limit, written as an array of numbers.
 const (
+	// maxMessage is the length in bytes at which a message is truncated.
 	maxMessage = 4 << 10
-	maxEntry   = 256 << 10
+	// maxEntry is the size in bytes of the largest entry that is decoded. It has room for a line of 48 KiB, which is journald's limit,
+	// written as a JSON array of numbers.
+	maxEntry = 256 << 10
 )
 
 // Priorities of entries (syslog(3)). Lower is more severe.
@@ -25,7 +26,7 @@ const (
 	info    = 6
 )
 
-// Entry is an entry of a journal. Its text has no terminal codes.
+// Entry is an entry of the systemd journal. Terminal escape codes have been removed from its text.
 type Entry struct {
 	// Cursor is empty for an entry that could not be read.
 	Cursor          string
@@ -37,7 +38,7 @@ type Entry struct {
 // Decoder reads the output of [Query.JSON], which arrives in pieces of any size.
 type Decoder struct{ line []byte }
 
-// Decode returns the entries that end in a piece.
+// Decode consumes the next piece of output and returns the entries that it completes. An unfinished line is buffered for the next call.
 func (d *Decoder) Decode(piece []byte) (entries []Entry) {
 	for part := range bytes.Lines(piece) {
 		d.line = append(d.line, part[:min(len(part), maxEntry-len(d.line))]...)

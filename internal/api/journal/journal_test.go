@@ -18,16 +18,17 @@ func TestCommands(t *testing.T) {
 	}
 	q = Query{Since: q.Since, Cursor: "s=1", Follow: true, Lines: All}
 	if got := strings.Join(q.JSON(), " "); !strings.HasSuffix(got, "_COMM --cursor=s=1 --follow --lines=all") {
-		t.Errorf("resuming is %s", got)
+		t.Errorf("command = %s, want --cursor in place of --since", got)
 	}
 }
 
-func TestAnyCaseSpellsOutWhatIsNotASCII(t *testing.T) {
+func TestAnyCaseListsCasesOfNonASCIILetters(t *testing.T) {
 	if got, want := AnyCase("ärger. Σ日"), `(?i)(?:ä|Ä)rger\. (?:Σ|ς|σ)日`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
 
+// FuzzTextIsOnlyAValue checks that user input cannot inject a flag into a journalctl command.
 func FuzzTextIsOnlyAValue(f *testing.F) {
 	for _, s := range []string{"", "--vacuum-time=1s", "a b", "; true"} {
 		f.Add(s)
@@ -35,7 +36,7 @@ func FuzzTextIsOnlyAValue(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		q := Query{Units: []string{s}, Grep: s, Cursor: s}
 		for _, command := range [][]string{q.Text(), q.JSON()} {
-			if units, ok := Reads(command); !ok || !slices.Equal(units, q.Units) {
+			if units, ok := ParseReadCommand(command); !ok || !slices.Equal(units, q.Units) {
 				t.Errorf("%q does more than read", command)
 			}
 		}
@@ -44,8 +45,8 @@ func FuzzTextIsOnlyAValue(f *testing.F) {
 
 func TestOtherCommandsAreNotReads(t *testing.T) {
 	for _, command := range []string{"", "uptime", "journalctl --unit=a --rotate", "journalctl --cursor-file=a"} {
-		if _, ok := Reads(strings.Fields(command)); ok {
-			t.Errorf("%q counts as a read", command)
+		if _, ok := ParseReadCommand(strings.Fields(command)); ok {
+			t.Errorf("%q was accepted as a read-only command", command)
 		}
 	}
 }
@@ -73,7 +74,7 @@ func TestLongEntriesAreBounded(t *testing.T) {
 	entry := func(size int) string { return `{"MESSAGE":"` + strings.Repeat("x", size) + "\"}\n" }
 	got := new(Decoder).Decode([]byte(entry(2*maxEntry) + entry(2*maxMessage)))
 	if len(got) != 2 || !strings.Contains(got[0].Message, "too long") || len(got[1].Message) != maxMessage {
-		t.Errorf("got %.80v", got)
+		t.Errorf("got %.80v, want a placeholder and a truncated message", got)
 	}
 }
 

@@ -18,37 +18,39 @@ import (
 )
 
 const (
-	// ReadTime bounds a command that does not follow.
+	// ReadTime is the timeout of a journalctl command without --follow.
 	ReadTime = 20 * time.Second
-	// maxListing bounds the list of a journal's units, and maxComplaint what is kept of standard error, in bytes.
-	maxListing   = 1 << 20
-	maxComplaint = 1 << 10
+	// maxListing and maxStderr limit, in bytes, how much is buffered of a list of units and of standard error.
+	maxListing = 1 << 20
+	maxStderr  = 1 << 10
 )
 
-// Machine is the journal of one machine.
+// Machine reads the systemd journal of one machine by running journalctl there through the Exec API.
 type Machine struct {
 	API provisionrv1.MachineServiceClient
-	// Name is its ID or slot.
+	// Name is the machine's ID or slot name.
 	Name string
 }
 
-// Read passes on the entries of a query as they arrive, until each fails. When it returns, journalctl is ended.
-func (m Machine) Read(ctx context.Context, q Query, each func([]Entry) error) error {
+// Read calls onEntries with the entries that match q as they arrive, omitting the entry at q.Cursor. It stops early if the callback
+// returns an error. journalctl is terminated when Read returns.
+func (m Machine) Read(ctx context.Context, q Query, onEntries func([]Entry) error) error {
 	timeout := ReadTime
 	if q.Follow {
 		timeout = MaxTime
 	}
 	var d Decoder
 	return m.run(ctx, q.JSON(), timeout, func(piece []byte) error {
-		return each(slices.DeleteFunc(d.Decode(piece), func(e Entry) bool { return q.Cursor != "" && e.Cursor == q.Cursor }))
+		return onEntries(slices.DeleteFunc(d.Decode(piece), func(e Entry) bool { return q.Cursor != "" && e.Cursor == q.Cursor }))
 	})
 }
 
+// run executes a journalctl command on the machine, and passes each piece of its standard output to the callback stdout.
 func (m Machine) run(ctx context.Context, command []string, timeout time.Duration, stdout func([]byte) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := m.API.Exec(ctx, &provisionrv1.ExecRequest{Selector: m.Name, Command: command, Timeout: durationpb.New(timeout)})
-	var complaint string
+	var stderr string
 	var failure error
 	for err == nil {
 		var r *provisionrv1.ExecResponse
@@ -57,11 +59,11 @@ func (m Machine) run(ctx context.Context, command []string, timeout time.Duratio
 		case len(r.GetStdout()) > 0:
 			err = stdout(r.GetStdout())
 		case len(r.GetStderr()) > 0:
-			complaint = text.Head(complaint+string(r.GetStderr()), maxComplaint)
+			stderr = text.Head(stderr+string(r.GetStderr()), maxStderr)
 		case r.GetError() != "":
 			failure = errs.New(errs.Unavailable, "%s", text.Plain(r.GetError()))
-		case r.GetExit() > 1, r.GetExit() == 1 && complaint != "": // Like grep, it exits with 1 if nothing matches.
-			cause := cmp.Or(text.LastLine(text.Plain(complaint)), fmt.Sprint("exit code ", r.GetExit()))
+		case r.GetExit() > 1, r.GetExit() == 1 && stderr != "": // Like grep, journalctl exits with 1 if nothing matches.
+			cause := cmp.Or(text.LastLine(text.Plain(stderr)), fmt.Sprint("exit code ", r.GetExit()))
 			failure = errs.New(errs.Unavailable, "journalctl failed: %s", cause)
 		}
 	}
@@ -80,21 +82,22 @@ func (m Machine) output(ctx context.Context, flags ...string) (string, error) {
 	return string(out), err
 }
 
-// Unknown reports whether a unit has never written to the journal, and returns the name that was probably meant, if there is one among
-// the journal's services and the given units. It reports false if it cannot tell.
-func (m Machine) Unknown(ctx context.Context, unit string, others ...string) (meant string, unknown bool) {
+// Unknown reports whether a unit has never written to the journal. If so, it also suggests a similar name, if it finds one among the
+// journal's services and otherUnits. It reports false if the journal cannot be read.
+func (m Machine) Unknown(ctx context.Context, unit string, otherUnits ...string) (suggestion string, unknown bool) {
 	if last, err := m.output(ctx, "--unit="+unit, "--lines=1"); err != nil || last != "" {
 		return "", false
 	}
-	listing, _ := m.output(ctx, "--field=_SYSTEMD_UNIT") // Without it, the others remain.
+	listing, _ := m.output(ctx, "--field=_SYSTEMD_UNIT") // On failure, only otherUnits are searched.
 	services := slices.DeleteFunc(strings.Fields(text.Plain(listing)), func(name string) bool { return !strings.HasSuffix(name, ".service") })
-	return nearest(unit, slices.Concat(others, slices.Sorted(slices.Values(services)))), true
+	return nearest(unit, slices.Concat(otherUnits, slices.Sorted(slices.Values(services)))), true
 }
 
-// Short returns the name of a unit without the suffix that services do not need.
+// Short returns the name of a unit without the optional suffix ".service".
 func Short(unit string) string { return strings.TrimSuffix(unit, ".service") }
 
-// nearest returns the unit with the most similar name, or else one that contains the name, as postgresql@15-main does postgres.
+// nearest returns the unit with the most similar name, or else a unit whose name contains the given one: "postgres" finds
+// "postgresql@15-main". It returns "" if there is no such unit, or if the name matches a unit exactly.
 func nearest(unit string, units []string) string {
 	unit = Short(unit)
 	var names []string

@@ -1,7 +1,7 @@
-// Package journal reads the systemd journal of machines through the Exec API, for the command line and the console alike.
+// Package journal reads the systemd journal of machines through the Exec API. Both the CLI and the console use it.
 //
-// Its commands run journalctl without a shell, and a person's text appears in them only as the value of a --flag=value. No input can
-// therefore make them do anything but read.
+// Its commands run journalctl without a shell, and user input appears in them only as the value in --flag=value. No input can therefore
+// make a command do anything but read.
 package journal
 
 import (
@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	// Agent is the unit of the agent.
+	// Agent is the name of the agent's systemd unit.
 	Agent = "provisionr-agent"
-	// MaxFollowed is the number of machines on which one Exec call runs at a time, and MaxTime is how long it may last.
+	// MaxFollowed is the number of machines whose journals can be followed at once, because one Exec call runs on that many machines at
+	// a time. MaxTime is the maximum duration of such a call.
 	MaxFollowed = 32
 	MaxTime     = time.Hour
 	// All is the value of [Query.Lines] that sets no limit.
@@ -26,7 +27,7 @@ const (
 
 // Query selects entries of a journal.
 type Query struct {
-	// Units are names or glob patterns. None selects all units.
+	// Units are names or glob patterns. An empty list selects all units.
 	Units []string
 	// Grep is a Perl-compatible regular expression that messages must match.
 	Grep         string
@@ -38,8 +39,9 @@ type Query struct {
 	Follow bool
 }
 
-// AnyCase returns the value of [Query.Grep] that finds a text in any case. journalctl matches bytes, so it knows the cases of ASCII only.
-// The others are spelt out, since in UTF mode a line with an invalid byte would end the search.
+// AnyCase returns a [Query.Grep] pattern that matches text case-insensitively. journalctl matches bytes, so (?i) covers only ASCII
+// letters. The cases of other letters are listed explicitly: "ä" becomes "(?:ä|Ä)". UTF mode is not used, because in that mode a line
+// with an invalid byte would end the search.
 func AnyCase(text string) string {
 	pattern := "(?i)"
 	for _, r := range text {
@@ -60,8 +62,8 @@ func (q Query) Text() []string {
 	return q.command("--all", "--no-hostname", "--utc", "--output=short-iso")
 }
 
-// JSON returns the command that prints the entries for a [Decoder]. Unless it follows, the newest come first: only in that order does
-// every version of journalctl apply Lines after Grep, Since and Until.
+// JSON returns the command that prints the entries for a [Decoder]. Unless q.Follow is set, the newest entries come first, because only
+// in that order does every version of journalctl apply Lines after Grep, Since and Until.
 func (q Query) JSON() []string {
 	format := []string{"--all", "--output=json", "--output-fields=MESSAGE,PRIORITY,SYSLOG_IDENTIFIER,_COMM"}
 	if !q.Follow {
@@ -81,12 +83,12 @@ func (q Query) command(format ...string) []string {
 		command = append(command, "--unit="+unit)
 	}
 	add("--grep", q.Grep)
-	// Not --after-cursor: before systemd 255 it skips an entry if that of the cursor is gone or does not match.
+	// --after-cursor is not used, because before systemd 255 it skips another entry if the cursor's entry is gone or does not match.
 	add("--cursor", q.Cursor)
 	if q.Cursor == "" {
-		add("--since", moment(q.Since))
+		add("--since", formatTime(q.Since))
 	}
-	add("--until", moment(q.Until))
+	add("--until", formatTime(q.Until))
 	if q.Follow {
 		command = append(command, "--follow")
 	}
@@ -96,18 +98,19 @@ func (q Query) command(format ...string) []string {
 	return append(command, "--lines="+strconv.Itoa(q.Lines))
 }
 
-// readingFlags are all flags of this package's commands.
-var readingFlags = strings.Fields(`--all --cursor --field --follow --grep --lines --no-hostname --no-pager --output --output-fields
+// readOnlyFlags lists every flag that this package passes to journalctl.
+var readOnlyFlags = strings.Fields(`--all --cursor --field --follow --grep --lines --no-hostname --no-pager --output --output-fields
 	--quiet --reverse --since --unit --until --utc`)
 
-// Reads reports whether a command does no more than those of this package, and returns the units that it names.
-func Reads(command []string) (units []string, ok bool) {
+// ParseReadCommand reports whether command runs journalctl with only the read-only flags that this package uses. If so, it returns the
+// units that the command selects.
+func ParseReadCommand(command []string) (units []string, ok bool) {
 	if len(command) == 0 || command[0] != "journalctl" {
 		return nil, false
 	}
 	for _, arg := range command[1:] {
 		flag, value, _ := strings.Cut(arg, "=")
-		if !slices.Contains(readingFlags, flag) {
+		if !slices.Contains(readOnlyFlags, flag) {
 			return nil, false
 		}
 		if flag == "--unit" {
@@ -117,8 +120,8 @@ func Reads(command []string) (units []string, ok bool) {
 	return units, true
 }
 
-// moment writes a time for journalctl (systemd.time(7)), and "" for the zero time.
-func moment(t time.Time) string {
+// formatTime formats a time for journalctl (systemd.time(7)). It returns "" for the zero time.
+func formatTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}

@@ -1,7 +1,8 @@
-// Package permissions has what each kind of provider needs of its account. `provider policy` prints the tables, `provider check` asks for
-// their rows, and the fakes of the clouds enforce them. A test holds each table equal to the calls in its provider's source.
+// Package permissions lists the permissions that each kind of provider needs in its cloud account. `provider policy` prints the tables
+// as policies, `provider check` tests whether the account has the permissions, and the fake clouds of the tests enforce them. A test
+// verifies that each table matches the API calls in its provider's source code.
 //
-// It imports no SDK, so every build of the command line has it.
+// The package imports no cloud SDK, so every build of the CLI can include it.
 package permissions
 
 import (
@@ -11,49 +12,50 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A wish describes the machines that a pool wants from a provider: their hardware, placement and so on.
 type wish = *provisionrv1.Wish
 
-// Feature is a reason for permissions.
+// Feature is a capability of Provisionr that requires permissions, such as baking images.
 type Feature struct {
-	// Name asks for it on the command line. A feature without one is in every policy.
+	// Name selects the feature on the command line. A feature without a name is included in every policy.
 	Name string
-	// Use completes "needed for".
+	// Use describes the feature in messages, after the words "needed for".
 	Use string
-	// usedBy is nil if a wish does not tell.
+	// usedBy implements UsedBy. It is nil if a wish alone does not show whether the feature is needed.
 	usedBy func(wish) bool
 }
 
-// UsedBy reports whether a wish shows that its machines cannot do without the feature.
+// UsedBy reports whether the machines that w describes are known to need the feature.
 func (f *Feature) UsedBy(w *provisionrv1.Wish) bool { return f.usedBy != nil && f.usedBy(w) }
 
-// The features that several providers have, or that a provider knows more about than a wish tells.
+// These features are shared by several providers, or are exported so that a provider can decide itself whether they are needed.
 var (
-	always   = &Feature{"", "every pool", func(wish) bool { return true }}
-	bake     = &Feature{"bake", "baking images", wish.GetBakes}
-	reserved = &Feature{"reserved-addresses", "placement.publicAddresses", hasReserved}
+	always            = &Feature{"", "every pool", func(wish) bool { return true }}
+	bake              = &Feature{"bake", "baking images", wish.GetBakes}
+	reservedAddresses = &Feature{"reserved-addresses", "placement.publicAddresses", hasReservedAddresses}
 
 	Checks         = &Feature{"checks", "what plan and provider check say about routes, quotas and terms", nil}
-	DiskKeys       = &Feature{"disk-keys", "a disk's key", anyDisk((*provisionrv1.Disk).GetKey)}
-	Identity       = &Feature{"identity", "placement.identity", placed((*provisionrv1.Placement).GetIdentity)}
+	DiskKeys       = &Feature{"disk-keys", "a disk's key", anyDiskSets((*provisionrv1.Disk).GetKey)}
+	Identity       = &Feature{"identity", "placement.identity", placementSets((*provisionrv1.Placement).GetIdentity)}
 	ImageParameter = &Feature{"image-parameter", "image.parameter, or Debian's default image in GovCloud or China", nil}
 	LegacyNetwork  = &Feature{"legacy-network", "a legacy network", nil}
 	LegacyPublic   = &Feature{"legacy-public-address", "public addresses in a legacy network", nil}
 	LoadBalancers  = &Feature{"load-balancers", "loadBalancers", func(w wish) bool { return len(w.GetLoadBalancers()) > 0 }}
 	OwnImages      = &Feature{"own-images", "images that are not public", nil}
-	PlacementGroup = &Feature{"placement-group", "placement.group", placed((*provisionrv1.Placement).GetGroup)}
-	PublicAddress  = &Feature{"public-address", "public addresses", placed((*provisionrv1.Placement).GetPublicAddress)}
+	PlacementGroup = &Feature{"placement-group", "placement.group", placementSets((*provisionrv1.Placement).GetGroup)}
+	PublicAddress  = &Feature{"public-address", "public addresses", placementSets((*provisionrv1.Placement).GetPublicAddress)}
 )
 
-func hasReserved(w wish) bool { return len(w.GetPlacement().GetPublicAddresses()) > 0 }
+func hasReservedAddresses(w wish) bool { return len(w.GetPlacement().GetPublicAddresses()) > 0 }
 
-// placed tests whether a field of the placement is set.
-func placed[T comparable](field func(*provisionrv1.Placement) T) func(wish) bool {
+// placementSets returns a predicate that reports whether the given field of a wish's placement is set.
+func placementSets[T comparable](field func(*provisionrv1.Placement) T) func(wish) bool {
 	var unset T
 	return func(w wish) bool { return field(w.GetPlacement()) != unset }
 }
 
-// anyDisk tests whether a field of any disk is set.
-func anyDisk[T comparable](field func(*provisionrv1.Disk) T) func(wish) bool {
+// anyDiskSets returns a predicate that reports whether the given field is set on any disk of a wish.
+func anyDiskSets[T comparable](field func(*provisionrv1.Disk) T) func(wish) bool {
 	var unset T
 	set := func(d *provisionrv1.Disk) bool { return field(d) != unset }
 	return func(w wish) bool {
@@ -61,19 +63,19 @@ func anyDisk[T comparable](field func(*provisionrv1.Disk) T) func(wish) bool {
 	}
 }
 
-// Row is what one feature needs in one place.
+// Row lists permissions that one feature needs in one scope.
 type Row struct {
 	*Feature
-	// Scope is where to grant it, in the terms of its table.
+	// Scope says where to grant the permissions. Each table documents its scopes.
 	Scope string
-	// prefix goes before each of the words.
-	prefix, words string
+	// A permission's name is prefix followed by one of the space-separated suffixes.
+	prefix, suffixes string
 }
 
 // Names returns the row's permissions.
 func (r Row) Names() (names []string) {
-	for word := range strings.FieldsSeq(r.words) {
-		names = append(names, r.prefix+word)
+	for suffix := range strings.FieldsSeq(r.suffixes) {
+		names = append(names, r.prefix+suffix)
 	}
 	return names
 }
@@ -85,7 +87,7 @@ func (t Table) where(keep func(Row) bool) Table {
 	return slices.DeleteFunc(slices.Clone(t), func(r Row) bool { return !keep(r) })
 }
 
-// With returns the rows of every policy, and those of the named features.
+// With returns the rows that every policy includes, and the rows of the named features.
 func (t Table) With(features ...string) Table {
 	return t.where(func(r Row) bool { return r.Name == "" || slices.Contains(features, r.Name) })
 }
@@ -93,12 +95,15 @@ func (t Table) With(features ...string) Table {
 // At returns the rows of a scope.
 func (t Table) At(scope string) Table { return t.where(func(r Row) bool { return r.Scope == scope }) }
 
-// Checked returns the rows that a check mentions. Baking and load balancers concern only a wish that has them.
+// Checked returns the rows that a permission check for w reports on. It omits baking and load balancers unless w uses them.
 func (t Table) Checked(w *provisionrv1.Wish) Table {
-	return t.where(func(r Row) bool { return r.UsedBy(w) || r.Feature != bake && r.Feature != LoadBalancers })
+	return t.where(func(r Row) bool {
+		onlyIfUsed := r.Feature == bake || r.Feature == LoadBalancers
+		return r.UsedBy(w) || !onlyIfUsed
+	})
 }
 
-// Names returns the permissions, sorted and each once.
+// Names returns the table's permissions, sorted and without duplicates.
 func (t Table) Names() (names []string) {
 	for _, r := range t {
 		names = append(names, r.Names()...)
@@ -107,7 +112,8 @@ func (t Table) Names() (names []string) {
 	return slices.Compact(names)
 }
 
-// FeatureOf returns the first feature that needs a permission. One that the table lacks counts as needed by every pool.
+// FeatureOf returns the first feature that needs a permission. A permission that is not in the table is treated as needed by every
+// pool.
 func (t Table) FeatureOf(name string) *Feature {
 	for _, r := range t {
 		if slices.Contains(r.Names(), name) {
@@ -117,7 +123,7 @@ func (t Table) FeatureOf(name string) *Feature {
 	return always
 }
 
-// Features returns those that a policy has only on request.
+// Features returns the optional features, which a policy includes only on request.
 func (t Table) Features() (all []*Feature) {
 	for _, r := range t {
 		if r.Name != "" && !slices.Contains(all, r.Feature) {

@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// Account is what the servers need for one kind of provider.
+// Account describes the credentials and permissions that the servers need for one kind of provider.
 type Account struct {
-	// Credentials completes "give the servers".
+	// Credentials describes the credentials in messages, after the words "give the servers".
 	Credentials string
-	// Table is empty if the credentials have no finer permissions.
+	// Table lists the permissions. It is empty if the provider has no fine-grained permissions.
 	Table Table
-	// Format writes rows of the table in the vendor's form, and Usage says what to do with that.
+	// Format renders rows of the table as a policy or script in the vendor's format. Usage tells the user how to apply that output.
 	Format func(Table) string
 	Usage  string
 }
 
-// Accounts has the kinds of providers, and the plugin libvirt.
+// Accounts maps each kind of provider, and the libvirt plugin, to its requirements.
 var Accounts = map[string]Account{
 	"aws": {
 		"an instance profile, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", AWS, iamPolicy,
@@ -48,8 +48,8 @@ var Accounts = map[string]Account{
 	"sim":     {},
 }
 
-func indented(v any) string {
-	text, _ := json.MarshalIndent(v, "", "  ") // It has only strings.
+func indentedJSON(v any) string {
+	text, _ := json.MarshalIndent(v, "", "  ") // Maps and lists of strings always marshal.
 	return string(text) + "\n"
 }
 
@@ -58,10 +58,11 @@ func iamPolicy(t Table) string {
 	for _, resource := range t.scopes() {
 		statements = append(statements, map[string]any{"Effect": "Allow", "Action": t.At(resource).Names(), "Resource": resource})
 	}
-	return indented(map[string]any{"Version": "2012-10-17", "Statement": statements})
+	return indentedJSON(map[string]any{"Version": "2012-10-17", "Statement": statements})
 }
 
-// googleRole leaves out actAs, which in a project's role would lend the servers every service account.
+// googleRole returns the YAML definition of a custom role. It omits actAs and adds a comment instead, because in a project-wide role
+// that permission would let the servers act as every service account.
 func googleRole(t Table) string {
 	inProject := t.where(func(r Row) bool { return r.Scope != Named })
 	role := "title: Provisionr\nstage: GA\nincludedPermissions:\n- " + strings.Join(inProject.Names(), "\n- ") + "\n"
@@ -71,14 +72,15 @@ func googleRole(t Table) string {
 	return role
 }
 
-// azureRoles has three roles, because an assignment gives all of a role's actions at its scope. A role's name is unique in its tenant.
+// azureRoles returns a shell script that creates and assigns three roles. One role is not enough, because an assignment grants all of a
+// role's actions at its scope. The names include the resource group, because a role's name must be unique in its tenant.
 func azureRoles(t Table) string {
 	const subscription = "/subscriptions/${SUBSCRIPTION:?}"
 	const group = subscription + "/resourceGroups/${RESOURCE_GROUP:?}"
 	var definitions, assignments string
 	role := func(name, scope string, rows Table) {
 		name = "provisionr-${RESOURCE_GROUP:?}-" + name
-		definition := indented(map[string]any{"Name": name, "Actions": rows.Names(), "AssignableScopes": []string{subscription}})
+		definition := indentedJSON(map[string]any{"Name": name, "Actions": rows.Names(), "AssignableScopes": []string{subscription}})
 		definitions += "az role definition create --role-definition @- <<END\n" + definition + "END\n"
 		assignments += fmt.Sprintf("az role assignment create --assignee \"${AZURE_CLIENT_ID:?}\" --role %q \\\n  --scope %q\n", name, scope)
 	}

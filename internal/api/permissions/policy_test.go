@@ -12,7 +12,7 @@ func TestEveryKindHasAnAccount(t *testing.T) {
 	kinds := new(provisionrv1.ProviderSpec).ProtoReflect().Descriptor().Oneofs().ByName("type").Fields()
 	for i := range kinds.Len() {
 		if _, ok := Accounts[string(kinds.Get(i).Name())]; !ok {
-			t.Errorf("%s has none", kinds.Get(i).Name())
+			t.Errorf("provider kind %s has no entry in Accounts", kinds.Get(i).Name())
 		}
 	}
 }
@@ -28,6 +28,7 @@ func TestPolicyHasEveryRow(t *testing.T) {
 }
 
 func TestAzureAssignsTheNetworkActionsAtTheResourceGroup(t *testing.T) {
+	// The script runs against a fake az command that prints its arguments and the role definitions.
 	const az = `az() { echo "$@"; if [ "$2" = definition ]; then tr -d ' \n'; fi; }; `
 	out, err := exec.Command("sh", "-ec", az+"SUBSCRIPTION=s RESOURCE_GROUP=g AZURE_CLIENT_ID=c\n"+azureRoles(Azure.With())).CombinedOutput()
 	for _, want := range []string{

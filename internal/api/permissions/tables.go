@@ -7,7 +7,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// AWS has IAM's actions. A scope is a statement's resource.
+// AWS lists the IAM actions that the AWS provider needs. As in the other tables, a row consists of the feature that needs the
+// permissions, their scope, a common prefix, and the space-separated rest of each name. Here the scope is the Resource of a policy
+// statement.
 var AWS = Table{
 	{always, "*", "ec2:", "RunInstances StartInstances RebootInstances TerminateInstances CreateTags GetConsoleOutput DeleteNetworkInterface"},
 	{always, "*", "ec2:", "CreateSecurityGroup DeleteSecurityGroup"},
@@ -16,13 +18,13 @@ var AWS = Table{
 	{always, "*", "ec2:Describe", "Images Instances InstanceStatus InstanceTypeOfferings InstanceTypes SpotInstanceRequests Volumes"},
 	{always, "*", "ec2:Describe", "NetworkInterfaces Regions SecurityGroups Subnets Vpcs"},
 	{&Feature{"", "choosing subnets by their routes", nil}, "*", "ec2:", "DescribeRouteTables"},
-	{&Feature{"", "checking placement.keyPair", placed((*provisionrv1.Placement).GetKeyPair)}, "*", "ec2:", "DescribeKeyPairs"},
+	{&Feature{"", "checking placement.keyPair", placementSets((*provisionrv1.Placement).GetKeyPair)}, "*", "ec2:", "DescribeKeyPairs"},
 	{&Feature{"", "checking placement.group", PlacementGroup.usedBy}, "*", "ec2:", "DescribePlacementGroups"},
 	{Checks, "*", "servicequotas:", "GetServiceQuota"},
 	{bake, "*", "ec2:", "CreateImage DeregisterImage DescribeSnapshots DeleteSnapshot"},
 	{LoadBalancers, "*", "elasticloadbalancing:", "DescribeTargetGroups DescribeTargetHealth"},
 	{LoadBalancers, "arn:*:elasticloadbalancing:*:*:targetgroup/GROUP_NAME/*", "elasticloadbalancing:", "RegisterTargets DeregisterTargets"},
-	{reserved, "*", "ec2:", "DescribeAddresses AssociateAddress"},
+	{reservedAddresses, "*", "ec2:", "DescribeAddresses AssociateAddress"},
 	{&Feature{"large-firewalls", "pools with more than 60 firewall rules", nil}, "*", "ec2:", "ModifyNetworkInterfaceAttribute"},
 	{ImageParameter, "arn:*:ssm:*:*:parameter/PARAMETER_NAME", "ssm:", "GetParameter"},
 	{DiskKeys, "arn:*:kms:*:*:key/KEY_ID", "kms:", "CreateGrant Decrypt DescribeKey GenerateDataKeyWithoutPlaintext ReEncrypt*"},
@@ -44,9 +46,9 @@ const (
 	Network = "network"
 	// Subnet is the machines' subnet.
 	Subnet = "subnet"
-	// Named is the resource that the feature's field names.
+	// Named is the resource that the manifest names for the feature, such as the service account in placement.identity.
 	Named = "named"
-	// Subscription is that of the resource group.
+	// Subscription is the Azure subscription that contains the resource group.
 	Subscription = "subscription"
 )
 
@@ -59,9 +61,9 @@ var GCE = Table{
 	{always, Network, "compute.", "networks.get networks.list networks.updatePolicy subnetworks.list subnetworks.use globalOperations.get"},
 	{Checks, Network, "compute.", "routers.list routes.list"},
 	{PublicAddress, Network, "compute.", "subnetworks.useExternalIp"},
-	{&Feature{reserved.Name, reserved.Use + ", with public-address", hasReserved}, Own, "compute.addresses.", "list use"},
-	{&Feature{"kept-disks", "kept disks", anyDisk((*provisionrv1.Disk).GetKeep)}, Own, "compute.disks.", "get resize use"},
-	{&Feature{"disk-types", "a disk's type", anyDisk((*provisionrv1.Disk).GetType)}, Own, "compute.", "diskTypes.list"},
+	{&Feature{reservedAddresses.Name, reservedAddresses.Use + ", with public-address", hasReservedAddresses}, Own, "compute.addresses.", "list use"},
+	{&Feature{"kept-disks", "kept disks", anyDiskSets((*provisionrv1.Disk).GetKeep)}, Own, "compute.disks.", "get resize use"},
+	{&Feature{"disk-types", "a disk's type", anyDiskSets((*provisionrv1.Disk).GetType)}, Own, "compute.", "diskTypes.list"},
 	{&Feature{"custom-types", "custom machine types", hasCustomType}, Own, "compute.", "machineTypes.get"},
 	{OwnImages, Own, "compute.images.", "get getFromFamily list useReadOnly"},
 	{PlacementGroup, Own, "compute.resourcePolicies.", "get list use"},
@@ -112,7 +114,7 @@ var Azure = Table{
 	{LoadBalancers, Subscription, network, "locations/operationResults/read"},
 }
 
-// VSphere has the "Required privileges" of the API's methods and fields. A scope is a kind of object.
+// VSphere lists the "Required privileges" of the vSphere API methods and fields that the provider uses. A scope is a kind of object.
 var VSphere = Table{
 	{always, "folder", "VirtualMachine.Inventory.", "CreateFromExisting Delete"},
 	{always, "folder", "VirtualMachine.Interact.", "PowerOn PowerOff Reset"},
@@ -125,7 +127,8 @@ var VSphere = Table{
 	{always, "port group", "Network.", "Assign"},
 }
 
-// openStack has roles, as the services' default policies name them. An older Keystone gives an application credential no implied role.
+// openStack lists roles, named as in the services' default policies. It includes implied roles, because older versions of Keystone do
+// not give those to an application credential.
 var openStack = Table{
 	{always, Own, "", "member reader"},
 	{LoadBalancers, Own, "", "load-balancer_member"},

@@ -12,18 +12,21 @@ import (
 	"testing"
 )
 
-// A reading finds the permissions that a provider's source needs. The fakes enforce the tables too, but only on the paths that tests take.
-type reading struct {
-	// call matches a call of the vendor's API, and captures its subject and its verb. needs returns its permissions.
+// sourcePatterns describes how to find the required permissions in a provider's source code. The fake clouds enforce the permission
+// tables too, but only on the code paths that tests execute.
+type sourcePatterns struct {
+	// call is a regular expression that matches a call of the vendor's API, and captures its subject and verb. needs returns the
+	// space-separated permissions that such a call requires.
 	call  string
 	needs func(subject, verb string) string
-	// implied has the permissions of requests' fields, and of calls without the SDK, by a pattern for the code that sends them.
+	// implied maps a regular expression to the permissions that the matching code requires. It covers request fields that need
+	// permissions of their own, and calls made without the SDK.
 	implied map[string]string
 }
 
 func lowerFirst(s string) string { return strings.ToLower(s[:1]) + s[1:] }
 
-var readings = map[string]reading{
+var patternsByProvider = map[string]sourcePatterns{
 	"aws": {
 		call: `\b(\w+)\.(\w+)Input\{`,
 		needs: func(service, action string) string {
@@ -124,7 +127,7 @@ var readings = map[string]reading{
 	},
 }
 
-// googleVerbs has the methods whose permissions have another name.
+// googleVerbs maps an API method to the verb of its permission, where the two differ.
 var googleVerbs = map[string]string{
 	"Insert": "create", "Patch": "update", "AddInstances": "update", "RemoveInstances": "update",
 	"AggregatedList": "list", "ListInstances": "list", "Wait": "get", "GetXpnHost": "get", "GetHealth": "get", "ListNetworkEndpoints": "get",
@@ -149,14 +152,15 @@ var vSphereMethods = map[string]string{
 	"MakeDirectory":            "Datastore.FileManagement",
 	"DeleteVirtualDisk_Task":   "Datastore.FileManagement",
 	"DeleteDatastoreFile_Task": "Datastore.FileManagement",
-	"ReconfigVM_Task":          "", // Its fields decide.
+	"ReconfigVM_Task":          "", // The privileges depend on the request's fields.
 
-	// The role Read-only has these.
+	// The built-in role Read-only permits these methods.
 	"Login": "", "Logout": "", "FindByUuid": "", "FindChild": "", "HasPrivilegeOnEntities": "",
 	"RetrievePropertiesEx": "", "ContinueRetrievePropertiesEx": "",
 }
 
-// sourceOf returns a provider's code without comments. EC2's dry runs are left out, since they would justify any row.
+// sourceOf returns a provider's code without comments. It omits the EC2 dry runs that check permissions, because they would make every
+// row of the table look necessary.
 func sourceOf(t *testing.T, kind string) string {
 	top, _ := filepath.Glob("../../../server/provider/" + kind + "/*.go")
 	below, _ := filepath.Glob("../../../server/provider/" + kind + "/*/*.go")
@@ -178,8 +182,10 @@ func sourceOf(t *testing.T, kind string) string {
 }
 
 func TestTablesGrantWhatTheCodeCallsAndNoMore(t *testing.T) {
-	for kind, r := range readings {
-		source, granted, needed := sourceOf(t, kind), Accounts[kind].Table.Names(), map[string]bool{}
+	for kind, r := range patternsByProvider {
+		source := sourceOf(t, kind)
+		granted := Accounts[kind].Table.Names()
+		needed := map[string]bool{}
 		need := func(code, names string) {
 			for name := range strings.FieldsSeq(names) {
 				if needed[name] = true; !slices.Contains(granted, name) {

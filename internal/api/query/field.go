@@ -19,12 +19,13 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// field is a resolved path. If its last step is a map, key names the entry.
+// field is a field path, such as status.phase, resolved to descriptors. If its last step is a map, key names the entry.
 type field struct {
 	steps []protoreflect.FieldDescriptor
 	key   string
 }
 
+// resolve looks up a dotted path in messages of type m.
 func resolve(m protoreflect.MessageDescriptor, path string) (field, error) {
 	var f field
 	for rest, more := path, true; more; {
@@ -65,8 +66,8 @@ func (f field) leaf() protoreflect.FieldDescriptor {
 	return last
 }
 
-// visit calls each with every value at the path: one per item where the path crosses a list. A scalar that is not set has its
-// zero value, and a missing map entry has none.
+// visit calls the callback each with every value at the path in m. Where the path crosses a list, it visits every item. An unset scalar
+// is visited with its zero value, and a missing map entry is not visited.
 func (f field) visit(m protoreflect.Message, each func(v protoreflect.Value, set bool)) {
 	step := f.steps[0]
 	next := each
@@ -92,7 +93,7 @@ const (
 	durationType  = "google.protobuf.Duration"
 )
 
-// checkComparable refuses a field whose values have no order.
+// checkComparable returns an error if the field's values cannot be ordered, as is true of all messages except timestamps and durations.
 func (f field) checkComparable() error {
 	if m := f.leaf().Message(); m != nil && m.FullName() != timestampType && m.FullName() != durationType {
 		return errs.New(errs.Invalid, "%s is not a single value", f.leaf().JSONName()).WithHint("name one of its fields: %s", fieldNames(m))
@@ -100,8 +101,8 @@ func (f field) checkComparable() error {
 	return nil
 }
 
-// encode returns a string that sorts as the value does among values of its type.
-func encode(value any) string {
+// sortKey encodes a value as a string, such that the strings for values of one type sort in the same order as the values.
+func sortKey(value any) string {
 	const sign = 1 << 63
 	switch v := value.(type) {
 	case string:
@@ -109,28 +110,28 @@ func encode(value any) string {
 	case uint32, uint64:
 		return fmt.Sprintf("%016x", v)
 	case int64:
-		return encode(uint64(v) ^ sign)
+		return sortKey(uint64(v) ^ sign)
 	case int32:
-		return encode(int64(v))
+		return sortKey(int64(v))
 	case protoreflect.EnumNumber:
-		return encode(int64(v))
+		return sortKey(int64(v))
 	case float64:
 		if v < 0 {
-			return encode(^math.Float64bits(v))
+			return sortKey(^math.Float64bits(v))
 		}
-		return encode(math.Float64bits(v) | sign)
+		return sortKey(math.Float64bits(v) | sign)
 	case protoreflect.Message:
-		return encode(v.Interface())
+		return sortKey(v.Interface())
 	case interface {
 		GetSeconds() int64
 		GetNanos() int32
 	}:
-		return encode(v.GetSeconds()) + encode(v.GetNanos())
+		return sortKey(v.GetSeconds()) + sortKey(v.GetNanos())
 	}
 	return fmt.Sprint(value)
 }
 
-// parse reads a value of the field as a user writes it, and encodes it.
+// parse parses text from the user as a value of the field, and returns the value's sort key.
 func (f field) parse(text string) (string, error) {
 	if err := f.checkComparable(); err != nil {
 		return "", err
@@ -153,17 +154,19 @@ func (f field) parse(text string) (string, error) {
 		value, err = parseEnum(leaf.Enum(), text)
 	case protoreflect.MessageKind:
 		if leaf.Message().FullName() == durationType {
-			d, invalid := time.ParseDuration(text)
-			value, err, want = durationpb.New(d), invalid, "a duration such as 90s"
+			want = "a duration such as 90s"
+			d, parseErr := time.ParseDuration(text)
+			value, err = durationpb.New(d), parseErr
 		} else {
-			t, invalid := time.Parse(time.RFC3339, text)
-			value, err, want = timestamppb.New(t), invalid, "a time such as 2030-01-31T12:00:00Z"
+			want = "a time such as 2030-01-31T12:00:00Z"
+			t, parseErr := time.Parse(time.RFC3339, text)
+			value, err = timestamppb.New(t), parseErr
 		}
 	}
 	if err != nil {
 		return "", errs.New(errs.Invalid, "%s cannot be %q", leaf.JSONName(), text).WithHint("use %s", want)
 	}
-	return encode(value), nil
+	return sortKey(value), nil
 }
 
 func parseEnum(e protoreflect.EnumDescriptor, text string) (protoreflect.EnumNumber, error) {

@@ -18,12 +18,13 @@ import (
 const (
 	// maxOrder is how many fields a caller may sort by.
 	maxOrder = 4
-	// maxKey is how many bytes of a value count for sorting. It keeps page tokens within the limits of a URL.
+	// maxKey is the number of leading bytes of a value that are used for sorting. It keeps page tokens short enough for a URL.
 	maxKey = 2048
 )
 
-// Query is what a caller asks of a list. The zero value asks for all of it.
+// Query contains the filtering, sorting and paging options of a list request. The zero value selects the whole list.
 type Query struct {
+	// Labels and Fields are selectors in the syntax of [NewSelector].
 	Labels, Fields string
 	// OrderBy lists fields, separated by commas, each optionally followed by asc or desc.
 	OrderBy string
@@ -45,7 +46,7 @@ func (q Query) Page(m protoreflect.MessageDescriptor, items []proto.Message) (pa
 	if err != nil {
 		return nil, "", errs.New(errs.Invalid, "cannot sort the list: %w", err).WithHint("%s", errs.HintOf(err))
 	}
-	after, err := q.position(m, len(order))
+	after, err := q.parsePageToken(m, len(order))
 	if err != nil {
 		return nil, "", err
 	}
@@ -55,54 +56,58 @@ func (q Query) Page(m protoreflect.MessageDescriptor, items []proto.Message) (pa
 			continue
 		}
 		if key := order.key(item); after == nil || order.compare(key, after) > 0 {
-			page, keys[item] = append(page, item), key
+			page = append(page, item)
+			keys[item] = key
 		}
 	}
 	slices.SortFunc(page, func(a, b proto.Message) int { return order.compare(keys[a], keys[b]) })
 	if q.PageSize == 0 || uint32(len(page)) <= q.PageSize {
 		return page, "", nil
 	}
-	token, err := json.Marshal(append([]string{q.digest(m)}, keys[page[q.PageSize-1]]...))
+	lastKey := keys[page[q.PageSize-1]]
+	token, err := json.Marshal(append([]string{q.digest(m)}, lastKey...))
 	return page[:q.PageSize], base64.RawURLEncoding.EncodeToString(token), err
 }
 
-// Seek finds the part of a list in order of name from which [Query.Page] gives the same page and token as from the whole.
+// Seek lets a caller read only part of a list that is sorted by name. The caller starts reading at After and stops when Enough returns
+// true. For the items read, [Query.Page] returns the same page and token as for the whole list.
 type Seek struct {
 	// After is the name at which the previous page ended.
-	After    string
-	selector Selector
-	left     uint32
+	After     string
+	selector  Selector
+	remaining uint32
 }
 
-// Seek reports false if the query needs the whole list, or is invalid.
+// Seek returns a [Seek] for the query. It reports false if the query needs the whole list or is invalid.
 func (q Query) Seek(m protoreflect.MessageDescriptor) (*Seek, bool) {
 	if q.PageSize == 0 || q.OrderBy != "" || defaultOrder(m) != "metadata.name" {
 		return nil, false
 	}
-	selector, badSelector := NewSelector(m, q.Labels, q.Fields)
-	after, badToken := q.position(m, 1)
-	return &Seek{After: strings.Join(after, ""), selector: selector, left: q.PageSize}, badSelector == nil && badToken == nil
+	selector, selectorErr := NewSelector(m, q.Labels, q.Fields)
+	after, tokenErr := q.parsePageToken(m, 1)
+	return &Seek{After: strings.Join(after, ""), selector: selector, remaining: q.PageSize}, selectorErr == nil && tokenErr == nil
 }
 
-// Enough takes the next item, and reports whether it is the first of the following page. No further ones are needed then.
+// Enough must be called with each item in order. It reports whether the item is the first of the following page, in which case no
+// further items need to be read.
 func (s *Seek) Enough(name string, item proto.Message) bool {
 	if name <= s.After || !s.selector.Matches(item) {
 		return false
 	}
-	if s.left == 0 {
+	if s.remaining == 0 {
 		return true
 	}
-	s.left--
+	s.remaining--
 	return false
 }
 
-// digest ties a token to its list, selectors and order.
+// digest returns a short hash of the item type, selectors and order. A page token includes it, so that another query rejects the token.
 func (q Query) digest(m protoreflect.MessageDescriptor) string {
 	return fmt.Sprintf("%.4x", sha256.Sum256(fmt.Appendf(nil, "%q%q%q%q", m.Name(), q.Labels, q.Fields, q.OrderBy)))
 }
 
-// position returns the sort key in the page token, or nil for the first page.
-func (q Query) position(m protoreflect.MessageDescriptor, fields int) ([]string, error) {
+// parsePageToken returns the sort key in the page token, or nil for the first page.
+func (q Query) parsePageToken(m protoreflect.MessageDescriptor, fields int) ([]string, error) {
 	if q.PageToken == "" {
 		return nil, nil
 	}
@@ -122,7 +127,8 @@ type sortField struct {
 	descending bool
 }
 
-// defaultOrder identifies every item, so it also breaks the ties of a caller's order.
+// defaultOrder returns the default sort fields for a message type. They identify an item uniquely, so they also break ties in an order
+// that the caller requested.
 func defaultOrder(m protoreflect.MessageDescriptor) string {
 	switch m.Name() {
 	case "Event":
@@ -168,7 +174,7 @@ func parseOrder(m protoreflect.MessageDescriptor, by string) (order, error) {
 func (o order) key(m proto.Message) []string {
 	key := make([]string, len(o))
 	for i, f := range o {
-		f.visit(m.ProtoReflect(), func(v protoreflect.Value, _ bool) { key[i] = text.Head(encode(v.Interface()), maxKey) })
+		f.visit(m.ProtoReflect(), func(v protoreflect.Value, _ bool) { key[i] = text.Head(sortKey(v.Interface()), maxKey) })
 	}
 	return key
 }

@@ -28,7 +28,8 @@ func machines() []proto.Message {
 	}
 }
 
-func run(q Query, items []proto.Message) (names, next string, err error) {
+// runQuery returns the concatenated names of the items on the requested page, and the next page's token.
+func runQuery(q Query, items []proto.Message) (names, next string, err error) {
 	page, next, err := q.Page(items[0].ProtoReflect().Descriptor(), items)
 	for _, m := range page {
 		names += m.(interface{ GetMetadata() *provisionrv1.Metadata }).GetMetadata().GetName()
@@ -56,7 +57,7 @@ func TestSelectAndSort(t *testing.T) {
 		{OrderBy: "metadata.created"}:                         "abdc",
 		{OrderBy: "spec.index desc, metadata.labels.env asc"}: "adbc",
 	} {
-		if got, _, err := run(q, machines()); got != want || err != nil {
+		if got, _, err := runQuery(q, machines()); got != want || err != nil {
 			t.Errorf("%+v: got %q, %v; want %q", q, got, err, want)
 		}
 	}
@@ -68,14 +69,14 @@ func TestAListMatchesByAnyItem(t *testing.T) {
 		&provisionrv1.SecretInfo{Metadata: &provisionrv1.Metadata{Name: "b"}},
 	}
 	for fields, want := range map[string]string{"pools=web": "a", "pools!=web": "b", "!pools": "b"} {
-		if got, _, err := run(Query{Fields: fields}, secrets); got != want || err != nil {
+		if got, _, err := runQuery(Query{Fields: fields}, secrets); got != want || err != nil {
 			t.Errorf("%s: got %q, %v; want %q", fields, got, err, want)
 		}
 	}
 }
 
-func TestMistakesComeWithARemedy(t *testing.T) {
-	_, token, _ := run(Query{PageSize: 1}, machines())
+func TestInvalidQueriesReturnAHint(t *testing.T) {
+	_, token, _ := runQuery(Query{PageSize: 1}, machines())
 	for q, want := range map[Query]string{
 		{Labels: "env=prod,"}:             "KEY=VALUE",
 		{Labels: "!env=prod"}:             "KEY=VALUE",
@@ -89,7 +90,7 @@ func TestMistakesComeWithARemedy(t *testing.T) {
 		{PageToken: "nonsense"}:           "nextPageToken",
 		{PageToken: token, Labels: "env"}: "same selectors",
 	} {
-		if _, _, err := run(q, machines()); !errs.Is(err, errs.Invalid) || !strings.Contains(errs.HintOf(err), want) {
+		if _, _, err := runQuery(q, machines()); !errs.Is(err, errs.Invalid) || !strings.Contains(errs.HintOf(err), want) {
 			t.Errorf("%+v: got %v (%s), want a hint with %q", q, err, errs.HintOf(err), want)
 		}
 	}
@@ -97,13 +98,13 @@ func TestMistakesComeWithARemedy(t *testing.T) {
 
 func TestDeletionsBetweenPagesSkipNothing(t *testing.T) {
 	q, all := Query{OrderBy: "spec.index", PageSize: 2}, machines()
-	first, token, err := run(q, all)
+	first, token, err := runQuery(q, all)
 	if first != "cb" || err != nil {
-		t.Fatalf("first page: %q, %v", first, err)
+		t.Fatalf("first page: %q, %v; want cb", first, err)
 	}
 	q.PageToken = token
-	if second, next, err := run(q, []proto.Message{all[1], all[3]}); second != "da" || next != "" || err != nil {
-		t.Errorf("second page: %q, next %q, %v", second, next, err)
+	if second, next, err := runQuery(q, []proto.Message{all[1], all[3]}); second != "da" || next != "" || err != nil {
+		t.Errorf("second page: %q, next %q, %v; want da and no token", second, next, err)
 	}
 }
 
@@ -113,13 +114,13 @@ func FuzzQuery(f *testing.F) {
 	f.Add("", "metadata.name.x", "", "WyJhIl0")
 	f.Fuzz(func(t *testing.T, labels, fields, order, token string) {
 		q := Query{Labels: labels, Fields: fields, OrderBy: order, PageToken: token}
-		want, _, err := run(q, machines())
+		want, _, err := runQuery(q, machines())
 		if errs.Is(err, errs.Invalid) {
 			return
 		}
 		var got, page string
 		for q.PageSize = 1; err == nil; {
-			page, q.PageToken, err = run(q, machines())
+			page, q.PageToken, err = runQuery(q, machines())
 			if got += page; q.PageToken == "" {
 				break
 			}
@@ -140,7 +141,7 @@ func TestSeekGivesTheSamePages(t *testing.T) {
 		for more := true; more; more = q.PageToken != "" {
 			seek, ok := q.Seek(m)
 			if !ok {
-				t.Fatalf("%+v does not seek", q)
+				t.Fatalf("%+v: Seek reported false, want true", q)
 			}
 			var read []proto.Message
 			for _, item := range all {
@@ -151,10 +152,10 @@ func TestSeekGivesTheSamePages(t *testing.T) {
 				}
 			}
 			if q.Fields == "" && len(read) > int(q.PageSize)+2 {
-				t.Errorf("%+v reads %d items", q, len(read))
+				t.Errorf("%+v reads %d items, want at most the page size plus 2", q, len(read))
 			}
-			got, gotNext, _ := run(q, read)
-			want, next, err := run(q, all)
+			got, gotNext, _ := runQuery(q, read)
+			want, next, err := runQuery(q, all)
 			if got != want || gotNext != next || err != nil {
 				t.Fatalf("%+v: got %s, %q, want %s, %q; %v", q, got, gotNext, want, next, err)
 			}
@@ -163,7 +164,7 @@ func TestSeekGivesTheSamePages(t *testing.T) {
 	}
 	for _, q := range []Query{{}, {PageSize: 1, OrderBy: "spec.index"}, {PageSize: 1, PageToken: "?"}, {PageSize: 1, Fields: "none=1"}} {
 		if _, ok := q.Seek(m); ok {
-			t.Errorf("%+v seeks", q)
+			t.Errorf("%+v: Seek reported true, want false", q)
 		}
 	}
 }

@@ -17,7 +17,7 @@ const (
 	maxTerms    = 32
 )
 
-// Selector is a set of conditions that must all hold. The zero value selects everything.
+// Selector filters messages by conditions that must all be true. The zero value selects everything.
 type Selector struct{ terms []term }
 
 // term requires that a field has one of the values or, without values, that it is set.
@@ -41,7 +41,7 @@ func NewSelector(m protoreflect.MessageDescriptor, labels, fields string) (Selec
 	return Selector{slices.Concat(byLabel, byField)}, nil
 }
 
-// metadataPath returns where the items of a list have their name and labels.
+// metadataPath returns the path of the field that contains the name and labels in messages of type m.
 func metadataPath(m protoreflect.MessageDescriptor) string {
 	if m.Name() == "WorkflowInfo" {
 		return "workflow.metadata"
@@ -49,6 +49,8 @@ func metadataPath(m protoreflect.MessageDescriptor) string {
 	return "metadata"
 }
 
+// termSyntax matches one term of a selector. Its groups are: (1) a leading "!", (2) the key, (3) "=", "==" or "!=" with (4) a value,
+// (5) "in" or "notin" with (6) a list of values, and (7) the comma before the next term.
 var termSyntax = regexp.MustCompile(`^\s*(!?)\s*([\w./-]+)(?:\s*(==?|!=)([^,=()]*)|\s+(in|notin)\s*\(([^()]+)\))?\s*(,|$)`)
 
 func parseTerms(m protoreflect.MessageDescriptor, prefix, text string) ([]term, error) {
@@ -61,16 +63,21 @@ func parseTerms(m protoreflect.MessageDescriptor, prefix, text string) ([]term, 
 			return nil, errs.New(errs.Invalid, "it has more than %d conditions", maxTerms)
 		}
 		match := termSyntax.FindStringSubmatch(text)
-		if match == nil || match[1] != "" && match[3]+match[5] != "" {
+		negatedComparison := match != nil && match[1] != "" && match[3]+match[5] != "" // As in "!env=prod".
+		if match == nil || negatedComparison {
 			return nil, errs.New(errs.Invalid, "%q is not a condition", text).
 				WithHint("write KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY or !KEY, separated by commas")
 		}
-		key, operator, values := match[2], match[1]+match[3]+match[5], match[4]+match[6]
+		key := match[2]
+		operator := match[1] + match[3] + match[5] // At most one of these groups is not empty.
+		values := match[4] + match[6]
 		t, err := newTerm(m, prefix+key, operator, values)
 		if err != nil {
 			return nil, err
 		}
-		terms, text, more = append(terms, t), text[len(match[0]):], match[7] == ","
+		terms = append(terms, t)
+		text = text[len(match[0]):]
+		more = match[7] == ","
 	}
 	return terms, nil
 }
@@ -91,13 +98,13 @@ func newTerm(m protoreflect.MessageDescriptor, path, operator, values string) (t
 	return t, nil
 }
 
-// Matches reports whether a message of the selector's type is selected. A list has a value if any of its items has it.
+// Matches reports whether a message of the selector's type is selected. A repeated field matches a value if any of its items does.
 func (s Selector) Matches(m proto.Message) bool {
 	for _, t := range s.terms {
 		found := false
 		t.field.visit(m.ProtoReflect(), func(v protoreflect.Value, set bool) {
 			if t.values != nil {
-				set = slices.Contains(t.values, encode(v.Interface()))
+				set = slices.Contains(t.values, sortKey(v.Interface()))
 			}
 			found = found || set
 		})

@@ -1,4 +1,5 @@
-// Package share bounds what runs at a time, in all and for each holder, so that no holder can lock the others out.
+// Package share limits concurrent operations, both in total and for each holder (such as a user or a machine), so that one holder
+// cannot use up the capacity of all others.
 package share
 
 import (
@@ -7,42 +8,43 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Limit counts the places that are taken. Its methods may be called concurrently.
+// Limit is a non-blocking semaphore with a total limit and a limit per holder. Its methods may be called concurrently.
 type Limit struct {
-	// Of names what is counted, in the plural, and Hint says what to do after a refusal.
+	// Of names the operations, in the plural, for the error that Take returns at a limit. Hint is that error's hint.
 	Of, Hint string
-	// Total is the number of places, or 0 if something else bounds it. One holder may have Each of them.
+	// Total is the limit for all holders together, or 0 if the total is limited elsewhere. Each is the limit for one holder.
 	Total, Each int
 
-	mu    sync.Mutex
-	taken map[string]int
-	all   int
+	mu             sync.Mutex
+	activeByHolder map[string]int
+	active         int
 }
 
-// Take gives a holder a place, and returns the function that frees it. At either bound it fails with kind Exhausted.
+// Take reserves capacity for one operation of holder, and returns the function that releases it. If either limit is reached, it returns
+// an error of kind Exhausted.
 func (l *Limit) Take(holder string) (release func(), err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case l.taken[holder] >= l.Each:
-		return nil, l.refusal(holder, l.Each)
-	case l.Total > 0 && l.all >= l.Total:
-		return nil, l.refusal("this server", l.Total)
-	case l.taken == nil:
-		l.taken = map[string]int{}
+	case l.activeByHolder[holder] >= l.Each:
+		return nil, l.limitError(holder, l.Each)
+	case l.Total > 0 && l.active >= l.Total:
+		return nil, l.limitError("this server", l.Total)
+	case l.activeByHolder == nil:
+		l.activeByHolder = map[string]int{}
 	}
-	l.all++
-	l.taken[holder]++
+	l.active++
+	l.activeByHolder[holder]++
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.all--
-		if l.taken[holder]--; l.taken[holder] == 0 {
-			delete(l.taken, holder)
+		l.active--
+		if l.activeByHolder[holder]--; l.activeByHolder[holder] == 0 {
+			delete(l.activeByHolder, holder)
 		}
 	}, nil
 }
 
-func (l *Limit) refusal(whom string, most int) error {
-	return errs.New(errs.Exhausted, "too many %s at once: the limit for %s is %d", l.Of, whom, most).WithHint("%s", l.Hint)
+func (l *Limit) limitError(subject string, limit int) error {
+	return errs.New(errs.Exhausted, "too many %s at once: the limit for %s is %d", l.Of, subject, limit).WithHint("%s", l.Hint)
 }

@@ -6,26 +6,26 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-func TestPlacesAreBounded(t *testing.T) {
-	p := &Limit{Total: 3, Each: 2}
-	var back []func()
+func TestTakeEnforcesTotalAndPerHolderLimits(t *testing.T) {
+	limit := &Limit{Total: 3, Each: 2}
+	var releases []func()
 	for _, id := range []string{"m-1", "m-1", "m-2"} {
-		release, err := p.Take(id)
+		release, err := limit.Take(id)
 		if err != nil {
 			t.Fatal(err)
 		}
-		back = append(back, release)
+		releases = append(releases, release)
 	}
-	if _, err := p.Take("m-3"); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("a fourth: %v", err)
+	if _, err := limit.Take("m-3"); !errs.Is(err, errs.Exhausted) {
+		t.Errorf("Take beyond the total limit returned %v, want Exhausted", err)
 	}
-	back[2]()
-	if _, err := p.Take("m-1"); !errs.Is(err, errs.Exhausted) {
-		t.Errorf("a third of one holder: %v", err)
+	releases[2]()
+	if _, err := limit.Take("m-1"); !errs.Is(err, errs.Exhausted) {
+		t.Errorf("Take beyond the holder's limit returned %v, want Exhausted", err)
 	}
-	back[0]()
-	back[1]()
-	if p.all != 0 || len(p.taken) != 0 {
-		t.Errorf("%d are left, of %v", p.all, p.taken)
+	releases[0]()
+	releases[1]()
+	if limit.active != 0 || len(limit.activeByHolder) != 0 {
+		t.Errorf("after releasing everything, %d are active (%v), want none", limit.active, limit.activeByHolder)
 	}
 }
