@@ -18,21 +18,21 @@ import (
 // Kind says what a caller can do about an error.
 type Kind string
 
-// The kinds, each with the gRPC code that it travels as.
+// The kinds of errors. Each is sent over RPC as the gRPC code in codeOf.
 const (
-	// Invalid input: correct it.
+	// Invalid: the input is wrong and must be corrected.
 	Invalid Kind = "invalid"
 	// NotFound: the object does not exist.
 	NotFound Kind = "not_found"
 	// Exists: an object of that name exists already.
 	Exists Kind = "exists"
-	// Conflict: the object changed or is in a state that forbids it: read it again.
+	// Conflict: the object has changed, or its state forbids the operation. Read the object again.
 	Conflict Kind = "conflict"
-	// Stale: the precondition of a conditional write does not hold: read the object again.
+	// Stale: the precondition of a conditional write is false. Read the object again.
 	Stale Kind = "stale"
 	// Unauthenticated: no or bad credentials.
 	Unauthenticated Kind = "unauthenticated"
-	// Denied: the caller may not do that.
+	// Denied: the caller lacks the permission for the operation.
 	Denied Kind = "denied"
 	// Unavailable: nothing wrong with the request; try again later.
 	Unavailable Kind = "unavailable"
@@ -42,7 +42,7 @@ const (
 	Timeout Kind = "timeout"
 	// Canceled by the caller.
 	Canceled Kind = "canceled"
-	// Unsupported: this provider, system or version cannot do that.
+	// Unsupported: this provider, system or version does not support the operation.
 	Unsupported Kind = "unsupported"
 	// Internal: a defect or a broken invariant.
 	Internal Kind = "internal"
@@ -59,7 +59,7 @@ var codeOf = map[Kind]codes.Code{
 type Error struct {
 	Kind    Kind
 	Message string
-	// Hint says what the person can do about it; it may be empty.
+	// Hint tells the user how to fix the problem. It may be empty.
 	Hint string
 	// Err is the cause, which Message already includes; it may be nil and does not cross RPC.
 	Err error
@@ -88,8 +88,8 @@ func (e *Error) GRPCStatus() *status.Status {
 	if e.Hint == "" {
 		return s
 	}
-	if with, err := s.WithDetails(&errdetails.Help{Links: []*errdetails.Help_Link{{Description: e.Hint}}}); err == nil {
-		return with
+	if withHint, err := s.WithDetails(&errdetails.Help{Links: []*errdetails.Help_Link{{Description: e.Hint}}}); err == nil {
+		return withHint
 	}
 	return s
 }

@@ -20,7 +20,7 @@ func TestErrorCrossesRPC(t *testing.T) {
 		sent := errs.New(kind, "cannot do %s", "it").WithHint("do it otherwise")
 		got := errs.FromRPC(status.ErrorProto(sent.GRPCStatus().Proto()))
 		if errs.KindOf(got) != kind || got.Error() != "cannot do it" || errs.HintOf(got) != "do it otherwise" {
-			t.Errorf("%s came back as %s %q hint %q", kind, errs.KindOf(got), got, errs.HintOf(got))
+			t.Errorf("%s came back as %s %q hint %q, want all three unchanged", kind, errs.KindOf(got), got, errs.HintOf(got))
 		}
 	}
 	if errs.FromRPC(nil) != nil {
