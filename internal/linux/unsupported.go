@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// These constants only let their users compile.
+// These constants are placeholders, and the functions below are mostly stubs that fail. They exist so that importing packages compile
+// on systems other than Linux. See linux.go for their documentation.
 const (
 	BTRFS_SUPER_MAGIC = 0
 	CGROUP2_SUPER_MAGIC
