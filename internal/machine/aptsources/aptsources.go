@@ -1,4 +1,4 @@
-// Package aptsources reads apt's sources in both formats of sources.list(5). It is pure, and accepts any text.
+// Package aptsources parses apt's sources in both formats of sources.list(5). It does no I/O, and accepts any text.
 package aptsources
 
 import (
@@ -8,7 +8,7 @@ import (
 
 // Entry is an entry of sources.list(5).
 type Entry struct {
-	// Path is the file.
+	// Path is the file that contains the entry.
 	Path                     string
 	URIs, Suites, Components []string
 	// SignedBy is the raw deb822 value of Signed-By, including line breaks. Empty means any trusted key.
@@ -17,10 +17,11 @@ type Entry struct {
 	SourceOnly, Restricted bool
 }
 
-// Whole reports whether the entry has all binary packages of its components.
-func (s *Entry) Whole() bool { return !s.SourceOnly && !s.Restricted }
+// HasAllBinaryPackages reports whether the entry has all binary packages of its components.
+func (s *Entry) HasAllBinaryPackages() bool { return !s.SourceOnly && !s.Restricted }
 
-// Has reports whether an archive's suite is read. apt compares URIs literally, ignoring a trailing slash.
+// Has reports whether the entry includes the given suite of the archive at uri. Like apt, it compares URIs literally, ignoring a
+// trailing slash.
 func (s *Entry) Has(uri, suite string) bool {
 	return slices.Contains(s.Suites, suite) && slices.ContainsFunc(s.URIs, func(u string) bool {
 		return strings.TrimRight(u, "/") == strings.TrimRight(uri, "/")
@@ -38,8 +39,13 @@ func Parse(path, text string) []Entry {
 			_, archs := fields["architectures"]
 			_, targets := fields["targets"]
 			all = append(all, Entry{
-				path, strings.Fields(fields["uris"]), strings.Fields(fields["suites"]), strings.Fields(fields["components"]),
-				strings.TrimRight(fields["signed-by"], " \t\n"), !slices.Contains(strings.Fields(fields["types"]), "deb"), archs || targets,
+				Path:       path,
+				URIs:       strings.Fields(fields["uris"]),
+				Suites:     strings.Fields(fields["suites"]),
+				Components: strings.Fields(fields["components"]),
+				SignedBy:   strings.TrimRight(fields["signed-by"], " \t\n"),
+				SourceOnly: !slices.Contains(strings.Fields(fields["types"]), "deb"),
+				Restricted: archs || targets,
 			})
 		}
 		return all
@@ -74,25 +80,25 @@ func Parse(path, text string) []Entry {
 // parseStanzas returns each deb822(5) stanza's fields by lower-case name. Values keep leading space and line breaks.
 func parseStanzas(text string) []map[string]string {
 	var all []map[string]string
-	var now map[string]string
-	last := ""
+	var stanza map[string]string
+	lastKey := ""
 	for line := range strings.Lines(text) {
 		switch {
 		case strings.HasPrefix(line, "#"):
 		case strings.TrimSpace(line) == "":
-			now = nil
+			stanza = nil
 		case line[0] == ' ' || line[0] == '\t':
-			if now != nil {
-				now[last] += line
+			if stanza != nil {
+				stanza[lastKey] += line
 			}
 		default:
-			if now == nil {
-				now = make(map[string]string)
-				all = append(all, now)
+			if stanza == nil {
+				stanza = make(map[string]string)
+				all = append(all, stanza)
 			}
 			key, value, _ := strings.Cut(line, ":")
-			last = strings.ToLower(key)
-			now[last] = value
+			lastKey = strings.ToLower(key)
+			stanza[lastKey] = value
 		}
 	}
 	return all

@@ -1,6 +1,7 @@
-// Package debindex reads lists of Debian packages, such as apt's Packages files, and the relations between packages (deb-control(5)).
+// Package debindex parses lists of Debian packages, such as apt's Packages files, and the relations between packages (deb-control(5)).
 //
-// Agents use it to resolve a package lock, and servers to check one. It accepts any text.
+// Agents use it to resolve a package lock, which fixes the package versions of a pool, and servers use it to validate a lock. It
+// accepts any text.
 package debindex
 
 import (
@@ -12,11 +13,11 @@ import (
 	"strings"
 )
 
-// maxStanza bounds the description of one package. The longest in Debian have less than 100 KiB.
+// maxStanza is the maximum size in bytes of a stanza, which describes one package. Debian's longest stanzas are under 100 KiB.
 const maxStanza = 4 << 20
 
-// Scan calls each with the text of every stanza, without its last line break. The text is valid only during the call.
-func Scan(r io.Reader, each func(stanza []byte)) error {
+// Scan calls visit with the text of every stanza, without its last line break. The text is valid only during the call.
+func Scan(r io.Reader, visit func(stanza []byte)) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, 64<<10), maxStanza)
 	var stanza []byte
@@ -28,7 +29,7 @@ func Scan(r io.Reader, each func(stanza []byte)) error {
 		case more && len(line) > 0:
 			stanza = append(append(stanza, line...), '\n')
 		case len(stanza) > 0:
-			each(stanza[:len(stanza)-1])
+			visit(stanza[:len(stanza)-1])
 			stanza = stanza[:0]
 		}
 	}

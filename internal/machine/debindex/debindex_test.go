@@ -12,12 +12,12 @@ func TestRelationsCompareVersions(t *testing.T) {
 		"a (<< 1.10)": false, "a (>> 1.10)": false, "a (= 1.9)": false, "a (>= 1:1)": false,
 	} {
 		if r := Relations(text)[0][0]; r.Name != "a" || r.Allows("1.10") != want {
-			t.Errorf("%q gives %+v; want that it allows 1.10: %t", text, r, want)
+			t.Errorf("%q gives %+v; want Allows(1.10) = %t", text, r, want)
 		}
 	}
 }
 
-// FuzzScan checks that no text makes a rewritten stanza name another file, or become two stanzas.
+// FuzzScan checks that, for any input, replacing Filename with WithField yields exactly one stanza, which has the new file name.
 func FuzzScan(f *testing.F) {
 	f.Add([]byte("Package: a\nfilename: x\nDepends: b (>= 1) | c:any,\n d\nDescription: e\n Filename: y\n\n\nPackage: b\nFilename: z"))
 	f.Fuzz(func(t *testing.T, text []byte) {
@@ -29,7 +29,7 @@ func FuzzScan(f *testing.F) {
 			var files []string
 			_ = Scan(bytes.NewReader(WithField(stanza, "Filename", "ours")), func(again []byte) { files = append(files, Field(again, "Filename")) })
 			if !slices.Equal(files, []string{"ours"}) {
-				t.Errorf("%q names the files %q", stanza, files)
+				t.Errorf("rewriting %q gave the file names %q, want only ours", stanza, files)
 			}
 		})
 	})

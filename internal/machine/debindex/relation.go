@@ -6,7 +6,7 @@ import (
 	debversion "github.com/knqyf263/go-deb-version"
 )
 
-// Relation names a package and, if it has an operator, some of its versions.
+// Relation refers to a package, with an optional version constraint, as in "libc6 (>= 2.34)".
 type Relation struct{ Name, Operator, Version string }
 
 // Relations parses a field such as "libc6 (>= 2.34), perl:any | python3" into its groups of alternatives. No group is empty.
@@ -14,12 +14,12 @@ func Relations(field string) (groups [][]Relation) {
 	for group := range strings.SplitSeq(field, ",") {
 		var alternatives []Relation
 		for text := range strings.SplitSeq(group, "|") {
-			name, limit, _ := strings.Cut(text, "(")
+			name, constraint, _ := strings.Cut(text, "(")
 			name, _, _ = strings.Cut(strings.TrimSpace(name), ":")
-			limit = strings.Trim(limit, ") \t\n")
-			version := strings.TrimLeft(limit, "<=>")
+			constraint = strings.Trim(constraint, ") \t\n")
+			version := strings.TrimLeft(constraint, "<=>")
 			if name != "" {
-				alternatives = append(alternatives, Relation{name, limit[:len(limit)-len(version)], strings.TrimSpace(version)})
+				alternatives = append(alternatives, Relation{name, constraint[:len(constraint)-len(version)], strings.TrimSpace(version)})
 			}
 		}
 		if len(alternatives) > 0 {
@@ -29,7 +29,8 @@ func Relations(field string) (groups [][]Relation) {
 	return groups
 }
 
-// Allows reports whether a version meets the relation. The empty version of a virtual package meets only one without an operator.
+// Allows reports whether a version satisfies the relation. The empty version of a virtual package satisfies only a relation without an
+// operator.
 func (r Relation) Allows(version string) bool {
 	if r.Operator == "" || version == "" {
 		return r.Operator == ""

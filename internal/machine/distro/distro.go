@@ -10,8 +10,8 @@ import (
 // Amazon is Amazon Linux.
 const Amazon = "amzn"
 
-// Releases returns the supported releases of RHEL, its rebuilds and Amazon Linux, whose older ones have yum in the place of dnf. Other
-// distributions have no such list.
+// Releases returns the supported releases of RHEL, its rebuilds and Amazon Linux. Their older releases use yum instead of dnf. It
+// returns nil for other distributions, which have no such list.
 func Releases(distribution string) []string {
 	switch distribution {
 	case "rhel", "rocky", "almalinux":
@@ -32,5 +32,6 @@ func UsesDnf(distribution string) bool { return distribution == "fedora" || Ente
 // whereas Ubuntu's 24.04 and 24.10 are different releases.
 func IsRelease(distribution, versionID, release string) bool {
 	major, _, _ := strings.Cut(versionID, ".")
-	return versionID == release || major == release && slices.Contains(Releases(distribution), release)
+	matchesMajor := major == release && slices.Contains(Releases(distribution), release)
+	return versionID == release || matchesMajor
 }

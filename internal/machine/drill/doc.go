@@ -1,3 +1,4 @@
-// Package drill has what the servers and the agent must agree on during a drill of a backup: how restic gets past the firewall of the
-// temporary machine, and how that machine prints its result.
+// Package drill contains the definitions that the servers and the agent share for a backup drill, which tests a backup by restoring it
+// on a temporary machine. It defines how restic is allowed through that machine's firewall, and the format in which the machine prints
+// its result.
 package drill

@@ -3,10 +3,11 @@ package drill
 import "strings"
 
 const (
-	// ResticRule names the egress rule of a drill's machine that only processes of ResticGroup may use.
+	// ResticRule is the name of an egress firewall rule on the temporary machine of a drill, which is a test restore of a backup. Only
+	// processes of ResticGroup may use the rule.
 	ResticRule = "restic"
-	// ResticGroup is the group ID under which restic runs there. Neither distributions nor systemd assign it
-	// (https://systemd.io/UIDS-GIDS), and containers still map it.
+	// ResticGroup is the group ID under which restic runs on that machine. Neither distributions nor systemd assign this ID
+	// (https://systemd.io/UIDS-GIDS), and it is within the range that containers map.
 	ResticGroup = 65530
 )
 
@@ -16,10 +17,11 @@ const (
 	notShownPrefix = "  not shown: "
 )
 
-// Result is what a successful drill has shown, and what it has not. Each entry is one line.
+// Result lists what a successful drill has verified about a backup (Shown), and what it has not verified (NotShown). Each entry is one
+// line.
 type Result struct{ Shown, NotShown []string }
 
-// String returns the result as people and [Parse] read it.
+// String formats the result as human-readable text, which [Parse] can read back.
 func (r Result) String() string {
 	var b strings.Builder
 	b.WriteString(heading)

@@ -1,4 +1,4 @@
-// Package filestream turns files into the streams of agent.v1.FileService and back, for agents and servers alike.
+// Package filestream sends and receives files over the gRPC streams of agent.v1.FileService. Both agents and servers use it.
 package filestream
 
 import (
@@ -20,7 +20,7 @@ const (
 	// ConnectionWindow is the flow-control window, in bytes, that lets several transfers share a connection at full speed. It costs no
 	// memory, because the windows of the streams bound what is buffered.
 	ConnectionWindow = 8 * chunkSize
-	// MaxDigests bounds one call of MissingFiles.
+	// MaxDigests is the maximum number of digests in one call of MissingFiles.
 	MaxDigests = 4096
 	// SnapshotSuffix is added to the name of a saved snapshot to name the archive of its files.
 	SnapshotSuffix = ".files"
@@ -56,7 +56,7 @@ func sendChunks(chunk *agentv1.FileChunk, r io.Reader, length int64, send func(*
 	}
 }
 
-// Incoming is a file that arrives on a stream. Its digest and size are only what the sender claims.
+// Incoming is an io.Reader for a file that arrives on a stream. SHA256 and Size come from the sender and have not been verified.
 type Incoming struct {
 	SHA256 []byte
 	Size   int64
@@ -90,7 +90,7 @@ func (in *Incoming) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Get calls GetFile, and passes the content from an offset on to read.
+// Get downloads the file with the given digest, starting at offset, and passes the stream to the callback read.
 func Get(ctx context.Context, conn grpc.ClientConnInterface, digest []byte, offset int64, read func(*Incoming) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -105,7 +105,7 @@ func Get(ctx context.Context, conn grpc.ClientConnInterface, digest []byte, offs
 	return read(in)
 }
 
-// Put calls PutFile.
+// Put uploads size bytes from r as the file with the given digest.
 func Put(ctx context.Context, conn grpc.ClientConnInterface, digest []byte, size int64, r io.Reader) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -120,7 +120,8 @@ func Put(ctx context.Context, conn grpc.ClientConnInterface, digest []byte, size
 	return errs.FromRPC(err)
 }
 
-// Missing calls MissingFiles for any number of digests.
+// Missing returns the digests of the files that the server lacks. It calls MissingFiles in batches, so any number of digests may be
+// passed.
 func Missing(ctx context.Context, conn grpc.ClientConnInterface, digests [][]byte) (missing [][]byte, err error) {
 	for batch := range slices.Chunk(digests, MaxDigests) {
 		answer, err := agentv1.NewFileServiceClient(conn).MissingFiles(ctx, &agentv1.FileDigests{Sha256: batch})

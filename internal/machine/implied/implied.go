@@ -1,6 +1,7 @@
-// Package implied derives what a manifest need not say: the packages that a desired state needs, and the labels of file systems.
+// Package implied derives settings that a manifest may omit: the packages that a desired state needs, and the labels of file systems.
 //
-// Agents install the packages, and servers have them baked into images. What a pool says of a package itself has precedence over what is implied.
+// Agents install the packages, and servers have them baked into images. If a pool lists a package explicitly, its own entry takes
+// precedence.
 package implied
 
 import (
@@ -12,11 +13,13 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Packages returns the names of the packages, sorted, each once.
+// Packages returns the packages that the settings of a machine and its pool require, such as nftables for a firewall. The names are
+// sorted and unique.
 func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 	distribution := m.GetOs().GetDistribution()
 	names := []string{"chrony"}
-	// A drill always has a firewall, and installs from the lock of its pool.
+	// The temporary machine of a drill (a test restore of a backup) always has a firewall. It installs from its pool's locked package
+	// versions, so these must include nftables.
 	lockServesDrills := p.GetBackups() != nil && p.GetPackageLock() != nil
 	if p.GetFirewall().GetEnabled() || lockServesDrills {
 		names = append(names, "nftables")
@@ -28,7 +31,7 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 		names = append(names, "openssh-server")
 	}
 	if p.GetSsh().GetPort() != 0 && distro.UsesDnf(distribution) {
-		// It has semanage, which lets sshd use the port under SELinux.
+		// This package provides semanage, which lets sshd use the port under SELinux.
 		names = append(names, "policycoreutils-python-utils")
 	}
 	if u := p.GetOsPolicy().GetUnattendedUpgrades(); u == "security" || u == "all" {
@@ -41,13 +44,14 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 	if p.GetTimezone() != "" {
 		names = append(names, "tzdata")
 	}
-	if p.GetBackups() != nil && !slices.ContainsFunc(p.GetDownloads(), func(d *agentv1.Download) bool { return path.Base(d.Path) == "restic" }) {
+	isRestic := func(d *agentv1.Download) bool { return path.Base(d.Path) == "restic" }
+	if p.GetBackups() != nil && !slices.ContainsFunc(p.GetDownloads(), isRestic) {
 		names = append(names, "restic", "ca-certificates")
 	}
 	names = append(names, Locales(p.GetLocale(), distribution)...)
 	if m.GetSharedKernel() {
 		// Containers cannot manage modules or file systems.
-		return sorted(names)
+		return sortedUnique(names)
 	}
 	if m.GetCopy() != nil {
 		names = append(names, "rsync")
@@ -65,11 +69,11 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 			names = append(names, "e2fsprogs")
 		}
 		if f.Partition && !distro.UsesDnf(distribution) {
-			// Elsewhere sfdisk comes with util-linux, which every system has.
+			// On distributions with dnf, sfdisk is part of util-linux, which is always installed.
 			names = append(names, "fdisk")
 		}
 	}
-	return sorted(names)
+	return sortedUnique(names)
 }
 
 // Locales returns the packages that provide a locale. Built-in locales need none.
@@ -84,7 +88,7 @@ func Locales(name, distribution string) []string {
 	return []string{"locales"}
 }
 
-func sorted(names []string) []string {
+func sortedUnique(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)
 }

@@ -10,20 +10,21 @@ import (
 // maxLabel is the limit of vfat, which has the shortest labels.
 const maxLabel = 11
 
-// Label returns the label of a file system that names none. A long path is shortened to its end plus a hash.
+// Label returns the default label of the file system that is mounted at path: "/srv/data" gives "srv-data". A label that would be too
+// long is shortened to its last characters plus a hash of the path.
 func Label(path string) string {
-	l := strings.Map(func(r rune) rune {
+	label := strings.Map(func(r rune) rune {
 		switch {
 		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '_':
 			return r
 		}
 		return '-'
 	}, strings.Trim(path, "/"))
-	if len(l) <= maxLabel {
-		return l
+	if len(label) <= maxLabel {
+		return label
 	}
 	sum := fnv.New32a()
 	// Writing to a hash never fails.
 	_, _ = io.WriteString(sum, path)
-	return fmt.Sprintf("%s-%04x", strings.TrimLeft(l[len(l)-(maxLabel-5):], "-"), sum.Sum32()&0xffff)
+	return fmt.Sprintf("%s-%04x", strings.TrimLeft(label[len(label)-(maxLabel-5):], "-"), sum.Sum32()&0xffff)
 }

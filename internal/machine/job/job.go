@@ -1,4 +1,5 @@
-// Package job names the units and files of a pool's timers, on which servers and agents must agree.
+// Package job defines the names of the systemd units and files that implement a pool's timers (scheduled scripts). Servers and agents
+// must agree on these names.
 package job
 
 import "strings"
@@ -6,16 +7,16 @@ import "strings"
 // Dir holds the scripts and variables of all timers.
 const Dir = "/usr/local/lib/provisionr/timers"
 
-// prefix keeps a timer such as postgresql or certbot from replacing the units of a package.
+// prefix begins every unit name, so that a timer named postgresql or certbot does not replace the units of a package.
 const prefix = "timer-"
 
 // Name is the name of a timer in the manifest.
 type Name string
 
-// Backup is the timer of backups that need no turn.
+// Backup is the timer that runs backups which do not need a turn, the permission to interrupt a service.
 const Backup Name = "provisionr-backup"
 
-// Of returns the timer whose script a unit runs, if the unit is named like one that does.
+// Of is the inverse of [Name.Service]: "timer-cleanup.service" gives "cleanup". It reports false if the unit's name has another form.
 func Of(service string) (Name, bool) {
 	n := Name(strings.TrimSuffix(strings.TrimPrefix(service, prefix), ".service"))
 	return n, n.Service() == service
@@ -33,5 +34,5 @@ func (n Name) Script() string { return Dir + "/" + string(n) + ".run" }
 // Environment returns the path of the script's variables.
 func (n Name) Environment() string { return Dir + "/" + string(n) + ".env" }
 
-// Schedule returns the path of the schedule, as the manifest has it.
+// Schedule returns the path of the file that contains the schedule as written in the manifest.
 func (n Name) Schedule() string { return Dir + "/" + string(n) + ".schedule" }

@@ -1,10 +1,11 @@
-// Package metadata says where the clouds' metadata services are, and which of them announce the end of a spot machine. Clouds are named
-// by the kind of their provider.
+// Package metadata lists the addresses of the clouds' instance metadata services, and says which services announce that a spot machine
+// will be reclaimed. A cloud is identified by its provider kind.
 //
-// Plugins have none. From a hypervisor's guest the usual address may lead to the service of the host, and so to the host's credentials.
+// No service is listed for plugin providers. From a hypervisor's guest, the usual address may reach the host's metadata service, and so
+// expose the host's credentials.
 package metadata
 
-// Address is where every such service answers over IPv4, on port 80.
+// Address is the IPv4 address of the metadata service in all listed clouds. The service listens on port 80.
 const Address = "169.254.169.254"
 
 // Endpoints returns the TCP endpoints, as host:port, that a machine of a cloud needs for booting and for its identity.
@@ -25,8 +26,8 @@ func Endpoints(kind string) []string {
 	return nil
 }
 
-// Announces reports whether a cloud's service tells a spot machine that it is reclaimed. That of sim has no address: it tells its
-// simulated agents directly.
-func Announces(kind string) bool {
+// AnnouncesReclaim reports whether a cloud's metadata service warns a spot machine that it is being reclaimed. The simulated provider,
+// sim, has no endpoint and notifies its simulated agents directly.
+func AnnouncesReclaim(kind string) bool {
 	return kind == "aws" || kind == "gce" || kind == "azure" || kind == "sim"
 }

@@ -29,7 +29,7 @@ var (
 	ErrNotSynchronised = errors.New("server is not synchronised")
 )
 
-// timeout of a query whose context has no deadline.
+// timeout limits a query whose context has no deadline.
 const timeout = 5 * time.Second
 
 // Query takes one sample from a server, given as HOST or HOST:PORT. It ignores unrelated packets and waits until ctx ends, or for 5 s if
@@ -61,9 +61,9 @@ func query(ctx context.Context, server string) (Answer, error) {
 	// The server only echoes the transmit timestamp. A random one hides our clock and cannot be guessed (compare RFC 9109).
 	var nonce [8]byte
 	_, _ = rand.Read(nonce[:]) // It never fails.
-	question := packet{version: version, mode: modeClient, transmit: timestamp(binary.BigEndian.Uint64(nonce[:]))}
+	request := packet{version: version, mode: modeClient, transmit: timestamp(binary.BigEndian.Uint64(nonce[:]))}
 	sent := time.Now()
-	if _, err := conn.Write(question.bytes()); err != nil {
+	if _, err := conn.Write(request.bytes()); err != nil {
 		return Answer{}, err
 	}
 	buffer := make([]byte, 1024)
@@ -77,8 +77,8 @@ func query(ctx context.Context, server string) (Answer, error) {
 		}
 		elapsed := time.Since(sent)
 		p, err := parse(buffer[:n])
-		if err != nil || p.mode != modeServer || p.origin != question.transmit {
-			continue // not the answer to this question
+		if err != nil || p.mode != modeServer || p.origin != request.transmit {
+			continue // not the response to this request
 		}
 		return evaluate(p, sent, elapsed)
 	}
@@ -98,9 +98,9 @@ func evaluate(p packet, sent time.Time, elapsed time.Duration) (Answer, error) {
 		return Answer{}, errors.New("server's clock went backwards")
 	}
 	before, after := fromTime(sent), fromTime(sent.Add(elapsed))
-	there, back := p.receive.sub(before), p.transmit.sub(after)
+	requestOffset, responseOffset := p.receive.sub(before), p.transmit.sub(after)
 	return Answer{
-		Offset:  there/2 + back/2,
+		Offset:  requestOffset/2 + responseOffset/2,
 		RTT:     max(0, elapsed-p.transmit.sub(p.receive)),
 		Stratum: int(p.stratum),
 	}, nil

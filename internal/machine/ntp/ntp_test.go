@@ -10,7 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// serve runs a responder, or any answer function, on the loopback and returns its address.
+// serve starts a fake NTP server on the loopback interface and returns its address. The server responds with the result of answer,
+// unless that is nil.
 func serve(t *testing.T, answer func(question []byte) []byte) string {
 	t.Helper()
 	conn, err := net.ListenPacket("udp4", "127.0.0.1:0")
@@ -48,8 +49,9 @@ func TestQueryMeasuresTheOffset(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if wrong := (answer.Offset - offset).Abs(); wrong > answer.RTT/2+time.Millisecond || answer.RTT > time.Second || answer.Stratum != localStratum {
-			t.Errorf("offset %v: %+v", offset, answer)
+		deviation := (answer.Offset - offset).Abs()
+		if deviation > answer.RTT/2+time.Millisecond || answer.RTT > time.Second || answer.Stratum != localStratum {
+			t.Errorf("want offset %v within half the RTT, at the local stratum; got %+v", offset, answer)
 		}
 		cancel()
 		if err := <-served; err != nil {
@@ -59,7 +61,7 @@ func TestQueryMeasuresTheOffset(t *testing.T) {
 }
 
 func TestQueryRefusesBadAnswers(t *testing.T) {
-	good := func(question []byte) packet {
+	validResponse := func(question []byte) packet {
 		p, err := parse(question)
 		if err != nil {
 			t.Error(err)
@@ -67,36 +69,38 @@ func TestQueryRefusesBadAnswers(t *testing.T) {
 		now := fromTime(time.Now())
 		return packet{version: version, mode: modeServer, stratum: 2, origin: p.transmit, receive: now, transmit: now}
 	}
-	for want, spoil := range map[string]func(*packet){
+	// These responses match the request but are unusable, so Query fails with a specific error.
+	for want, corrupt := range map[string]func(*packet){
 		`kiss code "RATE"`:    func(p *packet) { p.stratum, p.referenceID = 0, 0x52415445 },
 		"not synchronised":    func(p *packet) { p.leap = notSynchronised },
 		"is not synchronised": func(p *packet) { p.stratum = 16 },
 		"sent no time":        func(p *packet) { p.transmit = 0 },
 		"went backwards":      func(p *packet) { p.transmit -= 1 << 32 },
 	} {
-		server := serve(t, func(q []byte) []byte { p := good(q); spoil(&p); return p.bytes() })
+		server := serve(t, func(q []byte) []byte { p := validResponse(q); corrupt(&p); return p.bytes() })
 		if _, err := Query(t.Context(), server); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("want %s: %v", want, err)
+			t.Errorf("want an error containing %q, got %v", want, err)
 		}
 	}
+	// These packets do not match the request, so Query ignores them and times out.
 	for name, answer := range map[string]func(q []byte) []byte{
 		"silence":       func([]byte) []byte { return nil },
 		"noise":         func([]byte) []byte { return []byte("noise") },
 		"echo":          func(q []byte) []byte { return q },
-		"wrong origin":  func(q []byte) []byte { p := good(q); p.origin++; return p.bytes() },
-		"zero origin":   func(q []byte) []byte { p := good(q); p.origin = 0; return p.bytes() },
-		"broadcast":     func(q []byte) []byte { p := good(q); p.mode = 5; return p.bytes() },
+		"wrong origin":  func(q []byte) []byte { p := validResponse(q); p.origin++; return p.bytes() },
+		"zero origin":   func(q []byte) []byte { p := validResponse(q); p.origin = 0; return p.bytes() },
+		"broadcast":     func(q []byte) []byte { p := validResponse(q); p.mode = 5; return p.bytes() },
 		"empty packets": func([]byte) []byte { return []byte{} },
 	} {
 		server := serve(t, answer)
 		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 		if _, err := Query(ctx, server); err == nil || !strings.Contains(err.Error(), "no answer") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want a timeout without an answer", name, err)
 		}
 		cancel()
 	}
 	if _, err := Query(t.Context(), "127.0.0.1:x"); err == nil {
-		t.Error("a bad port is no error")
+		t.Error("Query with an invalid port succeeded, want an error")
 	}
 }
 
@@ -105,11 +109,11 @@ func TestQueryEndsWithItsContext(t *testing.T) {
 	server := serve(t, func([]byte) []byte { cancel(); return nil })
 	start := time.Now()
 	if _, err := Query(ctx, server); err == nil || time.Since(start) > timeout/2 {
-		t.Errorf("after %v: %v", time.Since(start), err)
+		t.Errorf("Query returned after %v with %v, want a prompt error", time.Since(start), err)
 	}
 }
 
-func TestResponderIgnoresOthers(t *testing.T) {
+func TestResponderAnswersOnlyValidClientPackets(t *testing.T) {
 	r := &Responder{}
 	for _, p := range []packet{
 		{version: version, mode: modeServer}, {version: 0, mode: modeClient}, {version: 5, mode: modeClient}, {version: version, mode: 6}, {version: version, mode: 7},
@@ -124,7 +128,7 @@ func TestResponderIgnoresOthers(t *testing.T) {
 	data, ok := r.answer(append(packet{version: 3, mode: modeClient, transmit: 7}.bytes(), "extension"...), time.Now())
 	p, err := parse(data)
 	if !ok || err != nil || p.version != 3 || p.origin != 7 || p.stratum != localStratum || len(data) != packetSize {
-		t.Errorf("answer %+v, %v, %v", p, ok, err)
+		t.Errorf("answer %+v, %v, %v; want version 3, origin 7, the local stratum and no extension", p, ok, err)
 	}
 }
 
@@ -140,7 +144,7 @@ func TestTimestamps(t *testing.T) {
 	})
 	// RFC 5905 figure 4.
 	if got := fromTime(time.Date(1970, 1, 1, 0, 0, 0, 0, time.UTC)); got != 2208988800<<32 {
-		t.Errorf("1970 is %x", got)
+		t.Errorf("1970 is %x, want 2208988800 seconds", got)
 	}
 }
 
@@ -163,7 +167,7 @@ func FuzzPacket(f *testing.F) {
 			t.Fatal("an answer is longer than its question")
 		}
 		if a, err := evaluate(p, time.Now(), time.Millisecond); err == nil && (a.RTT < 0 || a.Stratum < 1 || a.Stratum > 15) {
-			t.Fatalf("answer %+v", a)
+			t.Fatalf("answer %+v, want a non-negative RTT and a stratum from 1 to 15", a)
 		}
 	})
 }

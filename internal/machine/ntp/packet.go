@@ -26,7 +26,7 @@ const (
 	maxStratum = 15
 )
 
-// timestamp is NTP's: seconds since 1900 in the upper 32 bits, the fraction in the lower (RFC 5905 figure 3).
+// timestamp is an NTP timestamp: seconds since 1900 in the upper 32 bits, and the fraction in the lower 32 (RFC 5905 figure 3).
 type timestamp uint64
 
 // epochOffset is the seconds from 1900 to 1970 (RFC 5905 figure 4).
@@ -38,8 +38,8 @@ func fromTime(t time.Time) timestamp {
 	return timestamp(seconds<<32 | fraction)
 }
 
-// sub is t-o as a signed distance, which is right across the end of an era (RFC 5905 section 6) for clocks less than 68
-// years apart.
+// sub returns t-o. The result is correct even when the seconds wrap around at the end of an era (RFC 5905 section 6), provided that the
+// times are less than 68 years apart.
 func (t timestamp) sub(o timestamp) time.Duration {
 	distance := int64(t - o)
 	seconds, fraction := distance>>32, distance&0xffffffff

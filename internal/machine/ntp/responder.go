@@ -32,7 +32,7 @@ func (r *Responder) Serve(ctx context.Context, conn net.PacketConn) error {
 		}
 		received := r.now()
 		if answer, ok := r.answer(buffer[:n], received); ok {
-			_, _ = conn.WriteTo(answer, client) // a client that cannot be reached asks again
+			_, _ = conn.WriteTo(answer, client) // A client that gets no response retries.
 		}
 	}
 }

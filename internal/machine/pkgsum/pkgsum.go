@@ -9,7 +9,8 @@ import (
 	"slices"
 )
 
-// Of returns the digest of versions by package name, or "" if there are none. Agents and servers of all releases must agree on it.
+// Of returns the digest of a map from package names to versions, or "" if the map is empty. Agents and servers of all releases must
+// compute the same digest.
 func Of(versions map[string]string) string {
 	if len(versions) == 0 {
 		return ""

@@ -1,16 +1,18 @@
-// Package principal names the principals of SSH user certificates, which servers sign and machines accept.
-// Each has a colon, so that none can be the name of a user or an account.
+// Package principal defines the principals of SSH user certificates, which servers sign and machines accept. Each principal defined
+// here contains a colon, so it cannot collide with the name of a user or an account.
 package principal
 
-// The principals of roles on the whole cluster.
+// The principals of users who have a cluster-wide role.
 const (
 	Operator = "role:operator"
 	Admin    = "role:admin"
 )
 
-// Owner returns the principal that all listed accounts of one pool accept.
+// Owner returns the principal of a pool's owners. Every account that is listed for the pool accepts it.
 func Owner(pool string) string { return "owner:" + pool }
 
-// Revocable returns the twin that a name or a role has in a certificate. Those of 0.4.0 and earlier lack it, and can be refused only
-// by their user's name. The twin lets a machine accept the same user's new certificates before it looks for that name.
+// Revocable returns the additional principal that a certificate carries for a user name or role: "alice" gives "revocable:alice".
+//
+// Certificates issued by version 0.4.0 and earlier lack this principal, and can be rejected only by their user's name. A machine checks
+// the additional principal before that name, so it can reject a user's old certificates and still accept the same user's new ones.
 func Revocable(principal string) string { return "revocable:" + principal }

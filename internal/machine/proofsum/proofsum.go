@@ -1,4 +1,5 @@
-// Package proofsum computes the digest by which an agent sees that the servers have its proofs.
+// Package proofsum computes a digest of proofs, the results of an agent's checks of its machine. An agent compares digests to find out
+// whether the servers already have its current proofs.
 package proofsum
 
 import (
@@ -10,7 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Of returns a SHA-256 of proofs, whatever their order. It is nil if one has a failure's details, which servers do not store verbatim.
+// Of returns a SHA-256 of proofs that does not depend on their order. It returns nil if any proof has failure details, because servers
+// do not store those verbatim.
 func Of(proofs []*agentv1.Proof) []byte {
 	lines := make([]string, len(proofs))
 	for i, p := range proofs {

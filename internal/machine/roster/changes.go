@@ -10,21 +10,27 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Pairs yields the old and the new member of each slot for which two sorted lists do not share one. Either is nil if the slot came or went.
+// Pairs compares two lists of a pool's members, both sorted by slot index, and yields the old and the new member of each slot that may
+// have changed. It skips slots for which both lists contain the same pointer. The old member is nil for an added slot, and the new
+// member for a removed slot.
 func Pairs(before, after []*agentv1.Member) iter.Seq2[*agentv1.Member, *agentv1.Member] {
 	return func(yield func(was, is *agentv1.Member) bool) {
 		for i, j := 0, 0; i < len(before) || j < len(after); {
 			var was, is *agentv1.Member
+			moreBefore, moreAfter := i < len(before), j < len(after)
 			switch {
-			case i < len(before) && j < len(after) && before[i] == after[j]:
+			case moreBefore && moreAfter && before[i] == after[j]:
 				i, j = i+1, j+1
 				continue
-			case j == len(after) || i < len(before) && before[i].GetIndex() < after[j].GetIndex():
-				was, i = before[i], i+1
-			case i == len(before) || before[i].GetIndex() > after[j].GetIndex():
-				is, j = after[j], j+1
+			case !moreAfter, moreBefore && before[i].GetIndex() < after[j].GetIndex(): // The slot was removed.
+				was = before[i]
+				i++
+			case !moreBefore, before[i].GetIndex() > after[j].GetIndex(): // The slot was added.
+				is = after[j]
+				j++
 			default:
-				was, is, i, j = before[i], after[j], i+1, j+1
+				was, is = before[i], after[j]
+				i, j = i+1, j+1
 			}
 			if !yield(was, is) {
 				return
@@ -33,8 +39,9 @@ func Pairs(before, after []*agentv1.Member) iter.Seq2[*agentv1.Member, *agentv1.
 	}
 }
 
-// Diff returns what turns one sorted list of members into another. named reports whether that touches a member with an address.
-func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, named bool) {
+// Diff returns the changes that turn one sorted list of members into another. affectsDNS reports whether any changed member has or had
+// an address.
+func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, affectsDNS bool) {
 	c = &agentv1.MemberChanges{}
 	for was, is := range Pairs(before, after) {
 		switch {
@@ -47,19 +54,21 @@ func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, named bool
 		default:
 			continue
 		}
-		named = named || was.GetAddress() != "" || is.GetAddress() != ""
+		affectsDNS = affectsDNS || was.GetAddress() != "" || is.GetAddress() != ""
 	}
-	return c, named
+	return c, affectsDNS
 }
 
-// sameButForReadiness compares two members of one slot. A batch compares so many that proto.Equal would be most of its cost.
+// sameButForReadiness reports whether two members of one slot are equal in all fields but Ready. It avoids proto.Equal, which would
+// account for most of the cost of a batch of membership updates.
 func sameButForReadiness(a, b *agentv1.Member) bool {
-	sameHolder := a.Name == b.Name && a.MachineId == b.MachineId && a.Leaving == b.Leaving
+	sameMachine := a.Name == b.Name && a.MachineId == b.MachineId && a.Leaving == b.Leaving
 	sameAddresses := SameNames(a, b) && a.VpnAddress == b.VpnAddress && slices.Equal(a.OtherAddresses, b.OtherAddresses)
-	return sameHolder && sameAddresses && bytes.Equal(a.ProtoReflect().GetUnknown(), b.ProtoReflect().GetUnknown())
+	return sameMachine && sameAddresses && bytes.Equal(a.ProtoReflect().GetUnknown(), b.ProtoReflect().GetUnknown())
 }
 
-// With returns the roster after changes, whose members it keeps. It ignores the removal or toggling of a slot that it does not have.
+// With returns the roster (a pool's member list) that results from applying c to r. The result refers to the members in c without
+// copying them. Removing a slot that does not exist, or toggling its readiness, has no effect.
 func (r *Roster) With(c *agentv1.MemberChanges) (*Roster, error) {
 	e := editor{Roster: r, edited: map[uint32]*chunk{}}
 	for _, index := range c.GetRemoved() {
@@ -81,14 +90,14 @@ func (r *Roster) With(c *agentv1.MemberChanges) (*Roster, error) {
 	}
 	chunks := make(map[uint32]*chunk, len(r.chunks))
 	maps.Copy(chunks, r.chunks)
-	for number, one := range e.edited {
-		if chunks[number] = one; len(one.members) == 0 {
+	for number, edited := range e.edited {
+		if chunks[number] = edited; len(edited.members) == 0 {
 			delete(chunks, number)
 		} else {
-			one.seal(r.Pool)
+			edited.seal(r.Pool)
 		}
 	}
-	return join(r.Pool, chunks), nil
+	return fromChunks(r.Pool, chunks), nil
 }
 
 // editor changes copies of a roster's chunks.
@@ -98,8 +107,9 @@ type editor struct {
 	err    error
 }
 
-// set replaces the member of a slot by what change makes of it. Either may be nil. relist is false if only its readiness changes.
-func (e *editor) set(index uint32, relist bool, change func(*agentv1.Member) *agentv1.Member) {
+// set replaces the member of a slot with change(member), where nil stands for no member. reencodeList discards the chunk's cached
+// encoding of its member list, and is false if only the member's readiness changes.
+func (e *editor) set(index uint32, reencodeList bool, change func(*agentv1.Member) *agentv1.Member) {
 	c := e.edited[chunkOf(index)]
 	if c == nil {
 		c = &chunk{}
@@ -108,7 +118,7 @@ func (e *editor) set(index uint32, relist bool, change func(*agentv1.Member) *ag
 		}
 		e.edited[chunkOf(index)] = c
 	}
-	if relist {
+	if reencodeList {
 		c.list = nil
 	}
 	var was *agentv1.Member
@@ -121,7 +131,8 @@ func (e *editor) set(index uint32, relist bool, change func(*agentv1.Member) *ag
 	if is != nil {
 		c.members = slices.Insert(c.members, at, is)
 	}
-	less, _ := digestOf(was) // It has been encoded before.
-	more, err := digestOf(is)
-	c.digest, e.err = c.digest-less+more, cmp.Or(e.err, err)
+	oldDigest, _ := digestOf(was) // This cannot fail, because the member was encoded when it was added.
+	newDigest, err := digestOf(is)
+	c.digest = c.digest - oldDigest + newDigest
+	e.err = cmp.Or(e.err, err)
 }

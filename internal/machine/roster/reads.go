@@ -8,8 +8,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// The functions of this file select, from a list sorted by index, the members that a machine depends on. The agent acts on their result
-// and the server hashes it, so the two agree on which changes need a converge run.
+// The functions of this file select the pool members that a machine depends on, from a list sorted by slot index. The agent configures
+// the machine from their results and the server hashes the same results, so both agree on which membership changes require the agent to
+// converge again.
 
 const (
 	// In a pool of up to AllPeers machines, each probes all others. In a larger one, each probes RingPeers.
@@ -27,20 +28,23 @@ func Find(members []*agentv1.Member, index uint32) (int, bool) {
 	return slices.BinarySearchFunc(members, index, func(m *agentv1.Member, index uint32) int { return cmp.Compare(m.Index, index) })
 }
 
-// AppendPeers appends the members that a machine probes, of those with a machine and an address: all others in a small pool, or else its
-// successors in the ring of slots, which gives every machine the same number of observers.
-func AppendPeers(to, members []*agentv1.Member, index uint32, machineID string) []*agentv1.Member {
+// AppendPeers appends to dst the members whose ports the given machine probes. Only members with a machine and an address are
+// candidates.
+//
+// In a small pool, a machine probes all others. In a large pool it probes the next [RingPeers] slots, wrapping around at the end, so
+// that every machine is probed equally often. For example, slot 28 of 30 probes slots 29, 30, 1 and 2.
+func AppendPeers(dst, members []*agentv1.Member, index uint32, machineID string) []*agentv1.Member {
 	start, _ := Find(members, index)
-	had := len(to)
+	initialLen := len(dst)
 	for i := range members {
 		if m := members[(start+i)%len(members)]; m.MachineId != "" && m.MachineId != machineID && m.Address != "" {
-			if to = append(to, m); len(to)-had == AllPeers {
-				return to[:had+RingPeers]
+			if dst = append(dst, m); len(dst)-initialLen == AllPeers {
+				return dst[:initialLen+RingPeers]
 			}
 		}
 	}
-	slices.SortFunc(to[had:], func(a, b *agentv1.Member) int { return cmp.Compare(a.Index, b.Index) })
-	return to
+	slices.SortFunc(dst[initialLen:], func(a, b *agentv1.Member) int { return cmp.Compare(a.Index, b.Index) })
+	return dst
 }
 
 // HasRing reports whether there are so many machines with an address that each probes only its successors.
@@ -56,7 +60,7 @@ func HasRing(members []*agentv1.Member) bool {
 	return false
 }
 
-// Predecessor returns the staying member with the next lower index, or nil.
+// Predecessor returns the closest member below index that is not leaving the pool, or nil.
 func Predecessor(members []*agentv1.Member, index uint32) *agentv1.Member {
 	at, _ := Find(members, index)
 	for _, m := range slices.Backward(members[:at]) {
@@ -67,13 +71,13 @@ func Predecessor(members []*agentv1.Member, index uint32) *agentv1.Member {
 	return nil
 }
 
-// Dialed returns the members of another pool that a service waits for: those with the lowest numbers.
+// Dialed returns the members of another pool that a service waits for, which are the first maxDialed members.
 func Dialed(members []*agentv1.Member) []*agentv1.Member {
 	return members[:min(len(members), maxDialed)]
 }
 
-// Listed reports whether a machine's firewall lists its pool's members as observers. In a large pool, the ranges of the pool's networks
-// stand for them if they hold them all.
+// Listed reports whether a machine's firewall must list the pool's members individually to admit their probes. That is unnecessary only
+// if the pool is large and cidrs, the ranges of its networks, contain all members. The firewall then admits those ranges.
 func Listed(members []*agentv1.Member, cidrs ...string) bool {
 	return len(members) <= AllPeers || slices.ContainsFunc(members, Outside(cidrs...))
 }
@@ -82,18 +86,18 @@ func Listed(members []*agentv1.Member, cidrs ...string) bool {
 func (r *Roster) Listed(cidrs ...string) bool {
 	outside := Outside(cidrs...)
 	for _, c := range r.chunks {
-		if known := c.within.Load(); known != nil && slices.Equal(*known, cidrs) {
+		if known := c.containingCIDRs.Load(); known != nil && slices.Equal(*known, cidrs) {
 			continue
 		}
 		if slices.ContainsFunc(c.members, outside) {
 			return true
 		}
-		c.within.Store(new(slices.Clone(cidrs)))
+		c.containingCIDRs.Store(new(slices.Clone(cidrs)))
 	}
 	return len(r.Members) <= AllPeers
 }
 
-// Outside returns a function that reports whether a member, which may be nil, has an address outside all of some ranges.
+// Outside returns a predicate that reports whether a member, which may be nil, has an address that none of the cidrs contains.
 func Outside(cidrs ...string) func(*agentv1.Member) bool {
 	var networks []netip.Prefix
 	for _, cidr := range cidrs {
@@ -102,17 +106,20 @@ func Outside(cidrs ...string) func(*agentv1.Member) bool {
 	}
 	outside := func(text string) bool {
 		if text == "" {
-			return false // The error would cost more than an address, for each empty slot.
+			return false // Fast path for empty slots: a parse error is slower than a successful parse.
 		}
 		address, err := netip.ParseAddr(text)
 		return err == nil && !slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(address) })
 	}
 	return func(m *agentv1.Member) bool {
-		return outside(m.GetAddress()) || len(m.GetOtherAddresses()) > 0 && outside(m.OtherAddresses[0])
+		if outside(m.GetAddress()) {
+			return true
+		}
+		return len(m.GetOtherAddresses()) > 0 && outside(m.OtherAddresses[0])
 	}
 }
 
-// Moving returns the member at an index if its slot has other machines, or else nil.
+// Moving returns the member at an index if its slot has more than one machine, as it does during a move. Otherwise it returns nil.
 func Moving(members []*agentv1.Member, index uint32) *agentv1.Member {
 	if at, ok := Find(members, index); ok && len(members[at].OtherAddresses) > 0 {
 		return members[at]

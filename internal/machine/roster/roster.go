@@ -1,7 +1,9 @@
-// Package roster holds the membership of one pool, as servers send it and agents keep it.
+// Package roster represents the member list of one pool, as servers send it and agents store it. The list is sent as components, the
+// named and content-addressed pieces of a machine's desired state.
 //
-// A [Roster] is immutable, and so are its members. One that is derived from another shares all that did not change, and is encoded only
-// on demand. Both sides encode with this package, which lets an agent arrive at the server's components from a difference.
+// A [Roster] and its members are immutable. A roster that is derived from another shares all unchanged data with it, and is encoded
+// only on demand. Servers and agents both encode with this package, so an agent that receives only a diff can reproduce the server's
+// components exactly.
 package roster
 
 import (
@@ -45,22 +47,25 @@ type Roster struct {
 type Part struct {
 	Ref  *agentv1.ComponentRef
 	Body []byte
-	// Wanted returns its input to the hash of a desired state. It is nil if the component needs no convergence.
+	// Wanted returns the bytes that the component contributes to the hash of a desired state. It is nil if a change of the component
+	// does not require the agent to converge.
 	Wanted func() []byte
 }
 
-// chunk holds the members of ChunkSize slots, of which there is at least one. ready returns a Part without a Ref if none is.
+// chunk contains the members in a range of ChunkSize slots. It has at least one member.
 type chunk struct {
-	members     []*agentv1.Member
-	digest      uint64
+	members []*agentv1.Member
+	digest  uint64
+	// list and ready return the chunk's two components, which are encoded on first use. If no member is ready, the Part that ready
+	// returns has no Ref.
 	list, ready func() Part
-	// within has the last ranges that were found to hold the addresses of all members.
-	within atomic.Pointer[[]string]
+	// containingCIDRs caches the latest ranges that were found to contain the addresses of all members.
+	containingCIDRs atomic.Pointer[[]string]
 }
 
 func chunkOf(index uint32) uint32 { return (max(index, 1) - 1) / ChunkSize }
 
-// New returns the roster of members, in any order. It keeps them.
+// New returns a roster of the given members, which may be in any order. It does not copy the members.
 func New(pool string, members ...*agentv1.Member) (*Roster, error) {
 	return (&Roster{Pool: pool}).With(&agentv1.MemberChanges{Put: members})
 }
@@ -87,10 +92,12 @@ func (r *Roster) Parts() []Part {
 	return parts
 }
 
-func join(pool string, chunks map[uint32]*chunk) *Roster {
-	r, size := &Roster{Pool: pool, chunks: chunks}, 0
+func fromChunks(pool string, chunks map[uint32]*chunk) *Roster {
+	r := &Roster{Pool: pool, chunks: chunks}
+	size := 0
 	for _, c := range chunks {
-		r.Digest, size = r.Digest+c.digest, size+len(c.members)
+		r.Digest += c.digest
+		size += len(c.members)
 	}
 	r.Members = make([]*agentv1.Member, 0, size)
 	for _, number := range slices.Sorted(maps.Keys(chunks)) {
@@ -112,21 +119,22 @@ func digestOf(m *agentv1.Member) (uint64, error) {
 	return binary.BigEndian.Uint64(hash[:]), nil
 }
 
-// seal prepares the encodings of a chunk whose members are final. It keeps the list if there is one.
+// seal sets c.list and c.ready once the chunk's members are final. If c.list is already set, its cached encoding is still valid and is
+// reused.
 func (c *chunk) seal(pool string) {
 	members := c.members
 	suffix := pool + "/" + strconv.FormatUint(uint64(chunkOf(members[0].Index)), 10)
-	encode := func(prefix string, form func(*agentv1.Member) *agentv1.Member) Part {
+	encode := func(prefix string, transform func(*agentv1.Member) *agentv1.Member) Part {
 		list := &agentv1.MemberChunk{Pool: pool}
 		for _, m := range members {
-			if m = form(m); m != nil {
+			if m = transform(m); m != nil {
 				list.Members = append(list.Members, m)
 			}
 		}
 		if len(list.Members) == 0 {
 			return Part{}
 		}
-		part, _ := Encode(prefix+suffix, list) // Each member was encoded for its digest.
+		part, _ := Encode(prefix+suffix, list) // This cannot fail, because digestOf has already encoded each member.
 		return part
 	}
 	c.ready = sync.OnceValue(func() Part {
@@ -165,7 +173,7 @@ func Sort(parts []Part) {
 	slices.SortFunc(parts, func(a, b Part) int { return cmp.Compare(a.Ref.Name, b.Ref.Name) })
 }
 
-// Bare returns a copy of a member without what affects only DNS answers.
+// Bare returns a copy of a member without the fields that affect only DNS answers.
 func Bare(m *agentv1.Member) *agentv1.Member {
 	bare := clone(m)
 	bare.Ready, bare.FurtherAddresses = false, nil

@@ -44,9 +44,11 @@ func decode(parts []Part) (*Roster, error) {
 	return new(Shelf).Decode("web", refs, read, func(string, []*agentv1.Member) error { return nil })
 }
 
+// A roster that is updated by a series of random diffs must equal a roster that is built from scratch, also after encoding and
+// decoding.
 func TestChangesGiveTheSameRosterAsAllMembers(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	kept, _ := New("web")
+	updated, _ := New("web")
 	for step := range 500 {
 		var list []*agentv1.Member
 		for _, index := range []uint32{1, 2, ChunkSize, ChunkSize + 1, 11 * ChunkSize} {
@@ -56,13 +58,13 @@ func TestChangesGiveTheSameRosterAsAllMembers(t *testing.T) {
 			}
 		}
 		fresh, _ := New("web", list...)
-		changes, _ := Diff(kept.Members, fresh.Members)
-		kept, _ = kept.With(changes)
-		decoded, err := decode(kept.Parts())
+		changes, _ := Diff(updated.Members, fresh.Members)
+		updated, _ = updated.With(changes)
+		decoded, err := decode(updated.Parts())
 		same := func(a, b *agentv1.Member) bool { return proto.Equal(a, b) }
-		if err != nil || kept.Digest != fresh.Digest || !slices.EqualFunc(kept.Parts(), fresh.Parts(), sameBody) ||
-			!slices.EqualFunc(kept.Members, list, same) || !slices.EqualFunc(decoded.Members, list, same) {
-			t.Fatalf("step %d: kept %v and decoded %v (%v), want %v", step, kept.Members, decoded, err, list)
+		if err != nil || updated.Digest != fresh.Digest || !slices.EqualFunc(updated.Parts(), fresh.Parts(), sameBody) ||
+			!slices.EqualFunc(updated.Members, list, same) || !slices.EqualFunc(decoded.Members, list, same) {
+			t.Fatalf("step %d: updated %v and decoded %v (%v), want %v", step, updated.Members, decoded, err, list)
 		}
 	}
 }
@@ -70,17 +72,17 @@ func TestChangesGiveTheSameRosterAsAllMembers(t *testing.T) {
 func TestChangeEncodesOneChunk(t *testing.T) {
 	before, _ := New("web", members(3*ChunkSize)...)
 	after, _ := before.With(&agentv1.MemberChanges{Toggled: []uint32{ChunkSize + 1}})
-	fresh := slices.DeleteFunc(slices.Clone(after.Parts()), func(p Part) bool {
+	reencoded := slices.DeleteFunc(slices.Clone(after.Parts()), func(p Part) bool {
 		return slices.ContainsFunc(before.Parts(), func(old Part) bool { return old.Ref == p.Ref })
 	})
-	if len(fresh) != 1 || fresh[0].Ref.Name != "ready/web/1" || after.Members[ChunkSize+1] != before.Members[ChunkSize+1] {
-		t.Errorf("encoded %v, want only ready/web/1, and the other members shared", fresh)
+	if len(reencoded) != 1 || reencoded[0].Ref.Name != "ready/web/1" || after.Members[ChunkSize+1] != before.Members[ChunkSize+1] {
+		t.Errorf("encoded %v, want only ready/web/1, and the other members shared", reencoded)
 	}
 }
 
 func TestCloneKnowsEveryField(t *testing.T) {
 	if n := new(agentv1.Member).ProtoReflect().Descriptor().Fields().Len(); n != 10 {
-		t.Errorf("Member has %d fields; clone and sameButForReadiness know 10", n)
+		t.Errorf("Member has %d fields; clone and sameButForReadiness handle only 10", n)
 	}
 }
 
@@ -95,9 +97,9 @@ func TestPeers(t *testing.T) {
 		want    []uint32
 	}{
 		{"a small pool", members(4), 3, "m-3", []uint32{1, 2, 4}},
-		{"the ring closes", members(30), 28, "m-28", []uint32{29, 30, 1, 2}},
+		{"the ring wraps around", members(30), 28, "m-28", []uint32{29, 30, 1, 2}},
 		{"a slot without an address", withHole, 1, "m-1", []uint32{3, 4, 5, 6}},
-		{"a replacement probes its slot's holder", members(30), 5, "m-replacement", []uint32{5, 6, 7, 8}},
+		{"a replacement probes the machine that it replaces", members(30), 5, "m-replacement", []uint32{5, 6, 7, 8}},
 	} {
 		if got := indexes(AppendPeers(nil, c.members, c.index, c.id)); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
@@ -110,9 +112,14 @@ func TestListed(t *testing.T) {
 		size uint32
 		cidr string
 		want bool
-	}{{AllPeers, "10.0.0.0/16", true}, {AllPeers + 1, "10.0.0.0/16", false}, {300, "10.0.0.0/24", true}, {30, "", true}} {
+	}{
+		{size: AllPeers, cidr: "10.0.0.0/16", want: true},      // A small pool.
+		{size: AllPeers + 1, cidr: "10.0.0.0/16", want: false}, // A large pool within the range.
+		{size: 300, cidr: "10.0.0.0/24", want: true},           // Some members are outside the range.
+		{size: 30, cidr: "", want: true},
+	} {
 		if got := Listed(members(c.size), c.cidr); got != c.want {
-			t.Errorf("%d members in %q: got %t", c.size, c.cidr, got)
+			t.Errorf("Listed(%d members, %q) = %t, want %t", c.size, c.cidr, got, c.want)
 		}
 	}
 }
@@ -131,7 +138,7 @@ func FuzzWith(f *testing.F) {
 			t.Fatal(err)
 		}
 		if got := indexes(after.Members); !slices.IsSorted(got) || len(slices.Compact(got)) != len(after.Members) {
-			t.Errorf("indexes %v", indexes(after.Members))
+			t.Errorf("indexes = %v, want them sorted and unique", indexes(after.Members))
 		}
 	})
 }

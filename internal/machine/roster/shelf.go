@@ -13,21 +13,22 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Shelf decodes membership, and reuses the results for as long as anything else refers to them. Agents that use the same one thus share
-// their members. The zero value is ready, and it is safe for concurrent use.
+// Shelf is a cache of decoded rosters (the member lists of pools). It keeps each entry for as long as anything else refers to it, so
+// agents that use the same Shelf share the memory of their members. The zero value is ready to use, and a Shelf is safe for concurrent
+// use.
 type Shelf struct {
-	// chunks are found by the hashes of their components, and rosters by digest.
+	// chunks is keyed by the hashes of a chunk's components, and rosters by Roster.Digest.
 	chunks  weakMap[string, chunk]
 	rosters weakMap[uint64, Roster]
 }
 
-// Reader decodes a component into a message.
+// Reader decodes a component, which is a content-addressed piece of a desired state, into a message.
 type Reader func(*agentv1.ComponentRef, proto.Message) error
 
-// Check refuses members of a pool that must not be used.
+// Check validates the members of a pool, and returns an error if they must not be used.
 type Check func(pool string, members []*agentv1.Member) error
 
-// Offer lets [Shelf.Decode] reuse the parts of a roster.
+// Offer adds a roster's chunks to the cache, so that [Shelf.Decode] can reuse them.
 func (s *Shelf) Offer(r *Roster) {
 	for _, c := range r.chunks {
 		_, _ = s.chunks.get(chunkKey(c.list().Ref, c.ready().Ref), func() (*chunk, error) { return c, nil })
@@ -56,22 +57,22 @@ func (s *Shelf) Decode(pool string, refs []*agentv1.ComponentRef, read Reader, c
 		}
 		chunks[chunkOf(c.members[0].Index)] = c
 	}
-	r := join(pool, chunks)
+	r := fromChunks(pool, chunks)
 	return s.rosters.get(r.Digest, func() (*Roster, error) { return r, nil })
 }
 
-// decodeChunk decodes two components, of which ready may be nil.
+// decodeChunk builds a chunk from the component that lists its members and the component that lists the ready ones. ready may be nil.
 func decodeChunk(pool string, list, ready *agentv1.ComponentRef, read Reader, check Check) (*chunk, error) {
-	var all, some agentv1.MemberChunk
+	var all, readyOnly agentv1.MemberChunk
 	err := read(list, &all)
 	if err == nil && ready != nil {
-		err = read(ready, &some)
+		err = read(ready, &readyOnly)
 	}
 	if err := cmp.Or(err, check(pool, all.Members)); err != nil {
 		return nil, err
 	}
 	isReady := map[uint32]bool{}
-	for _, m := range some.Members {
+	for _, m := range readyOnly.Members {
 		isReady[m.Index] = true
 	}
 	for _, m := range all.Members {
@@ -84,7 +85,7 @@ func decodeChunk(pool string, list, ready *agentv1.ComponentRef, read Reader, ch
 	return r.chunks[chunkOf(r.Members[0].Index)], nil
 }
 
-// Update applies changes to a roster, and checks that the result is the server's.
+// Update applies changes to a roster, and checks that the result has the digest that the server sent.
 func (s *Shelf) Update(before *Roster, u *agentv1.MemberUpdate, check Check) (*Roster, error) {
 	return s.rosters.get(u.Digest, func() (*Roster, error) {
 		var changes agentv1.MemberChanges
@@ -99,7 +100,7 @@ func (s *Shelf) Update(before *Roster, u *agentv1.MemberUpdate, check Check) (*R
 	})
 }
 
-// weakMap holds values until nothing else does.
+// weakMap is a map of weak pointers: a value can be garbage-collected once nothing else refers to it.
 type weakMap[K comparable, V any] struct {
 	mu     sync.Mutex
 	values map[K]weak.Pointer[V]
@@ -107,6 +108,7 @@ type weakMap[K comparable, V any] struct {
 	sweepAt int
 }
 
+// get returns the value for key. If there is none, it calls build and stores the result.
 func (w *weakMap[K, V]) get(key K, build func() (*V, error)) (*V, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

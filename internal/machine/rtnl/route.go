@@ -58,7 +58,7 @@ func (r Route) metric() uint32 {
 // AddRoute adds a route. It fails with EEXIST if another has the same destination and metric.
 func AddRoute(r Route) error { return putRoute(r, netlink.RouteAdd) }
 
-// ReplaceRoute adds a route, in the place of any with the same destination and metric.
+// ReplaceRoute adds a route, replacing any route with the same destination and metric.
 func ReplaceRoute(r Route) error { return putRoute(r, netlink.RouteReplace) }
 
 func putRoute(r Route, put func(*netlink.Route) error) error {
@@ -67,14 +67,14 @@ func putRoute(r Route, put func(*netlink.Route) error) error {
 	if !r.Via.IsValid() && r.To.Addr().Is4() {
 		request.Scope = linux.RT_SCOPE_LINK
 	}
-	return failure(put(request), "add route to "+r.To.String())
+	return wrapError(put(request), "add route to "+r.To.String())
 }
 
 // DeleteRoute removes a route, whatever its protocol and scope.
 func DeleteRoute(r Route) error {
 	request := r.request()
 	request.Scope = linux.RT_SCOPE_NOWHERE
-	return failure(netlink.RouteDel(request), "delete route to "+r.To.String(), unix.ESRCH, unix.ENODEV)
+	return wrapError(netlink.RouteDel(request), "delete route to "+r.To.String(), unix.ESRCH, unix.ENODEV)
 }
 
 func (r Route) request() *netlink.Route {

@@ -16,7 +16,8 @@ import (
 // maxTries bounds the attempts at a dump that concurrent changes interrupt.
 const maxTries = 5
 
-// Dump repeats a netlink dump that a change interrupted, since it may lack entries that exist.
+// Dump calls list, which performs a netlink dump. It retries if a concurrent change interrupted the dump, because such a dump may be
+// incomplete.
 func Dump[T any](list func() ([]T, error)) ([]T, error) {
 	for try := 1; ; try++ {
 		all, err := list()
@@ -68,22 +69,22 @@ func FindLink(name string) (Link, bool, error) {
 func AddLink(name, kind string) error {
 	link := &netlink.GenericLink{LinkAttrs: netlink.NewLinkAttrs(), LinkType: kind}
 	link.Name = name
-	return failure(netlink.LinkAdd(link), fmt.Sprintf("add link %s of kind %s", name, kind))
+	return wrapError(netlink.LinkAdd(link), fmt.Sprintf("add link %s of kind %s", name, kind))
 }
 
 // DeleteLink removes an interface.
 func DeleteLink(index int) error {
-	return failure(netlink.LinkDel(linkAt(index)), fmt.Sprintf("delete link %d", index), unix.ENODEV)
+	return wrapError(netlink.LinkDel(linkAt(index)), fmt.Sprintf("delete link %d", index), unix.ENODEV)
 }
 
 // SetUp brings an interface up.
 func SetUp(index int) error {
-	return failure(netlink.LinkSetUp(linkAt(index)), fmt.Sprintf("bring up link %d", index))
+	return wrapError(netlink.LinkSetUp(linkAt(index)), fmt.Sprintf("bring up link %d", index))
 }
 
 // SetMTU sets an interface's MTU, in bytes.
 func SetMTU(index, mtu int) error {
-	return failure(netlink.LinkSetMTU(linkAt(index), mtu), fmt.Sprintf("set MTU %d of link %d", mtu, index))
+	return wrapError(netlink.LinkSetMTU(linkAt(index), mtu), fmt.Sprintf("set MTU %d of link %d", mtu, index))
 }
 
 func linkAt(index int) netlink.Link {
@@ -105,7 +106,7 @@ func Addresses() ([]Address, error) {
 	var addresses []Address
 	for _, a := range list {
 		if a.Peer != nil {
-			a.Mask = a.Peer.Mask // on a point-to-point link the library gives the length to the other end
+			a.Mask = a.Peer.Mask // For a point-to-point link, the library reports the prefix length on the peer's address.
 		}
 		if p := Prefix(a.IPNet); p.IsValid() {
 			addresses = append(addresses, Address{a.LinkIndex, p})
@@ -116,15 +117,16 @@ func Addresses() ([]Address, error) {
 
 // AddAddress adds an address to an interface.
 func AddAddress(a Address) error {
-	return failure(netlink.AddrReplace(linkAt(a.Link), a.request()), "add address "+a.Prefix.String())
+	return wrapError(netlink.AddrReplace(linkAt(a.Link), a.request()), "add address "+a.Prefix.String())
 }
 
 // DeleteAddress removes an address from an interface.
 func DeleteAddress(a Address) error {
-	return failure(netlink.AddrDel(linkAt(a.Link), a.request()), "delete address "+a.Prefix.String(), unix.EADDRNOTAVAIL, unix.ENODEV)
+	return wrapError(netlink.AddrDel(linkAt(a.Link), a.request()), "delete address "+a.Prefix.String(), unix.EADDRNOTAVAIL, unix.ENODEV)
 }
 
-// request asks for no broadcast address, and no duplicate address detection, because allocated addresses are unique.
+// request converts the address for netlink. It sets no broadcast address. It disables duplicate address detection, because allocated
+// addresses are unique.
 func (a Address) request() *netlink.Addr {
 	r := &netlink.Addr{IPNet: IPNet(a.Prefix), Broadcast: net.IPv4zero}
 	if !a.Prefix.Addr().Is4() {
@@ -133,7 +135,7 @@ func (a Address) request() *netlink.Addr {
 	return r
 }
 
-// Prefix converts from the form that the libraries use. The result is invalid for anything but IPv4 and IPv6.
+// Prefix converts a net.IPNet to a netip.Prefix. The result is invalid for anything but IPv4 and IPv6.
 func Prefix(n *net.IPNet) netip.Prefix {
 	if n == nil {
 		return netip.Prefix{}
@@ -151,9 +153,9 @@ func IPNet(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-// failure wraps the error of an action, or returns nil if it is one of those that mean success.
-func failure(err error, action string, success ...error) error {
-	if err == nil || slices.ContainsFunc(success, func(s error) bool { return errors.Is(err, s) }) {
+// wrapError adds the failed action to err. It returns nil if err is nil or matches one of the ignored errors.
+func wrapError(err error, action string, ignored ...error) error {
+	if err == nil || slices.ContainsFunc(ignored, func(s error) bool { return errors.Is(err, s) }) {
 		return nil
 	}
 	return fmt.Errorf("cannot %s: %w", action, err)

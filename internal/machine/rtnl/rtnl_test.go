@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/rtnl"
 )
 
-func TestInterruptedDumpIsNeverAnAnswer(t *testing.T) {
+func TestDumpRetriesAndNeverReturnsAPartialList(t *testing.T) {
 	for interruptions, want := range map[int][]int{2: {1, 2}, 100: nil} {
 		got, err := rtnl.Dump(func() ([]int, error) {
 			if interruptions--; interruptions >= 0 {
@@ -30,7 +30,7 @@ func TestInterruptedDumpIsNeverAnAnswer(t *testing.T) {
 	}
 }
 
-func TestWhatIsAddedIsListedUntilDeleted(t *testing.T) {
+func TestAddressesAndRoutesAreListedUntilDeleted(t *testing.T) {
 	need.Program(t, "ip")
 	if !hosttest.InNamespace(t) {
 		return
@@ -55,15 +55,16 @@ func TestWhatIsAddedIsListedUntilDeleted(t *testing.T) {
 	} {
 		via, _ := netip.ParseAddr(tt.via)
 		a, r := rtnl.Address{Link: link.Index, Prefix: prefix(tt.address)}, rtnl.Route{Link: link.Index, To: prefix(tt.to), Via: via}
-		expect := func(listed bool, changes ...error) {
+		expect := func(listed bool, changeErrors ...error) {
 			t.Helper()
 			addresses, err := rtnl.Addresses()
 			routes, err2 := rtnl.Routes()
-			err = errors.Join(append(changes, err, err2)...)
+			err = errors.Join(append(changeErrors, err, err2)...)
 			if err != nil || slices.Contains(addresses, a) != listed || slices.ContainsFunc(routes, r.Same) != listed {
 				t.Errorf("%v: got %v, %v, %v, want it listed: %v", tt, addresses, routes, err, listed)
 			}
 		}
+		// The repeated calls check that these operations are idempotent.
 		expect(true, rtnl.AddAddress(a), rtnl.AddAddress(a), rtnl.AddRoute(r))
 		expect(false, rtnl.DeleteRoute(r), rtnl.DeleteRoute(r), rtnl.DeleteAddress(a), rtnl.DeleteAddress(a))
 	}

@@ -13,9 +13,9 @@ import (
 // MainTable is the routing table of ordinary routes.
 const MainTable = linux.RT_TABLE_MAIN
 
-// Rule selects a routing table for IPv4 packets (ip-rule(8)). Its zero fields match every packet.
+// Rule selects a routing table for IPv4 packets (ip-rule(8)). A field that is zero matches every packet.
 //
-// Rules are marked as the kernel's, because systemd-networkd deletes all others that it did not make.
+// Rules are added with "protocol kernel", because systemd-networkd deletes all other rules that it did not create.
 type Rule struct {
 	Priority, Table int
 	From, To        netip.Prefix
@@ -44,7 +44,8 @@ func (r Rule) String() string {
 	return fmt.Sprintf("%s table %d protocol kernel", &b, r.Table)
 }
 
-// Exit is the default route of a table other than the main one: through a link, and from a source address.
+// Exit is the default route of a routing table other than the main table. It sends packets through the interface with index Link, with
+// Source as their source address.
 type Exit struct {
 	Table, Link int
 	Source      netip.Addr

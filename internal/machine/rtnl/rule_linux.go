@@ -22,17 +22,17 @@ func Rules(priorities ...int) (rules []Rule, _ error) {
 		}
 		rules = append(rules, rule)
 	}
-	return rules, failure(err, "list routing rules", unix.EOPNOTSUPP)
+	return rules, wrapError(err, "list routing rules", unix.EOPNOTSUPP)
 }
 
 // AddRule adds a rule.
 func AddRule(r Rule) error {
-	return failure(netlink.RuleAdd(r.request()), "add routing rule "+r.String(), unix.EEXIST)
+	return wrapError(netlink.RuleAdd(r.request()), "add routing rule "+r.String(), unix.EEXIST)
 }
 
 // DeleteRule removes a rule.
 func DeleteRule(r Rule) error {
-	return failure(netlink.RuleDel(r.request()), "delete routing rule "+r.String(), unix.ENOENT)
+	return wrapError(netlink.RuleDel(r.request()), "delete routing rule "+r.String(), unix.ENOENT)
 }
 
 func (r Rule) request() *netlink.Rule {
@@ -51,17 +51,17 @@ func (r Rule) request() *netlink.Rule {
 	return request
 }
 
-// HasExit reports whether a table has the route.
+// HasExit reports whether routing table e.Table has the default route that e describes.
 func HasExit(e Exit) (bool, error) {
 	list, err := Dump(func() ([]netlink.Route, error) {
 		return netlink.RouteListFiltered(netlink.FAMILY_V4, e.request(), netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF|netlink.RT_FILTER_SRC)
 	})
-	return len(list) > 0, failure(err, fmt.Sprintf("list the routes of table %d", e.Table))
+	return len(list) > 0, wrapError(err, fmt.Sprintf("list the routes of table %d", e.Table))
 }
 
-// SetExit gives a table the route, in the place of any other default route.
+// SetExit makes e the default route of its table, replacing any other default route.
 func SetExit(e Exit) error {
-	return failure(netlink.RouteReplace(e.request()), fmt.Sprintf("set the route of table %d", e.Table))
+	return wrapError(netlink.RouteReplace(e.request()), fmt.Sprintf("set the route of table %d", e.Table))
 }
 
 func (e Exit) request() *netlink.Route {

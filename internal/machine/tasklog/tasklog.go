@@ -17,24 +17,28 @@ import (
 )
 
 const (
-	// MaxChunk bounds the data of a chunk, and maxPart that of the chunks of one part, in bytes.
+	// MaxChunk is the maximum size of a chunk's data, in bytes. Read stops adding chunks to a response once it has reached maxPart
+	// bytes.
 	MaxChunk = 32 << 10
 	maxPart  = 256 << 10
 )
 
-// Append writes a chunk with one call of w, so that a reader rarely sees half of it.
+// Append writes a length-prefixed chunk with a single Write call, so that a concurrent reader rarely sees a partial record.
 func Append(w io.Writer, c *agentv1.OutputChunk) error {
-	record, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(protowire.AppendVarint(nil, uint64(proto.Size(c))), c)
+	lengthPrefix := protowire.AppendVarint(nil, uint64(proto.Size(c)))
+	record, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(lengthPrefix, c)
 	if err == nil {
 		_, err = w.Write(record)
 	}
 	return err
 }
 
-// Size returns how far a chunk moves the offset.
+// Size returns the number of bytes that a chunk occupies in the file, including its length prefix.
 func Size(c *agentv1.OutputChunk) uint64 { return uint64(protowire.SizeBytes(proto.Size(c))) }
 
-// Read answers a request from the log in a file, without waiting. A record that is still being written is left for the next call.
+// Read returns chunks of the log at path, starting at the requested offset, without waiting for more output. If the request sets Tail,
+// chunks that end more than Tail bytes before the end of the file are skipped. A record that is still being written is left for the
+// next call.
 func Read(path string, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 	part := &agentv1.OutputPart{Offset: req.GetOffset(), Next: req.GetOffset()}
 	f, err := os.Open(path)
@@ -65,7 +69,8 @@ func Read(path string, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 			part.Offset = part.Next
 			continue
 		}
-		part.Chunks, part.Complete = append(part.Chunks, c), c.GetEnd()
+		part.Chunks = append(part.Chunks, c)
+		part.Complete = c.GetEnd()
 	}
 	return part, nil
 }
