@@ -34,7 +34,8 @@ type Authority struct {
 // Leaf describes a certificate to issue.
 type Leaf struct {
 	ID ID
-	// Holder distinguishes successive owners of the same name: see [Holder]. Default: the name is enough.
+	// Holder distinguishes successive owners of the same name, and can be read back with [Holder]. It may be empty if the name is
+	// sufficient.
 	Holder string
 	// Key is the subject's public key, P-256.
 	Key crypto.PublicKey
@@ -94,7 +95,7 @@ func (a *Authority) Issue(l Leaf, now time.Time) (*x509.Certificate, error) {
 	return a.signLeaf(template, l.Hosts, l.Key, l.TTL, now)
 }
 
-// signLeaf completes a template with what all leaves share, and signs it.
+// signLeaf fills in the template's fields that are common to all leaf certificates, and signs it.
 func (a *Authority) signLeaf(
 	t *x509.Certificate, hosts []string, key crypto.PublicKey, ttl time.Duration, now time.Time,
 ) (*x509.Certificate, error) {
@@ -102,7 +103,9 @@ func (a *Authority) signLeaf(
 	if err != nil {
 		return nil, err
 	}
-	t.SerialNumber, t.BasicConstraintsValid, t.KeyUsage = serial, true, x509.KeyUsageDigitalSignature
+	t.SerialNumber = serial
+	t.BasicConstraintsValid = true
+	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.NotBefore, t.NotAfter = now.Add(-Backdate), now.Add(ttl)
 	if t.NotAfter.After(a.Cert.NotAfter) {
 		t.NotAfter = a.Cert.NotAfter

@@ -6,7 +6,7 @@
 //
 // Invariants:
 //   - TLS 1.3 only, without lists of ciphers or curves.
-//   - A TLS configuration never holds a certificate or a root: it asks for them at each handshake, so that rotation
+//   - A TLS configuration does not store certificates or roots: it gets them from callbacks at each handshake, so that rotation
 //     needs no restart, and it verifies resumed sessions as it verifies new ones.
 //   - A private key never leaves this package's files except in a *ecdsa.PrivateKey; errors and String methods never show one.
 //   - Files are written atomically (temporary file, fsync, rename) and are readable by their owner only.

@@ -39,7 +39,8 @@ func writeFile(path string, data []byte) error {
 	return fsync.Dir(dir)
 }
 
-// LoadOrCreate reads a secret file, or makes it with what create returns. The directory must exist.
+// LoadOrCreate reads a secret file. If the file does not exist, it writes the result of create there and returns that. The directory
+// must exist.
 func LoadOrCreate(path string, create func() ([]byte, error)) ([]byte, error) {
 	data, err := os.ReadFile(path)
 	if err == nil {
@@ -105,10 +106,10 @@ func (s *Store) load() error {
 	if err != nil {
 		return errs.New(errs.Internal, "cannot read roots: %w", err)
 	}
-	return s.use(chain, roots)
+	return s.setCurrent(chain, roots)
 }
 
-func (s *Store) use(chainPEM, rootsPEM []byte) error {
+func (s *Store) setCurrent(chainPEM, rootsPEM []byte) error {
 	cert, err := TLSCertificate(chainPEM, s.key)
 	if err != nil {
 		return err
@@ -137,7 +138,7 @@ func (s *Store) Put(chainPEM, rootsPEM []byte) error {
 	if err := WriteFile(filepath.Join(s.dir, certFile), chainPEM); err != nil {
 		return err
 	}
-	return s.use(chainPEM, rootsPEM)
+	return s.setCurrent(chainPEM, rootsPEM)
 }
 
 // Key returns the private key.

@@ -18,7 +18,7 @@ const (
 	User   Kind = "user"
 )
 
-// ID names one party of one cluster. The name is that of a member, the id of a machine or the name of a user.
+// ID identifies a server, agent or user of one cluster. Name is the server's name, the ID of the agent's machine, or the user's name.
 type ID struct {
 	Cluster string
 	Kind    Kind
@@ -29,8 +29,10 @@ type ID struct {
 // letter or digit, and fits a DNS label.
 func validSegment(s string) bool {
 	for i, c := range []byte(s) {
-		word := 'a' <= c && c <= 'z' || '0' <= c && c <= '9'
-		if !word && (i == 0 || c != '.' && c != '_' && c != '-') {
+		isLetter := 'a' <= c && c <= 'z'
+		isDigit := '0' <= c && c <= '9'
+		isAllowedPunctuation := i > 0 && (c == '.' || c == '_' || c == '-')
+		if !isLetter && !isDigit && !isAllowedPunctuation {
 			return false
 		}
 	}
@@ -50,7 +52,7 @@ func (id ID) URI() *url.URL {
 
 func (id ID) String() string { return id.URI().String() }
 
-// ParseID reads what [ID.String] wrote and nothing else. The error's kind is errs.Invalid.
+// ParseID parses exactly the format of [ID.String]. The error's kind is errs.Invalid.
 func ParseID(s string) (ID, error) {
 	rest, ok := strings.CutPrefix(s, "spiffe://")
 	parts := strings.Split(rest, "/")

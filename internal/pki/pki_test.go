@@ -22,7 +22,7 @@ import (
 
 var now = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 
-func authority(t testing.TB, cluster string) *Authority {
+func newTestAuthority(t testing.TB, cluster string) *Authority {
 	t.Helper()
 	a, err := NewAuthority(cluster, now)
 	if err != nil {
@@ -31,8 +31,8 @@ func authority(t testing.TB, cluster string) *Authority {
 	return a
 }
 
-// party is a key and a certificate, with the authority's in its chain.
-func party(t testing.TB, a *Authority, id ID, ttl time.Duration) *tls.Certificate {
+// issueTestCert returns a new key with a certificate for id. The chain includes the authority's certificate.
+func issueTestCert(t testing.TB, a *Authority, id ID, ttl time.Duration) *tls.Certificate {
 	t.Helper()
 	key, err := NewKey()
 	if err != nil {
@@ -68,10 +68,10 @@ func TestValid(t *testing.T) {
 		"": false, ".a": false, "_a": false, "-a": false, "A": false, "a/b": false, "a%": false, "a\n": false, "\u00e9": false, strings.Repeat("a", 64): false,
 	} {
 		if got := (ID{Cluster: "c", Kind: User, Name: name}).Valid(); got != want {
-			t.Errorf("name %q: valid is %v", name, got)
+			t.Errorf("name %q: Valid() = %v, want %v", name, got, want)
 		}
 		if got := (ID{Cluster: name, Kind: User, Name: "n"}).Valid(); got != want {
-			t.Errorf("cluster %q: valid is %v", name, got)
+			t.Errorf("cluster %q: Valid() = %v, want %v", name, got, want)
 		}
 	}
 }
@@ -119,7 +119,7 @@ func TestParseCSR(t *testing.T) {
 	forged := bytes.Clone(csr)
 	forged[len(forged)-1] ^= 1
 	if _, err := ParseCSR(forged); !errs.Is(err, errs.Invalid) {
-		t.Errorf("a forged signature: %v", err)
+		t.Errorf("a forged signature: got %v, want Invalid", err)
 	}
 	other, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
 	if err != nil {
@@ -129,12 +129,12 @@ func TestParseCSR(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := ParseCSR(csr); !errs.Is(err, errs.Invalid) {
-		t.Errorf("P-384: %v", err)
+		t.Errorf("P-384: got %v, want Invalid", err)
 	}
 }
 
 func TestIssue(t *testing.T) {
-	a := authority(t, "c-1")
+	a := newTestAuthority(t, "c-1")
 	key, err := NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -145,17 +145,17 @@ func TestIssue(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !cert.NotBefore.Equal(now.Add(-time.Hour)) || !cert.NotAfter.Equal(now.Add(24*time.Hour)) {
-		t.Errorf("valid from %s to %s", cert.NotBefore, cert.NotAfter)
+		t.Errorf("valid from %s to %s, want from an hour ago until 24 hours from now", cert.NotBefore, cert.NotAfter)
 	}
 	if half := RenewAt(cert); !half.Equal(now.Add(11*time.Hour + 30*time.Minute)) {
-		t.Errorf("renewed at %s", half)
+		t.Errorf("RenewAt = %s, want the middle of the validity period", half)
 	}
 	if _, err := Verify([]*x509.Certificate{cert}, []*x509.Certificate{a.Cert}, now, x509.ExtKeyUsageServerAuth); err == nil {
-		t.Error("an agent passes as a server")
+		t.Error("an agent's certificate was accepted for server authentication")
 	}
 	long, err := a.Issue(Leaf{ID: agent, Key: &key.PublicKey, TTL: 2 * AuthorityTTL}, now)
 	if err != nil || !long.NotAfter.Equal(a.Cert.NotAfter) {
-		t.Errorf("outlives its authority: %v", err)
+		t.Errorf("want the expiry capped at the authority's; error: %v", err)
 	}
 	for name, leaf := range map[string]Leaf{
 		"no name":        {ID: ID{"c-1", Agent, ""}, Key: &key.PublicKey, TTL: 1},
@@ -166,12 +166,12 @@ func TestIssue(t *testing.T) {
 		"traversal name": {ID: ID{"c-1", Agent, ".."}, Key: &key.PublicKey, TTL: 1},
 	} {
 		if _, err := a.Issue(leaf, now); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want Invalid", name, err)
 		}
 	}
 }
 
-// handshake returns what client and server say of a connection between them.
+// handshake connects a TLS client to a TLS server, and returns the error of each side.
 func handshake(t *testing.T, server, client *tls.Config) (serverErr, clientErr error) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -200,51 +200,62 @@ func handshake(t *testing.T, server, client *tls.Config) (serverErr, clientErr e
 }
 
 func TestTLS(t *testing.T) {
-	ours, foreign := authority(t, "c-1"), authority(t, "c-2")
-	posing := authority(t, "c-1") // Another authority that claims our cluster's name.
+	ours, foreign := newTestAuthority(t, "c-1"), newTestAuthority(t, "c-2")
+	impostor := newTestAuthority(t, "c-1") // Another authority that claims our cluster's name.
 	roots := func() []*x509.Certificate { return []*x509.Certificate{ours.Cert} }
-	give := func(c *tls.Certificate) func() (*tls.Certificate, error) {
+	fixedCert := func(c *tls.Certificate) func() (*tls.Certificate, error) {
 		return func() (*tls.Certificate, error) { return c, nil }
 	}
-	server := party(t, ours, ID{"c-1", Server, "a"}, ServerTTL)
-	user := party(t, ours, ID{"c-1", User, "u"}, UserTTL)
+	server := issueTestCert(t, ours, ID{"c-1", Server, "a"}, ServerTTL)
+	user := issueTestCert(t, ours, ID{"c-1", User, "u"}, UserTTL)
 	clock := func() time.Time { return now }
 	late := func() time.Time { return now.Add(UserTTL + time.Hour) }
 	early := func() time.Time { return now.AddDate(-20, 0, 0) }
-	known := func(name string) func(ID, *x509.Certificate) bool {
+	acceptName := func(name string) func(ID, *x509.Certificate) bool {
 		return func(id ID, _ *x509.Certificate) bool { return id.Name == name }
 	}
-	base := ServerConfig{Certificate: give(server), Roots: roots, Cluster: "c-1", Now: clock}
-	trusting := ClientConfig{Roots: roots, Cluster: "c-1", Now: clock, Certificate: give(user)}
+	defaultServer := ServerConfig{Certificate: fixedCert(server), Roots: roots, Cluster: "c-1", Now: clock}
+	defaultClient := ClientConfig{Roots: roots, Cluster: "c-1", Now: clock, Certificate: fixedCert(user)}
 
+	// Each case modifies the default configurations, and says whether the handshake must succeed.
 	tests := []struct {
 		name   string
 		server func(*ServerConfig)
 		client func(*ClientConfig)
-		ok     bool
+		wantOK bool
 	}{
 		{"mutual", nil, nil, true},
 		{"no client certificate", nil, func(c *ClientConfig) { c.Certificate = nil }, false},
 		{"none needed", func(s *ServerConfig) { s.Optional = true }, func(c *ClientConfig) { c.Certificate = nil }, true},
 		{"optional but foreign", func(s *ServerConfig) { s.Optional = true },
-			func(c *ClientConfig) { c.Certificate = give(party(t, foreign, ID{"c-2", User, "u"}, UserTTL)) }, false},
+			func(c *ClientConfig) {
+				c.Certificate = fixedCert(issueTestCert(t, foreign, ID{"c-2", User, "u"}, UserTTL))
+			}, false},
 		{"same cluster name, other authority", nil,
-			func(c *ClientConfig) { c.Certificate = give(party(t, posing, ID{"c-1", User, "u"}, UserTTL)) }, false},
+			func(c *ClientConfig) {
+				c.Certificate = fixedCert(issueTestCert(t, impostor, ID{"c-1", User, "u"}, UserTTL))
+			}, false},
 		{"our authority, other cluster", nil,
-			func(c *ClientConfig) { c.Certificate = give(party(t, ours, ID{"c-2", User, "u"}, UserTTL)) }, false},
-		{"kind not let in", func(s *ServerConfig) { s.Clients = []Kind{Agent} }, nil, false},
-		{"kind let in", func(s *ServerConfig) { s.Clients = []Kind{User, Server} }, nil, true},
+			func(c *ClientConfig) {
+				c.Certificate = fixedCert(issueTestCert(t, ours, ID{"c-2", User, "u"}, UserTTL))
+			}, false},
+		{"kind not allowed", func(s *ServerConfig) { s.Clients = []Kind{Agent} }, nil, false},
+		{"kind allowed", func(s *ServerConfig) { s.Clients = []Kind{User, Server} }, nil, true},
 		{"expired client", func(s *ServerConfig) { s.Now = late }, nil, false},
 		{"expired client within grace", func(s *ServerConfig) { s.Now = late; s.ExpiredGrace = 2 * time.Hour }, nil, true},
 		{"expired client beyond grace", func(s *ServerConfig) { s.Now = late; s.ExpiredGrace = time.Minute }, nil, false},
-		{"late client that is known", func(s *ServerConfig) { s.Now = late; s.Late = known("u") }, nil, true},
-		{"late client that is not known", func(s *ServerConfig) { s.Now = late; s.Late = known("v") }, nil, false},
-		{"early client that is known", func(s *ServerConfig) { s.Now = early; s.Late = known("u") }, nil, true},
-		{"late and known, of another authority", func(s *ServerConfig) { s.Now = late; s.Late = known("u") },
-			func(c *ClientConfig) { c.Certificate = give(party(t, posing, ID{"c-1", User, "u"}, UserTTL)) }, false},
-		{"late server that is known", nil, func(c *ClientConfig) { c.Now = late; c.Late = known("a") }, true},
-		{"foreign server", func(s *ServerConfig) { s.Certificate = give(party(t, foreign, ID{"c-2", Server, "a"}, ServerTTL)) }, nil, false},
-		{"user as server", func(s *ServerConfig) { s.Certificate = give(user) }, nil, false},
+		{"late client that is known", func(s *ServerConfig) { s.Now = late; s.Late = acceptName("u") }, nil, true},
+		{"late client that is not known", func(s *ServerConfig) { s.Now = late; s.Late = acceptName("v") }, nil, false},
+		{"early client that is known", func(s *ServerConfig) { s.Now = early; s.Late = acceptName("u") }, nil, true},
+		{"late and known, of another authority", func(s *ServerConfig) { s.Now = late; s.Late = acceptName("u") },
+			func(c *ClientConfig) {
+				c.Certificate = fixedCert(issueTestCert(t, impostor, ID{"c-1", User, "u"}, UserTTL))
+			}, false},
+		{"late server that is known", nil, func(c *ClientConfig) { c.Now = late; c.Late = acceptName("a") }, true},
+		{"foreign server", func(s *ServerConfig) {
+			s.Certificate = fixedCert(issueTestCert(t, foreign, ID{"c-2", Server, "a"}, ServerTTL))
+		}, nil, false},
+		{"user as server", func(s *ServerConfig) { s.Certificate = fixedCert(user) }, nil, false},
 		{"named member", nil, func(c *ClientConfig) { c.Name = "a" }, true},
 		{"other member", nil, func(c *ClientConfig) { c.Name = "b" }, false},
 		{"expired server", nil, func(c *ClientConfig) { c.Now = late }, false},
@@ -257,7 +268,7 @@ func TestTLS(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			s, c := base, trusting
+			s, c := defaultServer, defaultClient
 			if tt.server != nil {
 				tt.server(&s)
 			}
@@ -273,31 +284,31 @@ func TestTLS(t *testing.T) {
 				t.Fatal(err)
 			}
 			serverErr, clientErr := handshake(t, sc, cc)
-			if ok := serverErr == nil && clientErr == nil; ok != tt.ok {
-				t.Errorf("server: %v; client: %v", serverErr, clientErr)
+			if ok := serverErr == nil && clientErr == nil; ok != tt.wantOK {
+				t.Errorf("server: %v; client: %v; want success: %t", serverErr, clientErr, tt.wantOK)
 			}
 		})
 	}
 }
 
-// A pinned root beside a leaf that it did not sign proves nothing: anybody can copy a root.
+// A chain that contains the pinned root is rejected unless that root signed the leaf, because anybody can copy a root certificate.
 func TestPinnedChainMustBeSigned(t *testing.T) {
-	ours, foreign := authority(t, "c-1"), authority(t, "c-1")
-	leaf := party(t, foreign, ID{"c-1", Server, "a"}, ServerTTL).Leaf
+	ours, foreign := newTestAuthority(t, "c-1"), newTestAuthority(t, "c-1")
+	leaf := issueTestCert(t, foreign, ID{"c-1", Server, "a"}, ServerTTL).Leaf
 	check := VerifyPinnedChain([]string{SPKIPin(ours.Cert)}, "c-1")
 	if err := check(tls.ConnectionState{PeerCertificates: []*x509.Certificate{leaf, ours.Cert}}); err == nil {
-		t.Fatal("accepted")
+		t.Fatal("accepted a leaf that the pinned root did not sign")
 	}
 	if err := check(tls.ConnectionState{}); !errs.Is(err, errs.Unauthenticated) {
-		t.Fatalf("empty chain: %v", err)
+		t.Fatalf("empty chain: got %v, want Unauthenticated", err)
 	}
 }
 
-// A root that is taken away ends trust in resumed sessions, too.
+// After a root is removed, sessions that were established under it cannot be resumed.
 func TestResumedSessionIsVerified(t *testing.T) {
-	a := authority(t, "c-1")
+	a := newTestAuthority(t, "c-1")
 	trusted := []*x509.Certificate{a.Cert}
-	server, user := party(t, a, ID{"c-1", Server, "a"}, ServerTTL), party(t, a, ID{"c-1", User, "u"}, UserTTL)
+	server, user := issueTestCert(t, a, ID{"c-1", Server, "a"}, ServerTTL), issueTestCert(t, a, ID{"c-1", User, "u"}, UserTTL)
 	clock := func() time.Time { return now }
 	sc, err := ServerTLS(ServerConfig{
 		Certificate: func() (*tls.Certificate, error) { return server, nil },
@@ -338,9 +349,9 @@ func TestStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := s.Certificate(); !errs.Is(err, errs.Unavailable) {
-		t.Errorf("a certificate before the first: %v", err)
+		t.Errorf("Certificate before the first Put returned %v, want Unavailable", err)
 	}
-	a := authority(t, "c-1")
+	a := newTestAuthority(t, "c-1")
 	cert, err := a.Issue(Leaf{ID: ID{"c-1", Server, "a"}, Key: &s.Key().PublicKey, TTL: ServerTTL}, now)
 	if err != nil {
 		t.Fatal(err)
@@ -353,26 +364,26 @@ func TestStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got, err := again.Certificate(); err != nil || !got.Leaf.Equal(cert) || !again.Key().Equal(s.Key()) || len(again.Roots()) != 1 {
-		t.Errorf("read again: %v", err)
+		t.Errorf("want the same certificate, key and root after reopening; error: %v", err)
 	}
-	foreign := party(t, a, ID{"c-1", Server, "a"}, ServerTTL)
+	foreign := issueTestCert(t, a, ID{"c-1", Server, "a"}, ServerTTL)
 	if err := s.Put(EncodeCerts(foreign.Leaf), EncodeCerts(a.Cert)); !errs.Is(err, errs.Invalid) {
-		t.Errorf("a certificate for another key: %v", err)
+		t.Errorf("a certificate for another key: got %v, want Invalid", err)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 3 {
-		t.Errorf("left behind: %v, %v", entries, err)
+		t.Errorf("directory contains %v, %v; want only the key, certificate and roots", entries, err)
 	}
 	for _, e := range entries {
 		if fi, err := e.Info(); err != nil || fi.Mode().Perm() != 0o600 {
-			t.Errorf("%s: mode %s, %v", e.Name(), fi.Mode(), err)
+			t.Errorf("%s: mode %s, %v; want 0600", e.Name(), fi.Mode(), err)
 		}
 	}
 }
 
-func TestParseKeyShowsNoKey(t *testing.T) {
+func TestParseKeyErrorDoesNotLeakTheKey(t *testing.T) {
 	secret := "-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----\n"
 	if _, err := ParseKey([]byte(secret)); err == nil || strings.Contains(err.Error(), "secret") {
-		t.Errorf("ParseKey: %v", err)
+		t.Errorf("ParseKey returned %v, want an error without key material", err)
 	}
 }

@@ -21,7 +21,8 @@ func ServiceFiles(dir string) []string {
 	return []string{dir + "/" + RootsFile, dir + "/" + KeyFile, dir + "/" + CertFile, dir + "/" + CombinedFile}
 }
 
-// Service describes a certificate for a user's service. It has no [ID], so Provisionr would refuse it even from its own authority.
+// Service describes a certificate for a service that a user runs on a machine. The certificate contains no [ID], so it could not
+// authenticate to Provisionr even if Provisionr's own authority had signed it.
 type Service struct {
 	// Slot is the common name, and Pool the organizational unit.
 	Slot, Pool string

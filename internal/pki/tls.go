@@ -59,21 +59,22 @@ func ServerTLS(c ServerConfig) (*tls.Config, error) {
 	if c.Optional {
 		base.ClientAuth = tls.RequestClientCert
 	}
-	// Each connection keeps its configuration, so those with the same roots share one.
+	// Every connection retains its tls.Config. To save memory, connections with the same roots share one.
 	type withRoots struct {
 		roots  []*x509.Certificate
 		config *tls.Config
 	}
 	var latest atomic.Pointer[withRoots]
 	base.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		roots, known := c.Roots(), latest.Load()
-		if known == nil || !slices.EqualFunc(known.roots, roots, (*x509.Certificate).Equal) {
-			known = &withRoots{slices.Clone(roots), base.Clone()}
-			// The roots' names are sent to the client, so that browsers offer no foreign certificate.
-			known.config.GetConfigForClient, known.config.ClientCAs = nil, pool(roots)
-			latest.Store(known)
+		roots, cached := c.Roots(), latest.Load()
+		if cached == nil || !slices.EqualFunc(cached.roots, roots, (*x509.Certificate).Equal) {
+			cached = &withRoots{slices.Clone(roots), base.Clone()}
+			cached.config.GetConfigForClient = nil
+			// The roots' names are sent to the client, so that browsers do not offer unrelated certificates.
+			cached.config.ClientCAs = certPool(roots)
+			latest.Store(cached)
 		}
-		return known.config, nil
+		return cached.config, nil
 	}
 	return base, nil
 }
@@ -93,7 +94,7 @@ func (c *ServerConfig) verifyClient(cs tls.ConnectionState) error {
 	if err != nil {
 		return err
 	}
-	return expect(id, c.Cluster, c.Clients, "")
+	return checkIdentity(id, c.Cluster, c.Clients, "")
 }
 
 // Expired reports whether a certificate has expired.
@@ -149,7 +150,7 @@ func ClientTLS(c ClientConfig) (*tls.Config, error) {
 		if err != nil {
 			return err
 		}
-		return expect(id, c.Cluster, []Kind{Server}, c.Name)
+		return checkIdentity(id, c.Cluster, []Kind{Server}, c.Name)
 	}
 	return config, nil
 }

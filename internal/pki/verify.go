@@ -17,13 +17,13 @@ func Verify(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKeyUsag
 		return ID{}, errs.New(errs.Unauthenticated, "cannot verify certificate: none was presented")
 	}
 	opts := x509.VerifyOptions{
-		Roots:         pool(roots),
-		Intermediates: pool(chain[1:]),
+		Roots:         certPool(roots),
+		Intermediates: certPool(chain[1:]),
 		CurrentTime:   now,
 		KeyUsages:     []x509.ExtKeyUsage{use},
 	}
 	if _, err := chain[0].Verify(opts); err != nil {
-		return ID{}, explain(err, chain[0], now)
+		return ID{}, verificationError(err, chain[0], now)
 	}
 	id, err := FromCert(chain[0])
 	if err != nil {
@@ -32,15 +32,15 @@ func Verify(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKeyUsag
 	return id, nil
 }
 
-// VerifyLate is like [Verify], but also accepts an expired or not yet valid certificate if late recognises its name and key. This prevents
-// a lockout after a long shutdown or with a wrong clock.
+// VerifyLate is like [Verify], but also accepts an expired or not yet valid certificate if the callback late recognises its name and
+// key. This prevents a lockout after a long shutdown or with a wrong clock.
 func VerifyLate(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKeyUsage, late func(ID, *x509.Certificate) bool) (ID, error) {
 	id, err := Verify(chain, roots, now, use)
 	if err == nil || late == nil || len(chain) == 0 {
 		return id, err
 	}
 	for _, root := range roots {
-		signed, signedErr := Verify(chain, []*x509.Certificate{root}, laterBeginning(chain[0], root), use)
+		signed, signedErr := Verify(chain, []*x509.Certificate{root}, laterNotBefore(chain[0], root), use)
 		if signedErr == nil && late(signed, chain[0]) {
 			return signed, nil
 		}
@@ -48,16 +48,16 @@ func VerifyLate(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKey
 	return ID{}, err
 }
 
-// laterBeginning returns a time at which a leaf and its authority are both valid. A leaf never outlives its authority.
-func laterBeginning(leaf, root *x509.Certificate) time.Time {
+// laterNotBefore returns a time at which a leaf and its authority are both valid. A leaf never outlives its authority.
+func laterNotBefore(leaf, root *x509.Certificate) time.Time {
 	if root.NotBefore.After(leaf.NotBefore) {
 		return root.NotBefore
 	}
 	return leaf.NotBefore
 }
 
-// explain adds a hint for the two usual causes: the time and an unknown authority.
-func explain(err error, leaf *x509.Certificate, now time.Time) error {
+// verificationError wraps err, and adds a hint for the two usual causes: the validity period and an unknown authority.
+func verificationError(err error, leaf *x509.Certificate, now time.Time) error {
 	e := errs.New(errs.Unauthenticated, "cannot verify certificate: %w", err)
 	var invalid x509.CertificateInvalidError
 	var unknown x509.UnknownAuthorityError
@@ -72,7 +72,7 @@ func explain(err error, leaf *x509.Certificate, now time.Time) error {
 	return e
 }
 
-func pool(certs []*x509.Certificate) *x509.CertPool {
+func certPool(certs []*x509.Certificate) *x509.CertPool {
 	p := x509.NewCertPool()
 	for _, c := range certs {
 		p.AddCert(c)
@@ -101,12 +101,12 @@ func VerifyPinnedChain(pins []string, cluster string) func(tls.ConnectionState) 
 		if err != nil {
 			return err
 		}
-		return expect(id, cluster, []Kind{Server}, "")
+		return checkIdentity(id, cluster, []Kind{Server}, "")
 	}
 }
 
-// expect checks a verified identity. Empty arguments match everything.
-func expect(id ID, cluster string, kinds []Kind, name string) error {
+// checkIdentity returns an error unless a verified identity has the given cluster, kind and name. Empty arguments match everything.
+func checkIdentity(id ID, cluster string, kinds []Kind, name string) error {
 	switch {
 	case cluster != "" && id.Cluster != cluster:
 		return errs.New(errs.Unauthenticated, "cannot accept certificate of %s: it is of another cluster", id)

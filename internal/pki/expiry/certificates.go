@@ -9,34 +9,37 @@ import (
 	"time"
 )
 
-// maxChain bounds the issuers that are followed from a certificate, because authorities may sign each other in a circle.
+// maxChain limits how many issuers are followed from a certificate, because cross-signed authorities can form a cycle.
 const maxChain = 8
 
-// OfCertificates returns the deadline of the X.509 certificates in a file, which may have any content.
+// OfCertificates returns the time at which a file of X.509 certificates stops working. It returns the zero Deadline if the content has
+// no certificates.
 //
-// A file that begins with the certificate of a server or client works until the first such certificate, or one of its issuers in the
-// file, expires without a successor. Any other file is a bundle of authorities. Nothing shows which of them are in use, and public
-// bundles always have old ones, so a bundle works until its last authority expires.
+// If the file begins with a leaf (server or client) certificate, it stops working as soon as any leaf, or one of that leaf's issuers in
+// the file, expires. A certificate is ignored if the file also has a renewed one with the same names.
+//
+// Any other file is a CA bundle, which works until its last authority expires. That is because nothing shows which authorities are in
+// use, and public bundles always contain old ones.
 func OfCertificates(content []byte) Deadline {
 	all := parse(content)
 	if len(all) == 0 {
 		return Deadline{}
 	}
-	var limit *x509.Certificate
+	var limiting *x509.Certificate
 	if isAuthority(all[0]) {
-		limit = limitOfBundle(all)
+		limiting = limitingCertOfBundle(all)
 	} else {
-		limit = limitOfLeaves(all)
+		limiting = limitingCertOfLeaves(all)
 	}
 	what := "the certificate"
 	if len(all) > 1 {
-		what = fmt.Sprintf("certificate %d of %d", slices.Index(all, limit)+1, len(all))
+		what = fmt.Sprintf("certificate %d of %d", slices.Index(all, limiting)+1, len(all))
 	}
-	return Deadline{What: what, At: limit.NotAfter, Notice: noticeFor(limit)}
+	return Deadline{What: what, At: limiting.NotAfter, Notice: noticeFor(limiting)}
 }
 
-// noticeFor is shorter for short-lived certificates. Programs renew those when a third of the lifetime is left, so only the last quarter
-// shows that a renewal has failed.
+// noticeFor returns how long before a certificate's expiry the warning begins. This is at most a quarter of the lifetime, because
+// programs renew short-lived certificates when a third is left. An earlier warning would not mean that a renewal has failed.
 func noticeFor(c *x509.Certificate) time.Duration {
 	return min(Notice, c.NotAfter.Sub(c.NotBefore)/4)
 }
@@ -61,22 +64,22 @@ func parse(content []byte) []*x509.Certificate {
 	return all
 }
 
-// limitOfLeaves returns the certificate whose expiry first breaks a chain of a server or client.
-func limitOfLeaves(all []*x509.Certificate) *x509.Certificate {
+// limitingCertOfLeaves returns the certificate whose expiry first breaks a chain of a server or client.
+func limitingCertOfLeaves(all []*x509.Certificate) *x509.Certificate {
 	names := func(c *x509.Certificate) string { return fmt.Sprint(c.RawSubject, c.DNSNames, c.IPAddresses, c.URIs) }
 	successors, issuers := longestLasting(all, names), longestLasting(all, subject)
 	var limits []*x509.Certificate
 	for _, c := range all {
 		if !isAuthority(c) {
-			limits = append(limits, limitOfChain(successors[names(c)], issuers))
+			limits = append(limits, limitingCertOfChain(successors[names(c)], issuers))
 		}
 	}
 	return slices.MinFunc(limits, byExpiry)
 }
 
-// limitOfBundle returns the certificate whose expiry breaks the last chain. A root that is there with an intermediate authority counts
-// only as a part of that chain.
-func limitOfBundle(all []*x509.Certificate) *x509.Certificate {
+// limitingCertOfBundle returns the certificate whose expiry breaks the bundle's last valid chain. A root that issued an intermediate
+// authority in the bundle is considered only as a part of that intermediate's chain.
+func limitingCertOfBundle(all []*x509.Certificate) *x509.Certificate {
 	issuers, hasIssued := longestLasting(all, subject), map[string]bool{}
 	for _, c := range all {
 		if !selfIssued(c) {
@@ -86,17 +89,17 @@ func limitOfBundle(all []*x509.Certificate) *x509.Certificate {
 	var limits []*x509.Certificate
 	for _, c := range all {
 		if !hasIssued[subject(c)] {
-			limits = append(limits, limitOfChain(c, issuers))
+			limits = append(limits, limitingCertOfChain(c, issuers))
 		}
 	}
 	if len(limits) == 0 {
-		limits = all // They have signed each other.
+		limits = all // The authorities form a cycle.
 	}
 	return slices.MaxFunc(limits, byExpiry)
 }
 
-// limitOfChain returns the first to expire of a certificate and its issuers.
-func limitOfChain(c *x509.Certificate, issuers map[string]*x509.Certificate) *x509.Certificate {
+// limitingCertOfChain returns the first to expire of a certificate and its issuers.
+func limitingCertOfChain(c *x509.Certificate, issuers map[string]*x509.Certificate) *x509.Certificate {
 	chain := []*x509.Certificate{c}
 	for len(chain) <= maxChain && !selfIssued(c) {
 		if c = issuers[string(c.RawIssuer)]; c == nil {
@@ -118,8 +121,12 @@ func longestLasting(all []*x509.Certificate, nameOf func(*x509.Certificate) stri
 	return best
 }
 
-// isAuthority also accepts roots from before version 3, which cannot say that they are authorities.
-func isAuthority(c *x509.Certificate) bool { return c.IsCA || c.Version < 3 && selfIssued(c) }
+// isAuthority reports whether c is a CA certificate. That includes self-issued certificates from before X.509 version 3, which have no
+// CA flag.
+func isAuthority(c *x509.Certificate) bool {
+	isLegacyRoot := c.Version < 3 && selfIssued(c)
+	return c.IsCA || isLegacyRoot
+}
 
 func selfIssued(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, c.RawIssuer) }
 

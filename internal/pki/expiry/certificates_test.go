@@ -12,6 +12,7 @@ import (
 )
 
 func TestWhichCertificatesAreDue(t *testing.T) {
+	// Validity periods are given in days from now.
 	leaf := func(from, until int) string { return expirytest.Certificate(t, "www", "middle CA", from, until) }
 	middle := func(until int) string { return expirytest.Certificate(t, "middle CA", "root CA", -900, until) }
 	root := func(name string, until int) string {
@@ -49,7 +50,7 @@ func TestWhichCertificatesAreDue(t *testing.T) {
 	}
 }
 
-// FuzzOfCertificates checks that nothing of a file but a date reaches the warning.
+// FuzzOfCertificates checks that a warning leaks none of the file's content except a date.
 func FuzzOfCertificates(f *testing.F) {
 	chain := []byte(expirytest.Certificate(f, "www", "CA", -300, 5) + expirytest.Certificate(f, "CA", "CA", -300, 5))
 	der, _ := pem.Decode(chain)
@@ -58,7 +59,7 @@ func FuzzOfCertificates(f *testing.F) {
 	harmless := regexp.MustCompile(`^(|the certificate|certificate [1-9]\d* of \d+)$`)
 	f.Fuzz(func(t *testing.T, content []byte) {
 		if d := expiry.OfCertificates(content); !harmless.MatchString(d.What) || d.Notice > expiry.Notice {
-			t.Errorf("got %+v", d)
+			t.Errorf("got %+v, want a generic name and at most the default notice period", d)
 		}
 	})
 }

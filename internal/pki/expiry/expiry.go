@@ -31,7 +31,8 @@ func (d Deadline) Describe(now time.Time) string {
 	return d.What + verb + d.At.UTC().Format("2006-01-02 at 15:04 UTC")
 }
 
-// Line returns a whole warning in one line. Agents and servers word it alike, so that a warning is announced only once.
+// Line formats a complete warning as one line. Agents and servers both use it, so that their texts are identical and a warning is
+// announced only once.
 func Line(subject, description, remedy string) string {
 	return subject + ": " + description + "; " + remedy
 }
