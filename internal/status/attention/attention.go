@@ -1,4 +1,4 @@
-// Package attention decides what needs a person, for the console and for `provisionr status` alike.
+// Package attention finds the problems that need an operator's attention. The console and `provisionr status` both display them.
 package attention
 
 import (
@@ -8,25 +8,25 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Warning is the state of a concern about a machine that stays in service.
+// Warning is the State of a concern that is not an outage, such as a problem on a machine that stays in service.
 const Warning = "warning"
 
-// A Concern is something that needs a person.
+// A Concern is a problem or a pending decision that needs an operator's attention.
 type Concern struct {
 	State, Title, Detail string
-	// Since is nil if it is unknown.
+	// Since is when the concern began, or nil if that is unknown.
 	Since *timestamppb.Timestamp
-	// URL is the console's page that explains it, and identifies the concern.
+	// URL is the console page that explains the concern. It also serves as the concern's identifier.
 	URL string
-	// Command mends it, or else shows more.
+	// Command is a CLI command that fixes the problem, or else shows more about it.
 	Command string
-	// Failure, if set, replaces the detail.
+	// Failure, if set, is displayed instead of Detail.
 	Failure *provisionrv1.SlotFailure
-	// Machine is set if the concern is about one. The title begins with it.
+	// Machine is the name of the machine that the concern is about, if any. Title then begins with this name.
 	Machine string
 }
 
-// Shows reports whether the concern shows a failure, so that a screen need not repeat it.
+// Shows reports whether the concern already displays the failure f, so that a screen need not repeat it.
 func (c Concern) Shows(f *provisionrv1.SlotFailure) bool {
 	return c.Failure.GetSlot() == f.GetSlot() && findings.Alike(c.Failure.GetFailure(), f.GetFailure())
 }

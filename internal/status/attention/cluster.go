@@ -16,12 +16,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// maxRuns is the most that the API lists at once.
+// maxRuns is the maximum number of workflow runs that the API lists in one call.
 const maxRuns = 1000
 
-// Cluster is what concerns that belong to no pool are found in.
+// Cluster contains the API objects that are examined for cluster-wide concerns: problems that need an operator and do not belong to a
+// pool.
 type Cluster struct {
-	// Runs are those that have not ended.
+	// Runs are the workflow runs that have not ended.
 	Runs      []*provisionrv1.WorkflowRun
 	Workflows []*provisionrv1.WorkflowInfo
 	Members   []*provisionrv1.MemberStatus
@@ -30,32 +31,36 @@ type Cluster struct {
 	Networks  []*provisionrv1.Network
 }
 
-// own reads one server's own state, which works without a leader.
-const own = provisionrv1.Consistency_CONSISTENCY_STALE
+// staleRead makes a server answer from its local state, which works even without a leader.
+const staleRead = provisionrv1.Consistency_CONSISTENCY_STALE
 
-// ReadWorkflows reads only the workflows and their runs, as an owner of pools may.
+// ReadWorkflows fetches only the workflows and their runs, which a user who only owns pools is allowed to read.
 func ReadWorkflows(ctx context.Context, api grpc.ClientConnInterface) (Cluster, error) {
 	service := provisionrv1.NewWorkflowServiceClient(api)
-	runs, errRuns := service.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Active: true, Limit: maxRuns, Consistency: own})
-	workflows, errWorkflows := service.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: own})
+	runs, errRuns := service.ListWorkflowRuns(ctx, &provisionrv1.ListWorkflowRunsRequest{Active: true, Limit: maxRuns, Consistency: staleRead})
+	workflows, errWorkflows := service.ListWorkflows(ctx, &provisionrv1.ListWorkflowsRequest{Consistency: staleRead})
 	return Cluster{Runs: runs.GetRuns(), Workflows: workflows.GetWorkflows()}, cmp.Or(errRuns, errWorkflows)
 }
 
-// ReadCluster reads everything. The caller needs a role on the whole cluster.
+// ReadCluster fetches all fields of a Cluster. The caller needs a cluster-wide role.
 func ReadCluster(ctx context.Context, api grpc.ClientConnInterface) (Cluster, error) {
 	c, errWorkflows := ReadWorkflows(ctx, api)
 	members, errMembers := provisionrv1.NewClusterServiceClient(api).ListMembers(ctx, &provisionrv1.ListMembersRequest{})
-	providers, errProviders := provisionrv1.NewInfraServiceClient(api).ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: own})
-	info, errInfo := provisionrv1.NewClusterServiceClient(api).GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: own})
-	networks, errNetworks := provisionrv1.NewInfraServiceClient(api).ListNetworks(ctx, &provisionrv1.ListInfraRequest{Consistency: own})
-	c.Members, c.Providers, c.Record, c.Networks = members.GetMembers(), providers.GetProviders(), info.GetCluster(), networks.GetNetworks()
+	providers, errProviders := provisionrv1.NewInfraServiceClient(api).ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: staleRead})
+	info, errInfo := provisionrv1.NewClusterServiceClient(api).GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: staleRead})
+	networks, errNetworks := provisionrv1.NewInfraServiceClient(api).ListNetworks(ctx, &provisionrv1.ListInfraRequest{Consistency: staleRead})
+	c.Members = members.GetMembers()
+	c.Providers = providers.GetProviders()
+	c.Record = info.GetCluster()
+	c.Networks = networks.GetNetworks()
 	return c, cmp.Or(errWorkflows, errMembers, errProviders, errInfo, errNetworks)
 }
 
-// Concerns returns a restore first, then approvals, stopped runs, failing workflows, servers, providers, networks and failing notification targets.
+// Concerns returns the cluster-wide concerns in this order: a restore from a snapshot, pending approvals, paused runs, failing
+// workflows, servers, providers, networks and failing notification targets.
 func (c Cluster) Concerns(events []*provisionrv1.Event, now time.Time) []Concern {
-	return slices.Concat(ofRecovery(c.Record), ofRuns(c.Runs), ofWorkflows(c.Workflows), ofMembers(c.Members),
-		ofProviders(c.Providers, now), ofNetworks(c.Networks, c.Providers), ofTargets(events, now))
+	return slices.Concat(recoveryConcerns(c.Record), runConcerns(c.Runs), workflowConcerns(c.Workflows), serverConcerns(c.Members),
+		providerConcerns(c.Providers, now), networkConcerns(c.Networks, c.Providers), notificationConcerns(events, now))
 }
 
 // Gate returns the approval that a run waits for, or nil.
@@ -66,18 +71,22 @@ func Gate(run *provisionrv1.WorkflowRun) *provisionrv1.Gate {
 	return nil
 }
 
-func ofRuns(runs []*provisionrv1.WorkflowRun) []Concern {
+func runConcerns(runs []*provisionrv1.WorkflowRun) []Concern {
 	var approvals, paused []Concern
 	for _, run := range runs {
 		name := run.GetMetadata().GetName()
 		c := Concern{State: run.GetState(), Detail: run.GetReason(), Since: run.GetSince(), URL: "/runs/" + name}
 		if shown := Gate(run).GetShown(); len(shown) > 0 {
-			c.Title, c.Detail, c.Command = "Run "+name+" needs approval", shown[0], "provisionr workflow approve "+name
+			c.Title = "Run " + name + " needs approval"
+			c.Detail = shown[0]
+			c.Command = "provisionr workflow approve " + name
 			approvals = append(approvals, c)
 		} else if c.State == runstate.Paused {
-			c.Title, c.Command = "Run "+name+" is paused", "provisionr workflow resume "+name
+			c.Title = "Run " + name + " is paused"
+			c.Command = "provisionr workflow resume " + name
 			if run.GetRestoredState() != "" {
-				c.Title, c.Command = "Run "+name+" waits for you to cancel or resume it", "provisionr workflow cancel "+name
+				c.Title = "Run " + name + " waits for you to cancel or resume it"
+				c.Command = "provisionr workflow cancel " + name
 			}
 			paused = append(paused, c)
 		}
@@ -85,8 +94,8 @@ func ofRuns(runs []*provisionrv1.WorkflowRun) []Concern {
 	return append(approvals, paused...)
 }
 
-// ofWorkflows returns the workflows whose triggered runs fail.
-func ofWorkflows(workflows []*provisionrv1.WorkflowInfo) (concerns []Concern) {
+// workflowConcerns returns a concern for each workflow whose triggered runs fail.
+func workflowConcerns(workflows []*provisionrv1.WorkflowInfo) (concerns []Concern) {
 	for _, info := range workflows {
 		name, f := info.GetWorkflow().GetMetadata().GetName(), info.GetWorkflow().GetStatus().GetFailure()
 		if f == nil {
@@ -104,7 +113,7 @@ func ofWorkflows(workflows []*provisionrv1.WorkflowInfo) (concerns []Concern) {
 	return concerns
 }
 
-func ofMembers(members []*provisionrv1.MemberStatus) (concerns []Concern) {
+func serverConcerns(members []*provisionrv1.MemberStatus) (concerns []Concern) {
 	for _, m := range members {
 		name := m.GetMember().GetMetadata().GetName()
 		add := func(state, what, detail string) {
@@ -130,7 +139,7 @@ func ofMembers(members []*provisionrv1.MemberStatus) (concerns []Concern) {
 	return concerns
 }
 
-func ofProviders(providers []*provisionrv1.Provider, now time.Time) (concerns []Concern) {
+func providerConcerns(providers []*provisionrv1.Provider, now time.Time) (concerns []Concern) {
 	for _, p := range providers {
 		name := p.GetMetadata().GetName()
 		c := Concern{State: "failing", URL: "/providers#provider-" + name, Command: "provisionr provider check " + name}
@@ -140,9 +149,14 @@ func ofProviders(providers []*provisionrv1.Provider, now time.Time) (concerns []
 			c.Title = "Provider " + name + " launches and deletes nothing"
 			c.Detail = "The leader's credentials reach the account " + status.GetOtherAccount() + " instead of " + status.GetAccount()
 		case outage != nil && outage.GetEnded() == nil:
-			c.State, c.Title, c.Detail, c.Since = "unreachable", "Provider "+name+" does not answer", outage.GetCause(), outage.GetSince()
+			c.State = "unreachable"
+			c.Title = "Provider " + name + " does not answer"
+			c.Detail = outage.GetCause()
+			c.Since = outage.GetSince()
 		case len(expiring) > 0:
-			c.State, c.Title, c.Detail = Warning, "Provider "+name+" needs a new CA certificate", expiring[0]
+			c.State = Warning
+			c.Title = "Provider " + name + " needs a new CA certificate"
+			c.Detail = expiring[0]
 		default:
 			continue
 		}
@@ -151,8 +165,9 @@ func ofProviders(providers []*provisionrv1.Provider, now time.Time) (concerns []
 	return concerns
 }
 
-// ofTargets returns the notification targets that fail, and so cannot say so themselves.
-func ofTargets(events []*provisionrv1.Event, now time.Time) (concerns []Concern) {
+// notificationConcerns returns a concern for each failing notification target, because such a target cannot be notified of its own
+// failure.
+func notificationConcerns(events []*provisionrv1.Event, now time.Time) (concerns []Concern) {
 	const test = "provisionr cluster test-notice"
 	for _, f := range delivery.FailingTargets(slices.Values(events), now) {
 		concerns = append(concerns, Concern{

@@ -8,9 +8,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ofNetworks returns the networks of host providers that are open to others although no route joins them. The host lets such a network
-// reach those whose names sort after its own.
-func ofNetworks(networks []*provisionrv1.Network, providers []*provisionrv1.Provider) (concerns []Concern) {
+// networkConcerns warns about networks that can be reached from another network although no route between them was declared.
+//
+// This affects providers that run machines on a server's own host. Among their networks that are neither routed nor marked
+// blockUnrouted, the host lets each network reach those whose names sort after its own. With networks a and b, for example, the warning
+// is that b can be reached from a.
+func networkConcerns(networks []*provisionrv1.Network, providers []*provisionrv1.Provider) (concerns []Concern) {
 	for _, p := range providers {
 		if !spec.OnHost(p) {
 			continue

@@ -7,6 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Of two networks on one host that are neither routed nor blocked, the second by name gets a warning that the first can reach it.
+// Routed and blocked networks, and networks of other providers, get no warning.
 func TestNetworkThatIsOpenInOneDirection(t *testing.T) {
 	network := func(name, provider string, routed, blocked bool) *provisionrv1.Network {
 		spec := &provisionrv1.NetworkSpec{Provider: provider, BlockUnrouted: blocked}
@@ -21,6 +23,6 @@ func TestNetworkThatIsOpenInOneDirection(t *testing.T) {
 		},
 	}.Concerns(nil, time.Now())
 	if len(got) != 1 || got[0].Title != "Network b may be reached from a without a route" {
-		t.Errorf("got %+v", got)
+		t.Errorf("concerns = %+v, want only the warning that a can reach b", got)
 	}
 }

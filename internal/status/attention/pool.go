@@ -11,28 +11,30 @@ import (
 )
 
 const (
-	// A machine counts as slow after waiting this long for its provider or for its proofs, or after slowBoot for its agent.
+	// A machine is reported as slow after it has waited slowStep for its provider or its proofs, or slowBoot for its agent.
 	slowStep = time.Minute
 	slowBoot = 5 * time.Minute
 )
 
-// Stopped reports whether a rollout waits for a person.
+// Stopped reports whether a rollout cannot continue without an operator.
 func Stopped(s *provisionrv1.RolloutStatus) bool {
 	return s.GetAsks() || s.GetState() == "halted" || s.GetState() == "paused"
 }
 
-// Calm reports whether a pool's status shows that none of its machines is a concern, so that they need not be read.
+// Calm reports whether a pool's status alone shows that none of its machines needs attention. The caller then need not fetch the
+// machines.
 func Calm(pool *provisionrv1.Pool) bool {
 	s := pool.GetStatus()
-	return findings.Settled(s) && s.GetMessage() == "" && len(s.GetFailures()) == 0 && findings.UpToDate(s) == s.GetMachines()
+	noProblems := s.GetMessage() == "" && len(s.GetFailures()) == 0
+	return findings.Settled(s) && noProblems && findings.UpToDate(s) == s.GetMachines()
 }
 
-// InPool returns the concerns of a pool: its own first, then those of its machines in their order, then their warnings. The rollout may
-// be nil.
+// InPool returns a pool's concerns, the problems that need an operator. Problems of the whole pool come first, then the problems of its
+// machines in the given order, and then warnings. The rollout may be nil.
 func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []Concern {
 	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
-	troubles, warnings := ofMachines(machines, now)
-	concerns := slices.Concat(ofDifferences(pool), troubles, warnings)
+	troubles, warnings := machineConcerns(machines, now)
+	concerns := slices.Concat(versionWarnings(pool), troubles, warnings)
 	if run := status.GetBackups().GetFailedDrill(); run != "" {
 		concerns = append(concerns, Concern{
 			State: Warning, Title: "A drill of pool " + name + " has failed", Detail: "Its backups may be useless.",
@@ -40,7 +42,7 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 		})
 	}
 	if status.GetBackups().GetOnOwnDisk() {
-		concerns = append(concerns, ofOwnDisk(pool))
+		concerns = append(concerns, localBackupWarning(pool))
 	}
 	if end := pool.GetFleet().GetExpires(); findings.Expiring(pool) && end.AsTime().Before(now) {
 		concerns = slices.Insert(concerns, 0, Concern{
@@ -65,7 +67,8 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 		if remedies := rollout.GetRemedies(); len(remedies) > 0 {
 			stopped.Command = remedies[0].GetCommand()
 		}
-		return slices.Insert(slices.DeleteFunc(concerns, func(c Concern) bool { return c.Shows(stopped.Failure) }), 0, stopped)
+		concerns = slices.DeleteFunc(concerns, func(c Concern) bool { return c.Shows(stopped.Failure) })
+		return slices.Insert(concerns, 0, stopped)
 	case lock.GetFailure() != "" && lock.GetPending():
 		return slices.Insert(concerns, 0, Concern{
 			State: "degraded", Title: "The packages of pool " + name + " cannot be resolved", Detail: lock.GetFailure(),
@@ -80,8 +83,8 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 	return concerns
 }
 
-// ofOwnDisk returns the warning for a pool whose repository is a directory on its machines.
-func ofOwnDisk(pool *provisionrv1.Pool) Concern {
+// localBackupWarning returns the warning for a pool whose backup repository is a directory on its own machines.
+func localBackupWarning(pool *provisionrv1.Pool) Concern {
 	name := pool.GetMetadata().GetName()
 	c := Concern{
 		State: Warning, Title: "The backups of pool " + name + " are in a directory on its machines",
@@ -94,8 +97,8 @@ func ofOwnDisk(pool *provisionrv1.Pool) Concern {
 	return c
 }
 
-// ofDifferences returns a warning for each difference between a pool's machines that a person can remove.
-func ofDifferences(pool *provisionrv1.Pool) (warnings []Concern) {
+// versionWarnings returns a warning for each version difference between a pool's machines that an operator can remove.
+func versionWarnings(pool *provisionrv1.Pool) (warnings []Concern) {
 	const shownDetails = 3
 	for _, d := range pool.GetStatus().GetDifferences() {
 		if d.Expected {
@@ -113,14 +116,14 @@ func ofDifferences(pool *provisionrv1.Pool) (warnings []Concern) {
 	return warnings
 }
 
-func ofMachines(machines []*provisionrv1.Machine, now time.Time) (troubles, warnings []Concern) {
-	// A large pool queues for its provider's rate limit, which needs no person as long as launches succeed.
-	advancing := slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool {
+func machineConcerns(machines []*provisionrv1.Machine, now time.Time) (troubles, warnings []Concern) {
+	// In a large pool, launches queue for the provider's rate limit. That needs no operator as long as other launches succeed.
+	launchedRecently := slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool {
 		return m.GetStatus().GetProviderId() != "" && now.Sub(m.GetStatus().GetLaunchedAt().AsTime()) < slowBoot
 	})
 	for _, m := range machines {
 		s := m.GetStatus()
-		if advancing && s.GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING && !waitsForPerson(s) {
+		if launchedRecently && s.GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING && !waitsForOperator(s) {
 			continue
 		}
 		if state, what, detail := machineTrouble(m, now); state != "" {
@@ -129,17 +132,17 @@ func ofMachines(machines []*provisionrv1.Machine, now time.Time) (troubles, warn
 			} else if s.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED && s.GetProvenGeneration() != 0 {
 				what += "; it is out of service"
 			}
-			troubles = append(troubles, ofMachine(m, state, what, detail, s.GetFailure()))
+			troubles = append(troubles, newMachineConcern(m, state, what, detail, s.GetFailure()))
 		} else if !findings.Leaves(m) {
 			for _, w := range s.GetWarnings() {
-				warnings = append(warnings, ofMachine(m, Warning, "stays in service", "", w))
+				warnings = append(warnings, newMachineConcern(m, Warning, "stays in service", "", w))
 			}
 		}
 	}
 	return troubles, warnings
 }
 
-func ofMachine(m *provisionrv1.Machine, state, what, detail string, f *provisionrv1.Failure) Concern {
+func newMachineConcern(m *provisionrv1.Machine, state, what, detail string, f *provisionrv1.Failure) Concern {
 	name := findings.Name(m)
 	return Concern{
 		State: state, Title: name + " " + what, Detail: detail, Since: cmp.Or(f.GetSince(), m.GetStatus().GetSince()),
@@ -154,8 +157,10 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	switch phase, age := s.GetPhase(), now.Sub(s.GetSince().AsTime()); {
 	case phase == provisionrv1.Phase_PHASE_FAILED:
 		return "failed", "failed to start", s.GetReason()
-	case findings.Leaves(m), s.GetReboot() != nil && !findings.Stopped(m), s.GetHold() != nil && s.GetQuarantined() == "":
-		// It is out of service on purpose.
+	case findings.Leaves(m),
+		s.GetReboot() != nil && !findings.Stopped(m),
+		s.GetHold() != nil && s.GetQuarantined() == "":
+		// The machine is out of service on purpose: it is being removed, is rebooting, or is on hold.
 	case s.GetQuarantined() != "":
 		return "quarantined", "is no longer trusted", s.GetQuarantined()
 	case findings.Stopped(m):
@@ -163,8 +168,8 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		return "unreachable", "does not answer", s.GetReason()
 	case s.GetTurn() != nil && s.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_STARTING:
-		// It has until the deadline of its turn.
-	case waitsForPerson(s):
+		// A service is starting during the machine's turn (its permission to interrupt services), which has its own deadline.
+	case waitsForOperator(s):
 		return "waiting", "cannot be launched", s.GetReason()
 	case findings.Audits(s.GetFailure()):
 		return "waiting", "only audits", ""
@@ -180,7 +185,7 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	return "", "", ""
 }
 
-// waitsForPerson reports whether a launch waits for a person. A wait that ends by itself advises no command.
-func waitsForPerson(s *provisionrv1.MachineStatus) bool {
+// waitsForOperator reports whether a launch is blocked until an operator acts. Only in that case does the failure suggest a command.
+func waitsForOperator(s *provisionrv1.MachineStatus) bool {
 	return s.GetPhase() == provisionrv1.Phase_PHASE_PENDING && s.GetFailure().GetCommand() != ""
 }

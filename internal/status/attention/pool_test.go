@@ -9,9 +9,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func TestLaunchOfASiblingHidesNoWaitForAPerson(t *testing.T) {
+// While other machines of the pool are launching successfully, a pending machine is reported only if it needs an operator. Its failure
+// shows that by suggesting a command.
+func TestPendingMachineIsReportedOnlyIfItNeedsAnOperator(t *testing.T) {
 	for command, want := range map[string]int{"": 0, "provisionr why d-2": 1} {
-		got, _ := ofMachines([]*provisionrv1.Machine{
+		got, _ := machineConcerns([]*provisionrv1.Machine{
 			{Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, ProviderId: "i-1", LaunchedAt: timestamppb.Now()}},
 			{Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_PENDING, Failure: &provisionrv1.Failure{Command: command}}},
 		}, time.Now())

@@ -11,8 +11,9 @@ import (
 
 const resumeCommand = "provisionr cluster resume"
 
-// ofRecovery returns what a restore has left for a person to decide or to review.
-func ofRecovery(cluster *provisionrv1.Cluster) (concerns []Concern) {
+// recoveryConcerns returns what an operator must decide or review after the cluster was restored from a snapshot: whether to resume the
+// cluster, each difference between the snapshot and reality, and who has access. The last two remain after the cluster has resumed.
+func recoveryConcerns(cluster *provisionrv1.Cluster) (concerns []Concern) {
 	recovery := cluster.GetRecovery()
 	if recovery != nil {
 		c := Concern{
@@ -27,7 +28,7 @@ func ofRecovery(cluster *provisionrv1.Cluster) (concerns []Concern) {
 	}
 	latest := cmp.Or(recovery, cluster.GetLastRecovery())
 	for i, d := range latest.GetDifferences() {
-		if d.GetKind() == "run" { // It is among the paused runs.
+		if d.GetKind() == "run" { // runConcerns already reports it as a paused run.
 			continue
 		}
 		c := Concern{
@@ -37,14 +38,16 @@ func ofRecovery(cluster *provisionrv1.Cluster) (concerns []Concern) {
 		if recovery == nil && d.GetKind() == "machine" {
 			c.Command = resumeCommand
 		}
-		if d.GetOnResume() != "" && (recovery != nil || c.Command != "") {
+		canResume := recovery != nil || c.Command != ""
+		if d.GetOnResume() != "" && canResume {
 			c.Detail += ". If you resume: " + d.GetOnResume()
 		}
 		concerns = append(concerns, c)
 	}
 	if len(latest.GetReview()) > 0 {
 		var names []string
-		for _, d := range slices.Backward(latest.GetReview()) { // Tokens and users say more than keys, which come first.
+		// The list begins with keys. It is reversed because tokens and users are more informative.
+		for _, d := range slices.Backward(latest.GetReview()) {
 			names = append(names, d.GetKind()+" "+d.GetName())
 		}
 		concerns = append(concerns, Concern{

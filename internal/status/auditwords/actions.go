@@ -1,4 +1,4 @@
-// Package auditwords turns the records of an audit trail into what people did, in their words.
+// Package auditwords turns the records of an audit trail into readable descriptions of what users did, such as "scaled pool web to 3".
 package auditwords
 
 import (
@@ -12,17 +12,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// sitting is the longest pause between reads that count as one action.
-const sitting = 5 * time.Minute
+// maxGap is the longest time between two calls that are merged into one action.
+const maxGap = 5 * time.Minute
 
-// Outcomes of records, besides the kinds of errors.
+// The outcome of a record is one of these, or the kind of an error.
 const (
 	ok      = "ok"
 	started = "started"
 	failed  = "failed"
 )
 
-// Action is one thing that somebody did.
+// Action is one operation as the user sees it, which may consist of several API calls and audit records.
 type Action struct {
 	// Words is a sentence without its subject, such as "scaled pool web to 3". Commands are in backquotes.
 	Words string
@@ -31,21 +31,24 @@ type Action struct {
 	// Records are oldest first.
 	Records []*provisionrv1.AuditRecord
 
+	// target contains the call's arguments.
 	target target
-	// machines are those whose logs were read.
+	// machines lists the machines of all merged calls.
 	machines []string
 }
 
-// Actions joins the start and the end of each stream, the steps of a copy, and a caller's successive reads of the same thing: a page
-// of logs makes several calls on each machine. Both lists are oldest first.
+// Actions groups records into actions. It merges the start and end records of each call, the steps of a file copy, and a caller's
+// successive reads of the same data. One page of logs, for example, makes several calls on each machine. Records and actions are both
+// ordered oldest first.
 func Actions(records []*provisionrv1.AuditRecord) (actions []*Action) {
-	for _, a := range joinCopies(calls(records)) {
+	for _, a := range joinCopies(groupByCall(records)) {
 		if a.target.logs && (a.Outcome == string(errs.Canceled) || a.Outcome == started) {
-			a.Outcome = ok // Logs are followed until the reader leaves.
+			a.Outcome = ok // Following logs normally ends with the reader cancelling.
 		}
 		if n := len(actions); n > 0 && actions[n-1].continuedBy(a) {
 			last := actions[n-1]
-			last.Records, last.machines = append(last.Records, a.Records...), append(last.machines, a.machines...)
+			last.Records = append(last.Records, a.Records...)
+			last.machines = append(last.machines, a.machines...)
 		} else {
 			actions = append(actions, a)
 		}
@@ -57,23 +60,27 @@ func Actions(records []*provisionrv1.AuditRecord) (actions []*Action) {
 	return actions
 }
 
-// issuedCredential matches the part of a target that the record of a call's start does not have yet.
+// issuedCredential matches the field "issued" of a target. Only a call's end record has it, so it is ignored when records are paired.
 var issuedCredential = regexp.MustCompile(`(^| )issued=[^\s"]+$`)
 
-// calls returns an action for each call.
-func calls(records []*provisionrv1.AuditRecord) (actions []*Action) {
+// groupByCall returns an action for each API call, pairing each start record with its end record.
+func groupByCall(records []*provisionrv1.AuditRecord) (actions []*Action) {
 	type call struct{ credential, remote, method, target string }
 	open := map[call][]*Action{}
 	for _, r := range records {
 		_, target := cutFailed(r)
 		key := call{r.GetCredential(), r.GetRemote(), r.GetMethod(), issuedCredential.ReplaceAllString(target, "")}
 		if streams := open[key]; len(streams) > 0 && r.GetOutcome() != started {
-			streams[0].target = parseTarget(target)
-			streams[0].Records, streams[0].Outcome, open[key] = append(streams[0].Records, r), r.GetOutcome(), streams[1:]
+			oldest := streams[0]
+			oldest.target = parseTarget(target)
+			oldest.Records = append(oldest.Records, r)
+			oldest.Outcome = r.GetOutcome()
+			open[key] = streams[1:]
 			continue
 		}
 		a := &Action{Outcome: r.GetOutcome(), Records: []*provisionrv1.AuditRecord{r}, target: parseTarget(target)}
-		if a.machines = []string{a.target.fields["machines"]}; a.Outcome == started {
+		a.machines = []string{a.target.fields["machines"]}
+		if a.Outcome == started {
 			open[key] = append(open[key], a)
 		}
 		actions = append(actions, a)
@@ -81,7 +88,8 @@ func calls(records []*provisionrv1.AuditRecord) (actions []*Action) {
 	return actions
 }
 
-// cutFailed separates where a call failed from the rest of its target.
+// cutFailed splits a record's target of the form "failed=MACHINES REST" into the machines on which the call failed, if any, and the
+// rest.
 func cutFailed(r *provisionrv1.AuditRecord) (where, target string) {
 	target, found := strings.CutPrefix(r.GetTarget(), "failed=")
 	if found {
@@ -90,7 +98,7 @@ func cutFailed(r *provisionrv1.AuditRecord) (where, target string) {
 	return where, target
 }
 
-// joinCopies makes one action of the steps of each copy, whatever others did between them.
+// joinCopies merges the steps of each file copy into one action, even if unrelated calls lie between them.
 func joinCopies(calls []*Action) (actions []*Action) {
 	type transfer struct{ credential, caller, machines, path, name, id string }
 	open := map[transfer]*Action{}
@@ -98,16 +106,19 @@ func joinCopies(calls []*Action) (actions []*Action) {
 		r, step := a.Records[0], a.target.step
 		key := transfer{r.GetCredential(), r.GetCaller().GetName(), a.target.fields["machines"], step.Path, step.Name, step.ID}
 		first := open[key]
-		if first == nil || !first.awaits(a) {
-			if actions = append(actions, a); step.Kind != "" {
+		if first == nil || !first.acceptsCopyStep(a) {
+			actions = append(actions, a)
+			if step.Kind != "" {
 				open[key] = a
 			}
 			continue
 		}
-		if first.Records = append(first.Records, a.Records...); step.Kind == "clean" {
+		first.Records = append(first.Records, a.Records...)
+		if step.Kind == "clean" {
 			delete(open, key)
 		} else {
-			first.target.step, first.target.fetched = step, step.Kind == "read"
+			first.target.step = step
+			first.target.fetched = step.Kind == "read"
 			if first.Outcome != failed {
 				first.Outcome = a.Outcome
 			}
@@ -116,14 +127,18 @@ func joinCopies(calls []*Action) (actions []*Action) {
 	return actions
 }
 
-// awaits reports whether a step can be the next of a copy. One that repeats a finished copy gets a row of its own.
-func (a *Action) awaits(next *Action) bool {
+// acceptsCopyStep reports whether next can be the next step of the file copy a. A step that repeats a finished copy becomes a separate
+// action.
+func (a *Action) acceptsCopyStep(next *Action) bool {
 	last, kind := a.target.step.Kind, next.target.step.Kind
 	pause := next.Records[0].GetTime().AsTime().Sub(a.Records[len(a.Records)-1].GetTime().AsTime())
-	return pause <= sitting && (last == "part" || last == "commit" && kind == "clean" || last == "mode" && kind == "read")
+	stillUploading := last == "part"
+	endsUpload := last == "commit" && kind == "clean"
+	endsDownload := last == "mode" && kind == "read"
+	return pause <= maxGap && (stillUploading || endsUpload || endsDownload)
 }
 
-// Mentions reports whether a text is in an action's words, without their backquotes, or in its records. Case does not count.
+// Mentions reports whether text occurs in the action's description or records, ignoring case and backquotes.
 func (a *Action) Mentions(text string) bool {
 	plain := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, "`", "")) }
 	text = plain(text)
@@ -132,10 +147,11 @@ func (a *Action) Mentions(text string) bool {
 	})
 }
 
+// continuedBy reports whether next is a read of the same logs or the same list, by the same caller, shortly after a.
 func (a *Action) continuedBy(next *Action) bool {
 	x, y := a.Records[len(a.Records)-1], next.Records[0]
 	sameCaller := x.GetCredential() == y.GetCredential() && x.GetCaller().GetName() == y.GetCaller().GetName()
-	if !sameCaller || a.Outcome != next.Outcome || y.GetTime().AsTime().Sub(x.GetTime().AsTime()) > sitting {
+	if !sameCaller || a.Outcome != next.Outcome || y.GetTime().AsTime().Sub(x.GetTime().AsTime()) > maxGap {
 		return false
 	}
 	if a.target.logs && next.target.logs {
@@ -144,15 +160,16 @@ func (a *Action) continuedBy(next *Action) bool {
 	return strings.Contains(x.GetMethod(), "/List") && x.GetMethod() == y.GetMethod() && x.GetTarget() == y.GetTarget()
 }
 
+// describe sets a.Words.
 func (a *Action) describe() {
 	if len(a.machines) > 1 {
-		a.target.fields["machines"] = spaced(fold.Names(a.machines))
+		a.target.fields["machines"] = spaceAfterCommas(fold.Names(a.machines))
 	}
 	first := a.Records[0]
 	phrase := a.target.phrase(first)
-	// A stream that breaks off has had its effect, unless its request was of no use.
-	useless := slices.Contains([]errs.Kind{errs.Invalid, errs.NotFound, errs.Unsupported}, errs.Kind(a.Outcome))
-	interrupted := first.GetOutcome() == started && !useless
+	// A call that started and then ended with an error has still had its effect, unless the request itself was rejected.
+	rejected := slices.Contains([]errs.Kind{errs.Invalid, errs.NotFound, errs.Unsupported}, errs.Kind(a.Outcome))
+	interrupted := first.GetOutcome() == started && !rejected
 	switch {
 	case a.target.fields["dry_run"] == "true":
 		a.Words = "asked what it would take to " + phrase
@@ -160,9 +177,9 @@ func (a *Action) describe() {
 		a.Words = "tried to " + phrase
 	case a.Outcome == failed:
 		where, _ := cutFailed(a.Records[len(a.Records)-1])
-		a.Words = past(phrase) + ", which failed on " + spaced(where)
+		a.Words = pastTense(phrase) + ", which failed on " + spaceAfterCommas(where)
 	case a.Outcome == ok, a.Outcome == started, interrupted, first.GetMethod() == "":
-		a.Words = past(phrase)
+		a.Words = pastTense(phrase)
 	default:
 		a.Words = "tried to " + phrase
 	}

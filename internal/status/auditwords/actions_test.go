@@ -11,8 +11,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// told returns the actions of records that are written as "METHOD OUTCOME TARGET".
-func told(lines ...string) (sentences []string) {
+// describeRecords takes audit records written as "METHOD OUTCOME TARGET", and returns "DESCRIPTION: OUTCOME" for each resulting action.
+func describeRecords(lines ...string) (sentences []string) {
 	var records []*provisionrv1.AuditRecord
 	for _, line := range lines {
 		f := append(strings.SplitN(line, " ", 3), "")
@@ -44,7 +44,7 @@ func TestWords(t *testing.T) {
 		`Exec ok selector=a command=["journalctl" "--flush"]`: "ran `journalctl --flush` on a: ok",
 		`Exec ok selector=a command=["journalctl" "--unit...`: "ran `journalctl ...` on a: ok",
 	} {
-		if diff := cmp.Diff([]string{want}, told(record)); diff != "" {
+		if diff := cmp.Diff([]string{want}, describeRecords(record)); diff != "" {
 			t.Errorf("%s: %s", record, diff)
 		}
 	}
@@ -52,7 +52,7 @@ func TestWords(t *testing.T) {
 
 func TestAStreamIsOneAction(t *testing.T) {
 	const uptime, sleep = ` selector=web-1 command=["uptime"]`, ` selector=web-1 command=["sleep" "9"]`
-	got := told("Exec started"+sleep, "Exec started"+uptime, "Exec ok"+uptime, "Exec canceled"+sleep, "Exec started"+uptime,
+	got := describeRecords("Exec started"+sleep, "Exec started"+uptime, "Exec ok"+uptime, "Exec canceled"+sleep, "Exec started"+uptime,
 		"Exec started"+sleep, "Exec not_found"+sleep, "Exec started"+sleep, "Exec failed failed=web-1"+sleep)
 	want := []string{
 		"ran `sleep 9` on web-1: canceled", "ran `uptime` on web-1: ok", "ran `uptime` on web-1: started", "tried to run `sleep 9` on web-1: not_found",
@@ -68,21 +68,24 @@ func TestAPageOfLogsIsOneAction(t *testing.T) {
 		return "Exec " + outcome + " machine=" + machine + ` selector=m-1 command=["journalctl" ` + flags + "]"
 	}
 	const last, follow = `"--unit=nginx"`, `"--unit=nginx" "--follow"`
-	got := told(read("started", "web-1", last), read("started", "web-2", last), read("ok", "web-2", last), read("ok", "web-1", last),
+	got := describeRecords(read("started", "web-1", last), read("started", "web-2", last), read("ok", "web-2", last), read("ok", "web-1", last),
 		read("started", "web-1", follow), read("started", "web-2", follow), read("canceled", "web-1", follow), read("started", "web-1", `"--all"`))
 	if diff := cmp.Diff([]string{"read the logs of nginx on web-[1-2]: ok", "read the logs on web-1: ok"}, got); diff != "" {
 		t.Error(diff)
 	}
 }
 
-func ran(command []string) string { return fmt.Sprintf("Exec ok selector=web-1 command=%q", command) }
+func execRecord(command []string) string {
+	return fmt.Sprintf("Exec ok selector=web-1 command=%q", command)
+}
 
 func TestACopyIsOneAction(t *testing.T) {
 	step := func(kind, id string, args ...string) string {
-		return ran(filecopy.Command(kind, "/etc/", append([]string{"motd", id}, args...)...))
+		return execRecord(filecopy.Command(kind, "/etc/", append([]string{"motd", id}, args...)...))
 	}
-	got := told(step("part", "a", "0000"), "PauseRollout ok", step("commit", "a", strings.Repeat("f", 64), "644"), step("clean", "a"),
-		step("part", "b", "0000"), step("clean", "b"), ran(filecopy.Command("mode", "/a")), ran(filecopy.Read("/a")), ran(filecopy.Read("/a")))
+	got := describeRecords(step("part", "a", "0000"), "PauseRollout ok", step("commit", "a", strings.Repeat("f", 64), "644"), step("clean", "a"),
+		step("part", "b", "0000"), step("clean", "b"),
+		execRecord(filecopy.Command("mode", "/a")), execRecord(filecopy.Read("/a")), execRecord(filecopy.Read("/a")))
 	want := []string{
 		"copied motd to /etc/ on web-1: ok", "paused all rollouts: ok", "started to copy motd to /etc/ on web-1: ok",
 		"copied /a from web-1: ok", "ran `cat -- /a` on web-1: ok",
@@ -99,15 +102,15 @@ func TestNoOtherCommandPassesForACopy(t *testing.T) {
 		otherScript, filecopy.Command("clean", "/a", "a", "x/../../../etc"), filecopy.Command("part", "/a", "a", "x", "../../../etc/passwd"),
 		filecopy.Command("part", "/a", "a/x", "0"), filecopy.Command("commit", "/a", "a", "x", strings.Repeat("f", 64), "4755"),
 	} {
-		if got := told(ran(command))[0]; !strings.HasPrefix(got, "ran `env") {
-			t.Errorf("%q: %s", command[5:], got)
+		if got := describeRecords(execRecord(command))[0]; !strings.HasPrefix(got, "ran `env") {
+			t.Errorf("%q is described as %q, want the raw command", command[5:], got)
 		}
 	}
 }
 
 func TestCallThatIssuesACredentialJoinsItsStart(t *testing.T) {
 	const end = "CreateToken ok name=ci issued=token/ci"
-	if diff := cmp.Diff(told(end), told("CreateToken started name=ci", end)); diff != "" {
+	if diff := cmp.Diff(describeRecords(end), describeRecords("CreateToken started name=ci", end)); diff != "" {
 		t.Error(diff)
 	}
 }

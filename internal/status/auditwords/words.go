@@ -13,9 +13,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// words says what each audited method does, starting with a verb. {field} is a field of the target, and text in brackets is left out
-// unless the target has all its fields. "METHOD field=value" takes precedence for a target with that value.
-var words = map[string]string{
+// phraseTemplates describes what each audited API method does, starting with a verb. {field} stands for a field of the record's target.
+// Text in brackets is omitted unless the target has all the fields that it uses. A key of the form "METHOD field=value" takes
+// precedence for a target with that value.
+var phraseTemplates = map[string]string{
 	"Apply":      "apply[ {objects}]",
 	"DeletePool": "delete pool {name}",
 	"ScalePool":  "scale pool {name} to {size}",
@@ -105,18 +106,18 @@ var words = map[string]string{
 	"GetSshStatus":          "list the SSH logins[ of user {user}]",
 }
 
-// copyWords are for a copy that got as far as a step.
-var copyWords = map[string]string{
+// copyTemplates describes a file copy, by the last step that it reached.
+var copyTemplates = map[string]string{
 	"part":   "start to copy {file} to {path} on {machines}",
 	"commit": "copy {file} to {path} on {machines}",
 	"clean":  "clean up after copying {file} to {path} on {machines}",
 	"mode":   "start to copy {path} from {machines}",
 }
 
-// Known reports whether a method has words of its own. Others are described by their name.
-func Known(method string) bool { return words[path.Base(method)] != "" }
+// Known reports whether a method has a phrase template. Other methods are described by their name.
+func Known(method string) bool { return phraseTemplates[path.Base(method)] != "" }
 
-// maxShown bounds a value in a sentence, in bytes. The record has all of it.
+// maxShown is the length in bytes at which a value in a description is truncated. The record still has the whole value.
 const maxShown = 300
 
 var (
@@ -125,17 +126,19 @@ var (
 	separator   = regexp.MustCompile(`\[[^]]*\]|, ?`)
 )
 
-// target is the parsed target of a record.
+// target is the parsed target of an audit record, which lists the call's arguments, as in "name=web size=3".
 type target struct {
 	fields map[string]string
 	// logs is true if the command only reads the journal.
 	logs bool
-	// step is set if the command is part of a copy. In an action of several commands, it is the last that does more than clean up.
+	// step is set if the command is part of a file copy. In an action of several commands, it is the last step other than "clean".
 	step filecopy.Step
-	// fetched is true if the step read has followed the step mode. Alone, it is just cat.
+	// fetched is true if the step "read" followed the step "mode", which makes it a download. By itself, "read" is an ordinary cat
+	// command.
 	fetched bool
 }
 
+// parseTarget parses a record's target, and adds derived fields for the templates, such as "machines" and "rollout".
 func parseTarget(s string) target {
 	s, quoted, _ := strings.Cut(s, " command=[")
 	t := target{fields: map[string]string{}}
@@ -144,36 +147,39 @@ func parseTarget(s string) target {
 		if name, value, ok := strings.Cut(part, "="); ok {
 			t.fields[name] = cmp.Or(t.fields[name], value)
 		} else if kind, name, ok := strings.Cut(part, "/"); ok {
-			objects = append(objects, noun(kind)+" "+name)
+			objects = append(objects, kindNoun(kind)+" "+name)
 		}
 	}
 	f := t.fields
 	if objects != nil {
 		f["objects"] = text.Few(objects)
 	}
-	f["kind"] = noun(f["kind"])
-	f["machines"] = spaced(strings.ReplaceAll(cmp.Or(f["machine"], f["selector"], f["name"]), "pool/", "pool "))
+	f["kind"] = kindNoun(f["kind"])
+	f["machines"] = spaceAfterCommas(strings.ReplaceAll(cmp.Or(f["machine"], f["selector"], f["name"]), "pool/", "pool "))
 	if f["machines"] == "all" {
 		f["machines"] = "all machines"
 	}
-	if f["rollout"] = "all rollouts"; f["pool"] != "" {
+	f["rollout"] = "all rollouts"
+	if f["pool"] != "" {
 		f["rollout"] = "the rollout of pool " + f["pool"]
 	}
 	command, whole := unquote(quoted)
 	if whole {
 		t.step = filecopy.Parse(command)
-		f["path"], f["file"] = typed([]string{t.step.Path}), typed([]string{t.step.Name})
+		f["path"], f["file"] = shellCommandLine([]string{t.step.Path}), shellCommandLine([]string{t.step.Name})
 	}
-	units, reads := journal.Reads(command)
-	t.logs, f["units"], f["command"] = reads && whole, strings.Join(units, ", "), typed(command)
+	units, reads := journal.ParseReadCommand(command)
+	t.logs = reads && whole
+	f["units"] = strings.Join(units, ", ")
+	f["command"] = shellCommandLine(command)
 	if !whole {
 		f["command"] += " ..."
 	}
 	return t
 }
 
-// spaced puts a space after the commas between names, but not within a range such as web-[1,3].
-func spaced(names string) string {
+// spaceAfterCommas puts a space after the commas between names, but not within a range such as web-[1,3].
+func spaceAfterCommas(names string) string {
 	return separator.ReplaceAllStringFunc(names, func(match string) string {
 		if match[0] == ',' {
 			return ", "
@@ -182,7 +188,7 @@ func spaced(names string) string {
 	})
 }
 
-func noun(kind string) string {
+func kindNoun(kind string) string {
 	kind = strings.ToLower(strings.ReplaceAll(kind, "_", ""))
 	return cmp.Or(map[string]string{"vpn": "VPN", "vpnpeer": "VPN device"}[kind], kind)
 }
@@ -199,8 +205,8 @@ func unquote(s string) (list []string, whole bool) {
 	}
 }
 
-// typed returns a command as a person would type it into a shell.
-func typed(command []string) string {
+// shellCommandLine returns a command as a person would type it into a shell.
+func shellCommandLine(command []string) string {
 	if len(command) == 3 && command[0] == "sh" && command[1] == "-c" {
 		return command[2]
 	}
@@ -215,9 +221,9 @@ func typed(command []string) string {
 // phrase says what a call is meant to do, as in "scale pool web to 3".
 func (t target) phrase(r *provisionrv1.AuditRecord) string {
 	method := path.Base(r.GetMethod())
-	pattern := words[method]
+	pattern := phraseTemplates[method]
 	for name, value := range t.fields {
-		pattern = cmp.Or(words[method+" "+name+"="+value], pattern)
+		pattern = cmp.Or(phraseTemplates[method+" "+name+"="+value], pattern)
 	}
 	switch {
 	case r.GetMethod() == "":
@@ -228,8 +234,8 @@ func (t target) phrase(r *provisionrv1.AuditRecord) string {
 		pattern = "read the logs[ of {units}] on {machines}"
 	case t.fetched:
 		pattern = "copy {path} from {machines}"
-	case copyWords[t.step.Kind] != "":
-		pattern = copyWords[t.step.Kind]
+	case copyTemplates[t.step.Kind] != "":
+		pattern = copyTemplates[t.step.Kind]
 	case pattern == "": // Reads are recorded when they are refused.
 		pattern = strings.ToLower(capital.ReplaceAllString(method, " $0")) + "[ {machines}][ in pool {pool}]"
 	}
@@ -237,13 +243,15 @@ func (t target) phrase(r *provisionrv1.AuditRecord) string {
 	return phrase
 }
 
+// fill expands a phrase template, and reports whether the target has all of its required fields.
 func (t target) fill(pattern string) (filled string, complete bool) {
 	complete = true
 	filled = placeholder.ReplaceAllStringFunc(pattern, func(match string) string {
 		inner := match[1 : len(match)-1]
 		if match[0] == '{' {
 			complete = complete && t.fields[inner] != ""
-			// A stream is refused before its request is read, if the caller may make none.
+			// Fields are missing if the caller may not use a streaming method at all, because the call is then refused before its
+			// request is read.
 			return text.Clip(cmp.Or(t.fields[inner], "?"), maxShown)
 		}
 		if optional, ok := t.fill(inner); ok {
@@ -254,13 +262,13 @@ func (t target) fill(pattern string) (filled string, complete bool) {
 	return filled, complete
 }
 
-var irregular = map[string]string{
+var irregularPastTense = map[string]string{
 	"get": "got", "hold": "held", "read": "read", "retry": "retried", "run": "ran", "send": "sent", "set": "set", "skip": "skipped",
 	"transfer": "transferred", "undo": "undid", "apply": "applied", "cancel": "cancelled", "copy": "copied", "have": "had",
 }
 
-// past puts a phrase into the past tense.
-func past(phrase string) string {
+// pastTense puts a phrase into the past tense.
+func pastTense(phrase string) string {
 	verb, _, _ := strings.Cut(phrase, " ")
-	return cmp.Or(irregular[verb], strings.TrimSuffix(verb, "e")+"ed") + phrase[len(verb):]
+	return cmp.Or(irregularPastTense[verb], strings.TrimSuffix(verb, "e")+"ed") + phrase[len(verb):]
 }

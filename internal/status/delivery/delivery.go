@@ -1,4 +1,4 @@
-// Package delivery reads the events that record whether notices reached their targets.
+// Package delivery parses the events that record whether notices (notifications) reached their targets.
 package delivery
 
 import (
@@ -14,7 +14,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The reasons of those events. Their message is "TARGET: KEY", followed by NotDelivered and the error in a failure.
+// Sent and Failed are the reasons of delivery events. An event's message is "TARGET: KEY", where KEY identifies the notice. After a
+// failure, NotDelivered and the error follow.
 const (
 	Sent         = "NoticeSent"
 	Failed       = "NoticeFailed"
@@ -24,12 +25,12 @@ const (
 const (
 	// Repeat is how often the leader repeats a warning.
 	Repeat = 24 * time.Hour
-	// failingFor is how long a target counts as failing after a notice was given up. One that is still configured gets the daily
-	// warning about itself within that time, which renews the failure or ends it.
+	// failingFor is how long a target is considered failing after the delivery of a notice was abandoned. Within that time, a target
+	// that is still configured is sent the daily warning about its own failure, and that delivery either renews or clears the failure.
 	failingFor = Repeat + 2*time.Hour
 )
 
-// Recorded returns the target and the key of an event that records a delivery, and empty strings for any other.
+// Recorded returns the target and the notice's key from a delivery event. For other events it returns empty strings.
 func Recorded(e *provisionrv1.Event) (target, key string) {
 	if e.GetReason() != Sent && e.GetReason() != Failed {
 		return "", ""
@@ -37,7 +38,7 @@ func Recorded(e *provisionrv1.Event) (target, key string) {
 	if e.GetNoticeTarget() != "" {
 		return e.GetNoticeTarget(), e.GetNoticeKey()
 	}
-	// What was recorded below feature level 7 has them only in its message.
+	// Events recorded by older clusters (below feature level 7) have the target and key only in their message.
 	message, _, _ := strings.Cut(e.GetMessage(), NotDelivered)
 	target, key, _ = strings.Cut(message, ": ")
 	return target, key
@@ -48,17 +49,21 @@ type FailingTarget struct {
 	Target string
 	// Latest names that notice and the error.
 	Latest string
-	// Since is when the first notice in a row was given up.
+	// Since is the time of the first of the consecutive failures.
 	Since *timestamppb.Timestamp
 }
 
-// FailingTargets returns the failing targets by name, given events in their order.
+// FailingTargets returns the failing targets, sorted by name. The events must be in chronological order.
 func FailingTargets(events iter.Seq[*provisionrv1.Event], now time.Time) []FailingTarget {
 	failing := map[string]FailingTarget{}
 	for e := range events {
 		target, _ := Recorded(e)
 		if e.GetReason() == Failed && now.Sub(e.GetTime().AsTime()) < failingFor {
-			failing[target] = FailingTarget{target, strings.TrimPrefix(e.GetMessage(), target+": "), cmp.Or(failing[target].Since, e.GetTime())}
+			failing[target] = FailingTarget{
+				Target: target,
+				Latest: strings.TrimPrefix(e.GetMessage(), target+": "),
+				Since:  cmp.Or(failing[target].Since, e.GetTime()),
+			}
 		} else if target != "" {
 			delete(failing, target)
 		}

@@ -21,12 +21,13 @@ func Span(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/(24*time.Hour))
 }
 
-// Backups sums up a pool's backups in a line, which is empty for nil.
+// Backups summarises a pool's backups and drills (test restores) in one line. It returns "" if s is nil.
 func Backups(s *provisionrv1.BackupStatus, now time.Time) string {
 	if s == nil {
 		return ""
 	}
-	saved, restored := "last backed up "+Span(now.Sub(s.Oldest.AsTime()))+" ago", "no drill has proven a restore"
+	saved := "last backed up " + Span(now.Sub(s.Oldest.AsTime())) + " ago"
+	restored := "no drill has proven a restore"
 	if s.Oldest == nil {
 		// The cluster forgets the backups of a slot that is scaled away, but the repository keeps them.
 		saved = "no backup yet of its present machines (`backup list` shows any earlier snapshots)"

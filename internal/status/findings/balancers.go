@@ -2,7 +2,7 @@ package findings
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-var membershipWords = map[provisionrv1.Membership_State]string{
+var membershipStateText = map[provisionrv1.Membership_State]string{
 	provisionrv1.Membership_STATE_JOINING:   "not healthy yet",
 	provisionrv1.Membership_STATE_HEALTHY:   "healthy",
 	provisionrv1.Membership_STATE_UNHEALTHY: "unhealthy",
@@ -11,13 +11,13 @@ var membershipWords = map[provisionrv1.Membership_State]string{
 	provisionrv1.Membership_STATE_NO_GROUP:  "the group does not exist",
 }
 
-// Membership says where a machine stands in a load balancer, or why that is unknown.
+// Membership describes a machine's state in a load balancer, or the error that prevented reading it.
 func Membership(m *provisionrv1.Membership) string {
 	switch {
 	case m.GetError() != "":
 		return m.GetError()
 	case m.GetDetail() != "":
-		return membershipWords[m.GetState()] + " (" + m.GetDetail() + ")"
+		return membershipStateText[m.GetState()] + " (" + m.GetDetail() + ")"
 	}
-	return membershipWords[m.GetState()]
+	return membershipStateText[m.GetState()]
 }

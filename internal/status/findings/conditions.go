@@ -12,7 +12,7 @@ func Condition(all []*provisionrv1.Condition, kind provisionrv1.ConditionType) *
 	return nil
 }
 
-// Settled reports whether a pool is done. For older servers, its state has to stand for that.
+// Settled reports whether a pool has finished all changes. Older servers report no conditions, so the pool's state is used instead.
 func Settled(s *provisionrv1.PoolStatus) bool {
 	if c := Condition(s.GetConditions(), provisionrv1.ConditionType_CONDITION_TYPE_SETTLED); c != nil {
 		return c.GetStatus()

@@ -1,7 +1,8 @@
-// Package findings arranges what the API reports about a pool for people. It is pure.
+// Package findings summarises and formats the status of a pool, as the API reports it, for display. It does no I/O.
 //
-// The CLI, the console, the metrics and the OpenTofu provider all use it, so that they count and word alike. It judges no machine:
-// phases, failures and missing proofs come from the servers. Where older servers lack a field, it reads the one that they fill.
+// The CLI, the console, the metrics and the OpenTofu provider all use it, so that they show the same counts and messages. It does not
+// decide whether a machine is healthy: phases, failures and missing proofs come from the servers. If an older server does not report a
+// field, the package falls back to a field that the server does report.
 //
-// Texts may come from machines. Callers escape them for their medium.
+// Texts may come from machines, so callers must escape them for their output format.
 package findings

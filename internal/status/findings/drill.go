@@ -6,7 +6,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// drillScope continues the sentence about the last successful drill with what it has shown, and what it has not.
+// drillScope lists what the last successful drill (a test restore of a backup) did and did not verify. The result is appended to the
+// summary that [Backups] returns.
 func drillScope(s *provisionrv1.BackupStatus) string {
 	if len(s.Shown) == 0 {
 		return "; not shown: that the services stay up (that drill did not watch them)"

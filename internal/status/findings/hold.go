@@ -7,15 +7,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// byRun begins Hold.by if a run holds the machine. No user's name has a space.
-const byRun = "run "
+// runHolderPrefix begins the field Hold.by if a workflow run, not a user, has put a machine on hold. (A hold keeps Provisionr from
+// repairing or changing the machine.) The prefix is unambiguous, because user names contain no spaces.
+const runHolderPrefix = "run "
 
-// RunAsHolder returns Hold.by for a run.
-func RunAsHolder(run string) string { return byRun + run }
+// RunAsHolder returns the value of Hold.by for a hold that the given workflow run places.
+func RunAsHolder(run string) string { return runHolderPrefix + run }
 
-// HoldingRun returns the run that has a hold, or "" if it is a person's.
+// HoldingRun returns the name of the workflow run that placed a hold, or "" if no run placed it.
 func HoldingRun(h *provisionrv1.Hold) string {
-	if run, ok := strings.CutPrefix(h.GetBy(), byRun); ok {
+	if run, ok := strings.CutPrefix(h.GetBy(), runHolderPrefix); ok {
 		return run
 	}
 	return ""
@@ -32,10 +33,11 @@ func Held(h *provisionrv1.Hold) string {
 	return fmt.Sprintf("held by %s until %s: %s", h.GetBy(), h.GetUntil().AsTime().UTC().Format("2006-01-02 15:04:05 MST"), h.GetReason())
 }
 
-// ServersAsHolder is who holds a machine during its last backup.
+// ServersAsHolder is the value of Hold.by while the servers hold a machine for its final backup.
 const ServersAsHolder = "the servers"
 
-// HoldRemedy returns the command that ends a person's hold, or that shows the run which has it.
+// HoldRemedy returns the command to suggest for a held machine. It releases a user's hold, and explains a hold by a run or by the
+// servers.
 func HoldRemedy(slot string, h *provisionrv1.Hold) *provisionrv1.Remedy {
 	if run := HoldingRun(h); run != "" {
 		return &provisionrv1.Remedy{Command: "provisionr workflow show " + run, Effect: "shows the run"}

@@ -7,8 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// ExpiryWarning returns how long before its end a pool warns: an hour, or the last quarter of a short ttl. The state machine uses it, so
-// a change needs a feature level.
+// ExpiryWarning returns how long before a pool's ttl ends the user is warned: an hour, or a quarter of the ttl if that is shorter. The
+// Raft state machine uses this function, so any change must be gated on a feature level to keep all servers in agreement.
 func ExpiryWarning(p *provisionrv1.Pool) time.Duration {
 	return min(time.Hour, p.GetSpec().GetTtl().AsDuration()/4)
 }
@@ -18,7 +18,7 @@ func Expiring(p *provisionrv1.Pool) bool {
 	return p.GetFleet().GetExpires() != nil && !p.GetFleet().GetExpired() && p.GetMetadata().GetDeleted() == nil
 }
 
-// ExpiryClause returns what the answer of a command adds if a pool's ttl ends soon. It is empty or begins with "; ".
+// ExpiryClause returns a warning to append to a command's output if a pool's ttl ends soon. The result is empty or begins with "; ".
 func ExpiryClause(p *provisionrv1.Pool, now time.Time) string {
 	const clockSkew = time.Minute
 	end := p.GetFleet().GetExpires().AsTime()

@@ -7,13 +7,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// OnePerSlot keeps, of the machines that share a slot, the one that has its name. A machine's record does not say that, so find is asked
-// for each such slot. If none of them has the name, the first stands for the slot.
+// OnePerSlot filters machines down to one for each slot (a stable name in a pool, such as db-1). During a replacement, several machines
+// share a slot, and the result has the machine that the slot's name currently refers to. A machine's record does not say which machine
+// that is, so find is called to look the name up. If the name refers to none of them, the slot's first machine is used.
 func OnePerSlot(machines []*provisionrv1.Machine, find func(slot string) (*provisionrv1.Machine, error)) ([]*provisionrv1.Machine, error) {
-	kept := map[string]*provisionrv1.Machine{}
+	chosen := map[string]*provisionrv1.Machine{}
 	for _, m := range machines {
-		if kept[Name(m)] == nil {
-			kept[Name(m)] = m
+		if chosen[Name(m)] == nil {
+			chosen[Name(m)] = m
 			continue
 		}
 		named, err := find(Name(m))
@@ -21,8 +22,8 @@ func OnePerSlot(machines []*provisionrv1.Machine, find func(slot string) (*provi
 			return nil, err
 		}
 		if named.GetMetadata().GetName() == m.GetMetadata().GetName() {
-			kept[Name(m)] = m
+			chosen[Name(m)] = m
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(machines), func(m *provisionrv1.Machine) bool { return kept[Name(m)] != m }), nil
+	return slices.DeleteFunc(slices.Clone(machines), func(m *provisionrv1.Machine) bool { return chosen[Name(m)] != m }), nil
 }

@@ -7,6 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Three machines share the slot db-1. Whichever of them the lookup of that name returns must be the one in the result.
 func TestOnePerSlotKeepsTheMachineWithTheName(t *testing.T) {
 	machine := func(id, slot string) *provisionrv1.Machine {
 		return &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}, Spec: &provisionrv1.MachineSpec{Slot: slot}}

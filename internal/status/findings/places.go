@@ -8,7 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Places says where the machines of a pool in several places are, such as "2 at aws (network vpc), 1 at gce". It is "" for other pools.
+// Places describes how a pool's machines are spread over providers and networks, as in "2 at aws (network vpc), 1 at gce". It returns
+// "" for a pool that uses only one provider and network.
 func Places(status *provisionrv1.PoolStatus) string {
 	if len(status.GetPlaces()) < 2 {
 		return ""
@@ -20,7 +21,7 @@ func Places(status *provisionrv1.PoolStatus) string {
 	return strings.Join(parts, ", ")
 }
 
-// Place names a provider, and its network unless that has the same name.
+// Place formats a provider and a network. It omits the network if that is empty or has the provider's name.
 func Place(provider, network string) string {
 	if network == "" || network == provider {
 		return provider
@@ -28,7 +29,7 @@ func Place(provider, network string) string {
 	return provider + " (network " + network + ")"
 }
 
-// WrongAccount says that the servers reach another account than a provider's, and what mends that.
+// WrongAccount returns the error for a provider whose credentials reach a different cloud account than the recorded one.
 func WrongAccount(p *provisionrv1.Provider, reached string) *errs.Error {
 	name, recorded := p.GetMetadata().GetName(), p.GetStatus().GetAccount()
 	return errs.New(errs.Conflict, "provider %s reaches account %s instead of %s, so it launches and deletes nothing", name, reached, recorded).

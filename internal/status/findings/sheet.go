@@ -14,17 +14,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Result is what is known now about one assumption on one machine. A greater result is worse.
+// Result is the current outcome of checking one assumption, such as "nginx is running", on one machine. A greater result is worse.
 type Result int
 
 // The results.
 const (
 	Proven Result = iota
-	// Unprovable cannot be checked, and the pool allows that.
+	// Unprovable means that the assumption cannot be checked, and that the pool allows this.
 	Unprovable
-	// Missing was never reported, or cannot be repeated.
+	// Missing means that no proof was reported, or that its observer cannot currently repeat it.
 	Missing
-	// Failed was found false, or cannot be checked although the pool requires it.
+	// Failed means that the assumption was found false, or cannot be checked although the pool requires it.
 	Failed
 )
 
@@ -40,12 +40,13 @@ func (t Totals) String() string {
 	return fmt.Sprintf("%d proven, %d failed, %d not provable, %d missing", t[Proven], t[Failed], t[Unprovable], t[Missing])
 }
 
-// Sheet holds a pool's proofs by machine and assumption.
+// Sheet is a table of a pool's proofs, by machine and assumption. A proof is the result of checking an assumption. Its observer, which
+// did the check, is the machine itself or a peer.
 type Sheet struct {
 	Pool *provisionrv1.Pool
-	// Machines are sorted by slot, and exclude those that leave.
+	// Machines are sorted by slot. Machines that are being removed are excluded.
 	Machines []*provisionrv1.Machine
-	// Assumptions are those that any of the machines has a proof of.
+	// Assumptions lists every assumption for which any of the machines has a proof.
 	Assumptions []string
 
 	// rows has an entry for each machine ID.
@@ -61,7 +62,7 @@ type row struct {
 	reported Totals
 }
 
-// NewSheet arranges the answer of ListProofs or VerifyPool.
+// NewSheet builds a Sheet from the response of ListProofs or VerifyPool.
 func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sheet {
 	s := Sheet{Pool: pool, rows: make(map[string]*row, len(list.GetMachines()))}
 	for _, m := range list.GetMachines() {
@@ -74,7 +75,7 @@ func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sh
 		return cmp.Or(cmp.Compare(a.GetSpec().GetIndex(), b.GetSpec().GetIndex()),
 			a.GetMetadata().GetCreated().AsTime().Compare(b.GetMetadata().GetCreated().AsTime()))
 	})
-	for proofs := range runs(list.GetProofs(), (*provisionrv1.Proof).GetMachine) {
+	for proofs := range groupConsecutive(list.GetProofs(), (*provisionrv1.Proof).GetMachine) {
 		id := proofs[0].GetMachine()
 		if s.rows[id] == nil {
 			s.rows[id] = &row{}
@@ -84,7 +85,7 @@ func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sh
 	assumptions := map[string]bool{}
 	for _, r := range s.rows {
 		slices.SortStableFunc(r.proofs, func(a, b *provisionrv1.Proof) int { return compareAssumption(a, b.GetAssumption()) })
-		for proofs := range runs(r.proofs, (*provisionrv1.Proof).GetAssumption) {
+		for proofs := range groupConsecutive(r.proofs, (*provisionrv1.Proof).GetAssumption) {
 			if !r.leaves {
 				assumptions[proofs[0].GetAssumption()] = true
 				r.reported[s.worst(proofs)]++
@@ -93,13 +94,13 @@ func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sh
 	}
 	known := spec.Assumptions()
 	s.Assumptions = slices.SortedFunc(maps.Keys(assumptions), func(a, b string) int {
-		return cmp.Or(cmp.Compare(place(known, a), place(known, b)), cmp.Compare(a, b))
+		return cmp.Or(cmp.Compare(sortRank(known, a), sortRank(known, b)), cmp.Compare(a, b))
 	})
 	return s
 }
 
-// runs yields the longest stretches of proofs that have the same key.
-func runs(proofs []*provisionrv1.Proof, key func(*provisionrv1.Proof) string) iter.Seq[[]*provisionrv1.Proof] {
+// groupConsecutive yields each group of consecutive proofs that have the same key.
+func groupConsecutive(proofs []*provisionrv1.Proof, key func(*provisionrv1.Proof) string) iter.Seq[[]*provisionrv1.Proof] {
 	return func(yield func([]*provisionrv1.Proof) bool) {
 		for from, to := 0, 0; from < len(proofs); from = to {
 			for to < len(proofs) && key(proofs[to]) == key(proofs[from]) {
@@ -123,8 +124,9 @@ func (s Sheet) row(id string) row {
 	return row{}
 }
 
-// place follows spec.Assumptions. Checks, and what only a newer agent proves, come last.
-func place(known []string, assumption string) int {
+// sortRank returns the position of an assumption in known. Other assumptions come last: the user's checks, and assumptions that only a
+// newer agent knows.
+func sortRank(known []string, assumption string) int {
 	if i := slices.Index(known, assumption); i >= 0 {
 		return i
 	}
@@ -162,7 +164,7 @@ func (s Sheet) ResultOf(p *provisionrv1.Proof) Result {
 	return Missing
 }
 
-// Result returns the worst result of any observer. A silent peer is ignored while another observer can repeat the proof.
+// Result returns the worst result of any observer. A peer's missing result is ignored if another observer has a result.
 func (s Sheet) Result(m *provisionrv1.Machine, assumption string) Result {
 	return s.worst(s.Proofs(m, assumption))
 }
@@ -181,7 +183,7 @@ func (s Sheet) worst(proofs []*provisionrv1.Proof) Result {
 	return worst
 }
 
-// Totals counts the results of machines that do not leave.
+// Totals counts the results of the given machines, which must be among s.Machines.
 func (s Sheet) Totals(machines ...*provisionrv1.Machine) Totals {
 	var t Totals
 	for _, m := range machines {
@@ -194,12 +196,12 @@ func (s Sheet) Totals(machines ...*provisionrv1.Machine) Totals {
 	return t
 }
 
-// Gap is the missing results that have one cause.
+// Gap is a group of missing results that have the same cause.
 type Gap struct {
-	// Slot is the machine that should have reported them.
+	// Slot is the machine that should have reported the results.
 	Slot   string
 	Reason string
-	// Observed is when it last did. It is nil if it never has.
+	// Observed is when that machine last reported, or nil if it never has.
 	Observed    *timestamppb.Timestamp
 	Assumptions []string
 }
@@ -207,8 +209,10 @@ type Gap struct {
 // GapOf explains a result that is [Missing].
 func (s Sheet) GapOf(m *provisionrv1.Machine, assumption string) Gap {
 	gap := Gap{Slot: Name(m), Reason: "not reported yet", Assumptions: []string{assumption}}
-	given, newest := max(s.Pool.GetRollout().GetSettled(), m.GetStatus().GetRelease()), s.Pool.GetMetadata().GetGeneration()
-	if given != 0 && given < newest && m.GetStatus().GetProvenGeneration() == given {
+	// delivered is the latest generation of the pool's spec that the rollout has given to this machine.
+	delivered := max(s.Pool.GetRollout().GetSettled(), m.GetStatus().GetRelease())
+	newest := s.Pool.GetMetadata().GetGeneration()
+	if delivered != 0 && delivered < newest && m.GetStatus().GetProvenGeneration() == delivered {
 		gap.Reason = fmt.Sprintf("the rollout of generation %d has not reached this machine", newest)
 	}
 	for _, p := range s.Proofs(m, assumption) {
@@ -220,14 +224,14 @@ func (s Sheet) GapOf(m *provisionrv1.Machine, assumption string) Gap {
 	return gap
 }
 
-// Gaps explains all missing results, with one entry for a silent machine however much it has observed.
+// Gaps explains all missing results. An unresponsive machine gets one entry, however many proofs it was the observer of.
 func (s Sheet) Gaps() []Gap {
 	type cause struct {
 		slot     string
 		reported bool
 	}
 	var gaps []Gap
-	places := map[cause]int{}
+	indexByCause := map[cause]int{}
 	for _, m := range s.Machines {
 		if s.Totals(m)[Missing] == 0 {
 			continue
@@ -238,18 +242,19 @@ func (s Sheet) Gaps() []Gap {
 			}
 			gap := s.GapOf(m, a)
 			key := cause{gap.Slot, gap.Observed != nil}
-			if i, ok := places[key]; ok {
+			if i, ok := indexByCause[key]; ok {
 				gaps[i].Assumptions = append(gaps[i].Assumptions, a)
 			} else {
-				places[key], gaps = len(gaps), append(gaps, gap)
+				indexByCause[key] = len(gaps)
+				gaps = append(gaps, gap)
 			}
 		}
 	}
 	return gaps
 }
 
-// Objection returns what speaks against a machine apart from its results, or nil. All proofs may hold on a machine that is not
-// ready, for example because its agent has not got as far as the others.
+// Objection returns a reason, other than its proofs, why a machine fails verification, or nil. All proofs may pass on a machine that is
+// not ready, for example because its agent has not got as far as the other agents.
 func (s Sheet) Objection(m *provisionrv1.Machine) *provisionrv1.Failure {
 	status := m.GetStatus()
 	switch failure := FailureOf(m); {
@@ -263,15 +268,15 @@ func (s Sheet) Objection(m *provisionrv1.Machine) *provisionrv1.Failure {
 	case len(s.Assumptions) == 0:
 		return &provisionrv1.Failure{Cause: "it has no proofs"}
 	}
-	// The proofs of a machine that has put a change off show only that it works as before.
+	// If a machine has postponed a change, its proofs show only that the old configuration works.
 	if why := Unapplied(status.GetAgent(), status.GetHold()); why != "" {
 		return &provisionrv1.Failure{Cause: "it is not up to date, because " + why, Command: "provisionr rollout status " + m.GetSpec().GetPool()}
 	}
 	return nil
 }
 
-// PoolObjection returns what speaks against the pool as a whole, or "": it lacks machines, or it is degraded although no machine
-// is at fault, for example by a check that must pass on exactly one.
+// PoolObjection returns a reason why the pool as a whole fails verification, or "". Either the pool has too few machines, or it is
+// degraded although no machine is at fault, for example because of a check that must pass on exactly one machine.
 func (s Sheet) PoolObjection() string {
 	slots := map[string]bool{}
 	for _, m := range s.Machines {
@@ -281,15 +286,16 @@ func (s Sheet) PoolObjection() string {
 	switch {
 	case len(slots) < size:
 		return fmt.Sprintf("pool %s has %d of its %d machines", name, len(slots), size)
-	case status.GetState() == "degraded" && s.machinesHold():
+	case status.GetState() == "degraded" && s.machinesPass():
 		return fmt.Sprintf("pool %s is degraded: %s", name, status.GetMessage())
 	}
 	return ""
 }
 
-// Holds reports whether nothing is failed or missing, and nothing speaks against any machine or the pool.
-func (s Sheet) Holds() bool { return s.machinesHold() && s.PoolObjection() == "" }
+// Passes reports whether the pool passes verification: no result is failed or missing, and there is no objection to a machine or the
+// pool.
+func (s Sheet) Passes() bool { return s.machinesPass() && s.PoolObjection() == "" }
 
-func (s Sheet) machinesHold() bool {
+func (s Sheet) machinesPass() bool {
 	return !slices.ContainsFunc(s.Machines, func(m *provisionrv1.Machine) bool { return !s.Totals(m).Hold() || s.Objection(m) != nil })
 }

@@ -9,15 +9,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// answer is what the API says about a pool.
-type answer struct {
+// poolFixture contains the API's responses about a pool and its proofs.
+type poolFixture struct {
 	*provisionrv1.Pool
 	*provisionrv1.ListProofsResponse
 }
 
-// healthy has three ready machines. Each proves os about itself, and peer.dns about the other two.
-func healthy() answer {
-	a := answer{
+// healthyPool returns a pool of three ready machines. Each proves the assumption "os" about itself, and "peer.dns" about the other two.
+func healthyPool() poolFixture {
+	a := poolFixture{
 		&provisionrv1.Pool{
 			Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Size: 3}, Status: &provisionrv1.PoolStatus{State: "ready"},
 		},
@@ -39,7 +39,8 @@ func healthy() answer {
 	return a
 }
 
-func (a answer) silence(observer string) {
+// disconnect marks all proofs that an observer reported as missing.
+func (a poolFixture) disconnect(observer string) {
 	for _, p := range a.Proofs {
 		if p.Observer == observer {
 			p.State, p.Missing = 0, &provisionrv1.MissingProof{Reason: "not connected", Observed: timestamppb.Now(), Last: p.State}
@@ -47,57 +48,57 @@ func (a answer) silence(observer string) {
 	}
 }
 
-func TestSheetHoldsOnlyIfEverythingIsUp(t *testing.T) {
+func TestSheetPassesOnlyIfEverythingIsUp(t *testing.T) {
 	const unprovable = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE
 	for _, c := range []struct {
-		name   string
-		change func(a answer)
-		holds  bool
+		name     string
+		change   func(a poolFixture)
+		wantPass bool
 		// totals are proven, unprovable, missing and failed.
 		totals Totals
 	}{
-		{"healthy", func(answer) {}, true, Totals{6}},
-		{"silent machine", func(a answer) { a.silence("web-2") }, false, Totals{5, 0, 1}},
-		{"only silent peers", func(a answer) { a.silence("web-2"); a.silence("web-3") }, false, Totals{3, 0, 3}},
-		{"one peer objects", func(a answer) { a.Proofs[1].State = provisionrv1.ProofState_PROOF_STATE_FAILED }, false, Totals{5, 0, 0, 1}},
-		{"unprovable", func(a answer) { a.Proofs[0].State = unprovable }, false, Totals{5, 0, 0, 1}},
-		{"unprovable and allowed", func(a answer) {
+		{"healthy", func(poolFixture) {}, true, Totals{6}},
+		{"silent machine", func(a poolFixture) { a.disconnect("web-2") }, false, Totals{5, 0, 1}},
+		{"only silent peers", func(a poolFixture) { a.disconnect("web-2"); a.disconnect("web-3") }, false, Totals{3, 0, 3}},
+		{"one peer reports a failure", func(a poolFixture) { a.Proofs[1].State = provisionrv1.ProofState_PROOF_STATE_FAILED }, false, Totals{5, 0, 0, 1}},
+		{"unprovable", func(a poolFixture) { a.Proofs[0].State = unprovable }, false, Totals{5, 0, 0, 1}},
+		{"unprovable and allowed", func(a poolFixture) {
 			a.Proofs[0].State, a.Spec.Verify = unprovable, &provisionrv1.VerifyPolicy{Unprovable: []string{"os"}}
 		}, true, Totals{5, 1}},
-		{"one machine without proofs", func(a answer) { a.Proofs = a.Proofs[3:] }, false, Totals{4, 0, 2}},
-		{"no proofs", func(a answer) { a.Proofs = nil }, false, Totals{}},
-		{"no machines", func(a answer) { a.Machines, a.Proofs = nil, nil }, false, Totals{}},
-		{"size 0", func(a answer) { a.Machines, a.Proofs, a.Spec.Size = nil, nil, 0 }, true, Totals{}},
-		{"too few machines", func(a answer) { a.Spec.Size = 4 }, false, Totals{6}},
-		{"pool-wide check", func(a answer) { a.Status.State = "degraded" }, false, Totals{6}},
-		{"unreachable, on older servers", func(a answer) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_UNREACHABLE }, false, Totals{6}},
-		{"still converging", func(a answer) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_CONVERGING }, false, Totals{6}},
-		{"cannot take a change", func(a answer) { a.Machines[0].Status.Failure = &provisionrv1.Failure{} }, false, Totals{6}},
-		{"held, and has missed a change", func(a answer) {
+		{"one machine without proofs", func(a poolFixture) { a.Proofs = a.Proofs[3:] }, false, Totals{4, 0, 2}},
+		{"no proofs", func(a poolFixture) { a.Proofs = nil }, false, Totals{}},
+		{"no machines", func(a poolFixture) { a.Machines, a.Proofs = nil, nil }, false, Totals{}},
+		{"size 0", func(a poolFixture) { a.Machines, a.Proofs, a.Spec.Size = nil, nil, 0 }, true, Totals{}},
+		{"too few machines", func(a poolFixture) { a.Spec.Size = 4 }, false, Totals{6}},
+		{"pool-wide check", func(a poolFixture) { a.Status.State = "degraded" }, false, Totals{6}},
+		{"unreachable, on older servers", func(a poolFixture) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_UNREACHABLE }, false, Totals{6}},
+		{"still converging", func(a poolFixture) { a.Machines[0].Status.Phase = provisionrv1.Phase_PHASE_CONVERGING }, false, Totals{6}},
+		{"cannot take a change", func(a poolFixture) { a.Machines[0].Status.Failure = &provisionrv1.Failure{} }, false, Totals{6}},
+		{"held, and has missed a change", func(a poolFixture) {
 			a.Machines[0].Status.Hold, a.Machines[0].Status.Agent = &provisionrv1.Hold{}, &provisionrv1.AgentStatus{}
 		}, false, Totals{6}},
-		{"waits for its turn", func(a answer) {
+		{"waits for its turn", func(a poolFixture) {
 			a.Machines[0].Status.Agent = &provisionrv1.AgentStatus{Interrupts: []string{"restart web.service"}}
 		}, false, Totals{6}},
-		{"warning", func(a answer) { a.Machines[0].Status.Warnings = []*provisionrv1.Failure{{}} }, true, Totals{6}},
-		{"surplus machine leaves", func(a answer) {
-			a.silence("web-3")
+		{"warning", func(a poolFixture) { a.Machines[0].Status.Warnings = []*provisionrv1.Failure{{}} }, true, Totals{6}},
+		{"surplus machine leaves", func(a poolFixture) {
+			a.disconnect("web-3")
 			a.Spec.Size, a.Machines[2].Status.Phase = 2, provisionrv1.Phase_PHASE_TERMINATING
 		}, true, Totals{4}},
 	} {
-		a := healthy()
+		a := healthyPool()
 		c.change(a)
 		s := NewSheet(a.Pool, a.ListProofsResponse)
-		if got := s.Totals(s.Machines...); s.Holds() != c.holds || got != c.totals {
-			t.Errorf("%s: got %t with %v, want %t with %v", c.name, s.Holds(), got, c.holds, c.totals)
+		if got := s.Totals(s.Machines...); s.Passes() != c.wantPass || got != c.totals {
+			t.Errorf("%s: got %t with %v, want %t with %v", c.name, s.Passes(), got, c.wantPass, c.totals)
 		}
 	}
 }
 
 func TestGapsNameEachSilentMachineOnce(t *testing.T) {
-	a := healthy()
-	a.silence("web-2")
-	a.silence("web-3")
+	a := healthyPool()
+	a.disconnect("web-2")
+	a.disconnect("web-3")
 	got := ""
 	for _, g := range NewSheet(a.Pool, a.ListProofsResponse).Gaps() {
 		got += fmt.Sprint(g.Slot, g.Assumptions, " ")
@@ -115,7 +116,7 @@ func TestFiguresOfOlderServers(t *testing.T) {
 }
 
 func TestGapOfAMachineThatWasNotGivenTheCheck(t *testing.T) {
-	a := healthy()
+	a := healthyPool()
 	a.Metadata.Generation, a.Rollout = 2, &provisionrv1.Rollout{Settled: 1}
 	for release, want := range map[uint64]string{0: "the rollout of generation 2 has not reached this machine", 2: "not reported yet"} {
 		m := a.Machines[0]

@@ -2,8 +2,9 @@ package findings
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-// ReadyButSilent names the machines whose phase is still ready although their agents are gone. Each either returns or becomes
-// unreachable soon, and no wait may succeed before.
+// ReadyButSilent returns the names of the machines whose phase is still READY although their agents have disconnected, which shows as
+// missing proofs. Each of them will soon reconnect or be marked unreachable. Until then, a command that waits for the pool must not
+// report success.
 func ReadyButSilent(list *provisionrv1.ListProofsResponse) (names []string) {
 	silent := map[string]bool{}
 	for _, p := range list.GetProofs() {

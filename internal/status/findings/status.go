@@ -9,8 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Headline is the one line that people see first, such as `web-1: service/nginx.service: unknown directive "lisen"`. The slot may
-// be empty.
+// Headline returns a one-line summary of a failure on a machine, such as `web-1: service/nginx.service: unknown directive "lisen"`. The
+// slot may be empty.
 func Headline(slot string, f *provisionrv1.Failure) string {
 	if slot == "" {
 		return Line(f)
@@ -29,7 +29,8 @@ func Line(f *provisionrv1.Failure) string {
 	return f.GetSubject() + ": " + f.GetCause()
 }
 
-// Countdown returns what a table adds to a failure's line: what happens next, if that can cost the machine. It begins with "; ".
+// Countdown returns text to append to the line of an unresponsive machine. It says what happens next, because that may be the machine's
+// replacement. The result is empty or begins with "; ".
 func Countdown(f *provisionrv1.Failure) string {
 	if f.GetKind() != provisionrv1.FailureKind_FAILURE_KIND_SILENT || f.GetNext() == "" {
 		return ""
@@ -45,7 +46,7 @@ func OnSlot(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
 	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
 }
 
-// Past returns a failure that a rollback has dealt with, without what was to happen next. It returns nil for nil.
+// Past is like [OnSlot] for a failure that a rollback has already handled. It clears Next, the announcement of what happens next.
 func Past(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
 	if f == nil {
 		return nil
@@ -55,7 +56,7 @@ func Past(slot string, f *provisionrv1.Failure) *provisionrv1.SlotFailure {
 	return &provisionrv1.SlotFailure{Slot: slot, Failure: f}
 }
 
-// Alike reports whether two failures are of one kind and about one thing, so that a screen needs the details of only one.
+// Alike reports whether two failures have the same kind and subject, in which case a screen needs to show the details of only one.
 func Alike(a, b *provisionrv1.Failure) bool {
 	return a != nil && b != nil && a.GetKind() == b.GetKind() && a.GetSubject() == b.GetSubject()
 }
@@ -65,7 +66,8 @@ func Name(m *provisionrv1.Machine) string {
 	return cmp.Or(m.GetSpec().GetSlot(), m.GetMetadata().GetName())
 }
 
-// FailureOf returns what keeps a machine from being ready or from taking a change, or nil. Below feature level 6 it has only a cause.
+// FailureOf returns the failure that keeps a machine from being ready or from applying a change, or nil. Older clusters (below feature
+// level 6) store no structured failure, so a minimal one is built from the machine's phase and reason.
 func FailureOf(m *provisionrv1.Machine) *provisionrv1.Failure {
 	s := m.GetStatus()
 	switch {
@@ -85,7 +87,7 @@ func FailureOf(m *provisionrv1.Machine) *provisionrv1.Failure {
 	return nil
 }
 
-// Leaves reports whether a machine is on its way out, so that nothing is expected of it.
+// Leaves reports whether a machine is being removed or is already gone, so that nothing is expected of it.
 func Leaves(m *provisionrv1.Machine) bool {
 	switch m.GetStatus().GetPhase() {
 	case provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_GONE:
@@ -94,7 +96,7 @@ func Leaves(m *provisionrv1.Machine) bool {
 	return false
 }
 
-// StillServes explains MachineStatus.still_serves.
+// StillServes is the text for MachineStatus.still_serves: despite a problem, the machine stays in the DNS names that its pool shares.
 const StillServes = "it stays in the shared names"
 
 // Ready counts a pool's machines that are ready, whichever generation they run.
@@ -105,7 +107,7 @@ func Ready(s *provisionrv1.PoolStatus) uint32 {
 // UpToDate counts a pool's ready machines on which the current generation is proven.
 func UpToDate(s *provisionrv1.PoolStatus) uint32 { return cmp.Or(s.GetUpToDate(), s.GetReady()) }
 
-// Figures returns both counts, as in "3 of 3 ready, 1 up to date".
+// Figures formats the counts of [Ready] and [UpToDate], as in "3 of 3 ready, 1 up to date".
 func Figures(p *provisionrv1.Pool) string {
 	return fmt.Sprintf("%d of %d ready, %d up to date", Ready(p.GetStatus()), p.GetSpec().GetSize(), UpToDate(p.GetStatus()))
 }
@@ -165,10 +167,11 @@ func Bytes(n uint64) string {
 	return fmt.Sprintf("%.1f GiB", float64(n)/(1<<30))
 }
 
-// ReplaceWarning returns why a machine's replacement may not serve although the machine does, or "".
+// ReplaceWarning returns a warning if a machine is ready only because it kept its earlier files after a service rejected the new ones.
+// A replacement may get the rejected files and fail. It returns "" for other machines.
 func ReplaceWarning(m *provisionrv1.Machine) string {
-	refuses := m.GetStatus().GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
-	if !refuses || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
+	unitFailed := m.GetStatus().GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
+	if !unitFailed || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
 		return ""
 	}
 	return Name(m) + " serves only with its earlier files, and a new machine may get those that it has refused: " +

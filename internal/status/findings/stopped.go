@@ -6,7 +6,8 @@ import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 const (
 	// InstanceStopped means that the provider lists the machine as switched off.
 	InstanceStopped = "stopped"
-	// InstanceUnlisted means that the provider does not list the machine. It may have been deleted, or only moved out of sight.
+	// InstanceUnlisted means that the provider does not list the machine. It may have been deleted, or only moved to where the provider
+	// cannot see it.
 	InstanceUnlisted = "unlisted"
 )
 
@@ -20,5 +21,5 @@ func Unlisted(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetFailure().GetInstanceState() == InstanceUnlisted
 }
 
-// DuringPause says what a pause does besides holding turns back.
+// DuringPause tells the user the effects of pausing a pool's rollout, other than that machines may not interrupt their services.
 const DuringPause = "stopped and silent machines are neither started nor replaced, but a shrink that you ask for goes on"

@@ -5,18 +5,18 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Unapplied returns why a machine's agent has left a change unapplied, or "". The change need not be one of the machine's own pool: its
-// files and firewall also follow other pools. hold is the machine's hold, or nil.
+// Unapplied returns the reason why a machine's agent has left a change unapplied, or "". The change may come from another pool, because
+// a machine's files and firewall can depend on other pools. hold is the operator's hold that freezes the machine, or nil.
 //
-// An agent that is merely at work has left nothing unapplied. Otherwise a large pool would stop being up to date whenever a machine
-// that it refers to comes or goes.
+// A change that the agent is still applying is not reported. Otherwise a large pool would stop being up to date whenever a machine that
+// it refers to is added or removed.
 func Unapplied(agent *provisionrv1.AgentStatus, hold *provisionrv1.Hold) string {
 	switch {
 	case agent == nil, agent.GetConverged():
 		return ""
 	case hold != nil:
 		return "a change waits until its hold ends"
-	case agent.GetFailed(), agent.GetFailure() != nil: // Only the failure stays set while the agent tries again.
+	case agent.GetFailed(), agent.GetFailure() != nil: // During a retry, Failed is false but Failure stays set.
 		return "its agent cannot apply a change"
 	case len(agent.GetInterrupts()) > 0:
 		return "a change waits until the machine may be interrupted: " + text.Few(agent.GetInterrupts())

@@ -1,4 +1,4 @@
-// Package lockfile writes a package lock as text, and compares two locks.
+// Package lockfile formats a package lock, the exact package versions of a pool, as text, and compares two locks.
 package lockfile
 
 import (
@@ -42,7 +42,8 @@ func section(title string, lines []string) string {
 	return "\n# " + title + "\n" + strings.Join(lines, "\n") + "\n"
 }
 
-// byName returns a lock's packages by the names that apt uses: only those of a foreign architecture end in it.
+// byName returns a lock's packages, keyed by the names that apt uses. Only packages of a foreign architecture have a suffix, as in
+// "libc6:i386".
 func byName(lock *provisionrv1.PackageLock) map[string]*provisionrv1.LockedPackage {
 	packages := map[string]*provisionrv1.LockedPackage{}
 	for _, p := range lock.GetPackages() {
@@ -60,7 +61,7 @@ type Change struct {
 	Name string
 	// Before and After are the versions. One is empty if that lock lacks the package.
 	Before, After string
-	// Security is true if the version After comes from the distribution's security updates, and is no downgrade.
+	// Security is true if the version After comes from the distribution's security updates and is not a downgrade.
 	Security bool
 }
 

@@ -1,4 +1,4 @@
-// Package origin records and words where a pool's manifest is kept outside the cluster.
+// Package origin builds and describes a pool's origin: the file and tool from which its manifest was last applied.
 package origin
 
 import (
@@ -10,13 +10,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Level is the feature level from which servers store origins, and take an empty version to mean that an object must be new.
+// Level is the cluster feature level from which servers store origins. From the same level, an empty version in a request means that
+// the object must not exist yet.
 const Level = 6
 
-// maxFile repeats the limit of Origin.file.
+// maxFile is the API's limit on the length of Origin.file.
 const maxFile = 1024
 
-// New returns the origin for a request. No name of a file makes it invalid.
+// New returns the origin to send in a request. It removes control characters from the file name and truncates it, so that the name
+// always passes validation.
 func New(tool, file string) *provisionrv1.Origin {
 	return &provisionrv1.Origin{Tool: tool, File: text.Clip(strings.Join(strings.FieldsFunc(file, unicode.IsControl), " "), maxFile)}
 }
@@ -41,5 +43,5 @@ func Of(pool *provisionrv1.Pool) string {
 	return s
 }
 
-// Overwrites follows [Of] before an edit.
+// Overwrites is the warning that is shown after the text of [Of] when a user is about to edit the pool.
 const Overwrites = "the next apply from there overwrites this edit, unless you make it there too"

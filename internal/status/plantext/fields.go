@@ -14,36 +14,38 @@ import (
 
 const fullHint = " (--full shows all)"
 
-// extent bounds the fields of a change, the lines of a field's diff, and the characters of a line.
-type extent struct{ fields, lines, width int }
+// displayLimits limits how much of a change is shown: the number of fields, the lines of a field's diff, and the characters of a line.
+type displayLimits struct{ fields, lines, width int }
 
-// A new object only repeats its manifest. An update is what people review, so it is cut only where nobody would read on.
+// The limits for a new object are low, because its fields only repeat the manifest. Users need to review an update, so it is truncated
+// only when it is extremely long.
 var (
-	createExtent = extent{fields: 60, lines: 10, width: 120}
-	updateExtent = extent{fields: 500, lines: 500, width: 2000}
+	createLimits = displayLimits{fields: 60, lines: 10, width: 120}
+	updateLimits = displayLimits{fields: 500, lines: 500, width: 2000}
 )
 
-// Fields returns the differences of an object that exists.
+// Fields formats the changed fields of an existing object.
 func (w Writer) Fields(fields []*provisionrv1.FieldChange) []Line {
-	return w.fields(fields, nil, updateExtent)
+	return w.fields(fields, nil, updateLimits)
 }
 
-// edits returns what the user has changed in an object.
+// edits formats the fields that the user has set or changed in an object.
 func (w Writer) edits(c *provisionrv1.Change) []Line {
 	summary, defaults := c.GetOverview().GetSummary(), c.GetOverview().GetDefaults()
 	switch {
 	case c.GetAction() != "create":
-		return w.fields(c.GetFields(), defaults, updateExtent)
+		return w.fields(c.GetFields(), defaults, updateLimits)
 	case len(summary) > 0 && !w.Whole:
-		return w.fields(summary, defaults, createExtent)
+		return w.fields(summary, defaults, createLimits)
 	}
-	return w.fields(c.GetFields(), defaults, createExtent)
+	return w.fields(c.GetFields(), defaults, createLimits)
 }
 
 // namedEntry matches the path of a list's entry that has a name, or of one of its settings, such as files[/etc/motd].mode.
 var namedEntry = regexp.MustCompile(`^([\w.]+)\[([^]]*[^]\d][^]]*)\](?:\.(.+))?$`)
 
-// labelOf names a field for people. isName reports that the field is only the name of a list's entry, which comes and goes with it.
+// labelOf returns a field's label for display, such as "files /etc/motd, mode". isName reports whether the field is just the name of a
+// list entry, in which case the change means that the entry was added or removed.
 func labelOf(f *provisionrv1.FieldChange) (label string, isName bool) {
 	path := linediff.Visible(strings.TrimPrefix(f.GetPath(), "spec."))
 	match := namedEntry.FindStringSubmatch(path)
@@ -51,15 +53,18 @@ func labelOf(f *provisionrv1.FieldChange) (label string, isName bool) {
 		return path, false
 	}
 	list, entry, setting := match[1], match[2], match[3]
-	isName = (setting == "name" || setting == "path") && f.GetBefore()+f.GetAfter() == entry
-	if isName || setting == "" || list == "files" && setting == "content" {
+	isKeyField := setting == "name" || setting == "path"
+	isName = isKeyField && f.GetBefore()+f.GetAfter() == entry
+	isFileContent := list == "files" && setting == "content"
+	if isName || setting == "" || isFileContent {
 		return list + " " + entry, isName
 	}
 	return list + " " + entry + ", " + setting, false
 }
 
-// spaced sets the signs of a unified diff apart from its text, and drops the position of a hunk that begins at the first line.
-func spaced(diff []string) (lines []string) {
+// tidyDiff inserts a space after the +, - or blank that begins each line of a unified diff. It also drops the header of a hunk that
+// starts at the top of the file.
+func tidyDiff(diff []string) (lines []string) {
 	for i, line := range diff {
 		switch {
 		case i == 0 && (strings.HasPrefix(line, "@@ -1,") || strings.HasPrefix(line, "@@ -0,")):
@@ -72,15 +77,15 @@ func spaced(diff []string) (lines []string) {
 	return lines
 }
 
-func (w Writer) fields(fields []*provisionrv1.FieldChange, defaults []string, most extent) (lines []Line) {
+func (w Writer) fields(fields []*provisionrv1.FieldChange, defaults []string, limits displayLimits) (lines []Line) {
 	add := func(format string, args ...any) { lines = append(lines, Line{Text: fmt.Sprintf(format, args...)}) }
 	for i, f := range fields {
-		if i == most.fields && !w.Whole {
+		if i == limits.fields && !w.Whole {
 			add("    and %s%s", text.Count(len(fields)-i, "more field"), fullHint)
 			break
 		}
 		path, isName := labelOf(f)
-		before, after := w.cut(linediff.Value(f.GetBefore()), most), w.cut(linediff.Value(f.GetAfter()), most)
+		before, after := w.truncate(linediff.Value(f.GetBefore()), limits), w.truncate(linediff.Value(f.GetAfter()), limits)
 		if slices.Contains(defaults, f.GetPath()) {
 			after += " (the default)"
 		}
@@ -91,7 +96,7 @@ func (w Writer) fields(fields []*provisionrv1.FieldChange, defaults []string, mo
 			add("    %s: (no longer listed)", path)
 		case f.GetDiff() != "":
 			add("    %s:", path)
-			lines = append(lines, w.diff(spaced(linediff.Lines(f.GetDiff())), most)...)
+			lines = append(lines, w.diff(tidyDiff(linediff.Lines(f.GetDiff())), limits)...)
 		case before == "":
 			add("    %s: %s", path, after)
 		case after == "":
@@ -104,11 +109,11 @@ func (w Writer) fields(fields []*provisionrv1.FieldChange, defaults []string, mo
 }
 
 // Diff returns the lines of a unified diff.
-func (w Writer) Diff(diff string) []Line { return w.diff(linediff.Lines(diff), updateExtent) }
+func (w Writer) Diff(diff string) []Line { return w.diff(linediff.Lines(diff), updateLimits) }
 
-func (w Writer) diff(all []string, most extent) (lines []Line) {
+func (w Writer) diff(all []string, limits displayLimits) (lines []Line) {
 	for i, line := range all {
-		if i == most.lines && !w.Whole {
+		if i == limits.lines && !w.Whole {
 			return append(lines, Line{Text: fmt.Sprintf("      and %s%s", text.Count(len(all)-i, "more line"), fullHint)})
 		}
 		tone := Plain
@@ -118,15 +123,15 @@ func (w Writer) diff(all []string, most extent) (lines []Line) {
 		case strings.HasPrefix(line, "+"):
 			tone = Good
 		}
-		lines = append(lines, Line{tone, "      " + w.cut(line, most)})
+		lines = append(lines, Line{tone, "      " + w.truncate(line, limits)})
 	}
 	return lines
 }
 
-func (w Writer) cut(s string, most extent) string {
-	more := utf8.RuneCountInString(s) - most.width
+func (w Writer) truncate(s string, limits displayLimits) string {
+	more := utf8.RuneCountInString(s) - limits.width
 	if more <= 0 || w.Whole {
 		return s
 	}
-	return fmt.Sprintf("%s… and %s%s", string([]rune(s)[:most.width]), text.Count(more, "more character"), fullHint)
+	return fmt.Sprintf("%s… and %s%s", string([]rune(s)[:limits.width]), text.Count(more, "more character"), fullHint)
 }

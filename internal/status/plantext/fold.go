@@ -10,32 +10,36 @@ import (
 // machineName matches web-12, but not the range of ports 80-90.
 var machineName = regexp.MustCompile(`[[:alpha:]][[:alnum:]-]*-\d+\b`)
 
-// gap stands for a machine's name in a line.
-const gap = "\x00"
+// placeholder stands for a machine's name in a line.
+const placeholder = "\x00"
 
 var plural = strings.NewReplacer(
-	"machine "+gap+" is ", "machines "+gap+" are ", "with its disks", "with their disks", "but its kept", "but their kept",
+	"machine "+placeholder+" is ", "machines "+placeholder+" are ", "with its disks", "with their disks", "but its kept", "but their kept",
 	"of its disks", "of their disks", "everything on it ", "everything on them ",
 )
 
-// Fold merges the lines that say the same about different machines of a pool, as in "create big-[1-200]", where the first of them
-// stood. Nothing is left out, so 180 deleted machines cannot push an opened port out of sight.
+// Fold merges lines that differ only in the name of a machine of the same pool. For example, "create big-1" to "create big-200" become
+// "create big-[1-200]", at the position of the first of them. This shortens a plan without omitting anything, so that 180 deleted
+// machines cannot push a newly opened port off the screen.
 func Fold(lines []string) []string {
-	alike := map[shape]int{}
+	lineCount := map[shape]int{}
 	shapes := make([]map[string]shape, len(lines))
 	for i, line := range lines {
 		shapes[i] = shapesOf(line)
 		for _, s := range shapes[i] {
-			alike[s]++
+			lineCount[s]++
 		}
 	}
 	var order []shape
 	names := map[shape][]string{}
 	for i, line := range lines {
-		// Other words look like machines too, such as debian-12. The subject is the one in which most lines differ.
+		// Other words can look like machine names, such as debian-12. The line's subject is the name whose shape is shared by the most
+		// lines.
 		best, subject := shape{text: line}, ""
 		for name, s := range shapes[i] {
-			if alike[s] > max(1, alike[best]) || alike[s] == alike[best] && name < subject {
+			moreCommon := lineCount[s] > max(1, lineCount[best])
+			winsTie := lineCount[s] == lineCount[best] && name < subject
+			if moreCommon || winsTie {
 				best, subject = s, name
 			}
 		}
@@ -50,12 +54,13 @@ func Fold(lines []string) []string {
 		if all != names[s][0] {
 			s.text = plural.Replace(s.text)
 		}
-		folded[i] = strings.ReplaceAll(s.text, gap, all)
+		folded[i] = strings.ReplaceAll(s.text, placeholder, all)
 	}
 	return folded
 }
 
-// A shape is a line with gaps in place of one name, and that name without its number.
+// A shape identifies lines that can be merged. text is a line with one name replaced by the placeholder, and prefix is that name
+// without its number.
 type shape struct{ text, prefix string }
 
 // shapesOf returns a line's shape for each name in it.
@@ -65,7 +70,7 @@ func shapesOf(line string) map[string]shape {
 		prefix, _ := fold.Split(name)
 		shapes[name] = shape{prefix: prefix, text: machineName.ReplaceAllStringFunc(line, func(word string) string {
 			if word == name {
-				return gap
+				return placeholder
 			}
 			return word
 		})}
@@ -73,5 +78,5 @@ func shapesOf(line string) map[string]shape {
 	return shapes
 }
 
-// maxSubjects bounds the names of a line that may be its subject.
+// maxSubjects is the maximum number of names in one line that are considered for merging.
 const maxSubjects = 4

@@ -9,8 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// machineAction is the first word of a line of Change.machines, with its forms in a sentence and in the summary.
-type machineAction struct{ word, sentence, counted string }
+// machineAction describes an action in Change.machines, whose lines look like "create web-1". word is the first word of such a line,
+// sentenceFormat is its wording in the plan's body, and summaryLabel follows the count in the plan's summary.
+type machineAction struct{ word, sentenceFormat, summaryLabel string }
 
 var machineActions = []machineAction{
 	{"create", "creates %s", "to create"},
@@ -19,13 +20,13 @@ var machineActions = []machineAction{
 	{"delete", "deletes %s", "to delete"},
 }
 
-// machines says which machines a change creates, updates, replaces and deletes.
-func (w Writer) machines(c *provisionrv1.Change) (sentences []string) {
+// machineSentences describes which machines a change creates, updates, replaces and deletes.
+func (w Writer) machineSentences(c *provisionrv1.Change) (sentences []string) {
 	for _, line := range w.labelled(Plain, "", c.GetMachines()) {
 		word, names, _ := strings.Cut(line.Text, " ")
 		clause := "will " + line.Text
 		if i := slices.IndexFunc(machineActions, func(a machineAction) bool { return a.word == word }); i >= 0 {
-			clause = fmt.Sprintf(machineActions[i].sentence, names)
+			clause = fmt.Sprintf(machineActions[i].sentenceFormat, names)
 		}
 		if w.Unfolded || len(sentences) == 0 {
 			sentences = append(sentences, "this "+clause)
@@ -53,7 +54,7 @@ func countObjects(changes []*provisionrv1.Change) string {
 	var order []group
 	counts := map[group]int{}
 	for _, c := range changes {
-		if !acts(c) {
+		if !hasEffect(c) {
 			continue
 		}
 		g := group{strings.ToLower(c.GetKind()), "change"}
@@ -84,9 +85,9 @@ func countMachines(changes []*provisionrv1.Change) string {
 		switch n := counts[a.word]; {
 		case n == 0:
 		case len(parts) == 0:
-			parts = append(parts, text.Count(n, "machine")+" "+a.counted)
+			parts = append(parts, text.Count(n, "machine")+" "+a.summaryLabel)
 		default:
-			parts = append(parts, fmt.Sprint(n, " ", a.counted))
+			parts = append(parts, fmt.Sprint(n, " ", a.summaryLabel))
 		}
 	}
 	return strings.Join(parts, ", ")

@@ -1,4 +1,5 @@
-// Package plantext words a plan for people. The command line and the console only colour and place its lines. It is pure.
+// Package plantext formats a plan, the preview of a request's effects, as lines of text. The CLI and the console only colour and lay
+// out these lines. The package does no I/O.
 package plantext
 
 import (
@@ -10,7 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Tone is how a line stands out.
+// Tone selects the colour of a line.
 type Tone string
 
 // The tones, named like the console's CSS classes.
@@ -27,10 +28,11 @@ type Line struct {
 	Text string
 }
 
-// Plan is a plan in the order in which it is read.
+// Plan is a formatted plan. Its fields are in display order.
 type Plan struct {
-	// Body says of each object what was changed, and then what will happen. Empty lines separate its paragraphs.
-	Body   []Line
+	// Body lists, for each object, the changed fields and then their effects. Empty lines separate its paragraphs.
+	Body []Line
+	// Losses lists what the changes remove or expose.
 	Losses []Line
 	// Summary counts the objects and machines.
 	Summary string
@@ -39,33 +41,35 @@ type Plan struct {
 // Lines returns all lines of the plan.
 func (p Plan) Lines() []Line { return paragraphs(p.Body, p.Losses, []Line{{Text: p.Summary}}) }
 
-// Writer words plans. The zero value is brief: it shortens long differences, sums up a new pool, and folds equal machines. No Writer
-// leaves out a loss or an error.
+// Writer formats plans. The zero value produces brief output: it truncates long diffs, summarises a new pool, and merges lines that
+// differ only in a machine's name. Losses and errors are never omitted.
 type Writer struct {
 	// Whole shows every field in full, Details adds what providers use and other background, and Unfolded gives each machine its own line.
 	Whole, Details, Unfolded bool
 }
 
-// Plan words the changes of one request.
+// Plan formats the changes of one request.
 func (w Writer) Plan(changes []*provisionrv1.Change) Plan {
 	var unchanged, changed [][]Line
 	for _, c := range changes {
-		heading, happens := []Line{headingOf(c)}, w.happens(c)
+		heading, effects := []Line{headingOf(c)}, w.effects(c)
 		switch edits := w.edits(c); {
 		case len(edits) > 0:
-			changed = append(changed, append(heading, edits...), happens)
-		case acts(c):
-			changed = append(changed, append(heading, happens...))
-		case len(happens) > 0:
-			unchanged = append(unchanged, append(heading, happens...))
+			changed = append(changed, append(heading, edits...), effects)
+		case hasEffect(c):
+			changed = append(changed, append(heading, effects...))
+		case len(effects) > 0:
+			unchanged = append(unchanged, append(heading, effects...))
 		}
 	}
-	several := count(changes, func(c *provisionrv1.Change) bool { return acts(c) || len(c.GetLosses()) > 0 }) > 1 || len(unchanged) > 0
+	// If the plan shows several objects, each loss must name its object.
+	affected := count(changes, func(c *provisionrv1.Change) bool { return hasEffect(c) || len(c.GetLosses()) > 0 })
+	several := affected > 1 || len(unchanged) > 0
 	// Unchanged objects come first, so that the changes stay on the screen.
 	return Plan{Body: paragraphs(append(unchanged, changed...)...), Losses: w.losses(changes, several), Summary: summary(changes)}
 }
 
-// paragraphs puts an empty line between those that are not empty.
+// paragraphs joins the non-empty paragraphs, with an empty line between them.
 func paragraphs(all ...[]Line) (lines []Line) {
 	for _, paragraph := range all {
 		if len(lines) > 0 && len(paragraph) > 0 {
@@ -76,10 +80,10 @@ func paragraphs(all ...[]Line) (lines []Line) {
 	return lines
 }
 
-// happens says what a change will do, apart from its losses.
-func (w Writer) happens(c *provisionrv1.Change) []Line {
+// effects describes what a change will do, apart from its losses.
+func (w Writer) effects(c *provisionrv1.Change) []Line {
 	overview := c.GetOverview()
-	skipped := slices.Concat(overview.GetBackups(), overview.GetInterruptions()) // They have places of their own.
+	skipped := slices.Concat(overview.GetBackups(), overview.GetInterruptions()) // These are printed separately.
 	if !w.Details {
 		skipped = append(skipped, overview.GetDetails()...)
 	}
@@ -90,13 +94,14 @@ func (w Writer) happens(c *provisionrv1.Change) []Line {
 	if len(interruptions) == 0 {
 		interruptions = w.labelled(Warn, "  interrupts: ", c.GetInterrupts())
 	}
-	// Without an overview, as from an older server or of an unchanged pool, only these lines tell the price or what has drifted.
+	// There is no overview from an older server or for an unchanged pool. Only the provider's lines then show the price or what has
+	// drifted.
 	var provider []Line
 	if w.Details || overview == nil {
 		provider = w.labelled(Plain, "  provider: ", c.GetProvider())
 	}
 	return slices.Concat(
-		w.sentences(Plain, "  ", slices.Concat(w.machines(c), overview.GetOffers(), shown(c.GetMoves()), shown(c.GetEffects()), c.GetOutlook())),
+		w.sentences(Plain, "  ", slices.Concat(w.machineSentences(c), overview.GetOffers(), shown(c.GetMoves()), shown(c.GetEffects()), c.GetOutlook())),
 		provider,
 		interruptions,
 		w.labelled(Warn, "  warning: ", shown(c.GetWarnings())),
@@ -107,21 +112,21 @@ func (w Writer) happens(c *provisionrv1.Change) []Line {
 // Losses returns what the changes remove or expose, for use apart from a plan. Each line names its object.
 func (w Writer) Losses(changes []*provisionrv1.Change) []Line { return w.losses(changes, true) }
 
-// machineGoes matches the loss of one or more machines.
-var machineGoes = regexp.MustCompile(`[Mm]achines? .+ (is|are) (deleted, and|replaced because) `)
+// machineLoss matches a line that reports the loss of one or more machines.
+var machineLoss = regexp.MustCompile(`[Mm]achines? .+ (is|are) (deleted, and|replaced because) `)
 
-func (w Writer) losses(changes []*provisionrv1.Change, named bool) (lines []Line) {
+func (w Writer) losses(changes []*provisionrv1.Change, withObjectNames bool) (lines []Line) {
 	for _, c := range changes {
 		var lost []Line
-		if named {
+		if withObjectNames {
 			lost = w.labelled(Bad, "! "+nameOf(c)+": ", c.GetLosses())
 		} else {
 			lost = w.sentences(Bad, "! ", c.GetLosses())
 		}
-		// What the backups hold belongs under the last machine that goes.
+		// The description of the backups is inserted below the last line about a lost machine.
 		at := len(lost)
 		for i, line := range lost {
-			if machineGoes.MatchString(line.Text) {
+			if machineLoss.MatchString(line.Text) {
 				at = i + 1
 			}
 		}
@@ -131,23 +136,25 @@ func (w Writer) losses(changes []*provisionrv1.Change, named bool) (lines []Line
 }
 
 // CountChanging counts the changes that do something.
-func CountChanging(changes []*provisionrv1.Change) int { return count(changes, acts) }
+func CountChanging(changes []*provisionrv1.Change) int { return count(changes, hasEffect) }
 
 // CountRefused counts the changes that have errors.
 func CountRefused(changes []*provisionrv1.Change) int {
 	return count(changes, func(c *provisionrv1.Change) bool { return len(c.GetErrors()) > 0 })
 }
 
-func count(changes []*provisionrv1.Change, counts func(*provisionrv1.Change) bool) (n int) {
+func count(changes []*provisionrv1.Change, matches func(*provisionrv1.Change) bool) (n int) {
 	for _, c := range changes {
-		if counts(c) {
+		if matches(c) {
 			n++
 		}
 	}
 	return n
 }
 
-func acts(c *provisionrv1.Change) bool { return c.GetAction() != "none" || len(c.GetMachines()) > 0 }
+func hasEffect(c *provisionrv1.Change) bool {
+	return c.GetAction() != "none" || len(c.GetMachines()) > 0
+}
 
 func nameOf(c *provisionrv1.Change) string { return strings.ToLower(c.GetKind()) + " " + c.GetName() }
 

@@ -10,14 +10,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func printed(w Writer, changes ...*provisionrv1.Change) (out string) {
+func formatPlan(w Writer, changes ...*provisionrv1.Change) (out string) {
 	for _, line := range w.Plan(changes).Lines() {
 		out += line.Text + "\n"
 	}
 	return out
 }
 
-func TestWhatAPlanLeavesOutIsCounted(t *testing.T) {
+func TestTruncatedPlanSaysHowMuchIsOmitted(t *testing.T) {
 	c := &provisionrv1.Change{Action: "update", Kind: "Pool", Name: "big", Fields: []*provisionrv1.FieldChange{
 		{Path: "text", Diff: linediff.Unified("", strings.Repeat("x\n", 600)+"last line\n")},
 		{Path: "wide", After: strings.Repeat("ä", 2000) + "last word"},
@@ -25,7 +25,7 @@ func TestWhatAPlanLeavesOutIsCounted(t *testing.T) {
 	for i := range 499 {
 		c.Fields = append(c.Fields, &provisionrv1.FieldChange{Path: fmt.Sprint("field", i), After: "x"})
 	}
-	short, whole := printed(Writer{}, c), printed(Writer{Whole: true}, c)
+	short, whole := formatPlan(Writer{}, c), formatPlan(Writer{Whole: true}, c)
 	for hidden, count := range map[string]string{
 		"+ last line": "and 101 more lines", "last word": "and 9 more characters", "field498": "and 1 more field",
 	} {
@@ -63,10 +63,10 @@ func TestPlanOfAnOlderServerIsFoldedAndEndsWithItsLosses(t *testing.T) {
 
 Plan: 1 pool to change. 180 machines to delete.
 `
-	if got := printed(Writer{}, c, other); got != want {
-		t.Errorf("got\n%s", got)
+	if got := formatPlan(Writer{}, c, other); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
-	if !strings.Contains(printed(Writer{Unfolded: true}, c), "Machine big-77 is deleted") {
+	if !strings.Contains(formatPlan(Writer{Unfolded: true}, c), "Machine big-77 is deleted") {
 		t.Error("the unfolded plan lacks a machine")
 	}
 }
@@ -82,12 +82,12 @@ func TestFoldKeepsWhatDiffers(t *testing.T) {
 		"machine a-1 is deleted, with its disks|another one": "machine a-1 is deleted, with its disks|another one",
 	} {
 		if got := strings.Join(Fold(strings.Split(lines, "|")), "|"); got != want {
-			t.Errorf("%s: got %s", lines, got)
+			t.Errorf("%s: got %s, want %s", lines, got, want)
 		}
 	}
 }
 
-func TestFieldsCannotHideOnATerminal(t *testing.T) {
+func TestFieldsShowEscapeCodesAndTrailingSpaces(t *testing.T) {
 	got := Writer{}.Fields([]*provisionrv1.FieldChange{{Path: "a\x1b[2K", Before: "x", After: "x "}, {Path: "b", Before: "x", After: "\x1b[8mx"}})
 	if want := []Line{{Text: `    a\x1b[2K: x -> "x "`}, {Text: `    b: x -> \x1b[8mx`}}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -99,10 +99,10 @@ func TestDetailsNeedAFlagButLossesAndErrorsDoNot(t *testing.T) {
 		Action: "update", Moves: []string{"ROUTE"}, Provider: []string{"SUBNET"}, Losses: []string{"LOSS"}, Errors: []string{"ERROR"},
 		Overview: &provisionrv1.Overview{Details: []string{"ROUTE", "LOSS", "ERROR"}},
 	}
-	brief, full := printed(Writer{}, c), printed(Writer{Details: true}, c)
+	brief, full := formatPlan(Writer{}, c), formatPlan(Writer{Details: true}, c)
 	for word, inBrief := range map[string]bool{"ROUTE": false, "SUBNET": false, "LOSS": true, "ERROR": true} {
 		if strings.Contains(brief, word) != inBrief || !strings.Contains(full, word) {
-			t.Errorf("%s: the brief plan is\n%s\nand the full one\n%s", word, brief, full)
+			t.Errorf("want %s in the full plan, and in the brief plan: %t\nbrief:\n%s\nfull:\n%s", word, inBrief, brief, full)
 		}
 	}
 }

@@ -1,4 +1,8 @@
-// Package runplan identifies the plans of workflow runs, and arranges them for the command line and the console alike.
+// Package runplan fingerprints and formats the plan of a workflow run, which previews the run's steps. The CLI and the console both use
+// it.
+//
+// A gate is a run's request for approval. The text that approvers see, Gate.shown, ends with the plan's fingerprint, so that an
+// approval is valid only for that plan.
 package runplan
 
 import (
@@ -20,21 +24,22 @@ const linePrefix = "plan fingerprint: "
 
 // Hash returns 128 bits that identify a message, in hexadecimal.
 func Hash(m proto.Message) string {
-	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // What cannot be encoded cannot be stored or sent either.
+	data, _ := proto.MarshalOptions{Deterministic: true}.Marshal(m) // A message that cannot be encoded is never stored or sent.
 	sum := sha256.Sum256(data)
 	return fmt.Sprintf("%x", sum[:16])
 }
 
 // Fingerprint identifies what a plan does. It ignores notes and forecasts, which vary with the health of machines.
 func Fingerprint(plan ...*provisionrv1.StepPlan) string {
-	return Hash(&provisionrv1.StepPlan{Steps: essence(plan)})
+	return Hash(&provisionrv1.StepPlan{Steps: fingerprintedFields(plan)})
 }
 
-func essence(plan []*provisionrv1.StepPlan) (steps []*provisionrv1.StepPlan) {
+// fingerprintedFields returns a copy of a plan with only the fields that its fingerprint covers.
+func fingerprintedFields(plan []*provisionrv1.StepPlan) (steps []*provisionrv1.StepPlan) {
 	for _, s := range plan {
 		steps = append(steps, &provisionrv1.StepPlan{
 			Step: s.GetStep(), Name: s.GetName(), User: s.GetUser(), Waves: s.GetWaves(), Actions: s.GetActions(), Undo: s.GetUndo(),
-			Changes: Edits(s.GetChanges()), Steps: essence(s.GetSteps()), Fingerprint: s.GetFingerprint(),
+			Changes: Edits(s.GetChanges()), Steps: fingerprintedFields(s.GetSteps()), Fingerprint: s.GetFingerprint(),
 		})
 	}
 	return steps
@@ -50,10 +55,10 @@ func Edits(changes []*provisionrv1.Change) (edits []*provisionrv1.Change) {
 	return edits
 }
 
-// Line returns the line that ends Gate.shown, and so binds an answer to the plan.
+// Line returns the last line of Gate.shown, which contains the plan's fingerprint.
 func Line(plan []*provisionrv1.StepPlan) string { return linePrefix + Fingerprint(plan...) }
 
-// Shown returns the fingerprint that a gate shows, or "" if it was asked without a plan.
+// Shown returns the fingerprint in Gate.shown, or "" if the approval was requested without a plan.
 func Shown(gate *provisionrv1.Gate) string {
 	if lines := gate.GetShown(); len(lines) > 1 {
 		if fingerprint, ok := strings.CutPrefix(lines[len(lines)-1], linePrefix); ok {
@@ -63,27 +68,28 @@ func Shown(gate *provisionrv1.Gate) string {
 	return ""
 }
 
-// Question returns what a gate asks. In its plan the message has the outputs for which Gate.shown has placeholders.
+// Question returns the message that a gate shows to approvers. It prefers the message in the gate's plan, which contains the outputs of
+// earlier steps where Gate.shown has only placeholders.
 func Question(gate *provisionrv1.Gate) string {
-	if plan := gate.GetPlan(); len(plan) > 0 && asks(plan[0]) {
+	if plan := gate.GetPlan(); len(plan) > 0 && startsWithApproval(plan[0]) {
 		return plan[0].GetActions()[0].GetText()
 	}
 	return gate.GetShown()[0]
 }
 
-// Ahead returns the plan of a gate without the step that only asks its question.
+// Ahead returns the steps that run once a gate is approved: its plan, without a first step that only requests the approval.
 func Ahead(gate *provisionrv1.Gate) []*provisionrv1.StepPlan {
-	if plan := gate.GetPlan(); len(plan) > 0 && asks(plan[0]) && len(plan[0].GetActions()) == 1 {
+	if plan := gate.GetPlan(); len(plan) > 0 && startsWithApproval(plan[0]) && len(plan[0].GetActions()) == 1 {
 		return plan[1:]
 	}
 	return gate.GetPlan()
 }
 
-func asks(s *provisionrv1.StepPlan) bool {
+func startsWithApproval(s *provisionrv1.StepPlan) bool {
 	return len(s.GetActions()) > 0 && s.GetActions()[0].GetKind() == "approve"
 }
 
-// Changed names the steps of a plan that an earlier plan did not have in this form.
+// Changed returns the names of the steps that are new or different in plan, compared with earlier.
 func Changed(earlier, plan []*provisionrv1.StepPlan) (names []string) {
 	var known []string
 	for _, s := range earlier {
@@ -97,7 +103,7 @@ func Changed(earlier, plan []*provisionrv1.StepPlan) (names []string) {
 	return names
 }
 
-// All returns the steps of a plan, each followed by those of the workflow that it runs.
+// All flattens a plan. A step that runs another workflow is followed by that workflow's steps.
 func All(plan []*provisionrv1.StepPlan) (steps []*provisionrv1.StepPlan) {
 	for _, s := range plan {
 		steps = append(append(steps, s), All(s.GetSteps())...)
@@ -129,7 +135,7 @@ func Waves(s *provisionrv1.StepPlan) (lines []string) {
 	return lines
 }
 
-// Visible writes the hidden characters of a text as escapes, and keeps its lines.
+// Visible replaces the invisible characters of a text with escapes, except for line breaks.
 func Visible(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {

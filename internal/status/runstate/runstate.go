@@ -4,7 +4,8 @@ package runstate
 // States that runs, steps and machines share.
 const (
 	Running = "running"
-	// Waiting is for an approval on a run or a step, and for a turn on a machine.
+	// Waiting means that a run or step waits for approval, or that a machine waits for its turn (the permission to interrupt its
+	// services).
 	Waiting   = "waiting"
 	Succeeded = "succeeded"
 	Failed    = "failed"
@@ -22,7 +23,7 @@ const (
 
 // States of steps and machines.
 const (
-	// Pending means that the machine's wave has not begun.
+	// Pending means that the machine's wave, the group of machines that run the step together, has not begun.
 	Pending = "pending"
 	// Settling means that the machine has finished its steps, and keeps its turn until it and its pool are healthy.
 	Settling = "settling"
@@ -31,7 +32,8 @@ const (
 	Unknown = "unknown"
 )
 
-// StoredLog begins the log ID that GetWorkflowOutput gives a command whose output is in the run's record, as it was up to 0.2.0.
+// StoredLog is the prefix of the log ID that GetWorkflowOutput returns for a command whose output is stored in the run's record.
+// Versions up to 0.2.0 stored output there.
 const StoredLog = "stored."
 
 // Final reports whether a run in this state has ended.

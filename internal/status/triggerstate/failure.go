@@ -12,8 +12,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// NeedsPerson reports whether a run that a schedule, an event or a webhook started has ended badly. Whoever cancels or rejects a run
-// knows of it, but not that its undo failed. The failure of a child run is its parent's to handle.
+// NeedsPerson reports whether a triggered run, which a schedule, an event or a webhook started, has ended in a way that an operator
+// must be told about: it failed or expired, or an undo step did not succeed.
+//
+// Cancelling or rejecting a run is not enough, because the user who did so already knows. Child runs are excluded, because the parent
+// run handles their failure.
 func NeedsPerson(r *provisionrv1.WorkflowRun) bool {
 	if r.GetCause() == "" || r.GetParent() != "" || r.GetEnded() == nil {
 		return false
@@ -24,40 +27,45 @@ func NeedsPerson(r *provisionrv1.WorkflowRun) bool {
 	return undoFailed || r.GetState() == runstate.Failed || r.GetState() == runstate.Expired
 }
 
-// AfterFailure returns a workflow's failure, which may be nil, with one more run that needs a person.
+// AfterFailure returns a workflow's failure record f, updated with the failed run r. f is nil before the first failure.
 func AfterFailure(f *provisionrv1.TriggerFailure, r *provisionrv1.WorkflowRun) *provisionrv1.TriggerFailure {
 	name := r.GetMetadata().GetName()
-	f = oneMore(f, r.GetEnded())
-	f.Run, f.Cause, f.Reason = name, r.GetCause(), runstate.Describe(name, r.GetState(), r.GetReason())
+	f = incrementFailures(f, r.GetEnded())
+	f.Run = name
+	f.Cause = r.GetCause()
+	f.Reason = runstate.Describe(name, r.GetState(), r.GetReason())
 	return f
 }
 
-// AfterMiss returns a workflow's failure, which may be nil, with one more firing that started no run. missed is "TRIGGER: WHY".
+// AfterMiss is like [AfterFailure] for a trigger that fired but started no run. missed has the form "TRIGGER: WHY".
 func AfterMiss(f *provisionrv1.TriggerFailure, missed string, at *timestamppb.Timestamp) *provisionrv1.TriggerFailure {
 	trigger, why, _ := strings.Cut(missed, ": ")
-	f = oneMore(f, at)
+	f = incrementFailures(f, at)
 	f.Cause, f.Reason = trigger, "no run was started: "+why
 	return f
 }
 
-func oneMore(f *provisionrv1.TriggerFailure, at *timestamppb.Timestamp) *provisionrv1.TriggerFailure {
+func incrementFailures(f *provisionrv1.TriggerFailure, at *timestamppb.Timestamp) *provisionrv1.TriggerFailure {
 	if f == nil {
 		return &provisionrv1.TriggerFailure{Count: 1, Since: at, LastTime: at}
 	}
 	return &provisionrv1.TriggerFailure{Count: f.GetCount() + 1, Since: f.GetSince(), LastTime: at}
 }
 
-// AfterSuccess returns what is left of a workflow's failure after a run has succeeded, or nil. A success makes up only for the same
-// job: if the backups of the pools a and b have failed, and that of b then succeeds, the failure is that of a again. history yields
-// the other runs, of any workflow.
+// AfterSuccess returns a workflow's failure record after a run has succeeded, or nil if no failure remains. history yields the other
+// runs, of any workflow.
+//
+// A success clears only the failures of the same job (see sameJob). For example, if the backups of pools a and b have failed, and a
+// backup of b then succeeds, the record reports the failure of a again.
 func AfterSuccess(
 	f *provisionrv1.TriggerFailure, success *provisionrv1.WorkflowRun, history iter.Seq[*provisionrv1.WorkflowRun],
 ) *provisionrv1.TriggerFailure {
-	byHand := success.GetCause() == ""
-	if f.GetRun() == "" && !byHand && trigger(success.GetCause()) != f.GetCause() {
+	startedManually := success.GetCause() == ""
+	// If the latest failure was a trigger that started no run, the success of a different trigger does not clear it.
+	if f.GetRun() == "" && !startedManually && trigger(success.GetCause()) != f.GetCause() {
 		return f
 	}
-	var ended, open []*provisionrv1.WorkflowRun
+	var ended, unresolved []*provisionrv1.WorkflowRun
 	for r := range history {
 		if r.GetWorkflow() == success.GetWorkflow() && r.GetEnded() != nil && !r.GetEnded().AsTime().Before(f.GetSince().AsTime()) {
 			ended = append(ended, r)
@@ -66,37 +74,37 @@ func AfterSuccess(
 	slices.SortStableFunc(ended, func(a, b *provisionrv1.WorkflowRun) int { return a.GetEnded().AsTime().Compare(b.GetEnded().AsTime()) })
 	for _, r := range append(ended, success) {
 		if NeedsPerson(r) {
-			open = append(open, r)
+			unresolved = append(unresolved, r)
 		} else if r.GetState() == runstate.Succeeded {
-			open = slices.DeleteFunc(open, func(failed *provisionrv1.WorkflowRun) bool { return sameJob(failed, r) })
+			unresolved = slices.DeleteFunc(unresolved, func(failed *provisionrv1.WorkflowRun) bool { return sameJob(failed, r) })
 		}
 	}
-	var left *provisionrv1.TriggerFailure
-	for _, r := range open {
-		left = AfterFailure(left, r)
+	var remaining *provisionrv1.TriggerFailure
+	for _, r := range unresolved {
+		remaining = AfterFailure(remaining, r)
 	}
-	if left != nil && left.GetRun() == f.GetRun() {
-		return f // Its count includes runs that have left the history.
+	if remaining != nil && remaining.GetRun() == f.GetRun() {
+		return f // The count in f also includes runs that were removed from the history.
 	}
-	return left
+	return remaining
 }
 
-// sameJob reports whether a later run of a workflow repeats an earlier one: it has the same parameters, or the same schedule started
-// it after they were corrected.
+// sameJob reports whether a later run of a workflow repeats an earlier one. It does if it has the same parameters, or if the same
+// schedule started both, because the schedule's parameters may have been corrected in between.
 func sameJob(earlier, later *provisionrv1.WorkflowRun) bool {
 	if s := scheduleOf(earlier); s != "" && s == scheduleOf(later) {
 		return true
 	}
 	return !slices.ContainsFunc(later.GetSpec().GetParameters(), func(p *provisionrv1.WorkflowParameter) bool {
 		before, had := earlier.GetParameters()[p.GetName()]
-		// Each run has its own name for the value of a secret.
+		// Secret parameters cannot be compared, because each run stores the value under its own name.
 		return had && p.GetType() != "secret" && before != later.GetParameters()[p.GetName()]
 	})
 }
 
 const schedulePrefix = "schedule-"
 
-// ScheduleKey returns the key of the run that the trigger with an index starts at a Unix time.
+// ScheduleKey returns the key that identifies a scheduled run, given the index of its trigger and its scheduled Unix time.
 func ScheduleKey(index int, unix int64) string {
 	return fmt.Sprintf("%s%d-%d", schedulePrefix, index, unix)
 }
@@ -147,7 +155,7 @@ func DescribeFailure(workflow string, f *provisionrv1.TriggerFailure) string {
 	if f.GetCount() > 1 {
 		when = "since"
 	}
-	return fmt.Sprintf("workflow %s %s %s %s: %s", workflow, Headline(f), when, minute(f.GetSince().AsTime()), Detail(f))
+	return fmt.Sprintf("workflow %s %s %s %s: %s", workflow, Headline(f), when, formatMinute(f.GetSince().AsTime()), Detail(f))
 }
 
 // Remedies returns the commands that deal with the failure of a workflow.

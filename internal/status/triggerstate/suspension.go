@@ -1,5 +1,5 @@
-// Package triggerstate decides and words what a workflow's status says about its triggers: whether its schedules are suspended, and
-// whether runs that nobody watches are failing. It has no I/O and no clock, because the state machine depends on it.
+// Package triggerstate computes and describes the state of a workflow's triggers: whether its schedules are suspended, and whether its
+// unattended runs are failing. It does no I/O and does not read the clock, because the deterministic Raft state machine uses it.
 package triggerstate
 
 import (
@@ -51,11 +51,11 @@ func HasSchedule(w *provisionrv1.Workflow) bool {
 
 // DescribeSuspension returns a clause such as "suspended by ann until 2026-01-02 03:04 UTC: the disks are being moved".
 func DescribeSuspension(s *provisionrv1.Suspension) string {
-	period := "since " + minute(s.GetSince().AsTime())
+	period := "since " + formatMinute(s.GetSince().AsTime())
 	if s.GetUntil() != nil {
-		period = "until " + minute(s.GetUntil().AsTime())
+		period = "until " + formatMinute(s.GetUntil().AsTime())
 	}
 	return strings.TrimSuffix("suspended by "+s.GetBy()+" "+period+": "+s.GetReason(), ": ")
 }
 
-func minute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
+func formatMinute(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }

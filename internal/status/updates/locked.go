@@ -8,11 +8,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// lockAdvice says how each locked pool gets its pending updates.
+// lockAdvice returns a sentence for each pool that needs updates but has locked package versions. The sentence says how to update the
+// lock.
 func lockAdvice(machines []*provisionrv1.MachineUpdates) []string {
 	advice := map[string]string{}
 	for _, m := range machines {
-		if m.PackageLock == "" || m.Pending == 0 && m.State != Older {
+		needsUpdate := m.Pending != 0 || m.State == Older
+		if m.PackageLock == "" || !needsUpdate {
 			continue
 		}
 		how := "put the ID of a newer lock in its manifest"

@@ -1,6 +1,7 @@
-// Package updates judges and words machines' pending updates, for the API, the metrics, the command line and the console alike.
+// Package updates classifies and describes the pending package updates of machines. The API, the metrics, the CLI and the console all
+// use it.
 //
-// A machine whose answer is missing or may be incomplete is never said to have no update pending.
+// A machine whose response is missing or may be incomplete is never reported as having no pending update.
 package updates
 
 import (
@@ -25,7 +26,7 @@ const (
 )
 
 const (
-	// MaxPackages bounds the packages that are taken from one answer.
+	// MaxPackages is the maximum number of packages that are read from one agent's response.
 	MaxPackages = 2000
 	// MaxText bounds each text from an agent, in bytes.
 	MaxText     = 255
@@ -38,7 +39,7 @@ const (
 	oldLists = "package lists are over a week old"
 )
 
-// Doubt says why more updates may be pending than a list has, or returns "". The list may be nil.
+// Doubt returns the reason why a list of updates may be incomplete, or "" if it is reliable. The list may be nil.
 func Doubt(list *agentv1.UpdateList) string {
 	switch age := list.GetListsAge().AsDuration(); {
 	case list.GetError() != "":
@@ -53,7 +54,8 @@ func Doubt(list *agentv1.UpdateList) string {
 	return ""
 }
 
-// Judge converts and truncates an agent's answer to a question. It leaves the machine's name and pool empty.
+// Judge converts an agent's response to the query q into the API's form, truncates its texts, and determines the machine's update
+// state. It leaves the machine's name and pool empty.
 func Judge(q *agentv1.ListUpdates, list *agentv1.UpdateList, rebootRequired bool) *provisionrv1.MachineUpdates {
 	m := &provisionrv1.MachineUpdates{Pending: list.Pending, Security: list.Security, RebootRequired: rebootRequired}
 	if list.ListsAge.IsValid() {
@@ -62,8 +64,9 @@ func Judge(q *agentv1.ListUpdates, list *agentv1.UpdateList, rebootRequired bool
 	for _, r := range list.Restarts[:min(len(list.Restarts), maxRestarts)] {
 		m.Restarts = append(m.Restarts, &provisionrv1.PendingRestart{Unit: text.Clip(r.GetUnit(), MaxText), File: text.Clip(r.GetFile(), MaxText)})
 	}
-	compares, absent := q.GetOlderThan() != "", q.GetPackage() != "" && len(list.Packages) == 0
-	// What is installed does not depend on the package lists.
+	compares := q.GetOlderThan() != "" // The query compares the installed version with a given version.
+	absent := q.GetPackage() != "" && len(list.Packages) == 0
+	// Stale package lists do not matter if the result depends only on the installed packages.
 	if !compares && !absent {
 		m.Unknown = Doubt(list)
 	}

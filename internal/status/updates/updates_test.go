@@ -10,10 +10,11 @@ import (
 )
 
 func TestJudge(t *testing.T) {
+	// Queries and responses are written in the protobuf text format.
 	const fresh, stale, compare = "lists_age {} ", "lists_age {seconds: 700000} ", `package: "a" older_than: "1"`
 	for _, c := range []struct {
-		question, answer, state string
-		doubt                   bool
+		query, response, wantState string
+		wantUnknown                bool
 	}{
 		{"", fresh, None, false},
 		{"security: true", fresh, NoSecurity, false},
@@ -31,10 +32,10 @@ func TestJudge(t *testing.T) {
 		{compare, "", NotInstalled, false},
 	} {
 		q, list := &agentv1.ListUpdates{}, &agentv1.UpdateList{}
-		if prototext.Unmarshal([]byte(c.question), q) != nil || prototext.Unmarshal([]byte(c.answer), list) != nil {
+		if prototext.Unmarshal([]byte(c.query), q) != nil || prototext.Unmarshal([]byte(c.response), list) != nil {
 			t.Fatalf("cannot read %+v", c)
 		}
-		if got := Judge(q, list, false); got.State != c.state || (got.Unknown != "") != c.doubt {
+		if got := Judge(q, list, false); got.State != c.wantState || (got.Unknown != "") != c.wantUnknown {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
@@ -43,6 +44,6 @@ func TestJudge(t *testing.T) {
 func TestRowsFoldAndPutTheWorstFirst(t *testing.T) {
 	machines := []*provisionrv1.MachineUpdates{{Machine: "a-1", State: None}, {Machine: "a-2", State: None}, {Machine: "a-3", State: Unknown}}
 	if rows := Rows(machines, false); len(rows) != 2 || rows[0].Machines != "a-3" || len(Rows(machines, true)) != 3 {
-		t.Errorf("got %+v", rows)
+		t.Errorf("rows = %+v, want a-3 and then one row for the others, or three rows in full", rows)
 	}
 }

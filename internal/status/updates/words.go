@@ -10,15 +10,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Ranges bounds the ranges of machines in a row, unless all are asked for.
+// Ranges is the maximum number of name ranges, such as web-[1-3], that a row lists before it only counts the remaining machines.
 const Ranges = 8
 
 var worstFirst = []string{Older, Security, Unknown, Pending, Restart, NotOlder, NoSecurity, None, NotInstalled}
 
-// A Row describes machines whose answers read the same.
+// A Row is a line of the table of pending updates. It covers all machines with identical results. Lists is the age of their package
+// lists.
 type Row struct{ Machines, State, Pending, Lists, Detail string }
 
-// Rows returns the worst first. If full, each machine has its own.
+// Rows returns the table's rows, with the worst state first. If full is set, each machine gets its own row.
 func Rows(machines []*provisionrv1.MachineUpdates, full bool) (rows []Row) {
 	key := func(m *provisionrv1.MachineUpdates) Row {
 		row := rowOf(m)
@@ -63,7 +64,7 @@ func rowOf(m *provisionrv1.MachineUpdates) Row {
 	return row
 }
 
-// Note returns the words that mark a package.
+// Note returns the labels of a package, such as "security, held". Here "held" means an apt hold.
 func Note(p *provisionrv1.PackageUpdate) string {
 	var words []string
 	if p.Older {
@@ -78,7 +79,7 @@ func Note(p *provisionrv1.PackageUpdate) string {
 	return strings.Join(words, ", ")
 }
 
-// Summary counts the machines in each state, and adds a sentence for each thing to know about the answer.
+// Summary returns a sentence that counts the machines in each state, followed by any caveats and advice about the response.
 func Summary(resp *provisionrv1.GetUpdatesResponse) []string {
 	if len(resp.GetMachines()) == 0 {
 		return []string{"There is no running machine to ask."}
