@@ -1,6 +1,7 @@
 // Package text shortens, quotes and compares text for use in messages, records and commands.
 //
-// As a room, with the packages below it, it owns the wording of output: lists, differences, times and masked secrets.
+// Its subpackages format lists of names, diffs and times, and mask secrets. Together they form a room: a layer of the source tree whose
+// imports are restricted.
 //
 // May import the rooms: none.
 package text

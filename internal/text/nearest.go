@@ -17,12 +17,12 @@ func Nearest(word string, candidates []string) string {
 	return best
 }
 
-// Loose makes min_size, min-size and MinSize the same.
+// Loose normalises a name for comparison, so that min_size, min-size and MinSize are equal.
 func Loose(s string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.ReplaceAll(s, "_", ""), "-", ""))
 }
 
-// distance counts edits. Long words are not compared.
+// distance returns the edit distance between two words, or 64 if either is longer than 64 bytes.
 func distance(a, b string) int {
 	if len(a) > 64 || len(b) > 64 {
 		return 64

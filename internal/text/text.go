@@ -14,11 +14,11 @@ func Head(s string, n int) string {
 	return strings.ToValidUTF8(s[:min(len(s), n)], "")
 }
 
-// Clip shortens s to most bytes for display, marking a cut with "...". Invalid bytes become "?".
-func Clip(s string, most int) string {
-	const more = "..."
-	if len(s) > most {
-		s = strings.ToValidUTF8(s[:most-len(more)], "") + more
+// Clip shortens s to at most limit bytes for display, and ends a shortened text with "...". Invalid bytes become "?".
+func Clip(s string, limit int) string {
+	const ellipsis = "..."
+	if len(s) > limit {
+		s = strings.ToValidUTF8(s[:limit-len(ellipsis)], "") + ellipsis
 	}
 	return strings.ToValidUTF8(s, "?")
 }
@@ -34,7 +34,8 @@ var terminalCodes = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b\n]*(?:\x07|\x1b\\)|[\x00-\x08\x0b-\x1f\x7f-\x9f]`)
 })
 
-// Plain returns a program's output without what would control a terminal. Invalid bytes become U+FFFD.
+// Plain removes terminal escape sequences and control characters, except tabs and newlines, from a program's output. Invalid bytes
+// become U+FFFD.
 func Plain(output string) string {
 	output = strings.ToValidUTF8(output, "\uFFFD")
 	if !strings.ContainsFunc(output, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }) {
@@ -80,23 +81,23 @@ func Few(names []string) string {
 // Edits is the least number of characters to insert, delete, replace or swap with their neighbour (the optimal string
 // alignment distance).
 func Edits(a, b string) int {
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range last {
-		last[j] = j
+	twoRowsUp, previousRow, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	for j := range previousRow {
+		previousRow[j] = j
 	}
 	for i := range len(a) {
 		row[0] = i + 1
 		for j := range len(b) {
-			same := last[j]
+			substitution := previousRow[j]
 			if a[i] != b[j] {
-				same++
+				substitution++
 			}
-			row[j+1] = min(last[j+1]+1, row[j]+1, same)
+			row[j+1] = min(previousRow[j+1]+1, row[j]+1, substitution)
 			if i > 0 && j > 0 && a[i] == b[j-1] && a[i-1] == b[j] {
-				row[j+1] = min(row[j+1], before[j-1]+1)
+				row[j+1] = min(row[j+1], twoRowsUp[j-1]+1)
 			}
 		}
-		before, last, row = last, row, before
+		twoRowsUp, previousRow, row = previousRow, row, twoRowsUp
 	}
-	return last[len(b)]
+	return previousRow[len(b)]
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// The spellings of YAML, JSON, Go's templates, shells, PostgreSQL, Python, PowerShell and systemd.
+// These are the spellings of false and true in YAML, JSON, Go's templates, shells, PostgreSQL, Python, PowerShell and systemd.
 var (
 	falseWords = []string{
 		"", "false", "f", "no", "n", "off", "disabled", "$false", "null", "nil", "none", "~", "undefined", "<nil>", "<no value>", "[]", "{}", "map[]",
@@ -15,8 +15,8 @@ var (
 	trueWords = []string{"true", "t", "yes", "y", "on", "enabled", "$true"}
 )
 
-// Truth reads a spelling of true or false, in any case and perhaps in quotes. A number is true unless it is zero. Several lines must
-// agree. Other text is true, but not known.
+// Truth interprets s as a boolean, ignoring case and surrounding quotes. A number is true unless it is zero. If s is not a recognised
+// spelling, or has several lines that disagree, value is true and known is false.
 func Truth(s string) (value, known bool) {
 	var values []bool
 	for line := range strings.SplitSeq(strings.TrimSpace(s), "\n") {

@@ -7,6 +7,7 @@ import (
 )
 
 func TestTruth(t *testing.T) {
+	// Each key is the expected result: {value, known}.
 	for want, spellings := range map[[2]bool][]string{
 		{false, true}: {"", " \n", "False", "NO", "off", "f", "0", "0.0", "-0", "null", "None", `"false"`, "<no value>", "false\r\nno"},
 		{true, true}:  {"true", "Yes", "t", "1", "17", "on\n"},

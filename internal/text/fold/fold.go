@@ -1,5 +1,5 @@
-// Package fold keeps output about many machines short. It writes names in the notation of pdsh and ClusterShell, such as
-// big-[1-200], and groups the machines about which there is the same to say. It is pure.
+// Package fold keeps output about many machines short. It abbreviates names in the notation of pdsh and ClusterShell, such as
+// big-[1-200], and groups machines that have the same message. It does no I/O.
 package fold
 
 import (
@@ -30,7 +30,7 @@ func Compare(a, b string) int {
 // Names abbreviates names in any order, as in "db-1,web-[1-3,7]". A repeated name counts once.
 func Names(names []string) string { return Brief(names, len(names)) }
 
-// Brief is [Names] with at most that many ranges, for machines that may be scattered, as in "web-[1-3,7] and 40 more".
+// Brief is like [Names], but lists at most the given number of ranges and counts the remaining names, as in "web-[1-3,7] and 40 more".
 func Brief(names []string, ranges int) string {
 	names = slices.Compact(slices.SortedFunc(slices.Values(names), Compare))
 	var pools []string
@@ -43,12 +43,13 @@ func Brief(names []string, ranges int) string {
 			if other != prefix {
 				break
 			}
-			length := run(names[n:])
+			length := countConsecutive(names[n:])
 			text := strconv.Itoa(first)
 			if length > 1 {
 				text += "-" + strconv.Itoa(first+length-1)
 			}
-			numbers, n = append(numbers, text), n+length
+			numbers = append(numbers, text)
+			n += length
 		}
 		if n == 1 {
 			pools = append(pools, names[0])
@@ -63,8 +64,8 @@ func Brief(names []string, ranges int) string {
 	return strings.Join(pools, ",")
 }
 
-// run counts the sorted names that continue the first without a gap, including itself.
-func run(names []string) int {
+// countConsecutive returns how many names at the start of a sorted list have the same prefix and consecutive numbers.
+func countConsecutive(names []string) int {
 	prefix, first := Split(names[0])
 	for n, name := range names {
 		if other, number := Split(name); other != prefix || number != first+n {
@@ -74,24 +75,26 @@ func run(names []string) int {
 	return len(names)
 }
 
-// A Group is the items that have one key, sorted by name.
+// A Group contains the items that share a key, sorted by name.
 type Group[T any] struct {
 	Names []string
 	Items []T
 }
 
-// By groups the items whose keys are equal. The largest group comes first, so that the exceptions stay on the screen.
+// By groups the items whose keys are equal. The largest group comes first, so that the exceptions are printed last and stay on the
+// screen.
 func By[T any, K comparable](items []T, name func(T) string, key func(T) K) []Group[T] {
 	var groups []Group[T]
-	places := map[K]int{}
+	indexByKey := map[K]int{}
 	for _, item := range slices.SortedStableFunc(slices.Values(items), func(a, b T) int { return Compare(name(a), name(b)) }) {
 		k := key(item)
-		i, seen := places[k]
+		i, seen := indexByKey[k]
 		if !seen {
-			i, places[k] = len(groups), len(groups)
+			i, indexByKey[k] = len(groups), len(groups)
 			groups = append(groups, Group[T]{})
 		}
-		groups[i].Names, groups[i].Items = append(groups[i].Names, name(item)), append(groups[i].Items, item)
+		groups[i].Names = append(groups[i].Names, name(item))
+		groups[i].Items = append(groups[i].Items, item)
 	}
 	slices.SortStableFunc(groups, func(a, b Group[T]) int { return len(b.Items) - len(a.Items) })
 	return groups

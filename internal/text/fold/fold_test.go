@@ -55,7 +55,7 @@ func TestLikeness(t *testing.T) {
 	}
 }
 
-func TestAGroupSaysWhoseWordsItQuotes(t *testing.T) {
+func TestSayNamesTheMachineWhoseTextItShows(t *testing.T) {
 	name, text := func(s string) string { return s }, func(s string) string { return s + " is silent" }
 	g := Alike([]string{"web-2", "web-1"}, name, text, true)[0]
 	if got, want := g.Title()+": "+g.Say(text), "web-[1-2]: web-1 is silent (as on web-1)"; got != want {

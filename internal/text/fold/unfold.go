@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// MaxUnfolded bounds the names that one text stands for.
+// MaxUnfolded is the maximum number of names that ranges may expand to.
 const MaxUnfolded = 10_000
 
 var (
@@ -15,7 +15,7 @@ var (
 	numbers   = regexp.MustCompile(`^(\d{1,9})(?:-(\d{1,9}))?$`)
 )
 
-// Unfold reads what [Names] writes, or any list of names separated by commas.
+// Unfold expands a comma-separated list of names and ranges, as [Names] writes it: "db-1,web-[1-2]" gives db-1, web-1 and web-2.
 func Unfold(text string) ([]string, error) {
 	var names []string
 	for more := true; more; {
@@ -29,7 +29,7 @@ func Unfold(text string) ([]string, error) {
 			continue
 		}
 		for span := range strings.SplitSeq(item[2], ",") {
-			first, last, ok := bounds(span)
+			first, last, ok := parseRange(span)
 			if !ok {
 				return nil, fmt.Errorf("%q is neither a number nor a rising range", span)
 			}
@@ -44,12 +44,12 @@ func Unfold(text string) ([]string, error) {
 	return names, nil
 }
 
-func bounds(span string) (first, last int, ok bool) {
+func parseRange(span string) (first, last int, ok bool) {
 	found := numbers.FindStringSubmatch(span)
 	if found == nil {
 		return 0, 0, false
 	}
-	first, _ = strconv.Atoi(found[1]) // Nine digits fit.
+	first, _ = strconv.Atoi(found[1]) // Nine digits cannot overflow an int.
 	if last = first; found[2] != "" {
 		last, _ = strconv.Atoi(found[2])
 	}

@@ -12,21 +12,22 @@ import (
 
 // Unified returns the hunks of a unified diff with three lines of context, or "" for equal texts.
 //
-// An exact diff takes quadratic time, so both libraries cut corners, and then show unchanged lines as changed: one where no line is
-// unique, the other beyond 50 changed lines. A real change would be lost among those, so the shorter result wins.
+// It runs two diff libraries and returns the shorter result. An exact diff takes quadratic time, so both use heuristics that can show
+// unchanged lines as changed, which would bury the real change. Package diff does so where no line is unique, and udiff when more than
+// 50 lines change.
 func Unified(before, after string) string {
-	best := hunks(string(diff.Diff("a", []byte(before), "b", []byte(after))))
+	best := stripHeader(string(diff.Diff("a", []byte(before), "b", []byte(after))))
 	if before == "" || after == "" {
 		return best
 	}
 	other, err := udiff.ToUnified("a", "b", before, udiff.Lines(before, after), udiff.DefaultContextLines)
-	if other = hunks(other); err == nil && strings.Count(other, "\n") < strings.Count(best, "\n") {
+	if other = stripHeader(other); err == nil && strings.Count(other, "\n") < strings.Count(best, "\n") {
 		return other
 	}
 	return best
 }
 
-func hunks(diff string) string {
+func stripHeader(diff string) string {
 	_, rest, _ := strings.Cut(diff, "+++ b\n")
 	return rest
 }

@@ -17,30 +17,31 @@ import (
 )
 
 const (
-	// MinLength is that of the shortest text that is masked. Shorter ones, like "}", match everywhere.
+	// MinLength is the length of the shortest text that is masked. Shorter texts, like "}", would match everywhere.
 	MinLength   = 4
 	labelPrefix = "[secret "
-	// minEncoded and maxEncoded bound the secrets whose encodings are masked too, in bytes.
+	// Encoded forms are masked only for secrets whose length in bytes is between minEncoded and maxEncoded.
 	minEncoded = 6
 	maxEncoded = 4096
 )
 
-// Set maps texts to their replacements.
+// Set maps each text to mask to the label that replaces it, such as "[secret db-password]".
 type Set map[string]string
 
-// Add masks each line of a secret, and the whole of it in base64 and as URLs, JSON and shells escape it.
+// Add registers a secret. Each of its lines is masked, and so is the whole value in base64 and in its escaped forms for URLs, JSON and
+// shells.
 func (s Set) Add(name, value string) {
 	label := labelPrefix + name + "]"
 	texts := strings.Split(value, "\n")
 	for _, line := range texts {
 		if line = strings.TrimSpace(line); strings.HasSuffix(line, "=") && !isEmptySetting(line) {
-			texts = append(texts, strings.TrimRight(line, "=")) // A parser of NAME=VALUE quotes it without its padding.
+			texts = append(texts, strings.TrimRight(line, "=")) // A NAME=VALUE parser would print the line without its "=" padding.
 		}
 	}
 	if whole := strings.TrimSpace(value); len(whole) >= minEncoded && len(whole) <= maxEncoded {
 		texts = append(texts, encodings(whole)...)
 	}
-	// With its label in the set, masking twice does no harm even if a secret occurs in its own name.
+	// The label maps to itself, so that masking is idempotent even if the secret's value occurs in its name.
 	for _, text := range append(texts, label) {
 		if text = strings.TrimSpace(text); len(text) >= MinLength {
 			s[text] = label
@@ -50,7 +51,8 @@ func (s Set) Add(name, value string) {
 
 var wordsAndEquals = regexp.MustCompile(`^([A-Za-z]{1,14}[_. -]+)*[A-Za-z]{0,14}=$`)
 
-// isEmptySetting reports whether a line is like VERBOSE=, whose name is no secret. In doubt it is a secret with padding.
+// isEmptySetting reports whether a line is an empty assignment such as "VERBOSE=", whose name is not secret. An ambiguous line is
+// treated as a secret with base64 padding.
 func isEmptySetting(line string) bool {
 	couldBeBase64 := len(line)%4 == 0 && line != strings.ToUpper(line) && line != strings.ToLower(line)
 	return wordsAndEquals.MatchString(line) && !couldBeBase64
@@ -58,11 +60,12 @@ func isEmptySetting(line string) bool {
 
 func encodings(value string) []string {
 	all := []string{
-		inJSON(value), url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(value, "'", `'\''`),
+		jsonEscaped(value), url.QueryEscape(value), url.PathEscape(value), strings.ReplaceAll(value, "'", `'\''`),
 		strings.ReplaceAll(value, "'", `'"'"'`), backslashed(value, "\"$`\\"), backslashed(value, " !\"$&'()*,;<>?[\\]^`{|}"),
 		base64.StdEncoding.EncodeToString([]byte(value)), base64.StdEncoding.EncodeToString([]byte(value + "\n")),
 	}
-	// Within a longer text, such as USER:PASSWORD, it has one of three alignments, and shares its outer digits with its neighbours.
+	// If the value is base64-encoded as part of a longer text, such as USER:PASSWORD, it has one of three alignments. For each, mask
+	// the base64 digits that depend only on the value and not on the neighbouring bytes.
 	for shift := range 3 {
 		digits := base64.StdEncoding.EncodeToString(append(make([]byte, shift), value...))
 		all = append(all, digits[(8*shift+5)/6:8*(shift+len(value))/6])
@@ -70,7 +73,7 @@ func encodings(value string) []string {
 	return all
 }
 
-func inJSON(text string) string {
+func jsonEscaped(text string) string {
 	var quoted strings.Builder
 	encoder := json.NewEncoder(&quoted)
 	encoder.SetEscapeHTML(false)
@@ -82,15 +85,15 @@ func inJSON(text string) string {
 func (s Set) ForJournal() Set {
 	all := maps.Clone(s)
 	for text, label := range s {
-		all[inJSON(text)] = label
-		for _, comma := range []string{",", ", "} { // It depends on the version of systemd.
-			all[inNumbers(text, comma)] = inNumbers(label, comma)
+		all[jsonEscaped(text)] = label
+		for _, comma := range []string{",", ", "} { // The separator depends on the version of systemd.
+			all[decimalBytes(text, comma)] = decimalBytes(label, comma)
 		}
 	}
 	return all
 }
 
-func inNumbers(text, comma string) string {
+func decimalBytes(text, comma string) string {
 	return strings.ReplaceAll(strings.Trim(fmt.Sprint([]byte(text)), "[]"), " ", comma)
 }
 
@@ -103,7 +106,7 @@ func backslashed(value, characters string) string {
 	return strings.NewReplacer(pairs...).Replace(value)
 }
 
-// Label returns the first mask in a text, or "".
+// Label returns the first "[secret NAME]" label in a text, or "".
 func Label(text string) string {
 	_, rest, _ := strings.Cut(text, labelPrefix)
 	if name, _, ok := strings.Cut(rest, "]"); ok && !strings.ContainsAny(name, " \n") {
@@ -126,29 +129,30 @@ func (s Set) Replace(text string) string {
 	return masked.String()
 }
 
-// ReplaceClipped is Replace for a text that may have been cut within a secret. It also drops the beginning of one before "...".
+// ReplaceClipped is like Replace for a text that may have been truncated in the middle of a secret. It also removes a prefix of a
+// secret that stands directly before "...".
 func (s Set) ReplaceClipped(text string) string {
 	parts := strings.Split(s.Replace(text), "...")
 	for i, part := range parts[:len(parts)-1] {
 		w := s.Writer(io.Discard)
 		_, _ = io.WriteString(w, part)
-		if len(w.held) >= MinLength {
-			parts[i] = part[:len(part)-len(w.held)]
+		if len(w.pending) >= MinLength {
+			parts[i] = part[:len(part)-len(w.pending)]
 		}
 	}
 	return strings.Join(parts, "...")
 }
 
-// Writer masks a stream, however it is split into writes. It holds back only an end that may be the beginning of a secret.
+// Writer masks a stream, even if a secret is split across writes. It buffers only trailing bytes that may be the beginning of a secret.
 type Writer struct {
 	to  io.Writer
 	set Set
 	// byFirst lists the texts by their first byte, longest first, because one may begin with another.
 	byFirst [256][][]byte
-	held    []byte
+	pending []byte
 }
 
-// Writer returns a writer that masks what the set has now. The caller closes it.
+// Writer returns a writer that masks the set's current texts. The caller must close it.
 func (s Set) Writer(to io.Writer) *Writer {
 	w := &Writer{to: to, set: Set{}}
 	w.Include(s)
@@ -168,17 +172,18 @@ func (w *Writer) Include(s Set) {
 
 // Write implements io.Writer.
 func (w *Writer) Write(p []byte) (int, error) {
-	w.held = append(w.held, p...)
-	return len(p), w.pass(false)
+	w.pending = append(w.pending, p...)
+	return len(p), w.flush(false)
 }
 
-// Close passes on what was held back.
-func (w *Writer) Close() error { return w.pass(true) }
+// Close writes out the buffered bytes.
+func (w *Writer) Close() error { return w.flush(true) }
 
-func (w *Writer) pass(last bool) error {
-	rest, out := w.held, make([]byte, 0, len(w.held))
+// flush masks and writes the pending bytes. Unless atEOF is set, it keeps a trailing partial match for the next call.
+func (w *Writer) flush(atEOF bool) error {
+	rest, out := w.pending, make([]byte, 0, len(w.pending))
 	for len(rest) > 0 {
-		text, undecided := w.match(rest, last)
+		text, undecided := w.match(rest, atEOF)
 		if undecided {
 			break
 		}
@@ -188,18 +193,18 @@ func (w *Writer) pass(last bool) error {
 			out, rest = append(out, w.set[string(text)]...), rest[len(text):]
 		}
 	}
-	w.held = append(w.held[:0], rest...)
+	w.pending = append(w.pending[:0], rest...)
 	_, err := w.to.Write(out)
 	return err
 }
 
-// match returns the longest text with which data begins, or reports that this depends on what follows.
-func (w *Writer) match(data []byte, last bool) (text []byte, undecided bool) {
+// match returns the longest masked text that is a prefix of data. It reports undecided if more input is needed to tell.
+func (w *Writer) match(data []byte, atEOF bool) (text []byte, undecided bool) {
 	for _, text := range w.byFirst[data[0]] {
 		switch {
 		case bytes.HasPrefix(data, text):
 			return text, false
-		case !last && bytes.HasPrefix(text, data):
+		case !atEOF && bytes.HasPrefix(text, data):
 			return nil, true
 		}
 	}

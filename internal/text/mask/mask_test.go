@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func example() Set {
+func exampleSecrets() Set {
 	s := Set{}
 	s.Add("short", "hunter2\n")
 	s.Add("long", "hunter2 & it's \"more\"")
@@ -34,7 +34,7 @@ func TestReplace(t *testing.T) {
 		"aHVudGVyMgo=":                  "[secret short]",
 		"word [secret word]":            "[secret word] [secret word]",
 	} {
-		if got := example().Replace(text); got != want {
+		if got := exampleSecrets().Replace(text); got != want {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}
@@ -42,15 +42,15 @@ func TestReplace(t *testing.T) {
 
 func TestBase64AtEveryAlignment(t *testing.T) {
 	for _, user := range []string{"a:", "ab:", "abc:"} {
-		if got := example().Replace(base64.StdEncoding.EncodeToString([]byte(user + "hunter2!"))); !strings.Contains(got, "[secret short]") {
+		if got := exampleSecrets().Replace(base64.StdEncoding.EncodeToString([]byte(user + "hunter2!"))); !strings.Contains(got, "[secret short]") {
 			t.Errorf("after %q: got %q, want it masked", user, got)
 		}
 	}
 }
 
-func TestOnlyAPossibleSecretIsHeldBack(t *testing.T) {
+func TestWriterBuffersOnlyAPossibleSecret(t *testing.T) {
 	var out strings.Builder
-	if _, err := io.WriteString(example().Writer(&out), "Continue? hunt"); err != nil || out.String() != "Continue? " {
+	if _, err := io.WriteString(exampleSecrets().Writer(&out), "Continue? hunt"); err != nil || out.String() != "Continue? " {
 		t.Errorf("got %q, %v; want the prompt", &out, err)
 	}
 }
@@ -58,7 +58,7 @@ func TestOnlyAPossibleSecretIsHeldBack(t *testing.T) {
 func FuzzSplitMakesNoDifference(f *testing.F) {
 	f.Add("a hunter2 & it's \"more\" hunter2 line one", "hunt", uint8(0))
 	f.Fuzz(func(t *testing.T, text, secret string, size uint8) {
-		s := example()
+		s := exampleSecrets()
 		s.Add("any", secret)
 		var out strings.Builder
 		w := s.Writer(&out)

@@ -7,6 +7,7 @@ import (
 
 func TestParse(t *testing.T) {
 	now := time.Date(2026, 3, 10, 12, 0, 0, 0, time.FixedZone("", 3600))
+	// An empty expectation means that Parse must return an error.
 	for text, want := range map[string]string{
 		"90m": "03-10 10:30", "2d": "03-08 12:00", "1d12h": "03-09 00:00", "0.5d": "03-10 00:00",
 		"11:15": "03-10 11:15", "23:00:00": "03-09 23:00", "2026-02-01": "02-01 00:00", "2026-02-01 08:30": "02-01 08:30",
