@@ -5,14 +5,15 @@ import "time"
 const (
 	// ChoreInterval is the least time between two runs of a Chore.
 	ChoreInterval = time.Minute
-	// choreRest is how many times its own duration a Chore rests, so that it takes at most 0.5 % of a core.
-	choreRest = 200
+	// choreIntervalFactor is the minimum ratio of a Chore's interval to its duration, so that it uses at most 0.5 % of a core.
+	choreIntervalFactor = 200
 )
 
-// Chore paces work that is repeated from time to time, and whose cost grows with the cluster. The zero value is ready.
+// Chore rate-limits periodic work whose cost grows with the cluster: the longer the work takes, the less often it runs. The zero value
+// is ready to use.
 type Chore struct{ next time.Time }
 
-// Do runs the work if it is due, which is first the case an interval after the first call. It reports whether it did.
+// Do runs work if it is due, and reports whether it ran. The first run is due [ChoreInterval] after the first call.
 func (c *Chore) Do(work func()) bool {
 	began := time.Now()
 	if c.next.IsZero() {
@@ -22,6 +23,6 @@ func (c *Chore) Do(work func()) bool {
 		return false
 	}
 	work()
-	c.next = began.Add(max(ChoreInterval, choreRest*time.Since(began)))
+	c.next = began.Add(max(ChoreInterval, choreIntervalFactor*time.Since(began)))
 	return true
 }

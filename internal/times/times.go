@@ -1,4 +1,5 @@
-// Package times holds what loops need to wait: the next moment at which to wake, and a pause that can be cancelled.
+// Package times provides timing helpers for control loops: choosing the next wake-up time, a cancellable sleep, and pacing periodic
+// work.
 package times
 
 import (
@@ -8,7 +9,8 @@ import (
 
 // Earliest returns the earlier of two times, where zero means never.
 func Earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
+	bIsEarlier := !b.IsZero() && b.Before(a)
+	if a.IsZero() || bIsEarlier {
 		return b
 	}
 	return a
