@@ -1,4 +1,5 @@
-// Package tools is the room that owns the generators of the reference, and the tests of the repository's own rules.
+// Package tools groups the generators of the reference documentation, and the tests that enforce the repository's conventions. It is a
+// room: a layer of the source tree whose imports are restricted.
 //
 // May import the rooms: manifest.
 package tools

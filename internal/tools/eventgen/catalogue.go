@@ -8,7 +8,7 @@ const (
 	notified = "warning, notified"
 )
 
-// event describes a reason. Meaning and advice are Markdown, with links relative to docs.
+// event documents one event reason. Its meaning and advice are Markdown, with links relative to the generated page.
 type event struct{ reason, kind, meaning, advice string }
 
 type group struct {
@@ -16,7 +16,7 @@ type group struct {
 	events []event
 }
 
-// catalogue is in the order of the page.
+// catalogue lists every event that the servers record, in the order in which docs/reference/events.md shows them.
 var catalogue = []group{
 	{"Pools", []event{
 		{"PoolCreated", normal, "A pool was applied for the first time.", ""},

@@ -18,6 +18,7 @@ func TestPageIsCurrent(t *testing.T) {
 	}
 }
 
+// Each snippet records an event reason in a different way. The scan must find it, so that the comparison with an empty catalogue fails.
 func TestANewReasonIsRefused(t *testing.T) {
 	for _, code := range []string{
 		`const melted = "DiskMelted"`,
@@ -27,7 +28,7 @@ func TestANewReasonIsRefused(t *testing.T) {
 		`func event(reason string) { event(kind + "Melted") }`,
 		`func f() { record := func(reason string) {}; record("Melted") }`,
 		`type hooks struct{ Warn func(reason string) }; func f() { h.Warn("Melted") }`,
-		`func event(reason string) { event(kind + "Created"); a.changed(what, "Volume") }`,
+		`func event(reason string) { event(kind + "Created"); a.changeEvent(what, "Volume") }`,
 	} {
 		s := &source{}
 		file, err := parser.ParseFile(&s.positions, "new.go", "package p; "+code, 0)
@@ -43,6 +44,6 @@ func TestANewReasonIsRefused(t *testing.T) {
 
 func TestARemovedReasonIsRefused(t *testing.T) {
 	if compare([]group{{events: []event{{reason: "DiskMelted"}}}}, nil) == nil {
-		t.Error("the catalogue may list a reason that nothing records")
+		t.Error("compare accepted a reason that no code records, want an error")
 	}
 }

@@ -1,7 +1,7 @@
-// Command eventgen generates docs/reference/events.md from its catalogue of event reasons.
+// Command eventgen generates docs/reference/events.md from its catalogue of event reasons, such as "PoolCreated".
 //
-// Reasons are plain strings where they are recorded. The command reads the server's source, and fails if that has a reason which the
-// catalogue lacks, or the other way round.
+// The server has no central list of reasons: they are string literals in the code that records events. The command therefore scans the
+// server's source, and fails if a reason is in the source but not in the catalogue, or the other way round.
 package main
 
 import (
@@ -53,7 +53,8 @@ func generate(root string) ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// compare returns the differences between a catalogue and the reasons in the source, which are given with their positions.
+// compare returns an error for each difference between the catalogue and found, which maps the reasons in the source to their
+// positions.
 func compare(groups []group, found map[string]string) error {
 	var faults []error
 	unlisted := maps.Clone(found)

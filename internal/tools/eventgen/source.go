@@ -19,17 +19,19 @@ var (
 	oneWord   = regexp.MustCompile(`^[A-Z][A-Za-z0-9]*$`)
 )
 
-// notReasons look like reasons to this file, but no event has them.
+// notReasons lists strings that the scan would mistake for event reasons.
 var notReasons = []string{
 	"AgentProgram", "CurrentTerm", "DataDir", "LastVoteCand", "LastVoteTerm", "SignIn", "StepPlan", "VpnPeer", "WriteResponse",
 	"AdaptiveCard", "RichTextBlock", "TextRun", // Parts of a message to Teams.
-	"PoolReady",                    // What triggers call RolloutDone.
+	"PoolReady",                    // The name of RolloutDone in workflow triggers.
 	"ProvenAt", "ProvenGeneration", // Fields of a machine's status.
-	// No machine returns to pending, a token never changes, and the other states are not those of a whole run.
+	// composed builds these names, but they never occur: no machine returns to pending, a token never changes, and the other states
+	// apply only to the steps and machines of a run.
 	"MachinePending", "TokenChanged", "WorkflowPending", "WorkflowSettling", "WorkflowSkipped", "WorkflowUnknown",
 }
 
-// source is the code that can record events. Agents report changes, for which the server chooses the reason.
+// source is the parsed server code, which is scanned for event reasons such as "PoolCreated". The agent's code is not included, because
+// agents only report changes, and the server chooses the reason.
 type source struct {
 	positions token.FileSet
 	files     []*ast.File
@@ -45,7 +47,7 @@ func readSource(root string) (*source, error) {
 		case d.IsDir() && filepath.Base(filepath.Dir(path)) == "provider":
 			return fs.SkipDir // Providers cannot record events, and the clouds' error codes look like reasons.
 		case d.IsDir() && d.Name() == "lasting":
-			return fs.SkipDir // It records no events, and lists the API's methods, whose names look like reasons.
+			return fs.SkipDir // This package records no events, and lists the API's methods, whose names look like reasons.
 		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
 			return nil
 		}
@@ -63,8 +65,8 @@ func readSource(root string) (*source, error) {
 	return s, err
 }
 
-// reasons returns each reason with a position at which it is written. A reason is any string in CamelCase, wherever it stands, or a
-// single capitalised word that is used as one.
+// reasons maps each event reason in the source to a position where it occurs. Any CamelCase string literal is taken for a reason. A
+// single capitalised word is a reason only if it is assigned or passed to something named "reason".
 func (s *source) reasons() map[string]string {
 	found := map[string]string{}
 	add := func(reason string, at ast.Node) {
@@ -80,11 +82,11 @@ func (s *source) reasons() map[string]string {
 	composed := s.composed()
 	for _, value := range s.valuesOf("reason") {
 		for _, word := range stringsIn(value, oneWord) {
-			whole, isPart := composed[word.value]
-			if _, isSum := value.(*ast.BinaryExpr); !isPart || !isSum {
-				whole = []string{word.value}
+			expansions, isPart := composed[word.value]
+			if _, isConcatenation := value.(*ast.BinaryExpr); !isPart || !isConcatenation {
+				expansions = []string{word.value}
 			}
-			for _, reason := range whole {
+			for _, reason := range expansions {
 				add(reason, word)
 			}
 		}
@@ -92,7 +94,8 @@ func (s *source) reasons() map[string]string {
 	return found
 }
 
-// composed returns the reasons that the state machine puts together, by their constant part.
+// composed returns the reasons that the state machine builds by concatenation, keyed by their constant part. For example, "Machine"
+// maps to "MachineReady", "MachineFailed" and so on.
 func (s *source) composed() map[string][]string {
 	all := map[string][]string{}
 	for name, number := range provisionrv1.Phase_value {
@@ -104,7 +107,7 @@ func (s *source) composed() map[string][]string {
 		all["Workflow"] = append(all["Workflow"], "Workflow"+capitalised(state.value))
 	}
 	s.inspect(func(n ast.Node) {
-		if call, ok := n.(*ast.CallExpr); ok && lastName(call.Fun) == "changed" {
+		if call, ok := n.(*ast.CallExpr); ok && lastName(call.Fun) == "changeEvent" {
 			for _, kind := range stringsIn(call, oneWord) {
 				all["Created"] = append(all["Created"], kind.value+"Created")
 				all["Changed"] = append(all["Changed"], kind.value+"Changed")
@@ -114,9 +117,10 @@ func (s *source) composed() map[string][]string {
 	return all
 }
 
-// valuesOf returns what is given to the fields, variables and parameters that have a name, in any case.
+// valuesOf returns the expressions that are assigned to fields and variables with the given name, ignoring case, or passed to
+// parameters with that name.
 func (s *source) valuesOf(name string) (values []ast.Expr) {
-	places := s.parameters(name)
+	indexes := s.parameterIndexes(name)
 	s.inspect(func(n ast.Node) {
 		switch n := n.(type) {
 		case *ast.KeyValueExpr:
@@ -131,7 +135,7 @@ func (s *source) valuesOf(name string) (values []ast.Expr) {
 			}
 		case *ast.CallExpr:
 			for i, value := range n.Args {
-				if slices.Contains(places[lastName(n.Fun)], i) {
+				if slices.Contains(indexes[lastName(n.Fun)], i) {
 					values = append(values, value)
 				}
 			}
@@ -140,33 +144,34 @@ func (s *source) valuesOf(name string) (values []ast.Expr) {
 	return values
 }
 
-// parameters returns the places of the parameters that have a name, by the name of their function, hook or closure.
-func (s *source) parameters(name string) map[string][]int {
-	places := map[string][]int{}
-	note := func(function string, signature ast.Expr) {
+// parameterIndexes maps the name of each function, callback field and closure to the index of its parameter with the given name, or -1.
+// Several functions can share a name, so the values are lists.
+func (s *source) parameterIndexes(name string) map[string][]int {
+	indexes := map[string][]int{}
+	record := func(function string, signature ast.Expr) {
 		if t, ok := signature.(*ast.FuncType); ok {
 			var names []*ast.Ident
 			for _, field := range t.Params.List {
 				names = append(names, field.Names...)
 			}
-			places[function] = append(places[function], slices.IndexFunc(names, func(n *ast.Ident) bool { return n.Name == name }))
+			indexes[function] = append(indexes[function], slices.IndexFunc(names, func(n *ast.Ident) bool { return n.Name == name }))
 		}
 	}
 	s.inspect(func(n ast.Node) {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
-			note(n.Name.Name, n.Type)
+			record(n.Name.Name, n.Type)
 		case *ast.Field:
 			for _, hook := range n.Names {
-				note(hook.Name, n.Type)
+				record(hook.Name, n.Type)
 			}
 		case *ast.AssignStmt:
 			if closure, ok := n.Rhs[0].(*ast.FuncLit); ok {
-				note(lastName(n.Lhs[0]), closure.Type)
+				record(lastName(n.Lhs[0]), closure.Type)
 			}
 		}
 	})
-	return places
+	return indexes
 }
 
 func (s *source) inspect(visit func(ast.Node)) {

@@ -1,4 +1,5 @@
-// Package law holds the import law of the repository as a test. docs/ARCHITECTURE.md explains it.
+// Package law contains tests that enforce the repository's conventions, above all the "import law": the rules about which packages may
+// import which. docs/ARCHITECTURE.md explains them.
 package law
 
 import (
@@ -25,8 +26,8 @@ type pkg struct {
 	Deps       []string
 }
 
-// listing is shared by the tests, because the go command takes seconds for it.
-var listing = sync.OnceValues(func() ([]byte, error) {
+// goList returns the output of "go list" for the module. It is cached, because the command takes seconds.
+var goList = sync.OnceValues(func() ([]byte, error) {
 	cmd := exec.Command("go", "list", "-json=ImportPath,Dir,GoFiles,Imports,Deps", module+"...")
 	cmd.Stderr = os.Stderr
 	return cmd.Output()
@@ -34,7 +35,7 @@ var listing = sync.OnceValues(func() ([]byte, error) {
 
 func packages(t *testing.T) []pkg {
 	t.Helper()
-	out, err := listing()
+	out, err := goList()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,12 +55,12 @@ func packages(t *testing.T) []pkg {
 	return pkgs
 }
 
-// below reports whether an import path is a package or below it; prefix is relative to the module.
-func below(importPath, prefix string) bool {
+// isUnder reports whether importPath is the package prefix or one of its subpackages. prefix is relative to the module.
+func isUnder(importPath, prefix string) bool {
 	return importPath == module+prefix || strings.HasPrefix(importPath, module+prefix+"/")
 }
 
-// TestForbidden checks that no package below from imports one below to.
+// TestForbidden checks, for each listed pair, that no package under "from" imports a package under "to".
 func TestForbidden(t *testing.T) {
 	forbidden := []struct{ from, to string }{
 		{"agent", "server"}, {"server", "agent"},
@@ -76,7 +77,7 @@ func TestForbidden(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, imported := range p.Imports {
 			for _, f := range forbidden {
-				if below(p.ImportPath, f.from) && below(imported, f.to) {
+				if isUnder(p.ImportPath, f.from) && isUnder(imported, f.to) {
 					t.Errorf("%s imports %s: %s must not import %s", p.ImportPath, imported, f.from, f.to)
 				}
 			}
@@ -84,7 +85,7 @@ func TestForbidden(t *testing.T) {
 	}
 }
 
-// TestSiblings checks that resources and providers do not know each other.
+// TestSiblings checks that the agent's resources do not import each other, and that providers do not import each other.
 func TestSiblings(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, parent := range []string{"agent/resource", "server/provider"} {
@@ -99,7 +100,7 @@ func TestSiblings(t *testing.T) {
 	}
 }
 
-// TestOwners checks that only the owner of a library imports it.
+// TestOwners checks that each listed library is imported only by the packages that own it.
 func TestOwners(t *testing.T) {
 	owners := []struct {
 		library string
@@ -125,8 +126,9 @@ func TestOwners(t *testing.T) {
 	for _, p := range packages(t) {
 		for _, imported := range p.Imports {
 			for _, o := range owners {
-				foreign := !slices.ContainsFunc(o.owners, func(owner string) bool { return below(p.ImportPath, owner) })
-				if foreign && (imported == o.library || strings.HasPrefix(imported, o.library+"/") || strings.HasPrefix(imported, o.library+"-")) {
+				isOwner := slices.ContainsFunc(o.owners, func(owner string) bool { return isUnder(p.ImportPath, owner) })
+				isLibrary := imported == o.library || strings.HasPrefix(imported, o.library+"/") || strings.HasPrefix(imported, o.library+"-")
+				if isLibrary && !isOwner {
 					t.Errorf("%s imports %s: only %s may", p.ImportPath, imported, strings.Join(o.owners, ", "))
 				}
 			}
@@ -165,14 +167,14 @@ func TestCommandLineIsPortable(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	for dep := range strings.FieldsSeq(string(out)) {
-		if below(dep, "server") || below(dep, "agent") || below(dep, "internal/linux") {
+		if isUnder(dep, "server") || isUnder(dep, "agent") || isUnder(dep, "internal/linux") {
 			t.Errorf("the command line links %s", dep)
 		}
 	}
 }
 
-// TestDemoLinksNoCloud checks that the build for `make demo` links no cloud's SDK. The clouds are the providers that it lacks, and their
-// SDKs are the libraries that they import.
+// TestDemoLinksNoCloud checks that the build for `make demo` does not link any cloud SDK. A library is taken for an SDK if a provider
+// that the build omits imports it, and it is not a general-purpose library.
 func TestDemoLinksNoCloud(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", "-tags=noclouds", module+"cmd/provisionr").CombinedOutput()
 	if err != nil {
@@ -184,7 +186,7 @@ func TestDemoLinksNoCloud(t *testing.T) {
 			t.Errorf("the build with the tag noclouds links the provider %s", cloud)
 		}
 	}
-	general := func(imported string) bool {
+	isGeneralPurpose := func(imported string) bool {
 		site, _, _ := strings.Cut(imported, "/")
 		return !strings.Contains(site, ".") || site == "golang.org" || strings.HasPrefix(imported, module) ||
 			strings.HasPrefix(imported, "google.golang.org/protobuf/")
@@ -194,7 +196,7 @@ func TestDemoLinksNoCloud(t *testing.T) {
 			continue
 		}
 		for _, imported := range p.Imports {
-			if !general(imported) && slices.Contains(demo, imported) {
+			if !isGeneralPurpose(imported) && slices.Contains(demo, imported) {
 				t.Errorf("the build with the tag noclouds links %s, which belongs to %s", imported, p.ImportPath)
 			}
 		}

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
-// A part whose tests are gone would pass without running any.
+// The file tools/long/parts divides the long test suite into parts, which select tests by name. A part whose tests were renamed or
+// deleted would pass without running anything.
 func TestLongSuiteNamesTestsThatExist(t *testing.T) {
 	t.Chdir("../../..")
 	tests := shell(t, ". tools/long/verbs.sh; booted_packages | xargs grep -rh --include='*_test.go' '^func Test'")
@@ -22,7 +23,7 @@ func TestLongSuiteNamesTestsThatExist(t *testing.T) {
 	}
 }
 
-// The tests of e2e/guests run nowhere else.
+// Only the long suite runs the tests in e2e/guests, so it must name every one of them.
 func TestLongSuiteNamesExactlyTheTestsOfGuests(t *testing.T) {
 	t.Chdir("../../..")
 	tests := shell(t, `grep -ohP '^func Test\K\w+(?=\(t )' e2e/guests/*_test.go | sort | xargs`)
@@ -39,17 +40,18 @@ func TestLongSuiteRunsOnlyWhatHasNotPassedAtThisCommit(t *testing.T) {
 	}
 	t.Chdir(dir)
 	const commit = "git add -A && git -c user.name=test -c user.email=test@example.org -c commit.gpgsign=false commit -qm test"
-	shell(t, `git init -q; echo bin >.gitignore; printf 'first test -e bin/mended; true\nsecond true\n' >tools/long/parts`)
-	started := regexp.MustCompile(`== \w+|long_parts_passed \d|exit \d`)
+	// The fake suite has two parts. "first" fails until bin/fixed exists, and "second" always passes.
+	shell(t, `git init -q; echo bin >.gitignore; printf 'first test -e bin/fixed; true\nsecond true\n' >tools/long/parts`)
+	progress := regexp.MustCompile(`== \w+|long_parts_passed \d|exit \d`)
 	for _, step := range []struct{ before, want string }{
 		{commit, "== first, == second, long_parts_passed 1, exit 1"},
-		{"touch bin/mended", "== first, long_parts_passed 2, exit 0"},
-		{"true", "long_parts_passed 2, exit 0"},
-		{"touch uncommitted", "== first, == second, long_parts_passed 0, exit 0"},
-		{commit, "== first, == second, long_parts_passed 2, exit 0"},
+		{"touch bin/fixed", "== first, long_parts_passed 2, exit 0"},              // Only the failed part runs again.
+		{"true", "long_parts_passed 2, exit 0"},                                   // Nothing is left to run.
+		{"touch uncommitted", "== first, == second, long_parts_passed 0, exit 0"}, // Results in a dirty tree are not recorded.
+		{commit, "== first, == second, long_parts_passed 2, exit 0"},              // A new commit runs everything.
 	} {
 		out := shell(t, step.before+"; tools/long/run; echo exit $?")
-		if got := strings.Join(started.FindAllString(out, -1), ", "); got != step.want {
+		if got := strings.Join(progress.FindAllString(out, -1), ", "); got != step.want {
 			t.Errorf("after %s: got %q, want %q:\n%s", step.before, got, step.want, out)
 		}
 	}

@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-// rooms lists the folders of server and internal from the bottom up.
+// rooms lists the subfolders of server and internal, which form layers called rooms. The lowest layer comes first.
 var rooms = map[string][]string{
 	"server":   {"provider", "state", "network", "machine", "cluster", "pool", "plan", "workflow", "access", "api", "console", "monitoring"},
 	"internal": {"text", "machine", "manifest", "api", "status", "tools"},
 }
 
-// basics are the packages of internal that all may import, and that import no room.
+// basics are the packages of internal that every room may import. They must not import any room.
 var basics = []string{"errs", "fsync", "linux", "pki", "port", "times", "version"}
 
 // TestRooms checks that a room imports only rooms below it, and only those that its doc.go names.
@@ -25,16 +25,16 @@ func TestRooms(t *testing.T) {
 		if rooms[top] == nil || own == "" {
 			continue
 		}
-		floor, named := slices.Index(rooms[top], own), ""
-		if floor >= 0 {
-			_, named, _ = strings.Cut(readPage(t, filepath.Join("../../..", top, own, "doc.go")), "May import the rooms:")
+		layer, allowed := slices.Index(rooms[top], own), ""
+		if layer >= 0 {
+			_, allowed, _ = strings.Cut(readPage(t, filepath.Join("../../..", top, own, "doc.go")), "May import the rooms:")
 		} else if !slices.Contains(basics, own) {
 			t.Errorf("%s is in no room", p.ImportPath)
 		}
 		for _, imported := range p.Imports {
 			if otherTop, other := roomOf(imported); otherTop != top || other == own || slices.Contains(basics, other) {
 				continue
-			} else if slices.Index(rooms[top], other) > floor || !strings.Contains(named, other) {
+			} else if slices.Index(rooms[top], other) > layer || !strings.Contains(allowed, other) {
 				t.Errorf("%s imports %s: that room must be further down, and named in %s/%s/doc.go", p.ImportPath, imported, top, own)
 			}
 		}
@@ -47,22 +47,22 @@ func roomOf(importPath string) (top, room string) {
 	return parts[0], parts[1]
 }
 
-// TestPure checks that the packages which decide and explain have no I/O, clock or randomness, and stand only on each other and on
-// the values of a few more.
+// TestPure checks that the packages which make and explain decisions use no I/O, clock or randomness. Within server, they may import
+// only each other and a few packages whose data they read.
 func TestPure(t *testing.T) {
 	pure := []string{
 		"server/state/poolview", "server/pool/rollout", "server/network/reach", "server/network/routes", "server/plan", "server/plan/why", "server/api/watch",
 		"server/pool/planner", "server/cluster/fsm/rules", "server/state/feature", "server/state/replace", "server/state/loss",
 		"server/state/keptdisk", "server/state/repository", "server/state/restored", "server/state/lasting",
 	}
-	given := append([]string{"server/state", "server/network/dnszone", "server/provider", "server/pool/scaling"}, pure...)
+	importable := append([]string{"server/state", "server/network/dnszone", "server/provider", "server/pool/scaling"}, pure...)
 	impure := regexp.MustCompile(`"(os|os/\w+|net/http|syscall|log/slog|(crypto|math)/rand.*|google.golang.org/grpc.*)"|net\.(Dial|Listen|Lookup)|time\.(Now|Since|Until|Sleep)\(|timestamppb\.Now\(`)
 	for _, p := range packages(t) {
 		if !slices.Contains(pure, strings.TrimPrefix(p.ImportPath, module)) {
 			continue
 		}
 		for _, imported := range p.Imports {
-			if below(imported, "server") && !slices.Contains(given, strings.TrimPrefix(imported, module)) {
+			if isUnder(imported, "server") && !slices.Contains(importable, strings.TrimPrefix(imported, module)) {
 				t.Errorf("%s imports %s, which is not pure", p.ImportPath, imported)
 			}
 		}

@@ -21,6 +21,7 @@ func TestToolsAreListed(t *testing.T) {
 	}
 }
 
+// Mutation testing injects each bug by replacing a snippet of source code. Every snippet must occur exactly once in its file.
 func TestMutationsApply(t *testing.T) {
 	t.Chdir("../../..")
 	var mutations []struct{ Name, File, Old string }

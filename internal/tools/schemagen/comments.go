@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// comments are the comments of messages and fields.
+// comments is the part of an OpenAPI document that contains the comments of protobuf messages and fields.
 type comments struct {
 	Definitions map[string]struct {
 		Description string
@@ -33,7 +33,8 @@ func readComments(path string) (comments, error) {
 	return c, nil
 }
 
-// message returns the comment of a message. A comment of one line without a full stop is a title to OpenAPI.
+// message returns the comment of a message. The OpenAPI generator stores a one-line comment without a full stop as the title, and any
+// other comment as the description.
 func (c comments) message(m protoreflect.MessageDescriptor) string {
 	d := c.Definitions["v1"+string(m.Name())]
 	return cmp.Or(d.Description, d.Title)

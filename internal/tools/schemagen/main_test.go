@@ -23,7 +23,8 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 	}
 }
 
-// Every field says what it means: what has no comment in the proto files is useless in an editor.
+// The comments of the proto files must reach the schema as descriptions, which editors show as help. The test also checks that all
+// patterns compile.
 func TestEveryFieldIsDescribed(t *testing.T) {
 	c, err := readComments(filepath.Join(root, "proto/provisionr/v1/openapi.swagger.json"))
 	if err != nil {
@@ -44,7 +45,7 @@ func TestEveryFieldIsDescribed(t *testing.T) {
 		}
 	}
 	if described < 70 {
-		t.Errorf("only %d fields have a description", described)
+		t.Errorf("only %d fields have a description, want at least 70", described)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// reference is the manifest's reference in Markdown.
+// reference returns the manifest reference page in Markdown.
 func reference(c comments) []byte {
 	var out bytes.Buffer
 	out.WriteString(`# Manifest reference
@@ -72,13 +72,13 @@ The tables below give the limit of each field. These hold for a manifest as a wh
 	}
 	done := map[protoreflect.FullName]bool{}
 	for _, k := range kinds {
-		section(&out, kindDescriptor(k), c, done)
+		writeSection(&out, kindDescriptor(k), c, done)
 	}
 	return out.Bytes()
 }
 
-// section writes a message and then, depth first, the messages of its fields that were not written yet.
-func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, done map[protoreflect.FullName]bool) {
+// writeSection writes a message and then, depth first, the messages of its fields that were not written yet.
+func writeSection(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, done map[protoreflect.FullName]bool) {
 	if done[m.FullName()] {
 		return
 	}
@@ -95,7 +95,7 @@ func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, do
 		fmt.Fprintf(out, "Rule: %s\n\n", rule)
 	}
 	out.WriteString("| field | type | meaning | at most |\n|---|---|---|---|\n")
-	var below []protoreflect.MessageDescriptor
+	var nested []protoreflect.MessageDescriptor
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
 		if spec.OutputOnly(f) {
@@ -108,11 +108,11 @@ func section(out *bytes.Buffer, m protoreflect.MessageDescriptor, c comments, do
 		meaning := strings.ReplaceAll(strings.ReplaceAll(c.field(f), "\n", " "), "|", `\|`)
 		fmt.Fprintf(out, "| `%s` | %s | %s%s | %s |\n", f.JSONName(), typeOf(f), meaning, required, limitOf(fieldRules(f)))
 		if d := spec.ValueOf(f).Message(); d != nil && !strings.HasPrefix(string(d.FullName()), "google.") {
-			below = append(below, d)
+			nested = append(nested, d)
 		}
 	}
-	for _, d := range below {
-		section(out, d, c, done)
+	for _, d := range nested {
+		writeSection(out, d, c, done)
 	}
 }
 

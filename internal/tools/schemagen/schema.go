@@ -57,7 +57,7 @@ func addDefinition(defs object, m protoreflect.MessageDescriptor, c comments) {
 		return
 	}
 	def := object{"type": "object", "additionalProperties": false}
-	defs[name] = def // before the fields, which may refer to it
+	defs[name] = def // Set before the fields are visited, because they may refer to this message.
 	properties, required := object{}, []string{}
 	fields := m.Fields()
 	for i := range fields.Len() {
@@ -135,7 +135,7 @@ func scalarSchema(f protoreflect.FieldDescriptor, rules *validate.FieldRules) ob
 	switch f.Kind() {
 	case protoreflect.StringKind:
 		out := stringSchema(rules.GetString())
-		out["type"] = []string{"string", "number", "boolean"} // taken as written
+		out["type"] = []string{"string", "number", "boolean"} // An unquoted YAML scalar is read as the string that was written.
 		return out
 	case protoreflect.BytesKind:
 		return object{"type": "string", "contentEncoding": "base64"}
@@ -180,8 +180,8 @@ func stringSchema(r *validate.StringRules) object {
 	if r.HasMinLen() {
 		out["minLength"] = r.GetMinLen()
 	}
-	if most := max(r.GetMaxLen(), r.GetMaxBytes()); most > 0 {
-		out["maxLength"] = most // a text of so many bytes has at most so many characters
+	if limit := max(r.GetMaxLen(), r.GetMaxBytes()); limit > 0 {
+		out["maxLength"] = limit // A text of n bytes has at most n characters.
 	}
 	return out
 }
