@@ -1,5 +1,5 @@
-// Package version names this build and the releases before it. The table in releases.txt is the only source: the Makefile and
-// tools/released read it too.
+// Package version provides the version of this build and the list of earlier releases. Both come from the table in releases.txt, which
+// the Makefile and tools/released also read.
 package version
 
 import (
@@ -14,7 +14,8 @@ import (
 // Version is the version of this build. The Makefile has the linker set it, to add the commit.
 var Version string
 
-// Release is a version and the highest feature level that it understands.
+// Release is a version and the highest feature level that it supports. A cluster enables new features only once all its servers support
+// their level.
 type Release struct {
 	Version string
 	Level   uint32
@@ -23,7 +24,7 @@ type Release struct {
 //go:embed releases.txt
 var table string
 
-// Earlier are the releases before this source, oldest first. Current is this source.
+// Earlier lists the previous releases, oldest first. Current is the release that this source tree builds.
 var Earlier, Current = parse(table)
 
 func init() { Version = cmp.Or(Version, Current.Version) }
@@ -44,7 +45,7 @@ func parse(table string) (earlier []Release, current Release) {
 	return all[:len(all)-1], all[len(all)-1]
 }
 
-// Level words a feature level for people, with the version that introduced it: "5 (version 0.2.0)".
+// Level formats a feature level with the version that introduced it, as in "5 (version 0.2.0)".
 func Level(level uint32) string {
 	for _, r := range slices.Concat(Earlier, []Release{Current}) {
 		if r.Level == level {
