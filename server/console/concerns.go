@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -31,15 +30,30 @@ func (r *request) clusterConcerns(ctx context.Context, events []*provisionrv1.Ev
 // poolConcerns returns the problems in a pool that need an operator. After the first few machines, one entry counts the rest. The
 // rollout may be nil.
 func poolConcerns(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []attention.Concern {
-	found := attention.InPool(pool, rollout, machines, now)
-	listed := slices.IndexFunc(found, func(c attention.Concern) bool { return c.Machine != "" }) + maxMachineConcerns
-	if more := len(found) - listed; more > 1 {
-		found = append(found[:listed], attention.Concern{
-			State: found[listed].State, Title: fmt.Sprintf("%d more machines of %s need attention", more, nameOf(pool)),
-			URL: "/pools/" + nameOf(pool) + "?phase=" + lists.NotReady,
-		})
+	return summarizeMachineConcerns(nameOf(pool), attention.InPool(pool, rollout, machines, now))
+}
+
+// summarizeMachineConcerns replaces the machines' concerns after the first few with one entry. Concerns about the pool itself all stay.
+func summarizeMachineConcerns(pool string, concerns []attention.Concern) []attention.Concern {
+	var listed, omitted []attention.Concern
+	machines := 0
+	for _, concern := range concerns {
+		if concern.Machine != "" {
+			machines++
+			if machines > maxMachineConcerns {
+				omitted = append(omitted, concern)
+				continue
+			}
+		}
+		listed = append(listed, concern)
 	}
-	return found
+	if len(omitted) <= 1 {
+		return concerns
+	}
+	return append(listed, attention.Concern{
+		State: omitted[0].State, Title: fmt.Sprintf("%d more machines of %s need attention", len(omitted), pool),
+		URL: "/pools/" + pool + "?phase=" + lists.NotReady,
+	})
 }
 
 // concernView is a concern whose failure has a link to the relevant logs.
