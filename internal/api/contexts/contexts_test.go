@@ -57,7 +57,7 @@ func TestSetSelectRemove(t *testing.T) {
 	if c, err := f.Select(""); err != nil || c.Name != "dev" {
 		t.Errorf("want the only remaining context, dev, to be selected; error: %v", err)
 	}
-	if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".config-*")); len(left) != 0 {
+	if left, _ := filepath.Glob(filepath.Join(filepath.Dir(path), ".config*-*")); len(left) != 0 {
 		t.Errorf("temporary files were left behind: %v", left)
 	}
 }
